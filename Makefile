@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls secure-test absent-test containers clean install-deps
+.PHONY: help lab test bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls secure-test lab-sites-test absent-test containers clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -36,6 +36,7 @@ help:
 	@echo "make dist-test      install, upgrade and remove the packages in a Debian system of their own (root)"
 	@echo "make secure-test    test the tunnel over IPv6, through restores, rotations, a lost relay and floods, and servers at several sites (root)"
 	@echo "make absent-test    test takeovers and key rotation beside failed nodes, over IPv6, NAT and reboots (root)"
+	@echo "make lab-sites-test take labs/sites.yaml through changes of NAT, firewalls, addresses and servers (root)"
 	@echo "make firewalls      run ovl beside iptables, native nf_tables rules, ufw, firewalld and dockerd (root)"
 	@echo "make containers     run Docker through boots, a current Compose and Podman, LXC and machinectl (root, micromamba)"
 	@echo "make clean          remove build products, labs and processes"
@@ -76,6 +77,12 @@ absent-test:
 	@$(INSTALL) test
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/test.ts test/long/absent-hosts
+
+lab-sites-test:
+	$(call need-root,network namespaces and WireGuard devices)
+	@$(INSTALL) test
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/test.ts test/long/lab-sites
 
 firewalls:
 	$(call need-root,network namespaces and firewall rules)

@@ -31,8 +31,9 @@ export async function labDown(lab: string, progress: Progress): Promise<void> {
   using _lock = lockLab(paths)
   const hosts = listHosts(paths)
   progress("nodes")
-  const outside = paths.loadTopology()?.outside.name
-  await Promise.all(hosts.filter((host) => host !== outside).map((host) => takeDownNode(paths, host)))
+  const { outside, sites = [] } = paths.loadTopology() ?? {}
+  const isNode = (host: string) => ![outside, ...sites].some((each) => each?.name === host)
+  await Promise.all(hosts.filter(isNode).map((host) => takeDownNode(paths, host)))
   // The relays of delays run in the namespace of the switch.
   await killProcesses(paths, [...hosts, SWITCH_NAMESPACE])
   progress("namespaces and links")

@@ -5,6 +5,9 @@
  */
 import * as z from "zod"
 
+/** The kinds of path between two nodes that carry frames, as `ovl status` names them. */
+export const PATH_KINDS = ["vxlan", "wireguard", "relay", "tls"] as const
+
 const reachSchema = z.strictObject({
   kind: z.literal("reach"),
   text: z.string(),
@@ -16,6 +19,8 @@ const reachSchema = z.strictObject({
   port: z.strictObject({ protocol: z.enum(["tcp", "udp"]), number: z.int() }).nullable(),
   /** Size of the unfragmented IP packet; null for a small one. */
   bytes: z.int().nullable(),
+  /** The path that their nodes must use; left out for any. */
+  by: z.string().optional(),
 })
 const hearSchema = z.strictObject({
   kind: z.literal("hear"),
@@ -34,7 +39,7 @@ export type ReachExpectation = z.infer<typeof reachSchema>
 export type HearExpectation = z.infer<typeof hearSchema>
 
 const REACH =
-  /^(\S+) (reaches|does not reach) (\S+)(?: (?:on )?(tcp|udp) (?:port )?(\d{1,5}))?(?: with (\d{1,5}) bytes)?$/
+  /^(\S+) (reaches|does not reach) (\S+)(?: (?:on )?(tcp|udp) (?:port )?(\d{1,5}))?(?: with (\d{1,5}) bytes)?(?: by (\S+))?$/
 const HEAR = /^(\S+) (hears|does not hear) (\S+) on (\S+)$/
 const ALL = /^all of (\S+) reach each other$/
 
@@ -43,6 +48,7 @@ export const EXPECTATION_FORMS = [
   "A does not reach B",
   "A reaches B tcp 8080",
   "A reaches B with 8950 bytes",
+  "A reaches B by tls",
   "A hears B on 239.1.1.1",
   "all of NETWORK reach each other",
 ]
@@ -52,7 +58,7 @@ export function parseExpectation(words: string): Expectation | null {
   const text = words.trim().replace(/\s+/g, " ")
   const reach = REACH.exec(text)
   if (reach) {
-    const [, from = "", verb, to = "", protocol, number, bytes] = reach
+    const [, from = "", verb, to = "", protocol, number, bytes, by] = reach
     const port = number === undefined ? null : { protocol: protocol as "tcp" | "udp", number: Number(number) }
     return {
       kind: "reach",
@@ -62,6 +68,7 @@ export function parseExpectation(words: string): Expectation | null {
       holds: verb === "reaches",
       port,
       bytes: bytes === undefined ? null : Number(bytes),
+      ...(by !== undefined && { by }),
     }
   }
   const hear = HEAR.exec(text)

@@ -18,6 +18,7 @@ export const COMMAND_WATCH_MS = 500
 export const LAB_FILE_MAX_BYTES = 262_144
 /** A node is a daemon of about 60 MB. */
 export const LAB_NODES_MAX = 32
+export const LAB_SITES_MAX = 32
 export const LAB_NETWORKS_MAX = 64
 export const LAB_WORKLOADS_MAX = 256
 
@@ -46,6 +47,8 @@ export const PROGRAM_START_MS = 5_000
 /** The same with a routing daemon, after a link has failed, and after its start: OSPF waits 40 s by default. */
 export const REROUTE_MS = 20_000
 export const CONVERGENCE_MS = 60_000
+/** In a lab with sites, how long the nodes may search for their paths. */
+export const PATH_SEARCH_MS = 30_000
 /** Duplicate address detection of IPv6 takes up to 2 s by default. */
 export const DAD_MS = 3_000
 /** Parallel UDP requests: each needs a socket. */

@@ -7,11 +7,12 @@ import { daemonPid } from "./host/daemon.ts"
 import { listHosts } from "./host/namespaces.ts"
 import { refuseOnLabHost } from "./lock.ts"
 import { listLabNames, LabPaths } from "./paths.ts"
+import { sitesOfHosts } from "./sites/reach.ts"
 
 export interface LabView {
   name: string
-  /** `daemon` is a pid; null if none runs, as on the outside host. */
-  hosts: { name: string; daemon: number | null }[]
+  /** `daemon` is a pid; null if none runs, as on the outside host. A router has the name of its `site`. */
+  hosts: { name: string; daemon: number | null; site?: string }[]
   faults: FaultView[]
 }
 
@@ -20,7 +21,12 @@ export function listLabs(): LabView[] {
   refuseOnLabHost()
   return listLabNames().map((name) => {
     const paths = new LabPaths(name)
-    const hosts = listHosts(paths).map((host) => ({ name: host, daemon: daemonPid(paths, host) }))
+    const sites = sitesOfHosts(paths.loadTopology() ?? { hosts: [] })
+    const hosts = listHosts(paths).map((host) => ({
+      name: host,
+      daemon: daemonPid(paths, host),
+      site: sites.get(host),
+    }))
     return { name, hosts, faults: inspectFaults(paths, loadFaults(paths)) }
   })
 }

@@ -1,5 +1,5 @@
 /**
- * A complete description of a lab: hosts on one underlay, the outside host, networks, workloads and expectations.
+ * A complete description of a lab: hosts on one underlay or in sites, the outside host, networks, workloads and expectations.
  * `file/` produces it from a lab file and fills in all defaults.
  */
 import * as z from "zod"
@@ -7,12 +7,13 @@ import { nameSchema, NAME_PATTERN } from "../model/names.ts"
 import { networkSpecSchema } from "../model/network.ts"
 import { expectationSchema } from "./expectation.ts"
 import { directionsOf, type Fault, faultSchema, newFault, obstructsCluster, SWITCH_NAME } from "./faults/fault.ts"
+import { siteSchema, trafficSchema } from "./sites/site.ts"
 
 const labNameSchema = z.string().regex(NAME_PATTERN)
 
 const hostSchema = z.strictObject({
   name: nameSchema,
-  /** Underlay address with prefix length. */
+  /** On the underlay or in its site, with prefix length. */
   address: z.string(),
   role: z.enum(["server", "client"]),
   /** MTU of the cable: the veth pair between the host and the switch. */
@@ -21,6 +22,13 @@ const hostSchema = z.strictObject({
   rateBits: z.int().nullable(),
   /** `down`: the switch port of the cable is set down after the cluster was created. */
   cable: z.enum(["up", "down"]),
+  /** Of a server's `--bind`. This and the next fields are left out unless the file has them. */
+  port: z.int().optional(),
+  site: nameSchema.optional(),
+  /** An underlay address that the site's router translates 1:1. */
+  publicAddress: z.string().optional(),
+  /** Ports of the router's own address that lead to this host. */
+  forward: z.array(trafficSchema).optional(),
 })
 export type LabHost = z.infer<typeof hostSchema>
 
@@ -104,6 +112,8 @@ export const topologySchema = z.strictObject({
   kvPrefix: z.string(),
   underlay: z.strictObject({ subnet: z.string(), mtu: z.int() }),
   hosts: z.array(hostSchema),
+  /** Left out if there are none. */
+  sites: z.array(siteSchema).optional(),
   /** A host that represents the internet: it has no routes to container addresses. */
   outside: z.strictObject({ name: nameSchema, underlay: z.string(), address: z.string() }),
   /** Pairs of hosts whose link is down. */
@@ -135,12 +145,13 @@ export function cutBy(topology: Topology, faults: readonly Fault[]): Topology {
   return { ...topology, cuts, hosts: topology.hosts.map((host) => ({ ...host, cable: cableOf(host.name) })) }
 }
 
-/** Whether the topology lets frames pass between two hosts of the underlay, or two workloads. */
-export function areConnected(topology: Topology, a: string, b: string): boolean {
+/** Whether no fault of the topology is on the direct way between two hosts, or two workloads. */
+export function areConnected({ hosts, cuts }: Topology, a: string, b: string): boolean {
   if (a === b) return true
-  const isUnplugged = (name: string) => topology.hosts.some((host) => host.name === name && host.cable === "down")
-  const isCut = topology.cuts.some((cut) => cut.includes(a) && cut.includes(b))
-  return !isUnplugged(a) && !isUnplugged(b) && !isCut
+  const ends = [a, b].map((name) => hosts.find((host) => host.name === name))
+  const routers = ends[0]?.site === ends[1]?.site ? [] : ends.map((host) => host?.site)
+  const way = [a, b, ...routers, SWITCH_NAME]
+  return !ends.some((host) => host?.cable === "down") && !cuts.some((cut) => cut.every((name) => way.includes(name)))
 }
 
 /** Hosts that are connected to a server with a quorum despite these faults; empty if no server can be elected. */
@@ -168,7 +179,9 @@ export function suggestedCommands(topology: Topology): string[] {
     lines.push(
       inside(last.name, `curl -s '${records}'`),
       inside(last.name, "ip netns ls"),
-      inside(last.name, "tcpdump -ni eth0 udp port 4789"),
+      topology.sites
+        ? inside(topology.sites[0]!.name, "tcpdump -ni eth0")
+        : inside(last.name, "tcpdump -ni eth0 udp port 4789"),
     )
   }
   return [...lines, `ovl lab down${name}`]

@@ -19,11 +19,14 @@ import { LabPaths } from "./paths.ts"
 import { readCurrentState } from "./current-state.ts"
 import type { Progress } from "./progress.ts"
 import { type LabState, savedNetworks, savedNodes, savedWorkloads, mergeByName } from "./saved-state.ts"
-import { faultsOfFile, hostsWithLeader, type Topology } from "./topology.ts"
+import { faultsOfFile, hostsWithLeader, type LabHost, type Topology } from "./topology.ts"
 import { applySteps, removeHost } from "./underlay/apply.ts"
 import { observeUnderlay } from "./underlay/observe.ts"
 import { planUnderlay } from "./underlay/plan.ts"
 import { desiredUnderlay } from "./underlay/desired.ts"
+import { availableImplementation } from "../kernel/tunnel/wireguard.ts"
+import { wireguardMissing } from "../model/tunnel/wireguard.ts"
+import { killProcesses } from "./host/processes.ts"
 
 /** Time for the nodes that should have a leader despite the faults to find one. */
 const LEADER_WAIT_MS = 10_000
@@ -39,10 +42,11 @@ export interface LabUp {
 /**
  * Idempotent, and after an interruption the next call continues. Errors: lab_busy, lab_differs, lab_network_in_use
  * (conflict), lab_inside, lab_host_failed, lab_node_failed, lab_not_ready, lab_rate_refused, lab_exec_failed,
- * lab_command_failed, and those of `setFaults` and of the API.
+ * lab_command_failed, wireguard_missing, and those of `setFaults` and of the API.
  */
 export async function labUp(topology: Topology, progress: Progress): Promise<LabUp> {
   const paths = new LabPaths(checkName(topology.name, "lab"))
+  if (topology.sites && availableImplementation() === null) throw wireguardMissing(`lab ${paths.lab} has sites`)
   using _lock = lockLab(paths)
   const { saved: before, cluster: live } = await readCurrentState(paths)
   const nodes = planNodes(before, topology)
@@ -80,7 +84,14 @@ async function makeLab(
   kept: readonly Fault[],
   progress: Progress,
 ): Promise<boolean> {
-  if (nodes.removed.length > 0) await removeNodes(paths, before!, topology, nodes, progress)
+  if (nodes.removed.length > 0) await removeNodes(paths, before!.topology, nodes, progress)
+  // Before the state is saved: afterwards, the next `up` would not find these differences.
+  await Promise.all(nodes.restarted.map((name) => stopDaemon(paths, name)))
+  const gone = (before?.topology.sites ?? []).filter(({ name }) => !topology.sites?.some((site) => site.name === name))
+  for (const { name } of gone) {
+    await killProcesses(paths, [name])
+    removeHost(paths, name)
+  }
   // Removed nodes are forgotten now; everything else stays in the saved state until the end, in case of an interruption.
   const remaining = before && { ...before, nodes: before.nodes.filter((node) => !nodes.removed.includes(node)) }
   paths.saveState(stateOf(topology, remaining))
@@ -91,7 +102,7 @@ async function makeLab(
   paths.saveState(stateOf(topology, null))
   const started = (steps ?? []).flatMap((step) => (step.do === "workload-run" ? [step.workload.name] : []))
   const changed = (await finishWorkloads(paths, topology, started, progress)) || steps !== null
-  return nodes.removed.length > 0 || hostsChanged || faultsChanged || changed
+  return nodes.removed.length + gone.length > 0 || hostsChanged || faultsChanged || changed
 }
 
 /** The objects of the topology, and those created earlier that are not removed yet. */
@@ -104,17 +115,18 @@ function stateOf(topology: Topology, before: LabState | null): LabState {
   }
 }
 
-/** The remaining nodes are started first: a node can leave only while a server runs. */
+/** The remaining nodes are started first, where they have been: a node can leave only while a server runs. */
 async function removeNodes(
   paths: LabPaths,
-  before: LabState,
-  topology: Topology,
+  before: Topology,
   { kept, removed, server }: NodePlan,
   progress: Progress,
 ): Promise<void> {
-  await makeHosts(paths, { ...before.topology, hosts: kept })
+  const asBefore = (host: LabHost) => before.hosts.find(({ name }) => name === host.name) ?? host
+  // A router keeps the rules for the nodes that leave.
+  await makeHosts(paths, before.sites ? before : { ...before, hosts: kept.map(asBefore) })
   exemptCluster(paths)
-  const { clients } = await startNodes(paths, topology, kept, server, () => {})
+  const { clients } = await startNodes(paths, before, kept.map(asBefore), asBefore(server), () => {})
   for (const { name } of removed) {
     progress(`removing node ${name}`)
     await removeNode(paths, name, clients.get(server.name)!)
@@ -123,11 +135,12 @@ async function removeNodes(
 
 /** Creates namespaces, cables and addresses; does not remove hosts. Returns true if anything was changed. */
 async function makeHosts(paths: LabPaths, topology: Topology): Promise<boolean> {
-  const steps = planUnderlay(desiredUnderlay(topology), observeUnderlay(paths))
+  const wanted = desiredUnderlay(topology)
+  const steps = planUnderlay(wanted, observeUnderlay(paths))
   // A new interface lacks the daemon's settings; the daemon applies them when it starts.
   for (const step of steps) if (step.do === "cable-add") await stopDaemon(paths, step.host)
   applySteps(paths, steps)
-  for (const { name } of [...topology.hosts, topology.outside]) ensureHostNamespaces(paths, name)
+  for (const { name } of wanted.hosts) ensureHostNamespaces(paths, name)
   return steps.length > 0
 }
 
@@ -180,6 +193,6 @@ function rememberAddresses(paths: LabPaths, topology: Topology, live: ObservedCl
 
 /** Removed nodes are gone already; this finds the host that stands for the internet, if it was renamed. */
 function removeUnlistedHosts(paths: LabPaths, topology: Topology): void {
-  const names = new Set([...topology.hosts, topology.outside].map((host) => host.name))
+  const names = new Set(desiredUnderlay(topology).hosts.map((host) => host.name))
   for (const name of observeUnderlay(paths).hosts.keys()) if (!names.has(name)) removeHost(paths, name)
 }

@@ -5,7 +5,7 @@ import type { QuerySocket, RequestTarget } from "./request.ts"
 /** TC_H_MAKE(TC_H_CLSACT, TC_H_MIN_EGRESS), include/uapi/linux/pkt_sched.h. */
 const EGRESS_PARENT = 0xfffffff3
 /** The priorities up to this one are those of exceptions. */
-const EXCEPTIONS_MAX = 8
+const EXCEPTIONS_MAX = 128
 
 export interface EgressFilter {
   /** Name of the interface that has received the frame; null after it was deleted. */

@@ -38,7 +38,9 @@ export const PRIORITY_FILTER_BRIDGED = -200
 export const IP_PRIORITY = { raw: -300, dnat: -100, filter: 0, snat: 100 } as const
 export const NF_ACCEPT = 1
 export const NF_DROP = 0
+const NFT_NAT_SNAT = 0
 const NFT_NAT_DNAT = 1
+const NF_NAT_RANGE_PROTO_RANDOM_FULLY = 0x10
 const NFT_EXTHDR_OP_TCPOPT = 1
 const TCPOPT_MSS = 2
 const NFT_TABLE_F_OWNER = 2
@@ -123,8 +125,14 @@ export function verdict(code: number): Attribute[] {
   return [expression("immediate", [number(1, 0), nested(2, [nested(2, [number(1, code)])])])]
 }
 
-export function masquerade(): Attribute[] {
-  return [expression("masq", [])]
+export function masquerade(hasRandomPorts = false): Attribute[] {
+  return [expression("masq", hasRandomPorts ? [number(1, NF_NAT_RANGE_PROTO_RANDOM_FULLY)] : [])]
+}
+
+export function snat(address: Uint8Array): Attribute[] {
+  const family = address.length === 4 ? FAMILY_IPV4 : FAMILY_IPV6
+  const nat = [number(1, NFT_NAT_SNAT), number(2, family), number(3, REGISTER_0)]
+  return [immediate(REGISTER_0, address), expression("nat", nat)]
 }
 
 export function setTrace(): Attribute[] {

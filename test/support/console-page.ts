@@ -59,6 +59,7 @@ const PAGES: Record<string, PageKind> = {
   "docs/guide/failures.md": "tutorial",
   "docs/guide/routing.md": "tutorial",
   "docs/guide/faults.md": "examples",
+  "docs/guide/sites.md": "tutorial",
   "docs/operate/troubleshooting.md": "examples",
   "docs/operate/install.md": "examples",
   "docs/operate/configuration.md": "examples",

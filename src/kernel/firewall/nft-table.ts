@@ -88,8 +88,12 @@ export function ruleComments(socket: NetfilterSocket, { family, name }: Pick<Tab
 
 /** Compares the rules, not the elements of sets. */
 export function hasRules(socket: NetfilterSocket, table: Table): boolean {
-  const wanted = table.chains.flatMap((chain) => chain.rules.map((rule) => `${chain.name} ${commentOf(rule)}`))
-  return ruleComments(socket, table).join("\n") === wanted.join("\n")
+  return ruleComments(socket, table).join("\n") === wantedComments(table).join("\n")
+}
+
+/** What `ruleComments` returns once the table is installed. */
+export function wantedComments({ chains }: Table): string[] {
+  return chains.flatMap((chain) => chain.rules.map((rule) => `${chain.name} ${commentOf(rule)}`))
 }
 
 /** Replaces a table of the host if it differs. Returns whether it did; null if the kernel lacks the family. */

@@ -89,6 +89,7 @@ export const RETURN: Action = { text: "return", iptables: "-j RETURN" }
 export const TRACE: Action = { text: "meta nftrace set 1", netlink: nft.setTrace }
 /** Like all translations, it needs a chain of type `nat`. */
 export const MASQUERADE: Action = { text: "masquerade", iptables: "-j MASQUERADE", netlink: nft.masquerade }
+export const MASQUERADE_RANDOM: Action = { text: "masquerade fully-random", netlink: () => nft.masquerade(true) }
 
 export function jump(chain: string): Action {
   return { text: `jump ${chain}`, iptables: `-j ${chain}` }
@@ -100,7 +101,8 @@ export function goto(chain: string): Action {
 }
 
 export function snat(address: string): Action {
-  return { text: `snat to ${address}`, iptables: `-j SNAT --to-source ${address}` }
+  const netlink = () => nft.snat(ipBytes(address))
+  return { text: `snat to ${address}`, iptables: `-j SNAT --to-source ${address}`, netlink }
 }
 
 /** Without `port`, the port stays. */

@@ -8,7 +8,8 @@ import { endpointName } from "../../model/names.ts"
 import { type LabState, type SavedNode, savedNetworks, savedWorkloads } from "../saved-state.ts"
 import { firstServer, interfacesOf, type LabHost, type LabWorkload, type Topology } from "../topology.ts"
 import { assignAddresses, type UsedAddresses, usedAddresses } from "./addresses.ts"
-import type { ClusterStep } from "./steps.ts"
+import { type ClusterStep, nodeOptions } from "./steps.ts"
+import { outerAddress, portOf } from "../sites/reach.ts"
 
 /** The cluster as its daemons report it. */
 export interface ObservedCluster {
@@ -29,23 +30,40 @@ export interface NodePlan {
   removed: SavedNode[]
   /** Hosts that stay unchanged; all hosts of a new lab. */
   kept: LabHost[]
+  /** Those of `kept` whose daemon needs other arguments. Their workloads keep running. */
+  restarted: string[]
   /** The server that new nodes join. */
   server: LabHost
 }
 
 /** Errors: lab_differs (conflict) if the change needs a new cluster. */
 export function planNodes(before: LabState | null, wanted: Topology): NodePlan {
-  if (before === null) return { removed: [], kept: wanted.hosts, server: firstServer(wanted) }
+  if (before === null) return { removed: [], kept: wanted.hosts, restarted: [], server: firstServer(wanted) }
   refuseOtherCluster(before.topology, wanted)
+  // In a lab with sites, a node moves to another address while it runs.
   const isSame = (own: SavedNode) =>
-    wanted.hosts.some(({ name, address, role }) => name === own.name && address === own.address && role === own.role)
+    wanted.hosts.some(
+      ({ name, address, role }) => name === own.name && role === own.role && (address === own.address || wanted.sites),
+    )
   const removed = before.nodes.filter((own) => !isSame(own))
   const names = new Set(before.nodes.filter(isSame).map((own) => own.name))
   const kept = wanted.hosts.filter((host) => names.has(host.name))
   const server = kept.find((host) => host.role === "server")
-  if (server) return { removed, kept, server }
-  if (before.nodes.length === 0) return { removed, kept, server: firstServer(wanted) }
+  if (server) return { removed, kept, restarted: restartedNodes(before.topology, wanted, kept), server }
+  if (before.nodes.length === 0) return { removed, kept, restarted: [], server: firstServer(wanted) }
   throw noServerStays(before.nodes, wanted)
+}
+
+/** If no server stays at its address and port, the other nodes need a new argument of `join`. */
+function restartedNodes(before: Topology, wanted: Topology, kept: readonly LabHost[]): string[] {
+  const serversOf = (lab: Topology) =>
+    lab.hosts.filter(({ role }) => role === "server").map((host) => `${outerAddress(lab, host)}:${portOf(host)}`)
+  const haveAllMoved = new Set(serversOf(before)).isDisjointFrom(new Set(serversOf(wanted)))
+  const hasOtherOptions = (host: LabHost) =>
+    before.hosts.some(
+      (old) => old.name === host.name && `${nodeOptions(before, old)}` !== `${nodeOptions(wanted, host)}`,
+    )
+  return kept.filter((host) => haveAllMoved || hasOtherOptions(host)).map(({ name }) => name)
 }
 
 /** A cluster needs one server that stays unchanged. The message says what happens to each, the hint how to keep one. */

@@ -7,6 +7,7 @@ import type { NodeView, Role, StatusView } from "../../model/node.ts"
 import { findDaemon, startDaemon, stopDaemon, waitForDaemon } from "../host/daemon.ts"
 import { HOST_RUN_DIR, type LabPaths } from "../paths.ts"
 import { runLimited } from "../run-limited.ts"
+import { obstacleTo } from "../sites/reach.ts"
 import type { LabHost, Topology } from "../topology.ts"
 import type { Clients } from "./observe.ts"
 import { nodeArguments } from "./steps.ts"
@@ -69,13 +70,12 @@ class NodeStarter {
     const contact = this.#startServers(servers)
     this.#contact = contact
     const others = hosts.filter((host) => !servers.includes(host))
-    await Promise.all([
-      contact,
-      runLimited(others, STARTS_AT_ONCE_MAX, async (host) => {
-        if (old.has(host)) await this.#resumeOrRejoin(host)
-        else await this.#join(host)
-      }),
-    ])
+    const start = (some: LabHost[]) =>
+      runLimited(some, STARTS_AT_ONCE_MAX, (host) => (old.has(host) ? this.#resumeOrRejoin(host) : this.#join(host)))
+    // These join by another server, which may be new too.
+    const late = others.filter((host) => obstacleTo(this.#topology, host, this.#server) !== null)
+    await Promise.all([contact, start(others.filter((host) => !late.includes(host)))])
+    await start(late)
     for (const host of servers) await this.#resumeOrRejoin(host)
     // In the order of the file, not of the replies.
     return new Map(hosts.map((host) => [host.name, this.#clients.get(host.name)!]))

@@ -7,6 +7,7 @@ import { unreachable } from "../../base/assert.ts"
 import type { NetworkSpec } from "../../model/network.ts"
 import { type LabHost, type LabRoute, type LabWorkload, routeWords, type Topology } from "../topology.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
+import { addressFrom, portOf, serversToJoin } from "../sites/reach.ts"
 
 export type ClusterStep =
   | { do: "node-serve"; host: LabHost }
@@ -36,10 +37,23 @@ export function processOf({ command, exec }: LabWorkload): string[] {
 
 /** Arguments of a node's daemon, without --run-dir and --data-dir. */
 export function nodeArguments(topology: Topology, host: LabHost, server: LabHost): string[] {
-  const identity = ["--name", host.name, "--advertise", bareIp(host.address)]
-  if (host.name === server.name) return ["serve", "--kv-prefix", topology.kvPrefix, ...identity]
+  const options = nodeOptions(topology, host)
+  if (host.name === server.name) return ["serve", "--kv-prefix", topology.kvPrefix, ...options]
   const role = host.role === "server" ? ["--server"] : []
-  return ["join", `${bareIp(server.address)}:8300`, ...role, ...identity]
+  const servers = serversToJoin(topology, host, server).map(
+    (each) => `${addressFrom(topology, host.name, each)}:${portOf(each)}`,
+  )
+  return ["join", ...(servers.length > 0 ? [servers.join()] : []), ...role, ...options]
+}
+
+/** With sites, a daemon follows the address of its host. Without, it stays on the direct path, so that a cut is one. */
+export function nodeOptions({ sites }: Topology, { name, address, port, publicAddress }: LabHost): string[] {
+  return [
+    ...["--name", name],
+    ...(sites ? [] : ["--advertise", bareIp(address), "--no-fallback"]),
+    ...(port === undefined ? [] : ["--bind", `0.0.0.0:${port}`]),
+    ...(publicAddress === undefined ? [] : ["--public-address", publicAddress]),
+  ]
 }
 
 /** `server`: the node on which the commands for networks run. */

@@ -36,7 +36,7 @@ export async function dryRun(topology: Topology, isRoot: boolean): Promise<DryRu
   const wanted = desiredUnderlay(topology)
   const build = planUnderlay(wanted, underlay)
   const faults = faultCommands(topology, present.saved !== null)
-  const start = nodeSteps(topology, nodes, new Set([...present.running].filter((name) => !gone.has(name))))
+  const start = nodeSteps(topology, nodes, present.running.difference(new Set([...gone, ...nodes.restarted])))
   const cluster = planCluster(present.saved, topology, present.cluster, nodes.removed)
   const started = cluster.flatMap((step) => (step.do === "workload-run" ? [step.workload] : []))
   const startup = await startupSteps(topology, started, present.running)
@@ -45,7 +45,7 @@ export async function dryRun(topology: Topology, isRoot: boolean): Promise<DryRu
     `ip -n ${topology.name}.${SWITCH_NAMESPACE} link del ${name}`,
     `ip netns del ${topology.name}.${name}`,
   ]
-  // The outside host, if it was renamed.
+  // Routers of former sites, and the outside host if it was renamed.
   const leftovers = [...underlay.hosts.keys()].filter((name) => !wanted.hosts.some((each) => each.name === name))
   const leave = [
     ...nodes.removed.flatMap(({ name }) => [render({ do: "node-remove", name }), ...unplug(name)]),
@@ -60,7 +60,7 @@ export async function dryRun(topology: Topology, isRoot: boolean): Promise<DryRu
     ...section("Nodes", start.map(render)),
     ...section("Networks and workloads", cluster.map(render)),
     ...section("Inside the workloads", startup.map(render)),
-    ...(cluster.length > 0 ? kernelSections(topology, present.saved) : []),
+    ...(cluster.length > 0 && !topology.sites ? kernelSections(topology, present.saved) : []),
     ...section("Faults", faults),
   ]
   const changes = leave.length + build.length + start.length + cluster.length + startup.length + faults.length
@@ -99,11 +99,14 @@ function section(title: string, lines: readonly string[]): string[] {
   return lines.length === 0 ? [] : [`# ${title}`, ...lines]
 }
 
-function noticesOf({ name }: Topology, changes: number, isRoot: boolean): string[] {
+function noticesOf({ name, sites }: Topology, changes: number, isRoot: boolean): string[] {
   if (changes === 0) return [`lab ${name} matches its file: nothing to do`]
+  const notices = sites
+    ? ["the work of the daemons is not shown: with sites it depends on the paths that they find"]
+    : []
   if (!isRoot && existsSync(LAB_RUN_ROOT))
-    return ["existing labs are visible to root only: this is the plan for a new lab"]
-  return []
+    notices.push("existing labs are visible to root only: this is the plan for a new lab")
+  return notices
 }
 
 /** The underlay after the removal of these hosts: their namespaces and links are gone. */

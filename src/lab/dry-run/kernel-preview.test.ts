@@ -101,7 +101,7 @@ test("without root the plan is for a new lab, in sections", async () => {
     "# New on swarm-02, made by its daemon (ids, and names derived from them, will differ)",
   ])
   expect(lines).toContain(
-    "ovl lab exec --name lab swarm-02 -- ovl join 192.168.1.51:8300 --name swarm-02 --advertise 192.168.1.52",
+    "ovl lab exec --name lab swarm-02 -- ovl join 192.168.1.51:8300 --name swarm-02 --advertise 192.168.1.52 --no-fallback",
   )
   expect(changes).toBeGreaterThan(20)
 })

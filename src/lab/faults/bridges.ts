@@ -11,6 +11,7 @@ import { type Link, link, NetlinkSocket } from "../../netlink/index.ts"
 import { withHost } from "../host/enter.ts"
 import { listHosts } from "../host/namespaces.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
+import { ROUTER_PORT_PREFIX, SITE_BRIDGE_PREFIX, type SiteOfHost } from "../sites/site.ts"
 import type { Memberships } from "./members.ts"
 
 /** The namespace of a workload has this prefix before the workload's name. */
@@ -36,6 +37,8 @@ export interface Port {
   member: string | null
   /** Of a workload's interface. */
   mac: string | null
+  /** Only on the switch, for a port of a site's bridge. */
+  site?: string
 }
 
 interface Namespace {
@@ -66,6 +69,10 @@ export class LabBridges {
 
   get all(): Bridge[] {
     return this.switch === null ? this.overlays : [this.switch, ...this.overlays]
+  }
+
+  get sites(): SiteOfHost {
+    return new Map(this.switch?.ports.flatMap(({ member, site }) => (site ? [[member!, site] as const] : [])))
   }
 
   get memberships(): Memberships {
@@ -101,7 +108,10 @@ function switchOf(paths: LabPaths): Bridge | null {
   if (!isNamespace(netns)) return null
   const links = linksOf(netns)
   const cables = links.filter(({ master }) => master !== null)
-  const ports = cables.map(({ name, mtu }) => ({ device: name, mtu, member: name, mac: null }))
+  const ports = cables.map(({ name, mtu, master }) => {
+    const site = links.find(({ index }) => index === master)?.name.split(SITE_BRIDGE_PREFIX)[1]
+    return { device: name, mtu, member: name.replace(ROUTER_PORT_PREFIX, ""), mac: null, site }
+  })
   return { host: SWITCH_NAMESPACE, network: SWITCH_NAMESPACE, netns, links, ports, allowsSpoofing: true }
 }
 

@@ -22,7 +22,7 @@ import {
   without,
 } from "./fault.ts"
 import { sendersKnownByMac } from "./flows.ts"
-import { checkLimits, checkSharedNetwork, kindOfMembers, possibleRouters } from "./members.ts"
+import { checkLimits, checkSharedNetwork, checkVisible, kindOfMembers, possibleRouters } from "./members.ts"
 import { loadFaults } from "./saved-faults.ts"
 import { invalidFault } from "./values.ts"
 
@@ -37,6 +37,7 @@ export function setFault(lab: string, request: FaultRequest): { fault: Fault; wa
   const isRemoval = request.kind === "link" && !isImpaired(newFault({ ...request, of: "nodes", source: "command" }))
   const fault = resolve(paths, bridges, request, isRemoval ? before : [])
   if (!isRemoval) checkSharedNetwork(fault, bridges.memberships)
+  if (!isRemoval) checkVisible(fault, bridges.sites)
   const after = withFault(before, fault)
   checkLimits(after)
   setFaults(paths, after)

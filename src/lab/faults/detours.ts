@@ -12,7 +12,7 @@ import { deleteLinks } from "../../kernel/apply/delete-links.ts"
 import { isErrno, nullOnErrno } from "../../linux/errno.ts"
 import { closeAfter } from "../../linux/libc.ts"
 import { openNamespace } from "../../linux/namespaces.ts"
-import { MTU_MAX_BYTES, PEER_PORT } from "../../base/limits.ts"
+import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import { DETOUR_PREFIX, isDetour } from "../../model/dataplane.ts"
 import { egress, ingress, link, NetlinkSocket, qdisc } from "../../netlink/index.ts"
 import { ETHERTYPE, macBytes, PROTOCOL, uint16 } from "../../packets/fields.ts"
@@ -29,12 +29,15 @@ const SOURCE_MAC_OFFSET = -8
 
 const ofType = (type: number) => ingress.keysOf(-4, [0, 0, ...uint16(type)], [0, 0, 0xff, 0xff])
 const TCP = [...ofType(ETHERTYPE[4]), ...ingress.keysOf(8, [0, PROTOCOL.tcp], [0, 0xff])]
-/** ARP, and TCP from or to the nodes' peer port. Their IP headers have no options. */
-const CLUSTER_TRAFFIC = [
-  ofType(ETHERTYPE.arp),
-  [...TCP, ...ingress.keysOf(20, uint16(PEER_PORT))],
-  [...TCP, ...ingress.keysOf(20, [0, 0, ...uint16(PEER_PORT)], [0, 0, 0xff, 0xff])],
-]
+
+/** ARP, and TCP from or to the servers' ports. Their IP headers have no options. */
+function clusterTraffic(ports: readonly number[]) {
+  const tcp = ports.flatMap((port) => [
+    [...TCP, ...ingress.keysOf(20, uint16(port))],
+    [...TCP, ...ingress.keysOf(20, [0, 0, ...uint16(port)], [0, 0, 0xff, 0xff])],
+  ])
+  return ports.length === 0 ? [] : [ofType(ETHERTYPE.arp), ...tcp]
+}
 
 /** A flow with other values gets another device, so a device never changes. */
 export function detourName({ bridge, from, sourceMac, to, mtu, fault }: Flow): string {
@@ -75,11 +78,11 @@ export function removeDetours({ netns }: Bridge, isStale: (name: string) => bool
   return stale.length + filters.length > 0
 }
 
-/** Lets the cluster's own traffic bypass the detours of the switch, or no longer. */
-export function exemptFromDetours({ netns, ports }: Bridge, isExempt: boolean): void {
+/** Lets the cluster's own traffic bypass the detours of the switch; without ports, no longer. */
+export function exemptFromDetours({ netns, ports }: Bridge, exemptPorts: readonly number[]): void {
   using socket = NetlinkSocket.open({ namespace: netns })
   for (const { device } of ports)
-    egress.setExceptions(socket, link.indexOf(socket, device)!, isExempt ? CLUSTER_TRAFFIC : [])
+    egress.setExceptions(socket, link.indexOf(socket, device)!, clusterTraffic(exemptPorts))
 }
 
 /** The far ends are in the namespace of the switch, `home`. Errors: lab_fault_refused, lab_rate_refused. */

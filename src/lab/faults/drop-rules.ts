@@ -3,7 +3,6 @@
  * somewhere between two switches.
  */
 import { OvlError } from "../../base/errors.ts"
-import { PEER_PORT } from "../../base/limits.ts"
 import { dport, etherSaddr, iif, l4proto, network, oif, payload } from "../../kernel/firewall/matches.ts"
 import { type Chain, replaceTable, ruleComments } from "../../kernel/firewall/nft-table.ts"
 import { ACCEPT, DROP, type Rule, rule } from "../../kernel/firewall/rule.ts"
@@ -16,11 +15,14 @@ import type { Flow } from "./flows.ts"
 
 const TABLE = { family: "bridge", name: "ovl-lab" } as const
 const CHAIN = "cuts"
-const CLUSTER_TRAFFIC = [
-  rule([network("arp")], ACCEPT, "arp accept"),
-  rule([dport("tcp", PEER_PORT)], ACCEPT, `tcp dport ${PEER_PORT} accept`),
-  rule([l4proto("tcp"), payload("transport", 0, uint16(PEER_PORT))], ACCEPT, `tcp sport ${PEER_PORT} accept`),
-]
+
+function clusterTraffic(ports: readonly number[]): Rule[] {
+  const tcp = ports.flatMap((port) => [
+    rule([dport("tcp", port)], ACCEPT, `tcp dport ${port} accept`),
+    rule([l4proto("tcp"), payload("transport", 0, uint16(port))], ACCEPT, `tcp sport ${port} accept`),
+  ])
+  return ports.length === 0 ? [] : [rule([network("arp")], ACCEPT, "arp accept"), ...tcp]
+}
 
 /** Identifies the rule of a flow in the result of `readDropRules`. */
 export function dropRuleKey(flow: Flow): string {
@@ -37,11 +39,11 @@ export function readDropRules({ netns }: Bridge): Set<string> {
 }
 
 /**
- * Replaces all rules of a bridge in one transaction if they differ, and returns whether they did. With `isExempt`, the
- * cluster's own traffic passes. Errors: lab_cut_refused.
+ * Replaces all rules of a bridge in one transaction if they differ, and returns whether they did. With `exemptPorts`, ARP
+ * and TCP of these ports pass. Errors: lab_cut_refused.
  */
-export function ensureDropRules(bridge: Bridge, flows: readonly Flow[], isExempt: boolean): boolean {
-  const rules = [...(isExempt && flows.length > 0 ? CLUSTER_TRAFFIC : []), ...flows.map(ruleOf)]
+export function ensureDropRules(bridge: Bridge, flows: readonly Flow[], exemptPorts: readonly number[]): boolean {
+  const rules = [...(flows.length > 0 ? clusterTraffic(exemptPorts) : []), ...flows.map(ruleOf)]
   if (readDropRules(bridge).symmetricDifference(new Set(rules.map(keyOf))).size === 0) return false
   const chain: Chain = { name: CHAIN, hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules }
   try {

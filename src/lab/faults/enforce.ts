@@ -1,6 +1,7 @@
 /** Makes the kernel match a list of faults, and tells which of them are in force. */
 import { existsSync, rmSync, writeFileSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
+import { PEER_PORT } from "../../base/limits.ts"
 import { link, neigh, NetlinkSocket } from "../../netlink/index.ts"
 import { lockFaults } from "../lock.ts"
 import type { LabPaths } from "../paths.ts"
@@ -10,6 +11,8 @@ import { dropRuleKey, ensureDropRules, readDropRules } from "./drop-rules.ts"
 import { dropsAll, type Fault, type FaultView, obstructsCluster, unpluggedHost, withFault } from "./fault.ts"
 import { type Flow, flowsOf } from "./flows.ts"
 import { loadFaults, saveFaults } from "./saved-faults.ts"
+import { hiddenNode } from "./members.ts"
+import { portOf } from "../sites/reach.ts"
 
 /**
  * Replaces the lab's faults, and ends `exemptCluster`. Returns whether the kernel was changed. Errors: lab_busy,
@@ -64,10 +67,11 @@ function enforce(paths: LabPaths, listed: readonly Fault[]): boolean {
   // New faults begin before the old ones end, so that no frame passes in between.
   const changes = bridges.all.map((bridge) => removeDetours(bridge, (name) => broken.has(name)))
   addDetours(underlay.netns, missing)
-  exemptFromDetours(underlay, isExempt)
+  const exemptPorts = isExempt ? [...new Set(paths.loadTopology()?.hosts.map(portOf) ?? [PEER_PORT])] : []
+  exemptFromDetours(underlay, exemptPorts)
   for (const bridge of bridges.all) {
     const dropped = flows.filter((flow) => flow.bridge === bridge && dropsAll(flow.fault))
-    changes.push(ensureDropRules(bridge, dropped, isExempt && bridge === underlay))
+    changes.push(ensureDropRules(bridge, dropped, bridge === underlay ? exemptPorts : []))
   }
   changes.push(
     missing.length > 0,
@@ -125,6 +129,8 @@ function problemOf(fault: Fault, bridges: LabBridges, isInstalled: (flow: Flow) 
     const isDown = bridges.switch?.links.some(({ name, up }) => name === cable && !up)
     return isDown ? null : absent === cable ? `${cable} does not run` : "the cable is up"
   }
+  const hidden = hiddenNode(fault, bridges.sites)
+  if (hidden !== undefined) return `${hidden} shares its site with other nodes`
   const flows = flowsOf(fault, bridges)
   if (flows.length === 0) return absent === undefined ? "no network is shared" : `${absent} does not run`
   if (flows.every(isInstalled)) return null

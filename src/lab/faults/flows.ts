@@ -5,6 +5,7 @@
 import { VXLAN_NAME } from "../../model/dataplane.ts"
 import type { Bridge, LabBridges, Port } from "./bridges.ts"
 import { directionsOf, dropsAll, type Fault } from "./fault.ts"
+import { withRouters } from "./members.ts"
 
 /** The frames of a fault that a bridge forwards from one port to another. */
 export interface Flow {
@@ -18,15 +19,15 @@ export interface Flow {
   mtu: number
 }
 
-type Lab = Pick<LabBridges, "switch" | "overlays">
+type Lab = Pick<LabBridges, "switch" | "overlays" | "sites">
 
 /** A cable that is down has no flows, and neither has a member that does not exist. */
 export function flowsOf(fault: Fault, lab: Lab): Flow[] {
   const bridges = fault.of === "workloads" ? lab.overlays : lab.switch === null ? [] : [lab.switch]
-  const directions = directionsOf(fault)
+  const directions = directionsOf(withRouters(fault, lab.sites))
   return bridges.flatMap((bridge) => {
     const remote = bridges.flatMap((other) => (other !== bridge && other.network === bridge.network ? other.ports : []))
-    return bridge.ports.flatMap(({ member, device, mtu }): Flow[] => {
+    return bridge.ports.flatMap(({ member, device, mtu, site }): Flow[] => {
       const senders = directions.flatMap(([from, to]) => (to === member ? from : []))
       const receivers = directions.flatMap(([from, to]) => (from === member ? to : []))
       const flow = (from: string, sourceMac: string | null, to = device) => ({
@@ -42,7 +43,9 @@ export function flowsOf(fault: Fault, lab: Lab): Flow[] {
         bridge.allowsSpoofing && remote.length > 0 && portsOf(names, remote).length === remote.length
       const remoteMacs = areAllRemote(senders) ? [null] : portsOf(senders, remote).map(({ mac }) => mac)
       return [
-        ...portsOf(senders, bridge.ports).map((sender) => flow(sender.device, null)),
+        ...portsOf(senders, bridge.ports)
+          .filter((sender) => sender.site === site)
+          .map((sender) => flow(sender.device, null)),
         ...remoteMacs.map((mac) => flow(VXLAN_NAME, mac)),
         ...(dropsAll(fault) && areAllRemote(receivers) ? [flow(device, null, VXLAN_NAME)] : []),
       ]

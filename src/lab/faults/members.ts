@@ -1,6 +1,7 @@
 /** Checks the names and the number of faults, for commands and for lab files. Throws `lab_fault_invalid` (usage). Pure. */
 import { DROPPED_PAIRS_MAX, IMPAIRED_LINKS_MAX } from "../limits.ts"
-import { directionsOf, dropsAll, endsText, type Fault } from "./fault.ts"
+import type { SiteOfHost } from "../sites/site.ts"
+import { directionsOf, dropsAll, endsText, type Fault, unpluggedHost } from "./fault.ts"
 import { invalidFault } from "./values.ts"
 
 /** The networks of each workload. */
@@ -23,6 +24,32 @@ export function checkSharedNetwork(fault: Fault, memberships: Memberships): void
   throw invalidFault(
     `${endsText(fault)}: no network is shared, so no frame passes directly between them`,
     "if they talk through a router, name the router as one end, or add it to a group",
+  )
+}
+
+/** Adds each site's router to the group that has all its nodes: on the underlay, their frames are the router's. */
+export function withRouters(fault: Fault, sites: SiteOfHost): Fault {
+  const unnamed = [...new Set(sites.values())].filter((site) => !fault.groups.flat().includes(site))
+  const nodesOf = (site: string) => [...sites.keys()].filter((name) => name !== site && sites.get(name) === site)
+  const isWithin = (nodes: string[], group: string[]) => nodes.length > 0 && nodes.every((name) => group.includes(name))
+  const groups = fault.groups.map((group) => [...group, ...unnamed.filter((site) => isWithin(nodesOf(site), group))])
+  return { ...fault, groups }
+}
+
+/** A node whose frames the fault cannot tell from those of others in its site. */
+export function hiddenNode(fault: Fault, sites: SiteOfHost): string | undefined {
+  if (fault.of === "workloads" || unpluggedHost(fault) !== null) return undefined
+  const named = withRouters(fault, sites).groups.flat()
+  const crossing = directionsOf(fault).filter(([a, b]) => sites.get(a) !== sites.get(b))
+  return crossing.flat().find((name) => !named.includes(sites.get(name) ?? name))
+}
+
+export function checkVisible(fault: Fault, sites: SiteOfHost): void {
+  const node = hiddenNode(fault, sites)
+  if (node === undefined) return
+  throw invalidFault(
+    `${endsText(fault)}: behind NAT, ${node} cannot be told from the other nodes of its site: name ${sites.get(node)} instead`,
+    "a fault between two workloads applies to them alone",
   )
 }
 

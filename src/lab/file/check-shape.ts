@@ -1,6 +1,6 @@
 /** Validates a lab file against its schema and translates zod's issues to messages with a position. */
 import type { z } from "zod"
-import { LAB_NETWORKS_MAX, LAB_NODES_MAX, LAB_WORKLOADS_MAX } from "../limits.ts"
+import { LAB_NETWORKS_MAX, LAB_NODES_MAX, LAB_SITES_MAX, LAB_WORKLOADS_MAX } from "../limits.ts"
 import { nearest } from "../../base/nearest.ts"
 import { keysAt, type LabFile, labFileSchema, NOT_AVAILABLE_KEYS, SECTIONS } from "./schema.ts"
 import { type LabFileMistake, type Path, pathText, type YamlSource } from "./yaml-source.ts"
@@ -8,6 +8,7 @@ import { type LabFileMistake, type Path, pathText, type YamlSource } from "./yam
 type Issue = z.core.$ZodIssue
 
 const SECTION_LIMITS: Record<keyof typeof SECTIONS, number> = {
+  sites: LAB_SITES_MAX,
   nodes: LAB_NODES_MAX,
   networks: LAB_NETWORKS_MAX,
   workloads: LAB_WORKLOADS_MAX,

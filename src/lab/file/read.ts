@@ -12,7 +12,13 @@ import type { NetworkSpec } from "../../model/network.ts"
 import { parseIp, bareIp } from "../../model/addresses/ip.ts"
 import { NONE, subnetRequest, validateSubnets } from "../../model/addresses/network-subnets.ts"
 import { PORT_MAX } from "../../base/limits.ts"
-import { EXPECTATION_FORMS, type Expectation, parseExpectation } from "../expectation.ts"
+import {
+  EXPECTATION_FORMS,
+  type Expectation,
+  parseExpectation,
+  PATH_KINDS,
+  type ReachExpectation,
+} from "../expectation.ts"
 import { parseRouters } from "../../model/routes.ts"
 import text from "../../../labs/red-green.yaml" with { type: "text" }
 
@@ -124,7 +130,7 @@ function specOf(name: string, entry: NetworkEntry, report: MistakeReport): Netwo
   }
 }
 
-type Members = Pick<Topology, "hosts" | "outside" | "networks" | "workloads">
+type Members = Pick<Topology, "hosts" | "sites" | "outside" | "networks" | "workloads">
 
 /** Parses the expectations of a lab file and checks the names in them. */
 function resolveExpectations(file: LabFile, members: Members, report: MistakeReport): Expectation[] {
@@ -151,9 +157,25 @@ function resolveExpectations(file: LabFile, members: Members, report: MistakeRep
       if (bytes !== null && (bytes < PACKET_MIN_BYTES || bytes > PACKET_MAX_BYTES))
         report.add(path, `the packet size must be from ${PACKET_MIN_BYTES} to ${PACKET_MAX_BYTES} bytes`)
       if (port && bytes !== null) report.add(path, "a packet size cannot be combined with a port")
+      if (expectation.by !== undefined) return [withPathEnds(path, expectation, members, report)]
     }
     return [expectation]
   })
+}
+
+/** A node stands for one of its workloads: nodes have a path only while they share a network. */
+function withPathEnds(path: Path, wanted: ReachExpectation, { workloads }: Members, report: MistakeReport) {
+  const { from, to, by = "", holds } = wanted
+  const named = (end: string) => workloads.filter(({ name, host }) => name === end || host === end)
+  const [ends] = named(from).flatMap((a) =>
+    named(to)
+      .filter((b) => a.host !== b.host && a.networks.some((network) => b.networks.includes(network)))
+      .map((b) => ({ from: a.name, to: b.name })),
+  )
+  if (!PATH_KINDS.some((kind) => kind === by)) report.add(path, unknownName(by, "path", PATH_KINDS))
+  else if (!holds) report.add(path, 'a path can only be combined with "reaches"')
+  else if (!ends) report.add(path, `${from} and ${to} have no path: that needs two nodes with workloads on one network`)
+  return { ...wanted, ...ends }
 }
 
 /** Enough for the marker of a check and its headers; the maximum of IPv4. */
@@ -169,13 +191,14 @@ function checkTarget(
   path: Path,
   to: string,
   holds: boolean,
-  { hosts, outside, workloads }: Members,
+  { hosts, sites = [], outside, workloads }: Members,
   sources: readonly string[],
   report: MistakeReport,
 ): void {
   if (parseIp(to) === null) return checkKnown(path, to, "workload, node or address", sources, report)
   if (workloads.some((workload) => workload.networks.length > 1 || runsPrograms(workload))) return
-  const own = [...hosts.map(({ address }) => address), outside.address, outside.underlay]
+  const outer = hosts.flatMap(({ publicAddress }) => publicAddress ?? [])
+  const own = [...[...hosts, ...sites].map(({ address }) => address), ...outer, outside.address, outside.underlay]
   const known = [...own.map(bareIp), ...workloads.flatMap(({ address, address6 }) => [address, address6])]
   if (holds && !known.includes(to)) report.add(path, `no host or workload of this lab has the address ${to}`)
 }

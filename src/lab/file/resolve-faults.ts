@@ -1,7 +1,8 @@
 /** Resolves `underlay.links` and `underlay.partitions` of a lab file. */
 import { directionsOf, type Fault, type Impairment, isImpaired, newFault } from "../faults/fault.ts"
-import { checkLimits, checkSharedNetwork, kindOfMembers } from "../faults/members.ts"
+import { checkLimits, checkSharedNetwork, checkVisible, kindOfMembers } from "../faults/members.ts"
 import { checkJitter, parseValue, type ValueName } from "../faults/values.ts"
+import { sitesOfHosts } from "../sites/reach.ts"
 import type { Topology } from "../topology.ts"
 import { type MistakeReport, UniqueValues } from "./file-error.ts"
 import { unknownName } from "./resolve-underlay.ts"
@@ -9,7 +10,7 @@ import type { LabFile } from "./schema.ts"
 import type { Path } from "./yaml-source.ts"
 
 type LinkEntry = NonNullable<NonNullable<LabFile["underlay"]>["links"]>[number]
-type Members = Pick<Topology, "hosts" | "outside" | "workloads">
+type Members = Pick<Topology, "hosts" | "sites" | "outside" | "workloads">
 
 export function resolveFaults(
   file: LabFile,
@@ -65,8 +66,8 @@ function impairmentOf(entry: LinkEntry, path: Path, report: MistakeReport): Impa
   return { delayMs, jitterMs, lossPercent, rateBits }
 }
 
-function hostNames({ hosts, outside }: Members): string[] {
-  return [...hosts, outside].map(({ name }) => name)
+function hostNames({ hosts, sites = [], outside }: Members): string[] {
+  return [...hosts, ...sites, outside].map(({ name }) => name)
 }
 
 function isKnown(name: string, path: Path, members: Members, report: MistakeReport): boolean {
@@ -78,5 +79,6 @@ function isKnown(name: string, path: Path, members: Members, report: MistakeRepo
 function faultOf(kind: Fault["kind"], groups: string[][], members: Members): Fault {
   const fault = newFault({ kind, groups, of: kindOfMembers(groups, hostNames(members)), source: "file" })
   checkSharedNetwork(fault, new Map(members.workloads.map(({ name, networks }) => [name, networks])))
+  checkVisible(fault, sitesOfHosts(members))
   return fault
 }

@@ -9,15 +9,18 @@ import {
   MTU_MIN_BYTES,
   NETWORKS_PER_WORKLOAD_MAX,
   PORT_MAPPINGS_PER_WORKLOAD_MAX,
+  PORT_MAX,
   ROUTES_PER_WORKLOAD_MAX,
   SUBNETS_PER_NETWORK_MAX,
   VNI_MAX,
   VXLAN_OVERHEAD_V4_BYTES,
 } from "../../base/limits.ts"
 import { NAME_PATTERN, NAME_RULE } from "../../model/name-rule.ts"
+import { SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 
 const EXPECTATIONS_MAX = 512
 const LINKS_MAX = 256
+const TRAFFIC_ENTRIES_MAX = 32
 const TEXT_MAX_CHARS = 4_096
 const COMMAND_MAX_WORDS = 128
 const EXEC_COMMANDS_MAX = 256
@@ -29,6 +32,7 @@ const described = <T extends z.ZodType>(schema: T, description: string): T => sc
 const name = z.string().regex(NAME_PATTERN, NAME_RULE)
 /** Also the name of the node's interface on the switch. */
 const nodeName = name.max(IFNAME_MAX_CHARS)
+const siteName = name.max(IFNAME_MAX_CHARS - SITE_BRIDGE_PREFIX.length)
 const text = z.string().min(1).max(TEXT_MAX_CHARS)
 const scalar = z.union([z.string().max(TEXT_MAX_CHARS), z.number(), z.boolean()])
 const underlayMtu = z
@@ -39,9 +43,10 @@ const state = z.enum(["up", "down"])
 const rate = text
 /** A number is refused later, with the units that it lacks. */
 const quantity = z.union([text, z.number()])
+const traffic = z.union([text, z.number(), z.array(quantity).max(TRAFFIC_ENTRIES_MAX)])
 
 const linkSchema = z.strictObject({
-  between: described(z.tuple([name, name]), "Two nodes, a node and the outside host, or two workloads"),
+  between: described(z.tuple([name, name]), "Two hosts (nodes, sites, the outside host), or two workloads"),
   state: described(state, "down: frames between the two are dropped").optional(),
   delay: described(quantity, "Delay of each direction, such as 20ms").optional(),
   jitter: described(quantity, "The delay varies by up to this time, such as 5ms").optional(),
@@ -58,7 +63,10 @@ const partitionSchema = z.strictObject({
 })
 
 const underlaySchema = z.strictObject({
-  subnet: described(text, "IPv4 subnet of the nodes; default 192.168.1.0/24").optional(),
+  subnet: described(
+    text,
+    "IPv4 subnet of the nodes; default 192.168.1.0/24, in a lab with sites 198.51.100.0/24",
+  ).optional(),
   gateway: described(
     text,
     "Address of the outside host on the underlay; default: the last one of the subnet",
@@ -74,12 +82,27 @@ const outsideSchema = z.strictObject({
   address: described(text, "Its public address; default 203.0.113.1").optional(),
 })
 
+const siteSchema = z.strictObject({
+  subnet: described(text, "Private IPv4 subnet, whose last address is the router's; default 192.168.1.0/24").optional(),
+  "public-address": described(text, "Underlay address of its router; default: the next free one").optional(),
+  nat: described(
+    z.enum(["keep-ports", "random-ports"]),
+    "Whether the router keeps source ports, or picks a random one for each connection; default keep-ports",
+  ).optional(),
+  block: described(traffic, "What the router drops in both directions: udp, tcp 22, udp 4794-4795, icmp").optional(),
+  allow: described(traffic, "The only connections that may leave, such as tcp 443; default: all").optional(),
+})
+
 const nodeSchema = z.strictObject({
   role: described(
     z.enum(["server", "client"]),
     "server or client; default client. If no node is a server, the first one is",
   ).optional(),
-  address: described(text, "Underlay address (VTEP); default: the next free one").optional(),
+  port: described(z.int().min(1).max(PORT_MAX), "TCP port of a server (--bind); default 8300").optional(),
+  site: described(name, "Site that it is in; default: none, it is on the underlay").optional(),
+  address: described(text, "Address on the underlay or in its site (VTEP); default: the next free one").optional(),
+  "public-address": described(text, "Underlay address that its site translates 1:1, or auto").optional(),
+  forward: described(traffic, "Ports that its site forwards to it: tcp 8300, udp 4794-4795").optional(),
   mtu: described(underlayMtu, "MTU of its cable in bytes; default: that of the underlay").optional(),
   rate: described(
     rate,
@@ -163,7 +186,12 @@ const workloadSchema = z.strictObject({
 })
 
 /** Sections that map names to entries; an entry may have no value. */
-export const SECTIONS = { nodes: nodeSchema, networks: networkSchema, workloads: workloadSchema } as const
+export const SECTIONS = {
+  sites: siteSchema,
+  nodes: nodeSchema,
+  networks: networkSchema,
+  workloads: workloadSchema,
+} as const
 
 export const labFileSchema = z.strictObject({
   name: described(name, "Name of the lab; `--name` overrides it"),
@@ -174,12 +202,13 @@ export const labFileSchema = z.strictObject({
   ).optional(),
   underlay: described(underlaySchema, "The network between the nodes: a switch, and a cable to each node").optional(),
   outside: described(outsideSchema, "A host that represents the internet").optional(),
+  sites: described(z.record(siteName, siteSchema), "Private subnets, each behind a router with NAT").optional(),
   nodes: described(z.record(nodeName, nodeSchema), "The nodes: a daemon each, in its own namespaces"),
   networks: described(z.record(name, networkSchema), "The networks of the cluster").optional(),
   workloads: described(z.record(name, workloadSchema), "The workloads, as `ovl run -d` creates them").optional(),
   expect: described(
     z.array(text).max(EXPECTATIONS_MAX),
-    "What `ovl lab verify` checks: `a reaches b`, `a does not reach b`, `a reaches b tcp 8080`, `a reaches b with 8950 bytes`, `a hears b on 239.1.1.1`, `all of red reach each other`",
+    "What `ovl lab verify` checks: `a reaches b`, `a does not reach b`, `a reaches b tcp 8080`, `a reaches b with 8950 bytes`, `a reaches b by tls`, `a hears b on 239.1.1.1`, `all of red reach each other`",
   ).optional(),
 })
 export type LabFile = z.infer<typeof labFileSchema>

@@ -90,7 +90,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
     "other words",
     withLine(14, "  - a pings b"),
     [
-      '14:5 expect[0]: not an expectation: the forms are "A reaches B", "A does not reach B", "A reaches B tcp 8080", "A reaches B with 8950 bytes", "A hears B on 239.1.1.1", "all of NETWORK reach each other"',
+      '14:5 expect[0]: not an expectation: the forms are "A reaches B", "A does not reach B", "A reaches B tcp 8080", "A reaches B with 8950 bytes", "A reaches B by tls", "A hears B on 239.1.1.1", "all of NETWORK reach each other"',
     ],
   ],
   [

@@ -26,7 +26,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
     "an unknown key",
     withLine(1, "name: lab\nzebra: 1"),
     [
-      "2:1 : unknown key zebra: known keys: name, description, kv-prefix, underlay, outside, nodes, networks, workloads, expect",
+      "2:1 : unknown key zebra: known keys: name, description, kv-prefix, underlay, outside, sites, nodes, networks, workloads, expect",
     ],
   ],
   [

@@ -1,17 +1,21 @@
 /** Applies the steps of an underlay in order, synchronously. */
 import { unreachable } from "../../base/assert.ts"
 import { OvlError } from "../../base/errors.ts"
-import { isErrno } from "../../linux/errno.ts"
+import { isErrno, LinuxError } from "../../linux/errno.ts"
 import { close } from "../../linux/libc.ts"
 import { createPinnedNamespace, deleteNamespace, isNamespace, openNamespace } from "../../linux/namespaces.ts"
-import { addr, link, type NetlinkSocket, qdisc, route } from "../../netlink/index.ts"
+import { addr, link, neigh, type NetlinkSocket, qdisc, route } from "../../netlink/index.ts"
 import { removeHostNamespaces } from "../host/namespaces.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { openHostNetlink } from "./observe.ts"
 import type { UnderlayStep } from "./plan.ts"
-import { tokenBucketOf, HOST_LINK, HOST_LINK_INDEX, SWITCH_BRIDGE, SWITCH_BRIDGE_INDEX } from "./desired.ts"
+import { tokenBucketOf, FORWARDING_SYSCTL } from "./desired.ts"
+import { allConnections, deleteConnections } from "../../kernel/firewall/conntrack.ts"
+import { replaceTable, type Table } from "../../kernel/firewall/nft-table.ts"
+import { writeSysctl } from "../../kernel/sysctl.ts"
+import { ROUTER_PORT_PREFIX, SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 
-/** Errors: lab_rate_refused, and kernel errors. */
+/** Errors: lab_rate_refused, lab_host_failed, and kernel errors. */
 export function applySteps(paths: LabPaths, steps: readonly UnderlayStep[]): void {
   for (const step of steps) applyStep(paths, step)
 }
@@ -19,11 +23,12 @@ export function applySteps(paths: LabPaths, steps: readonly UnderlayStep[]): voi
 function applyStep(paths: LabPaths, step: UnderlayStep): void {
   if (step.do === "netns-add") return addNamespace(paths, step.ns)
   using socket = openHostNetlink(paths, step.ns)
+  const netns = paths.namespaceFile(step.ns, "net")
   switch (step.do) {
     case "lo-up":
       return link.set(socket, "lo", { up: true })
     case "bridge-add":
-      return addSwitch(socket)
+      return addBridge(socket, step.name, step.index)
     case "cable-add":
       return addCable(paths, socket, step)
     case "link-set": {
@@ -41,6 +46,14 @@ function applyStep(paths: LabPaths, step: UnderlayStep): void {
       return setRate(socket, indexOf(socket, step.name), step.rateBits, step.mtu)
     case "rate-del":
       return qdisc.del(socket, indexOf(socket, step.name))
+    case "neighbours-flush":
+      return flushNeighbours(socket)
+    case "forwarding-on":
+      return writeSysctl(netns, FORWARDING_SYSCTL, "1", null)
+    case "connections-flush":
+      return void deleteConnections(allConnections([4]), () => true, netns)
+    case "table-replace":
+      return setRules(netns, step.ns, step.table)
     default:
       return unreachable(step)
   }
@@ -54,9 +67,28 @@ function addNamespace(paths: LabPaths, name: string): void {
   createPinnedNamespace(path)
 }
 
-function addSwitch(socket: NetlinkSocket): void {
-  link.add(socket, { kind: "bridge", name: SWITCH_BRIDGE, index: SWITCH_BRIDGE_INDEX, mcastSnooping: false })
-  link.set(socket, SWITCH_BRIDGE, { up: true })
+function addBridge(socket: NetlinkSocket, name: string, index: number): void {
+  link.add(socket, { kind: "bridge", name, index, mcastSnooping: false })
+  link.set(socket, name, { up: true })
+}
+
+function flushNeighbours(socket: NetlinkSocket): void {
+  const batch = socket.batch()
+  for (const row of neigh.list(socket)) if (row.state !== "permanent" && row.state !== "noarp") neigh.del(batch, row)
+  // Errors for entries that expired in the meantime are ignored.
+  batch.send()
+}
+
+function setRules(netns: string, site: string, table: Table): void {
+  try {
+    replaceTable(netns, table)
+  } catch (error) {
+    if (!(error instanceof LinuxError)) throw error
+    throw new OvlError("lab_host_failed", `cannot create the router of site ${site}: ${error.message}`, {
+      hint: "the kernel needs the modules nf_tables, nft_chain_nat, nft_nat, nft_masq and nft_ct",
+      cause: error,
+    })
+  }
 }
 
 function indexOf(socket: NetlinkSocket, name: string): number {
@@ -70,14 +102,15 @@ function indexOf(socket: NetlinkSocket, name: string): number {
 type CableStep = Extract<UnderlayStep, { do: "cable-add" }>
 
 /** Creates the veth pair between a host and the switch. A leftover end of an earlier pair is deleted first. */
-function addCable(paths: LabPaths, underlay: NetlinkSocket, { host, index, mtu }: CableStep): void {
-  if (link.indexOf(underlay, host) !== null) link.del(underlay, host)
+function addCable(paths: LabPaths, underlay: NetlinkSocket, step: CableStep): void {
+  const { port, host, device, deviceIndex, index, mtu } = step
+  if (link.indexOf(underlay, port) !== null) link.del(underlay, port)
   using own = openHostNetlink(paths, host)
-  if (link.indexOf(own, HOST_LINK) !== null) link.del(own, HOST_LINK)
+  if (link.indexOf(own, device) !== null) link.del(own, device)
   const namespace = openNamespace(paths.namespaceFile(host, "net"))
   try {
-    const peer = { name: HOST_LINK, index: HOST_LINK_INDEX, namespace, mtu }
-    link.add(underlay, { kind: "veth", name: host, index, mtu, peer })
+    const peer = { name: device, index: deviceIndex, namespace, mtu }
+    link.add(underlay, { kind: "veth", name: port, index, mtu, peer })
   } finally {
     close(namespace)
   }
@@ -96,11 +129,12 @@ export function setRate(socket: NetlinkSocket, index: number, rateBits: number, 
   }
 }
 
-/** Removes a host's cable and namespaces. No process may be left in them. */
+/** Removes a host's cables and namespaces, and with a router its site's bridge. No process may be left in them. */
 export function removeHost(paths: LabPaths, name: string): void {
   if (isNamespace(paths.namespaceFile(SWITCH_NAMESPACE, "net"))) {
     using underlay = openHostNetlink(paths, SWITCH_NAMESPACE)
-    if (link.indexOf(underlay, name) !== null) link.del(underlay, name)
+    for (const device of [name, ROUTER_PORT_PREFIX + name, SITE_BRIDGE_PREFIX + name])
+      if (link.indexOf(underlay, device) !== null) link.del(underlay, device)
   }
   removeHostNamespaces(paths, name)
   deleteNamespace(paths.namespaceFile(name, "net"))

@@ -1,9 +1,13 @@
 /**
  * The desired underlay of a lab: a bridge in a network namespace of its own (the switch), a veth pair (cable) to each host
- * and to the outside host. Pure.
+ * and to the outside host. A site is a further bridge there, and a router with a cable to both. Pure.
  */
 import type { Topology } from "../topology.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
+import type { Table } from "../../kernel/firewall/nft-table.ts"
+import { siteOf } from "../sites/reach.ts"
+import { routerTable } from "../sites/router-table.ts"
+import { type LabSite, SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 
 /** Longest time that a packet waits in the queue of a rate-limited cable. */
 const RATE_LATENCY_MS = 50
@@ -21,12 +25,21 @@ export const HOST_LINK = "eth0"
  */
 export const HOST_LINK_INDEX = 2
 export const SWITCH_BRIDGE_INDEX = 2
+/** A router's second interface. On the switch, the first site's bridge has this index. */
+export const LAN_LINK_INDEX = 3
+export const FORWARDING_SYSCTL = "net.ipv4.ip_forward"
 
-/** A host on the underlay: a node, or the outside host. */
+/** A node, a site's router, or the outside host. */
 export interface UnderlayHost {
   name: string
-  /** Address of HOST_LINK, with prefix length. */
-  address: string
+  /** The bridge of its cable. */
+  bridge: string
+  /** Addresses of HOST_LINK, with prefix length. */
+  addresses: string[]
+  /** Addresses that were added by hand stay. Not so where the file may change the host's own in place. */
+  keepsOthers: boolean
+  /** Only for a router: its address in the site, with prefix length, and its rules. */
+  router?: { address: string; table: Table }
   /** Additional address of `lo`, with prefix length. */
   loopback: string | null
   gateway: string | null
@@ -41,21 +54,43 @@ export interface DesiredUnderlay {
 }
 
 export function desiredUnderlay(topology: Topology): DesiredUnderlay {
-  const { hosts, outside, underlay } = topology
-  const gateway = bareIp(outside.underlay)
-  const nodes = hosts.map(({ name, address, mtu, rateBits, cable }): UnderlayHost => {
-    return { name, address, loopback: null, gateway, mtu, rateBits, plugged: cable === "up" }
-  })
-  const outsideHost: UnderlayHost = {
-    name: outside.name,
-    address: outside.underlay,
-    loopback: outside.address,
-    gateway: null,
+  const { hosts, sites = [], outside, underlay } = topology
+  const plain = {
+    bridge: SWITCH_BRIDGE,
+    keepsOthers: false,
+    loopback: null,
     mtu: underlay.mtu,
     rateBits: null,
     plugged: true,
   }
-  return { hosts: [...nodes, outsideHost] }
+  const nodes = hosts.map(({ name, address, mtu, rateBits, cable }): UnderlayHost => {
+    const site = siteOf(topology, name)
+    const bridge = site ? SITE_BRIDGE_PREFIX + site.name : SWITCH_BRIDGE
+    const gateway = bareIp(site?.gateway ?? outside.underlay)
+    const own = { name, bridge, addresses: [address], gateway, mtu, rateBits, plugged: cable === "up" }
+    return { ...plain, ...own, keepsOthers: sites.length === 0 }
+  })
+  const routerOf = (site: LabSite): UnderlayHost => {
+    const members = hosts.filter((host) => host.site === site.name)
+    // As /32, so that masquerade never picks one, and none is deleted with the router's own.
+    const further = members.flatMap(({ publicAddress }) => (publicAddress ? `${publicAddress}/32` : []))
+    const router = { address: site.gateway, table: routerTable(site, members, HOST_LINK) }
+    return {
+      ...plain,
+      name: site.name,
+      addresses: [site.address, ...further],
+      gateway: bareIp(outside.underlay),
+      router,
+    }
+  }
+  const outsideHost = {
+    ...plain,
+    name: outside.name,
+    addresses: [outside.underlay],
+    loopback: outside.address,
+    gateway: null,
+  }
+  return { hosts: [...sites.map(routerOf), ...nodes, outsideHost] }
 }
 
 /** Parameters of the tbf qdisc for a rate. */

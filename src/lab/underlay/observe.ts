@@ -1,11 +1,16 @@
 /** Reads the current underlay of a lab from its namespaces. */
 import { assert } from "../../base/assert.ts"
-import { isNamespace, sameNamespace } from "../../linux/namespaces.ts"
+import { isNamespace, sameNamespace, withNamespace } from "../../linux/namespaces.ts"
 import { addr, link, NetlinkSocket, qdisc, route } from "../../netlink/index.ts"
 import { listHosts } from "../host/namespaces.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import type { ObservedLink, ObservedHost, ObservedUnderlay } from "./plan.ts"
-import { HOST_LINK, SWITCH_BRIDGE } from "./desired.ts"
+import { FORWARDING_SYSCTL, HOST_LINK, SWITCH_BRIDGE } from "./desired.ts"
+import { ruleComments } from "../../kernel/firewall/nft-table.ts"
+import { readSysctl } from "../../kernel/sysctl.ts"
+import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { ROUTER_TABLE } from "../sites/router-table.ts"
+import { LAN_LINK } from "../sites/site.ts"
 
 /** The assertion guarantees that links and addresses are never changed in the machine's own network namespace. */
 export function openHostNetlink(paths: LabPaths, name: string): NetlinkSocket {
@@ -53,11 +58,18 @@ function observeHost(paths: LabPaths, name: string): ObservedHost {
   const on = (index: number | undefined) =>
     addresses.filter((each) => each.index === index).map((each) => `${each.address}/${each.prefixLength}`)
   const routes = own === null ? [] : route.list(socket, { index: own.index, family: 4 })
+  const lan = links.get(LAN_LINK)
   return {
     loUp: links.get("lo")?.up ?? false,
     link: own,
     addresses: on(own?.index),
     loopback: on(links.get("lo")?.index),
     gateway: routes.find((each) => each.dst === "default")?.via ?? null,
+    router: lan && { link: lan, addresses: on(lan.index), ...observeRouting(paths.namespaceFile(name, "net")) },
   }
+}
+
+function observeRouting(netns: string) {
+  const rules = NetfilterSocket.useIfSupported(netns, (socket) => ruleComments(socket, ROUTER_TABLE)) ?? []
+  return { rules, isForwarding: withNamespace(netns, () => readSysctl(FORWARDING_SYSCTL)) === "1" }
 }

@@ -28,18 +28,18 @@ function made(topology: Topology): ObservedUnderlay {
       loUp: true,
       bridgeUp: true,
       ports: new Map(
-        hosts.map(({ name, mtu, rateBits, plugged }, at) => {
-          return [name, { ...linkOf(at + 3, mtu, rateBits), master: "underlay0", up: plugged }]
+        hosts.map(({ name, mtu, rateBits, plugged, bridge }, at) => {
+          return [name, { ...linkOf(at + 3, mtu, rateBits), master: bridge, up: plugged }]
         }),
       ),
     },
     hosts: new Map(
-      hosts.map(({ name, mtu, rateBits, address, loopback, gateway }) => [
+      hosts.map(({ name, mtu, rateBits, addresses, loopback, gateway }) => [
         name,
         {
           loUp: true,
           link: linkOf(2, mtu, rateBits),
-          addresses: [address],
+          addresses,
           loopback: ["127.0.0.1/8", ...(loopback === null ? [] : [loopback])],
           gateway,
         },

@@ -5,29 +5,44 @@
 import { SWITCH_NAMESPACE } from "../paths.ts"
 import {
   type DesiredUnderlay,
+  FORWARDING_SYSCTL,
   HOST_LINK,
   HOST_LINK_INDEX,
+  LAN_LINK_INDEX,
   SWITCH_BRIDGE,
   SWITCH_BRIDGE_INDEX,
   tokenBucketOf,
   type UnderlayHost,
 } from "./desired.ts"
 import { unreachable } from "../../base/assert.ts"
+import { type Table, wantedComments } from "../../kernel/firewall/nft-table.ts"
+import { tableCommands } from "../sites/router-table.ts"
+import { LAN_LINK, ROUTER_PORT_PREFIX, SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 
-// Steps that change an underlay. Each corresponds to one `ip` or `tc` command, which `--dry-run` prints with
+// Steps that change an underlay. Each corresponds to `ip`, `tc` or `nft` commands, which `--dry-run` prints with
 // namespaces named `<lab>.<host>`, as if `ip netns` had created them.
 
 /** `ns`: a host, or SWITCH_NAMESPACE. */
 export type UnderlayStep =
   | { do: "netns-add"; ns: string }
   | { do: "lo-up"; ns: string }
-  | { do: "bridge-add"; ns: string }
-  | { do: "cable-add"; ns: string; host: string; index: number; mtu: number }
+  | { do: "bridge-add"; ns: string; name: string; index: number }
+  | ({ do: "cable-add"; ns: string; index: number; mtu: number } & CableEnds)
   | { do: "link-set"; ns: string; name: string; mtu?: number; master?: string; up?: boolean }
   | { do: "addr-add" | "addr-del"; ns: string; name: string; address: string }
   | { do: "route-replace"; ns: string; name: string; via: string }
   | { do: "rate-set"; ns: string; name: string; rateBits: number; mtu: number }
   | { do: "rate-del"; ns: string; name: string }
+  | { do: "forwarding-on" | "connections-flush" | "neighbours-flush"; ns: string }
+  | { do: "table-replace"; ns: string; table: Table }
+
+/** `port` is the end on the switch, `device` the one on the host. */
+interface CableEnds {
+  port: string
+  host: string
+  device: string
+  deviceIndex: number
+}
 
 export function renderStep(lab: string, step: UnderlayStep): string[] {
   const ns = `${lab}.${step.ns}`
@@ -38,10 +53,10 @@ export function renderStep(lab: string, step: UnderlayStep): string[] {
     case "lo-up":
       return [`${ip} link set lo up`]
     case "bridge-add":
-      return [`${ip} link add ${SWITCH_BRIDGE} index ${SWITCH_BRIDGE_INDEX} up type bridge mcast_snooping 0`]
+      return [`${ip} link add ${step.name} index ${step.index} up type bridge mcast_snooping 0`]
     case "cable-add": {
-      const peer = `peer ${HOST_LINK} index ${HOST_LINK_INDEX} mtu ${step.mtu} netns ${lab}.${step.host}`
-      return [`${ip} link add ${step.host} index ${step.index} mtu ${step.mtu} type veth ${peer}`]
+      const peer = `peer ${step.device} index ${step.deviceIndex} mtu ${step.mtu} netns ${lab}.${step.host}`
+      return [`${ip} link add ${step.port} index ${step.index} mtu ${step.mtu} type veth ${peer}`]
     }
     case "link-set": {
       const mtu = step.mtu === undefined ? "" : ` mtu ${step.mtu}`
@@ -62,6 +77,14 @@ export function renderStep(lab: string, step: UnderlayStep): string[] {
     }
     case "rate-del":
       return [`tc -n ${ns} qdisc del dev ${step.name} root`]
+    case "neighbours-flush":
+      return [`${ip} neigh flush all`]
+    case "forwarding-on":
+      return [`ip netns exec ${ns} sysctl -w ${FORWARDING_SYSCTL}=1`]
+    case "connections-flush":
+      return [`ip netns exec ${ns} conntrack -F`]
+    case "table-replace":
+      return tableCommands(step.table).map((words) => `ip netns exec ${ns} nft ${words}`)
     default:
       return unreachable(step)
   }
@@ -76,16 +99,21 @@ export interface ObservedLink {
   rateBytes: number | null
 }
 
-/** The network namespace of a host. */
-export interface ObservedHost {
-  loUp: boolean
-  /** The host's end of its cable. */
+/** A host's end of a cable. */
+interface ObservedEnd {
   link: ObservedLink | null
   /** IPv4 addresses of `link`, with prefix length. */
   addresses: string[]
+}
+
+/** The network namespace of a host. */
+export interface ObservedHost extends ObservedEnd {
+  loUp: boolean
   /** IPv4 addresses of `lo`, with prefix length. */
   loopback: string[]
   gateway: string | null
+  /** Only for a host with LAN_LINK. `rules` are the `ruleComments` of its table. */
+  router?: ObservedEnd & { isForwarding: boolean; rules: string[] }
 }
 
 export interface ObservedUnderlay {
@@ -101,50 +129,83 @@ export function planUnderlay(wanted: DesiredUnderlay, observed: ObservedUnderlay
   if (observed.switch === null) steps.push({ do: "netns-add", ns: SWITCH_NAMESPACE })
   if (!observed.switch?.loUp) steps.push({ do: "lo-up", ns: SWITCH_NAMESPACE })
   if (observed.switch === null || observed.switch.bridgeUp === null)
-    steps.push({ do: "bridge-add", ns: SWITCH_NAMESPACE })
+    steps.push({ do: "bridge-add", ns: SWITCH_NAMESPACE, name: SWITCH_BRIDGE, index: SWITCH_BRIDGE_INDEX })
   else if (!observed.switch.bridgeUp)
     steps.push({ do: "link-set", ns: SWITCH_NAMESPACE, name: SWITCH_BRIDGE, up: true })
   const ports = observed.switch?.ports ?? new Map<string, ObservedLink>()
-  const indexes = new Set([...ports.values()].map((port) => port.index))
-  for (const host of wanted.hosts) {
-    const own = observed.hosts.get(host.name) ?? null
-    steps.push(...planHost(host, own, ports.get(host.name) ?? null, indexes))
+  const state = { ports, indexes: new Set([...ports.values()].map((port) => port.index)) }
+  for (const { name: site } of wanted.hosts.filter(({ router }) => router)) {
+    const [ns, name] = [SWITCH_NAMESPACE, SITE_BRIDGE_PREFIX + site]
+    if (!ports.has(name)) steps.push({ do: "bridge-add", ns, name, index: freeIndex(state.indexes) })
+    else if (!ports.get(name)!.up) steps.push({ do: "link-set", ns, name, up: true })
   }
-  return steps
+  for (const host of wanted.hosts) steps.push(...planHost(host, observed.hosts.get(host.name), state))
+  // An address may have another owner now, and a host that has moved has other neighbours at the same addresses.
+  const hasMoved = steps.some((step) => step.do === "addr-add" || (step.do === "link-set" && step.master))
+  if (!hasMoved || !wanted.hosts.some(({ router }) => router)) return steps
+  const running = wanted.hosts.filter(({ name }) => observed.hosts.has(name))
+  return [...steps, ...running.map(({ name }): UnderlayStep => ({ do: "neighbours-flush", ns: name }))]
+}
+
+/** The links of the switch by name, and the indexes that they and the planned ones have. */
+interface Switch {
+  ports: ReadonlyMap<string, ObservedLink>
+  indexes: Set<number>
+}
+
+function planHost(host: UnderlayHost, own: ObservedHost | undefined, state: Switch): UnderlayStep[] {
+  const { name, loopback, gateway } = host
+  const steps: UnderlayStep[] = []
+  if (!own) steps.push({ do: "netns-add", ns: name })
+  if (!own?.loUp) steps.push({ do: "lo-up", ns: name })
+  const cable = planCable(host, { port: name, host: name, device: HOST_LINK, deviceIndex: HOST_LINK_INDEX }, own, state)
+  steps.push(...cable)
+  const onLoopback = (own?.loopback ?? []).filter((address) => !address.startsWith("127."))
+  if (loopback !== null) steps.push(...planAddresses(name, "lo", [loopback], onLoopback))
+  // The kernel deletes the route with the address that leads to its gateway.
+  const losesRoute = cable.some((step) => step.do === "cable-add" || step.do === "addr-del")
+  if (gateway !== null && (losesRoute || own?.gateway !== gateway))
+    steps.push({ do: "route-replace", ns: name, name: HOST_LINK, via: gateway })
+  return [...steps, ...planRouter(host, own?.router, state)]
+}
+
+/** The rules are first: no packet is forwarded without them. */
+function planRouter(host: UnderlayHost, own: ObservedHost["router"], state: Switch): UnderlayStep[] {
+  const { name: ns, router } = host
+  if (!router) return []
+  const steps: UnderlayStep[] = []
+  if (!Bun.deepEquals(own?.rules, wantedComments(router.table))) {
+    steps.push({ do: "table-replace", ns, table: router.table })
+    // Tracked connections would keep their translation, and their replies would pass.
+    if (own) steps.push({ do: "connections-flush", ns })
+  }
+  if (!own?.isForwarding) steps.push({ do: "forwarding-on", ns })
+  const ends = { port: ROUTER_PORT_PREFIX + ns, host: ns, device: LAN_LINK, deviceIndex: LAN_LINK_INDEX }
+  const lan = { ...host, bridge: SITE_BRIDGE_PREFIX + ns, addresses: [router.address] }
+  return [...steps, ...planCable(lan, ends, own, state)]
 }
 
 /** A cable is created again if one of its ends is missing. */
-function planHost(
-  host: UnderlayHost,
-  own: ObservedHost | null,
-  port: ObservedLink | null,
-  indexes: Set<number>,
-): UnderlayStep[] {
-  const { name, mtu } = host
-  const steps: UnderlayStep[] = []
-  if (own === null) steps.push({ do: "netns-add", ns: name })
-  if (!own?.loUp) steps.push({ do: "lo-up", ns: name })
+function planCable(host: UnderlayHost, ends: CableEnds, own: ObservedEnd | undefined, state: Switch): UnderlayStep[] {
+  const { name, mtu, addresses } = host
+  const port = state.ports.get(ends.port)
   const link = own?.link && port ? own.link : null
-  if (link === null) steps.push({ do: "cable-add", ns: SWITCH_NAMESPACE, host: name, index: freeIndex(indexes), mtu })
+  const steps: UnderlayStep[] = []
+  if (link === null)
+    steps.push({ do: "cable-add", ns: SWITCH_NAMESPACE, ...ends, index: freeIndex(state.indexes), mtu })
   const fresh = { up: false, mtu, master: null, rateBytes: null }
   // A cable that should be unplugged is left to `enforceFaults`.
   const near = link === null ? fresh : { ...port!, up: port!.up || !host.plugged }
-  const hostEnd = link ?? { up: false, mtu, rateBytes: null }
-  steps.push(
-    ...planLink(SWITCH_NAMESPACE, name, near, mtu, SWITCH_BRIDGE),
-    ...planLink(name, HOST_LINK, hostEnd, mtu, null),
-  )
-  steps.push(
-    ...planRate(SWITCH_NAMESPACE, name, near.rateBytes, host),
-    ...planRate(name, HOST_LINK, hostEnd.rateBytes, host),
-  )
-  const addresses = link === null ? [] : (own?.addresses ?? [])
-  if (!addresses.includes(host.address))
-    steps.push({ do: "addr-add", ns: name, name: HOST_LINK, address: host.address })
-  if (host.loopback !== null) steps.push(...planOutside(host, addresses, own?.loopback ?? []))
-  if (host.gateway !== null && (link === null || own?.gateway !== host.gateway))
-    steps.push({ do: "route-replace", ns: name, name: HOST_LINK, via: host.gateway })
-  return steps
+  const far = link ?? fresh
+  const present = link === null ? [] : own!.addresses.filter((each) => !host.keepsOthers || addresses.includes(each))
+  return [
+    ...steps,
+    ...planLink(SWITCH_NAMESPACE, ends.port, near, mtu, host.bridge),
+    ...planLink(name, ends.device, far, mtu, null),
+    ...planRate(SWITCH_NAMESPACE, ends.port, near.rateBytes, host),
+    ...planRate(name, ends.device, far.rateBytes, host),
+    ...planAddresses(name, ends.device, addresses, present),
+  ]
 }
 
 function freeIndex(indexes: Set<number>): number {
@@ -171,18 +232,14 @@ function planRate(ns: string, name: string, rateBytes: number | null, { rateBits
   return [{ do: "rate-set", ns, name, rateBits, mtu }]
 }
 
-/** Removes all other addresses of the outside host. On nodes, addresses that were added by hand stay. */
-function planOutside(
-  { name, address, loopback }: UnderlayHost,
-  addresses: string[],
-  onLoopback: string[],
-): UnderlayStep[] {
-  const steps: UnderlayStep[] = []
-  for (const other of addresses)
-    if (other !== address) steps.push({ do: "addr-del", ns: name, name: HOST_LINK, address: other })
-  for (const other of onLoopback)
-    if (other !== loopback && !other.startsWith("127."))
-      steps.push({ do: "addr-del", ns: name, name: "lo", address: other })
-  if (!onLoopback.includes(loopback!)) steps.push({ do: "addr-add", ns: name, name: "lo", address: loopback! })
-  return steps
+/** Deletions are first, and last to first: with the first address of a subnet, the kernel deletes its later ones. */
+function planAddresses(ns: string, name: string, wanted: string[], present: string[]): UnderlayStep[] {
+  const surplus = present.filter((address) => !wanted.includes(address)).toReversed()
+  const isKept = (address: string) => present.includes(address) && (surplus.length === 0 || present[0] === address)
+  return [
+    ...surplus.map((address): UnderlayStep => ({ do: "addr-del", ns, name, address })),
+    ...wanted
+      .filter((address) => !isKept(address))
+      .map((address): UnderlayStep => ({ do: "addr-add", ns, name, address })),
+  ]
 }

@@ -5,14 +5,17 @@ import { BRIDGE_NAME, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.
 import type { Egress, EndpointView } from "../../model/endpoint.ts"
 import { endpointName } from "../../model/names.ts"
 import type { NetworkView } from "../../model/network.ts"
-import type { StatusView } from "../../model/node.ts"
+import type { PathView, StatusView } from "../../model/node.ts"
 import { type ObservedWorkload, observeWorkloads } from "../cluster/startup-state.ts"
 import { clientOf, pathInsideHost } from "../host/daemon.ts"
 import { hasFirewall, type Inside, readInside } from "../host/inside.ts"
 import type { LabPaths } from "../paths.ts"
-import { areConnected, type LabWorkload, hostsWithLeader, type Topology } from "../topology.ts"
+import { areConnected, type LabHost, type LabWorkload, hostsWithLeader, type Topology } from "../topology.ts"
 import { bareIp, parseIp, subnetContains, subnetOfInterface } from "../../model/addresses/ip.ts"
 import type { Route } from "../../netlink/index.ts"
+import { mayLeave, siteOf } from "../sites/reach.ts"
+import { onePort } from "../sites/site.ts"
+import { ECHO_PORT } from "./test-listeners.ts"
 
 export interface VerifiedWorkload {
   name: string
@@ -40,8 +43,14 @@ export interface VerifiedHost {
   name: string
   /** The host's own network namespace. */
   netns: string
-  /** The underlay address, without prefix length. */
+  /** Its address on the underlay or in its site, without prefix length. */
   vtep: string
+  /** Its entry in the topology. */
+  wanted: LabHost
+  /** The namespace of its gateway: the router of its site, or the outside host. */
+  gatewayNetns: string
+  /** It runs without `--no-fallback`. */
+  mayFallBack: boolean
   client: Client
   status: StatusView
   /** As this node's API lists them; `local` is the node's own part. */
@@ -123,7 +132,8 @@ async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedH
   const first = topology.hosts.find((host) => informed.has(host.name))
   const common = first && (await listClusterObjects(clientOf(paths, first.name)))
   return Promise.all(
-    topology.hosts.map(async ({ name, address }) => {
+    topology.hosts.map(async (wanted) => {
+      const { name, address, site = topology.outside.name } = wanted
       const client = clientOf(paths, name)
       const isCutOff = common !== undefined && !informed.has(name)
       const [status, clusterObjects] = await Promise.all([
@@ -135,6 +145,9 @@ async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedH
         name,
         netns: paths.namespaceFile(name, "net"),
         vtep: bareIp(address),
+        wanted,
+        gatewayNetns: paths.namespaceFile(site, "net"),
+        mayFallBack: topology.sites !== undefined,
         client,
         status,
         ...clusterObjects,
@@ -167,9 +180,20 @@ export function networkPeers(context: VerifyContext, from: VerifiedWorkload): Ve
   })
 }
 
-/** The address at which the host sends and receives the network's VXLAN. */
-export function vtepOn({ secure }: NetworkView, { vtep, status }: VerifiedHost): string {
-  if (!secure) return vtep
+export function pathTo({ paths }: StatusView, node: string): PathView | undefined {
+  return paths?.find((path) => path.node === node)
+}
+
+/** Frames between sites must use the tunnel. Within one, and on the underlay, the sender decides. */
+export function isTunnelled({ secure }: Pick<NetworkView, "secure">, from: VerifiedHost, to: VerifiedHost): boolean {
+  if (secure || from.wanted.site !== to.wanted.site || from.status.node.nat || to.status.node.nat) return true
+  return from.mayFallBack && (pathTo(from.status, to.name)?.kind ?? "vxlan") !== "vxlan"
+}
+
+/** The address to which `from` sends the network's VXLAN for `to`; with the same host twice, its source address. */
+export function vtepOn(network: NetworkView, from: VerifiedHost, to: VerifiedHost): string {
+  const { vtep, status } = to
+  if (!isTunnelled(network, from, to)) return vtep
   if (status.tunnel) return status.tunnel.address
   throw incomplete(`node ${status.node.name} has no tunnel`)
 }
@@ -192,12 +216,13 @@ export function withPlainWorkloads(context: VerifyContext): VerifyContext {
   return { ...context, workloads: context.workloads.filter((each) => isPlain(each) && isOpen(each)) }
 }
 
-/** Restricts it further to workloads whose route to the outside host is the egress interface, and is not cut. */
+/** Restricts it further to workloads whose route to the outside host is the egress interface, and is not cut or blocked. */
 export function withEgressWorkloads(context: VerifyContext): VerifyContext {
   const { topology, outside } = context
   const goesOut = (workload: VerifiedWorkload) =>
     workload.egress !== null &&
     !isRouted(workload, outside.address) &&
+    mayLeave(siteOf(topology, workload.host.name), onePort("udp", ECHO_PORT)) &&
     areConnected(topology, workload.host.name, outside.name)
   return { ...context, workloads: withPlainWorkloads(context).workloads.filter(goesOut) }
 }

@@ -12,12 +12,13 @@ import { disturbsProbes, faultChecks, waitForCluster, withSuspects } from "./che
 import { egressChecks } from "./checks/egress.ts"
 import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
+import { loadSettledContext, pathChecks } from "./checks/paths.ts"
 import { recordChecks } from "./checks/store.ts"
 import { wireChecks } from "./checks/wire.ts"
 import { workloadChecks } from "./checks/workloads.ts"
 import { startResponder } from "./test-listeners.ts"
 import { checkExpectations } from "./checks/expectations.ts"
-import { loadVerifyContext, type VerifyContext } from "./context.ts"
+import type { VerifyContext } from "./context.ts"
 
 /**
  * `lab` may be undefined if only one lab is up. Errors: lab_not_found, lab_ambiguous, lab_busy (conflict), lab_inside.
@@ -42,12 +43,12 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
     progress.step("reading the state of the nodes")
     const topology = topologyOf(paths)
     await waitForCluster(paths, topology)
-    const context = await loadVerifyContext(paths, topology)
+    const context = await loadSettledContext(paths, topology)
     using _hosts = await openResponders(context, [...context.hosts, context.outside])
     using responders = new DisposableStack()
     responders.use(await openResponders(context, context.workloads))
     // First and alone, so that the recording has no traffic of other checks.
-    const wire = await run("reachability and VXLAN", () => runChecks(wireChecks(context)))
+    const wire = await run("reachability and VXLAN", () => runChecks([...pathChecks(context), ...wireChecks(context)]))
     const kernel = await run("isolation, kernel state and egress", () =>
       runChecks([isolationChecks, workloadChecks, kernelChecks, egressChecks].flatMap((checks) => checks(context))),
     )

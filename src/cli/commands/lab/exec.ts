@@ -12,7 +12,11 @@ export const labExec = defineCommand({
     { what: "Show the VXLAN packets between the hosts", line: "ovl lab exec swarm-01 tcpdump -ni eth0 udp port 4789" },
   ],
   arguments: {
-    host: { name: "HOST", description: "A node of the lab, or its host outside the cluster", format: "host" },
+    host: {
+      name: "HOST",
+      description: "A node of the lab, a site for its router, or the outside host",
+      format: "host",
+    },
     command: { name: "CMD", description: "The command and its arguments", takes: "command", bytes: true },
   },
   options: LAB_OPTIONS,

@@ -29,14 +29,19 @@ export const labLs = defineCommand({
 export function labTable(labs: readonly Pick<LabView, "name" | "hosts">[]): string {
   const rows = labs.flatMap((lab) => {
     // A lab whose `up` was interrupted early has no hosts yet.
-    const hosts = lab.hosts.length > 0 ? lab.hosts : [{ name: "-", daemon: null }]
+    const hosts: LabView["hosts"] = lab.hosts.length > 0 ? lab.hosts : [{ name: "-", daemon: null }]
     return hosts.map((host) => ({ lab: lab.name, ...host }))
   })
+  const site: Column<(typeof rows)[number]> = {
+    title: "SITE",
+    text: (row) => (row.site === row.name ? `${row.site} (router)` : (row.site ?? "-")),
+  }
   return table(
     [
       { title: "LAB", text: (row) => row.lab },
       { title: "HOST", text: (row) => row.name },
       { title: "DAEMON", text: (row) => (row.daemon === null ? "-" : String(row.daemon)) },
+      ...(rows.some((row) => row.site) ? [site] : []),
     ],
     rows,
   )

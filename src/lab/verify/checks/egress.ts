@@ -11,11 +11,19 @@ import { link, NetlinkSocket } from "../../../netlink/index.ts"
 import { areConnected } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
-import { udpFrame } from "../frames.ts"
+import { udpFrame, type UdpFrameSpec } from "../frames.ts"
 import { askByUdp, ECHO_PORT, sendDatagrams } from "../test-listeners.ts"
-import { withEgressWorkloads, type VerifyContext, type VerifiedWorkload, networkPeers } from "../context.ts"
+import {
+  withEgressWorkloads,
+  type VerifyContext,
+  type VerifiedHost,
+  type VerifiedWorkload,
+  networkPeers,
+} from "../context.ts"
 import { newMarkers, type Capture, CaptureSet } from "../capture.ts"
 import { bareIp } from "../../../model/addresses/ip.ts"
+import { outerAddress } from "../../sites/reach.ts"
+import { LAN_LINK } from "../../sites/site.ts"
 
 /** Range for the destination ports of unsolicited datagrams: nothing listens there. */
 const FIRST_UNUSED_PORT = 40_000
@@ -67,7 +75,11 @@ async function checkSourceNat(context: VerifyContext, findings: Findings): Promi
     context.workloads.map(async (from) => {
       const answer = await askByUdp(from.netns, address, marker(from.name), REPLY_TIMEOUT_MS)
       const fact = answer ? `${from.name}: ${answer.name} saw ${answer.seen}` : `${from.name}: no reply from ${address}`
-      findings.expect(answer?.name === name && answer.seen === from.host.vtep, fact, fact)
+      findings.expect(
+        answer?.name === name && answer.seen === outerAddress(context.topology, from.host.wanted),
+        fact,
+        fact,
+      )
     }),
   )
 }
@@ -115,7 +127,7 @@ async function checkBridgeIsolation(context: VerifyContext, findings: Findings):
   }
 }
 
-/** The outside host sends to a node's MAC and a container's address, as if it had a route to it. */
+/** A node's gateway sends to its MAC and a container's address, as if it had a route to it. */
 async function checkOutsideBlocked(context: VerifyContext, findings: Findings): Promise<void> {
   using captures = new CaptureSet()
   const endpoints = egressEndpoints(context, captures)
@@ -123,8 +135,6 @@ async function checkOutsideBlocked(context: VerifyContext, findings: Findings): 
     context.workloads.map((each) => [each, captures.open(each.netns, each.endpoint.ifname)] as const),
   )
   const underlayCaptures = new Map(context.hosts.map((host) => [host, captures.open(host.netns, HOST_LINK)] as const))
-  const outside = captures.open(context.outside.netns, HOST_LINK)
-  const sourceMac = macOf(context.outside.netns, HOST_LINK)
   // A new port each time: after one leak, connection tracking would accept the same flow for a while.
   const port = FIRST_UNUSED_PORT + Math.floor(Math.random() * UNUSED_PORTS)
   const marker = newMarkers("in")
@@ -133,8 +143,7 @@ async function checkOutsideBlocked(context: VerifyContext, findings: Findings): 
     { workload, ip: workload.ip, capture: inner.get(workload)!, text: marker(`${workload.name}/overlay`) },
   ])
   for (const { workload, ip, text } of sent) {
-    const mac = macOf(workload.host.netns, HOST_LINK)
-    outside.send(udpFrame({ mac, sourceMac, source: context.outside.address, destination: ip, port, text }))
+    sendFromGateway(workload.host, captures, { source: context.outside.address, destination: ip, port, text })
   }
   // Controls: a datagram from a workload of the same network, and a reply from the outside.
   const controls = endpoints.flatMap(({ workload, capture }) => [
@@ -165,7 +174,13 @@ async function checkOutsideBlocked(context: VerifyContext, findings: Findings): 
     if (!capture.received(text)) findings.fail(`the control datagram to ${workload.name} did not arrive`)
 }
 
-/** A node does not answer its own workloads. It answers those of other nodes, which come from the node's address. */
+function sendFromGateway(host: VerifiedHost, captures: CaptureSet, packet: Omit<UdpFrameSpec, "mac" | "sourceMac">) {
+  const device = host.wanted.site === undefined ? HOST_LINK : LAN_LINK
+  const [mac, sourceMac] = [macOf(host.netns, HOST_LINK), macOf(host.gatewayNetns, device)]
+  captures.open(host.gatewayNetns, device).send(udpFrame({ ...packet, mac, sourceMac }))
+}
+
+/** A node does not answer its own workloads. It answers those of other nodes of its subnet, which come from the node's address. */
 async function checkNodeBlocked(context: VerifyContext, findings: Findings): Promise<void> {
   const marker = newMarkers("node")
   const requests = context.workloads.flatMap((from) => {
@@ -173,7 +188,10 @@ async function checkNodeBlocked(context: VerifyContext, findings: Findings): Pro
     if (!egress) return []
     const own = [from.host.vtep, egress.gateway].map((address) => ({ from, address, expected: null }))
     const others = context.hosts.filter(
-      (host) => host !== from.host && areConnected(context.topology, host.name, from.host.name),
+      (host) =>
+        host !== from.host &&
+        host.wanted.site === from.host.wanted.site &&
+        areConnected(context.topology, host.name, from.host.name),
     )
     return [...own, ...others.map((host) => ({ from, address: host.vtep, expected: host.name }))]
   })

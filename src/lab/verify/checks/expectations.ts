@@ -14,6 +14,7 @@ import {
   CONVERGENCE_MS,
   DAD_MS,
   PARALLEL_REQUESTS_MAX,
+  PATH_SEARCH_MS,
   PROGRAM_START_MS,
   REPLY_TIMEOUT_MS,
   REROUTE_MS,
@@ -29,6 +30,7 @@ import { groupMac, udpFrame } from "../frames.ts"
 import { ping } from "../ping.ts"
 import { askByUdp, ECHO_PORT, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
 import { askDespiteFaults } from "./faults.ts"
+import { checkPathKind } from "./paths.ts"
 import {
   listenersFor,
   membersOf,
@@ -55,13 +57,17 @@ export async function checkExpectations(context: VerifyContext): Promise<LabChec
   const { expect, workloads } = context.topology
   const convergedAt = convergenceTime(context)
   const programsStartedAt = Date.now() + (workloads.some(runsPrograms) ? PROGRAM_START_MS : 0)
-  const until = convergedAt === null ? programsStartedAt : Math.max(convergedAt, Date.now() + REROUTE_MS)
+  const routedAt = convergedAt === null ? programsStartedAt : Math.max(convergedAt, Date.now() + REROUTE_MS)
+  const pathsFoundAt = Date.now() + (context.topology.sites ? PATH_SEARCH_MS : 0)
+  const until = (each: Expectation) => Math.max(routedAt, each.kind === "reach" && each.by ? pathsFoundAt : 0)
   const positive = expect.filter((each) => each.kind === "all" || each.holds)
   // Only for these does a positive expectation show that they have routes. Silence of others proves nothing yet.
   const routed = positive.flatMap((each) => (each.kind === "reach" ? [each.from, each.to] : []))
   const isUnproven = (each: Expectation) => each.kind === "reach" && !routed.includes(each.from)
   const isOpen = (each: Expectation, { ok }: LabCheck) =>
-    positive.includes(each) ? !ok && Date.now() < until : ok && isUnproven(each) && Date.now() < (convergedAt ?? 0)
+    positive.includes(each)
+      ? !ok && Date.now() < until(each)
+      : ok && isUnproven(each) && Date.now() < (convergedAt ?? 0)
   const results = new Map<Expectation, LabCheck>()
   const settle = async (some: readonly Expectation[]) => {
     while (some.length > 0) {
@@ -125,6 +131,8 @@ async function checkReach(context: Round, expectation: ReachExpectation, finding
   const reached = attempts.find(({ isReached }) => isReached)
   const fact = `${expectation.from} to ${(reached ? [reached] : attempts).map(({ text }) => text).join(", to ")}`
   findings.expect((reached !== undefined) === holds, fact, fact)
+  const hostOf = (name: string) => participant(context, name).workload!.host
+  if (expectation.by) await checkPathKind(hostOf(expectation.from), hostOf(to), expectation.by, findings)
 }
 
 async function attempt(

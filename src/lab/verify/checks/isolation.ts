@@ -18,6 +18,7 @@ import {
 } from "../context.ts"
 import { newMarkers, type Capture, CaptureSet } from "../capture.ts"
 import { areConnected } from "../../topology.ts"
+import { addressFrom } from "../../sites/reach.ts"
 
 type Marker = (name: string) => string
 type CaptureByWorkload = Map<VerifiedWorkload, Capture>
@@ -128,7 +129,9 @@ async function checkForgedVxlan(context: VerifyContext, findings: Findings): Pro
     const source = networkPeers(context, to)[0] ?? to
     const addresses = { sourceMac: source.mac, source: source.ip, mac: to.mac, destination: to.ip }
     const inner = udpFrame({ ...addresses, port: ECHO_PORT, text: marker(`${by}>${to.name}`) })
-    const address = context.hosts.some(({ name }) => name === by) ? vtepOn(to.network, to.host) : to.host.vtep
+    const member = context.hosts.find(({ name }) => name === by)
+    const origin = context.workloads.find(({ name }) => name === by)?.host.name ?? by
+    const address = member ? vtepOn(to.network, member, to.host) : addressFrom(context.topology, origin, to.host.wanted)
     return { address, port: vxlanPortOf(to.network), data: vxlanPayload(to.network.vni, inner) }
   }
   const forgers = [
@@ -167,6 +170,9 @@ async function checkForgedVxlan(context: VerifyContext, findings: Findings): Pro
   }
 }
 
+/** With sites, only nodes that share a network have a path. */
 function connectedRemoteWorkloads({ workloads, topology }: VerifyContext, host: VerifiedHost): VerifiedWorkload[] {
-  return workloads.filter((to) => to.host !== host && areConnected(topology, to.host.name, host.name))
+  const hasPath = ({ network }: VerifiedWorkload) =>
+    !topology.sites || workloads.some((own) => own.host === host && own.network.id === network.id)
+  return workloads.filter((to) => to.host !== host && hasPath(to) && areConnected(topology, to.host.name, host.name))
 }

@@ -39,7 +39,8 @@ function rows({ hosts }: VerifyContext, host: VerifiedHost, name: string, findin
   devices(socket, host, network, local.length, findings)
   const vxlan = link.indexOf(socket, VXLAN_NAME)
   if (vxlan === null) return
-  const vteps = new Map(network.secure ? hosts.map((each) => [each.name, vtepOn(network, each)]) : [])
+  const members = hosts.filter((each) => endpoints.some(({ node }) => node === each.name))
+  const vteps = new Map(members.map((each) => [each.name, vtepOn(network, host, each)]))
   const remote = endpoints
     .filter((each) => each.node !== host.name)
     .map((each) => ({ ...each, vtep: vteps.get(each.node) ?? each.vtep }))
@@ -90,7 +91,7 @@ function devices(
         vxlan.proxy ? "proxy" : "noproxy",
       ].join(" ")
     : "missing"
-  const expected = `id ${network.vni} local ${vtepOn(network, host)} dstport ${vxlanPortOf(network)} nolearning ${network.multicast ? "noproxy" : "proxy"}`
+  const expected = `id ${network.vni} local ${vtepOn(network, host, host)} dstport ${vxlanPortOf(network)} nolearning ${network.multicast ? "noproxy" : "proxy"}`
   findings.expect(text === expected, `${VXLAN_NAME} ${text}`, `${VXLAN_NAME} is ${text}, not ${expected}`)
   const ports = links.filter((each) => each.name.startsWith("veth") && each.master === bridge?.index)
   findings.expect(

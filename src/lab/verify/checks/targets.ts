@@ -6,6 +6,9 @@ import { parsePortMapping } from "../../../model/port-mapping.ts"
 import type { Expectation, ReachExpectation } from "../../expectation.ts"
 import type { VerifiedWorkload, VerifyContext } from "../context.ts"
 import { ECHO_PORT, type TestListener } from "../test-listeners.ts"
+import type { Topology } from "../../topology.ts"
+import { addressFrom, isForwardedTo, outerAddress, siteOf } from "../../sites/reach.ts"
+import { onePort, type Traffic } from "../../sites/site.ts"
 
 /** A workload, node or outside host that takes part in an expectation. */
 export interface Participant {
@@ -18,7 +21,7 @@ export interface Target {
   address: string
   /** One of them must answer. Several networks may have the address; empty if nothing in the lab has it. */
   owners: Participant[]
-  /** On a network of the source, the address is another workload's. */
+  /** On a network of the source, the address is another workload's; or a router does not forward the port to the node. */
   isShadowed?: boolean
   /** Besides the workload that the expectation names, another one or a host has the address. */
   isAmbiguous?: boolean
@@ -36,14 +39,20 @@ export function participant({ workloads, hosts, outside }: VerifyContext, name: 
  * The most likely address first. Empty for a workload without an address. `reaches` tests IPv4 only if both workloads
  * have it, so that IPv6 does not hide its faults.
  */
-export function targetsOf(context: VerifyContext, { from, to, holds }: ReachExpectation): Target[] {
-  const { hosts, outside } = context
+export function targetsOf(context: VerifyContext, { from, to, holds, port }: ReachExpectation): Target[] {
+  const { topology, outside } = context
   const source = participant(context, from).workload
+  const origin = source?.wanted.host ?? from
+  const nodesAt = (address: string) =>
+    nodesBehind(topology, origin, address, onePort(port?.protocol ?? "udp", port?.number ?? ECHO_PORT))
   const address = canonicalIp(to)
-  if (address !== null) return [{ address, owners: ownersOf(context, address, source) }]
+  if (address !== null) return [{ address, owners: ownersOf(context, address, source, nodesAt(address)) }]
   const owner = participant(context, to)
-  if (!owner.workload)
-    return [{ address: hosts.find(({ name }) => name === to)?.vtep ?? outside.address, owners: [owner] }]
+  if (!owner.workload) {
+    const node = topology.hosts.find(({ name }) => name === to)
+    const at = node ? addressFrom(topology, origin, node) : outside.address
+    return [{ address: at, owners: [owner], isShadowed: node && !nodesAt(at).includes(to) }]
+  }
   const shared = owner.workload.wanted.networks.filter((network) => source?.wanted.networks.includes(network))
   const addresses = [
     ...shared.flatMap((network) => addressesOn(owner.workload!, network)),
@@ -52,10 +61,19 @@ export function targetsOf(context: VerifyContext, { from, to, holds }: ReachExpe
   const isIpv4 = (each: string) => familyOf(each) === 4
   const isIpv4Only = holds && addresses.some(isIpv4) && (!source || addressesIn(source).some(isIpv4))
   return [...new Set(isIpv4Only ? addresses.filter(isIpv4) : addresses)].map((each) => {
-    const names = ownersOf(context, each, source).map(({ name }) => name)
+    const names = ownersOf(context, each, source, nodesAt(each)).map(({ name }) => name)
     const [isShadowed, isAmbiguous] = [!names.includes(to), names.some((name) => name !== to)]
     return { address: each, owners: [owner], isShadowed, isAmbiguous }
   })
+}
+
+/** The nodes that receive `traffic` from the host `origin` to this address; else all whose private address it is. */
+function nodesBehind(topology: Topology, origin: string, address: string, traffic: Traffic): string[] {
+  const site = siteOf(topology, origin)?.name
+  const owners = topology.hosts.filter((host) => bareIp(host.address) === address)
+  const near = owners.filter((host) => host.site === site)
+  const far = topology.hosts.filter((host) => outerAddress(topology, host) === address && isForwardedTo(host, traffic))
+  return ([near, far].find((some) => some.length > 0) ?? owners).map(({ name }) => name)
 }
 
 /** Those that the workload has now, on any interface but the egress one, which no other workload may reach. */
@@ -72,7 +90,12 @@ function addressesOn({ endpoints, inside }: VerifiedWorkload, network: string): 
 }
 
 /** The workload that has the address on a network of `source`, else all hosts and workloads that have it. */
-function ownersOf(context: VerifyContext, address: string, source: VerifiedWorkload | null): Participant[] {
+function ownersOf(
+  context: VerifyContext,
+  address: string,
+  source: VerifiedWorkload | null,
+  nodes: string[],
+): Participant[] {
   const { hosts, outside, workloads, topology } = context
   const neighbour = workloads.find((each) =>
     source?.wanted.networks.some((network) => addressesOn(each, network).includes(address)),
@@ -83,7 +106,7 @@ function ownersOf(context: VerifyContext, address: string, source: VerifiedWorkl
     endpoints.flatMap(({ endpoint }) => addressesOf(endpoint).map(bareIp))
   return [
     ...([outside.address, bareIp(topology.outside.underlay)].includes(address) ? [outside] : []),
-    ...hosts.filter(({ vtep }) => vtep === address),
+    ...hosts.filter(({ name }) => nodes.includes(name)),
     ...workloads.filter((each) => [...addressesIn(each), ...given(each)].includes(address)),
   ].map(({ name }) => participant(context, name))
 }

@@ -12,6 +12,7 @@ import type { Check, Findings } from "../check.ts"
 import { type ArpMessage, isGroupMac, parseArp, parseFrame, parseVxlan, type VxlanFrame } from "../frames.ts"
 import { type Answer, askByUdp } from "../test-listeners.ts"
 import {
+  isTunnelled,
   withPlainWorkloads,
   type VerifyContext,
   type VerifiedHost,
@@ -34,6 +35,8 @@ interface Exchange {
   /** Small packets pass, but those of the network's MTU do not. */
   losesFullSize?: boolean
 }
+
+type Pair = Pick<Exchange, "from" | "to">
 
 interface UnderlayRecording {
   host: VerifiedHost
@@ -74,9 +77,13 @@ export function wireChecks(fullContext: VerifyContext): Check[] {
       name: "the same address is another workload in each network",
       run: fromRecording(checkSharedAddresses),
     })
-  if (crossing.some(({ from }) => from.network.secure))
-    checks.push({ name: "secure networks are encrypted on the underlay", run: fromRecording(checkEncryption) })
-  if (crossing.every(({ from }) => from.network.secure)) return checks
+  const encrypted = (name: string, isMeant: (pair: Pair) => boolean) => {
+    const run = fromRecording((record, findings) => checkEncryption(record, isMeant, findings))
+    if (crossing.some(isMeant)) checks.push({ name, run })
+  }
+  encrypted("secure networks are encrypted on the underlay", ({ from }) => from.network.secure)
+  encrypted("no plain frame of a tunnelled pair leaves a node", (pair) => !pair.from.network.secure && !isPlain(pair))
+  if (!crossing.some(isPlain)) return checks
   return [
     ...checks,
     {
@@ -96,9 +103,13 @@ function leftOut({ workloads }: VerifyContext, checked: VerifyContext, network: 
   return others.length === 0 ? "" : ` (not checked: ${others.map(({ name }) => name).join(", ")})`
 }
 
+function isPlain({ from, to }: Pair): boolean {
+  return !isTunnelled(from.network, from.host, to.host)
+}
+
 /** Whether the exchange passes this host's underlay interface as VXLAN. */
-function crossesUnderlayOf({ from, to }: Pick<Exchange, "from" | "to">, host: VerifiedHost): boolean {
-  return !from.network.secure && from.host !== to.host && (from.host === host || to.host === host)
+function crossesUnderlayOf({ from, to }: Pair, host: VerifiedHost): boolean {
+  return isPlain({ from, to }) && from.host !== to.host && (from.host === host || to.host === host)
 }
 
 async function record(context: VerifyContext): Promise<Recording> {
@@ -251,10 +262,14 @@ function checkNoArp(context: VerifyContext, recording: Recording, findings: Find
   }
 }
 
-function checkEncryption({ exchanges, underlays }: Recording, findings: Findings): void {
+function checkEncryption(
+  { exchanges, underlays }: Recording,
+  isMeant: (pair: Pair) => boolean,
+  findings: Findings,
+): void {
   const frames = underlays.flatMap((underlay) => underlay.frames)
   for (const { from, to, marker, answer } of exchanges) {
-    if (!from.network.secure || from.host === to.host) continue
+    if (!isMeant({ from, to }) || from.host === to.host) continue
     const plain = frames.filter((bytes) => hasMarker(bytes, marker)).length
     const fact = `${from.name} to ${to.name}: ${answer ? "answered" : "no reply"}, readable in ${plain} of ${frames.length} frames`
     findings.expect(answer !== null && plain === 0 && frames.length > 0, fact, fact)

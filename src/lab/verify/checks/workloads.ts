@@ -22,7 +22,7 @@ import { type Inside, readInside } from "../../host/inside.ts"
 import { routeWords, runsPrograms } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
-import type { VerifiedHost, VerifiedWorkload, VerifyContext } from "../context.ts"
+import { isTunnelled, type VerifiedHost, type VerifiedWorkload, type VerifyContext } from "../context.ts"
 
 const OVERLAY_MAC_PREFIX = "02:42:"
 
@@ -164,13 +164,15 @@ function isIpv4(address: string): boolean {
 
 /**
  * The MTU of the network's specification, or the smallest underlay MTU of the hosts with workloads on the network, minus the
- * VXLAN overhead.
+ * overhead of VXLAN, and of WireGuard if a pair of them uses the tunnel.
  */
 function overlayMtu({ workloads, topology }: VerifyContext, { name, secure }: NetworkView): number {
   const requested = topology.networks.find((each) => each.name === name)?.mtu
   const members = workloads.filter(({ endpoints }) => endpoints.some(({ network }) => network.name === name))
-  const overhead = VXLAN_OVERHEAD_V4_BYTES + (secure ? WIREGUARD_OVERHEAD_BYTES[4] : 0)
-  return requested ?? Math.min(...members.map(({ host }) => underlayMtu(host))) - overhead
+  const hosts = [...new Set(members.map(({ host }) => host))]
+  const usesTunnel = hosts.some((from) => hosts.some((to) => isTunnelled({ secure }, from, to)))
+  const overhead = VXLAN_OVERHEAD_V4_BYTES + (usesTunnel ? WIREGUARD_OVERHEAD_BYTES[4] : 0)
+  return requested ?? Math.min(...hosts.map(underlayMtu)) - overhead
 }
 
 function underlayMtu(host: VerifiedHost): number {

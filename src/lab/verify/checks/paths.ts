@@ -1,0 +1,95 @@
+/** In a lab with sites: waits until the nodes have found their paths, and checks that each pair has one. */
+import type { StatusView } from "../../../model/node.ts"
+import { pairText } from "../../../model/tunnel/usage.ts"
+import { PATH_KINDS } from "../../expectation.ts"
+import { dropsAll } from "../../faults/fault.ts"
+import { PATH_SEARCH_MS, REPLY_TIMEOUT_MS } from "../../limits.ts"
+import type { LabPaths } from "../../paths.ts"
+import { areConnected, cutBy, hostsWithLeader, type LabHost, type Topology } from "../../topology.ts"
+import type { Check, Findings } from "../check.ts"
+import {
+  loadVerifyContext,
+  networkPeers,
+  pathTo,
+  type VerifiedHost,
+  type VerifyContext,
+  withPlainWorkloads,
+} from "../context.ts"
+import { ping } from "../ping.ts"
+
+const STATUS_POLL_MS = 250
+
+interface WantedPath {
+  from: string
+  to: string
+  kinds: readonly string[]
+}
+
+/** Both directions of each pair that shares a network and reaches the servers, but for those with loss or much delay. */
+function wantedPaths(topology: Topology): WantedPath[] {
+  const { sites, workloads, faults = [] } = topology
+  const hosts = sites ? hostsWithLeader(topology, faults) : []
+  const withCuts = cutBy(topology, faults.filter(dropsAll))
+  const networksOf = ({ name }: LabHost) =>
+    new Set(workloads.flatMap((each) => (each.host === name ? each.networks : [])))
+  const between = (a: LabHost, b: LabHost): WantedPath[] => {
+    const [from, to] = [a.name, b.name]
+    if (a === b || networksOf(a).isDisjointFrom(networksOf(b))) return []
+    if (!areConnected(withCuts, from, to)) return [{ from, to, kinds: ["relay", "tls"] }]
+    // A node assumes plain VXLAN until its probes have failed, but that never passes a router of a lab.
+    const kinds = PATH_KINDS.filter((kind) => kind !== "vxlan" || a.site === b.site)
+    return areConnected(topology, from, to) ? [{ from, to, kinds }] : []
+  }
+  return hosts.flatMap((a) => hosts.flatMap((b) => between(a, b)))
+}
+
+function hasPath(status: StatusView, { to, kinds }: WantedPath): boolean {
+  return kinds.includes(pathTo(status, to)?.kind ?? "none")
+}
+
+function report(status: StatusView, wanted: WantedPath, findings: Findings): void {
+  const path = pathTo(status, wanted.to)
+  const fact = `${wanted.from} to ${wanted.to}: ${path ? pairText(path) : "none"}`
+  findings.expect(hasPath(status, wanted), fact, path?.why ? `${fact} (${path.why})` : fact)
+}
+
+/** Returns after PATH_SEARCH_MS at the latest; the checks then report what is missing. Errors: those of `loadVerifyContext`. */
+export async function loadSettledContext(paths: LabPaths, topology: Topology): Promise<VerifyContext> {
+  const until = performance.now() + PATH_SEARCH_MS
+  const wanted = wantedPaths(topology)
+  let context = await loadVerifyContext(paths, topology)
+  while (wanted.length > 0 && performance.now() < until) {
+    // A node reports a path for a moment after it has broken.
+    const isPassing = await passesPings(context)
+    context = await loadVerifyContext(paths, topology)
+    const isFound = ({ name, status }: VerifiedHost) =>
+      status.kernel.inSync && wanted.every((each) => each.from !== name || hasPath(status, each))
+    if (isPassing && context.hosts.every(isFound)) break
+    await Bun.sleep(STATUS_POLL_MS)
+  }
+  return context
+}
+
+/** Between one pair of workloads for each pair of nodes. */
+async function passesPings(lab: VerifyContext): Promise<boolean> {
+  const context = withPlainWorkloads(lab)
+  const pairs = context.workloads.flatMap((from) => networkPeers(context, from).map((to) => ({ from, to })))
+  const crossing = pairs.filter(({ from, to }) => from.host.name < to.host.name)
+  const byNodes = new Map(crossing.map((pair) => [`${pair.from.host.name} ${pair.to.host.name}`, pair]))
+  const replies = byNodes.values().map(({ from, to }) => ping(from.netns, to.ip, REPLY_TIMEOUT_MS))
+  return (await Promise.all(replies)).every(Boolean)
+}
+
+export function pathChecks({ topology, hosts }: VerifyContext): Check[] {
+  const wanted = wantedPaths(topology)
+  const run = (findings: Findings) => {
+    for (const each of wanted) report(hosts.find(({ name }) => name === each.from)!.status, each, findings)
+  }
+  return wanted.length === 0 ? [] : [{ name: "nodes that share a network have a path", run }]
+}
+
+/** Checks the `by` of an expectation, as both nodes report it now. */
+export async function checkPathKind(a: VerifiedHost, b: VerifiedHost, kind: string, findings: Findings): Promise<void> {
+  report(await a.client.status(), { from: a.name, to: b.name, kinds: [kind] }, findings)
+  report(await b.client.status(), { from: b.name, to: a.name, kinds: [kind] }, findings)
+}

@@ -1,0 +1,77 @@
+/** labs/sites.yaml through further changes of its file, each verified. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { done } from "../netns/lab-commands.ts"
+import { SitesLab } from "../netns/sites-lab.ts"
+import { describeAsRoot } from "../support/needs.ts"
+
+const TIMEOUT_MS = 180_000
+
+describeAsRoot("changes of a lab with sites", () => {
+  let lab: SitesLab
+  beforeAll(async () => {
+    lab = await SitesLab.start()
+  }, TIMEOUT_MS)
+  afterAll(() => lab.machine.host.close())
+
+  /** Replaces the expectations too. No workload may be replaced. */
+  function change(title: string, expectations: string, ...replacements: [string | RegExp, string][]): void {
+    const run = async () => {
+      const { endpoints } = await lab.processes()
+      await lab.up(...replacements, [/^expect:.*/ms, `expect: [${expectations}]\n`])
+      expect(await lab.machine.failures()).toEqual([])
+      expect((await lab.processes()).endpoints).toEqual(endpoints)
+      expect(await lab.plan()).toContain("nothing to do")
+    }
+    test(title, run, TIMEOUT_MS)
+  }
+
+  change(
+    "random ports at both ends need the relay",
+    "laptop reaches desk by relay, desk reaches hub by wireguard, desk reaches outside",
+    ["allow: [tcp 443]", "nat: random-ports"],
+    ["198.51.100.20", "198.51.100.20, nat: random-ports"],
+  )
+  change("a firewall without UDP", "desk reaches hub by tls, desk does not reach outside", [
+    "198.51.100.30, nat: random-ports",
+    "198.51.100.30, block: udp",
+  ])
+  change("the only server gets another public address", "outside reaches 198.51.100.12 tcp 443", ["100.11", "100.12"])
+  change(
+    "a site is removed, and its node is on the underlay",
+    "outside reaches desk, desk reaches hub by wireguard",
+    [/^ {2}office:.*\n/m, ""],
+    ["desk: { site: office }", "desk:"],
+  )
+  change(
+    "further servers, behind a forwarded port and on the underlay",
+    "outside reaches attic tcp 8300, outside does not reach laptop tcp 8300",
+    [
+      "  desk:",
+      "  attic: { site: home, role: server, forward: [tcp 8300, udp 4794-4795] }\n  vps: { role: server }\n  desk:",
+    ],
+  )
+  change(
+    "a node leaves while another one moves",
+    "laptop reaches hub",
+    [/^ {2}attic:.*\n/m, ""],
+    ["laptop: { site: home }", "laptop: { site: cloud }"],
+  )
+
+  test(
+    "verify fails for a path that the file does not expect",
+    async () => {
+      await lab.up([/^expect:.*/ms, "expect: [nas reaches hub by tls]\n"])
+      expect(await lab.machine.failures()).toEqual([expect.stringContaining("nas to hub: WireGuard")])
+    },
+    TIMEOUT_MS,
+  )
+
+  test("a delay between a site and a node applies to the site's nodes", async () => {
+    expect(done(await lab.machine.ovl("lab", "link", "set", "home", "desk", "--delay", "100ms"))).toBe("done")
+    const address = (await lab.machine.on("desk", "hostname -I")).stdout.match(/198\.51\.100\.\d+/)![0]
+    const { stdout } = await lab.machine.on("nas", `ping -c1 ${address}`)
+    expect(Number(/time=(\d+)/.exec(stdout)![1])).toBeGreaterThanOrEqual(200)
+  })
+
+  test("down leaves nothing", () => lab.down(), TIMEOUT_MS)
+})
