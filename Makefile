@@ -34,7 +34,7 @@ help:
 	@echo "make install        install dist/ovl to PREFIX/bin (default /usr/local), below DESTDIR (root)"
 	@echo "make dist           build packages in dist: Debian, npm, tarball; ARGS='--only x64'"
 	@echo "make dist-test      install, upgrade and remove the packages in a Debian system of their own (root)"
-	@echo "make secure-test    test the tunnel over IPv6, through restores, rotations, a lost relay and floods, and servers at several sites (root)"
+	@echo "make secure-test    test the tunnel, its paths and servers at several sites in rarer situations (root)"
 	@echo "make absent-test    test takeovers and key rotation beside failed nodes, over IPv6, NAT and reboots (root)"
 	@echo "make lab-sites-test take labs/sites.yaml through changes of NAT, firewalls, addresses and servers (root)"
 	@echo "make firewalls      run ovl beside iptables, native nf_tables rules, ufw, firewalld and dockerd (root)"
@@ -70,7 +70,7 @@ secure-test:
 	$(call need-root,network namespaces and WireGuard devices)
 	@$(INSTALL) test
 	@$(BUN) scripts/build.ts
-	@$(BUN) scripts/test.ts test/long/secure test/long/server-sites test/long/tls-links
+	@$(BUN) scripts/test.ts test/long/secure test/long/server-sites test/long/tls-links test/long/paths
 
 absent-test:
 	$(call need-root,network namespaces and WireGuard devices)

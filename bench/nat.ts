@@ -1,13 +1,44 @@
-/** How long a node behind NAT is unreachable after a change of its public address, of which it gets no notice. */
+/** How long a pair in the tunnel is cut off after a new public address, or a broken direct path. It gets no notice of either. */
 import { OUTSIDE_UNDERLAY, type TestNode, withCluster } from "../test/support/cluster.ts"
-import { PingStream, putBehindNat, readdress, untilPath } from "../test/support/tunnel.ts"
+import { LINK_LINGER_MS } from "../src/agent/tunnel/path-finder.ts"
+import { dropInput, PingStream, putBehindNat, readdress, untilPair, untilPath } from "../test/support/tunnel.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { slowestRow } from "./rows.ts"
 import { timed } from "../test/support/statistics.ts"
 
 const MOVES = 3
+const BREAKS = 5
 
 async function run(): Promise<Row[]> {
+  return [...(await moves()), ...(await breaks())]
+}
+
+async function breaks(): Promise<Row[]> {
+  return withCluster({ nodes: ["hub", "a", "b"] }, async ({ nodes }) => {
+    const [hub, a, b] = nodes as [TestNode, TestNode, TestNode]
+    hub.ovl("network create red --secure")
+    for (const node of [a, b]) node.ovl(`run -d --network red --name ${node.name}`)
+    const stream = new PingStream(a, "a", "b")
+    const rows: Row[] = []
+    for (const [path, match] of [
+      ["the UDP relay", `-p udp -s ${a.address}`],
+      ["a TLS link", "-p udp"],
+    ] as const) {
+      const outages: number[] = []
+      for (let round = 0; round < BREAKS; round++) {
+        await untilPair(a, b, "wireguard")
+        await stream.flows(LINK_LINGER_MS / 10 + 100)
+        const open = dropInput(b, match)
+        outages.push(await timed(() => stream.flows(2)))
+        open()
+      }
+      rows.push(slowestRow(`the direct path of a pair with traffic breaks, until packets pass by ${path}`, "ms", outages))
+    }
+    return rows
+  })
+}
+
+async function moves(): Promise<Row[]> {
   return withCluster({ nodes: ["hub", "home", "laptop"], start: false }, async (cluster) => {
     const [hub, home, laptop] = cluster.nodes as [TestNode, TestNode, TestNode]
     await putBehindNat(cluster, home)
@@ -28,4 +59,4 @@ async function run(): Promise<Row[]> {
   })
 }
 
-export const nat: Benchmark = { name: "nat", summary: "the outage when a node behind NAT moves", run }
+export const nat: Benchmark = { name: "nat", summary: "the outage when a node behind NAT moves, or a direct path breaks", run }

@@ -60,7 +60,7 @@ export function unhinderedMtu(catalog: Catalog, network: SizedNetwork, nodeId?: 
 
 /** A narrow path does not lower the network's MTU below this. */
 export function lowestMtu({ mtu, subnets = [] }: SizedNetwork): number {
-  const hasIpv6 = subnets.length === 0 || subnets.some(({ subnet }) => isIpv6(subnet))
+  const hasIpv6 = subnets.length === 0 || subnets.some(({ subnet }) => familyOf(subnet) === 6)
   return mtu || (hasIpv6 ? IPV6_MTU_MIN_BYTES : DHCP_MTU_MIN_BYTES)
 }
 

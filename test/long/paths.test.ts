@@ -57,12 +57,12 @@ describeAsRoot("paths", () => {
       for (const node of [a, b]) node.ovl(`run -d --network ${name} --name ${node.name}-${name}`)
     }
     cluster.underlay.run("ip link set p52 mtu 1300")
-    // veth lets a VLAN tag's four bytes more pass, and WireGuard pads to 16 bytes.
     await until(() => a.network("vault").mtu < 1200 && a.network("auto").mtu < 1200, "the MTUs follow", 2 * WAIT_MS)
     for (const name of Object.keys(networks)) {
       const both = [carriesTcp(a, `a-${name}`, b, `b-${name}`), carriesTcp(b, `b-${name}`, a, `a-${name}`)]
       expect([name, ...(await Promise.all(both))]).toEqual([name, true, true])
     }
+    expect(a.exec("a-six", "ping -6 -c3 -i0.2 -W5 -M do -s 1232 b-six")).toContain(" 3 received")
     expect(pings(a, "a-vault", "b-vault", { mtu: a.network("vault").mtu })).toBe(true)
     expect([a.exec("a-fixed", "ip link show eth0"), a.network("six").mtu]).toEqual([expect.stringContaining("mtu 1450"), 1280])
     expect([a.status().health, codes(a)]).toEqual(["ok", expect.arrayContaining(["warning tunnel_mtu"])])

@@ -1,7 +1,10 @@
 import { expect, test } from "bun:test"
 import type { Catalog } from "../../model/catalog.ts"
 import { newObservedPeer, type PeerConfig } from "../../model/tunnel/wireguard.ts"
+import type { NodeRecord } from "../../model/node.ts"
+import type { HostFacts } from "../../model/observed.ts"
 import { desiredNetwork } from "../desired-network.ts"
+import { desiredFirewall } from "../desired-rules.ts"
 import { HOME, LAPTOP, NODE_1, NODE_2, RED, topologyAt, tunnelCatalog } from "../fixture.ts"
 import { mainPeer, planPeers } from "./desired.ts"
 
@@ -76,4 +79,50 @@ test("a new key takes over the learned endpoint before the old key is removed", 
     { ...PEER, publicKey: "new", endpoint: "203.0.113.3:1024" },
     { publicKey: "old", remove: true },
   ])
+})
+
+/** The cluster of `tunnelCatalog`, in which every node finds its paths. */
+function upgraded(changes: Record<string, Partial<NodeRecord>> = {}): Catalog {
+  const catalog = tunnelCatalog(false, changes)
+  for (const node of [...catalog.nodes.values()]) {
+    const value = { ...node, version: "0.3.0", tunnel: node.tunnel && { ...node.tunnel, probeKey: "key" } }
+    catalog.apply({ revision: catalog.revision + 1, snapshot: false, changes: [{ type: "node", id: node.id, value }] })
+  }
+  return catalog
+}
+
+function allowedIps(self: string, id: string, verified: string | null = null): readonly string[] {
+  const topology = topologyAt(self, upgraded())
+  return mainPeer(topology, topology.peers.find((peer) => peer.id === id)!, { ...NO_PATH, verified }).allowedIps
+}
+
+test("each server relays for a slot of its own, but not for a peer whose path is relayed", () => {
+  expect(allowedIps(HOME, NODE_1)).toEqual(["247.110.0.1/32", "192.168.1.51/32", "247.111.0.0/16"])
+  expect(allowedIps(HOME, NODE_2)).toEqual(["247.110.0.2/32", "192.168.1.52/32", "247.111.32.0/19"])
+  expect(allowedIps(NODE_2, HOME)).toEqual(["247.110.0.3/32", "247.111.32.3/32"])
+  expect(allowedIps(NODE_2, HOME, "247.111.0.3:4794")).toEqual(["247.110.0.3/32"])
+  expect(allowedIps(HOME, NODE_2, "247.111.0.2:4794")).not.toContain("247.111.32.0/19")
+})
+
+test("further allowed IPs are added, since replacing them drops packets", () => {
+  const allowed = [...PEER.allowedIps, "10.0.0.1/32"]
+  expect(plan({ ...PEER, allowedIps: allowed })).toEqual([{ publicKey: "old", allowedIps: ["10.0.0.1/32"], keepIps: true }])
+})
+
+test.each([
+  ["listed by the sender", { [NODE_1]: { paths: { [NODE_2]: { tunnel: "used" } } } }, "247.110.0.2"],
+  ["listed by the receiver", { [NODE_2]: { paths: { [NODE_1]: { tunnel: "used" } } } }, "247.110.0.2"],
+  ["only kept", { [NODE_2]: { paths: { [NODE_1]: { tunnel: "kept" } } } }, "192.168.1.52"],
+  ["listed, without a tunnel", { [NODE_2]: { tunnel: null, paths: { [NODE_1]: { tunnel: "used" } } } }, "192.168.1.52"],
+  ["displaced", { [NODE_2]: { displaced: true } }, "247.110.0.2"],
+  ["of the other family", { [NODE_2]: { address: "fd00::2" } }, "247.110.0.2"],
+] as const)("the row of a plain network for a peer that is %s", (_, changes, vtep) => {
+  expect(vxlanOf(upgraded(changes), NODE_1)).toBe(`192.168.1.51:4789 to ${vtep} 247.110.0.3 247.110.0.4`)
+})
+
+test("no plain frame goes to an address that another node has taken, and only VTEPs pass the source filter", () => {
+  const more = { addresses: ["10.7.0.2"], observed: ["198.51.100.2"], publicAddress: "198.51.100.3" }
+  const catalog = upgraded({ [NODE_1]: more, [NODE_2]: { displaced: true, tunnel: null, address: "192.168.1.51" } })
+  expect(vxlanOf(catalog, NODE_1)).toBe("192.168.1.51:4789 to 247.110.0.3 247.110.0.4")
+  expect(desiredFirewall(catalog, true, null, {} as HostFacts).vxlan?.members).toEqual(["192.168.1.51"])
 })

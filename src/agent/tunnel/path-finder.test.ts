@@ -1,0 +1,173 @@
+import { expect, test } from "bun:test"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { systemRandom } from "../../linux/system-clock.ts"
+import type { NodeRecord } from "../../model/node.ts"
+import { isLinkEndpoint, isRelayed, relayedAddress, slotOf } from "../../model/tunnel/addresses.ts"
+import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
+import { HOME, LAPTOP, NODE_1, NODE_2, topologyAt, tunnelCatalog } from "../../overlay/fixture.ts"
+import { ProbeKey } from "./key-file.ts"
+import { encodeProbe } from "./messages.ts"
+import { SEARCH_MS, SEARCH_PAUSE_MS } from "./nat-traversal.ts"
+import { LOST_MAX, PROBE_INTERVAL_MS } from "./pair-paths.ts"
+import { LINK_LINGER_MS, PathFinder } from "./path-finder.ts"
+
+const IDS = [NODE_1, NODE_2, HOME, LAPTOP]
+/** Where others see each: two public servers, and two NATs some hops apart that keep ports. */
+const OUTSIDE = ["192.168.1.51:4794", "192.168.1.52:4794", "203.0.113.3:4794", "203.0.113.4:4794"]
+const [S1, S2, A, B] = [0, 1, 2, 3]
+const FAILOVER_MS = (LOST_MAX + 1) * PROBE_INTERVAL_MS.fast
+
+/** The finders of four nodes, with hellos every second. A device takes each endpoint that its finder chooses. */
+class Network {
+  readonly clock = new ManualClock()
+  /** `FROM TO` of direct packets that are lost, and slots of relays that do not forward. */
+  readonly blocked = new Set<string>()
+  /** Packets that have reached a NAT before its host had opened it. */
+  unsolicited = 0
+  sent = 0
+  hasTraffic = true
+  readonly ends
+
+  constructor(version: string, fallback = true) {
+    const catalog = tunnelCatalog(true)
+    const keys = IDS.map((id) => new ProbeKey(id))
+    for (const [at, id] of IDS.entries()) {
+      const node = catalog.nodes.get(id)!
+      const value: NodeRecord = { ...node, version, tunnel: { ...node.tunnel!, probeKey: keys[at]!.publicKey } }
+      const changes = [{ type: "node", id, value } as const, { type: "alive", id, value: true } as const]
+      catalog.apply({ revision: catalog.revision + 1, snapshot: false, changes })
+    }
+    this.ends = IDS.map((nodeId, at) => {
+      const state = { links: new Set<string>() as ReadonlySet<string>, opened: new Set<string>() }
+      const links = {
+        keep: (ids: ReadonlySet<string>) => void (state.links = ids),
+        endpoint: (id: string) => (this.#areLinked(at, IDS.indexOf(id)) ? `127.110.0.${IDS.indexOf(id) + 1}:4798` : null),
+      }
+      const send = (to: string, payload: Uint8Array, { ttl }: { ttl?: number }) => this.#send(at, to, payload, ttl)
+      const options = { nodeId, links, send, fallback, probeKey: keys[at]!, onChange: () => {} }
+      const finder = new PathFinder({ ...options, clock: this.clock, random: systemRandom })
+      return { state, finder, topology: topologyAt(nodeId, catalog) }
+    })
+  }
+
+  #areLinked(a: number, b: number): boolean {
+    return this.ends[a]!.state.links.has(IDS[b]!) || this.ends[b]!.state.links.has(IDS[a]!)
+  }
+
+  #send(from: number, to: string, payload: Uint8Array, ttl?: number): void {
+    this.sent++
+    const deliver = (at: number, source: string) => this.ends[at]!.finder.receive(payload, source, null)
+    const numbered = Number.parseInt(to.split(".")[3]!, 10) - 1
+    if (isLinkEndpoint(to)) return void (this.#areLinked(from, numbered) && deliver(numbered, `127.110.0.${from + 1}:4798`))
+    if (isRelayed(to)) {
+      const source = `${relayedAddress(`247.110.0.${from + 1}`, slotOf(to))}:4794`
+      return void (this.blocked.has(`${slotOf(to)}`) || deliver(numbered, source))
+    }
+    this.ends[from]!.state.opened.add(to)
+    const at = OUTSIDE.indexOf(to)
+    if (at < 0 || ttl !== undefined || this.blocked.has(`${from} ${at}`)) return
+    if (at < A || this.ends[at]!.state.opened.has(OUTSIDE[from]!)) deliver(at, OUTSIDE[from]!)
+    else if (from >= A) this.unsolicited++
+  }
+
+  #hello(from: number, to: number): void {
+    const offer = this.ends[from]!.finder.makeOffer(IDS[to]!)
+    this.ends[to]!.finder.takeHello(IDS[from]!, { kind: "ask", full: false, offer, seen: OUTSIDE[to] }, 0)
+  }
+
+  #pass(): void {
+    const sentBytes = this.hasTraffic ? 10 * this.clock.monotonic() : 0
+    for (const { finder, topology } of this.ends) {
+      finder.update(topology, ({ id }) => ({ ...newObservedPeer(id), endpoint: finder.chosen(id)?.endpoint ?? null, sentBytes }))
+    }
+    for (const { finder } of this.ends) finder.probe()
+    for (const [from, { finder }] of this.ends.entries())
+      for (const [to, id] of IDS.entries()) {
+        if (!finder.needsHellos(id)) continue
+        this.#hello(from, to)
+        this.#hello(to, from)
+      }
+  }
+
+  /** The endpoints of a pair for each other after this time. */
+  after(ms: number, a: number, b: number): (string | null)[] {
+    for (let passed = 0; passed < ms; passed += PROBE_INTERVAL_MS.fast) {
+      if (this.clock.monotonic() % 1_000 === 0) this.#pass()
+      this.clock.advance(PROBE_INTERVAL_MS.fast)
+    }
+    return [this.ends[a]!.finder.chosen(IDS[b]!), this.ends[b]!.finder.chosen(IDS[a]!)].map((path) => path?.endpoint ?? null)
+  }
+}
+
+const direct = (a: number, b: number) => [OUTSIDE[b]!, OUTSIDE[a]!]
+const relayed = (a: number, b: number, slot: number) => [b, a].map((at) => `247.111.${32 * slot}.${at + 1}:4794`)
+
+test.each(["0.2.0", "0.3.0"])("with %s, two NATs get a direct path, and no probe reaches one before it is open", (version) => {
+  const network = new Network(version)
+  expect([network.after(3_000, A, B), network.after(60_000, A, B)]).toEqual([direct(A, B), direct(A, B)])
+  expect(network.unsolicited).toBe(0)
+})
+
+test.each([
+  ["0.2.0", `${A} ${B}`, [null, null]],
+  ["0.3.0", `${A} ${B}`, relayed(A, B, 0)],
+  ["0.3.0", `${B} ${A}`, relayed(A, B, 0)],
+])("with %s, a path that breaks in one direction (%s) is left at once, and found again", (version, cut, meanwhile) => {
+  const network = new Network(version)
+  network.after(4_000, A, B)
+  network.blocked.add(cut)
+  expect([network.after(FAILOVER_MS, A, B), network.after(3 * SEARCH_MS, A, B)]).toEqual([meanwhile, meanwhile])
+  expect(network.ends[A]!.finder.needsHellos(LAPTOP)).toBe(false)
+  network.blocked.clear()
+  expect(network.after(SEARCH_PAUSE_MS, A, B)).toEqual(direct(A, B))
+})
+
+test("a pair takes the relay that forwards, and keeps it when the first one returns", () => {
+  const network = new Network("0.3.0")
+  network.blocked.add(`${A} ${B}`).add("0")
+  expect(network.after(2_000, A, B)).toEqual(relayed(A, B, 1))
+  network.blocked.delete("0")
+  expect(network.after(10_000, A, B)).toEqual(relayed(A, B, 1))
+})
+
+test("a TLS link is the last resort, and closes some time after a better path has appeared", () => {
+  const network = new Network("0.3.0")
+  network.blocked.add(`${A} ${S1}`).add("1")
+  expect(network.after(2_000, A, S1)).toEqual(["127.110.0.1:4798", "127.110.0.3:4798"])
+  network.blocked.delete("1")
+  expect(network.after(PROBE_INTERVAL_MS.retry, A, S1)).toEqual(relayed(A, S1, 1))
+  expect([...network.ends[A]!.state.links]).toEqual([NODE_1])
+  network.blocked.clear()
+  expect(network.after(LINK_LINGER_MS + 1_000, A, S1)).toEqual(direct(A, S1))
+  expect([...network.ends[A]!.state.links]).toEqual([])
+})
+
+test("without fallback only two nodes behind NAT use a relay", () => {
+  const network = new Network("0.3.0", false)
+  network.blocked.add(`${A} ${B}`).add(`${A} ${S2}`)
+  expect([network.after(5_000, A, B), network.after(0, A, S2)]).toEqual([relayed(A, B, 0), [null, null]])
+})
+
+test("an idle pair sends one probe in five seconds", () => {
+  const network = new Network("0.3.0")
+  network.hasTraffic = false
+  network.after(20_000, A, B)
+  network.sent = 0
+  network.after(10 * PROBE_INTERVAL_MS.idle, A, B)
+  // Twelve ends of pairs, each with a request and an answer.
+  expect(network.sent).toBe(12 * 2 * 10)
+})
+
+test("a probe with another secret, or from a tunnel address, gets no answer", () => {
+  const network = new Network("0.3.0")
+  network.after(1_000, A, S1)
+  const answers = (secret: string, source: string) => {
+    const before = network.sent
+    const probe = encodeProbe({ kind: "ask", from: HOME, target: OUTSIDE[S1]!, sentAt: 0 }, secret)
+    network.ends[S1]!.finder.receive(probe, source, null)
+    return network.sent - before
+  }
+  const secretOf = (id: string) => new ProbeKey(id).secretWith(new ProbeKey(NODE_1).publicKey)!
+  expect(answers(secretOf(HOME), OUTSIDE[A]!)).toBe(1)
+  expect([answers(secretOf(LAPTOP), OUTSIDE[A]!), answers(secretOf(HOME), "247.110.0.3:4794")]).toEqual([0, 0])
+})
