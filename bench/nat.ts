@@ -32,7 +32,9 @@ async function breaks(): Promise<Row[]> {
         outages.push(await timed(() => stream.flows(2)))
         open()
       }
-      rows.push(slowestRow(`the direct path of a pair with traffic breaks, until packets pass by ${path}`, "ms", outages))
+      rows.push(
+        slowestRow(`the direct path of a pair with traffic breaks, until packets pass by ${path}`, "ms", outages),
+      )
     }
     return rows
   })
@@ -59,4 +61,8 @@ async function moves(): Promise<Row[]> {
   })
 }
 
-export const nat: Benchmark = { name: "nat", summary: "the outage when a node behind NAT moves, or a direct path breaks", run }
+export const nat: Benchmark = {
+  name: "nat",
+  summary: "the outage when a node behind NAT moves, or a direct path breaks",
+  run,
+}

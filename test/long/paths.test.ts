@@ -45,13 +45,20 @@ describeAsRoot("paths", () => {
     )
   const codes = (node: TestNode) => node.status().problems.map(({ level, code }) => `${level} ${code}`)
   const rotateAll = async (node: TestNode) =>
-    expect(await node.machine.start([...node.program, "node", "rotate-key", "--all"]).ended).toMatchObject({ status: 0 })
+    expect(await node.machine.start([...node.program, "node", "rotate-key", "--all"]).ended).toMatchObject({
+      status: 0,
+    })
   const onlyIpv6 = ({ machine }: TestNode, number: number) =>
     machine.sh(`ip -4 addr flush dev eth0; ip addr add fd00:1::${number}/64 dev eth0 nodad`)
 
   test("a switch that drops large packets: TCP passes on every kind of network, and an explicit MTU stays", async () => {
     const [a, b] = await hosts(["a", "b"])
-    const networks = { auto: "", fixed: "--mtu 1450", vault: "--secure", six: "--subnet 10.6.0.0/24 --subnet fd00:6::/64" }
+    const networks = {
+      auto: "",
+      fixed: "--mtu 1450",
+      vault: "--secure",
+      six: "--subnet 10.6.0.0/24 --subnet fd00:6::/64",
+    }
     for (const [name, options] of Object.entries(networks)) {
       a.ovl(`network create ${name} ${options}`.trim())
       for (const node of [a, b]) node.ovl(`run -d --network ${name} --name ${node.name}-${name}`)
@@ -64,7 +71,10 @@ describeAsRoot("paths", () => {
     }
     expect(a.exec("a-six", "ping -6 -c3 -i0.2 -W5 -M do -s 1232 b-six")).toContain(" 3 received")
     expect(pings(a, "a-vault", "b-vault", { mtu: a.network("vault").mtu })).toBe(true)
-    expect([a.exec("a-fixed", "ip link show eth0"), a.network("six").mtu]).toEqual([expect.stringContaining("mtu 1450"), 1280])
+    expect([a.exec("a-fixed", "ip link show eth0"), a.network("six").mtu]).toEqual([
+      expect.stringContaining("mtu 1450"),
+      1280,
+    ])
     expect([a.status().health, codes(a)]).toEqual(["ok", expect.arrayContaining(["warning tunnel_mtu"])])
     cluster.underlay.run("ip link set p52 mtu 1500")
     await until(() => a.network("vault").mtu === 1390 && a.network("auto").mtu === 1450, "the MTUs return", WAIT_MS)

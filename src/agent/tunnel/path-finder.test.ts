@@ -40,8 +40,9 @@ class Network {
     this.ends = IDS.map((nodeId, at) => {
       const state = { links: new Set<string>() as ReadonlySet<string>, opened: new Set<string>() }
       const links = {
-        keep: (ids: ReadonlySet<string>) => void (state.links = ids),
-        endpoint: (id: string) => (this.#areLinked(at, IDS.indexOf(id)) ? `127.110.0.${IDS.indexOf(id) + 1}:4798` : null),
+        keep: (ids: ReadonlySet<string>) => void Object.assign(state, { links: ids }),
+        endpoint: (id: string) =>
+          this.#areLinked(at, IDS.indexOf(id)) ? `127.110.0.${IDS.indexOf(id) + 1}:4798` : null,
       }
       const send = (to: string, payload: Uint8Array, { ttl }: { ttl?: number }) => this.#send(at, to, payload, ttl)
       const options = { nodeId, links, send, fallback, probeKey: keys[at]!, onChange: () => {} }
@@ -58,7 +59,8 @@ class Network {
     this.sent++
     const deliver = (at: number, source: string) => this.ends[at]!.finder.receive(payload, source, null)
     const numbered = Number.parseInt(to.split(".")[3]!, 10) - 1
-    if (isLinkEndpoint(to)) return void (this.#areLinked(from, numbered) && deliver(numbered, `127.110.0.${from + 1}:4798`))
+    if (isLinkEndpoint(to))
+      return void (this.#areLinked(from, numbered) && deliver(numbered, `127.110.0.${from + 1}:4798`))
     if (isRelayed(to)) {
       const source = `${relayedAddress(`247.110.0.${from + 1}`, slotOf(to))}:4794`
       return void (this.blocked.has(`${slotOf(to)}`) || deliver(numbered, source))
@@ -78,7 +80,11 @@ class Network {
   #pass(): void {
     const sentBytes = this.hasTraffic ? 10 * this.clock.monotonic() : 0
     for (const { finder, topology } of this.ends) {
-      finder.update(topology, ({ id }) => ({ ...newObservedPeer(id), endpoint: finder.chosen(id)?.endpoint ?? null, sentBytes }))
+      finder.update(topology, ({ id }) => ({
+        ...newObservedPeer(id),
+        endpoint: finder.chosen(id)?.endpoint ?? null,
+        sentBytes,
+      }))
     }
     for (const { finder } of this.ends) finder.probe()
     for (const [from, { finder }] of this.ends.entries())
@@ -95,18 +101,23 @@ class Network {
       if (this.clock.monotonic() % 1_000 === 0) this.#pass()
       this.clock.advance(PROBE_INTERVAL_MS.fast)
     }
-    return [this.ends[a]!.finder.chosen(IDS[b]!), this.ends[b]!.finder.chosen(IDS[a]!)].map((path) => path?.endpoint ?? null)
+    return [this.ends[a]!.finder.chosen(IDS[b]!), this.ends[b]!.finder.chosen(IDS[a]!)].map(
+      (path) => path?.endpoint ?? null,
+    )
   }
 }
 
 const direct = (a: number, b: number) => [OUTSIDE[b]!, OUTSIDE[a]!]
 const relayed = (a: number, b: number, slot: number) => [b, a].map((at) => `247.111.${32 * slot}.${at + 1}:4794`)
 
-test.each(["0.2.0", "0.3.0"])("with %s, two NATs get a direct path, and no probe reaches one before it is open", (version) => {
-  const network = new Network(version)
-  expect([network.after(3_000, A, B), network.after(60_000, A, B)]).toEqual([direct(A, B), direct(A, B)])
-  expect(network.unsolicited).toBe(0)
-})
+test.each(["0.2.0", "0.3.0"])(
+  "with %s, two NATs get a direct path, and no probe reaches one before it is open",
+  (version) => {
+    const network = new Network(version)
+    expect([network.after(3_000, A, B), network.after(60_000, A, B)]).toEqual([direct(A, B), direct(A, B)])
+    expect(network.unsolicited).toBe(0)
+  },
+)
 
 test.each([
   ["0.2.0", `${A} ${B}`, [null, null]],

@@ -106,7 +106,9 @@ test("each server relays for a slot of its own, but not for a peer whose path is
 
 test("further allowed IPs are added, since replacing them drops packets", () => {
   const allowed = [...PEER.allowedIps, "10.0.0.1/32"]
-  expect(plan({ ...PEER, allowedIps: allowed })).toEqual([{ publicKey: "old", allowedIps: ["10.0.0.1/32"], keepIps: true }])
+  expect(plan({ ...PEER, allowedIps: allowed })).toEqual([
+    { publicKey: "old", allowedIps: ["10.0.0.1/32"], keepIps: true },
+  ])
 })
 
 test.each([
