@@ -159,7 +159,7 @@ export const RESOURCES = {
       if (!takeover) return { type: "takeover_ended", message: `takeover of ${id.slice(0, 10)} ended`, fields: { id } }
       const { workload: endpoint, network, node, by } = takeover
       const message = `endpoint ${takenText(takeover)} taken from the failed node ${node} by ${by}`
-      return { type: "endpoint_taken_over", message, fields: { endpoint, network, node, by, id } }
+      return { type: "endpoint_taken", message, fields: { endpoint, network, node, by, id } }
     },
   }),
   tokens: resource({

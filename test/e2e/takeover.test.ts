@@ -41,7 +41,7 @@ describeAsRoot("a takeover", () => {
     next.ovl("run -d --network red,vault --name web --ip 10.1.0.3")
     expect([await webArrives("10.1.0.2"), await webArrives("10.2.0.2")]).toEqual([false, false])
     for (const address of ["10.1.0.3", "10.2.0.3"]) await until(() => answers([hub, "peer"], address))
-    expect(hub.ovl("events --type endpoint_taken_over")).toContain("web (10.1.0.3) on network red taken from")
+    expect(hub.ovl("events --type endpoint_taken")).toContain("web (10.1.0.3) on network red taken from")
     expect(hub.daemon!.stderr).toContain("endpoint takeover")
     hub.machine.sh("nft list table inet ovl | nft --check -f -")
   })
