@@ -75,6 +75,11 @@ test("a single node uses its own device, jumbo frames included", async () => {
   expect(await runCheck()).toEqual([])
 })
 
+test("so does a node whose peers all have the other address family", async () => {
+  put(node(1), node(2, { address: "fd00::2" }))
+  expect(await runCheck()).toEqual([9000])
+})
+
 test("uses the smallest MTU of the paths to all members, and follows changes", async () => {
   put(node(1), node(2), node(3), node(4, { state: "left" }))
   pathMtus.set("192.168.1.52", { mtu: 9000, refused: null })

@@ -6,6 +6,7 @@ import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import type { NodeRecord, Problem } from "../../model/node.ts"
 import type { PathMtu } from "../../model/observed.ts"
 import { underlayMtu } from "../../overlay/egress-ipv4.ts"
@@ -81,8 +82,9 @@ export class MtuMonitor {
     const { catalog, nodeId } = this.#o
     const self = catalog.nodes.get(nodeId)
     if (self?.state !== "member") return
+    const family = familyOf(self.address)
     const others = [...catalog.nodes.values()].filter(
-      (node) => node.id !== nodeId && node.state === "member" && !node.nat,
+      (node) => node.id !== nodeId && node.state === "member" && !node.nat && familyOf(node.address) === family,
     )
     this.#checkPaths(self, others)
     const mtu = this.#smallestMtu(self, others.length)
