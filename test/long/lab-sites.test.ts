@@ -13,6 +13,19 @@ describeAsRoot("changes of a lab with sites", () => {
   }, TIMEOUT_MS)
   afterAll(() => lab.machine.host.close())
 
+  test(
+    "verify finds frames of the tunnel that also leave a node in plain",
+    async () => {
+      expect(await lab.machine.failures()).toEqual([])
+      const mirror = "tc filter add dev ovl-wg egress u32 match u32 0 0 action mirred egress mirror dev eth0"
+      expect(done(await lab.machine.on("nas", `tc qdisc add dev ovl-wg clsact; ${mirror}`))).toBe("done")
+      const failures = await lab.machine.failures()
+      expect(done(await lab.machine.on("nas", "tc qdisc del dev ovl-wg clsact"))).toBe("done")
+      expect(failures).toEqual([expect.stringMatching(/^no plain frame .*files to wiki: answered, readable in [1-9]/)])
+    },
+    TIMEOUT_MS,
+  )
+
   /** Replaces the expectations too. No workload may be replaced. */
   function change(title: string, expectations: string, ...replacements: [string | RegExp, string][]): void {
     const run = async () => {

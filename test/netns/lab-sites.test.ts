@@ -1,8 +1,10 @@
 /** labs/sites.yaml: repaired, changed in place and removed. docs/guide/sites.md runs as a test of its paths and faults. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { describeAsRoot } from "../support/needs.ts"
+import { availableImplementation } from "../../src/kernel/tunnel/wireguard.ts"
+import { ovlCommand } from "../support/cluster.ts"
+import { describeAsRoot, testUnless } from "../support/needs.ts"
 import { done } from "./lab-commands.ts"
-import { SitesLab } from "./sites-lab.ts"
+import { SITES_FILE, SitesLab } from "./sites-lab.ts"
 
 const TIMEOUT_MS = 90_000
 
@@ -41,6 +43,16 @@ describeAsRoot("a lab with sites", () => {
       expect(await lab.processes()).toEqual(before)
     },
     TIMEOUT_MS,
+  )
+
+  testUnless(availableImplementation() === "kernel" ? "the kernel has WireGuard" : null)(
+    "without WireGuard, up creates nothing",
+    async () => {
+      const up = [...ovlCommand(), "lab", "up", SITES_FILE, "--name", "bare", "--json"]
+      const { stderr } = await lab.machine.run(["env", "PATH=/nowhere", ...up])
+      expect(JSON.parse(stderr).error.code).toBe("wireguard_missing")
+      expect((await lab.machine.ovl("lab", "ls", "-q")).stdout).toBe("sites\n")
+    },
   )
 
   test("a fault that a router cannot apply to one node is refused", async () => {

@@ -5,7 +5,7 @@ import SAMPLE from "../../labs/sites.yaml" with { type: "text" }
 import { TestHost } from "../support/host.ts"
 import { done, LabCommands } from "./lab-commands.ts"
 
-const FILE = "/run/sites.yaml"
+export const SITES_FILE = "/run/sites.yaml"
 
 export class SitesLab {
   #text: string = SAMPLE
@@ -15,7 +15,7 @@ export class SitesLab {
 
   static async start(): Promise<SitesLab> {
     const lab = new SitesLab(new LabCommands(await TestHost.start("machine")))
-    writeFileSync(lab.machine.host.file(FILE), "")
+    writeFileSync(lab.machine.host.file(SITES_FILE), "")
     lab.#inventory = await lab.machine.inventory()
     await lab.up()
     return lab
@@ -27,13 +27,13 @@ export class SitesLab {
       expect(this.#text).toMatch(old)
       this.#text = this.#text.replace(old, next)
     }
-    writeFileSync(this.machine.host.file(FILE), this.#text)
-    expect(done(await this.machine.ovl("lab", "up", "-q", FILE))).toBe("done")
+    writeFileSync(this.machine.host.file(SITES_FILE), this.#text)
+    expect(done(await this.machine.ovl("lab", "up", "-q", SITES_FILE))).toBe("done")
   }
 
   /** The whole output of `--dry-run`. */
   async plan(): Promise<string> {
-    const { stdout, stderr } = await this.machine.ovl("lab", "up", "--dry-run", FILE)
+    const { stdout, stderr } = await this.machine.ovl("lab", "up", "--dry-run", SITES_FILE)
     return stdout + stderr
   }
 
