@@ -85,6 +85,8 @@ export const nodeViewSchema = z.object({
   version: z.string(),
   /** Only for a node behind NAT. */
   nat: z.boolean().optional(),
+  /** Only for a node whose address another one has reported later. */
+  displaced: z.boolean().optional(),
   /** Only for a node with a tunnel. `path` and `relay` are those from the node that answers. */
   tunnel: z
     .object({

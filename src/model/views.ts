@@ -166,6 +166,7 @@ export function nodeView(catalog: Catalog, node: NodeRecord, leaderId: string | 
     state: nodeState(catalog, node),
     version: node.version,
     ...(node.nat && { nat: true }),
+    ...(node.displaced && { displaced: true }),
     ...(node.tunnel && { tunnel: { address: node.tunnel.address, publicKey: node.tunnel.publicKey } }),
   }
 }

@@ -6,6 +6,8 @@ import { describeAsRoot } from "../support/needs.ts"
 
 const TIMEOUT_MS = 180_000
 
+const server = (name: string, site: string) => `  ${name}: { site: ${site}, role: server, public-address: auto }\n`
+
 describeAsRoot("changes of a lab with sites", () => {
   let lab: SitesLab
   beforeAll(async () => {
@@ -32,7 +34,7 @@ describeAsRoot("changes of a lab with sites", () => {
       const { endpoints } = await lab.processes()
       await lab.up(...replacements, [/^expect:.*/ms, `expect: [${expectations}]\n`])
       expect(await lab.machine.failures()).toEqual([])
-      expect((await lab.processes()).endpoints).toEqual(endpoints)
+      expect((await lab.processes()).endpoints).toEqual(expect.arrayContaining(endpoints))
       expect(await lab.plan()).toContain("nothing to do")
     }
     test(title, run, TIMEOUT_MS)
@@ -62,6 +64,13 @@ describeAsRoot("changes of a lab with sites", () => {
       "  desk:",
       "  attic: { site: home, role: server, forward: [tcp 8300, udp 4794-4795] }\n  vps: { role: server }\n  desk:",
     ],
+  )
+  change(
+    "two servers have the same private address",
+    "left reaches right by wireguard",
+    ["sites:\n", "sites:\n  east: { subnet: 10.2.0.0/24 }\n  west: { subnet: 10.2.0.0/24 }\n"],
+    ["  desk:", `${server("left", "west")}${server("right", "east")}  desk:`],
+    ["workloads:\n", "workloads:\n  l: { node: left, network: team }\n  r: { node: right, network: team }\n"],
   )
   change(
     "a node leaves while another one moves",

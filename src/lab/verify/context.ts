@@ -186,7 +186,8 @@ export function pathTo({ paths }: StatusView, node: string): PathView | undefine
 
 /** Frames between sites must use the tunnel. Within one, and on the underlay, the sender decides. */
 export function isTunnelled({ secure }: Pick<NetworkView, "secure">, from: VerifiedHost, to: VerifiedHost): boolean {
-  if (secure || from.wanted.site !== to.wanted.site || from.status.node.nat || to.status.node.nat) return true
+  const hasNoVtep = ({ status }: VerifiedHost) => status.node.nat || status.node.displaced
+  if (secure || from.wanted.site !== to.wanted.site || [from, to].some(hasNoVtep)) return true
   return from.mayFallBack && (pathTo(from.status, to.name)?.kind ?? "vxlan") !== "vxlan"
 }
 
