@@ -124,6 +124,8 @@ export class ProgrammedState {
   #nodeMoved(id: string, before: Addressing): boolean {
     const node = this.#catalog.nodes.get(id)
     if (node === undefined || before.key !== addressingOf(this.#catalog, node)) return true
+    // The address that completes a pair's path in the tunnel is a change for `hasNewPaths`.
+    if (before.isPlain !== this.#addressing(node).isPlain) return false
     // All nodes get tunnel addresses at once, usually before any row needs them.
     return before.tunnel !== node.tunnel?.address && this.#hasTunnelledEndpoint(node)
   }
