@@ -275,15 +275,15 @@ function createEndpointParts(
 function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: KernelParts, { names }: EndpointParts) {
   const { replica, requests, log } = common
   const prober = new Prober({ ...common, requests, openWire: (onPacket) => openProbeSocket(onPacket, log) })
-  const probes = new ProbeCalls({ ...common, prober })
   const paths = new Paths({ ...common, prober, tunnel })
+  const probes = new ProbeCalls({ ...common, prober, paths })
   const pinger = new Pinger({ ...common, requests, echo: sendEchoRequests })
-  const capturer = new Capturer({ ...common, requests, start: startCaptureProcess })
+  const capturer = new Capturer({ ...common, requests, tunnel, start: startCaptureProcess })
   const problems = () => [
     ...kernelProblems({ kernel: dataplane.health() }),
     ...[underlay, paths, names, tunnel].flatMap((part) => part?.problems() ?? []),
   ]
-  handleQueries(requests, { ...common, dataplane, tunnel, problems })
+  handleQueries(requests, { ...common, dataplane, tunnel, paths, problems })
   const trace = async (request: TraceRequest) => {
     const tracer = await import("../agent/trace/tracer.ts")
     return tracer.trace({ ...common, completeCatalog: () => replica.completeCatalog(null), requests }, request)

@@ -12,7 +12,7 @@ import type { Log } from "../base/log.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { systemClock } from "../linux/system-clock.ts"
-import { probeFaults } from "../model/diagnostics/probe.ts"
+import { probeFaults, withWorkaround } from "../model/diagnostics/probe.ts"
 import { assembleDaemon } from "./assemble-daemon.ts"
 import { cleanUpAfterLeave } from "./cleanup.ts"
 import { openMembership } from "./cluster-access.ts"
@@ -112,7 +112,9 @@ interface JoinedNode {
 async function warnBlockedPaths({ node, probes, kernel, address }: JoinedNode, log: Log): Promise<void> {
   try {
     const paths = await probes.probe(null)
-    const faults = paths.flatMap((view) => probeFaults(node.name, view))
+    const faults = paths
+      .filter(({ acrossNat }) => !acrossNat)
+      .flatMap((view) => probeFaults(node.name, view).map((each) => ({ ...each, message: withWorkaround(each, view) })))
     // A node without any answer may be down, which `ovl status` reports.
     const blocked = faults.filter(({ code }) => code !== "probe_unanswered")
     for (const { code, message, hint } of blocked.slice(0, BLOCKED_LOGGED_MAX)) log.warn(message, { code, hint })

@@ -1,7 +1,8 @@
 /** `ovl doctor`: runs all checks in the order of the output. */
 import type { DoctorCheck, DoctorView } from "../model/diagnostics/doctor.ts"
 import { type Check, runCheck } from "./check.ts"
-import { clock, daemon, jumboFrames, paths, tunnel } from "./checks/cluster.ts"
+import { clock, daemon, jumboFrames, tunnel } from "./checks/cluster.ts"
+import { paths } from "./checks/paths.ts"
 import { cniRuntimes, containerRuntimes, docker } from "./checks/container-runtimes.ts"
 import { egress } from "./checks/egress.ts"
 import { firewalld, foreignRules, iptablesVariant } from "./checks/firewall.ts"

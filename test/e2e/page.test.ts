@@ -95,6 +95,23 @@ describeUnless(NOT_ROOT, notInstalled("chromium"))("the page of a lab", () => {
     await page.locator(".faults").waitFor({ state: "detached" })
   })
 
+  test("the map names a path that either end reports, and the details say why", async () => {
+    const why = "no UDP passes: allow UDP port 4794"
+    await page.route("**/ui/activity", async (route) => {
+      const answer = { readAtMs: 0, traffic: [], events: [], problems: [] }
+      const paths = [{ node: "swarm-01", secure: false, kind: "tls", via: "swarm-01", endpoint: null, why }]
+      const ids = Object.keys(route.request().postDataJSON())
+      await route.fulfill({ json: Object.fromEntries(ids.map((id) => [id, { answer: { ...answer, paths } }])) })
+    })
+    await button("Paths of red on swarm-01").getByText("swarm-02: TLS through swarm-01").click()
+    await see(why)
+    await see(/VNI \d+, inside WireGuard$/)
+    expect(await button("Tunnel of red on swarm-02").textContent()).toBe("TLS")
+    await page.keyboard.press("Escape")
+    await page.unroute("**/ui/activity")
+    await button("Paths of red on swarm-01").waitFor({ state: "detached" })
+  })
+
   test("by keyboard: search, details, and a packet hop by hop with its headers", async () => {
     await page.keyboard.press("/")
     await page.keyboard.type("_01")

@@ -1,5 +1,7 @@
 /** Three hosts of one LAN whose firewalls close one path after the other, and open them again. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
+import type { DoctorView } from "../../src/model/diagnostics/doctor.ts"
+import type { TraceView } from "../../src/model/diagnostics/trace.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { carriesTcp, dropInput, PingStream, pings, SECRET, UnderlayTap, untilPair } from "../support/tunnel.ts"
@@ -44,6 +46,17 @@ describeAsRoot("a pair's path", () => {
     stream = new PingStream(a, "a", "b")
   })
 
+  test("around a blocked port is a warning of doctor and trace, and is counted", () => {
+    const { checks, failed } = JSON.parse(b.try("doctor --json").stdout) as DoctorView
+    const levels = Object.fromEntries(checks.map(({ name, level }) => [name, level]))
+    const names = ["way a -> b", "way hub -> b", "firewall: VXLAN", "path b - a"]
+    expect([failed, ...names.map((name) => levels[name])]).toEqual([0, "warning", "warning", "warning", "ok"])
+    expect(a.json<TraceView>("trace a b").warnings).toMatchObject([
+      { code: "path_blocked", hint: expect.stringContaining("allow UDP port 4789 from a to b") },
+    ])
+    expect(a.ovl("metrics")).toContain('ovl_paths{kind="vxlan"} 0\novl_paths{kind="wireguard"} 1\n')
+  })
+
   test("is the server's relay where no UDP passes between the two", async () => {
     open.push(dropInput(b, `-p udp -s ${a.address}`))
     await untilPair(a, b, "relay hub")
@@ -51,6 +64,7 @@ describeAsRoot("a pair's path", () => {
     expect(warnings(a)).toContain(
       "warning path_relayed: frames to node b go by relay through hub: UDP port 4794 does not pass between a and b",
     )
+    expect(a.ovl("trace a b")).toMatch(/ovl-wg .* relay through hub; UDP port 4794 does not pass between a and b/)
   })
 
   test("is a TLS link where a host has no UDP at all", async () => {
@@ -58,6 +72,20 @@ describeAsRoot("a pair's path", () => {
     await untilPair(a, b, "tls hub")
     expect([pings(a, "a", "b", { mtu: 1390 }), await carriesTcp(a, "a", b, "b")]).toEqual([true, true])
     expect([a.try("status").status, b.try("status").status]).toEqual([0, 0])
+  })
+
+  test("over TLS is shown by capture, and by ping and trace when packets are lost", async () => {
+    const capture = await b.machine.start([...b.program, "capture", "b", "--outer", "--for", "500ms"]).ended
+    expect(capture.stdout).toMatch(/tls@b .*UDP 4794 > 4798, WireGuard/)
+    b.exec("b", "sysctl -w net.ipv4.icmp_echo_ignore_all=1")
+    const lost = hub.try("ping a b -c 1")
+    b.exec("b", "sysctl -w net.ipv4.icmp_echo_ignore_all=0")
+    expect(lost.stderr).toContain("the path to b is TLS through hub; no UDP passes")
+    // The relay drops the trace's packets by their length, and passes the probes that keep the path.
+    hub.machine.run("nft add table ip cut { chain c { type filter hook forward priority -10; ip length 204 drop; }; }")
+    const broken = a.try("trace a b --size 84")
+    hub.machine.run("nft delete table ip cut")
+    expect(broken.stderr).toContain("does not come out: the TLS link needs the daemons at both of its ends")
   })
 
   test("over TLS returns after a restart of either end of the link", async () => {

@@ -8,7 +8,7 @@ import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 import { TapGuest } from "../support/tap-guest.ts"
-import { PingStream, pings, SECRET, UnderlayTap, untilPath, wgShow } from "../support/tunnel.ts"
+import { carriesTcp, PingStream, pings, SECRET, UnderlayTap, untilPath, wgShow } from "../support/tunnel.ts"
 
 const HOLD_HELLO_PORT = `import signal, socket
 udp = socket.socket(type=socket.SOCK_DGRAM)
@@ -259,11 +259,15 @@ describeAsRoot("a secure network", () => {
     await background.flows()
   })
 
-  test("follows the underlay to jumbo frames, and reports a switch that drops them", async () => {
+  test("follows the underlay to jumbo frames, and works around a switch that drops them", async () => {
     for (const { machine } of [one, two]) machine.run("ip link set eth0 mtu 9000")
     await until(() => problemOf(one, "tunnel_mtu")?.message.includes("MTU 8890") === true, "status reports it", 60_000)
+    await until(() => [one, two].every((node) => node.network("vault").mtu < 1500), "the MTU is lower", 60_000)
+    expect(await carriesTcp(one, "a", two, "b")).toBe(true)
+    const { checks } = JSON.parse(one.try("doctor --json").stdout) as DoctorView
+    expect(checks.find(({ detail }) => detail.includes("in the tunnel to node n2"))?.level).toBe("warning")
     cluster.underlay.sh("ip link set p51 mtu 9000; ip link set p52 mtu 9000")
-    expect(pings(one, "a", "b", { mtu: 8890 })).toBe(true)
+    await until(() => pings(one, "a", "b", { mtu: 8890, waitSeconds: 0.2 }), "jumbo frames pass", 60_000)
     await until(() => !problemOf(one, "tunnel_mtu"), "the problem is gone")
   })
 

@@ -37,12 +37,19 @@ groups:
           summary: "Nodes without a heartbeat: {{ $value }}"
           description: ovl node ls names them.
       - alert: OvlPathBroken
-        expr: ovl_problems{code=~"path_blocked|path_mtu|handshake_failed|tunnel_mtu|tunnel_missing"} > 0
+        expr: ovl_paths{kind="none"} > 0
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "Frames between {{ $labels.instance }} and another node are lost: {{ $labels.code }}"
-          description: ovl trace between two workloads of these nodes names the hop.
+          summary: "Nodes to which {{ $labels.instance }} has no path: {{ $value }}"
+          description: ovl node ls names them and the cause, and ovl trace between two workloads names the hop.
+      - alert: OvlPathImpaired
+        expr: ovl_problems{code=~"path_blocked|path_mtu|path_relayed|handshake_failed|tunnel_mtu|tunnel_missing"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The best path between {{ $labels.instance }} and another node has a fault: {{ $labels.code }}"
+          description: ovl status names the port to open or the MTU, and says whether ovl works around the fault.
       - alert: OvlBackupFailed
         expr: ovl_problems{code="backup_failed"} > 0
         labels: { severity: warning }

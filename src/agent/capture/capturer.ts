@@ -5,19 +5,22 @@ import type { Catalog } from "../../model/catalog.ts"
 import type { CapturePart, CaptureRequest } from "../../model/diagnostics/capture.ts"
 import { handoverSocket } from "../../model/diagnostics/capture-handover.ts"
 import type { StreamChunk } from "../../model/diagnostics/requests.ts"
-import { hiddenNamespace } from "../../model/dataplane.ts"
+import { hiddenNamespace, HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { splitEndpoint } from "../../model/tunnel/wireguard.ts"
 import type { AgentContext } from "../components.ts"
 import type { EventBus } from "../events/event-bus.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
+import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 import type { CaptureProcess, StartCapture } from "./capture-process.ts"
 import type { CaptureTask } from "./program/task.ts"
 import { captureSources, hasTunnelledFrames, networkPoints } from "./sources.ts"
 import { captureParts } from "./targets.ts"
 
 const ENCRYPTED =
-  "wireguard@NODE has all encrypted packets of that node, unfiltered; without --outer the frames are readable"
+  "wireguard@NODE has all encrypted packets of that node, unfiltered, and tls@NODE those of the TLS links that it has now; without --outer the frames are readable"
 
-export interface CapturerOptions extends Pick<AgentContext, "nodeId" | "runDir" | "log"> {
+export interface CapturerOptions extends Pick<AgentContext, "nodeId" | "runDir" | "log" | "kernel"> {
+  tunnel: Pick<TunnelManager, "view"> | undefined
   replica: { readonly catalog: Catalog; completeCatalog(networkIds: readonly string[] | null): Promise<Catalog> }
   requests: NodeRequests
   start: StartCapture
@@ -93,7 +96,25 @@ export class Capturer {
   #here() {
     const { nodeId, replica } = this.#o
     const address = replica.catalog.nodes.get(nodeId)?.address ?? ""
-    return { catalog: replica.catalog, nodeId, nodeName: this.#nameOf(nodeId), address }
+    return {
+      catalog: replica.catalog,
+      nodeId,
+      nodeName: this.#nameOf(nodeId),
+      address,
+      tunnel: () => this.#tunnelUse(),
+    }
+  }
+
+  #tunnelUse(): { devices: string[]; hasLink: boolean } {
+    const { tunnel, kernel } = this.#o
+    const peers = tunnel?.view()?.peers ?? []
+    const addresses = peers.flatMap(({ path, endpoint }) =>
+      path === "direct" && endpoint ? splitEndpoint(endpoint).address : [],
+    )
+    const devices = addresses.flatMap(
+      (address) => kernel.diagnostics.route(HOST_NAMESPACE, address, null)?.device ?? [],
+    )
+    return { devices, hasLink: peers.some(({ tls }) => tls) }
   }
 
   #nameOf(nodeId: string): string {

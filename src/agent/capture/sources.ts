@@ -8,10 +8,10 @@ import type { CapturePart } from "../../model/diagnostics/capture.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isTunnelled } from "../../model/paths.ts"
-import { STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import { LINK_PORTS, STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { portName } from "../../overlay/port-name.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
-import { type Condition, conditionOf, vxlanCondition } from "../../packets/filter/condition.ts"
+import { all, type Condition, conditionOf, OUTGOING, vxlanCondition } from "../../packets/filter/condition.ts"
 import { type Expression, parseFilter } from "../../packets/filter/expression.ts"
 import { networkDescription } from "../../packets/pcapng/blocks.ts"
 import type { CaptureSource } from "./program/task.ts"
@@ -22,6 +22,8 @@ interface Here {
   nodeName: string
   /** The node's VTEP. */
   address: string
+  /** The devices by which WireGuard reaches its peers, and whether it uses a TLS link. */
+  tunnel(): { devices: string[]; hasLink: boolean }
 }
 
 /** Leaves out networks and endpoints that are gone. */
@@ -37,7 +39,7 @@ export function captureSources(here: Here, part: CapturePart): CaptureSource[] {
     const single = endpoints.flatMap((endpoint) =>
       underlaySources(here, networksOf([endpoint.networkId]), withEndpoint(expression, endpoint), part.snaplen),
     )
-    const tunnel = hasTunnelledFrames(catalog, nodeId, part) ? [tunnelSource(here, part.snaplen)] : []
+    const tunnel = hasTunnelledFrames(catalog, nodeId, part) ? tunnelSources(here, part.snaplen) : []
     return [...underlaySources(here, networks, expression, part.snaplen), ...single, ...tunnel]
   }
   const filter = programText(expression && conditionOf(expression), part.snaplen)
@@ -119,11 +121,22 @@ export function hasTunnelledFrames(
 }
 
 /** All packets of the tunnel: nothing in them tells their network or content. */
-function tunnelSource({ address, nodeName }: Here, snaplen: number): CaptureSource {
-  const condition = conditionOf(parseFilter(`udp and (port ${TUNNEL_PORT} or port ${STANDBY_PORT})`))
-  const device = deviceWith(address)
-  const names = { [device ?? "*"]: `wireguard@${nodeName}` }
-  return { namespace: null, device, names, description: "underlay", filter: programText(condition, snaplen, "any") }
+function tunnelSources({ address, nodeName, tunnel }: Here, snaplen: number): CaptureSource[] {
+  const source = (device: string | null, point: string, condition: Condition): CaptureSource => {
+    const names = { [device ?? "*"]: `${point}@${nodeName}` }
+    return { namespace: null, device, names, description: "underlay", filter: programText(condition, snaplen, "any") }
+  }
+  const udpOn = (ports: readonly number[]) => conditionOf(parseFilter(`udp and (port ${ports.join(" or port ")})`))
+  const { devices, hasLink } = tunnel()
+  const own = deviceWith(address)
+  const underlay = own === null ? [null] : [...new Set([own, ...devices])]
+  return [
+    ...underlay.map((device) =>
+      source(device, device === own ? "wireguard" : `wireguard-${device}`, udpOn([TUNNEL_PORT, STANDBY_PORT])),
+    ),
+    // Each packet on `lo` is seen twice: outgoing, then incoming.
+    ...(hasLink ? [source("lo", "tls", all(OUTGOING, udpOn(LINK_PORTS)))] : []),
+  ]
 }
 
 /** Null where the VTEP is on `lo`, as with BGP: its packets may use any device. */

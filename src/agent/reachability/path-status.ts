@@ -20,8 +20,9 @@ export interface PairFacts {
   tunnel: TunnelPair | null
 }
 
-const isPlain = ({ catalog, self, peer }: PairFacts) => !isTunnelled(catalog, { secure: false }, self, peer)
-const worksInTunnel = ({ tunnel }: PairFacts) => tunnel !== null && !["connecting", "none"].includes(tunnel.view.kind)
+export const isPlain = ({ catalog, self, peer }: PairFacts) => !isTunnelled(catalog, { secure: false }, self, peer)
+export const worksInTunnel = ({ tunnel }: PairFacts) =>
+  tunnel !== null && !["connecting", "none"].includes(tunnel.view.kind)
 
 /** Where secure and plain networks of the pair take different paths, it is the worse one. */
 export function pathView(facts: PairFacts): PathView {
@@ -59,7 +60,7 @@ function faultsText(faults: readonly ProbeFault[]): string {
 }
 
 /** No open port would let plain VXLAN pass then. */
-function isAcrossNat({ self, peer, tunnel }: PairFacts): boolean {
+export function isAcrossNat({ self, peer, tunnel }: PairFacts): boolean {
   return self.displaced || peer.displaced || (tunnel?.isTranslated ?? (isForwardedTo(self) || isForwardedTo(peer)))
 }
 
@@ -74,8 +75,13 @@ export function pathProblems(facts: PairFacts): Problem[] {
   })
 }
 
-function narrowRemedy({ catalog, self, peer, shared }: PairFacts): string {
-  const mtu = Math.min(...faultsBetween(catalog, self, peer).map((fault) => fault.mtu ?? Number.POSITIVE_INFINITY))
+/** Infinite unless an end lists the plain path as narrow. */
+export function listedMtu({ catalog, self, peer }: PairFacts): number {
+  return Math.min(...faultsBetween(catalog, self, peer).map((fault) => fault.mtu ?? Number.POSITIVE_INFINITY))
+}
+
+function narrowRemedy(facts: PairFacts): string {
+  const [mtu, { shared }] = [listedMtu(facts), facts]
   if (!Number.isFinite(mtu)) return ""
   return mtu < (shared.plain?.lowestMtu ?? 0)
     ? "; a network with --mtu or IPv6 keeps a larger MTU, and without WireGuard its TCP can hang"

@@ -74,22 +74,29 @@ export class Paths {
 
   /** By name, for the nodes that are alive. */
   views(): PathView[] {
-    return this.#pairs()
+    return this.pairs()
       .map(pathView)
       .sort((a, b) => (a.node < b.node ? -1 : 1))
   }
 
   problems(): Problem[] {
-    return this.#pairs().flatMap(pathProblems)
+    return this.pairs().flatMap(pathProblems)
   }
 
-  #pairs(): PairFacts[] {
+  /** The nodes of shared networks that are alive. */
+  pairs(): PairFacts[] {
+    return this.pairsWith([...this.#monitor.shared().keys()].filter((id) => this.#o.catalog.alive.has(id)))
+  }
+
+  /** Leaves out unknown nodes. */
+  pairsWith(nodeIds: readonly string[]): PairFacts[] {
     const { catalog, nodeId } = this.#o
     const self = catalog.nodes.get(nodeId)
     const tunnels = this.#o.tunnel?.pairs()
-    return [...this.#monitor.shared()].flatMap(([id, shared]) => {
+    return nodeIds.flatMap((id) => {
       const peer = catalog.nodes.get(id)
-      if (!self || !peer || !catalog.alive.has(id)) return []
+      if (!self || !peer) return []
+      const shared = this.#monitor.shared().get(id) ?? { hasSecure: false, hasPlain: false }
       return { catalog, self, peer, shared, faults: this.#monitor.faults(id), tunnel: tunnels?.get(id) ?? null }
     })
   }

@@ -19,6 +19,7 @@ import type {
 } from "../../model/diagnostics/ping.ts"
 import { isAnswered, pingDurationMs, pingStatistics } from "../../model/diagnostics/ping-statistics.ts"
 import { addressesOf } from "../../model/endpoint.ts"
+import { pathViewSchema } from "../../model/node.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { sendEchoRequests } from "./icmp-echo.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
@@ -29,6 +30,8 @@ import { routedPairOf } from "./routed-pairs.ts"
 export const PING_AT_ONCE_MAX = 64
 /** Time for another node to receive a ping request, with its next heartbeat, and to report. */
 const PING_ROUND_SLACK_MS = 5_500
+/** Time for a node to report its paths. */
+const PATH_WAIT_MS = 1_000
 
 export interface PingerOptions extends Pick<AgentContext, "nodeId" | "clock" | "random"> {
   replica: { readonly catalog: Catalog; completeCatalog(networkIds: readonly string[] | null): Promise<Catalog> }
@@ -63,9 +66,24 @@ export class Pinger {
     const pair = await routedPairOf({ catalog: await this.#allEndpoints(), requests: this.#o.requests }, request)
     onLine({ pair: pair.sides })
     const isHere = pair.source.nodeId === this.#o.nodeId
-    const [view] = await this.#pingPairs([pair], request, isHere ? (reply) => onLine({ reply }) : undefined)
-    onLine({ view: view! })
-    return view!
+    const [result] = await this.#pingPairs([pair], request, isHere ? (reply) => onLine({ reply }) : undefined)
+    const view = await this.#withPath(result!, pair)
+    onLine({ view })
+    return view
+  }
+
+  /** Asks the source's node for the path on which packets were lost. Never rejects. */
+  async #withPath(view: PingView, { source: { nodeId, networkId } }: PingPair): Promise<PingView> {
+    const { requests, replica } = this.#o
+    const { network, from, to, problem } = view
+    if (isAnswered(view) || problem !== null || network === null || to.node === null || to.node === from.node)
+      return view
+    const wanted = { [nodeId]: { since: Number.MAX_SAFE_INTEGER, traffic: true } }
+    const result = (await requests.call([nodeId], "activity", wanted, { timeoutMs: PATH_WAIT_MS })).get(nodeId)!
+    const isSecure = replica.catalog.networks.get(networkId)?.secure === true
+    const paths = ("answer" in result && result.answer.paths) || []
+    const found = paths.find(({ node, secure }) => node === to.node && secure === isSecure)
+    return found ? { ...view, path: pathViewSchema.parse(found) } : view
   }
 
   /** Errors: network_not_found, those of `pairsOf`. */

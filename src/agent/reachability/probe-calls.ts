@@ -5,6 +5,8 @@ import { notFound } from "../../model/lookup.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { AgentContext } from "../components.ts"
+import { assessProbe } from "./path-reports.ts"
+import type { Paths } from "./paths.ts"
 import type { Prober } from "./prober.ts"
 
 /** Maximum number of distinct probe requests that a node serves at the same time. */
@@ -12,6 +14,8 @@ const PROBE_CALLS_MAX = 8
 
 export interface ProbeCallsOptions extends Pick<AgentContext, "nodeId" | "catalog"> {
   prober: Pick<Prober, "probe">
+  paths: Pick<Paths, "pairsWith">
+  fallback: boolean
 }
 
 export class ProbeCalls {
@@ -32,8 +36,15 @@ export class ProbeCalls {
     return this.#probes.run(reference ?? "", () => {
       const peers = this.#peersFor(reference)
       if (this.#probes.size >= PROBE_CALLS_MAX) throw tooManyProbes()
-      return this.#o.prober.probe(peers, { largest: true })
+      return this.#probeAndAssess(peers)
     })
+  }
+
+  async #probeAndAssess(peers: readonly NodeRecord[]): Promise<ProbeView[]> {
+    const { prober, paths, fallback } = this.#o
+    const views = await prober.probe(peers, { largest: true })
+    const pairs = new Map(paths.pairsWith(peers.map(({ id }) => id)).map((facts) => [facts.peer.name, facts]))
+    return views.map((view) => (pairs.has(view.node) ? assessProbe(view, pairs.get(view.node)!, fallback) : view))
   }
 
   #peersFor(reference: string | null): NodeRecord[] {

@@ -2,6 +2,7 @@
 import type { EventView } from "../../model/event.ts"
 import type { Problem } from "../../model/node.ts"
 import type { EventBus } from "../events/event-bus.ts"
+import { networkPaths } from "../reachability/path-reports.ts"
 import { readInside } from "../reachability/workload-routes.ts"
 import type { TraceHost } from "../trace/local-end.ts"
 import type { TraceWatches } from "../trace/trace-watches.ts"
@@ -36,6 +37,8 @@ export function handleQueries(requests: NodeRequests, options: QueryHandlerOptio
     const unsubscribe = options.events.subscribe((event) => events.push(event), { since: wanted?.since ?? 0 })
     unsubscribe()
     const traffic = wanted?.traffic ? readTraffic(catalog, nodeId) : []
-    return { readAtMs: clock.monotonic(), traffic, events: events.slice(-EVENTS_MAX), problems: options.problems() }
+    const readAtMs = clock.monotonic()
+    const paths = wanted?.traffic ? networkPaths(options.paths.pairs()) : []
+    return { readAtMs, traffic, events: events.slice(-EVENTS_MAX), problems: options.problems(), paths }
   })
 }

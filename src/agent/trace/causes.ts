@@ -5,7 +5,7 @@ import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { isTunnelDevice, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { commandInWorkload } from "./local-end.ts"
-import { addressesIn, type Loss, lossOf, type Step, type TraceFacts } from "./steps.ts"
+import { addressesIn, type Loss, lossOf, type Side, type Step, type TraceFacts } from "./steps.ts"
 import { ownerOf, type TracePlan } from "./trace-plan.ts"
 
 export interface Cause extends Pick<TraceFault, "code" | "detail" | "hint"> {
@@ -117,12 +117,28 @@ function withoutNeighbourRow({ leg, path, source, target, network, to }: TracePl
 
 function betweenHosts({ plan }: TraceFacts, { side, sighting }: Step, step: number): Cause {
   if (side.places.underlay.at === TUNNEL_DEVICE) {
-    const detail = `the packet enters WireGuard on ${side.node} and does not come out: UDP port ${TUNNEL_PORT} is blocked between the hosts, or the handshake fails`
-    return { step, code: "path_blocked", detail, hint: "ovl doctor", open: "rule" }
+    const [why, hint] = tunnelLoss(side.path)
+    const detail = `the packet enters WireGuard on ${side.node} and does not come out: ${why}`
+    return { step, code: "path_blocked", detail, hint, open: "rule" }
   }
   const what = `${addressesIn(sighting)}${plan.path === "overlay" ? " (VXLAN over UDP)" : ""}`
   const detail = `${what} leaves ${side.node} and does not arrive: the network between the hosts drops it`
   return { step, code: "path_blocked", detail, hint: "ovl doctor" }
+}
+
+function tunnelLoss(path: Side["path"]): [why: string, hint: string] {
+  if (path?.kind === "tls")
+    return [
+      `the TLS link needs the daemons at both of its ends, and TCP to the --bind port of ${path.via}`,
+      "ovl node ls",
+    ]
+  if (path?.kind === "relay")
+    return [
+      `the relay ${path.via} needs UDP port ${TUNNEL_PORT} from both nodes, and must forward from ${TUNNEL_DEVICE} to ${TUNNEL_DEVICE}`,
+      "ovl doctor",
+    ]
+  if (path?.kind === "none" && path.why !== null) return [path.why, "ovl doctor"]
+  return [`UDP port ${TUNNEL_PORT} is blocked between the hosts, or the handshake fails`, "ovl doctor"]
 }
 
 function inFirewall(steps: readonly Step[], step: number): Cause {

@@ -26,7 +26,13 @@ export function hostFaults({ catalog, kernel: { diagnostics } }: TraceHost, end:
           closedPortFault(diagnostics, end, netns),
         ]
   const inHost = [hostRouteFault(end), conntrackFault(diagnostics), heldPortFault(diagnostics, end)]
-  return [...inWorkload, ...inHost].filter((fault) => fault !== null)
+  return [...inWorkload, ...inHost, ...workedAroundFaults(end)].filter((fault) => fault !== null)
+}
+
+/** Both ends find the same, so only the source reports them. */
+function workedAroundFaults({ role, pair }: LocalEnd): TraceFault[] {
+  const warnings = (role === "source" && pair?.warnings) || []
+  return warnings.map(({ code, message, hint }) => ({ place: "underlay", stops: "none", code, detail: message, hint }))
 }
 
 function routeFault(detail: string, hint: string): TraceFault {

@@ -17,14 +17,18 @@ import type { TraceEnd, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
+import type { PathView, Problem } from "../../model/node.ts"
 import type { ObservedNetwork, ObservedRoute } from "../../model/observed.ts"
 import { isRouter } from "../../model/routes.ts"
 import { isInTunnelRange, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { pathText, vxlanPortOf } from "../../model/tunnel/usage.ts"
+import { splitEndpoint } from "../../model/tunnel/wireguard.ts"
 import { peerOf } from "../../overlay/desired-network.ts"
 import { portName } from "../../overlay/port-name.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
+import { networkPath, workedAround } from "../reachability/path-reports.ts"
+import type { Paths } from "../reachability/paths.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 
 /** Tap devices that are watched for the packet that a guest forwards. */
@@ -33,6 +37,7 @@ const GUEST_EXITS_MAX = 64
 export interface TraceHost extends Pick<AgentContext, "nodeId" | "catalog" | "kernel" | "clock"> {
   dataplane: DataPlane
   tunnel: Pick<TunnelManager, "view"> | undefined
+  paths: Pick<Paths, "pairs" | "pairsWith">
 }
 
 export interface LocalEnd {
@@ -60,6 +65,16 @@ export interface LocalEnd {
   nextHost: string | null
   /** How WireGuard reaches the next host; null if the packet does not use the tunnel. */
   tunnelPath: string | null
+  /** Null unless the other endpoint is on another node of the network. */
+  pair: NodePair | null
+}
+
+interface NodePair {
+  path: PathView
+  /** The faults that ovl works around. */
+  warnings: Problem[]
+  /** The address to which WireGuard sends UDP for the relay; null without one, or over a TLS link. */
+  relayAddress: string | null
 }
 
 export interface FoundRoute extends ObservedRoute {
@@ -71,11 +86,8 @@ export function localEnds(host: TraceHost, task: TraceTask): LocalEnd[] {
   return (["source", "target"] as const).flatMap((role) => localEnd(host, task, role) ?? [])
 }
 
-function localEnd(
-  { catalog, nodeId, kernel, tunnel }: TraceHost,
-  task: TraceTask,
-  role: LocalEnd["role"],
-): LocalEnd | null {
+function localEnd(host: TraceHost, task: TraceTask, role: LocalEnd["role"]): LocalEnd | null {
+  const { catalog, nodeId, kernel, tunnel } = host
   const [ownId, peerId] = role === "source" ? [task.sourceId, task.targetId] : [task.targetId, task.sourceId]
   const endpoint = catalog.endpoints.get(ownId ?? "")
   const network = endpoint && catalog.networks.get(endpoint.networkId)
@@ -107,8 +119,21 @@ function localEnd(
       nextHost !== null && isInTunnelRange(nextHost)
         ? pathText(tunnel?.view()?.peers.find(({ address }) => address === nextHost) ?? { path: "down" })
         : null,
+    pair: peer && peer.nodeId !== nodeId ? nodePair(host, peer.nodeId, network) : null,
     route: netns === null ? null : findRoute(kernel, netns, peerIp, null),
     hostRoute: nextHost === null ? null : findRoute(kernel, HOST_NAMESPACE, nextHost, observed?.vxlan?.local ?? null),
+  }
+}
+
+function nodePair({ paths, tunnel }: TraceHost, nodeId: string, { secure }: NetworkRecord): NodePair | null {
+  const [facts] = paths.pairsWith([nodeId])
+  if (!facts) return null
+  const path = networkPath(facts, secure)
+  const endpoint = tunnel?.view()?.peers.find(({ node }) => node === path.via)?.endpoint
+  return {
+    path,
+    warnings: workedAround(facts, secure),
+    relayAddress: endpoint ? splitEndpoint(endpoint).address : null,
   }
 }
 
@@ -163,6 +188,7 @@ export function placeDetails(end: LocalEnd): Places {
   const aside = !task.leg && (route?.device === "lo" || (!isOverlay && endpoint.egress === null)) ? route : null
   const nextHop = task.leg && isOverlay && end.role === "target" ? task.to : null
   const udp = `udp dport ${end.vxlanPort} passes`
+  const tunnelPath = [end.tunnelPath, end.pair?.path.why].filter(Boolean).join("; ")
   return {
     interface: {
       at: aside?.device ?? ifname,
@@ -189,7 +215,7 @@ export function placeDetails(end: LocalEnd): Places {
     firewall: { at: "firewall", outbound: isOverlay ? udp : "passes", inbound: isOverlay ? udp : "passes" },
     underlay:
       end.tunnelPath !== null
-        ? { at: TUNNEL_DEVICE, outbound: `WireGuard peer ${end.nextHost}, ${end.tunnelPath}`, inbound: "is decrypted" }
+        ? { at: TUNNEL_DEVICE, outbound: `WireGuard peer ${end.nextHost}, ${tunnelPath}`, inbound: "is decrypted" }
         : { at: "underlay", outbound: `route ${hostRoute?.text ?? "unknown"}`, inbound: "arrives" },
   }
 }

@@ -5,7 +5,7 @@ import { familyOf, formatIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { CHAIN_PREFIX, TABLES, TUNNEL_TABLE, USER_CHAIN } from "../../model/firewall.ts"
-import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import { isLinkEndpoint, isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { readPayloadMark } from "../../packets/trace-mark.ts"
 import { commandIn, type LocalEnd } from "./local-end.ts"
 
@@ -40,6 +40,7 @@ export class RuleWatch {
     return [...this.#traces].flatMap(([netns, trace]) => {
       for (const verdict of trace.read()) {
         const packet = packetOf(verdict, this.#end)
+        if (packet && isOffPath(packet, this.#end)) continue
         if (packet && verdict.verdict === "drop") return [dropFault(netns, verdict, packet, this.#end)]
         if (packet && netns === HOST_NAMESPACE && isDiverted(verdict, this.#end))
           return [divertFault(verdict, this.#end)]
@@ -86,6 +87,12 @@ function packetOf({ network, transport }: RuleVerdict, { task, vxlanPort }: Loca
   const kind = readPayloadMark(network[protocolAt]!, transport, Buffer.from(task.token, "hex"))?.kind
   if (kind === undefined) return null
   return { ...packet, port: protocol !== "tcp" ? null : kind === "request" ? `dport ${dport}` : `sport ${sport}` }
+}
+
+/** The rule that keeps a pair on a relay or a TLS link drops other packets of the tunnel than those of the trace. */
+function isOffPath({ from, to, port }: Packet, { pair }: LocalEnd): boolean {
+  if (!pair || pair.path.via === null || !TUNNEL_PORTS.includes(port ?? "")) return false
+  return ![from, to].some((address) => address === pair.relayAddress || isRelayed(address) || isLinkEndpoint(address))
 }
 
 function ruleName({ family, table, chain, handle }: RuleVerdict): string {

@@ -3,7 +3,7 @@ import type { Measure } from "../../base/measures.ts"
 import type { PathView, Problem } from "../../model/node.ts"
 import { isLinkEndpoint, isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { type TunnelPath, type TunnelPeerView, tunnelPathSchema } from "../../model/tunnel/schemas.ts"
-import { pathText } from "../../model/tunnel/usage.ts"
+import { NARROW_REMEDY, pathText } from "../../model/tunnel/usage.ts"
 import { type ObservedPeer, splitEndpoint } from "../../model/tunnel/wireguard.ts"
 import { needsTraversal, relayOf, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
 import { type Path, RANK, rankOf } from "./pair-paths.ts"
@@ -66,6 +66,8 @@ export interface TunnelPair {
   view: PathView
   /** Whether the direct path passes NAT; null without one. */
   isTranslated: boolean | null
+  /** The faults that the tunnel works around. */
+  warnings: Problem[]
 }
 
 export function tunnelPair(topology: Topology, status: PeerStatus): TunnelPair {
@@ -76,11 +78,12 @@ export function tunnelPair(topology: Topology, status: PeerStatus): TunnelPair {
   const why = cause && `${cause.why}: ${cause.hint}`
   const view = { node, kind, via, endpoint: path === "direct" ? endpoint : null, why } as const
   const { chosen, peer } = status
-  if (!chosen?.seen || rankOf(chosen) !== RANK.direct) return { view, isTranslated: null }
+  const warnings = kind === "none" ? [] : problemsOf(topology, status, false)
+  if (!chosen?.seen || rankOf(chosen) !== RANK.direct) return { view, warnings, isTranslated: null }
   const isOwn = (text: string, own: readonly string[]) => own.includes(splitEndpoint(text).address)
   const { address, addresses } = topology.self
   const isUntranslated = isOwn(chosen.endpoint, peer.interfaces) && isOwn(chosen.seen, [address, ...(addresses ?? [])])
-  return { view, isTranslated: !isUntranslated }
+  return { view, warnings, isTranslated: !isUntranslated }
 }
 
 /** `isFault`: an open port would give the pair a better path. */
@@ -138,7 +141,7 @@ function problemsOf(topology: Topology, status: PeerStatus, isCutOff: boolean): 
     ? [{ code: "path_relayed", message: detour, hint: relayed.hint, level: "warning" }]
     : []
   if (status.loss !== "full-size") return problems
-  const remedy = narrowMtu === null ? "" : `; ovl sends at most ${narrowMtu} bytes there`
+  const remedy = narrowMtu === null ? "" : `; ${NARROW_REMEDY} ${narrowMtu} bytes there`
   const message = `full-size frames (MTU ${mtu}) in the tunnel to node ${name} are lost, small ones pass${remedy}`
   const hint = "set the MTU of the network between the hosts on their underlay devices, and ovl follows"
   return [...problems, { code: "tunnel_mtu", message, hint, level: "warning" }]

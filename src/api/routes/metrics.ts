@@ -1,6 +1,7 @@
 /** `/metrics`: metrics in Prometheus' text format (exposition format 0.0.4). */
 import type { Health, LocalMember, LocalServer } from "../../agent/services.ts"
 import { counter, gauge, type Labels, type Measure } from "../../base/measures.ts"
+import { type PathView, pathViewSchema } from "../../model/node.ts"
 import type { RaftServerView, RaftView } from "../../model/raft.ts"
 import { nodeView } from "../../model/views.ts"
 import { type Route, route } from "../route.ts"
@@ -21,13 +22,14 @@ export const metricsRoutes: Route[] = [
 ]
 
 async function measuresOf(node: LocalMember, source: Health): Promise<Measure[]> {
-  const { kernel, health, problems } = await source.status()
+  const { kernel, health, problems, paths = [] } = await source.status()
   const { catalog, server, store } = node
   const info = { version: node.version, node: node.name, role: node.role }
   return [
     gauge("ovl_info", "Version, name and role of this node; always 1", 1, info),
     gauge("ovl_healthy", "1 when `ovl status` reports ok", health === "ok" ? 1 : 0),
     byLabel("ovl_problems", "Problems in `ovl status`, by code", "code", tally(problems.map(({ code }) => code))),
+    byLabel("ovl_paths", "Live nodes of shared networks, by the kind of path to them", "kind", pathsByKind(paths)),
     gauge("ovl_networks", "Networks of the cluster", catalog.networks.size),
     gauge(
       "ovl_endpoints",
@@ -115,6 +117,11 @@ function tally(words: string[]): Record<string, number> {
   const counts: Record<string, number> = {}
   for (const word of words) counts[word] = (counts[word] ?? 0) + 1
   return counts
+}
+
+function pathsByKind(paths: readonly PathView[]): Record<string, number> {
+  const counts = tally(paths.map(({ kind }) => kind))
+  return Object.fromEntries(pathViewSchema.shape.kind.options.map((kind) => [kind, counts[kind] ?? 0]))
 }
 
 function nodesByState({ catalog }: LocalMember): Record<string, number> {

@@ -2,7 +2,7 @@ import type { PathView, StatusView } from "../../model/node.ts"
 import { defineCommand, DEGRADED } from "../command.ts"
 import type { Style } from "../render/style.ts"
 import { relativeTime, plural, alignedFacts, escapeControls } from "../render/text.ts"
-import { pairText, pathText } from "../../model/tunnel/usage.ts"
+import { explainedPath, pairText, pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 
 export const status = defineCommand({
@@ -72,7 +72,7 @@ function pathLines(paths: readonly PathView[]): [string, string][] {
   if (paths.length === 0) return []
   const counts = [...Map.groupBy(paths, ({ kind }) => pairText({ kind, via: null }))]
   const explained = paths.filter(({ why }) => why !== null)
-  const lines = explained.slice(0, LISTED_PEERS_MAX).map((path) => `${path.node}: ${pairText(path)}; ${path.why}`)
+  const lines = explained.slice(0, LISTED_PEERS_MAX).map((path) => `${path.node}: ${explainedPath(path)}`)
   if (explained.length > lines.length) lines.push(`and ${explained.length - lines.length} more: ovl node ls`)
   return [
     ["paths", counts.map(([kind, { length }]) => `${length} ${kind}`).join(", ")],

@@ -2,6 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import type { PingNetworkView, PingPairView, PingReply, PingView } from "../../model/diagnostics/ping.ts"
 import { isAnswered } from "../../model/diagnostics/ping-statistics.ts"
+import { explainedPath } from "../../model/tunnel/usage.ts"
 import type { Style } from "./style.ts"
 import { plural, escapeControls } from "./text.ts"
 
@@ -62,12 +63,15 @@ function numbersText(numbers: readonly number[]): string {
   return runs.map(([first, last]) => (first === last ? String(first) : `${first}-${last}`)).join(", ")
 }
 
-function hintFor({ network, from, to, problem }: PingView): string {
+function hintFor({ network, from, to, problem, path }: PingView): string {
   if (problem !== null)
     return "check the state of the node with `ovl node ls`, and of the endpoint with `ovl endpoint inspect`"
   if (to.node === null) return "check that the address is in use and has a route back to this cluster"
   if (network === null) return `\`ovl trace ${from.name} ${to.ip}\` shows where the packets are lost`
   if (to.node === from.node) return `check that ${to.name} answers pings, and \`ovl status\` on ${from.node}`
+  if (path?.kind === "none") return `${from.node} has no path to ${to.node}: ${path.why}`
+  if (path && path.kind !== "vxlan")
+    return `\`ovl trace ${from.name} ${to.ip}\` shows where the packets are lost; the path to ${to.node} is ${explainedPath(path)}`
   return `\`ovl doctor\` on ${from.node} tests the VXLAN path to ${to.node}`
 }
 

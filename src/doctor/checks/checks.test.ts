@@ -4,7 +4,8 @@ import type { NetworkView } from "../../model/network.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import { OvlError } from "../../base/errors.ts"
 import { runCheck, type Finding } from "../check.ts"
-import { clockFinding, pathFindings } from "./cluster.ts"
+import { clockFinding } from "./cluster.ts"
+import { pairFindings, pathFindings } from "./paths.ts"
 import { destination, deviceTo, seenIn } from "./egress.ts"
 import { rightsFinding, versionFindings } from "./host.ts"
 import type { EndpointView } from "../../model/endpoint.ts"
@@ -171,6 +172,17 @@ test("each direction of a path is a finding", () => {
     "failed",
     "warning",
   ])
+})
+
+test("blocked VXLAN is a warning with a workaround, and no fault across NAT; a pair without a path fails", () => {
+  const shut = { small: false, full: false }
+  expect(summarize(pathFindings("n1", { ...view, there: shut, workaround: "so" }, true))[0]).toBe(
+    "warning: VXLAN from n1 to n2 (UDP port 4789) is blocked; so",
+  )
+  const apart: ProbeView = { ...view, there: shut, back: shut, acrossNat: true }
+  expect(pathFindings("n1", apart, true).map(({ level }) => level)).toEqual(["skipped"])
+  const none = { node: "n2", kind: "none", via: null, endpoint: null, why: "n2 has no WireGuard tunnel" } as const
+  expect(summarize(pairFindings("n1", [none], [apart]))).toEqual(["failed: no path: n2 has no WireGuard tunnel"])
 })
 
 test("the largest clock difference counts", () => {

@@ -3,14 +3,14 @@ import { X509Certificate } from "node:crypto"
 import { deviceWithAddress } from "../../agent/underlay/choose-vtep.ts"
 import { jumboAdvice } from "../../agent/underlay/jumbo-frames.ts"
 import { OvlError } from "../../base/errors.ts"
-import { probeFaults, type ProbeView } from "../../model/diagnostics/probe.ts"
+import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import type { StatusView } from "../../model/node.ts"
-import { pathText } from "../../model/tunnel/usage.ts"
+import { NARROW_REMEDY, pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
 import { readFirewalld, tunnelRemedy } from "../firewalld.ts"
 
-/** Problems of the status that this check reports, as failures. */
+/** Problems of the status that this check reports. */
 const TUNNEL_PROBLEMS: readonly string[] = ["handshake_failed", "tunnel_mtu"]
 
 /** Reports which WireGuard this node uses, and the path to each node that it talks to through the tunnel. */
@@ -36,7 +36,7 @@ function tunnelFindings({ node, problems }: StatusView, view: TunnelView): Findi
   return [
     ok(`${view.device} (${view.implementation}) on UDP port ${view.port}${node.nat ? ", behind NAT" : ""}`),
     ...paths,
-    ...faults.map(({ message, hint }) => failed(message, hint)),
+    ...faults.map(({ message, hint }) => (message.includes(NARROW_REMEDY) ? warning : failed)(message, hint)),
   ]
 }
 
@@ -81,7 +81,8 @@ export const clock: Check = {
     const answers = await context.daemonAnswers()
     if (!(answers instanceof OvlError)) {
       const paths = answers.paths instanceof OvlError ? [] : answers.paths
-      const isUnprobed = paths.length === 0 && answers.nodes.some(({ nat }) => nat)
+      const hasNat = paths.length > 0 || answers.nodes.some(({ nat }) => nat)
+      const isUnprobed = hasNat && paths.every(({ acrossNat }) => acrossNat)
       return [isUnprobed ? skipped("not checked: clocks of nodes behind NAT are not compared") : clockFinding(paths)]
     }
     const certificate = context.identity()?.certPem
@@ -105,45 +106,6 @@ export function clockFinding(paths: readonly ProbeView[]): Finding {
   if (off >= FAILED_MS) return failed(text, HINT)
   if (off >= WARNING_MS) return warning(text, HINT)
   return ok(`within ${off} ms of the other nodes`)
-}
-
-/** Checks whether VXLAN passes between this node and every other one, in each direction. */
-export const paths: Check = {
-  name: "ways",
-  async run(context): Promise<Finding[]> {
-    const answers = await context.daemonAnswers()
-    if (answers instanceof OvlError) return []
-    const { paths: views } = answers
-    if (views instanceof OvlError) return [warning(`not probed: ${views.message}`, views.hint)]
-    if (views.length === 0) return answers.nodes.some(({ nat }) => nat) ? [] : [ok("no other node yet")]
-    const alive = new Set(answers.nodes.filter(({ state }) => state === "alive").map(({ name }) => name))
-    const firewalld = context.blockedByFirewalld
-    const remedy = firewalld?.vxlan ? firewalld.remedy : null
-    return views.flatMap((view) => pathFindings(answers.status.node.name, view, alive.has(view.node), remedy))
-  },
-}
-
-/**
- * Exported for tests. Returns a finding for each direction between this node and another one. `remedy`: how to open this
- * host's firewall, if that is known to be the cause of blocked incoming VXLAN.
- */
-export function pathFindings(self: string, view: ProbeView, isAlive: boolean, remedy: string | null = null): Finding[] {
-  const faults = probeFaults(self, view)
-  const [first] = faults
-  if (first?.code === "probe_unanswered")
-    return [(isAlive ? failed : warning)(first.message, first.hint, `way ${self} - ${view.node}`)]
-  const directions = [
-    { name: `way ${self} -> ${view.node}`, words: `from ${self} to ${view.node}`, passed: view.there },
-    { name: `way ${view.node} -> ${self}`, words: `from ${view.node} to ${self}`, passed: view.back },
-  ]
-  return directions.map(({ name, words, passed }) => {
-    const fault = faults.find(({ message }) => message.includes(words))
-    if (fault) return failed(fault.message, (passed === view.back ? remedy : null) ?? fault.hint, name)
-    if (passed.small !== true) return skipped("unknown: the probe had no result", "", name)
-    if (passed.full === null) return ok("small frames pass; full-size frames were not probed", name)
-    const time = view.ms === null ? "" : `, round trip ${Math.round(view.ms * 10) / 10} ms`
-    return ok(`VXLAN passes, including full-size frames (MTU ${view.mtu})${time}`, name)
-  })
 }
 
 /** Says where the underlay could have jumbo frames. That is advice, never a warning. */

@@ -7,6 +7,7 @@ import { type SavedTables, targetOf } from "../../kernel/firewall/iptables.ts"
 import { CHAIN_PREFIX } from "../../model/firewall.ts"
 import { type Check, failed, type Finding, ok, warning } from "../check.ts"
 import { isRunning, outputOf } from "../host-programs.ts"
+import { avoidsPlainVxlan } from "./paths.ts"
 
 const REFUSALS = new Set(["DROP", "REJECT"])
 
@@ -37,9 +38,12 @@ export function iptablesVariantFinding(version: string, legacy: string | null, m
 
 export const foreignRules: Check = {
   name: "firewall",
-  run(context): Finding[] {
+  async run(context): Promise<Finding[]> {
     const manager = managerOf(context.rules)
-    const found = [...vxlanFindings(context.rules, manager), ...forwardFindings(context.rules), ...nftFindings()]
+    const drops = vxlanFindings(context.rules, manager)
+    const isAvoided = drops.length > 0 && (await avoidsPlainVxlan(context))
+    const ofVxlan = isAvoided ? drops.map((each): Finding => ({ ...each, level: "warning" })) : drops
+    const found = [...ofVxlan, ...forwardFindings(context.rules), ...nftFindings()]
     const suffix = manager === null ? "" : `; ${manager} is active`
     return found.length > 0 ? found : [ok(`no rule against VXLAN or forwarding found${suffix}`)]
   },
@@ -174,7 +178,7 @@ function hasRules(saved: string): boolean {
 /** Checks whether firewalld accepts VXLAN from other nodes and the traffic of workloads to the outside. */
 export const firewalld: Check = {
   name: "firewalld",
-  run(context): Finding[] {
+  async run(context): Promise<Finding[]> {
     const blocked = context.blockedByFirewalld
     // firewalld does not run here.
     if (blocked === null) return []
@@ -183,7 +187,8 @@ export const firewalld: Check = {
       ...(blocked.vxlan ? ["VXLAN from other nodes"] : []),
       ...(blocked.egress ? ["the traffic of workloads to the outside"] : []),
     ].join(" and ")
-    if (blocked.isCertain) return [failed(`blocks ${what}`, blocked.remedy)]
+    const isAvoided = !blocked.egress && (await avoidsPlainVxlan(context))
+    if (blocked.isCertain) return [(isAvoided ? warning : failed)(`blocks ${what}`, blocked.remedy)]
     return [warning(`blocks ${what}, unless the zone's further rules allow it`, blocked.remedy)]
   },
 }

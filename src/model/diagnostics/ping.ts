@@ -14,6 +14,7 @@ import {
   PING_PAIR_INTERVAL_MAX_MS,
   PING_PAIRS_MAX,
 } from "../../base/limits.ts"
+import { pathViewSchema } from "../node.ts"
 import { pingDurationMs } from "./ping-statistics.ts"
 
 const countSchema = z.int().min(1).max(PING_COUNT_MAX)
@@ -73,6 +74,8 @@ export const pingViewSchema = z.object({
   replies: z.array(pingReplySchema),
   /** Why nothing could be sent, or null. */
   problem: z.string().nullable(),
+  /** From the node of `from` to that of `to`. Only after a loss in a single ping, and if that node reports it. */
+  path: pathViewSchema.optional(),
 })
 export type PingView = z.infer<typeof pingViewSchema>
 

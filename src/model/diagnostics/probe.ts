@@ -24,6 +24,10 @@ export const probeViewSchema = z.object({
   clockAheadMs: z.number().nullable(),
   /** The error with which this host's kernel refused to send, such as EPERM for a rule in OUTPUT; null: none. */
   refused: z.string().nullable(),
+  /** Only if NAT separates the nodes, so that no open port would let plain VXLAN pass. */
+  acrossNat: z.literal(true).optional(),
+  /** Only if frames are lost and ovl works around it: how. */
+  workaround: z.string().optional(),
 })
 export type ProbeView = z.infer<typeof probeViewSchema>
 
@@ -40,6 +44,10 @@ export function probeFaults(self: string, view: ProbeView): ProbeFault[] {
   const { node, there, back } = view
   if (there.small === null && back.small === null) return [unansweredFault(view)]
   return [...directionFaults(self, node, there, view, view.refused), ...directionFaults(node, self, back, view, null)]
+}
+
+export function withWorkaround({ message }: ProbeFault, { workaround }: ProbeView): string {
+  return workaround === undefined ? message : `${message}; ${workaround}`
 }
 
 function directionFaults(

@@ -4,7 +4,7 @@ import { CAPTURES_MAX, PING_PAIRS_MAX, PING_REQUESTS_PER_NODE_MAX } from "../../
 import { eventSchema } from "../event.ts"
 import type { Feature } from "../features.ts"
 import { networkViewSchema } from "../network.ts"
-import { problemSchema } from "../node.ts"
+import { pathViewSchema, problemSchema } from "../node.ts"
 import { reservationRecordSchema } from "../reservation.ts"
 import { capturePartSchema } from "./capture.ts"
 import { pingResultSchema, pingTaskSchema } from "./ping.ts"
@@ -24,6 +24,10 @@ const trafficSchema = z.object({
 })
 export type Traffic = z.infer<typeof trafficSchema>
 
+/** The path of a pair's secure networks, or of its plain ones. */
+const networkPathSchema = pathViewSchema.extend({ secure: z.boolean() })
+export type NetworkPath = z.infer<typeof networkPathSchema>
+
 const activitySchema = z.object({
   /** The node's monotonic clock at the reading of `traffic`. */
   readAtMs: z.number(),
@@ -31,6 +35,8 @@ const activitySchema = z.object({
   events: z.array(eventSchema),
   /** Problems of the node's own kernel, paths and DNS. */
   problems: z.array(problemSchema),
+  /** The worst paths to other nodes, with `traffic`. Version 0.2 leaves them out. */
+  paths: z.array(networkPathSchema).optional(),
 })
 export type Activity = z.infer<typeof activitySchema>
 

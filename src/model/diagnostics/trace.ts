@@ -1,5 +1,6 @@
 /** Traces: the request, the hops, and what the nodes on the way report. */
 import * as z from "zod"
+import { pathViewSchema } from "../node.ts"
 
 export const traceRequestSchema = z.strictObject({
   /** A workload or endpoint. */
@@ -159,6 +160,8 @@ export const traceEndSchema = z.object({
   faults: z.array(faultSchema),
   /** Null if nothing has arrived, or a guest has sent nothing. Version 0.2 leaves it out. */
   onward: onwardSchema.nullish(),
+  /** To the other end's node. Version 0.2 leaves it out. */
+  path: pathViewSchema.nullish(),
 })
 export type TraceEnd = z.infer<typeof traceEndSchema>
 

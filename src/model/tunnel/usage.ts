@@ -26,6 +26,9 @@ export function isTranslated(source: string | null, local: readonly string[]): b
   return parseIpv4(address) !== null && !address.startsWith("127.") && !local.includes(address)
 }
 
+/** In the message of `tunnel_mtu` once ovl works around the fault. */
+export const NARROW_REMEDY = "ovl sends at most"
+
 /** `direct to 192.168.1.52:4794`, `relay through swarm-01`, `TLS through swarm-01`, `down`. */
 export function pathText({ path, relay, endpoint, tls }: Partial<TunnelPeerView>): string {
   if (path === "relay" && relay) return `${tls ? "TLS" : "relay"} through ${relay}`
@@ -36,4 +39,9 @@ export function pathText({ path, relay, endpoint, tls }: Partial<TunnelPeerView>
 export function pairText({ kind, via }: Pick<PathView, "kind" | "via">): string {
   const name = { vxlan: "VXLAN", wireguard: "WireGuard", tls: "TLS" }[kind as string] ?? kind
   return via === null ? name : `${name} through ${via}`
+}
+
+/** `relay through swarm-01; no direct path passes both NATs: ...`. */
+export function explainedPath(path: Pick<PathView, "kind" | "via" | "why">): string {
+  return path.why === null ? pairText(path) : `${pairText(path)}; ${path.why}`
 }

@@ -44,6 +44,8 @@ export function compileFilter(
 }
 
 function fromNetworkHeader(at: number): number {
+  // Ancillary data is not a place in the frame.
+  if (at < 0) return at
   return at === ETHERTYPE_AT ? SKF_AD_PROTOCOL : SKF_NET_OFF + at - ETHERNET_BYTES
 }
 

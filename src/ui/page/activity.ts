@@ -1,5 +1,5 @@
 /** Rates, events and problems of the nodes. Visible nodes are polled with each request, the others round-robin. */
-import type { Activity, RequestParams, RequestResult, Traffic } from "../../model/diagnostics/requests.ts"
+import type { Activity, NetworkPath, RequestParams, RequestResult, Traffic } from "../../model/diagnostics/requests.ts"
 import type { EventView } from "../../model/event.ts"
 import type { NodeView, Problem } from "../../model/node.ts"
 
@@ -25,6 +25,8 @@ export interface HostActivity {
   /** By `rateKey`. */
   rates: ReadonlyMap<string, Rate>
   problems: Problem[]
+  /** Missing if the node has not answered, or is older; empty unless it is drawn. */
+  paths?: NetworkPath[]
   isRepaired: boolean
   /** Why the node has not answered. */
   failure: string | null
@@ -93,7 +95,8 @@ export class ActivityTracker {
     }
     this.#states.set(id, state)
     const isRepaired = Date.now() - state.repairedAt < REPAIRED_MS
-    return { rates: ratesBetween(state.readings[0]!, answer), problems: answer.problems, isRepaired, failure: null }
+    const { problems, paths } = answer
+    return { rates: ratesBetween(state.readings[0]!, answer), problems, paths, isRepaired, failure: null }
   }
 }
 

@@ -10,7 +10,8 @@ import { pathText } from "../../model/tunnel/usage.ts"
 import { type Rate, rateKey, rateText } from "./activity.ts"
 import { ProblemNote } from "./health.tsx"
 import { KernelRows } from "./kernel-rows.tsx"
-import { type Tunnel, tunnelsOf } from "./map-model.ts"
+import { tunnelsOf } from "./map-model.ts"
+import { pathLabel, pathsOf, type ShownPath } from "./pair-paths.ts"
 import { Command, countOf, type Fact, Facts, hueStyle } from "./parts.tsx"
 import type { Selection, View } from "./cluster.ts"
 
@@ -92,7 +93,7 @@ function HostDetails({ view, node }: { view: View; node: NodeView }) {
       {activity?.problems.map((problem) => (
         <ProblemNote key={problem.message} problem={problem} host={node.name} />
       ))}
-      <Tunnels view={view} tunnels={tunnelsOf(node.name, view.cluster.nodes, view.cluster.networks)} />
+      <Tunnels view={view} host={node.name} networks={view.cluster.networks} />
       <h3>On the command line</h3>
       <Command line={`ovl node inspect ${shellWord(node.name)}`} />
       <Command line="ip netns list" host={node.name} />
@@ -100,7 +101,10 @@ function HostDetails({ view, node }: { view: View; node: NodeView }) {
   )
 }
 
-function Tunnels({ view, tunnels }: { view: View; tunnels: Tunnel[] }) {
+function Tunnels({ view, host, networks }: { view: View; host: string; networks: NetworkView[] }) {
+  const tunnels = tunnelsOf(host, view.cluster.nodes, networks)
+  const all = networks.flatMap((network) => pathsOf(host, network, view.cluster.nodes, view.activity.hosts))
+  const paths = Map.groupBy(all, ({ node }) => node)
   return (
     <div>
       <h3>VXLAN tunnels to</h3>
@@ -117,10 +121,25 @@ function Tunnels({ view, tunnels }: { view: View; tunnels: Tunnel[] }) {
                 </small>
               ))}
             </span>
+            <PathNotes paths={paths.get(node.name) ?? []} />
           </li>
         ))}
       </ul>
       {tunnels.length > TUNNELS_MAX && <p class="empty">and {tunnels.length - TUNNELS_MAX} more</p>}
+    </div>
+  )
+}
+
+/** The networks of a pair mostly take one path. */
+function PathNotes({ paths }: { paths: ShownPath[] }) {
+  const distinct = [...Map.groupBy(paths, pathLabel).values()].map((same) => same.find(({ why }) => why) ?? same[0]!)
+  return (
+    <div class="why">
+      {distinct.map((path) => (
+        <div key={pathLabel(path)}>
+          <span class={`pill path-${path.kind}`}>{pathLabel(path)}</span> <small>{path.why}</small>
+        </div>
+      ))}
     </div>
   )
 }
@@ -155,17 +174,21 @@ function NetworkDetails({ view, network }: { view: View; network: NetworkView })
 }
 
 function TunnelDetails({ view, network, node }: { view: View; network: NetworkView; node: NodeView }) {
+  const paths = pathsOf(node.name, network, view.cluster.nodes, view.activity.hosts)
+  const inTunnel = paths.filter(({ kind }) => ["wireguard", "relay", "tls"].includes(kind)).length
+  const extent = inTunnel < paths.length && !network.secure ? ` to ${inTunnel} of ${paths.length} hosts` : ""
+  const carrier = network.secure || inTunnel > 0 ? `, inside WireGuard${extent}` : ""
   return (
     <div>
       <Facts
         rows={[
           ["Network", link(view, "network", network.name)],
           ["Host", link(view, "host", node.name)],
-          ["Carried by", `VXLAN with VNI ${network.vni}${network.secure || node.nat ? ", inside WireGuard" : ""}`],
+          ["Carried by", `VXLAN with VNI ${network.vni}${carrier}`],
           ...trafficFacts(view.activity.hosts.get(node.name)?.rates.get(rateKey(network.name, null))),
         ]}
       />
-      <Tunnels view={view} tunnels={tunnelsOf(node.name, view.cluster.nodes, [network])} />
+      <Tunnels view={view} host={node.name} networks={[network]} />
       <h3>On the command line</h3>
       <Command line={`ovl capture ${shellWord(network.name)} --outer`} />
       <KernelRows network={network} host={node.name} shows={({ device }) => device === "vxlan1"} />

@@ -5,12 +5,15 @@ import type { EndpointView } from "../../model/endpoint.ts"
 import type { NodeView } from "../../model/node.ts"
 import { type HostActivity, rateKey, rateText } from "./activity.ts"
 import type { HostModel, Lane, Rail } from "./map-model.ts"
+import { pathLabel, pathsOf, type ShownPath, usualKind, wireLabel } from "./pair-paths.ts"
 import { classes, countOf, hueStyle } from "./parts.tsx"
 import type { Selection, View } from "./cluster.ts"
 
 /** Workloads that a lane shows at first, and how many more each press unfolds. */
 const FOLDED_ENDPOINTS = 8
 const UNFOLDED_AT_ONCE = 50
+/** Paths that a lane names. */
+const DETOURS_MAX = 4
 
 export function Picture({ view, hosts }: { view: View; hosts: readonly HostModel[] }) {
   const names = hosts.map(({ node }) => node.name)
@@ -28,7 +31,10 @@ export function Picture({ view, hosts }: { view: View; hosts: readonly HostModel
 export function hostState(node: NodeView, activity: HostActivity | undefined): { level: string; text: string } | null {
   if (node.state !== "alive") return { level: "bad", text: node.state }
   if (activity?.failure) return { level: "warning", text: "not reporting" }
-  if (activity?.problems.length) return { level: "bad", text: countOf(activity.problems.length, "problem") }
+  const problems = activity?.problems ?? []
+  if (problems.some(({ level }) => level === "error"))
+    return { level: "bad", text: countOf(problems.length, "problem") }
+  if (problems.length > 0) return { level: "warning", text: countOf(problems.length, "warning") }
   return activity?.isRepaired ? { level: "ok", text: "repaired" } : null
 }
 
@@ -81,8 +87,8 @@ function LaneRow({ view, host, lane: { network, endpoints, rails } }: { view: Vi
   const rate = view.activity.hosts.get(host)?.rates.get(rateKey(network, null))
   const isBusy = rate !== undefined && rate.receive + rate.transmit > 0
   const { networks, nodes } = view.cluster
-  const isEncrypted =
-    networks.find(({ name }) => name === network)?.secure || nodes.find(({ name }) => name === host)?.nat
+  const record = networks.find(({ name }) => name === network)!
+  const paths = pathsOf(host, record, nodes, view.activity.hosts)
   const hidden = endpoints.length - shown
   return (
     <div class={classes("host-row lane", isBusy && "busy")} style={hueStyle(view.hues.get(network))}>
@@ -93,7 +99,7 @@ function LaneRow({ view, host, lane: { network, endpoints, rails } }: { view: Vi
         aria-label={`Tunnel of ${network} on ${host}`}
         {...selecting(view, { kind: "tunnel", name: host, network })}
       >
-        <span>{isBusy ? `← ${rateText(rate.transmit)}` : isEncrypted ? "WireGuard" : "VXLAN"}</span>
+        <span>{isBusy ? `← ${rateText(rate.transmit)}` : wireLabel(record, paths)}</span>
         <span>{isBusy ? `→ ${rateText(rate.receive)}` : ""}</span>
       </button>
       <div class="card">
@@ -113,9 +119,35 @@ function LaneRow({ view, host, lane: { network, endpoints, rails } }: { view: Vi
               </button>
             )}
           </div>
+          <Detours
+            view={view}
+            host={host}
+            network={network}
+            paths={paths.filter(({ kind }) => kind !== usualKind(record))}
+          />
         </div>
       </div>
     </div>
+  )
+}
+
+/** The lane's paths that are not those of one LAN. The details of its wire have the reasons. */
+function Detours({ view, host, network, paths }: { view: View; host: string; network: string; paths: ShownPath[] }) {
+  if (paths.length === 0) return null
+  return (
+    <button
+      type="button"
+      class="detours"
+      aria-label={`Paths of ${network} on ${host}`}
+      onClick={() => view.select({ kind: "tunnel", name: host, network })}
+    >
+      {paths.slice(0, DETOURS_MAX).map((path) => (
+        <span key={path.node} class={`pill path-${path.kind}`} title={path.why ?? undefined}>
+          {`${path.node}: ${pathLabel(path)}`}
+        </span>
+      ))}
+      {paths.length > DETOURS_MAX && <small>and {paths.length - DETOURS_MAX} more</small>}
+    </button>
   )
 }
 

@@ -1,0 +1,70 @@
+/** What `doctor`, `trace`, `ping` and the page show about the path of a pair. Pure. */
+import type { ProbeView } from "../../model/diagnostics/probe.ts"
+import type { NetworkPath } from "../../model/diagnostics/requests.ts"
+import { type Problem, pathViewSchema } from "../../model/node.ts"
+import { findsPaths } from "../../model/paths.ts"
+import {
+  isAcrossNat,
+  isPlain,
+  listedMtu,
+  type PairFacts,
+  pathProblems,
+  pathView,
+  worksInTunnel,
+} from "./path-status.ts"
+
+/** Paths in one answer to another node. */
+export const REPORTED_PATHS_MAX = 128
+
+/** A pair's secure networks may take another path than its plain ones. */
+export function networkPath(facts: PairFacts, secure: boolean): NetworkPath {
+  return { ...pathView({ ...facts, shared: { ...facts.shared, hasSecure: secure, hasPlain: !secure } }), secure }
+}
+
+/** The worst first. */
+export function networkPaths(pairs: readonly PairFacts[]): NetworkPath[] {
+  const rank = ({ kind }: NetworkPath) => pathViewSchema.shape.kind.options.indexOf(kind)
+  const paths = pairs.flatMap((facts) => [
+    ...(facts.shared.hasPlain ? [networkPath(facts, false)] : []),
+    ...(facts.shared.hasSecure ? [networkPath(facts, true)] : []),
+  ])
+  return paths.sort((a, b) => rank(b) - rank(a)).slice(0, REPORTED_PATHS_MAX)
+}
+
+/** The faults that ovl works around for the pair's secure or plain networks. */
+export function workedAround(facts: PairFacts, secure: boolean): Problem[] {
+  const inTunnel = secure || !isPlain(facts) ? (facts.tunnel?.warnings ?? []) : []
+  const ofPlain = !secure && (isCarried(facts) || hasLoweredMtu(facts)) ? pathProblems(facts) : []
+  return [...inTunnel, ...ofPlain.filter(({ level }) => level === "warning")]
+}
+
+function isCarried(facts: PairFacts): boolean {
+  return worksInTunnel(facts) && !(facts.shared.hasPlain && isPlain(facts))
+}
+
+function hasLoweredMtu(facts: PairFacts): boolean {
+  const [mtu, { plain }] = [listedMtu(facts), facts.shared]
+  return plain !== undefined && Number.isFinite(mtu) && mtu >= plain.lowestMtu
+}
+
+/** Adds what the faults of a probe mean for the pair. `fallback`: this node may leave plain VXLAN for the tunnel. */
+export function assessProbe(view: ProbeView, facts: PairFacts, fallback: boolean): ProbeView {
+  const { there, back } = view
+  if (there.full !== false && back.full !== false) return view
+  // A probe that arrives has the sender's own address.
+  if (there.small !== true && back.small !== true && isAcrossNat(facts)) return { ...view, acrossNat: true }
+  const workaround = workaroundOf(view, facts, fallback)
+  return workaround === null ? view : { ...view, workaround }
+}
+
+function workaroundOf({ there, back, largest }: ProbeView, facts: PairFacts, fallback: boolean): string | null {
+  const { catalog, self, peer, shared } = facts
+  if (!shared.hasPlain && !shared.hasSecure) {
+    const canTunnel = fallback && findsPaths(catalog) && self.tunnel != null && peer.tunnel != null
+    return canTunnel ? "the nodes share no network, and both have WireGuard to use instead" : null
+  }
+  if (isCarried(facts)) return "frames use WireGuard instead"
+  if (!there.small || !back.small || largest === null || !shared.plain) return null
+  const mtu = hasLoweredMtu(facts) ? listedMtu(facts) : shared.plain.full
+  return mtu <= largest ? `their networks have an MTU of at most ${mtu}` : null
+}

@@ -1,0 +1,72 @@
+/** Checks of the paths to other nodes: probes of plain VXLAN, and what carries the frames in its place. */
+import { OvlError } from "../../base/errors.ts"
+import { probeFaults, type ProbeView, withWorkaround } from "../../model/diagnostics/probe.ts"
+import type { PathView } from "../../model/node.ts"
+import { explainedPath } from "../../model/tunnel/usage.ts"
+import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
+import type { DoctorContext } from "../context.ts"
+
+/** Checks whether VXLAN passes between this node and every other one, in each direction. */
+export const paths: Check = {
+  name: "ways",
+  async run(context): Promise<Finding[]> {
+    const answers = await context.daemonAnswers()
+    if (answers instanceof OvlError) return []
+    const { paths: views, status, nodes } = answers
+    const inUse = pairFindings(status.node.name, status.paths ?? [], views instanceof OvlError ? [] : views)
+    if (views instanceof OvlError) return [warning(`not probed: ${views.message}`, views.hint), ...inUse]
+    const others = nodes.filter(({ id, state }) => id !== status.node.id && state !== "left")
+    if (views.length === 0 && others.length === 0) return [ok("no other node yet")]
+    const alive = new Set(others.filter(({ state }) => state === "alive").map(({ name }) => name))
+    const firewalld = context.blockedByFirewalld
+    const remedy = firewalld?.vxlan ? firewalld.remedy : null
+    return [...views.flatMap((view) => pathFindings(status.node.name, view, alive.has(view.node), remedy)), ...inUse]
+  },
+}
+
+/**
+ * Exported for tests. Returns a finding for each direction between this node and another one. `remedy`: how to open this
+ * host's firewall, if that is known to be the cause of blocked incoming VXLAN.
+ */
+export function pathFindings(self: string, view: ProbeView, isAlive: boolean, remedy: string | null = null): Finding[] {
+  const pair = `way ${self} - ${view.node}`
+  if (view.acrossNat)
+    return [skipped("no plain VXLAN: the nodes do not reach each other at their own addresses", "", pair)]
+  const faults = probeFaults(self, view)
+  const [first] = faults
+  if (first?.code === "probe_unanswered") return [(isAlive ? failed : warning)(first.message, first.hint, pair)]
+  const directions = [
+    { name: `way ${self} -> ${view.node}`, words: `from ${self} to ${view.node}`, passed: view.there },
+    { name: `way ${view.node} -> ${self}`, words: `from ${view.node} to ${self}`, passed: view.back },
+  ]
+  return directions.map(({ name, words, passed }) => {
+    const fault = faults.find(({ message }) => message.includes(words))
+    const hint = passed === view.back ? remedy : null
+    if (fault) return (view.workaround ? warning : failed)(withWorkaround(fault, view), hint ?? fault.hint, name)
+    if (passed.small !== true) return skipped("unknown: the probe had no result", "", name)
+    if (passed.full === null) return ok("small frames pass; full-size frames were not probed", name)
+    const time = view.ms === null ? "" : `, round trip ${Math.round(view.ms * 10) / 10} ms`
+    return ok(`VXLAN passes, including full-size frames (MTU ${view.mtu})${time}`, name)
+  })
+}
+
+/**
+ * Exported for tests. Where plain VXLAN is possible, the probe and the tunnel's check report a missing path: they are
+ * newer than the status.
+ */
+export function pairFindings(self: string, pairs: readonly PathView[], probes: readonly ProbeView[]): Finding[] {
+  const probed = new Set(probes.filter(({ acrossNat }) => !acrossNat).map(({ node }) => node))
+  return pairs.flatMap((path) => {
+    const name = `path ${self} - ${path.node}`
+    if (path.kind === "vxlan" || (path.kind === "none" && probed.has(path.node))) return []
+    if (path.kind === "none") return failed(`no path: ${path.why}`, `see \`ovl status\` on ${path.node} too`, name)
+    return path.kind === "connecting" ? skipped("a path is being searched", "", name) : ok(explainedPath(path), name)
+  })
+}
+
+/** Whether some pairs of this node use the tunnel, and all have a path. A rule against VXLAN then stops no frames. */
+export async function avoidsPlainVxlan(context: DoctorContext): Promise<boolean> {
+  const answers = await context.daemonAnswers()
+  const kinds = answers instanceof OvlError ? [] : (answers.status.paths ?? []).map(({ kind }) => kind)
+  return kinds.some((kind) => kind !== "vxlan") && kinds.every((kind) => kind !== "none" && kind !== "connecting")
+}

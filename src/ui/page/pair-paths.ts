@@ -1,0 +1,42 @@
+/** The paths from a host to the other hosts of a network, from the reports of either end. */
+import type { NetworkView } from "../../model/network.ts"
+import type { NodeView, PathView } from "../../model/node.ts"
+import { pairText } from "../../model/tunnel/usage.ts"
+import type { HostActivity } from "./activity.ts"
+import { tunnelsOf } from "./map-model.ts"
+
+export type ShownPath = Omit<PathView, "endpoint">
+type Reports = ReadonlyMap<string, Pick<HostActivity, "paths">>
+
+const SEVERITY: Record<PathView["kind"], number> = { vxlan: 0, wireguard: 1, relay: 2, tls: 3, connecting: 4, none: 5 }
+
+/** The kind of path in one LAN. */
+export function usualKind({ secure }: NetworkView): PathView["kind"] {
+  return secure ? "wireguard" : "vxlan"
+}
+
+export function pathLabel(path: Pick<PathView, "kind" | "via">): string {
+  return path.kind === "none" ? "no path" : pairText(path)
+}
+
+/** One word for all paths of a host on a network. */
+export function wireLabel(network: NetworkView, paths: readonly ShownPath[]): string {
+  const kind = paths[0]?.kind ?? usualKind(network)
+  return paths.every((path) => path.kind === kind) ? pathLabel({ kind, via: null }) : "mixed"
+}
+
+/** The worst first. Leaves out failed hosts, and the pairs that neither end has reported. */
+export function pathsOf(host: string, network: NetworkView, nodes: readonly NodeView[], reports: Reports): ShownPath[] {
+  const self = nodes.find(({ name }) => name === host)
+  if (self?.state !== "alive") return []
+  const reported = (from: string, to: string) =>
+    reports.get(from)?.paths?.find(({ node, secure }) => node === to && secure === Boolean(network.secure))
+  const paths = tunnelsOf(host, nodes, [network]).flatMap(({ node: peer }): ShownPath[] => {
+    if (peer.state !== "alive") return []
+    const path = reported(host, peer.name) ?? reported(peer.name, host)
+    if (path) return [{ ...path, node: peer.name }]
+    // Version 0.2 reports no paths. A node behind NAT always uses the tunnel, on a path that is unknown here.
+    return self.nat || peer.nat ? [{ node: peer.name, kind: "wireguard", via: null, why: null }] : []
+  })
+  return paths.sort((a, b) => SEVERITY[b.kind] - SEVERITY[a.kind])
+}
