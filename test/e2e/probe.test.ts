@@ -91,6 +91,8 @@ describeAsRoot("two hosts without WireGuard, with a firewall between them", () =
 
   test("lost full-size frames between hosts with a shared network lower its MTU, with a warning and an event (pain 20)", async () => {
     one.ovl("network create red --subnet 10.65.10.0/24")
+    // A veth passes TCP segments as one large packet, which the rule would drop at any MTU.
+    one.machine.run("ip link set eth0 gso_max_segs 1")
     rule(two, `INPUT ${VXLAN} ${FULL} -j DROP`)
     one.ovl("run -d --network red --name a")
     two.ovl("run -d --network red --name b")
