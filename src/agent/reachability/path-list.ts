@@ -3,9 +3,11 @@
  * through the tunnel, and networks lower their MTU.
  */
 import { messageOf } from "../../base/errors.ts"
+import { MTU_MIN_BYTES } from "../../base/limits.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { NodeRecord, PathFault } from "../../model/node.ts"
 import { findsPaths, isForwardedTo, LISTED_PATHS_MAX } from "../../model/paths.ts"
+import { WIREGUARD_OVERHEAD_BYTES } from "../../model/tunnel/addresses.ts"
 import type { AgentContext } from "../components.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 import type { PathMonitor } from "./path-monitor.ts"
@@ -91,7 +93,10 @@ export class PathList {
     const isNeeded = (found.isBlocked || isTooNarrow) && fallback && tunnel?.hasWireguard() === true
     if (isNeeded) history.neededAt = now
     const isKept = listed.tunnel === "used" || (listed.tunnel && now - history.neededAt < TUNNEL_KEPT_MS)
-    return { tunnel: isNeeded ? "used" : isKept ? "kept" : undefined, mtu, tunnelMtu }
+    // The tunnel probably takes the same path. Large frames would be lost until it is measured too.
+    const entersTunnel = isNeeded && isTooNarrow && listed.tunnel !== "used"
+    const estimate = entersTunnel ? Math.max(MTU_MIN_BYTES, mtu - WIREGUARD_OVERHEAD_BYTES[4]) : undefined
+    return { tunnel: isNeeded ? "used" : isKept ? "kept" : undefined, mtu, tunnelMtu: tunnelMtu ?? estimate }
   }
 
   /** Hellos show whether full-size frames pass; probes then find the largest that does. */

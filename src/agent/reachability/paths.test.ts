@@ -255,3 +255,16 @@ test("an explicit MTU stays, and its pair takes the tunnel, whose narrow path is
   await pass(2 * PATH_TURN_MS)
   expect([listed(), mtuOfRed()]).toEqual([{ tunnel: "used", mtu: 1300, tunnelMtu: 1200 }, 1400])
 })
+
+test("a narrow pair enters the tunnel with a limit that fits its path, until a full-size frame passes there", async () => {
+  change({ type: "network", id: RED, value: networkRecord(RED, 256, { mtu: 1400 }) })
+  upgradeAndShare()
+  outbound = EATEN
+  await pass(PATH_TURN_MS)
+  passes = null
+  await pass(PATH_TURN_MS)
+  expect(listed()).toEqual({ tunnel: "used", mtu: 1300, tunnelMtu: 1240 })
+  passes = true
+  await pass(PATH_TURN_MS)
+  expect(listed()).toEqual({ tunnel: "used", mtu: 1300 })
+})
