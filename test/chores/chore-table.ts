@@ -11,6 +11,7 @@ import { INSIDE_CHORES } from "./steps/inside.ts"
 import { KEY_CHORES } from "./steps/keys.ts"
 import { LISTING_CHORES } from "./steps/listings.ts"
 import { MEMBERSHIP_CHORES } from "./steps/membership.ts"
+import { MOVE_CHORES } from "./steps/moves.ts"
 import { NAMESPACE_CHORES } from "./steps/namespaces.ts"
 import { NETWORK_CHORES } from "./steps/networks.ts"
 import { TAKEOVER_CHORES } from "./steps/takeovers.ts"
@@ -23,6 +24,7 @@ export const CHORES: readonly Chore[] = [
   ...INSIDE_CHORES,
   ...KEY_CHORES,
   ...HOST_CHORES,
+  ...MOVE_CHORES,
   ...TAKEOVER_CHORES,
   ...MEMBERSHIP_CHORES,
   ...BACKUP_CHORES,

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test"
 import { isPossible, simulate, statusOf } from "./chore-table.ts"
-import { endpointsOf, healthOf, type Model, named } from "./model.ts"
+import { endpointsOf, type Model, named } from "./model.ts"
+import { healthOf, warningsOf } from "./paths.ts"
 import { answersTo, isSecret, receiverOf } from "./reachability.ts"
 import { parseSteps, Step } from "./step.ts"
 import { successorsOf } from "./walk.ts"
@@ -105,10 +106,21 @@ describe("health", () => {
     )
   })
 
-  test("a blocked path degrades its two nodes once they share a network", () => {
-    const blocked = ["h3: ovl join", RED, run("h1", "w1", "--network=red"), "h1: block-vxlan h2"]
-    expect(healths(after(...blocked))).toEqual(["ok", "ok", "ok"])
-    expect(healths(after(...blocked, run("h2", "w2", "--network=red")))).toEqual(["degraded", "degraded", "ok"])
+  const blocked = [RED, run("h1", "w1", "--network=red"), "h1: block-vxlan h2"]
+  const sharing = [...blocked, run("h2", "w2", "--network=red --ip=10.65.1.3")]
+
+  test("beside the old release, a blocked path degrades its two nodes once they share a network", () => {
+    const old = ["h3: install-0.2.0", "h3: ovl join"]
+    expect(healths(after(...old, ...blocked))).toEqual(["ok", "ok", "ok"])
+    expect(healths(after(...old, ...sharing))).toEqual(["degraded", "degraded", "ok"])
+    expect(healths(after(...old, ...sharing, "h3: upgrade"))).toEqual(["ok", "ok", "ok"])
+  })
+
+  test("otherwise packets must pass with a warning, and the old release stays out", () => {
+    const model = after("h3: install-0.2.0", ...sharing)
+    expect(receiverOf(model, workload(model, "w1"), "10.65.1.3")?.name).toBe("w2")
+    expect(warningsOf(model, model.hosts[0]!)).toEqual(["path_blocked"])
+    expect(statusOf(model, new Step("h3: ovl join"))).toBe(4)
   })
 })
 

@@ -103,6 +103,17 @@ export interface Workload {
   exempt: ("loopback" | "egress")[]
 }
 
+/** The underlay drops VXLAN, all UDP, or UDP packets larger than `mtu`. */
+export interface Fault {
+  kind: "vxlan" | "udp" | "narrow"
+  host: string
+  /** Null for all other hosts. */
+  other: string | null
+  mtu: string | null
+  /** It began while a member had `OLD_RELEASE`. */
+  hasMetOld: boolean
+}
+
 export interface Model {
   /** The number of steps so far. */
   now: number
@@ -110,8 +121,7 @@ export interface Model {
   networks: Network[]
   workloads: Workload[]
   keys: Record<string, string>
-  /** Pairs of hosts between which the underlay drops VXLAN. */
-  blocked: [string, string][]
+  fault: Fault | null
   membersChangedAt: number
   backup: { savedAt: number; networks: Network[]; keys: Record<string, string> } | null
   snapshot: Record<string, string> | null
@@ -141,7 +151,7 @@ export function emptyModel(): Model {
     networks: [],
     workloads: [],
     keys: {},
-    blocked: [],
+    fault: null,
     membersChangedAt: 0,
     backup: null,
     snapshot: null,
@@ -161,6 +171,7 @@ export function hostOf(model: Model, { host }: { host: string }): Host {
 
 export const isRunning = (host: Host) => host.state === "running"
 export const members = (model: Model) => model.hosts.filter((host) => host.role !== null)
+export const allRun = (model: Model) => members(model).every(isRunning)
 export const servers = (model: Model) => model.hosts.filter((host) => host.role === "server")
 export const workloadsOn = (model: Model, host: Host) => model.workloads.filter((each) => each.host === host.name)
 export const isContainer = (workload: Workload) => workload.kind === "container"
@@ -197,24 +208,4 @@ export function liveWorkloads(model: Model): Workload[] {
 /** False if the host's daemon ended before the workload's last change: its kernel has the former state. */
 export function isCurrentOn(host: Host, workload: Workload): boolean {
   return isRunning(host) || workload.changedAt < host.stoppedAt
-}
-
-export function isBlocked(model: Model, one: string, other: string): boolean {
-  return one !== other && model.blocked.some((pair) => pair.includes(one) && pair.includes(other))
-}
-
-/** The networks on which both hosts have an endpoint. */
-function sharedNetworks(model: Model, one: Host, other: Host): Network[] {
-  const uses = (host: Host, { name }: Network) => workloadsOn(model, host).some((each) => isOn(each, name))
-  return model.networks.filter((network) => uses(one, network) && uses(other, network))
-}
-
-/** The health that a running node must report; null where the documentation allows both. */
-export function healthOf(model: Model, host: Host): "ok" | "degraded" | null {
-  if (!servers(model).every(isRunning)) return "degraded"
-  const cutOff = members(model).filter((other) => isRunning(other) && isBlocked(model, host.name, other.name))
-  const shared = cutOff.flatMap((other) => sharedNetworks(model, host, other))
-  if (shared.length === 0) return "ok"
-  // Secure networks do not use the blocked port. The old release only warns.
-  return host.isOld || shared.every((network) => network.secure) ? null : "degraded"
 }

@@ -21,6 +21,8 @@ export interface Probe {
   isAwaited: boolean
   /** Whether its payload is `SECRET`, else `PUBLIC`. */
   isSecret?: boolean
+  /** Whether it exceeds the MTU, so that its first fragment has the full size. */
+  isLarge?: boolean
 }
 
 export interface Outcome {
@@ -37,6 +39,7 @@ const ANSWER_TIMEOUT_MS = 1_000
  * the kernel forwards most within the system call.
  */
 const GRACE_MS = 5
+const LARGE_BYTES = 1_500
 const SOCK_DGRAM = 2
 const AF_PACKET = 17
 /** ETH_P_ALL in network byte order. */
@@ -91,12 +94,12 @@ class Round {
     this.#resources.defer(() => server.stop(true))
   }
 
-  send(id: number, { from, protocol, address, port, isSecret }: Probe): void {
+  send(id: number, { from, protocol, address, port, isSecret, isLarge }: Probe): void {
     if (protocol === "tcp") return this.#connect(id, from, address, port)
     const bytes = address.includes(":")
       ? address6(address)
       : Buffer.concat([address6("::ffff:0:0").subarray(0, 12), address4(address)])
-    const payload = Buffer.from(`${this.#id} ${id} ${isSecret ? SECRET : PUBLIC}`)
+    const payload = Buffer.from(`${this.#id} ${id} ${isSecret ? SECRET : PUBLIC}`.padEnd(isLarge ? LARGE_BYTES : 0))
     trySend(this.#sockets.get(from)!.sender, payload, socketAddress(bytes, port))
   }
 

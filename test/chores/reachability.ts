@@ -2,7 +2,6 @@
 import {
   endpointsOf,
   hostOf,
-  isBlocked,
   isContainer,
   isCurrentOn,
   isOn,
@@ -16,6 +15,7 @@ import {
   sysctlsOf,
   type Workload,
 } from "./model.ts"
+import { mayBeCut } from "./paths.ts"
 import { contains, FORWARDING, isRouter, routesOf } from "./routing.ts"
 
 export const addressesOf = (link: Link) => [link.ip, link.ip6].filter((address) => address !== null)
@@ -26,7 +26,7 @@ const HOPS_MAX = 8
 /** Whether a frame between two endpoints of a network may arrive or not. */
 export function isPathOpen(model: Model, from: Workload, to: Workload, network: Network): boolean {
   const isUnknown = from.host !== to.host && (from.isUnreported || to.isUnreported)
-  return isUnknown || !areCurrent(model, [from, to]) || (!network.secure && isBlocked(model, from.host, to.host))
+  return isUnknown || !areCurrent(model, [from, to]) || mayBeCut(model, hostOf(model, from), hostOf(model, to), network)
 }
 
 const areCurrent = (model: Model, workloads: Workload[]) =>

@@ -24,6 +24,10 @@ const NEW_BOOT_ID =
 const OLD_CATALOG_WAIT_MS = 2_500
 const OLD_READY_MS = 3_000
 const OLD_RESUME_WAIT_MS = 5_000
+/** The last bytes of the addresses to which hosts move. */
+const NEW_ADDRESSES = { first: 101, count: 150 }
+/** A host's address, its MAC and the link-local address of that. */
+const OWN_ADDRESSES = /(192\.168\.1\.|02:00:00:00:00:|fe80::ff:fe00:)[\da-f]{2,}/g
 
 export class Site {
   readonly hasLimits = mayUseControlGroups()
@@ -32,6 +36,7 @@ export class Site {
   readonly #groups = new Map<string, HostGroup>()
   readonly #dockers = new Map<string, DockerHost>()
   readonly #powered = new Set<string>()
+  #moves = 0
 
   private constructor(
     readonly cluster: TestCluster,
@@ -58,6 +63,10 @@ export class Site {
 
   node(host: string): TestNode {
     return this.cluster.node(host)
+  }
+
+  newAddress(): string {
+    return `192.168.1.${NEW_ADDRESSES.first + (this.#moves++ % NEW_ADDRESSES.count)}`
   }
 
   /** A file that all hosts can read and write. */
@@ -159,7 +168,7 @@ export class Site {
   inventory(host: string): string[] {
     const { machine, dataDir } = this.node(host)
     // The mount of the host's control group has another name after each boot.
-    const lines = inventory(machine, [dataDir]).split("\n")
+    const lines = inventory(machine, [dataDir]).replaceAll(OWN_ADDRESSES, "$1*").split("\n")
     return [...lines.filter((line) => !line.startsWith("/ovl-chores-")), ...(this.#groups.get(host)?.children() ?? [])]
   }
 

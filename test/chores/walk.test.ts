@@ -11,8 +11,10 @@ import { releasedProgram } from "../compat/released.ts"
 import { whyNoDocker } from "../support/docker-host.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
 
-const SEED = 499
+const SEED = 174
 const STEPS = 27
+/** These wait for a lease to expire, for probes or for handshakes. */
+const SLOW_STEPS = ["take-over", "endpoint rm", "block-", "-path", "move-hosts", "rotate-key"]
 const TIMEOUT_MS = 600_000
 
 const release = isRoot ? releasedProgram(OLD_RELEASE) : null
@@ -33,8 +35,7 @@ async function expectToPass(name: string, plan: Step[]): Promise<void> {
 test(
   `${STEPS} steps of seed ${SEED} agree with the model`,
   async () => {
-    // A takeover waits for a lease to expire.
-    const plan = planSteps(SEED, STEPS, choresWithout(["docker", "take-over", "endpoint rm"]))
+    const plan = planSteps(SEED, STEPS, choresWithout(["docker", ...SLOW_STEPS]))
     // On a busy machine, several servers would hold elections that no step has caused: choose another seed.
     expect(plan.filter((step) => step.has("server"))).toEqual([])
     await expectToPass(`seed-${SEED}`, plan)

@@ -2,7 +2,7 @@
 import type { CommandResult } from "../support/host.ts"
 import { type Check, differences, type Problem } from "./checks/check.ts"
 import { docker } from "./checks/docker.ts"
-import { health, leader } from "./checks/health.ts"
+import { health, leader, warnings } from "./checks/health.ts"
 import { inside } from "./checks/inside.ts"
 import { inventories, leftovers } from "./checks/leftovers.ts"
 import { listings } from "./checks/listings.ts"
@@ -17,7 +17,19 @@ import { type Programs, Site } from "./site.ts"
 import type { Step } from "./step.ts"
 
 /** In this order: the listings tell the model the addresses that the probes use. */
-const CHECKS: Check[] = [terminations, listings, docker, processes, leader, health, inside, packets, wires, names]
+const CHECKS: Check[] = [
+  terminations,
+  listings,
+  docker,
+  processes,
+  leader,
+  warnings,
+  health,
+  inside,
+  packets,
+  wires,
+  names,
+]
 /** From the end of a step until all checks must hold. It is the time within which `status` reports a fault. */
 export const PATIENCE_MS = 30_000
 const PAUSE_MS = { first: 20, longest: 500 }

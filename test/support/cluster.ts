@@ -43,7 +43,8 @@ export class TestNode {
   /** Another one after `TestCluster.powerOn`. */
   machine: TestHost
   readonly name: string
-  readonly address: string
+  /** May be changed while the machine is off. */
+  address: string
   readonly dataDir: string
   /** The command for `ovl` on this node; tests with several builds change it. */
   program: readonly string[] = ovlCommand()

@@ -3,6 +3,8 @@ import type { WorkloadView } from "../../../src/model/workload.ts"
 import { OUTSIDE } from "../../support/cluster.ts"
 import { SECRET } from "../../support/tunnel.ts"
 import {
+  allRun,
+  hasOldMember,
   hasOpenEgress,
   hostOf,
   isContainer,
@@ -39,12 +41,14 @@ function overlay(model: Model, from: Workload): Expectation[] {
   const used = model.workloads.flatMap((each) => each.links.flatMap(addressesOf))
   const free = from.links.flatMap(({ network }) => network.subnet?.replace("0/24", "254") ?? [])
   const own = from.links.flatMap(addressesOf)
+  // A node without a daemon keeps its MTU when that of the network changes.
+  const isLarge = allRun(model) && !hasOldMember(model)
   return [...new Set([...used, ...free])]
     .filter((address) => !own.includes(address))
     .map((address) => {
       const to = receiverOf(model, from, address)
       const kind = to === null ? "isolation" : "overlay"
-      return { ...udp(from, address), kind, receiver: to && placeOf(to), isSecret: isSecret(from, address) }
+      return { ...udp(from, address), kind, receiver: to && placeOf(to), isSecret: isSecret(from, address), isLarge }
     })
 }
 

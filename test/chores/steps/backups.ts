@@ -5,13 +5,12 @@ import type { Chore } from "../chore.ts"
 import { isLinkTo, removeDocker } from "../container-life.ts"
 import { endDaemon, forget, startDaemon } from "../life-cycle.ts"
 import {
+  allRun,
   type Host,
   isContainer,
   isOn,
   isReady,
-  isRunning,
   type Model,
-  members,
   type Network,
   named,
   servers,
@@ -60,7 +59,7 @@ const restoreBackup: Chore = {
       !backup.networks.some((network) => lacksRequestedAddress(model, network)) &&
       host.role === "server" &&
       servers(model).length === 1 &&
-      members(model).every(isRunning) &&
+      allRun(model) &&
       !usedByOthers(model, host).some(wasReplaced)
     )
   },

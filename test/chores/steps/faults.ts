@@ -1,33 +1,67 @@
-/** What others do to the underlay and to a host's firewall. */
-import { anyName, type Chore } from "../chore.ts"
-import { isBlocked, isReady, members, named } from "../model.ts"
+/** What others do to the underlay and to a host's firewall: docs/operate/nat.md. One fault at a time lasts over the next steps. */
+import { anyName, type Chore, type Situation } from "../chore.ts"
+import { allRun, type Fault, hasOldMember, isReady, members, named } from "../model.ts"
+import type { Site } from "../site.ts"
 
-/** The switch drops UDP port 4789 between two hosts. */
-const block: Chore = {
-  command: "block-vxlan",
-  weight: 1.5,
-  draw: (random, model) => [anyName(random, members(model))],
-  possible: ({ model, host, operands: [other] }) =>
-    model.blocked.length === 0 && isReady(model, host) && other !== host.name && !!named(members(model), other),
-  apply: ({ model, host, operands: [other = ""] }) => void model.blocked.push([host.name, other]),
-  async perform(site, { host, operands: [other = ""] }) {
-    const pair = `{ ${site.node(host.name).address}, ${site.node(other).address} }`
-    const rule = `ip saddr ${pair} ip daddr ${pair} udp dport 4789 drop`
-    const table = `table bridge blocked { chain forward { type filter hook forward priority 0; ${rule}; }; }`
-    return site.cluster.underlay.try(["nft", table])
-  },
+const REMOVE_TABLE = "add table bridge fault; delete table bridge fault"
+const MATCHES = { vxlan: "udp dport 4789", udp: "ip protocol udp", narrow: "ip protocol udp ip length >" }
+
+/** Replaces the switch's rules by those for the hosts' present addresses. */
+export function impose(site: Site, fault: Fault | null): void {
+  site.cluster.underlay.run(["nft", REMOVE_TABLE])
+  if (fault === null) return
+  const own = site.node(fault.host).address
+  const others = site.cluster.nodes.filter(({ name }) => name === (fault.other ?? name)).map(({ address }) => address)
+  const rule = (near: string, far: string) =>
+    `ip ${near} ${own} ip ${far} { ${others.join()} } ${MATCHES[fault.kind]} ${fault.mtu ?? ""} drop`
+  const chain = `type filter hook forward priority 0; ${rule("saddr", "daddr")}; ${rule("daddr", "saddr")};`
+  site.cluster.underlay.run(["nft", `table bridge fault { chain forward { ${chain} }; }`])
 }
 
-const unblock: Chore = {
-  command: "unblock-vxlan",
-  weight: 8,
-  draw: (random, model) => [anyName(random, model.hosts)],
-  possible: ({ model, host, operands: [other = ""] }) => isBlocked(model, host.name, other),
+function faultChore(command: string, kind: Fault["kind"], draw: NonNullable<Chore["draw"]>): Chore {
+  const faultOf = ({ model, host, step, operands: [other] }: Situation): Fault => ({
+    kind,
+    host: host.name,
+    other: other ?? null,
+    mtu: step.value("mtu"),
+    hasMetOld: hasOldMember(model),
+  })
+  return {
+    command,
+    weight: 2,
+    draw,
+    possible: ({ model, host, operands: [other] }) =>
+      model.fault === null &&
+      isReady(model, host) &&
+      allRun(model) &&
+      (other === undefined || (other !== host.name && !!named(members(model), other))) &&
+      (kind === "vxlan" || !hasOldMember(model)),
+    apply(situation) {
+      situation.model.fault = faultOf(situation)
+    },
+    perform: async (site, situation) => impose(site, faultOf(situation)),
+  }
+}
+
+const blockVxlan = faultChore("block-vxlan", "vxlan", (random, model) => [anyName(random, members(model))])
+const blockUdp = faultChore("block-udp", "udp", (random, model) => [
+  random.happens(0.5) && anyName(random, members(model)),
+])
+/** 1300 leaves less than the 1280 bytes that a network with IPv6 keeps. */
+const narrow = faultChore("narrow-path", "narrow", (random, model) => [
+  anyName(random, members(model)),
+  `--mtu=${random.pick([1300, 1400])}`,
+])
+
+const repair: Chore = {
+  command: "repair-path",
+  weight: 5,
+  possible: ({ model, host }) => model.fault?.host === host.name && allRun(model),
   apply({ model }) {
-    model.blocked = []
+    model.fault = null
   },
   isAsynchronous: true,
-  perform: async (site) => site.cluster.underlay.try("nft delete table bridge blocked"),
+  perform: async (site) => impose(site, null),
 }
 
 /** As the reload of a firewall does. The daemon restores its rules; Docker does not. */
@@ -38,4 +72,4 @@ const flushFirewall: Chore = {
   isAsynchronous: true,
 }
 
-export const FAULT_CHORES = [block, unblock, flushFirewall]
+export const FAULT_CHORES = [blockVxlan, blockUdp, narrow, repair, flushFirewall]

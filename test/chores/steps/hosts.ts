@@ -75,7 +75,7 @@ const down: Chore = {
   },
 }
 
-const powerOff: Chore = {
+export const powerOff: Chore = {
   command: "power-off",
   weight: 2,
   possible: canLosePower,
@@ -84,7 +84,7 @@ const powerOff: Chore = {
 }
 
 /** The daemon starts too, and then dockerd, unless the node was removed meanwhile. */
-const powerOn: Chore = {
+export const powerOn: Chore = {
   command: "power-on",
   weight: 8,
   possible: (situation) => situation.host.state === "off" && (situation.host.role === null || canStart(situation)),

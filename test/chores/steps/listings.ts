@@ -1,6 +1,7 @@
 /** The commands that list. After every step the checks read the same from the API, which costs no process. */
 import { type Chore, EXIT, type Situation } from "../chore.ts"
-import { healthOf, isReady, isRunning, members, workloadsOn } from "../model.ts"
+import { isReady, isRunning, members, workloadsOn } from "../model.ts"
+import { healthOf } from "../paths.ts"
 
 function listing(command: string, items: (situation: Situation) => { name: string }[]): Chore {
   return {

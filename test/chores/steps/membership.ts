@@ -2,7 +2,9 @@
 import { anyName, type Chore, EXIT } from "../chore.ts"
 import { endDaemon, endMembership, terminateCommands } from "../life-cycle.ts"
 import {
+  allRun,
   type Host,
+  hasOldMember,
   hasQuorum,
   isReady,
   isRemoved,
@@ -13,6 +15,7 @@ import {
   named,
   servers,
 } from "../model.ts"
+import { replacesVxlan } from "../paths.ts"
 
 const SERVERS_MAX = 3
 
@@ -46,8 +49,10 @@ const join: Chore = {
     isBlank(host) &&
     hasQuorum(model) &&
     !(host.isOld && model.workloads.some(({ routes }) => Object.keys(routes).length > 0)) &&
+    !(host.isOld && model.fault !== null && !hasOldMember(model) && !replacesVxlan(model)) &&
     (!step.has("server") || (servers(model).length < SERVERS_MAX && servers(model).every(isRunning))),
-  status: ({ model, host }) => (host.isOld && model.networks.some(isUnknownToOld) ? EXIT.conflict : EXIT.done),
+  status: ({ model, host }) =>
+    host.isOld && (model.networks.some(isUnknownToOld) || replacesVxlan(model)) ? EXIT.conflict : EXIT.done,
   apply: ({ model, host, step }) => admit(model, host, step.has("server") ? "server" : "client"),
   isAsynchronous: true,
   async perform(site, { model, host, step }) {
@@ -99,4 +104,18 @@ const wipe: Chore = {
   },
 }
 
-export const MEMBERSHIP_CHORES = [serve, join, leave, removeNode, wipe]
+/** While the cluster has a tunnel: docs/guide/encryption.md. */
+const rotateKeys: Chore = {
+  command: "ovl node rotate-key",
+  weight: 1,
+  isFavoured: replacesVxlan,
+  draw: (random) => [random.happens(0.5) && "--all"],
+  optional: ["all"],
+  possible: ({ model, host }) =>
+    isReady(model, host) &&
+    allRun(model) &&
+    !hasOldMember(model) &&
+    (replacesVxlan(model) || model.networks.some(({ secure }) => secure)),
+}
+
+export const MEMBERSHIP_CHORES = [serve, join, leave, removeNode, wipe, rotateKeys]

@@ -1,0 +1,66 @@
+/** What a fault of the underlay does to frames and to `ovl status`: docs/operate/nat.md. */
+import {
+  allRun,
+  type Host,
+  hasOldMember,
+  isOn,
+  isReady,
+  isRunning,
+  type Model,
+  members,
+  type Network,
+  servers,
+  workloadsOn,
+} from "./model.ts"
+
+/** The warnings of which a node reports one while a fault is worked around. */
+const WARNINGS = { vxlan: ["path_blocked"], udp: ["path_relayed"], narrow: ["path_mtu", "tunnel_mtu"] }
+export const PATH_WARNINGS = Object.values(WARNINGS).flat()
+
+function isBetween({ fault }: Model, one: Host, other: Host): boolean {
+  const leads = (from: Host, to: Host) => fault?.host === from.name && (fault.other ?? to.name) === to.name
+  return one !== other && (leads(one, other) || leads(other, one))
+}
+
+/** Secure networks do not use the port of plain VXLAN. */
+const isHit = ({ fault }: Model, network: Network) => fault?.kind !== "vxlan" || !network.secure
+
+/** The networks that a host shares with running ones across the fault. */
+function networksAcross(model: Model, host: Host): Network[] {
+  const uses = (user: Host, { name }: Network) => workloadsOn(model, user).some((each) => isOn(each, name))
+  const peers = members(model).filter((other) => isRunning(other) && isBetween(model, host, other))
+  return model.networks.filter((network) => uses(host, network) && peers.some((peer) => uses(peer, network)))
+}
+
+/** Whether the fault may stop frames. A path stays while a daemon is down, but a TLS link does not. */
+export function mayBeCut(model: Model, one: Host, other: Host, network: Network): boolean {
+  if (!isBetween(model, one, other) || !isHit(model, network)) return false
+  const { kind, hasMetOld } = model.fault!
+  return hasOldMember(model) || ((kind === "udp" || hasMetOld) && !(isReady(model, one) && isReady(model, other)))
+}
+
+function worksAround(model: Model, host: Host): boolean {
+  return !hasOldMember(model) && allRun(model) && networksAcross(model, host).some((network) => isHit(model, network))
+}
+
+/** Whether the tunnel certainly carries the frames of a plain network. */
+export function replacesVxlan(model: Model): boolean {
+  const needsTunnel = (host: Host) =>
+    worksAround(model, host) && networksAcross(model, host).some((each) => !each.secure)
+  return model.fault?.kind !== "narrow" && members(model).some(needsTunnel)
+}
+
+/** A running node must report one of these, or none of `PATH_WARNINGS` if there are none; null if that is open. */
+export function warningsOf(model: Model, host: Host): string[] | null {
+  if (model.fault === null) return allRun(model) ? [] : null
+  return worksAround(model, host) ? WARNINGS[model.fault.kind] : null
+}
+
+/** The health that a running node must report; null where the documentation allows both. */
+export function healthOf(model: Model, host: Host): "ok" | "degraded" | null {
+  if (!servers(model).every(isRunning)) return "degraded"
+  const shared = networksAcross(model, host)
+  if (shared.length === 0 || !hasOldMember(model)) return "ok"
+  // The old release only warns.
+  return host.isOld || !shared.some((network) => isHit(model, network)) ? null : "degraded"
+}
