@@ -111,8 +111,8 @@ export class ServerDirectory {
   /** Replaces the servers by those with these records. An empty list changes nothing. `nodes`: all records. */
   update(servers: readonly NodeRecord[], nodes: () => Iterable<NodeRecord>): void {
     const records = servers.filter(({ peerAddress }) => peerAddress !== null).slice(0, SERVERS_MAX)
-    if (records.length === 0) return
     this.#nodes = nodes
+    if (records.length === 0) return
     for (const id of this.#servers.keys()) if (!records.some((record) => record.id === id)) this.#servers.delete(id)
     for (const record of records) {
       const server = this.#servers.get(record.id) ?? unknownServer()
@@ -183,8 +183,10 @@ export class ServerDirectory {
 /** Keeps the directory current. A server's gets the records from its store, which is open before the catalog. */
 export function followCatalog(directory: ServerDirectory, catalog: Pick<Catalog, "nodes">, self: Identity): Component {
   return {
-    applyBatch({ snapshot, changes }) {
+    applyBatch({ snapshot, changes }, source) {
       if (!snapshot && !changes.some(({ type }) => type === "node")) return
+      // The cached catalog is saved with a delay, so it may be older than `node.json`.
+      if (source === "disk" && directory.hasRecords) return directory.update([], () => catalog.nodes.values())
       const servers = [...catalog.nodes.values()].filter(({ role, state }) => role === "server" && state === "member")
       if (self.role === "client") directory.update(servers, () => catalog.nodes.values())
       const isBehindNat = catalog.nodes.get(self.nodeId)?.nat
