@@ -19,6 +19,7 @@ import { withFaults } from "../lab/faults/trace-faults.ts"
 import { HOST_MARKER_FILE } from "../lab/paths.ts"
 import { systemClock as clock } from "../linux/system-clock.ts"
 import { canonicalIp } from "../model/addresses/ip.ts"
+import { servesFamily } from "../model/node-addresses.ts"
 import { cniRoute } from "../plugins/cni/commands.ts"
 import { INTEGRATIONS, PODMAN_FILES } from "../plugins/containers/integrations.ts"
 import { isInstalled, startNetworkFilesSync } from "../plugins/containers/network-files.ts"
@@ -204,6 +205,7 @@ function addressMonitors(parts: Parts, facts: NodeFactsReporter): Record<string,
     address,
     clock,
     log: options.log,
+    canUseFamily: (family) => options.fallback !== false && servesFamily([...catalog.nodes.values()], node.id, family),
     onRenumbered: () => {
       link?.reconnect()
       movedNotifier?.moved()

@@ -1,6 +1,6 @@
 /** The addresses at which a node may be reached. A certificate or a key tells whether it is that node which answers. */
-import { parseIp, parseSubnet, subnetContains } from "./addresses/ip.ts"
-import type { FeatureUse } from "./features.ts"
+import { type Family, familyOf, parseIp, parseSubnet, subnetContains } from "./addresses/ip.ts"
+import { type FeatureUse, nodesWithout } from "./features.ts"
 import type { NodeRecord } from "./node.ts"
 
 /** Lengths of a record's `addresses` and `observed`. */
@@ -15,6 +15,13 @@ export function candidateAddresses({ address, publicAddress, addresses, observed
 /** The addresses that a router or a cloud translates to the node's. */
 export function outsideAddresses({ publicAddress, observed }: NodeRecord): string[] {
   return [...(publicAddress ? [publicAddress] : []), ...(observed ?? [])]
+}
+
+/** Whether `selfId` can have a VTEP of this family: all members know `paths`, and another server has the family. */
+export function servesFamily(nodes: readonly NodeRecord[], selfId: string, family: Family): boolean {
+  const servers = nodes.filter(({ id, role, state }) => id !== selfId && role === "server" && state === "member")
+  const hasFamily = servers.flatMap(candidateAddresses).some((address) => familyOf(address) === family)
+  return hasFamily && nodesWithout(nodes, "paths").length === 0
 }
 
 /** What an older node would get wrong in this record. */

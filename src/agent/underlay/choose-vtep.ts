@@ -7,7 +7,7 @@ import { OvlError } from "../../base/errors.ts"
 import { ETHERNET_MTU_BYTES, MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
+import { bareIp, canonicalIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import { isAddress } from "../../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import { ADDRESSES_MAX, isPrivateAddress, isReachableAddress } from "../../model/node-addresses.ts"
@@ -60,25 +60,24 @@ export function deviceWithAddress(facts: Pick<HostFacts, "addresses">, address: 
 function addressAfterRestart(facts: HostFacts, advertise: string | null, known: string): string {
   const present = [advertise, known].find((each) => each !== null && deviceWithAddress(facts, each) !== null)
   if (present) return present
-  return advertise ?? replacementAddress(facts, known, null) ?? known
+  return advertise ?? replacementAddress(facts, familyOf(known), null) ?? known
 }
 
 /**
- * The address that replaces a missing one: of the same family, on the device that had it if known, else on the default
+ * The address that replaces a missing one: of this family, on the device that had it if known, else on the default
  * route's device. Null if there is none.
  */
 export function replacementAddress(
   facts: Pick<HostFacts, "addresses" | "routes">,
-  missing: string,
+  family: Family,
   device: string | null,
 ): string | null {
-  const isIpv6 = missing.includes(":")
-  const candidates = usable(facts).filter((each) => each.address.includes(":") === isIpv6)
+  const candidates = usable(facts).filter((each) => familyOf(each.address) === family)
   const route = facts.routes.find((each) => each.dst === "default" && each.device !== null)
   const devices = [device, route?.device].filter((each) => each != null)
   const found = devices.flatMap((deviceName) => candidates.filter((each) => each.device === deviceName))[0]
   // `routes` has no IPv6 routes.
-  const chosen = found ?? (isIpv6 ? candidates.find(isOfHost) : undefined)
+  const chosen = found ?? (family === 6 ? candidates.find(isOfHost) : undefined)
   return chosen ? bareIp(chosen.address) : null
 }
 

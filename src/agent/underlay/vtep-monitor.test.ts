@@ -3,7 +3,7 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import type { HostFacts } from "../../model/observed.ts"
 import { VTEP_RETRY_MS, VTEP_SETTLE_MS } from "./choose-vtep.ts"
 import { silentLog } from "../../base/log.ts"
-import { VtepMonitor } from "./vtep-monitor.ts"
+import { VTEP_FAMILY_WAIT_MS, VtepMonitor } from "./vtep-monitor.ts"
 
 let clock: ManualClock
 let addresses: HostFacts["addresses"]
@@ -24,7 +24,7 @@ beforeEach(() => {
   refuse = false
 })
 
-function watch(advertise: string | null, address = "192.168.1.51"): VtepMonitor {
+function watch(advertise: string | null, address = "192.168.1.51", canUseFamily = true): VtepMonitor {
   const facts = () => ({ links: [], addresses, routes, forwarding: false, forwardingDevices: [], switchedDevices: [] })
   const report = async (now: string) => {
     if (refuse) throw new Error("no server")
@@ -36,6 +36,7 @@ function watch(advertise: string | null, address = "192.168.1.51"): VtepMonitor 
     address,
     clock,
     log: silentLog,
+    canUseFamily: () => canUseFamily,
     onRenumbered: () => {},
     report,
   })
@@ -104,6 +105,29 @@ describe("this node's address", () => {
     routes = [{ dst: "default", via: "10.0.0.1", device: "eth1" }]
     await settle(VTEP_RETRY_MS)
     expect(reported).toEqual(["10.0.0.7"])
+  })
+
+  const onlyIpv6 = () => [...without("eth0"), { device: "eth0", address: "2001:db8::51/64" }]
+
+  test("is missing in a network with only IPv6: takes that after a while, until IPv4 is back", async () => {
+    addresses = onlyIpv6()
+    const one = watch(null)
+    await settle(VTEP_FAMILY_WAIT_MS - VTEP_RETRY_MS)
+    expect(reported).toEqual([])
+    await settle(2 * VTEP_RETRY_MS)
+    expect([one.problems(), reported]).toEqual([[], ["2001:db8::51"]])
+    addresses = [...addresses, { device: "eth0", address: "10.0.0.7/24" }]
+    routes = [{ dst: "default", via: "10.0.0.1", device: "eth0" }]
+    one.check()
+    expect(reported).toEqual(["2001:db8::51", "10.0.0.7"])
+  })
+
+  test("keeps its family with --advertise, and where the cluster cannot serve the other one", async () => {
+    addresses = onlyIpv6()
+    watch("192.168.1.51")
+    watch(null, "192.168.1.51", false)
+    await settle(2 * VTEP_FAMILY_WAIT_MS)
+    expect(reported).toEqual([])
   })
 
   test("was requested and appears late: takes it then", async () => {
