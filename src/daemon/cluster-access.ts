@@ -15,7 +15,7 @@ import type { Cluster } from "../cluster/cluster.ts"
 import { remoteCluster } from "../cluster/rpc/remote-cluster.ts"
 import { bootId } from "../linux/process.ts"
 import { systemClock as clock, systemRandom as random } from "../linux/system-clock.ts"
-import type { HostPort } from "../transport/address.ts"
+import { type HostPort, withPort } from "../transport/address.ts"
 import { fingerprint } from "../transport/tls/certificates.ts"
 import { type Host, inBothFamilies, warnAboutHost } from "./prepare-host.ts"
 import { finishRestore, restoreBackup } from "./restore/restore-backup.ts"
@@ -48,16 +48,19 @@ export async function openMembership(startup: Startup, host: Host): Promise<Memb
   warnAboutHost(options, host)
   const announcement = new NodeAnnouncement({ nodeId: identity.nodeId, address, bootId: bootId(), random })
   const member = { identity, address, announcement }
-  const bind = await inBothFamilies(host.bind)
+  const bind = await inBothFamilies(host.bind, address, options.log)
   if (!embedded) return { ...member, ...openClientAccess({ ...options, ...member, bind }, components), server: null }
 
   await requireOnlyInstance({ ...member, kernel: host.kernel, clock })
   const dialer = openDialer({ ...options, identity })
-  const { publicAddress } = options
-  const ownHosts = () => [...(publicAddress ? [publicAddress] : []), ...furtherAddresses(host.kernel.hostFacts(), "")]
+  const { publicAddress, publicPort = bind.port } = options
+  const ownAddresses = () => [
+    ...withPort(publicAddress ? [publicAddress] : [], publicPort),
+    ...withPort([announcement.address, ...furtherAddresses(host.kernel.hostFacts(), announcement.address)], bind.port),
+  ]
   const onFailure = () => startup.stop(STORE_FAILED_STATUS)
   const server = await openServer(
-    { ...options, identity, embedded, bind, dialer, ownHosts, onFailure, stopped },
+    { ...options, identity, embedded, bind, dialer, ownAddresses, onFailure, stopped },
     components,
   )
   await Promise.race([server.checkMembership(), stopped])

@@ -48,6 +48,7 @@ export interface NodeFactsReporterOptions {
   /** As given by the user; left out: detected when the address changes. */
   nat?: boolean
   publicAddress?: string
+  publicPort?: number
   kernel: Pick<Kernel, "foreignVnis" | "hostFacts">
   /** Until the leader has accepted it, this machine may be a copy of the node. */
   announcement: Pick<NodeAnnouncement, "heard">
@@ -122,8 +123,8 @@ export class NodeFactsReporter {
   }
 
   #addressFacts(known: NodeRecord): NodeFacts {
-    const { kernel, node, observed } = this.#o
-    const sources = { host: kernel.hostFacts(), catalog: node.catalog, observed }
+    const { kernel, node, observed, publicPort } = this.#o
+    const sources = { host: kernel.hostFacts(), catalog: node.catalog, observed, publicPort }
     return changedAddressFacts({ ...known, address: this.#address }, sources)
   }
 
@@ -191,7 +192,9 @@ export class NodeFactsReporter {
     const given = this.#o.publicAddress
     const isUsable = this.#hadPaths || (this.#allKnow("tunnel") && (given === undefined || isIPv4(given)))
     if (!isUsable) return {}
-    const { publicAddress, publicName } = await publicFacts(known, given)
+    const { publicAddress, publicName } = await publicFacts(known, given, this.#o.clock)
+    if (publicName !== null && publicAddress === null)
+      this.#o.log.warn("--public-address does not resolve to an address that other hosts can reach", { name: given })
     return {
       ...(publicAddress !== (known.publicAddress ?? null) && { publicAddress }),
       ...(this.#hadPaths && publicName !== (known.publicName ?? null) && { publicName }),

@@ -5,12 +5,13 @@ import { ensurePrivateDir, loadIdentity } from "../agent/host/identity.ts"
 import { acquireDaemonLock, kernelStateFile, prepareRunDir, recordDataDir } from "../agent/host/run-dir.ts"
 import { parseHttpAddress } from "../api/http-address.ts"
 import { AssertionError } from "../base/assert.ts"
-import { OvlError } from "../base/errors.ts"
+import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import { networkFileSystem } from "../linux/mounts.ts"
 import { raiseOpenFilesLimit, requireCapabilities } from "../linux/process.ts"
 import { systemClock } from "../linux/system-clock.ts"
+import { familyOf } from "../model/addresses/ip.ts"
 import { hasSubnet } from "../overlay/egress-ipv4.ts"
 import { formatAddress, type HostPort, parseAddress } from "../transport/address.ts"
 import { openAuditOutputs } from "./audit/audit.ts"
@@ -84,14 +85,17 @@ async function checkListenAddresses(wanted: readonly ListenAddress[]): Promise<v
   for (const each of wanted) await checkPort(each)
 }
 
-/** `0.0.0.0` means all addresses. That is `::`, unless the kernel lacks IPv6 or another program has the port there. */
-export async function inBothFamilies(bind: HostPort): Promise<HostPort> {
+/**
+ * `0.0.0.0` means all addresses, which is `::`. A node with an IPv4 `vtep` does without IPv6 if the kernel lacks it, or
+ * if another program has the port there.
+ */
+export async function inBothFamilies(bind: HostPort, vtep: string, log: Log): Promise<HostPort> {
   if (bind.host !== "0.0.0.0") return bind
   const both = { ...bind, host: "::" }
-  return checkPort({ option: "--bind", ...both }).then(
-    () => both,
-    () => bind,
-  )
+  const error = familyOf(vtep) === 6 ? null : await checkPort({ option: "--bind", ...both }).catch(asOvlError)
+  if (!error) return both
+  if (error.code === "port_in_use") log.warn("listening on IPv4 only", { why: error.message })
+  return bind
 }
 
 async function checkPort({ option, host, port }: ListenAddress): Promise<void> {

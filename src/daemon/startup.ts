@@ -28,6 +28,8 @@ export interface DaemonOptions {
   nat?: boolean
   /** Where nodes behind NAT reach this one; left out: at its VTEP address. */
   publicAddress?: string
+  /** The port that is forwarded from there to that of `bind`; left out: the same, or as members dial it. */
+  publicPort?: number
   /** Whether this node may leave a blocked path for another one. Default: true. */
   fallback?: boolean
   /** Left out: the cluster keeps its setting. */

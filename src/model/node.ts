@@ -64,6 +64,8 @@ export const nodeRecordSchema = z.object({
   mixedFamilies: z.boolean().nullish(),
   /** `--public-address`, if that is a DNS name. `publicAddress` is what the node itself has resolved. */
   publicName: z.string().nullish(),
+  /** A port of the public and observed addresses that is forwarded to the port of `peerAddress`. */
+  publicPort: z.int().nullish(),
   /** By the peer's id. */
   paths: z.record(z.string(), pathFaultSchema).nullish(),
   /** Present while the node takes part in the WireGuard tunnel. */

@@ -28,6 +28,15 @@ export function formatAddress({ host, port }: HostPort): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`
 }
 
+export function withPort(hosts: readonly string[], port: number): string[] {
+  return hosts.map((host) => formatAddress({ host, port }))
+}
+
+/** The ports of these `host:port`, each once. */
+export function portsOf(addresses: readonly string[]): number[] {
+  return [...new Set(addresses.map((address) => parseAddress(address).port))]
+}
+
 /** The host of `host:port`. Other text is returned as it is. */
 export function hostOf(address: string): string {
   return address.replace(/^\[|\]?:\d+$/g, "")

@@ -2,7 +2,7 @@
 import { isIP } from "node:net"
 import { type Clock, Timer } from "../base/clock.ts"
 import { OvlError } from "../base/errors.ts"
-import { formatAddress, parseAddress } from "./address.ts"
+import { parseAddress, withPort } from "./address.ts"
 import { connectError, connectTimeout } from "./connection-errors.ts"
 import type { PeerConnection } from "./peer.ts"
 
@@ -35,7 +35,7 @@ export function connectFirst(options: ConnectFirstOptions): Promise<PeerConnecti
 export async function resolveAddress(address: string, resolve: ConnectFirstOptions["resolve"]): Promise<string[]> {
   if (!isName(address)) return [address]
   const { host, port } = parseAddress(address)
-  return (await resolve(host)).map((ip) => formatAddress({ host: ip, port }))
+  return withPort(await resolve(host), port)
 }
 
 function isName(address: string): boolean {

@@ -150,7 +150,7 @@ export interface ListenOptions {
    * another server (`server_starting`).
    */
   isMember?: (nodeId: string, role: Role) => boolean | "unknown"
-  /** A member has connected, to this IP address as far as it says. The result is called when the connection closes. */
+  /** A member has connected, to this `HOST:PORT` as far as it says. The result is called when the connection closes. */
   onDialled?: (address: string | undefined) => () => void
   limits?: Partial<PeerLimits>
   clock?: Clock

@@ -78,7 +78,10 @@ async function startServer(record: NodeRecord, parent: string, clusterId: string
   const bind = { host: record.address, port: PEER_PORT }
   const stopped = new Promise(() => {})
   const directory = new ServerDirectory({ identity, dataDir: dir, given: [], log })
-  const addresses = { dialer: new ServerDialer({ identity, directory, clock }), ownHosts: () => [record.address] }
+  const addresses = {
+    dialer: new ServerDialer({ identity, directory, clock }),
+    ownAddresses: () => [`${record.address}:${PEER_PORT}`],
+  }
   const server = await host.run(() =>
     openServer({ identity, embedded, bind, dataDir: dir, ...addresses, log, onFailure, stopped }, new Components(log)),
   )

@@ -72,6 +72,22 @@ describeAsRoot("a failing start", () => {
     await holder.ended
   })
 
+  test("a port that is used for IPv6 only is no problem, unless the node's address is IPv6", async () => {
+    two.machine.run("ip addr add 2001:db8::2/64 dev eth0 nodad")
+    const listen =
+      'require("net").createServer().listen({ port: 8300, host: "::", ipv6Only: true }, () => console.log(1))'
+    const holder = two.machine.start([process.execPath, "-e", listen])
+    await holder.waitForOutput(/1/)
+    await two.serve()
+    expect(two.machine.run("ss -Hltn sport 8300")).toContain("0.0.0.0:8300")
+    await two.stop()
+    const done = two.machine.try(["timeout", "60", ...ovlCommand(), "serve", "--advertise", "2001:db8::2"])
+    expect([done.status, done.stderr]).toEqual([4, expect.stringContaining("[::]:8300: the port is in use")])
+    two.ovl("down --all")
+    holder.signal("SIGKILL")
+    await holder.ended
+  })
+
   test("a data or run directory of a running daemon is rejected", () => {
     const second = one.try(`--json serve --run-dir /run/second --http off --bind 0.0.0.0:8400`)
     expect(second.status).toBe(4)

@@ -6,7 +6,7 @@ import { loadIdentity } from "../../src/agent/host/identity.ts"
 import { OUTSIDE_UNDERLAY, type TestNode, withCluster } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { allVote, dumpsEqual, raftOf, succeeds } from "../support/servers.ts"
-import { HOME_ADDRESS, putBehindNat, readdress } from "../support/tunnel.ts"
+import { HOME_ADDRESS, pings, putBehindNat, readdress } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
 
 const SERVERS = { nodes: ["s1", "s2", "s3"], start: false }
@@ -58,6 +58,50 @@ describeAsRoot("servers at several sites", () => {
         await allVote(servers)
         expect(servers.flatMap(unreachable)).toEqual([])
         expect(s1.nodes().filter(({ nat }) => nat)).toEqual([])
+      }),
+    TIMEOUT_MS,
+  )
+
+  test(
+    "behind forwarded ports that are given or learnt, of which clients know every one",
+    () =>
+      withCluster({ nodes: ["s1", "s2", "s3", "c1"], start: false }, async (cluster) => {
+        const [s1, s2, s3, c1] = [...cluster.nodes] as [TestNode, TestNode, TestNode, TestNode]
+        for (const node of [s1, s2, s3]) {
+          const router = await putBehindNat(cluster, node)
+          router.run(`iptables -t nat -A PREROUTING -i eth0 -p tcp --dport 9300 -j DNAT --to ${HOME_ADDRESS}:8300`)
+        }
+        const outside = ({ name }: TestNode) => `${cluster.node(`${name}-router`).address}:9300`
+        await s1.launch(["serve", "--name", "s1"])
+        for (const node of [s2, s3]) await joinAt(node, s1, outside(s1), "--public-address", outside(node))
+        await c1.launch(["join", outside(s2), "--token", s1.ovl("token create"), "--name", "c1"])
+        const known = () => loadIdentity(c1.dataDir)?.knownServers?.flatMap(({ addresses }) => addresses) ?? []
+        await until(() => [s1, s2, s3].every((node) => known().includes(outside(node))), "the client has the ports")
+        await allVote([s1, s2, s3])
+        await s2.stop("SIGKILL")
+        await succeeds(c1, "kv put fails over")
+      }),
+    TIMEOUT_MS,
+  )
+
+  test(
+    "a client that moves to a network with only IPv6, and back",
+    () =>
+      withCluster({ nodes: ["s1", "c1"], start: false }, async (cluster) => {
+        const [s1, c1] = cluster.nodes as [TestNode, TestNode]
+        s1.machine.run("ip addr add 2001:db8::1/64 dev eth0 nodad")
+        await s1.serve()
+        await c1.launch(["join", s1.address, "--token", s1.ovl("token create"), "--name", "c1"])
+        s1.ovl("network create red")
+        for (const node of [s1, c1]) await succeeds(node, `run -d --network red --name ${node.name}`)
+        const worksAt = async (address: string) => {
+          await until(() => s1.nodes().some((node) => node.address === address), "the record follows", 60_000)
+          await until(() => pings(c1, "c1", "s1"), "the workloads reach each other", 60_000)
+        }
+        c1.machine.sh("ip -4 addr flush dev eth0; ip addr add 2001:db8::2/64 dev eth0 nodad")
+        await worksAt("2001:db8::2")
+        readdress(c1.machine, "192.168.1.77", OUTSIDE_UNDERLAY)
+        await worksAt("192.168.1.77")
       }),
     TIMEOUT_MS,
   )

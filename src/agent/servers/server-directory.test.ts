@@ -49,3 +49,15 @@ test("a removed server does not return by hearsay, and hearsay is not passed on"
   expect(directory.tell("b", ["10.9.9.9:1"], "third")).toBe(true)
   expect(directory.candidates("b", { firstHand: true })).not.toContain("10.9.9.9:1")
 })
+
+test("a malformed argument of a later join is neither used nor remembered", () => {
+  const given = ["10.0.0.1:99999", "http://a.test:8300", "[2001:db8::7]:8300"]
+  const { directory, dataDir } = openDirectory("c", "client", [A], given)
+  expect(loadIdentity(dataDir)?.joinAddresses).toEqual(["[2001:db8::7]:8300"])
+  expect(directory.nextClientAddresses()).toEqual([])
+})
+
+test("a forwarded port is tried at the outside addresses, before the listener's port", () => {
+  const { directory } = openDirectory("c", "client", [{ ...B, observed: ["203.0.113.2"], publicPort: 9 }])
+  expect(directory.candidates("b")).toEqual(["10.0.0.2:1", "b.test:9", "203.0.113.2:9", "b.test:1", "203.0.113.2:1"])
+})

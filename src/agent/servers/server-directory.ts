@@ -4,12 +4,11 @@
  * restart needs is kept in `node.json`.
  */
 import { messageOf } from "../../base/errors.ts"
-import { PEER_PORT } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { candidateAddresses } from "../../model/node-addresses.ts"
+import { candidateAddresses, outsideAddresses } from "../../model/node-addresses.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import { formatAddress, parseAddress } from "../../transport/address.ts"
+import { formatAddress, isHostPort, parseAddress, portsOf, withPort } from "../../transport/address.ts"
 import type { Component } from "../components.ts"
 import { type Identity, saveIdentity } from "../host/identity.ts"
 
@@ -47,11 +46,15 @@ export class ServerDirectory {
   #nextClient = 0
 
   constructor(options: ServerDirectoryOptions) {
-    const { identity, given } = options
+    const { identity, given, log } = options
     this.#options = options
     for (const { id, name, addresses, working } of identity.knownServers ?? [])
       this.#servers.set(id, { name, recorded: addresses, working, told: new Map() })
-    this.joinAddresses = unique([...given, ...(identity.joinAddresses ?? [])], given.length + JOIN_ADDRESSES_MAX)
+    // Only the first `join` refuses such an argument.
+    for (const address of given)
+      if (!isHostPort(address)) log.warn("server address ignored: not HOST or HOST:PORT", { address })
+    const all = [...given, ...(identity.joinAddresses ?? [])].filter(isHostPort)
+    this.joinAddresses = unique(all, given.length + JOIN_ADDRESSES_MAX)
     this.#save()
   }
 
@@ -91,18 +94,12 @@ export class ServerDirectory {
     ]
   }
 
-  /** The ports on which servers have been listening. */
-  ports(): number[] {
-    const ports = new Set(this.addresses().map((address) => parseAddress(address).port))
-    return ports.size > 0 ? [...ports] : [PEER_PORT]
-  }
-
   /** The recorded addresses of a few clients, others at each call. After a renumbering a server may have one of them. */
   nextClientAddresses(): string[] {
     const hosts = [...this.#nodes()].flatMap(({ role, state, nat, address }) =>
       role === "client" && state === "member" && !nat ? [address] : [],
     )
-    const all = this.ports().flatMap((port) => hosts.map((host) => formatAddress({ host, port })))
+    const all = portsOf(this.addresses()).flatMap((port) => withPort(hosts, port))
     const start = this.#nextClient < all.length ? this.#nextClient : 0
     this.#nextClient = start + CLIENT_ADDRESSES_AT_ONCE
     return all.slice(start, this.#nextClient)
@@ -203,8 +200,11 @@ function advertisedAddresses({ peerAddress, publicAddress }: NodeRecord, withPub
 
 function recordedAddresses(record: NodeRecord): string[] {
   const { host, port } = parseAddress(record.peerAddress ?? "")
-  const hosts = [host, ...(record.publicName ? [record.publicName] : []), ...candidateAddresses(record)]
-  return [...new Set(hosts)].map((each) => formatAddress({ host: each, port }))
+  const names = record.publicName ? [record.publicName] : []
+  const forwarded = withPort([...names, ...outsideAddresses(record)], record.publicPort ?? port)
+  return [
+    ...new Set([...withPort([host], port), ...forwarded, ...withPort([...names, ...candidateAddresses(record)], port)]),
+  ]
 }
 
 function unknownServer(): KnownServer {

@@ -8,7 +8,7 @@ import type { Log } from "../../base/log.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { unmapped } from "../../model/node-addresses.ts"
-import { formatAddress, parseAddress } from "../../transport/address.ts"
+import { formatAddress, portsOf } from "../../transport/address.ts"
 import { referralAnswer } from "../../transport/server-referral.ts"
 
 /** A moved server sends nothing; a node that tries to join here sends a request at once. */
@@ -69,5 +69,5 @@ export function listenForMovedServers({
 /** The server is expected on the ports that it had before. */
 export function candidateAddresses(from: string, servers: readonly string[]): string[] {
   const host = bareIp(unmapped(from))
-  return [...new Set(servers.map((server) => parseAddress(server).port))].map((port) => formatAddress({ host, port }))
+  return portsOf(servers).map((port) => formatAddress({ host, port }))
 }

@@ -27,6 +27,7 @@ test.each([
   ["server", "serve --backup-keep 3", "--backup-keep"],
   ["client", "join --session-ttl-min 1s --kv-max-value 9 --bind 0.0.0.0:9", "--session-ttl-min --kv-max-value --bind"],
   ["client", "join --nat --public-address 203.0.113.1", "--public-address"],
+  ["client", "join --public-address 203.0.113.1:9300", "--public-address:PORT"],
   ["client", "join 10.0.0.9 --token x", "--token SERVER"],
 ] as const)("on a %s, %s ignores: %s", async (role, words, expected) => {
   const texts = { nodeId: "", clusterId: "", address: "", certPem: "", keyPem: "", caPem: "" }

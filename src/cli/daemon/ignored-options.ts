@@ -5,6 +5,7 @@ import type { Identity } from "../../agent/host/identity.ts"
 import type { Context, Settings } from "../context.ts"
 import type { Origin } from "../option.ts"
 import { KV_VALUE_MAX_BYTES } from "../../base/limits.ts"
+import { isHostPort } from "../../transport/address.ts"
 import { BACKUP_OPTIONS } from "./backup-options.ts"
 import type { DaemonValues } from "./options.ts"
 
@@ -40,6 +41,8 @@ export function ignoredOptions({ mode, options, origins }: GivenOptions, node: N
     else if (options["backup-every"] === undefined) ignored(name, "no backups are scheduled without --backup-every")
   }
   if (!isClient) return warnings
+  if (isHostPort(options["public-address"] ?? ""))
+    warnings.push("--public-address:PORT has no effect: only the port of a server is used, and this node is a client")
   ignored("session-ttl-min", "this node is a client, and the setting of the servers applies")
   // A higher limit has an effect: it lets large values pass on to the servers.
   if (options["kv-max-value"] < KV_VALUE_MAX_BYTES)

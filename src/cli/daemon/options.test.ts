@@ -9,6 +9,7 @@ import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { resolveOptions } from "../parse/resolve-options.ts"
 import { configKeys } from "../parse/config-file.ts"
 import { splitLine, optionTablesOf } from "../parse/split-line.ts"
+import { parsePublicAddress } from "./options.ts"
 
 /** Valid values that differ from the default, as texts: for the file, the variable and the line. */
 function sample(option: Option): [string, string, string] {
@@ -67,4 +68,16 @@ test("serve and join share the configuration keys of shared options", () => {
   const shared = keysOf(serve).filter((each) => each.split(" ")[0]! in join.options)
   expect(shared.filter((each) => !keysOf(join).includes(each))).toEqual([])
   expect(shared.length).toBeGreaterThan(8)
+})
+
+test("--public-address takes what 0.2.0 took, IPv6, a name, and a forwarded port", () => {
+  const parse = (text: string) => Object.values(parsePublicAddress("--public-address", text)).filter(Boolean)
+  expect(["169.254.10.2", "2001:db8::1", "[2001:db8::1]:443", "home.example.org:9300"].map(parse)).toEqual([
+    ["169.254.10.2"],
+    ["2001:db8::1"],
+    ["2001:db8::1", 443],
+    ["home.example.org", 9_300],
+  ])
+  for (const text of ["127.0.0.1:9300", "203.0.113.1:0", "fe80::1", "localhost", "203.0.113"])
+    expect(() => parse(text)).toThrow("that other hosts can reach")
 })

@@ -8,6 +8,7 @@ import {
   STORE_VALUE_MAX_BYTES,
 } from "../../base/limits.ts"
 import { isReachableAddress } from "../../model/node-addresses.ts"
+import { isHostPort, parseAddress } from "../../transport/address.ts"
 import { DEFAULT_DATA_DIR } from "../global-options.ts"
 import type { OptionTable, OptionValues, Origin } from "../option.ts"
 import { addressAndPort, whyDoubtfulPath } from "../parse/convert.ts"
@@ -80,7 +81,7 @@ export const DAEMON_OPTIONS = {
     kind: "text",
     value: "ADDR",
     config: "public-address",
-    description: "Address or DNS name that a cloud or router forwards to this node",
+    description: "Address or DNS name that a cloud or router forwards to this node; ADDR:PORT if not to the same port",
   },
   "secure-by-default": {
     kind: "flag",
@@ -200,7 +201,7 @@ export function checkDaemonOptions(
       "write the address alone, such as 192.168.1.51",
     )
   const publicAddress = options["public-address"]
-  if (publicAddress !== undefined) checkPublicAddress(sources["public-address"] ?? "--public-address", publicAddress)
+  if (publicAddress !== undefined) parsePublicAddress(sources["public-address"] ?? "--public-address", publicAddress)
   checkDataDir(sources["data-dir"] ?? "--data-dir", options["data-dir"])
   backupSchedule(options)
   const subnet = options["egress-subnet"]
@@ -220,12 +221,16 @@ function checkDataDir(source: string, path: string): void {
 /** At least two labels, of which the last begins with a letter. */
 const DNS_NAME = /^(?=.{1,253}$)([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z]([a-z0-9-]{0,61}[a-z0-9])?\.?$/i
 
-function checkPublicAddress(source: string, address: string): void {
-  if (isIP(address) ? isReachableAddress(address) : DNS_NAME.test(address)) return
+/** Splits off the forwarded port, if there is one. Errors: option_value_invalid. */
+export function parsePublicAddress(source: string, text: string): { publicAddress: string; publicPort?: number } {
+  const { host, port } = isHostPort(text) ? parseAddress(text) : { host: text, port: undefined }
+  // Some VPNs and peerings use 169.254.0.0/16.
+  const isUsable = isIP(host) ? isReachableAddress(host) || host.startsWith("169.254.") : DNS_NAME.test(host)
+  if (isUsable) return { publicAddress: host, publicPort: port }
   throw usageError(
     "option_value_invalid",
-    `${source}: "${address}" is not an address or a DNS name that other hosts can reach`,
-    "write it without a port, such as 203.0.113.10, 2001:db8::10 or home.example.org",
+    `${source}: "${text}" is not an address or a DNS name that other hosts can reach`,
+    "write it as 203.0.113.10, 2001:db8::10 or home.example.org, or with a forwarded port as 203.0.113.10:9300",
   )
 }
 

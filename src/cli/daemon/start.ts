@@ -8,7 +8,7 @@ import { backupSchedule } from "./backup-options.ts"
 import { requireRoot } from "../preconditions.ts"
 import type { TokenSource } from "./join-token.ts"
 import { ignoredOnHost, ignoredOptions } from "./ignored-options.ts"
-import { checkDaemonOptions, checkJoin, type DaemonValues } from "./options.ts"
+import { checkDaemonOptions, checkJoin, type DaemonValues, parsePublicAddress } from "./options.ts"
 import { fstatSync } from "node:fs"
 
 const STDERR = 2
@@ -60,7 +60,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     kvPrefix: request.kvPrefix,
     servers: request.servers,
     server: request.server,
-    publicAddress: options["public-address"],
+    ...(options["public-address"] && parsePublicAddress("--public-address", options["public-address"])),
     nat: givenFlag(context, options, "nat"),
     fallback: givenFlag(context, options, "fallback"),
     secureByDefault: givenFlag(context, options, "secure-by-default"),

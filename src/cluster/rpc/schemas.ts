@@ -147,6 +147,7 @@ export const nodeFactsSchema = z.strictObject({
   /** An IPv6 address, and all further fields, need the feature `paths`. */
   publicAddress: ipSchema.nullish(),
   publicName: z.hostname().nullish(),
+  publicPort: z.int().min(1).max(65_535).optional(),
   addresses: z.array(ipSchema).max(ADDRESSES_MAX).optional(),
   observed: z.array(ipSchema).max(OBSERVED_MAX).optional(),
   /** Asks for the node's address back. Ignored while another node holds it. */

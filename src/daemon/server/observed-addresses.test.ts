@@ -27,3 +27,10 @@ test("more addresses in use than a record holds do not take turns", () => {
   expect(recorded).toHaveLength(4)
   expect(observed.current(recorded, isOwn)).toEqual(recorded)
 })
+
+test("the first port that is forwarded from outside is learnt, and none of a local proxy", () => {
+  const observed = new ObservedAddresses(new ManualClock())
+  for (const address of ["127.0.0.1:1", "server a", "203.0.113.1:8300", "203.0.113.1:9300", "203.0.113.1:443"])
+    observed.dialled(address, 8_300)
+  expect([observed.forwardedPort, observed.current([], isOwn)]).toEqual([9_300, ["203.0.113.1"]])
+})

@@ -3,7 +3,9 @@
  * the host has none of them.
  */
 import type { Clock } from "../../base/clock.ts"
+import { canonicalIp } from "../../model/addresses/ip.ts"
 import { isReachableAddress, OBSERVED_MAX } from "../../model/node-addresses.ts"
+import { isHostPort, parseAddress } from "../../transport/address.ts"
 
 /** An address stays this long after its last connection has closed, so that a restart changes no record. */
 export const OBSERVED_KEPT_MS = 600_000
@@ -16,6 +18,8 @@ export class ObservedAddresses {
   readonly #uses = new Map<string, { connections: number; lastAt: number }>()
   readonly #startedAt: number
   #onNew = () => {}
+  /** The first dialled port that is not the listener's. Further ones do not replace it, which would change the record. */
+  forwardedPort: number | undefined
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -25,6 +29,17 @@ export class ObservedAddresses {
   /** Replaces an earlier callback. */
   onNew(callback: () => void): void {
     this.#onNew = callback
+  }
+
+  /** As `use`, for the `HOST:PORT` that a member has dialled to reach the listener on `ownPort`. */
+  dialled(address: string | undefined, ownPort: number): () => void {
+    if (address === undefined || !isHostPort(address)) return () => {}
+    const { host, port } = parseAddress(address)
+    if (this.forwardedPort === undefined && port !== ownPort && isReachableAddress(host)) {
+      this.forwardedPort = port
+      this.#onNew()
+    }
+    return this.use(canonicalIp(host) ?? undefined)
   }
 
   /** Records an open connection. Call the result when it has closed. */

@@ -59,7 +59,7 @@ export function listenForPeers({
     cluster: clusterIdentity(identity),
     handler: mesh.serve(withLinks(withRaft(handlerOf(handlers), handlers.raft), handlers)),
     isMember: (nodeId, role) => isMember(handlers, nodeId, role),
-    onDialled: (address) => observed.use(address),
+    onDialled: (address) => observed.dialled(address, bind.port),
     clock: systemClock,
     log,
   })

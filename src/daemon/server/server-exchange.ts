@@ -1,7 +1,8 @@
 /** The call in which two servers tell each other where all servers may be. It needs neither a store nor a leader. */
+import { isIP } from "node:net"
 import * as z from "zod"
 import { CANDIDATES_MAX, SERVERS_MAX, type ServerDirectory } from "../../agent/servers/server-directory.ts"
-import { isHostPort } from "../../transport/address.ts"
+import { formatAddress, isHostPort, portsOf } from "../../transport/address.ts"
 
 export const EXCHANGE_METHOD = "servers/exchange"
 
@@ -9,8 +10,6 @@ const addressSchema = z.string().max(300).refine(isHostPort)
 
 /** Both the call and its answer. */
 export const exchangeSchema = z.object({
-  /** The port of the sender's listener. */
-  port: z.int().min(1).max(65_535),
   servers: z
     .array(z.object({ id: z.string(), addresses: z.array(addressSchema).max(CANDIDATES_MAX) }))
     .max(SERVERS_MAX + 1),
@@ -30,15 +29,12 @@ export function knownServers(directory: ServerDirectory, self: string, own: read
   ]
 }
 
-/** `source`: where the sender's connection came from, with the port of its listener. Returns whether an address is new. */
-export function learnServers(
-  directory: ServerDirectory,
-  { servers }: Exchange,
-  sender: string,
-  source?: string,
-): boolean {
-  const news = servers.map(({ id, addresses }) =>
-    directory.tell(id, id === sender && source ? [source, ...addresses] : addresses, sender),
-  )
+/** `source`: the host that the sender's call came from, which is tried on its ports. Returns whether an address is new. */
+export function learnServers(directory: ServerDirectory, { servers }: Exchange, sender: string, source = ""): boolean {
+  const news = servers.map(({ id, addresses }) => {
+    const seen =
+      id === sender && isIP(source) ? portsOf(addresses).map((port) => formatAddress({ host: source, port })) : []
+    return directory.tell(id, [...seen, ...addresses], sender)
+  })
   return news.includes(true)
 }

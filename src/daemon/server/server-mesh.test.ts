@@ -56,8 +56,7 @@ async function start(
     self: identity,
     dialer: new ServerDialer({ identity, directory, clock, connect, resolve: async () => ["10.0.1.1"] }),
     adopt: (wire, peer) => listener.adopt(wire, peer),
-    port: 1,
-    ownHosts: () => [host],
+    ownAddresses: () => [`${host}:1`],
     observed: new ObservedAddresses(clock),
     hasLeader: () => false,
     fallback: more.fallback ?? true,
@@ -179,7 +178,7 @@ test("a client can neither tell addresses nor open a stream", async () => {
     expect: CLUSTER,
     credentials: credentialsOf("n", "client"),
   })
-  await expect(client.call(EXCHANGE_METHOD, { port: 1, servers: [], relayed: [] })).rejects.toMatchObject({
+  await expect(client.call(EXCHANGE_METHOD, { servers: [], relayed: [] })).rejects.toMatchObject({
     code: "server_only",
   })
   for (const method of ["servers/stream", "servers/callbacks"])

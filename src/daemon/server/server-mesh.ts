@@ -3,13 +3,12 @@
  * connection to each, over which the two exchange addresses. While a server is missing, it asks the others about it and
  * tries every address that any server had. A server that runs but cannot be dialled is reached through `ServerRelay`.
  */
-import { isIP } from "node:net"
 import type { ConnectServer, ServerDialer } from "../../agent/servers/server-dialer.ts"
 import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
 import type { ServerReach } from "../../model/raft.ts"
-import { formatAddress, hostOf, parseAddress } from "../../transport/address.ts"
+import { hostOf, parseAddress } from "../../transport/address.ts"
 import type { CallContext, PeerConnection, PeerHandler } from "../../transport/peer.ts"
 import { serverOf } from "../../transport/raft/open-raft-transport.ts"
 import { protocolViolation } from "../../transport/session/session-errors.ts"
@@ -27,9 +26,8 @@ const ATTEMPTS_MAX = 128
 const LIMITS = { keepAliveMs: 500 }
 
 export interface ServerMeshOptions extends ServerRelayOptions {
-  /** The port of this server's listener, and the hosts at which others may reach it now. */
-  port: number
-  ownHosts: () => string[]
+  /** `HOST:PORT` at which others may reach this server now. */
+  ownAddresses: () => string[]
   observed: ObservedAddresses
   hasLeader: () => boolean
 }
@@ -173,7 +171,7 @@ export class ServerMesh {
     if (this.#failures.size === 0 && !isAlone) return
     for (const [id, direct] of this.#direct) this.#attempt(`ask ${id}`, () => this.#exchange(direct))
     const ofClients = this.#options.hasLeader() ? [] : directory.nextClientAddresses()
-    const own = this.#ownAddresses()
+    const own = this.#options.ownAddresses()
     for (const address of [...directory.addresses(), ...ofClients])
       this.#attempt(`probe ${address}`, () => this.#probe(address, own))
   }
@@ -245,19 +243,15 @@ export class ServerMesh {
     const told = exchangeSchema.safeParse(params).data
     if (!told) throw protocolViolation("malformed addresses of servers")
     const source = hostOf(context.address ?? "")
-    const listener = isIP(source) ? formatAddress({ host: source, port: told.port }) : undefined
-    if (learnServers(this.#dialer.directory, told, nodeId, listener)) this.searchSoon()
+    if (learnServers(this.#dialer.directory, told, nodeId, source)) this.searchSoon()
     return { ...this.#known(), source }
   }
 
   #known(): Exchange {
-    const { self, port } = this.#options
-    const servers = knownServers(this.#dialer.directory, self.nodeId, this.#ownAddresses())
-    return { port, servers, relayed: this.#relay.waiting() }
-  }
-
-  #ownAddresses(): string[] {
-    const { port, ownHosts } = this.#options
-    return ownHosts().map((host) => formatAddress({ host, port }))
+    const { self, ownAddresses } = this.#options
+    return {
+      servers: knownServers(this.#dialer.directory, self.nodeId, ownAddresses()),
+      relayed: this.#relay.waiting(),
+    }
   }
 }

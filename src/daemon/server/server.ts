@@ -41,8 +41,8 @@ export interface ServerOptions {
   bind: { host: string; port: number }
   dataDir: string
   dialer: ServerDialer
-  /** The addresses and names at which other servers may reach this one now. */
-  ownHosts: () => string[]
+  /** `HOST:PORT` at which other servers may reach this one now. */
+  ownAddresses: () => string[]
   /** False: connections to other servers are never relayed. */
   fallback?: boolean
   log: Log
@@ -129,7 +129,6 @@ async function joinRaft(options: ServerOptions, components: Components) {
   const mesh = new ServerMesh({
     ...options,
     self: identity,
-    port: bind.port,
     observed,
     adopt: (wire, peer) => void listening.then((each) => each.adopt(wire, peer)),
     hasLeader: () => embedded.replication.status().leader !== null,

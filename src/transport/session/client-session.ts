@@ -5,7 +5,6 @@
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { PEER_CALL_TIMEOUT_MS } from "../../base/limits.ts"
-import { hostOf } from "../address.ts"
 import { Channel, type Wire } from "./channel.ts"
 import { type Frame, FrameType } from "./frames.ts"
 import { checkGreeting, checkProtocol, type Greeting, createGreeting, parseGreeting } from "./greeting.ts"
@@ -66,7 +65,7 @@ class ClientSession implements PeerConnection {
       onClosed: (error) => this.#closed(error),
     })
     const greeting = createGreeting(options.expect, options.limits.keepAliveMs)
-    this.#channel.send(FrameType.hello, 0, { ...greeting, dialled: hostOf(options.wire.address) })
+    this.#channel.send(FrameType.hello, 0, { ...greeting, dialled: options.wire.address })
   }
 
   async call(method: string, params: unknown, options: { timeoutMs?: number } = {}): Promise<unknown> {

@@ -4,7 +4,6 @@
  * adopts the server's epoch, and refuses servers with a lower one from then on.
  */
 import { OvlError } from "../../base/errors.ts"
-import { canonicalIp } from "../../model/addresses/ip.ts"
 import { PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from "./frames.ts"
 import type { ClusterIdentity } from "../peer.ts"
 import { VERSION } from "../../base/version.ts"
@@ -21,7 +20,7 @@ export interface Greeting {
   keepAliveMs?: number
   /** The node's release. 0.1.0 and 0.2.0 do not send it. */
   version?: string
-  /** The host that the connecting side has dialled, from which a server behind NAT learns its public address. */
+  /** The `HOST:PORT` that the connecting side has dialled, from which a server behind NAT learns its public address. */
   dialled?: string
 }
 
@@ -48,7 +47,7 @@ export function parseGreeting(body: unknown): Greeting | null {
   if (recoveryEpoch !== null && !Number.isSafeInteger(recoveryEpoch)) return null
   if (keepAliveMs !== undefined && typeof keepAliveMs !== "number") return null
   const version = typeof more.version === "string" ? more.version : undefined
-  const dialled = (typeof more.dialled === "string" && canonicalIp(more.dialled)) || undefined
+  const dialled = typeof more.dialled === "string" ? more.dialled : undefined
   const epoch = recoveryEpoch as number | null
   return { protocol, protocolMin, clusterId, recoveryEpoch: epoch, keepAliveMs, version, dialled }
 }
