@@ -3,7 +3,7 @@
  * through the tunnel, and networks lower their MTU.
  */
 import { messageOf } from "../../base/errors.ts"
-import { MTU_MIN_BYTES } from "../../base/limits.ts"
+import { MTU_MIN_BYTES, VXLAN_OVERHEAD_V4_BYTES } from "../../base/limits.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { NodeRecord, PathFault } from "../../model/node.ts"
 import { findsPaths, isForwardedTo, LISTED_PATHS_MAX } from "../../model/paths.ts"
@@ -20,6 +20,8 @@ export const UNSHARED_KEPT_MS = 60_000
 /** Time between two measurements of a narrow path in the tunnel, and how many run at once. */
 const MEASURE_INTERVAL_MS = 30_000
 const MEASURES_AT_ONCE_MAX = 16
+/** WireGuard pads each packet to a multiple of this (section 5.4.6 of its paper). */
+const WIREGUARD_PADDING_BYTES = 16
 
 export interface PathListOptions extends Pick<AgentContext, "nodeId" | "catalog" | "clock" | "log"> {
   cluster: Pick<Cluster, "updateNode">
@@ -95,7 +97,7 @@ export class PathList {
     const isKept = listed.tunnel === "used" || (listed.tunnel && now - history.neededAt < TUNNEL_KEPT_MS)
     // The tunnel probably takes the same path. Large frames would be lost until it is measured too.
     const entersTunnel = isNeeded && isTooNarrow && listed.tunnel !== "used"
-    const estimate = entersTunnel ? Math.max(MTU_MIN_BYTES, mtu - WIREGUARD_OVERHEAD_BYTES[4]) : undefined
+    const estimate = entersTunnel ? mtuInTunnel(mtu) : undefined
     return { tunnel: isNeeded ? "used" : isKept ? "kept" : undefined, mtu, tunnelMtu: tunnelMtu ?? estimate }
   }
 
@@ -118,4 +120,10 @@ export class PathList {
     }
     return measured.mtu ?? listed
   }
+}
+
+/** The MTU in the tunnel over a path that carries `plainMtu` in plain VXLAN. */
+function mtuInTunnel(plainMtu: number): number {
+  const room = plainMtu + VXLAN_OVERHEAD_V4_BYTES - WIREGUARD_OVERHEAD_BYTES[4]
+  return Math.max(MTU_MIN_BYTES, room - (room % WIREGUARD_PADDING_BYTES) - VXLAN_OVERHEAD_V4_BYTES)
 }

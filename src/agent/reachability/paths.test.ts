@@ -263,7 +263,7 @@ test("a narrow pair enters the tunnel with a limit that fits its path, until a f
   await pass(PATH_TURN_MS)
   passes = null
   await pass(PATH_TURN_MS)
-  expect(listed()).toEqual({ tunnel: "used", mtu: 1300, tunnelMtu: 1240 })
+  expect(listed()).toEqual({ tunnel: "used", mtu: 1300, tunnelMtu: 1230 })
   passes = true
   await pass(PATH_TURN_MS)
   expect(listed()).toEqual({ tunnel: "used", mtu: 1300 })
