@@ -4,7 +4,7 @@ import { silentLog } from "../../base/log.ts"
 import { gauge } from "../../base/measures.ts"
 import { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import { networkRecord } from "../../overlay/fixture.ts"
+import { endpointRecord, networkRecord } from "../../overlay/fixture.ts"
 import { Components } from "../components.ts"
 import { type HealthOptions, nodeHealth, statusView } from "./status.ts"
 import type { StatusFacts } from "./status-facts.ts"
@@ -104,6 +104,23 @@ test("a network too wide for the underlay, and a path that drops full-size frame
   expect(problems.map(({ code, message }) => `${code}: ${message}`)).toEqual([
     "path_too_narrow: m",
     "network_too_wide: network wide has an MTU of 8950, but node s1 only supports 1450",
+  ])
+})
+
+test("a network that is too wide only for the tunnel blames no node, and no loss", () => {
+  const given = facts()
+  const behindNat = { ...node("c1", "client"), nat: true }
+  const wide = networkRecord("9".repeat(64), 300, { name: "wide", mtu: 1450 })
+  const endpoint = endpointRecord(1, wide.id, behindNat.id, "10.65.10.2/24")
+  const changes = [
+    { type: "node", id: behindNat.id, value: behindNat },
+    { type: "network", id: wide.id, value: wide },
+    { type: "endpoint", id: endpoint.id, value: endpoint },
+  ] as const
+  given.catalog.apply({ revision: 9, snapshot: false, changes: [...changes] })
+  expect(statusView(given).problems.map(({ message, hint }) => `${message}; ${hint}`)).toEqual([
+    "network wide has an MTU of 1450, but between some of its nodes it uses WireGuard, which carries 1390; " +
+      "larger packets are fragmented or refused: create the network again without --mtu",
   ])
 })
 

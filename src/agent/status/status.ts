@@ -1,13 +1,11 @@
 /** `ovl status`: this node's and the cluster's health first, then facts. */
 import { asOvlError } from "../../base/errors.ts"
-import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Problem, StatusView } from "../../model/node.ts"
 import { networkUsesTunnel } from "../../model/paths.ts"
 import { narrowestMember, nodeView, overlayMtu } from "../../model/views.ts"
 import { encryptionProblems, overlapProblems, versionProblems } from "./catalog-problems.ts"
 import type { StatusFacts } from "./status-facts.ts"
 import { serverProblems, isReportedAsServer } from "./server-problems.ts"
-import type { NetworkRecord } from "../../model/network.ts"
 import type { Components } from "../components.ts"
 import type { Identity } from "../host/identity.ts"
 import type { Health, LocalMember } from "../services.ts"
@@ -126,17 +124,21 @@ export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
 /** Networks whose MTU has become too large for the underlay. */
 function mtuProblems({ catalog }: StatusFacts): Problem[] {
   const narrowest = narrowestMember(catalog.nodes.values())
-  const fits = (network: NetworkRecord) =>
-    narrowest ? overlayMtu(narrowest, networkUsesTunnel(catalog, network)) : MTU_MAX_BYTES
-  const tooWide = [...catalog.networks.values()].filter((network) => network.mtu > 0 && network.mtu > fits(network))
-  return tooWide.map(
-    (network): Problem => ({
-      code: "network_too_wide",
-      message: `network ${network.name} has an MTU of ${network.mtu}, but node ${narrowest?.name} only supports ${fits(network)}`,
-      hint: "full-size frames are lost: raise that node's underlay MTU, or create the network again without --mtu",
-      level: "warning",
-    }),
-  )
+  if (!narrowest) return []
+  return [...catalog.networks.values()].flatMap((network): Problem[] => {
+    const { name, mtu, secure } = network
+    if (mtu === 0) return []
+    const fits = overlayMtu(narrowest, networkUsesTunnel(catalog, network))
+    if (mtu <= fits) return []
+    const [cause, remedy] =
+      mtu > overlayMtu(narrowest, secure)
+        ? [`node ${narrowest.name} only supports`, "full-size frames are lost: raise that node's underlay MTU, or"]
+        : ["between some of its nodes it uses WireGuard, which carries", "larger packets are fragmented or refused:"]
+    const message = `network ${name} has an MTU of ${mtu}, but ${cause} ${fits}`
+    return [
+      { code: "network_too_wide", message, hint: `${remedy} create the network again without --mtu`, level: "warning" },
+    ]
+  })
 }
 
 /** Failed nodes that `serverProblems` does not report. */
