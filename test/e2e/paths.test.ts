@@ -72,6 +72,7 @@ describeAsRoot("a pair's path", () => {
     await untilPair(a, b, "tls hub")
     expect([pings(a, "a", "b", { mtu: 1390 }), await carriesTcp(a, "a", b, "b")]).toEqual([true, true])
     expect([a.try("status").status, b.try("status").status]).toEqual([0, 0])
+    for (const node of [a, b]) expect(warnings(node).join()).toContain("no UDP passes between b and hub")
   })
 
   test("over TLS is shown by capture, and by ping and trace when packets are lost", async () => {

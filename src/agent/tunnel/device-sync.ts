@@ -3,6 +3,7 @@ import type { Clock } from "../../base/clock.ts"
 import type { Kernel, WireguardDevice } from "../../kernel/kernel.ts"
 import type { DeviceChange, LinkSettings, ObservedDevice, ObservedPeer } from "../../model/tunnel/wireguard.ts"
 import { type DesiredPeer, planPeers } from "../../overlay/tunnel/desired.ts"
+import { EndpointHold } from "./endpoint-hold.ts"
 import { HandshakeTurns } from "./handshake-turns.ts"
 import { explainPortInUse } from "./sockets.ts"
 
@@ -18,6 +19,7 @@ export interface DeviceSyncOptions {
 export class DeviceSync {
   readonly #o: DeviceSyncOptions
   readonly #turns = new HandshakeTurns()
+  readonly #hold: EndpointHold
   device: WireguardDevice | null = null
   /** By public key, as last read. */
   peers: ReadonlyMap<string, ObservedPeer> = new Map()
@@ -29,6 +31,12 @@ export class DeviceSync {
 
   constructor(options: DeviceSyncOptions) {
     this.#o = options
+    this.#hold = new EndpointHold(options.clock)
+  }
+
+  /** Whether an endpoint is being held, for which `syncPeers` should be called again at once. */
+  get isHolding(): boolean {
+    return this.#hold.held().length > 0
   }
 
   /** Whether the device's present key has completed a handshake with this one. */
@@ -75,8 +83,10 @@ export class DeviceSync {
       change.privateKey = privateKey
       this.#staleHandshakes = new Map(observed.peers.map((peer) => [peer.publicKey, peer.lastHandshake]))
     }
-    if (change.peers.length === 0 && !change.port && !change.privateKey) return
+    this.#hold.update(desired, this.peers)
+    if (change.peers.length === 0 && !change.port && !change.privateKey && !this.isHolding) return
     await explainPortInUse(this.#o, () => this.device!.configure(change))
+    await this.#hold.write(this.device!)
     await this.read()
   }
 

@@ -25,13 +25,13 @@ export interface Path {
   /** Probes since the last answer. */
   lost: number
   works: boolean
-  /** One end reaches the relay by a TLS link. */
-  overLink: boolean
+  /** The end that reaches the relay by a TLS link; `self` if both do. */
+  overLink: "self" | "peer" | null
   /** This node's endpoint as the peer has seen it. */
   seen: string | null
 }
 
-export function rankOf({ endpoint, overLink = false }: Pick<Path, "endpoint"> & Partial<Path>): number {
+export function rankOf({ endpoint, overLink }: Pick<Path, "endpoint"> & Partial<Path>): number {
   if (isRelayed(endpoint)) return overLink ? RANK.relayOverLink : RANK.relay
   return isLinkEndpoint(endpoint) ? RANK.link : RANK.direct
 }
@@ -62,6 +62,12 @@ export class PairPaths {
 
   isInDoubt(now: number): boolean {
     return this.#doubtSince !== null && now >= this.#doubtSince - TIMER_SLACK_MS
+  }
+
+  /** Whether the last probe of the chosen path has had no answer for a whole interval. */
+  isLate(now: number): boolean {
+    const { lost = 0, sentAt = now } = this.chosen ?? {}
+    return lost > 1 || (lost === 1 && now - sentAt >= PROBE_INTERVAL_MS.fast - TIMER_SLACK_MS)
   }
 
   /** Whether the next round is due after the fast interval. */
@@ -125,7 +131,7 @@ export class PairPaths {
     const known = this.#paths.get(endpoint)
     const isDue = known ? now - known.sentAt >= intervalMs - TIMER_SLACK_MS : this.#paths.size < PATHS_MAX
     if (!isDue || !Number.isFinite(intervalMs)) return false
-    const path = known ?? { endpoint, sentAt: now, lost: 0, works: false, overLink: false, seen: null }
+    const path = known ?? { endpoint, sentAt: now, lost: 0, works: false, overLink: null, seen: null }
     this.#paths.set(endpoint, path)
     path.sentAt = now
     if (++path.lost > LOST_MAX) path.works = false

@@ -25,7 +25,8 @@ class Network {
   /** Packets that have reached a NAT before its host had opened it. */
   unsolicited = 0
   sent = 0
-  hasTraffic = true
+  /** The peers with which a node has traffic. */
+  busy = IDS
   readonly ends
 
   constructor(version: string, fallback = true) {
@@ -78,12 +79,11 @@ class Network {
   }
 
   #pass(): void {
-    const sentBytes = this.hasTraffic ? 10 * this.clock.monotonic() : 0
     for (const { finder, topology } of this.ends) {
       finder.update(topology, ({ id }) => ({
         ...newObservedPeer(id),
         endpoint: finder.chosen(id)?.endpoint ?? null,
-        sentBytes,
+        sentBytes: this.busy.includes(id) ? 10 * this.clock.monotonic() : 0,
       }))
     }
     for (const { finder } of this.ends) finder.probe()
@@ -153,6 +153,14 @@ test("a TLS link is the last resort, and closes some time after a better path ha
   expect([...network.ends[A]!.state.links]).toEqual([])
 })
 
+test("a host that loses all UDP has its links soon after the path with traffic fails, though the relays were idle", () => {
+  const network = new Network("0.3.0")
+  network.busy = [HOME, LAPTOP]
+  network.after(21_000, A, B)
+  for (const cut of [`${A} ${B}`, `${A} ${S1}`, `${A} ${S2}`, "0", "1"]) network.blocked.add(cut)
+  expect(network.after(FAILOVER_MS + PROBE_INTERVAL_MS.fast, A, S1)[0]).toBe("127.110.0.1:4798")
+})
+
 test("without fallback only two nodes behind NAT use a relay", () => {
   const network = new Network("0.3.0", false)
   network.blocked.add(`${A} ${B}`).add(`${A} ${S2}`)
@@ -161,7 +169,7 @@ test("without fallback only two nodes behind NAT use a relay", () => {
 
 test("an idle pair sends one probe in five seconds", () => {
   const network = new Network("0.3.0")
-  network.hasTraffic = false
+  network.busy = []
   network.after(20_000, A, B)
   network.sent = 0
   network.after(10 * PROBE_INTERVAL_MS.idle, A, B)

@@ -80,7 +80,7 @@ export class PathFinder {
 
   constructor(options: PathFinderOptions) {
     this.#o = options
-    this.#timer = new Timer(options.clock, () => this.#round())
+    this.#timer = new Timer(options.clock, () => this.probe())
   }
 
   close(): void {
@@ -128,12 +128,9 @@ export class PathFinder {
 
   /** Sends the probes that are due. Call after `update`, when the device has its peers and the sockets are open. */
   probe(): void {
-    this.#round()
-  }
-
-  #round(): void {
     const now = this.#o.clock.monotonic()
     const pairs = [...this.#pairs.values()]
+    this.#watchLegs(pairs, now)
     const isUrgent = ({ paths, trafficUntil }: Pair) => now < trafficUntil || paths.isUrgent(now)
     const costly = pairs.filter((pair) => isUrgent(pair) || pair.paths.isInDoubt(now))
     const slowdown = Math.max(1, costly.length / URGENT_PAIRS_MAX)
@@ -147,13 +144,22 @@ export class PathFinder {
     if (pairs.some(isUrgent)) this.#timer.setUnlessPending(PROBE_INTERVAL_MS.fast)
   }
 
+  /** What breaks a pair's path often breaks those to the relays too. They are idle, and would show it too late. */
+  #watchLegs(pairs: readonly Pair[], now: number): void {
+    if (!pairs.some(({ peer, paths, trafficUntil }) => peer.mtu > 0 && now < trafficUntil && paths.isLate(now))) return
+    for (const { id } of this.#topology!.relays) {
+      const leg = this.#pairs.get(id)
+      if (leg) leg.trafficUntil = now + TRAFFIC_LASTS_MS
+    }
+  }
+
   #probePair(pair: Pair, now: number, slowdown: number): void {
     const { peer, paths } = pair
     const round = { now, slowdown, candidates: this.#candidates(peer), hasTraffic: now < pair.trafficUntil }
     for (const endpoint of paths.nextRound(round)) this.#ask(pair, endpoint)
     const rank = paths.chosen && rankOf(paths.chosen)
     pair.traversal.tick(now, rank === RANK.direct)
-    const needsLink = paths.isInDoubt(now) || (rank ?? RANK.direct) >= RANK.link
+    const needsLink = paths.isInDoubt(now) || (rank ?? RANK.direct) >= RANK.link || isLinkEndpoint(paths.present ?? "")
     if (needsLink && peer.isServer && peer.findsPath && this.#o.fallback) pair.linkUntil = now + LINK_LINGER_MS
   }
 
@@ -208,7 +214,7 @@ export class PathFinder {
     const tls = isRelayed(source) && isLinkEndpoint(this.#legOf(source)?.endpoint ?? "")
     if (probe.kind === "answer") {
       if (!pair || now - sentAt > ANSWER_AGE_MAX_MS) return
-      const answer = { overLink: tls || probe.tls === true, seen: probe.seen ?? null }
+      const answer = { overLink: tls ? "self" : probe.tls ? "peer" : null, seen: probe.seen ?? null } as const
       return this.#watchChoice(pair, () => pair.paths.takeAnswer(target, answer, now))
     }
     // The peer's firewall admits an answer only from the address that was asked.

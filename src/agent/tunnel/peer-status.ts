@@ -42,7 +42,7 @@ function relayName(topology: Topology, { peer, observed }: PeerStatus): string |
 }
 
 function usesTls({ observed: { endpoint }, chosen }: PeerStatus): boolean {
-  return isLinkEndpoint(endpoint ?? "") || (chosen?.endpoint === endpoint && chosen.overLink)
+  return isLinkEndpoint(endpoint ?? "") || (chosen?.endpoint === endpoint && chosen.overLink !== null)
 }
 
 export function peerView(topology: Topology, status: PeerStatus): TunnelPeerView {
@@ -88,16 +88,12 @@ export function tunnelPair(topology: Topology, status: PeerStatus): TunnelPair {
 
 /** `isFault`: an open port would give the pair a better path. */
 function whyRelayed(topology: Topology, status: PeerStatus): { why: string; hint: string; isFault: boolean } {
-  const { peer, observed } = status
+  const { peer, observed, chosen } = status
   const names = `${topology.self.name} and ${peer.name}`
   const port = `UDP port ${TUNNEL_PORT}`
   if (usesTls(status) && isRelayed(observed.endpoint ?? "")) {
-    const relay = relayName(topology, status)
-    return {
-      why: `no UDP passes between ${relay} and one of ${names}`,
-      hint: `allow ${port} to ${relay}`,
-      isFault: true,
-    }
+    const [end, relay] = [chosen?.overLink === "self" ? topology.self.name : peer.name, relayName(topology, status)]
+    return { why: `no UDP passes between ${end} and ${relay}`, hint: `allow ${port} to ${relay}`, isFault: true }
   }
   if (peer.candidates.length === 0)
     return { why: `${names} have no address family in common`, hint: "give one of them both", isFault: false }
@@ -136,7 +132,8 @@ function problemsOf(topology: Topology, status: PeerStatus, isCutOff: boolean): 
     return [{ code: "handshake_failed", message: `${what}: ${why}`, hint, level: isCutOff ? "error" : "warning" }]
   }
   const relayed = mtu > 0 && pathOf(status) === "relay" ? whyRelayed(topology, status) : null
-  const detour = `frames to node ${name} go by ${pathText(peerView(topology, status))}: ${relayed?.why}`
+  const way = isLinkEndpoint(status.observed.endpoint ?? "") ? "a TLS link" : pathText(peerView(topology, status))
+  const detour = `frames to node ${name} go by ${way}: ${relayed?.why}`
   const problems: Problem[] = relayed?.isFault
     ? [{ code: "path_relayed", message: detour, hint: relayed.hint, level: "warning" }]
     : []

@@ -166,6 +166,7 @@ export class Tunnel {
   }
 
   nextPassMs(topology: Topology): number {
+    if (this.#main.isHolding) return 0
     const { self, peers, relays } = topology
     const isRotating = self.tunnel?.rotating || standbyPeers(topology).some(({ alive }) => alive)
     if (isRotating || this.statuses(topology).some((status) => pathOf(status) === "connecting"))

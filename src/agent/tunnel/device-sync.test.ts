@@ -1,0 +1,64 @@
+import { expect, test } from "bun:test"
+import { ManualClock } from "../../base/manual-clock.ts"
+import type { WireguardDevice } from "../../kernel/kernel.ts"
+import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
+import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
+import { DeviceSync, type DeviceSyncOptions } from "./device-sync.ts"
+import { HOLDS_MAX } from "./endpoint-hold.ts"
+
+const [RELAYED, DIRECT] = ["247.111.0.2:4794", "203.0.113.2:4794"]
+const CONFIG = { publicKey: "peer", allowedIps: ["247.110.0.2/32"], keepaliveSeconds: 25 }
+const DESIRED: DesiredPeer = { ...CONFIG, endpoint: DIRECT, isVerified: true, turn: "first", instance: "1" }
+
+/**
+ * A device with a packet in each millisecond and a round trip of 200 ms. `sourceOf` gives the path of the peer's reply.
+ * Returns a function that runs passes.
+ */
+function busyDevice(sourceOf: (endpoint: string) => string) {
+  const clock = new ManualClock()
+  const peer = { ...newObservedPeer("peer"), ...CONFIG, endpoint: RELAYED, lastHandshake: 1 }
+  const state = { underWay: Array.from({ length: 200 }, () => RELAYED), writes: 0 }
+  const exchangePacket = () => {
+    state.underWay.push(sourceOf(peer.endpoint))
+    peer.endpoint = state.underWay.shift()!
+    clock.advance(1)
+  }
+  const device: WireguardDevice = {
+    ...{ name: "ovl-wg", index: 1, implementation: "kernel", ensureSettings: () => [] },
+    read: async () => ({ privateKey: "key", port: 4794, peers: [{ ...peer }] }),
+    configure: async ({ peers }) => {
+      Object.assign(peer, ...peers)
+      state.writes++
+      exchangePacket()
+    },
+  }
+  const sync = new DeviceSync({
+    name: device.name,
+    port: 4794,
+    clock,
+  } as Partial<DeviceSyncOptions> as DeviceSyncOptions)
+  sync.device = device
+  return async (count: number) => {
+    state.writes = 0
+    for (let pass = 0; pass < count; pass++) {
+      do {
+        await sync.read()
+        await sync.syncPeers("key", [DESIRED])
+      } while (sync.isHolding)
+      for (let ms = 0; ms < 1_010; ms++) exchangePacket()
+    }
+    return state
+  }
+}
+
+test("a pair with traffic in both directions leaves its old path", async () => {
+  const passes = busyDevice((endpoint) => endpoint)
+  expect(new Set((await passes(2)).underWay)).toEqual(new Set([DIRECT]))
+  expect((await passes(1)).writes).toBe(0)
+})
+
+test("a peer that keeps to another path costs one write in a pass in the end", async () => {
+  const passes = busyDevice(() => RELAYED)
+  await passes(HOLDS_MAX + 1)
+  expect((await passes(3)).writes).toBe(3)
+})

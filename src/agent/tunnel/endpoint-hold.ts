@@ -1,0 +1,62 @@
+/**
+ * Moves a busy pair to another path. Each packet that arrives sets the peer's endpoint to its source (the WireGuard paper,
+ * 2.1), so with traffic in both directions each end keeps the other on the old path, and one write lasts for one packet.
+ * An endpoint that was set back is therefore written without pause until the old path has drained.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises"
+import type { Clock } from "../../base/clock.ts"
+import type { WireguardDevice } from "../../kernel/kernel.ts"
+import type { ObservedPeer, PeerChange } from "../../model/tunnel/wireguard.ts"
+import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
+
+/** A hold outlasts a round trip on the old path. It is done in slices, between which other peers are updated. */
+const HOLD_MS = 1_000
+const SLICE_MS = 100
+/** Holds for one endpoint: a peer may have reason to send from another. */
+export const HOLDS_MAX = 10
+
+interface Verified {
+  endpoint: string
+  /** How often the device had another endpoint outside a hold. The first time is the change itself. */
+  differed: number
+  /** On the monotonic clock. */
+  heldUntil: number
+}
+
+export class EndpointHold {
+  /** By public key. */
+  #verified = new Map<string, Verified>()
+
+  constructor(private readonly clock: Clock) {}
+
+  /** Call with each reading of the device. */
+  update(desired: readonly DesiredPeer[], observed: ReadonlyMap<string, ObservedPeer>): void {
+    const [before, now] = [this.#verified, this.clock.monotonic()]
+    this.#verified = new Map()
+    for (const { publicKey, endpoint, isVerified } of desired) {
+      if (!isVerified || endpoint === null) continue
+      const known = before.get(publicKey)
+      const state = known?.endpoint === endpoint ? known : { endpoint, differed: 0, heldUntil: 0 }
+      this.#verified.set(publicKey, state)
+      if (now < state.heldUntil || observed.get(publicKey)?.endpoint === endpoint) continue
+      if (state.differed > 0 && state.differed <= HOLDS_MAX) state.heldUntil = now + HOLD_MS
+      state.differed++
+    }
+  }
+
+  held(): PeerChange[] {
+    const now = this.clock.monotonic()
+    return [...this.#verified].flatMap(([publicKey, { endpoint, heldUntil }]) =>
+      now < heldUntil ? { publicKey, endpoint } : [],
+    )
+  }
+
+  /** Writes the held endpoints for one slice. */
+  async write(device: Pick<WireguardDevice, "configure">): Promise<void> {
+    const [peers, end] = [this.held(), this.clock.monotonic() + SLICE_MS]
+    while (peers.length > 0 && this.clock.monotonic() < end) {
+      await device.configure({ peers })
+      await nextTurn()
+    }
+  }
+}
