@@ -320,14 +320,11 @@ function openCatalog(
     amend: (changes: Change[]) => replica.amend(changes),
   }
   const kept = new KeptRecords(local)
-  const waitForRevision = (revision: number): Promise<void> => replica.waitForRevision(revision)
   const unreported = new UnreportedEndpoints({
-    ...common,
-    ...local,
-    kept,
-    contact,
+    ...{ ...common, ...local, kept, contact },
     pendingRemovals: withdrawals,
-    waitForRevision,
+    waitForRevision: (revision): Promise<void> => replica.waitForRevision(revision),
+    knowsTakeovers: (): boolean => nodesWithout(replica.catalog.nodes.values(), "takeovers").length === 0,
   })
   const lostRecords = isClient ? new LostRecords({ ...common, ...local, kept, unreported, isCreating }) : undefined
   const replica: CatalogReplica = new CatalogReplica({

@@ -14,7 +14,7 @@ import { nodeRecord } from "../../overlay/fixture.ts"
 import { LeaderContact } from "../servers/leader-contact.ts"
 import { KeptRecords } from "./kept-records.ts"
 import { LOST_RECORDS_KEPT_MS, LostRecords } from "./lost-records.ts"
-import { UnreportedEndpoints } from "./unreported-endpoints.ts"
+import { TAKE_OVER_AFTER_MS, UnreportedEndpoints } from "./unreported-endpoints.ts"
 
 let clock: ManualClock
 let catalog: Catalog
@@ -64,10 +64,11 @@ beforeEach(() => {
     contact: new LeaderContact(clock, () => true),
     pendingRemovals: { send: async () => {}, add: () => {} },
     waitForRevision: async () => {},
+    knowsTakeovers: () => true,
     cluster: {
       restoreNetwork: ({ network: { id } }: { network: { id: string } }) => call(`network ${id}`),
-      createEndpoints: (specs: { id?: string; ip: string | null }[]) =>
-        call(specs.map(({ id, ip }) => `${id} ${ip}`).join()),
+      createEndpoints: (specs: { id?: string; ip: string | null; takeOver?: string }[]) =>
+        call(specs.map(({ id, ip, takeOver }) => `${id} ${ip}${takeOver ? ` for ${takeOver}` : ""}`).join()),
       updateEndpoints: () => Promise.reject(new OvlError("endpoint_not_found", "none", { kind: "not_found" })),
     } as unknown as Cluster,
   })
@@ -141,6 +142,16 @@ test("a name that the older state gives to a workload of another node is asked f
   refusal = null
   await pass(1_000)
   expect(reported.at(-1)).toBe("late 10.0.1.2")
+})
+
+test("an endpoint whose address stays taken asks to take it over", async () => {
+  refusal = new OvlError("address_taken", "in use by late", { kind: "conflict" })
+  restore()
+  await pass(0)
+  await pass(TAKE_OVER_AFTER_MS - 1_000)
+  expect(reported.at(-1)).toBe("late 10.0.1.2")
+  await pass(1_000)
+  expect(reported.at(-1)).toBe("late 10.0.1.2 for late")
 })
 
 test("a name that stays taken is given up", async () => {

@@ -27,6 +27,8 @@ import { type KeptRecords, presenceOf } from "./kept-records.ts"
 
 /** After a restore, a name or an address may belong to an endpoint that its node withdraws again within this time. */
 export const TAKEN_RETRIED_MS = 30_000
+/** If it is still taken after this time, and its node has failed, the restore has undone a takeover, which is repeated. */
+export const TAKE_OVER_AFTER_MS = 10_000
 const REPORT_RETRY_MS = 500
 const TAKEN_CODES = ["name_taken", "address_taken", "mac_taken", "port_taken", "id_taken"]
 const NAME_SUFFIX_CHARS = 12
@@ -43,6 +45,8 @@ export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterI
   contact: LeaderContact
   pendingRemovals: Pick<PendingRemovals, "send" | "add">
   waitForRevision: (revision: number) => Promise<void>
+  /** True if all nodes have the feature `takeovers`. */
+  knowsTakeovers: () => boolean
   /** Changes the catalog and the kernel. */
   amend: (changes: Change[]) => void
 }
@@ -137,7 +141,8 @@ export class UnreportedEndpoints {
   }
 
   async #report(endpoints: EndpointRecord[]): Promise<void> {
-    const { cluster, kept, waitForRevision } = this.#o
+    const { cluster, kept, waitForRevision, knowsTakeovers } = this.#o
+    const takesOver = this.#takenForMs(endpoints[0]!) >= TAKE_OVER_AFTER_MS && knowsTakeovers()
     for (const id of new Set(endpoints.map(({ networkId }) => networkId))) {
       const network = kept.networks.get(id)
       if (network) await cluster.restoreNetwork({ network })
@@ -145,7 +150,8 @@ export class UnreportedEndpoints {
     for (const endpoint of endpoints) {
       // One that was withdrawn meanwhile would stay in the cluster.
       if (!this.has(endpoint.id)) continue
-      const { revision } = await cluster.createEndpoints([specOf(endpoint)]).catch((error) => {
+      const spec = { ...specOf(endpoint), ...(takesOver && { takeOver: endpoint.workload }) }
+      const { revision } = await cluster.createEndpoints([spec]).catch((error) => {
         if (!TAKEN_CODES.includes(asOvlError(error).code)) throw error
         // The endpoint itself may be what has the name or the address.
         return this.#update(endpoint).catch((next) =>
@@ -175,7 +181,7 @@ export class UnreportedEndpoints {
       return this.#o.amend(endpoints.map(({ id }) => presenceOf(kept.endpoints.get(id)!)))
     }
     if (!this.#takenSince.has(first)) this.#takenSince.set(first, clock.monotonic())
-    if (TAKEN_CODES.includes(code) && clock.monotonic() - this.#takenSince.get(first)! < TAKEN_RETRIED_MS) return
+    if (TAKEN_CODES.includes(code) && this.#takenForMs(first) < TAKEN_RETRIED_MS) return
     log.error("endpoints removed: the cluster refused them", {
       endpoints: endpoints.map(({ name }) => name).join(", "),
       why,
@@ -183,6 +189,11 @@ export class UnreportedEndpoints {
     // The cluster may have an older version, or some of them.
     tryOr(null, () => this.#o.pendingRemovals.add(endpoints.map(({ id }) => id)))
     kept.drop(endpoints)
+  }
+
+  #takenForMs(endpoint: EndpointRecord): number {
+    const now = this.#o.clock.monotonic()
+    return now - (this.#takenSince.get(endpoint) ?? now)
   }
 
   #save(): void {
