@@ -79,8 +79,8 @@ export interface FormerOwner {
   source: string
   port: number
   vni: number
-  /** The frame's source. */
-  mac: string
+  /** The frame's source; null: any. */
+  mac: string | null
 }
 
 /** The host's firewall rules. A part that is null has no chains. */

@@ -46,7 +46,7 @@ export function antiSpoofPort({ device, workload, linkLocal = [], isRouter }: Po
 
 /**
  * The senders to drop on this node's networks. A node sends from its tunnel address, and from its underlay address unless
- * that is not its alone.
+ * that is not its alone. Where a workload may use any MAC, all frames are dropped once the node has no endpoint left.
  */
 export function formerOwners(catalog: Catalog, nodeId: string): FormerOwner[] {
   const takeovers = [...catalog.records("takeovers").values()].sort((a, b) => (a.id < b.id ? -1 : 1))
@@ -56,7 +56,9 @@ export function formerOwners(catalog: Catalog, nodeId: string): FormerOwner[] {
     if (catalog.indexOfNode(nodeId).byNetwork.count(networkId) === 0) return []
     const underlay = network.secure || node.nat || node.displaced ? [] : [node.address]
     const sources = node.tunnel ? [...underlay, node.tunnel.address] : underlay
-    return sources.map((source) => ({ source, port: vxlanPortOf(network), vni: network.vni, mac }))
+    const dropsAll = network.allowSpoof && catalog.indexOfNode(owner).byNetwork.count(networkId) === 0
+    const frames = { port: vxlanPortOf(network), vni: network.vni, mac: dropsAll ? null : mac }
+    return sources.map((source) => ({ source, ...frames }))
   })
 }
 

@@ -28,7 +28,7 @@ function dropFrom({ source, port, vni, mac }: FormerOwner): Rule {
     saddr(source),
     dport("udp", port),
     payload("transport", VNI_OFFSET, [vni >> 16, (vni >> 8) & 0xff, vni & 0xff]),
-    payload("transport", INNER_SOURCE_MAC_OFFSET, macBytes(mac)),
+    ...(mac ? [payload("transport", INNER_SOURCE_MAC_OFFSET, macBytes(mac))] : []),
   ]
-  return rule(matches, DROP, `from ${source} to port ${port} vni ${vni} ether saddr ${mac} drop`)
+  return rule(matches, DROP, `from ${source} to port ${port} vni ${vni}${mac ? ` ether saddr ${mac}` : ""} drop`)
 }
