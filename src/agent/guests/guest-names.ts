@@ -28,7 +28,8 @@ export async function attachByName(options: GuestNamesOptions, spec: NamedAttach
   } catch (error) {
     if (!isTaken(error)) throw error
     const catalog = await options.replica.completeCatalog(null).catch(() => options.catalog)
-    const [holder] = catalog.endpointsOfWorkload(name)
+    const held = [...catalog.endpointsOfWorkload(name)]
+    const [holder] = held
     if (!holder || !isGuest(holder) || holder.nodeId === options.nodeId) throw error
     const node = catalog.nameOf("nodes", holder.nodeId)
     if (catalog.alive.has(holder.nodeId))
@@ -36,7 +37,7 @@ export async function attachByName(options: GuestNamesOptions, spec: NamedAttach
     const successor = `${name}.${catalog.nameOf("nodes", options.nodeId)}`.slice(0, NAME_MAX_CHARS)
     return attachDevice(options, { ...spec, name: successor, aliases: [name] }).catch((refusal) => {
       if (!isTaken(refusal)) throw refusal
-      throw withHint(refusal, waysToTakeOver(holder, node))
+      throw withHint(refusal, waysToTakeOver(held, catalog.get("networks", spec.network).id, node))
     })
   }
 }

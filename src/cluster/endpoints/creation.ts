@@ -158,8 +158,8 @@ export class EndpointCreation {
     const reserved = reserve(pool, cursorOf(cursor, pool), address)
     const owner = this.#ownerOf(allocation, address)
     if (owner !== undefined) {
-      const hint = takeoverHint(this.#store, readRecord(this.#store, "endpoints", owner))
-      throw addressTaken(address, network, this.#nameOf(owner), hint)
+      const held = readRecord(this.#store, "endpoints", owner)
+      throw addressTaken(address, network, this.#nameOf(owner), held && takeoverHint(this.#store, [held], network.id))
     }
     const reservation = this.#reservationAt(network.id, address)
     if (reservation && reservation.nodeId !== request.spec.nodeId)
@@ -293,7 +293,7 @@ export class EndpointCreation {
       reservation.record.nodeId !== endpoint.nodeId ||
       others.some((other) => foldName(other.name) === foldName(name))
     ) {
-      throw nameTaken(name, this.#store, reservation.record.nodeId, takeoverHint(this.#store, others[0]))
+      throw nameTaken(name, this.#store, reservation.record.nodeId, takeoverHint(this.#store, others, network.id))
     }
     if (others.length >= NETWORKS_PER_WORKLOAD_MAX) throw tooManyNetworks(workload)
     reservation.record.endpointIds.push(endpoint.id)

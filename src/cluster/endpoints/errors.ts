@@ -39,15 +39,17 @@ export function addressTakenOver(address: string, network: NetworkRecord): OvlEr
   })
 }
 
-/** The ways to get the name or the address of an endpoint; undefined unless its node has failed. */
-export function takeoverHint(store: Store, endpoint: EndpointRecord | undefined): string | undefined {
-  return endpoint && hasFailed(store, endpoint.nodeId)
-    ? waysToTakeOver(endpoint, nodeName(store, endpoint.nodeId))
-    : undefined
+/** The ways to get the name or an address of a workload with these endpoints; undefined unless its node has failed. */
+export function takeoverHint(store: Store, held: readonly EndpointRecord[], networkId: string): string | undefined {
+  const nodeId = held[0]?.nodeId
+  return nodeId && hasFailed(store, nodeId) ? waysToTakeOver(held, networkId, nodeName(store, nodeId)) : undefined
 }
 
-export function waysToTakeOver({ workload, ip }: EndpointRecord, node: string): string {
-  const request = ip === null ? "" : `take its place with both --name ${workload} and --ip ${bareIp(ip)}, or `
+/** `networkId` is that of the request, for which only an address on that network works. */
+export function waysToTakeOver(held: readonly EndpointRecord[], networkId: string, node: string): string {
+  const { workload } = held[0]!
+  const ip = held.find((each) => each.networkId === networkId)?.ip
+  const request = ip ? `take its place with both --name ${workload} and --ip ${bareIp(ip)}, or ` : ""
   return `node ${node} has failed: ${request}free its endpoint with \`ovl endpoint rm ${workload}\``
 }
 
