@@ -9,6 +9,7 @@ import { hostProblems } from "../agent/status/host-problems.ts"
 import { type AgentContext, Components } from "../agent/components.ts"
 import { CatalogCache } from "../agent/catalog/catalog-cache.ts"
 import { CatalogReplica, type CatalogReplicaOptions } from "../agent/catalog/catalog-replica.ts"
+import { catchUp } from "../agent/catalog/catch-up.ts"
 import { KeptRecords } from "../agent/catalog/kept-records.ts"
 import { UnreportedEndpoints } from "../agent/catalog/unreported-endpoints.ts"
 import { LostRecords, type LostRecordsOptions } from "../agent/catalog/lost-records.ts"
@@ -45,11 +46,12 @@ import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
 import { WorkloadManager } from "../agent/workload/workload-manager.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
-import type { Cluster } from "../cluster/cluster.ts"
+import type { Cluster, EndpointSpec } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import type { Change, ChangeBatch } from "../model/catalog.ts"
 import type { TraceRequest } from "../model/diagnostics/trace.ts"
+import { nodesWithout } from "../model/features.ts"
 import { clusterUsesTunnel } from "../model/paths.ts"
 import { ContainerAliases } from "../plugins/containers/names/container-aliases.ts"
 import { DnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
@@ -240,7 +242,8 @@ function createEndpointParts(
   const reservations = new Reservations({ ...common, former, contact })
   common.requests.handle("release", (params) => reservations.release(params))
   const offline = { contact, unreported, pendingRemovals, former, reservations }
-  const endpoints = new EndpointManager({ ...common, ...offline, tunnel, settlePaths, dataplane })
+  const wasTaken = (spec: EndpointSpec): boolean => taken.isOfFormerOwner(spec)
+  const endpoints = new EndpointManager({ ...common, ...offline, tunnel, settlePaths, dataplane, wasTaken })
   const upstreams = new HostResolvers(common.clock)
   const names = new NameServers({
     ...common,
@@ -261,7 +264,7 @@ function createEndpointParts(
     ...{ ...common, endpoints, restoredEndpoints, taken, searchDomains, saveCatalog },
     nodeName: common.identity.name,
     synced: common.replica.synced,
-    waitForRevision: (revision) => common.replica.waitForRevision(revision),
+    catchUp: () => catchUp({ ...common, contact }),
   })
   const guests = new GuestManager({ ...common, endpoints, restoredEndpoints, searchDomains })
   const secureContainers = new SecureContainers(common)

@@ -4,11 +4,11 @@ import { chmodSync, mkdirSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import type { ReservationView } from "../../src/model/reservation.ts"
-import { PODMAN_PATH } from "../../src/plugins/podman/program.ts"
 import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { neighbourRows } from "../support/kernel-view.ts"
 import { describeAsRoot, isRoot, testUnless } from "../support/needs.ts"
+import { callPodmanPlugin } from "../support/netavark.ts"
 import { reboot } from "../support/reboot.ts"
 import { allVote, joinServer } from "../support/servers.ts"
 import { until } from "../support/wait.ts"
@@ -43,22 +43,12 @@ describeAsRoot("reserved addresses", () => {
   })
   afterAll(() => cluster?.close())
 
-  async function call(node: TestNode, what: string, name: string, network: string, ip?: string): Promise<string> {
+  function call(node: TestNode, what: string, name: string, network: string, ip?: string): Promise<string> {
     const input = {
       ...{ container_id: idOf(name), container_name: name, network: { name: network, id: "1", driver: "ovl" } },
       network_options: { interface_name: "eth0", static_ips: ip ? [ip] : null },
     }
-    const response = await fetch(`http://localhost${PODMAN_PATH}`, {
-      ...{
-        method: "POST",
-        unix: node.machine.file("/run/ovl/ovl.sock"),
-        headers: { "content-type": "application/json" },
-      },
-      body: JSON.stringify({ call: what, netns: `/run/netns/${name}`, input }),
-    })
-    const text = await response.text()
-    if (!response.ok) throw new Error(text)
-    return text
+    return callPodmanPlugin(node, what, `/run/netns/${name}`, input)
   }
   /** The container's addresses. */
   async function start(node: TestNode, name: string, network = "red", ip?: string): Promise<string> {

@@ -20,10 +20,12 @@ describeAsRoot("a takeover", () => {
     ;[hub, old, next] = cluster.nodes as [TestNode, TestNode, TestNode]
     hub.ovl("network create red --subnet 10.1.0.0/24 --multicast")
     hub.ovl("network create vault --subnet 10.2.0.0/24 --secure")
-    hub.ovl("run -d --network red,vault --name peer")
+    hub.ovl("network create loose --subnet 10.3.0.0/24 --allow-spoof --multicast")
+    hub.ovl("run -d --network red,vault,loose --name peer")
     old.ovl("run -d --network red,vault --name web --restart always -p 8080:80")
     old.ovl("run -d --network red,vault --name other")
     old.ovl("run -d --network red --name db --restart always")
+    old.ovl("run -d --network loose --name bridge")
   })
   afterAll(() => cluster.close())
 
@@ -34,6 +36,8 @@ describeAsRoot("a takeover", () => {
     await untilFailed(hub, old)
     for (const half of ["--name web", "--ip 10.1.0.3"])
       expect(next.try(`run -d --network red ${half}`).stderr).toMatch(/--name web and --ip 10.1.0.3.*endpoint rm web/)
+    expect(next.try("run -d --network vault --name web").stderr).toContain("--ip 10.2.0.3,")
+    expect(next.try("run -d --network vault --name db").stderr).toContain("has failed: free its endpoint")
     expect([await webArrives("10.1.0.2"), await webArrives("10.2.0.2"), hasFilter(hub)]).toEqual([true, true, false])
   })
 
@@ -52,10 +56,25 @@ describeAsRoot("a takeover", () => {
     expect(await arrives([old, "db"], "other", [hub, "peer"], "10.1.0.2")).toBe(false)
   })
 
+  test("of the node's last endpoint on a network with --allow-spoof stops frames from any MAC", () => {
+    old.machine.sh(`ip netns exec ovl-bridge sh -ec 'ip link add guest link eth0 type macvlan; ip link set guest up'`)
+    const isSeen = (last: number) => {
+      old.machine.sh(`ip -n ovl-bridge address replace 10.3.0.${last}/32 dev guest`)
+      old.machine.try(`ip netns exec ovl-bridge ping -c1 -W0.3 -I guest 10.3.0.2`)
+      old.machine.run("ip -n ovl-bridge address flush dev guest")
+      return hub.machine.run("ip -n ovl-peer neighbour").includes(`10.3.0.${last} `)
+    }
+    expect(isSeen(77)).toBe(true)
+    next.ovl("endpoint rm bridge")
+    expect(isSeen(78)).toBe(false)
+  })
+
   test("ends when the former owner has disconnected the workloads, which a reboot does not bring back", async () => {
     await old.resume()
     await until(() => !hasFilter(hub) && !hasFilter(next))
     expect(old.exec("web", "ip -o link")).not.toContain("eth")
+    expect(old.ovl("ps")).not.toMatch(/web +red/)
+    old.ovl("rm --force bridge")
     await cluster.powerOff(old)
     await cluster.powerOn(old)
     await old.resume()

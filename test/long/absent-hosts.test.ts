@@ -1,10 +1,14 @@
 /** Failed nodes in rarer situations. Each test waits for a lease to expire. */
 import { expect, test } from "bun:test"
+import { rmSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { generateIdentity, identityToRecipient } from "age-encryption"
 import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { whyNoDocker } from "../support/docker-host.ts"
 import { startDockerLab } from "../support/docker-lab.ts"
 import { describeAsRoot, isRoot, testUnless } from "../support/needs.ts"
+import { callPodmanPlugin } from "../support/netavark.ts"
 import { answers, arrives, untilFailed } from "../support/takeover.ts"
 import { putBehindNat } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
@@ -30,6 +34,24 @@ const behindNat = (name: string) => async (cluster: TestCluster) => {
 }
 
 const takeovers = (node: TestNode) => node.get<unknown[]>("takeovers")
+
+/** Connects the container `id`, whose namespace is created if it has none. */
+function podmanSetup(node: TestNode, id: string, name: string, network: string, ip?: string): Promise<string> {
+  node.machine.try(`ip netns add ${id}`)
+  return callPodmanPlugin(node, "setup", `/run/netns/${id}`, {
+    ...{ container_id: id, container_name: name, network: { name: network, id: "1", driver: "ovl" } },
+    network_options: { interface_name: `${network}0`, static_ips: ip ? [ip] : null },
+  })
+}
+
+function cniAdd(node: TestNode, name: string, network: string, ip: string): void {
+  node.machine.run(`ip netns add ${name}`)
+  const container = { CNI_CONTAINERID: name, CNI_NETNS: `/run/netns/${name}`, CNI_IFNAME: "eth0" }
+  node.machine.run([...node.program], {
+    env: { ...container, CNI_COMMAND: "ADD", CNI_PATH: "/opt/cni/bin", CNI_ARGS: `K8S_POD_NAME=${name};IP=${ip}` },
+    input: JSON.stringify({ cniVersion: "1.1.0", name: network, type: "ovl" }),
+  })
+}
 
 describeAsRoot("a failed node", () => {
   test.each([
@@ -124,6 +146,66 @@ describeAsRoot("a failed node", () => {
 })
 
 describeAsRoot("a takeover", () => {
+  test(
+    "works by attach, CNI, Podman and connect, but the former container's restart does not take it back",
+    () =>
+      withCluster({ nodes: NODES }, async (cluster) => {
+        const [hub, old, near] = cluster.nodes as Three
+        hub.ovl("network create red --subnet 10.1.0.0/24")
+        hub.ovl("network create green --subnet 10.2.0.0/24")
+        const request = async (node: TestNode) => {
+          node.machine.run("ip netns add plain")
+          node.ovl("attach --network red --netns plain --name plain --ip 10.1.0.11")
+          node.ovl("run -d --network red --name job --ip 10.1.0.10")
+          cniAdd(node, "pod", "red", "10.1.0.12")
+          await podmanSetup(node, "first", "web", "red", "10.1.0.13")
+          await podmanSetup(node, "second", "db", "green")
+          await podmanSetup(node, "second", "db", "red", "10.1.0.14")
+        }
+        const owners = () => new Set(hub.network("red").endpoints.map(({ node }) => node))
+        await request(old)
+        await old.stop()
+        await untilFailed(hub, old)
+        await request(near)
+        expect(owners()).toEqual(new Set(["near"]))
+        await old.resume()
+        await until(() => takeovers(hub).length === 0)
+        await near.stop("SIGKILL")
+        await untilFailed(hub, near)
+        await expect(podmanSetup(old, "first", "web", "red", "10.1.0.13")).rejects.toThrow("from this container")
+        expect(owners()).toEqual(new Set(["near"]))
+        await podmanSetup(old, "third", "web", "red", "10.1.0.13")
+        old.ovl("network connect red job --ip 10.1.0.10")
+        expect(["web", "job"].map((name) => hub.endpoint(name).node)).toEqual(["old", "old"])
+      }),
+    TIMEOUT_MS,
+  )
+
+  test(
+    "is repeated after the restore of an older backup",
+    () =>
+      withCluster({ nodes: NODES }, async (cluster) => {
+        const [hub, old, near] = cluster.nodes as Three
+        const identity = await generateIdentity()
+        const [file, key] = [join(cluster.scratch, "backup.age"), join(cluster.scratch, "key")]
+        writeFileSync(key, identity)
+        hub.ovl("network create red --subnet 10.1.0.0/24")
+        near.ovl("run -d --network red --name peer")
+        for (const name of ["web", "other"]) old.ovl(`run -d --network red --name ${name}`)
+        hub.ovl(["backup", "save", file, "--recipient", await identityToRecipient(identity)])
+        await old.stop("SIGKILL")
+        await untilFailed(hub, old)
+        near.ovl("run -d --network red --name web --ip 10.1.0.3")
+        await hub.stop("SIGKILL")
+        rmSync(hub.dataDir, { recursive: true })
+        await hub.launch(["serve", "--restore", file, "--passphrase-file", key, "--advertise", hub.address])
+        await until(() => hub.endpoint("web").node === "near" && takeovers(near).length === 1, undefined, 40_000)
+        expect(answers([near, "web"], "10.1.0.2")).toBe(true)
+        expect(await arrives([old, "web"], "other", [near, "peer"], "10.1.0.2")).toBe(false)
+      }),
+    TIMEOUT_MS,
+  )
+
   testUnless(whyNoDocker())(
     "works for containers of Docker, in place of a running and of a stopped one",
     async () => {
@@ -151,6 +233,34 @@ describeAsRoot("a takeover", () => {
         two.node.ovl("network disconnect red web")
         expect(two.node.ovl("status")).not.toContain("web (10.1.0.7)")
         expect(one.node.ovl("reservation ls")).not.toContain("10.1.0.")
+      } finally {
+        await close()
+      }
+    },
+    TIMEOUT_MS,
+  )
+
+  testUnless(whyNoDocker())(
+    "is not taken back by Docker's former container when the replacement's node has failed, but by a new one",
+    async () => {
+      const { cluster, one, two, close } = await startDockerLab()
+      try {
+        one.node.ovl("network create red --subnet 10.1.0.0/24")
+        const third = await cluster.addNode("third")
+        await third.join(one.node)
+        await two.hasNetwork("red")
+        two.run("web", "--network red --ip 10.1.0.7")
+        await until(() => two.node.ovl("metrics").includes("\novl_reservations 1"))
+        await two.node.stop()
+        await untilFailed(one.node, two.node)
+        third.ovl("run -d --network red --name web --ip 10.1.0.7")
+        await third.stop("SIGKILL")
+        await two.node.resume()
+        await untilFailed(two.node, third)
+        await until(() => takeovers(one.node).length === 0)
+        expect(two.refusal("restart -t 0 web")).toContain("taken over from this container")
+        two.docker("rm -f web")
+        two.run("web", "--network red --ip 10.1.0.7")
       } finally {
         await close()
       }
@@ -212,10 +322,18 @@ describeAsRoot("a client that lags", () => {
       withCluster({ nodes: ["hub", "near"] }, async (cluster) => {
         const [hub, near] = cluster.nodes as Three
         const rule = `OUTPUT -d ${near.address} -j DROP`
-        hub.machine.run(`iptables -I ${rule}`)
-        hub.ovl("network create red")
-        hub.machine.start(["sh", "-c", `sleep 1.5; iptables -D ${rule}`])
+        const createUnseen = (network: string) => {
+          hub.machine.run(`iptables -I ${rule}`)
+          hub.ovl(`network create ${network}`)
+          hub.machine.start(["sh", "-c", `sleep 1.5; iptables -D ${rule}`])
+        }
+        createUnseen("red")
         expect(near.ovl("run -d --network red --name web")).toBe("web")
+        createUnseen("pods --subnet 10.2.0.0/24")
+        cniAdd(near, "pod", "pods", "10.2.0.9")
+        createUnseen("green --subnet 10.3.0.0/24")
+        const created = await callPodmanPlugin(near, "create", "", { name: "green", id: "1", driver: "ovl" })
+        expect(created).toContain("10.3.0.0/24")
         await hub.stop()
         expect(near.try("run -d --network blue").stderr).toContain("no leader answers")
       }),

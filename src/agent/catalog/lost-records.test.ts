@@ -146,7 +146,7 @@ test("a name that the older state gives to a workload of another node is asked f
 
 test("an endpoint whose address stays taken asks to take it over", async () => {
   refusal = new OvlError("address_taken", "in use by late", { kind: "conflict" })
-  restore()
+  restore(network("blue"))
   await pass(0)
   await pass(TAKE_OVER_AFTER_MS - 1_000)
   expect(reported.at(-1)).toBe("late 10.0.1.2")

@@ -38,6 +38,8 @@ export interface EndpointOptions
     Pick<AgentContext, "nodeId" | "catalog" | "kernel" | "random"> {
   former: Pick<FormerAddresses, "unused" | "update">
   reservations: Pick<Reservations, "holds">
+  /** True if the request comes from a container that has lost this endpoint to a takeover. */
+  wasTaken: (spec: EndpointSpec) => boolean
   /** Called before and after endpoints are created on these networks. Left out with a fake kernel. */
   tunnel?: Record<"prepare" | "awaitHandshakes", (networkIds: readonly string[]) => Promise<void>>
   /** Waits until the paths to the networks' nodes are chosen. */
@@ -107,8 +109,15 @@ export class EndpointAllocator {
   async createForContainer(
     spec: EndpointSpec,
     egress: EgressRequest,
-    { former, needsServer = false }: { former?: FormerAddress; needsServer?: boolean },
+    options: { former?: FormerAddress; needsServer?: boolean },
   ): Promise<EndpointRecord> {
+    const { takeOver, ...withoutTakeover } = spec
+    // A restart policy must not take the endpoint back from a replacement whose host is just booting too.
+    if (takeOver !== undefined && this.#o.wasTaken(spec))
+      return this.createForContainer(withoutTakeover, egress, options).catch((error) => {
+        throw asOvlError(error).code === "address_taken" ? lostToTakeover(takeOver, asOvlError(error)) : error
+      })
+    const { former, needsServer = false } = options
     const requested = [spec.ip, spec.ip6].flatMap((each) => (each ? (canonicalIp(each) ?? each) : []))
     const hasRequested = ({ addresses }: FormerAddress) => requested.every((each) => addresses.includes(each))
     const isMeant = (each: FormerAddress) => (requested.length > 0 ? hasRequested(each) : each === former)
@@ -214,6 +223,13 @@ export class EndpointAllocator {
       if (reserved) this.egress.release(reserved)
     }
   }
+}
+
+function lostToTakeover(name: string, { code, message, kind }: OvlError): OvlError {
+  return new OvlError(code, `${message}; it was taken over from this container`, {
+    kind,
+    hint: `remove the replacement first; if its node has failed: \`ovl endpoint rm ${name}\``,
+  })
 }
 
 /** The record that the cluster would make of a request with all its addresses. */

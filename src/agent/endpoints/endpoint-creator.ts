@@ -42,6 +42,8 @@ import { EndpointAllocator, type EndpointOptions } from "./endpoint-allocator.ts
 
 /** An attach for a container runtime. */
 export interface ContainerAttach extends AttachSpec {
+  /** The name that the user has given, if the workload has had to take another. */
+  takeOver?: string
   owner?: EndpointOwner
   former?: FormerAddress
   /** A further interface of a workload whose others are in other namespaces, as those of a guest are. */
@@ -289,7 +291,7 @@ export class EndpointCreator {
         ...aliasesField(aliases.length > 0 ? aliases : this.#aliasesOf(workload, namespace.id)),
         ...(spec.moreAliases ? { moreAliases: spec.moreAliases } : {}),
         ...(owner ? { owner } : {}),
-        ...takeOverField(workload, spec),
+        ...takeOverField(spec.takeOver ?? workload, spec),
         ...(spec.bandwidth ? { bandwidth: spec.bandwidth } : {}),
       }
       const egressName = owner ? CONTAINER_EGRESS_IFNAME : nextFreeIfname([...seen.interfaces, ifname])

@@ -46,8 +46,9 @@ export class NetworkConnections {
   }
 
   /**
-   * Also ends the tie of a disconnected workload or container to a secure network of that name, and the
-   * warning about an endpoint that was taken over. Errors: network_not_found, workload_not_found, not_connected (not_found), ports_published (conflict).
+   * Also ends the tie of a disconnected workload or container to a secure network of that name, and the warning about
+   * an endpoint that was taken over. Errors: network_not_found, workload_not_found, not_connected (not_found),
+   * ports_published (conflict).
    */
   async disconnect(reference: string, workload: string): Promise<void> {
     const network = this.#o.endpoints.resolveNetworks([reference])[0]!

@@ -11,20 +11,24 @@ import { asOvlError } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
+import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import { addressesOf, isOfWorkload } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
 import { TAKEOVERS_MAX, type TakeoverRecord, takenText, takeoverRecordSchema } from "../../model/takeover.ts"
 import type { UnreportedEndpoints } from "../catalog/unreported-endpoints.ts"
-import type { AgentContext } from "../components.ts"
+import type { AgentContext, BatchSource } from "../components.ts"
 import { readTextIfExists, TAKEN_ENDPOINTS_FILE, writeFileAtomic } from "../host/atomic-files.ts"
 import type { FormerAddresses } from "../reservations/former-addresses.ts"
 import type { EndpointRecords } from "./endpoint-records.ts"
 
 const ACKNOWLEDGE_RETRY_MS = 1_000
 
-const lossSchema = takeoverRecordSchema.extend({ isDismissed: z.boolean().optional() })
+const lossSchema = takeoverRecordSchema.extend({
+  containerId: z.string().optional(),
+  isDismissed: z.boolean().optional(),
+})
 type Loss = z.infer<typeof lossSchema>
 const fileSchema = z.object({ clusterId: z.string(), losses: z.array(lossSchema) })
 
@@ -62,14 +66,22 @@ export class TakenEndpoints {
 
   /** True if the workload must not join the network again by itself. */
   has(workload: string, networkId: string): boolean {
-    return this.#losses.some((each) => each.networkId === networkId && isOfWorkload(each, workload))
+    return this.#lossesOf(workload, networkId).length > 0
+  }
+
+  /** True if the request is that of the very container that has lost the endpoint, which its runtime starts again. */
+  isOfFormerOwner({ takeOver = "", networkId, owner }: EndpointSpec): boolean {
+    // Docker's request has no id, but only one of its containers has the name.
+    const isAsking = (id: string) =>
+      owner?.id
+        ? owner.id === id
+        : this.#o.former.all.some(({ containerId, manager }) => containerId === id && manager === "docker")
+    return this.#lossesOf(takeOver, networkId).some(({ containerId }) => containerId && isAsking(containerId))
   }
 
   /** Ends the warning; the workload stays off the network. False if there is none. */
   dismiss(workload: string, networkId: string): boolean {
-    const shown = this.#losses.filter(
-      (each) => each.networkId === networkId && isOfWorkload(each, workload) && !each.isDismissed,
-    )
+    const shown = this.#lossesOf(workload, networkId).filter((each) => !each.isDismissed)
     for (const loss of shown) loss.isDismissed = true
     if (shown.length > 0) this.#save()
     return shown.length > 0
@@ -85,7 +97,9 @@ export class TakenEndpoints {
     if (this.#pending.size > 0) this.#timer.set(0)
   }
 
-  applyBatch({ snapshot, changes }: ChangeBatch): void {
+  applyBatch({ snapshot, changes }: ChangeBatch, source: BatchSource): void {
+    // The file has those of the cached catalog already, unless the user has ended their warning.
+    if (source === "disk") this.#pending = new Set(this.#takeovers().map(({ id }) => id))
     if (snapshot || changes.some(({ type }) => type === "takeover")) this.#noteTakeovers()
     this.#drop((each) => !this.#pending.has(each.id) && this.#isConnectedAgain(each))
   }
@@ -112,6 +126,10 @@ export class TakenEndpoints {
     this.#timer.close()
   }
 
+  #lossesOf(workload: string, networkId: string): Loss[] {
+    return this.#losses.filter((each) => each.networkId === networkId && isOfWorkload(each, workload))
+  }
+
   #takeovers(): TakeoverRecord[] {
     const { catalog, nodeId } = this.#o
     return [...catalog.records("takeovers").values()].filter((each) => each.nodeId === nodeId)
@@ -121,10 +139,10 @@ export class TakenEndpoints {
     const { former, events } = this.#o
     const takeovers = this.#takeovers()
     for (const takeover of takeovers.filter(({ id }) => !this.#pending.has(id))) {
-      for (const entry of former.all)
-        if (hasAddressOf(takeover, entry)) former.update(entry, { addresses: [], reservation: null })
+      const entries = former.all.filter((each) => hasAddressOf(takeover, each))
+      for (const entry of entries) former.update(entry, { addresses: [], reservation: null })
       if (this.#losses.some(({ id }) => id === takeover.id)) continue
-      this.#losses = [...this.#losses, { ...takeover }].slice(-TAKEOVERS_MAX)
+      this.#losses = [...this.#losses, { ...takeover, containerId: entries[0]?.containerId }].slice(-TAKEOVERS_MAX)
       const { workload: endpoint, by } = takeover
       events.emit("endpoint_lost", `endpoint ${takenText(takeover)} disconnected: ${by} took it over`, { endpoint, by })
     }

@@ -27,13 +27,14 @@ const FIRST_CATALOG_WAIT_MS = 3_000
 const REPAIR_RETRY_MS = 5_000
 const CATCH_UP_RETRY_MS = 250
 
-export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "cluster" | "clock" | "runDir"> {
+export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "clock" | "runDir"> {
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints
   taken: Pick<TakenEndpoints, "has" | "forget">
   /** Resolves when the catalog has caught up with the cluster. Until then it may name networks that are gone. */
   synced: Promise<void>
-  waitForRevision: (revision: number) => Promise<void>
+  /** False if no leader answers. */
+  catchUp: () => Promise<boolean>
   kernel: Pick<Kernel, "tunnel">
 }
 
@@ -214,16 +215,10 @@ export class WorkloadNetworks {
   }
 
   async #catchUp(): Promise<void> {
-    const { synced, cluster, waitForRevision, clock } = this.#o
+    const { synced, catchUp, clock } = this.#o
     await synced
-    while (!this.#isCurrent && !this.#isClosed)
-      try {
-        // The one call that every release answers with the leader's revision.
-        await waitForRevision((await cluster.updateEndpoints([])).revision)
-        this.#isCurrent = true
-      } catch {
-        await sleep(clock, CATCH_UP_RETRY_MS)
-      }
+    while (!this.#isClosed && !(await catchUp())) await sleep(clock, CATCH_UP_RETRY_MS)
+    this.#isCurrent = !this.#isClosed
   }
 
   async #awaitCatalog(): Promise<void> {

@@ -3,6 +3,7 @@ import { isProcessIn } from "../../linux/namespaces.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import type { EnterSpec, WorkloadView } from "../../model/workload.ts"
+import type { TakenEndpoints } from "../endpoints/taken-endpoints.ts"
 import { isAlive, refreshCommand } from "./command-processes.ts"
 import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
 
@@ -10,9 +11,10 @@ interface ViewContext {
   runDir: string
   nodeName: string
   catalog: Catalog
+  taken: Pick<TakenEndpoints, "has">
 }
 
-export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog }: ViewContext): WorkloadView {
+export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog, taken }: ViewContext): WorkloadView {
   refreshCommand(runDir, record)
   // A network may have been removed with --force. Before the first catalog arrives, all networks count.
   const exists = (networkId: string) => catalog.revision === 0 || catalog.networks.has(networkId)
@@ -24,7 +26,9 @@ export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog
     command: record.command,
     status: record.status,
     exitCode: record.exitCode,
-    networks: record.networks.filter(({ id }) => exists(id)).map((network) => network.name),
+    networks: record.networks
+      .filter(({ id }) => exists(id) && !taken.has(record.name, id))
+      .map((network) => network.name),
     ports: lostPorts(record, catalog) ? [] : record.ports,
     created: record.created,
     restart: record.restart,

@@ -173,6 +173,8 @@ async function attachWithFreeName(
         ...spec,
         ...aliases.fields,
         former: formerAddresses(host, request),
+        // A runtime may attach the network with the requested address last.
+        takeOver: known && request.names[0],
       })
       aliases.recorded(endpoint.id)
       return endpoint
