@@ -3,8 +3,9 @@ import { expect, test } from "bun:test"
 import type { EndpointSpec } from "../../src/cluster/cluster.ts"
 import { takenByRequests, takeover } from "../../src/cluster/endpoints/takeover.ts"
 import { ignoreUnknownLease } from "../../src/cluster/nodes/heartbeat.ts"
-import { allRecords } from "../../src/cluster/records.ts"
+import { allRecords, writeRecord } from "../../src/cluster/records.ts"
 import { nodeLease } from "../../src/model/keys.ts"
+import { TAKEOVERS_MAX } from "../../src/model/takeover.ts"
 import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
 
 const WEB = { ip: "10.1.0.7", takeOver: "web" }
@@ -88,6 +89,17 @@ export function takeoversContract(harness: () => Harness): void {
     expect(taken()).toEqual(["stopped red", "web green", "web red"])
     await local.removeNode({ id: old, leave: false })
     expect(taken()).toEqual([])
+  })
+
+  test("the number of takeovers is limited", async () => {
+    const { cluster, store, node, endpoints, ask } = await withFailedNode(harness())
+    await cluster.freeEndpoints({ ids: [endpoints[2]!.id], by: node })
+    await store.barrier()
+    const [first] = allRecords(store, "takeovers")
+    const copies = Array.from({ length: TAKEOVERS_MAX - 2 }, (_, at) => ({ ...first!, id: `${at}`, addresses: [] }))
+    await store.transact({ compare: [], operations: copies.flatMap((each) => writeRecord("takeovers", each)) })
+    expect(await outcome(ask("web", WEB))).toContain("takeovers_exhausted")
+    expect(await outcome(cluster.freeEndpoints({ ids: [endpoints[0]!.id], by: node }))).toBe("ok")
   })
 
   test("an older member prevents a takeover, and is named", async () => {
