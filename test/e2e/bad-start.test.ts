@@ -81,7 +81,7 @@ describeAsRoot("a failing start", () => {
     await two.serve()
     expect(two.machine.run("ss -Hltn sport 8300")).toContain("0.0.0.0:8300")
     await two.stop()
-    const done = two.machine.try(["timeout", "60", ...ovlCommand(), "serve", "--advertise", "2001:db8::2"])
+    const done = two.machine.try([...ovlCommand(), "serve", "--advertise", "2001:db8::2"])
     expect([done.status, done.stderr]).toEqual([4, expect.stringContaining("[::]:8300: the port is in use")])
     two.ovl("down --all")
     holder.signal("SIGKILL")

@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { openDirectory, removeDataDirs, serverRecord } from "../../agent/servers/directory-fixture.ts"
 import { ServerDialer } from "../../agent/servers/server-dialer.ts"
+import { asOvlError } from "../../base/errors.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { hostOf } from "../../transport/address.ts"
@@ -9,7 +10,7 @@ import { MemoryNetwork } from "../../transport/memory/memory-network.ts"
 import type { ConnectOptions, PeerHandler } from "../../transport/peer.ts"
 import type { AdoptingListener } from "../../transport/session/connection-manager.ts"
 import { ObservedAddresses } from "./observed-addresses.ts"
-import { EXCHANGE_METHOD } from "./server-exchange.ts"
+import { EXCHANGE_METHOD, learnServers } from "./server-exchange.ts"
 import { ServerMesh } from "./server-mesh.ts"
 
 const RECORDS = [serverRecord("a", "10.0.0.1"), serverRecord("b", "10.0.0.2"), serverRecord("c", "10.0.0.3")]
@@ -185,4 +186,28 @@ test("a client can neither tell addresses nor open a stream", async () => {
     expect(await new Promise((onEnd) => client.subscribe(method, { to: "b" }, () => {}, onEnd))).toMatchObject({
       code: "server_only",
     })
+})
+
+test("a server cannot answer the call-back that another one was asked for", async () => {
+  await start("a", "10.0.0.1")
+  const connectAs = (id: string) =>
+    network.connect({ address: "10.0.0.1:1", expect: CLUSTER, credentials: credentialsOf(id) })
+  const [b, c] = [await connectAs("b"), await connectAs("c")]
+  const seenByC: string[] = []
+  const see = (what: string) => () => void seenByC.push(what)
+  const answerAsC = (message: unknown) =>
+    c.subscribe("servers/stream", { callback: (message as { id: number }).id }, see("bytes"), see("end"))
+  b.subscribe("servers/callbacks", true, answerAsC, () => {})
+  await pass()
+  const outcome = meshOf("a").connect("b").catch(asOvlError)
+  await pass(5_000)
+  expect([seenByC, await outcome]).toMatchObject([["end"], { code: "peer_unreachable" }])
+})
+
+test("a server behind NAT is tried where its call came from, on each of its ports", () => {
+  const { directory } = openDirectory("a", "server", RECORDS)
+  const servers = ["b", "c"].map((id) => ({ id, addresses: [`${id}.test:9`, "10.0.0.9:1"] }))
+  learnServers(directory, { servers, relayed: [] }, "b", "203.0.113.2")
+  const atSource = (id: string) => directory.candidates(id).filter((address) => hostOf(address) === "203.0.113.2")
+  expect([atSource("b"), atSource("c")]).toEqual([["203.0.113.2:9", "203.0.113.2:1"], []])
 })
