@@ -75,7 +75,8 @@ describeAsRoot("paths", () => {
       expect.stringContaining("mtu 1450"),
       1280,
     ])
-    expect([a.status().health, codes(a)]).toEqual(["ok", expect.arrayContaining(["warning tunnel_mtu"])])
+    await until(() => codes(a).includes("warning tunnel_mtu"), "hellos have found the narrow tunnel", WAIT_MS)
+    expect(a.status().health).toBe("ok")
     cluster.underlay.run("ip link set p52 mtu 1500")
     await until(() => a.network("vault").mtu === 1390 && a.network("auto").mtu === 1450, "the MTUs return", WAIT_MS)
     await until(() => !a.machine.run("ip route").includes(" mtu "), "the route's limit is gone")
