@@ -85,6 +85,7 @@ describeAsRoot("a node's address", () => {
     expect(fdbRows(one, hidden).filter((row) => row.includes("192.168.1.52"))).toEqual([])
     bothWays()
     expect(one.nodes().find(({ name }) => name === "n2")?.address).toBe("192.168.1.62")
+    expect(one.status().kernel.repairs).toBe(0)
     await two.stop("SIGKILL")
     await two.resume()
     expect(two.try("status").status).toBe(0)

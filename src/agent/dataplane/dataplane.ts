@@ -221,8 +221,9 @@ export class DataPlane {
     if (source === "disk") return this.#restoreFromCache()
     if (batch.snapshot && !this.#reconciler.additiveOnly) this.#followRemoteEndpoints()
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
-    if (this.#programmed.hasNewPaths(batch.changes)) this.#followRemoteEndpoints()
-    if (batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
+    const hasNewPaths = this.#programmed.hasNewPaths(batch.changes)
+    if (hasNewPaths) this.#followRemoteEndpoints()
+    if (hasNewPaths || batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
     for (const { type, value } of batch.changes) {
       if (type !== "endpoint" || value?.nodeId !== this.#o.nodeId) continue
       // A container's interface has been placed, or has a new namespace.
@@ -254,7 +255,7 @@ export class DataPlane {
     return type === "network" && value !== null && !value.secure && !this.#programmed.networks.has(id)
   }
 
-  /** Remote endpoints that came or went before a snapshot are changes; a reconcile would report them as repairs. */
+  /** Remote endpoints that came, went or moved are changes; a reconcile would report them as repairs. */
   #followRemoteEndpoints(): void {
     this.#repairs.attempt("remote endpoints", () =>
       this.#o.kernel.apply(this.#programmed.rowOperations(), "best-effort"),

@@ -152,8 +152,10 @@ describe("a reconcile is needed", () => {
     return projection.needsReconcile(changes)
   }
 
-  test("when a node's address or membership changes", () => {
-    expect(needs(nodePut(node(THERE, "192.168.1.99")))).toBe(true)
+  test("when this node's address changes; another node's only changes its rows", () => {
+    const moved = nodePut(node(THERE, "192.168.1.99"))
+    expect([needs(moved), projection.hasNewPaths([moved])]).toEqual([false, true])
+    expect(needs(nodePut(node(HERE, "192.168.1.98")))).toBe(true)
   })
 
   test("not for a new node, or a heartbeat", () => {

@@ -115,19 +115,24 @@ export class ProgrammedState {
     return { key: addressingOf(this.#catalog, node), tunnel: node.tunnel?.address, isPlain }
   }
 
-  /** True for a change that affects many rows: a node's address or membership. */
+  /** True if this node's own address or membership has changed, and with it its VXLAN devices. */
   needsReconcile(changes: readonly Change[]): boolean {
-    if (!changes.some(({ type }) => type === "node")) return false
-    return this.#nodes.entries().some(([id, before]) => this.#nodeMoved(id, before))
+    return changes.some(({ type }) => type === "node") && this.#hasMoved(this.#nodeId)
   }
 
-  #nodeMoved(id: string, before: Addressing): boolean {
-    const node = this.#catalog.nodes.get(id)
-    if (node === undefined || before.key !== addressingOf(this.#catalog, node)) return true
-    // The address that completes a pair's path in the tunnel is a change for `hasNewPaths`.
-    if (before.isPlain !== this.#addressing(node).isPlain) return false
+  /** True if the frames to a node go elsewhere now, for which `rowOperations` has the changes. */
+  hasNewPaths(changes: readonly Change[]): boolean {
+    return changes.some(({ type }) => type === "node") && this.#nodes.keys().some((id) => this.#hasMoved(id))
+  }
+
+  #hasMoved(id: string): boolean {
+    const [before, node] = [this.#nodes.get(id), this.#catalog.nodes.get(id)]
+    if (before === undefined) return false
+    if (node === undefined) return true
+    const now = this.#addressing(node)
+    if (before.key !== now.key || before.isPlain !== now.isPlain) return true
     // All nodes get tunnel addresses at once, usually before any row needs them.
-    return before.tunnel !== node.tunnel?.address && this.#hasTunnelledEndpoint(node)
+    return before.tunnel !== now.tunnel && this.#hasTunnelledEndpoint(node)
   }
 
   #hasTunnelledEndpoint(node: NodeRecord): boolean {
@@ -135,15 +140,6 @@ export class ProgrammedState {
     return this.#catalog.endpointsOfNode(node.id).some(({ networkId }) => {
       const network = this.#catalog.networks.get(networkId)
       return network !== undefined && isTunnelled(this.#catalog, network, self, node)
-    })
-  }
-
-  /** True if the frames to a node enter or leave the tunnel, for which `rowOperations` has the changes. */
-  hasNewPaths(changes: readonly Change[]): boolean {
-    if (!changes.some(({ type }) => type === "node")) return false
-    return this.#catalog.nodes.values().some((node) => {
-      const [before, now] = [this.#nodes.get(node.id), this.#addressing(node)]
-      return before?.key === now.key && before.isPlain !== now.isPlain
     })
   }
 
