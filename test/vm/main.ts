@@ -1,6 +1,7 @@
 /** `make vm`: runs scenarios on virtual Debian machines (docs/development/vm-scenarios.md). */
 import { ovlCommand } from "../support/cluster.ts"
 import { Runner } from "./runner.ts"
+import { clouds, paths } from "./scenarios/clouds.ts"
 import { faults } from "./scenarios/faults.ts"
 import { dhcp, firewalls } from "./scenarios/host-network.ts"
 import { boot, install, remove } from "./scenarios/install.ts"
@@ -15,8 +16,8 @@ import { Site } from "./site.ts"
 import { oneOf, runHarness, UsageError } from "../support/harness.ts"
 
 const SCENARIOS = [
-  ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, nspawn],
-  ...[systemd, faults, clock, certificate, fullDisk, logRotation],
+  ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, paths, clouds],
+  ...[nspawn, systemd, faults, clock, certificate, fullDisk, logRotation],
 ]
 
 const NAMES = SCENARIOS.map(({ name }) => name)

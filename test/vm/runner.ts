@@ -9,6 +9,8 @@ import type { Site } from "./site.ts"
 type Result = "passed" | "failed" | "skipped"
 
 const JOURNALS = join(VM_CACHE, "journals")
+/** Daemons in namespaces of their own log to files. */
+const READ_LOGS = "journalctl -n 400 -u ovl; journalctl -n 50 -p warning; find -name '*.log' -exec tail -vn 400 {} +"
 
 export class Runner {
   readonly counts: Record<Result, number> = { passed: 0, failed: 0, skipped: 0 }
@@ -56,7 +58,7 @@ export class Runner {
   async #saveJournals(scenario: string): Promise<void> {
     mkdirSync(JOURNALS, { recursive: true })
     await this.#site.onHosts(async (host) => {
-      const journal = await host.sh("journalctl -n 400 -u ovl; journalctl -n 50 -p warning").catch(messageOf)
+      const journal = await host.sh(READ_LOGS).catch(messageOf)
       writeFileSync(join(JOURNALS, `${scenario}-${host.name}.log`), `${journal}\n`)
     })
   }

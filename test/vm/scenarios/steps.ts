@@ -43,13 +43,16 @@ export async function everythingWorks(site: Site): Promise<void> {
   assert.equal(fetched, "web\nrouter")
 }
 
-/** Pings from a workload of the client five times a second while `action` runs. Throws if a ping is lost. */
+/**
+ * Pings from a workload of the client five times a second while `action` runs. Throws if a ping is lost.
+ * `enter` is the command that enters the namespaces of its node, if that has its own.
+ */
 export async function withoutLoss(
   { client }: Site,
   action: () => Promise<unknown>,
-  { from, to } = { from: "app", to: WEB },
+  { from = "app", to = WEB, enter = "" } = {},
 ): Promise<void> {
-  const pid = await client.sh(`ip netns exec ovl-${from} ping -i 0.2 ${to} > /run/pings 2>&1 & echo $!`)
+  const pid = await client.sh(`${enter} ip netns exec ovl-${from} ping -i 0.2 ${to} > /run/pings 2>&1 & echo $!`)
   await client.until("grep -q ttl /run/pings")
   await action()
   // A further reply shows that the loss is not at the end, where no gap would show.
