@@ -46,6 +46,16 @@ test("reopens a broken stream from the last revision, with growing delays", () =
   expect(follows.length).toBe(3)
 })
 
+test("a wait for a revision, which a server has just named, reopens the stream at once", async () => {
+  const { follows, replica } = start()
+  follows[0]?.send(batch(5, true))
+  follows[0]?.end(lost)
+  const reached = replica.waitForRevision(6)
+  expect(follows.map((each) => each.from)).toEqual([0, 5])
+  follows[1]?.send(batch(6))
+  await reached
+})
+
 test("clients spread their attempts over a time that grows with the cluster", () => {
   const delays = (nodes: number) => ["0000", "4000", "8000"].map((id) => retryDelayMs(0, nodes, id))
   expect(delays(3)).toEqual([50, 50, 50])

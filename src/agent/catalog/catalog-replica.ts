@@ -134,6 +134,7 @@ export class CatalogReplica {
 
   /** Resolves when the catalog has reached `revision`. Errors: `replica_behind` (unavailable) after REPLICA_WAIT_MS. */
   waitForRevision(revision: number): Promise<void> {
+    if (this.catalog.revision < revision) this.reconnect()
     return this.#waiters.wait(
       { isDone: () => this.catalog.revision >= revision, failuresAllowed: Number.POSITIVE_INFINITY },
       REPLICA_WAIT_MS,

@@ -101,6 +101,16 @@ test("tries a candidate address and switches to a server that answers there", as
   expect(dialled).toHaveLength(3)
 })
 
+test("callers that wait for the former address get the connection of a server that has moved meanwhile", async () => {
+  manners = { b: "accepts" }
+  const one = link(["a"])
+  const waiting = address(one.connection())
+  one.tryAddresses([at("b")])
+  await settle()
+  await turn(10_000)
+  expect(await waiting).toBe("b")
+})
+
 test("a candidate that answers after close is disconnected", async () => {
   manners = { b: "accepts" }
   const one = link(["a"])

@@ -139,6 +139,8 @@ export class ServerConnector {
     try {
       return this.#use(await this.#options.dialer.toAny([...this.#addresses(), ...this.#searched()]))
     } catch (error) {
+      // A moved server has called meanwhile.
+      if (this.#connection && !this.#closed) return this.#connection
       if (!this.#closed) this.#lastError = asOvlError(error)
       this.#pausedUntil = this.#options.clock.monotonic() + RETRY_PAUSE_MS
       throw this.#refusal() ?? this.#noServer()
