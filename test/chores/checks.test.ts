@@ -1,7 +1,7 @@
 /** Each check of `make chores` finds nothing on hosts that match its model, and finds the difference to a wrong model. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { Check } from "./checks/check.ts"
-import { health } from "./checks/health.ts"
+import { health, warnings } from "./checks/health.ts"
 import { inside } from "./checks/inside.ts"
 import { inventories, leftovers } from "./checks/leftovers.ts"
 import { listings } from "./checks/listings.ts"
@@ -56,7 +56,10 @@ describeAsRoot("two hosts with a workload each", () => {
     expect(await kindsOf(processes, stopped)).toContain("commands")
     expect(await kindsOf(terminations, stopped)).toContain("no clean end")
     expect(await kindsOf(names, stopped)).toContain("name")
-    expect(await kindsOf(health, pretending("h1: block-vxlan h2"))).toContain("health is not degraded")
+    expect(await kindsOf(warnings, pretending("h1: block-vxlan h2"))).toContain("path warning")
+    const besideOld = pretending("h1: block-vxlan h2")
+    besideOld.hosts.find(({ name }) => name === "h2")!.isOld = true
+    expect(await kindsOf(health, besideOld)).toContain("health is not degraded")
   })
 
   test("packets that must not pass", async () => {

@@ -132,12 +132,16 @@ describeAsRoot("dual-stack networks on three nodes", () => {
     await until(() => one.network("both").mtu === 1450, "MTU 1450")
   })
 
-  test("a node with a VTEP of the other family cannot join", async () => {
+  test("a node with a VTEP of the other family joins and leaves, and the others keep their rows", async () => {
+    const rows = () => one.machine.run(`bridge -n ${one.hidden("both")} fdb show dev vxlan1`).match(/dst \S+/g)
+    const before = rows()
     const four = await cluster.addNode("n4")
     four.machine.run("ip addr add fd00:1::54/64 dev eth0 nodad")
-    const token = one.ovl("token create")
-    const result = four.try(`join ${one.address} --token ${token} --name n4 --advertise fd00:1::54`)
-    expect([result.status, result.stderr]).toEqual([4, expect.stringContaining("IPv6, but node n")])
+    await four.launch(["join", one.address, "--token", one.ovl("token create"), "--advertise", "fd00:1::54"])
+    expect(one.nodes().find(({ name }) => name === "n4")).toMatchObject({ address: "fd00:1::54", state: "alive" })
+    expect([rows(), before]).toEqual([before, expect.arrayContaining([`dst ${two.address}`])])
+    four.ovl("leave")
+    await four.daemon!.ended
   })
 
   test("a multicast network replicates to its own nodes only", () => {
