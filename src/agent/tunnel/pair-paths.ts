@@ -5,7 +5,7 @@
 import { isLinkEndpoint, isRelayed } from "../../model/tunnel/addresses.ts"
 
 /** Time between two probes: of a path that has traffic or is in doubt, of an idle one, and of a better one. */
-export const PROBE_INTERVAL_MS = { fast: 250, idle: 5_000, retry: 2_000 }
+export const PROBE_INTERVAL_MS = { fast: 200, idle: 5_000, retry: 2_000 }
 /** After this many probes without an answer the other paths are probed too, and then the path is given up. */
 const LOST_IN_DOUBT = 2
 export const LOST_MAX = 4
