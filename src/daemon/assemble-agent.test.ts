@@ -20,6 +20,8 @@ const UNDERLAY = {
   routes: [{ dst: "default", via: "192.168.1.1", device: "e0" }],
 }
 
+const SANDBOX = "/run/docker/netns/1"
+
 let dir: string
 let cluster: LocalCluster
 let agents: Agent[]
@@ -134,6 +136,47 @@ describe("starting and removing a workload", () => {
     const read = (name: string) => readFileSync(join(h1.runDir, "workloads/w1", name), "utf8").split("\n")
     expect(read("hosts").slice(2)).toEqual(["10.65.10.2\tw1 w1.red", ""])
     expect(read("resolv.conf")).toContain("nameserver 10.65.10.1")
+  })
+})
+
+describe("a container that starts", () => {
+  async function placedEndpoint() {
+    const [h1] = await twoNodes()
+    const subnets = [{ subnet: "10.65.10.0/24" }, { subnet: "fd00:65:10::/64" }]
+    const { revision } = await cluster.createNetwork({ name: "red", subnets })
+    await h1.agent.replica.waitForRevision(revision)
+    const endpoint = await h1.agent.endpoints.createPlaced({ network: "red", program: "docker" })
+    h1.kernel.host.addNamespace(SANDBOX)
+    return { ...h1, endpoint }
+  }
+
+  test("finds the rules of its IPv6 egress written, also after a reconcile", async () => {
+    const { agent, kernel, endpoint } = await placedEndpoint()
+    agent.dataplane.expectIpv6Egress(true)
+    agent.dataplane.reconcile()
+    const { firewall } = kernel.inventory()
+    agent.dataplane.attachIpv6Egress(endpoint, SANDBOX)
+    agent.dataplane.expectIpv6Egress(false)
+    expect(kernel.observeEgress()?.ports).toHaveLength(1)
+    expect(kernel.inventory().firewall).toEqual(firewall)
+    expect(agent.dataplane.health().repairs).toBe(0)
+  })
+
+  test("leaves no rule behind if it gets no IPv6 egress", async () => {
+    const { agent, kernel } = await placedEndpoint()
+    const before = kernel.inventory()
+    agent.dataplane.expectIpv6Egress(true)
+    expect(kernel.inventory()).not.toEqual(before)
+    agent.dataplane.expectIpv6Egress(false)
+    expect(kernel.inventory()).toEqual(before)
+  })
+
+  test("and ends while its namespace is being recorded, has its interface recorded on the host", async () => {
+    const { agent, kernel, endpoint } = await placedEndpoint()
+    const { id, netns, ifname } = endpoint
+    spyOn(kernel, "observeMarked").mockReturnValueOnce({ ...kernel.observeInterface(netns!, ifname)!, name: "eth0" })
+    await Promise.all([agent.endpoints.recordPlacement(id, SANDBOX), agent.endpoints.recordReturn(id, ifname)])
+    expect(agent.replica.catalog.endpoints.get(id)).toMatchObject({ netns, ifname })
   })
 })
 

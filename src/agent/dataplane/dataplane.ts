@@ -333,6 +333,20 @@ export class DataPlane {
     if (observed) kernel.apply(planNewIpv6(wanted, observed), "best-effort")
   }
 
+  /**
+   * Writes the rules for `attachIpv6Egress` in advance, which is most of its time. Call with false afterwards. Never
+   * throws: the attach reports what fails.
+   */
+  expectIpv6Egress(isExpected: boolean): void {
+    this.#firewall.expectsIpv6Egress = isExpected
+    try {
+      this.#ensureFirewall()
+    } catch {
+      this.#firewall.expectsIpv6Egress = false
+      this.#timer.requestReconcile()
+    }
+  }
+
   /** Gives an attached endpoint a way out by IPv6 only, in `netns`. Needs no server. Errors: those of `attach`. */
   attachIpv6Egress(endpoint: EndpointRecord, netns: NamespacePath): void {
     this.egress.ipv6Only.set(endpoint.id, netns)

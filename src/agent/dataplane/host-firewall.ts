@@ -41,6 +41,8 @@ export class HostFirewall {
   #cluster: ClusterInputs | null = null
   /** As last read: a change of the catalog does not read them. */
   #foreignDevices: readonly string[] = []
+  /** While set, the rules cover an egress bridge with IPv6, whether or not it exists. */
+  expectsIpv6Egress = false
 
   constructor(options: HostFirewallOptions) {
     this.#o = options
@@ -87,12 +89,19 @@ export class HostFirewall {
     return byOthers
   }
 
-  #keyOf(networks: boolean, egress: boolean): string {
+  #ipv6Address(): string | null {
+    const { egress } = this.#o
+    return egress.wantedIpv6() ?? (this.expectsIpv6Egress ? egress.ipv6Address() : null)
+  }
+
+  #keyOf(networks: boolean, hasEgress: boolean): string {
+    const egress = hasEgress || this.expectsIpv6Egress
     const { generation, usesTunnel } = this.#clusterInputs()
     const published = egress ? this.#wantedPorts().map(portText) : []
-    const ipv6 = egress ? this.#o.egress.wantedIpv6() : null
+    // Until the bridge exists, a new route of the host can change its addresses.
+    const bridge = egress ? [this.#o.egress.address(), this.#ipv6Address()] : []
     const dropped = JSON.stringify(formerOwners(this.#o.catalog, this.#o.nodeId))
-    return `${networks} ${egress} ${networks ? generation : usesTunnel} ${published.join()} ${ipv6} ${this.#foreignDevices} ${dropped}`
+    return [networks, networks ? generation : usesTunnel, bridge, published, this.#foreignDevices, dropped].join(" ")
   }
 
   /** Lists the cluster only after a node or network has changed. `generation` changes whenever `text` does. */
@@ -129,10 +138,11 @@ export class HostFirewall {
     if (changed.length > 0) this.#o.kernel.deleteStaleConnections(both(changed), both(now))
   }
 
-  #wanted(networks: boolean, egress: boolean): FirewallState {
+  #wanted(networks: boolean, hasEgress: boolean): FirewallState {
     const { catalog, kernel } = this.#o
+    const egress = hasEgress || this.expectsIpv6Egress
     const facts = kernel.hostFacts()
-    const address = egress ? this.#o.egress.wantedIpv6() : null
+    const address = egress ? this.#ipv6Address() : null
     const ipv6 =
       address === null
         ? null

@@ -3,6 +3,7 @@
  * `EgressMover` moves their egress.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import { HOST_NAMESPACE, mark } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
@@ -19,12 +20,18 @@ export class EndpointManager extends EndpointCreator {
   readonly #renaming = new Set<string>()
   /** Ids of endpoints that `withdrawVanished` is removing. */
   readonly #withdrawing = new Set<string>()
+  /** By endpoint id. The catalog has a placement only after the cluster has answered. */
+  readonly #placements = new KeyedQueue()
 
   /**
    * Records where the interface of `createPlaced` is: from then on it is repaired there, and the endpoint is freed when
    * the namespace ends. False if the interface is not there (yet).
    */
-  async recordPlacement(id: string, netns: string): Promise<boolean> {
+  recordPlacement(id: string, netns: string): Promise<boolean> {
+    return this.#placements.run(id, () => this.#placeIfPresent(id, netns))
+  }
+
+  async #placeIfPresent(id: string, netns: string): Promise<boolean> {
     const { kernel, dataplane } = this.options
     const endpoint = this.catalog.endpoints.get(id)
     if (!endpoint) return false
@@ -39,10 +46,12 @@ export class EndpointManager extends EndpointCreator {
    * Records that another program is about to move the interface back to the host, where it was called `ifname`. The
    * record must not keep the name that it has in the container: on the host, `eth0` is another interface.
    */
-  async recordReturn(id: string, ifname = this.newPlacedIfname()): Promise<void> {
-    const endpoint = this.catalog.endpoints.get(id)
-    if (endpoint && endpoint.netns !== HOST_NAMESPACE)
-      await this.#place(id, { netns: HOST_NAMESPACE, netnsId: null, ifname })
+  recordReturn(id: string, ifname = this.newPlacedIfname()): Promise<void> {
+    return this.#placements.run(id, async () => {
+      const endpoint = this.catalog.endpoints.get(id)
+      if (endpoint && endpoint.netns !== HOST_NAMESPACE)
+        await this.#place(id, { netns: HOST_NAMESPACE, netnsId: null, ifname })
+    })
   }
 
   #place(id: string, placement: Pick<EndpointRecord, "netns" | "netnsId" | "ifname">): Promise<void> {

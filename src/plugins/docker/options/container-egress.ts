@@ -4,7 +4,7 @@
  * egress bridge, for IPv6 only. No server takes part.
  */
 import { noIpv6Egress } from "../../../agent/dataplane/egress-problems.ts"
-import { messageOf } from "../../../base/errors.ts"
+import { messageOf, tryOr } from "../../../base/errors.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, mark } from "../../../model/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
@@ -23,6 +23,8 @@ export class ContainerEgress {
   readonly #joining = new Map<string, number>()
   /** Why a namespace has no way out. */
   readonly #failures = new Map<string, string>()
+  /** The rules were asked for, for the namespaces that are polled. */
+  #isPrepared = false
   #timer: ReturnType<typeof setTimeout> | undefined
 
   constructor(context: PluginContext) {
@@ -67,10 +69,22 @@ export class ContainerEgress {
     for (const [sandbox, end] of this.#joining) {
       const candidates = this.#candidates(sandbox)
       const isStarting = candidates.some(({ netns }) => netns === HOST_NAMESPACE)
+      if (isStarting) tryOr(undefined, () => this.#prepare(candidates[0]!, sandbox))
       if (!isStarting || !candidates.some(({ id }) => this.#c.dataplane.egress.ipv6Only.has(id))) this.#update(sandbox)
       if (!isStarting || this.#failures.has(sandbox) || performance.now() > end) this.#joining.delete(sandbox)
     }
     if (this.#joining.size > 0) this.#timer = setTimeout(() => this.#poll(), JOINING_POLL_MS)
+    else if (this.#isPrepared) {
+      this.#isPrepared = false
+      this.#c.dataplane.expectIpv6Egress(false)
+    }
+  }
+
+  /** iptables takes longer than Docker does from setting the address to starting the command. */
+  #prepare(endpoint: EndpointRecord, sandbox: string): void {
+    if (this.#isPrepared || this.#mayCreateGwbridge(endpoint, sandbox)) return
+    this.#isPrepared = true
+    if (this.#c.kernel.ipv6Facts().missing === null) this.#c.dataplane.expectIpv6Egress(true)
   }
 
   /** One endpoint of a container carries its way out. Never throws. */
