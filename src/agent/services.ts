@@ -91,6 +91,8 @@ export interface Endpoints {
   attach(spec: AttachSpec): Promise<EndpointRecord>
   /** By endpoint or workload name, or id; only endpoints of this node. */
   detach(reference: string): Promise<void>
+  /** Waits briefly for the nodes of the endpoints' networks, and names those that lag in an event. Never rejects. */
+  awaitOtherNodes(endpoints: EndpointRecord[], revision: number): Promise<void>
 }
 
 export type Workloads = Pick<

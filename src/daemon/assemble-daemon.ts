@@ -128,6 +128,7 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
       return spec.container === undefined ? agent.endpoints.attach(spec) : followed.attach(spec.container, spec)
     },
     detach: (reference) => agent.endpoints.detach(reference),
+    awaitOtherNodes: (changed, revision) => agent.endpoints.allocator.records.awaitOtherNodes(changed, revision),
   }
   const sections = () => ({
     kernel: dataplane.health(),

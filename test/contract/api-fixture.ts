@@ -325,6 +325,7 @@ async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "no
         await waitFor(revision)
         return endpoints[0]!
       },
+      awaitOtherNodes: async () => {},
       async detach(reference) {
         const found = catalog.findEndpoint(reference)
         if (!found) throw new OvlError("endpoint_not_found", `endpoint ${reference}: not found`, { kind: "not_found" })

@@ -52,7 +52,11 @@ describeAsRoot("a takeover", () => {
 
   test("by `endpoint rm` frees name and address", async () => {
     expect(next.try("endpoint rm db --network vault").status).toBe(3)
-    expect(next.ovl("endpoint rm db")).toBe("db")
+    next.daemon!.signal("SIGSTOP")
+    const removal = hub.try("endpoint rm db")
+    next.daemon!.signal("SIGCONT")
+    expect([removal.status, removal.stdout.trim()]).toEqual([0, "db"])
+    expect(hub.ovl("events --type nodes_lagging")).toContain("endpoint db is not programmed yet on next")
     expect(await arrives([old, "db"], "other", [hub, "peer"], "10.1.0.2")).toBe(false)
   })
 

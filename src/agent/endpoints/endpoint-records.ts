@@ -18,7 +18,7 @@ import { CallBatcher, RemovalQueue } from "./call-batcher.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
 
 /** How long an attach waits for the other nodes to program the endpoint before it reports them as lagging. */
-export const PROGRAMMED_WAIT_MS = 2_000
+const PROGRAMMED_WAIT_MS = 2_000
 /** An attach of unknown outcome is withdrawn after this time, when no server can still be processing it. */
 const UNKNOWN_OUTCOME_DELAY_MS = 6_000
 /**
@@ -81,7 +81,7 @@ export class EndpointRecords {
       created = true
       await replica.waitForRevision(revision)
       await this.#attaches.add(endpoints)
-      await Promise.all([this.#awaitOtherNodes(endpoints, revision), alongside()])
+      await Promise.all([this.awaitOtherNodes(endpoints, revision), alongside()])
       for (const endpoint of endpoints) this.#emitUp(endpoint)
       return endpoints
     } catch (error) {
@@ -158,7 +158,7 @@ export class EndpointRecords {
   }
 
   /** Waits until every live node of the networks has the endpoints' rows. A failure is only logged. */
-  async #awaitOtherNodes(endpoints: EndpointRecord[], revision: number): Promise<void> {
+  async awaitOtherNodes(endpoints: EndpointRecord[], revision: number): Promise<void> {
     const networkIds = [...new Set(endpoints.map((each) => each.networkId))]
     try {
       // Not shared between networks: a node that lags delays only those that it is on.
@@ -203,8 +203,7 @@ export class EndpointRecords {
     await this.#removals.add(endpoints)
     const { revision } = this.#o.replica.catalog
     // Endpoints withdrawn without a server are only gone here, so there is nothing to wait for.
-    if (!endpoints.some((each) => this.#o.pendingRemovals.has(each.id)))
-      await this.#awaitOtherNodes(endpoints, revision)
+    if (!endpoints.some((each) => this.#o.pendingRemovals.has(each.id))) await this.awaitOtherNodes(endpoints, revision)
     for (const { name, ip } of endpoints)
       this.#o.events.emit("endpoint_gone", `endpoint ${name} removed`, { endpoint: name, ...(ip && { ip }) })
   }

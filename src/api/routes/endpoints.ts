@@ -1,6 +1,5 @@
 /** `/api/v1/endpoints`: lists the endpoints of all nodes; creates and removes those of this node; frees those of failed ones. */
 import * as z from "zod"
-import { PROGRAMMED_WAIT_MS } from "../../agent/endpoints/endpoint-records.ts"
 import { attachSpecSchema, type EndpointView } from "../../model/endpoint.ts"
 import { requireFeature } from "../../model/features.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -59,7 +58,7 @@ export const endpointRoutes: Route[] = [
     query: z.strictObject({ network: z.string().optional() }),
     answer: { status: 204 },
     change: "endpoint rm",
-    async handle({ node, params, query, waitFor }) {
+    async handle({ node, endpoints, params, query, waitFor }) {
       const network = query.network === undefined ? null : node.catalog.get("networks", query.network)
       const catalog = await node.completeCatalog(null)
       const named = catalog.endpointsNamed(params.ref!).filter(({ networkId }) => !network || networkId === network.id)
@@ -69,9 +68,7 @@ export const endpointRoutes: Route[] = [
       const ids = named.map(({ id }) => id)
       const { revision } = await node.cluster.freeEndpoints({ ids, by: node.id })
       await waitFor(revision)
-      // The endpoint is free whether or not the other nodes confirm their rules in time.
-      const networkIds = named.map(({ networkId }) => networkId)
-      await node.cluster.awaitProgrammed({ networkIds, revision, timeoutMs: PROGRAMMED_WAIT_MS }).catch(() => {})
+      await endpoints.awaitOtherNodes(named, revision)
     },
   }),
   route({
