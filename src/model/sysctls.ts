@@ -1,6 +1,8 @@
 /** The settings of `--sysctl`. Without zod, because the command line checks them too. */
 import { OvlError } from "../base/errors.ts"
 
+/** By address family. */
+export const FORWARDING_KEYS = { 4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding" } as const
 export const SYSCTLS_PER_WORKLOAD_MAX = 256
 const VALUE_MAX_CHARS = 4_096
 /** As in sysctl(8), a slash stands for a dot in an interface's name. No part is empty, so none is `..`. */

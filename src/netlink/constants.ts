@@ -138,6 +138,7 @@ export const IFA_F_TEMPORARY = 0x01
 export const IFA_F_NODAD = 0x02
 export const IFA_F_DADFAILED = 0x08
 export const IFA_F_DEPRECATED = 0x20
+export const IFA_F_TENTATIVE = 0x40
 
 // neighbour.h
 export const NDA_DST = 1

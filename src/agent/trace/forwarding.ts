@@ -4,11 +4,11 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import { deviceSysctl } from "../../model/dataplane.ts"
 import type { TraceOnward, TracePacket } from "../../model/diagnostics/trace.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
+import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import { commandIn, type FoundRoute, findRoute, type LocalEnd } from "./local-end.ts"
 import type { WorkloadFrame } from "./observation-points.ts"
 
 const TTL_MAX = 255
-const FORWARDING = { 4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding" } as const
 
 /** The source of a trace sends the packet; every other end has received it first. */
 export function onwardOf(kernel: Kernel, end: LocalEnd, frames: readonly WorkloadFrame[]): TraceOnward | null {
@@ -124,9 +124,9 @@ function refusalOf(kernel: Kernel, { endpoint }: LocalEnd, arrival: WorkloadFram
     const hint = commandIn(netns, `sysctl -w ${keys.map((key) => `${key}=${value}`).join(" ")}`)
     return { code: "trace_dropped", detail, hint }
   }
-  const forwarding = family === 4 ? deviceSysctl(4, device, "forwarding") : FORWARDING[6]
+  const forwarding = family === 4 ? deviceSysctl(4, device, "forwarding") : FORWARDING_KEYS[6]
   if (isOff(forwarding) && !isOwnAddress(kernel, arrival)) {
-    const key = isOff(FORWARDING[family]) ? FORWARDING[family] : forwarding
+    const key = isOff(FORWARDING_KEYS[family]) ? FORWARDING_KEYS[family] : forwarding
     return refusal(`${endpoint.workload} does not have ${to} and does not forward: ${key} is 0`, [key], 1)
   }
   if (diagnostics.route(netns, to, from, device) || !diagnostics.route(netns, to, null)) return null

@@ -15,8 +15,9 @@ import {
   STANDBY_PORT,
   TUNNEL_PORT,
 } from "../../model/tunnel/addresses.ts"
-import { formatEndpoint, type ObservedPeer, splitEndpoint } from "../../model/tunnel/wireguard.ts"
+import { formatEndpoint, type ObservedPeer } from "../../model/tunnel/wireguard.ts"
 import { initiates, needsTraversal, relayOf, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
+import { hostOf } from "../../transport/address.ts"
 import type { AgentContext } from "../components.ts"
 import type { ProbeKey } from "./key-file.ts"
 import {
@@ -326,8 +327,4 @@ export class PathFinder {
     if (!seen || !this.#isTranslated(seen)) return null
     return this.#relayed(peer, STANDBY_PORT).find((relayed) => this.#legOf(relayed)?.lastHandshake) ?? null
   }
-}
-
-function hostOf(endpoint: string): string {
-  return splitEndpoint(endpoint).address
 }

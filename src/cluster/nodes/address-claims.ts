@@ -41,7 +41,7 @@ export function claimOfMember(store: Store, before: NodeRecord, reported: NodeRe
 export function claimOfNewNode(store: Store, joining: NodeRecord, source: string | null, now: number): Claim {
   const node = withFamilyMark(store, joining, true)
   const holder = holderOf(store, node)
-  if (!holder || hasFailed(store, holder, now)) return take(store, node)
+  if (!holder || isGone(store, holder, now)) return take(store, node)
   if (olderMember(store, node) || !mayBeInAnotherLan(store, holder, source)) throw addressTaken(holder)
   return { node: { ...node, displaced: true }, compare: [], operations: [] }
 }
@@ -70,7 +70,7 @@ function holderOf(store: Store, { id, address, nat }: NodeRecord): NodeRecord | 
 }
 
 /** A node that has just joined has not sent a heartbeat yet. */
-function hasFailed(store: Store, { id, joined }: NodeRecord, now: number): boolean {
+function isGone(store: Store, { id, joined }: NodeRecord, now: number): boolean {
   return !store.get(keys.aliveKey(id)) && now - Date.parse(joined) > NODE_LEASE_TTL_MS
 }
 

@@ -6,6 +6,7 @@
 import { withNamespace } from "../../linux/namespaces.ts"
 import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import { GUEST_DEVICE, guestAddresses, type GuestState, isRoutedOnOverlay, relayNamespace } from "../../model/guest.ts"
+import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import { addr, type NetlinkSocket, neigh, route, rule as ipRule } from "../../netlink/index.ts"
 import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
@@ -19,7 +20,6 @@ import { readSysctl, writeSysctl } from "../sysctl.ts"
 
 const NFT_TABLE = "ovl"
 const GUEST_TABLE = 100
-const FORWARDING = { 4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding" } as const
 /** The guest's address is a local one of the relay, and IPv4 drops a packet from it as a martian (`fib_validate_source`). */
 const OWN_SOURCE = { "all.rp_filter": "0", [`${GUEST_DEVICE}.rp_filter`]: "0", [`${GUEST_DEVICE}.accept_local`]: "1" }
 const TCP_HEADER_BYTES = 20
@@ -42,7 +42,7 @@ export function routingObjects(socket: NetlinkSocket, state: GuestState, index: 
     firewall(state, routed),
     nftTable(state.networkNamespace, mssTable(mssRules(state.mtu))),
     ...(state.ipv6 ? routerInterface(socket, state, index) : []),
-    ...forwarded.map(({ address }) => sysctl(state, FORWARDING[familyOf(address)], "1")),
+    ...forwarded.map(({ address }) => sysctl(state, FORWARDING_KEYS[familyOf(address)], "1")),
     ...sourceChecks.map(([key, value]) => sysctl(state, `net.ipv4.conf.${key}`, value)),
     ...routed.flatMap((address) => [
       routingRules(socket, familyOf(address), state.egressDevice!),

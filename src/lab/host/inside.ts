@@ -2,6 +2,7 @@
 import { existsSync, readFileSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
+import { IFA_F_DADFAILED, IFA_F_TENTATIVE } from "../../netlink/constants.ts"
 import { addr, type Link, link, NetlinkSocket, type Route, route } from "../../netlink/index.ts"
 import { GET_CHAIN, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 
@@ -9,8 +10,6 @@ import { GET_CHAIN, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 const ANY_FAMILY = 0
 const LEGACY_TABLES = "/proc/thread-self/net/ip_tables_names"
 const IPV6_ADDRESSES = "/proc/thread-self/net/if_inet6"
-/** IFA_F_TENTATIVE and IFA_F_DADFAILED, include/uapi/linux/if_addr.h. */
-const [TENTATIVE, DAD_FAILED] = [0x40, 0x08]
 
 export interface Inside {
   /** Addresses have their prefix length. Without those of the loopback range and link-local IPv6 ones. */
@@ -38,5 +37,6 @@ export function hasFirewall(netns: string): boolean {
 /** Whether an IPv6 address is unusable until its duplicate address detection has ended. */
 export function hasTentativeAddress(netns: string): boolean {
   const lines = tryOr("", () => withNamespace(netns, () => readFileSync(IPV6_ADDRESSES, "utf8"))).split("\n")
-  return lines.some((line) => (Number.parseInt(line.split(" ")[4] ?? "", 16) & (TENTATIVE | DAD_FAILED)) === TENTATIVE)
+  const flags = lines.map((line) => Number.parseInt(line.split(" ")[4] ?? "", 16))
+  return flags.some((each) => (each & (IFA_F_TENTATIVE | IFA_F_DADFAILED)) === IFA_F_TENTATIVE)
 }

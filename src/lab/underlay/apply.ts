@@ -4,12 +4,13 @@ import { OvlError } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
 import { close } from "../../linux/libc.ts"
 import { createPinnedNamespace, deleteNamespace, isNamespace, openNamespace } from "../../linux/namespaces.ts"
+import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import { addr, link, neigh, type NetlinkSocket, qdisc, route } from "../../netlink/index.ts"
 import { removeHostNamespaces } from "../host/namespaces.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { openHostNetlink } from "./observe.ts"
 import type { UnderlayStep } from "./plan.ts"
-import { tokenBucketOf, FORWARDING_SYSCTL } from "./desired.ts"
+import { tokenBucketOf } from "./desired.ts"
 import { allConnections, deleteConnections } from "../../kernel/firewall/conntrack.ts"
 import { replaceTable, type Table } from "../../kernel/firewall/nft-table.ts"
 import { writeSysctl } from "../../kernel/sysctl.ts"
@@ -49,7 +50,7 @@ function applyStep(paths: LabPaths, step: UnderlayStep): void {
     case "neighbours-flush":
       return flushNeighbours(socket)
     case "forwarding-on":
-      return writeSysctl(netns, FORWARDING_SYSCTL, "1", null)
+      return writeSysctl(netns, FORWARDING_KEYS[4], "1", null)
     case "connections-flush":
       return void deleteConnections(allConnections([4]), () => true, netns)
     case "table-replace":

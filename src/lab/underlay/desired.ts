@@ -27,7 +27,6 @@ export const HOST_LINK_INDEX = 2
 export const SWITCH_BRIDGE_INDEX = 2
 /** A router's second interface. On the switch, the first site's bridge has this index. */
 export const LAN_LINK_INDEX = 3
-export const FORWARDING_SYSCTL = "net.ipv4.ip_forward"
 
 /** A node, a site's router, or the outside host. */
 export interface UnderlayHost {

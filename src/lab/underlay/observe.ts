@@ -1,11 +1,12 @@
 /** Reads the current underlay of a lab from its namespaces. */
 import { assert } from "../../base/assert.ts"
 import { isNamespace, sameNamespace, withNamespace } from "../../linux/namespaces.ts"
+import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import { addr, link, NetlinkSocket, qdisc, route } from "../../netlink/index.ts"
 import { listHosts } from "../host/namespaces.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import type { ObservedLink, ObservedHost, ObservedUnderlay } from "./plan.ts"
-import { FORWARDING_SYSCTL, HOST_LINK, SWITCH_BRIDGE } from "./desired.ts"
+import { HOST_LINK, SWITCH_BRIDGE } from "./desired.ts"
 import { ruleComments } from "../../kernel/firewall/nft-table.ts"
 import { readSysctl } from "../../kernel/sysctl.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
@@ -71,5 +72,5 @@ function observeHost(paths: LabPaths, name: string): ObservedHost {
 
 function observeRouting(netns: string) {
   const rules = NetfilterSocket.useIfSupported(netns, (socket) => ruleComments(socket, ROUTER_TABLE)) ?? []
-  return { rules, isForwarding: withNamespace(netns, () => readSysctl(FORWARDING_SYSCTL)) === "1" }
+  return { rules, isForwarding: withNamespace(netns, () => readSysctl(FORWARDING_KEYS[4])) === "1" }
 }

@@ -2,10 +2,10 @@
  * Plans the steps from the observed to the desired underlay. Pure. Unplugged cables are faults (`../faults`),
  * which are applied last, because the cluster can only be created while all hosts are connected.
  */
+import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import { SWITCH_NAMESPACE } from "../paths.ts"
 import {
   type DesiredUnderlay,
-  FORWARDING_SYSCTL,
   HOST_LINK,
   HOST_LINK_INDEX,
   LAN_LINK_INDEX,
@@ -80,7 +80,7 @@ export function renderStep(lab: string, step: UnderlayStep): string[] {
     case "neighbours-flush":
       return [`${ip} neigh flush all`]
     case "forwarding-on":
-      return [`ip netns exec ${ns} sysctl -w ${FORWARDING_SYSCTL}=1`]
+      return [`ip netns exec ${ns} sysctl -w ${FORWARDING_KEYS[4]}=1`]
     case "connections-flush":
       return [`ip netns exec ${ns} conntrack -F`]
     case "table-replace":
