@@ -146,8 +146,8 @@ const DRIVER: readonly Mutant[] = [
   mutant(
     "term and vote are stored only with entries",
     "store/replicated/write-batches.ts",
-    "{ entries, persistent, compactTo,",
-    "{ entries, persistent: entries.length > 0 ? persistent : undefined, compactTo,",
+    "{ entries, persistent, compactTo }",
+    "{ entries, persistent: entries.length > 0 ? persistent : undefined, compactTo }",
   ),
   mutant(
     "the applied index is written without the rows",

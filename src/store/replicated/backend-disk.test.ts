@@ -79,3 +79,28 @@ test("a row at the wrong index is damaged", async () => {
   await backend.commit(({ log }) => log.put(logKey(3), backend.tables.log.get(logKey(2))!))
   expect(() => new BackendDisk(backend, systemClock).term(3)).toThrow("damaged")
 })
+
+test("small batches are committed on the event loop, unless the disk is slow", async () => {
+  const backend = memoryBackend()
+  const { commitNow } = backend
+  let [now, commitMs] = [0, 5]
+  backend.commitNow = (work) => {
+    now += commitMs
+    return commitNow(work)
+  }
+  const disk = new BackendDisk(backend, { ...systemClock, monotonic: () => now })
+  /** How many of 20 batches are written when `write` returns. */
+  const countInline = async (data: string): Promise<number> => {
+    let count = 0
+    for (let batch = 0; batch < 20; batch++) {
+      const next = disk.lastIndex() + 1
+      const written = write(disk, { entries: [entry(next, 1, data), entry(next + 1, 1, data)] })
+      if (disk.lastIndex() > next) count++
+      await written
+    }
+    return count
+  }
+  expect([await countInline("small"), await countInline("x".repeat(40_000))]).toEqual([20, 0])
+  commitMs = 100
+  expect(await countInline("small")).toBe(2)
+})

@@ -22,9 +22,10 @@ import {
   NUMBERS_KEY,
 } from "./raft-rows.ts"
 
-/** Largest batch that is committed synchronously, and the average duration up to which that is done. */
-const COMMIT_INLINE_MAX_BYTES = 65_536
-const COMMIT_INLINE_MAX_MS = 2
+/** Size of the entries of a small batch. */
+const SMALL_BATCH_MAX_BYTES = 65_536
+/** Average duration up to which small batches are committed synchronously: a fifth of the time between heartbeats. */
+const COMMIT_INLINE_MAX_MS = 10
 /** On a slow disk, one of so many small batches is committed synchronously to measure the disk again. */
 const COMMIT_INLINE_PROBE_ROUNDS = 64
 /** Cache of the latest log entries. */
@@ -150,13 +151,9 @@ export class BackendDisk implements RaftDisk {
     if (this.#isWriting) await new Promise<void>((resolve) => this.#whenIdle.push(resolve))
   }
 
-  /**
-   * Synchronous commits save a thread switch, but block the event loop: only for a small batch that a client waits for,
-   * on a disk that has been fast lately.
-   */
-  #canCommitSync({ isUrgent: urgent, largeCommand: heavy, installState: install, entries }: WriteBatch): boolean {
-    if (!urgent || heavy || install || this.#backend.isBusy) return false
-    if (entries.reduce((sum, { data }) => sum + data.length, 0) > COMMIT_INLINE_MAX_BYTES) return false
+  /** Synchronous commits save two thread switches, but block the event loop: only on a disk that has been fast lately. */
+  #canCommitSync(batch: WriteBatch): boolean {
+    if (!isSmall(batch) || this.#backend.isBusy) return false
     if (this.#syncCommitMs <= COMMIT_INLINE_MAX_MS) return true
     return ++this.#skippedSyncCommits >= COMMIT_INLINE_PROBE_ROUNDS
   }
@@ -245,6 +242,12 @@ export class BackendDisk implements RaftDisk {
     this.#tail.append(batch.entries)
     if (batch.members) this.#members = batch.members
   }
+}
+
+/** Whether the batch changes only a few rows. */
+function isSmall({ installState, flush, largeCommand, compactTo, entries }: WriteBatch): boolean {
+  if (installState || flush || largeCommand || compactTo > 0) return false
+  return entries.reduce((sum, { data }) => sum + data.length, 0) <= SMALL_BATCH_MAX_BYTES
 }
 
 function deleteEntries(log: Table, from: number, to: number): void {

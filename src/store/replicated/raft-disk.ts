@@ -42,8 +42,6 @@ export interface WriteBatch {
   readonly members: Members | undefined
   /** Deletes log entries up to and including this index; 0 deletes none. */
   readonly compactTo: number
-  /** Nothing else needs the event loop meanwhile: a fast disk may write this batch before `write` returns. */
-  readonly isUrgent: boolean
 }
 
 /**

@@ -33,7 +33,6 @@ export function writeBatch(fields: Partial<WriteBatch>): WriteBatch {
     applied: undefined,
     members: undefined,
     compactTo: 0,
-    isUrgent: false,
     ...fields,
   }
 }
@@ -49,7 +48,6 @@ export function bootstrapBatch(self: NodeId, nodeId: string): WriteBatch {
     persistent: { term: 1, votedFor: 0, commitIndex: 1 },
     applied: first,
     members: onlyMember(self, nodeId, []),
-    isUrgent: true,
   })
 }
 
@@ -104,10 +102,7 @@ export class BatchPlanner {
     const compactTo = compactionIndex(this.#disk, this.#state.flushedEntry.index)
     if (!raft.needsWrite && !flushes && compactTo === 0 && !this.#disk.hasStaleRows) return null
     const { entries, state: persistent } = raft.beginWrite()
-    // A single server has no heartbeats to send and no followers to feed while it waits for its disk.
-    const isAlone = this.#state.members.nodes.size === 1
-    const isUrgent = (entries.length <= 1 || isAlone) && !flushes && compactTo === 0
-    const batch = writeBatch({ entries, persistent, compactTo, isUrgent })
+    const batch = writeBatch({ entries, persistent, compactTo })
     if (!flushes) return { batch, hasCoreWrite: true }
     // A flush that failed is repeated unchanged, before anything else is applied on disk.
     const isRepeated = this.#state.isFlushing
