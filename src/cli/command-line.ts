@@ -6,7 +6,7 @@ import type { Warn } from "../base/byte-text.ts"
 import { asOvlError } from "../base/errors.ts"
 import { invocationOf, type Command, nameOf } from "./command.ts"
 import type { GivenOption } from "./option.ts"
-import { type Configuration, loadConfiguration } from "./parse/config-file.ts"
+import { configKeys, type Configuration, loadConfiguration } from "./parse/config-file.ts"
 import { BaseContext, type Context, type Settings, type Runtime } from "./context.ts"
 import { GLOBAL_OPTIONS, type GlobalValues, socketOf } from "./global-options.ts"
 
@@ -14,8 +14,8 @@ import { BrokenPipe } from "./io/io.ts"
 
 import { type ResolvedOptions, resolveOptions } from "./parse/resolve-options.ts"
 import { type BoundArguments, bindArguments } from "./parse/bind-arguments.ts"
-import { COMMAND_TABLE, loadAllCommands } from "./command-table.ts"
-import type { Found } from "./find-command.ts"
+import { COMMAND_TABLE, loadCommands } from "./command-table.ts"
+import { findCommand } from "./find-command.ts"
 import { styleFor } from "./render/style.ts"
 import { errorText } from "./render/error.ts"
 import { positionalsBeforeCommand, type SplitLine, splitLine, optionTablesOf } from "./parse/split-line.ts"
@@ -38,7 +38,7 @@ export async function runCommandLine(argv: readonly string[], runtime: Runtime):
 }
 
 async function dispatch(argv: readonly string[], runtime: Runtime): Promise<number> {
-  const found = (await calledCommand(argv)) ?? (await import("./find-command.ts")).findCommand(argv)
+  const found = await findCommand(argv)
   const style = styleFor(runtime.io.stdoutIsTerminal, hasFlag(argv, ["--no-color"]), runtime.io.env)
   if (found.type === "help") {
     const { helpPage } = await import("./help/pages.ts")
@@ -59,22 +59,6 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
     return runCommand(await COMMAND_TABLE.version!(), { options, positionals: [], command: null }, runtime)
   return runCommand(command, { ...line, options }, runtime)
 }
-
-/**
- * Fast path: loads only the command whose name starts the line. Returns null for aliases, unknown commands and leading
- * options; `findCommand` handles those.
- */
-async function calledCommand(argv: readonly string[]): Promise<Found | null> {
-  for (let length = 1; length <= PATH_MAX_WORDS && length <= argv.length; length++) {
-    const path = argv.slice(0, length).join(" ")
-    if (!Object.hasOwn(COMMAND_TABLE, path)) continue
-    return { type: "command", command: await COMMAND_TABLE[path]!(), before: new Map(), rest: argv.slice(length) }
-  }
-  return null
-}
-
-/** Words in the longest command name, `lab link down`. */
-const PATH_MAX_WORDS = 3
 
 async function runCommand(command: Command, line: SplitLine, runtime: Runtime): Promise<number> {
   const { env } = runtime.io
@@ -126,11 +110,7 @@ async function readConfiguration(
   warn: Warn,
 ): Promise<Configuration> {
   const { values } = resolveOptions({ config: GLOBAL_OPTIONS.config }, null, line, env, new Map())
-  const keys = async () => {
-    const { configKeys } = await import("./parse/config-file.ts")
-    return configKeys(await loadAllCommands())
-  }
-  return loadConfiguration(values.config as string, keys, warn)
+  return loadConfiguration(values.config as string, async (isWanted) => configKeys(await loadCommands(isWanted)), warn)
 }
 
 /** Checks the values whose declaration has a format. */
@@ -138,8 +118,8 @@ async function checkFormats(command: Command, options: ResolvedOptions, args: Bo
   const tables = [command.options, command.arguments]
   if (!tables.some((table) => Object.values(table).some((each) => each.format !== undefined))) return
   const { checkValues } = await import("./parse/check-values.ts")
-  checkValues(command.arguments, args)
-  checkValues(command.options, options.values, options.given)
+  await checkValues(command.arguments, args)
+  await checkValues(command.options, options.values, options.given)
 }
 
 /** Merges the options before and after the command name. If an option appears in both, the later one wins. */

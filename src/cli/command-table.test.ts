@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test"
-import { type Command, nameOf } from "./command.ts"
+import { type Command, nameOf, pathsOf } from "./command.ts"
 import { type Option, variableOf } from "./option.ts"
 import { GLOBAL_OPTIONS } from "./global-options.ts"
 import { bindArguments } from "./parse/bind-arguments.ts"
-import { COMMANDS } from "./all-commands.ts"
+import { COMMANDS, commandAt } from "./all-commands.ts"
 import { COMMAND_TABLE } from "./command-table.ts"
-import { commandAt, findCommand } from "./find-command.ts"
+import { findCommand } from "./find-command.ts"
 import { callsOf } from "./testing.ts"
 import { positionalsBeforeCommand, splitLine, optionTablesOf } from "./parse/split-line.ts"
 
@@ -33,6 +33,14 @@ test("the table has exactly the documented commands", () => {
 test("docker's aliases", () => {
   expect(nameOf(commandAt(["network", "list"])!)).toBe("network ls")
   expect(nameOf(commandAt(["network", "delete"])!)).toBe("network rm")
+})
+
+test("each path and alias finds its command", async () => {
+  for (const command of COMMANDS)
+    for (const path of pathsOf(command)) {
+      const found = await findCommand(["--json", ...path])
+      expect(found.type === "command" && nameOf(found.command), path.join(" ")).toBe(nameOf(command))
+    }
 })
 
 /** The documented options of each command. */
@@ -80,7 +88,7 @@ test("all documented options exist", () => {
 })
 
 test("no command's path is the beginning of another one", () => {
-  const paths = COMMANDS.flatMap((c) => [c.path, ...(c.aliases ?? [])]).map((path) => `${path.join(" ")} `)
+  const paths = COMMANDS.flatMap(pathsOf).map((path) => `${path.join(" ")} `)
   expect(new Set(paths).size).toBe(paths.length)
   for (const path of paths) expect(paths.filter((other) => other !== path && other.startsWith(path))).toEqual([])
 })
@@ -108,7 +116,7 @@ test.each(built)("ovl %s has a summary and two examples that parse", async (name
   let shown = 0
   for (const { line } of command.examples) {
     for (const call of callsOf(line)) {
-      const found = findCommand(call)
+      const found = await findCommand(call)
       if (found.type !== "command") throw new Error(`an example is no command: ${line}`)
       const at = positionalsBeforeCommand(found.command)
       await bindArguments(found.command, splitLine(found.rest, optionTablesOf(found.command), at, "ovl"))

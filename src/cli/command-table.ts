@@ -23,7 +23,7 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   down: async () => (await import("./commands/down.ts")).down,
   install: async () => (await import("./commands/install.ts")).install,
   uninstall: async () => (await import("./commands/uninstall.ts")).uninstall,
-  "config show": async () => (await import("./commands/config/show.ts")).configShow(loadAllCommands),
+  "config show": async () => (await import("./commands/config/show.ts")).configShow(loadCommands),
   "token create": async () => (await import("./commands/token.ts")).tokenCreate,
   "token ls": async () => (await import("./commands/token.ts")).tokenLs,
   "token rm": async () => (await import("./commands/token.ts")).tokenRm,
@@ -97,7 +97,8 @@ export const GROUPS: Record<string, string> = {
   backup: "the whole cluster in a file",
 }
 
-/** All commands, for help, completion and the keys of the configuration file. */
-export function loadAllCommands(): Promise<readonly Command[]> {
-  return Promise.all(Object.values(COMMAND_TABLE).map((load) => load()))
+/** The commands whose first word is wanted; by default all, as for help and completion. */
+export function loadCommands(isWanted: (word: string) => boolean = () => true): Promise<readonly Command[]> {
+  const wanted = Object.entries(COMMAND_TABLE).filter(([name]) => isWanted(name.split(" ", 1)[0]!))
+  return Promise.all(wanted.map(([, load]) => load()))
 }

@@ -23,7 +23,7 @@ export type Task = (typeof TASKS)[number]
 
 export interface Command<O extends OptionTable = OptionTable, A extends ArgumentTable = ArgumentTable> {
   path: readonly string[]
-  /** Alternative names, such as `network list` for `network ls`. */
+  /** Alternative names, such as `network list` for `network ls`. They begin with the same word. */
   aliases?: readonly (readonly string[])[]
   task: Task
   /** One line, no full stop. */
@@ -51,6 +51,11 @@ export function defineCommand<const O extends OptionTable = Empty, const A exten
 /** The command's name in error messages: `network create`. */
 export function nameOf(command: Command): string {
   return command.path.join(" ")
+}
+
+/** The command's path, then its aliases. */
+export function pathsOf(command: Command): readonly (readonly string[])[] {
+  return [command.path, ...(command.aliases ?? [])]
 }
 
 /** The command as the user types it: `ovl network create`. */

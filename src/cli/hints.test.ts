@@ -18,7 +18,7 @@ function* namedCalls(): Generator<{ file: string; call: string }> {
 }
 
 /** Null if the call is valid. Placeholders such as NAME and `${name}` are arguments. */
-function problemOf(call: string): string | null {
+async function problemOf(call: string): Promise<string | null> {
   const words = call
     .replace(/\$\{[^}]*\}/g, " x")
     .replace(/\|\w+/g, "")
@@ -26,7 +26,7 @@ function problemOf(call: string): string | null {
     .split(/\s+/)
     .filter((word) => word !== "" && word !== "...")
   try {
-    const found = findCommand(words)
+    const found = await findCommand(words)
     if (found.type === "command")
       splitLine(found.rest, optionTablesOf(found.command), positionalsBeforeCommand(found.command), "ovl")
     return null
@@ -36,12 +36,13 @@ function problemOf(call: string): string | null {
   }
 }
 
-test("every command that a text names exists", () => {
+test("every command that a text names exists", async () => {
   const calls = [...namedCalls()]
   expect(calls.length).toBeGreaterThan(200)
-  const wrong = calls.flatMap(({ file, call }) => {
-    const problem = problemOf(call)
-    return problem === null ? [] : [`${file}: ovl ${call}: ${problem}`]
-  })
+  const wrong: string[] = []
+  for (const { file, call } of calls) {
+    const problem = await problemOf(call)
+    if (problem !== null) wrong.push(`${file}: ovl ${call}: ${problem}`)
+  }
   expect(wrong).toEqual([])
 })

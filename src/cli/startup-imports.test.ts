@@ -1,6 +1,7 @@
 /** Keeps the start fast: large modules must be imported dynamically. */
 import { expect, test } from "bun:test"
-import { existsSync, readFileSync } from "node:fs"
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
 import { dirname, join, relative } from "node:path"
 
 const SOURCE = join(import.meta.dir, "..")
@@ -46,3 +47,53 @@ test.each(["cli/command-line.ts", "cli/io/system-runtime.ts", "client/client.ts"
     for (const floor of floors) expect(["base", "cli", "client"]).toContain(floor!)
   },
 )
+
+/** Each of Node's other modules that ovl uses costs a command milliseconds. */
+const CHEAP_MODULES = ["node:fs", "node:os", "node:path", "bun:ffi"]
+
+test("no command's file, and nothing that enters a workload, imports a package or a slow module of Node", () => {
+  const commands = [...new Bun.Glob("cli/commands/**/*.ts").scanSync(SOURCE)].filter((file) => !file.includes(".test."))
+  const heavy = [...commands, "agent/workload/enter.ts"].flatMap((entry) =>
+    namesOf(loadedWith(join(SOURCE, entry)))
+      .filter((name) => !name.endsWith(".ts") && !CHEAP_MODULES.includes(name))
+      .map((name) => `${entry}: ${name}`),
+  )
+  expect(heavy).toEqual([])
+})
+
+/** Runs the lines in a new process, up to their first request. Returns the commands' files and the packages it has loaded. */
+function loadedBy(lines: readonly string[]): string[] {
+  const script = `
+    const { ovl } = await import(${JSON.stringify(join(SOURCE, "cli/testing.ts"))})
+    for (const line of ${JSON.stringify(lines)}) {
+      const { stderr } = await ovl(line.split(" "), { root: true })
+      if (!stderr.includes("the daemon was asked")) throw new Error(line + ": " + stderr)
+    }
+    console.log(Object.keys(require.cache).join("\\n"))`
+  const { stdout, stderr } = Bun.spawnSync([process.execPath, "-e", script])
+  expect(stderr.toString()).toBe("")
+  const names = stdout.toString().match(/(?<=\/src\/cli\/commands\/).*(?=\.ts$)|(?<=\/node_modules\/)[^/]+/gm)
+  return [...new Set(names)].sort()
+}
+
+test("a command loads no other one and no package but cac, also after an option, by an alias and with checks", () => {
+  const lines = [
+    "--socket /run/x.sock ps",
+    "run -d --network red --ip 10.0.0.2 --mac 02:00:00:00:00:01 -p 80:80 --restart always -m 64m -- sleep 1",
+    "attach --network red --pid 1 --ifname eth1 --ip6 fd00::2",
+    ...["rm -f web", "exec web true", "logs web", "status", "kv get a", "network ls", "node list"],
+  ]
+  const nodeCommands = ["node/resource", "node/rotate-key"]
+  const files = ["attach", "exec", "kv/get", "logs", "network/resource", ...nodeCommands, "ps", "rm", "run", "status"]
+  expect(loadedBy(lines)).toEqual([...files, "cac"].sort())
+})
+
+test("a configuration file loads its parser, the node's options and the commands that it names", () => {
+  const directory = mkdtempSync(join(tmpdir(), "ovl-config-"))
+  try {
+    writeFileSync(join(directory, "c.yaml"), "# A lab\nname: a\nstop:\n  grace: 1s\n")
+    expect(loadedBy([`ps --config ${directory}/c.yaml`])).toEqual(["join", "ps", "serve", "stop", "yaml"])
+  } finally {
+    rmSync(directory, { recursive: true })
+  }
+})

@@ -7,7 +7,7 @@ import type { Bandwidth } from "./dataplane.ts"
 import { CONTAINER_PATTERN } from "./name-rule.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX, ROUTES_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import { foldName, nameSchema } from "./names.ts"
-import { portMappingSchema } from "./port-mapping.ts"
+import { portMappingSchema } from "./port-mapping-schema.ts"
 import { bareIp } from "./addresses/ip.ts"
 
 export const egressSchema = z.object({

@@ -8,6 +8,11 @@ export const NAME_MAX_CHARS = 63
 export const NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/
 export const NAME_RULE = `a name begins with a letter or digit and has letters, digits, '_', '.', '-', at most ${NAME_MAX_CHARS}`
 
+/** The form in which names are compared. */
+export function foldName(name: string): string {
+  return name.toLowerCase()
+}
+
 /** `what` is used in the message: "network", "node", "workload". Errors: `name_invalid` (usage). */
 export function checkName(name: string, what: string): string {
   if (NAME_PATTERN.test(name)) return name

@@ -2,14 +2,9 @@
 import * as z from "zod"
 import { NAME_MAX_CHARS, NAME_PATTERN, NAME_RULE } from "./name-rule.ts"
 
-export { checkName, NAME_PATTERN } from "./name-rule.ts"
+export { checkName, foldName, NAME_PATTERN } from "./name-rule.ts"
 
 export const nameSchema = z.string().max(NAME_MAX_CHARS).regex(NAME_PATTERN, NAME_RULE)
-
-/** The form in which names are compared. */
-export function foldName(name: string): string {
-  return name.toLowerCase()
-}
 
 /** A workload's first endpoint has the workload's name, further ones `<workload>.<network>`. */
 export function endpointName(workload: string, network: string, first: boolean): string {

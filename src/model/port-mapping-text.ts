@@ -1,4 +1,4 @@
-/** Published ports as values and as text. Without schemas, so that the command line need not load zod. */
+/** Published ports as values and as text. */
 
 /** `count` consecutive ports, from `hostPort` on the node to `port` in the workload. */
 export interface PortMapping {

@@ -1,21 +1,10 @@
 /** Published ports: parsing (`-p 127.0.0.1:8080:80/tcp`), validation, and conflicts between them. */
-import * as z from "zod"
 import { OvlError } from "../base/errors.ts"
 import { PORT_MAX, VXLAN_PORT } from "../base/limits.ts"
 import { canonicalIp } from "./addresses/ip.ts"
 import { formatHostPorts, type HostPorts, type PortMapping } from "./port-mapping-text.ts"
 
 export type { HostPorts, PortMapping }
-
-const portSchema = z.int().min(1).max(PORT_MAX)
-
-export const portMappingSchema: z.ZodType<PortMapping> = z.object({
-  protocol: z.enum(["tcp", "udp"]),
-  address: z.string().nullable(),
-  hostPort: portSchema,
-  port: portSchema,
-  count: z.int().min(1).max(PORT_MAX),
-})
 
 const PATTERN = /^(?:([^:[\]]+|\[[^\]]*\]):)?(\d{1,5})(?:-(\d{1,5}))?:(\d{1,5})(?:-(\d{1,5}))?(?:\/([a-zA-Z]+))?$/
 const FORM_HINT =

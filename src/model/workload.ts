@@ -11,7 +11,7 @@ import {
   PIDS_MAX,
 } from "./workload-options.ts"
 import { nameSchema } from "./names.ts"
-import { portMappingSchema } from "./port-mapping.ts"
+import { portMappingSchema } from "./port-mapping-schema.ts"
 import { SYSCTLS_PER_WORKLOAD_MAX } from "./sysctls.ts"
 
 export const WORKLOAD_ALIASES_MAX = 32

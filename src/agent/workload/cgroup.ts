@@ -10,7 +10,6 @@ import type { Log } from "../../base/log.ts"
 import { kill, SIGKILL } from "../../linux/process.ts"
 import type { WorkloadLimits } from "../../model/workload-options.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
-import { randomBytes } from "node:crypto"
 import { INHERITED_FD } from "../../linux/exec.ts"
 
 const PARENT = "ovl"
@@ -243,7 +242,7 @@ export interface Scope {
 export function startScope(workload: string, controllers: readonly string[], log: Log): Scope | null {
   if (!existsSync(SYSTEMD_BOOTED) || Bun.which("systemd-run") === null) return null
   // The scope of the workload's previous run may still be ending.
-  const unit = `ovl-${workload}-${randomBytes(4).toString("hex")}.scope`
+  const unit = `ovl-${workload}-${crypto.getRandomValues(new Uint8Array(4)).toHex()}.scope`
   const slice = sliceOfService(readFileSync("/proc/self/cgroup", "utf8")) ?? "system.slice"
   // With KillMode=process a shutdown ends the workload after the daemon, like those in the daemon's unit.
   const properties = [`Delegate=${controllers.join(" ")}`, "KillMode=process", "TasksMax=infinity"]

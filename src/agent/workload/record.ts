@@ -15,7 +15,7 @@ import { basename, join } from "node:path"
 import * as z from "zod"
 import { parseJson } from "../../base/json.ts"
 import { routesSchema } from "../../model/endpoint.ts"
-import { portMappingSchema } from "../../model/port-mapping.ts"
+import { portMappingSchema } from "../../model/port-mapping-schema.ts"
 import { limitsSchema, workloadUserSchema } from "../../model/workload.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
 

@@ -1,5 +1,5 @@
 import { findByIdPrefix } from "../../model/lookup.ts"
-import { foldName } from "../../model/names.ts"
+import { foldName } from "../../model/name-rule.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { defineCommand } from "../command.ts"
 import { usageError } from "../usage-error.ts"

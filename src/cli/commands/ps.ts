@@ -1,8 +1,7 @@
+import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { defineCommand } from "../command.ts"
 import { relativeTime, shortId, table } from "../render/text.ts"
-
-type ShowPort = (mapping: WorkloadView["ports"][number]) => string
 
 export const ps = defineCommand({
   path: ["ps"],
@@ -17,22 +16,20 @@ export const ps = defineCommand({
   },
   async run(context) {
     const workloads = await (await context.client()).workloads()
-    const { formatPortMapping: showPortMapping } = await import("../../model/port-mapping-text.ts")
     context.writeResult(workloads, () => {
       if (context.settings.quiet) return workloads.map((workload) => `${workload.name}\n`).join("")
-      return workloadTable(workloads, context.now(), showPortMapping)
+      return workloadTable(workloads, context.now())
     })
   },
 })
 
-/** `showPort` is passed in, because a static import would be loaded by every other command. */
-function workloadTable(workloads: readonly WorkloadView[], nowMs: number, showPort: ShowPort): string {
+function workloadTable(workloads: readonly WorkloadView[], nowMs: number): string {
   return table(
     [
       { title: "WORKLOAD ID", text: (workload) => shortId(workload.id) },
       { title: "NAME", text: (workload) => workload.name },
       { title: "NETWORKS", text: (workload) => workload.networks.join(",") },
-      { title: "PORTS", text: ({ ports }) => ports.map(showPort).join(", ") || "-" },
+      { title: "PORTS", text: ({ ports }) => ports.map(formatPortMapping).join(", ") || "-" },
       { title: "STATUS", text: statusText },
       { title: "PID", text: (workload) => (workload.pid === null ? "-" : String(workload.pid)) },
       { title: "CREATED", text: (workload) => relativeTime(workload.created, nowMs) },

@@ -1,6 +1,6 @@
 import { resolve } from "node:path"
 import { asOvlError } from "../../base/errors.ts"
-import { PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
+import { NETWORKS_PER_WORKLOAD_MAX, PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import {
   inheritedVariables,
   PIDS_MAX,
@@ -159,7 +159,7 @@ export const run = defineCommand({
     const { options, io } = context
     const { command } = context.arguments
     checkCombination(context)
-    const spec = await specOf(context)
+    const spec = specOf(context)
     if (!options.detach) requireRoot(io, "run", "to enter a namespace")
     if (options.detach) {
       const { workload, problems } = await withProgress(context, runDetached(context, spec), "creating the workload")
@@ -228,8 +228,23 @@ function checkCombination({ options, origins, io, arguments: { command } }: RunC
   requireTerminal(io, "run", options.tty)
 }
 
-async function specOf({ options, io, arguments: { command } }: RunContext): Promise<RunSpec> {
-  const { checkNetworks } = await import("../parse/check-values.ts")
+/** Checks the networks of one workload. Errors: networks_too_many, network_repeated. */
+function checkNetworks(names: readonly string[]): void {
+  if (names.length > NETWORKS_PER_WORKLOAD_MAX)
+    throw usageError(
+      "networks_too_many",
+      `run: ${names.length} networks: the maximum for a workload is ${NETWORKS_PER_WORKLOAD_MAX}`,
+      "name fewer networks",
+    )
+  const seen = new Set<string>()
+  for (const name of names) {
+    if (seen.has(name.toLowerCase()))
+      throw usageError("network_repeated", `run: network ${name} is named twice`, "name each network once")
+    seen.add(name.toLowerCase())
+  }
+}
+
+function specOf({ options, io, arguments: { command } }: RunContext): RunSpec {
   checkNetworks(options.network)
   return {
     networks: options.network,

@@ -3,7 +3,7 @@ import type { Command } from "../command.ts"
 import type { Argument, ValueFormat, Option, OptionTable } from "../option.ts"
 import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { summaryOf } from "../help/pages.ts"
-import { commandAt, commandsBelow } from "../find-command.ts"
+import { commandAt, commandsBelow } from "../all-commands.ts"
 import { positionalsBeforeCommand } from "../parse/split-line.ts"
 import { beginningWith, type Candidate, type Completion, fromShell, NO_COMPLETION } from "./names.ts"
 

@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test"
 import { DOCKER_OPTIONS, SIMILAR_COMMANDS } from "./similar-commands.ts"
-import { COMMANDS } from "../all-commands.ts"
-import { commandAt, commandsBelow } from "../find-command.ts"
+import { COMMANDS, commandAt, commandsBelow } from "../all-commands.ts"
 import { ovl } from "../testing.ts"
 
 /** The hint of an unknown command. */

@@ -5,6 +5,8 @@ import { usageError } from "../usage-error.ts"
 
 /** Characters that Consul refuses in keys, because Go's unicode.IsPrint is false for them. */
 const UNPRINTABLE = /[\p{C}\p{Zl}\p{Zp}]|(?! )\p{Zs}/u
+/** Compiling UNPRINTABLE takes a tenth of a command's time, and most keys do not need it. */
+const PRINTABLE_ASCII = /^[ -~]*$/
 
 /** Errors: key_invalid (usage). */
 export function checkKey(key: string): void {
@@ -28,7 +30,7 @@ const TOO_LONG = `it is longer than ${KV_KEY_MAX_BYTES} bytes`
 function whyInvalid(key: string): string | null {
   const bytes = bytesFromText(key)
   // A lone surrogate must stand for a byte that is not UTF-8.
-  if (UNPRINTABLE.test(key.toWellFormed()) || textFromBytes(bytes) !== key)
+  if (!PRINTABLE_ASCII.test(key) && (UNPRINTABLE.test(key.toWellFormed()) || textFromBytes(bytes) !== key))
     return "it contains a character that is not printable"
   if (key.split("/").includes("..")) return "'..' is not allowed between slashes"
   return bytes.length > KV_KEY_MAX_BYTES ? TOO_LONG : null

@@ -7,16 +7,19 @@ import { configKeyOf, type GivenTexts, type Option } from "../option.ts"
 import type { Command } from "../command.ts"
 
 const CONFIG_FILE_MAX_BYTES = 1_048_576
+/** Their options are top-level keys. The keys of other commands are nested under the command's name. */
+const NODE_COMMANDS = ["serve", "join"]
 
 /** The values in the file, by dotted key. */
 export type Configuration = ReadonlyMap<string, GivenTexts>
 
 /**
- * Only the default file may be missing. Errors: config_not_found, config_unreadable, config_invalid, text_undecodable.
+ * Only the default file may be missing. `keys` gives those of the commands whose first word is wanted, at least.
+ * Errors: config_not_found, config_unreadable, config_invalid, text_undecodable.
  */
 export async function loadConfiguration(
   path: string,
-  keys: () => Promise<ReadonlyMap<string, Option>>,
+  keys: (isWanted: (word: string) => boolean) => Promise<ReadonlyMap<string, Option>>,
   warn: Warn = () => {},
 ): Promise<Configuration> {
   const bytes = readFile(path, path !== DEFAULT_CONFIG)
@@ -26,7 +29,13 @@ export async function loadConfiguration(
   // `ovl install` writes a file of comments, which needs no parser.
   if (/^([ \t]*(#.*)?\n)*([ \t]*(#.*)?)?$/.test(text)) return new Map()
   const { parseConfiguration } = await import("./parse-config.ts")
-  return parseConfiguration(path, text, await keys())
+  const named = new Set([...NODE_COMMANDS, ...(text.match(/^[\w-]+/gm) ?? [])])
+  try {
+    return parseConfiguration(path, text, await keys((word) => named.has(word)))
+  } catch {
+    // The hint of an error needs the keys of all commands, and so does a key that does not begin its line.
+    return parseConfiguration(path, text, await keys(() => true))
+  }
 }
 
 function readFile(path: string, isRequired: boolean): Uint8Array | null {

@@ -17,7 +17,7 @@ import { networkSpecSchema } from "../../model/network.ts"
 import { ADDRESSES_MAX, OBSERVED_MAX } from "../../model/node-addresses.ts"
 import { LISTED_PATHS_MAX } from "../../model/paths.ts"
 import { nodeRecordSchema, pathFaultSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
-import { portMappingSchema } from "../../model/port-mapping.ts"
+import { portMappingSchema } from "../../model/port-mapping-schema.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
 

@@ -1,6 +1,6 @@
 import type { FaultRequest } from "../../../lab/faults/commands.ts"
 import { checkJitter, invalidFault, parseValue, type ValueName } from "../../../lab/faults/values.ts"
-import { checkName } from "../../../model/names.ts"
+import { checkName } from "../../../model/name-rule.ts"
 import { defineCommand } from "../../command.ts"
 import type { Context } from "../../context.ts"
 import { LAB_OPTIONS, noticeFaults, requireRootForLab } from "../../lab/options.ts"

@@ -1,4 +1,3 @@
-import { effectText, endsText } from "../../../lab/faults/fault.ts"
 import type { LabView } from "../../../lab/list.ts"
 import { defineCommand } from "../../command.ts"
 import { requireRootForLab } from "../../lab/options.ts"
@@ -17,9 +16,10 @@ export const labLs = defineCommand({
     requireRootForLab(context.io, "ls")
     const { listLabs } = await import("../../../lab/list.ts")
     const labs = listLabs()
+    const faults = await faultTable(labs)
     context.writeResult(labs, () => {
       if (context.settings.quiet) return labs.map((lab) => `${lab.name}\n`).join("")
-      return labTable(labs) + faultTable(labs)
+      return labTable(labs) + faults
     })
     if (!context.settings.json && labs.some(({ faults }) => faults.some(({ inForce }) => !inForce)))
       context.notice("hint: `ovl lab up FILE` restores the faults that are not in force")
@@ -47,9 +47,10 @@ export function labTable(labs: readonly Pick<LabView, "name" | "hosts">[]): stri
   )
 }
 
-function faultTable(labs: readonly LabView[]): string {
+async function faultTable(labs: readonly LabView[]): Promise<string> {
   const rows = labs.flatMap(({ name, faults }) => faults.map((fault) => ({ lab: name, ...fault })))
   if (rows.length === 0) return ""
+  const { effectText, endsText } = await import("../../../lab/faults/fault.ts")
   const columns: Column<(typeof rows)[number]>[] = [
     { title: "LAB", text: (row) => row.lab },
     { title: "BETWEEN", text: endsText },
