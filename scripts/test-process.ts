@@ -10,10 +10,12 @@ import { FORGET_RUN, SANDBOX_VARIABLE } from "../test/support/environment.ts"
 
 export interface Tally {
   passed: number
-  /** One line for each failure. */
+  /** One line for each failure, with its cause: the end of a log may be all that a reader has. */
   failures: string[]
   /** The reason of each skipped test. */
   skips: string[]
+  /** One line for each test that passed, but used most of its time limit. */
+  slow: string[]
 }
 
 export interface TestProcess {
@@ -36,6 +38,10 @@ export interface TestRun extends Tally {
   /** Processor time of the process and its descendants. */
   processorSeconds: number
 }
+
+const CAUSE_CHARS_MAX = 600
+/** A test that needs this share of its time limit fails on a slower machine. */
+const SLOW_SHARE = 0.5
 
 /**
  * The first process of the sandbox: network, mount, process and host-name namespaces with an empty /run, in which ovl's
@@ -61,13 +67,14 @@ const SANDBOX = [
 ]
 
 export function emptyTally(): Tally {
-  return { passed: 0, failures: [], skips: [] }
+  return { passed: 0, failures: [], skips: [], slow: [] }
 }
 
 export function addTally(into: Tally, more: Tally): void {
   into.passed += more.passed
   into.failures.push(...more.failures)
   into.skips.push(...more.skips)
+  into.slow.push(...more.slow)
 }
 
 /** The last line of a test run: the numbers of passed, failed and skipped tests. */
@@ -156,14 +163,16 @@ function endingOf({ signalCode, exitCode }: Bun.Subprocess): string | null {
  * Counts the results for `files` in the JUnit `report`. `ending` is null if the process exited with 0; an abnormal exit
  * that the report does not explain counts as a failure.
  */
-function tallyOf({ files, pattern }: TestProcess, report: string, ending: string | null): Tally {
+function tallyOf({ files, pattern, testTimeoutMs }: TestProcess, report: string, ending: string | null): Tally {
   const tally = emptyTally()
-  for (const { title, result } of testCases(report)) {
+  for (const { title, result, seconds, cause } of testCases(report)) {
     const reason = /\(skipped: (.+?)\)(?: > |$)/.exec(title)?.[1]
     if (result === "passed") tally.passed += 1
-    else if (result === "failed") tally.failures.push(title)
+    else if (result === "failed") tally.failures.push(`${title}: ${cause}`)
     else if (reason !== undefined) tally.skips.push(reason)
     else if (pattern === undefined) tally.failures.push(`${title}: skipped without a reason`)
+    if (result === "passed" && seconds * 1000 > testTimeoutMs * SLOW_SHARE)
+      tally.slow.push(`${title}: ${seconds.toFixed(0)} s of ${testTimeoutMs / 1000}`)
   }
 
   const reported = new Set([...report.matchAll(/^ {2}<testsuite name="[^"]*" file="([^"]*)"/gm)].map((m) => m[1]))
@@ -173,14 +182,34 @@ function tallyOf({ files, pattern }: TestProcess, report: string, ending: string
   return tally
 }
 
-function testCases(report: string): { title: string; result: "passed" | "failed" | "skipped" }[] {
-  const cases = report.matchAll(
-    /<testcase name="([^"]*)" classname="([^"]*)"[^>]* file="([^"]*)"[^>]*>(?:\s*<(failure|error|skipped))?/g,
-  )
-  return [...cases].map(([, name, group, file, child]) => ({
-    title: `${file}: ${[group, name].filter(Boolean).map(readEntities).join(" > ")}`,
-    result: child === undefined ? "passed" : child === "skipped" ? "skipped" : "failed",
-  }))
+interface TestCase {
+  title: string
+  result: "passed" | "failed" | "skipped"
+  seconds: number
+  cause: string
+}
+
+function testCases(report: string): TestCase[] {
+  const cases = report.matchAll(/<testcase ([^>]*)>(?:\s*<(failure|error|skipped)([^>]*)>([^<]*))?/g)
+  return [...cases].map(([, own = "", child, ofChild = "", trace]) => {
+    const names = [attribute(own, "classname"), attribute(own, "name")].filter(Boolean)
+    return {
+      title: `${attribute(own, "file")}: ${names.join(" > ")}`,
+      result: child === undefined ? "passed" : child === "skipped" ? "skipped" : "failed",
+      seconds: Number(attribute(own, "time")),
+      cause: causeOf(attribute(ofChild, "message"), readEntities(trace)),
+    }
+  })
+}
+
+/** The beginning of the message on one line, and the line of the test if the trace has it. */
+function causeOf(message: string, trace: string): string {
+  const line = /\.test\.tsx?:(\d+):/.exec(trace)?.[1]
+  return `${line ? `line ${line}: ` : ""}${message.trim().replaceAll(/\s+/g, " ").slice(0, CAUSE_CHARS_MAX)}`
+}
+
+function attribute(attributes: string, name: string): string {
+  return readEntities(new RegExp(`\\b${name}="([^"]*)"`).exec(attributes)?.[1])
 }
 
 const ENTITIES: Record<string, string> = { amp: "&", lt: "<", gt: ">", quot: '"', apos: "'" }

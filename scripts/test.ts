@@ -58,7 +58,7 @@ async function checks(): Promise<Tally> {
   const { runChecks } = await import("./check.ts")
   const results = await runChecks()
   const failures = results.filter((result) => !result.ok).map((result) => `check: ${result.name}`)
-  return { passed: results.length - failures.length, failures, skips: [] }
+  return { ...emptyTally(), passed: results.length - failures.length, failures }
 }
 
 /** Runs files in one process and prints a line for it, with its whole output if a test failed or `showOutput` is set. */
@@ -114,6 +114,7 @@ const total = await main().catch(
   (error: Error): Tally => ({ ...emptyTally(), failures: [`the test runner itself: ${error.stack ?? error.message}`] }),
 )
 console.log("")
+for (const test of total.slow) console.log(`slow: ${test}`)
 for (const failure of total.failures) console.log(`failed: ${failure}`)
 for (const [reason, tests] of Map.groupBy(total.skips, (each) => each))
   console.log(`${tests.length} skipped: ${reason}`)

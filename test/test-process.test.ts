@@ -10,7 +10,7 @@ import { NOT_ROOT, testUnless } from "./support/needs.ts"
 import { SEED } from "./support/seed.ts"
 
 const FILES: Record<string, string> = {
-  "mixed.test.ts": `test("a", () => {}); test("b & c", () => expect(1).toBe(2)); testUnless(null, "no (such) disk")("d", () => {})
+  "mixed.test.ts": `test("a", () => {}); test("b & c", () => { expect(1).toBe(2) }); testUnless(null, "no (such) disk")("d", () => {})
     describeUnless("no tape")("f", () => { describe("g", () => { test("h", () => {}); test("i", () => {}) }) })
     describeUnless(null)("j", () => testUnless()("k", () => expect(1).toBe(2)))`,
   "good.test.ts": `test("a", () => {})`,
@@ -20,6 +20,7 @@ const FILES: Record<string, string> = {
   "killed.test.ts": `test("a", () => {}); test("b", () => process.kill(process.pid, "SIGKILL"))`,
   "exits.test.ts": `test("a", () => {}); test("b", () => process.exit(0))`,
   "slow.test.ts": `test("a", () => Bun.sleep(60_000))`,
+  "late.test.ts": `test("a", () => Bun.sleep(600), 60_000); test("b", () => Bun.sleep(60_000))`,
   "private.test.ts": `test("a", () => {
     expect(readdirSync("/run").sort()).toEqual(["lock", "netns"])
     expect(readlinkSync("/proc/self/ns/net")).not.toBe("${readlinkSync("/proc/self/ns/net")}")
@@ -58,10 +59,18 @@ async function outcome(...files: string[]): Promise<string[]> {
 test("passed, failed and skipped tests are counted separately", async () => {
   expect(await outcome("mixed.test.ts", "good.test.ts")).toEqual([
     "2 passed, 2 failed, 3 skipped",
-    "mixed.test.ts: b & c",
-    "mixed.test.ts: j > k",
+    "mixed.test.ts: b & c: line 4: expect(received).toBe(expected) Expected: 2 Received: 1",
+    "mixed.test.ts: j > k: expect(received).toBe(expected) Expected: 2 Received: 1",
     ...["no (such) disk", "no tape", "no tape"],
   ])
+})
+
+test("a test that exceeds its time limit fails, and one that uses most of it is named", async () => {
+  const limits = { testTimeoutMs: 1_000, processTimeoutMs: 60_000 }
+  expect(await runTestProcess({ root, files: ["late.test.ts"], verbose: false, ...limits })).toMatchObject({
+    failures: ["late.test.ts: b: test timed out"],
+    slow: [expect.stringMatching(/^late.test.ts: a: \d+ s of 1$/)],
+  })
 })
 
 test("a test that is skipped without a reason fails", async () => {
