@@ -7,17 +7,17 @@
 import { writeFileSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { readPages, withOutputs } from "../test/support/console-page.ts"
-import { differences, runPages } from "../test/support/page-runner.ts"
+import { differences, startLaptop } from "../test/support/page-runner.ts"
 
 const ROOT = resolve(import.meta.dir, "..")
 
-const pages = readPages(ROOT)
-const results = await runPages(pages)
-console.log(differences(results))
-for (const [path, ofPage] of results) {
+await using laptop = await startLaptop()
+for (const [path, page] of readPages(ROOT)) {
+  const ofPage = await laptop.runPage(page)
+  process.stdout.write(differences(path, ofPage))
   const changed = new Map(ofPage.filter(({ same }) => !same).map(({ command, actual }) => [command, actual]))
   if (process.argv.includes("--write")) {
-    writeFileSync(join(ROOT, path), withOutputs(pages.get(path)!, changed))
+    writeFileSync(join(ROOT, path), withOutputs(page, changed))
     console.log(`${path}: ${changed.size} of ${ofPage.length} outputs renewed`)
   } else {
     console.log(`${path}: ${ofPage.length - changed.size} outputs as shown, ${changed.size} different`)

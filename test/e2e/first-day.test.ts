@@ -2,17 +2,16 @@
  * Runs the commands of docs/guide/first-day.md and the `console` blocks of the other pages, and compares their output.
  * `bun scripts/first-day.ts --write` updates the pages.
  */
-import { describe, expect, test } from "bun:test"
+import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { DOCKER_PAGE, type PageCommand, parsePage, readPages, withOutputs } from "../support/console-page.ts"
 import { MASKS, masked } from "../support/masks.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { differences, runPages } from "../support/page-runner.ts"
+import { differences, type Laptop, startLaptop } from "../support/page-runner.ts"
 
 const ROOT = resolve(import.meta.dir, "../..")
 const PAGES = readPages(ROOT)
-const TIMEOUT_MS = 120_000
 
 const pageOf = (...lines: string[]) => parsePage(lines.join("\n"))
 
@@ -113,12 +112,14 @@ test("the pages have commands, and all are run", () => {
   expect(withCommands.sort()).toEqual([...PAGES.keys(), DOCKER_PAGE].sort())
 })
 
-describeAsRoot("the first day", () => {
-  test(
-    "each command prints what the page shows",
-    async () => {
-      expect(differences(await runPages(PAGES))).toBe("")
-    },
-    TIMEOUT_MS,
-  )
+describeAsRoot("each command prints what its page shows", () => {
+  let laptop: Laptop | undefined
+  beforeAll(async () => {
+    laptop = await startLaptop()
+  })
+  afterAll(() => laptop?.[Symbol.asyncDispose]())
+
+  test.each([...PAGES])("%s", async (path, page) => {
+    expect(differences(path, await laptop!.runPage(page))).toBe("")
+  })
 })

@@ -42,27 +42,29 @@ const AFTER_MAKE_LAB = [
   "dist/ovl lab up -q",
 ].join(" && ")
 
-/** The results by the path of their page. */
-export async function runPages(pages: ReadonlyMap<string, ConsolePage>): Promise<Map<string, PageResult[]>> {
+/** The reader's machine after `make lab`. A page finds what earlier pages left there. */
+export interface Laptop extends AsyncDisposable {
+  runPage(page: ConsolePage): Promise<PageResult[]>
+}
+
+export async function startLaptop(): Promise<Laptop> {
   if (!existsSync(join(ROOT, "dist/ovl"))) throw new Error("dist/ovl is missing: run make build first")
-  const scratch = scratchDirectory()
-  const machine = await TestHost.start("laptop")
-  try {
-    prepare(machine, scratch.path)
-    const shell = new PageShell(machine, CLONE)
-    const results = new Map<string, PageResult[]>()
-    for (const [path, { steps }] of pages) {
-      const ofPage: PageResult[] = []
+  await using onFailure = new AsyncDisposableStack()
+  const scratch = onFailure.use(scratchDirectory())
+  const machine = onFailure.use(await TestHost.start("laptop"))
+  prepare(machine, scratch.path)
+  const shell = new PageShell(machine, CLONE)
+  const owned = onFailure.move()
+  return {
+    async runPage({ steps }) {
+      const results: PageResult[] = []
       for (const step of steps) {
         if (step.kind === "file") writeFileSync(join(scratch.path, "ovl", step.name), step.text)
-        else ofPage.push(await shell.run(step))
+        else results.push(await shell.run(step))
       }
-      results.set(path, ofPage)
-    }
-    return results
-  } finally {
-    await machine.close()
-    scratch.remove()
+      return results
+    },
+    [Symbol.asyncDispose]: () => owned.disposeAsync(),
   }
 }
 
@@ -114,10 +116,11 @@ function resultOf(command: PageCommand, printed: string[]): PageResult {
 }
 
 /** Describes the differences with their page and line; empty without any. */
-export function differences(results: ReadonlyMap<string, readonly PageResult[]>): string {
-  const describe = (path: string, { command: { line, text, output }, actual }: PageResult) =>
+export function differences(path: string, results: readonly PageResult[]): string {
+  const describe = ({ command: { line, text, output }, actual }: PageResult) =>
     `${path}:${line}: $ ${text}\nthe page:\n${masked(output.join("\n"))}\nreally:\n${masked(actual.join("\n"))}\n`
-  return [...results]
-    .flatMap(([path, ofPage]) => ofPage.filter(({ same }) => !same).map((result) => describe(path, result)))
+  return results
+    .filter(({ same }) => !same)
+    .map(describe)
     .join("\n")
 }

@@ -40,8 +40,7 @@ class PageHost {
 
   /** Describes how the output differs from the page; empty if it does not. */
   async run(command: PageCommand): Promise<string> {
-    if (command.text !== "reboot")
-      return differences(new Map([[DOCKER_PAGE, [await this.#shell.run(command, DOCKER_TEST_MS)]]]))
+    if (command.text !== "reboot") return differences(DOCKER_PAGE, [await this.#shell.run(command, DOCKER_TEST_MS)])
     await this.#reboot()
     return ""
   }
