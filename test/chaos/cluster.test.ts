@@ -16,7 +16,6 @@ import { describeAsRoot } from "../support/needs.ts"
 
 const MEMBERS = 3
 const CLIENTS = 12
-const TIMEOUT_MS = 120_000
 
 interface Short {
   seed: number
@@ -42,34 +41,26 @@ async function runFaults(
 }
 
 describeAsRoot("three members", () => {
-  test(
-    "of etcd pass",
-    async () => {
-      const cluster = await EtcdCluster.start(MEMBERS)
-      try {
-        await runFaults(cluster, null, { seed: 4, faultsMs: 5_000, kinds: ["kill", "pause", "cut", "split"] })
-      } finally {
-        await cluster.close()
-      }
-    },
-    TIMEOUT_MS,
-  )
+  test("of etcd pass", async () => {
+    const cluster = await EtcdCluster.start(MEMBERS)
+    try {
+      await runFaults(cluster, null, { seed: 4, faultsMs: 5_000, kinds: ["kill", "pause", "cut", "split"] })
+    } finally {
+      await cluster.close()
+    }
+  })
 
-  test(
-    "of ovl and a client node keep all guarantees",
-    async () => {
-      const cluster = await OvlCluster.start({ servers: MEMBERS, clients: 1 })
-      const seed = 26
-      try {
-        await runFaults(cluster, new StreamFollowers(cluster, new SeededRandom(seed)), {
-          seed,
-          faultsMs: 12_000,
-          kinds: FAULTS,
-        })
-      } finally {
-        await cluster.close()
-      }
-    },
-    TIMEOUT_MS,
-  )
+  test("of ovl and a client node keep all guarantees", async () => {
+    const cluster = await OvlCluster.start({ servers: MEMBERS, clients: 1 })
+    const seed = 26
+    try {
+      await runFaults(cluster, new StreamFollowers(cluster, new SeededRandom(seed)), {
+        seed,
+        faultsMs: 12_000,
+        kinds: FAULTS,
+      })
+    } finally {
+      await cluster.close()
+    }
+  })
 })

@@ -15,7 +15,6 @@ const LOCKERS = 4
 const OPERATIONS = 1_000
 /** Only ends a run that hangs. */
 const RUN_MAX_MS = 90_000
-const TIMEOUT_MS = 120_000
 
 /** The violations found, a line each. */
 async function violationsOf(wrong: Wrong): Promise<string> {
@@ -39,13 +38,9 @@ async function violationsOf(wrong: Wrong): Promise<string> {
   }
 }
 
-test(
-  "a correct store passes",
-  async () => {
-    expect(await violationsOf("nothing")).toBe("")
-  },
-  TIMEOUT_MS,
-)
+test("a correct store passes", async () => {
+  expect(await violationsOf("nothing")).toBe("")
+})
 
 const VIOLATIONS: [Wrong, RegExp][] = [
   ["stale reads", /history of the keys is not linearizable/],
@@ -59,11 +54,7 @@ const VIOLATIONS: [Wrong, RegExp][] = [
 ]
 
 for (const [wrong, finding] of VIOLATIONS) {
-  test(
-    `${wrong} are found`,
-    async () => {
-      expect(await violationsOf(wrong)).toMatch(finding)
-    },
-    TIMEOUT_MS,
-  )
+  test(`${wrong} are found`, async () => {
+    expect(await violationsOf(wrong)).toMatch(finding)
+  })
 }

@@ -135,7 +135,7 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     expect(said[0]).toContain(`its version is ${release}`)
     expect(said[1]).toContain(release === "0.1.0" ? "its version is 0.1.0" : "old-4 does not follow routers")
     expect(said.join()).not.toContain("route replace")
-  }, 60_000)
+  })
 
   test("nodes of this build show who runs what, and refuse what older ones do not know", () => {
     const node = clients[1]

@@ -54,4 +54,4 @@ test("keys, values and flags of any kind come back", async () => {
   })
   await fc.assert(property, { numRuns: 60 }).finally(() => fixture.close())
   expect(keys).toBeGreaterThan(60)
-}, 60_000)
+})

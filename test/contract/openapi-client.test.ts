@@ -5,7 +5,6 @@ import { join } from "node:path"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 
 const MODULES = join(import.meta.dir, "../../node_modules")
-const TIMEOUT_MS = 120_000
 
 let fixture: Fixture
 beforeAll(async () => {
@@ -53,27 +52,23 @@ async function run(program: string, ...args: string[]): Promise<void> {
   expect({ status, output: stdout + stderr }).toEqual({ status: 0, output: "" })
 }
 
-test(
-  "a generated client manages networks, keys and sessions",
-  async () => {
-    const file = (name: string) => join(fixture.dir, name)
-    writeFileSync(file("openapi.json"), await (await fetch(`${fixture.url}/openapi.json`)).text())
-    symlinkSync(MODULES, file("node_modules"))
-    copyFileSync(join(import.meta.dir, "openapi-client-use.ts.txt"), file("use.ts"))
-    await run("oazapfts", "openapi.json", "client.ts")
-    await run("tsc", "--strict", "--noEmit", "--skipLibCheck", "--allowImportingTsExtensions", "use.ts")
-    const { use } = await import(file("use.ts"))
-    expect(await use(fixture.url, fixture.tokens.server)).toEqual({
-      created: 201,
-      networks: ["red"],
-      writes: [true, false, true, true, false, true],
-      entry: ["config/web/a b", btoa("1")],
-      isLocked: true,
-      names: ["config/web/"],
-      raw: "4",
-      missing: 404,
-      removed: 204,
-    })
-  },
-  TIMEOUT_MS,
-)
+test("a generated client manages networks, keys and sessions", async () => {
+  const file = (name: string) => join(fixture.dir, name)
+  writeFileSync(file("openapi.json"), await (await fetch(`${fixture.url}/openapi.json`)).text())
+  symlinkSync(MODULES, file("node_modules"))
+  copyFileSync(join(import.meta.dir, "openapi-client-use.ts.txt"), file("use.ts"))
+  await run("oazapfts", "openapi.json", "client.ts")
+  await run("tsc", "--strict", "--noEmit", "--skipLibCheck", "--allowImportingTsExtensions", "use.ts")
+  const { use } = await import(file("use.ts"))
+  expect(await use(fixture.url, fixture.tokens.server)).toEqual({
+    created: 201,
+    networks: ["red"],
+    writes: [true, false, true, true, false, true],
+    entry: ["config/web/a b", btoa("1")],
+    isLocked: true,
+    names: ["config/web/"],
+    raw: "4",
+    missing: 404,
+    removed: 204,
+  })
+})

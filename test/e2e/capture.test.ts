@@ -235,7 +235,7 @@ describeAsRoot("frames of two hosts", () => {
     const file = Buffer.from(one.machine.run("base64 /run/tagged.pcapng"), "base64").toString("hex")
     const count = (bytes: number) => file.split(frame.subarray(0, bytes).toString("hex")).length - 1
     expect([count(64), count(68)]).toEqual([4, 0])
-  }, 60_000)
+  })
 
   test("a name may be a word of filters, and a filter needs no spaces", () => {
     one.ovl("run -d --network red --name src")

@@ -5,7 +5,7 @@ import { PacketSocket } from "../../src/linux/packet-socket.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { ethernet, routerAdvertisement } from "../support/frames.ts"
 import type { TestHost } from "../support/host.ts"
-import { until } from "../support/wait.ts"
+import { until, untilSync } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 const NODE = "2001:db8:1::51"
@@ -61,7 +61,7 @@ describeAsRoot("egress by IPv6", () => {
     )
   const listen = (workload: string, port: number) => {
     one.machine.start(["ip", "netns", "exec", `ovl-${workload}`, process.execPath, "-e", SERVER, String(port), "web"])
-    soon(() => one.machine.run(`ip netns exec ovl-${workload} ss -Hltn sport = ${port}`).includes(String(port)))
+    untilSync(() => one.machine.run(`ip netns exec ovl-${workload} ss -Hltn sport = ${port}`).includes(String(port)))
   }
   const reaches = (workload: string, target: string) =>
     one.try(["exec", workload, "ping", "-c1", "-W1", target]).status === 0
@@ -333,11 +333,4 @@ function ask(address: string, port: number, patience: number): string {
 
 function askUdp(address: string, port: number): string {
   return `exec 3<>/dev/udp/${address}/${port}; printf x >&3; timeout 2 dd bs=100 count=1 status=none <&3 || true`
-}
-
-function soon(holds: () => boolean): void {
-  for (let tries = 0; !holds(); tries++) {
-    if (tries > 200) throw new Error("did not come true")
-    Bun.sleepSync(20)
-  }
 }

@@ -4,6 +4,8 @@ import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { addresses, links } from "../support/kernel-view.ts"
 import type { TestHost } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { untilSync } from "../support/wait.ts"
+import { startTcpdump } from "../support/tcpdump.ts"
 
 describeAsRoot("the egress bridge", () => {
   let cluster: TestCluster
@@ -24,10 +26,9 @@ describeAsRoot("the egress bridge", () => {
     one.try(["exec", workload, "ping", "-c1", "-W1", target]).status === 0
 
   test("the outside sees the node's address as source", async () => {
-    const capture = cluster.outside.start(`tcpdump -l -n -i eth0 icmp and host ${OUTSIDE}`)
-    await Bun.sleep(400)
+    const capture = await startTcpdump(cluster.outside, `-i eth0 icmp and host ${OUTSIDE}`)
     expect(reaches("a", OUTSIDE)).toBe(true)
-    await Bun.sleep(200)
+    await capture.waitForOutput("echo reply")
     capture.signal("SIGTERM")
     const { stdout } = await capture.ended
     expect(stdout).toContain(`IP ${one.address} > ${OUTSIDE}: ICMP echo request`)
@@ -77,8 +78,7 @@ describeAsRoot("the egress bridge", () => {
     one.machine.run("ip route add 198.51.100.0/24 via 192.168.1.1")
     cluster.outside.run(`ip route add 198.51.100.0/24 via ${one.address}`)
     const passedOn = async () => {
-      const capture = one.machine.start("tcpdump -l -n -i eth0 -Q out icmp and dst host 198.51.100.7")
-      await Bun.sleep(400)
+      const capture = await startTcpdump(one.machine, "-i eth0 -Q out icmp and dst host 198.51.100.7")
       cluster.outside.try("ping -c1 -W1 198.51.100.7")
       capture.signal("SIGTERM")
       return (await capture.ended).stdout.includes("198.51.100.7")
@@ -96,7 +96,7 @@ describeAsRoot("the egress bridge", () => {
     const server = httpServer(one.machine, 7002, "node")
     const asks = (address: string) =>
       one.try(["exec", "a", "bash", "-c", `timeout 1 bash -c 'exec 3<>/dev/tcp/${address}/7002; cat <&3'`]).stdout
-    until(() => one.machine.run("ss -Hltn sport = 7002").includes("7002"))
+    untilSync(() => one.machine.run("ss -Hltn sport = 7002").includes("7002"))
     expect(asks("172.18.0.1")).toBe("")
     expect(asks(one.address)).toBe("")
     one.machine.run("iptables -A OVL-USER -i ovl_gwbridge -p tcp --dport 7002 -j ACCEPT")
@@ -188,11 +188,4 @@ describeAsRoot("an egress subnet in use", () => {
 /** Sends a word to each connection and closes it. */
 function httpServer(machine: TestHost, port: number, word: string) {
   return machine.start([process.execPath, "-e", `require("net").createServer((s) => s.end("${word}")).listen(${port})`])
-}
-
-function until(holds: () => boolean): void {
-  for (let tries = 0; !holds(); tries++) {
-    if (tries > 100) throw new Error("did not come true")
-    Bun.sleepSync(20)
-  }
 }

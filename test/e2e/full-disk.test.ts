@@ -67,5 +67,5 @@ describeAsRoot("a full disk", () => {
     ])
     expect(node.ovl("kv get after-copy")).toBe("1")
     expect((await node.stop())?.stderr).toContain("--kv-prefix has no effect: the cluster keeps its prefix")
-  }, 60_000)
+  })
 })

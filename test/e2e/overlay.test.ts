@@ -4,6 +4,7 @@ import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { addresses, hiddenNamespaces, inNetns, links, neighbourRows, remoteRows } from "../support/kernel-view.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { startTcpdump } from "../support/tcpdump.ts"
 
 describeAsRoot("the red/green networks on two nodes", () => {
   let cluster: TestCluster
@@ -108,13 +109,12 @@ describeAsRoot("the red/green networks on two nodes", () => {
   })
 
   test("frames between VTEPs carry the VNI, and contain no ARP and no broadcast", async () => {
-    const capture = cluster.underlay.start("tcpdump -l -n -e -i p51 udp port 4789")
-    await Bun.sleep(400)
+    const capture = await startTcpdump(cluster.underlay, "-e -i p51 udp port 4789")
     one.exec("namespace_01", "ping -c2 -i 0.1 -W1 namespace_03")
     one.exec("namespace_02", "ping -c2 -i 0.1 -W1 namespace_04")
     one.machine.try(["ip", "netns", "exec", "ovl-namespace_01", "arping", "-c1", "-w1", "-I", "eth0", "10.65.10.99"])
     one.machine.try("ip netns exec ovl-namespace_01 ping -b -c1 -W1 10.65.10.255")
-    await Bun.sleep(200)
+    await capture.waitForOutput(/(vni 257[\s\S]*){4}/)
     capture.signal("SIGTERM")
     const { stdout } = await capture.ended
     expect(stdout).toMatch(/192\.168\.1\.51\.\d+ > 192\.168\.1\.52\.4789: VXLAN, flags \[I\] \(0x08\), vni 256/)

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { resolve } from "node:path"
 import { OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { TestHost } from "../support/host.ts"
-import { until } from "../support/wait.ts"
+import { until, untilSync } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 /** Answers each connection and datagram with a word and the source address. */
@@ -47,7 +47,7 @@ describeAsRoot("published ports", () => {
 
   const listen = (node: TestNode, workload: string, port: number) => {
     node.machine.start(["ip", "netns", "exec", `ovl-${workload}`, process.execPath, "-e", SERVER, String(port), "web"])
-    soon(() => node.machine.run(`ip netns exec ovl-${workload} ss -Hltn sport = ${port}`).includes(String(port)))
+    untilSync(() => node.machine.run(`ip netns exec ovl-${workload} ss -Hltn sport = ${port}`).includes(String(port)))
   }
   const serve = (node: TestNode, name: string, ports: string) =>
     node.ovl(`run -d --network red --name ${name} ${ports}`)
@@ -244,11 +244,4 @@ function ask(address: string, port: number): string {
 
 function askUdp(address: string, port: number): string {
   return `exec 3<>/dev/udp/${address}/${port}; printf x >&3; timeout 2 dd bs=100 count=1 status=none <&3 || true`
-}
-
-function soon(holds: () => boolean): void {
-  for (let tries = 0; !holds(); tries++) {
-    if (tries > 200) throw new Error("did not come true")
-    Bun.sleepSync(20)
-  }
 }

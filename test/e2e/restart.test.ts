@@ -151,30 +151,23 @@ describeAsRoot("a killed daemon", () => {
   })
 
   test("workloads continue: output, exit status, and an exit while no daemon ran", async () => {
-    const go = `${cluster.scratch}/go`
-    const wait = `until [ -e ${go} ]; do sleep 0.02; done`
-    one.ovl([
-      "run",
-      "-d",
-      "--network",
-      "red",
-      "--name",
-      "long",
-      "--",
-      "sh",
-      "-c",
-      `echo first; ${wait}; echo second; exit 7`,
-    ])
-    one.ovl(["run", "-d", "--network", "red", "--name", "short", "--", "sh", "-c", "sleep 0.4; echo done; exit 3"])
-    await one.stop("SIGKILL")
-    await Bun.sleep(600)
-    await one.resume()
+    const go = (name: string) => `${cluster.scratch}/go-${name}`
+    const wait = (name: string) => `until [ -e ${go(name)} ]; do sleep 0.02; done`
+    const run = (name: string, script: string) =>
+      one.ovl(["run", "-d", "--network", "red", "--name", name, "--", "sh", "-c", script])
     const row = (name: string) => one.json<WorkloadView[]>("ps").find((each) => each.name === name)
+    run("long", `echo first; ${wait("long")}; echo second; exit 7`)
+    run("short", `${wait("short")}; echo done; exit 3`)
+    const supervisor = one.machine.run(`ps -o ppid= -p ${row("short")!.pid}`).trim()
+    await one.stop("SIGKILL")
+    writeFileSync(go("short"), "")
+    await until(() => !/^[^Z]/.test(one.machine.try(`ps -o stat= -p ${supervisor}`).stdout), "its supervisor ends")
+    await one.resume()
     expect(row("short")).toMatchObject({ status: "exited", exitCode: 3, pid: null })
     expect(one.ovl("logs short")).toBe("done")
     expect(row("long")).toMatchObject({ status: "running" })
     expect(one.exec("long", "ping -c1 -W1 red_n2")).toContain("1 received")
-    writeFileSync(go, "")
+    writeFileSync(go("long"), "")
     await until(() => row("long")?.status === "exited", "the longer one ends")
     expect(row("long")).toMatchObject({ exitCode: 7 })
     expect(one.ovl("logs long")).toBe("first\nsecond")

@@ -8,6 +8,7 @@ import { fdbRows, neighbourRows } from "../support/kernel-view.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { allVote, dumpsEqual, http, leaderOf, startServers, succeeds } from "../support/servers.ts"
+import { startTcpdump } from "../support/tcpdump.ts"
 
 const GATEWAY = "10.65.10.1"
 const ALLOCATORS = 8
@@ -170,7 +171,7 @@ describeAsRoot("servers without contact", () => {
     const before = repairs()
     const ping = pinging(client, client.endpoint("w-s1"), 250)
     await Promise.all(servers.map((node) => node.stop("SIGKILL")))
-    const attempts = client.machine.start("tcpdump -lnqi eth0 tcp dst port 8300 and tcp[tcpflags]==tcp-syn")
+    const attempts = await startTcpdump(client.machine, "-qi eth0 tcp dst port 8300 and tcp[tcpflags]==tcp-syn")
     // utime and stime, the 14th and 15th field; the name before them has no blank in it.
     const ticks = () => {
       const fields = readFileSync(`/proc/${client.daemon!.pid}/stat`, "utf8").split(" ")

@@ -15,7 +15,7 @@ import { type Break, OWN_OBJECTS, SURROUNDINGS } from "../support/trace-breaks.t
 const PAGE = join(import.meta.dir, "../../docs/guide/trace.md")
 const TABLE = /(?<=\| break \|.*\n\| --- .*\n)(?:\|.*\n)*/
 const NO_REPAIRS = { env: { OVL_REPAIRS: "off" }, extra: ["--no-fallback"] }
-const TIMEOUT_MS = 60_000
+const MENDED_TIMEOUT_MS = 30_000
 
 describeAsRoot("two hosts that do not repair", () => {
   let cluster: TestCluster
@@ -42,7 +42,7 @@ describeAsRoot("two hosts that do not repair", () => {
       PORT: `ovl${one.endpoint("web").id.slice(0, 12)}`,
       CONNTRACK: `${process.execPath} ${join(import.meta.dir, "../support/conntrack-table.ts")}`,
     }
-  }, TIMEOUT_MS)
+  })
   afterAll(() => cluster.close())
 
   const listen = (netns: string | null, hostname: string, port: number) => {
@@ -60,60 +60,48 @@ describeAsRoot("two hosts that do not repair", () => {
     return masked(way("there").join(" "))
   }
 
-  test(
-    "every hop to another host, on one host, to the gateway, to the outside and to a published port (pain 46)",
-    async () => {
-      const across = "eth0 veth2 br0 vxlan1 firewall underlay underlay firewall vxlan1 br0 veth3 eth0"
-      expect([await wayThere({}), await wayThere({ port: 80 }, two)]).toEqual([across, across])
-      expect(await wayThere({ from: "near" })).toBe("eth0 veth4 br0 veth3 eth0")
-      expect(await wayThere({ to: "web" })).toBe("lo lo")
-      expect(await wayThere({ to: "127.0.0.1" })).toBe("lo")
-      two.machine.sh(`ip netns add own; ip -n ovl-near link add out0 up type veth peer mine0 netns own
+  test("every hop to another host, on one host, to the gateway, to the outside and to a published port (pain 46)", async () => {
+    const across = "eth0 veth2 br0 vxlan1 firewall underlay underlay firewall vxlan1 br0 veth3 eth0"
+    expect([await wayThere({}), await wayThere({ port: 80 }, two)]).toEqual([across, across])
+    expect(await wayThere({ from: "near" })).toBe("eth0 veth4 br0 veth3 eth0")
+    expect(await wayThere({ to: "web" })).toBe("lo lo")
+    expect(await wayThere({ to: "127.0.0.1" })).toBe("lo")
+    two.machine.sh(`ip netns add own; ip -n ovl-near link add out0 up type veth peer mine0 netns own
         ip -n ovl-near addr add 10.9.0.1/24 dev out0
         ip -n own addr add 10.9.0.2/24 dev mine0; ip -n own link set mine0 up; ip -n own route add default via 10.9.0.1`)
-      two.ovl("attach --network green --netns /run/netns/own --name own --ip 10.65.10.50")
-      const byOwnWay = await trace({ from: "own", to: "10.9.0.1" })
-      expect(byOwnWay).toMatchObject({ ok: true, hops: [{ at: "mine0" }, { detail: "own has 10.9.0.2" }] })
-      expect(await wayThere({ to: "10.65.10.1" })).toBe("eth0 veth2 br0")
-      const [out, into] = ["eth1 ovlID ovl_gwbridge firewall", "ovl_gwbridge ovlID eth1"]
-      expect(await wayThere({ to: OUTSIDE })).toBe(`${out} underlay`)
-      expect(await wayThere({ to: two.address, port: 9090 })).toBe(`${out} underlay`)
-      expect(await wayThere({ to: two.address, port: 8080 })).toBe(`${out} underlay underlay firewall ${into}`)
-      expect(await wayThere({ from: "near", to: two.address, port: 8080 })).toBe(`${out} ${into}`)
-    },
-    TIMEOUT_MS,
-  )
+    two.ovl("attach --network green --netns /run/netns/own --name own --ip 10.65.10.50")
+    const byOwnWay = await trace({ from: "own", to: "10.9.0.1" })
+    expect(byOwnWay).toMatchObject({ ok: true, hops: [{ at: "mine0" }, { detail: "own has 10.9.0.2" }] })
+    expect(await wayThere({ to: "10.65.10.1" })).toBe("eth0 veth2 br0")
+    const [out, into] = ["eth1 ovlID ovl_gwbridge firewall", "ovl_gwbridge ovlID eth1"]
+    expect(await wayThere({ to: OUTSIDE })).toBe(`${out} underlay`)
+    expect(await wayThere({ to: two.address, port: 9090 })).toBe(`${out} underlay`)
+    expect(await wayThere({ to: two.address, port: 8080 })).toBe(`${out} underlay underlay firewall ${into}`)
+    expect(await wayThere({ from: "near", to: two.address, port: 8080 })).toBe(`${out} ${into}`)
+  })
 
-  test(
-    "hops have the rows that decide, the headers on the wire, and the addresses before and after NAT",
-    async () => {
-      const { hops } = await trace()
-      expect(hops[3]!.detail).toBe("neigh 10.65.10.3, fdb 02:42:0a:41:0a:03 dst 192.168.1.52")
-      expect(hops[6]!.headers.slice(1).map(({ layer, text }) => `${layer} ${text}`)).toEqual([
-        "IPv4 192.168.1.51 > 192.168.1.52, TTL 64, 134 bytes",
-        expect.stringMatching(/^UDP \d+ > 4789, 106 bytes$/),
-        "VXLAN VNI 256",
-        "Ethernet 02:42:0a:41:0a:02 > 02:42:0a:41:0a:03",
-        "IPv4 10.65.10.2 > 10.65.10.3, TTL 64, 84 bytes",
-        expect.stringMatching(/^ICMP echo request/),
-      ])
-      expect(one.ovl(`trace web ${OUTSIDE}`)).toContain(`NAT 172.18.0.2 > ${OUTSIDE} becomes 192.168.1.51 > ${OUTSIDE}`)
-      const lines = ["web db --port 5432", "web nobody", "web twin"]
-      expect(lines.map((line) => one.try(`trace ${line}`).status)).toEqual([1, 3, 4])
-    },
-    TIMEOUT_MS,
-  )
+  test("hops have the rows that decide, the headers on the wire, and the addresses before and after NAT", async () => {
+    const { hops } = await trace()
+    expect(hops[3]!.detail).toBe("neigh 10.65.10.3, fdb 02:42:0a:41:0a:03 dst 192.168.1.52")
+    expect(hops[6]!.headers.slice(1).map(({ layer, text }) => `${layer} ${text}`)).toEqual([
+      "IPv4 192.168.1.51 > 192.168.1.52, TTL 64, 134 bytes",
+      expect.stringMatching(/^UDP \d+ > 4789, 106 bytes$/),
+      "VXLAN VNI 256",
+      "Ethernet 02:42:0a:41:0a:02 > 02:42:0a:41:0a:03",
+      "IPv4 10.65.10.2 > 10.65.10.3, TTL 64, 84 bytes",
+      expect.stringMatching(/^ICMP echo request/),
+    ])
+    expect(one.ovl(`trace web ${OUTSIDE}`)).toContain(`NAT 172.18.0.2 > ${OUTSIDE} becomes 192.168.1.51 > ${OUTSIDE}`)
+    const lines = ["web db --port 5432", "web nobody", "web twin"]
+    expect(lines.map((line) => one.try(`trace ${line}`).status)).toEqual([1, 3, 4])
+  })
 
-  test(
-    "an answer of the same address on another network is not taken for the target's",
-    async () => {
-      two.ovl("run -d --network red,green --name both")
-      const { hops } = await trace({ from: "both", to: "twin" })
-      two.ovl("rm -f both")
-      expect(hops).toMatchObject([{ ok: false, detail: expect.stringContaining("leads into red, not into green") }])
-    },
-    TIMEOUT_MS,
-  )
+  test("an answer of the same address on another network is not taken for the target's", async () => {
+    two.ovl("run -d --network red,green --name both")
+    const { hops } = await trace({ from: "both", to: "twin" })
+    two.ovl("rm -f both")
+    expect(hops).toMatchObject([{ ok: false, detail: expect.stringContaining("leads into red, not into green") }])
+  })
 
   /** Without ARP entries: a break must not depend on what the workload remembers. */
   const freshTrace = ({ to = "db", port }: Break) => {
@@ -133,73 +121,61 @@ describeAsRoot("two hosts that do not repair", () => {
       return [...hops.filter(({ ok }) => !ok), ...warnings].map(({ detail }) => detail)
     }
     let left = await wrong()
-    for (const end = Date.now() + TIMEOUT_MS / 2; left.length > 0 && Date.now() < end; left = await wrong())
+    for (const end = Date.now() + MENDED_TIMEOUT_MS; left.length > 0 && Date.now() < end; left = await wrong())
       await Bun.sleep(200)
     expect(left).toEqual([])
   }
 
   const rows: string[] = []
-  test.each([...OWN_OBJECTS, ...SURROUNDINGS])(
-    "$what",
-    async (kind) => {
-      const { what, on = "n1", harm, named, undo, isAdvice, to = "db", port } = kind
-      const machine = on === "underlay" ? cluster.underlay : cluster.node(on).machine
-      machine.sh(harm, { env })
-      const { hops, warnings } = await freshTrace(kind)
-      const broken = hops.find(({ ok }) => !ok)
-      const said = broken ?? warnings[0]!
-      try {
-        if (!isAdvice) await mend(said)
-        expect(broken ? `${broken.code} ${broken.at}@${broken.node}` : `warning ${said.code}`, said.detail).toBe(named)
-        if (!isAdvice) await expectMended(kind)
-      } finally {
-        if (undo) machine.sh(undo, { env })
-      }
-      const hop = broken ? `\`${broken.at}\` on ${broken.node}` : "a warning"
-      const traced = `\`${to}${port ? ` --port ${port}` : ""}\``
-      rows.push(masked(`| ${what} | ${traced} | ${hop}, \`${said.code}\` | ${said.detail} | \`${said.hint}\` |\n`))
-    },
-    TIMEOUT_MS,
-  )
+  test.each([...OWN_OBJECTS, ...SURROUNDINGS])("$what", async (kind) => {
+    const { what, on = "n1", harm, named, undo, isAdvice, to = "db", port } = kind
+    const machine = on === "underlay" ? cluster.underlay : cluster.node(on).machine
+    machine.sh(harm, { env })
+    const { hops, warnings } = await freshTrace(kind)
+    const broken = hops.find(({ ok }) => !ok)
+    const said = broken ?? warnings[0]!
+    try {
+      if (!isAdvice) await mend(said)
+      expect(broken ? `${broken.code} ${broken.at}@${broken.node}` : `warning ${said.code}`, said.detail).toBe(named)
+      if (!isAdvice) await expectMended(kind)
+    } finally {
+      if (undo) machine.sh(undo, { env })
+    }
+    const hop = broken ? `\`${broken.at}\` on ${broken.node}` : "a warning"
+    const traced = `\`${to}${port ? ` --port ${port}` : ""}\``
+    rows.push(masked(`| ${what} | ${traced} | ${hop}, \`${said.code}\` | ${said.detail} | \`${said.hint}\` |\n`))
+  })
 
-  test(
-    "docs/guide/trace.md has what was said, and no table of a trace is left",
-    async () => {
-      const table = rows.join("")
-      if (process.env.OVL_WRITE_DOCS === "1")
-        writeFileSync(
-          PAGE,
-          readFileSync(PAGE, "utf8").replace(TABLE, () => table),
-        )
-      expect(TABLE.exec(readFileSync(PAGE, "utf8"))?.[0]).toBe(table)
-      for (const { machine } of cluster.nodes)
-        await until(() => !machine.run("nft list tables").includes("trace"), "no table")
-    },
-    TIMEOUT_MS,
-  )
+  test("docs/guide/trace.md has what was said, and no table of a trace is left", async () => {
+    const table = rows.join("")
+    if (process.env.OVL_WRITE_DOCS === "1")
+      writeFileSync(
+        PAGE,
+        readFileSync(PAGE, "utf8").replace(TABLE, () => table),
+      )
+    expect(TABLE.exec(readFileSync(PAGE, "utf8"))?.[0]).toBe(table)
+    for (const { machine } of cluster.nodes)
+      await until(() => !machine.run("nft list tables").includes("trace"), "no table")
+  })
 
-  test(
-    "a node without a daemon is named, and never taken for an answer",
-    async () => {
-      await one.stop()
-      const [from, to] = await Promise.all([
-        trace({}, two).catch((error) => error),
-        trace({ from: "db", to: "web" }, two),
-      ])
-      expect(from).toMatchObject({ code: "trace_silent" })
-      expect(to).toMatchObject({
-        ok: true,
-        warnings: expect.arrayContaining([expect.objectContaining({ node: "n1", code: "trace_silent" })]),
-      })
-      one.machine.run("ip link set eth0 down")
-      expect((await trace({ from: "db", to: "web" }, two)).hops.at(-1)).toMatchObject({
-        ok: false,
-        node: "n1",
-        code: "trace_silent",
-      })
-    },
-    TIMEOUT_MS,
-  )
+  test("a node without a daemon is named, and never taken for an answer", async () => {
+    await one.stop()
+    const [from, to] = await Promise.all([
+      trace({}, two).catch((error) => error),
+      trace({ from: "db", to: "web" }, two),
+    ])
+    expect(from).toMatchObject({ code: "trace_silent" })
+    expect(to).toMatchObject({
+      ok: true,
+      warnings: expect.arrayContaining([expect.objectContaining({ node: "n1", code: "trace_silent" })]),
+    })
+    one.machine.run("ip link set eth0 down")
+    expect((await trace({ from: "db", to: "web" }, two)).hops.at(-1)).toMatchObject({
+      ok: false,
+      node: "n1",
+      code: "trace_silent",
+    })
+  })
 })
 
 /** Without what differs between runs and machines. */

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { resolve } from "node:path"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { links } from "../support/kernel-view.ts"
+import { startTcpdump } from "../support/tcpdump.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
@@ -53,18 +54,7 @@ describeAsRoot("an underlay with VTEPs on lo", () => {
   }
   /** Output of tcpdump on the second host during `work`. VNI 256 is `65536` in filters. */
   const seen = async (filter: string, run: () => void, count = 1) => {
-    const dump = two.machine.start([
-      "tcpdump",
-      "-i",
-      "eth0",
-      "-n",
-      "-vv",
-      "-l",
-      "-c",
-      String(count),
-      ...filter.split(" "),
-    ])
-    await until(() => dump.stderr.includes("listening on"), "tcpdump listens")
+    const dump = await startTcpdump(two.machine, `-i eth0 -vv -c ${count} ${filter}`)
     run()
     return (await dump.ended).stdout
   }

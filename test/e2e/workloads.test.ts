@@ -5,7 +5,7 @@ import type { StatusView } from "../../src/model/node.ts"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { addresses, links } from "../support/kernel-view.ts"
-import { until } from "../support/wait.ts"
+import { until, untilSync } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("workloads", () => {
@@ -324,10 +324,9 @@ describeAsRoot("workloads", () => {
     one.ovl("detach guest")
     expect(interfaces("guest")).toEqual(["lo"])
     expect(one.try("detach guest").status).toBe(3)
-    const holder = one.machine.start("ip netns exec guest sleep 1000")
-    await until(() => /sleep 1000/.test(one.machine.run("ps -eo args")), "it runs")
-    const pid = one.machine.run("pgrep -x sleep").trim()
-    const name = one.ovl(`attach --network red --pid ${pid}`)
+    const holder = one.machine.start(["ip", "netns", "exec", "guest", "sh", "-c", "echo inside; exec sleep 1000"])
+    await holder.waitForOutput("inside")
+    const name = one.ovl(`attach --network red --pid ${holder.innerPid}`)
     expect(interfaces("guest")).toEqual(["lo", "eth0", "eth1"])
     one.ovl(`detach ${name}`)
     holder.signal("SIGKILL")
@@ -355,10 +354,3 @@ describeAsRoot("workloads", () => {
     expect(endpoints()).toEqual(["home"])
   })
 })
-
-function untilSync(holds: () => boolean): void {
-  for (let tries = 0; !holds(); tries++) {
-    if (tries > 100) throw new Error("did not come true")
-    Bun.sleepSync(20)
-  }
-}

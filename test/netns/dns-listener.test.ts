@@ -91,7 +91,8 @@ describeAsRoot("DNS listener in a namespace", () => {
     const connect = () =>
       space.enter(() => Bun.connect({ hostname: GATEWAY, port: 53, socket: { data() {}, close: () => void closed++ } }))
     const sockets = await Promise.all(Array.from({ length: CONNECTIONS_PER_CLIENT_MAX + 8 }, connect))
-    await Bun.sleep(200)
+    await until(() => closed >= 8, "those over the limit are closed")
+    await Bun.sleep(100)
     expect(closed).toBe(8)
     for (const socket of sockets) socket.terminate()
     await Bun.sleep(100)

@@ -6,6 +6,7 @@ import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "
 import { describeAsRoot } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
+import { until } from "../support/wait.ts"
 
 const CLIENT = "198.51.100.9"
 const UPLINK = "203.0.113.51"
@@ -54,7 +55,7 @@ describeAsRoot("a second uplink", () => {
       }),
     )
     client.send("hello", 8080, UPLINK)
-    await Bun.sleep(200)
+    await until(() => received.length > 0, "the answer arrives")
     expect(received).toEqual([`${UPLINK}:8080 hello ${CLIENT}`])
     for (const socket of [client, server]) socket.close()
     await lab.h1.reconcile(NODE_1, parts([]))

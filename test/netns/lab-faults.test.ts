@@ -31,7 +31,6 @@ expect:
 const NODES: Record<string, string> = { a: "n1", b: "n2", c: "n2", left: "n1", right: "n2", third: "n2" }
 const [A, B, C] = ["10.1.0.10", "10.1.0.11", "10.1.0.12"]
 const OF_FILE = "link left right: in force"
-const TIMEOUT_MS = 60_000
 
 let machine: LabCommands
 let before: string[]
@@ -88,7 +87,7 @@ describeAsRoot("faults in a lab", () => {
     writeFileSync(machine.host.file(FILE), LAB)
     before = await machine.inventory()
     await lab(`up -q ${FILE}`)
-  }, TIMEOUT_MS)
+  })
   afterEach(() => machine.ovl("lab", "heal"))
   afterAll(() => machine.host.close())
 
@@ -244,38 +243,30 @@ describeAsRoot("faults in a lab", () => {
     await machine.on("n2", "ovl rm --force third")
   })
 
-  test(
-    "workloads stay apart while up starts a daemon or replaces a workload behind a cut",
-    async () => {
-      await lab("partition n1 n2")
-      await inside("a", `ip neigh replace ${B} lladdr 02:42:0a:01:00:0b dev eth0 nud permanent`)
-      const echoes = await echoesReceived("b")
-      const pings = inside("a", `echo $$ > /run/ping.pid; exec ping -q -i0.01 ${B}`)
-      const up = async () => (await machine.ovl("lab", "up", FILE)).stderr
-      await machine.on("n2", "kill -9 $(cat /run/ovl/ovl.pid)")
-      const afterRestart = await up()
-      await machine.on("n2", "ovl rm --force c")
-      const afterChange = await up()
-      await inside("a", `kill -INT $(cat /run/ping.pid); ip neigh del ${B} dev eth0`)
-      expect([await pings, await echoesReceived("b")]).toEqual([expect.stringContaining(" 0 received"), echoes])
-      expect(afterRestart).not.toContain("own traffic")
-      expect(afterChange).toContain("ovl's own traffic has passed the faults between nodes")
-      expect([await listed(), await reaches("c", B)]).toEqual([[OF_FILE, "partition n1 n2: in force"], true])
-    },
-    TIMEOUT_MS,
-  )
+  test("workloads stay apart while up starts a daemon or replaces a workload behind a cut", async () => {
+    await lab("partition n1 n2")
+    await inside("a", `ip neigh replace ${B} lladdr 02:42:0a:01:00:0b dev eth0 nud permanent`)
+    const echoes = await echoesReceived("b")
+    const pings = inside("a", `echo $$ > /run/ping.pid; exec ping -q -i0.01 ${B}`)
+    const up = async () => (await machine.ovl("lab", "up", FILE)).stderr
+    await machine.on("n2", "kill -9 $(cat /run/ovl/ovl.pid)")
+    const afterRestart = await up()
+    await machine.on("n2", "ovl rm --force c")
+    const afterChange = await up()
+    await inside("a", `kill -INT $(cat /run/ping.pid); ip neigh del ${B} dev eth0`)
+    expect([await pings, await echoesReceived("b")]).toEqual([expect.stringContaining(" 0 received"), echoes])
+    expect(afterRestart).not.toContain("own traffic")
+    expect(afterChange).toContain("ovl's own traffic has passed the faults between nodes")
+    expect([await listed(), await reaches("c", B)]).toEqual([[OF_FILE, "partition n1 n2: in force"], true])
+  })
 
-  test(
-    "up changes the cluster through a long delay, and says that it ends link down",
-    async () => {
-      await lab("link set n1 n2 --delay 60s")
-      await lab("link down a b")
-      await machine.on("n2", "ovl rm --force c")
-      expect((await machine.ovl("lab", "up", FILE)).stderr).toContain("a and b: down: has ended")
-      expect([await listed(), await isSilent("a", C)]).toEqual([[OF_FILE, "link n1 n2: in force"], true])
-    },
-    TIMEOUT_MS,
-  )
+  test("up changes the cluster through a long delay, and says that it ends link down", async () => {
+    await lab("link set n1 n2 --delay 60s")
+    await lab("link down a b")
+    await machine.on("n2", "ovl rm --force c")
+    expect((await machine.ovl("lab", "up", FILE)).stderr).toContain("a and b: down: has ended")
+    expect([await listed(), await isSilent("a", C)]).toEqual([[OF_FILE, "link n1 n2: in force"], true])
+  })
 
   test("a command that is killed leaves no fault that is not listed", async () => {
     const isInKernel = "nsenter --net=/run/ovl-lab/faults/ns/underlay.net nft list tables | grep -q ovl-lab"
@@ -287,29 +278,25 @@ describeAsRoot("faults in a lab", () => {
     expect([(await machine.run(["sh", "-c", isInKernel])).status, await listed()]).toEqual([1, [OF_FILE]])
   })
 
-  test(
-    "without daemons ls and the dry run tell of lost devices; up restores them, and the daemons repair nothing",
-    async () => {
-      await lab("link set a b --delay 20ms")
-      for (const node of ["n1", "n2"]) await machine.on(node, "kill -9 $(cat /run/ovl/ovl.pid)")
-      await lab("link set b c --delay 10ms")
-      await machine.on(
-        "n1",
-        `for ns in $(ls /run/netns | grep ^1-); do
+  test("without daemons ls and the dry run tell of lost devices; up restores them, and the daemons repair nothing", async () => {
+    await lab("link set a b --delay 20ms")
+    for (const node of ["n1", "n2"]) await machine.on(node, "kill -9 $(cat /run/ovl/ovl.pid)")
+    await lab("link set b c --delay 10ms")
+    await machine.on(
+      "n1",
+      `for ns in $(ls /run/netns | grep ^1-); do
         ip -n $ns -br link | grep -o '^fault+[a-z0-9]*' | xargs -rn1 ip -n $ns link del; done`,
-      )
-      const lost = "its relay has ended, and all frames are lost"
-      expect(await listed()).toEqual([`link left right: ${lost}`, `link a b: ${lost}`, "link b c: in force"])
-      const plan = await machine.ovl("lab", "up", FILE, "--dry-run")
-      expect(plan.stdout).toContain("# Faults\novl lab link set --name faults left right --delay 30ms\n")
-      await lab(`up -q ${FILE}`)
-      expect(await listed()).toEqual([OF_FILE, "link a b: in force", "link b c: in force"])
-      await expectDelay("a", B, 40)
-      expect(JSON.parse((await machine.on("n2", "ovl status --json")).stdout).kernel).toMatchObject({ repairs: 0 })
-      expect((await machine.on("n2", "ovl network inspect red --kernel")).stdout).toMatch(/^(?!.*fault\+).*vxlan1/s)
-    },
-    TIMEOUT_MS,
-  )
+    )
+    const lost = "its relay has ended, and all frames are lost"
+    expect(await listed()).toEqual([`link left right: ${lost}`, `link a b: ${lost}`, "link b c: in force"])
+    const plan = await machine.ovl("lab", "up", FILE, "--dry-run")
+    expect(plan.stdout).toContain("# Faults\novl lab link set --name faults left right --delay 30ms\n")
+    await lab(`up -q ${FILE}`)
+    expect(await listed()).toEqual([OF_FILE, "link a b: in force", "link b c: in force"])
+    await expectDelay("a", B, 40)
+    expect(JSON.parse((await machine.on("n2", "ovl status --json")).stdout).kernel).toMatchObject({ repairs: 0 })
+    expect((await machine.on("n2", "ovl network inspect red --kernel")).stdout).toMatch(/^(?!.*fault\+).*vxlan1/s)
+  })
 
   test("a killed relay is replaced, and down leaves nothing", async () => {
     await lab("link set n1 n2 --delay 10ms")

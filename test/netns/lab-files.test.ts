@@ -23,7 +23,6 @@ const SAMPLES = [
 ]
 /** Labs created in parallel; each has two to four daemons. */
 const AT_ONCE = 3
-const TIMEOUT_MS = 60_000
 
 /** Features that the samples do not use: an unplugged node, IPv6, fixed addresses and MACs, several networks at once. */
 const SINK = `name: sink
@@ -109,7 +108,7 @@ describeAsRoot("the samples", () => {
       const ups = await Promise.all(some.map((lab) => machine.ovl("lab", "up", fileOf(lab))))
       expect(ups.map(done)).toEqual(some.map(() => "done"))
     }
-  }, TIMEOUT_MS)
+  })
   afterAll(() => machine.host.close())
 
   test("ls lists all labs; a command without --name is refused", async () => {
@@ -174,22 +173,18 @@ describeAsRoot("the samples", () => {
     expect(done(await machine.ovl("lab", "up", fileOf("three-servers")))).toBe("done")
   })
 
-  test(
-    "a partition of the servers outlasts up, and verify passes right after heal",
-    async () => {
-      const name = ["--name", "three-servers"]
-      // The leader stays, so nothing but a call tells a client of s1 that it is cut off.
-      expect(done(await machine.ovl("lab", "exec", ...name, "s1", "ovl", "raft", "transfer", "s2"))).toBe("done")
-      expect(done(await machine.ovl("lab", "partition", "s1", "s2,s3", ...name))).toBe("done")
-      const failed = (await failures("three-servers")).map((line) => line.split(":")[0])
-      expect(failed).toEqual(["all of red reach each other", "s1 reaches s2"])
-      const up = await machine.ovl("lab", "up", fileOf("three-servers"))
-      expect(up.stderr).toContain("nothing was changed\ns1 | s2,s3: partition: stays until `ovl lab heal`\n")
-      expect(done(await machine.ovl("lab", "heal", ...name))).toBe("done")
-      expect(await failures("three-servers")).toEqual([])
-    },
-    TIMEOUT_MS,
-  )
+  test("a partition of the servers outlasts up, and verify passes right after heal", async () => {
+    const name = ["--name", "three-servers"]
+    // The leader stays, so nothing but a call tells a client of s1 that it is cut off.
+    expect(done(await machine.ovl("lab", "exec", ...name, "s1", "ovl", "raft", "transfer", "s2"))).toBe("done")
+    expect(done(await machine.ovl("lab", "partition", "s1", "s2,s3", ...name))).toBe("done")
+    const failed = (await failures("three-servers")).map((line) => line.split(":")[0])
+    expect(failed).toEqual(["all of red reach each other", "s1 reaches s2"])
+    const up = await machine.ovl("lab", "up", fileOf("three-servers"))
+    expect(up.stderr).toContain("nothing was changed\ns1 | s2,s3: partition: stays until `ovl lab heal`\n")
+    expect(done(await machine.ovl("lab", "heal", ...name))).toBe("done")
+    expect(await failures("three-servers")).toEqual([])
+  })
 
   test("a rate-limited cable has a tbf queue at both ends", async () => {
     const { stdout } = await machine.ovl("lab", "exec", "--name", "three-hosts", "host-3", "--", "tc", "qdisc")
@@ -222,14 +217,10 @@ describeAsRoot("the samples", () => {
     expect((await link("left", "left")).status).toBe(2)
   })
 
-  test(
-    "removing one lab leaves the others unchanged; --all removes them without a trace",
-    async () => {
-      expect(done(await machine.ovl("lab", "down", "--name", "multicast"))).toBe("done")
-      expect(await failures("jumbo")).toEqual([])
-      expect(done(await machine.ovl("lab", "down", "--all"))).toBe("done")
-      expect(await machine.inventory()).toEqual(before)
-    },
-    TIMEOUT_MS,
-  )
+  test("removing one lab leaves the others unchanged; --all removes them without a trace", async () => {
+    expect(done(await machine.ovl("lab", "down", "--name", "multicast"))).toBe("done")
+    expect(await failures("jumbo")).toEqual([])
+    expect(done(await machine.ovl("lab", "down", "--all"))).toBe("done")
+    expect(await machine.inventory()).toEqual(before)
+  })
 })

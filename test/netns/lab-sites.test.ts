@@ -6,44 +6,31 @@ import { describeAsRoot, testUnless } from "../support/needs.ts"
 import { done } from "./lab-commands.ts"
 import { SITES_FILE, SitesLab } from "./sites-lab.ts"
 
-const TIMEOUT_MS = 90_000
-
 describeAsRoot("a lab with sites", () => {
   let lab: SitesLab
   beforeAll(async () => {
     lab = await SitesLab.start()
-  }, TIMEOUT_MS)
+  })
   afterAll(() => lab.machine.host.close())
 
-  test(
-    "up repairs a router, and then has nothing to do",
-    async () => {
-      expect(done(await lab.machine.on("home", "nft flush ruleset; ip link del eth0"))).toBe("done")
-      expect(done(await lab.machine.on("office", "ip link del lan; sysctl -w net.ipv4.ip_forward=0"))).toBe("done")
-      await lab.up()
-      expect(await lab.plan()).toBe("lab sites matches its file: nothing to do\n")
-    },
-    TIMEOUT_MS,
-  )
+  test("up repairs a router, and then has nothing to do", async () => {
+    expect(done(await lab.machine.on("home", "nft flush ruleset; ip link del eth0"))).toBe("done")
+    expect(done(await lab.machine.on("office", "ip link del lan; sysctl -w net.ipv4.ip_forward=0"))).toBe("done")
+    await lab.up()
+    expect(await lab.plan()).toBe("lab sites matches its file: nothing to do\n")
+  })
 
-  test(
-    "a node moves and a site gets another address, while all daemons and workloads keep running",
-    async () => {
-      const before = await lab.processes()
-      await lab.up(
-        ["laptop: { site: home }", "laptop: { site: office }"],
-        ["198.51.100.20", "198.51.100.21"],
-        [
-          "  - laptop reaches hub by wireguard\n  - laptop reaches nas by wireguard\n",
-          "  - laptop reaches nas by tls\n",
-        ],
-        ["  - laptop reaches desk by tls\n", "  - outside reaches 198.51.100.21 tcp 8080\n"],
-      )
-      expect(await lab.machine.failures()).toEqual([])
-      expect(await lab.processes()).toEqual(before)
-    },
-    TIMEOUT_MS,
-  )
+  test("a node moves and a site gets another address, while all daemons and workloads keep running", async () => {
+    const before = await lab.processes()
+    await lab.up(
+      ["laptop: { site: home }", "laptop: { site: office }"],
+      ["198.51.100.20", "198.51.100.21"],
+      ["  - laptop reaches hub by wireguard\n  - laptop reaches nas by wireguard\n", "  - laptop reaches nas by tls\n"],
+      ["  - laptop reaches desk by tls\n", "  - outside reaches 198.51.100.21 tcp 8080\n"],
+    )
+    expect(await lab.machine.failures()).toEqual([])
+    expect(await lab.processes()).toEqual(before)
+  })
 
   testUnless(availableImplementation() === "kernel" ? "the kernel has WireGuard" : null)(
     "without WireGuard, up creates nothing",
@@ -60,5 +47,5 @@ describeAsRoot("a lab with sites", () => {
     expect([status, stderr]).toEqual([2, expect.stringContaining("name office instead")])
   })
 
-  test("down leaves nothing", () => lab.down(), TIMEOUT_MS)
+  test("down leaves nothing", () => lab.down())
 })

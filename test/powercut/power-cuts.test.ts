@@ -4,7 +4,6 @@ import { judge, type Summary } from "./judge.ts"
 import { type RecordingOptions, record } from "./recording.ts"
 import { NOT_ROOT, testUnless } from "../support/needs.ts"
 
-const TEST_TIMEOUT_MS = 120_000
 const SEED = 20_261
 const IMAGES = 30
 /** About one in six of these shows a loss. */
@@ -24,28 +23,16 @@ function faults({ images, verdicts, examples }: Summary): string[] {
   return images === IMAGES && verdicts.sound + verdicts.unborn === images ? [] : examples
 }
 
-root(
-  "a single server loses no acknowledged write at any power cut",
-  async () => {
-    expect(faults(await runAndJudge({ servers: 1, restart: true, flush: "honest" }))).toEqual([])
-  },
-  TEST_TIMEOUT_MS,
-)
+root("a single server loses no acknowledged write at any power cut", async () => {
+  expect(faults(await runAndJudge({ servers: 1, restart: true, flush: "honest" }))).toEqual([])
+})
 
-root(
-  "writes that one of two servers acknowledged are on both disks",
-  async () => {
-    expect(faults(await runAndJudge({ servers: 2, restart: false, flush: "honest" }))).toEqual([])
-  },
-  TEST_TIMEOUT_MS,
-)
+root("writes that one of two servers acknowledged are on both disks", async () => {
+  expect(faults(await runAndJudge({ servers: 2, restart: false, flush: "honest" }))).toEqual([])
+})
 
-root(
-  "a flush that returns too early loses acknowledged writes, which is detected",
-  async () => {
-    const { verdicts } = await runAndJudge({ servers: 1, restart: false, flush: "late" }, LATE_IMAGES)
-    expect(verdicts.lost).toBeGreaterThan(0)
-    expect(verdicts.sound + verdicts.unborn + verdicts.lost).toBe(LATE_IMAGES)
-  },
-  TEST_TIMEOUT_MS,
-)
+root("a flush that returns too early loses acknowledged writes, which is detected", async () => {
+  const { verdicts } = await runAndJudge({ servers: 1, restart: false, flush: "late" }, LATE_IMAGES)
+  expect(verdicts.lost).toBeGreaterThan(0)
+  expect(verdicts.sound + verdicts.unborn + verdicts.lost).toBe(LATE_IMAGES)
+})

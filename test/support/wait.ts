@@ -2,7 +2,7 @@
 
 const POLL_MS = 2
 const POLL_MAX_MS = 300
-const ASYNC_POLL_MS = 50
+const STEADY_POLL_MS = 50
 /** Generous, as several test files share the processors. */
 export const WAIT_TIMEOUT_MS = 20_000
 /** For one condition after the last fault; a busy machine may delay it by an election. */
@@ -26,6 +26,12 @@ export async function until(
   }
 }
 
+/** As `until`, for code that cannot await. */
+export function untilSync(holds: () => boolean): void {
+  for (const end = performance.now() + WAIT_TIMEOUT_MS; !holds(); Bun.sleepSync(STEADY_POLL_MS))
+    if (performance.now() > end) throw new Error(`did not come true: ${holds}`)
+}
+
 /** As `until`, for a condition that is asynchronous. */
 export async function eventually(what: string, holds: () => Promise<boolean>, timeoutMs: number): Promise<void> {
   if (!(await becomesTrue(holds, timeoutMs))) throw new Error(`did not come true within ${timeoutMs / 1000} s: ${what}`)
@@ -36,7 +42,7 @@ export async function becomesTrue(holds: () => Promise<boolean>, timeoutMs: numb
   const end = performance.now() + timeoutMs
   while (!(await holds())) {
     if (performance.now() > end) return false
-    await Bun.sleep(ASYNC_POLL_MS)
+    await Bun.sleep(STEADY_POLL_MS)
   }
   return true
 }
