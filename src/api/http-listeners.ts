@@ -5,6 +5,7 @@
 import { chownSync, lstatSync, rmSync } from "node:fs"
 import { messageOf, OvlError } from "../base/errors.ts"
 import { groupId } from "../linux/group-id.ts"
+import { loopDelay } from "../linux/loop-delay.ts"
 import { userOfSocket } from "../linux/socket-user.ts"
 import { formatAddress } from "../transport/address.ts"
 import type { HttpAddress } from "./http-address.ts"
@@ -99,14 +100,16 @@ function serveOptions(app: Application, listener: Listener, user?: () => string 
     maxRequestBodySize: SERVER_BODY_MAX_BYTES,
     development: false,
     routes: dotSegmentRoutes(),
-    fetch: (request: Request, server: Bun.Server<undefined>) =>
-      app.fetch(request, {
+    fetch: (request: Request, server: Bun.Server<undefined>) => {
+      loopDelay.observeTurn()
+      return app.fetch(request, {
         listener,
         target: targetOf(request.url),
         remote: () => remoteOf(server.requestIP(request)),
         user,
         disableIdleTimeout: () => server.timeout(request, 0),
-      }),
+      })
+    },
   }
 }
 

@@ -48,6 +48,7 @@ import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Cluster, EndpointSpec } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
+import { loopDelay } from "../linux/loop-delay.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import type { Change, ChangeBatch } from "../model/catalog.ts"
 import type { TraceRequest } from "../model/diagnostics/trace.ts"
@@ -115,6 +116,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const events = new EventBus(systemClock, log, identity.name)
   const catalogParts = openCatalog(options, {
     onBatch: (batch, source) => {
+      if (batch.changes.some(({ type }) => type !== "alive")) loopDelay.sample()
       components.applyBatch(batch, source)
       if (source === "cluster") acknowledgeBatch(batch, common, agent)
     },

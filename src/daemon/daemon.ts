@@ -11,6 +11,7 @@ import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
+import { loopDelay } from "../linux/loop-delay.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { probeFaults, withWorkaround } from "../model/diagnostics/probe.ts"
 import { assembleDaemon } from "./assemble-daemon.ts"
@@ -78,6 +79,7 @@ async function start(startup: Startup) {
     stop(0)
   }
   const services = assembleDaemon({ ...startup, ...host, ...membership, afterLeaving })
+  components.add({ loopDelay })
   await components.start()
   return { ...host, ...membership, ...services }
 }

@@ -1,12 +1,17 @@
 /** The system's clock and random source, for code that takes them as arguments. */
 import type { Clock } from "../base/clock.ts"
 import type { Random } from "../base/random.ts"
+import { loopDelay } from "./loop-delay.ts"
 
 export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
   after: (ms, callback) => {
-    const timer = setTimeout(callback, ms)
+    const due = performance.now() + ms
+    const timer = setTimeout(() => {
+      loopDelay.observeTimer(due)
+      callback()
+    }, ms)
     return () => clearTimeout(timer)
   },
 }

@@ -4,6 +4,7 @@ import { resolve } from "node:path"
 import { messageOf } from "../../src/base/errors.ts"
 import { choresWithout, simulate } from "./chore-table.ts"
 import { mayUseControlGroups } from "./control-groups.ts"
+import { LoopDelays } from "./loop-delays.ts"
 import { planSteps } from "./plan.ts"
 import { programsOf } from "./programs.ts"
 import { describeFailure, listOf, saveFailure, shorten } from "./report.ts"
@@ -63,12 +64,15 @@ async function run(settings: Settings, name: string, plan: Step[]): Promise<bool
   const seconds = (ms: number) => `${(ms / 1_000).toFixed(1)} s`
   const programs = programsOf(program)
   const started = performance.now()
+  const delays = new LoopDelays()
   const { steps, failure } = await walk(plan, {
     programs,
+    delays,
     onStep(step, ms) {
       if (verbose) print(`${seconds(ms).padStart(6)}  ${step.line}`)
     },
   })
+  print(delays.describe())
   if (failure === null) {
     const left = steps.length < plan.length ? `; ${plan.length - steps.length} were not possible` : ""
     print(`passed ${steps.length} steps in ${seconds(performance.now() - started)}${left}`)

@@ -12,6 +12,7 @@ import { processes, terminations } from "./checks/processes.ts"
 import { wires } from "./checks/wires.ts"
 import { EXIT } from "./chore.ts"
 import { advance, choreOf, isPossible, situationOf, statusOf } from "./chore-table.ts"
+import type { LoopDelays } from "./loop-delays.ts"
 import { emptyModel, HOSTS, type Model } from "./model.ts"
 import { type Programs, Site } from "./site.ts"
 import type { Step } from "./step.ts"
@@ -40,6 +41,8 @@ export interface WalkOptions {
   programs: Programs
   /** Called when a step and its checks have passed. */
   onStep?(step: Step, ms: number): void
+  /** Reads the daemons' metrics after each step. */
+  delays?: LoopDelays
   /** Less patience after the last step, for replays that expect a failure there. */
   lastPatienceMs?: number
   /** Leaves out the final `ovl down --all` and its check. */
@@ -85,6 +88,7 @@ export async function walk(plan: readonly Step[], options: WalkOptions): Promise
       if (verdict.models.length === 0) return failed(verdict.problems)
       models = verdict.models
       options.onStep?.(step, performance.now() - started)
+      options.delays?.read(site, step)
     }
     const problems = before === null ? [] : await problemsOf(() => leftovers(site, before, steps))
     return problems.length > 0 ? failed(problems, true) : { steps, failure: null }
