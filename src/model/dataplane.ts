@@ -171,7 +171,10 @@ export interface PeerState {
   ips: readonly string[]
   mac: string
   vtep: string
-  /** The bridge also has a static FDB entry on vxlan1. Needed where unknown unicast is flooded to all ports. */
+  /**
+   * The bridge also has a static FDB entry on vxlan1; without one, it visits all its ports for each frame. False while a
+   * local endpoint has the same MAC, as after a restore: a bridge has one entry for a MAC, and the local port keeps it.
+   */
   pinned: boolean
 }
 

@@ -55,8 +55,9 @@ export function networkWithoutPorts(catalog: Catalog, nodeId: string, networkId:
   const base = networkBase(catalog, nodeId, networkId)
   if (base === null) return null
   const peers = new Map<string, PeerState>()
+  const localMacs = localMacsOn(catalog, nodeId, networkId)
   for (const endpoint of catalog.endpointsOf(networkId)) {
-    const peer = peerOf(catalog, nodeId, endpoint)
+    const peer = peerOf(catalog, nodeId, endpoint, localMacs)
     if (peer) peers.set(peer.mac, peer)
   }
   const flood = new Set<string>()
@@ -104,8 +105,18 @@ export function isLocalPort(endpoint: EndpointRecord, view: NodeView): boolean {
   return endpoint.nodeId === view.nodeId && endpoint.netns !== null && !(view.absent ?? NONE).has(endpoint.id)
 }
 
-/** The rows that represent an endpoint on this node; null for a local endpoint, and if its node is not a member or has no VTEP. */
-export function peerOf(catalog: Catalog, nodeId: string, endpoint: EndpointRecord): PeerState | null {
+/** The MACs of a node's endpoints on a network. */
+export function localMacsOn(catalog: Catalog, nodeId: string, networkId: string): ReadonlySet<string> {
+  const macs = new Set<string>()
+  for (const { mac } of catalog.indexOfNode(nodeId).byNetwork.get(networkId)) macs.add(mac)
+  return macs
+}
+
+/**
+ * The rows that represent an endpoint on this node; null for a local endpoint, and if its node is not a member or has
+ * no VTEP. `localMacs`: the result of `localMacsOn` for its network, needed for `pinned`.
+ */
+export function peerOf(catalog: Catalog, nodeId: string, endpoint: EndpointRecord, localMacs = NONE): PeerState | null {
   if (endpoint.nodeId === nodeId) return null
   const node = catalog.nodes.get(endpoint.nodeId)
   const self = catalog.nodes.get(nodeId)
@@ -115,7 +126,7 @@ export function peerOf(catalog: Catalog, nodeId: string, endpoint: EndpointRecor
   if (vtep === null) return null
   const { mac, linkLocal } = endpoint
   const ips = addressesOf(endpoint).map(bareIp)
-  return { ips: linkLocal ? [...ips, ...linkLocal] : ips, mac, vtep, pinned: network.multicast }
+  return { ips: linkLocal ? [...ips, ...linkLocal] : ips, mac, vtep, pinned: !localMacs.has(mac) }
 }
 
 /** The subnets of a network; empty if it is unknown. */

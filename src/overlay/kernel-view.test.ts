@@ -31,7 +31,7 @@ function sides(multicast = false) {
     },
     vxlan: {
       ...{ ...link, name: "vxlan1", kind: "vxlan", mac: desired.vxlan.mac, vni: 256, local: "192.168.1.51" },
-      ...{ port: 4789, learning: false, proxy: !multicast, ipv6: false, staticMacs: multicast ? [REMOTE] : [] },
+      ...{ port: 4789, learning: false, proxy: !multicast, ipv6: false, staticMacs: [REMOTE] },
       flags: { learning: false as boolean, flood: true, isolated: false },
     },
     ports: [
@@ -77,11 +77,12 @@ describe("the comparison of wanted and observed state", () => {
       "ok addr br0 -: 10.65.10.1/24",
       "ok fdb veth2 w1: 02:42:0a:41:0a:02 master br0 static",
       "ok fdb vxlan1 w2: 02:42:0a:41:0a:03 dst 192.168.1.52 self permanent",
+      "ok fdb vxlan1 w2: 02:42:0a:41:0a:03 master br0 static",
       "ok neigh vxlan1 w2: 10.65.10.3 lladdr 02:42:0a:41:0a:03 PERMANENT",
     ])
   })
 
-  test("a multicast network has static and flood rows", () => {
+  test("a multicast network has flood rows", () => {
     const { desired, observed, owners } = sides(true)
     expect(planNetwork(desired, observed)).toEqual([])
     expect(wrong(kernelView(desired, observed, owners))).toEqual([])

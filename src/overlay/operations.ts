@@ -36,7 +36,7 @@ export const EGRESS_PORT_FLAGS: PortFlags = { learning: false, flood: false, iso
  */
 export const PUBLISHED_PORT_FLAGS: PortFlags = { learning: false, flood: false, isolated: false, hairpin: true }
 /**
- * vxlan1 is the only port that unknown unicast leaves by. An FDB row leads to the VTEP; frames without a row are
+ * vxlan1 is the only port that unknown unicast leaves by. Its own FDB row leads to the VTEP; frames without a row are
  * dropped, and ARP requests are answered from the neighbour rows.
  */
 const VXLAN_PORT_FLAGS: PortFlags = { learning: false, flood: true, isolated: false }
@@ -140,6 +140,11 @@ export function addPeer(ns: NamespacePath, { ips, mac, vtep, pinned }: PeerState
   ]
 }
 
+/** True for the operation that writes the bridge's row for a remote endpoint. */
+export function isPin(operation: Operation): boolean {
+  return operation.op === "fdb-replace" && operation.name === VXLAN_NAME && operation.dst === null
+}
+
 export function removePeer(ns: NamespacePath, { ips, mac, vtep, pinned }: PeerState): Operation[] {
   const name = VXLAN_NAME
   return [
@@ -161,8 +166,9 @@ export function removeFlood(ns: NamespacePath, vtep: string): Operation {
 export function changePeer(ns: NamespacePath, before: PeerState | null, after: PeerState | null): Operation[] {
   if (before === null) return after === null ? [] : addPeer(ns, after)
   if (after === null) return removePeer(ns, before)
-  const sameRows = before.ips.join() === after.ips.join() && before.mac === after.mac && before.pinned === after.pinned
-  if (sameRows && before.vtep === after.vtep) return []
+  const sameRows = before.ips.join() === after.ips.join() && before.mac === after.mac
+  // A row that is no longer pinned has moved to the local port.
+  if (sameRows && before.vtep === after.vtep && (before.pinned || !after.pinned)) return []
   if (sameRows) return addPeer(ns, after)
   return [...removePeer(ns, before), ...addPeer(ns, after)]
 }

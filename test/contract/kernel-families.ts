@@ -88,7 +88,8 @@ export function familiesContract(kernelOf: () => Kernel): void {
       ])
       const observed = kernelOf().observeNetwork(NS)
       expect(observed?.bridge).toMatchObject({ ipv6: true, addresses: ["10.65.10.1/24", "fd00:65:10::1/64"] })
-      expect(observed?.vxlan).toMatchObject({ ipv6: true, proxy: true, staticMacs: [] })
+      expect(observed?.vxlan).toMatchObject({ ipv6: true, proxy: true })
+      expect(observed?.vxlan?.staticMacs.toSorted()).toEqual(["02:42:0a:41:0a:03", "02:42:0a:41:0a:04"])
       expect(kernelOf().observeInterface(W1, "eth0")?.addresses).toEqual([
         "10.65.10.2/24",
         "fd00:65:10::2/64",

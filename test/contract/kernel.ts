@@ -220,7 +220,7 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
 
     test("a single change has the same result as a whole plan", () => {
       reconcile()
-      const before = { ips: ["10.65.10.3"], mac: "02:42:0a:41:0a:03", vtep: "192.168.1.52", pinned: false }
+      const before = { ips: ["10.65.10.3"], mac: "02:42:0a:41:0a:03", vtep: "192.168.1.52", pinned: true }
       kernel.apply(changePeer(HIDDEN, before, null), "best-effort")
       const gone = endpointRecord(2, RED, NODE_2, "10.65.10.3/24")
       catalog.apply({ revision: 2, snapshot: false, changes: [{ type: "endpoint", id: gone.id, value: null }] })

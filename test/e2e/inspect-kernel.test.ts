@@ -47,7 +47,7 @@ describeAsRoot("network inspect --kernel", () => {
         .split("\n")
         .map((line) => line.replace(/ {2,}/g, "  ")),
     ).toEqual([
-      "red: 8 ok",
+      "red: 9 ok",
       "STATE  OBJECT  DEVICE  ENDPOINT  IN THE KERNEL",
       `ok  netns  lo  -  ${hidden}`,
       "ok  link  br0  -  mtu 1450 nomaster up address 02:42:0a:41:0a:01 type bridge mcast_snooping 0",
@@ -56,6 +56,7 @@ describeAsRoot("network inspect --kernel", () => {
       "ok  addr  br0  -  10.65.10.1/24",
       "ok  fdb  veth2  red_n1  02:42:0a:41:0a:02 master br0 static",
       `ok  fdb  vxlan1  red_n2  ${ROW} dst 192.168.1.52 self permanent`,
+      `ok  fdb  vxlan1  red_n2  ${ROW} master br0 static`,
       `ok  neigh  vxlan1  red_n2  10.65.10.3 lladdr ${ROW} PERMANENT`,
     ])
     expect(inspect("both")).toMatchObject({ inSync: true })
@@ -96,7 +97,7 @@ describeAsRoot("network inspect --kernel", () => {
     one.machine.run(`ip -n ${hidden} link add mine mtu 1400 type bridge`)
     const done = one.try("network inspect --kernel red")
     expect(done).toMatchObject({ status: 0, stderr: "" })
-    expect(done.stdout).toMatch(/^red: 8 ok, 1 foreign\n/)
+    expect(done.stdout).toMatch(/^red: 9 ok, 1 foreign\n/)
     expect(done.stdout).toMatch(/^foreign +link +mine +- +mtu 1400 nomaster down address \S+ no bridge port$/m)
     one.machine.run(`ip -n ${hidden} link del mine`)
   })

@@ -196,6 +196,7 @@ export class DataPlane {
       if (this.#o.kernel.withCachedFacts(() => this.#reconciler.reconcileAll())) this.#timer.requestReconcile()
       return this.#repairs.problems.length === 0
     })
+    this.#repairs.isStarting = false
     this.#o.onReconciled()
   }
 

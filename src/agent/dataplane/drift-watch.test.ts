@@ -46,19 +46,7 @@ beforeEach(() => {
   })
   events = []
   readCount = 0
-  const bus = new EventBus(clock, silentLog, "h1")
-  bus.subscribe(({ type, message }) => events.push(`${type}: ${message.replaceAll(/1-[0-9a-f]{10}/g, "RED")}`))
-  dataplane = new DataPlane({
-    kernel,
-    catalog,
-    nodeId: NODE_1,
-    clock,
-    log: silentLog,
-    onRepair: (repair) => emitRepairEvents(repair, bus),
-    onReconciled: () => {},
-    onRenamed: () => {},
-    onAttached: () => {},
-  })
+  dataplane = newDataPlane()
   watch = new DriftWatch({
     kernel,
     clock,
@@ -78,6 +66,22 @@ afterEach(() => {
   watch.close()
   dataplane.close()
 })
+
+function newDataPlane(): DataPlane {
+  const bus = new EventBus(clock, silentLog, "h1")
+  bus.subscribe(({ type, message }) => events.push(`${type}: ${message.replaceAll(/1-[0-9a-f]{10}/g, "RED")}`))
+  return new DataPlane({
+    kernel,
+    catalog,
+    nodeId: NODE_1,
+    clock,
+    log: silentLog,
+    onRepair: (repair) => emitRepairEvents(repair, bus),
+    onReconciled: () => {},
+    onRenamed: () => {},
+    onAttached: () => {},
+  })
+}
 
 /** Lets the watch check the namespaces that are new to it, and this node's own changes. */
 function settle(): void {
@@ -108,6 +112,11 @@ const damages: [string, Operation, string][] = [
     "a row is deleted (pain 1)",
     { op: "fdb-del", ...VXLAN, mac: "02:42:0a:41:0a:03", dst: "192.168.1.52" },
     "FDB row 02:42:0a:41:0a:03 of vxlan1 in RED: expected dst 192.168.1.52, found nothing",
+  ],
+  [
+    "the bridge's row of a remote endpoint is deleted",
+    { op: "fdb-del", ...VXLAN, mac: "02:42:0a:41:0a:03", dst: null },
+    "FDB row 02:42:0a:41:0a:03 of vxlan1 in RED: expected static, found nothing",
   ],
   [
     "a row leads elsewhere (pain 1)",
@@ -238,6 +247,15 @@ describe("changes by others to objects of ovl", () => {
     expect(dataplane.health()).toMatchObject({ inSync: true, problems: [] })
     expect(kernel.observeNetwork(NS)?.vxlan).not.toBeNull()
   })
+})
+
+test("an upgrade adds the bridge's rows of remote endpoints, which is no repair", () => {
+  const before = world()
+  dataplane.close()
+  kernel.host.perform({ op: "fdb-del", ...VXLAN, mac: "02:42:0a:41:0a:03", dst: null })
+  dataplane = newDataPlane()
+  dataplane.reconcile()
+  expect([world(), events]).toEqual([before, []])
 })
 
 test("without changes nothing is written, and only the timer reads the kernel (pain 6)", () => {

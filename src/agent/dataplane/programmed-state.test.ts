@@ -96,13 +96,15 @@ beforeEach(() => {
 })
 
 describe("a small change needs few operations", () => {
-  test("a remote endpoint adds two rows, and its removal deletes two", () => {
+  test("a remote endpoint adds three rows, and its removal deletes three", () => {
     expect(step(put(endpoint(3, THERE)))).toBe(
       "bridge -n 1-1234567890 fdb replace 02:42:0a:41:0a:03 dev vxlan1 dst 192.168.1.52 self permanent\n" +
+        "bridge -n 1-1234567890 fdb replace 02:42:0a:41:0a:03 dev vxlan1 master static\n" +
         "ip -n 1-1234567890 neigh replace 10.65.10.3 lladdr 02:42:0a:41:0a:03 dev vxlan1 nud permanent\n",
     )
     expect(step(gone(endpoint(3, THERE)))).toBe(
       "ip -n 1-1234567890 neigh del 10.65.10.3 dev vxlan1\n" +
+        "bridge -n 1-1234567890 fdb del 02:42:0a:41:0a:03 dev vxlan1 master static\n" +
         "bridge -n 1-1234567890 fdb del 02:42:0a:41:0a:03 dev vxlan1 dst 192.168.1.52 self permanent\n",
     )
   })
@@ -127,7 +129,17 @@ describe("a small change needs few operations", () => {
           .slice(0, 2)
           .join(" "),
       ),
-    ).toEqual(["neigh del", "fdb del", "fdb replace", "neigh replace"])
+    ).toEqual(["neigh del", "fdb del", "fdb del", "fdb replace", "fdb replace", "neigh replace"])
+  })
+
+  test("a remote endpoint with the MAC of a local one gets the bridge's row only when that is gone", () => {
+    const pin = "fdb replace 02:42:0a:41:0a:03 dev vxlan1 master static"
+    const local = endpoint(3, HERE)
+    step(put(local))
+    projection.recordPorts(local, "veth3", null)
+    expect(step(put({ ...endpoint(3, THERE), id: "f".repeat(64) }))).not.toContain(pin)
+    expect(desiredNetwork(catalog, { nodeId: HERE }, RED)?.peers.get(local.mac)?.pinned).toBe(false)
+    expect(step(gone(local))).toContain(pin)
   })
 
   test("ignores networks without an endpoint on this node", () => {

@@ -1,6 +1,6 @@
 /**
  * What this process has put into the kernel, and the operations that a change of the catalog needs on top of it. Their
- * cost depends on the change, not on the size of the network: one more endpoint among 20,000 is two rows.
+ * cost depends on the change, not on the size of the network: one more endpoint among 20,000 is three rows.
  */
 import type { Catalog, Change } from "../../model/catalog.ts"
 import {
@@ -15,7 +15,7 @@ import {
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Operation } from "../../model/operation.ts"
 import { networkMtu } from "../../model/views.ts"
-import { peerOf } from "../../overlay/desired-network.ts"
+import { localMacsOn, peerOf } from "../../overlay/desired-network.ts"
 import {
   changeFlood,
   changePeer,
@@ -198,12 +198,13 @@ export class ProgrammedState {
     for (const change of changes)
       if (change.type === "endpoint" && change.value === null) gone.push(...this.#endpointGone(change.id, touched))
     const operations = orderRemovals(gone)
-    for (const change of changes) {
-      const endpoint = change.type === "endpoint" ? change.value : null
+    const changed = changes.flatMap(({ type, value }) => (type === "endpoint" && value ? value : []))
+    changed.push(...this.#unpinnedPeers(touched))
+    for (const [networkId, endpoints] of Map.groupBy(changed, ({ networkId }) => networkId)) {
       // The endpoints of a newly followed network arrive before the network is in the kernel.
-      if (!endpoint || !this.networks.has(endpoint.networkId)) continue
-      touched.add(endpoint.networkId)
-      operations.push(...this.#endpointChanged(endpoint))
+      if (!this.networks.has(networkId)) continue
+      touched.add(networkId)
+      for (const operation of this.#endpointsChanged(networkId, endpoints)) operations.push(operation)
     }
     const isNodeChange = changes.some((change) => change.type === "node")
     if (isNodeChange) this.recordNodes()
@@ -217,19 +218,31 @@ export class ProgrammedState {
       const gone = [...peers.keys()].filter((id) => !this.#catalog.endpoints.has(id))
       return [
         ...gone.flatMap((id) => this.#endpointGone(id, new Set())),
-        ...[...this.#catalog.endpointsOf(networkId)].flatMap((endpoint) => this.#endpointChanged(endpoint)),
+        ...this.#endpointsChanged(networkId, [...this.#catalog.endpointsOf(networkId)]),
       ]
     })
   }
 
-  #endpointChanged(endpoint: EndpointRecord): Operation[] {
-    const network = this.networks.get(endpoint.networkId)
+  /** Remote endpoints that have shared their MAC with a local one, which may be gone now. */
+  #unpinnedPeers(networkIds: Iterable<string>): EndpointRecord[] {
+    const ids: string[] = []
+    for (const networkId of networkIds)
+      for (const [id, { pinned }] of this.networks.get(networkId)?.peers ?? []) if (!pinned) ids.push(id)
+    return ids.flatMap((id) => this.#catalog.endpoints.get(id) ?? [])
+  }
+
+  #endpointsChanged(networkId: string, endpoints: readonly EndpointRecord[]): Operation[] {
+    const network = this.networks.get(networkId)
     if (!network) return []
-    const before = network.peers.get(endpoint.id) ?? null
-    const after = peerOf(this.#catalog, this.#nodeId, endpoint)
-    if (after) network.peers.set(endpoint.id, after)
-    else network.peers.delete(endpoint.id)
-    return changePeers(network, before, after)
+    const hasRemote = endpoints.some(({ nodeId }) => nodeId !== this.#nodeId)
+    const localMacs = hasRemote ? localMacsOn(this.#catalog, this.#nodeId, networkId) : undefined
+    return endpoints.flatMap((endpoint) => {
+      const before = network.peers.get(endpoint.id) ?? null
+      const after = peerOf(this.#catalog, this.#nodeId, endpoint, localMacs)
+      if (after) network.peers.set(endpoint.id, after)
+      else network.peers.delete(endpoint.id)
+      return changePeers(network, before, after)
+    })
   }
 
   /** Adds the endpoint's network to `touched`. */

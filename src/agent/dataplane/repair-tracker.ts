@@ -3,6 +3,7 @@ import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { type Operation, renderPlan } from "../../model/operation.ts"
+import { isPin } from "../../overlay/operations.ts"
 import { type Finding, findingsByOperation, type ObservedState } from "./repair-findings.ts"
 
 /** Objects that differed and were repaired, or could not be. */
@@ -22,6 +23,8 @@ export class RepairTracker {
   readonly #o: RepairTrackerOptions
   /** Objects repaired since the start. */
   count = 0
+  /** True until the first reconcile has ended, which may find the kernel as an earlier release has left it. */
+  isStarting = true
   #isReporting = true
   /** Failures by step, as a sentence for `status`. */
   readonly #problems = new Map<string, string>()
@@ -62,8 +65,12 @@ export class RepairTracker {
     this.#o.kernel.apply(operations, "best-effort")
   }
 
-  /** A device that is new on the host, such as a container's, gets its settings. Nothing was damaged. */
+  /**
+   * Nothing was damaged if a device that is new on the host, such as a container's, gets its settings, or if a bridge
+   * gets the rows for remote endpoints that 0.2.0 does not write.
+   */
   #isFirstSetting(operation: Operation): boolean {
+    if (isPin(operation)) return this.isStarting
     return operation.op === "sysctl" && operation.remember && !this.#o.kernel.hasChangedSysctl(operation.key)
   }
 

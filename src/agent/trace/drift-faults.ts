@@ -6,6 +6,7 @@ import type { ObservedInterface } from "../../model/observed.ts"
 import { type Operation, renderOperation } from "../../model/operation.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { egressAntiSpoof, networkAntiSpoof } from "../../overlay/desired-rules.ts"
+import { isPin } from "../../overlay/operations.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { withheldOperations } from "../../overlay/plan-links.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
@@ -124,6 +125,8 @@ function effectOf(operation: Operation, end: LocalEnd): Effect {
 }
 
 function stoppedBy(operation: Operation, { endpoint, peer, peerIp }: LocalEnd): Effect["stops"] {
+  // Without that row the bridge floods the frame, also to vxlan1.
+  if (isPin(operation)) return "none"
   switch (operation.op) {
     case "fdb-replace":
     case "fdb-del":

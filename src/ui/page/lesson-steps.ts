@@ -59,7 +59,7 @@ function firstNetwork(one: string, two: string): LessonStep[] {
           ? "Start another one. This cluster has one host; a lab (ovl lab up) has two, and shows the tunnel between them."
           : `Start another one on ${two}, and watch the rows that appear on the first host.`,
       result:
-        "A workload on the same host is a static row of the bridge. One on another host is two rows of vxlan1: the neighbour row says which MAC has the address, and the FDB row which host has the MAC. These rows are the whole tunnel; there is no connection to open.",
+        "A workload on the same host is a static row of the bridge. For one on another host, that row leads to vxlan1, which has two rows of its own: the neighbour row says which MAC has the address, and the FDB row which host has the MAC. These rows are the whole tunnel; there is no connection to open.",
       commands: [run(two, "teal", 2)],
       isDone: (view) => hasWorkload(view, "teal", 2),
       kernel: [{ network: "teal", host: one, shows: isRow }],
