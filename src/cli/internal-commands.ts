@@ -9,7 +9,7 @@ import { basename, dirname } from "node:path"
 type InternalCommand = (args: string[]) => Promise<number>
 
 const HIDDEN: Record<string, InternalCommand> = {
-  __enter: async () => (await import("../agent/workload/enter.ts")).runEnterTask(),
+  __enter: async ([mode]) => (await import("../agent/workload/enter.ts")).runEnterTask(mode),
   __supervise: async ([dir = ""]) => (await import("../agent/workload/supervise.ts")).supervise(dir),
   __capture: async () => (await import("../agent/capture/program/capture-program.ts")).captureProgram(),
   __relay: async (words) => (await import("../lab/faults/relay.ts")).runRelay(words),

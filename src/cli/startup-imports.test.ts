@@ -51,9 +51,9 @@ test.each(["cli/command-line.ts", "cli/io/system-runtime.ts", "client/client.ts"
 /** Each of Node's other modules that ovl uses costs a command milliseconds. */
 const CHEAP_MODULES = ["node:fs", "node:os", "node:path", "bun:ffi"]
 
-test("no command's file, and nothing that enters a workload, imports a package or a slow module of Node", () => {
+test("no command's file, and nothing that enters or supervises a workload, imports a package or a slow module of Node", () => {
   const commands = [...new Bun.Glob("cli/commands/**/*.ts").scanSync(SOURCE)].filter((file) => !file.includes(".test."))
-  const heavy = [...commands, "agent/workload/enter.ts"].flatMap((entry) =>
+  const heavy = [...commands, "agent/workload/enter.ts", "agent/workload/supervise.ts"].flatMap((entry) =>
     namesOf(loadedWith(join(SOURCE, entry)))
       .filter((name) => !name.endsWith(".ts") && !CHEAP_MODULES.includes(name))
       .map((name) => `${entry}: ${name}`),

@@ -77,6 +77,11 @@ export function pipe(): { reader: number; writer: number } {
   return { reader: ends[0]!, writer: ends[1]! }
 }
 
+/** Makes `target` refer to the file of `fd`. */
+export function dup2(fd: number, target: number): void {
+  check(libc().calls.dup2(fd, target), `dup2 descriptor ${fd}`)
+}
+
 /** Throws for an invalid descriptor, which is a bug in this program. */
 export function close(fd: number): void {
   check(libc().calls.close(fd), `close descriptor ${fd}`)

@@ -8,7 +8,8 @@ import { type CommandExit, readCommandState, readExit, type WorkloadRecord } fro
 
 /** The supervisor writes the exit file shortly after the command's end. */
 const EXIT_FILE_WAIT_MS = 200
-const POLL_MS = 10
+/** The pause between two looks at a process doubles up to this. */
+const POLL_MAX_MS = 10
 
 /** The process that the workload ends with: with a restart policy the supervisor, otherwise the command. */
 export function lastProcess(record: WorkloadRecord): WorkloadRecord["process"] {
@@ -66,7 +67,8 @@ export class CommandProcesses {
 
   async #waitUntil(isTrue: () => boolean, ms: number): Promise<void> {
     const until = this.#clock.monotonic() + ms
-    while (!isTrue() && this.#clock.monotonic() < until) await sleep(this.#clock, POLL_MS)
+    for (let pauseMs = 1; !isTrue() && this.#clock.monotonic() < until; pauseMs = Math.min(pauseMs * 2, POLL_MAX_MS))
+      await sleep(this.#clock, pauseMs)
   }
 }
 

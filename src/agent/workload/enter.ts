@@ -6,7 +6,7 @@ import { existsSync, writeSync } from "node:fs"
 import { constants as system } from "node:os"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import { shellWord } from "../../base/shell-word.ts"
-import { close, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
+import { close, dup2, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
 import { becomeUser, checkProgram, ExecError, execProgram } from "../../linux/exec.ts"
 import { mount, mountTmpfs, unmount } from "../../linux/mounts.ts"
 import { enterNetwork, sethostname } from "../../linux/namespaces.ts"
@@ -17,9 +17,10 @@ import { inheritedVariables } from "../../model/workload-options.ts"
 import type { EnterSpec } from "../../model/workload.ts"
 import { joinCgroups, openCgroups } from "./cgroup.ts"
 import { attachEtcMounts, type EtcSources, openEtcMounts } from "./etc-mounts.ts"
+import { awaitHandover, WAIT_ARGUMENT } from "./handover.ts"
 import { protectFromShell } from "./shell-environment.ts"
 
-/** Input of `ovl __enter`, passed in the environment variables of `taskVariables`. */
+/** Input of `ovl __enter`, passed in the environment variables of `taskVariables`, or by `handOver`. */
 export interface EnterTask {
   enter: EnterSpec
   command: string[]
@@ -49,12 +50,10 @@ function taskVariable(part: number): string {
   return part === 0 ? TASK_VARIABLE : `${TASK_VARIABLE}_${part}`
 }
 
-/** `ovl __enter`. Returns only for a `RestoreTask`, with the exit status. */
-export function runEnterTask(): number {
-  let text = ""
-  for (let part = 0; process.env[taskVariable(part)]; part++) text += process.env[taskVariable(part)]
-  if (!text) throw new OvlError("task_missing", `__enter: ${TASK_VARIABLE} is not set`, { kind: "usage" })
-  const task = JSON.parse(text) as EnterTask | RestoreTask
+/** `ovl __enter [-]`. Returns only for a `RestoreTask` and without a task, with the exit status. */
+export function runEnterTask(mode?: string): number {
+  const task = mode === WAIT_ARGUMENT ? awaitTask() : taskFromVariables()
+  if (task === null) return 0
   if ("restore" in task) return restoreEtcMounts(task)
   try {
     return enterAndExec(task)
@@ -62,6 +61,22 @@ export function runEnterTask(): number {
     if (task.reportFd !== undefined) writeSync(task.reportFd, JSON.stringify(startFailureOf(error)))
     throw error
   }
+}
+
+function taskFromVariables(): EnterTask | RestoreTask {
+  let text = ""
+  for (let part = 0; process.env[taskVariable(part)]; part++) text += process.env[taskVariable(part)]
+  if (!text) throw new OvlError("task_missing", `__enter: ${TASK_VARIABLE} is not set`, { kind: "usage" })
+  return JSON.parse(text) as EnterTask | RestoreTask
+}
+
+function awaitTask(): EnterTask | null {
+  // Opened first, which also loads the C library while nothing waits for it.
+  const nothing = open("/dev/null", O_RDONLY)
+  const task = awaitHandover<EnterTask>()
+  dup2(nothing, 0)
+  close(nothing)
+  return task
 }
 
 /** Why a command could not be started. */

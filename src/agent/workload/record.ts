@@ -181,17 +181,9 @@ export function readExit(runDir: string, name: string): CommandExit | null {
   return parseJson(exitSchema, readTextIfExists(new WorkloadPaths(runDir, name).exit))
 }
 
-export function writeExit(dir: string, exit: CommandExit): void {
-  writeFileAtomic(join(dir, "exit.json"), JSON.stringify(exit), 0o600)
-}
-
 export function readCommandState(runDir: string, name: string): CommandState | null {
   const { dir } = new WorkloadPaths(runDir, name)
   return parseJson(commandStateSchema, readTextIfExists(join(dir, "command.json")))
-}
-
-export function writeCommandState(dir: string, state: CommandState): void {
-  writeFileAtomic(join(dir, "command.json"), JSON.stringify(state), 0o600)
 }
 
 /** Call before a supervisor starts: the files belong to an earlier one. */

@@ -1,11 +1,13 @@
 /** Starts the supervisor of a detached workload. */
-import { closeSync, openSync } from "node:fs"
-import { OvlError } from "../../base/errors.ts"
+import { closeSync, openSync, writeSync } from "node:fs"
+import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import type { EnterSpec } from "../../model/workload.ts"
 import { writeFileAtomic } from "../host/atomic-files.ts"
 import type { EnterTask, StartFailure } from "./enter.ts"
 import { identifyProcess } from "./create-record.ts"
+import { handOver } from "./handover.ts"
 import { deleteCommandFiles, WorkloadPaths, type WorkloadRecord } from "./record.ts"
+import type { SpareSupervisor } from "./spare-supervisor.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 
 /** Input of the supervisor, `start.json` in the workload's folder. */
@@ -24,14 +26,15 @@ export interface SupervisorTask extends EnterTask {
 export type SupervisorStart = { pid: number; startTime: number } | { failure: StartFailure }
 
 /**
- * Starts the supervisor in its own session without any descriptor of the caller. Resolves with both processes.
+ * Takes the spare supervisor or starts one, in its own session and without any descriptor of the caller. Resolves with
+ * both processes.
  * Errors: command_not_found (not_found), command_not_executable, supervisor_failed.
  */
 export async function startSupervisor(
   runDir: string,
   record: WorkloadRecord,
   enter: EnterSpec,
-  { restored }: { restored: boolean },
+  { restored, spare }: { restored: boolean; spare: SpareSupervisor },
 ): Promise<Required<Pick<WorkloadRecord, "process" | "supervisor">>> {
   const paths = new WorkloadPaths(runDir, record.name)
   const task: SupervisorTask = {
@@ -46,32 +49,49 @@ export async function startSupervisor(
   }
   deleteCommandFiles(runDir, record.name)
   writeFileAtomic(`${paths.dir}/start.json`, JSON.stringify(task), 0o600)
-  const [file = "", ...args] = selfCommand(["__supervise", paths.dir])
-  // The supervisor's own errors go to the workload's log.
-  const log = openSync(paths.log, "a", 0o600)
-  const child = process.getBuiltinModule("node:child_process").spawn(file, args, {
-    detached: true,
-    stdio: ["ignore", "pipe", log],
-    cwd: "/",
-    env: { ...process.env, ...record.callerEnv },
-  })
-  closeSync(log)
-  child.unref()
-  const lines = process.getBuiltinModule("node:readline").createInterface({ input: child.stdout! })
-  const first = await new Promise<string | null>((resolve) => {
-    lines.once("line", resolve)
-    lines.once("close", () => resolve(null))
-    child.once("error", () => resolve(null))
-  })
-  lines.close()
-  child.stdout?.destroy()
-  if (first === null)
+  const env = record.callerEnv ?? {}
+  const waiting = spare.take()
+  if (waiting) handOver(waiting, paths.dir, env)
+  const child = waiting ?? spawnSupervisor(paths, env)
+  child?.unref()
+  const first = child && (await firstLine(child.stdout))
+  if (child === null || first === null)
     throw new OvlError("supervisor_failed", `cannot run ${record.name}: the supervisor did not start the command`, {
       hint: `see ${paths.log}`,
     })
   const start = JSON.parse(first) as SupervisorStart
   if ("failure" in start) throw notStarted(record.name, start.failure)
-  return { process: start, supervisor: identifyProcess(child.pid ?? 0) }
+  return { process: start, supervisor: identifyProcess(child.pid) }
+}
+
+/** Every version takes this form. Null if no process can be started; the log says why. */
+function spawnSupervisor(paths: WorkloadPaths, env: Record<string, string>): Bun.Subprocess<"ignore", "pipe"> | null {
+  // The supervisor's own errors go to the workload's log.
+  const log = openSync(paths.log, "a", 0o600)
+  try {
+    const argv = selfCommand(["__supervise", paths.dir])
+    return Bun.spawn(argv, {
+      stdio: ["ignore", "pipe", log],
+      cwd: "/",
+      env: { ...process.env, ...env },
+      detached: true,
+    })
+  } catch (error) {
+    tryOr(0, () => writeSync(log, `ovl: ${messageOf(error)}\n`))
+    return null
+  } finally {
+    closeSync(log)
+  }
+}
+
+/** Null if the stream ends first. Closes the stream. */
+async function firstLine(stream: ReadableStream<Uint8Array>): Promise<string | null> {
+  let bytes = Buffer.alloc(0)
+  for await (const chunk of stream) {
+    bytes = Buffer.concat([bytes, chunk])
+    if (bytes.includes("\n")) return bytes.toString("utf8", 0, bytes.indexOf("\n"))
+  }
+  return null
 }
 
 function notStarted(workload: string, { message, status }: StartFailure): OvlError {

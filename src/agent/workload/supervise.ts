@@ -2,6 +2,7 @@
  * `ovl __supervise DIR`: parent process of a detached workload's command. It writes the command's output to the bounded
  * log, starts the command again as its restart policy says, writes its exit status to a file, and notifies the daemon.
  * It works without a daemon too. SIGTERM ends the command without a restart.
+ * With `-` in place of DIR it is a spare: it starts the process of the command ahead, and waits for its DIR.
  */
 import {
   closeSync,
@@ -15,15 +16,26 @@ import {
   writeSync,
 } from "node:fs"
 import { join } from "node:path"
+import { tryOr } from "../../base/errors.ts"
 import { send } from "../../client/http.ts"
-import { pipe } from "../../linux/libc.ts"
+import { dup2, pipe } from "../../linux/libc.ts"
 import { kill, processStartTime, SIGKILL } from "../../linux/process.ts"
 import { processesIn } from "../../linux/namespaces.ts"
+import { selfCommand } from "../../linux/self-command.ts"
 import { systemClock } from "../../linux/system-clock.ts"
-import { nextRestart, parseRestartPolicy, type RestartPolicy, type Restarts } from "../../model/workload-options.ts"
+import {
+  inheritedVariables,
+  nextRestart,
+  parseRestartPolicy,
+  type RestartPolicy,
+  type Restarts,
+} from "../../model/workload-options.ts"
+import type { EnterSpec } from "../../model/workload.ts"
 import { countOomKills } from "./cgroup.ts"
+import { writeCommandState, writeExit } from "./command-files.ts"
 import { enterCommand, exitStatusOf, type StartFailure } from "./enter.ts"
-import { type CommandExit, writeCommandState, writeExit } from "./record.ts"
+import { awaitHandover, dismiss, handOver, isWaiting, WAIT_ARGUMENT } from "./handover.ts"
+import type { CommandExit } from "./record.ts"
 import type { SupervisorStart, SupervisorTask } from "./start-supervisor.ts"
 import type { Clock } from "../../base/clock.ts"
 
@@ -35,9 +47,30 @@ const REPORT_FD = 3
 const LAST_OUTPUT_MS = 1_000
 
 /** Resolves to the supervisor's own exit status. */
-export async function supervise(dir: string): Promise<number> {
-  const task = JSON.parse(readFileSync(join(dir, "start.json"), "utf8")) as SupervisorTask
-  const command = new SupervisedCommand(dir, task)
+export async function supervise(argument: string): Promise<number> {
+  if (argument !== WAIT_ARGUMENT) return superviseCommand(argument, readTask(argument), null)
+  const env = inheritedVariables(process.env)
+  const waiting = new CommandProcess(selfCommand(["__enter", WAIT_ARGUMENT]), env, "pipe")
+  const dir = awaitHandover<string>()
+  if (dir === null) return dismiss(waiting.child).then(() => 0)
+  const task = readTask(dir)
+  // This process's own errors go to the workload's log.
+  const log = openSync(task.log, "a", 0o600)
+  dup2(log, 2)
+  closeSync(log)
+  return superviseCommand(dir, task, waiting)
+}
+
+function readTask(dir: string): SupervisorTask {
+  return JSON.parse(readFileSync(join(dir, "start.json"), "utf8")) as SupervisorTask
+}
+
+async function superviseCommand(
+  dir: string,
+  task: SupervisorTask,
+  waiting: CommandProcess<"pipe"> | null,
+): Promise<number> {
+  const command = new SupervisedCommand(dir, task, waiting)
   process.on("SIGTERM", () => command.stop())
   const exit = await keepRunning({
     policy: parseRestartPolicy(task.restart ?? "no"),
@@ -61,6 +94,31 @@ export async function supervise(dir: string): Promise<number> {
   return 0
 }
 
+/** An `ovl __enter`, which becomes the command. */
+class CommandProcess<Input extends "pipe" | "ignore"> {
+  readonly child: Bun.Subprocess<Input>
+  /** The reading end of its standard output and error. */
+  readonly output: number
+  /** Null if the command has started. */
+  readonly failure: Promise<StartFailure | null>
+
+  /** `owner` must be set before the command starts: here, or with `giveOutputTo` for a process that waits. */
+  constructor(argv: string[], env: Record<string, string>, input: Input, owner?: EnterSpec["user"]) {
+    // Programs open /dev/stdout. That requires a pipe that their user owns; Bun's "pipe" is a socket (ENXIO).
+    const { reader, writer } = pipe()
+    this.output = reader
+    this.giveOutputTo(owner)
+    // In a session of its own: a script's `kill 0` would otherwise stop this supervisor too.
+    this.child = Bun.spawn(argv, { stdio: [input, writer, writer, "pipe"], env, detached: true })
+    closeSync(writer)
+    this.failure = readReport(this.child.stdio[REPORT_FD] as number)
+  }
+
+  giveOutputTo(user: EnterSpec["user"]): void {
+    if (user) fchownSync(this.output, user.uid, user.gid)
+  }
+}
+
 class SupervisedCommand {
   /** True if the first start failed, which is the failure of `ovl run`. */
   neverStarted = false
@@ -68,13 +126,16 @@ class SupervisedCommand {
   readonly #dir: string
   readonly #task: SupervisorTask
   readonly #stop = new AbortController()
+  /** Started ahead, for the first run. */
+  #waiting: CommandProcess<"pipe"> | null
   #child: Bun.Subprocess | null = null
   #output: Promise<unknown> = Promise.resolve()
   #hasReported = false
 
-  constructor(dir: string, task: SupervisorTask) {
+  constructor(dir: string, task: SupervisorTask, waiting: CommandProcess<"pipe"> | null) {
     this.#dir = dir
     this.#task = task
+    this.#waiting = waiting
     this.log = new BoundedLog(task.log, WORKLOAD_LOG_MAX_BYTES)
   }
 
@@ -92,9 +153,11 @@ class SupervisedCommand {
     const { enter, restored } = this.#task
     await this.#lastOutput()
     const oomKills = countOomKills(enter.cgroups ?? [])
-    const child = this.#spawn(restored === true || this.#hasReported)
+    const started = this.#start(restored === true || this.#hasReported)
+    const { child } = started
     this.#child = child
-    const failure = await readReport(child.stdio[REPORT_FD] as number)
+    this.#output = pump(started.output, this.log)
+    const failure = await started.failure
     const running = { pid: child.pid, startTime: processStartTime(child.pid) ?? 0 }
     if (failure !== null && !restored && !this.#hasReported) {
       this.#report({ failure })
@@ -111,17 +174,18 @@ class SupervisedCommand {
     return { exitCode, reason: exitCode !== 0 && countOomKills(enter.cgroups ?? []) > oomKills ? "oom" : null }
   }
 
-  #spawn(isRestart: boolean): Bun.Subprocess {
-    const { argv, env } = enterCommand({ ...this.#task, reportFd: REPORT_FD, isRestart })
-    // Programs open /dev/stdout. That requires a pipe that their user owns; Bun's "pipe" is a socket (ENXIO).
-    const { reader, writer } = pipe()
-    const { user } = this.#task.enter
-    if (user) fchownSync(writer, user.uid, user.gid)
-    // In a session of its own: a script's `kill 0` would otherwise stop this supervisor too.
-    const child = Bun.spawn(argv, { stdio: ["ignore", writer, writer, "pipe"], env, detached: true })
-    closeSync(writer)
-    this.#output = pump(reader, this.log)
-    return child
+  #start(isRestart: boolean): CommandProcess<"pipe" | "ignore"> {
+    const task = { ...this.#task, reportFd: REPORT_FD, isRestart }
+    const waiting = this.#waiting
+    this.#waiting = null
+    if (waiting !== null && isWaiting(waiting.child)) {
+      waiting.giveOutputTo(task.enter.user)
+      handOver(waiting.child, task, inheritedVariables(process.env))
+      return waiting
+    }
+    if (waiting !== null) closeSync(waiting.output)
+    const { argv, env } = enterCommand(task)
+    return new CommandProcess(argv, env, "ignore", task.enter.user)
   }
 
   async close(): Promise<void> {
@@ -135,7 +199,8 @@ class SupervisedCommand {
 
   /** Reports the first start to the daemon, which waits for it. */
   #report(start: SupervisorStart): void {
-    if (!this.#hasReported) process.stdout.write(`${JSON.stringify(start)}\n`)
+    // The daemon may have ended. Loading `process.stdout` would take as long as the start of the command.
+    if (!this.#hasReported) tryOr(0, () => writeSync(1, `${JSON.stringify(start)}\n`))
     this.#hasReported = true
   }
 }

@@ -16,6 +16,7 @@ import { EtcMountKeeper } from "./etc-mount-keeper.ts"
 import { completeDescription, rememberAddresses } from "./network-references.ts"
 import { type CommandExit, deleteRecord, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
 import { restorable, type SavedWorkload, SavedWorkloads } from "./saved-workloads.ts"
+import { SpareSupervisor } from "./spare-supervisor.ts"
 import { startSupervisor } from "./start-supervisor.ts"
 import { WorkloadNetworks, type WorkloadNetworksOptions } from "./workload-networks.ts"
 import { enterSpec } from "./workload-view.ts"
@@ -62,6 +63,7 @@ export class WorkloadLifecycle {
   /** Workloads that have got their endpoints and are not ending. */
   readonly #up = new WeakSet<WorkloadRecord>()
   readonly #processes: CommandProcesses
+  readonly #spare: SpareSupervisor
   /** Workloads that `stop` ends, by folded name. */
   readonly #stopping = new Set<string>()
 
@@ -73,6 +75,7 @@ export class WorkloadLifecycle {
     this.namespaces = new WorkloadNamespaces(options)
     this.#etcMounts = new EtcMountKeeper({ ...options, records })
     this.#processes = new CommandProcesses(options.runDir, options.clock)
+    this.#spare = new SpareSupervisor(options)
     this.networks = new WorkloadNetworks(options, {
       isUp: (record) => this.#isWanted(record) && this.#up.has(record),
       save: (record) => this.save(record),
@@ -106,6 +109,8 @@ export class WorkloadLifecycle {
     this.#createdHere.add(record)
     const settled = Promise.withResolvers<void>()
     this.#starting.set(record, settled.promise)
+    // A supervisor that does not wait yet starts during the attach.
+    if (isSupervised(record)) this.#spare.prepare()
     try {
       // Save the records first: after a crash they name the namespace to remove or to restore.
       this.save(record)
@@ -125,6 +130,7 @@ export class WorkloadLifecycle {
       settled.resolve()
     }
     this.namespaces.prepareNext()
+    if (isSupervised(record)) this.#spare.prepareNext()
     this.#options.events.emit("workload_started", `workload ${record.name} started`, { workload: record.name })
   }
 
@@ -217,11 +223,12 @@ export class WorkloadLifecycle {
     void this.#options.synced.then(() => this.networksChanged())
   }
 
-  close(): void {
+  close(): Promise<void> {
     this.#etcMounts.close()
     this.networks.close()
     this.namespaces.close()
     for (const cancel of this.#cancels) cancel()
+    return this.#spare.close()
   }
 
   /** Creates whatever the description names and the host lacks: at the first start, and whenever the workload comes back. */
@@ -244,7 +251,7 @@ export class WorkloadLifecycle {
     record.reason = null
     // Without a process inside, the files are not read yet; `exec` writes them.
     if (record.command.length > 0) this.#etcFiles.write(record)
-    if (record.command.length > 0 && !record.foreground) await this.#startCommand(record, options)
+    if (isSupervised(record)) await this.#startCommand(record, options)
     if (this.#isWanted(record)) this.#follow(record)
     else killAll(record, processesIn(record.netns))
   }
@@ -255,8 +262,9 @@ export class WorkloadLifecycle {
     void this.networks.repair(record)
   }
 
-  async #startCommand(record: WorkloadRecord, options: { restored: boolean }): Promise<void> {
+  async #startCommand(record: WorkloadRecord, { restored }: { restored: boolean }): Promise<void> {
     const { runDir } = this.#options
+    const options = { restored, spare: this.#spare }
     const { process, supervisor } = await startSupervisor(runDir, record, enterSpec(record, runDir), options)
     record.process = process
     // Without a restart policy the workload ends with its command, also if the supervisor was killed.
@@ -388,4 +396,8 @@ export class WorkloadLifecycle {
     Object.assign(record, { process: null, supervisor: null, restartCount: record.restartCount + 1 })
     this.#cancels.add(clock.after(WORKLOAD_RETRY_MS, () => void this.#restore(record, RESTORE_RETRY_MIN_MS)))
   }
+}
+
+function isSupervised({ command, foreground }: WorkloadRecord): boolean {
+  return command.length > 0 && !foreground
 }

@@ -41,8 +41,8 @@ export class WorkloadManager {
     this.lifecycle = new WorkloadLifecycle(options, this.#records, this.#etcFiles)
   }
 
-  close(): void {
-    this.lifecycle.close()
+  close(): Promise<void> {
+    return this.lifecycle.close()
   }
 
   /** Call with each batch after the catalog has applied it. */

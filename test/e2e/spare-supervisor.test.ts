@@ -1,0 +1,79 @@
+/** The supervisor that the daemon starts ahead for the next `ovl run -d` with a command. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { copyFileSync, readFileSync, renameSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
+import type { WorkloadView } from "../../src/model/workload.ts"
+import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { until } from "../support/wait.ts"
+
+describeAsRoot("a spare supervisor", () => {
+  let cluster: TestCluster
+  let node: TestNode
+  let installed: string
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1"], start: false })
+    node = cluster.node("n1")
+    installed = join(cluster.scratch, "ovl")
+    copyFileSync(ovlCommand()[0]!, installed)
+    node.program = [installed]
+    await node.serve()
+    node.ovl("network create red")
+  })
+  afterAll(() => cluster.close())
+
+  const find = (name: string) => node.get<WorkloadView[]>("workloads").find((each) => each.name === name)!
+  const run = (name: string, script: string, options = "", env = {}) => {
+    const words = `run -d --network red --name ${name} ${options}`.trim().split(" ")
+    node.ovl([...words, "--", "sh", "-c", script], { env })
+    return find(name).pid
+  }
+  const waiting = () => node.machine.try(["pgrep", "-f", "__enter -$"]).stdout.trim()
+  const isAlive = (pid: number) => /^[^ZX]/.test(node.machine.try(`ps -o stat= -p ${pid}`).stdout)
+
+  /** Waits for the spare, and returns its pid and that of its child. */
+  async function spare(): Promise<{ supervisor: number; command: number }> {
+    await until(() => waiting() !== "", "a spare waits")
+    const command = Number(waiting())
+    return { command, supervisor: Number(node.machine.run(`ps -o ppid= -p ${command}`)) }
+  }
+
+  test("the next run starts no process, and its command has the caller's settings and no other descriptor", async () => {
+    run("first", "exec sleep 1000")
+    const { command, supervisor } = await spare()
+    const script = "id -un; echo $LANG $COLOUR; hostname; readlink /proc/$$/fd/0; ls /proc/$$/fd; echo end >/dev/stdout"
+    expect(run("second", `${script}; exec sleep 1000`, "-u nobody -e COLOUR=red", { LANG: "POSIX" })).toBe(command)
+    await until(() => node.ovl("logs second").endsWith("end"), "the command has printed")
+    expect(node.ovl("logs second")).toBe("nobody\nPOSIX red\nsecond\n/dev/null\n0\n1\n2\nend")
+    expect(node.machine.run(`readlink /proc/${supervisor}/fd/2`)).toBe("/run/ovl/workloads/second.log\n")
+  })
+
+  test.each(["supervisor", "command"] as const)("a run succeeds after the spare's %s was killed", async (which) => {
+    const pids = await spare()
+    node.machine.run(`kill -9 ${pids[which]}`)
+    await until(() => !isAlive(pids[which]) && !isAlive(pids.command), "the waiting process ends")
+    expect(run(`after-${which}`, "exec sleep 1000")).toBeGreaterThan(pids.command)
+  })
+
+  test("it ends with a daemon that is killed, and the running commands do not", async () => {
+    const { supervisor } = await spare()
+    const { pid } = find("second")
+    await node.stop("SIGKILL")
+    await until(() => !isAlive(supervisor) && waiting() === "", "the spare ends")
+    await node.resume()
+    expect(find("second")).toMatchObject({ status: "running", pid })
+  })
+
+  test("after the executable was replaced, a run starts the new one, in the form that every version takes", async () => {
+    run("before", "exec sleep 1000")
+    const { supervisor } = await spare()
+    const calls = join(cluster.scratch, "calls")
+    const program = `#!/bin/sh\necho "$*" >>${calls}\nexec ${ovlCommand().join(" ")} "$@"\n`
+    writeFileSync(`${installed}.new`, program, { mode: 0o755 })
+    renameSync(`${installed}.new`, installed)
+    node.program = ovlCommand()
+    run("after", "exec sleep 1000")
+    await until(() => !isAlive(supervisor), "the outdated spare ends")
+    expect(readFileSync(calls, "utf8")).toBe("__supervise /run/ovl/workloads/after\n")
+  })
+})
