@@ -101,6 +101,27 @@ describe("starting and removing a workload", () => {
     expect(h2.kernel.inventory()).toEqual(new FakeKernel({ facts: UNDERLAY }).inventory())
   })
 
+  test("a removal and the next attach wait for the deletion of the links, and other calls do not", async () => {
+    const [h1] = await twoNodes()
+    const { workloads, dataplane, replica } = h1.agent
+    await cluster.createNetwork({ name: "red" })
+    await workloads.run({ networks: ["red"], name: "w1", detach: true })
+    const deletion = Promise.withResolvers<void>()
+    h1.kernel.slowDeletion = deletion.promise
+    h1.kernel.performed.length = 0
+    const removal = workloads.remove("w1", { force: true })
+    while (!dataplane.removals.isBusy) await new Promise(setImmediate)
+    const run = workloads.run({ networks: ["red"], name: "w2", detach: true })
+    while (replica.catalog.endpoints.size === 0) await new Promise(setImmediate)
+    await cluster.createNetwork({ name: "green" })
+    expect([Bun.peek.status(removal), Bun.peek.status(run)]).toEqual(["pending", "pending"])
+    expect(h1.kernel.performed.map(({ op }) => op)).toEqual(["netns-add"])
+    deletion.resolve()
+    await Promise.all([removal, run])
+    expect(dataplane.isInSync(replica.catalog.findEndpoint("w2")!)).toBe(true)
+    expect(dataplane.health()).toMatchObject({ inSync: true, repairs: 0 })
+  })
+
   test("its interfaces are eth0, eth1, ... in order, the egress last, and only where the network is not internal", async () => {
     const [h1] = await twoNodes()
     await cluster.createNetwork({ name: "red", internal: true })

@@ -216,11 +216,13 @@ function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbac
     onPublished: (ports) => loopbackPorts?.update(ports, ports.length > 0 && clusterUsesTunnel(catalog)),
   })
   const links = connectServer && new TlsLinkManager({ ...common, connectServer })
-  const tunnel = listenForNames && links ? new TunnelManager({ ...common, askDaemons, links }) : undefined
+  const { removals } = dataplane
+  const tunnel = listenForNames && links ? new TunnelManager({ ...common, askDaemons, links, removals }) : undefined
   const underlay = new MtuMonitor(common)
   const watch = new DriftWatch({
     ...common,
     namespaces: () => dataplane.watchedNamespaces(),
+    mustWait: () => removals.isBusy,
     check: (namespaces, rules) => {
       if (rules) tunnel?.hostChanged()
       return dataplane.checkNamespaces(namespaces, rules)
@@ -259,7 +261,7 @@ function createEndpointParts(
   const saveCatalog = async () => cache?.flush()
   const taken: TakenEndpoints = new TakenEndpoints({
     ...{ ...common, ...offline, saveCatalog, records: endpoints.allocator.records },
-    isInSync: () => dataplane.health().inSync,
+    isInSync: () => dataplane.removals.idle().then(() => dataplane.health().inSync),
     hasWorkload: (name) => workloads.has(name),
   })
   const workloads = new WorkloadManager({
@@ -268,7 +270,13 @@ function createEndpointParts(
     synced: common.replica.synced,
     catchUp: () => catchUp({ ...common, contact }),
   })
-  const guests = new GuestManager({ ...common, endpoints, restoredEndpoints, searchDomains })
+  const guests = new GuestManager({
+    ...common,
+    endpoints,
+    restoredEndpoints,
+    searchDomains,
+    removals: dataplane.removals,
+  })
   const secureContainers = new SecureContainers(common)
   const connections = new NetworkConnections({ ...common, endpoints, workloads, secureContainers, taken })
   const containerNames = { containerAliases: new ContainerAliases(common), dnsRedirects: new DnsRedirects(common) }
@@ -300,7 +308,11 @@ function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: Kern
 function acknowledgeBatch(batch: ChangeBatch, common: Common, { dataplane, withdrawals }: Agent): void {
   const { nodeId, cluster, catalog, events } = common
   // Without this report the leader names the node to callers that wait for the change.
-  if (dataplane.health().inSync) cluster.reportProgrammed({ nodeId, revision: batch.revision })
+  const report = () => {
+    if (dataplane.health().inSync) cluster.reportProgrammed({ nodeId, revision: batch.revision })
+  }
+  if (dataplane.removals.isBusy) void dataplane.removals.idle().then(report)
+  else report()
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)
   if (batch.opening && withdrawals.size > 0) void withdrawals.send()

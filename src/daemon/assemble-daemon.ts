@@ -101,7 +101,7 @@ function addComponents(parts: Parts): Services {
   return services
 }
 
-function localMember({ identity, cluster, server, link }: Opened, { replica, contact }: Agent): LocalMember {
+function localMember({ identity, cluster, server, link }: Opened, { replica, contact, dataplane }: Agent): LocalMember {
   return {
     id: identity.nodeId,
     name: identity.name,
@@ -111,7 +111,7 @@ function localMember({ identity, cluster, server, link }: Opened, { replica, con
     cluster,
     catalog: replica.catalog,
     completeCatalog: (networkIds) => replica.completeCatalog(networkIds),
-    waitForRevision: (revision) => replica.waitForRevision(revision),
+    waitForRevision: (revision) => replica.waitForRevision(revision).then(() => dataplane.removals.idle()),
     catchUp: () => catchUp({ cluster, replica, contact, clock }),
     store: server?.store ?? null,
     server: server?.localServer ?? null,

@@ -6,7 +6,7 @@
 import type { UdpCaptureOptions } from "../linux/ip-sockets.ts"
 import type { ListeningPort, ListeningProcess } from "../linux/listening-sockets.ts"
 import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
-import type { NamespacePath } from "../model/dataplane.ts"
+import type { LinkName, NamespacePath } from "../model/dataplane.ts"
 import type { FirewallState, AntiSpoofPort, AntiSpoofState, PublishedPort } from "../model/firewall.ts"
 import type { GuestState } from "../model/guest.ts"
 import type {
@@ -101,8 +101,8 @@ export interface TunnelDriver {
   /** Opens ovl's device of this name, and creates it if it is missing. Errors: wireguard_missing, tunnel_failed. */
   ensureDevice(name: string): Promise<WireguardDevice>
   /** Deletes ovl's device with its addresses and routes; false if it did not exist. */
-  removeDevice(name: string): boolean
-  /** Removes the devices and then their containment. Returns a line for each object. */
+  removeDevice(name: string): Promise<boolean>
+  /** Removes the devices, which blocks unlike `removeDevice`, and then their containment. Returns a line for each object. */
   remove(): string[]
 }
 
@@ -117,6 +117,8 @@ export interface GuestDriver {
   ensure(state: GuestState): string[]
   /** Call when a network's last guest on this node is gone. The network's namespace may be gone too. */
   releaseNetwork(ns: NamespacePath): void
+  /** The links in the host's namespace that `remove` deletes. */
+  links(isMeant: (tap: string) => boolean): LinkName[]
   /** Removes the links and relays of the tap devices for which `isMeant` is true. Returns a line for each object. */
   remove(isMeant: (tap: string) => boolean): string[]
 }
@@ -255,6 +257,12 @@ export interface Kernel {
    * line and the kernel's reason; codes `kernel_refused`, `vni_taken_on_host`, `netns_not_found`, `not_permitted`.
    */
   apply(operations: readonly Operation[], mode: ApplyMode): void
+  /**
+   * Does the slow part of `link-del` in other threads: the kernel takes tens of milliseconds. Never rejects and reports
+   * no failure, so delete the links again afterwards, which is quick for missing ones. Null if there is nothing to wait
+   * for. Aborting `signal` blocks until no thread can delete a link any more, so that their names may be used again.
+   */
+  deleteInBackground(links: readonly LinkName[], signal: AbortSignal): Promise<void> | null
   /** Does the slow part of the next `netns-add` with `loopback` in advance. Errors: those of `netns-add`. */
   prepareSpareNamespace(): void
   /** The changes that the host's firewall rules need, one text a line; empty if they match. Errors: no_iptables. */

@@ -13,7 +13,7 @@ import type {
   PathMtu,
 } from "../model/observed.ts"
 import { linuxDiagnostics } from "./diagnostics.ts"
-import { ensureGuest, releaseNetwork, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
+import { ensureGuest, guestLinks, releaseNetwork, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
 import { readEgress, readNetwork, readPort } from "./observe/bridges.ts"
 import {
   IDENTIFIED_NAMESPACES_MAX,
@@ -24,9 +24,16 @@ import {
 import { nullOnErrno } from "../linux/errno.ts"
 import { isNamespace, type NamespaceId, namespaceId, SpareNamespace } from "../linux/namespaces.ts"
 import { bareIp } from "../model/addresses/ip.ts"
-import { EGRESS_BRIDGE_NAME, EGRESS_MARK, HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
+import {
+  EGRESS_BRIDGE_NAME,
+  EGRESS_MARK,
+  HOST_NAMESPACE,
+  type LinkName,
+  type NamespacePath,
+} from "../model/dataplane.ts"
 import type { Operation } from "../model/operation.ts"
 import { link, NetlinkSocket } from "../netlink/index.ts"
+import { deleteLinksInBackground } from "./apply/delete-links.ts"
 import { OperationRunner } from "./apply/operation-runner.ts"
 import { listForeignVnis } from "./apply/vni-owner.ts"
 import { unguardedDevices } from "./forwarding-users.ts"
@@ -81,7 +88,13 @@ export class LinuxKernel implements Kernel {
     removeDevice,
     remove: removeTunnel,
   }
-  readonly guests: GuestDriver = { requireFreeTap, ensure: ensureGuest, releaseNetwork, remove: removeGuests }
+  readonly guests: GuestDriver = {
+    requireFreeTap,
+    ensure: ensureGuest,
+    releaseNetwork,
+    links: guestLinks,
+    remove: removeGuests,
+  }
   readonly diagnostics = linuxDiagnostics
   readonly sockets = linuxSockets
   private readonly namespaces: NamespaceSockets
@@ -205,6 +218,12 @@ export class LinuxKernel implements Kernel {
     this.facts = null
     if (this.watching === null) run()
     else this.watching.duringNewPorts(operations, run)
+  }
+
+  deleteInBackground(links: readonly LinkName[], signal: AbortSignal): Promise<void> | null {
+    if (links.length === 0) return null
+    this.watching?.willApply(links.map((each) => ({ ...each, op: "link-del" })))
+    return deleteLinksInBackground(links, signal).catch(() => {})
   }
 
   prepareSpareNamespace(): void {

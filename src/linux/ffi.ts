@@ -75,12 +75,13 @@ const AIO_SYMBOLS = {
 } as const
 
 function openAio() {
-  return tryOr(null, () => dlopen("libc.so.6", AIO_SYMBOLS).symbols)
+  const load = (library: string) => tryOr(null, () => dlopen(library, AIO_SYMBOLS).symbols)
+  return load("libc.so.6") ?? load("librt.so.1")
 }
 
 let aio: ReturnType<typeof openAio> | undefined
 
-/** POSIX asynchronous I/O (aio(7)); null if libc.so.6 does not contain it (glibc before 2.34). */
+/** POSIX asynchronous I/O (aio(7)), which glibc before 2.34 has in librt; null if neither has it. */
 export function aioCalls(): ReturnType<typeof openAio> {
   if (aio === undefined) aio = openAio()
   return aio

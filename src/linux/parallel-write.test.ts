@@ -2,9 +2,9 @@ import { expect, test } from "bun:test"
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { close } from "./libc.ts"
+import { close, pipe, tryRead } from "./libc.ts"
 import { AF_NETLINK, SOCK_CLOEXEC, SOCK_RAW, socket } from "./sockets.ts"
-import { writeInParallel } from "./parallel-write.ts"
+import { writeInBackground, writeInParallel } from "./parallel-write.ts"
 
 const bytesOf = (text: string) => new TextEncoder().encode(text)
 
@@ -50,4 +50,16 @@ test("throws for a failed write after the others have finished", () => {
     closeSync(wrong)
     rmSync(directory, { recursive: true })
   }
+})
+
+test("the event loop goes on during a write in the background", async () => {
+  const { reader, writer } = pipe()
+  // More than a pipe holds, so the write ends only if this thread reads.
+  const bytes = new Uint8Array(2_000_000)
+  const written = writeInBackground([{ fd: writer, bytes }])
+  for (let left = bytes.length; left > 0; ) left -= tryRead(reader, new Uint8Array(65_536))
+  await written
+  close(writer)
+  expect(tryRead(reader, bytes)).toBe(0)
+  close(reader)
 })

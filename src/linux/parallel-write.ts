@@ -1,6 +1,7 @@
 /**
  * Writes to several sockets in parallel, for netlink requests that mostly wait in the kernel, such as deleting a link.
- * The threads belong to the C library (aio(7), lio_listio(3)), run no JavaScript and end when idle.
+ * The threads belong to the C library (aio(7), lio_listio(3)), run no JavaScript and end when idle. `fs.write` would
+ * occupy Bun's pool, which has one thread for each processor and also does the store's writes.
  */
 import { LinuxError } from "./errno.ts"
 import { addressOf, aioCalls } from "./ffi.ts"
@@ -17,7 +18,11 @@ const OPCODE_AT = 4
 const BUFFER_AT = 16
 const LENGTH_AT = 24
 const LIO_WRITE = 1
-const LIO_WAIT = 0
+const LIO_NOWAIT = 1
+const EIO = 5
+const EINPROGRESS = 115
+/** Time between two checks of writes in the background. The C library reports their end only by a signal or a thread. */
+const POLL_MS = 1
 
 /**
  * Returns when all writes have finished; their order is undefined. Without aio in the C library they run one after
@@ -25,47 +30,75 @@ const LIO_WAIT = 0
  */
 export function writeInParallel(writes: readonly PendingWrite[]): void {
   const calls = writes.length > 1 ? aioCalls() : null
-  if (calls === null) {
-    for (const { fd, bytes } of writes) send(fd, bytes, bytes.length)
-    return
-  }
-  const blocks = new Uint8Array(writes.length * AIOCB_BYTES)
-  const view = new DataView(blocks.buffer)
-  const list = new BigUint64Array(writes.length)
-  const start = addressOf(blocks)
-  for (const [index, { fd, bytes }] of writes.entries()) {
-    const at = index * AIOCB_BYTES
-    view.setInt32(at, fd, true)
-    view.setInt32(at + OPCODE_AT, LIO_WRITE, true)
-    view.setBigUint64(at + BUFFER_AT, addressOf(bytes), true)
-    view.setBigUint64(at + LENGTH_AT, BigInt(bytes.length), true)
-    list[index] = start + BigInt(at)
-  }
-  // Its result does not say which write failed, and a signal ends it early, so each write is checked below.
-  calls.lio_listio(LIO_WAIT, list, writes.length, null)
-  let failure: LinuxError | null = null
-  for (const [index, { fd, bytes }] of writes.entries()) {
-    const block = blocks.subarray(index * AIOCB_BYTES)
-    const error = waitForWrite(calls, block, list.subarray(index, index + 1))
-    const taken = Number(calls.aio_return(block))
-    if (error === 0 && taken === bytes.length) continue
-    failure ??= new LinuxError(`write descriptor ${fd}`, error === 0 ? EIO : error)
-  }
-  if (failure) throw failure
+  if (calls === null) writeInTurn(writes)
+  else new RunningWrites(calls, writes).wait()
 }
 
-const EIO = 5
-const EINPROGRESS = 115
+/**
+ * As `writeInParallel`, while the event loop goes on. Keep the descriptors open until it has settled. A write cannot be
+ * cancelled, so aborting `signal` blocks until all have finished.
+ */
+export async function writeInBackground(writes: readonly PendingWrite[], signal?: AbortSignal): Promise<void> {
+  const calls = aioCalls()
+  if (calls === null || writes.length === 0) return writeInTurn(writes)
+  const running = new RunningWrites(calls, writes)
+  const block = () => running.block()
+  signal?.addEventListener("abort", block)
+  while (running.isRunning) await Bun.sleep(POLL_MS)
+  signal?.removeEventListener("abort", block)
+  running.wait()
+}
 
-/** Waits for a write; returns its error number, 0 for success. */
-function waitForWrite(
-  calls: NonNullable<ReturnType<typeof aioCalls>>,
-  block: Uint8Array,
-  list: BigUint64Array,
-): number {
-  for (;;) {
-    const error = calls.aio_error(block)
-    if (error !== EINPROGRESS) return error
-    calls.aio_suspend(list, 1, null)
+function writeInTurn(writes: readonly PendingWrite[]): void {
+  for (const { fd, bytes } of writes) send(fd, bytes, bytes.length)
+}
+
+/** The threads use its memory until `wait` has returned. */
+class RunningWrites {
+  readonly #blocks: Uint8Array[]
+  readonly #list: BigUint64Array
+
+  constructor(
+    private readonly calls: NonNullable<ReturnType<typeof aioCalls>>,
+    private readonly writes: readonly PendingWrite[],
+  ) {
+    this.#blocks = writes.map(controlBlock)
+    this.#list = BigUint64Array.from(this.#blocks, addressOf)
+    // Its result does not say which write failed, so `wait` checks each.
+    calls.lio_listio(LIO_NOWAIT, this.#list, writes.length, null)
   }
+
+  get isRunning(): boolean {
+    return this.#blocks.some((block) => this.calls.aio_error(block) === EINPROGRESS)
+  }
+
+  /** Returns when all writes have finished. */
+  block(): void {
+    for (const [index, block] of this.#blocks.entries())
+      while (this.calls.aio_error(block) === EINPROGRESS) this.calls.aio_suspend(this.#list.subarray(index), 1, null)
+  }
+
+  /** As `block`, and throws the first failure. Call it once. */
+  wait(): void {
+    const { calls } = this
+    this.block()
+    let failure: LinuxError | null = null
+    for (const [index, { fd, bytes }] of this.writes.entries()) {
+      const block = this.#blocks[index]!
+      const error = calls.aio_error(block)
+      if (Number(calls.aio_return(block)) === bytes.length && error === 0) continue
+      failure ??= new LinuxError(`write descriptor ${fd}`, error === 0 ? EIO : error)
+    }
+    if (failure) throw failure
+  }
+}
+
+function controlBlock({ fd, bytes }: PendingWrite): Uint8Array {
+  const view = new DataView(new ArrayBuffer(AIOCB_BYTES))
+  view.setInt32(0, fd, true)
+  view.setInt32(OPCODE_AT, LIO_WRITE, true)
+  // The collector may move the bytes of a small array, until its `buffer` is asked for.
+  view.setBigUint64(BUFFER_AT, addressOf(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)), true)
+  view.setBigUint64(LENGTH_AT, BigInt(bytes.length), true)
+  return new Uint8Array(view.buffer)
 }

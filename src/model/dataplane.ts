@@ -161,6 +161,12 @@ export interface PortState {
   bandwidth?: Bandwidth
 }
 
+/** Names a link on this host. */
+export interface LinkName {
+  ns: NamespacePath
+  name: string
+}
+
 /** The MACs for which the bridge has a static row on the port. */
 export function staticMacsOf({ workload, flooded }: PortState): string[] {
   return flooded ? [] : [workload.mac]

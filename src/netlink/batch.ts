@@ -1,6 +1,6 @@
 /** Sends many requests in as few system calls as possible: ten thousand peers take milliseconds. */
 import { assert } from "../base/assert.ts"
-import { writeInParallel } from "../linux/parallel-write.ts"
+import { writeInBackground, writeInParallel } from "../linux/parallel-write.ts"
 import { NLM_F_REQUEST } from "./constants.ts"
 import { MessageWriter, NETLINK_REQUEST_MAX_BYTES } from "./message.ts"
 import type { NetlinkError, RequestTarget } from "./request.ts"
@@ -76,17 +76,30 @@ export class Batch implements RequestTarget {
    * each batch. The order is undefined. Each batch must fit one send.
    */
   static sendInParallel(batches: readonly Batch[]): (readonly NetlinkError[])[] {
-    const chunks = batches.map((batch) => {
-      const chunk = batch.socket.nextChunk(batch.writer, WRITER_START)
-      assert(chunk !== null && chunk.count === batch.count, "netlink: a batch for one send is empty, or too large")
-      return { fd: batch.socket.fd, bytes: chunk.requests, batch, chunk }
-    })
+    const chunks = batches.map((batch) => batch.onlyChunk())
     try {
       writeInParallel(chunks)
       return chunks.map(({ batch, chunk }) => batch.socket.readAcks(chunk))
     } finally {
       for (const { batch } of chunks) batch.clear()
     }
+  }
+
+  /** As `sendInParallel`, while the event loop goes on. Nothing else may use the sockets until it has settled. */
+  static async sendInBackground(batches: readonly Batch[], signal?: AbortSignal): Promise<(readonly NetlinkError[])[]> {
+    const chunks = batches.map((batch) => batch.onlyChunk())
+    try {
+      await writeInBackground(chunks, signal)
+      return chunks.map(({ batch, chunk }) => batch.socket.readAcks(chunk))
+    } finally {
+      for (const { batch } of chunks) batch.clear()
+    }
+  }
+
+  private onlyChunk() {
+    const chunk = this.socket.nextChunk(this.writer, WRITER_START)
+    assert(chunk !== null && chunk.count === this.count, "netlink: a batch for one send is empty, or too large")
+    return { fd: this.socket.fd, bytes: chunk.requests, batch: this, chunk }
   }
 
   private clear(): void {

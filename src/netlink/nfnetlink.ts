@@ -48,6 +48,15 @@ const SEND_BYTES = 65_536
 /** Acknowledgements that fit the default receive buffer, and what the kernel counts for one. */
 const ACKS_MAX = 128
 const ACK_BYTES = 1_024
+/**
+ * Closing any netfilter socket waits until the kernel has freed the objects of earlier deletions, an RCU grace period,
+ * and holds the lock of transactions meanwhile (nft_rcv_nl_event in net/netfilter/nf_tables_api.c). So for this time
+ * after a deletion, `use` leaves up to LINGERING_MAX sockets open.
+ */
+const LINGER_MS = 100
+const LINGERING_MAX = 256
+let lastDeletion = Number.NEGATIVE_INFINITY
+let lingering = 0
 const received = Buffer.alloc(RECEIVE_BYTES)
 
 /** NFPROTO_INET: IPv4 and IPv6. */
@@ -154,7 +163,7 @@ export class NetfilterSocket {
     try {
       return run(socket)
     } finally {
-      socket.close()
+      socket.#release()
     }
   }
 
@@ -170,6 +179,16 @@ export class NetfilterSocket {
 
   close(): void {
     close(this.#fd)
+  }
+
+  #release(): void {
+    if (performance.now() - lastDeletion > LINGER_MS) return this.close()
+    if (lingering >= LINGERING_MAX) return this.closeInBackground()
+    lingering++
+    setTimeout(() => {
+      lingering--
+      this.closeInBackground()
+    }, LINGER_MS).unref()
   }
 
   /** After a deletion, closing waits for an RCU grace period: some ten milliseconds that another thread can spend. */
@@ -202,6 +221,7 @@ export class NetfilterSocket {
     if (batch.length > SEND_BYTES) trySetsockopt(this.#fd, SOL_SOCKET, SO_SNDBUFFORCE, batch.length)
     if (changes.length > ACKS_MAX) forceReceiveBuffer(this.#fd, changes.length * ACK_BYTES)
     send(this.#fd, batch, batch.length)
+    if (changes.some(({ type }) => DELETIONS.has(type))) lastDeletion = performance.now()
     let refusal: LinuxError | null = null
     for (let seen = 0; seen < changes.length; ) {
       const answers = this.#receive()

@@ -319,6 +319,11 @@ const PHASES: Readonly<Partial<Record<Operation["op"], number>>> = {
   "sysctl-restore": 2,
 }
 
+/** True for the deletion of a link, and for what must follow such deletions. */
+export function isTeardown({ op }: Operation): boolean {
+  return op in PHASES
+}
+
 /** The same operations by phase, then by namespace. Within a phase and namespace the order is kept. */
 export function orderRemovals(operations: readonly Operation[]): Operation[] {
   const phases = Map.groupBy(operations, ({ op }) => PHASES[op] ?? 0)

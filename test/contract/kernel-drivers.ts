@@ -70,7 +70,7 @@ function tunnelContract(kernelOf: () => Kernel, noWireguard: Obstacle): void {
     expect(await again.read()).toMatchObject({ port: 4799, peers: [{ ...change, ...kept, lastHandshake: 0 }] })
     expect(kernelOf().inventory().links).toEqual([TUNNEL_DEVICE])
     expect(tunnel.remove()).toEqual([`link ${TUNNEL_DEVICE}`])
-    expect(tunnel.removeDevice(TUNNEL_DEVICE)).toBe(false)
+    expect(await tunnel.removeDevice(TUNNEL_DEVICE)).toBe(false)
   })
 
   test("another program's device is neither used nor removed", async () => {
@@ -78,7 +78,7 @@ function tunnelContract(kernelOf: () => Kernel, noWireguard: Obstacle): void {
     const bridge = { ns: HOST_NAMESPACE, name: TUNNEL_DEVICE }
     kernel.apply([{ op: "bridge-add", ...bridge, mac: "02:00:00:00:00:01", mtu: 1500, alias: "theirs" }], "best-effort")
     await expect(kernel.tunnel.ensureDevice(TUNNEL_DEVICE)).rejects.toMatchObject({ code: "tunnel_failed" })
-    expect(kernel.tunnel.removeDevice(TUNNEL_DEVICE)).toBe(false)
+    expect(await kernel.tunnel.removeDevice(TUNNEL_DEVICE)).toBe(false)
     kernel.apply([{ op: "link-del", ...bridge }], "best-effort")
   })
 

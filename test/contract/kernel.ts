@@ -227,6 +227,22 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
       expect(pending()).toBe("")
     })
 
+    test.each([0, 1])(
+      "a deletion in the background, aborted after %d turns, spares new links of that name",
+      async (turns) => {
+        reconcile()
+        const port = { ns: HIDDEN, name: "veth2" }
+        const deletion = new AbortController()
+        const deleted = kernel.deleteInBackground([port, { ns: "/run/netns/none", name: "veth2" }], deletion.signal)
+        if (turns > 0) await new Promise(setImmediate)
+        deletion.abort()
+        kernel.apply([{ op: "link-del", ...port }], "best-effort")
+        reconcile()
+        await deleted
+        expect(pending()).toBe("")
+      },
+    )
+
     test("a failed attach is undone", () => {
       reconcile()
       const before = harness.snapshot()

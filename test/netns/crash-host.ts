@@ -148,6 +148,7 @@ function runHost({ endpoints, attach, detach, dieAfter }: HostRun): void {
     const batch = { revision: catalog.revision + 1, snapshot: false, changes }
     catalog.apply(batch)
     dataplane.applyBatch(batch)
+    dataplane.removals.finish()
   }
 }
 

@@ -1,6 +1,6 @@
 /** Many links deleted at once, on the real kernel. */
 import { expect, test } from "bun:test"
-import { deleteLinks } from "../../src/kernel/apply/delete-links.ts"
+import { deleteLinks, deleteLinksInBackground } from "../../src/kernel/apply/delete-links.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { hostsOfGroup, type TestHost } from "../support/host.ts"
 
@@ -23,6 +23,14 @@ describeAsRoot("deleteLinks", () => {
     expect(refusals).toEqual([null, null])
     expect(linksOf(one)).toEqual(["lo", "b2", "a2"])
     expect(linksOf(other)).toHaveLength(7)
+  })
+
+  test("in the background, the links are deleted after the call has returned", async () => {
+    const place = await make("background")
+    const deleted = deleteLinksInBackground(["a0", "a1", "nothing"].map((name) => ({ ns: place.netns, name })))
+    expect(linksOf(place)).toHaveLength(7)
+    await deleted
+    expect(linksOf(place)).toEqual(["lo", "b2", "a2"])
   })
 
   test("reports a refusal by namespace, deletes the others, and works again afterwards", async () => {

@@ -1,7 +1,8 @@
 /**
  * Keeps this node's kernel in step with the catalog. `applyBatch` turns a change into the few operations that it needs,
  * `checkNamespaces` repairs what other programs have changed in some namespaces, and `reconcile` compares everything.
- * All are synchronous: nothing else of this process runs between reading the kernel and writing to it.
+ * All are synchronous: nothing else of this process runs between reading the kernel and writing to it. Only the links
+ * of removed endpoints and networks are deleted in the background; see `Removals`.
  */
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
@@ -20,10 +21,11 @@ import type { PublishedPort } from "../../model/firewall.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { ObservedInterface } from "../../model/observed.ts"
+import type { Operation } from "../../model/operation.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
 import { planNewIpv6, withoutTakenDefaults } from "../../overlay/plan-interface.ts"
-import { addRoute, limitRate } from "../../overlay/operations.ts"
+import { addRoute, isTeardown, limitRate } from "../../overlay/operations.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
@@ -37,6 +39,7 @@ import { EndpointPresence } from "./endpoint-presence.ts"
 import { ProgrammedState } from "./programmed-state.ts"
 import type { KernelHealth } from "../status/status-facts.ts"
 import { ReconcileTimer } from "./reconcile-timer.ts"
+import { Removals } from "./removals.ts"
 import { Scrubber, scrubComparisons } from "./scrubber.ts"
 import { SecureSubnets } from "./secure-subnets.ts"
 
@@ -62,6 +65,7 @@ export class DataPlane {
   readonly #o: DataPlaneOptions
   readonly egress: EgressBridge
   readonly presence: EndpointPresence
+  readonly removals: Removals
   readonly #programmed: ProgrammedState
   readonly #repairs: RepairTracker
   readonly #reconciler: Reconciler
@@ -87,12 +91,16 @@ export class DataPlane {
       (ns, ifname) => options.kernel.observeInterface(ns, ifname)?.mtu,
     )
     this.presence = new EndpointPresence(options)
+    this.removals = new Removals(options.kernel)
     this.egress = new EgressBridge({ ...options, programmed: this.#programmed })
     this.#repairs = new RepairTracker(options)
     this.#secure = new SecureSubnets({ ...options, presence: this.presence, repairs: this.#repairs })
     this.#antiSpoof = new AntiSpoofSync({ ...options, repairs: this.#repairs })
     this.#firewall = new HostFirewall({ ...options, egress: this.egress })
-    this.#reconciler = new Reconciler({ ...options, ...this.#parts(), firewall: this.#firewall, secure: this.#secure })
+    this.#reconciler = new Reconciler({
+      ...{ ...options, ...this.#parts(), firewall: this.#firewall, secure: this.#secure, removals: this.removals },
+      remove: (operations) => this.#remove(operations),
+    })
     this.#timer = this.#createTimer()
   }
 
@@ -109,12 +117,14 @@ export class DataPlane {
       repairHost: () => this.#reconciler.repairFirewall(this.#reconciler.hasNetworks, this.#reconciler.hasEgress),
       onEgress: (desired) => this.#reconciler.findConflicts(desired),
     })
+    const mustWait = () => this.removals.isBusy
     return new ReconcileTimer({
       clock,
-      scrubber: new Scrubber({ clock, ...comparisons }),
+      mustWait,
+      scrubber: new Scrubber({ clock, mustWait, ...comparisons }),
       isScrubEnough: () => kernel.isWatched() && !this.#reconciler.mayHoldMore,
       reconcile: () => {
-        if (!this.#o.repairsOff) this.reconcile()
+        if (!this.#o.repairsOff) this.reconcile({ isUnattended: true })
       },
     })
   }
@@ -144,6 +154,7 @@ export class DataPlane {
   /** Compares the kernel with the desired state, without changes. Null where there is neither. */
   kernelView(networkId: string): KernelView | null {
     const { kernel, catalog } = this.#o
+    this.removals.finish()
     const view = this.presence.viewpoint((endpoint) => endpoint.networkId === networkId)
     const observed = kernel.observeNetwork(hiddenNamespace(networkId))
     const desired = desiredNetwork(catalog, view, networkId)
@@ -165,6 +176,7 @@ export class DataPlane {
   }
 
   close(): void {
+    this.removals.finish()
     if (this.#vniWrite.isPending) this.#writeVnis()
     this.#timer.close()
     this.#antiSpoof.close()
@@ -188,12 +200,15 @@ export class DataPlane {
 
   /**
    * Compares everything ovl has in the kernel and repairs the differences. Never throws; failures are in `health()`.
+   * `isUnattended`: no caller waits for the result, so unused bridges are removed in the background.
    */
-  reconcile(): void {
+  reconcile({ isUnattended = false } = {}): void {
+    this.removals.finish()
     if (this.#timer.last === null) this.#repairs.attempt("egress bridge", () => this.egress.recoverIpv6Only())
     this.#timer.measure(() => {
       // Again until endpoints without a namespace are withdrawn, or have it back.
-      if (this.#o.kernel.withCachedFacts(() => this.#reconciler.reconcileAll())) this.#timer.requestReconcile()
+      const reconcileAll = () => this.#reconciler.reconcileAll(isUnattended)
+      if (this.#o.kernel.withCachedFacts(reconcileAll)) this.#timer.requestReconcile()
       return this.#repairs.problems.length === 0
     })
     this.#repairs.isStarting = false
@@ -207,6 +222,7 @@ export class DataPlane {
   checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean): void {
     // Without a catalog there is no desired state to compare with.
     if (this.#timer.last === null || this.#pendingChanges > 0) return
+    this.removals.finish()
     if (!this.#reconciler.checkNamespaces(namespaces, rules)) return
     this.#timer.requestReconcile()
     this.#o.onReconciled()
@@ -231,18 +247,35 @@ export class DataPlane {
       this.#secure.containEach([value])
       if (value.linkLocal) this.#antiSpoof.updatePort(value)
     }
-    try {
+    this.#reconcileOnFailure(() => {
       const operations = this.#programmed.operationsFor(batch.changes)
-      if (operations.length > 0) this.#o.kernel.apply(operations, "best-effort")
-      this.#antiSpoof.operationsApplied(operations)
+      const teardown = operations.filter(isTeardown)
+      const others = operations.filter((each) => !isTeardown(each))
+      if (others.length > 0) this.#o.kernel.apply(others, "best-effort")
+      if (teardown.length > 0) return this.#remove(teardown)
       const onlyVnis = batch.changes.length > 0 && batch.changes.every((change) => this.#onlyAddsVni(change))
       if (onlyVnis) this.#vniWrite.set(VNI_WRITE_DELAY_MS)
       else this.#ensureFirewall()
+    })
+  }
+
+  /** The rules for the links stay until these are gone. */
+  #remove(operations: readonly Operation[]): void {
+    this.removals.start(operations, () =>
+      this.#reconcileOnFailure(() => {
+        this.#o.kernel.apply(operations, "best-effort")
+        this.#antiSpoof.operationsApplied(operations)
+        this.#ensureFirewall()
+      }),
+    )
+  }
+
+  #reconcileOnFailure(change: () => void): void {
+    try {
+      change()
     } catch (error) {
-      this.#o.log.error("cannot apply a change to the kernel", {
-        revision: batch.revision,
-        why: asOvlError(error).message,
-      })
+      const { log, catalog } = this.#o
+      log.error("cannot apply a change to the kernel", { revision: catalog.revision, why: asOvlError(error).message })
       this.reconcile()
     }
   }
@@ -271,9 +304,10 @@ export class DataPlane {
 
   /**
    * Adds new endpoints to the kernel, in order, with the egress port of each record and the networks
-   * and egress bridge that do not exist yet. All are added or none.
+   * and egress bridge that do not exist yet. All are added or none. Wait for `removals.idle()` first.
    */
   attach(endpoints: readonly EndpointRecord[]): void {
+    this.removals.finish()
     const egress = this.#reconciler.hasEgress || endpoints.some((endpoint) => this.egress.hasPort(endpoint))
     try {
       this.#firewall.ensure(true, egress)
@@ -359,13 +393,10 @@ export class DataPlane {
     }
   }
 
-  /** Call for each `attachIpv6Egress`, also when the endpoint is gone. Errors: those of the kernel. */
+  /** Call for each `attachIpv6Egress`, also when the endpoint is gone. The interface is gone when `removals` is idle. */
   detachIpv6Egress(id: string): void {
     this.egress.ipv6Only.delete(id)
-    const operations = this.#programmed.egressPortGone(id)
-    this.#o.kernel.apply(operations, "best-effort")
-    this.#antiSpoof.operationsApplied(operations)
-    this.#ensureFirewall()
+    this.#remove(this.#programmed.egressPortGone(id))
   }
 
   /**
@@ -376,6 +407,7 @@ export class DataPlane {
     this.#pendingChanges++
     try {
       await ready
+      await this.removals.idle()
     } finally {
       this.#pendingChanges--
       this.#repairs.unreported(() => this.reconcile())

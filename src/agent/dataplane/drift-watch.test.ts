@@ -7,6 +7,7 @@ import { snapshotOf } from "../../cluster/stream/interest-filter.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { hiddenNamespace } from "../../model/dataplane.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
 import { type Operation, renderPlan } from "../../model/operation.ts"
 import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { DataPlane } from "./dataplane.ts"
@@ -52,6 +53,7 @@ beforeEach(() => {
     clock,
     log: silentLog,
     namespaces: () => dataplane.watchedNamespaces(),
+    mustWait: () => dataplane.removals.isBusy,
     check: (namespaces, rules) => {
       readCount++
       dataplane.checkNamespaces(namespaces, rules)
@@ -456,4 +458,60 @@ test("close ends the watch", () => {
   kernel.disturb({ op: "link-del", ...VXLAN })
   clock.advance(REPAIRED_WITHIN_MS)
   expect(readCount).toBe(0)
+})
+
+describe("while the links of a removed endpoint are being deleted", () => {
+  let deletion: PromiseWithResolvers<void>
+  const local = () => catalog.endpointsOfNode(NODE_1)[0]!
+
+  function change(id: string, value: EndpointRecord | null): void {
+    const batch = {
+      revision: catalog.revision + 1,
+      snapshot: false,
+      changes: [{ type: "endpoint" as const, id, value }],
+    }
+    catalog.apply(batch)
+    dataplane.applyBatch(batch)
+  }
+
+  beforeEach(() => {
+    deletion = Promise.withResolvers()
+    kernel.slowDeletion = deletion.promise
+  })
+
+  test("nothing is deleted on the event loop or counted as a repair, and the rules stay until the links are gone", async () => {
+    const before = kernel.inventory()
+    change(local().id, null)
+    kernel.watching!.changed([NS, HOST_NAMESPACE], false)
+    clock.advance(2 * RECONCILE_INTERVAL_MS)
+    expect([kernel.inventory(), kernel.performed]).toEqual([before, []])
+    deletion.resolve()
+    await dataplane.removals.idle()
+    expect(kernel.inventory()).toEqual({ namespaces: [], links: [], firewall: [], sysctls: [] })
+    clock.advance(2 * RECONCILE_INTERVAL_MS)
+    expect(events).toEqual([])
+  })
+
+  test("an attach with the same address and VNI keeps its links when the deletion ends", async () => {
+    const successor = { ...local(), id: "f".repeat(64) }
+    change(local().id, null)
+    dataplane.presence.beginAttach([successor])
+    change(successor.id, successor)
+    dataplane.attach([successor])
+    const attached = world()
+    deletion.resolve()
+    await dataplane.removals.idle()
+    await kernel.slowDeletion
+    clock.advance(2 * RECONCILE_INTERVAL_MS)
+    expect([world(), events]).toEqual([attached, []])
+    expect(dataplane.isInSync(successor)).toBe(true)
+  })
+
+  test("a deletion that the kernel refuses shows in the status", async () => {
+    kernel.refuse = ({ op }) => op === "netns-del"
+    change(local().id, null)
+    deletion.resolve()
+    await dataplane.removals.idle()
+    expect(dataplane.health().inSync).toBe(false)
+  })
 })

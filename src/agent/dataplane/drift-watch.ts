@@ -8,6 +8,7 @@ import { asOvlError } from "../../base/errors.ts"
 import type { Kernel, KernelWatch, KernelChanges } from "../../kernel/kernel.ts"
 import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../../model/dataplane.ts"
 import type { AgentContext } from "../components.ts"
+import { BUSY_RETRY_MS } from "./scrubber.ts"
 
 /** Time from a notification until it is read, together with those that follow it. */
 const GATHER_MS = 100
@@ -29,6 +30,8 @@ export interface DriftWatchOptions extends Pick<AgentContext, "clock" | "log"> {
   kernel: Pick<Kernel, "watch">
   /** Namespaces to watch, besides the host's own. */
   namespaces: () => ReadonlySet<NamespacePath>
+  /** True while a check would count what is being removed. */
+  mustWait?: () => boolean
   /** Checks and repairs these namespaces and, with `rules`, the host's firewall. */
   check: (namespaces: ReadonlySet<NamespacePath>, rules: boolean) => void
   /** Checks and repairs everything. */
@@ -88,6 +91,7 @@ export class DriftWatch {
 
   #turn(): void {
     this.#nextTurn = Number.POSITIVE_INFINITY
+    if (this.#o.mustWait?.()) return this.#turnWithin(BUSY_RETRY_MS)
     try {
       if (this.#spentMs === 0) this.#readChanges()
       if (this.#checkDue()) this.#turnWithin(SLICE_PAUSE_MS)

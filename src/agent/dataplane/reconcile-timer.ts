@@ -1,6 +1,6 @@
 /** Decides when the node is compared next, and whether by a reconcile or by a scrub. */
 import type { Clock } from "../../base/clock.ts"
-import { cpuMsSince, type Scrubber } from "./scrubber.ts"
+import { BUSY_RETRY_MS, cpuMsSince, type Scrubber } from "./scrubber.ts"
 
 /** Time between two comparisons, and after a reconcile that failed. */
 export const RECONCILE_INTERVAL_MS = 10_000
@@ -11,6 +11,8 @@ export interface ReconcileTimerOptions {
   scrubber: Pick<Scrubber, "start">
   /** False while changes may go unreported, or something is known to be wrong. */
   isScrubEnough: () => boolean
+  /** True while a comparison would count what is being removed. */
+  mustWait: () => boolean
   /** Must call `measure`. */
   reconcile: () => void
 }
@@ -46,12 +48,18 @@ export class ReconcileTimer {
 
   #finished(cpuMs: number, nextMs: number): void {
     const { clock } = this.#o
+    // A reconcile may have run inside this one.
+    this.#cancel()
     this.last = { at: new Date(clock.now()).toISOString(), cpuMs }
     this.#cancel = clock.after(nextMs, () => this.#compare())
   }
 
   #compare(): void {
-    const { scrubber, isScrubEnough, reconcile } = this.#o
+    const { clock, scrubber, mustWait, isScrubEnough, reconcile } = this.#o
+    if (mustWait()) {
+      this.#cancel = clock.after(BUSY_RETRY_MS, () => this.#compare())
+      return
+    }
     if (this.#reconcileRequested || !isScrubEnough()) return reconcile()
     this.#cancel = scrubber.start(({ matches, cpuMs }) => {
       if (matches) this.#finished(cpuMs, RECONCILE_INTERVAL_MS)

@@ -25,6 +25,7 @@ import type { EgressBridge } from "./egress-bridge.ts"
 import { isEndpointInSync } from "./endpoint-check.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
 import { type HostFirewall, firewallRepair } from "./host-firewall.ts"
+import type { Removals } from "./removals.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 import type { ObservedState } from "./repair-findings.ts"
@@ -38,6 +39,9 @@ export interface ReconcilerOptions extends Pick<AgentContext, "nodeId" | "catalo
   firewall: HostFirewall
   antiSpoof: AntiSpoofSync
   secure: SecureSubnets
+  removals: Removals
+  /** Carries out the operations as one of `removals`. */
+  remove: (operations: readonly Operation[]) => void
   /** Called when the owner of a namespace has renamed an endpoint's interface. */
   onRenamed: (endpointId: string, before: string, after: string) => void
 }
@@ -55,14 +59,17 @@ export class Reconciler {
   conflicts: Problem[] = []
   /** The desired state of the last reconcile. The firewall covers all of it, even parts that could not be created. */
   #wanted = { networks: false, egress: false }
+  /** Whether the running comparison may remove a bridge in the background. After a failure, it waits for the result. */
+  #mayDefer = false
 
   constructor(options: ReconcilerOptions) {
     this.#o = options
   }
 
   /** Returns true if some endpoints were left out: they are being attached, or have no namespace. */
-  reconcileAll(): boolean {
+  reconcileAll(isUnattended: boolean): boolean {
     const { catalog, kernel } = this.#o
+    this.#mayDefer = isUnattended && !this.mayHoldMore
     this.#o.repairs.clearProblems()
     const view = this.#o.presence.viewpoint(() => true)
     this.#o.secure.containEach(catalog.endpointsOfNode(this.#o.nodeId))
@@ -82,7 +89,9 @@ export class Reconciler {
     // If the desired state is unknown, keep what is there.
     if (egress !== undefined) this.#reconcileEgress(egress, "all")
     this.#o.programmed.recordNodes()
-    this.#attempt("firewall", () => this.#o.firewall.ensure(this.#wanted.networks, this.#wanted.egress))
+    // A removal writes the rules at its end.
+    if (!this.#o.removals.isBusy)
+      this.#attempt("firewall", () => this.#o.firewall.ensure(this.#wanted.networks, this.#wanted.egress))
     return view.absent.size > 0
   }
 
@@ -90,6 +99,7 @@ export class Reconciler {
   checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean): boolean {
     const { catalog, nodeId } = this.#o
     const repairs = this.#o.repairs.count
+    this.#mayDefer = !this.mayHoldMore
     const hasOtherDevices =
       namespaces.has(HOST_NAMESPACE) && this.#attempt("firewall", () => this.#o.firewall.readForeignDevices())
     if (rules || hasOtherDevices) this.repairFirewall(this.hasNetworks, this.hasEgress)
@@ -156,10 +166,12 @@ export class Reconciler {
   }
 
   get hasNetworks(): boolean {
+    if (this.#o.removals.includes("netns-del")) return true
     return this.#o.programmed.networks.size > 0 || (this.mayHoldMore && this.#wanted.networks)
   }
 
   get hasEgress(): boolean {
+    if (this.#o.removals.includes("sysctl-restore")) return true
     return this.#o.programmed.egressAddress !== null || (this.mayHoldMore && this.#wanted.egress)
   }
 
@@ -189,7 +201,17 @@ export class Reconciler {
   /** Removes a hidden namespace that no network needs. */
   #removeNetwork(netns: NamespacePath): void {
     const observed = this.#o.kernel.observeNetwork(netns)
-    this.#carryOut(planNetwork(null, observed), { network: observed }, netns, new Map())
+    this.#removeBridge(planNetwork(null, observed), { network: observed })
+  }
+
+  /** Not in the background if it has ports: the same reconcile may need the names of their peers. */
+  #removeBridge(operations: Operation[], observed: ObservedState): void {
+    if (this.additiveOnly || operations.length === 0) return
+    const { repairs, remove } = this.#o
+    const { ports = [] } = observed.network ?? observed.egress ?? {}
+    if (!this.#mayDefer || ports.length > 0) return repairs.apply(operations, observed)
+    repairs.report(operations, observed)
+    remove(operations)
   }
 
   /** `desired` is null where no egress bridge is needed. */
@@ -200,7 +222,9 @@ export class Reconciler {
     const ends = this.#observeEnds(ports, observed?.ports, workloads)
     for (const [id, end] of ends) if (end === null) this.#keepDefaultRoutes(ports.get(id)!)
     const observedState = { egress: observed, workloadInterfaces: endsOf(ports, ends) }
-    this.#carryOut(planEgress(desired, observed, kernel.hostFacts(), ends), observedState, HOST_NAMESPACE, ports)
+    const operations = planEgress(desired, observed, kernel.hostFacts(), ends)
+    if (desired === null) this.#removeBridge(operations, observedState)
+    else this.#carryOut(operations, observedState, HOST_NAMESPACE, ports)
     projection.recordEgress(desired)
   }
 

@@ -59,10 +59,15 @@ export class RepairTracker {
   /** Reports and carries out a repair. Throws the first refusal, after everything possible was done. */
   apply(operations: readonly Operation[], observed: ObservedState): void {
     if (operations.length === 0) return
+    this.report(operations, observed)
+    this.#o.kernel.apply(operations, "best-effort")
+  }
+
+  /** Reports a repair that the caller carries out. */
+  report(operations: readonly Operation[], observed: ObservedState): void {
     const repairs = operations.filter((each) => !this.#isFirstSetting(each))
     if (repairs.length > 0)
       this.record({ findings: [...findingsByOperation(repairs, observed).values()], plan: renderPlan(repairs) })
-    this.#o.kernel.apply(operations, "best-effort")
   }
 
   /**

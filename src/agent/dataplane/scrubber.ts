@@ -25,6 +25,8 @@ const ROWS_PER_NETWORK = 100
 /** A slice starts no further comparison after this time. Other work runs in the pause between two slices. */
 const SLICE_MS = 1
 const SLICE_PAUSE_MS = 1
+/** A comparison that must wait for a removal is tried again after this time. */
+export const BUSY_RETRY_MS = 10
 
 /** True if the kernel is as desired. An error counts as a difference. */
 export type Comparison = () => boolean
@@ -37,6 +39,8 @@ export interface ScrubbedObjects {
 
 export interface ScrubberOptions {
   clock: Clock
+  /** True while a comparison would count what is being removed. */
+  mustWait?: () => boolean
   /** Run in every scrub. */
   host: readonly Comparison[]
   networks: ScrubbedObjects & { peerCount: (id: string) => number }
@@ -67,6 +71,10 @@ export class Scrubber {
     const comparisons = [...host, ...this.#networks.next(), ...this.#endpoints.next()]
     let cpuMs = 0
     const slice = () => {
+      if (this.#o.mustWait?.()) {
+        cancel = clock.after(BUSY_RETRY_MS, slice)
+        return
+      }
       const before = process.cpuUsage()
       const matches = this.#compareSome(comparisons)
       cpuMs += cpuMsSince(before)

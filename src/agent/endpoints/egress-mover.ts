@@ -136,6 +136,7 @@ export class EgressMover {
       successor.workload,
     )
     await this.#egress.reassign([{ id: successor.id, ifname, ipv6 }])
+    await this.#o.dataplane.removals.idle()
     const changed = this.#catalog.endpoints.get(successor.id)
     try {
       if (changed) this.#o.dataplane.attach([changed])
@@ -148,6 +149,8 @@ export class EgressMover {
   async #addRoutes(endpoint: EndpointRecord, added: readonly Route[]): Promise<void> {
     const routes = [...(endpoint.routes ?? []), ...added]
     const { revision } = await this.#o.cluster.updateEndpoints([{ id: endpoint.id, routes }])
+    // An interface that is being deleted may still have the default route.
+    await this.#o.dataplane.removals.idle()
     this.#o.dataplane.addRoutes(endpoint, added)
     await this.#o.replica.waitForRevision(revision)
   }

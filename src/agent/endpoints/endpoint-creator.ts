@@ -149,6 +149,8 @@ export class EndpointCreator {
 
   async #createForWorkload(request: WorkloadEndpoints, netnsId: string): Promise<void> {
     const { workload, netns } = request
+    // The namespace may still have interfaces that are being deleted.
+    if (this.#ownOf(workload).length > 0) await this.options.dataplane.removals.idle()
     const own = this.#ownOf(workload).filter((each) => each.netns === netns)
     const interfaces = request.interfaces.filter(({ network }) => !own.some((each) => each.networkId === network.id))
     if (interfaces.length === 0) return
@@ -257,6 +259,8 @@ export class EndpointCreator {
   ): Promise<EndpointRecord> {
     const { owner, ports = (spec.publish ?? []).map(parsePortMapping), aliases = [] } = spec
     return this.#queues.run(namespace.id, async () => {
+      // The namespace may still have interfaces that are being deleted.
+      await this.options.dataplane.removals.idle()
       const network = this.resolveNetworks([spec.network])[0]!
       if (owner) requireFeature(this.catalog, "endpoint_owners", `endpoint of ${owner.program}`)
       if (ports.length > 0 && spec.egress === false) throw portsWithEgressOff(workload)

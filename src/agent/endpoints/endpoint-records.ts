@@ -27,6 +27,8 @@ const UNKNOWN_OUTCOME_DELAY_MS = 6_000
  */
 const CREATE_TRIES_MAX = 5
 const CREATE_RETRY_MS = 100
+/** The devices of a namespace that another program has deleted keep their VNIs until the kernel has destroyed it. */
+const VNI_RELEASE_WAIT_MS = 500
 
 export interface EndpointRecordsOptions extends Pick<AgentContext, "cluster" | "events" | "clock" | "log"> {
   replica: CatalogReplica
@@ -48,7 +50,9 @@ export class EndpointRecords {
 
   constructor(options: EndpointRecordsOptions) {
     this.#o = options
-    this.#removals = new RemovalQueue(options.clock, (endpoints) => this.#removeTogether(endpoints))
+    this.#removals = new RemovalQueue(options.clock, (endpoints) =>
+      this.#removeTogether(endpoints).then(() => options.dataplane.removals.idle()),
+    )
     this.#commits = new CallBatcher({
       defer: (run) => setImmediate(run),
       call: (specs) => options.contact.call(() => options.cluster.createEndpoints(specs)),
@@ -80,7 +84,7 @@ export class EndpointRecords {
       const { endpoints, revision } = await this.#createRecords(wanted)
       created = true
       await replica.waitForRevision(revision)
-      await this.#attaches.add(endpoints)
+      await this.#program(endpoints)
       await Promise.all([this.awaitOtherNodes(endpoints, revision), alongside()])
       for (const endpoint of endpoints) this.#emitUp(endpoint)
       return endpoints
@@ -92,6 +96,18 @@ export class EndpointRecords {
     } finally {
       attaching.settle()
       for (const { id } of wanted) this.#creating.delete(id)
+    }
+  }
+
+  async #program(endpoints: EndpointRecord[], mayRetry = true): Promise<void> {
+    // A link that is being deleted may still have a name, an index or a VNI that these need.
+    await this.#o.dataplane.removals.idle()
+    try {
+      await this.#attaches.add(endpoints)
+    } catch (error) {
+      if (!mayRetry || asOvlError(error).code !== "vni_taken_on_host") throw error
+      await sleep(this.#o.clock, VNI_RELEASE_WAIT_MS)
+      await this.#program(endpoints, false)
     }
   }
 
@@ -178,6 +194,7 @@ export class EndpointRecords {
     try {
       const { revision } = await this.#o.cluster.removeEndpoints(ids)
       await this.#o.replica.waitForRevision(revision)
+      await this.#o.dataplane.removals.idle()
     } catch (error) {
       this.#o.log.warn("cannot undo an attach, will retry", { why: asOvlError(error).message })
       this.#withdraw(ids)

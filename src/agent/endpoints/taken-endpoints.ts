@@ -38,7 +38,7 @@ export interface TakenEndpointsOptions
   unreported: Pick<UnreportedEndpoints, "has">
   former: Pick<FormerAddresses, "all" | "update" | "save">
   /** The kernel has no port that the catalog lacks. */
-  isInSync: () => boolean
+  isInSync: () => Promise<boolean>
   /** Resolves when this node's copy of the catalog is on disk. */
   saveCatalog: () => Promise<void>
   /** True if `ovl run` has a workload of that name here. */
@@ -182,7 +182,8 @@ export class TakenEndpoints {
     await records.remove(kept)
     // A reboot without a server must not find the endpoints in the cache.
     await saveCatalog()
-    if (this.#isSynced && isInSync()) await cluster.acknowledgeTakeovers({ nodeId, ids: takeovers.map(({ id }) => id) })
+    if (this.#isSynced && (await isInSync()))
+      await cluster.acknowledgeTakeovers({ nodeId, ids: takeovers.map(({ id }) => id) })
   }
 
   #drop(isMeant: (loss: Loss) => boolean): void {

@@ -3,7 +3,7 @@
  * The endpoint's record is all that is stored, so the device comes back after a reboot, until the endpoint is detached.
  */
 import { Timer } from "../../base/clock.ts"
-import { messageOf, OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
@@ -13,6 +13,7 @@ import { checkTapName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/node.ts"
 import { desiredGuest } from "../../overlay/desired-guest.ts"
 import type { AgentContext } from "../components.ts"
+import type { Removals } from "../dataplane/removals.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
@@ -27,6 +28,7 @@ const KERNEL_HINT = "the host needs /dev/net/tun and the modules sch_ingress, cl
 export interface GuestManagerOptions extends GuestNamesOptions, Pick<AgentContext, "events" | "clock" | "log"> {
   kernel: Pick<Kernel, "apply" | "identify" | "guests" | "sockets">
   restoredEndpoints: RestoredEndpoints
+  removals: Removals
   searchDomains: () => readonly string[]
 }
 
@@ -54,6 +56,7 @@ export class GuestManager {
   async attach(tap: string, spec: ContainerAttach): Promise<EndpointRecord> {
     checkSpec(tap, spec)
     const user = spec.user === undefined ? {} : { uid: resolveUser(spec.user).uid }
+    await this.#o.removals.idle()
     if (this.#isInUse(tap)) throw tapTaken(tap)
     this.#o.kernel.guests.requireFreeTap(tap)
     this.#attaching.add(tap)
@@ -108,10 +111,23 @@ export class GuestManager {
       if (!guest || this.#o.catalog.endpoints.has(id)) continue
       guest.listeners?.close()
       this.#guests.delete(id)
-      const ns = guest.listeners?.state.networkNamespace
-      const isShared = this.#guests.values().some(({ listeners }) => listeners?.state.networkNamespace === ns)
-      this.#remove((tap) => tap === guest.tap, isShared ? undefined : ns)
+      this.#removeInBackground(guest)
     }
+  }
+
+  #removeInBackground({ tap, listeners }: Guest): void {
+    const { kernel, removals } = this.#o
+    const isMeant = (each: string) => each === tap
+    const ns = listeners?.state.networkNamespace
+    // `#remove` meets the same error and reports it.
+    const links = tryOr([], () => kernel.guests.links(isMeant))
+    removals.start(
+      links.map((link) => ({ ...link, op: "link-del" })),
+      () => {
+        const isShared = this.#guests.values().some((each) => each.listeners?.state.networkNamespace === ns)
+        this.#remove(isMeant, isShared ? undefined : ns)
+      },
+    )
   }
 
   /** Removes what a former daemon left without an endpoint. Call when the catalog has caught up with the cluster. */

@@ -90,7 +90,7 @@ export class DeviceSync {
     await this.read()
   }
 
-  remove(): void {
+  async remove(): Promise<void> {
     const { kernel, name } = this.#o
     // Remove the routes first: a device that is being deleted drops packets routed to it.
     if (this.device && this.#settings) {
@@ -99,6 +99,6 @@ export class DeviceSync {
       this.peers = new Map()
       device.ensureSettings(settings)
     }
-    kernel.tunnel.removeDevice(name)
+    await kernel.tunnel.removeDevice(name)
   }
 }

@@ -51,7 +51,7 @@ export class KeyRotation {
     const peers = standbyPeers(topology)
     try {
       if (peers.length > 0) return await this.#raiseStandby(topology, peers)
-      if (standby.device || this.#routed === null) standby.remove()
+      if (standby.device || this.#routed === null) await standby.remove()
       this.#routed = new Set()
       this.#hasWarned = false
     } catch (error) {

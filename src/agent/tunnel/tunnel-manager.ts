@@ -9,11 +9,13 @@ import type { Cluster } from "../../cluster/cluster.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
+import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
 import { clusterUsesTunnel, prefersTunnel } from "../../model/paths.ts"
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
 import type { AgentContext } from "../components.ts"
+import type { Removals } from "../dataplane/removals.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
 import { hasMark, type Identity, setMark } from "../host/identity.ts"
 import { type AskDaemons, Outages } from "./outages.ts"
@@ -38,6 +40,7 @@ export interface TunnelManagerOptions
   cluster: Pick<Cluster, "updateTunnel">
   askDaemons: AskDaemons
   links: TlsLinks
+  removals: Pick<Removals, "idle">
   /** False: only nodes behind NAT use a relay, and no node a TLS link. */
   fallback: boolean
 }
@@ -227,15 +230,19 @@ export class TunnelManager {
   }
 
   /** Removes the tunnel. The identity's mark is reset last, since it also stands for unfinished cleanup. */
-  #remove(): number | null {
-    const { identity, dataDir, catalog } = this.#o
+  async #remove(): Promise<number | null> {
+    const { identity, dataDir, catalog, kernel, removals } = this.#o
     const isRecorded = catalog.nodes.get(identity.nodeId)?.tunnel != null
     if (!hasMark(identity, "tunnel") && !isRecorded) return null
     this.#tunnel?.close()
     this.#tunnel = this.#applied = this.#failure = null
     this.#lastStatuses.clear()
+    await kernel.tunnel.removeDevice(TUNNEL_DEVICE)
+    // The containment must outlast the last secure VXLAN device.
+    await removals.idle()
+    if (this.#isUsed) return null
     this.#isContained = false
-    this.#o.kernel.tunnel.remove()
+    kernel.tunnel.remove()
     if (isRecorded) this.#report(null)
     else setMark(dataDir, identity, "tunnel", false)
     return isRecorded ? this.#backOff() : null

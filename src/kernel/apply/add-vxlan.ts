@@ -11,10 +11,6 @@ import { namespaceNotFound, vniTakenError } from "./errors.ts"
 import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"
 import { findVniOwner, removeStaleVxlan } from "./vni-owner.ts"
 
-/** How long to wait for a VNI whose device the kernel is still destroying. */
-const VNI_RELEASE_WAIT_MS = 500
-const VNI_RELEASE_STEP_MS = 20
-
 type VxlanAdd = Extract<Operation, { op: "vxlan-add" }>
 
 /** Errors: `vni_taken_on_host` (conflict), `netns_not_found`, `device_not_found`, or the kernel's. */
@@ -25,7 +21,7 @@ export function addVxlan(sockets: NamespaceSockets, operation: VxlanAdd): void {
     } catch (error) {
       if (!isErrno(error, "EEXIST") || link.get(hidden.socket, operation.name) !== null) throw error
       removeStaleOwner(sockets, operation)
-      createWithRetries(sockets, hidden, operation)
+      createAgain(sockets, hidden, operation)
     }
     return true
   })
@@ -53,20 +49,12 @@ function create(sockets: NamespaceSockets, hidden: OpenNamespace, operation: Vxl
   link.set(hidden.socket, name, { alias })
 }
 
-/** If no device with the VNI was found, the kernel is most likely still destroying it: retries for a while. */
-function createWithRetries(
-  sockets: NamespaceSockets,
-  hidden: OpenNamespace,
-  operation: VxlanAdd,
-  waitMs = VNI_RELEASE_WAIT_MS,
-): void {
+/** If no device with the VNI was found, the kernel is most likely still destroying it: the caller tries again later. */
+function createAgain(sockets: NamespaceSockets, hidden: OpenNamespace, operation: VxlanAdd): void {
   try {
     create(sockets, hidden, operation)
   } catch (error) {
-    if (!isErrno(error, "EEXIST")) throw error
-    if (waitMs <= 0) throw vniTakenError(operation, null)
-    Bun.sleepSync(VNI_RELEASE_STEP_MS)
-    createWithRetries(sockets, hidden, operation, waitMs - VNI_RELEASE_STEP_MS)
+    throw isErrno(error, "EEXIST") ? vniTakenError(operation, null) : error
   }
 }
 

@@ -3,8 +3,10 @@
  * group waits once, and groups in several namespaces wait in parallel.
  */
 import { NETLINK_SEND_MAX_REQUESTS } from "../../netlink/batch.ts"
-import { link, type NetlinkError, type NetlinkSocket, Batch } from "../../netlink/index.ts"
-import { markedId } from "../../model/dataplane.ts"
+import { link, type NetlinkError, NetlinkSocket, Batch } from "../../netlink/index.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
+import { NO_NAMESPACE } from "../../linux/namespaces.ts"
+import { HOST_NAMESPACE, type LinkName, markedId } from "../../model/dataplane.ts"
 
 /** `ovl` and a zero in ASCII, a group number that no other program uses. */
 const DELETION_GROUP = 0x6f_76_6c_00
@@ -22,21 +24,29 @@ export interface LinkDeletions {
  */
 export function deleteLinks(deletions: readonly LinkDeletions[]): (NetlinkError | null)[] {
   const refusals: (NetlinkError | null)[] = deletions.map(() => null)
-  for (let start = 0; ; start += NAMES_PER_SEND_MAX) {
-    const indexes = deletions.flatMap(({ names }, index) => (names.length > start ? [index] : []))
-    if (indexes.length === 0) return refusals
-    const chunkAt = (index: number) => ({
-      socket: deletions[index]!.socket,
-      names: deletions[index]!.names.slice(start, start + NAMES_PER_SEND_MAX),
-    })
-    const sent = Batch.sendInParallel(indexes.map((index) => batchOf(chunkAt(index))))
-    for (const [at, failures] of sent.entries()) {
-      const refusal = failures.find((one) => one.errnoName !== "ENODEV")
+  for (const round of roundsOf(deletions)) {
+    const sent = Batch.sendInParallel(round.map(batchOf))
+    for (const [at, chunk] of round.entries()) {
+      const refusal = sent[at]!.find(isRefusal)
       if (refusal === undefined) continue
-      refusals[indexes[at]!] ??= refusal
-      unmark(chunkAt(indexes[at]!))
+      refusals[chunk.index] ??= refusal
+      unmark(chunk)
     }
   }
+  return refusals
+}
+
+/** Splits deletions so that each socket has one send in a round. `index` is the position in `deletions`. */
+function* roundsOf(deletions: readonly LinkDeletions[]): Generator<(LinkDeletions & { index: number })[]> {
+  for (let start = 0; deletions.some(({ names }) => names.length > start); start += NAMES_PER_SEND_MAX) {
+    yield deletions.flatMap(({ socket, names }, index) =>
+      names.length > start ? { socket, index, names: names.slice(start, start + NAMES_PER_SEND_MAX) } : [],
+    )
+  }
+}
+
+function isRefusal({ errnoName }: NetlinkError): boolean {
+  return errnoName !== "ENODEV"
 }
 
 /**
@@ -59,4 +69,25 @@ function batchOf({ socket, names }: LinkDeletions) {
 export function deleteMarkedLinks(socket: NetlinkSocket): void {
   const ours = link.list(socket).filter((one) => one.name !== "lo" && markedId(one.alias) !== null)
   deleteLinks([{ socket, names: ours.map((one) => one.name) }])
+}
+
+/**
+ * As `Kernel.deleteInBackground`, but may reject. The links are put into the group and deleted by one send, which the
+ * kernel completes even if the process is killed: no link stays in the group.
+ */
+export async function deleteLinksInBackground(links: readonly LinkName[], signal?: AbortSignal): Promise<void> {
+  // A deletion holds the kernel's RTNL lock for a part of its time, which the rest of this turn may need.
+  await new Promise(setImmediate)
+  if (signal?.aborted) return
+  using sockets = new DisposableStack()
+  const deletions = [...Map.groupBy(links, ({ ns }) => ns)].flatMap(([ns, ofNamespace]) => {
+    const namespace = ns === HOST_NAMESPACE ? undefined : ns
+    const socket = sockets.use(nullOnErrno(NO_NAMESPACE, () => NetlinkSocket.open({ namespace })))
+    return socket ? { socket, names: ofNamespace.map(({ name }) => name) } : []
+  })
+  for (const round of roundsOf(deletions)) {
+    const sent = await Batch.sendInBackground(round.map(batchOf), signal)
+    if (signal?.aborted) return
+    for (const [at, chunk] of round.entries()) if (sent[at]!.some(isRefusal)) unmark(chunk)
+  }
 }

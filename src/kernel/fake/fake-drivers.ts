@@ -37,7 +37,7 @@ export function fakeTunnel(host: FakeHost): TunnelDriver {
       if (!devices.has(link)) devices.set(link, fakeDevice(link, ++created))
       return devices.get(link)!
     },
-    removeDevice,
+    removeDevice: async (name) => removeDevice(name),
     remove: () => [
       ...[STANDBY_DEVICE, TUNNEL_DEVICE].filter(removeDevice).map((name) => `link ${name}`),
       ...setContained(false),
@@ -104,16 +104,22 @@ export function fakeGuests(host: FakeHost): GuestDriver {
       return [tap, veth].flatMap((name) => assign(links.get(name)!, { up: true, mtu }))
     },
     releaseNetwork() {},
+    links(isMeant) {
+      const found = [...links.values()].filter(({ alias }) => matches(alias, GUEST_MARK, isMeant))
+      return found.map(({ name }) => ({ ns: HOST_NAMESPACE, name }))
+    },
     remove(isMeant) {
-      const matches = (text: string | null, prefix: string) =>
-        text?.startsWith(prefix) && isMeant(text.slice(prefix.length))
-      const names = [...links.values()].filter(({ alias }) => matches(alias, GUEST_MARK)).map(({ name }) => name)
-      const relays = [...host.namespaces.keys()].filter((ns) => matches(ns, relayNamespace("")))
+      const names = this.links(isMeant).map(({ name }) => name)
+      const relays = [...host.namespaces.keys()].filter((ns) => matches(ns, relayNamespace(""), isMeant))
       for (const name of names) host.deleteLink(HOST_NAMESPACE, name)
       for (const ns of relays) host.deleteNamespace(ns)
       return [...names.map((name) => `link ${name}`), ...relays.map((ns) => `namespace ${ns}`)]
     },
   }
+}
+
+function matches(text: string | null, prefix: string, isMeant: (tap: string) => boolean): boolean {
+  return text?.startsWith(prefix) === true && isMeant(text.slice(prefix.length))
 }
 
 export function fakeDiagnostics(host: FakeHost): Diagnostics {

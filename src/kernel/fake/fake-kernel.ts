@@ -10,6 +10,7 @@ import {
   HOST_NAMESPACE,
   isEgressPort,
   isHiddenPath,
+  type LinkName,
   type NamespacePath,
 } from "../../model/dataplane.ts"
 import type { FirewallState, AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
@@ -50,6 +51,8 @@ export class FakeKernel extends FakeObserver implements Kernel {
   private readonly newPorts = new Set<string>()
   /** Operations for which this returns true fail. */
   refuse: (operation: Operation) => boolean = () => false
+  /** While set, a deletion in the background takes until it resolves. Otherwise the links are left to `apply`. */
+  slowDeletion: Promise<void> | null = null
   private readonly guards = new Map<NamespacePath, AntiSpoofState>()
   private rules: FirewallState = NO_RULES
   watching: FakeKernelWatch | null = null
@@ -174,6 +177,13 @@ export class FakeKernel extends FakeObserver implements Kernel {
       throw vniTakenError(operation, { where: owner.ns === HOST_NAMESPACE ? "host" : owner.ns, device: owner.name })
     }
     if (owner.ns !== operation.ns) this.host.deleteLink(owner.ns, owner.name)
+  }
+
+  deleteInBackground(links: readonly LinkName[], signal: AbortSignal): Promise<void> | null {
+    if (links.length === 0 || this.slowDeletion === null) return null
+    return this.slowDeletion.then(() => {
+      if (!signal.aborted) for (const { ns, name } of links) this.host.deleteLink(ns, name)
+    })
   }
 
   prepareSpareNamespace(): void {}

@@ -10,7 +10,7 @@ import { ETHERNET_MTU_BYTES } from "../../base/limits.ts"
 import { createTap } from "../../linux/interfaces.ts"
 import { closeAfter } from "../../linux/libc.ts"
 import { deleteNamespace, isNamespace, listNamespaces, openNamespace } from "../../linux/namespaces.ts"
-import { deviceSysctl, HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { deviceSysctl, HOST_NAMESPACE, type LinkName, NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import {
   GUEST_DEVICE,
   GUEST_MARK,
@@ -151,13 +151,24 @@ export function releaseNetwork(ns: string): void {
   if (isNamespace(ns)) replaceTable(ns, mssTable([]))
 }
 
-export function removeGuests(isMeant: (tap: string) => boolean): string[] {
+type IsMeant = (tap: string) => boolean
+
+function matches(text: string | null, prefix: string, isMeant: IsMeant): boolean {
+  return text?.startsWith(prefix) === true && isMeant(text.slice(prefix.length))
+}
+
+export function guestLinks(isMeant: IsMeant): LinkName[] {
   using socket = NetlinkSocket.open()
-  const matches = (text: string, prefix: string) => text.startsWith(prefix) && isMeant(text.slice(prefix.length))
-  const names = link.list(socket).flatMap(({ name, alias }) => (matches(alias ?? "", GUEST_MARK) ? name : []))
+  const found = link.list(socket).filter(({ alias }) => matches(alias, GUEST_MARK, isMeant))
+  return found.map(({ name }) => ({ ns: HOST_NAMESPACE, name }))
+}
+
+export function removeGuests(isMeant: IsMeant): string[] {
+  using socket = NetlinkSocket.open()
+  const names = guestLinks(isMeant).map(({ name }) => name)
   const [refusal] = deleteLinks([{ socket, names }])
   if (refusal) throw refusal
-  const relays = listNamespaces(NETNS_DIRECTORY, (name) => matches(name, RELAY_PREFIX))
+  const relays = listNamespaces(NETNS_DIRECTORY, (name) => matches(name, RELAY_PREFIX, isMeant))
   for (const { path } of relays) deleteNamespace(path)
   return [...names.map((name) => `link ${name}`), ...relays.map(({ path }) => `namespace ${path}`)]
 }

@@ -22,7 +22,7 @@ import { link, NetlinkSocket, route, rule as ipRule } from "../../netlink/index.
 import { daddr, dport, iif, l4proto, oif, saddr } from "../firewall/matches.ts"
 import { applyHostTable, type Chain, type Table } from "../firewall/nft-table.ts"
 import { ACCEPT, DROP, type Rule, rule } from "../firewall/rule.ts"
-import { removeDevice, setReturnRoute } from "./wireguard.ts"
+import { removeDeviceNow, setReturnRoute } from "./wireguard.ts"
 import { removeSocket } from "./wireguard-go.ts"
 
 const DEVICES = [STANDBY_DEVICE, TUNNEL_DEVICE]
@@ -58,7 +58,7 @@ export function ensureContainment(): string[] {
 
 export function removeTunnel(): string[] {
   using host = NetlinkSocket.open()
-  const removed = DEVICES.flatMap((name) => (removeDevice(name) ? [`link ${name}`] : []))
+  const removed = DEVICES.flatMap((name) => (removeDeviceNow(name) ? [`link ${name}`] : []))
   // A killed wireguard-go leaves its socket. Without device and route, a socket is that of another namespace's daemon.
   if (removed.length > 0 || hasRoute(host))
     for (const name of DEVICES) if (link.get(host, name) === null) removeSocket(name)

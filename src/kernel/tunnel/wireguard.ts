@@ -8,6 +8,7 @@ import { addr, type Link, link, NetlinkSocket, route, rule as ipRule } from "../
 import { familyId, getDevice, openGenericSocket, setDevice } from "../../netlink/wireguard.ts"
 import type { WireguardDevice } from "../kernel.ts"
 import { writeSysctl } from "../sysctl.ts"
+import { deleteLinksInBackground } from "../apply/delete-links.ts"
 import * as userspace from "./wireguard-go.ts"
 
 export function availableImplementation(): WireguardImplementation | null {
@@ -52,7 +53,16 @@ export function findOwnLink(host: NetlinkSocket, name: string): Link | null {
   return found && isOwn(found) ? found : null
 }
 
-export function removeDevice(name: string): boolean {
+export async function removeDevice(name: string): Promise<boolean> {
+  using host = NetlinkSocket.open()
+  if (findOwnLink(host, name) === null) return false
+  await deleteLinksInBackground([{ ns: HOST_NAMESPACE, name }])
+  removeDeviceNow(name)
+  return true
+}
+
+/** Blocks until the kernel has deleted it. */
+export function removeDeviceNow(name: string): boolean {
   using host = NetlinkSocket.open()
   const found = findOwnLink(host, name)
   if (found) link.del(host, found.index)

@@ -1,0 +1,67 @@
+/**
+ * Removals whose links the kernel is deleting in other threads. Until they end, the links still have their names,
+ * indexes and VNIs, and are in no desired state. So whatever creates links or compares the kernel waits for `idle`, or
+ * calls `finish` where it cannot wait.
+ */
+import type { Kernel } from "../../kernel/kernel.ts"
+import type { Operation } from "../../model/operation.ts"
+
+/** `idle` waits for removals that begin meanwhile only this often, so that they cannot hold it up for ever. */
+const IDLE_ROUNDS_MAX = 8
+
+interface Removal {
+  operations: readonly Operation[]
+  complete: () => void
+  deletion: AbortController
+}
+
+export class Removals {
+  readonly #kernel: Pick<Kernel, "deleteInBackground">
+  readonly #running = new Map<Removal, Promise<void>>()
+
+  constructor(kernel: Pick<Kernel, "deleteInBackground">) {
+    this.#kernel = kernel
+  }
+
+  get isBusy(): boolean {
+    return this.#running.size > 0
+  }
+
+  /** True if an operation of this kind is still to come. */
+  includes(op: Operation["op"]): boolean {
+    return this.#running.keys().some(({ operations }) => operations.some((each) => each.op === op))
+  }
+
+  /**
+   * Deletes the links that `operations` delete, and then calls `complete`, maybe at once. That must carry out all the
+   * operations, which takes no time for links that are gone, and must not throw.
+   */
+  start(operations: readonly Operation[], complete: () => void): void {
+    const links = operations.filter((each) => each.op === "link-del")
+    const deletion = new AbortController()
+    const deleted = this.#kernel.deleteInBackground(links, deletion.signal)
+    if (deleted === null) return complete()
+    const removal = { operations, complete, deletion }
+    this.#running.set(
+      removal,
+      deleted.then(() => this.#complete(removal)),
+    )
+  }
+
+  /** Resolves when the removals that have begun are complete, and usually when no other is running either. */
+  async idle(): Promise<void> {
+    for (let round = 0; this.isBusy && round < IDLE_ROUNDS_MAX; round++) await Promise.all(this.#running.values())
+  }
+
+  /** Completes all removals now, which may block. */
+  finish(): void {
+    for (const removal of this.#running.keys()) {
+      removal.deletion.abort()
+      this.#complete(removal)
+    }
+  }
+
+  #complete(removal: Removal): void {
+    if (this.#running.delete(removal)) removal.complete()
+  }
+}
