@@ -17,6 +17,7 @@ import { kvMillion } from "./kv/million.ts"
 import { kvPut } from "./kv/put.ts"
 import { kvWatchers } from "./kv/watchers.ts"
 import { faults } from "./faults.ts"
+import { growth } from "./growth/growth.ts"
 import { lab } from "./lab.ts"
 import { capture } from "./observe/capture.ts"
 import { page, trace } from "./observe/trace-and-page.ts"
@@ -54,6 +55,7 @@ const GROUPS: Record<string, Benchmark[]> = {
   "Start and memory": [daemon, lab],
   "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleJoin, peers, replicatedFollowers],
+  "Ten times the usual size": growth,
   "The store": [kvPut, kvGet, kvLatency, kvWatchers, kvMillion, replicatedPut, replicatedGet],
   "Servers that fail or join": [replicatedFailover, replicatedCalm, replicatedDark, replicatedCatchUp],
   "Capture, trace and the web page": [capture, trace, page],

@@ -18,7 +18,7 @@ async function run(context: Context): Promise<Row[]> {
     const server = cluster.node("server")
     const network = server.ovl("network create crowd --subnet 10.64.0.0/16")
     server.ovl("network create empty --subnet 10.65.0.0/16")
-    await crowd(server, network)
+    await crowd(server, network, NODES, ENDPOINTS_PER_NODE)
     context.say(`scale: ${NODES * ENDPOINTS_PER_NODE} endpoints on ${NODES} nodes`)
     const rounds: Pair[] = []
     for (let round = 0; round < ROUNDS; round++) rounds.push(await firstJoin(cluster, server, `n${round}`))
@@ -27,9 +27,10 @@ async function run(context: Context): Promise<Row[]> {
   })
 }
 
-async function crowd(server: TestNode, network: string): Promise<void> {
+/** Adds nodes that have no daemon, each with as many endpoints on the network. */
+export async function crowd(server: TestNode, network: string, nodes: number, endpoints: number): Promise<void> {
   const token = server.ovl("token create")
-  const words = [`${server.address}:8300`, token, network, String(NODES), String(ENDPOINTS_PER_NODE)]
+  const words = [`${server.address}:8300`, token, network, String(nodes), String(endpoints)]
   const program = server.machine.start([process.execPath, PROGRAM, ...words])
   await program.waitForOutput("crowded", CROWD_TIMEOUT_MS)
   await program.ended
