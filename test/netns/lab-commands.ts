@@ -1,5 +1,6 @@
 /** `ovl lab` on a test host with an empty /var/lib, where the left-overs of a lab can be listed. */
 import { writeFileSync } from "node:fs"
+import { LAB_RUN_ROOT } from "../../src/lab/paths.ts"
 import type { LabVerify } from "../../src/lab/verify/check.ts"
 import { ovlCommand } from "../support/cluster.ts"
 import type { CommandResult, TestHost } from "../support/host.ts"
@@ -53,12 +54,13 @@ export class LabCommands {
   }
 
   /**
-   * Starts `ovl lab up`, sends it the signal after `ms` milliseconds, and waits for its end. The signal is sent from inside
-   * the host, because `nsenter` does not forward it.
+   * Starts `ovl lab up`, sends it the signal `ms` milliseconds after the lab's directory exists, and waits for its end. The
+   * signal is sent from inside the host, because `nsenter` does not forward it.
    */
   async cutOffUp(ms: number, signal: string, file = ""): Promise<void> {
     const up = `${ovlCommand().join(" ")} lab up --quiet ${file}`
-    await this.run(["sh", "-c", `${up} & sleep ${ms / 1000}; kill -s ${signal} $!; wait $!; true`])
+    const begun = `until ls -d ${LAB_RUN_ROOT}/*/ || ! kill -0 $!; do sleep 0.02; done`
+    await this.run(["sh", "-c", `${up} & ${begun}; sleep ${ms / 1000}; kill -s ${signal} $!; wait $!; true`])
   }
 
   async inventory(): Promise<string[]> {
