@@ -15,6 +15,7 @@ import { FakeReplication } from "../src/cluster/servers/replication-fake.ts"
 import { type Agent, assembleAgent } from "../src/daemon/assemble-agent.ts"
 import { FakeKernel } from "../src/kernel/fake/fake-kernel.ts"
 import { systemClock, systemRandom } from "../src/linux/system-clock.ts"
+import { runBlocking } from "../src/base/steps.ts"
 import type { NetworkRecord } from "../src/model/network.ts"
 import { DockerApi } from "../src/plugins/docker/docker-api.ts"
 import { DockerDriver } from "../src/plugins/docker/driver.ts"
@@ -246,7 +247,7 @@ describe("the driver", () => {
     await create("green")
     expect(repairsAfterCheck()).toBe(0)
     await create("blue")
-    kernel.applyFirewall({ ...writes.mock.lastCall![0], vxlan: null })
+    runBlocking(kernel.applyFirewall({ ...writes.mock.lastCall![0], vxlan: null }))
     expect(repairsAfterCheck()).toBe(1)
     await create("grey")
     agent.dataplane.close()

@@ -120,6 +120,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
       components.applyBatch(batch, source)
       if (source === "cluster") acknowledgeBatch(batch, common, agent)
     },
+    pendingWork: (): Promise<unknown> | null => agent.dataplane.pendingRules,
     isCreating: (id): boolean => agent.endpoints.isCreating(id),
     alsoNeeded: (): string[] => agent.reservations.networks(),
   })
@@ -261,7 +262,7 @@ function createEndpointParts(
   const saveCatalog = async () => cache?.flush()
   const taken: TakenEndpoints = new TakenEndpoints({
     ...{ ...common, ...offline, saveCatalog, records: endpoints.allocator.records },
-    isInSync: () => dataplane.removals.idle().then(() => dataplane.health().inSync),
+    isInSync: () => dataplane.settled().then(() => dataplane.health().inSync),
     hasWorkload: (name) => workloads.has(name),
   })
   const workloads = new WorkloadManager({
@@ -311,7 +312,7 @@ function acknowledgeBatch(batch: ChangeBatch, common: Common, { dataplane, withd
   const report = () => {
     if (dataplane.health().inSync) cluster.reportProgrammed({ nodeId, revision: batch.revision })
   }
-  if (dataplane.removals.isBusy) void dataplane.removals.idle().then(report)
+  if (dataplane.removals.isBusy || dataplane.pendingRules) void dataplane.settled().then(report)
   else report()
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)
@@ -324,7 +325,7 @@ function openCatalog(
   {
     isCreating,
     ...callbacks
-  }: Pick<CatalogReplicaOptions, "onBatch" | "alsoNeeded"> & Pick<LostRecordsOptions, "isCreating">,
+  }: Pick<CatalogReplicaOptions, "onBatch" | "pendingWork" | "alsoNeeded"> & Pick<LostRecordsOptions, "isCreating">,
 ) {
   const { nodeId, clusterId } = identity
   const isClient = identity.role === "client"

@@ -111,7 +111,7 @@ function localMember({ identity, cluster, server, link }: Opened, { replica, con
     cluster,
     catalog: replica.catalog,
     completeCatalog: (networkIds) => replica.completeCatalog(networkIds),
-    waitForRevision: (revision) => replica.waitForRevision(revision).then(() => dataplane.removals.idle()),
+    waitForRevision: (revision) => replica.waitForRevision(revision).then(() => dataplane.settled()),
     catchUp: () => catchUp({ cluster, replica, contact, clock }),
     store: server?.store ?? null,
     server: server?.localServer ?? null,

@@ -5,6 +5,7 @@ import { chooseVtep, deviceWithAddress } from "../agent/underlay/choose-vtep.ts"
 import { asOvlError, OvlError, tryOr } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
 import { parseSaveText, type SavedTables, saveRules } from "../kernel/firewall/iptables.ts"
+import { runBlocking } from "../base/steps.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import type { EndpointView } from "../model/endpoint.ts"
 import type { NodeView, StatusView } from "../model/node.ts"
@@ -68,7 +69,7 @@ export class DoctorContext {
 
   /** The host's IPv4 rules. Errors: no_iptables, not_permitted. */
   get rules(): SavedTables {
-    this.#rules ??= parseSaveText(saveRules(4))
+    this.#rules ??= parseSaveText(runBlocking(saveRules(4)))
     return this.#rules
   }
 

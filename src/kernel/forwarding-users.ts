@@ -4,6 +4,7 @@
  * have switched it on itself, so only devices that got their address later are candidates.
  */
 import { readFileSync } from "node:fs"
+import { runBlocking } from "../base/steps.ts"
 import { EGRESS_BRIDGE_NAME } from "../model/dataplane.ts"
 import { link, type NetlinkSocket, route } from "../netlink/index.ts"
 import { hasIptables, saveRules } from "./firewall/iptables.ts"
@@ -43,7 +44,7 @@ export function isIpv6ForwardingShared(socket: NetlinkSocket, saved: HostState):
   if (unguardedDevices(socket, saved).length > 0) return true
   const devices = laterDevices(socket, saved)
   if (devices.length === 0 || !hasIptables(6)) return false
-  const accepting = saveRules(6).match(/^-A \S*forward\S* .* -j ACCEPT$/gim) ?? []
+  const accepting = runBlocking(saveRules(6)).match(/^-A \S*forward\S* .* -j ACCEPT$/gim) ?? []
   return devices.some(({ name }) =>
     accepting.some((rule) => rule.includes(`-i ${name} `) || rule.includes(`-o ${name} `)),
   )

@@ -1,11 +1,12 @@
 /**
  * The node agent's interface to the host's kernel. `LinuxKernel` implements it over netlink, `FakeKernel` in memory;
- * `test/contract/kernel.ts` runs over both. Calls are synchronous unless they return a promise: rtnetlink does its
- * work inside send(2), so nothing else in this process runs in between.
+ * `test/contract/kernel.ts` runs over both. Calls are synchronous unless they return a promise or `Steps`: rtnetlink
+ * does its work inside send(2), so nothing else in this process runs in between.
  */
 import type { UdpCaptureOptions } from "../linux/ip-sockets.ts"
 import type { ListeningPort, ListeningProcess } from "../linux/listening-sockets.ts"
 import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
+import type { Steps } from "../base/steps.ts"
 import type { LinkName, NamespacePath } from "../model/dataplane.ts"
 import type { FirewallState, AntiSpoofPort, AntiSpoofState, PublishedPort } from "../model/firewall.ts"
 import type { GuestState } from "../model/guest.ts"
@@ -245,7 +246,7 @@ export interface Kernel {
   hasChangedSysctl(key: string): boolean
   /** Devices of other programs that rely on the IPv6 forwarding that ovl has switched on. Sorted. */
   foreignIpv6Devices(): string[]
-  /** Reads all devices and runs ip6tables, so call it only if an endpoint wants egress by IPv6. */
+  /** Reads all devices, so call it only if an endpoint wants egress by IPv6. */
   ipv6Facts(): Ipv6Facts
   /** The MTU of the path between two VTEPs; null if there is no route now. */
   pathMtu(from: string, to: string): PathMtu | null
@@ -266,17 +267,22 @@ export interface Kernel {
   /** Does the slow part of the next `netns-add` with `loopback` in advance. Errors: those of `netns-add`. */
   prepareSpareNamespace(): void
   /** The changes that the host's firewall rules need, one text a line; empty if they match. Errors: no_iptables. */
-  firewallDifference(state: FirewallState): string[]
+  firewallDifference(state: FirewallState): Steps<string[]>
   /**
-   * Writes the host's firewall rules if they differ, each table in one atomic change. Returns whether it wrote. Errors:
-   * no_iptables, iptables_failed.
+   * Writes the host's firewall rules if they differ, each table in one atomic change. Returns whether it wrote. Only
+   * one call may run at a time. Errors: no_iptables, iptables_failed.
    */
-  applyFirewall(state: FirewallState): boolean
+  applyFirewall(state: FirewallState): Steps<boolean>
+  /**
+   * The short way to `state` from the last applied one, if they differ only by these published ports. Returns false,
+   * and changes nothing, if `applyFirewall` is needed.
+   */
+  changePublishedPorts(state: FirewallState, gone: readonly PublishedPort[], added: readonly PublishedPort[]): boolean
   /**
    * Deletes tracked connections that came in by the `changed` ports and lead elsewhere than `published` says now, so
    * that their next packet passes the NAT rules again. Returns how many; 0 if the kernel does not list connections.
    */
-  deleteStaleConnections(changed: readonly PublishedPort[], published: readonly PublishedPort[]): number
+  deleteStaleConnections(changed: readonly PublishedPort[], published: readonly PublishedPort[]): Steps<number>
   /** True if the anti-spoof rules of a bridge's ports match; false if the namespace does not exist. */
   antiSpoofMatches(ns: NamespacePath, state: AntiSpoofState): boolean
   /** Replaces the anti-spoof rules in one transaction; null removes them. Errors: guard_refused. */

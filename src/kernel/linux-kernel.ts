@@ -23,7 +23,7 @@ import {
 } from "./observe/workload-interfaces.ts"
 import { nullOnErrno } from "../linux/errno.ts"
 import { isNamespace, type NamespaceId, namespaceId, SpareNamespace } from "../linux/namespaces.ts"
-import { bareIp } from "../model/addresses/ip.ts"
+import type { Steps } from "../base/steps.ts"
 import {
   EGRESS_BRIDGE_NAME,
   EGRESS_MARK,
@@ -38,16 +38,7 @@ import { OperationRunner } from "./apply/operation-runner.ts"
 import { listForeignVnis } from "./apply/vni-owner.ts"
 import { unguardedDevices } from "./forwarding-users.ts"
 import { OwnedObjects } from "./owned-objects.ts"
-import { applyReplyRoutes, replyRoutesMatch } from "./firewall/reply-routes.ts"
-import { applySourceFilter, sourceFilterMatches } from "./firewall/source-filter.ts"
-import {
-  allConnections,
-  connectionFilters,
-  deleteConnections,
-  staleConnections,
-  untranslatedConnections,
-} from "./firewall/conntrack.ts"
-import { HostRules } from "./firewall/host-rules.ts"
+import { LinuxFirewall } from "./firewall/linux-firewall.ts"
 import { RulesetCache } from "./firewall/ruleset-cache.ts"
 import {
   changeAntiSpoofPorts,
@@ -55,7 +46,6 @@ import {
   removeAntiSpoofTable,
   writeAntiSpoofTable,
 } from "./anti-spoof/table.ts"
-import { usesOnlyNfTables } from "./firewall/iptables.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
 import type {
@@ -102,10 +92,9 @@ export class LinuxKernel implements Kernel {
   /** Cached during `withCachedFacts`. */
   private facts: HostFacts | null = null
   private readonly antiSpoofCache = new RulesetCache()
-  private readonly rulesetCache = new RulesetCache()
   private readonly saved: SavedHostState
   private readonly owned: OwnedObjects
-  private readonly hostRules: HostRules
+  private readonly firewall: LinuxFirewall
   private readonly spare = new SpareNamespace(setLoopbackUp)
   private watching: LinuxKernelWatch | null = null
   /** Identities of the paths that were found to be network namespaces. */
@@ -116,8 +105,8 @@ export class LinuxKernel implements Kernel {
     this.namespaces = new NamespaceSockets()
     this.workloads = new WorkloadInterfaces(this.namespaces)
     this.saved = new SavedHostState(options.stateFile)
-    this.hostRules = new HostRules(this.saved)
-    this.owned = new OwnedObjects(this.namespaces, this.saved, this.hostRules)
+    this.firewall = new LinuxFirewall(this.namespaces.host, this.saved, () => this.watching?.rulesWritten())
+    this.owned = new OwnedObjects(this.namespaces, this.saved, this.firewall)
   }
 
   observeNetwork(netns: NamespacePath, scope: BridgeScope = "whole"): ObservedNetwork | null {
@@ -230,42 +219,20 @@ export class LinuxKernel implements Kernel {
     this.spare.prepare()
   }
 
-  firewallDifference(state: FirewallState): string[] {
-    let difference: string[] = []
-    const compare = () => {
-      difference = this.hostRules.difference(state)
-      if (!sourceFilterMatches(state)) difference.push("nf_tables: the table inet ovl is missing or has other rules")
-      return difference.length === 0
-    }
-    // Rules of iptables-legacy have no generation.
-    if (usesOnlyNfTables()) this.rulesetCache.matches(HOST_NAMESPACE, [state, this.saved.read().ipv6Rules], compare)
-    else compare()
-    if (!replyRoutesMatch(this.namespaces.host, state.egress))
-      difference.push("ip rule: ovl's routing rules are missing or changed")
-    return difference
+  firewallDifference(state: FirewallState): Steps<string[]> {
+    return this.firewall.difference(state)
   }
 
-  applyFirewall(state: FirewallState): boolean {
-    const { wrote, sourceNatWasMissing } = this.hostRules.apply(state)
-    const filtered = applySourceFilter(state)
-    const routed = applyReplyRoutes(this.namespaces.host, state.egress)
-    if (!wrote && !filtered) return routed
-    this.watching?.rulesWritten()
-    if (sourceNatWasMissing && state.egress !== null) this.deleteUntranslatedConnections(state.egress)
-    return true
+  applyFirewall(state: FirewallState): Steps<boolean> {
+    return this.firewall.apply(state)
   }
 
-  /** Without an egress bridge there are no workloads whose connections could need it. */
-  private deleteUntranslatedConnections({ subnet, ipv6 }: NonNullable<FirewallState["egress"]>): void {
-    if (link.indexOf(this.namespaces.host, EGRESS_BRIDGE_NAME) === null) return
-    const own = this.hostFacts().addresses.map(({ address }) => bareIp(address))
-    const subnets = [subnet, ...(ipv6 ? [ipv6.subnet] : [])]
-    deleteConnections(allConnections(ipv6 ? [4, 6] : [4]), untranslatedConnections(subnets, own))
+  changePublishedPorts(state: FirewallState, gone: readonly PublishedPort[], added: readonly PublishedPort[]): boolean {
+    return this.firewall.changePorts(state, gone, added)
   }
 
-  deleteStaleConnections(changed: readonly PublishedPort[], published: readonly PublishedPort[]): number {
-    const own = this.hostFacts().addresses.map(({ address }) => bareIp(address))
-    return deleteConnections(connectionFilters(changed), staleConnections(changed, published, own))
+  deleteStaleConnections(changed: readonly PublishedPort[], published: readonly PublishedPort[]): Steps<number> {
+    return this.firewall.deleteStaleConnections(changed, published)
   }
 
   antiSpoofMatches(ns: NamespacePath, state: AntiSpoofState): boolean {

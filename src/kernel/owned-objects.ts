@@ -12,9 +12,7 @@ import {
 } from "../model/dataplane.ts"
 import type { Operation } from "../model/operation.ts"
 import { type Link, link } from "../netlink/index.ts"
-import { type HostRules, listRules } from "./firewall/host-rules.ts"
-import { applyReplyRoutes } from "./firewall/reply-routes.ts"
-import { applySourceFilter } from "./firewall/source-filter.ts"
+import type { LinuxFirewall } from "./firewall/linux-firewall.ts"
 import { removeAntiSpoofTable } from "./anti-spoof/table.ts"
 import { deleteMarkedLinks } from "./apply/delete-links.ts"
 import { removeGuests } from "./guests/guest-devices.ts"
@@ -30,7 +28,7 @@ export class OwnedObjects {
   constructor(
     private readonly sockets: NamespaceSockets,
     private readonly saved: SavedHostState,
-    private readonly hostRules: HostRules,
+    private readonly firewall: LinuxFirewall,
   ) {}
 
   /** As `Kernel.listHiddenNamespaces`. */
@@ -57,8 +55,7 @@ export class OwnedObjects {
   purge(apply: (operations: readonly Operation[]) => void): string[] {
     const removed = removeGuests(() => true)
     if (removeAntiSpoofTable(HOST_NAMESPACE)) removed.push("nf_tables bridge ovl")
-    if (applySourceFilter({ egress: null })) removed.push("nf_tables inet ovl")
-    if (applyReplyRoutes(this.sockets.host, null)) removed.push("ip rules")
+    removed.push(...this.firewall.removeTable())
     for (const { netns } of this.listHiddenNamespaces()) {
       this.removeHidden(netns)
       removed.push(`namespace ${netns}`)
@@ -66,7 +63,7 @@ export class OwnedObjects {
     removed.push(...removeTunnel())
     const links = this.hostLinks().map((one) => one.name)
     apply(links.map((name) => ({ op: "link-del", ns: HOST_NAMESPACE, name })))
-    removed.push(...links.map((name) => `link ${name}`), ...this.hostRules.remove())
+    removed.push(...links.map((name) => `link ${name}`), ...this.firewall.removeRules())
     removed.push(...restoreSysctls(this.sockets.host, this.saved))
     if (this.saved.read().netnsDirectory) {
       if (releaseNamespaceDirectory(NETNS_DIRECTORY)) removed.push(`mount ${NETNS_DIRECTORY}`)
@@ -106,7 +103,7 @@ export class OwnedObjects {
     return {
       namespaces: hidden.sort(),
       links: [...this.hostLinks().map((one) => one.name), ...tunnels, ...inside].sort(),
-      firewall: listRules(),
+      firewall: this.firewall.listRules(),
       sysctls: Object.keys(this.saved.read().sysctls).sort(),
     }
   }

@@ -3,7 +3,8 @@
  * transaction is one datagram, taken or refused as a whole; it costs some ten microseconds, where running a program
  * costs ten milliseconds. Numbers in attributes are big-endian.
  */
-import { close as closeInThread } from "node:fs"
+import { close as closeInThread, read, write } from "node:fs"
+import { promisify } from "node:util"
 import { LinuxError, nullOnErrno } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
 import {
@@ -16,6 +17,7 @@ import {
   setsockopt,
   trySetsockopt,
 } from "../linux/sockets.ts"
+import { slowCall, type Steps } from "../base/steps.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
   NETLINK_ADD_MEMBERSHIP,
@@ -163,7 +165,7 @@ export class NetfilterSocket {
     try {
       return run(socket)
     } finally {
-      socket.#release()
+      socket.release()
     }
   }
 
@@ -181,7 +183,8 @@ export class NetfilterSocket {
     close(this.#fd)
   }
 
-  #release(): void {
+  /** Closes the socket, later if that would wait for a deletion. */
+  release(): void {
     if (performance.now() - lastDeletion > LINGER_MS) return this.close()
     if (lingering >= LINGERING_MAX) return this.closeInBackground()
     lingering++
@@ -266,6 +269,28 @@ export class NetfilterSocket {
     }
   }
 
+  /** As `list`, for a dump that keeps the kernel busy. Nothing else may use the socket meanwhile. */
+  *listInSteps(
+    type: number,
+    family: number,
+    attributes: readonly Attribute[],
+    visit: (object: NetfilterObject) => unknown,
+  ): Steps<void> {
+    const request = message(type, NLM_F_REQUEST | NLM_F_DUMP, family, 0, attributes)
+    yield* slowCall<unknown>({
+      blocking: () => this.#send(request),
+      background: () => promisify(write)(this.#fd, request),
+    })
+    for (;;) {
+      const answers = yield* slowCall({ blocking: () => this.#receive(), background: () => this.#receiveInThread() })
+      for (const { type: answered, body } of answers ?? []) {
+        if (answered === NLMSG_DONE || answered === NLMSG_ERROR) return
+        visit({ family: body.readUInt8(0), attributes: body.subarray(NFGENMSG_BYTES) })
+      }
+      if (answers === null) return
+    }
+  }
+
   /** Sends one request of any subsystem; false if the kernel refuses it. */
   request(type: number, family: number, attributes: readonly Attribute[]): boolean {
     this.#send(message(type, NLM_F_REQUEST | NLM_F_ACK, family, 0, attributes))
@@ -284,13 +309,23 @@ export class NetfilterSocket {
   #receive(): { type: number; body: Buffer }[] | null {
     const length = recv(this.#fd, received, MSG_DONTWAIT)
     if (length < NLMSG_HEADER_BYTES) return null
-    const datagram = Buffer.from(received.subarray(0, length))
-    const found: { type: number; body: Buffer }[] = []
-    forEachMessage(datagram, length, ({ type, start, end }) =>
-      found.push({ type, body: datagram.subarray(start, end) }),
-    )
-    return found
+    return messagesOf(Buffer.from(received.subarray(0, length)))
   }
+
+  /** Waits for the next datagram. */
+  async #receiveInThread(): Promise<{ type: number; body: Buffer }[]> {
+    const datagram = Buffer.allocUnsafe(RECEIVE_BYTES)
+    const { bytesRead } = await promisify(read)(this.#fd, datagram, 0, RECEIVE_BYTES, null)
+    return messagesOf(datagram.subarray(0, bytesRead))
+  }
+}
+
+function messagesOf(datagram: Buffer): { type: number; body: Buffer }[] {
+  const found: { type: number; body: Buffer }[] = []
+  forEachMessage(datagram, datagram.length, ({ type, start, end }) =>
+    found.push({ type, body: datagram.subarray(start, end) }),
+  )
+  return found
 }
 
 /** The errors which mean that the kernel lacks nf_tables, or a part of it. */

@@ -6,6 +6,7 @@ import {
   FAMILY_IPV6,
   nested,
   NEW_CHAIN,
+  NEW_ELEMENT,
   NEW_RULE,
   NEW_SET,
   NEW_TABLE,
@@ -45,6 +46,10 @@ const NFT_EXTHDR_OP_TCPOPT = 1
 const TCPOPT_MSS = 2
 const NFT_TABLE_F_OWNER = 2
 const NFT_DYNSET_OP_UPDATE = 1
+const NFT_FIB_RESULT_ADDRTYPE = 3
+const NFTA_FIB_F_DADDR = 2
+const RTN_LOCAL = 2
+const NFT_SET_MAP = 0x8
 const NFT_SET_TIMEOUT = 0x10
 const NFT_SET_EVAL = 0x20
 /** enum nft_meta_keys and nft_payload_bases (include/uapi/linux/netfilter/nf_tables.h). */
@@ -106,13 +111,30 @@ export function inRange(field: Field, first: Iterable<number>, last: Iterable<nu
 
 /** The concatenated fields form the key. */
 export function inSet(fields: readonly Field[], set: string, not: boolean): Attribute[] {
+  return [...loadKey(fields), expression("lookup", [text(1, set), number(2, REGISTER_0), number(5, not ? 1 : 0)])]
+}
+
+/** Translates to the address and port that the map has for the concatenated fields. */
+export function dnatByMap(fields: readonly Field[], map: string, family: 4 | 6): Attribute[] {
+  const lookup = expression("lookup", [text(1, map), number(2, REGISTER_0), number(3, REGISTER_0)])
+  const nat = [number(1, NFT_NAT_DNAT), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
+  return [...loadKey(fields), lookup, expression("nat", [...nat, number(5, REGISTER_0 + (family === 4 ? 1 : 4))])]
+}
+
+function loadKey(fields: readonly Field[]): Attribute[] {
   const loads: Attribute[] = []
   let register = REGISTER_0
   for (const field of fields) {
     loads.push(load(field, register))
     register += Math.ceil(widthOf(field) / 4)
   }
-  return [...loads, expression("lookup", [text(1, set), number(2, REGISTER_0), number(5, not ? 1 : 0)])]
+  return loads
+}
+
+/** `fib daddr type local`. The type is in host byte order. */
+export function isToLocalAddress(not: boolean): Attribute[] {
+  const fib = [number(1, REGISTER_0), number(2, NFT_FIB_RESULT_ADDRTYPE), number(3, NFTA_FIB_F_DADDR)]
+  return [expression("fib", fib), compare(not ? COMPARE.notEqual : COMPARE.equal, [RTN_LOCAL, 0, 0, 0])]
 }
 
 /** Adds the field's value to a set of `newExpiringSet`, or restarts the timeout of that element. */
@@ -202,6 +224,8 @@ const KEY_TYPES = {
   ipv4_addr: { id: 7, paddedBytes: 4 },
   ipv6_addr: { id: 8, paddedBytes: 16 },
   ether_addr: { id: 9, paddedBytes: 8 },
+  inet_proto: { id: 12, paddedBytes: 4 },
+  inet_service: { id: 13, paddedBytes: 4 },
   ifname: { id: 41, paddedBytes: 16 },
 } as const
 /** The type of a concatenation has this many bits for each part. */
@@ -214,12 +238,52 @@ export type SetKey = readonly ["ifname", ...(keyof typeof KEY_TYPES)[]]
 
 /** `id` must be unique in the transaction. The kernel uses only a key's length; `nft` needs its type to print it. */
 export function newSet(table: string, name: string, key: SetKey, id: number): NftChange {
-  const type = key.reduce((sum, part) => (sum << TYPE_BITS) | KEY_TYPES[part].id, 0)
-  const length = key.reduce((sum, part) => sum + KEY_TYPES[part].paddedBytes, 0)
+  const { type, length } = concatenation(key)
   const attributes = [text(1, table), text(2, name), number(3, 0), number(4, type), number(5, length), number(10, id)]
   // Without its byte order, nft prints a lone name as an empty string.
   if (key.length === 1) attributes.push(bytes(13, HOST_BYTE_ORDER))
   return { type: NEW_SET, attributes }
+}
+
+type Concatenation = readonly (keyof typeof KEY_TYPES)[]
+
+function concatenation(parts: Concatenation): { type: number; length: number } {
+  return {
+    type: parts.reduce((sum, part) => (sum << TYPE_BITS) | KEY_TYPES[part].id, 0),
+    length: parts.reduce((sum, part) => sum + KEY_TYPES[part].paddedBytes, 0),
+  }
+}
+
+export interface MapType {
+  key: Concatenation
+  value: Concatenation
+}
+
+export function newMap(table: string, name: string, type: MapType, id: number): NftChange {
+  const [key, value] = [concatenation(type.key), concatenation(type.value)]
+  const types = [number(4, key.type), number(5, key.length), number(6, value.type), number(7, value.length)]
+  return {
+    type: NEW_SET,
+    attributes: [text(1, table), text(2, name), number(3, NFT_SET_MAP), ...types, number(10, id)],
+  }
+}
+
+/** The list is one attribute, whose length has 16 bits. */
+const ELEMENTS_PER_CHANGE_MAX = 512
+
+/** `type`: NEW_ELEMENT or DELETE_ELEMENT. Keys and values are in hexadecimal. */
+export function changeMapElements(
+  type: number,
+  table: string,
+  map: string,
+  elements: readonly (readonly [key: string, value: string])[],
+): NftChange[] {
+  const hexData = (attribute: number, hex: string) => nested(attribute, [bytes(1, Buffer.from(hex, "hex"))])
+  const encoded = elements.map(([key, value]) =>
+    nested(LIST_ELEMENT, [hexData(1, key), ...(type === NEW_ELEMENT ? [hexData(2, value)] : [])]),
+  )
+  const parts = Map.groupBy(encoded, (_, at) => Math.floor(at / ELEMENTS_PER_CHANGE_MAX))
+  return [...parts.values()].map((part) => ({ type, attributes: [text(1, table), text(2, map), nested(3, part)] }))
 }
 
 /** TYPE_ETHERTYPE of nft. */

@@ -37,7 +37,7 @@ const NOTICES_READ_MAX = 16_384
 
 /**
  * `fdb`: rows of a bridge or vxlan device. `sysctl`: a device's settings, as far as the kernel reports them. `rules`:
- * nf_tables rules. `elements`: set elements of the requested table.
+ * nf_tables rules. `elements`: set elements of the requested table; those of its namesakes in other families are `rules`.
  */
 export type NotificationKind = "link" | "addr" | "neigh" | "fdb" | "route" | "sysctl" | "rules" | "elements"
 
@@ -189,9 +189,10 @@ export class NotificationSocket {
     if (this.elementsOf === null) return undefined
     const { family, table } = this.elementsOf
     const body = at + NLMSG_HEADER_BYTES
-    const isOfFamily = this.view.getUint8(body) === family && this.view.getUint16(body + 6, true) === TABLE_ATTRIBUTE
+    if (this.view.getUint16(body + 6, true) !== TABLE_ATTRIBUTE) return undefined
     const name = this.headers.arena.subarray(body + 8, body + 8 + table.length + 1)
-    return isOfFamily && Buffer.from(name).toString("latin1") === `${table}\0` ? "elements" : undefined
+    if (Buffer.from(name).toString("latin1") !== `${table}\0`) return undefined
+    return this.view.getUint8(body) === family ? "elements" : "rules"
   }
 
   /** Closing twice is allowed. */

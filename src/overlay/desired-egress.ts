@@ -127,15 +127,20 @@ export function egressBase(
 
 /** The published ports of this node's endpoints, in a stable order. */
 export function publishedPorts(catalog: Catalog, nodeId: string): PublishedPort[] {
-  const published: PublishedPort[] = []
-  for (const { ports, egress } of catalog.indexOfNode(nodeId).publishers.values()) {
-    if (!ports || egress === null) continue
-    const to = bareIp(egress.ip)
-    const to6 = egress.ip6 ? { to6: bareIp(egress.ip6) } : {}
-    for (const mapping of ports) published.push({ ...mapping, to, ...to6 })
-  }
+  const published = [...catalog.indexOfNode(nodeId).publishers.values()].flatMap(portsOf)
   // Ports published on one address precede those on all addresses.
-  const order = (one: PublishedPort) =>
-    `${one.address === null || one.address === ANY_IPV6 ? 1 : 0} ${one.protocol} ${one.hostPort} ${one.address}`
-  return published.sort((a, b) => (order(a) < order(b) ? -1 : 1))
+  const order = ({ address, protocol, hostPort }: PublishedPort) =>
+    (address === null || address === ANY_IPV6 ? 2 << 16 : 0) + (protocol === "udp" ? 1 << 16 : 0) + hostPort
+  return published.sort((a, b) => order(a) - order(b) || (String(a.address) < String(b.address) ? -1 : 1))
+}
+
+const portsOfRecords = new WeakMap<EndpointRecord, PublishedPort[]>()
+
+/** Returns the same objects for the same record, so that two lists can be compared by identity. */
+function portsOf(endpoint: EndpointRecord): PublishedPort[] {
+  return portsOfRecords.getOrInsertComputed(endpoint, ({ ports, egress }) => {
+    if (!ports || egress === null) return []
+    const targets = { to: bareIp(egress.ip), ...(egress.ip6 ? { to6: bareIp(egress.ip6) } : {}) }
+    return ports.map((mapping) => ({ ...mapping, ...targets }))
+  })
 }

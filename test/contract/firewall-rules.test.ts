@@ -8,10 +8,10 @@ import type { LocalEnd } from "../../src/agent/trace/local-end.ts"
 import { RuleWatch } from "../../src/agent/trace/rule-watch.ts"
 import { writeAntiSpoofTable } from "../../src/kernel/anti-spoof/table.ts"
 import { linuxDiagnostics } from "../../src/kernel/diagnostics.ts"
+import { hostTable } from "../../src/kernel/firewall/host-table.ts"
 import { restoreText } from "../../src/kernel/firewall/installed-rules.ts"
 import { replaceTable, applyHostTable } from "../../src/kernel/firewall/nft-table.ts"
 import { wantedTables } from "../../src/kernel/firewall/rules.ts"
-import { applySourceFilter } from "../../src/kernel/firewall/source-filter.ts"
 import { routingObjects } from "../../src/kernel/guests/relay-routing.ts"
 import { filterTable } from "../../src/kernel/tunnel/containment.ts"
 import type { AntiSpoofState, FirewallState } from "../../src/model/firewall.ts"
@@ -100,8 +100,8 @@ const NF_TABLES: Record<string, () => unknown> = {
       () => writeAntiSpoofTable(NOWHERE, state),
     ]),
   ),
-  "source filter, IPv4": () => applySourceFilter({ egress: EGRESS }),
-  "source filter, both families": () => applySourceFilter({ egress: { ...EGRESS, ipv6: IPV6 } }),
+  "source filter, IPv4": () => applyHostTable(hostTable({ egress: EGRESS }, true)),
+  "source filter, both families": () => applyHostTable(hostTable({ egress: { ...EGRESS, ipv6: IPV6 } }, true)),
   tunnel: () => applyHostTable(filterTable()),
   "relay of a guest": () => relay(false),
   "relay of a guest with egress": () => relay(true),

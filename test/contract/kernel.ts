@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { OvlError } from "../../src/base/errors.ts"
 import type { Kernel, KernelWatch, KernelChanges } from "../../src/kernel/kernel.ts"
+import { runBlocking } from "../../src/base/steps.ts"
 import type { Catalog } from "../../src/model/catalog.ts"
 import { hiddenNamespace, type NetworkState, VXLAN_NAME } from "../../src/model/dataplane.ts"
 import { type Operation, renderPlan } from "../../src/model/operation.ts"
@@ -351,15 +352,15 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
       const facts = kernel.hostFacts()
       const egress = desiredEgress(catalog, VIEW, GATEWAY, facts)
       const state = desiredFirewall(catalog, true, egress, facts)
-      expect(kernel.firewallDifference(state)).not.toEqual([])
-      expect(kernel.applyFirewall(state)).toBe(true)
-      expect(kernel.firewallDifference(state)).toEqual([])
-      expect(kernel.applyFirewall(state)).toBe(false)
+      expect(runBlocking(kernel.firewallDifference(state))).not.toEqual([])
+      expect(runBlocking(kernel.applyFirewall(state))).toBe(true)
+      expect(runBlocking(kernel.firewallDifference(state))).toEqual([])
+      expect(runBlocking(kernel.applyFirewall(state))).toBe(false)
       const third = nodeRecord("3".repeat(64), "192.168.1.53")
       catalog.apply({ revision: 2, snapshot: false, changes: [{ type: "node", id: third.id, value: third }] })
-      expect(kernel.applyFirewall(desiredFirewall(catalog, true, egress, facts))).toBe(true)
+      expect(runBlocking(kernel.applyFirewall(desiredFirewall(catalog, true, egress, facts)))).toBe(true)
       expect(kernel.inventory().firewall).not.toEqual([])
-      kernel.applyFirewall({ vxlan: null, egress: null })
+      runBlocking(kernel.applyFirewall({ vxlan: null, egress: null }))
       expect(kernel.inventory().firewall).toEqual([])
     })
 
@@ -369,7 +370,7 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
       reconcile()
       const facts = kernel.hostFacts()
       const egress = desiredEgress(catalog, VIEW, GATEWAY, facts)
-      kernel.applyFirewall(desiredFirewall(catalog, true, egress, facts))
+      runBlocking(kernel.applyFirewall(desiredFirewall(catalog, true, egress, facts)))
       kernel.apply(planEgress(egress, null, facts), "all-or-nothing")
       expect(kernel.inventory().namespaces).toEqual([HIDDEN])
       expect(kernel.purge()).not.toEqual([])
@@ -475,7 +476,7 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
         reconcile()
         const facts = kernel.hostFacts()
         const egress = desiredEgress(catalog, VIEW, GATEWAY, facts)
-        kernel.applyFirewall(desiredFirewall(catalog, true, egress, facts))
+        runBlocking(kernel.applyFirewall(desiredFirewall(catalog, true, egress, facts)))
         kernel.apply(planEgress(egress, null, facts), "all-or-nothing")
         // Reading a link makes the kernel process its carrier event, which may otherwise wait for a second.
         for (const name of ["br0", VXLAN_NAME]) kernel.observeInterface(HIDDEN, name)
@@ -572,7 +573,7 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
         const seen = plain(watch.read())
         expect(seen.byOthers).toEqual([])
         expect(seen.byUs).toContain(HIDDEN)
-        expect(kernel.applyFirewall({ vxlan: null, egress: null })).toBe(true)
+        expect(runBlocking(kernel.applyFirewall({ vxlan: null, egress: null }))).toBe(true)
         expect(watch.read().rules).toBe("us")
         kernel.apply(planNetwork(null, kernel.observeNetwork(HIDDEN)), "best-effort")
         harness.removeWorkload("/run/netns/w7")

@@ -14,7 +14,11 @@ import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 const TIMEOUT_MS = 180_000
 setDefaultTimeout(TIMEOUT_MS)
 
-describeUnless(NOT_ROOT, notInstalled("chromium"))("the page of a lab", () => {
+describeUnless(
+  NOT_ROOT,
+  notInstalled("chromium"),
+  notInstalled("nft"),
+)("the page of a lab", () => {
   let machine: TestHost
   let browser: TestBrowser
   let page: Page
@@ -185,10 +189,10 @@ describeUnless(NOT_ROOT, notInstalled("chromium"))("the page of a lab", () => {
     await button("Run").click()
     await button("Remove mine").waitFor()
     expect(
-      on(1, "iptables -t nat -S OVL-PORTS")
-        .match(/--dport \d+/g)
+      on(1, "nft list map inet ovl ports4")
+        .match(/(tcp|udp) \. \d+/g)
         ?.sort(),
-    ).toEqual(["--dport 5300", "--dport 8080"])
+    ).toEqual(["tcp . 8080", "udp . 5300"])
     await screenshot(page, "manage")
     await button("Create a token").click()
     await see(/^ovl join 192.168.1.51\S* --token \S+$/)

@@ -105,13 +105,13 @@ single.runSingle = function (operation) {
   count()
 }
 const { applyFirewall } = LinuxKernel.prototype
-LinuxKernel.prototype.applyFirewall = function (state) {
-  const wrote = applyFirewall.call(this, state)
+LinuxKernel.prototype.applyFirewall = function* (state) {
+  const wrote = yield* applyFirewall.call(this, state)
   if (wrote) count()
   return wrote
 }
 
-function runHost({ endpoints, attach, detach, dieAfter }: HostRun): void {
+async function runHost({ endpoints, attach, detach, dieAfter }: HostRun): Promise<void> {
   const kernel = new LinuxKernel({ stateFile: "/run/ovl/kernel.json" })
   const catalog = catalogWith(endpoints)
   const options = { kernel, catalog, nodeId: NODE_1, clock: systemClock, log: silentLog }
@@ -134,12 +134,13 @@ function runHost({ endpoints, attach, detach, dieAfter }: HostRun): void {
     dataplane.presence.beginAttach(wanted)
     arm()
     change(wanted.map((value) => ({ type: "endpoint", id: value.id, value })))
-    dataplane.attach(wanted)
+    await dataplane.attach(wanted)
   }
   if (detach) {
     arm()
     change(detach.map((index) => ({ type: "endpoint", id: LOCAL[index]!.id, value: null })))
   }
+  await dataplane.settled()
   const { inSync, problems } = dataplane.health()
   process.stdout.write(JSON.stringify({ done, inSync, problems }))
   process.exit(0)
@@ -152,4 +153,4 @@ function runHost({ endpoints, attach, detach, dieAfter }: HostRun): void {
   }
 }
 
-if (import.meta.main) runHost(JSON.parse(process.argv[2] ?? "") as HostRun)
+if (import.meta.main) await runHost(JSON.parse(process.argv[2] ?? "") as HostRun)

@@ -4,6 +4,7 @@
  */
 import { asOvlError } from "../../src/base/errors.ts"
 import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
+import { runBlocking } from "../../src/base/steps.ts"
 import { hiddenNamespace } from "../../src/model/dataplane.ts"
 import type { EndpointRecord } from "../../src/model/endpoint.ts"
 import type { NetworkRecord } from "../../src/model/network.ts"
@@ -55,7 +56,8 @@ function reconcile(nodeId: string, parts: ClusterParts): string {
     publishedPorts(catalog, nodeId),
   )
   let text = ""
-  if (egress !== null || rules.vxlan !== null) text += kernel.applyFirewall(rules) ? "iptables-restore\n" : ""
+  if (egress !== null || rules.vxlan !== null)
+    text += runBlocking(kernel.applyFirewall(rules)) ? "iptables-restore\n" : ""
   const look = (ports: ReadonlyMap<string, { workload: { netns: string; ifname: string } }>) =>
     new Map<string, ObservedInterface | null>(
       [...ports].map(([id, { workload }]) => [id, kernel.observeInterface(workload.netns, workload.ifname)]),
@@ -69,7 +71,8 @@ function reconcile(nodeId: string, parts: ClusterParts): string {
     kernel.apply(plan, "best-effort")
     text += renderPlan(plan)
   }
-  if (egress === null && rules.vxlan === null) text += kernel.applyFirewall(rules) ? "iptables-restore\n" : ""
+  if (egress === null && rules.vxlan === null)
+    text += runBlocking(kernel.applyFirewall(rules)) ? "iptables-restore\n" : ""
   return text
 }
 

@@ -1,6 +1,7 @@
 /** The source filter alone on the real kernel: it drops what source NAT has left out, here every packet. */
 import { beforeAll, expect, test } from "bun:test"
-import { applySourceFilter } from "../../src/kernel/firewall/source-filter.ts"
+import { hostTable } from "../../src/kernel/firewall/host-table.ts"
+import { applyHostTable } from "../../src/kernel/firewall/nft-table.ts"
 import type { FirewallState } from "../../src/model/firewall.ts"
 import { isDropped } from "../support/datagrams.ts"
 import { describeAsRoot } from "../support/needs.ts"
@@ -45,7 +46,7 @@ describeAsRoot("the source filter", () => {
     ["172.18.0.2", "172.18.0.1", "203.0.113.2"],
     ["fd00:18::2", "fd00:18::1", "2001:db8::2"],
   ])("no packet leaves with the workload's address %s", async (source, gateway, destination) => {
-    const apply = (egress: FirewallState["egress"]) => host.enter(() => applySourceFilter({ egress }))
+    const apply = (egress: FirewallState["egress"]) => host.enter(() => applyHostTable(hostTable({ egress }, true)))
     apply(EGRESS)
     expect(await isDropped({ from: workload, source, gateway, to: outside, destination }, () => apply(null))).toBe(true)
   })

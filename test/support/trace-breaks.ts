@@ -209,7 +209,8 @@ export const SURROUNDINGS: Break[] = [
   {
     what: "a published port that another program holds",
     on: "n2",
-    harm: "iptables -t nat -I PREROUTING -p tcp --dport 8080 -j REDIRECT --to-ports 9090",
+    harm: "nft 'table ip theirs { chain nat_in { type nat hook prerouting priority -150; tcp dport 8080 redirect to :9090; }; }'",
+    undo: "nft delete table ip theirs",
     to: "192.168.1.52",
     port: 8080,
     named: "port_taken firewall@n2",

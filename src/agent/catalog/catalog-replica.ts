@@ -39,6 +39,8 @@ export interface CatalogSnapshot {
 export interface CatalogReplicaOptions extends Pick<AgentContext, "cluster" | "clock" | "log"> {
   /** Called synchronously after each batch was applied and before any waiter is resolved. */
   onBatch: (batch: ChangeBatch, source: BatchSource) => void
+  /** What `onBatch` has left to finish in the background; null if nothing. */
+  pendingWork?: () => Promise<unknown> | null
   /** A client's own id. Undefined on a server, which follows everything. */
   nodeId?: string
   /** True for endpoints that this node has withdrawn and the cluster has not removed yet. */
@@ -132,14 +134,18 @@ export class CatalogReplica {
     return this.#covered === null || this.#covered.has(networkId)
   }
 
-  /** Resolves when the catalog has reached `revision`. Errors: `replica_behind` (unavailable) after REPLICA_WAIT_MS. */
-  waitForRevision(revision: number): Promise<void> {
+  /**
+   * Resolves when the catalog has reached `revision`, and the kernel has followed. Errors: `replica_behind` (unavailable)
+   * after REPLICA_WAIT_MS.
+   */
+  async waitForRevision(revision: number): Promise<void> {
     if (this.catalog.revision < revision) this.reconnect()
-    return this.#waiters.wait(
+    await this.#waiters.wait(
       { isDone: () => this.catalog.revision >= revision, failuresAllowed: Number.POSITIVE_INFINITY },
       REPLICA_WAIT_MS,
       () => replicaBehind(revision, this.catalog.revision),
     )
+    await this.#options.pendingWork?.()
   }
 
   /**

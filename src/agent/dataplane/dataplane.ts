@@ -2,7 +2,7 @@
  * Keeps this node's kernel in step with the catalog. `applyBatch` turns a change into the few operations that it needs,
  * `checkNamespaces` repairs what other programs have changed in some namespaces, and `reconcile` compares everything.
  * All are synchronous: nothing else of this process runs between reading the kernel and writing to it. Only the links
- * of removed endpoints and networks are deleted in the background; see `Removals`.
+ * of removed endpoints and networks are deleted in the background (`Removals`), and the firewall is written there.
  */
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
@@ -19,6 +19,7 @@ import {
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
+import { notFound } from "../../model/lookup.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { ObservedInterface } from "../../model/observed.ts"
 import type { Operation } from "../../model/operation.ts"
@@ -31,7 +32,7 @@ import { AntiSpoofSync } from "./anti-spoof.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
 import { Reconciler } from "./reconciler.ts"
 import { type Repair, RepairTracker } from "./repair-tracker.ts"
-import { HostFirewall } from "./host-firewall.ts"
+import { type FirewallNeeds, HostFirewall } from "./host-firewall.ts"
 import { EgressBridge, type EgressBridgeOptions } from "./egress-bridge.ts"
 import { keptValues } from "./kept-values.ts"
 import { planAttach } from "./plan-attach.ts"
@@ -75,12 +76,14 @@ export class DataPlane {
   readonly #timer: ReconcileTimer
   readonly #watched = new WatchedNamespaces()
   /**
-   * Pending while the firewall lacks the VNIs of new networks. iptables blocks the daemon, and nothing waits for this
-   * write: such a network has no VXLAN device here before its first attach, which writes the rules first.
+   * Pending while the firewall lacks the VNIs of new networks. Nothing waits for this write, and several
+   * networks share it: such a network has no VXLAN device here before its first attach, which writes the rules first.
    */
   readonly #vniWrite: Timer
   /** Calls of `applyChangedRecords` that wait. */
   #pendingChanges = 0
+  /** Set while a reconcile waits for the firewall, whose rules do not cover yet what it has to create. */
+  deferredReconcile: Promise<void> | null = null
 
   constructor(options: DataPlaneOptions) {
     this.#o = options
@@ -96,7 +99,12 @@ export class DataPlane {
     this.#repairs = new RepairTracker(options)
     this.#secure = new SecureSubnets({ ...options, presence: this.presence, repairs: this.#repairs })
     this.#antiSpoof = new AntiSpoofSync({ ...options, repairs: this.#repairs })
-    this.#firewall = new HostFirewall({ ...options, egress: this.egress })
+    this.#firewall = new HostFirewall({
+      ...options,
+      ...this.#parts(),
+      needs: () => ({ networks: this.#reconciler.hasNetworks, egress: this.#reconciler.hasEgress }),
+      onFailed: () => this.#timer.retrySoon(),
+    })
     this.#reconciler = new Reconciler({
       ...{ ...options, ...this.#parts(), firewall: this.#firewall, secure: this.#secure, removals: this.removals },
       remove: (operations) => this.#remove(operations),
@@ -114,7 +122,7 @@ export class DataPlane {
     const comparisons = scrubComparisons({
       ...this.#o,
       ...this.#parts(),
-      repairHost: () => this.#reconciler.repairFirewall(this.#reconciler.hasNetworks, this.#reconciler.hasEgress),
+      repairHost: () => this.#reconciler.repairFirewall(),
       onEgress: (desired) => this.#reconciler.findConflicts(desired),
     })
     const mustWait = () => this.removals.isBusy
@@ -166,7 +174,23 @@ export class DataPlane {
   /** The changes that the host's firewall rules need, one line each. */
   firewallDifference(): string[] {
     if (this.#vniWrite.isPending) this.#writeVnis()
-    return this.#firewall.difference(this.#reconciler.hasNetworks, this.#reconciler.hasEgress)
+    return this.#firewall.difference()
+  }
+
+  /** Resolves when the firewall has followed the changes so far; null if it has. Never rejects. */
+  get pendingRules(): Promise<unknown> | null {
+    return this.#firewall.pendingWrite
+  }
+
+  /** As `pendingRules`, after the removals that have begun. */
+  async settled(): Promise<void> {
+    await this.removals.idle()
+    await this.pendingRules
+  }
+
+  /** As `pendingRules`; also waits until open connections follow the published ports that came or went. */
+  portsSettled(): Promise<void> {
+    return this.#firewall.settled()
   }
 
   /** Hidden and workload namespaces. Returns the same set while nothing changes. */
@@ -175,11 +199,12 @@ export class DataPlane {
     return this.#watched.of(hidden, this.#o.catalog.indexOfNode(this.#o.nodeId).namespaces)
   }
 
-  close(): void {
+  close(): Promise<void> | undefined {
     this.removals.finish()
     if (this.#vniWrite.isPending) this.#writeVnis()
     this.#timer.close()
     this.#antiSpoof.close()
+    return this.#firewall.close()
   }
 
   /**
@@ -206,13 +231,23 @@ export class DataPlane {
     this.removals.finish()
     if (this.#timer.last === null) this.#repairs.attempt("egress bridge", () => this.egress.recoverIpv6Only())
     this.#timer.measure(() => {
+      const outcome = this.#o.kernel.withCachedFacts(() => this.#reconciler.reconcileAll(isUnattended))
       // Again until endpoints without a namespace are withdrawn, or have it back.
-      const reconcileAll = () => this.#reconciler.reconcileAll(isUnattended)
-      if (this.#o.kernel.withCachedFacts(reconcileAll)) this.#timer.requestReconcile()
+      if (outcome !== "complete") this.#timer.requestReconcile()
+      if (outcome === "deferred") this.deferredReconcile ??= this.#reconcileAfterRules()
       return this.#repairs.problems.length === 0
     })
+    if (this.deferredReconcile) return
     this.#repairs.isStarting = false
     this.#o.onReconciled()
+  }
+
+  /** What it finds missing was never created, so it is no repair. */
+  async #reconcileAfterRules(): Promise<void> {
+    while (this.pendingRules) await this.pendingRules
+    this.deferredReconcile = null
+    if (!this.#timer.isClosed) this.#repairs.unreported(() => this.reconcile())
+    await this.deferredReconcile
   }
 
   /**
@@ -255,7 +290,7 @@ export class DataPlane {
       if (teardown.length > 0) return this.#remove(teardown)
       const onlyVnis = batch.changes.length > 0 && batch.changes.every((change) => this.#onlyAddsVni(change))
       if (onlyVnis) this.#vniWrite.set(VNI_WRITE_DELAY_MS)
-      else this.#ensureFirewall()
+      else this.#firewall.update()
     })
   }
 
@@ -265,7 +300,7 @@ export class DataPlane {
       this.#reconcileOnFailure(() => {
         this.#o.kernel.apply(operations, "best-effort")
         this.#antiSpoof.operationsApplied(operations)
-        this.#ensureFirewall()
+        this.#firewall.update()
       }),
     )
   }
@@ -282,7 +317,7 @@ export class DataPlane {
 
   #writeVnis(): void {
     this.#vniWrite.cancel()
-    this.#repairs.attempt("firewall", () => this.#ensureFirewall())
+    this.#firewall.update()
   }
 
   #onlyAddsVni({ type, id, value }: Change): boolean {
@@ -304,25 +339,38 @@ export class DataPlane {
 
   /**
    * Adds new endpoints to the kernel, in order, with the egress port of each record and the networks
-   * and egress bridge that do not exist yet. All are added or none. Wait for `removals.idle()` first.
+   * and egress bridge that do not exist yet. All are added or none, after the firewall has their rules. Wait for
+   * `removals.idle()` first.
    */
-  attach(endpoints: readonly EndpointRecord[]): void {
+  attach(endpoints: readonly EndpointRecord[]): Promise<void> {
+    const egress = endpoints.some((endpoint) => this.egress.hasPort(endpoint))
+    return this.#whenCovered({ networks: true, egress }, () => this.#addEndpoints(endpoints))
+  }
+
+  async #whenCovered(needs: FirewallNeeds, create: () => void): Promise<void> {
     this.removals.finish()
-    const egress = this.#reconciler.hasEgress || endpoints.some((endpoint) => this.egress.hasPort(endpoint))
     try {
-      this.#firewall.ensure(true, egress)
-      const absent = () => this.presence.othersAbsent(endpoints)
-      const plan = planAttach({ ...this.#o, ...this.#parts(), endpoints, absent })
-      this.#antiSpoof.applyAttach(plan)
-      plan.recordProgrammed()
-      this.#secure.containNew(endpoints)
-      this.presence.attached(endpoints)
-      this.#o.onAttached()
+      await this.#firewall.whenCovered(needs, create)
     } catch (error) {
-      this.#repairs.attempt("firewall", () => this.#ensureFirewall())
+      this.#firewall.update()
       this.#timer.requestReconcile()
+      await this.pendingRules
       throw error
     }
+  }
+
+  #addEndpoints(endpoints: readonly EndpointRecord[]): void {
+    this.removals.finish()
+    // Its network may have been removed while the rules were written.
+    const gone = endpoints.find(({ id }) => !this.#o.catalog.endpoints.has(id))
+    if (gone) throw notFound("endpoint", gone.name, [])
+    const absent = () => this.presence.othersAbsent(endpoints)
+    const plan = planAttach({ ...this.#o, ...this.#parts(), endpoints, absent })
+    this.#antiSpoof.applyAttach(plan)
+    plan.recordProgrammed()
+    this.#secure.containNew(endpoints)
+    this.presence.attached(endpoints)
+    this.#o.onAttached()
   }
 
   /** Sets limits that the endpoint's record lacks. They last as long as its interfaces. Errors: kernel_refused. */
@@ -374,23 +422,20 @@ export class DataPlane {
    */
   expectIpv6Egress(isExpected: boolean): void {
     this.#firewall.expectsIpv6Egress = isExpected
-    try {
-      this.#ensureFirewall()
-    } catch {
-      this.#firewall.expectsIpv6Egress = false
-      this.#timer.requestReconcile()
-    }
+    this.#firewall.update()
   }
 
   /** Gives an attached endpoint a way out by IPv6 only, in `netns`. Needs no server. Errors: those of `attach`. */
-  attachIpv6Egress(endpoint: EndpointRecord, netns: NamespacePath): void {
-    this.egress.ipv6Only.set(endpoint.id, netns)
-    try {
-      this.attach([endpoint])
-    } catch (error) {
-      this.egress.ipv6Only.delete(endpoint.id)
-      throw error
-    }
+  attachIpv6Egress(endpoint: EndpointRecord, netns: NamespacePath): Promise<void> {
+    return this.#whenCovered({ networks: true, egress: true, ipv6Egress: true }, () => {
+      this.egress.ipv6Only.set(endpoint.id, netns)
+      try {
+        this.#addEndpoints([endpoint])
+      } catch (error) {
+        this.egress.ipv6Only.delete(endpoint.id)
+        throw error
+      }
+    })
   }
 
   /** Call for each `attachIpv6Egress`, also when the endpoint is gone. The interface is gone when `removals` is idle. */
@@ -411,6 +456,7 @@ export class DataPlane {
     } finally {
       this.#pendingChanges--
       this.#repairs.unreported(() => this.reconcile())
+      await this.deferredReconcile
     }
   }
 
@@ -423,9 +469,5 @@ export class DataPlane {
   /** True if the endpoint's ports and interfaces are in the kernel as desired. */
   isInSync(endpoint: EndpointRecord): boolean {
     return this.#reconciler.isInSync(endpoint)
-  }
-
-  #ensureFirewall(): void {
-    this.#firewall.ensure(this.#reconciler.hasNetworks, this.#reconciler.hasEgress)
   }
 }

@@ -1,9 +1,12 @@
 /**
  * The host's firewall rules, computed from the catalog. A key of all inputs is kept, so that a change of the catalog
  * that does not touch the rules costs nothing; the rules themselves are only read when other programs may have changed
- * them.
+ * them. One job reads and writes them, in the background wherever iptables has to run.
  */
-import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
+import { asOvlError, type OvlError, tryOr } from "../../base/errors.ts"
+import { runBlocking, SerialJob, type Steps } from "../../base/steps.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import type { FirewallState, PublishedPort } from "../../model/firewall.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import { desiredFirewall, formerOwners } from "../../overlay/desired-rules.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
@@ -11,15 +14,29 @@ import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
 import type { AgentContext } from "../components.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
-import type { Repair } from "./repair-tracker.ts"
+import type { Repair, RepairTracker } from "./repair-tracker.ts"
+import { StaleConnections } from "./stale-connections.ts"
 import { addressingOf, clusterUsesTunnel } from "../../model/paths.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 
 /** Rules listed in the report of one repair. */
 export const REPORTED_RULES_MAX = 5
 
-export interface HostFirewallOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel"> {
+/** What the rules have to cover. */
+export interface FirewallNeeds {
+  networks: boolean
+  egress: boolean
+  /** An egress bridge with IPv6, whether or not it exists. */
+  ipv6Egress?: boolean
+}
+
+export interface HostFirewallOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel" | "clock"> {
   egress: EgressBridge
+  repairs: RepairTracker
+  /** What is in the kernel, or what a reconcile is about to create. */
+  needs: () => FirewallNeeds
+  /** Called when a write or check has failed, unless the previous one had too. */
+  onFailed: () => void
   /** Called with all published ports each time the rules were written. */
   onPublished?: (ports: readonly PublishedPort[]) => void
 }
@@ -30,15 +47,40 @@ interface ClusterInputs {
   text: string
   generation: number
   usesTunnel: boolean
+  networkIds: ReadonlySet<string>
 }
+
+interface Inputs {
+  needs: FirewallNeeds
+  /** The networks whose VXLAN is filtered. */
+  networkIds: ReadonlySet<string>
+  /** The addresses of the egress bridge; empty without one. */
+  bridge: string
+  ports: readonly PublishedPort[]
+  /** Stands for all inputs but the ports. */
+  key: string
+}
+
+const NO_NETWORKS: ReadonlySet<string> = new Set()
+const NO_PORTS: readonly PublishedPort[] = []
 
 export class HostFirewall {
   readonly #o: HostFirewallOptions
+  readonly #job = new SerialJob(() => this.#run())
+  readonly #stale: StaleConnections
   /** The rules that are in the kernel, and their inputs; null: unknown. */
-  #written: { key: string; rules: FirewallState } | null = null
+  #written: { inputs: Inputs; rules: FirewallState } | null = null
+  /** The inputs of the last write, even a failed one, and of the write in progress. */
+  #attempted: Inputs[] = []
+  #write: Promise<OvlError | null> | null = null
+  #failure: OvlError | null = null
+  #isCheckDue = false
+  /** Needs of attaches that wait for their rules. */
+  readonly #holds = new Set<FirewallNeeds>()
   /** Ports published when the rules were last written; null: unknown. */
   #published: readonly PublishedPort[] | null = null
   #cluster: ClusterInputs | null = null
+  #ports: { publishers: EndpointRecord[]; ports: readonly PublishedPort[] } = { publishers: [], ports: NO_PORTS }
   /** As last read: a change of the catalog does not read them. */
   #foreignDevices: readonly string[] = []
   /** While set, the rules cover an egress bridge with IPv6, whether or not it exists. */
@@ -46,16 +88,68 @@ export class HostFirewall {
 
   constructor(options: HostFirewallOptions) {
     this.#o = options
+    this.#stale = new StaleConnections(options)
   }
 
-  /** Writes the rules if their inputs have changed. */
-  ensure(networks: boolean, egress: boolean): void {
-    const key = this.#keyOf(networks, egress)
-    if (key === this.#written?.key) return
-    const rules = this.#wanted(networks, egress)
-    this.#o.kernel.applyFirewall(rules)
-    this.#written = { key, rules }
-    this.#publish(egress, false)
+  /** Starts to write the rules if their inputs have changed. Never throws; a failure is kept in `repairs`. */
+  update(): void {
+    if (tryOr(false, () => this.#written !== null && isSame(this.#written.inputs, this.#inputs()))) return
+    const write = this.#job.request()
+    if (this.#job.pending === null) return
+    this.#write = write
+    // Ahead of those who wait for it.
+    void write.then(() => {
+      if (this.#write === write) this.#write = null
+    })
+  }
+
+  /** The write that `update` has started, with its failure; null once it has ended. */
+  get pendingWrite(): Promise<OvlError | null> | null {
+    return this.#write
+  }
+
+  /** Resolves when the rules are written and the connections of changed ports follow them. */
+  async settled(): Promise<void> {
+    await this.#write
+    await this.#stale.done
+  }
+
+  /** Calls `create` when the rules cover `needs`, synchronously if they do. Errors: those of the write and of `create`. */
+  async whenCovered(needs: FirewallNeeds, create: () => void): Promise<void> {
+    this.#holds.add(needs)
+    try {
+      this.update()
+      const failure = this.#write ? await this.#write : this.#written ? null : this.#failure
+      if (failure) throw failure
+      create()
+    } finally {
+      this.#holds.delete(needs)
+    }
+  }
+
+  /** Starts to read the rules, and to write them if they differ. What others had changed is recorded as a repair. */
+  check(): void {
+    // The reconcile has cleared the problems, and this one lasts until the check has succeeded.
+    if (this.#failure) this.#o.repairs.failed("firewall", this.#failure)
+    this.#isCheckDue = true
+    void this.#job.request()
+  }
+
+  /**
+   * As `check`, before a reconcile creates these networks and the egress bridge. If the rules do not cover them, as at
+   * the daemon's start, it blocks until they do. Where another run is in the way it returns false: create nothing
+   * before `pendingWrite` has ended.
+   */
+  checkBeforeCreating(networkIds: ReadonlySet<string>): boolean {
+    const isCovered = tryOr(false, () => this.#covers(networkIds))
+    if (!isCovered && this.#job.pending === null) {
+      this.#isCheckDue = true
+      runBlocking(this.#run())
+      return true
+    }
+    this.check()
+    if (!isCovered) this.update()
+    return isCovered || this.#write === null
   }
 
   /** Call when the host's devices or addresses may have changed. True if the rules must follow. */
@@ -65,43 +159,113 @@ export class HostFirewall {
     return before.join() !== this.#foreignDevices.join()
   }
 
-  /** The changes that the rules need, one line each. Writes nothing. */
-  difference(networks: boolean, egress: boolean): string[] {
-    return this.#o.kernel.firewallDifference(this.#wanted(networks, egress))
+  /** The changes that the rules need, one line each; none while they are being written. Writes nothing. */
+  difference(): string[] {
+    if (this.#job.pending && this.#written === null) return []
+    return runBlocking(this.#o.kernel.firewallDifference(this.#wanted(this.#inputs())))
   }
 
-  /** Reads the rules and writes them if they differ. Returns what others had changed, one line each. */
-  repair(networks: boolean, egress: boolean): string[] {
-    const before = this.#written
-    this.readForeignDevices()
-    const key = this.#keyOf(networks, egress)
-    const wanted = this.#wanted(networks, egress)
-    const difference = this.#o.kernel.firewallDifference(wanted)
-    let byOthers = before?.key === key ? difference : []
-    if (difference.length > 0) {
-      // What follows from new inputs, such as a VNI that is not written yet, is not a change by others.
-      if (before && before.key !== key) byOthers = this.#o.kernel.firewallDifference(before.rules)
-      this.#written = null
-      this.#o.kernel.applyFirewall(wanted)
+  /** Returns a promise if work in the background has to end first. */
+  close(): Promise<void> | undefined {
+    return this.#job.pending?.then(() => this.close()) ?? this.#stale.close()
+  }
+
+  #covers(networkIds: ReadonlySet<string>): boolean {
+    const bridge = this.#bridgeOf(this.#o.needs())
+    const covers = (inputs: Inputs) => networkIds.isSubsetOf(inputs.networkIds) && [inputs.bridge, ""].includes(bridge)
+    return this.#attempted.length > 0 && this.#attempted.every(covers)
+  }
+
+  *#run(): Steps<OvlError | null> {
+    const { repairs, onFailed } = this.#o
+    const [isCheck, hadFailed] = [this.#isCheckDue, this.#failure !== null]
+    this.#isCheckDue = false
+    try {
+      yield* isCheck ? this.#repair() : this.#writeChanges()
+      this.#failure = null
+      repairs.succeeded("firewall")
+    } catch (error) {
+      this.#failure = asOvlError(error, "firewall")
+      repairs.failed("firewall", this.#failure)
+      if (!hadFailed) onFailed()
     }
-    this.#written = { key, rules: wanted }
-    this.#publish(egress, difference.length > 0)
-    return byOthers
+    this.#attempted = this.#attempted.slice(-1)
+    return this.#failure
   }
 
-  #ipv6Address(): string | null {
-    const { egress } = this.#o
-    return egress.wantedIpv6() ?? (this.expectsIpv6Egress ? egress.ipv6Address() : null)
+  *#writeChanges(): Steps<void> {
+    const [before, inputs] = [this.#written, this.#inputs()]
+    if (before && isSame(before.inputs, inputs)) return
+    this.#attempted.push(inputs)
+    let rules = before?.inputs.key === inputs.key ? this.#changePorts(before.rules, inputs.ports) : null
+    if (rules === null) {
+      this.#written = null
+      rules = this.#wanted(inputs)
+      yield* this.#o.kernel.applyFirewall(rules)
+    }
+    this.#recordWritten(inputs, rules, false)
   }
 
-  #keyOf(networks: boolean, hasEgress: boolean): string {
-    const egress = hasEgress || this.expectsIpv6Egress
-    const { generation, usesTunnel } = this.#clusterInputs()
-    const published = egress ? this.#wantedPorts().map(portText) : []
-    // Until the bridge exists, a new route of the host can change its addresses.
-    const bridge = egress ? [this.#o.egress.address(), this.#ipv6Address()] : []
+  /** The new rules; null if the change needs more than the ports' own entries. */
+  #changePorts(before: FirewallState, published: readonly PublishedPort[]): FirewallState | null {
+    if (before.egress === null) return null
+    const rules = { ...before, egress: { ...before.egress, published } }
+    const { gone, added } = portChanges(before.egress.published, published)
+    return this.#o.kernel.changePublishedPorts(rules, gone, added) ? rules : null
+  }
+
+  *#repair(): Steps<void> {
+    const { kernel, repairs } = this.#o
+    this.readForeignDevices()
+    const [before, inputs] = [this.#written, this.#inputs()]
+    const wanted = this.#wanted(inputs)
+    const isUnchanged = before !== null && isSame(before.inputs, inputs)
+    this.#attempted.push(inputs)
+    if (!isUnchanged) this.#written = null
+    const difference = yield* kernel.firewallDifference(wanted)
+    let byOthers = isUnchanged ? difference : []
+    if (difference.length > 0) {
+      this.#written = null
+      // What follows from new inputs, such as a VNI that is not written yet, is not a change by others.
+      if (before && !isUnchanged) byOthers = yield* kernel.firewallDifference(before.rules)
+      yield* kernel.applyFirewall(wanted)
+    }
+    this.#recordWritten(inputs, wanted, difference.length > 0)
+    if (byOthers.length > 0) repairs.record(firewallRepair(byOthers))
+  }
+
+  /** With `wasRepaired`, connections to any published port may have begun without its rules. */
+  #recordWritten(inputs: Inputs, rules: FirewallState, wasRepaired: boolean): void {
+    const [before, { ports }] = [this.#published, inputs]
+    this.#written = { inputs, rules }
+    this.#published = ports
+    this.#o.onPublished?.(ports)
+    if (before === null) return
+    const { gone, added } = portChanges(before, ports)
+    this.#stale.portsChanged(gone, wasRepaired ? ports : added, ports)
+  }
+
+  #inputs(): Inputs {
+    const all = [this.#o.needs(), ...this.#holds]
+    const ipv6Egress = this.expectsIpv6Egress || all.some((each) => each.ipv6Egress)
+    const [networks, egress] = [all.some((each) => each.networks), ipv6Egress || all.some((each) => each.egress)]
+    const needs = { networks, egress, ipv6Egress }
+    const { generation, usesTunnel, networkIds } = this.#clusterInputs()
+    const bridge = this.#bridgeOf(needs)
     const dropped = JSON.stringify(formerOwners(this.#o.catalog, this.#o.nodeId))
-    return [networks, networks ? generation : usesTunnel, bridge, published, this.#foreignDevices, dropped].join(" ")
+    const key = [networks, networks ? generation : usesTunnel, bridge, this.#foreignDevices, dropped].join(" ")
+    const ports = egress ? this.#wantedPorts() : NO_PORTS
+    return { needs, networkIds: networks ? networkIds : NO_NETWORKS, bridge, ports, key }
+  }
+
+  /** Until the bridge exists, a new route of the host can change its addresses. */
+  #bridgeOf(needs: FirewallNeeds): string {
+    return needs.egress ? `${this.#o.egress.address()} ${this.#ipv6Address(needs)}` : ""
+  }
+
+  #ipv6Address({ ipv6Egress }: FirewallNeeds): string | null {
+    const { egress } = this.#o
+    return egress.wantedIpv6() ?? (ipv6Egress ? egress.ipv6Address() : null)
   }
 
   /** Lists the cluster only after a node or network has changed. `generation` changes whenever `text` does. */
@@ -111,38 +275,26 @@ export class HostFirewall {
     if (version === this.#cluster?.version) return this.#cluster
     const members = [...catalog.nodes.values()].map((node) => addressingOf(catalog, node))
     const usesTunnel = clusterUsesTunnel(catalog)
-    const text = `${members} ${[...catalog.networks.values()].map(({ vni }) => vni)} ${usesTunnel}`
+    const text = `${members} ${[...catalog.networks.values()].map(({ id, vni }) => `${id} ${vni}`)} ${usesTunnel}`
     const generation = text === this.#cluster?.text ? this.#cluster.generation : version
-    this.#cluster = { version, text, generation, usesTunnel }
+    this.#cluster = { version, text, generation, usesTunnel, networkIds: new Set(catalog.networks.keys()) }
     return this.#cluster
   }
 
-  #wantedPorts(): PublishedPort[] {
-    return publishedPorts(this.#o.catalog, this.#o.nodeId)
+  /** The same list while the endpoints with ports are the same. */
+  #wantedPorts(): readonly PublishedPort[] {
+    const { catalog, nodeId } = this.#o
+    const [before, publishers] = [this.#ports.publishers, [...catalog.indexOfNode(nodeId).publishers.values()]]
+    if (publishers.length !== before.length || publishers.some((each, at) => each !== before[at]))
+      this.#ports = { publishers, ports: publishedPorts(catalog, nodeId) }
+    return this.#ports.ports
   }
 
-  /**
-   * Call when the rules are as wanted. Deletes the conntrack entries of published ports that changed, so that their
-   * connections follow the new rules; with `all`, where rules had been removed, those of every published port.
-   */
-  #publish(egress: boolean, all: boolean): void {
-    const before = this.#published
-    const now = egress ? this.#wantedPorts() : []
-    this.#published = now
-    this.#o.onPublished?.(now)
-    if (before === null) return
-    const [old, fresh] = [new Set(before.map(portText)), new Set(now.map(portText))]
-    const gone = before.filter((each) => !fresh.has(portText(each)))
-    const changed = [...gone, ...now.filter((each) => all || !old.has(portText(each)))]
-    const both = (ports: readonly PublishedPort[]) => [...portsOfFamily(ports, 4), ...portsOfFamily(ports, 6)]
-    if (changed.length > 0) this.#o.kernel.deleteStaleConnections(both(changed), both(now))
-  }
-
-  #wanted(networks: boolean, hasEgress: boolean): FirewallState {
+  #wanted({ needs, ports }: Inputs): FirewallState {
     const { catalog, kernel } = this.#o
-    const egress = hasEgress || this.expectsIpv6Egress
+    const { networks, egress } = needs
     const facts = kernel.hostFacts()
-    const address = egress ? this.#ipv6Address() : null
+    const address = egress ? this.#ipv6Address(needs) : null
     const ipv6 =
       address === null
         ? null
@@ -155,10 +307,25 @@ export class HostFirewall {
           sources: egressSources(facts, nodeAddress),
         }
       : null
-    const published = egress ? this.#wantedPorts() : []
-    const rules = desiredFirewall(catalog, networks, bridge, facts, published, ipv6, familyOf(nodeAddress))
+    const rules = desiredFirewall(catalog, networks, bridge, facts, ports, ipv6, familyOf(nodeAddress))
     const dropped = formerOwners(catalog, this.#o.nodeId)
     return dropped.length > 0 ? { ...rules, formerOwners: dropped } : rules
+  }
+}
+
+function isSame(a: Inputs, b: Inputs): boolean {
+  if (a.key !== b.key || a.ports.length !== b.ports.length) return false
+  return a.ports === b.ports || portChanges(a.ports, b.ports).added.length === 0
+}
+
+/** Ports of unchanged records are the same objects, so only the others are compared by their text. */
+function portChanges(before: readonly PublishedPort[], now: readonly PublishedPort[]) {
+  const byText = (ports: Set<PublishedPort>) => new Map([...ports].map((port) => [portText(port), port]))
+  const [old, fresh] = [new Set(before), new Set(now)]
+  const [left, came] = [byText(old.difference(fresh)), byText(fresh.difference(old))]
+  return {
+    gone: [...left].flatMap(([text, port]) => (came.has(text) ? [] : port)),
+    added: [...came].flatMap(([text, port]) => (left.has(text) ? [] : port)),
   }
 }
 

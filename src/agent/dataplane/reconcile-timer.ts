@@ -21,6 +21,7 @@ export class ReconcileTimer {
   readonly #o: ReconcileTimerOptions
   /** End and processor time of the last reconcile or scrub; null before the first. */
   last: { at: string; cpuMs: number } | null = null
+  isClosed = false
   #reconcileRequested = false
   #cancel: () => void = () => {}
 
@@ -42,24 +43,32 @@ export class ReconcileTimer {
     this.#reconcileRequested = true
   }
 
+  /** Call when work in the background has failed. */
+  retrySoon(): void {
+    this.#reconcileRequested = true
+    this.#compareAfter(RECONCILE_RETRY_MS)
+  }
+
   close(): void {
+    this.isClosed = true
     this.#cancel()
   }
 
   #finished(cpuMs: number, nextMs: number): void {
     const { clock } = this.#o
-    // A reconcile may have run inside this one.
-    this.#cancel()
     this.last = { at: new Date(clock.now()).toISOString(), cpuMs }
-    this.#cancel = clock.after(nextMs, () => this.#compare())
+    this.#compareAfter(nextMs)
+  }
+
+  #compareAfter(ms: number): void {
+    // A reconcile may have run inside another.
+    this.#cancel()
+    if (!this.isClosed) this.#cancel = this.#o.clock.after(ms, () => this.#compare())
   }
 
   #compare(): void {
-    const { clock, scrubber, mustWait, isScrubEnough, reconcile } = this.#o
-    if (mustWait()) {
-      this.#cancel = clock.after(BUSY_RETRY_MS, () => this.#compare())
-      return
-    }
+    const { scrubber, mustWait, isScrubEnough, reconcile } = this.#o
+    if (mustWait()) return this.#compareAfter(BUSY_RETRY_MS)
     if (this.#reconcileRequested || !isScrubEnough()) return reconcile()
     this.#cancel = scrubber.start(({ matches, cpuMs }) => {
       if (matches) this.#finished(cpuMs, RECONCILE_INTERVAL_MS)

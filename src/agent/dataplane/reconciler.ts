@@ -24,7 +24,7 @@ import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import { isEndpointInSync } from "./endpoint-check.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
-import { type HostFirewall, firewallRepair } from "./host-firewall.ts"
+import type { HostFirewall } from "./host-firewall.ts"
 import type { Removals } from "./removals.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
@@ -61,13 +61,18 @@ export class Reconciler {
   #wanted = { networks: false, egress: false }
   /** Whether the running comparison may remove a bridge in the background. After a failure, it waits for the result. */
   #mayDefer = false
+  /** True until `#wanted` has been created. */
+  #isUnfinished = false
 
   constructor(options: ReconcilerOptions) {
     this.#o = options
   }
 
-  /** Returns true if some endpoints were left out: they are being attached, or have no namespace. */
-  reconcileAll(isUnattended: boolean): boolean {
+  /**
+   * `partial`: some endpoints were left out, as they are being attached or have no namespace. `deferred`: nothing was
+   * compared; call it again when the firewall's pending write has ended.
+   */
+  reconcileAll(isUnattended: boolean): "complete" | "partial" | "deferred" {
     const { catalog, kernel } = this.#o
     this.#mayDefer = isUnattended && !this.mayHoldMore
     this.#o.repairs.clearProblems()
@@ -81,7 +86,9 @@ export class Reconciler {
       networks: wanted.size > 0 || (this.additiveOnly && namespaces.length > 0),
       egress: egress === undefined ? this.hasEgress : egress !== null || keepsEgress,
     }
-    this.repairFirewall(this.#o.programmed.networks.size > 0 || this.#wanted.networks, this.#wanted.egress)
+    this.#isUnfinished = true
+    this.#o.antiSpoof.recheck(HOST_NAMESPACE)
+    if (!this.#o.firewall.checkBeforeCreating(wanted)) return "deferred"
     for (const { netns, networkId } of namespaces)
       if (networkId === null || !wanted.has(networkId)) this.#attempt(netns, () => this.#removeNetwork(netns))
     this.#o.programmed.networks.clear()
@@ -89,10 +96,10 @@ export class Reconciler {
     // If the desired state is unknown, keep what is there.
     if (egress !== undefined) this.#reconcileEgress(egress, "all")
     this.#o.programmed.recordNodes()
+    this.#isUnfinished = false
     // A removal writes the rules at its end.
-    if (!this.#o.removals.isBusy)
-      this.#attempt("firewall", () => this.#o.firewall.ensure(this.#wanted.networks, this.#wanted.egress))
-    return view.absent.size > 0
+    if (!this.#o.removals.isBusy) this.#o.firewall.update()
+    return view.absent.size > 0 ? "partial" : "complete"
   }
 
   /** Returns true if something was repaired, or a workload has lost its namespace. */
@@ -101,8 +108,8 @@ export class Reconciler {
     const repairs = this.#o.repairs.count
     this.#mayDefer = !this.mayHoldMore
     const hasOtherDevices =
-      namespaces.has(HOST_NAMESPACE) && this.#attempt("firewall", () => this.#o.firewall.readForeignDevices())
-    if (rules || hasOtherDevices) this.repairFirewall(this.hasNetworks, this.hasEgress)
+      namespaces.has(HOST_NAMESPACE) && this.#attempt("host devices", () => this.#o.firewall.readForeignDevices())
+    if (rules || hasOtherDevices) this.repairFirewall()
     const { byNamespace } = catalog.indexOfNode(nodeId)
     const touched = [...namespaces].flatMap((path) => [...byNamespace.get(path)])
     this.#o.secure.containEach(touched)
@@ -158,11 +165,9 @@ export class Reconciler {
     this.conflicts = desired === null ? [] : this.#o.egress.conflicts(desired)
   }
 
-  repairFirewall(networks: boolean, egress: boolean): void {
+  repairFirewall(): void {
     this.#o.antiSpoof.recheck(HOST_NAMESPACE)
-    const lines = this.#attempt("firewall", () => this.#o.firewall.repair(networks, egress)) ?? []
-    if (lines.length === 0) return
-    this.#o.repairs.record(firewallRepair(lines))
+    this.#o.firewall.check()
   }
 
   get hasNetworks(): boolean {
@@ -177,7 +182,7 @@ export class Reconciler {
 
   /** True while the kernel may contain objects that `programmed` does not. */
   get mayHoldMore(): boolean {
-    return this.additiveOnly || this.#o.repairs.problems.length > 0
+    return this.additiveOnly || this.#isUnfinished || this.#o.repairs.problems.length > 0
   }
 
   #attempt<T>(what: string, step: () => T): T | undefined {

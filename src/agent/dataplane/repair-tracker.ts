@@ -46,14 +46,23 @@ export class RepairTracker {
   attempt<T>(what: string, step: () => T): T | undefined {
     try {
       const result = step()
-      this.#problems.delete(what)
+      this.succeeded(what)
       return result
     } catch (error) {
-      const { message } = asOvlError(error, what)
-      if (this.#problems.get(what) !== message) this.#o.log.error("cannot reconcile", { what, why: message })
-      this.#problems.set(what, message)
+      this.failed(what, error)
       return undefined
     }
+  }
+
+  /** The two ends of `attempt`, for a step that runs in the background. */
+  succeeded(what: string): void {
+    this.#problems.delete(what)
+  }
+
+  failed(what: string, error: unknown): void {
+    const { message } = asOvlError(error, what)
+    if (this.#problems.get(what) !== message) this.#o.log.error("cannot reconcile", { what, why: message })
+    this.#problems.set(what, message)
   }
 
   /** Reports and carries out a repair. Throws the first refusal, after everything possible was done. */

@@ -113,6 +113,7 @@ export class EgressAddresses {
     if (moved.length === 0) return
     await this.reassign(moved.map(({ id, egress }) => ({ id, ifname: egress!.ifname, ipv6: wanted.has(id) })))
     this.#o.dataplane.reconcile()
+    await this.#o.dataplane.deferredReconcile
     for (const { id, egress } of moved) if (wanted.has(id) && !egress!.ip6) this.#o.dataplane.addEgressIpv6(id)
   }
 

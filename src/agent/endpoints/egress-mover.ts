@@ -113,6 +113,7 @@ export class EgressMover {
       const { revision } = await this.#o.cluster.updateEndpoints([{ id: carrier.id, ports }])
       await this.#o.replica.waitForRevision(revision)
       this.#o.dataplane.reconcile()
+      await this.#o.dataplane.portsSettled()
     } finally {
       reserved.release()
     }
@@ -139,7 +140,7 @@ export class EgressMover {
     await this.#o.dataplane.removals.idle()
     const changed = this.#catalog.endpoints.get(successor.id)
     try {
-      if (changed) this.#o.dataplane.attach([changed])
+      if (changed) await this.#o.dataplane.attach([changed])
     } catch (error) {
       this.#o.log.warn("cannot move egress to another endpoint, will reconcile", { why: asOvlError(error).message })
       this.#o.dataplane.reconcile()

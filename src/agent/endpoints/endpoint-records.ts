@@ -51,7 +51,7 @@ export class EndpointRecords {
   constructor(options: EndpointRecordsOptions) {
     this.#o = options
     this.#removals = new RemovalQueue(options.clock, (endpoints) =>
-      this.#removeTogether(endpoints).then(() => options.dataplane.removals.idle()),
+      this.#removeTogether(endpoints).then(() => options.dataplane.settled()),
     )
     this.#commits = new CallBatcher({
       defer: (run) => setImmediate(run),
@@ -85,7 +85,7 @@ export class EndpointRecords {
       created = true
       await replica.waitForRevision(revision)
       await this.#program(endpoints)
-      await Promise.all([this.awaitOtherNodes(endpoints, revision), alongside()])
+      await Promise.all([this.awaitOtherNodes(endpoints, revision), alongside(), this.#portsSettled(endpoints)])
       for (const endpoint of endpoints) this.#emitUp(endpoint)
       return endpoints
     } catch (error) {
@@ -118,7 +118,7 @@ export class EndpointRecords {
     const attaching = dataplane.presence.beginAttach([endpoint])
     try {
       unreported.put(endpoint)
-      dataplane.attach([endpoint])
+      await dataplane.attach([endpoint])
     } catch (error) {
       unreported.forget([id])
       throw error
@@ -126,6 +126,10 @@ export class EndpointRecords {
       attaching.settle()
     }
     this.#emitUp(endpoint)
+  }
+
+  #portsSettled(endpoints: readonly EndpointRecord[]): Promise<void> | undefined {
+    return endpoints.some(({ ports }) => ports?.length) ? this.#o.dataplane.portsSettled() : undefined
   }
 
   #emitUp({ name, ip }: EndpointRecord): void {
@@ -194,7 +198,7 @@ export class EndpointRecords {
     try {
       const { revision } = await this.#o.cluster.removeEndpoints(ids)
       await this.#o.replica.waitForRevision(revision)
-      await this.#o.dataplane.removals.idle()
+      await this.#o.dataplane.settled()
     } catch (error) {
       this.#o.log.warn("cannot undo an attach, will retry", { why: asOvlError(error).message })
       this.#withdraw(ids)
@@ -218,6 +222,7 @@ export class EndpointRecords {
   async remove(endpoints: EndpointRecord[]): Promise<void> {
     if (endpoints.length === 0) return
     await this.#removals.add(endpoints)
+    await this.#portsSettled(endpoints)
     const { revision } = this.#o.replica.catalog
     // Endpoints withdrawn without a server are only gone here, so there is nothing to wait for.
     if (!endpoints.some((each) => this.#o.pendingRemovals.has(each.id))) await this.awaitOtherNodes(endpoints, revision)

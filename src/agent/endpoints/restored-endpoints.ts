@@ -23,6 +23,11 @@ export class RestoredEndpoints {
     this.#o = options
   }
 
+  /** Set while `rebind` has not created the interfaces yet. */
+  get pendingInterfaces(): Promise<void> | null {
+    return this.#o.dataplane.deferredReconcile
+  }
+
   /** The endpoints that `run` or `attach --tap` made for the workload on this node. */
   of(workload: string): EndpointRecord[] {
     const { catalog, nodeId } = this.#o

@@ -98,6 +98,8 @@ export class GuestManager {
     try {
       const endpoints = endpointsOfKind(candidates, "guest").filter(({ tap }) => !this.#attaching.has(tap))
       this.#restoreRelays(endpoints)
+      // Their reconcile ends with another check.
+      if (this.#o.restoredEndpoints.pendingInterfaces) return
       for (const endpoint of endpoints) this.#ensure(endpoint, endpoint.tap)
     } finally {
       this.#isChecking = false

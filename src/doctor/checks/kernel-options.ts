@@ -9,6 +9,7 @@ import { VXLAN_PORT } from "../../base/limits.ts"
 import { writeAntiSpoofTable } from "../../kernel/anti-spoof/table.ts"
 import { hasIptables, restoreRules } from "../../kernel/firewall/iptables.ts"
 import { vniMatches } from "../../kernel/firewall/vxlan-filter.ts"
+import { runBlocking } from "../../base/steps.ts"
 import { createTap } from "../../linux/interfaces.ts"
 import { withNewNamespace } from "../../linux/namespaces.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
@@ -33,7 +34,7 @@ const addLink = (spec: LinkSpec) => () => {
 }
 
 const rule = (family: 4 | 6, table: string, text: string) => () =>
-  restoreRules(family, `*${table}\n-A ${text}\nCOMMIT\n`)
+  runBlocking(restoreRules(family, `*${table}\n-A ${text}\nCOMMIT\n`))
 
 const NEEDED: readonly KernelOption[] = [
   {

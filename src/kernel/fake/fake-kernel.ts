@@ -3,6 +3,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
+import { atOnce, slowCall, type Steps } from "../../base/steps.ts"
 import {
   deviceSysctl,
   EGRESS_BRIDGE_NAME,
@@ -55,6 +56,8 @@ export class FakeKernel extends FakeObserver implements Kernel {
   slowDeletion: Promise<void> | null = null
   private readonly guards = new Map<NamespacePath, AntiSpoofState>()
   private rules: FirewallState = NO_RULES
+  /** If set, a write of the firewall in the background waits for it. */
+  iptablesRun: (() => Promise<void>) | null = null
   watching: FakeKernelWatch | null = null
 
   constructor(private readonly options: FakeKernelOptions = {}) {
@@ -188,21 +191,32 @@ export class FakeKernel extends FakeObserver implements Kernel {
 
   prepareSpareNamespace(): void {}
 
-  firewallDifference(state: FirewallState): string[] {
-    if (this.options.iptables === false) throw new OvlError("no_iptables", "firewall: iptables is not installed")
-    return JSON.stringify(state) === JSON.stringify(this.rules) ? [] : [JSON.stringify(state)]
+  firewallDifference(state: FirewallState): Steps<string[]> {
+    return atOnce(() => {
+      if (this.options.iptables === false) throw new OvlError("no_iptables", "firewall: iptables is not installed")
+      return JSON.stringify(state) === JSON.stringify(this.rules) ? [] : [JSON.stringify(state)]
+    })
   }
 
-  applyFirewall(state: FirewallState): boolean {
-    if (this.firewallDifference(state).length === 0) return false
+  *applyFirewall(state: FirewallState): Steps<boolean> {
+    if ((yield* this.firewallDifference(state)).length === 0) return false
+    const { iptablesRun } = this
+    if (iptablesRun) yield* slowCall({ blocking() {}, background: iptablesRun })
+    this.rules = structuredClone(state)
+    this.watching?.rulesChanged("us")
+    return true
+  }
+
+  changePublishedPorts(state: FirewallState): boolean {
+    if (!this.rules.egress?.published.length || !state.egress?.published.length) return false
     this.rules = structuredClone(state)
     this.watching?.rulesChanged("us")
     return true
   }
 
   /** The fake kernel has no connections. */
-  deleteStaleConnections(): number {
-    return 0
+  deleteStaleConnections(): Steps<number> {
+    return atOnce(() => 0)
   }
 
   antiSpoofMatches(ns: NamespacePath, state: AntiSpoofState): boolean {

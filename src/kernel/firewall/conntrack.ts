@@ -2,6 +2,8 @@
  * The connections that the host's kernel tracks (include/uapi/linux/netfilter/nfnetlink_conntrack.h), listed and deleted
  * as conntrack(8) does. After a deletion the connection's next packet passes the NAT rules again.
  */
+import { slowCall, type Steps } from "../../base/steps.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
 import { familyOf, parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
@@ -16,10 +18,12 @@ import {
   nested,
   number,
   SUBSYSTEM_CONNTRACK,
+  UNSUPPORTED,
 } from "../../netlink/nfnetlink.ts"
 
 /** After a change of more published ports than this, all connections are listed once instead of once for each port. */
 const FILTERED_LISTS_MAX = 8
+const DELETIONS_PER_TURN_MAX = 100
 
 const GET = (SUBSYSTEM_CONNTRACK << 8) | 1
 const DELETE = (SUBSYSTEM_CONNTRACK << 8) | 2
@@ -64,20 +68,32 @@ export function connectionFilters(ports: readonly PublishedPort[]): ConnectionFi
 
 /**
  * Deletes the connections for which `isStale` returns true; returns how many. Returns 0 on a kernel without
- * CONFIG_NF_CT_NETLINK.
+ * CONFIG_NF_CT_NETLINK. Each list takes the kernel some ten milliseconds or more: with a filter too, it walks a hash
+ * table that all namespaces share.
  */
-export function deleteConnections(
+export function* deleteConnections(
   filters: readonly ConnectionFilter[],
   isStale: (connection: TrackedConnection) => boolean,
   namespace = HOST_NAMESPACE,
-): number {
+): Steps<number> {
+  const socket = nullOnErrno(UNSUPPORTED, () => NetfilterSocket.open(namespace))
+  if (socket === null) return 0
   let deleted = 0
-  NetfilterSocket.useIfSupported(namespace, (socket) => {
-    // Listed completely first: a deletion during a dump may make the kernel skip entries.
-    for (const filter of filters)
-      for (const { family, key } of list(socket, filter, isStale)) if (socket.request(DELETE, family, key)) deleted++
-  })
+  try {
+    for (const filter of filters) {
+      // Listed completely first: a deletion during a dump may make the kernel skip entries.
+      for (const { family, key } of yield* list(socket, filter, isStale))
+        if (socket.request(DELETE, family, key) && ++deleted % DELETIONS_PER_TURN_MAX === 0) yield* nextTurn()
+    }
+  } finally {
+    socket.release()
+  }
   return deleted
+}
+
+/** Lets the event loop do other work. */
+function nextTurn(): Steps<void> {
+  return slowCall({ blocking() {}, background: () => new Promise((resolve) => setImmediate(resolve)) })
 }
 
 interface Entry {
@@ -86,22 +102,27 @@ interface Entry {
   key: Attribute[]
 }
 
-function list(
+function* list(
   socket: NetfilterSocket,
   filter: ConnectionFilter,
   isStale: (connection: TrackedConnection) => boolean,
-): Entry[] {
+): Steps<Entry[]> {
   const found: Entry[] = []
-  socket.list(GET, filter.family === 4 ? FAMILY_IPV4 : FAMILY_IPV6, filterAttributes(filter), (object) => {
-    const attributes = attributesOf(object.attributes)
-    const connection = decode(attributes)
-    if (connection === null || !isStale(connection)) return
-    const key = [TUPLE_ORIGINAL, ZONE, ID].flatMap((part) => {
-      const value = attributes.get(part)
-      return value === undefined ? [] : [part === TUPLE_ORIGINAL ? nested(part, [value]) : bytes(part, value)]
-    })
-    found.push({ family: object.family, key })
-  })
+  yield* socket.listInSteps(
+    GET,
+    filter.family === 4 ? FAMILY_IPV4 : FAMILY_IPV6,
+    filterAttributes(filter),
+    (object) => {
+      const attributes = attributesOf(object.attributes)
+      const connection = decode(attributes)
+      if (connection === null || !isStale(connection)) return
+      const key = [TUPLE_ORIGINAL, ZONE, ID].flatMap((part) => {
+        const value = attributes.get(part)
+        return value === undefined ? [] : [part === TUPLE_ORIGINAL ? nested(part, [value]) : bytes(part, value)]
+      })
+      found.push({ family: object.family, key })
+    },
+  )
   return found
 }
 

@@ -1,4 +1,5 @@
 /** Writes, compares and removes ovl's iptables rules on this host. `rules.ts` defines them. */
+import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import { CHAIN_PREFIX, type FirewallState, type TableName, TABLES } from "../../model/firewall.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
@@ -32,6 +33,13 @@ function fingerprintsHash(fingerprints: readonly string[]): string {
   return Bun.hash(fingerprints.join()).toString(36)
 }
 
+interface FamilyRules {
+  state: FirewallState
+  family: Family
+  /** The ports that fit the maps of `inet ovl` are there, and need no rule. */
+  hasPortMap: boolean
+}
+
 interface FamilyChange {
   installed: InstalledTables
   wanted: Record<TableName, WantedTable>
@@ -51,28 +59,47 @@ export class HostRules {
   constructor(private readonly saved: SavedHostState) {}
 
   /** What is wrong, a line each; empty if all rules are as written. Errors: no_iptables. */
-  difference(state: FirewallState): string[] {
-    return this.familiesOf(state).flatMap((family) =>
-      [...this.compare(state, family).changes.values()].flatMap(({ differences }) => differences),
-    )
+  *difference(state: FirewallState, hasPortMap: boolean): Steps<string[]> {
+    const lines: string[] = []
+    for (const family of this.familiesOf(state)) {
+      const { changes } = yield* this.compare({ state, family, hasPortMap })
+      for (const { differences } of changes.values()) lines.push(...differences)
+    }
+    return lines
   }
 
   /** Writes what differs. Errors: no_iptables, iptables_failed. */
-  apply(state: FirewallState): { wrote: boolean; sourceNatWasMissing: boolean } {
-    const before = this.familiesOf(state).map((family) => this.applyFamily(state, family))
+  *apply(state: FirewallState, hasPortMap: boolean): Steps<{ wrote: boolean; sourceNatWasMissing: boolean }> {
+    const before: Applied[] = []
+    for (const family of this.familiesOf(state)) before.push(yield* this.applyFamily({ state, family, hasPortMap }))
     const changed = before.filter((installed) => installed !== null)
     if (changed.length > 0 && state.vxlan === null && state.egress === null && !state.tunnel) this.removeCreated()
     return { wrote: changed.length > 0, sourceNatWasMissing: changed.includes("no-source-nat") }
   }
 
   /** Removes all of ovl's rules, in both implementations of iptables. Returns a line for each family that had some. */
-  remove(): string[] {
-    const removed = FAMILIES.filter((family) => {
-      const backends = [nftBackend, legacyBackend].map((backend) => removeAll(backend, family))
-      return backends.includes(true)
-    })
+  *remove(): Steps<string[]> {
+    const removed: Family[] = []
+    for (const family of FAMILIES) {
+      const found = [yield* removeAll(nftBackend, family), yield* removeAll(legacyBackend, family)]
+      if (found.includes(true)) removed.push(family)
+    }
     this.removeCreated()
     return removed.map((family) => `${family === 4 ? "iptables" : "ip6tables"} chains ${CHAIN_PREFIX}*`)
+  }
+
+  /** ovl's chains and jumps, a line each, sorted. */
+  *list(): Steps<string[]> {
+    const lines: string[] = []
+    for (const family of FAMILIES) {
+      const tables = [...(yield* nftBackend.read(family)), ...(yield* legacyBackend.read(family))]
+      for (const [table, { chains, jumps }] of tables)
+        lines.push(
+          ...[...chains].map(([chain, rules]) => `${family}/${table} ${chain} ${rules.join()}`),
+          ...jumps.map(({ chain, target, fingerprint }) => `${family}/${table} ${chain} -> ${target} ${fingerprint}`),
+        )
+    }
+    return lines.sort()
   }
 
   /** IPv6 rules are compared only if a VTEP or the bridge has an IPv6 address, or if ovl has written some before. */
@@ -81,11 +108,11 @@ export class HostRules {
     return wantsIpv6 || state.egress?.ipv6 || this.saved.read().ipv6Rules ? [4, 6] : [4]
   }
 
-  private compare(state: FirewallState, family: Family): FamilyChange {
-    const installed = backendOf(family).read(family)
+  private *compare({ state, family, hasPortMap }: FamilyRules): Steps<FamilyChange> {
+    const installed = yield* backendOf(family).read(family)
     const hasDockerUser = installed.get("filter")?.otherChains.has(DOCKER_USER_CHAIN) ?? false
     const vxlan = state.vxlan && { ...state.vxlan, ...(this.matchesVnis ? {} : { vnis: null }) }
-    const wanted = wantedTables({ ...state, vxlan }, family, hasDockerUser)
+    const wanted = wantedTables({ ...state, vxlan }, family, hasDockerUser, hasPortMap)
     const { rules: written } = this.saved.read()
     const changes = new Map(
       TABLES.map((table) => {
@@ -97,30 +124,31 @@ export class HostRules {
     return { installed, wanted, changes }
   }
 
-  private applyFamily(state: FirewallState, family: Family, isRetry = false): Applied {
-    const { installed, wanted, changes } = this.compare(state, family)
+  private *applyFamily(rules: FamilyRules, isRetry = false): Steps<Applied> {
+    const { family } = rules
+    const { installed, wanted, changes } = yield* this.compare(rules)
     if ([...changes.values()].every(({ differences }) => differences.length === 0)) return null
     const hadSourceNat = this.hasSourceNat(family, installed.get("nat"))
-    this.leaveOtherBackend(family)
+    yield* this.leaveOtherBackend(family)
     const text = TABLES.map((table) => tableText(table, wanted[table], changes.get(table)!)).join("")
     if (text !== "") {
       this.saveCreated(family, wanted, installed)
       try {
-        restoreRules(family, text)
+        yield* restoreRules(family, text)
       } catch (error) {
         if (!text.includes(VNI_MATCH)) throw error
         // The messages of iptables do not distinguish a missing module from a transient fault, such as a held lock.
-        return isRetry ? this.applyWithoutVnis(state, family) : this.applyFamily(state, family, true)
+        return yield* isRetry ? this.applyWithoutVnis(rules) : this.applyFamily(rules, true)
       }
     }
-    this.cleanUp(family, wanted, changes)
+    yield* this.cleanUp(family, wanted, changes)
     return hadSourceNat ? "source-nat" : "no-source-nat"
   }
 
-  private applyWithoutVnis(state: FirewallState, family: Family): Applied {
+  private *applyWithoutVnis(rules: FamilyRules): Steps<Applied> {
     this.matchesVnis = false
     try {
-      return this.applyFamily(state, family)
+      return yield* this.applyFamily(rules)
     } catch (error) {
       // The match was not the cause.
       this.matchesVnis = true
@@ -137,23 +165,23 @@ export class HostRules {
   }
 
   /** The administrator may have switched iptables, also while ovl was not running. */
-  private leaveOtherBackend(family: Family): void {
+  private *leaveOtherBackend(family: Family): Steps<void> {
     const backend = backendOf(family)
     if (this.backends.get(family) === backend) return
-    removeAll(backend === nftBackend ? legacyBackend : nftBackend, family)
+    yield* removeAll(backend === nftBackend ? legacyBackend : nftBackend, family)
     this.backends.set(family, backend)
   }
 
   /** Deletes what the new rules replace, and records the fingerprints of the rules as they are now. */
-  private cleanUp(
+  private *cleanUp(
     family: Family,
     wanted: Record<TableName, WantedTable>,
     changes: ReadonlyMap<TableName, TableChange>,
-  ): void {
+  ): Steps<void> {
     const backend = backendOf(family)
     for (const [table, { surplusJumps, surplusChains }] of changes)
-      backend.remove(family, table, surplusJumps, surplusChains)
-    const installed = backend.read(family)
+      yield* backend.remove(family, table, surplusJumps, surplusChains)
+    const installed = yield* backend.read(family)
     const written = TABLES.flatMap((table) =>
       writtenPlaces(`${family} ${table}`, wanted[table], installed.get(table) ?? emptyTable()),
     )
@@ -212,40 +240,31 @@ function writtenPlaces(key: string, wanted: WantedTable, { chains, jumps }: Inst
   ]
 }
 
-/** ovl's chains and jumps, a line each, sorted. */
-export function listRules(): string[] {
-  return FAMILIES.flatMap((family) =>
-    [nftBackend, legacyBackend].flatMap((backend) =>
-      [...backend.read(family)].flatMap(([table, { chains, jumps }]) => [
-        ...[...chains].map(([chain, rules]) => `${family}/${table} ${chain} ${rules.join()}`),
-        ...jumps.map(({ chain, target, fingerprint }) => `${family}/${table} ${chain} -> ${target} ${fingerprint}`),
-      ]),
-    ),
-  ).sort()
-}
-
 /** The implementation that this host's iptables programs use. Errors: no_iptables. */
 function backendOf(family: Family): RulesBackend {
   return usesNfTables(family) ? nftBackend : legacyBackend
 }
 
 /** Returns false if there were none. */
-function removeAll(backend: RulesBackend, family: Family): boolean {
+function* removeAll(backend: RulesBackend, family: Family): Steps<boolean> {
   const wanted = wantedTables(NO_RULES, family, false)
-  const found = [...backend.read(family)].map(([table, installed]) => {
+  let found = false
+  for (const [table, installed] of yield* backend.read(family)) {
     const { surplusJumps, surplusChains } = compareTable(table, wanted[table], installed, () => false)
-    backend.remove(family, table, surplusJumps, surplusChains)
-    return surplusJumps.length + surplusChains.length > 0
-  })
-  return found.includes(true)
+    yield* backend.remove(family, table, surplusJumps, surplusChains)
+    found ||= surplusJumps.length + surplusChains.length > 0
+  }
+  return found
 }
 
 // Rules of iptables-legacy, which only iptables itself can read. Its tables cannot contain native nf_tables rules.
 
 const legacyBackend: RulesBackend = {
-  read: (family) => tablesOf(saveLegacyRules(family)),
+  *read(family) {
+    return tablesOf(yield* saveLegacyRules(family))
+  },
 
-  remove(family, table, jumps, chains) {
+  *remove(family, table, jumps, chains) {
     const lines = [
       // Deletes the first rule with this text. Among identical rules it does not matter which.
       ...jumps.map(({ chain, id }) => `-D ${chain} ${id}`),
@@ -253,7 +272,7 @@ const legacyBackend: RulesBackend = {
       ...chains.map((chain) => `-F ${chain}`),
       ...chains.map((chain) => `-X ${chain}`),
     ]
-    if (lines.length > 0) restoreLegacyRules(family, [`*${table}`, ...lines, "COMMIT", ""].join("\n"))
+    if (lines.length > 0) yield* restoreLegacyRules(family, [`*${table}`, ...lines, "COMMIT", ""].join("\n"))
   },
 }
 

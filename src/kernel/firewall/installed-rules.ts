@@ -2,6 +2,7 @@
  * Compares the installed rules with the wanted ones, and writes the input for `iptables-restore --noflush` that changes
  * them. The part of each table takes effect at once, so no packet passes half of it. Pure.
  */
+import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import { type TableName, TABLES, USER_CHAIN } from "../../model/firewall.ts"
 import { toIptables } from "./rule.ts"
@@ -143,9 +144,9 @@ export type InstalledTables = Map<TableName, InstalledTable>
 /** The two implementations of iptables, which keep their rules in different places. */
 export interface RulesBackend {
   /** The tables that exist. */
-  read(family: Family): InstalledTables
+  read(family: Family): Steps<InstalledTables>
   /** Deletes jumps, then chains with their rules. */
-  remove(family: Family, table: TableName, jumps: readonly InstalledJump[], chains: readonly string[]): void
+  remove(family: Family, table: TableName, jumps: readonly InstalledJump[], chains: readonly string[]): Steps<void>
 }
 
 export function emptyTable(): InstalledTable {

@@ -4,6 +4,7 @@
  */
 import { existsSync, readFileSync, realpathSync } from "node:fs"
 import { OvlError, tryOr } from "../../base/errors.ts"
+import { runBlocking, slowCall, type Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 
 /** How long iptables waits for another process that holds its lock. */
@@ -42,7 +43,8 @@ const familiesWithNat = new Set<Family>()
 export function hasNat(family: Family): boolean {
   if (familiesWithNat.has(family)) return true
   try {
-    run(programName(family, "save"), ["-t", "nat"], "")
+    const isKnown = usesNfTables(family) || legacyTables(family).includes("nat")
+    if (!isKnown) runBlocking(run(programName(family, "save"), ["-t", "nat"], ""))
     familiesWithNat.add(family)
     return true
   } catch (error) {
@@ -60,7 +62,7 @@ export function usesNfTables(family: Family): boolean {
   const file = realpathSync(locate(program))
   const known = nfTablesPrograms.get(file)
   if (known !== undefined) return known
-  const uses = run(program, ["--version"], "").includes("nf_tables")
+  const uses = runBlocking(run(program, ["--version"], "")).includes("nf_tables")
   nfTablesPrograms.set(file, uses)
   return uses
 }
@@ -72,18 +74,18 @@ export function usesOnlyNfTables(): boolean {
 }
 
 /** All tables as text. Errors: `no_iptables`, `iptables_failed`. */
-export function saveRules(family: Family): string {
+export function saveRules(family: Family): Steps<string> {
   return run(programName(family, "save"), [], "")
 }
 
 /** Like `saveRules`, for iptables-legacy, even while the host uses iptables-nft. Empty if it has no tables. */
-export function saveLegacyRules(family: Family): string {
-  return hasLegacyTables(family) ? run(legacyName(family, "save"), [], "") : ""
+export function* saveLegacyRules(family: Family): Steps<string> {
+  return legacyTables(family).length > 0 ? yield* run(legacyName(family, "save"), [], "") : ""
 }
 
 /** As `restoreRules`, with iptables-legacy. */
-export function restoreLegacyRules(family: Family, text: string): void {
-  run(legacyName(family, "restore"), RESTORE_OPTIONS, text)
+export function* restoreLegacyRules(family: Family, text: string): Steps<void> {
+  yield* run(legacyName(family, "restore"), RESTORE_OPTIONS, text)
 }
 
 function legacyName(family: Family, verb: "save" | "restore"): string {
@@ -91,27 +93,40 @@ function legacyName(family: Family, verb: "save" | "restore"): string {
   return find(name) === null ? programName(family, verb) : name
 }
 
-/** The file lists the tables of iptables-legacy. It does not exist before its modules are loaded. */
-function hasLegacyTables(family: Family): boolean {
+/** The names of the tables of iptables-legacy. The file does not exist before its modules are loaded. */
+export function legacyTables(family: Family): string[] {
   const file = `/proc/thread-self/net/${family === 4 ? "ip" : "ip6"}_tables_names`
-  return tryOr("", () => readFileSync(file, "utf8")).trim() !== ""
+  return tryOr("", () => readFileSync(file, "utf8")).match(/\S+/g) ?? []
 }
 
 /** Applies a text of `restoreText`. The changes of each table take effect together or not at all. */
-export function restoreRules(family: Family, text: string): void {
-  run(programName(family, "restore"), RESTORE_OPTIONS, text)
+export function* restoreRules(family: Family, text: string): Steps<void> {
+  yield* run(programName(family, "restore"), RESTORE_OPTIONS, text)
 }
 
-function run(program: string, args: string[], input: string): string {
-  const child = Bun.spawnSync([locate(program), ...args], {
-    stdin: Buffer.from(input),
-    stdout: "pipe",
-    stderr: "pipe",
-    timeout: IPTABLES_TIMEOUT_MS,
+interface Ended {
+  exitCode: number | null
+  signalCode?: string | number | null
+  stdout: Buffer | string
+  stderr: Buffer | string
+}
+
+function* run(program: string, args: string[], input: string): Steps<string> {
+  const command = [locate(program), ...args]
+  const options = { stdin: Buffer.from(input), stdout: "pipe", stderr: "pipe", timeout: IPTABLES_TIMEOUT_MS } as const
+  const { exitCode, signalCode, stdout, stderr } = yield* slowCall<Ended>({
+    blocking: () => Bun.spawnSync(command, options),
+    async background() {
+      const child = Bun.spawn(command, options)
+      const outputs = [child.stdout, child.stderr].map((stream) => new Response(stream).text())
+      const [stdout = "", stderr = ""] = await Promise.all(outputs)
+      await child.exited
+      return { exitCode: child.exitCode, signalCode: child.signalCode, stdout, stderr }
+    },
   })
-  if (child.success) return child.stdout.toString()
-  const stderrText = child.stderr.toString().trim().split("\n")[0] ?? ""
-  const why = stderrText === "" ? (child.exitedDueToTimeout ? "timed out" : `exit ${child.exitCode}`) : stderrText
+  if (exitCode === 0) return stdout.toString()
+  const ending = signalCode === "SIGTERM" ? "timed out" : signalCode ? `ended by ${signalCode}` : `exit ${exitCode}`
+  const why = stderr.toString().trim().split("\n")[0] || ending
   const denied = /permission denied|you must be root/i.test(why)
   throw new OvlError(denied ? "not_permitted" : "iptables_failed", `firewall: ${program}: ${why}`, {
     kind: denied ? "forbidden" : "failed",

@@ -1,7 +1,15 @@
 /** The matches of firewall rules, named as in nft(8). A new match is one more function here. Pure. */
 import { assert } from "../../base/assert.ts"
 import { type Family, familyOf, formatIp, ipBytes, lastAddress, parseSubnet } from "../../model/addresses/ip.ts"
-import { deviceNameBytes, equals, type Field, hasBit, inRange, inSet } from "../../netlink/nft-rules.ts"
+import {
+  deviceNameBytes,
+  equals,
+  type Field,
+  hasBit,
+  inRange,
+  inSet,
+  isToLocalAddress,
+} from "../../netlink/nft-rules.ts"
 import { type Bytes, macBytes, uint16, PROTOCOL } from "../../packets/fields.ts"
 import { ETHER_TYPE, hex, type Match, type Network } from "./rule.ts"
 
@@ -9,7 +17,7 @@ export const ADDRESS_FIELDS = {
   saddr: { 4: { base: "network", offset: 12, bytes: 4 }, 6: { base: "network", offset: 8, bytes: 16 } },
   daddr: { 4: { base: "network", offset: 16, bytes: 4 }, 6: { base: "network", offset: 24, bytes: 16 } },
 } as const
-const DESTINATION_PORT: Field = { base: "transport", offset: 2, bytes: 2 }
+export const DESTINATION_PORT: Field = { base: "transport", offset: 2, bytes: 2 }
 const ICMP_TYPE: Field = { base: "transport", offset: 0, bytes: 1 }
 
 /** RFC 792, RFC 4443, RFC 4861 and RFC 3810. */
@@ -144,5 +152,9 @@ export const IS_REPLY: Match = {
   text: ["ct direction", "reply"],
   netlink: (not) => equals({ ct: "direction" }, [1], not),
 }
-export const TO_THIS_HOST: Match = { text: ["fib daddr type", "local"], iptables: ["-m addrtype", "--dst-type LOCAL"] }
+export const TO_THIS_HOST: Match = {
+  text: ["fib daddr type", "local"],
+  iptables: ["-m addrtype", "--dst-type LOCAL"],
+  netlink: isToLocalAddress,
+}
 export const IS_BRIDGED: Match = { text: ["physdev", "bridged"], iptables: ["-m physdev", "--physdev-is-bridged"] }

@@ -2,6 +2,7 @@
  * Rules of iptables-nft, read and deleted over netlink. Unlike iptables-save this works for every table, whatever rules
  * other programs have put into it.
  */
+import { atOnce } from "../../base/steps.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import { CHAIN_PREFIX, TABLES, type TableName } from "../../model/firewall.ts"
@@ -40,7 +41,7 @@ const DATA_VERDICT = 2
 const VERDICT_CHAIN = 2
 
 export const nftBackend: RulesBackend = {
-  read: (family) => withNfTables(family, readTables) ?? new Map(),
+  read: (family) => atOnce(() => withNfTables(family, readTables) ?? new Map()),
 
   remove(family, table, jumps, chains) {
     const changes: NftChange[] = jumps.map(({ chain, id }) => {
@@ -52,7 +53,9 @@ export const nftBackend: RulesBackend = {
       changes.push({ type: DELETE_RULE, attributes: [text(RULE.table, table), text(RULE.chain, chain)] })
     for (const chain of chains)
       changes.push({ type: DELETE_CHAIN, attributes: [text(CHAIN.table, table), text(CHAIN.name, chain)] })
-    if (changes.length > 0) withNfTables(family, (socket, nfFamily) => socket.commit(changes, nfFamily))
+    return atOnce(() => {
+      if (changes.length > 0) withNfTables(family, (socket, nfFamily) => socket.commit(changes, nfFamily))
+    })
   },
 }
 

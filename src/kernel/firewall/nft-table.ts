@@ -28,18 +28,20 @@ export interface Table {
   name: string
   chains: readonly Chain[]
   sets?: Readonly<Record<string, nft.SetKey>>
+  maps?: Readonly<Record<string, nft.MapType>>
   /** The timeout of their elements in milliseconds, by name. */
   expiringSets?: Readonly<Record<string, number>>
 }
 
 /** The changes that create the table. An owned one ends with the socket that commits them (Linux 5.12). */
 export function creationOf(table: Table, isOwned = false): NftChange[] {
-  const { family, name, chains, sets = {}, expiringSets = {} } = table
-  const setCount = Object.keys(sets).length
+  const { family, name, chains, sets = {}, maps = {}, expiringSets = {} } = table
+  let id = 0
   return [
     nft.newTable(name, isOwned),
-    ...Object.entries(sets).map(([set, key], index) => nft.newSet(name, set, key, index + 1)),
-    ...Object.entries(expiringSets).map(([set, ms], index) => nft.newExpiringSet(name, set, ms, setCount + index + 1)),
+    ...Object.entries(sets).map(([set, key]) => nft.newSet(name, set, key, ++id)),
+    ...Object.entries(maps).map(([map, type]) => nft.newMap(name, map, type, ++id)),
+    ...Object.entries(expiringSets).map(([set, ms]) => nft.newExpiringSet(name, set, ms, ++id)),
     ...chains.flatMap((chain) => [
       nft.newChain(name, chain),
       ...chain.rules.map((rule) => nft.newRule(name, chain.name, toNetlink(rule, family), commentOf(rule))),
@@ -62,7 +64,7 @@ function replace(socket: NetfilterSocket, table: Table, more: readonly NftChange
 export function ensureTable(ns: NamespacePath, table: Table): void {
   const socket = NetfilterSocket.open(ns)
   try {
-    if (!matches(socket, table)) replace(socket, table)
+    if (!isTableInstalled(socket, table)) replace(socket, table)
   } finally {
     socket.closeInBackground()
   }
@@ -73,7 +75,8 @@ export function hasTables(ns: NamespacePath, tables: readonly Table[]): boolean 
   return NetfilterSocket.use(ns, (socket) => tables.every((table) => hasRules(socket, table)))
 }
 
-function matches(socket: NetfilterSocket, table: Table): boolean {
+/** As `hasRules`. A table without chains must not exist. */
+export function isTableInstalled(socket: NetfilterSocket, table: Table): boolean {
   return hasRules(socket, table) && exists(socket, table) === table.chains.length > 0
 }
 
@@ -99,15 +102,10 @@ export function wantedComments({ chains }: Table): string[] {
 /** Replaces a table of the host if it differs. Returns whether it did; null if the kernel lacks the family. */
 export function applyHostTable(table: Table): boolean | null {
   return NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => {
-    if (matches(socket, table)) return false
+    if (isTableInstalled(socket, table)) return false
     replaceTable(HOST_NAMESPACE, table)
     return true
   })
-}
-
-/** Null if the kernel lacks the family. */
-export function hostTableMatches(table: Table): boolean | null {
-  return NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => hasRules(socket, table))
 }
 
 function commentOf(rule: Rule): string {

@@ -1,4 +1,5 @@
 /** Finds the rules of the CNI plugin `portmap` (plugins/meta/portmap of containernetworking/plugins). */
+import { runBlocking } from "../../base/steps.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import {
@@ -28,7 +29,9 @@ export function hasPortmapRules({ configName, containerId, address }: CniAttachm
   const native = rulesOf(NATIVE_TABLE).filter((rule) => commentText(rule.get(RULE.comment)) === containerId)
   if (native.some((rule) => rule.get(RULE.expressions)?.includes(ipBytes(address)))) return true
   const chain = (CHAIN_PREFIX + Bun.SHA512.hash(configName + containerId, "hex")).slice(0, CHAIN_NAME_CHARS)
-  return usesNfTables(family) ? rulesOf("nat", chain).length > 0 : saveRules(family).includes(`-A ${chain} `)
+  return usesNfTables(family)
+    ? rulesOf("nat", chain).length > 0
+    : runBlocking(saveRules(family)).includes(`-A ${chain} `)
 }
 
 function readRules(family: number, table: string, chain?: string): Map<number, Buffer>[] {

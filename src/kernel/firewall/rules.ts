@@ -27,11 +27,11 @@ import {
   saddr,
   TO_THIS_HOST,
 } from "./matches.ts"
+import { PORTS_CHAIN, portChains } from "./port-chains.ts"
+import { isMappable } from "./port-map.ts"
 import { REPLY_MARK_MASK, replyMarks } from "./reply-routes.ts"
 import {
   ACCEPT,
-  dnat,
-  dnatRange,
   DROP,
   jump,
   MASQUERADE,
@@ -70,11 +70,15 @@ const EMPTY_TABLE: WantedTable = { chains: new Map(), hooks: [], userChain: fals
 const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
 const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)
 
-/** The rules of one family. IPv6 rules exist only if a VTEP or the egress bridge has an IPv6 address. */
+/**
+ * The rules of one family. IPv6 rules exist only if a VTEP or the egress bridge has an IPv6 address. With
+ * `hasPortMap`, the ports that `port-map.ts` translates get no rule.
+ */
 export function wantedTables(
   state: FirewallState,
   family: Family,
   hasDockerUser: boolean,
+  hasPortMap = false,
 ): Record<TableName, WantedTable> {
   const members = state.vxlan?.members.filter((member) => member.includes(":") === (family === 6)) ?? []
   const vxlan = state.vxlan !== null && (family === 4 || members.length > 0) ? { ...state.vxlan, members } : null
@@ -87,7 +91,7 @@ export function wantedTables(
     raw: rawTable(egress),
     mangle: mangleTable(egress),
     filter: hasTunnel ? withTunnel(filter) : filter,
-    nat: natTable(egress, state.tunnel === true),
+    nat: natTable(egress, state.tunnel === true, hasPortMap),
   }
 }
 
@@ -202,7 +206,7 @@ function withTunnel({ chains, hooks, userChain }: WantedTable): WantedTable {
   }
 }
 
-function natTable(egress: EgressRules | null, hasTunnel: boolean): WantedTable {
+function natTable(egress: EgressRules | null, hasTunnel: boolean, hasPortMap: boolean): WantedTable {
   if (egress === null) return EMPTY_TABLE
   // Matches workload addresses only, so never the overlay's outer packets.
   const fromWorkload = saddr(egress.subnet)
@@ -213,13 +217,15 @@ function natTable(egress: EgressRules | null, hasTunnel: boolean): WantedTable {
   })
   const hooks = [hook("POSTROUTING", SOURCE_NAT_CHAIN, "first")]
   const chains = new Map([[SOURCE_NAT_CHAIN, [...sources, out, ...returnRules(egress)]]])
-  if (egress.published.length > 0) {
+  const ports = hasPortMap ? egress.published.filter((port) => !isMappable(port)) : egress.published
+  if (ports.length > 0) {
     const reserved = rule([dport("udp", TUNNEL_PORT, HELLO_PORT)], RETURN, "ports of the tunnel")
-    chains.set("OVL-PORTS", [...(hasTunnel ? [reserved] : []), ...egress.published.map(publishRule)])
+    for (const [name, rules] of portChains(ports))
+      chains.set(name, hasTunnel && name === PORTS_CHAIN ? [reserved, ...rules] : rules)
     // The kernel would drop replies to ::1.
     const local = egress.family === 6 ? [not(daddr("::1/128"))] : []
     for (const chain of ["PREROUTING", "OUTPUT"])
-      hooks.push(hook(chain, "OVL-PORTS", "first", [...local, TO_THIS_HOST]))
+      hooks.push(hook(chain, PORTS_CHAIN, "first", [...local, TO_THIS_HOST]))
   }
   return { chains, hooks, userChain: false }
 }
@@ -235,13 +241,6 @@ function returnRules({ family, subnet, published }: EgressRules): Rule[] {
     ...(family === 4 ? [fromHost] : []),
     rule([saddr(subnet), TO_BRIDGE, ctState("DNAT")], MASQUERADE, "from a workload to a published port"),
   ]
-}
-
-function publishRule({ protocol, address, hostPort, port, count, to }: PublishedPort): Rule {
-  const where = address === null ? [] : [daddr(`${address}/${address.includes(":") ? 128 : 32}`)]
-  const ofRange = () => (port === hostPort ? dnat(to) : dnatRange(to, [port, port + count - 1], hostPort))
-  const action = count === 1 ? dnat(to, port) : ofRange()
-  return rule([...where, dport(protocol, hostPort, hostPort + count - 1)], action, "published")
 }
 
 /** The anti-spoof rules check the addresses in these messages. */

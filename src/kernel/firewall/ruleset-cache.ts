@@ -17,18 +17,27 @@ export class RulesetCache {
 
   /** True if the rules match `wanted`: unchanged since the last match, or by `compare`. Do not change `wanted` later. */
   matches(ns: NamespacePath, wanted: unknown, compare: () => boolean): boolean {
+    const remember = this.lookUp(ns, wanted)
+    if (remember === "matches") return true
+    const isMatch = compare()
+    if (isMatch) remember()
+    return isMatch
+  }
+
+  /** As `matches`, in two parts: unless the rules are known to match, compare them, and call the result if they do. */
+  lookUp(ns: NamespacePath, wanted: unknown): "matches" | (() => void) {
     // Read before the comparison: a change during it has a higher generation.
     const generation = generationOf(ns)
     const last = this.matched.get(ns)
     if (last?.generation === generation && Bun.deepEquals(last.wanted, wanted)) {
       // Identical parts are not compared further the next time.
       last.wanted = wanted
-      return true
+      return "matches"
     }
     this.matched.delete(ns)
-    const isMatch = compare()
-    if (isMatch && generation !== null) this.matched.set(ns, { generation, wanted })
-    return isMatch
+    return () => {
+      if (generation !== null) this.matched.set(ns, { generation, wanted })
+    }
   }
 
   /** Drops the entry of a namespace that is deleted. */

@@ -1,16 +1,13 @@
 /**
- * The nf_tables table `inet ovl`: no packet leaves the host with an address of the egress bridge's subnet. Source NAT
+ * A chain of the table `inet ovl`: no packet leaves the host with an address of the egress bridge's subnet. Source NAT
  * leaves out packets that belong to no tracked connection, such as the FIN of one that the kernel has forgotten. iptables
- * has no chain after source NAT that could drop them. The table also has the chain of `takeover-filter.ts`.
+ * has no chain after source NAT that could drop them. Pure.
  */
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { FirewallState } from "../../model/firewall.ts"
 import { IS_REPLY, not, oif, saddr } from "./matches.ts"
-import { applyHostTable, type Chain, hostTableMatches, type Table } from "./nft-table.ts"
+import type { Chain } from "./nft-table.ts"
 import { ACCEPT, DROP, type Rule, rule } from "./rule.ts"
-import { takeoverChains } from "./takeover-filter.ts"
-
-type Filtered = Pick<FirewallState, "egress" | "formerOwners">
 
 /** After source NAT, NF_IP_PRI_NAT_SRC = 100 (include/uapi/linux/netfilter_ipv4.h). */
 const PRIORITY_AFTER_NAT = 150
@@ -21,21 +18,11 @@ const PRIORITY_AFTER_NAT = 150
  */
 const REPLIES = rule([IS_REPLY], ACCEPT)
 
-/** Returns false if the table was as wanted. A table without chains is removed. */
-export function applySourceFilter(state: Filtered): boolean {
-  return applyHostTable(tableOf(state)) ?? false
-}
-
-/** True on a kernel whose nf_tables lack the family `inet`. The rules of iptables remain there. */
-export function sourceFilterMatches(state: Filtered): boolean {
-  return hostTableMatches(tableOf(state)) ?? true
-}
-
-function tableOf({ egress, formerOwners }: Filtered): Table {
-  const subnets = [egress?.subnet, egress?.ipv6?.subnet].filter((subnet) => subnet !== undefined)
+export function sourceFilterChains(egress: FirewallState["egress"]): Chain[] {
+  if (egress === null) return []
+  const subnets = [egress.subnet, ...(egress.ipv6 ? [egress.ipv6.subnet] : [])]
   const rules = [REPLIES, ...subnets.map(dropFrom)]
-  const chain: Chain = { name: "private-sources", hook: "postrouting", priority: PRIORITY_AFTER_NAT, rules }
-  return { family: "inet", name: "ovl", chains: [...(egress ? [chain] : []), ...takeoverChains(formerOwners)] }
+  return [{ name: "private-sources", hook: "postrouting", priority: PRIORITY_AFTER_NAT, rules }]
 }
 
 /** `lo` is left out: the host itself uses the bridge's address there. */

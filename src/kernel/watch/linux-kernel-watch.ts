@@ -13,9 +13,10 @@ import type { Operation } from "../../model/operation.ts"
 import { link, type Notification, NotificationSocket, nsid } from "../../netlink/index.ts"
 import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
 import { usesOnlyNfTables } from "../firewall/iptables.ts"
+import { LegacyRulesPoller } from "../firewall/legacy-poller.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import type { KernelWatch, KernelChanges } from "../kernel.ts"
-import { isPinnedByMount, readRulesText, SysctlPoller } from "./polled-state.ts"
+import { isPinnedByMount, SysctlPoller } from "./polled-state.ts"
 import { type IsEcho, portEchoes } from "./port-echoes.ts"
 
 const isNoEcho = () => false
@@ -35,11 +36,8 @@ export class LinuxKernelWatch implements KernelWatch {
   private readonly mounts = new MountChanges()
   /** nf_tables rules, including the anti-spoof tables; null on a kernel without nf_tables. */
   private readonly rules = openRules()
-  /**
-   * The host's rules, if they must be compared at each `poll` because the kernel does not report their changes; else
-   * null.
-   */
-  private rulesText: string | null
+  /** Null where the kernel reports all changes of the host's rules. */
+  private readonly legacyRules: LegacyRulesPoller | null
   private readonly followed = new Map<NamespacePath, FollowedNamespace>()
   /** Those of `followed` that every `poll` identifies; the others change only with a mount. */
   private readonly unpinned = new Set<NamespacePath>()
@@ -68,7 +66,7 @@ export class LinuxKernelWatch implements KernelWatch {
     remembered: () => readonly string[],
   ) {
     this.sysctls = new SysctlPoller(remembered)
-    this.rulesText = this.rules !== null && usesOnlyNfTables() ? null : readRulesText()
+    this.legacyRules = this.rules && usesOnlyNfTables() ? null : new LegacyRulesPoller(() => this.legacyRulesChanged())
   }
 
   get coversAllNamespaces(): boolean {
@@ -190,7 +188,8 @@ export class LinuxKernelWatch implements KernelWatch {
       this.add(path)
     }
     this.hostNsid ??= this.nsidOf(OWN_NETWORK, false)
-    return { byOthers, byUs: new Set(), rules: this.rulesDiffer() ? "others" : null, eventsLost: false }
+    this.legacyRules?.poll()
+    return { ...noChanges(), byOthers }
   }
 
   private replacedNamespaces(): Set<NamespacePath> {
@@ -224,7 +223,6 @@ export class LinuxKernelWatch implements KernelWatch {
 
   rulesWritten(): void {
     this.writingRules = true
-    if (this.rulesText !== null) this.rulesText = readRulesText()
   }
 
   close(): void {
@@ -295,11 +293,9 @@ export class LinuxKernelWatch implements KernelWatch {
     })
   }
 
-  private rulesDiffer(): boolean {
-    if (this.rulesText === null) return false
-    const before = this.rulesText
-    this.rulesText = readRulesText()
-    return this.rulesText !== before
+  private legacyRulesChanged(): void {
+    this.pending.rules = "others"
+    this.wakeNow()
   }
 }
 

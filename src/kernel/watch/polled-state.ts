@@ -10,7 +10,6 @@ import {
   type NamespacePath,
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
-import { hasIptables, saveRules } from "../firewall/iptables.ts"
 import { EGRESS_ACCEPT_RA_KEY, ROUTE_LOCALNET_KEY } from "../observe/bridges.ts"
 import { BRIDGE_FILTER_KEYS, hasBridgeFilters, readSysctlValue, sysctlPath } from "../sysctl.ts"
 
@@ -157,21 +156,6 @@ class OpenSysctls {
 function readOpenSysctl(fd: number): string {
   // The device or the namespace is gone.
   return nullOnErrno(["ENOENT", "EINVAL", "EIO"], () => readSysctlValue(fd)) ?? ""
-}
-
-// State whose changes the kernel does not report: pinned namespaces and the rules of iptables-legacy.
-
-/** All rules without counters and comments, which change by themselves; empty without iptables. */
-export function readRulesText(): string {
-  try {
-    return [4 as const, 6 as const]
-      .map((family) => (hasIptables(family) ? saveRules(family) : ""))
-      .join("")
-      .replace(/^#.*$/gm, "")
-      .replace(/\[\d+:\d+\]/g, "")
-  } catch {
-    return ""
-  }
 }
 
 /** True if the path leads to the same namespace until something is mounted or unmounted. */

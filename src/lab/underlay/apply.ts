@@ -11,6 +11,7 @@ import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { openHostNetlink } from "./observe.ts"
 import type { UnderlayStep } from "./plan.ts"
 import { tokenBucketOf } from "./desired.ts"
+import { runBlocking } from "../../base/steps.ts"
 import { allConnections, deleteConnections } from "../../kernel/firewall/conntrack.ts"
 import { replaceTable, type Table } from "../../kernel/firewall/nft-table.ts"
 import { writeSysctl } from "../../kernel/sysctl.ts"
@@ -52,7 +53,7 @@ function applyStep(paths: LabPaths, step: UnderlayStep): void {
     case "forwarding-on":
       return writeSysctl(netns, FORWARDING_KEYS[4], "1", null)
     case "connections-flush":
-      return void deleteConnections(allConnections([4]), () => true, netns)
+      return void runBlocking(deleteConnections(allConnections([4]), () => true, netns))
     case "table-replace":
       return setRules(netns, step.ns, step.table)
     default:

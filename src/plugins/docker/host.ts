@@ -23,7 +23,10 @@ export interface PluginHost {
   contact: Pick<LeaderContact, "isUp" | "isOutage">
   events: Events
   tunnel?: Services["tunnel"]
-  dataplane: Pick<DataPlane, "presence" | "egress" | "expectIpv6Egress" | "attachIpv6Egress" | "detachIpv6Egress">
+  dataplane: Pick<
+    DataPlane,
+    "presence" | "egress" | "expectIpv6Egress" | "attachIpv6Egress" | "detachIpv6Egress" | "pendingRules"
+  >
   secureContainers: Pick<SecureContainers, "of" | "forget">
   kernel: Pick<
     Kernel,

@@ -111,10 +111,10 @@ export function endpointCalls(
       await endpoints.remove(endpointSchema.parse(params).EndpointID)
       return {}
     },
-    "NetworkDriver.Join": (params) => {
+    "NetworkDriver.Join": async (params) => {
       const { EndpointID, SandboxKey } = joinSchema.parse(params)
       const endpoint = endpoints.join(EndpointID, SandboxKey)
-      egress.joined(SandboxKey)
+      await egress.joined(SandboxKey)
       void options.joined(EndpointID)
       const network = node.catalog.get("networks", endpoint.networkId)
       const others = endpoints.inSandbox(SandboxKey).filter(({ id }) => id !== endpoint.id)

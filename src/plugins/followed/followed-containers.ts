@@ -26,7 +26,7 @@ const ASK_PAUSE_MAX_MS = 5_000
 export interface FollowedContainersOptions {
   node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision">
   endpoints: Pick<EndpointManager, "attach" | "detach">
-  dataplane: Pick<DataPlane, "presence" | "reconcile">
+  dataplane: Pick<DataPlane, "presence" | "reconcile" | "deferredReconcile">
   kernel: Pick<Kernel, "identify" | "observeWorkload">
   managers: readonly ContainerManager[]
   /** Resolves when the catalog has caught up with the cluster. */
@@ -184,5 +184,6 @@ export class FollowedContainers {
     const { revision } = await node.cluster.updateEndpoints([update])
     await node.waitForRevision(revision)
     if (!this.#closed) dataplane.reconcile()
+    await dataplane.deferredReconcile
   }
 }

@@ -8,6 +8,7 @@ import { messageOf, tryOr } from "../../../base/errors.ts"
 import { type DnsTransport, replyTo } from "../../../dns/answer.ts"
 import { DNS_FORWARDS_MAX, DNS_FORWARDS_PER_CLIENT_MAX } from "../../../dns/forwarder.ts"
 import { parseQuery, type Query, RCODE } from "../../../dns/message.ts"
+import { runBlocking } from "../../../base/steps.ts"
 import { deleteConnections } from "../../../kernel/firewall/conntrack.ts"
 import { isNamespace } from "../../../linux/namespaces.ts"
 import { systemClock } from "../../../linux/system-clock.ts"
@@ -171,5 +172,7 @@ function closeListeners({ listeners }: Container): void {
 function forgetQueries(netns: string, servers: readonly string[]): void {
   const only = { protocol: "udp", port: DNS_PORT } as const
   const filters = [...new Set(servers.map(familyOf))].map((family) => ({ family, only }))
-  deleteConnections(filters, (each) => each.originalPort === DNS_PORT && each.replyPort !== LISTENER_PORT, netns)
+  runBlocking(
+    deleteConnections(filters, (each) => each.originalPort === DNS_PORT && each.replyPort !== LISTENER_PORT, netns),
+  )
 }

@@ -8,6 +8,7 @@ import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
 import { Timer } from "../../../base/clock.ts"
 import { messageOf, tryOr } from "../../../base/errors.ts"
 import { silentLog } from "../../../base/log.ts"
+import { runBlocking } from "../../../base/steps.ts"
 import { deleteConnections } from "../../../kernel/firewall/conntrack.ts"
 import { ensureTable, hasTables, type Table } from "../../../kernel/firewall/nft-table.ts"
 import type { Kernel } from "../../../kernel/kernel.ts"
@@ -196,7 +197,7 @@ export function removeDnsRedirects(dataDir: string, kernel: Options["kernel"]): 
 /** A client that keeps its socket would go on sending to the closed listener. */
 function forgetRedirectedQueries(netns: string): void {
   const filters = ([4, 6] as const).map((family) => ({ family, only: { protocol: "udp", port: DNS_PORT } as const }))
-  deleteConnections(filters, ({ replyPort }) => replyPort === LISTENER_PORT, netns)
+  runBlocking(deleteConnections(filters, ({ replyPort }) => replyPort === LISTENER_PORT, netns))
 }
 
 function savedRedirects(options: Pick<Options, "dataDir" | "log">): ContainerFiles<Redirect> {

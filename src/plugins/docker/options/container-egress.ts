@@ -23,6 +23,8 @@ export class ContainerEgress {
   readonly #joining = new Map<string, number>()
   /** Why a namespace has no way out. */
   readonly #failures = new Map<string, string>()
+  /** Namespaces whose way out waits for the firewall. */
+  readonly #attaching = new Set<string>()
   /** The rules were asked for, for the namespaces that are polled. */
   #isPrepared = false
   #timer: ReturnType<typeof setTimeout> | undefined
@@ -31,10 +33,11 @@ export class ContainerEgress {
     this.#c = context
   }
 
-  /** Call after Join. */
-  joined(sandbox: string): void {
+  /** Call before answering Join. Resolves when the firewall has the rules that can be written in advance. */
+  async joined(sandbox: string): Promise<void> {
     this.#joining.set(sandbox, performance.now() + JOINING_MAX_MS)
     this.#poll()
+    await this.#c.dataplane.pendingRules
   }
 
   /** Call after Leave, with the namespace that the endpoint had. */
@@ -89,7 +92,8 @@ export class ContainerEgress {
 
   /** One endpoint of a container carries its way out. Never throws. */
   #update(sandbox: string): void {
-    const { dataplane, kernel, log } = this.#c
+    const { dataplane, kernel } = this.#c
+    if (this.#attaching.has(sandbox)) return
     try {
       const usable = this.#candidates(sandbox).filter((endpoint) => this.#hasIpv6Address(endpoint, sandbox))
       const [carrier] = dataplane.egress.ipv6Only.entries().find(([, netns]) => netns === sandbox) ?? []
@@ -98,20 +102,33 @@ export class ContainerEgress {
       if (carrier !== undefined) dataplane.detachIpv6Egress(carrier)
       if (!usable[0] || this.#mayCreateGwbridge(usable[0], sandbox)) return
       const { missing } = kernel.ipv6Facts()
-      if (missing === null) this.#attach(usable[0], sandbox)
+      if (missing === null) void this.#attach(usable[0], sandbox)
       else this.#failures.set(sandbox, missing)
     } catch (error) {
-      this.#failures.set(sandbox, messageOf(error))
-      log.warn("no IPv6 egress, will retry", { netns: sandbox, why: messageOf(error) })
+      this.#failed(sandbox, error)
     }
   }
 
-  #attach(endpoint: EndpointRecord, sandbox: string): void {
+  async #attach(endpoint: EndpointRecord, sandbox: string): Promise<void> {
     const { dataplane, endpoints, log } = this.#c
-    dataplane.attachIpv6Egress(endpoint, sandbox)
-    endpoints.allocator.egress
-      .reportSubnet({ ip: dataplane.egress.address() })
-      .catch((error) => log.debug("egress subnet not reported", { why: messageOf(error) }))
+    const attached = dataplane.attachIpv6Egress(endpoint, sandbox)
+    const isWaiting = !dataplane.egress.ipv6Only.has(endpoint.id)
+    if (isWaiting) this.#attaching.add(sandbox)
+    try {
+      await attached.finally(() => this.#attaching.delete(sandbox))
+      endpoints.allocator.egress
+        .reportSubnet({ ip: dataplane.egress.address() })
+        .catch((error) => log.debug("egress subnet not reported", { why: messageOf(error) }))
+      // The container may have left meanwhile.
+      if (isWaiting) this.#update(sandbox)
+    } catch (error) {
+      this.#failed(sandbox, error)
+    }
+  }
+
+  #failed(sandbox: string, error: unknown): void {
+    this.#failures.set(sandbox, messageOf(error))
+    this.#c.log.warn("no IPv6 egress, will retry", { netns: sandbox, why: messageOf(error) })
   }
 
   #candidates(sandbox: string): EndpointRecord[] {

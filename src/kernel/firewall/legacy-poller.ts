@@ -1,0 +1,38 @@
+/** Finds changes of the rules of iptables-legacy, which the kernel does not report. */
+import { runInBackground, type Steps } from "../../base/steps.ts"
+import { hasIptables, saveRules } from "./iptables.ts"
+
+export class LegacyRulesPoller {
+  /** Null before the first reading, which counts as a change: the rules may have changed since the watch began. */
+  #text: string | null = null
+  #isReading = false
+  readonly #onChanged: () => void
+
+  constructor(onChanged: () => void) {
+    this.#onChanged = onChanged
+  }
+
+  /** Reads the rules in the background, unless the last reading still runs. Own changes are reported too. */
+  poll(): void {
+    if (!this.#isReading) void runInBackground(this.#compare())
+  }
+
+  *#compare(): Steps<void> {
+    const before = this.#text
+    this.#isReading = true
+    this.#text = yield* readRulesText()
+    this.#isReading = false
+    if (this.#text !== before) this.#onChanged()
+  }
+}
+
+/** All rules without counters and comments, which change by themselves; empty without iptables. */
+function* readRulesText(): Steps<string> {
+  try {
+    let text = ""
+    for (const family of [4, 6] as const) if (hasIptables(family)) text += yield* saveRules(family)
+    return text.replace(/^#.*$/gm, "").replace(/\[\d+:\d+\]/g, "")
+  } catch {
+    return ""
+  }
+}

@@ -1,0 +1,119 @@
+/** The firewall of this host: iptables rules, the table `inet ovl`, routing rules for replies, and tracked connections. */
+import { runBlocking, type Steps } from "../../base/steps.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
+import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
+import { addr, link, type NetlinkSocket } from "../../netlink/index.ts"
+import type { SavedHostState } from "../saved-host-state.ts"
+import {
+  allConnections,
+  connectionFilters,
+  deleteConnections,
+  staleConnections,
+  untranslatedConnections,
+} from "./conntrack.ts"
+import { HostRules } from "./host-rules.ts"
+import { HostTable } from "./host-table.ts"
+import { usesOnlyNfTables } from "./iptables.ts"
+import { isMappable, portFamilies } from "./port-map.ts"
+import { applyReplyRoutes, replyRoutesMatch } from "./reply-routes.ts"
+import { RulesetCache } from "./ruleset-cache.ts"
+
+/** The methods are those of `Kernel`. */
+export class LinuxFirewall {
+  private readonly table = new HostTable()
+  private readonly rules: HostRules
+  private readonly cache = new RulesetCache()
+  private isFirstWrite = true
+
+  /** `onWritten` is called after each change of the rules. */
+  constructor(
+    private readonly host: NetlinkSocket,
+    private readonly saved: SavedHostState,
+    private readonly onWritten: () => void,
+  ) {
+    this.rules = new HostRules(saved)
+  }
+
+  *difference(state: FirewallState): Steps<string[]> {
+    // Rules of iptables-legacy have no generation.
+    const wanted = [state, this.saved.read().ipv6Rules]
+    const remember = usesOnlyNfTables() ? this.cache.lookUp(HOST_NAMESPACE, wanted) : () => {}
+    const difference: string[] = []
+    if (remember !== "matches") {
+      difference.push(...(yield* this.rules.difference(state, this.table.hasPortMap)))
+      if (!this.table.matches(state)) difference.push("nf_tables: the table inet ovl is missing or has other rules")
+      if (difference.length === 0) remember()
+    }
+    if (!replyRoutesMatch(this.host, state.egress))
+      difference.push("ip rule: ovl's routing rules are missing or changed")
+    return difference
+  }
+
+  /**
+   * A port is translated only once iptables admits and masquerades its connections. The first write is the exception:
+   * it may find the ports as rules of version 0.2, which must stay until the maps have taken over.
+   */
+  *apply(state: FirewallState): Steps<boolean> {
+    const tookOver = this.isFirstWrite && this.table.apply(state)
+    this.isFirstWrite = false
+    const { hasPortMap } = this.table
+    const { wrote, sourceNatWasMissing } = yield* this.rules.apply(state, hasPortMap)
+    const changedTable = this.table.apply(state)
+    const fellBack = hasPortMap !== this.table.hasPortMap
+    if (fellBack) yield* this.rules.apply(state, false)
+    const routed = applyReplyRoutes(this.host, state.egress)
+    if (!tookOver && !wrote && !changedTable && !fellBack) return routed
+    this.onWritten()
+    if (sourceNatWasMissing && state.egress !== null) yield* this.deleteUntranslatedConnections(state.egress)
+    return true
+  }
+
+  changePorts(state: FirewallState, gone: readonly PublishedPort[], added: readonly PublishedPort[]): boolean {
+    const families = portFamilies(state)
+    if (!this.table.hasPortMap || families.length === 0 || ![...gone, ...added].every(isMappable)) return false
+    // The first port of a family needs rules of iptables, and they go with the last one.
+    const keepsRules = families.every((family) => {
+      const count = (ports: readonly PublishedPort[]) => portsOfFamily(ports, family).length
+      const after = count(state.egress!.published)
+      return after > 0 === after - count(added) + count(gone) > 0
+    })
+    if (!keepsRules || !this.table.changePorts(state, gone, added)) return false
+    this.onWritten()
+    return true
+  }
+
+  deleteStaleConnections(changed: readonly PublishedPort[], published: readonly PublishedPort[]): Steps<number> {
+    const isStale = staleConnections(changed, published, this.ownAddresses())
+    return deleteConnections(connectionFilters(changed), isStale)
+  }
+
+  /** Removes the table and the routing rules. Returns a line for each object. */
+  removeTable(): string[] {
+    return [
+      ...(this.table.apply({ egress: null }) ? ["nf_tables inet ovl"] : []),
+      ...(applyReplyRoutes(this.host, null) ? ["ip rules"] : []),
+    ]
+  }
+
+  /** Removes the rules of iptables. Returns a line for each family that had some. */
+  removeRules(): string[] {
+    return runBlocking(this.rules.remove())
+  }
+
+  /** ovl's chains and jumps, a line each, sorted. */
+  listRules(): string[] {
+    return runBlocking(this.rules.list())
+  }
+
+  /** Without an egress bridge there are no workloads whose connections could need it. */
+  private *deleteUntranslatedConnections({ subnet, ipv6 }: NonNullable<FirewallState["egress"]>): Steps<void> {
+    if (link.indexOf(this.host, EGRESS_BRIDGE_NAME) === null) return
+    const isStale = untranslatedConnections([subnet, ...(ipv6 ? [ipv6.subnet] : [])], this.ownAddresses())
+    yield* deleteConnections(allConnections(ipv6 ? [4, 6] : [4]), isStale)
+  }
+
+  private ownAddresses(): string[] {
+    return addr.list(this.host).map(({ address }) => bareIp(address))
+  }
+}

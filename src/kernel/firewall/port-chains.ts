@@ -1,0 +1,47 @@
+/**
+ * Published ports as rules of iptables: long ranges, and all ports on a kernel without NAT in nf_tables. Many rules are
+ * divided by port into a tree of chains, so that a packet passes a few dozen at most. Pure.
+ */
+import type { PublishedPort } from "../../model/firewall.ts"
+import { daddr, dport } from "./matches.ts"
+import { dnat, dnatRange, jump, type Rule, rule } from "./rule.ts"
+
+export const PORTS_CHAIN = "OVL-PORTS"
+/** Ports in one chain, and branches of a chain that has more. */
+const RULES_PER_CHAIN_MAX = 8
+
+/** The chains, by name; PORTS_CHAIN is where they begin. */
+export function portChains(ports: readonly PublishedPort[]): Map<string, Rule[]> {
+  const chains = new Map<string, Rule[]>()
+  const add = (name: string, members: readonly PublishedPort[]): string => {
+    const rules: Rule[] = []
+    chains.set(name, rules)
+    if (members.length <= RULES_PER_CHAIN_MAX) rules.push(...members.map(publishRule))
+    else for (const group of divide(members)) rules.push(branch(group, add(`${PORTS_CHAIN}-${chains.size}`, group)))
+    return name
+  }
+  add(PORTS_CHAIN, ports)
+  return chains
+}
+
+/** Groups of one protocol, with ascending ports. */
+function divide(ports: readonly PublishedPort[]): PublishedPort[][] {
+  const size = Math.ceil(ports.length / RULES_PER_CHAIN_MAX)
+  const sorted = ports.toSorted((a, b) => a.hostPort - b.hostPort)
+  return [...Map.groupBy(sorted, ({ protocol }) => protocol).values()].flatMap((group) => [
+    ...Map.groupBy(group, (_, at) => Math.floor(at / size)).values(),
+  ])
+}
+
+/** Not a `goto`: ports on different addresses can make two branches overlap. */
+function branch(group: readonly PublishedPort[], chain: string): Rule {
+  const last = Math.max(...group.map(({ hostPort, count }) => hostPort + count - 1))
+  return rule([dport(group[0]!.protocol, group[0]!.hostPort, last)], jump(chain))
+}
+
+function publishRule({ protocol, address, hostPort, port, count, to }: PublishedPort): Rule {
+  const where = address === null ? [] : [daddr(`${address}/${address.includes(":") ? 128 : 32}`)]
+  const ofRange = () => (port === hostPort ? dnat(to) : dnatRange(to, [port, port + count - 1], hostPort))
+  const action = count === 1 ? dnat(to, port) : ofRange()
+  return rule([...where, dport(protocol, hostPort, hostPort + count - 1)], action, "published")
+}

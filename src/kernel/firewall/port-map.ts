@@ -1,0 +1,85 @@
+/**
+ * Published ports as elements of maps in the table `inet ovl`. A connection's first packet costs the same lookups
+ * whatever their number, and a port is published by adding an element. Pure.
+ */
+import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
+import { HELLO_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import { dnatByMap, IP_PRIORITY, type MapType } from "../../netlink/nft-rules.ts"
+import { PROTOCOL } from "../../packets/fields.ts"
+import { ADDRESS_FIELDS, DESTINATION_PORT, daddr, dport, not, TO_THIS_HOST } from "./matches.ts"
+import type { Chain } from "./nft-table.ts"
+import { ACCEPT, type Rule, rule } from "./rule.ts"
+
+/** Each port of a range is an element, since nf_tables cannot shift a range. A longer one is a rule of iptables. */
+export const MAPPED_RANGE_MAX_PORTS = 256
+/** Ahead of the table `nat` of iptables, so that other programs' rules do not take a published port. */
+const PRIORITY = IP_PRIORITY.dnat - 1
+
+/** Keys and values in hexadecimal, by the name of the map. */
+export type MapElements = Map<string, Map<string, string>>
+
+export function isMappable({ count }: PublishedPort): boolean {
+  return count <= MAPPED_RANGE_MAX_PORTS
+}
+
+/** The families in which this host translates ports. */
+export function portFamilies({ egress }: Pick<FirewallState, "egress">): Family[] {
+  if (egress === null || egress.published.length === 0) return []
+  return egress.ipv6 ? [4, 6] : [4]
+}
+
+function mapName(family: Family, byAddress: boolean): string {
+  return `${byAddress ? "address-ports" : "ports"}${family}`
+}
+
+export function portMaps(families: readonly Family[]): Record<string, MapType> {
+  const maps: Record<string, MapType> = {}
+  for (const family of families) {
+    const value = [`ipv${family}_addr`, "inet_service"] as const
+    maps[mapName(family, true)] = { key: [`ipv${family}_addr`, "inet_proto", "inet_service"], value }
+    maps[mapName(family, false)] = { key: ["inet_proto", "inet_service"], value }
+  }
+  return maps
+}
+
+export function portMapChains(families: readonly Family[], hasTunnel: boolean): Chain[] {
+  if (families.length === 0) return []
+  const rules = [
+    rule([not(TO_THIS_HOST)], ACCEPT),
+    ...(hasTunnel ? [rule([dport("udp", TUNNEL_PORT, HELLO_PORT)], ACCEPT)] : []),
+    // The kernel would drop replies to ::1.
+    ...(families.includes(6) ? [rule([daddr("::1")], ACCEPT)] : []),
+    ...families.flatMap((family) => [lookUp(family, true), lookUp(family, false)]),
+  ]
+  const hooks = ["prerouting", "output"] as const
+  return hooks.map((hook) => ({ name: `ports-${hook}`, type: "nat", hook, priority: PRIORITY, rules }))
+}
+
+function lookUp(family: Family, byAddress: boolean): Rule {
+  const [map, ip] = [mapName(family, byAddress), family === 4 ? "ip" : "ip6"]
+  const key = [...(byAddress ? [ADDRESS_FIELDS.daddr[family]] : []), { meta: "l4proto" } as const, DESTINATION_PORT]
+  const text = `dnat ${ip} to ${byAddress ? `${ip} daddr . ` : ""}meta l4proto . th dport map @${map}`
+  return rule([], { text, netlink: () => dnatByMap(key, map, family), network: family })
+}
+
+/** Has an entry for each map of the families. Where two ports overlap, the first one applies. */
+export function portElements(families: readonly Family[], published: readonly PublishedPort[]): MapElements {
+  const maps: MapElements = new Map(Object.keys(portMaps(families)).map((name) => [name, new Map()]))
+  const hexOf = new Map<string, string>()
+  const addressHex = (address: string) => hexOf.getOrInsertComputed(address, () => ipBytes(address).toHex())
+  for (const each of families.flatMap((family) => portsOfFamily(published.filter(isMappable), family))) {
+    const { protocol, address, hostPort, port, count, to } = each
+    const elements = maps.get(mapName(familyOf(to), address !== null))!
+    const prefix = `${address === null ? "" : addressHex(address)}${field(PROTOCOL[protocol], 1)}`
+    for (let at = 0; at < count; at++)
+      elements.getOrInsert(prefix + field(hostPort + at, 2), addressHex(to) + field(port + at, 2))
+  }
+  return maps
+}
+
+/** A part of a concatenation is padded to four bytes. */
+function field(value: number, bytes: number): string {
+  const digits = value.toString(16).padStart(2 * bytes, "0")
+  return digits.padEnd(8, "0")
+}
