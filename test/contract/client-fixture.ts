@@ -87,9 +87,10 @@ export class TestClient {
   }
 
   /** Ends the client: like `kill -9`, or in an orderly way that saves its state. */
-  stop(): void {
-    void this.agent.components.close()
+  async stop(): Promise<void> {
+    const closed = this.agent.components.close()
     this.link.close()
+    await closed
   }
 
   /** Creates a namespace outside of ovl. */
@@ -176,7 +177,7 @@ export class ClientFixture {
   }
 
   async close(): Promise<void> {
-    for (const client of this.clients) client.stop()
+    for (const client of this.clients) await client.stop()
     for (const listener of this.#listeners.values()) await listener.close()
     this.cluster.close()
     await this.store.close()

@@ -85,7 +85,7 @@ describe("what a client node receives", () => {
       () => c1.known().includes("r1"),
       () => c1.known().join(),
     )
-    expect(c1.kernel.performed.map(({ op }) => op)).toEqual(["fdb-replace", "neigh-replace"])
+    expect(c1.kernel.performed.map(({ op }) => op)).toEqual(["fdb-replace", "fdb-replace", "neigh-replace"])
   })
 
   test("after a recovery of the cluster, it reads everything again and saves the epoch", async () => {
@@ -125,7 +125,7 @@ describe("without a server", () => {
     c1.guest("web")
     await c1.attach("red", "web")
     const before = c1.kernel.inventory()
-    c1.stop()
+    await c1.stop()
     await f.shut(FIRST)
     expect(statSync(join(c1.dataDir, "catalog.json")).mode & 0o777).toBe(0o600)
     for (const { netns } of c1.kernel.listHiddenNamespaces())
@@ -151,7 +151,7 @@ describe("without a server", () => {
     await makeNetworks(c1, "red")
     c1.guest("web")
     await c1.attach("red", "web")
-    c1.stop()
+    await c1.stop()
     const older = readFileSync(join(c1.dataDir, "catalog.json"))
     c1.start()
     await c1.agent.synced
@@ -159,7 +159,7 @@ describe("without a server", () => {
     c1.guest("web2")
     await c1.attach("red", "web2")
     const before = c1.kernel.inventory()
-    c1.stop()
+    await c1.stop()
     await f.shut(FIRST)
     writeFileSync(join(c1.dataDir, "catalog.json"), older)
     c1.start()
@@ -181,7 +181,7 @@ describe("without a server", () => {
       c1.guest("web")
       await c1.attach("red", "web")
       const before = c1.kernel.inventory()
-      c1.stop()
+      await c1.stop()
       await f.shut(FIRST)
       const path = join(c1.dataDir, "catalog.json")
       writeFileSync(path, spoil(readFileSync(path, "utf8")))
@@ -216,7 +216,7 @@ describe("without a server", () => {
     expect(c1.known()).toEqual(["db"])
     c1.agent.dataplane.reconcile()
     expect(c1.kernel.listHiddenNamespaces()).toEqual([])
-    c1.stop()
+    await c1.stop()
     c1.start()
     expect(c1.kernel.listHiddenNamespaces()).toEqual([])
     expect(c2.rows()).toEqual(["02:42:0a:41:00:02 dst 192.168.1.52"])
