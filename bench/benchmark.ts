@@ -1,6 +1,6 @@
 /**
- * A benchmark returns rows of the result table: numbers, which figures.ts formats. A reference is measured in the same run if
- * possible, in turn with ovl so that disturbances affect both. No figure is asserted: a busy machine is no bug.
+ * A benchmark returns rows of the result table: numbers, which figures.ts formats. A reference is measured in the same run,
+ * in turn with ovl so that disturbances affect both. No figure is asserted: a busy machine is no bug.
  */
 
 /** Rates are better when higher, all others when lower; so a `count` is one of faults. */
@@ -21,8 +21,6 @@ export interface Reference {
   /** With its version, if it is another program. */
   name: string
   value: number
-  /** For a value that is not from this run: where and how it was measured. */
-  recorded?: string
 }
 
 export interface Context {

@@ -1,12 +1,12 @@
-/** The daemon alone, beside dockerd on an equal machine: time from start to first answer, and memory. */
+/** A server, beside dockerd as a swarm manager on an equal machine: time from start to a first network, and memory. */
 import { readdirSync, readFileSync, rmSync } from "node:fs"
 import { ovlCommand, type TestNode, withCluster } from "../test/support/cluster.ts"
-import { DockerHost, whyNoDocker } from "../test/support/docker-host.ts"
+import { DockerHost } from "../test/support/docker-host.ts"
 import type { Background } from "../test/support/host.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
-import { startEtcd } from "./kv/store.ts"
 import { clientOf, mebibytesOf } from "./nodes.ts"
 import { headline, type Pair, pairedRow } from "./rows.ts"
+import { postToDocker, requireDocker } from "./swarm.ts"
 import { versioned } from "./versions.ts"
 
 const STARTS = 5
@@ -16,12 +16,11 @@ const SETTLE_MS = 2_000
 const WORKLOADS = 20
 
 async function run(context: Context): Promise<Row[]> {
-  const missing = whyNoDocker()
-  if (missing !== null) throw new Error(missing)
+  requireDocker()
   return withCluster({ nodes: ["ovl", "docker"], start: false }, async (cluster) => {
     const [node, other] = [cluster.node("ovl"), cluster.node("docker")]
     const starts = await startRows(node, other)
-    const idle = await withDocker(other, (docker) => idleRow(node, docker, cluster.scratch))
+    const idle = await withDocker(other, (docker) => idleRow(node, docker))
     if (context.profile) context.say(`daemon: heap and stacks: ${mebibytesOf(node.daemon!.pid!, "RssAnon")} MiB`)
     return [...starts, headline(idle), await busyRow(node)]
   })
@@ -43,31 +42,40 @@ async function startRows(node: TestNode, other: TestNode): Promise<Row[]> {
     rmSync(node.dataDir, { recursive: true, force: true })
     await withDocker(other, async (docker) => {
       for (const pairs of [fresh, again]) {
-        const ovlMs = await startOvl(node)
+        const network = pairs === fresh ? "first" : "second"
+        const ovlMs = await startOvl(node, network)
         await node.stop()
-        pairs.push([ovlMs, await untilDockerAnswers(other, docker.launch())])
+        pairs.push([ovlMs, (await startManager(docker, network, { isNew: pairs === fresh })).ms])
         await docker.stop()
       }
     })
   }
-  const dockerd = `${versioned("dockerd")}, which starts containerd`
+  const manager = `${versioned("dockerd")} as a swarm manager`
   return [
-    headline(pairedRow("the daemon's first start, until its API answers", "ms", dockerd, fresh)),
-    pairedRow("a second start on the same data", "ms", dockerd, again),
+    headline(
+      pairedRow(
+        "a server's first start, until it has created a network",
+        "ms",
+        `${manager}, with \`swarm init\``,
+        fresh,
+      ),
+    ),
+    pairedRow("a second start on the same data, until it has created another", "ms", manager, again),
   ]
 }
 
-function startOvl(node: TestNode): Promise<number> {
+function startOvl(node: TestNode, network: string): Promise<number> {
   const client = clientOf(node)
   node.daemon = node.machine.start([...ovlCommand(), "serve", "--name", node.name, "--advertise", node.address])
-  return untilAnswer("ovl", node.daemon, () => client.status())
+  return untilAnswer("ovl", node.daemon, () => client.create("networks", { name: network }))
 }
 
-function untilDockerAnswers({ machine }: TestNode, dockerd: Background): Promise<number> {
-  return untilAnswer("dockerd", dockerd, async () => {
-    const response = await fetch("http://docker/_ping", { unix: machine.file("/run/docker.sock"), keepalive: false })
-    if ((await response.text()) !== "OK") throw new Error(`status ${response.status}`)
-  })
+async function startManager(docker: DockerHost, network: string, { isNew }: { isNew: boolean }) {
+  const dockerd = docker.launch()
+  const init = () => postToDocker(docker, "/swarm/init", { ListenAddr: "0.0.0.0", AdvertiseAddr: docker.node.address })
+  const create = () => postToDocker(docker, "/networks/create", { Name: network, Driver: "overlay", Attachable: true })
+  const initMs = isNew ? await untilAnswer("dockerd", dockerd, init) : 0
+  return { dockerd, ms: initMs + (await untilAnswer("dockerd", dockerd, create)) }
 }
 
 /** Milliseconds until `ask` succeeds. Call it as soon as the daemon's process is started. */
@@ -85,20 +93,19 @@ async function untilAnswer(name: string, daemon: Background, ask: () => Promise<
   }
 }
 
-/** The daemon is a server, with the store, so etcd counts on the other side. It keeps running. */
-async function idleRow(node: TestNode, docker: DockerHost, scratch: string): Promise<Row> {
-  const etcd = await startEtcd({ node: docker.node, scratch })
-  const dockerd = docker.launch()
-  await untilDockerAnswers(docker.node, dockerd)
-  await startOvl(node)
+/** The daemon keeps running. */
+async function idleRow(node: TestNode, docker: DockerHost): Promise<Row> {
+  const { dockerd } = await startManager(docker, "first", { isNew: true })
+  rmSync(node.dataDir, { recursive: true })
+  await startOvl(node, "first")
   await Bun.sleep(IDLE_MS)
-  const pids = [dockerd.pid!, containerdOf(dockerd.pid!), etcd.pid!]
+  const pids = [dockerd.pid!, containerdOf(dockerd.pid!)]
   return {
-    what: `resident memory of the daemon, a server, after ${IDLE_MS / 1_000} s idle`,
+    what: `resident memory of a server with one network, after ${IDLE_MS / 1_000} s idle`,
     unit: "MiB",
     ovl: mebibytesOf(node.daemon!.pid!, "VmRSS"),
     reference: {
-      name: ["dockerd", "containerd", "etcd"].map((program) => versioned(program)).join(" + "),
+      name: `${versioned("dockerd")} as a swarm manager + ${versioned("containerd")}`,
       value: pids.reduce((sum, pid) => sum + mebibytesOf(pid, "VmRSS"), 0),
     },
   }
@@ -124,4 +131,4 @@ async function busyRow(node: TestNode): Promise<Row> {
   return { what, unit: "MiB", ovl: mebibytesOf(node.daemon!.pid!, "VmRSS") }
 }
 
-export const daemon: Benchmark = { name: "daemon", summary: "start to first answer, and memory, beside dockerd", run }
+export const daemon: Benchmark = { name: "daemon", summary: "start and memory, beside a swarm manager", run }

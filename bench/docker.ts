@@ -1,6 +1,6 @@
 /** Docker's commands on a network of ovl, alternating with a bridge network of the same engine. */
 import { bareIp } from "../src/model/addresses/ip.ts"
-import { type DockerHost, whyNoDocker } from "../test/support/docker-host.ts"
+import type { DockerHost } from "../test/support/docker-host.ts"
 import { type DockerLab, startDockerLab } from "../test/support/docker-lab.ts"
 import { Pinger } from "../test/support/pinger.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
@@ -8,6 +8,7 @@ import { workloadNamespace } from "./nodes.ts"
 import { isAnswered } from "./ping.ts"
 import { faultRow, type Pair, pairedRow, slowestRow } from "./rows.ts"
 import { timed } from "../test/support/statistics.ts"
+import { requireDocker } from "./swarm.ts"
 import { versioned } from "./versions.ts"
 
 const PAIRS = 12
@@ -17,8 +18,7 @@ const PING_TIMEOUT_MS = 1_000
 const NEW_NETWORKS = 5
 
 async function run({ long }: Context): Promise<Row[]> {
-  const missing = whyNoDocker()
-  if (missing !== null) throw new Error(missing)
+  requireDocker()
   const lab = await startDockerLab()
   try {
     const { one, two } = lab

@@ -18,8 +18,7 @@ export function cellsOf({ what, unit, ovl, reference }: Row): string[] {
   const ours = rounded(ovl)
   if (reference === undefined) return [what, withUnit(ours, unit), "-", "-"]
   const theirs = rounded(reference.value)
-  const source = reference.recorded === undefined ? reference.name : `${reference.name} (recorded)`
-  return [what, withUnit(ours, unit), `${withUnit(theirs, unit)}: ${source}`, ratioText(ours, theirs, unit)]
+  return [what, withUnit(ours, unit), `${withUnit(theirs, unit)}: ${reference.name}`, ratioText(ours, theirs, unit)]
 }
 
 function withUnit(value: number, unit: Unit): string {

@@ -2,9 +2,10 @@
 import type { Background, TestHost } from "../test/support/host.ts"
 import type { Row } from "./benchmark.ts"
 import { type Pair, pairedRow } from "./rows.ts"
+import { inTurn } from "./turns.ts"
 
 /** Many short runs, so that disturbances affect both paths. */
-const ROUNDS = 15
+export const IPERF_ROUNDS = { rounds: 11 }
 export const IPERF_SECONDS = 1
 /** Default port of iperf3. */
 export const IPERF_PORT = 5201
@@ -23,15 +24,12 @@ export function startReceiver(machine: TestHost, netns: string): Background {
 }
 
 /** Gbit/s of both paths, a pair for each round. */
-export function inPairs(ovl: Path, byHand: Path): Pair[] {
-  const pairs: Pair[] = []
-  for (let round = 0; round < ROUNDS; round++) {
-    // Alternates which path goes first.
-    const [one, other] = round % 2 === 0 ? [ovl, byHand] : [byHand, ovl]
-    const [first, second] = [gigabits(one), gigabits(other)]
-    pairs.push(round % 2 === 0 ? [first, second] : [second, first])
-  }
-  return pairs
+export function inPairs(ovl: Path, reference: Path): Promise<Pair[]> {
+  return inTurn(
+    IPERF_ROUNDS,
+    () => gigabits(ovl),
+    () => gigabits(reference),
+  )
 }
 
 /** Measured by the receiver. */

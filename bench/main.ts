@@ -34,10 +34,12 @@ import { describeHost, type Section, textTable, writeDocs } from "./report.ts"
 import { runtimes } from "./runtimes.ts"
 import { scaleHost } from "./scale/host.ts"
 import { scaleJoin } from "./scale/join.ts"
+import { scaleTraffic } from "./scale/traffic.ts"
 import { nat } from "./nat.ts"
 import { relay } from "./relay.ts"
 import { secure } from "./secure.ts"
 import { throughput } from "./throughput.ts"
+import { workloads } from "./workloads.ts"
 import {
   flag,
   oneOf,
@@ -50,11 +52,11 @@ import {
 
 /** By the headings of docs/benchmarks.md. */
 const GROUPS: Record<string, Benchmark[]> = {
-  "Connecting a workload": [firstPing, attach, runtimes, docker],
+  "Connecting a workload": [firstPing, attach, workloads, runtimes, docker],
   Traffic: [throughput, ports, secure, nat, relay, dns],
   "Start and memory": [daemon, lab],
   "Faults in a lab": [faults],
-  "Many endpoints": [scaleHost, scaleJoin, peers, replicatedFollowers],
+  "Many endpoints": [scaleHost, scaleTraffic, scaleJoin, peers, replicatedFollowers],
   "Ten times the usual size": growth,
   "The store": [kvPut, kvGet, kvLatency, kvWatchers, kvMillion, replicatedPut, replicatedGet],
   "Servers that fail or join": [replicatedFailover, replicatedCalm, replicatedDark, replicatedCatchUp],
@@ -103,8 +105,9 @@ async function runAll(chosen: readonly Benchmark[], measure: Measure) {
     const { name, summary } = benchmark
     console.error(`bench: ${name}: ${summary}`)
     try {
+      const start = performance.now()
       const rows = await measure(benchmark)
-      console.error(textTable(rows))
+      console.error(`${textTable(rows)}\nbench: ${name}: took ${Math.round((performance.now() - start) / 1_000)} s`)
       measured.set(benchmark, rows)
     } catch (error) {
       failed.push(name)

@@ -15,3 +15,27 @@ export async function isAnswered(pinger: Pinger, address: string, timeoutMs: num
   }
   return true
 }
+
+const REPEAT_MS = 50
+const UNREACHABLE_MS = 30_000
+
+/** Pings an address that was not pinged before, until it answers. `answeredAt` is by `performance.now`. */
+export async function pingUntilAnswered(
+  pinger: Pinger,
+  address: string,
+): Promise<{ answeredAt: number; isFirstLost: boolean }> {
+  const start = performance.now()
+  const unanswered = () => pinger.unanswered().filter((each) => each === address).length
+  let sent = 0
+  for (let waited = 0; unanswered() === sent; waited = performance.now() - start) {
+    if (waited > UNREACHABLE_MS) throw new Error(`${address} does not answer`)
+    if (waited >= sent * REPEAT_MS) {
+      pinger.ping(address)
+      sent++
+    } else if (waited > BUSY_POLL_MS) await Bun.sleep(1)
+  }
+  const answeredAt = performance.now()
+  // Requests that have waited for the neighbour's address are answered together.
+  if (sent > 1) await Bun.sleep(REPEAT_MS)
+  return { answeredAt, isFirstLost: unanswered() > 0 }
+}

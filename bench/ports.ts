@@ -24,7 +24,7 @@ async function run(): Promise<Row[]> {
       to: address,
       port: HOST_PORT,
     })
-    const pairs = inPairs(pathTo(published), pathTo(byHand))
+    const pairs = await inPairs(pathTo(published), pathTo(byHand))
     return [throughputRow("TCP from outside to a published port", "a DNAT rule written by hand", pairs)]
   })
 }

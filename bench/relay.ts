@@ -26,8 +26,8 @@ async function run(): Promise<Row[]> {
       await until(() => pings(node, node.name, "laptop", { waitSeconds: 1 }), `${node.name} has a path`, PATH_WAIT_MS)
     const inKernel = hub.status().tunnel!.implementation === "kernel"
     const beside = `the UDP relay, with ${inKernel ? "the kernel's WireGuard" : versioned("wireguard-go")}`
-    const up = inPairs(pathOf(office, laptop), pathOf(home, laptop))
-    const down = inPairs(pathOf(laptop, office), pathOf(laptop, home))
+    const up = await inPairs(pathOf(office, laptop), pathOf(home, laptop))
+    const down = await inPairs(pathOf(laptop, office), pathOf(laptop, home))
     const { received, sent } = await linkBytes(hub)
     requireCarried(received, up)
     requireCarried(sent, down)

@@ -10,20 +10,18 @@ mkdirSync(join(root, "docs"))
 afterAll(() => rmSync(root, { recursive: true }))
 
 const marked = (part: string) => `before\n<!-- bench:start -->\n${part}\n<!-- bench:end -->\nafter\n`
-const reference = { name: "other 1.0", value: 8, recorded: "on another machine" }
+const reference = { name: "other 1.0", value: 8 }
 const SECTIONS: Section[] = [
   { title: "Times", rows: [{ what: "start", unit: "ms", ovl: 2, reference, isHeadline: true }] },
   { title: "Sizes", rows: [{ what: "files", unit: "kB", ovl: 27 }] },
 ]
 
-test("the page gets all rows and the README the headline rows, both with the source of a recorded reference", () => {
+test("the page gets all rows and the README the headline rows", () => {
   for (const path of [page, readme]) writeFileSync(path, marked("old"))
   writeDocs(root, SECTIONS, "One run.")
   const head = "| what | ovl | reference | ovl / reference |\n| --- | --- | --- | --- |"
   const times = `${head}
-| start | 2 ms | 8 ms: other 1.0 (recorded) | 0.25 (lower is better) |
-
-Recorded, not from this run: other 1.0, on another machine.`
+| start | 2 ms | 8 ms: other 1.0 | 0.25 (lower is better) |`
   expect(readFileSync(readme, "utf8")).toBe(marked(times))
   expect(readFileSync(page, "utf8")).toBe(
     marked(`One run.\n\n## Times\n\n${times}\n\n## Sizes\n\n${head}\n| files | 27 kB | - | - |`),

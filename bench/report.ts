@@ -22,19 +22,12 @@ export function textTable(rows: readonly Row[]): string {
   const table = [HEADINGS, ...rows.map(cellsOf)]
   const widths = HEADINGS.map((_, column) => Math.max(...table.map((line) => line[column]!.length)))
   const padded = (line: string[]) => line.map((cell, column) => cell.padEnd(widths[column]!))
-  return [...table.map((line) => padded(line).join("  ").trimEnd()), ...recordedNotes(rows)].join("\n")
+  return table.map((line) => padded(line).join("  ").trimEnd()).join("\n")
 }
 
 function markdownTable(rows: readonly Row[]): string {
   const lines = [HEADINGS, HEADINGS.map(() => "---"), ...rows.map(cellsOf)]
-  const table = lines.map((line) => `| ${line.join(" | ")} |`).join("\n")
-  return [table, ...recordedNotes(rows)].join("\n\n")
-}
-
-function recordedNotes(rows: readonly Row[]): string[] {
-  return rows.flatMap(({ reference }) =>
-    reference?.recorded === undefined ? [] : `Recorded, not from this run: ${reference.name}, ${reference.recorded}.`,
-  )
+  return lines.map((line) => `| ${line.join(" | ")} |`).join("\n")
 }
 
 /** Writes all rows to docs/benchmarks.md and the headline rows to README.md, or throws and writes neither. */

@@ -1,14 +1,14 @@
-/** Whole processes, as a runtime or a user starts them: CNI's ADD beside the reference plugin, and `ovl version` beside docker. */
+/** Whole processes, as a runtime or a user starts them: CNI's ADD beside the reference plugin, `ovl version` beside docker, and `ovl ps`. */
 import { writeFileSync } from "node:fs"
 import { type TestNode, withCluster } from "../test/support/cluster.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
-import { type Pair, pairedRow } from "./rows.ts"
+import { pairedRow } from "./rows.ts"
 import { Shell } from "./shell.ts"
 import { timed } from "../test/support/statistics.ts"
+import { inTurn, type Side } from "./turns.ts"
 import { versioned } from "./versions.ts"
 
-const ROUNDS = 40
-const WARM_UP_ROUNDS = 10
+const ROUNDS = { rounds: 40, warmUp: 10 }
 /** Of Debian's package containernetworking-plugins. */
 const PLUGINS = "/usr/lib/cni"
 /** What ovl gives a container too: an address, a default route and NAT. */
@@ -19,9 +19,6 @@ const BRIDGE = {
   ipam: { type: "host-local", subnet: "10.65.10.0/24", dataDir: "/run/ipam" },
 }
 
-/** Returns the duration in ms. */
-type Measurement = (round: number) => Promise<number>
-
 function run(): Promise<Row[]> {
   return withCluster({ nodes: ["ovl"] }, async (cluster) => {
     const [node, other] = [cluster.node("ovl"), await cluster.addNode("reference")]
@@ -30,15 +27,18 @@ function run(): Promise<Row[]> {
     const ovl = node.program.join(" ")
     const start = (line: string) => () => timed(() => shell.run(`${line} >/dev/null`))
     try {
-      const adds = await alternate(
+      const adds = await inTurn(
+        ROUNDS,
         adding(node, shell, ovl, { type: "ovl" }),
         adding(other, otherShell, `${PLUGINS}/bridge`, BRIDGE),
       )
-      const starts = await alternate(start(`${ovl} version`), start("docker --version"))
+      const starts = await inTurn(ROUNDS, start(`${ovl} version`), start("docker --version"))
+      const lists = await inTurn(ROUNDS, start(`${ovl} ps`), start(`${ovl} version`))
       const plugins = versioned("CNI plugins", ["dpkg-query", "--show", "containernetworking-plugins"])
       return [
         pairedRow("CNI ADD, the whole process", "ms", `\`bridge\` with NAT, of ${plugins}`, adds),
         pairedRow("`ovl version`, the whole process", "ms", `\`--version\` of ${versioned("docker")}`, starts),
+        pairedRow("`ovl ps`, the whole process", "ms", "`ovl version`", lists),
       ]
     } finally {
       await Promise.all([shell.close(), otherShell.close()])
@@ -47,7 +47,7 @@ function run(): Promise<Row[]> {
 }
 
 /** The first container stays, and with it the network. */
-function adding({ machine }: TestNode, shell: Shell, plugin: string, config: object): Measurement {
+function adding({ machine }: TestNode, shell: Shell, plugin: string, config: object): Side {
   writeFileSync(machine.file("/run/red.json"), JSON.stringify({ cniVersion: "1.0.0", name: "red", ...config }))
   return async (round) => {
     const id = `c${round}`
@@ -60,14 +60,8 @@ function adding({ machine }: TestNode, shell: Shell, plugin: string, config: obj
   }
 }
 
-async function alternate(ovl: Measurement, reference: Measurement): Promise<Pair[]> {
-  const pairs: Pair[] = []
-  for (let round = 0; round < WARM_UP_ROUNDS + ROUNDS; round++) pairs.push([await ovl(round), await reference(round)])
-  return pairs.slice(WARM_UP_ROUNDS)
-}
-
 export const runtimes: Benchmark = {
   name: "runtimes",
-  summary: "CNI ADD beside the reference bridge plugin; ovl version beside docker's client",
+  summary: "CNI ADD beside the reference bridge plugin; ovl version beside docker's client; ovl ps",
   run,
 }

@@ -28,7 +28,7 @@ async function run(): Promise<Row[]> {
     const bare: Path = { ...from, netns: null, to: bareAddress(1) }
     const beside = `a bare tunnel of ${inKernel ? "the kernel's WireGuard" : versioned("wireguard-go")}`
     return [
-      throughputRow("TCP through a secure network", beside, inPairs(secure, bare)),
+      throughputRow("TCP through a secure network", beside, await inPairs(secure, bare)),
       latencyRow(secure, bare, beside),
       ...(await rotationRows(sender)),
     ]

@@ -1,29 +1,69 @@
-/** One TCP stream between workloads of two hosts, through the overlay of ovl and through an equal hand-built VXLAN. */
+/** TCP between workloads of two hosts: through ovl's overlay, an equal hand-built VXLAN, and Docker's swarm overlay. */
 import { macOfIpv4 } from "../src/model/addresses/mac.ts"
 import { parseInterfaceAddress } from "../src/model/addresses/ipv4.ts"
-import { type TestCluster, withCluster } from "../test/support/cluster.ts"
-import type { Background } from "../test/support/host.ts"
+import { type TestCluster, type TestNode, withCluster } from "../test/support/cluster.ts"
 import { until } from "../test/support/wait.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
+import { ACCEPTING_PORT, type ConnectionPath, connectionsRow } from "./connections.ts"
 import { addWorkload, buildNetwork } from "./hand-built.ts"
-import { gigabits, IPERF_PORT, inPairs, type Path, startReceiver, throughputRow } from "./iperf.ts"
-import { clientOf } from "./nodes.ts"
+import { gigabits, IPERF_PORT, IPERF_ROUNDS, type Path, startReceiver, throughputRow } from "./iperf.ts"
 import { headline, type Pair } from "./rows.ts"
+import { runOnOverlay, swarmName, withSwarm } from "./swarm.ts"
+import { inTurn } from "./turns.ts"
 
 const JUMBO_ROUNDS = 3
+const BY_HAND = "a VXLAN built by hand"
+const SUBNET = "10.65.10.0/24"
 const SENDER_IP = "10.65.10.11"
 const RECEIVER_IP = "10.65.10.12"
 
-async function run(): Promise<Row[]> {
+/** The workloads of one overlay. Their namespaces are named as for `ip netns`. */
+interface Overlay {
+  sender: TestNode
+  receiver: TestNode
+  prefix: string
+}
+
+function run(): Promise<Row[]> {
   return withCluster({ nodes: ["ovl-1", "ovl-2"] }, async (cluster) => {
-    const receivers: Background[] = []
-    const overlay = await overlayPath(cluster, receivers)
-    const byHand = await handBuiltPath(cluster, receivers)
-    for (const receiver of receivers) await receiver.waitForOutput("Server listening")
+    const [ovl, byHand] = [ovlOverlay(cluster), await handBuiltOverlay(cluster)]
+    const [ovlPath, handPath] = [await streamPath(ovl), await streamPath(byHand)]
+    const rounds = await withSwarm(cluster, SUBNET, async ([manager, worker]) => {
+      runOnOverlay(manager, "sender", SENDER_IP)
+      runOnOverlay(worker, "receiver", RECEIVER_IP)
+      const swarmPath = await streamPath({ sender: manager.node, receiver: worker.node, prefix: "" })
+      const stream = (path: Path) => () => gigabits(path)
+      return inTurn(IPERF_ROUNDS, stream(ovlPath), stream(handPath), stream(swarmPath))
+    })
     const what = "TCP through the overlay between two hosts"
-    const plain = throughputRow(what, "a VXLAN built by hand", inPairs(overlay, byHand))
-    return [headline(plain), await jumboRow(cluster, overlay)]
+    const beside = (name: string, place: 1 | 2) =>
+      throughputRow(
+        what,
+        name,
+        rounds.map((round) => [round[0], round[place]]),
+      )
+    const [own, reference] = [connectionPath(ovl), connectionPath(byHand)]
+    return [
+      headline(beside(BY_HAND, 1)),
+      beside(swarmName(), 2),
+      await connectionsRow("new TCP connections through the overlay", BY_HAND, own, reference),
+      await jumboRow(cluster, ovlPath),
+    ]
   })
+}
+
+async function streamPath({ sender, receiver, prefix }: Overlay): Promise<Path> {
+  await startReceiver(receiver.machine, `${prefix}receiver`).waitForOutput("Server listening")
+  return { sender: sender.machine, netns: `${prefix}sender`, to: RECEIVER_IP, port: IPERF_PORT }
+}
+
+function connectionPath({ sender, receiver, prefix }: Overlay): ConnectionPath {
+  return {
+    sender: sender.machine.file(`/run/netns/${prefix}sender`),
+    receiver: receiver.machine.file(`/run/netns/${prefix}receiver`),
+    to: RECEIVER_IP,
+    port: ACCEPTING_PORT,
+  }
 }
 
 /** A veth pair passes 64 KiB at once whatever its MTU; without segmentation offload it carries frames, as a wire does. */
@@ -42,17 +82,16 @@ async function jumboRow(cluster: TestCluster, overlay: Path): Promise<Row> {
   return throughputRow(what, "ovl with MTU 1500", pairs)
 }
 
-async function overlayPath(cluster: TestCluster, receivers: Background[]): Promise<Path> {
+function ovlOverlay(cluster: TestCluster): Overlay {
   const [sender, receiver] = [cluster.node("ovl-1"), cluster.node("ovl-2")]
-  await clientOf(sender).create("networks", { name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
-  await clientOf(sender).run({ networks: ["red"], name: "sender", ip: SENDER_IP, detach: true })
-  await clientOf(receiver).run({ networks: ["red"], name: "receiver", ip: RECEIVER_IP, detach: true })
-  receivers.push(startReceiver(receiver.machine, "ovl-receiver"))
-  return { sender: sender.machine, netns: "ovl-sender", to: RECEIVER_IP, port: IPERF_PORT }
+  sender.ovl(`network create red --subnet ${SUBNET}`)
+  sender.ovl(`run -d --network red --name sender --ip ${SENDER_IP}`)
+  receiver.ovl(`run -d --network red --name receiver --ip ${RECEIVER_IP}`)
+  return { sender, receiver, prefix: "ovl-" }
 }
 
 /** Two more hosts on the same underlay. */
-async function handBuiltPath(cluster: TestCluster, receivers: Background[]): Promise<Path> {
+async function handBuiltOverlay(cluster: TestCluster): Promise<Overlay> {
   const [sender, receiver] = [await cluster.addNode("hand-1"), await cluster.addNode("hand-2")]
   const ends = [
     { node: sender, other: receiver, name: "sender", ip: SENDER_IP, otherIp: RECEIVER_IP },
@@ -62,8 +101,7 @@ async function handBuiltPath(cluster: TestCluster, receivers: Background[]): Pro
     buildNetwork(node, [{ ip: otherIp, mac: macOf(otherIp), vtep: other.address }])
     addWorkload(node, name, { ip, mac: macOf(ip) })
   }
-  receivers.push(startReceiver(receiver.machine, "receiver"))
-  return { sender: sender.machine, netns: "sender", to: RECEIVER_IP, port: IPERF_PORT }
+  return { sender, receiver, prefix: "" }
 }
 
 function macOf(ip: string): string {
@@ -72,6 +110,6 @@ function macOf(ip: string): string {
 
 export const throughput: Benchmark = {
   name: "throughput",
-  summary: "TCP between two hosts, beside a VXLAN built by hand",
+  summary: "TCP between two hosts, beside a VXLAN built by hand and Docker's swarm overlay",
   run,
 }

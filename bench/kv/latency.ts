@@ -4,7 +4,7 @@ import manifest from "../../package.json"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { type Pair, pairedRow } from "../rows.ts"
 import { OVL_PORT, runProgram, withStore } from "./store.ts"
-import { VALUE_BYTES } from "./wrk.ts"
+import { VALUE_BYTES } from "./clients.ts"
 
 function run(context: Context): Promise<Row[]> {
   return withStore(context, { etcd: false }, async (measured) => {

@@ -3,7 +3,6 @@ import { statfsSync } from "node:fs"
 import { loadavg } from "node:os"
 import { join, resolve } from "node:path"
 import { type TestNode, withCluster } from "../../test/support/cluster.ts"
-import type { Background } from "../../test/support/host.ts"
 import { until } from "../../test/support/wait.ts"
 import type { Context, Row } from "../benchmark.ts"
 
@@ -38,12 +37,12 @@ export async function withStore(
   })
 }
 
-/** Both APIs enabled; every write is durable before it is acknowledged, which is the default. */
-export async function startEtcd({ node: { machine }, scratch }: Measured): Promise<Background> {
+/** Every write is durable before it is acknowledged, which is the default. */
+async function startEtcd({ node: { machine }, scratch }: Measured): Promise<void> {
   const client = `http://127.0.0.1:${ETCD_PORT}`
   const peer = `http://127.0.0.1:${ETCD_PEER_PORT}`
   const etcd = machine.start([
-    ...["etcd", "--name", "etcd", "--data-dir", join(scratch, "etcd"), "--enable-v2", "--log-level", "error"],
+    ...["etcd", "--name", "etcd", "--data-dir", join(scratch, "etcd"), "--log-level", "error"],
     ...["--listen-client-urls", client, "--advertise-client-urls", client],
     ...["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", `etcd=${peer}`],
   ])
@@ -52,7 +51,6 @@ export async function startEtcd({ node: { machine }, scratch }: Measured): Promi
     return machine.try(["curl", "-sf", `${client}/health`]).stdout.includes("true")
   }
   await until(healthy, "etcd is healthy", ETCD_READY_MS)
-  return etcd
 }
 
 /** Runs one of `programs/` on the machine, and returns the JSON that it printed. */
@@ -74,9 +72,4 @@ export async function runProgramWithin<T>(
   clearTimeout(watchdog)
   if (status !== 0) throw new Error(`${name}: status ${status}: ${stderr.trim()}`)
   return JSON.parse(stdout) as T
-}
-
-/** Reads a value from ovl, to check that it was written. */
-export function readBack({ node }: Measured, key: string): string {
-  return node.machine.run(["curl", "-sf", `http://127.0.0.1:${OVL_PORT}/v1/kv/${key}?raw`])
 }

@@ -30,7 +30,7 @@ export async function withServers(
 }
 
 /** The leaders of both clusters, so that no request is forwarded. */
-export interface Leaders {
+interface Leaders {
   ovl: MachineMember
   etcd: MachineMember
 }

@@ -1,0 +1,98 @@
+/**
+ * New TCP connections per second. One thread opens, accepts and resets each, and the kernel carries its packets within
+ * these calls, so the rate is the kernel's cost of the whole path.
+ */
+import { dlopen } from "bun:ffi"
+import { check } from "../src/linux/ffi.ts"
+import { close, closeAfter } from "../src/linux/libc.ts"
+import { withNamespace } from "../src/linux/namespaces.ts"
+import { bind, openSocket, SOL_SOCKET, setsockopt, socket } from "../src/linux/sockets.ts"
+import type { Row } from "./benchmark.ts"
+import { grouped } from "./figures.ts"
+import { pairedRow } from "./rows.ts"
+import { inTurn } from "./turns.ts"
+
+const ROUNDS = { rounds: 61, warmUp: 2 }
+const CONNECTIONS_PER_ROUND = 500
+/** The port on which the receiver listens. */
+export const ACCEPTING_PORT = 80
+
+const TCP = { family: 2, type: 1, protocol: 0 }
+const SO_REUSEADDR = 2
+const SO_LINGER = 13
+const SO_RCVTIMEO = 20
+const SO_SNDTIMEO = 21
+/** `struct linger` with a time of 0: `close` resets the connection, which leaves no socket in TIME_WAIT. */
+const RESET = new Uint8Array(Int32Array.of(1, 0).buffer)
+/** `struct timeval`: the limit of `connect` and `accept`. */
+const TIMEOUT = new Uint8Array(BigInt64Array.of(10n, 0n).buffer)
+
+const { listen, accept, connect } = dlopen("libc.so.6", {
+  listen: { args: ["i32", "i32"], returns: "i32" },
+  accept: { args: ["i32", "ptr", "ptr"], returns: "i32" },
+  connect: { args: ["i32", "ptr", "u32"], returns: "i32" },
+}).symbols
+
+export interface ConnectionPath {
+  /** Network namespaces, as paths for this process. */
+  sender: string
+  receiver: string
+  /** The sender's destination. */
+  to: string
+  port: number
+}
+
+/** Measures both paths in turn; `name` is that of the reference. */
+export async function connectionsRow(
+  what: string,
+  name: string,
+  ovl: ConnectionPath,
+  reference: ConnectionPath,
+): Promise<Row> {
+  const pairs = await inTurn(
+    ROUNDS,
+    () => connectionRate(ovl),
+    () => connectionRate(reference),
+  )
+  return pairedRow(`${what}, in runs of ${grouped(CONNECTIONS_PER_ROUND)}`, "/s", name, pairs)
+}
+
+function connectionRate({ sender, receiver, to, port }: ConnectionPath): number {
+  const destination = socketAddress(to, port)
+  return closeAfter(listenIn(receiver), (listener) =>
+    withNamespace(sender, () => {
+      const start = performance.now()
+      for (let n = 0; n < CONNECTIONS_PER_ROUND; n++) connectOnce(destination, listener)
+      return (CONNECTIONS_PER_ROUND * 1_000) / (performance.now() - start)
+    }),
+  )
+}
+
+function listenIn(namespace: string): number {
+  return openSocket({ ...TCP, namespace }, (fd) => {
+    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, 1)
+    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, TIMEOUT)
+    bind(fd, socketAddress("0.0.0.0", ACCEPTING_PORT))
+    check(listen(fd, 1), "listen")
+    return fd
+  })
+}
+
+function connectOnce(destination: Buffer, listener: number): void {
+  const accepted = closeAfter(socket(TCP.family, TCP.type, TCP.protocol), (fd) => {
+    setsockopt(fd, SOL_SOCKET, SO_LINGER, RESET)
+    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, TIMEOUT)
+    check(connect(fd, destination, destination.length), "connect")
+    return check(accept(listener, null, null), "accept")
+  })
+  close(accepted)
+}
+
+/** `struct sockaddr_in`. */
+function socketAddress(address: string, port: number): Buffer {
+  const bytes = Buffer.alloc(16)
+  bytes.writeUInt16LE(TCP.family, 0)
+  bytes.writeUInt16BE(port, 2)
+  bytes.set(address.split(".").map(Number), 4)
+  return bytes
+}
