@@ -153,7 +153,7 @@ describe("starting and removing a workload", () => {
     await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
     await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
     await h2.agent.workloads.run({ networks: ["red"], name: "w2", detach: true })
-    h1.agent.workloads.enter("w1")
+    await h1.agent.workloads.enter("w1")
     const read = (name: string) => readFileSync(join(h1.runDir, "workloads/w1", name), "utf8").split("\n")
     expect(read("hosts").slice(2)).toEqual(["10.65.10.2\tw1 w1.red", ""])
     expect(read("resolv.conf")).toContain("nameserver 10.65.10.1")

@@ -252,6 +252,25 @@ export function processesIn(netns: string): number[] {
   return listPids().filter((pid) => isIn(pid, wanted))
 }
 
+/** Processes examined in one turn of the event loop; each takes some ten microseconds. */
+const PROCESSES_PER_SLICE = 128
+
+/** As `processesIn`, with other work in between. Act on each slice at once: its processes may fork. */
+export async function* processesInSlices(netns: string): AsyncGenerator<number[]> {
+  const wanted = namespaceLink(netns)
+  if (wanted === null) return
+  const seen = new Set<number>()
+  // The second pass has the processes that were started during the first.
+  for (let pass = 0; pass < 2; pass++) {
+    const pids = listPids().filter((pid) => !seen.has(pid))
+    for (let start = 0; start < pids.length; start += PROCESSES_PER_SLICE) {
+      if (start > 0) await new Promise(setImmediate)
+      yield pids.slice(start, start + PROCESSES_PER_SLICE).filter((pid) => seen.add(pid) && isIn(pid, wanted))
+    }
+    if (pids.length <= PROCESSES_PER_SLICE) return
+  }
+}
+
 /** True if the process is in the network namespace that is mounted at `netns`. */
 export function isProcessIn(pid: number, netns: string): boolean {
   const wanted = namespaceLink(netns)

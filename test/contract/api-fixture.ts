@@ -378,7 +378,7 @@ async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "no
         Object.assign(workload(name), { status: "exited", exitCode, pid: null })
       },
       list: () => [...workloads.values()],
-      enter: (name) => enterSpec(workload(name).name),
+      enter: async (name) => enterSpec(workload(name).name),
       async stop(name, { graceMs }) {
         Object.assign(workload(name), { status: "exited", exitCode: graceMs === 0 ? 137 : 143, pid: null })
       },

@@ -79,14 +79,18 @@ export function findHierarchy(
  * Creates the control groups of a workload, one directory for each hierarchy; none without limits. Errors:
  * `limits_unavailable`; then nothing remains.
  */
-export function createCgroups(workload: { name: string; id: string }, limits: WorkloadLimits, log: Log): string[] {
+export async function createCgroups(
+  workload: { name: string; id: string },
+  limits: WorkloadLimits,
+  log: Log,
+): Promise<string[]> {
   const wanted = Object.entries({ memory: limits.memoryBytes, cpu: limits.cpus, pids: limits.pids })
   // The mount table has a line for every workload.
   const controllers = wanted.flatMap(([name, limit]) => (limit == null ? [] : name))
   if (controllers.length === 0) return []
   const created = new Set<string>()
   const mountinfo = readFileSync("/proc/self/mountinfo", "utf8")
-  const scope = startScope(workload.name, controllers, log)
+  const scope = await startScope(workload.name, controllers, log)
   try {
     for (const [name, limit] of wanted) {
       if (limit == null) continue
@@ -100,9 +104,10 @@ export function createCgroups(workload: { name: string; id: string }, limits: Wo
     }
   } catch (error) {
     removeCgroups([...created])
+    created.clear()
     throw error instanceof OvlError ? error : unavailable(workload.name, messageOf(error), error)
   } finally {
-    if (scope && ![...created].some(isInScope)) kill(scope.placeholder, SIGKILL)
+    scope?.settle([...created].some(isInScope))
   }
   return [...created]
 }
@@ -227,19 +232,18 @@ function removeGroup(group: string): boolean {
 const SYSTEMD_BOOTED = "/run/systemd/system"
 const START_TIMEOUT_MS = 30_000
 /** A scope ends with its last process, and a workload may have none. */
-const START_PLACEHOLDER = "sleep 2147483647 </dev/null >/dev/null 2>&1 & echo $!"
+const BECOME_PLACEHOLDER = "exec sleep 2147483647 </dev/null >/dev/null 2>&1\n"
 
 export interface Scope {
   unit: string
   /** A process that does nothing. Kill it to end the scope. */
   placeholder: number
+  /** Call once. Until the placeholder is kept, it ends with the daemon, so that no scope stays without a record. */
+  settle(isKept: boolean): void
 }
 
-/**
- * Null where systemd does not run, or refuses. Synchronous, so that neither an `exec` nor the daemon's end comes between
- * the scope's start and its entry in the workload's record.
- */
-export function startScope(workload: string, controllers: readonly string[], log: Log): Scope | null {
+/** Null where systemd does not run, or refuses. */
+async function startScope(workload: string, controllers: readonly string[], log: Log): Promise<Scope | null> {
   if (!existsSync(SYSTEMD_BOOTED) || Bun.which("systemd-run") === null) return null
   // The scope of the workload's previous run may still be ending.
   const unit = `ovl-${workload}-${crypto.getRandomValues(new Uint8Array(4)).toHex()}.scope`
@@ -247,17 +251,32 @@ export function startScope(workload: string, controllers: readonly string[], log
   // With KillMode=process a shutdown ends the workload after the daemon, like those in the daemon's unit.
   const properties = [`Delegate=${controllers.join(" ")}`, "KillMode=process", "TasksMax=infinity"]
   const options = [`--unit=${unit}`, `--slice=${slice}`, `--description=ovl workload ${workload}`]
-  const { success, stdout, stderr } = Bun.spawnSync(
+  const child = Bun.spawn(
     [
       ...["systemd-run", "--scope", "--quiet", "--collect", ...options],
       ...properties.map((property) => `--property=${property}`),
       ...["/bin/sh", "-s"],
     ],
-    { cwd: "/", stdin: Buffer.from(START_PLACEHOLDER), timeout: START_TIMEOUT_MS },
+    { cwd: "/", stdin: "pipe", stdout: "pipe", stderr: "pipe", detached: true },
   )
-  const placeholder = Number(stdout.toString())
-  if (success && placeholder > 0) return { unit, placeholder }
-  const why = stderr.toString().trim() || "no answer from systemd-run"
+  child.unref()
+  const timeout = setTimeout(() => child.kill(SIGKILL), START_TIMEOUT_MS)
+  const input = child.stdin
+  // The shell answers when it runs in the scope. A write fails if systemd-run has ended, and then no answer comes.
+  const send = (line: string) =>
+    Promise.try(() => input.write(line))
+      .then(() => input.flush())
+      .catch(() => {})
+  await send("echo $$\n")
+  const answer = await child.stdout.getReader().read()
+  clearTimeout(timeout)
+  const placeholder = Number(Buffer.from(answer.value ?? []).toString())
+  if (placeholder > 0) {
+    const end = () => Promise.try(() => input.end()).catch(() => {})
+    return { unit, placeholder, settle: (isKept) => void (isKept ? send(BECOME_PLACEHOLDER).then(end) : end()) }
+  }
+  child.kill(SIGKILL)
+  const why = (await new Response(child.stderr).text()).trim() || "no answer from systemd-run"
   log.warn("cannot start a scope, the workload's control group is outside systemd's slices", { workload, why })
   return null
 }

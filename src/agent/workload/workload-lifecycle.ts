@@ -4,7 +4,7 @@ import { join } from "node:path"
 import { sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { processesIn } from "../../linux/namespaces.ts"
+import { processesIn, processesInSlices } from "../../linux/namespaces.ts"
 import { watchExit } from "../../linux/process.ts"
 import { foldName } from "../../model/names.ts"
 import type { AgentContext } from "../components.ts"
@@ -53,6 +53,8 @@ export class WorkloadLifecycle {
   readonly #etcMounts: EtcMountKeeper
   /** Starts in progress. The promises never reject. */
   readonly #starting = new Map<WorkloadRecord, Promise<void>>()
+  /** The last creation of each workload's control groups. */
+  readonly #limiting = new WeakMap<WorkloadRecord, Promise<void>>()
   /** The API may accept a `run` before `resume`, which is for the workloads of earlier daemons. */
   readonly #createdHere = new WeakSet<WorkloadRecord>()
   /** Workloads that are being ended, so that each ends once. */
@@ -137,6 +139,7 @@ export class WorkloadLifecycle {
   /** Waits for a start in progress, whose endpoints and process would otherwise outlive the workload. */
   async stop(record: WorkloadRecord, options: { graceMs: number }): Promise<void> {
     await this.#starting.get(record)
+    await this.whenLimited(record)
     if (record.status === "exited") return
     const folded = foldName(record.name)
     // Save first, so that the workload is not restored after a power cut.
@@ -233,8 +236,9 @@ export class WorkloadLifecycle {
 
   /** Creates whatever the description names and the host lacks: at the first start, and whenever the workload comes back. */
   async #bringUp(record: WorkloadRecord, options: { restored: boolean }): Promise<void> {
-    const { runDir, restoredEndpoints, saveCatalog, log } = this.#options
-    if (record.cgroups.length === 0) record.cgroups = createCgroups(record, record.limits, log)
+    const { runDir, restoredEndpoints, saveCatalog } = this.#options
+    const hasLimits = Object.values(record.limits).some((limit) => limit != null)
+    if (hasLimits && record.cgroups.length === 0) await this.#createCgroups(record)
     if (record.cgroups.length > 0 || options.restored) saveRecord(runDir, record)
     const isNew = this.namespaces.ensure(record)
     if (options.restored) restoredEndpoints.rebind([record], isNew)
@@ -255,6 +259,19 @@ export class WorkloadLifecycle {
     if (isSupervised(record)) await this.#startCommand(record, options)
     if (this.#isWanted(record)) this.#follow(record)
     else killAll(record, processesIn(record.netns))
+  }
+
+  #createCgroups(record: WorkloadRecord): Promise<void> {
+    const created = createCgroups(record, record.limits, this.#options.log).then((groups) => {
+      record.cgroups = groups
+    })
+    this.#limiting.set(record, created)
+    return created
+  }
+
+  /** Resolves when control groups that are being created are in the record. Never rejects. */
+  async whenLimited(record: WorkloadRecord): Promise<void> {
+    await this.#limiting.get(record)?.catch(() => {})
   }
 
   #follow(record: WorkloadRecord): void {
@@ -320,7 +337,8 @@ export class WorkloadLifecycle {
     this.#up.delete(record)
     rememberAddresses(record, this.#options.restoredEndpoints.of(record.name))
     // As in a container, background processes of the command end with it.
-    killProcesses([...processesIn(record.netns), ...processesInCgroups(record.cgroups)])
+    killProcesses(processesInCgroups(record.cgroups))
+    for await (const pids of processesInSlices(record.netns)) killProcesses(pids)
     await this.#options.endpoints.withdrawWorkload(record.name)
     this.namespaces.delete(record)
     // A connect or a restore may have added an endpoint meanwhile. Later ones fail, as the namespace is gone.

@@ -77,8 +77,9 @@ export class WorkloadManager {
     return { workload: workloadView(record, this.#options), enter, ...(problems.length > 0 && { problems }) }
   }
 
-  enter(name: string): EnterSpec {
+  async enter(name: string): Promise<EnterSpec> {
     const record = this.#find(name)
+    await this.lifecycle.whenLimited(record)
     if (record.status === "exited")
       throw new OvlError("workload_exited", `cannot enter ${record.name}: it has exited`, { kind: "conflict" })
     this.#etcFiles.write(record)

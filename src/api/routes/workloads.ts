@@ -103,8 +103,7 @@ export const workloadRoutes: Route[] = [
     // The environment may contain secrets, so a reading token is not enough.
     requirement: "full",
     answer: { status: 200, schema: enterSpecSchema },
-    handle: ({ node, workloads, params }) =>
-      withNodeHint(node, params.name!, async () => workloads.enter(params.name!)),
+    handle: ({ node, workloads, params }) => withNodeHint(node, params.name!, () => workloads.enter(params.name!)),
   }),
   route({
     method: "GET",
