@@ -224,9 +224,9 @@ function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbac
     ...common,
     namespaces: () => dataplane.watchedNamespaces(),
     mustWait: () => removals.isBusy,
-    check: (namespaces, rules) => {
+    check: (namespaces, rules, egressPorts) => {
       if (rules) tunnel?.hostChanged()
-      return dataplane.checkNamespaces(namespaces, rules)
+      return dataplane.checkNamespaces(namespaces, rules, egressPorts)
     },
     checkAll: () => dataplane.checkAll(),
   })

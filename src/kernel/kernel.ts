@@ -60,6 +60,8 @@ export interface KernelChanges {
   byUs: ReadonlySet<NamespacePath>
   /** The probable origin of a change of the host's firewall rules; null if they did not change. */
   rules: "others" | "us" | null
+  /** A change in the host's namespace may concern ports of the egress bridge. */
+  egressPorts?: boolean
   /** Notifications were lost, so anything may have changed. */
   eventsLost: boolean
 }

@@ -206,13 +206,22 @@ export class LinuxKernel implements Kernel {
     for (const { op, ns } of operations) if (op === "netns-del") this.antiSpoofCache.forget(ns)
     this.facts = null
     if (this.watching === null) run()
-    else this.watching.duringNewPorts(operations, run)
+    else this.watching.duringOperations(operations, run)
   }
 
   deleteInBackground(links: readonly LinkName[], signal: AbortSignal): Promise<void> | null {
     if (links.length === 0) return null
+    return this.deleteUnnoticed(links, signal).catch(() => {})
+  }
+
+  private async deleteUnnoticed(links: readonly LinkName[], signal: AbortSignal): Promise<void> {
     this.watching?.willApply(links.map((each) => ({ ...each, op: "link-del" })))
-    return deleteLinksInBackground(links, signal).catch(() => {})
+    const end = this.watching?.beginDeletion(links)
+    try {
+      await deleteLinksInBackground(links, signal)
+    } finally {
+      end?.()
+    }
   }
 
   prepareSpareNamespace(): void {

@@ -161,6 +161,9 @@ export interface PortState {
   bandwidth?: Bandwidth
 }
 
+/** First interface index of the egress ports: far above those that the kernel assigns itself. */
+export const EGRESS_PORT_INDEX_BASE = 1_000_000
+
 /** Names a link on this host. */
 export interface LinkName {
   ns: NamespacePath

@@ -12,6 +12,7 @@ import {
   type PortFlags,
   type RateLimit,
   type RouteState,
+  VXLAN_NAME,
 } from "./dataplane.ts"
 
 /** The workload's end of a pair. */
@@ -231,4 +232,9 @@ function inside(ns: NamespacePath): string {
 
 function onOff(on: boolean): string {
   return on ? "on" : "off"
+}
+
+/** True for a change of the rows that lead to remote endpoints. */
+export function isVxlanRow(operation: Operation): boolean {
+  return "name" in operation && operation.name === VXLAN_NAME && /^(fdb|neigh|flood)-/.test(operation.op)
 }

@@ -3,6 +3,7 @@ import type { Catalog } from "../model/catalog.ts"
 import { bareIp } from "../model/addresses/ip.ts"
 import { parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
 import {
+  EGRESS_PORT_INDEX_BASE,
   CONTAINER_EGRESS_IFNAME,
   type EgressIpv6,
   type EgressState,
@@ -20,8 +21,6 @@ import { egressIpv6OfId } from "./egress-ipv6.ts"
 import { EGRESS_PORT_FLAGS, PUBLISHED_PORT_FLAGS } from "./operations.ts"
 import { type NodeView, isLocalPort, selfConfiguration } from "./desired-network.ts"
 
-/** First interface index of the egress ports: far above those that the kernel assigns itself. */
-const EGRESS_PORT_INDEX_BASE = 1_000_000
 /** The same for ports with IPv6 only, which have 2^28 of them. */
 const IPV6_ONLY_PORT_INDEX_BASE = 1_073_741_824
 /** Above the 1024 of Docker's routes: another network's default route is preferred, and Docker can still add one. */

@@ -568,8 +568,10 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
         reconcile()
         // A new port is not reported for the bridge's namespace; it is checked through its workload.
         expect(plain(watch.read())).toEqual(noChanges)
-        const peer = { ips: ["10.65.10.9"], mac: "02:42:0a:41:0a:09", vtep: "192.168.1.52", pinned: false }
-        kernel.apply(changePeer(HIDDEN, null, peer), "best-effort")
+        const peer = { ips: ["10.65.10.9"], mac: "02:42:0a:41:0a:09", vtep: "192.168.1.52", pinned: true }
+        kernel.apply([...changePeer(HIDDEN, null, peer), ...changePeer(HIDDEN, peer, null)], "best-effort")
+        expect(plain(watch.read())).toEqual(noChanges)
+        kernel.apply([{ op: "link-set", ns: HIDDEN, name: "br0", mtu: 1400 }], "best-effort")
         const seen = plain(watch.read())
         expect(seen.byOthers).toEqual([])
         expect(seen.byUs).toContain(HIDDEN)
@@ -577,6 +579,23 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
         expect(watch.read().rules).toBe("us")
         kernel.apply(planNetwork(null, kernel.observeNetwork(HIDDEN)), "best-effort")
         harness.removeWorkload("/run/netns/w7")
+      })
+
+      test("does not report the deletion of ports in the background, but a change by others meanwhile", async () => {
+        const watch = begin()
+        const { signal } = new AbortController()
+        await kernel.deleteInBackground([{ ns: HIDDEN, name: "veth2" }], signal)
+        const deleted = kernel.deleteInBackground([EGRESS_PORT], signal)
+        harness.disturb({ op: "addr-del", ns: "", name: "ovl_gwbridge", address: GATEWAY })
+        await deleted
+        const { byOthers, byUs } = watch.read()
+        expect([...byOthers, ...byUs].filter((path) => path !== W1)).toEqual([""])
+      })
+
+      test("says that a change concerns an egress port", () => {
+        const watch = begin()
+        harness.disturb({ ...EGRESS_PORT, learning: true, flood: false, isolated: true })
+        expect(watch.read().egressPorts).toBe(true)
       })
 
       test("reports changes by others to a new port", () => {

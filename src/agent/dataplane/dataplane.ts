@@ -254,11 +254,11 @@ export class DataPlane {
    * Call when others may have changed something in these namespaces or, with `rules`, in the host's firewall. Repairs
    * by difference. The cost depends on what is in these namespaces. Never throws.
    */
-  checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean): void {
+  checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean, egressPorts = true): void {
     // Without a catalog there is no desired state to compare with.
     if (this.#timer.last === null || this.#pendingChanges > 0) return
     this.removals.finish()
-    if (!this.#reconciler.checkNamespaces(namespaces, rules)) return
+    if (!this.#reconciler.checkNamespaces(namespaces, rules, egressPorts)) return
     this.#timer.requestReconcile()
     this.#o.onReconciled()
   }

@@ -13,6 +13,7 @@ import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, R
 import { DataPlane } from "./dataplane.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import { emitRepairEvents, EventBus } from "../events/event-bus.ts"
+import { ALWAYS_READ_PORTS_MAX } from "./reconciler.ts"
 import { DriftWatch } from "./drift-watch.ts"
 
 /** Longest time until a repair. */
@@ -54,9 +55,9 @@ beforeEach(() => {
     log: silentLog,
     namespaces: () => dataplane.watchedNamespaces(),
     mustWait: () => dataplane.removals.isBusy,
-    check: (namespaces, rules) => {
+    check: (namespaces, rules, egressPorts) => {
       readCount++
-      dataplane.checkNamespaces(namespaces, rules)
+      dataplane.checkNamespaces(namespaces, rules, egressPorts)
     },
     checkAll: () => dataplane.checkAll(),
   })
@@ -305,6 +306,26 @@ describe("the timer", () => {
   })
 })
 
+test("a change on the host that concerns no egress port reads the ports of a large bridge only if it differs", () => {
+  for (let n = 10; n <= 10 + ALWAYS_READ_PORTS_MAX; n++) {
+    const egress = { ...EGRESS, ip: `172.18.0.${n}/16` }
+    const id = String(n).padEnd(64, "a")
+    const value = { ...endpointRecord(n, RED, NODE_1, `10.65.10.${n}/24`, { egress, netns: `/run/netns/w${n}` }), id }
+    kernel.host.addNamespace(value.netns!)
+    catalog.applyUnversioned([{ type: "endpoint", id, value }])
+  }
+  dataplane.reconcile()
+  settle()
+  const [before, reads] = [world(), spyOn(kernel, "observeEgress")]
+  kernel.watching!.namesEgressPorts = false
+  kernel.watching!.changed([HOST_NAMESPACE], false)
+  clock.advance(REPAIRED_WITHIN_MS)
+  expect(reads.mock.calls).toEqual([["without-ports"]])
+  kernel.disturb({ op: "link-set", ns: HOST_NAMESPACE, name: "ovl_gwbridge", up: false })
+  clock.advance(REPAIRED_WITHIN_MS)
+  expect(world()).toEqual(before)
+})
+
 test("objects of others are left alone", () => {
   kernel.host.addNamespace("/run/netns/theirs")
   kernel.host.addLink("", { name: "docker0", kind: "bridge" })
@@ -321,13 +342,15 @@ test("objects of others are left alone", () => {
   expect(events).toEqual([])
 })
 
-test("a hundred changes of this node are one check, a second later", () => {
+test("remote endpoints that come cause no check, and a hundred other changes of this node one, a second later", () => {
   for (let n = 10; n < 110; n++) {
     const value = endpointRecord(n, RED, NODE_2, `10.65.10.${n}/24`)
     const batch = { revision: n, snapshot: false, changes: [{ type: "endpoint" as const, id: value.id, value }] }
     catalog.apply(batch)
     dataplane.applyBatch(batch)
   }
+  clock.advance(REPAIRED_WITHIN_MS)
+  for (let n = 0; n < 100; n++) kernel.apply([{ op: "link-set", ...VXLAN, up: true }], "best-effort")
   clock.advance(900)
   expect(readCount).toBe(0)
   clock.advance(1_100)

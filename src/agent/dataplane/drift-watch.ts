@@ -32,8 +32,8 @@ export interface DriftWatchOptions extends Pick<AgentContext, "clock" | "log"> {
   namespaces: () => ReadonlySet<NamespacePath>
   /** True while a check would count what is being removed. */
   mustWait?: () => boolean
-  /** Checks and repairs these namespaces and, with `rules`, the host's firewall. */
-  check: (namespaces: ReadonlySet<NamespacePath>, rules: boolean) => void
+  /** Checks and repairs these namespaces and, with `rules`, the host's firewall. `egressPorts`: as in `KernelChanges`. */
+  check: (namespaces: ReadonlySet<NamespacePath>, rules: boolean, egressPorts: boolean) => void
   /** Checks and repairs everything. */
   checkAll: () => void
 }
@@ -53,6 +53,7 @@ export class DriftWatch {
   /** Namespaces to check, and when. */
   readonly #due = new Map<NamespacePath, number>()
   #rulesDue = Number.POSITIVE_INFINITY
+  #egressPortsDue = false
   #needsFullCheck = false
   #failing = false
   readonly #hostListeners = new Set<() => void>()
@@ -136,10 +137,14 @@ export class DriftWatch {
     for (const path of this.#due.keys()) if (path !== HOST_NAMESPACE && !namespaces.has(path)) this.#due.delete(path)
   }
 
-  #scheduleTouched({ byOthers, byUs, rules, eventsLost: everything }: KernelChanges, now: number): void {
+  #scheduleTouched(
+    { byOthers, byUs, rules, egressPorts = false, eventsLost: everything }: KernelChanges,
+    now: number,
+  ): void {
     for (const path of byOthers) this.#schedule(path, now)
     for (const path of byUs) this.#schedule(path, now + OWN_CHANGE_DELAY_MS)
     if (rules !== null) this.#rulesDue = Math.min(this.#rulesDue, rules === "us" ? now + OWN_CHANGE_DELAY_MS : now)
+    this.#egressPortsDue ||= egressPorts
     this.#needsFullCheck ||= everything
   }
 
@@ -159,7 +164,8 @@ export class DriftWatch {
     if (rules) this.#rulesDue = Number.POSITIVE_INFINITY
     if (this.#needsFullCheck || namespaces.has(HOST_NAMESPACE)) for (const listener of this.#hostListeners) listener()
     if (this.#needsFullCheck) this.#o.checkAll()
-    else this.#o.check(namespaces, rules)
+    else this.#o.check(namespaces, rules, this.#egressPortsDue)
+    if (namespaces.has(HOST_NAMESPACE)) this.#egressPortsDue = false
     this.#needsFullCheck = false
     const end = clock.monotonic()
     this.#spentMs += end - now

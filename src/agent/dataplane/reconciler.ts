@@ -1,4 +1,5 @@
 /** Compares the kernel with the catalog and repairs it by difference: everything, or what is in some namespaces. */
+import { tryOr } from "../../base/errors.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import {
   BRIDGE_NAME,
@@ -29,7 +30,11 @@ import type { Removals } from "./removals.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 import type { ObservedState } from "./repair-findings.ts"
+import { egressBridgeMatches } from "./scrubber.ts"
 import type { SecureSubnets } from "./secure-subnets.ts"
+
+/** An egress bridge with up to this many ports is compared whole after any change on the host. */
+export const ALWAYS_READ_PORTS_MAX = 16
 
 export interface ReconcilerOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel"> {
   programmed: ProgrammedState
@@ -103,7 +108,7 @@ export class Reconciler {
   }
 
   /** Returns true if something was repaired, or a workload has lost its namespace. */
-  checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean): boolean {
+  checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean, egressPorts: boolean): boolean {
     const { catalog, nodeId } = this.#o
     const repairs = this.#o.repairs.count
     this.#mayDefer = !this.mayHoldMore
@@ -113,7 +118,7 @@ export class Reconciler {
     const { byNamespace } = catalog.indexOfNode(nodeId)
     const touched = [...namespaces].flatMap((path) => [...byNamespace.get(path)])
     this.#o.secure.containEach(touched)
-    const gone = this.#o.kernel.withCachedFacts(() => this.#checkTouched(touched, namespaces))
+    const gone = this.#o.kernel.withCachedFacts(() => this.#checkTouched(touched, namespaces, egressPorts))
     return gone || this.#o.repairs.count !== repairs
   }
 
@@ -121,10 +126,14 @@ export class Reconciler {
    * A touched workload namespace has only its own endpoints checked, a touched bridge all of its ports. An endpoint
    * that differs has its whole network reconciled. Returns true if a touched workload has lost its namespace.
    */
-  #checkTouched(touched: readonly EndpointRecord[], namespaces: ReadonlySet<NamespacePath>): boolean {
+  #checkTouched(
+    touched: readonly EndpointRecord[],
+    namespaces: ReadonlySet<NamespacePath>,
+    egressPorts: boolean,
+  ): boolean {
     const networks = new Set<string>()
     for (const [id, { netns }] of this.#o.programmed.networks) if (namespaces.has(netns)) networks.add(id)
-    let withEgress = namespaces.has(HOST_NAMESPACE)
+    let withEgress = namespaces.has(HOST_NAMESPACE) && (egressPorts || !this.#isLargeEgressBridgeIntact())
     for (const endpoint of touched) {
       const isCovered = networks.has(endpoint.networkId) && (withEgress || !this.#o.egress.hasPort(endpoint))
       if (isCovered || this.#o.presence.isAttaching(endpoint) || this.isInSync(endpoint)) continue
@@ -142,6 +151,12 @@ export class Reconciler {
       if (egress !== undefined) this.#reconcileEgress(egress, endpointIds)
     }
     return touched.some((each) => view.absent.has(each.id) && !this.#o.presence.isAttaching(each))
+  }
+
+  /** Other programs change the host's links and routes often, and reading all ports would block the daemon each time. */
+  #isLargeEgressBridgeIntact(): boolean {
+    if (this.#o.programmed.egressPorts.size <= ALWAYS_READ_PORTS_MAX || this.mayHoldMore) return false
+    return tryOr(false, () => egressBridgeMatches({ ...this.#o, onEgress: (desired) => this.findConflicts(desired) }))
   }
 
   isInSync(endpoint: EndpointRecord): boolean {

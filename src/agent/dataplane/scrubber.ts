@@ -167,7 +167,9 @@ function hostMatches({ repairHost, repairs }: ScrubbedNode): boolean {
   return repairs.problems.length === 0
 }
 
-function egressBridgeMatches({ kernel, egress, onEgress }: ScrubbedNode): boolean {
+/** Without its ports. */
+export function egressBridgeMatches(node: Pick<ScrubbedNode, "kernel" | "egress" | "onEgress">): boolean {
+  const { kernel, egress, onEgress } = node
   const desired = egress.desiredWithoutPorts()
   onEgress(desired)
   return planEgress(desired, kernel.observeEgress("without-ports"), kernel.hostFacts()).length === 0

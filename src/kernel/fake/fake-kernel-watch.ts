@@ -13,6 +13,8 @@ export class FakeKernelWatch implements KernelWatch {
   closed = false
   /** Set by a test: notifications were lost. */
   lost = false
+  /** Set by a test: whether changes on the host may concern egress ports. */
+  namesEgressPorts = true
 
   constructor(private readonly host: FakeHost) {}
 
@@ -53,7 +55,8 @@ export class FakeKernelWatch implements KernelWatch {
     this.byUs = new Set()
     this.rules = null
     this.lost = false
-    return { byOthers, byUs, rules, eventsLost: lost }
+    const egressPorts = this.namesEgressPorts && (byOthers.has(HOST_NAMESPACE) || byUs.has(HOST_NAMESPACE))
+    return { byOthers, byUs, rules, eventsLost: lost, ...(egressPorts && { egressPorts }) }
   }
 
   poll(): KernelChanges {

@@ -16,7 +16,7 @@ import {
 } from "../../model/dataplane.ts"
 import type { FirewallState, AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
 import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/observed.ts"
-import { type Operation, undoOperation } from "../../model/operation.ts"
+import { isVxlanRow, type Operation, undoOperation } from "../../model/operation.ts"
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
 import { fakeDiagnostics, fakeGuests, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
@@ -155,8 +155,9 @@ export class FakeKernel extends FakeObserver implements Kernel {
     return null
   }
 
-  /** The creation of a port is not reported for its bridge's namespace. */
+  /** The creation of a port is not reported for its bridge's namespace, nor are the rows of a vxlan device. */
   private notifiedNamespaces(operation: Operation): NamespacePath[] {
+    if (isVxlanRow(operation)) return []
     if (operation.op !== "veth-add")
       return "name" in operation && this.newPorts.has(`${operation.ns} ${operation.name}`) ? [] : [operation.ns]
     this.newPorts.add(`${operation.ns} ${operation.name}`)

@@ -1,6 +1,16 @@
-/** Identifies the notifications caused by ports that ovl has just added. */
-import type { NamespacePath } from "../../model/dataplane.ts"
-import type { Operation } from "../../model/operation.ts"
+/**
+ * Identifies the notifications of ovl's everyday changes: ports that come and go, and the rows of remote endpoints.
+ * Each would cause a comparison of the whole bridge, whose cost grows with its ports and rows.
+ */
+import {
+  BRIDGE_NAME,
+  EGRESS_BRIDGE_NAME,
+  HOST_NAMESPACE,
+  type LinkName,
+  type NamespacePath,
+  VXLAN_NAME,
+} from "../../model/dataplane.ts"
+import { isVxlanRow, type Operation } from "../../model/operation.ts"
 import { link, type Notification, type NotificationKind } from "../../netlink/index.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 
@@ -9,30 +19,50 @@ const DEVICE_KINDS: ReadonlySet<NotificationKind> = new Set(["link", "addr", "fd
 
 export type IsEcho = (path: NamespacePath, notification: Notification) => boolean
 
-interface NewPorts {
-  indexes: Set<number>
-  bridge: string
-  bridgeEchoesLeft: number
+/** Of the ports that `operations` add, and of the rows that they change on vxlan devices. */
+export function operationEchoes(operations: readonly Operation[], sockets: NamespaceSockets): IsEcho {
+  const ports = operations.filter((each) => each.op === "veth-add")
+  const isOfPort = portEchoes(ports, sockets)
+  const rows = operations.filter(isVxlanRow)
+  const vxlans = new Map([...new Set(rows.map(({ ns }) => ns))].map((ns) => [ns, indexOf(sockets, ns, VXLAN_NAME)]))
+  return (path, notification) => {
+    const { kind, index } = notification
+    return ((kind === "fdb" || kind === "neigh") && index === vxlans.get(path)) || isOfPort(path, notification)
+  }
+}
+
+/** Call before the links are deleted. */
+export function deletionEchoes(links: readonly LinkName[], sockets: NamespaceSockets): IsEcho {
+  return portEchoes(
+    links.map(({ ns, name }) => ({ ns, index: indexOf(sockets, ns, name) })),
+    sockets,
+  )
 }
 
 /**
- * Matches the notifications about the ports that `operations` add, and for each port one about its bridge, which newer
- * kernels send although nothing of ovl's changes there.
+ * Matches the notifications about the ports, and for each port one about its bridge, which newer kernels send although
+ * nothing of ovl's changes there.
  */
-export function portEchoes(operations: readonly Operation[], sockets: NamespaceSockets): IsEcho {
-  const byNamespace = new Map<NamespacePath, NewPorts>()
-  for (const operation of operations) {
-    if (operation.op !== "veth-add") continue
-    const ports = byNamespace.get(operation.ns) ?? { indexes: new Set(), bridge: operation.master, bridgeEchoesLeft: 0 }
-    ports.indexes.add(operation.index)
-    ports.bridgeEchoesLeft++
-    byNamespace.set(operation.ns, ports)
+function portEchoes(ports: readonly { ns: NamespacePath; index: number | null }[], sockets: NamespaceSockets): IsEcho {
+  const byNamespace = new Map<NamespacePath, { indexes: Set<number>; bridgeEchoesLeft: number }>()
+  for (const { ns, index } of ports) {
+    if (index === null) continue
+    const found = byNamespace.get(ns) ?? { indexes: new Set(), bridgeEchoesLeft: 0 }
+    found.indexes.add(index)
+    found.bridgeEchoesLeft++
+    byNamespace.set(ns, found)
   }
   return (path, { kind, index }) => {
-    const ports = byNamespace.get(path)
-    if (!ports || !DEVICE_KINDS.has(kind)) return false
-    if (ports.indexes.has(index)) return true
-    if (kind !== "link" || ports.bridgeEchoesLeft-- <= 0) return false
-    return index === sockets.with(path, ({ socket }) => link.indexOf(socket, ports.bridge))
+    const found = byNamespace.get(path)
+    if (!found || !DEVICE_KINDS.has(kind)) return false
+    if (found.indexes.has(index)) return true
+    if (kind !== "link" || found.bridgeEchoesLeft <= 0) return false
+    if (index !== indexOf(sockets, path, path === HOST_NAMESPACE ? EGRESS_BRIDGE_NAME : BRIDGE_NAME)) return false
+    found.bridgeEchoesLeft--
+    return true
   }
+}
+
+function indexOf(sockets: NamespaceSockets, ns: NamespacePath, name: string): number | null {
+  return sockets.with(ns, ({ socket }) => link.indexOf(socket, name))
 }

@@ -8,7 +8,14 @@ import { closeAfter } from "../../linux/libc.ts"
 import { MountChanges } from "../../linux/mounts.ts"
 import { namespaceInode, OWN_NETWORK, tryOpenNamespace } from "../../linux/namespaces.ts"
 import { whenReadable } from "../../linux/readable.ts"
-import { HOST_NAMESPACE, isHiddenPath, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
+import {
+  EGRESS_PORT_INDEX_BASE,
+  HOST_NAMESPACE,
+  isHiddenPath,
+  type LinkName,
+  type NamespacePath,
+  VXLAN_NAME,
+} from "../../model/dataplane.ts"
 import type { Operation } from "../../model/operation.ts"
 import { link, type Notification, NotificationSocket, nsid } from "../../netlink/index.ts"
 import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
@@ -16,8 +23,8 @@ import { usesOnlyNfTables } from "../firewall/iptables.ts"
 import { LegacyRulesPoller } from "../firewall/legacy-poller.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import type { KernelWatch, KernelChanges } from "../kernel.ts"
+import { deletionEchoes, type IsEcho, operationEchoes } from "./echoes.ts"
 import { isPinnedByMount, SysctlPoller } from "./polled-state.ts"
-import { type IsEcho, portEchoes } from "./port-echoes.ts"
 
 const isNoEcho = () => false
 
@@ -55,6 +62,8 @@ export class LinuxKernelWatch implements KernelWatch {
   private writingRules = false
   /** Changes read from the sockets before the next `read`. */
   private pending = noChanges()
+  /** Of the deletions that run in the background. */
+  private readonly deletions = new Set<IsEcho>()
   private versions = 0
   private wake: (() => void) | null = null
   private cancelWait: (() => void) | null = null
@@ -135,14 +144,25 @@ export class LinuxKernelWatch implements KernelWatch {
   }
 
   /**
-   * Runs `run`, which applies the operations. Notifications about the ports that they add are ignored, so that their
-   * bridges are not compared again.
+   * Runs `run`, which applies the operations. Notifications about the ports that they add and the rows that they
+   * change are ignored, so that their bridges are not compared again.
    */
-  duringNewPorts<T>(operations: readonly Operation[], run: () => T): T {
-    return this.ignoringEchoes(portEchoes(operations, this.sockets), run)
+  duringOperations<T>(operations: readonly Operation[], run: () => T): T {
+    return this.ignoringEchoes(operationEchoes(operations, this.sockets), run)
   }
 
-  /** As `duringNewPorts`, for changes of set elements in the anti-spoof table of a namespace. */
+  /** Ignores the notifications about the links until the returned function is called. */
+  beginDeletion(links: readonly LinkName[]): () => void {
+    const isEcho = deletionEchoes(links, this.sockets)
+    this.readPending()
+    this.deletions.add(isEcho)
+    return () => {
+      this.readPending()
+      this.deletions.delete(isEcho)
+    }
+  }
+
+  /** As `duringOperations`, for changes of set elements in the anti-spoof table of a namespace. */
   duringAntiSpoofChange<T>(ns: NamespacePath, run: () => T): T {
     return this.ignoringEchoes((path, { kind }) => path === ns && kind === "elements", run)
   }
@@ -162,6 +182,8 @@ export class LinuxKernelWatch implements KernelWatch {
     const { pending: taken } = this
     const note = (path: NamespacePath, notice: Notification) => {
       if (isEcho(path, notice)) return
+      for (const isOfDeletion of this.deletions) if (isOfDeletion(path, notice)) return
+      if (path === HOST_NAMESPACE && mayConcernEgressPort(notice)) taken.egressPorts = true
       const isOurs = this.written.has(path) || this.writtenBefore.has(path)
       ;(isOurs ? taken.byUs : taken.byOthers).add(path)
     }
@@ -189,7 +211,8 @@ export class LinuxKernelWatch implements KernelWatch {
     }
     this.hostNsid ??= this.nsidOf(OWN_NETWORK, false)
     this.legacyRules?.poll()
-    return { ...noChanges(), byOthers }
+    // The flags of ports with published ports depend on the host's sysctls.
+    return { ...noChanges(), byOthers, ...(byOthers.has(HOST_NAMESPACE) && { egressPorts: true }) }
   }
 
   private replacedNamespaces(): Set<NamespacePath> {
@@ -302,6 +325,10 @@ export class LinuxKernelWatch implements KernelWatch {
 interface PendingChanges extends KernelChanges {
   byOthers: Set<NamespacePath>
   byUs: Set<NamespacePath>
+}
+
+function mayConcernEgressPort({ kind, index }: Notification): boolean {
+  return kind === "elements" || (kind !== "route" && index >= EGRESS_PORT_INDEX_BASE)
 }
 
 function noChanges(): PendingChanges {
