@@ -70,6 +70,14 @@ export function tryWrite(fd: number, bytes: Uint8Array): number {
   return libc().calls.write(fd, bytes, bytes.length)
 }
 
+/** Writes all bytes at `offset`. Unlike `writeSync` of Bun it calls the C library, where the power-cut tests record it. */
+export function writeAt(fd: number, bytes: Uint8Array, offset: number): void {
+  for (let done = 0; done < bytes.length; ) {
+    const rest = bytes.subarray(done)
+    done += check(libc().calls.pwrite(fd, rest, rest.length, offset + done), `write descriptor ${fd}`)
+  }
+}
+
 /** Both ends are closed by `execve`. */
 export function pipe(): { reader: number; writer: number } {
   const ends = new Int32Array(2)

@@ -8,6 +8,8 @@ export const COMMIT_BATCH_MAX_BYTES = 8_388_608
 export const APPLY_MAX_BYTES = 16_777_216
 /** Log entries in one disk commit. */
 export const COMMIT_BATCH_MAX_COMMANDS = 256
+/** Size of the write-ahead file, which is part of the data format. STORE_RESERVE_BYTES has room for its content. */
+export const WRITE_AHEAD_BYTES = 1_048_576
 /** Events that the history of watches keeps. A command that changes more keys ends all watches with `compacted`. */
 export const WATCH_HISTORY_MAX_EVENTS = 16_384
 /** Watches, and blocking queries. */

@@ -6,6 +6,7 @@ import type { Clock } from "../base/clock.ts"
 import type { OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Random } from "../base/random.ts"
+import type { Consensus } from "./consensus.ts"
 import { StoreEngine } from "./engine.ts"
 import type { StateMachineOptions } from "./state/state-machine.ts"
 import { openLmdbBackend } from "./tables/lmdb-backend.ts"
@@ -54,8 +55,10 @@ export async function openEmbeddedStore(
 ): Promise<EmbeddedStore> {
   const { dir: _, clock, log, self, joined, random, ...machine } = options
   const below = (bound: number): number => randomBelow(random, bound)
+  let opened: Consensus | undefined
   try {
     const consensus = openMember({ backend, clock, log, random: below, nodeId: self, machine }, joined)
+    opened = consensus
     const transport = new DriverTransport(consensus, backend, log)
     const store = new StoreEngine({ backend, consensus, clock, log })
     await consensus.ready()
@@ -68,6 +71,7 @@ export async function openEmbeddedStore(
       replacedError: () => backend.replacedError(),
     }
   } catch (thrown) {
+    await opened?.close()
     await backend.close()
     throw thrown
   }

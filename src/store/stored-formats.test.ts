@@ -83,6 +83,7 @@ test("rows of the log", () => {
     base: { index: 10, term: 1 },
     lastIndex: 2 ** 35,
     logBytes: 12_345,
+    cycle: 0,
   }
   expect(hex(encodeNumbers(numbers))).toBe(
     "4f9fe3a00100000000000580000000000100000000006400000000006300000000000400000000000a000000000001000800000000000000003039",

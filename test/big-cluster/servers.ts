@@ -98,6 +98,9 @@ function simulatedDisk(host: Host, backend: Backend): Backend {
   const commit = backend.commit.bind(backend)
   const commitNow = backend.commitNow.bind(backend)
   const stage = backend.stage.bind(backend)
+  // The simulated time of a flush takes the place of the real one.
+  backend.writeAhead.flushNow = () => host.spend(COSTS.diskCommit)
+  backend.writeAhead.flush = () => sleep(COSTS.diskCommit)
   return Object.assign(backend, {
     async commit(work, install) {
       await sleep(COSTS.diskCommit)

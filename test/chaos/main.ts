@@ -53,6 +53,13 @@ function repetition(settings: Settings, seed: number): string {
   return [`bun scripts/chaos.ts --seed ${seed}`, ...options, ...(settings.mixed ? ["--mixed"] : [])].join(" ")
 }
 
+/** Shows that kills have exercised the write-ahead file. */
+function recoveriesText(logs: Map<string, string>): string {
+  const lines = [...logs.values()].join("\n").matchAll(/write-ahead file recovered.* entries=([1-9]\d*)/g)
+  const counts = Array.from(lines, ([, entries]) => Number(entries))
+  return `${counts.length} starts recovered ${counts.reduce((sum, count) => sum + count, 0)} entries from the write-ahead file`
+}
+
 /** Whether the run passed. */
 async function run(settings: Settings, seed: number): Promise<boolean> {
   const print = (line: string) => console.log(`chaos: seed ${seed}: ${line}`)
@@ -67,6 +74,7 @@ async function run(settings: Settings, seed: number): Promise<boolean> {
     const { clients } = settings
     const result = await runChaos({ cluster, seed, rounds, clients, consul: ovl !== null, streams, say: print })
     print(result.summary)
+    if (ovl !== null) print(recoveriesText(ovl.logs()))
     for (const [note, count] of result.recorder.notes) print(`  ${count} x ${note}`)
     for (const violation of result.violations) print(`VIOLATION: ${violation}`)
     const passed = result.violations.length === 0

@@ -32,7 +32,7 @@ testUnless(NOT_ROOT)("a full disk is reported, reads and deletions continue, and
       "opened on the full disk, reads: true",
       "opened on the full disk, writes: store_full",
       "with room again: ok",
-      "the reserve: 1048576",
+      "the reserve: 2097152",
       "a new store on a full disk: store_full",
       "and with room: ok",
       "remounted: 0",

@@ -8,7 +8,7 @@ import { systemClock } from "../../src/linux/system-clock.ts"
 import { openEmbeddedStore } from "../../src/store/open.ts"
 import type { Store } from "../../src/store/store.ts"
 import { StateReader } from "../../src/store/state/state-reader.ts"
-import type { Numbers } from "../../src/store/replicated/raft-rows.ts"
+import { NO_CYCLE, type Numbers } from "../../src/store/replicated/raft-rows.ts"
 import { type DiskImage, readImage } from "./read-image.ts"
 import type { ReferenceLog } from "./reference-log.ts"
 import { clientTexts } from "./client-state.ts"
@@ -28,6 +28,7 @@ export interface ImageReport {
   /** The last applied entry, and the last one in the log. */
   applied: number
   last: number
+  writeAhead: DiskImage["writeAhead"]
 }
 
 const noRandom: Random = { bytes: (length) => new Uint8Array(length) }
@@ -44,6 +45,7 @@ export async function checkImage(dir: string, owner: ImageOwner, reference: Refe
     clients: clientTexts(new StateReader(found.full)),
     applied: numbers?.applied.index ?? 0,
     last: numbers?.lastIndex ?? 0,
+    writeAhead: found.writeAhead,
   }
 }
 
@@ -78,6 +80,7 @@ function regressions(before: Numbers | null, after: Numbers | null): string[] {
   if (before === null) return []
   if (after === null) return ["the Raft rows are missing"]
   const problems: string[] = []
+  if (after.cycle !== NO_CYCLE) problems.push("the data format is still 2")
   if (after.persistent.term < before.persistent.term) problems.push("the term went back")
   if (after.applied.index < before.applied.index) problems.push("the applied entry went back")
   if (after.lastIndex < before.lastIndex) problems.push("the log was truncated")

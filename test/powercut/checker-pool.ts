@@ -1,7 +1,7 @@
 /** Checker processes that open images in parallel. A process that an image has crashed is reported and replaced. */
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { writeDataDirectory } from "./data-directory.ts"
+import { type StoreFiles, writeDataDirectory } from "./data-directory.ts"
 import type { CheckerAnswer, CheckerQuestion } from "./checker.ts"
 import { linesOf } from "../support/lines.ts"
 
@@ -27,11 +27,11 @@ export class CheckerPool {
   readonly #idle: (Checker | null)[] = Array.from({ length: CHECKERS }, () => null)
   readonly #waiting: ((checker: Checker | null) => void)[] = []
   readonly #directory: string
-  readonly #reference: Uint8Array
+  readonly #reference: StoreFiles
   #started = 0
 
-  /** `reference`: the store file with the complete log. Checkers write their copies below the directory. */
-  constructor(directory: string, reference: Uint8Array) {
+  /** `reference`: the store with the complete log. Checkers write their copies below the directory. */
+  constructor(directory: string, reference: StoreFiles) {
     this.#directory = directory
     this.#reference = reference
   }

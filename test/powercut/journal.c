@@ -1,5 +1,5 @@
 /*
- * The recorder: loaded into a daemon by LD_PRELOAD, it writes down what the daemon does to one file, and what it reads
+ * The recorder: loaded into a daemon by LD_PRELOAD, it writes down what the daemon does to its store, and what it reads
  * from and answers to its HTTP callers, in the order in which it happened. journal.ts reads that; docs/development/power-cuts.md
  * tells why the order can be trusted.
  *
@@ -8,7 +8,7 @@
  * is over, as the power may go in between; an answer is written down before it is sent.
  *
  *   POWERCUT_JOURNAL   where the records go
- *   POWERCUT_FILE      whose changes are recorded: a path without links in it
+ *   POWERCUT_STORE     the directory whose data.mdb and wal are recorded: a path without links in it
  *   POWERCUT_MEMBER    a number for this daemon
  *   POWERCUT_FLUSH     `late`: a flush returns at once, and is done only when the file is next changed.
  *                      `never`: a flush returns at once, and is never done. Lies, which the harness has to detect.
@@ -35,6 +35,7 @@ extern int gettid(void);
 extern i64 lseek64(int, i64, int);
 extern int snprintf(char *, size_t, const char *, ...);
 extern int strcmp(const char *, const char *);
+extern size_t strlen(const char *);
 extern int memcmp(const void *, const void *, size_t);
 extern int atoi(const char *);
 extern int open(const char *, int, ...);
@@ -54,6 +55,7 @@ extern void abort(void);
 
 enum { WRITE = 1, SYNC = 2, TRUNCATE = 3, END = 4, REQUEST = 5, ANSWER = 6, STRANGE = 7, START = 8 };
 enum { HONEST, LATE, NEVER };
+enum { OTHER_FILE, DATA_FILE, WRITE_AHEAD_FILE };
 #define DURABLE 1
 #define MAGIC 0x4a435750u
 /* Enough to know a request and an answer by. */
@@ -64,14 +66,14 @@ struct record {
   u8 kind;
   u8 flags;
   u8 member;
-  u8 unused;
+  u8 file;
   u32 thread;
   u32 length;
   i64 place;
   i64 value;
 };
 
-static const char *journal_path, *file_path;
+static const char *journal_path, *store_path;
 static int journal = -1, member, lie;
 static int has_started, owes, owed_thread, owed_flags;
 static i64 owed_value;
@@ -84,8 +86,8 @@ static ssize_t (*real_writev)(int, const struct iovec *, int);
 static int ready(void) {
   if (journal >= 0) return 1;
   journal_path = getenv("POWERCUT_JOURNAL");
-  file_path = getenv("POWERCUT_FILE");
-  if (!journal_path || !file_path) return 0;
+  store_path = getenv("POWERCUT_STORE");
+  if (!journal_path || !store_path) return 0;
   const char *number = getenv("POWERCUT_MEMBER"), *flush = getenv("POWERCUT_FLUSH");
   member = number ? atoi(number) : 0;
   lie = !flush ? HONEST : !strcmp(flush, "late") ? LATE : !strcmp(flush, "never") ? NEVER : HONEST;
@@ -97,8 +99,8 @@ static int ready(void) {
 }
 
 /* A record that cannot be written would make all that follow worthless. */
-static void put(int kind, int flags, int thread, i64 place, i64 value, const struct iovec *data, int parts) {
-  struct record head = {MAGIC, kind, flags, member, 0, thread, 0, place, value};
+static void put(int kind, int file, int flags, int thread, i64 place, i64 value, const struct iovec *data, int parts) {
+  struct record head = {MAGIC, kind, flags, member, file, thread, 0, place, value};
   struct iovec all[65];
   size_t length = 0;
   int kept = *__errno_location();
@@ -114,33 +116,41 @@ static void put(int kind, int flags, int thread, i64 place, i64 value, const str
   *__errno_location() = kept;
 }
 
-static int is_file(int fd) {
+static int file_of(int fd) {
   char link[64], path[512];
   int kept = *__errno_location();
-  if (!ready() || fd == journal) return 0;
+  if (!ready() || fd == journal) return OTHER_FILE;
   snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
   ssize_t length = readlink(link, path, sizeof path - 1);
   *__errno_location() = kept;
-  if (length < 0) return 0;
+  size_t prefix = strlen(store_path);
+  if (length < (ssize_t)prefix || memcmp(path, store_path, prefix)) return OTHER_FILE;
   path[length] = 0;
-  return !strcmp(path, file_path);
+  return !strcmp(path + prefix, "/data.mdb") ? DATA_FILE : !strcmp(path + prefix, "/wal") ? WRITE_AHEAD_FILE : OTHER_FILE;
+}
+
+/* A symbol that is looked up in the C library by name would bypass this one; the program's own handle finds both. */
+static void *(*real_dlopen)(const char *, int);
+void *dlopen(const char *path, int flags) {
+  REAL(dlopen);
+  return real_dlopen(path && !strcmp(path, "libc.so.6") ? 0 : path, flags);
 }
 
 /* The disk that lies catches up before anything else happens to it. */
 static void pay(void) {
   if (!owes) return;
   owes = 0;
-  put(END, owed_flags, owed_thread, 0, owed_value, 0, 0);
+  put(END, 0, owed_flags, owed_thread, 0, owed_value, 0, 0);
 }
 
 /* The first change by a process says that what the one before it left undone stays so. */
-static void begin(int kind, i64 place, const struct iovec *data, int parts) {
+static void begin(int kind, int fd, i64 place, const struct iovec *data, int parts) {
   if (!has_started) {
     has_started = 1;
-    put(START, 0, gettid(), 0, 0, 0, 0);
+    put(START, 0, 0, gettid(), 0, 0, 0, 0);
   }
   pay();
-  put(kind, 0, gettid(), place, 0, data, parts);
+  put(kind, file_of(fd), 0, gettid(), place, 0, data, parts);
 }
 
 static void end(i64 value, int durable) {
@@ -151,7 +161,7 @@ static void end(i64 value, int durable) {
     owed_flags = DURABLE;
     return;
   }
-  put(END, durable && lie == HONEST ? DURABLE : 0, gettid(), 0, value, 0, 0);
+  put(END, 0, durable && lie == HONEST ? DURABLE : 0, gettid(), 0, value, 0, 0);
 }
 
 static void ended(int fd, i64 value) {
@@ -164,9 +174,9 @@ static void ended(int fd, i64 value) {
   static ssize_t (*real_##name)(int, const void *, size_t, i64);             \
   ssize_t name(int fd, const void *bytes, size_t length, i64 offset) {       \
     REAL(name);                                                              \
-    if (!is_file(fd)) return real_##name(fd, bytes, length, offset);         \
+    if (!file_of(fd)) return real_##name(fd, bytes, length, offset);         \
     struct iovec data = {bytes, length};                                     \
-    begin(WRITE, offset, &data, 1);                                          \
+    begin(WRITE, fd, offset, &data, 1);                                      \
     ssize_t done = real_##name(fd, bytes, length, offset);                   \
     ended(fd, done);                                                         \
     return done;                                                             \
@@ -178,8 +188,8 @@ WRITE_AT(pwrite64)
   static ssize_t (*real_##name)(int, const struct iovec *, int, i64);        \
   ssize_t name(int fd, const struct iovec *data, int parts, i64 offset) {    \
     REAL(name);                                                              \
-    if (!is_file(fd)) return real_##name(fd, data, parts, offset);           \
-    begin(WRITE, offset, data, parts);                                       \
+    if (!file_of(fd)) return real_##name(fd, data, parts, offset);           \
+    begin(WRITE, fd, offset, data, parts);                                   \
     ssize_t done = real_##name(fd, data, parts, offset);                     \
     ended(fd, done);                                                         \
     return done;                                                             \
@@ -190,23 +200,23 @@ WRITE_PARTS_AT(pwritev64)
 /* How answers begin; a socket's other traffic is nobody's business. */
 static void note_answer(const void *bytes, size_t length, int fd) {
   struct iovec data = {bytes, length < TALK_BYTES ? length : TALK_BYTES};
-  if (length >= 9 && !memcmp(bytes, "HTTP/1.1 ", 9) && ready()) put(ANSWER, 0, gettid(), fd, length, &data, 1);
+  if (length >= 9 && !memcmp(bytes, "HTTP/1.1 ", 9) && ready()) put(ANSWER, 0, 0, gettid(), fd, length, &data, 1);
 }
 
 static void note_request(const void *bytes, ssize_t length, int fd) {
   struct iovec data = {bytes, length < TALK_BYTES ? length : TALK_BYTES};
   if (length < 16 || !ready()) return;
   if (!memcmp(bytes, "PUT /", 5) || !memcmp(bytes, "GET /", 5) || !memcmp(bytes, "DELETE /", 8))
-    put(REQUEST, 0, gettid(), fd, length, &data, 1);
+    put(REQUEST, 0, 0, gettid(), fd, length, &data, 1);
 }
 
 static ssize_t (*real_write)(int, const void *, size_t);
 ssize_t write(int fd, const void *bytes, size_t length) {
   REAL(write);
   note_answer(bytes, length, fd);
-  if (!is_file(fd)) return real_write(fd, bytes, length);
+  if (!file_of(fd)) return real_write(fd, bytes, length);
   struct iovec data = {bytes, length};
-  begin(WRITE, lseek64(fd, 0, CURRENT), &data, 1);
+  begin(WRITE, fd, lseek64(fd, 0, CURRENT), &data, 1);
   ssize_t done = real_write(fd, bytes, length);
   ended(fd, done);
   return done;
@@ -215,8 +225,8 @@ ssize_t write(int fd, const void *bytes, size_t length) {
 ssize_t writev(int fd, const struct iovec *data, int parts) {
   REAL(writev);
   if (parts > 0) note_answer(data[0].base, data[0].length, fd);
-  if (!is_file(fd)) return real_writev(fd, data, parts);
-  begin(WRITE, lseek64(fd, 0, CURRENT), data, parts);
+  if (!file_of(fd)) return real_writev(fd, data, parts);
+  begin(WRITE, fd, lseek64(fd, 0, CURRENT), data, parts);
   ssize_t done = real_writev(fd, data, parts);
   ended(fd, done);
   return done;
@@ -226,8 +236,8 @@ ssize_t writev(int fd, const struct iovec *data, int parts) {
   static int (*real_##name)(int);                                            \
   int name(int fd) {                                                         \
     REAL(name);                                                              \
-    if (!is_file(fd)) return real_##name(fd);                                \
-    begin(SYNC, 0, 0, 0);                                                    \
+    if (!file_of(fd)) return real_##name(fd);                                \
+    begin(SYNC, fd, 0, 0, 0);                                                \
     int done = lie == HONEST ? real_##name(fd) : 0;                          \
     end(done, done == 0);                                                    \
     return done;                                                             \
@@ -239,8 +249,8 @@ FLUSH(fdatasync)
   static int (*real_##name)(int, i64);                                       \
   int name(int fd, i64 size) {                                               \
     REAL(name);                                                              \
-    if (!is_file(fd)) return real_##name(fd, size);                          \
-    begin(TRUNCATE, size, 0, 0);                                             \
+    if (!file_of(fd)) return real_##name(fd, size);                          \
+    begin(TRUNCATE, fd, size, 0, 0);                                         \
     int done = real_##name(fd, size);                                        \
     end(done, 0);                                                            \
     return done;                                                             \
@@ -252,7 +262,7 @@ SIZE(ftruncate64)
 static void strange(const char *what, int fd) {
   struct iovec data = {what, 0};
   while (what[data.length]) data.length++;
-  if (is_file(fd)) put(STRANGE, 0, gettid(), 0, 0, &data, 1);
+  if (file_of(fd)) put(STRANGE, 0, 0, gettid(), 0, 0, &data, 1);
 }
 
 #define MAP(name)                                                            \

@@ -18,7 +18,7 @@ function record(
 ): Buffer {
   const head = Buffer.alloc(32)
   head.writeUInt32LE(0x4a435750, 0)
-  head.set([KINDS[kind], flags, 1], 4)
+  head.set([KINDS[kind], flags, 1, 2], 4)
   head.writeUInt32LE(thread, 8)
   head.writeUInt32LE(text.length, 12)
   head.writeBigInt64LE(BigInt(place), 16)
@@ -41,10 +41,10 @@ test("an end belongs to the unfinished call of its thread", () => {
     record("end", { thread: 7, value: 3 }),
   )
   expect(events.map((event) => ({ ...event, member: undefined, bytes: undefined }) as object)).toEqual([
-    { kind: "write", offset: 4096 },
-    { kind: "sync" },
+    { kind: "write", file: "wal", offset: 4096 },
+    { kind: "sync", file: "wal" },
     { kind: "answer", connection: 18, text: "HTTP/1.1 200 OK" },
-    { kind: "end", begun: 0, result: 3, durable: false },
+    { kind: "end", file: "wal", begun: 0, result: 3, durable: false },
   ])
   expect(isWithinCall(events, 1)).toBe(true)
   expect(isWithinCall(events, 2)).toBe(false)

@@ -1,15 +1,21 @@
 /**
- * Parses the journal that journal.c records: start and end of each call that changed the store file, and HTTP requests and
+ * Parses the journal that journal.c records: start and end of each call that changed a file of the store, and HTTP requests and
  * responses of the daemon, in their order.
  */
 
-/** The start of a change of the file. Its end is a later event that refers to it by position. */
-export type DiskEvent =
+/** In the order of their numbers in journal.c, from 1. */
+export const STORE_FILES = ["data.mdb", "wal"] as const
+export type StoreFile = (typeof STORE_FILES)[number]
+
+/** The start of a change of a file. Its end is a later event that refers to it by position. */
+export type FileEvent =
   | { kind: "write"; member: number; offset: number; bytes: Uint8Array }
   | { kind: "sync"; member: number }
   | { kind: "truncate"; member: number; size: number }
   /** `begun`: position of the start; `durable`: this write is on disk, or, for a sync, all writes that ended before it. */
   | { kind: "end"; member: number; begun: number; result: number; durable: boolean }
+
+export type DiskEvent = FileEvent & { file: StoreFile }
 
 /** `connection` is the file descriptor. `text` is truncated to a kilobyte. */
 export interface HttpEvent {
@@ -30,11 +36,15 @@ interface RecordHead {
   kind: (typeof KINDS)[number]
   flags: number
   member: number
+  file: number
   thread: number
   length: number
   place: number
   value: number
 }
+
+/** Position and file of the unfinished call, by member and thread. */
+type OpenCalls = Map<string, { begun: number; file: StoreFile }>
 
 /** The recording cannot be judged: it has events that the harness does not support. */
 export class InvalidRecording extends Error {}
@@ -43,8 +53,7 @@ export class InvalidRecording extends Error {}
 export function readJournal(journal: Uint8Array): JournalEvent[] {
   const view = new DataView(journal.buffer, journal.byteOffset, journal.byteLength)
   const events: JournalEvent[] = []
-  /** Position of the unfinished call, by member and thread. */
-  const open = new Map<string, number>()
+  const open: OpenCalls = new Map()
   for (let at = 0; at < journal.length; ) {
     if (at + HEAD_BYTES > journal.length) throw new InvalidRecording("the journal is cut off")
     const head = readHead(view, at)
@@ -58,7 +67,7 @@ export function readJournal(journal: Uint8Array): JournalEvent[] {
 }
 
 /** At the start of a daemon no call may be unfinished: its outcome would be unknown. */
-function started(open: ReadonlyMap<string, number>, member: number): null {
+function started(open: OpenCalls, member: number): null {
   for (const thread of open.keys())
     if (thread.startsWith(`${member} `)) throw new InvalidRecording("a daemon was killed during a change; try again")
   return null
@@ -71,6 +80,7 @@ function readHead(view: DataView, at: number): RecordHead {
     kind,
     flags: view.getUint8(at + 5),
     member: view.getUint8(at + 6),
+    file: view.getUint8(at + 7),
     thread: view.getUint32(at + 8, true),
     length: view.getUint32(at + 12, true),
     place: Number(view.getBigInt64(at + 16, true)),
@@ -78,27 +88,24 @@ function readHead(view: DataView, at: number): RecordHead {
   }
 }
 
-function eventOf(
-  head: RecordHead,
-  bytes: Uint8Array,
-  open: Map<string, number>,
-  position: number,
-): JournalEvent | null {
+function eventOf(head: RecordHead, bytes: Uint8Array, open: OpenCalls, position: number): JournalEvent | null {
   const { kind, member, place } = head
   const thread = `${member} ${head.thread}`
   if (kind === "request" || kind === "answer") return { kind, member, connection: place, text: latin1Text(bytes) }
   if (kind === "strange") throw new InvalidRecording(`the store's file was changed by ${latin1Text(bytes)}`)
   if (kind === "start") return started(open, member)
   if (kind === "end") {
-    const begun = open.get(thread)
-    if (begun === undefined) throw new InvalidRecording(`thread ${thread} ended a call that it had not begun`)
+    const call = open.get(thread)
+    if (call === undefined) throw new InvalidRecording(`thread ${thread} ended a call that it had not begun`)
     open.delete(thread)
-    return { kind, member, begun, result: head.value, durable: (head.flags & DURABLE) !== 0 }
+    return { kind, member, ...call, result: head.value, durable: (head.flags & DURABLE) !== 0 }
   }
   if (open.has(thread)) throw new InvalidRecording(`thread ${thread} has two unfinished calls`)
-  open.set(thread, position)
-  if (kind === "write") return { kind, member, offset: place, bytes }
-  return kind === "sync" ? { kind, member } : { kind, member, size: place }
+  const file = STORE_FILES[head.file - 1]
+  if (file === undefined) throw new InvalidRecording(`thread ${thread} changes an unknown file`)
+  open.set(thread, { begun: position, file })
+  if (kind === "write") return { kind, member, file, offset: place, bytes }
+  return kind === "sync" ? { kind, member, file } : { kind, member, file, size: place }
 }
 
 function latin1Text(bytes: Uint8Array): string {

@@ -1,15 +1,15 @@
 /**
  * Cuts the power at random positions of a recording and checks the disk images against the guarantees at that moment.
  *
- * Positions right after an answer, during a write, and before a flush are drawn more often, as they are the critical ones.
+ * Positions right after an answer, during a write, before a flush, and around a change of the data format are drawn more often, as they are the critical ones.
  */
 import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { scratchDirectory } from "../support/host.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
 import { type CheckImage, CheckerPool, type Finding } from "./checker-pool.ts"
-import { writeDataDirectory } from "./data-directory.ts"
-import { type JournalEvent, InvalidRecording } from "./journal.ts"
+import { eachFile, writeDataDirectory } from "./data-directory.ts"
+import { type JournalEvent, InvalidRecording, STORE_FILES, type StoreFile } from "./journal.ts"
 import { LOSS_RATES, type Losses, PowerCutDisk } from "./power-cut-disk.ts"
 import { type BrokenGuarantee, Guarantees } from "./guarantees.ts"
 import type { Recording } from "./recording.ts"
@@ -35,6 +35,9 @@ export interface Summary {
   /** Number of different states, by their last entry, and of different logs. */
   states: number
   logs: number
+  /** Images with entries that only the write-ahead file has, and with a torn record in it. */
+  recovered: number
+  tornTails: number
   /** The first images of each verdict but `sound`. */
   examples: string[]
 }
@@ -47,11 +50,13 @@ interface Cut {
 }
 
 const EXAMPLES = 3
+/** Events before and after a truncation of the write-ahead file that include the commit which changes the format. */
+const FORMAT_CHANGE_EVENTS = 24
 
 /** Throws `InvalidRecording` if the recorded writes do not result in the actual files. */
 export async function judge(recording: Recording, images: number, seed: number): Promise<Summary> {
   const { path, remove } = scratchDirectory()
-  const checkers = new CheckerPool(path, recording.members.get(1)!.file)
+  const checkers = new CheckerPool(path, recording.members.get(1)!.files)
   try {
     return await new PowerCutJudge(recording, new SeededRandom(seed), path, checkers).run(images)
   } finally {
@@ -65,7 +70,7 @@ class PowerCutJudge {
   readonly #random: SeededRandom
   readonly #directory: string
   readonly #checkers: CheckerPool
-  readonly #disks = new Map<number, PowerCutDisk>()
+  readonly #disks = new Map<number, Record<StoreFile, PowerCutDisk>>()
   readonly #guarantees: Guarantees
   readonly #states = new Set<number>()
   readonly #logs = new Set<number>()
@@ -75,6 +80,8 @@ class PowerCutJudge {
     losses: { kept: 0, dropped: 0, torn: 0 },
     states: 0,
     logs: 0,
+    recovered: 0,
+    tornTails: 0,
     examples: [],
   }
 
@@ -84,7 +91,11 @@ class PowerCutJudge {
     this.#directory = directory
     this.#checkers = checkers
     this.#guarantees = new Guarantees(recording.history)
-    for (const member of recording.members.keys()) this.#disks.set(member, new PowerCutDisk())
+    for (const member of recording.members.keys())
+      this.#disks.set(
+        member,
+        eachFile(() => new PowerCutDisk()),
+      )
   }
 
   async run(images: number): Promise<Summary> {
@@ -94,7 +105,7 @@ class PowerCutJudge {
     let next = 0
     for (const [position, event] of events.entries()) {
       if ("text" in event) this.#guarantees.take(event)
-      else this.#disks.get(event.member)!.take(event, position)
+      else this.#disks.get(event.member)![event.file].take(event, position)
       for (; cuts[next]?.position === position; next++)
         running.push(this.#try(cuts[next]!, await this.#checkers.free()))
     }
@@ -106,14 +117,22 @@ class PowerCutJudge {
   async #try({ position, member }: Cut, check: CheckImage): Promise<void> {
     const number = ++this.#summary.images
     const rates = this.#random.pick(LOSS_RATES)
-    const { bytes, losses } = this.#disks.get(member)!.image(rates, this.#random)
-    for (const name of ["kept", "dropped", "torn"] as const) this.#summary.losses[name] += losses[name]
+    const disks = this.#disks.get(member)!
+    const images = eachFile((file) => disks[file].image(rates, this.#random))
+    const losses: Losses = { kept: 0, dropped: 0, torn: 0 }
+    for (const name of ["kept", "dropped", "torn"] as const) {
+      for (const file of STORE_FILES) losses[name] += images[file].losses[name]
+      this.#summary.losses[name] += losses[name]
+    }
     const dir = join(this.#directory, `${number}`)
-    writeDataDirectory(dir, bytes)
+    writeDataDirectory(
+      dir,
+      eachFile((file) => images[file].bytes),
+    )
     const { nodeId: self, votesAfter } = this.#recording.members.get(member)!
     const hasGuarantees = this.#guarantees.requested > votesAfter
     const guaranteed = hasGuarantees ? this.#guarantees.now() : () => []
-    const isUnborn = !hasGuarantees && this.#disks.get(member)!.isNeverFlushed
+    const isUnborn = !hasGuarantees && disks["data.mdb"].isNeverFlushed
     const finding = await check({ dir, self, joined: votesAfter > 0 })
     rmSync(dir, { recursive: true, force: true })
     const where = `image ${number}: power of server ${member} cut after event ${position}, ${lossText(losses)}`
@@ -124,16 +143,19 @@ class PowerCutJudge {
     const { verdicts, examples } = this.#summary
     if (verdicts[verdict]++ < EXAMPLES && verdict !== "sound") examples.push(`${verdict}: ${where}: ${what.join("; ")}`)
     if (!("report" in finding)) return
-    const { applied, last } = finding.report
+    const { applied, last, writeAhead } = finding.report
+    if (writeAhead.entries > 0) this.#summary.recovered++
+    if (writeAhead.isTorn) this.#summary.tornTails++
     this.#summary.states = this.#states.add(applied).size
     this.#summary.logs = this.#logs.add(last).size
   }
 
   /** Proves that the recording is complete: the recorded writes result in the actual files. */
   #compareFiles(): void {
-    for (const [member, { file }] of this.#recording.members)
-      if (Buffer.compare(this.#disks.get(member)!.whole(), file) !== 0)
-        throw new InvalidRecording(`the file of server ${member} differs from the recorded writes`)
+    for (const [member, { files }] of this.#recording.members)
+      for (const file of STORE_FILES)
+        if (Buffer.compare(this.#disks.get(member)![file].whole(), files[file]) !== 0)
+          throw new InvalidRecording(`${file} of server ${member} differs from the recorded writes`)
   }
 }
 
@@ -157,10 +179,15 @@ function cutsIn(events: readonly JournalEvent[], members: number[], count: numbe
   const answers = positions.filter((position) => events[position]!.kind === "answer")
   const writes = positions.filter((position) => events[position]!.kind === "write")
   const flushes = positions.filter((position) => events[position]!.kind === "sync")
+  const formatChanges = positions
+    .filter((position) => events[position]!.kind === "truncate")
+    .flatMap((position) =>
+      positions.slice(Math.max(0, position - FORMAT_CHANGE_EVENTS), position + FORMAT_CHANGE_EVENTS),
+    )
   if (answers.length === 0 || writes.length === 0 || flushes.length === 0)
     throw new InvalidRecording("the recording is empty")
   const cuts = Array.from({ length: count }, () => ({
-    position: random.pick(random.pick([positions, answers, writes, flushes])),
+    position: random.pick(random.pick([positions, answers, writes, flushes, formatChanges])),
     member: random.pick(members),
   }))
   return cuts.sort((a, b) => a.position - b.position)

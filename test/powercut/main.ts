@@ -2,7 +2,7 @@
  * Simulates power cuts of running servers at hundreds of moments, and checks that the disks have everything that was
  * acknowledged: docs/development/power-cuts.md.
  *
- * The exit status is 0 if all images of `alone` and `pair` are sound, and the faults of `late` and `never` were detected.
+ * The exit status is 0 if all images of `alone` and `pair` are sound, and the faults of the other runs were detected.
  * It is 2 if a run cannot be judged.
  */
 import { messageOf } from "../../src/base/errors.ts"
@@ -17,12 +17,13 @@ type RunOptions = Pick<RecordingOptions, "servers" | "restart" | "flush"> & {
   share: number
 }
 
-/** One server, two servers, and two kinds of faulty disks. */
+/** One server, two servers, two kinds of faulty disks, and a faulty program. */
 const RUNS: Readonly<Record<string, RunOptions>> = {
   alone: { servers: 1, restart: true, flush: "honest", expected: [], share: 1 },
   pair: { servers: 2, restart: true, flush: "honest", expected: [], share: 1 },
   late: { servers: 1, restart: false, flush: "late", expected: ["lost"], share: 0.25 },
   never: { servers: 1, restart: false, flush: "never", expected: ["lost", "refused", "deadly"], share: 0.25 },
+  missing: { servers: 1, restart: false, flush: "missing", expected: ["lost"], share: 0.25 },
 }
 const TOLERATED: readonly Verdict[] = ["sound", "unborn"]
 
@@ -45,14 +46,19 @@ async function run(name: string, { seed, images, clients, operations }: Settings
   const summary = await judge(recording, Math.ceil(images * share), seed)
   print(`${summary.images} images: ${verdictsText(summary)}; of writes not flushed ${lossesText(summary)}`)
   print(`${summary.logs} different logs, ${summary.states} different states`)
+  print(`write-ahead file: entries recovered from ${summary.recovered} images, torn record in ${summary.tornTails}`)
   for (const example of summary.examples) print(example.slice(0, 400))
   const isRight = expected.length > 0 ? isConvicted(summary, expected) : isSound(summary)
-  const wanted = expected.length > 0 ? `a lie that must be found out (${expected.join(" or ")})` : "it must be sound"
+  const wanted =
+    expected.length > 0
+      ? `a lie that must be found out (${expected.join(" or ")})`
+      : "it must be sound, and use the write-ahead file"
   print(isRight ? "as it must be" : `FAILED: ${wanted}`)
   return isRight
 }
 
-function isSound({ verdicts }: Summary): boolean {
+function isSound({ verdicts, recovered }: Summary): boolean {
+  if (recovered === 0) return false
   return (Object.keys(verdicts) as Verdict[]).every((name) => verdicts[name] === 0 || TOLERATED.includes(name))
 }
 

@@ -1,21 +1,21 @@
 import { expect, test } from "bun:test"
 import { SeededRandom } from "../support/seeded-random.ts"
-import type { DiskEvent } from "./journal.ts"
+import type { FileEvent } from "./journal.ts"
 import { PowerCutDisk, sectorsOf } from "./power-cut-disk.ts"
 
 const SECTOR = 512
 
-function write(offset: number, text: string): DiskEvent {
+function write(offset: number, text: string): FileEvent {
   return { kind: "write", member: 1, offset, bytes: Buffer.from(text) }
 }
 
-function end(begun: number, result: number, durable = false): DiskEvent {
+function end(begun: number, result: number, durable = false): FileEvent {
   return { kind: "end", member: 1, begun, result, durable }
 }
 
-const sync: DiskEvent = { kind: "sync", member: 1 }
+const sync: FileEvent = { kind: "sync", member: 1 }
 
-function diskAfter(...events: DiskEvent[]): PowerCutDisk {
+function diskAfter(...events: FileEvent[]): PowerCutDisk {
   const disk = new PowerCutDisk()
   for (const [position, event] of events.entries()) disk.take(event, position)
   return disk

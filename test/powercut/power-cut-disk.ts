@@ -3,7 +3,7 @@
  * takes the events of a journal in their order; the power may be cut between any two.
  */
 import type { SeededRandom } from "../support/seeded-random.ts"
-import { type DiskEvent, InvalidRecording } from "./journal.ts"
+import { type FileEvent, InvalidRecording } from "./journal.ts"
 
 /** Written atomically by a disk. */
 const SECTOR_BYTES = 512
@@ -87,7 +87,7 @@ export class PowerCutDisk {
   readonly #syncs = new Set<number>()
 
   /** Throws `InvalidRecording` for events that this model does not support. */
-  take(event: DiskEvent, position: number): void {
+  take(event: FileEvent, position: number): void {
     if (event.kind === "end") return this.#end(event, position)
     if (event.kind === "sync") this.#syncs.add(position)
     else this.#pending.push({ change: changeOf(event), begun: position, ended: null })
@@ -112,7 +112,7 @@ export class PowerCutDisk {
     return { bytes: file.bytes, losses }
   }
 
-  #end({ begun, result, durable }: DiskEvent & { kind: "end" }, position: number): void {
+  #end({ begun, result, durable }: FileEvent & { kind: "end" }, position: number): void {
     if (this.#syncs.delete(begun)) {
       if (durable) this.#flush((pending) => pending.ended !== null && pending.ended < begun)
       return
@@ -138,7 +138,7 @@ export class PowerCutDisk {
   }
 }
 
-function changeOf(event: DiskEvent & { kind: "write" | "truncate" }): Change {
+function changeOf(event: FileEvent & { kind: "write" | "truncate" }): Change {
   if (event.kind === "write") return { kind: "write", offset: event.offset, bytes: event.bytes }
   return { kind: "truncate", size: event.size }
 }

@@ -19,7 +19,8 @@ async function runAndJudge(options: Options, images = IMAGES): Promise<Summary> 
 }
 
 /** The problems of a run, a line each. */
-function faults({ images, verdicts, examples }: Summary): string[] {
+function faults({ images, verdicts, examples, recovered }: Summary): string[] {
+  if (recovered === 0) return ["no image has entries in its write-ahead file", ...examples]
   return images === IMAGES && verdicts.sound + verdicts.unborn === images ? [] : examples
 }
 

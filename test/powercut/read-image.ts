@@ -14,6 +14,7 @@ import {
   type Numbers,
   NUMBERS_KEY,
 } from "../../src/store/replicated/raft-rows.ts"
+import { WriteAheadLog } from "../../src/store/replicated/write-ahead-log.ts"
 import { type DurableTables, type MemoryTables, memoryTables } from "../../src/store/tables/tables.ts"
 import { applyEntries, copyOfState, digestOfState, type ReferenceLog } from "./reference-log.ts"
 
@@ -25,6 +26,8 @@ export interface DiskImage {
   full: MemoryTables
   /** The server is the only voter and the log has no member change: it commits on its own. */
   alone: boolean
+  /** Entries that only the write-ahead file has, and whether it ends with a torn record. */
+  writeAhead: { entries: number; isTorn: boolean }
 }
 
 /** The final log of the cluster, for comparison. */
@@ -38,13 +41,19 @@ export interface Expected {
 export async function readImage(dir: string, outcome: Expected): Promise<DiskImage> {
   const backend = openLmdbBackend(dir, silentLog)
   try {
-    return readTables(backend.tables, outcome)
+    const writeAhead = new WriteAheadLog(backend.writeAhead)
+    const image = readTables(backend.tables, writeAhead, outcome)
+    return { ...image, writeAhead: { entries: writeAhead.rows.size, isTorn: writeAhead.hadTornTail } }
   } finally {
     await backend.close()
   }
 }
 
-function readTables(tables: DurableTables, outcome: Expected): DiskImage {
+function readTables(
+  tables: DurableTables,
+  writeAhead: WriteAheadLog,
+  outcome: Expected,
+): Omit<DiskImage, "writeAhead"> {
   const full = copyOfState(tables)
   const numbersRow = tables.raft.get(NUMBERS_KEY)
   const membersRow = tables.raft.get(MEMBERS_KEY)
@@ -56,11 +65,11 @@ function readTables(tables: DurableTables, outcome: Expected): DiskImage {
     const problems = isEmpty && isWaiting ? [] : ["some of the Raft rows are missing"]
     return { problems, numbers: null, full, alone: false }
   }
-  const numbers = decodeNumbers(numbersRow)
+  const numbers = writeAhead.recover(decodeNumbers(numbersRow))
   const { voters, learners } = decodeMembers(membersRow)
   const alone = voters.length === 1 && learners.length === 0
   const problems = numberProblems(numbers)
-  const log = problems.length > 0 ? null : readLog(tables, numbers)
+  const log = problems.length > 0 ? null : readLog(tables, writeAhead, numbers)
   if (log === null) return { problems: [...problems, "the log has missing or additional rows"], numbers, full, alone }
   problems.push(...logProblems(log, numbers), ...departures(log, numbers, outcome))
   if (problems.length > 0) return { problems, numbers, full, alone }
@@ -84,11 +93,11 @@ function numberProblems({ persistent, applied, base, lastIndex }: Numbers): stri
 }
 
 /** Null if rows are missing or additional. */
-function readLog({ log }: DurableTables, { base, lastIndex }: Numbers): Entry[] | null {
+function readLog({ log }: DurableTables, { rows }: WriteAheadLog, { base, lastIndex }: Numbers): Entry[] | null {
   const indexes = Array.from({ length: lastIndex - base.index }, (_, i) => base.index + 1 + i)
-  const keys = log.pageKeys("", null, indexes.length + 1)
+  const keys = [...log.pageKeys("", null, indexes.length + 1), ...Array.from(rows.keys(), (index) => logKey(index))]
   if (keys.length !== indexes.length || indexes.some((index, i) => logKey(index) !== keys[i])) return null
-  return indexes.map((index) => decodeLogRow(index, log.get(logKey(index))))
+  return indexes.map((index) => decodeLogRow(index, rows.get(index) ?? log.get(logKey(index))))
 }
 
 function logProblems(log: readonly Entry[], { persistent, applied, base, logBytes }: Numbers): string[] {

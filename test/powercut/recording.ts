@@ -6,10 +6,12 @@ import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { type StartOptions, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { RaftView } from "../../src/model/raft.ts"
+import { eachFile, type StoreFiles } from "./data-directory.ts"
 import { isWithinCall, type JournalEvent, readJournal, InvalidRecording } from "./journal.ts"
 import { type History, Load } from "./load.ts"
 
-export type Flush = "honest" | "late" | "never"
+/** `late` and `never` are faults of the disk; `missing` is one of the program (missing-flush.ts). */
+export type Flush = "honest" | "late" | "never" | "missing"
 
 export interface RecordingOptions {
   seed: number
@@ -17,9 +19,9 @@ export interface RecordingOptions {
   clients: number
   /** Per client: a third on one server, a third while the second one joins, and the rest. */
   operations: number
-  /** Whether the first server is killed (-9) and restarted in between. */
+  /** Whether the first server is killed (-9) and restarted in between, and later stopped and restarted. */
   restart: boolean
-  /** How the recorder handles flushes; all but `honest` are faults that must be detected. */
+  /** All but `honest` are faults that must be detected. */
   flush: Flush
 }
 
@@ -27,8 +29,8 @@ export interface RecordedMember {
   nodeId: string
   /** It has been a voter since every client's operation of this number; 0 for the first server. */
   votesAfter: number
-  /** The final store file. */
-  file: Uint8Array
+  /** The final files. */
+  files: StoreFiles
 }
 
 export interface Recording {
@@ -62,25 +64,31 @@ async function recordOn(cluster: TestCluster, options: RecordingOptions): Promis
     env: {
       LD_PRELOAD: library,
       POWERCUT_JOURNAL: journal,
-      POWERCUT_FILE: storeFile(node),
+      POWERCUT_STORE: join(node.dataDir, "store"),
       POWERCUT_MEMBER: `${cluster.nodes.indexOf(node) + 1}`,
       POWERCUT_FLUSH: options.flush,
     },
   })
   const [first, second] = cluster.nodes as [TestNode, TestNode | undefined]
+  if (options.flush === "missing") first.program = [process.execPath, join(import.meta.dir, "missing-flush.ts")]
   const load = new Load(options.clients, options.seed)
   const third = Math.ceil(options.operations / 3)
-  const run = (): Promise<void> => load.run(first.machine.file("/run/ovl/ovl.sock"), third)
+  const run = (count = third): Promise<void> => load.run(first.machine.file("/run/ovl/ovl.sock"), count)
+  const resume = async (): Promise<void> => {
+    await first.resume(preload(first))
+    if (second !== undefined) await bothVote(first)
+  }
   await first.serve(preload(first))
   await run()
   // The second server gets the state and then the log while both grow.
   await Promise.all([run(), second === undefined ? null : joinAsVoter(second, first, preload(second))])
   if (options.restart) {
     await killBetweenCalls(first, () => readJournal(readFileSync(journal)))
-    await first.resume(preload(first))
-    if (second !== undefined) await bothVote(first)
+    await resume()
   }
-  await run()
+  await run(Math.ceil(third / 2))
+  if (options.restart) await first.stop().then(resume)
+  await run(Math.floor(third / 2))
   // The follower first, so that no election starts.
   for (const node of cluster.nodes.toReversed()) await node.stop()
   const members = cluster.nodes.map((node, i) => [i + 1, memberOf(node, i === 0 ? 0 : 2 * third)] as const)
@@ -132,9 +140,5 @@ async function bothVote(server: TestNode): Promise<void> {
 
 function memberOf(node: TestNode, votesAfter: number): RecordedMember {
   const { nodeId } = JSON.parse(readFileSync(join(node.dataDir, "node.json"), "utf8")) as { nodeId: string }
-  return { nodeId, votesAfter, file: readFileSync(storeFile(node)) }
-}
-
-function storeFile(node: TestNode): string {
-  return join(node.dataDir, "store", "data.mdb")
+  return { nodeId, votesAfter, files: eachFile((file) => readFileSync(join(node.dataDir, "store", file))) }
 }

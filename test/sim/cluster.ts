@@ -25,6 +25,7 @@ import type { Plan } from "./plan.ts"
 import { nodeIdOf, type ServerHost, SimServer } from "./server.ts"
 import { SnapshotTransfers } from "./snapshot-transfers.ts"
 import { Trace } from "./trace.ts"
+import { WriteAheadMirror } from "./write-ahead.ts"
 
 const BASE = { term: 1, index: 1 }
 const ELECTION_MS = 600
@@ -102,7 +103,10 @@ export class SimCluster implements ClusterView, ServerHost {
   private add(voters: NodeId[]): SimServer {
     const id = this.nextId++
     const nodes = new Map(voters.map((voter) => [voter, nodeIdOf(voter)]))
-    const disk = new SimDisk(voters.length > 0 ? BASE : { term: 0, index: 0 }, { ...NO_MEMBERS, voters, nodes })
+    const hasMirror = this.plan.bounds.WRITE_AHEAD_BYTES > 0
+    const mirror = hasMirror ? new WriteAheadMirror(this.random.fork(`disk ${id}`), this.situations) : null
+    const base = voters.length > 0 ? BASE : { term: 0, index: 0 }
+    const disk = new SimDisk(base, { ...NO_MEMBERS, voters, nodes }, mirror)
     const server = new SimServer(this, id, nodeIdOf(id), disk)
     const { drift, slowMs } = this.plan.process
     server.clockRate = 1 + this.random.between(-drift, drift)

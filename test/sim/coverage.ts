@@ -28,6 +28,8 @@ export const SITUATIONS = [
   "disk full",
   "write refused by a full disk",
   "fail-stop",
+  "entries recovered from the write-ahead file",
+  "torn record dropped",
   // Raft core.
   "leader",
   "leader of a single voter",

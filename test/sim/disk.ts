@@ -16,6 +16,8 @@ import {
   type TableName,
   type Tables,
 } from "../../src/store/tables/tables.ts"
+import { writeBatch } from "../../src/store/replicated/write-batches.ts"
+import type { WriteAheadMirror } from "./write-ahead.ts"
 
 type Done = (error: OvlError | null) => void
 
@@ -99,13 +101,16 @@ export class SimDisk implements RaftDisk {
   /** The write in progress. */
   private writing: { batch: WriteBatch; done: Done } | null = null
   host: DiskHost | null = null
+  private readonly mirror: WriteAheadMirror | null
 
   /** The log starts after `base`, where `members` were in force; a new, empty server has index 0. */
-  constructor(base: EntryId, members: Members) {
+  constructor(base: EntryId, members: Members, mirror: WriteAheadMirror | null) {
     this.base = base
     this.applied = base
     this.members = members
     this.persistent = { term: base.term, votedFor: 0, commitIndex: base.index }
+    this.mirror = mirror
+    mirror?.write(writeBatch({ resetLogTo: base, applied: base, members, persistent: this.persistent }))
   }
 
   /** Called when a server starts from this disk. */
@@ -118,6 +123,7 @@ export class SimDisk implements RaftDisk {
   crash(keep: boolean): WriteBatch | null {
     const { writing } = this
     if (keep && writing !== null) this.commit(writing.batch)
+    this.mirror?.crash(keep ? null : (writing?.batch ?? null), this)
     this.writing = null
     this.host = null
     return writing?.batch ?? null
@@ -208,6 +214,7 @@ export class SimDisk implements RaftDisk {
     if (applied !== undefined) this.applied = applied
     if (members !== undefined) this.members = members
     if (compactTo > this.base.index) this.compact(compactTo)
+    this.mirror?.write(batch)
     this.host?.after()
   }
 

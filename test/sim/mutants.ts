@@ -205,4 +205,40 @@ const DRIVER: readonly Mutant[] = [
   ),
 ]
 
-export const MUTANTS: readonly Mutant[] = [...CORE, ...DRIVER]
+/** The power-cut tests run a daemon with this one. */
+export const MISSING_FLUSH = mutant(
+  "a record of the write-ahead file is not flushed",
+  "store/replicated/backend-disk.ts",
+  "return this.#backend.writeAhead.flushNow()",
+  "return",
+)
+
+const WRITE_AHEAD: readonly Mutant[] = [
+  MISSING_FLUSH,
+  mutant(
+    "a commit does not copy the write-ahead file",
+    "store/replicated/backend-disk.ts",
+    "of this.#writeAhead.rows) log.put(",
+    "of []) log.put(",
+  ),
+  mutant(
+    "entries that replace others go to the write-ahead file",
+    "store/replicated/backend-disk.ts",
+    "if (replacesEntries || ",
+    "if (",
+  ),
+  mutant(
+    "stale records of the write-ahead file are recovered",
+    "store/replicated/write-ahead-log.ts",
+    "getUint48(bytes, offset) !== cycle",
+    "false",
+  ),
+  mutant(
+    "a torn record of the write-ahead file is recovered",
+    "store/replicated/write-ahead-log.ts",
+    "=== checksum(record, offset) ?",
+    ">= 0 ?",
+  ),
+]
+
+export const MUTANTS: readonly Mutant[] = [...CORE, ...DRIVER, ...WRITE_AHEAD]

@@ -155,6 +155,8 @@ export function drawPlan(random: SeededRandom, events: number | undefined): Plan
       RAFT_COMPACT_SLICE_ENTRIES: random.pick([3, 512]),
       RAFT_SNAPSHOTS_MAX: random.pick([1, 4]),
       RAFT_SNAPSHOT_IDLE_TICKS: random.pick([20, 200]),
+      // 0: without write-ahead.ts, which slows a simulation.
+      WRITE_AHEAD_BYTES: random.pick([0, 0, 0, 0, 12_288, 65_536]),
     },
   }
 }

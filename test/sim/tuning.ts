@@ -22,6 +22,7 @@ export const TUNED = [
   "RAFT_COMPACT_SLICE_ENTRIES",
   "RAFT_SNAPSHOTS_MAX",
   "RAFT_SNAPSHOT_IDLE_TICKS",
+  "WRITE_AHEAD_BYTES",
 ] as const
 
 export type Bounds = Record<(typeof TUNED)[number], number>

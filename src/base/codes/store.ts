@@ -182,7 +182,7 @@ export const STORE_CODES = {
   data_corrupt: {
     kinds: ["failed"],
     means: "The store on disk is damaged, or has the format of another version.",
-    causes: "A faulty disk, or an older version of ovl.",
+    causes: "A faulty disk, a copy of the data directory without its write-ahead file, or an older version of ovl.",
     remedy:
       "Keep a copy of the data directory. Then join again as a new server, or restore a snapshot into a new data directory.",
   },
@@ -238,7 +238,7 @@ export const STORE_CODES = {
   },
   log_too_new: {
     kinds: ["failed"],
-    means: "The log has an entry of a newer version of ovl.",
+    means: "The log was written by a newer version of ovl.",
     causes: "This server was not upgraded, or it was downgraded.",
     remedy: "Upgrade it to the version of the others.",
   },

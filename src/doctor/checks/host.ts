@@ -98,7 +98,7 @@ export const dataDirectory: Check = {
     if ((flags & ST_RDONLY) !== 0)
       return [failed(`${options.dataDir}: ${place} is mounted read-only`, "choose another directory with --data-dir")]
     const free = `${Math.floor(freeBytes / 1_048_576)} MB free`
-    if (freeBytes < 64 * STORE_RESERVE_BYTES)
+    if (freeBytes < 32 * STORE_RESERVE_BYTES)
       return [warning(`${options.dataDir}: ${free}, too little for the store to grow`, "free some space there")]
     const remote = networkFileSystem(options.dataDir)
     if (remote !== null)

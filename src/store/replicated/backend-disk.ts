@@ -1,13 +1,17 @@
 /**
- * `RaftDisk` over a backend: each batch is one commit. The position and size of the log, and its latest entries, are
- * kept in memory as of the last completed commit; older entries are read from the table and verified.
+ * `RaftDisk` over a backend: each batch is one commit, or, if it only adds a few entries, one record of the write-ahead
+ * log. The position and size of the log, and its latest entries, are kept in memory as of the last completed batch;
+ * older entries are read from the table and verified.
  */
 import { assert } from "../../base/assert.ts"
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
 import type { Entry, EntryId } from "../../raft/types.ts"
+import { WRITE_AHEAD_BYTES } from "../limits.ts"
 import type { Backend, FileCheck, PinnedTables } from "../tables/backend.ts"
 import type { CommitTables, ReadTables, Table } from "../tables/tables.ts"
+import { LogTail } from "./log-tail.ts"
 import { type DurableRaft, NO_MEMBERS, type RaftDisk, type WriteBatch } from "./raft-disk.ts"
 import {
   decodeLogRow,
@@ -18,9 +22,12 @@ import {
   encodeNumbers,
   logKey,
   MEMBERS_KEY,
+  NO_CYCLE,
   type Numbers,
   NUMBERS_KEY,
 } from "./raft-rows.ts"
+import { WriteAheadLog } from "./write-ahead-log.ts"
+import { writeBatch } from "./write-batches.ts"
 
 /** Size of the entries of a small batch. */
 const SMALL_BATCH_MAX_BYTES = 65_536
@@ -28,9 +35,6 @@ const SMALL_BATCH_MAX_BYTES = 65_536
 const COMMIT_INLINE_MAX_MS = 10
 /** On a slow disk, one of so many small batches is committed synchronously to measure the disk again. */
 const COMMIT_INLINE_PROBE_ROUNDS = 64
-/** Cache of the latest log entries. */
-const RAFT_TAIL_MAX_BYTES = 8_388_608
-const RAFT_TAIL_MAX_ENTRIES = 4_096
 
 const NO_ENTRY: EntryId = { term: 0, index: 0 }
 const NEVER_STARTED: Numbers = {
@@ -39,12 +43,18 @@ const NEVER_STARTED: Numbers = {
   base: NO_ENTRY,
   lastIndex: 0,
   logBytes: 0,
+  cycle: NO_CYCLE,
 }
 
 export class BackendDisk implements RaftDisk {
   readonly #backend: Backend
   readonly #clock: Clock
   readonly #tail = new LogTail()
+  readonly #writeAhead: WriteAheadLog
+  /** False if the disk had no space for the write-ahead file at the start, and from `close` on. */
+  #usesWriteAhead: boolean
+  /** The error of a write that may be on disk or not. */
+  #failure: OvlError | null = null
   #numbers: Numbers
   #members = NO_MEMBERS
   /** Moving average of synchronous commits, and how many batches since the last one could have been synchronous. */
@@ -58,17 +68,50 @@ export class BackendDisk implements RaftDisk {
   /** Called after each write, when `done` has returned. */
   afterWrite: () => void = () => {}
 
-  /** Throws `data_corrupt` and `log_too_new`. */
+  /** Throws `data_corrupt`, `log_too_new` and `store_failed`. */
   constructor(backend: Backend, clock: Clock) {
     this.#backend = backend
     this.#clock = clock
     const { raft } = backend.tables
     const numbers = raft.get(NUMBERS_KEY)
-    this.#numbers = numbers ? decodeNumbers(numbers) : NEVER_STARTED
+    this.#writeAhead = new WriteAheadLog(backend.writeAhead)
+    this.#numbers = this.#writeAhead.recover(numbers ? decodeNumbers(numbers) : NEVER_STARTED)
     const members = raft.get(MEMBERS_KEY)
     if (members) this.#members = decodeMembers(members)
     // Fails at once if the last entry is missing or damaged; others are verified when they are read.
     if (this.logEntries > 0) this.entry(this.lastIndex())
+    this.#usesWriteAhead = this.#numbers.cycle !== NO_CYCLE || backend.writeAhead.allocate(WRITE_AHEAD_BYTES)
+  }
+
+  /** Call once before the first write. After a crash, copies the write-ahead log into the tables. Throws `store_failed`. */
+  start(log: Log): void {
+    const { path } = this.#backend.writeAhead
+    if (!this.#usesWriteAhead)
+      log.warn("no space for the write-ahead file: writes are slower until a restart", { path })
+    if (this.#numbers.cycle === NO_CYCLE) return
+    const { rows, hadTornTail } = this.#writeAhead
+    log.info("write-ahead file recovered", { path, entries: rows.size, droppedTornRecord: hadTornTail })
+    // At once: after a failed flush the page cache may show a record that the disk lacks. On a full disk it has to wait.
+    this.write(writeBatch({}), (error) => {
+      if (error && error.code !== "store_full") throw error
+    })
+  }
+
+  /**
+   * Copies the write-ahead log into the tables, which returns them to data format 1, and empties its file. Resolves
+   * with the reason if that was not possible; the next start then recovers as after a crash.
+   */
+  async close(): Promise<OvlError | null> {
+    await this.idle()
+    this.#usesWriteAhead = false
+    const commit = (): Promise<OvlError | null> => new Promise((resolve) => this.write(writeBatch({}), resolve))
+    let error = this.#failure
+    if (!error && this.#numbers.cycle !== NO_CYCLE) error = await commit()
+    // The first failure has released the disk's reserve.
+    if (error?.code === "store_full") error = await commit()
+    // A data file that has replaced this one may need the records.
+    if (!error && !this.replacedError()) this.#backend.writeAhead.empty()
+    return error
   }
 
   get tables(): ReadTables {
@@ -119,7 +162,9 @@ export class BackendDisk implements RaftDisk {
   }
 
   entry(index: number): Entry {
-    return this.#tail.get(index) ?? decodeLogRow(index, this.#backend.tables.log.get(logKey(index)))
+    const cached = this.#tail.get(index)
+    if (cached) return cached
+    return decodeLogRow(index, this.#writeAhead.rows.get(index) ?? this.#backend.tables.log.get(logKey(index)))
   }
 
   write(batch: WriteBatch, done: (error: OvlError | null) => void): void {
@@ -127,23 +172,27 @@ export class BackendDisk implements RaftDisk {
     this.#isWriting = true
     const startedAt = this.#clock.monotonic()
     const numbers = this.#numbersAfter(batch)
+    const isSync = this.#canCommitSync(batch)
     const end = (error: OvlError | null): void => {
       this.#isWriting = false
       const tookMs = this.#clock.monotonic() - startedAt
       this.commits++
       this.totalCommitMs += tookMs
-      if (error === null) this.#committed(batch, numbers)
+      if (isSync) this.#recordSyncCommit(tookMs)
+      if (error === null) this.#written(batch, numbers)
+      else if (error.code !== "store_full") this.#failure = error
       done(error)
       this.afterWrite()
       if (!this.#isWriting) for (const resolve of this.#whenIdle.splice(0)) resolve()
     }
-    if (this.#canCommitSync(batch)) return end(this.#writeSync(batch, numbers))
-    this.#backend
-      .commit((tables, pause) => this.#writeAll(tables, batch, numbers, pause), batch.installState ?? undefined)
-      .then(
-        () => end(null),
-        (thrown: unknown) => end(asOvlError(thrown, "cannot write to the store")),
-      )
+    const fail = (thrown: unknown): void => end(asOvlError(thrown, "cannot write to the store"))
+    if (!isSync) return void this.#writeAsync(batch, numbers).then(() => end(null), fail)
+    try {
+      this.#writeSync(batch, numbers)
+    } catch (thrown) {
+      return fail(thrown)
+    }
+    end(null)
   }
 
   /** Resolves when nothing is being written. */
@@ -158,16 +207,33 @@ export class BackendDisk implements RaftDisk {
     return ++this.#skippedSyncCommits >= COMMIT_INLINE_PROBE_ROUNDS
   }
 
-  #writeSync(batch: WriteBatch, numbers: Numbers): OvlError | null {
-    const startedAt = this.#clock.monotonic()
-    try {
-      this.#backend.commitNow((tables) => this.#writeRows(tables, batch, numbers))
-      return null
-    } catch (thrown) {
-      return asOvlError(thrown, "cannot write to the store")
-    } finally {
-      this.#recordSyncCommit(this.#clock.monotonic() - startedAt)
-    }
+  #writeSync(batch: WriteBatch, numbers: Numbers): void {
+    if (this.#tryAppend(batch, numbers)) return this.#backend.writeAhead.flushNow()
+    numbers.cycle = this.#nextCycle()
+    this.#backend.commitNow((tables) => this.#writeRows(tables, batch, numbers))
+  }
+
+  async #writeAsync(batch: WriteBatch, numbers: Numbers): Promise<void> {
+    if (this.#tryAppend(batch, numbers)) return this.#backend.writeAhead.flush()
+    numbers.cycle = this.#nextCycle()
+    const install = batch.installState ?? undefined
+    await this.#backend.commit((tables, pause) => this.#writeAll(tables, batch, numbers, pause), install)
+  }
+
+  /**
+   * Writes the batch to the write-ahead log, if it has room and the batch only adds entries or changes term and vote.
+   * Stale rows are deleted by commits only. The reserve lets the next commit copy the records if the disk fills up.
+   */
+  #tryAppend(batch: WriteBatch, numbers: Numbers): boolean {
+    const { resetLogTo, entries, persistent, applied, members } = batch
+    if (!isSmall(batch) || !persistent || resetLogTo || applied || members) return false
+    const replacesEntries = entries.length > 0 && entries[0]!.index <= this.#numbers.lastIndex
+    if (replacesEntries || this.hasStaleRows || !this.#backend.hasReserve) return false
+    return this.#writeAhead.append(numbers, entries)
+  }
+
+  #nextCycle(): number {
+    return this.#usesWriteAhead ? this.#backend.writeAhead.newCycle() : NO_CYCLE
   }
 
   /** Limits the weight of a single slow commit. */
@@ -194,6 +260,7 @@ export class BackendDisk implements RaftDisk {
   #writeRows(tables: CommitTables, batch: WriteBatch, numbers: Numbers): void {
     const { raft, log } = tables
     const { base, lastIndex } = this.#numbers
+    for (const [index, row] of this.#writeAhead.rows) log.put(logKey(index), row)
     const kept = batch.resetLogTo ? base.index : Math.min(lastIndex, (batch.entries[0]?.index ?? lastIndex + 1) - 1)
     deleteEntries(log, kept + 1, lastIndex)
     deleteEntries(log, base.index + 1, Math.min(kept, numbers.base.index))
@@ -226,17 +293,19 @@ export class BackendDisk implements RaftDisk {
       logBytes -= Math.floor((logBytes * (compactTo - base.index)) / (lastIndex - base.index))
       base = { index: compactTo, term }
     }
-    const { persistent: persistentBefore, applied: appliedBefore } = this.#numbers
+    const { persistent: persistentBefore, applied: appliedBefore, cycle } = this.#numbers
     return {
       persistent: persistent ?? persistentBefore,
       applied: applied ?? appliedBefore,
       base,
       lastIndex,
       logBytes,
+      cycle,
     }
   }
 
-  #committed(batch: WriteBatch, numbers: Numbers): void {
+  #written(batch: WriteBatch, numbers: Numbers): void {
+    if (numbers.cycle !== this.#numbers.cycle) this.#writeAhead.beginCycle(numbers.cycle)
     this.#numbers = numbers
     if (batch.resetLogTo) this.#tail.clear()
     this.#tail.append(batch.entries)
@@ -252,53 +321,4 @@ function isSmall({ installState, flush, largeCommand, compactTo, entries }: Writ
 
 function deleteEntries(log: Table, from: number, to: number): void {
   for (let index = from; index <= to; index++) log.delete(logKey(index))
-}
-
-/** Cache of the latest log entries, which are sent to followers and applied next. */
-class LogTail {
-  #entries: Entry[] = []
-  /** Number of entries at the front that are already dropped. They are removed from the array later, many at once. */
-  #dropped = 0
-  /** Size of the entries that are not dropped. */
-  #bytes = 0
-
-  get(index: number): Entry | undefined {
-    const first = this.#entries[0]
-    const at = first === undefined ? -1 : index - first.index
-    return at < this.#dropped ? undefined : this.#entries[at]
-  }
-
-  /** Replaces cached entries from the index of the first new one on. */
-  append(entries: readonly Entry[]): void {
-    const [next] = entries
-    if (next === undefined) return
-    const last = this.#entries.at(-1)
-    if (last !== undefined && next.index !== last.index + 1) this.#cut(next.index)
-    for (const entry of entries) {
-      this.#entries.push(entry)
-      this.#bytes += entry.data.length
-    }
-    while (this.#isFull()) this.#bytes -= this.#entries[this.#dropped++]!.data.length
-    if (this.#dropped * 2 < this.#entries.length) return
-    this.#entries = this.#entries.slice(this.#dropped)
-    this.#dropped = 0
-  }
-
-  clear(): void {
-    this.#entries = []
-    this.#dropped = this.#bytes = 0
-  }
-
-  /** Keeps at least one entry, however large. */
-  #isFull(): boolean {
-    const count = this.#entries.length - this.#dropped
-    return count > 1 && (count > RAFT_TAIL_MAX_ENTRIES || this.#bytes > RAFT_TAIL_MAX_BYTES)
-  }
-
-  /** Removes entries from `index` on; all of them if `index` does not continue the cache. */
-  #cut(index: number): void {
-    const kept = index - this.#entries[0]!.index
-    if (kept <= this.#dropped || kept > this.#entries.length) return this.clear()
-    for (const entry of this.#entries.splice(kept)) this.#bytes -= entry.data.length
-  }
 }

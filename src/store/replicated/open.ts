@@ -16,8 +16,9 @@ export const STANDALONE_NODE_ID = `1${"0".repeat(63)}`
  * was interrupted before it saved its node id, the id in the log counts.
  */
 export function openMember(options: RaftConsensusOptions, joining: boolean): RaftConsensus {
-  const { backend, clock, nodeId } = options
+  const { backend, clock, log, nodeId } = options
   const disk = new BackendDisk(backend, clock)
+  disk.start(log)
   const { persistent, members } = disk.load()
   if (persistent.term > 0)
     return new RaftConsensus({ ...options, nodeId: joining ? nodeId : onlyMemberOf(members, nodeId) }, disk)

@@ -39,6 +39,7 @@ export class RaftConsensus implements Consensus {
   readonly #backend: Backend
   readonly #disk: BackendDisk
   readonly #clock: Clock
+  readonly #log: Log
   readonly #commitAppends: CommitAppends
   readonly #listeners = new Set<() => void>()
   #listener: StateListener | null = null
@@ -57,6 +58,7 @@ export class RaftConsensus implements Consensus {
     this.nodeId = nodeId
     this.#backend = backend
     this.#clock = clock
+    this.#log = log
     this.#ticks = new Timer(this.#clock, () => {
       this.driver.tick()
       this.driver.process()
@@ -191,6 +193,11 @@ export class RaftConsensus implements Consensus {
     this.#ticks.cancel()
     this.#commitAppends.close()
     this.driver.close(storeClosed())
+    const error = await this.#disk.close()
+    if (!error) return
+    this.#log.error("write-ahead file not emptied: start and stop this version again before a downgrade", {
+      why: error.message,
+    })
   }
 
   /** Resolves when all proposals are answered; with several servers, after a timeout at the latest. */

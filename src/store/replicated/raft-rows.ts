@@ -18,6 +18,13 @@ const NUMBERS_CHECKSUM_SEED = 1
 const MEMBERS_CHECKSUM_SEED = 2
 
 const VERSION = 1
+/**
+ * Version of the numbers row while the write-ahead file may hold entries: data format 2. Version 0.2 and earlier, which
+ * would lose those entries, refuse it with `log_too_new`.
+ */
+const VERSION_WITH_CYCLE = 2
+/** The write-ahead file is not in use: data format 1. */
+export const NO_CYCLE = 0
 const CHECKSUM_BYTES = 4
 /** By number; 1 is not used. */
 const ENTRY_TYPES = ["command", undefined, "memberChange"] as const
@@ -59,10 +66,12 @@ export interface Numbers {
   /** The last entry of the log, and the approximate size of all data in it. */
   lastIndex: number
   logBytes: number
+  /** Marks the records of the write-ahead file that follow this state. */
+  cycle: number
 }
 
-export function encodeNumbers({ persistent, applied, base, lastIndex, logBytes }: Numbers): Uint8Array {
-  const to = rowWriter()
+export function encodeNumbers({ persistent, applied, base, lastIndex, logBytes, cycle }: Numbers): Uint8Array {
+  const to = rowWriter(cycle === NO_CYCLE ? VERSION : VERSION_WITH_CYCLE)
   to.uint48(persistent.term)
   to.uint48(persistent.votedFor)
   to.uint48(persistent.commitIndex)
@@ -72,15 +81,18 @@ export function encodeNumbers({ persistent, applied, base, lastIndex, logBytes }
   }
   to.uint48(lastIndex)
   to.uint48(logBytes)
+  if (cycle !== NO_CYCLE) to.uint48(cycle)
   return withChecksum(to, NUMBERS_CHECKSUM_SEED)
 }
 
 export function decodeNumbers(row: Uint8Array): Numbers {
-  const from = verifyRow(row, NUMBERS_CHECKSUM_SEED, "the state of the log")
+  const hasCycle = row[CHECKSUM_BYTES] === VERSION_WITH_CYCLE
+  const from = verifyRow(row, NUMBERS_CHECKSUM_SEED, "the state of the log", hasCycle ? VERSION_WITH_CYCLE : VERSION)
   const persistent = { term: from.uint48(), votedFor: from.uint48(), commitIndex: from.uint48() }
   const applied = { index: from.uint48(), term: from.uint48() }
   const base = { index: from.uint48(), term: from.uint48() }
-  return { persistent, applied, base, lastIndex: from.uint48(), logBytes: from.uint48() }
+  const log = { lastIndex: from.uint48(), logBytes: from.uint48() }
+  return { persistent, applied, base, ...log, cycle: hasCycle ? from.uint48() : NO_CYCLE }
 }
 
 /** The empty lists and `autoLeave` never have another value, but servers of 0.2.0 and before need them. */
@@ -120,10 +132,10 @@ export function membersOfText(text: string): Members {
   return { voters: confState.voters, learners: confState.learners, nodes: new Map(nodes), removed: new Set(removed) }
 }
 
-function rowWriter(): ByteWriter {
+function rowWriter(version = VERSION): ByteWriter {
   const to = new ByteWriter(64)
   to.uint32(0)
-  to.uint8(VERSION)
+  to.uint8(version)
   return to
 }
 
@@ -141,11 +153,11 @@ function checksum(row: Uint8Array, seed: number): number {
   return Bun.hash.crc32(row, seed % 2 ** 32)
 }
 
-function verifyRow(row: Uint8Array, seed: number, what: string): ByteReader {
+function verifyRow(row: Uint8Array, seed: number, what: string, version = VERSION): ByteReader {
   const from = new ByteReader(row, () => dataCorrupt(what))
   const unchecked = Uint8Array.from(row).fill(0, 0, CHECKSUM_BYTES)
   if (from.uint32() !== checksum(unchecked, seed)) throw dataCorrupt(what)
-  if (from.uint8() !== VERSION) throw tooNew(what)
+  if (from.uint8() !== version) throw tooNew(what)
   return from
 }
 

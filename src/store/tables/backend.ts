@@ -19,6 +19,8 @@ export interface Backend extends PinnableTables {
   commit<T>(work: (tables: CommitTables, pause: () => Promise<void>) => T | Promise<T>, install?: Stage): Promise<T>
   /** Like `commit`, but synchronous: blocks the event loop until the disk is done. Not allowed while `isBusy`. */
   commitNow<T>(work: (tables: CommitTables) => T): T
+  /** Makes log entries durable between commits. `tables` do not show what is in it. */
+  readonly writeAhead: WriteAheadFile
   /** Whether a commit or a load of a stage is in progress. */
   readonly isBusy: boolean
   /** Resolves at the end of this turn of the event loop, so that all requests of the turn can share a commit. */
@@ -35,6 +37,8 @@ export interface Backend extends PinnableTables {
    * too.
    */
   readonly hasStaleRows: boolean
+  /** Whether all the disk space is set aside that commits get when the disk is full. */
+  readonly hasReserve: boolean
   /** `store_full` while the disk has no space for commands that need more; null otherwise. */
   fullDiskError(): OvlError | null
   /**
@@ -65,6 +69,23 @@ export interface Stage {
   discard(): void
 }
 
+/** A file that is overwritten in place. Its methods throw `store_failed` if the disk fails. */
+export interface WriteAheadFile {
+  readonly path: string
+  /** A positive 48-bit number that neither repeats nor can be guessed, so that no stored value looks like a record. */
+  newCycle(): number
+  /** The whole content, which is durable then. */
+  read(): Uint8Array
+  /** Replaces the content by so many zeros, durably. Returns false if the disk has no space for them. */
+  allocate(bytes: number): boolean
+  /** Durable after the next flush. Also throws `store_full` and `store_replaced`: then the last byte was not written. */
+  write(bytes: Uint8Array, offset: number): void
+  flush(): Promise<void>
+  /** Like `flush`, but blocks the event loop. */
+  flushNow(): void
+  empty(): void
+}
+
 export interface Scratch {
   /** Throws `store_full` or `store_failed`. */
   append(bytes: Uint8Array): void
@@ -74,6 +95,14 @@ export interface Scratch {
 }
 
 // Errors of a store whose data must not be used. The server stops: it no longer knows what it acknowledged.
+
+export function storeFailed(cause: unknown): OvlError {
+  return new OvlError("store_failed", `cannot write to the store: ${String(cause)}`, {
+    kind: "unavailable",
+    hint: "check `dmesg` for errors of the disk that holds the data directory",
+    cause,
+  })
+}
 
 /** `what`: the row that is damaged, such as `entry 17 of the log`. */
 export function dataCorrupt(what: string): OvlError {

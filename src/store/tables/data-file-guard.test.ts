@@ -36,6 +36,7 @@ test.each<[string, (old: Buffer) => void]>([
       renameSync(`${file()}.copy`, file())
     },
   ],
+  ["parted from its write-ahead file", () => rmSync(join(dir, "store/wal"))],
   ["overwritten by an older copy", (old) => writeFileSync(file(), old, { flag: "r+" })],
 ])("a data file that was %s is noticed", async (_, change) => {
   const backend = openLmdbBackend(dir, silentLog)
@@ -61,10 +62,10 @@ test("a data file that was overwritten takes no commit", async () => {
 test("a write during which the directory is moved is not acknowledged, and reads continue", async () => {
   const store = await openStandaloneStore({ dir, clock: systemClock, log: silentLog })
   await put(store, "before")
-  const { beforeTransaction } = DataFileGuard.prototype
-  const spy = spyOn(DataFileGuard.prototype, "beforeTransaction").mockImplementation(function (this: DataFileGuard) {
+  const { checkContent } = DataFileGuard.prototype
+  const spy = spyOn(DataFileGuard.prototype, "checkContent").mockImplementation(function (this: DataFileGuard) {
     spy.mockRestore()
-    beforeTransaction.call(this)
+    checkContent.call(this)
     renameSync(dir, `${dir}.away`)
   })
   expect([await codeOf(() => put(store, "during")), await codeOf(() => store.barrier())]).toEqual([

@@ -1,12 +1,14 @@
 /**
  * Detects that LMDB's data file was removed, moved, replaced or overwritten while it is open. LMDB would keep writing to
  * its descriptor, and the next start would not find these commits. The path costs one stat(2), the content one pread(2).
+ * Of the write-ahead file only the path is checked: the next commit writes its entries from memory.
  */
-import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs"
+import { closeSync, openSync, readSync, statSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { FileCheck } from "./backend.ts"
 import { META_BYTES, PAGE_HEADER_BYTES } from "./lmdb-file-check.ts"
+import type { StoreDirectory } from "./store-directory.ts"
 
 const HEAD_BYTES = PAGE_HEADER_BYTES + META_BYTES
 
@@ -14,18 +16,21 @@ export class DataFileGuard {
   readonly #path: string
   readonly #log: Log
   readonly #fd: number
-  readonly #opened: { dev: bigint; ino: bigint }
+  readonly #opened: { path: string; dev: bigint; ino: bigint }[]
   /** Both meta pages, as the last transaction left them and as the last check found them. */
   readonly #expected: Buffer
   readonly #found: Buffer
   #isInTransaction = false
   #isReported = false
 
-  constructor(path: string, pageBytes: number, log: Log) {
-    this.#path = path
+  constructor({ dataFile, writeAheadFile }: StoreDirectory, pageBytes: number, log: Log) {
+    this.#path = dataFile
     this.#log = log
-    this.#fd = openSync(path, "r")
-    this.#opened = fstatSync(this.#fd, { bigint: true })
+    this.#fd = openSync(dataFile, "r")
+    this.#opened = [dataFile, writeAheadFile].map((path) => {
+      const { dev, ino } = statSync(path, { bigint: true })
+      return { path, dev, ino }
+    })
     this.#expected = this.#readInto(Buffer.alloc(pageBytes + HEAD_BYTES))
     this.#found = Buffer.alloc(this.#expected.length)
   }
@@ -40,12 +45,17 @@ export class DataFileGuard {
   }
 
   /**
-   * Call before a write transaction, and `afterTransaction` after it, also if it failed. Throws `store_replaced` for an
-   * overwritten file, which the transaction would damage. The path is for the caller to check, after the commit.
+   * Call before each write. Throws `store_replaced` for an overwritten data file, which a transaction would damage. The
+   * paths are for the caller to check, after the write.
    */
-  beforeTransaction(): void {
+  checkContent(): void {
     const error = this.#contentError()
     if (error) throw error
+  }
+
+  /** Call before a write transaction, and `afterTransaction` after it, also if it failed. Throws like `checkContent`. */
+  beforeTransaction(): void {
+    this.checkContent()
     this.#isInTransaction = true
   }
 
@@ -60,21 +70,24 @@ export class DataFileGuard {
 
   #contentError(): OvlError | null {
     if (this.#isInTransaction || this.#expected.equals(this.#readInto(this.#found))) return null
-    return this.#replaced("was overwritten", "stop the daemon, and start it when the file is complete")
+    return this.#replaced(`${this.#path} was overwritten`, "stop the daemon, and start it when the file is complete")
   }
 
   #pathError(): OvlError | null {
     const rescue = "run `ovl backup save FILE` before you stop the daemon, or move the original back"
-    try {
-      const { dev, ino } = statSync(this.#path, { bigint: true })
-      return dev === this.#opened.dev && ino === this.#opened.ino ? null : this.#replaced("was replaced", rescue)
-    } catch (thrown) {
-      return this.#replaced(`was removed or moved (${(thrown as NodeJS.ErrnoException).code})`, rescue)
+    for (const { path, dev, ino } of this.#opened) {
+      try {
+        const found = statSync(path, { bigint: true })
+        if (found.dev !== dev || found.ino !== ino) return this.#replaced(`${path} was replaced`, rescue)
+      } catch (thrown) {
+        return this.#replaced(`${path} was removed or moved (${(thrown as NodeJS.ErrnoException).code})`, rescue)
+      }
     }
+    return null
   }
 
   #replaced(what: string, remedy: string): OvlError {
-    return new OvlError("store_replaced", `cannot write to the store: ${this.#path} ${what} while the daemon runs`, {
+    return new OvlError("store_replaced", `cannot write to the store: ${what} while the daemon runs`, {
       kind: "unavailable",
       hint: `on the only server, ${remedy}; on one of several, see \`ovl explain store_replaced\``,
     })

@@ -21,6 +21,8 @@ export class DiskSpace {
   readonly #reserve: string
   readonly #log: Log
   #full = false
+  /** Whether the reserve has its whole size. */
+  hasReserve = false
 
   constructor(directory: string, log: Log) {
     this.#directory = directory
@@ -32,7 +34,7 @@ export class DiskSpace {
   /** `store_full` while the disk is full; checks whether it still is. */
   fullDiskError(): OvlError | null {
     if (!this.#full) return null
-    if (this.#freeBytes() >= STORE_FREE_MIN_BYTES + STORE_RESERVE_BYTES) this.checkRecovered()
+    if (this.#hasRoomForReserve()) this.checkRecovered()
     return this.#full ? storeFull(this.#directory) : null
   }
 
@@ -43,8 +45,9 @@ export class DiskSpace {
     return true
   }
 
-  /** Returns to normal operation if the reserve can be refilled. */
+  /** Returns to normal operation if the reserve can be refilled, and completes a reserve that is too small. */
   checkRecovered(): void {
+    if (!this.#full && !this.hasReserve && this.#hasRoomForReserve() && !this.#fillReserve()) return this.#setFull()
     if (!this.#full || !this.#fillReserve()) return
     this.#full = false
     this.#log.info("disk space available, writes accepted again", { directory: this.#directory })
@@ -53,6 +56,7 @@ export class DiskSpace {
   #setFull(): void {
     if (!this.#full) this.#log.error("disk full, only reads and deletions accepted", { directory: this.#directory })
     this.#full = true
+    this.hasReserve = false
     try {
       truncateSync(this.#reserve, 0)
     } catch (thrown) {
@@ -65,6 +69,7 @@ export class DiskSpace {
     const size = (): number => statSync(this.#reserve, { throwIfNoEntry: false })?.size ?? 0
     try {
       if (size() < STORE_RESERVE_BYTES) writeZeros(this.#reserve, STORE_RESERVE_BYTES)
+      this.hasReserve = true
       return true
     } catch (thrown) {
       if (!isDiskFull(thrown)) this.#log.warn("cannot create the disk reserve", { error: String(thrown) })
@@ -88,6 +93,10 @@ export class DiskSpace {
         this.#log.debug("cannot remove the disk space probe", { error: String(thrown) })
       }
     }
+  }
+
+  #hasRoomForReserve(): boolean {
+    return this.#freeBytes() >= STORE_FREE_MIN_BYTES + STORE_RESERVE_BYTES
   }
 
   #freeBytes(): number {

@@ -9,7 +9,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { rmSync } from "node:fs"
 import { join } from "node:path"
-import type { Backend, FileCheck, PinnedTables, Scratch, Stage } from "./backend.ts"
+import { type Backend, type FileCheck, type PinnedTables, type Scratch, type Stage, storeFailed } from "./backend.ts"
 import { storeClosed } from "../errors.ts"
 import { explainFileError, lockStoreDirectory, storeFull, type StoreDirectory } from "./store-directory.ts"
 import { Generations, type RootDatabase } from "./generations.ts"
@@ -19,6 +19,7 @@ import { ScratchFile } from "./scratch-file.ts"
 import { DataFileGuard } from "./data-file-guard.ts"
 import { DiskSpace } from "./disk-space.ts"
 import { type CommitTables, type DurableTables, eachTable, type Tables } from "./tables.ts"
+import { DiskWriteAheadFile } from "./write-ahead-file.ts"
 
 /** Stale rows deleted by each asynchronous commit, and by each synchronous one. */
 export const GENERATION_DROP_ROWS = 1_024
@@ -52,6 +53,7 @@ export function openLmdbBackend(dataDir: string, log: Log): Backend {
 
 class LmdbBackend implements Backend {
   readonly tables: DurableTables
+  readonly writeAhead: DiskWriteAheadFile
   readonly #directory: StoreDirectory
   readonly #space: DiskSpace
   readonly #root: Root
@@ -85,7 +87,11 @@ class LmdbBackend implements Backend {
       const { pageSize } = this.#root.getStats()
       this.#snapshot = { pinned: this.#pin(), generation }
       this.tables = this.#read(() => this.#snapshot)
-      this.#guard = new DataFileGuard(directory.dataFile, pageSize, log)
+      this.#guard = new DataFileGuard(directory, pageSize, log)
+      this.writeAhead = new DiskWriteAheadFile(directory.writeAheadFile, this.#guard, () => {
+        space.checkFullAfterFailure()
+        return storeFull(directory.path)
+      })
     } catch (thrown) {
       void this.#root.close()
       throw space.fullDiskError() ?? thrown
@@ -98,6 +104,10 @@ class LmdbBackend implements Backend {
 
   get hasStaleRows(): boolean {
     return this.#hasLeftovers
+  }
+
+  get hasReserve(): boolean {
+    return this.#space.hasReserve
   }
 
   fullDiskError(): OvlError | null {
@@ -242,12 +252,7 @@ class LmdbBackend implements Backend {
   #explain(thrown: unknown): OvlError {
     silenceCommitError(thrown)
     if (thrown instanceof OvlError) return thrown
-    if (this.#space.checkFullAfterFailure()) return storeFull(this.#directory.path)
-    return new OvlError("store_failed", `cannot write to the store: ${String(thrown)}`, {
-      kind: "unavailable",
-      hint: "check `dmesg` for errors of the disk that holds the data directory",
-      cause: thrown,
-    })
+    return this.#space.checkFullAfterFailure() ? storeFull(this.#directory.path) : storeFailed(thrown)
   }
 
   async close(): Promise<void> {
@@ -255,6 +260,7 @@ class LmdbBackend implements Backend {
     await this.#lastTransaction
     this.#snapshot.pinned.done()
     await this.#root.close()
+    this.writeAhead.close()
     this.#guard.close()
     this.#directory.release()
   }

@@ -1,15 +1,28 @@
 /** A backend in memory, for tests. */
 import { assert } from "../../base/assert.ts"
-import type { Backend, Scratch, Stage } from "./backend.ts"
+import type { Backend, Scratch, Stage, WriteAheadFile } from "./backend.ts"
 import { copyOf, MemoryTable, memoryTables, TABLE_NAMES } from "./tables.ts"
 
+/** Cannot be allocated, so that every batch is a commit. */
+const NO_WRITE_AHEAD_FILE: WriteAheadFile = {
+  path: "",
+  newCycle: () => 1,
+  read: () => new Uint8Array(0),
+  allocate: () => false,
+  write: () => {},
+  flush: () => Promise.resolve(),
+  flushNow: () => {},
+  empty: () => {},
+}
+
 /** A failed commit is not undone: users of this backend throw only before they change anything. */
-export function memoryBackend(): Backend {
+export function memoryBackend(writeAhead = NO_WRITE_AHEAD_FILE): Backend {
   const tables = { ...memoryTables(), raft: new MemoryTable(), log: new MemoryTable() }
   let stage: Stage | null = null
   let staged = memoryTables()
   return {
     tables,
+    writeAhead,
     async commit(work, install) {
       // Nothing reads between the slices of a commit.
       const pause = (): Promise<void> => Promise.resolve()
@@ -38,6 +51,7 @@ export function memoryBackend(): Backend {
       return opened
     },
     hasStaleRows: false,
+    hasReserve: true,
     isBusy: false,
     fullDiskError: () => null,
     replacedError: () => null,

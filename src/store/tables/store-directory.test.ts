@@ -58,6 +58,7 @@ test("only the owner can access the directory and its files", async () => {
     "lock.mdb 600",
     "owner 600",
     "reserve 600",
+    "wal 600",
   ])
   await store.close()
 })

@@ -23,9 +23,10 @@ import { close, O_CREAT, O_RDWR, open, tryLock } from "../../linux/libc.ts"
 const LOCK_FILE_BYTES = 16_384
 
 export interface StoreDirectory {
-  /** Contains data.mdb, lock.mdb, owner and reserve. */
+  /** Contains data.mdb, lock.mdb, wal, owner and reserve. */
   path: string
   dataFile: string
+  writeAheadFile: string
   release(): void
 }
 
@@ -44,12 +45,14 @@ export function lockStoreDirectory(dataDir: string): StoreDirectory {
     if (!tryLock(lock)) throw inUse(dataDir, owner)
     writeFileSync(owner, `${process.pid}\n`)
     const dataFile = join(path, "data.mdb")
+    const writeAheadFile = join(path, "wal")
     createFile(join(path, "lock.mdb"), LOCK_FILE_BYTES)
     createFile(dataFile, 0)
+    createFile(writeAheadFile, 0)
     withFile(path, "r", fsyncSync)
     withFile(dataDir, "r", fsyncSync)
     const held = lock
-    return { path, dataFile, release: () => close(held) }
+    return { path, dataFile, writeAheadFile, release: () => close(held) }
   } catch (thrown) {
     if (lock !== undefined) close(lock)
     throw explainFileError(dataDir, thrown)

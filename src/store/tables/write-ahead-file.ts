@@ -1,0 +1,80 @@
+/** The write-ahead file on disk. Its content is the business of replicated/write-ahead-log.ts. */
+import { closeSync, fdatasync, fdatasyncSync, ftruncateSync, openSync, readFileSync } from "node:fs"
+import { promisify } from "node:util"
+import { getUint48 } from "../../base/bytes.ts"
+import type { OvlError } from "../../base/errors.ts"
+import { isErrno } from "../../linux/errno.ts"
+import { writeAt } from "../../linux/libc.ts"
+import { systemRandom } from "../../linux/system-clock.ts"
+import { storeFailed, type WriteAheadFile } from "./backend.ts"
+import type { DataFileGuard } from "./data-file-guard.ts"
+
+const NO_SPACE = ["ENOSPC", "EDQUOT"]
+
+export class DiskWriteAheadFile implements WriteAheadFile {
+  readonly path: string
+  readonly #fd: number
+  readonly #guard: DataFileGuard
+  readonly #diskFull: () => OvlError
+
+  /** The file must exist. `diskFull` handles a write that found no space, as on a copy-on-write file system. */
+  constructor(path: string, guard: DataFileGuard, diskFull: () => OvlError) {
+    this.path = path
+    this.#fd = openSync(path, "r+")
+    this.#guard = guard
+    this.#diskFull = diskFull
+  }
+
+  newCycle(): number {
+    return getUint48(systemRandom.bytes(6), 0) || 1
+  }
+
+  read(): Uint8Array {
+    // A killed daemon may have left a record in the page cache only.
+    this.flushNow()
+    return readFileSync(this.path)
+  }
+
+  /** Not fallocate(2): the first write to each of its blocks changes the extent tree, which needs a second flush. */
+  allocate(bytes: number): boolean {
+    try {
+      writeAt(this.#fd, new Uint8Array(bytes), 0)
+      ftruncateSync(this.#fd, bytes)
+      fdatasyncSync(this.#fd)
+      return true
+    } catch (thrown) {
+      if (!isErrno(thrown, ...NO_SPACE)) throw storeFailed(thrown)
+      this.empty()
+      return false
+    }
+  }
+
+  write(bytes: Uint8Array, offset: number): void {
+    this.#guard.checkContent()
+    try {
+      writeAt(this.#fd, bytes, offset)
+    } catch (thrown) {
+      throw isErrno(thrown, ...NO_SPACE) ? this.#diskFull() : storeFailed(thrown)
+    }
+  }
+
+  flushNow(): void {
+    try {
+      fdatasyncSync(this.#fd)
+    } catch (thrown) {
+      throw storeFailed(thrown)
+    }
+  }
+
+  flush(): Promise<void> {
+    return promisify(fdatasync)(this.#fd).catch((thrown: unknown) => Promise.reject(storeFailed(thrown)))
+  }
+
+  empty(): void {
+    ftruncateSync(this.#fd, 0)
+  }
+
+  close(): void {
+    closeSync(this.#fd)
+  }
+}
