@@ -264,6 +264,8 @@ export class StoreEngine extends StateQueries implements Store {
   #handleApplied(batch: AppliedCommand[]): void {
     const last = batch.at(-1)
     if (last) this.#revisionWaiter.set(last.revision)
+    for (const { leaseChanges } of batch)
+      for (const { id, isSession } of leaseChanges) if (isSession) this.reader.sessionChanged(id)
     for (const applied of batch) {
       if (!applied.changed) continue
       this.#leaseManager.applied(applied)
@@ -281,6 +283,7 @@ export class StoreEngine extends StateQueries implements Store {
 
   /** A snapshot has replaced the state: watches and blocking queries must read again. */
   #handleInstalled(): void {
+    this.reader.tablesReplaced()
     const { revision } = this.reader.header()
     this.#revisionWaiter.set(revision)
     this.#loadLeases()

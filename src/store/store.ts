@@ -206,8 +206,8 @@ export interface StoreReads {
    */
   lastChange(prefix: string): number
   session(id: string): Session | undefined
-  /** In the order of their ids. Leases are not included. */
-  sessions(): Session[]
+  /** All, or those of a node without regard to case, in the order of their ids. Leases are not included. */
+  sessions(node?: string): Session[]
   /** The last revision that changed a session; 0 if there was none. */
   lastSessionChange(): number
   /** Like `kv`, for verbs that only read or check; needs no commit. Throws `store_invalid` for other verbs. */

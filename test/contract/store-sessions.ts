@@ -126,6 +126,17 @@ export function sessionContract(at: StoreFixture): void {
       expect((await at.store.renewSession("s")).id).toBe("s")
     })
 
+    test("are listed by node, without regard to case", async () => {
+      const of = (node: string) => at.store.sessions(node).map(({ id }) => id)
+      await open("t", { node: "One" })
+      await open("u", { node: "two" })
+      expect([of("one"), of("three")]).toEqual([["t"], []])
+      await open("s", { node: "one" })
+      await at.store.destroySession("u")
+      await open("u", { node: "three" })
+      expect([of("ONE"), of("two"), of("three")]).toEqual([["s", "t"], [], ["u"]])
+    })
+
     test("have their full TTL after a restart", async () => {
       if (!at.harness.keeps) return
       await open("s", { ttlMs: 10_000 })

@@ -36,3 +36,17 @@ test("leases expire on the leader only, with their full TTL from when it became 
   expect([...expired].sort()).toEqual(["lease", "session"])
   leases.close()
 })
+
+test("ten times the leases, expiring a millisecond apart, take about as many checks", () => {
+  const checks = [1_000, 10_000].map((count) => {
+    const clock = new ManualClock()
+    const expired: number[] = []
+    const leases = new LeaseManager(clock, (gone) => void expired.push(gone.length))
+    for (let i = 0; i < count; i++) leases.add(`${i}`, { ttlMs: 10_000 + i, grantRevision: 1 }, false)
+    leases.setLeading(true)
+    clock.advance(12_020 + count)
+    expect(expired.reduce((sum, length) => sum + length)).toBe(count)
+    return expired.length
+  })
+  expect(checks[1]).toBeLessThan(2 * checks[0]!)
+})

@@ -11,6 +11,8 @@ import type { Lease } from "../store.ts"
 const LEASES_PER_EXPIRY_MAX = 1_024
 /** A lease expires a quarter of its TTL after the TTL, but at most this much later. */
 const LEASE_GRACE_MAX_MS = 2_000
+/** A check reads all leases, so checks are a millisecond apart for every so many. */
+const LEASES_CHECKED_PER_MS = 500
 
 interface Timed {
   id: string
@@ -116,7 +118,8 @@ export class LeaseTimers {
         expired.push({ id: lease.id, grantRevision: lease.grantRevision })
       }
     }
-    if (next < Number.POSITIVE_INFINITY) this.#scheduleCheck(next)
+    const pauseMs = next <= now ? 0 : Math.floor(this.#leases.size / LEASES_CHECKED_PER_MS)
+    if (next < Number.POSITIVE_INFINITY) this.#scheduleCheck(Math.max(next, now + pauseMs))
     if (expired.length > 0) this.#onExpired(expired)
   }
 }

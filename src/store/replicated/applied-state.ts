@@ -180,7 +180,7 @@ function fitsInMemory(command: Command, reader: StateReader): boolean {
     case "invalidate":
       return holdFewKeys(
         reader,
-        Array.from(reader.sessions()).flatMap(({ id, node }) => (node === command.node ? [id] : [])),
+        reader.sessionsOf(command.node).map(({ id }) => id),
       )
     case "restore":
       return false

@@ -57,9 +57,9 @@ export abstract class StateQueries implements StoreReads {
     return this.reader.session(id)
   }
 
-  sessions(): Session[] {
+  sessions(node?: string): Session[] {
     this.checkOpen()
-    return [...this.reader.sessions()]
+    return node === undefined ? [...this.reader.sessions()] : this.reader.sessionsOf(node)
   }
 
   lastSessionChange(): number {

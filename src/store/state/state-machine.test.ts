@@ -203,7 +203,7 @@ test("an abandoned restore leaves nothing", () => {
   expect(tables.scratch.page("", null, 10)).toEqual([])
 })
 
-test("invalidating nodes reads the table of leases once, and finds later sessions too", () => {
+test("invalidating a node reads no sessions of others, and finds later sessions too", () => {
   const tables = memoryTables()
   const machine = new StateMachine(tables)
   const spec = { name: "", behavior: "release" as const, lockDelayMs: 0, ttl: "", ttlMs: 0, checks: ["serfHealth"] }
@@ -216,5 +216,29 @@ test("invalidating nodes reads the table of leases once, and finds later session
   const page = spyOn(tables.leases, "page")
   open("a", "two")
   expect([invalidate("two"), invalidate("two")]).toEqual([["a", "c"], []])
-  expect(page).not.toHaveBeenCalled()
+  open("d", "three")
+  const get = spyOn(tables.leases, "get")
+  expect(invalidate("four")).toEqual([])
+  expect([page.mock.calls, get.mock.calls]).toEqual([[], []])
+})
+
+test("the last change of a prefix that is no folder is read again only after a change in its folder", () => {
+  const tables = memoryTables()
+  const machine = new StateMachine(tables)
+  const put = (key: string) => {
+    machine.apply({
+      type: "transaction",
+      at: 1,
+      compare: [],
+      operations: [{ op: "put", key, value: Uint8Array.of(1) }],
+    })
+    machine.finish()
+  }
+  put("jobs/a-1")
+  expect(machine.lastChange("jobs/a-")).toBe(1)
+  put("other/a-1")
+  const page = spyOn(tables.entries, "page")
+  expect([machine.lastChange("jobs/a-"), page.mock.calls]).toEqual([1, []])
+  put("jobs/a-2")
+  expect(machine.lastChange("jobs/a-")).toBe(3)
 })

@@ -40,8 +40,6 @@ export class StateMachine extends StateReader {
   readonly #header: Header
   readonly #history: Tombstones
   readonly #restoreChunks: RestoreChunks
-  /** Null until `sessions` is called. */
-  #sessionIds: Set<string> | null = null
   #headerChanged = false
   #events = new Map<string, Entry | null>()
   #isBulk = false
@@ -78,15 +76,6 @@ export class StateMachine extends StateReader {
   *steps(command: Command): Generator<void, AppliedCommand> {
     const revision = this.#begin(command)
     return this.#end(command, revision, yield* this.#run(command, revision))
-  }
-
-  /** Reads the table only once: it also has the lease of every node, and each failed node needs the sessions. */
-  override *sessions(): Generator<Session> {
-    this.#sessionIds ??= new Set(Array.from(super.sessions(), ({ id }) => id))
-    for (const id of [...this.#sessionIds].sort()) {
-      const session = this.session(id)
-      if (session) yield session
-    }
   }
 
   /** Returns the revision that the command gets if it changes anything. */
@@ -303,7 +292,7 @@ export class StateMachine extends StateReader {
   #putSession(session: Session): void {
     const { id, ttlMs, createRevision } = session
     this.#tables.leases.put(id, encodeSession(session))
-    this.#sessionIds?.add(id)
+    this.sessionChanged(id)
     this.#leaseChanges.push({ id, isSession: true, current: { ttlMs, grantRevision: createRevision } })
   }
 
@@ -314,7 +303,7 @@ export class StateMachine extends StateReader {
       if (lockDelayMs > 0) this.#released.push({ key: entry.key, lockDelayMs })
     })
     this.#tables.leases.delete(id)
-    this.#sessionIds?.delete(id)
+    this.sessionChanged(id)
     this.#leaseChanges.push({ id, isSession: true, current: null })
   }
 
@@ -329,7 +318,7 @@ export class StateMachine extends StateReader {
 
   *#invalidate(node: string, revision: number): Generator<void, number> {
     let count = 0
-    for (const session of this.sessions()) {
+    for (const session of this.sessionsOf(node)) {
       if (session.node !== node || !session.checks.includes("serfHealth")) continue
       yield* this.#endSession(session, revision)
       count++

@@ -14,6 +14,7 @@ import {
   isLeaseRow,
   type LeaseRecord,
 } from "./rows.ts"
+import { SessionIndex } from "./session-index.ts"
 import { LongKeyReadTable } from "../tables/long-keys.ts"
 import type { Entry, Session } from "../store.ts"
 import type { ReadTables, Row } from "../tables/tables.ts"
@@ -34,6 +35,8 @@ export function heldPrefix(lease: string): string {
 
 /** After so many keys of one folder, `names` seeks past it: a seek costs as much as reading them. */
 const FOLDER_WALK_KEYS = 12
+/** Prefixes that are not folders, whose last change is cached. */
+const SCANNED_PREFIXES_MAX = 256
 
 export class StateReader {
   protected readonly tables: ReadTables
@@ -43,6 +46,10 @@ export class StateReader {
   readonly #tombs: LongKeyReadTable
   readonly #held: LongKeyReadTable
   readonly #leases: LongKeyReadTable
+  /** Null until `sessionsOf` is called. */
+  #sessionIndex: SessionIndex | null = null
+  /** Results of `#lastBelow`, each valid while the folder around its prefix has this mark. */
+  readonly #scanned = new Map<string, { mark: number; highest: number }>()
 
   constructor(tables: ReadTables) {
     this.tables = tables
@@ -88,6 +95,23 @@ export class StateReader {
     for (const row of this.#leases.rows("", null)) if (!isLeaseRow(row.value)) yield decodeSession(row.key, row.value)
   }
 
+  /**
+   * The sessions of a node, whose name may differ in case. Only the first call reads the whole table, so the owner of
+   * this reader must report later changes with `sessionChanged` or `tablesReplaced`.
+   */
+  sessionsOf(node: string): Session[] {
+    this.#sessionIndex ??= new SessionIndex(this.sessions())
+    return this.#sessionIndex.idsOf(node).flatMap((id) => this.session(id) ?? [])
+  }
+
+  sessionChanged(id: string): void {
+    this.#sessionIndex?.set(id, this.session(id))
+  }
+
+  tablesReplaced(): void {
+    this.#sessionIndex = null
+  }
+
   lastSessionChange(): number {
     return decodeRevision(this.tables.meta.get(SESSIONS_KEY))
   }
@@ -130,7 +154,9 @@ export class StateReader {
    */
   lastChange(prefix: string): number {
     const written = isFolder(prefix) ? decodeRevision(this.#marks.get(markKey(prefix))) : 0
-    return written > 0 ? written : Math.max(this.#floorAbove(prefix), isFolder(prefix) ? 0 : this.#lastBelow(prefix))
+    return written > 0
+      ? written
+      : Math.max(this.#floorAbove(prefix), isFolder(prefix) ? 0 : this.#cachedLastBelow(prefix))
   }
 
   /** The highest floor of the folders that contain the prefix. */
@@ -138,6 +164,20 @@ export class StateReader {
     let highest = decodeRevision(this.#floors.get(markKey("")))
     for (const folder of foldersOf(prefix))
       if (folder !== prefix) highest = Math.max(highest, decodeRevision(this.#floors.get(markKey(folder))))
+    return highest
+  }
+
+  /**
+   * Each page of a listing and each blocking query asks again. A tombstone that was forgotten since the scan does not
+   * change the result of `lastChange`: its revision has become a floor.
+   */
+  #cachedLastBelow(prefix: string): number {
+    const mark = decodeRevision(this.#marks.get(markKey(foldersOf(prefix).at(-1) ?? "")))
+    const scanned = this.#scanned.get(prefix)
+    if (scanned?.mark === mark) return scanned.highest
+    const highest = this.#lastBelow(prefix)
+    if (this.#scanned.size >= SCANNED_PREFIXES_MAX) this.#scanned.clear()
+    this.#scanned.set(prefix, { mark, highest })
     return highest
   }
 

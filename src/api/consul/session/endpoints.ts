@@ -1,6 +1,5 @@
 /** Consul's `/v1/session/`: sessions hold locks on keys, which are released or deleted when the session ends. */
 import { OvlError } from "../../../base/errors.ts"
-import { foldName } from "../../../model/names.ts"
 import type { Session, WaitTarget } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
@@ -93,8 +92,7 @@ function ofNode(call: ConsulCall): Response | Promise<Response> {
   const name = decodeSegment(call.rest)
   if (name === null) return consulText(400, "Invalid node name: malformed encoding")
   if (name === "") return consulText(400, "Missing node name")
-  const isOfNode = ({ node }: Session) => foldName(node) === foldName(name)
-  return list(call, { sessions: true }, () => call.store.sessions().filter(isOfNode))
+  return list(call, { sessions: true }, () => call.store.sessions(name))
 }
 
 async function list(call: ConsulCall, target: WaitTarget, sessions: () => Session[]): Promise<Response> {
