@@ -47,7 +47,7 @@ export const DIMENSIONS: Record<string, Dimension> = {
   },
   endpoints: {
     what: "endpoints of the network on the host",
-    usual: 100,
+    usual: 90,
     fill: ({ one }, count) => attachAll(one, names("w", count)),
   },
   peers: {
