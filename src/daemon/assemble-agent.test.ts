@@ -122,6 +122,17 @@ describe("starting and removing a workload", () => {
     expect(dataplane.health()).toMatchObject({ inSync: true, repairs: 0 })
   })
 
+  test("an attach waits for a VNI that the kernel is still releasing", async () => {
+    const [h1] = await twoNodes()
+    await cluster.createNetwork({ name: "red", vni: 300 })
+    h1.kernel.host.addLink("", { name: "dying", vxlan: { vni: 300, local: "192.168.1.51", port: 4789, proxy: false } })
+    const run = h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
+    while (!h1.kernel.performed.some(({ op }) => op === "netns-del")) await new Promise(setImmediate)
+    h1.kernel.host.deleteLink("", "dying")
+    await run
+    expect(h1.agent.dataplane.isInSync(h1.agent.replica.catalog.findEndpoint("w1")!)).toBe(true)
+  })
+
   test("its interfaces are eth0, eth1, ... in order, the egress last, and only where the network is not internal", async () => {
     const [h1] = await twoNodes()
     await cluster.createNetwork({ name: "red", internal: true })

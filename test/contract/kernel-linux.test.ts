@@ -15,6 +15,7 @@ import { RED } from "../../src/overlay/fixture.ts"
 import { addNetwork } from "../../src/overlay/operations.ts"
 import { run } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { untilSync } from "../support/wait.ts"
 import { kernelContract, type KernelHarness } from "./kernel.ts"
 
 /** All observable state: names, rules, mounts and forwarding settings. */
@@ -68,11 +69,23 @@ describeAsRoot("on the real kernel", () => {
       await holder.exited
     })
 
-    test("by a namespace that is being destroyed", () => {
+    test("by a namespace that is being destroyed: the error says so until the VNI is free", () => {
       inKernel((kernel) => kernel.apply(addNetwork(base), "all-or-nothing"))
       deleteNamespace(NS)
       inKernel((kernel) => {
-        kernel.apply(addNetwork(base), "all-or-nothing")
+        untilSync(() => {
+          try {
+            kernel.apply(addNetwork(base), "all-or-nothing")
+            return true
+          } catch (error) {
+            expect(error).toMatchObject({
+              code: "vni_taken_on_host",
+              message: expect.stringContaining("being removed"),
+            })
+            return false
+          }
+        })
+        expect(kernel.observeNetwork(NS)?.vxlan?.vni).toBe(256)
         kernel.purge()
       })
     })
