@@ -4,7 +4,7 @@ export interface Random {
 }
 
 export function hex(bytes: Uint8Array): string {
-  return Array.from(bytes, (b) => b.toString(16).padStart(2, "0")).join("")
+  return bytes.toHex()
 }
 
 /** A random identifier of `length` hexadecimal digits. Networks and endpoints have 64, as Docker's do. */

@@ -21,7 +21,7 @@ import {
   readWorkload,
   WorkloadInterfaces,
 } from "./observe/workload-interfaces.ts"
-import { nullOnErrno } from "../linux/errno.ts"
+import { LinuxError, nullOnErrno } from "../linux/errno.ts"
 import { isNamespace, type NamespaceId, namespaceId, SpareNamespace } from "../linux/namespaces.ts"
 import type { Steps } from "../base/steps.ts"
 import {
@@ -63,6 +63,8 @@ import { SavedHostState } from "./saved-host-state.ts"
 import { containSubnets, ensureContainment, removeTunnel } from "./tunnel/containment.ts"
 import { availableImplementation, ensureDevice, removeDevice } from "./tunnel/wireguard.ts"
 import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
+
+const ENOENT = 2
 
 export interface LinuxKernelOptions {
   /** File below the run directory that keeps the host's original settings. */
@@ -205,8 +207,9 @@ export class LinuxKernel implements Kernel {
     this.workloads.invalidate(operations)
     for (const { op, ns } of operations) if (op === "netns-del") this.antiSpoofCache.forget(ns)
     this.facts = null
-    if (this.watching === null) run()
-    else this.watching.duringOperations(operations, run)
+    if (mode === "best-effort" && this.watching) return this.watching.duringOperations(operations, run)
+    if (operations.some(({ op }) => op === "veth-add")) this.watching?.beforeOperations(operations)
+    run()
   }
 
   deleteInBackground(links: readonly LinkName[], signal: AbortSignal): Promise<void> | null {
@@ -255,7 +258,10 @@ export class LinuxKernel implements Kernel {
   }
 
   changeAntiSpoofPorts(ns: NamespacePath, gone: readonly AntiSpoofPort[], added: readonly AntiSpoofPort[]): void {
-    const change = () => changeAntiSpoofPorts(ns, gone, added)
+    const change = () => {
+      const result = this.namespaces.with(ns, (open) => changeAntiSpoofPorts(open, gone, added))
+      if (result === null) throw new LinuxError(`open ${ns}`, ENOENT)
+    }
     if (this.watching === null) change()
     else this.watching.duringAntiSpoofChange(ns, change)
   }

@@ -7,6 +7,7 @@ import { close } from "../linux/libc.ts"
 import { namespaceInode, openNamespace, OWN_NETWORK, tryOpenNamespace } from "../linux/namespaces.ts"
 import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../model/dataplane.ts"
 import { NetlinkSocket } from "../netlink/index.ts"
+import { NetfilterSocket, type NftChange } from "../netlink/nfnetlink.ts"
 import { deleteMarkedLinks } from "./apply/delete-links.ts"
 
 /** Netlink sockets kept open, one for each hidden namespace; the least recently used one is closed. */
@@ -14,11 +15,11 @@ const HIDDEN_SOCKETS_MAX = 256
 /** Namespaces of workloads kept open while one plan is applied. */
 const HELD_NAMESPACES_MAX = 64
 
-/** An open namespace: a descriptor to place links in it, and a netlink socket that is opened at first use. */
+/** An open namespace: a descriptor to place links in it, and sockets that are opened at first use. */
 export class OpenNamespace {
   private opened: NetlinkSocket | undefined
+  private netfilter: NetfilterSocket | undefined
 
-  /** The host's namespace uses a shared socket and is never released. */
   constructor(
     readonly fd: number,
     socket?: NetlinkSocket,
@@ -31,9 +32,22 @@ export class OpenNamespace {
     return this.opened
   }
 
+  /** As `NetfilterSocket.commit`. */
+  commit(changes: readonly NftChange[]): void {
+    this.netfilter ??= NetfilterSocket.open(this.fd)
+    try {
+      this.netfilter.commit(changes)
+    } catch (error) {
+      // Further answers may wait in it.
+      this.netfilter.release()
+      this.netfilter = undefined
+      throw error
+    }
+  }
+
   release(): void {
-    if (this.fd < 0) return
     this.opened?.close()
+    this.netfilter?.release()
     close(this.fd)
   }
 }
@@ -45,8 +59,7 @@ interface KeptSocket {
 
 export class NamespaceSockets {
   readonly host: NetlinkSocket
-  /** Descriptor for moving links from another namespace into the host's. */
-  private readonly hostFd: number
+  private readonly hostNamespace: OpenNamespace
   private readonly kept = new Map<NamespacePath, KeptSocket>()
   /** Namespaces of workloads opened by the plan that is being applied; null outside `keepOpenDuring`. */
   private held: Map<NamespacePath, OpenNamespace> | null = null
@@ -54,18 +67,17 @@ export class NamespaceSockets {
   /** Opens the host's socket in this thread's network namespace. */
   constructor() {
     this.host = NetlinkSocket.open()
-    this.hostFd = openNamespace(OWN_NETWORK)
+    this.hostNamespace = new OpenNamespace(openNamespace(OWN_NETWORK), this.host)
   }
 
   close(): void {
     for (const path of [...this.kept.keys()]) this.forget(path)
-    this.host.close()
-    close(this.hostFd)
+    this.hostNamespace.release()
   }
 
   /** Runs `use` with the open namespace; null if there is none at that path. */
   with<T>(ns: NamespacePath, use: (open: OpenNamespace) => T): T | null {
-    if (ns === HOST_NAMESPACE) return use(new OpenNamespace(this.hostFd, this.host))
+    if (ns === HOST_NAMESPACE) return use(this.hostNamespace)
     if (isHiddenPath(ns)) {
       const kept = this.keep(ns)
       return kept === null ? null : use(kept)

@@ -30,10 +30,14 @@ export function epollInstances(): number[] {
   return descriptorsOf("self").flatMap(({ fd, target }) => (target === "anon_inode:[eventpoll]" ? Number(fd) : []))
 }
 
-/** None if the instance was closed. */
-export function descriptorsOfEpoll(epoll: number): number[] {
-  const info = tryOr("", () => readFileSync(`/proc/self/fdinfo/${epoll}`, "latin1"))
-  return Array.from(info.matchAll(/\ntfd: +(\d+)/g), ([, fd]) => Number(fd))
+/** A line for each descriptor that the instance waits for, with the inode of its file; empty if it was closed. */
+export function epollInfo(epoll: number): string {
+  return tryOr("", () => readFileSync(`/proc/self/fdinfo/${epoll}`, "latin1"))
+}
+
+/** `info`: of `epollInfo`. A socket's inode number differs from that of an earlier socket with the same descriptor. */
+export function watchedFiles(info: string): { fd: number; inode: string }[] {
+  return Array.from(info.matchAll(/\ntfd: +(\d+).* ino:(\w+)/g), ([, fd, inode]) => ({ fd: Number(fd), inode: inode! }))
 }
 
 // The capacity of a pipe (F_SETPIPE_SZ in fcntl(2)).

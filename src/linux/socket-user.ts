@@ -1,7 +1,7 @@
 /** The user that is connected to a Unix socket of this process. Bun does not expose the connection of a request. */
 import { readFileSync } from "node:fs"
 import { tryOr } from "../base/errors.ts"
-import { descriptorsOfEpoll, epollInstances } from "./descriptors.ts"
+import { epollInfo, epollInstances, watchedFiles } from "./descriptors.ts"
 import { getsockname, peerCredentials } from "./sockets.ts"
 
 /** Beyond this number of descriptors the search would delay requests. */
@@ -9,33 +9,59 @@ const DESCRIPTORS_MAX = 1_024
 /** `struct sockaddr_un`: the family, and 108 bytes for the path. */
 const ADDRESS_BYTES = 110
 
-/** By the path of a socket: the event loops that listen on it. They last as long as the process. */
-const eventLoops = new Map<string, number[]>()
+/** A change of /etc/passwd shows after this time. */
+const NAME_KEPT_MS = 10_000
+
+interface Listener {
+  /** The event loops that listen on the socket. They last as long as the process. */
+  epolls: number[]
+  /** The users of the descriptors that these waited for last, by descriptor and inode; null unless it is a client. */
+  users: Map<string, number | null>
+}
+
+/** By the path of the socket. */
+const listeners = new Map<string, Listener>()
+let lastUser: { uid: number; name: string; until: number } | undefined
 
 /**
  * Call when a request arrives, before any `await`: its connection is then one that the event loop waits for. Undefined
  * while several users are connected, or none from another process.
  */
 export function userOfSocket(path: string): string | undefined {
-  if (!eventLoops.get(path)?.length)
-    eventLoops.set(
-      path,
-      epollInstances().filter((epoll) => listensOn(epoll, path)),
-    )
-  const descriptors = eventLoops.get(path)!.flatMap(descriptorsOfEpoll)
-  if (descriptors.length > DESCRIPTORS_MAX) return undefined
+  const listener = listenerOf(path)
+  const files = listener.epolls.flatMap((epoll) => watchedFiles(epollInfo(epoll)))
+  if (files.length > DESCRIPTORS_MAX) return undefined
+  const known = listener.users
+  listener.users = new Map()
   const uids = new Set<number>()
-  for (const fd of descriptors) {
-    const peer = peerCredentials(fd)
-    // The listening socket has the credentials of this process.
-    if (peer && peer.pid !== process.pid && pathOfSocket(fd) === path) uids.add(peer.uid)
+  for (const { fd, inode } of files) {
+    const key = `${fd} ${inode}`
+    const uid = known.has(key) ? known.get(key)! : clientOf(fd, path)
+    listener.users.set(key, uid)
+    if (uid !== null) uids.add(uid)
   }
   const [uid] = uids
-  return uid !== undefined && uids.size === 1 ? userName(uid) : undefined
+  if (uid === undefined || uids.size > 1) return undefined
+  const now = performance.now()
+  if (lastUser?.uid !== uid || now > lastUser.until) lastUser = { uid, name: userName(uid), until: now + NAME_KEPT_MS }
+  return lastUser.name
+}
+
+function listenerOf(path: string): Listener {
+  if (!listeners.get(path)?.epolls.length)
+    listeners.set(path, { epolls: epollInstances().filter((epoll) => listensOn(epoll, path)), users: new Map() })
+  return listeners.get(path)!
+}
+
+/** The user at the other end, if `fd` is a connection to the socket from another process. */
+function clientOf(fd: number, path: string): number | null {
+  const peer = peerCredentials(fd)
+  // The listening socket has the credentials of this process.
+  return peer && peer.pid !== process.pid && pathOfSocket(fd) === path ? peer.uid : null
 }
 
 function listensOn(epoll: number, path: string): boolean {
-  return descriptorsOfEpoll(epoll).some((fd) => peerCredentials(fd) !== null && pathOfSocket(fd) === path)
+  return watchedFiles(epollInfo(epoll)).some(({ fd }) => peerCredentials(fd) !== null && pathOfSocket(fd) === path)
 }
 
 function pathOfSocket(fd: number): string {

@@ -41,7 +41,8 @@ export interface BatchResult {
 
 /** Collects requests for one socket. Not a transaction: the requests after a refused one are still carried out. */
 export class Batch implements RequestTarget {
-  private readonly writer = new MessageWriter(NETLINK_REQUEST_MAX_BYTES)
+  /** The writer keeps room for the longest request, so a smaller one would grow at the second. */
+  private readonly writer = new MessageWriter(2 * NETLINK_REQUEST_MAX_BYTES)
   private count = 0
 
   constructor(private readonly socket: BatchSocket) {}

@@ -48,7 +48,7 @@ import {
   VETH_INFO_PEER,
 } from "./constants.ts"
 import { decodeLink, type Link } from "./link-decode.ts"
-import type { MessageWriter } from "./message.ts"
+import type { MessageWriter, ReceivedMessage } from "./message.ts"
 import type { QuerySocket, RequestTarget } from "./request.ts"
 import { addressBytes } from "./address-bytes.ts"
 import { nullOnErrno } from "../linux/errno.ts"
@@ -299,13 +299,22 @@ export function list(socket: QuerySocket, filter: LinkFilter = {}): Link[] {
 
 /** Null if there is no link of this index or name. */
 export function get(socket: QuerySocket, device: Device): Link | null {
+  return query(socket, device, decodeLink)
+}
+
+/** As `get`, without decoding the answer. */
+export function exists(socket: QuerySocket, device: Device): boolean {
+  return query(socket, device, () => true) ?? false
+}
+
+function query<T>(socket: QuerySocket, device: Device, decode: (message: ReceivedMessage) => T): T | null {
   const build = (writer: MessageWriter) => {
     putHeader(writer, typeof device === "number" ? device : 0, undefined)
     // IFLA_ALT_IFNAME matches names and alternative names, and may be longer than 15 characters.
     if (typeof device === "string") writer.attributeString(IFLA_ALT_IFNAME, device)
     writer.attributeU32(IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS)
   }
-  return nullOnErrno(["ENODEV"], () => socket.get(RTM_GETLINK, build, decodeLink))
+  return nullOnErrno(["ENODEV"], () => socket.get(RTM_GETLINK, build, decode))
 }
 
 /** The index of a link by its name or an alternative name; null if there is none. */

@@ -1,3 +1,6 @@
+/** nf_tables as other programs use it. */
+import { NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
+
 /** Rules as nft(8) users write them: `iptables-save` prints neither table. */
 export const NATIVE_RULES = `
 table ip nat {
@@ -16,3 +19,8 @@ table ip filter {
     jump allowed
   }
 }`
+
+/** Commits each transaction by a socket of its own in the namespace. */
+export function netfilterOf(path: string): Pick<NetfilterSocket, "commit"> {
+  return { commit: (changes) => NetfilterSocket.use(path, (socket) => socket.commit(changes)) }
+}

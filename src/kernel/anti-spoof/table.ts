@@ -51,14 +51,14 @@ function tableOf(state: AntiSpoofState): Table {
 
 /** Removes and adds ports of an existing table. Throws `LinuxError` ENOENT if the table or an element is missing. */
 export function changeAntiSpoofPorts(
-  ns: NamespacePath,
+  socket: Pick<NetfilterSocket, "commit">,
   gone: readonly AntiSpoofPort[],
   added: readonly AntiSpoofPort[],
 ): void {
   if (gone.length + added.length === 0) return
   const changes = [...elementChanges(DELETE_ELEMENT, gone), ...elementChanges(NEW_ELEMENT, added)]
   try {
-    NetfilterSocket.use(ns, (socket) => socket.commit(changes))
+    socket.commit(changes)
   } catch (error) {
     throw isErrno(error, "ENOENT") ? error : refusal(error)
   }

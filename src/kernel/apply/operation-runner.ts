@@ -79,7 +79,7 @@ export class OperationRunner {
   private awaitCarriers(): void {
     for (const operation of this.done) {
       if (operation.op !== "veth-add") continue
-      this.sockets.with(operation.ns, ({ socket }) => link.get(socket, operation.index))
+      this.sockets.with(operation.ns, ({ socket }) => link.exists(socket, operation.index))
     }
   }
 

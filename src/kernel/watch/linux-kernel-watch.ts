@@ -62,8 +62,8 @@ export class LinuxKernelWatch implements KernelWatch {
   private writingRules = false
   /** Changes read from the sockets before the next `read`. */
   private pending = noChanges()
-  /** Of the deletions that run in the background. */
-  private readonly deletions = new Set<IsEcho>()
+  /** Of changes whose notifications are read in a later turn. */
+  private readonly expected = new Set<IsEcho>()
   private versions = 0
   private wake: (() => void) | null = null
   private cancelWait: (() => void) | null = null
@@ -153,12 +153,24 @@ export class LinuxKernelWatch implements KernelWatch {
 
   /** Ignores the notifications about the links until the returned function is called. */
   beginDeletion(links: readonly LinkName[]): () => void {
-    const isEcho = deletionEchoes(links, this.sockets)
+    return this.expect(deletionEchoes(links, this.sockets))
+  }
+
+  /** As `duringOperations`, but reads their notifications when the caller has had its answer. */
+  beforeOperations(operations: readonly Operation[]): void {
+    setImmediate(this.expect(operationEchoes(operations, this.sockets)))
+  }
+
+  private expect(isEcho: IsEcho): () => void {
     this.readPending()
-    this.deletions.add(isEcho)
+    this.expected.add(isEcho)
     return () => {
-      this.readPending()
-      this.deletions.delete(isEcho)
+      try {
+        this.readPending()
+      } catch {
+        this.pending.eventsLost = true
+      }
+      this.expected.delete(isEcho)
     }
   }
 
@@ -182,7 +194,7 @@ export class LinuxKernelWatch implements KernelWatch {
     const { pending: taken } = this
     const note = (path: NamespacePath, notice: Notification) => {
       if (isEcho(path, notice)) return
-      for (const isOfDeletion of this.deletions) if (isOfDeletion(path, notice)) return
+      for (const isExpected of this.expected) if (isExpected(path, notice)) return
       if (path === HOST_NAMESPACE && mayConcernEgressPort(notice)) taken.egressPorts = true
       const isOurs = this.written.has(path) || this.writtenBefore.has(path)
       ;(isOurs ? taken.byUs : taken.byOthers).add(path)
