@@ -1,11 +1,12 @@
 /** The `Diagnostics` of this machine. */
 import { existsSync, readFileSync } from "node:fs"
 import { LinuxError } from "../linux/errno.ts"
-import { listeningProcesses, readListeningSockets } from "../linux/listening-sockets.ts"
+import { listeningProcesses } from "../linux/listening-sockets.ts"
 import { withNamespace } from "../linux/namespaces.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
 import { link, NetlinkSocket, neigh, route } from "../netlink/index.ts"
 import { NftTrace } from "../netlink/nft-trace.ts"
+import { listeningPorts } from "../netlink/sock-diag.ts"
 import { payload } from "./firewall/matches.ts"
 import { creationOf } from "./firewall/nft-table.ts"
 import { hasPortmapRules } from "./firewall/portmap.ts"
@@ -41,7 +42,7 @@ export const linuxDiagnostics: Diagnostics = {
 
   sysctl: (ns, key) => (ns === HOST_NAMESPACE ? readSysctl(key) : withNamespace(ns, () => readSysctl(key))),
 
-  listeningPorts: (ns) => (ns === HOST_NAMESPACE ? readListeningSockets() : withNamespace(ns, readListeningSockets)),
+  listeningPorts: (ns) => (ns === HOST_NAMESPACE ? listeningPorts() : withNamespace(ns, listeningPorts)),
 
   listeningProcesses,
 

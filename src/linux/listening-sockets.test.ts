@@ -28,9 +28,13 @@ const portsOf = (sockets: ListeningSocket[]) =>
 
 test("lists a socket of this process", () => {
   const server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } })
-  expect(portsOf(readListeningSockets())).toContainEqual({ protocol: "tcp", address: "127.0.0.1", port: server.port })
+  expect(portsOf(readListeningSockets("tcp"))).toContainEqual({
+    protocol: "tcp",
+    address: "127.0.0.1",
+    port: server.port,
+  })
   server.stop(true)
-  expect(portsOf(readListeningSockets())).not.toContainEqual({
+  expect(portsOf(readListeningSockets("tcp"))).not.toContainEqual({
     protocol: "tcp",
     address: "127.0.0.1",
     port: server.port,

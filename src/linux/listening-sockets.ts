@@ -26,14 +26,9 @@ export interface ListeningProcess {
 /** TCP_LISTEN, and TCP_CLOSE, the state of a bound UDP socket that is not connected (include/net/tcp_states.h). */
 const LISTENING: Record<ListeningSocket["protocol"], string> = { tcp: "0A", udp: "07" }
 
-/** The listening sockets in this thread's network namespace. */
-export function readListeningSockets(): ListeningSocket[] {
-  return (["tcp", "udp"] as const).flatMap(readProtocol)
-}
-
 /** The processes that listen on a port, whatever the address, in this thread's network namespace; one for each socket. */
 export function listeningProcesses(protocol: "tcp" | "udp", port: number): ListeningProcess[] {
-  const inodes = readProtocol(protocol).flatMap((socket) => (socket.port === port ? [socket.inode] : []))
+  const inodes = readListeningSockets(protocol).flatMap((socket) => (socket.port === port ? [socket.inode] : []))
   const pids = pidsOf(new Set(inodes))
   return inodes.map((inode) => {
     const pid = pids.get(inode) ?? null
@@ -42,7 +37,8 @@ export function listeningProcesses(protocol: "tcp" | "udp", port: number): Liste
   })
 }
 
-function readProtocol(protocol: ListeningSocket["protocol"]): ListeningSocket[] {
+/** In this thread's network namespace. For TCP the kernel walks its whole table of connections, in some ten milliseconds. */
+export function readListeningSockets(protocol: ListeningSocket["protocol"]): ListeningSocket[] {
   return [protocol, `${protocol}6`].flatMap((file) => parseListeningSockets(protocol, readTable(file)))
 }
 
@@ -51,23 +47,27 @@ function readTable(file: string): string {
   return nullOnErrno(["ENOENT"], () => readFileSync(`/proc/thread-self/net/${file}`, "latin1")) ?? ""
 }
 
-/** Parses /proc/net/{tcp,udp}{,6}. `::` counts as all addresses: such a socket receives IPv4 too unless it opts out. */
+/** Parses /proc/net/{tcp,udp}{,6}. An address is words of four bytes, each in host byte order. */
 export function parseListeningSockets(protocol: ListeningSocket["protocol"], text: string): ListeningSocket[] {
   return text.split("\n").flatMap((line) => {
     const [, local = "", , state = "", , , , , , inode = "0"] = line.trim().split(/\s+/)
     const match = /^([0-9A-F]+):([0-9A-F]{4})$/.exec(local)
     if (!match || state !== LISTENING[protocol]) return []
-    return { protocol, address: addressIn(match[1]!), port: Number.parseInt(match[2]!, 16), inode: Number(inode) }
+    return {
+      protocol,
+      address: listeningAddress(Buffer.from(match[1]!, "hex").swap32()),
+      port: Number.parseInt(match[2]!, 16),
+      inode: Number(inode),
+    }
   })
 }
 
-const MAPPED_IPV4 = "0000000000000000FFFF0000"
+const MAPPED_IPV4 = Buffer.from("00000000000000000000ffff", "hex")
 
-/** Words of four bytes, each in host byte order. The text of an IPv6 address is canonical (RFC 5952). */
-function addressIn(hex: string): string | null {
-  if (/^0+$/.test(hex)) return null
-  const words = (hex.length > 8 && hex.startsWith(MAPPED_IPV4) ? hex.slice(-8) : hex).match(/.{8}/g) ?? []
-  const bytes = words.flatMap((word) => [...Buffer.from(word, "hex").reverse()])
+/** Canonical text (RFC 5952). `::` counts as all addresses: such a socket receives IPv4 too unless it opts out. */
+export function listeningAddress(address: Buffer): string | null {
+  if (address.every((byte) => byte === 0)) return null
+  const bytes = [...(address.subarray(0, -4).equals(MAPPED_IPV4) ? address.subarray(-4) : address)]
   if (bytes.length === 4) return bytes.join(".")
   const groups = bytes.flatMap((byte, at) => (at % 2 === 0 ? [((byte << 8) | (bytes[at + 1] ?? 0)).toString(16)] : []))
   return new URL(`http://[${groups.join(":")}]`).hostname.slice(1, -1)

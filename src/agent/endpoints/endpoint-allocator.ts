@@ -6,10 +6,10 @@
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { randomHex } from "../../base/random.ts"
-import { readListeningSockets } from "../../linux/listening-sockets.ts"
 import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
 import { macOfAddress, parseMac } from "../../model/addresses/mac.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
+import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import { addressesOf, type Egress, type EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isIpv6Only, type PortMapping, SHORT_RANGE_MAX_PORTS } from "../../model/port-mapping.ts"
@@ -61,7 +61,7 @@ export class EndpointAllocator {
     this.records = new EndpointRecords(options)
     this.ports = new PortReservations({
       endpoints: () => catalog.endpointsOfNode(options.nodeId),
-      listeners: readListeningSockets,
+      listeners: () => options.kernel.diagnostics.listeningPorts(HOST_NAMESPACE),
       addresses: () => options.kernel.hostFacts().addresses,
     })
     this.#capacity = new BridgeCapacity(catalog, options.nodeId)

@@ -36,7 +36,8 @@ export class PortReservations {
     }
     if (mappings.length === 0) return { release }
     const taken = this.#taken(areBound ? [] : this.#o.listeners())
-    const own = new Set(this.#o.addresses().map(({ address }) => bareIp(address)))
+    const addresses = mappings.some(({ address }) => address !== null) ? this.#o.addresses() : []
+    const own = new Set(addresses.map(({ address }) => bareIp(address)))
     try {
       for (const mapping of mappings) {
         const { address } = mapping
