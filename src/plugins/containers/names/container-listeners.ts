@@ -4,12 +4,12 @@
  */
 import { type AnswerQuery, DNS_PORT, type DnsListener, openDnsListener } from "../../../agent/dns/dns-listener.ts"
 import { askResolver } from "../../../agent/dns/host-resolvers.ts"
-import { messageOf, tryOr } from "../../../base/errors.ts"
+import { messageOf } from "../../../base/errors.ts"
 import { type DnsTransport, replyTo } from "../../../dns/answer.ts"
 import { DNS_FORWARDS_MAX, DNS_FORWARDS_PER_CLIENT_MAX } from "../../../dns/forwarder.ts"
 import { parseQuery, type Query, RCODE } from "../../../dns/message.ts"
-import { runBlocking } from "../../../base/steps.ts"
-import { deleteConnections } from "../../../kernel/firewall/conntrack.ts"
+import { runInBackground } from "../../../base/steps.ts"
+import { deleteConnections, type TrackedConnection } from "../../../kernel/firewall/conntrack.ts"
 import { isNamespace } from "../../../linux/namespaces.ts"
 import { systemClock } from "../../../linux/system-clock.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
@@ -119,7 +119,7 @@ export class ContainerListeners {
       listeners.push(await openDnsListener({ ...options, address: LISTENER_ADDRESSES[family] }))
     if (container.isEnded) return closeListeners(container)
     const takeQueries = (hasRun: boolean) => {
-      for (const listener of listeners) listener.holdLease(() => tryOr(undefined, () => forgetQueries(netns, servers)))
+      for (const listener of listeners) listener.holdLease(() => forgetQueries(netns, servers))
       if (hasRun) forgetQueries(netns, servers)
     }
     const redirect = { tables: listenerTables(servers), onWritten: () => takeQueries(true) }
@@ -172,7 +172,7 @@ function closeListeners({ listeners }: Container): void {
 function forgetQueries(netns: string, servers: readonly string[]): void {
   const only = { protocol: "udp", port: DNS_PORT } as const
   const filters = [...new Set(servers.map(familyOf))].map((family) => ({ family, only }))
-  runBlocking(
-    deleteConnections(filters, (each) => each.originalPort === DNS_PORT && each.replyPort !== LISTENER_PORT, netns),
-  )
+  const isStale = (each: TrackedConnection) => each.originalPort === DNS_PORT && each.replyPort !== LISTENER_PORT
+  // It fails only if the namespace is gone.
+  runInBackground(deleteConnections(filters, isStale, netns)).catch(() => {})
 }
