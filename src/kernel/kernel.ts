@@ -8,7 +8,7 @@ import type { ListeningPort, ListeningProcess } from "../linux/listening-sockets
 import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
 import type { Steps } from "../base/steps.ts"
 import type { LinkName, NamespacePath } from "../model/dataplane.ts"
-import type { FirewallState, AntiSpoofPort, AntiSpoofState, PublishedPort } from "../model/firewall.ts"
+import type { FirewallState, AntiSpoofPort, AntiSpoofState, OwnVxlan, PublishedPort } from "../model/firewall.ts"
 import type { GuestState } from "../model/guest.ts"
 import type {
   HostFacts,
@@ -280,6 +280,11 @@ export interface Kernel {
    * and changes nothing, if `applyFirewall` is needed.
    */
   changePublishedPorts(state: FirewallState, gone: readonly PublishedPort[], added: readonly PublishedPort[]): boolean
+  /**
+   * Exempts these packets from connection tracking whenever no rule of another program needs it for them, until the next
+   * call or `close`. Null: none.
+   */
+  untrackVxlan(vxlan: OwnVxlan | null): void
   /**
    * Deletes tracked connections that came in by the `changed` ports and lead elsewhere than `published` says now, so
    * that their next packet passes the NAT rules again. Returns how many; 0 if the kernel does not list connections.

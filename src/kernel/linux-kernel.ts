@@ -1,7 +1,7 @@
 /** The `Kernel` of this machine: netlink, namespaces, /proc/sys and iptables. */
 import { OvlError } from "../base/errors.ts"
 import { VXLAN_PORT } from "../base/limits.ts"
-import type { FirewallState, AntiSpoofPort, AntiSpoofState, PublishedPort } from "../model/firewall.ts"
+import type { FirewallState, AntiSpoofPort, AntiSpoofState, OwnVxlan, PublishedPort } from "../model/firewall.ts"
 import type {
   HostFacts,
   Ipv6Facts,
@@ -40,6 +40,7 @@ import { unguardedDevices } from "./forwarding-users.ts"
 import { OwnedObjects } from "./owned-objects.ts"
 import { LinuxFirewall } from "./firewall/linux-firewall.ts"
 import { RulesetCache } from "./firewall/ruleset-cache.ts"
+import { UntrackedVxlan } from "./firewall/untracked-vxlan.ts"
 import {
   changeAntiSpoofPorts,
   antiSpoofTableMatches,
@@ -97,6 +98,7 @@ export class LinuxKernel implements Kernel {
   private readonly saved: SavedHostState
   private readonly owned: OwnedObjects
   private readonly firewall: LinuxFirewall
+  private readonly untracked = new UntrackedVxlan()
   private readonly spare = new SpareNamespace(setLoopbackUp)
   private watching: LinuxKernelWatch | null = null
   /** Identities of the paths that were found to be network namespaces. */
@@ -243,6 +245,10 @@ export class LinuxKernel implements Kernel {
     return this.firewall.changePorts(state, gone, added)
   }
 
+  untrackVxlan(vxlan: OwnVxlan | null): void {
+    this.untracked.set(vxlan)
+  }
+
   deleteStaleConnections(changed: readonly PublishedPort[], published: readonly PublishedPort[]): Steps<number> {
     return this.firewall.deleteStaleConnections(changed, published)
   }
@@ -267,6 +273,7 @@ export class LinuxKernel implements Kernel {
   }
 
   purge(): string[] {
+    this.untracked.set(null)
     return this.owned.purge((operations) => this.apply(operations, "best-effort"))
   }
 
@@ -286,6 +293,7 @@ export class LinuxKernel implements Kernel {
 
   close(): void {
     this.watching?.close()
+    this.untracked.set(null)
     this.spare.close()
     this.namespaces.close()
   }

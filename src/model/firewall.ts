@@ -83,6 +83,15 @@ export interface FormerOwner {
   mac: string | null
 }
 
+/** The VXLAN packets of ovl's networks that this node sends and receives outside the tunnel. */
+export interface OwnVxlan {
+  /** This node's VTEP. */
+  local: string
+  port: number
+  firstVni: number
+  lastVni: number
+}
+
 /** The host's firewall rules. A part that is null has no chains. */
 export interface FirewallState {
   /** VXLAN packets with these VNIs (null: all) are accepted from these VTEPs only. */

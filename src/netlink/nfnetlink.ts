@@ -55,7 +55,7 @@ const ACK_BYTES = 1_024
  * and holds the lock of transactions meanwhile (nft_rcv_nl_event in net/netfilter/nf_tables_api.c). So for this time
  * after a deletion, `use` leaves up to LINGERING_MAX sockets open.
  */
-const LINGER_MS = 100
+export const LINGER_MS = 100
 const LINGERING_MAX = 256
 let lastDeletion = Number.NEGATIVE_INFINITY
 let lingering = 0

@@ -61,7 +61,7 @@ const CT_DIRECTION = 1
 const RANGE_NOT_EQUAL = 1
 /** enum nft_cmp_ops. */
 export const COMPARE = { equal: 0, notEqual: 1, atMost: 3, atLeast: 5 } as const
-const PAYLOAD_BASES = { link: 0, network: 1, transport: 2 } as const
+export const PAYLOAD_BASES = { link: 0, network: 1, transport: 2 } as const
 /** The first register of four bytes; the parts of a key lie in consecutive registers. */
 const REGISTER_0 = 8
 export const LIST_ELEMENT = 1
@@ -155,6 +155,10 @@ export function snat(address: Uint8Array): Attribute[] {
   const family = address.length === 4 ? FAMILY_IPV4 : FAMILY_IPV6
   const nat = [number(1, NFT_NAT_SNAT), number(2, family), number(3, REGISTER_0)]
   return [immediate(REGISTER_0, address), expression("nat", nat)]
+}
+
+export function notrack(): Attribute[] {
+  return [expression("notrack", [])]
 }
 
 export function setTrace(): Attribute[] {

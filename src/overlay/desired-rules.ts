@@ -10,6 +10,7 @@ import type {
   FormerOwner,
   AntiSpoofPort,
   AntiSpoofState,
+  OwnVxlan,
   PublishedPort,
 } from "../model/firewall.ts"
 import type { HostFacts } from "../model/observed.ts"
@@ -93,4 +94,10 @@ export function desiredFirewall(
       ...(ipv6 ? { ipv6 } : {}),
     },
   }
+}
+
+/** `local` is this node's address. Null while it has no network. */
+export function ownVxlan({ vxlan }: FirewallState, local: string | undefined): OwnVxlan | null {
+  if (!vxlan?.vnis?.length || local === undefined) return null
+  return { local, port: vxlan.port, firstVni: vxlan.vnis[0]!, lastVni: vxlan.vnis.at(-1)! }
 }

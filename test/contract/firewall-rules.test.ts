@@ -123,7 +123,7 @@ function messagesOf(write: () => unknown): string[] {
       lines.push(`${family} ${type} ${bytes.toString("base64")}${comment}`)
     }
   }
-  const socket: Partial<NetfilterSocket> = { commit, dump: () => [], subscribe() {}, close() {} }
+  const socket: Partial<NetfilterSocket> = { commit, dump: () => [], subscribe() {}, close() {}, release() {} }
   const open = spyOn(NetfilterSocket, "open").mockReturnValue(socket as NetfilterSocket)
   try {
     write()

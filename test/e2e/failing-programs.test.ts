@@ -11,6 +11,12 @@ rules=$(cat) left=$(cat /run/refusals)
 if [ $left -gt 0 ] && echo "$rules" | grep -q 'm bpf'; then echo $((left - 1)) > /run/refusals; exit 4; fi
 echo "$rules" | /usr/sbin/iptables-restore "$@"`
 
+/** Counts its runs in /run/runs, and waits while /run/closed exists. */
+const SLOW_IPTABLES_RESTORE = `#!/bin/sh
+echo >> /run/runs
+while [ -e /run/closed ]; do sleep 0.05; done
+exec /usr/sbin/iptables-restore "$@"`
+
 describeAsRoot("failing programs", () => {
   let cluster: TestCluster
   let node: TestNode
@@ -36,6 +42,24 @@ describeAsRoot("failing programs", () => {
 
   test("without the match bpf, all VXLAN is filtered", async () => {
     expect(await vxlanRuleAfter(1_000)).not.toContain("-m bpf")
+  })
+
+  test("the daemon answers while iptables runs, the attach waits for it, and a further port needs no run", async () => {
+    const { machine } = node
+    machine.sh("mkdir /run/bin; cat > /run/bin/iptables-restore; chmod +x /run/bin/*", { input: SLOW_IPTABLES_RESTORE })
+    await node.serve({ env: { PATH: `/run/bin:${process.env.PATH}` } })
+    node.ovl("network create red")
+    machine.sh(": > /run/runs; touch /run/closed")
+    const run = machine.start([...node.program, ..."run -d --network red -p 8080:80".split(" ")])
+    await until(() => machine.read("/run/runs") !== "", "iptables runs")
+    node.ovl("kv put key value")
+    expect([run.running, machine.run("ip netns list").includes("1-")]).toEqual([true, false])
+    machine.run("rm /run/closed")
+    expect((await run.ended).status).toBe(0)
+    node.ovl("run -d --network red --name second -p 8081:80 -p 5300:53/udp")
+    node.ovl("rm --force second")
+    expect(machine.read("/run/runs")).toBe("\n")
+    expect(node.daemon?.stderr).not.toContain("timed out")
   })
 
   test("a scheduled backup that cannot be written is a problem in status", async () => {

@@ -4,7 +4,7 @@ import { resolve } from "node:path"
 import { OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { TestHost } from "../support/host.ts"
 import { until, untilSync } from "../support/wait.ts"
-import { describeAsRoot } from "../support/needs.ts"
+import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 
 /** Answers each connection and datagram with a word and the source address. */
 const SERVER = `
@@ -189,6 +189,33 @@ describeAsRoot("published ports", () => {
     await until(reaches, "it is reached again after nft flush ruleset")
     expect(fromMachine(one.machine, "127.0.0.1", 8080)).toBe("web to 172.18.0.1")
     one.machine.sh("iptables -P FORWARD ACCEPT")
+  })
+
+  test("add no rule each, and a long range is one rule", () => {
+    const rules = () => one.machine.sh("iptables -t nat -S").split("\n")
+    const before = rules()
+    const many = Array.from({ length: 40 }, (_, n) => `${10_000 + 7 * n}:80`)
+    serve(one, "many", `-p ${many},${one.address}:11000-11099:1-100`)
+    expect(rules()).toEqual(before)
+    serve(one, "long", "-p 20000-29999:1-10000")
+    expect(rules().filter((rule) => rule.includes("-j DNAT"))).toHaveLength(1)
+    for (const name of ["many", "long"]) listen(one, name, 80)
+    const reaches = (port: number) => fromMachine(cluster.outside, one.address, port) !== ""
+    expect([10_000, 10_273, 11_079, 20_079, 10_001].map(reaches)).toEqual([true, true, true, true, false])
+    one.ovl("rm --force many long")
+    expect(rules()).toEqual(before)
+    expect([10_000, 8080].map(reaches)).toEqual([false, true])
+  })
+
+  testUnless(notInstalled("nft"))("an element that another program deletes or adds is repaired", async () => {
+    const map = () => one.machine.run("nft list map inet ovl ports4")
+    const { repairs } = one.status().kernel
+    one.machine.run("nft -f -", {
+      input:
+        "delete element inet ovl ports4 { tcp . 8080 }\nadd element inet ovl ports4 { tcp . 1 : 172.18.0.2 . 80 }\n",
+    })
+    await until(() => one.status().kernel.repairs > repairs && !map().includes("tcp . 1 "), "the map is repaired")
+    expect(fromMachine(cluster.outside, one.address, 8080)).toBe(`web to ${OUTSIDE_UNDERLAY}`)
   })
 
   test("a continuous UDP stream follows the port when it is published, removed and moved", async () => {

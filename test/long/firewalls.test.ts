@@ -14,6 +14,7 @@ import { mountPackages } from "../support/unpacked-packages.ts"
 import { pings } from "../support/tunnel.ts"
 
 const PACKAGES = join(ROOT, ".cache/firewalls")
+const UDP_ECHO = [process.execPath, join(ROOT, "test/support/udp-echo.ts")]
 const OBSERVED_MS = 60_000
 const TIMEOUT_MS = 240_000
 const FILTER_RULES = "iptables -P FORWARD DROP; iptables -I INPUT -s 198.51.100.1 -j DROP"
@@ -25,12 +26,14 @@ interface Firewall {
   start: (node: TestNode) => unknown
   /** Matches the commands in the hints of `ovl doctor` that open this firewall. */
   remedy?: RegExp
+  /** None of its rules needs VXLAN to be tracked. */
+  isStateless?: true
 }
 
 const engines: DockerHost[] = []
 
 const FIREWALLS: Firewall[] = [
-  { name: "iptables-nft", start: ({ machine }) => machine.sh(FILTER_RULES) },
+  { name: "iptables-nft", isStateless: true, start: ({ machine }) => machine.sh(FILTER_RULES) },
   {
     name: "iptables-legacy",
     setup: `for tool in ip{,6}tables{,-save,-restore}; do ln -sf xtables-legacy-multi /usr/sbin/$tool; done`,
@@ -61,6 +64,7 @@ const FIREWALLS: Firewall[] = [
   },
   {
     name: "docker",
+    isStateless: true,
     start: (node) => {
       const engine = new DockerHost(node)
       engines.push(engine)
@@ -94,13 +98,22 @@ describeAsRoot("beside other firewalls", () => {
     await cluster.close()
   })
 
-  const startBoth = async ({ name, setup, start, remedy }: Firewall, order: string) => {
+  const expectPublished = async (node: TestNode) => {
+    const server = node.machine.start(["ip", "netns", "exec", `ovl-${node.name}`, ...UDP_ECHO, "serve", "53", "port"])
+    await server.waitForOutput("listens")
+    const client = cluster.outside.start([...UDP_ECHO, "ask", node.address, "5300"])
+    client.write("answer of")
+    await client.waitForOutput("answer of port")
+    for (const each of [client, server]) each.signal("SIGKILL")
+  }
+
+  const startBoth = async ({ name, setup, start, remedy, isStateless }: Firewall, order: string) => {
     const node = await cluster.addNode(`${name}-${order}`)
     mountPackages(node.machine, PACKAGES)
     node.machine.sh(`set -e\n${setup ?? ""}`)
     if (order === "before") await start(node)
     await node.join(cluster.node("server"))
-    node.ovl(`run -d --network red --name ${node.name}`)
+    node.ovl(`run -d --network red --name ${node.name} -p 5300:53/udp`)
     if (order === "after") await start(node)
     if (remedy) {
       expect(hasTraffic(node)).toBe(false)
@@ -110,6 +123,9 @@ describeAsRoot("beside other firewalls", () => {
     }
     await until(() => hasTraffic(node), "the workload reaches its peer and the outside")
     await until(() => node.status().health === "ok", "the node is healthy")
+    const isUntracked = () => node.machine.run("nft list tables").includes("ovl-notrack")
+    await until(() => isUntracked() === (isStateless ?? false), "VXLAN is tracked only where a rule needs it")
+    await expectPublished(node)
     // Docker's chain gets a jump too, which traffic does not wait for.
     if (name === "docker") await until(() => node.machine.run("iptables -S DOCKER-USER").includes("OVL"), "the jump")
   }

@@ -8,6 +8,9 @@ const BATCHED_DELETION = /\bpwrite64\(.* = -1 ESPIPE|<\.\.\. pwrite64 resumed>.*
 /** strace cannot name requests on sockets of another namespace. Of four rtnetlink types (new, del, get, set) the third reads. */
 const UNNAMED = /nlmsg_type=0x([0-9a-f]+) /g
 
+/** The table `ovl-notrack` ends with its daemon, so each start creates it. strace prints eight bytes, maybe as hex. */
+const UNTRACKED_TABLE = /NFT_MSG_NEWTABLE.*(ovl-notr|\\x6f\\x76\\x6c\\x2d\\x6e\\x6f\\x74\\x72)/
+
 /** Of three nf_tables types (new, get, delete) the second reads. */
 const NF_TABLES = 10
 
@@ -16,12 +19,13 @@ export function withTrace(file: string): string[] {
   return [...TRACE.split(" "), file]
 }
 
-/** Every call that creates, changes or deletes an object, a line each. */
+/** Every call that creates, changes or deletes an object, a line each; without the first that creates UNTRACKED_TABLE. */
 export function tracedWrites(machine: TestHost, file: string): string[] {
-  return machine
-    .read(file)
-    .split("\n")
-    .filter((line) => NAMED.test(line) || BATCHED_DELETION.test(line) || isUnnamedWrite(line))
+  const lines = machine.read(file).split("\n")
+  const creation = lines.findIndex((line) => UNTRACKED_TABLE.test(line))
+  return lines.filter(
+    (line, at) => at !== creation && (NAMED.test(line) || BATCHED_DELETION.test(line) || isUnnamedWrite(line)),
+  )
 }
 
 function isUnnamedWrite(line: string): boolean {

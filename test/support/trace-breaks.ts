@@ -224,6 +224,7 @@ export const SURROUNDINGS: Break[] = [
     harm: `nft 'table ip peers {
       chain in { type filter hook prerouting priority raw; tcp dport 8300 notrack; }
       chain out { type filter hook output priority raw; tcp sport 8300 notrack; }
+      chain state { type filter hook input priority 0; udp dport 4789 ct state new accept; }
     }' && $CONNTRACK fill`,
     undo: "$CONNTRACK flush; nft delete table ip peers",
     named: "conntrack_full firewall@n2",

@@ -1,6 +1,14 @@
-import { expect, test } from "bun:test"
-import { REPORTED_RULES_MAX } from "./host-firewall.ts"
-import { firewallRepair } from "./host-firewall.ts"
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test"
+import { silentLog } from "../../base/log.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
+import type { Catalog, Change } from "../../model/catalog.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import { parsePortMapping } from "../../model/port-mapping.ts"
+import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { DataPlane } from "./dataplane.ts"
+import { firewallRepair, REPORTED_RULES_MAX } from "./host-firewall.ts"
+import { NEW_TCP_PORTS_DELAY_MS } from "./stale-connections.ts"
 
 test("lists the first few of many missing rules, and the number of the others", () => {
   const lines = Array.from({ length: REPORTED_RULES_MAX + 2 }, (_, n) => `-A r${n}`)
@@ -8,4 +16,115 @@ test("lists the first few of many missing rules, and the number of the others", 
     { object: "iptables rules", expected: "as ovl made them", found: "not so: -A r0; -A r1" },
   ])
   expect(firewallRepair(lines).plan).toBe("iptables-restore --noflush: -A r0; -A r1; -A r2; -A r3; -A r4; and 2 more")
+})
+
+describe("while iptables runs in the background", () => {
+  let clock: ManualClock
+  let kernel: FakeKernel
+  let catalog: Catalog
+  let dataplane: DataPlane
+  let iptables: PromiseWithResolvers<void>
+
+  beforeEach(() => {
+    clock = new ManualClock()
+    kernel = new FakeKernel({ facts: { routes: [{ dst: "default", via: "192.168.1.1", device: "up0" }] } })
+    catalog = catalogOf({
+      nodes: [nodeRecord(NODE_1, "192.168.1.51")],
+      networks: [networkRecord(RED, 256)],
+      endpoints: [],
+    })
+    const callbacks = { onRepair() {}, onReconciled() {}, onRenamed() {}, onAttached() {} }
+    dataplane = new DataPlane({ kernel, catalog, nodeId: NODE_1, clock, log: silentLog, ...callbacks })
+    dataplane.reconcile()
+    iptables = Promise.withResolvers()
+    kernel.iptablesRun = () => iptables.promise
+  })
+  afterEach(() => dataplane.close())
+
+  const change = (...changes: Change[]) => {
+    const batch = { revision: catalog.revision + 1, snapshot: false, changes }
+    catalog.apply(batch)
+    dataplane.applyBatch(batch)
+  }
+  const record = (n: number, port?: string): EndpointRecord => {
+    const egress = { ifname: "eth1", ip: `172.18.0.${n + 1}/16`, gateway: "172.18.0.1" }
+    const netns = `/run/netns/w${n}`
+    kernel.host.addNamespace(netns)
+    const ports = port ? { egress, ports: [parsePortMapping(port)] } : {}
+    return endpointRecord(n, RED, NODE_1, `10.65.10.${n + 1}/24`, { netns, ...ports })
+  }
+  const attach = (value: EndpointRecord) => {
+    const attaching = dataplane.presence.beginAttach([value])
+    change({ type: "endpoint", id: value.id, value })
+    return dataplane.attach([value]).finally(() => attaching.settle())
+  }
+  const join = () => change({ type: "node", id: NODE_2, value: nodeRecord(NODE_2, "192.168.1.52") })
+  const hasNetwork = () => kernel.inventory().namespaces.length > 0
+
+  test("an attach creates nothing before its rules, and a change meanwhile does not take them back", async () => {
+    const writes = spyOn(kernel, "applyFirewall")
+    const attached = attach(record(1))
+    join()
+    expect(hasNetwork()).toBe(false)
+    iptables.resolve()
+    await attached
+    await dataplane.settled()
+    expect(hasNetwork()).toBe(true)
+    expect(writes.mock.calls.map(([{ vxlan }]) => vxlan?.members.length)).toEqual([1, 2])
+  })
+
+  test("an attach fails if its endpoint is removed meanwhile, and leaves no rules", async () => {
+    const endpoint = record(1)
+    const attached = attach(endpoint)
+    change({ type: "endpoint", id: endpoint.id, value: null })
+    iptables.resolve()
+    await expect(attached).rejects.toMatchObject({ code: "endpoint_not_found" })
+    expect(kernel.inventory()).toMatchObject({ namespaces: [], firewall: [] })
+  })
+
+  test("a failed write fails the attach; otherwise it is a problem until a retry succeeds", async () => {
+    iptables.reject(new Error("no lock"))
+    await expect(attach(record(1))).rejects.toThrow("no lock")
+    kernel.iptablesRun = null
+    dataplane.reconcile()
+    kernel.iptablesRun = () => iptables.promise
+    join()
+    await dataplane.settled()
+    clock.advance(1_000)
+    expect(dataplane.health()).toMatchObject({ inSync: false, problems: [expect.stringContaining("no lock")] })
+    await dataplane.settled()
+    kernel.iptablesRun = null
+    clock.advance(1_000)
+    expect(dataplane.health().inSync).toBe(true)
+  })
+
+  test("a reconcile that needs further rules creates its bridge after them", async () => {
+    const attached = attach(record(1))
+    const restored = record(2, "80:80")
+    catalog.apply({ revision: 9, snapshot: false, changes: [{ type: "endpoint", id: restored.id, value: restored }] })
+    dataplane.reconcile()
+    expect(kernel.observeEgress()).toBeNull()
+    iptables.resolve()
+    await Promise.all([attached, dataplane.deferredReconcile])
+    expect(kernel.observeEgress()?.ports).toHaveLength(1)
+    expect([dataplane.firewallDifference(), dataplane.health().repairs]).toEqual([[], 0])
+  })
+
+  test("a further port is one change, and only UDP waits for the tracked connections", async () => {
+    iptables.resolve()
+    await attach(record(1, "80:80"))
+    clock.advance(NEW_TCP_PORTS_DELAY_MS)
+    const calls = (["applyFirewall", "changePublishedPorts", "deleteStaleConnections"] as const).map((name) =>
+      spyOn(kernel, name),
+    )
+    const counts = () => calls.map(({ mock }) => mock.calls.length)
+    await attach(record(2, "81:80"))
+    await attach(record(3, "82:80"))
+    expect(counts()).toEqual([0, 2, 0])
+    clock.advance(NEW_TCP_PORTS_DELAY_MS)
+    expect(counts()).toEqual([0, 2, 1])
+    await attach(record(4, "53:53/udp"))
+    expect(counts()).toEqual([0, 3, 2])
+    expect(calls[1]).toHaveBeenLastCalledWith(expect.anything(), [], [expect.objectContaining({ hostPort: 53 })])
+  })
 })

@@ -8,7 +8,7 @@ import { runBlocking, SerialJob, type Steps } from "../../base/steps.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { FirewallState, PublishedPort } from "../../model/firewall.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
-import { desiredFirewall, formerOwners } from "../../overlay/desired-rules.ts"
+import { desiredFirewall, formerOwners, ownVxlan } from "../../overlay/desired-rules.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
@@ -239,6 +239,7 @@ export class HostFirewall {
     const [before, { ports }] = [this.#published, inputs]
     this.#written = { inputs, rules }
     this.#published = ports
+    this.#o.kernel.untrackVxlan(ownVxlan(rules, this.#o.catalog.nodes.get(this.#o.nodeId)?.address))
     this.#o.onPublished?.(ports)
     if (before === null) return
     const { gone, added } = portChanges(before, ports)

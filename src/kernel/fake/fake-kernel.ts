@@ -215,6 +215,8 @@ export class FakeKernel extends FakeObserver implements Kernel {
     return true
   }
 
+  untrackVxlan(): void {}
+
   /** The fake kernel has no connections. */
   deleteStaleConnections(): Steps<number> {
     return atOnce(() => 0)

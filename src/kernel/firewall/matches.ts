@@ -17,7 +17,9 @@ export const ADDRESS_FIELDS = {
   saddr: { 4: { base: "network", offset: 12, bytes: 4 }, 6: { base: "network", offset: 8, bytes: 16 } },
   daddr: { 4: { base: "network", offset: 16, bytes: 4 }, 6: { base: "network", offset: 24, bytes: 16 } },
 } as const
-export const DESTINATION_PORT: Field = { base: "transport", offset: 2, bytes: 2 }
+export const DESTINATION_PORT = { base: "transport", offset: 2, bytes: 2 } as const
+/** Behind the UDP header and VXLAN's flags (RFC 7348, section 5). */
+const VNI: Field = { base: "transport", offset: 12, bytes: 3 }
 const ICMP_TYPE: Field = { base: "transport", offset: 0, bytes: 1 }
 
 /** RFC 792, RFC 4443, RFC 4861 and RFC 3810. */
@@ -130,6 +132,16 @@ export function payload(base: "network" | "transport", offset: number, value: By
       `0x${Buffer.from(value).toString("hex")}`,
     ],
     netlink: (not) => equals({ base, offset, bytes: value.length }, value, not),
+  }
+}
+
+/** Both ends are included. It must follow a match of VXLAN's port. */
+export function vniRange(first: number, last: number): Match {
+  const bytesOf = (vni: number) => [vni >> 16, (vni >> 8) & 0xff, vni & 0xff]
+  return {
+    text: ["vxlan vni", `${first}-${last}`],
+    netlink: (not) =>
+      first === last ? equals(VNI, bytesOf(first), not) : inRange(VNI, bytesOf(first), bytesOf(last), not),
   }
 }
 

@@ -87,6 +87,7 @@ export const ACCEPT: Action = { text: "accept", iptables: "-j ACCEPT", netlink: 
 export const DROP: Action = { text: "drop", iptables: "-j DROP", netlink: () => nft.verdict(nft.NF_DROP) }
 export const RETURN: Action = { text: "return", iptables: "-j RETURN" }
 export const TRACE: Action = { text: "meta nftrace set 1", netlink: nft.setTrace }
+export const NOTRACK: Action = { text: "notrack", netlink: nft.notrack }
 /** Like all translations, it needs a chain of type `nat`. */
 export const MASQUERADE: Action = { text: "masquerade", iptables: "-j MASQUERADE", netlink: nft.masquerade }
 export const MASQUERADE_RANDOM: Action = { text: "masquerade fully-random", netlink: () => nft.masquerade(true) }

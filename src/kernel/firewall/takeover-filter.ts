@@ -7,12 +7,11 @@ import type { FormerOwner } from "../../model/firewall.ts"
 import { SECURE_VXLAN_PORT } from "../../model/tunnel/addresses.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { macBytes } from "../../packets/fields.ts"
-import { dport, l4proto, not, payload, saddr } from "./matches.ts"
+import { dport, l4proto, not, payload, saddr, vniRange } from "./matches.ts"
 import type { Chain } from "./nft-table.ts"
 import { ACCEPT, DROP, type Rule, rule } from "./rule.ts"
 
 /** From the start of the UDP header (RFC 7348, section 5). */
-const VNI_OFFSET = 12
 const INNER_SOURCE_MAC_OFFSET = 22
 
 /** None without a former owner. At `input` fragments are reassembled, and WireGuard's packets are decrypted. */
@@ -27,7 +26,7 @@ function dropFrom({ source, port, vni, mac }: FormerOwner): Rule {
   const matches = [
     saddr(source),
     dport("udp", port),
-    payload("transport", VNI_OFFSET, [vni >> 16, (vni >> 8) & 0xff, vni & 0xff]),
+    vniRange(vni, vni),
     ...(mac ? [payload("transport", INNER_SOURCE_MAC_OFFSET, macBytes(mac))] : []),
   ]
   return rule(matches, DROP, `from ${source} to port ${port} vni ${vni}${mac ? ` ether saddr ${mac}` : ""} drop`)

@@ -1,0 +1,103 @@
+/**
+ * Exempts ovl's VXLAN packets from connection tracking. Each inner connection has an outer source port of its own, so it
+ * would get a conntrack entry on both hosts and pass their NAT chains.
+ *
+ * A firewall that admits the packets by their state would drop untracked ones. So the table exists only while no rule
+ * needs the state, and only while this process can notice a new rule: it belongs to a socket (Linux 5.12), and ends with
+ * the daemon. A downgrade therefore finds nothing of it.
+ */
+import { tryOr } from "../../base/errors.ts"
+import { LinuxError } from "../../linux/errno.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
+import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import type { OwnVxlan } from "../../model/firewall.ts"
+import { DELETE_TABLE, FAMILY_INET, NetfilterSocket, text } from "../../netlink/nfnetlink.ts"
+import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { watchRules } from "../../netlink/nft-watch.ts"
+import { legacyTables } from "./iptables.ts"
+import { daddr, dport, saddr, vniRange } from "./matches.ts"
+import { creationOf, type Table } from "./nft-table.ts"
+import { NOTRACK, rule } from "./rule.ts"
+import { needsTracking } from "./tracking-rules.ts"
+
+const TABLE = "ovl-notrack"
+const DELETION = { type: DELETE_TABLE, attributes: [text(1, TABLE)] }
+/** While packets are tracked, a changed rule set is read this much later: a firewall loads in many transactions. */
+const REREAD_DELAY_MS = 1_000
+/** The kernel does not report the rules of iptables-legacy, so tracking resumes as soon as it has any table. */
+const LEGACY_POLL_MS = 250
+
+export function untrackedTable({ local, port, firstVni, lastVni }: OwnVxlan): Table {
+  const chain = (hook: "prerouting" | "output", address: typeof saddr) => {
+    const rules = [rule([dport("udp", port), address(local), vniRange(firstVni, lastVni)], NOTRACK)]
+    return { name: hook, hook, priority: IP_PRIORITY.raw, rules }
+  }
+  return { family: "inet", name: TABLE, chains: [chain("prerouting", daddr), chain("output", saddr)] }
+}
+
+export class UntrackedVxlan {
+  #wanted: OwnVxlan | null = null
+  #installed: { vxlan: OwnVxlan; owner: NetfilterSocket; poll: NodeJS.Timeout } | null = null
+  #stopWatching: (() => void) | null = null
+  #reread: NodeJS.Timeout | undefined
+
+  /** Null removes the table and ends the watch. Where the kernel lacks something, the packets stay tracked. */
+  set(vxlan: OwnVxlan | null): void {
+    if (Bun.deepEquals(vxlan, this.#wanted)) return
+    this.#wanted = vxlan
+    this.#update()
+  }
+
+  #update(): void {
+    clearTimeout(this.#reread)
+    this.#reread = undefined
+    const wanted = this.#wanted
+    try {
+      if (wanted === null || hasLegacyTables(wanted)) return this.#stop()
+      // Before the rules are read, so that no change is missed.
+      this.#stopWatching ??= watchRules((isLost) => this.#rulesChanged(isLost))
+      if (NetfilterSocket.use(HOST_NAMESPACE, (socket) => needsTracking(socket, wanted.local, wanted.port)))
+        this.#remove()
+      else if (this.#installed?.vxlan !== wanted) this.#install(wanted)
+    } catch (error) {
+      this.#stop()
+      if (!(error instanceof LinuxError)) throw error
+    }
+  }
+
+  #rulesChanged(isLost: boolean): void {
+    if (isLost) this.#stopWatching = null
+    this.#reread ??= setTimeout(() => this.#update(), this.#installed ? 0 : REREAD_DELAY_MS).unref()
+  }
+
+  #install(vxlan: OwnVxlan): void {
+    const deletion = this.#installed ? [DELETION] : []
+    this.#installed ??= {
+      vxlan,
+      owner: NetfilterSocket.open(HOST_NAMESPACE),
+      poll: setInterval(() => hasLegacyTables(this.#wanted!) && this.#stop(), LEGACY_POLL_MS).unref(),
+    }
+    this.#installed.vxlan = vxlan
+    this.#installed.owner.commit([...deletion, ...creationOf(untrackedTable(vxlan), true)], FAMILY_INET)
+  }
+
+  #remove(): void {
+    if (this.#installed === null) return
+    const { owner, poll } = this.#installed
+    this.#installed = null
+    clearInterval(poll)
+    // Closing alone removes the table too, but only after a grace period.
+    tryOr(undefined, () => owner.commit([DELETION], FAMILY_INET))
+    owner.release()
+  }
+
+  #stop(): void {
+    this.#remove()
+    this.#stopWatching?.()
+    this.#stopWatching = null
+  }
+}
+
+function hasLegacyTables({ local }: OwnVxlan): boolean {
+  return legacyTables(familyOf(local)).length > 0
+}
