@@ -51,9 +51,9 @@ const SEND_BYTES = 65_536
 const ACKS_MAX = 128
 const ACK_BYTES = 1_024
 /**
- * Closing any netfilter socket waits until the kernel has freed the objects of earlier deletions, an RCU grace period,
- * and holds the lock of transactions meanwhile (nft_rcv_nl_event in net/netfilter/nf_tables_api.c). So for this time
- * after a deletion, `use` leaves up to LINGERING_MAX sockets open.
+ * Closing any netfilter socket waits until the kernel has freed the objects of earlier deletions, also those of other
+ * programs: an RCU grace period. It holds the lock of transactions meanwhile (nft_rcv_nl_event in
+ * net/netfilter/nf_tables_api.c). So for this time after an own deletion, up to LINGERING_MAX sockets are left open.
  */
 export const LINGER_MS = 100
 const LINGERING_MAX = 256
@@ -183,10 +183,9 @@ export class NetfilterSocket {
     close(this.#fd)
   }
 
-  /** Closes the socket, later if that would wait for a deletion. */
+  /** Closes the socket without blocking. */
   release(): void {
-    if (performance.now() - lastDeletion > LINGER_MS) return this.close()
-    if (lingering >= LINGERING_MAX) return this.closeInBackground()
+    if (performance.now() - lastDeletion > LINGER_MS || lingering >= LINGERING_MAX) return this.closeInBackground()
     lingering++
     setTimeout(() => {
       lingering--
