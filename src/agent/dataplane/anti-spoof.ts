@@ -7,7 +7,7 @@ import { Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import { isErrno } from "../../linux/errno.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { type EgressState, HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import { type EgressState, HOST_NAMESPACE, type NamespacePath, type PortState } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
 import type { Operation } from "../../model/operation.ts"
@@ -95,6 +95,11 @@ export class AntiSpoofRules {
       guarded.ports.set(port.device, port)
     }
     return false
+  }
+
+  /** True if the port's rules were last written like this. */
+  hasPort(ns: NamespacePath, port: AntiSpoofPort): boolean {
+    return Bun.deepEquals(this.#bridges.get(ns)?.ports.get(port.device), port)
   }
 
   /** Marks the rules of a removed port for deletion. */
@@ -185,6 +190,11 @@ export class AntiSpoofSync {
     if (!network) return
     const port = antiSpoofPort(overlayPort(catalog, endpoint, network))
     repairs.attempt(`endpoint ${endpoint.name}`, () => this.#rules.allowPorts(network.netns, [port]))
+  }
+
+  /** True if the rules that were written last are right for the port. Reads no kernel state. */
+  allows(ns: NamespacePath, port: PortState): boolean {
+    return this.#rules.hasPort(ns, antiSpoofPort(port))
   }
 
   checkNetwork(id: string, view: NodeView): void {

@@ -74,6 +74,8 @@ export class DataPlane {
   readonly #antiSpoof: AntiSpoofSync
   readonly #secure: SecureSubnets
   readonly #timer: ReconcileTimer
+  /** Local endpoints whose changed records the next scrub compares: a container's changes several times at its start. */
+  readonly #changedEndpoints = new Set<string>()
   readonly #watched = new WatchedNamespaces()
   /**
    * Pending while the firewall lacks the VNIs of new networks. Nothing waits for this write, and several
@@ -122,6 +124,7 @@ export class DataPlane {
     const comparisons = scrubComparisons({
       ...this.#o,
       ...this.#parts(),
+      changed: this.#changedEndpoints,
       repairHost: () => this.#reconciler.repairFirewall(),
       onEgress: (desired) => this.#reconciler.findConflicts(desired),
     })
@@ -230,6 +233,7 @@ export class DataPlane {
   reconcile({ isUnattended = false } = {}): void {
     this.removals.finish()
     if (this.#timer.last === null) this.#repairs.attempt("egress bridge", () => this.egress.recoverIpv6Only())
+    this.#changedEndpoints.clear()
     this.#timer.measure(() => {
       const outcome = this.#o.kernel.withCachedFacts(() => this.#reconciler.reconcileAll(isUnattended))
       // Again until endpoints without a namespace are withdrawn, or have it back.
@@ -275,9 +279,11 @@ export class DataPlane {
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
     const hasNewPaths = this.#programmed.hasNewPaths(batch.changes)
     if (hasNewPaths) this.#followRemoteEndpoints()
-    if (hasNewPaths || batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
+    const isLocalNetwork = ({ type, id }: Change) => type === "network" && this.#programmed.networks.has(id)
+    if (hasNewPaths || batch.changes.some(isLocalNetwork)) this.#timer.requestReconcile()
     for (const { type, value } of batch.changes) {
       if (type !== "endpoint" || value?.nodeId !== this.#o.nodeId) continue
+      if (!this.presence.isAttaching(value)) this.#changedEndpoints.add(value.id)
       // A container's interface has been placed, or has a new namespace.
       this.#secure.containEach([value])
       if (value.linkLocal) this.#antiSpoof.updatePort(value)
@@ -329,12 +335,6 @@ export class DataPlane {
     this.#repairs.attempt("remote endpoints", () =>
       this.#o.kernel.apply(this.#programmed.rowOperations(), "best-effort"),
     )
-  }
-
-  /** True for a changed record of a local network or endpoint, for which `applyBatch` has no operations. */
-  #isLeftToReconcile({ type, id, value }: Change): boolean {
-    if (type === "network") return this.#programmed.networks.has(id)
-    return type === "endpoint" && value?.nodeId === this.#o.nodeId && !this.presence.isAttaching(value)
   }
 
   /**

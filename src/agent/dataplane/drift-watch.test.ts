@@ -294,10 +294,18 @@ describe("the timer", () => {
     expect(reconcilesOfThreeIntervals()).toBe(1)
   })
 
-  test("reconciles once after the record of a local endpoint has changed", () => {
-    const value = catalog.endpointsOfNode(NODE_1)[0]!
-    dataplane.applyBatch({ revision: 2, snapshot: false, changes: [{ type: "endpoint", id: value.id, value }] })
-    expect(reconcilesOfThreeIntervals()).toBe(1)
+  test.each<[string, Partial<EndpointRecord>, number]>([
+    ["name", { name: "renamed" }, 0],
+    ["routes", { routes: [{ dst: "10.9.0.0/16", via: "10.65.10.9" }] }, 1],
+    ["MAC", { mac: "02:00:00:00:00:07" }, 1],
+    ["egress", { egress: null }, 1],
+  ])("reconciles after a change of a local endpoint's %s only if the kernel must follow", (_, change, count) => {
+    const value = { ...catalog.endpointsOfNode(NODE_1)[0]!, ...change }
+    const batch = { revision: 2, snapshot: false, changes: [{ type: "endpoint" as const, id: value.id, value }] }
+    catalog.apply(batch)
+    dataplane.applyBatch(batch)
+    expect(reconcilesOfThreeIntervals()).toBe(count)
+    expect(dataplane.isInSync(value)).toBe(true)
   })
 
   test("reconciles each time without a watch", () => {

@@ -5,8 +5,8 @@
  * runs in short slices and stops at the first difference, which is then left to a reconcile.
  */
 import type { Clock } from "../../base/clock.ts"
-import type { EgressState } from "../../model/dataplane.ts"
-import { networkWithoutPorts } from "../../overlay/desired-network.ts"
+import { type EgressState, HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { networkWithoutPorts, overlayPort } from "../../overlay/desired-network.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
@@ -43,6 +43,8 @@ export interface ScrubberOptions {
   mustWait?: () => boolean
   /** Run in every scrub. */
   host: readonly Comparison[]
+  /** Further comparisons for the scrub that starts. */
+  once?: () => Comparison[]
   networks: ScrubbedObjects & { peerCount: (id: string) => number }
   endpoints: ScrubbedObjects
 }
@@ -67,8 +69,8 @@ export class Scrubber {
 
   /** Starts a scrub in a later turn. The returned function cancels it. */
   start(onEnd: (result: ScrubResult) => void): () => void {
-    const { clock, host } = this.#o
-    const comparisons = [...host, ...this.#networks.next(), ...this.#endpoints.next()]
+    const { clock, host, once } = this.#o
+    const comparisons = [...host, ...(once?.() ?? []), ...this.#networks.next(), ...this.#endpoints.next()]
     let cpuMs = 0
     const slice = () => {
       if (this.#o.mustWait?.()) {
@@ -136,6 +138,8 @@ export interface ScrubbedNode extends EndpointCheckOptions {
   egress: EgressBridge
   antiSpoof: AntiSpoofSync
   repairs: RepairTracker
+  /** Ids of the local endpoints whose records have changed. The next scrub compares them and empties the set. */
+  changed: Set<string>
   /** Repairs the host's firewall rules. A failure is kept in `repairs`. */
   repairHost: () => void
   /** Called with the desired state of the egress bridge. */
@@ -150,6 +154,11 @@ export function scrubComparisons(node: ScrubbedNode): Omit<ScrubberOptions, "clo
       () => kernel.withCachedFacts(() => egressBridgeMatches(node)),
       () => namespacesMatch(node),
     ],
+    once: () => {
+      const ids = [...node.changed]
+      node.changed.clear()
+      return ids.map((id) => () => changedEndpointMatches(id, node))
+    },
     networks: {
       ids: () => programmed.networks.keys(),
       peerCount: (id) => programmed.networks.get(id)?.peers.size ?? 0,
@@ -187,6 +196,18 @@ function networkMatches(id: string, { kernel, catalog, nodeId, antiSpoof }: Scru
     return false
   antiSpoof.recheck(desired.netns)
   return true
+}
+
+/** A changed record may also need other anti-spoofing rules, or have lost its egress port. */
+function changedEndpointMatches(id: string, node: ScrubbedNode): boolean {
+  const { catalog, programmed, antiSpoof } = node
+  const endpoint = catalog.endpoints.get(id)
+  if (!endpoint) return true
+  const network = programmed.networks.get(endpoint.networkId)
+  if (!network || !antiSpoof.allows(network.netns, overlayPort(catalog, endpoint, network))) return false
+  const egress = node.egress.portOf(endpoint)
+  const isEgressRight = egress ? antiSpoof.allows(HOST_NAMESPACE, egress) : !programmed.egressPorts.has(id)
+  return isEgressRight && endpointMatches(id, node)
 }
 
 function endpointMatches(id: string, node: ScrubbedNode): boolean {
