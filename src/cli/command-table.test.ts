@@ -43,6 +43,13 @@ test("each path and alias finds its command", async () => {
     }
 })
 
+test("the words of a name may be one argument, as zsh passes a variable", async () => {
+  expect(await findCommand(["network list"])).toMatchObject({ command: { path: ["network", "ls"] } })
+  expect(await findCommand(["lab link", "down"])).toMatchObject({ command: { path: ["lab", "link", "down"] } })
+  await expect(findCommand(["lab link"])).rejects.toMatchObject({ hint: "choose one of down, up, set" })
+  expect(await findCommand(["help", "lab link"])).toEqual({ type: "help", path: ["lab", "link"] })
+})
+
 /** The documented options of each command. */
 const OPTIONS: Record<string, string> = {
   serve: "name advertise data-dir http bind kv-prefix",
@@ -119,7 +126,7 @@ test.each(built)("ovl %s has a summary and two examples that parse", async (name
       const found = await findCommand(call)
       if (found.type !== "command") throw new Error(`an example is no command: ${line}`)
       const at = positionalsBeforeCommand(found.command)
-      await bindArguments(found.command, splitLine(found.rest, optionTablesOf(found.command), at, "ovl"))
+      bindArguments(found.command, splitLine(found.rest, optionTablesOf(found.command), at, "ovl"))
       if (nameOf(found.command) === name) shown++
     }
   }

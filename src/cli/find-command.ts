@@ -12,7 +12,7 @@ export type Found =
 /** Errors: unknown_command, verb_missing, unknown_option. */
 export async function findCommand(argv: readonly string[]): Promise<Found> {
   const before = new Map<string, GivenOption>()
-  const path: string[] = []
+  let path: string[] = []
   for (let i = 0; i < argv.length; i++) {
     const word = argv[i]!
     if (word !== "--" && isOption(word)) {
@@ -24,6 +24,7 @@ export async function findCommand(argv: readonly string[]): Promise<Found> {
     const rest = argv.slice(i + 1)
     const command = await commandOrGroup(path, rest)
     if (command) return { type: "command", command, before, rest }
+    path = wordsOf(path)
   }
   if (before.has("help")) return { type: "help", path }
   if (path.length > 0) throw (await import("./help/unknown-command.ts")).commandMissing(path)
@@ -36,7 +37,9 @@ export async function findCommand(argv: readonly string[]): Promise<Found> {
 async function helpFor(words: readonly string[]): Promise<Found> {
   const path = words.filter((word) => !isOption(word))
   const command = path.length > 0 ? await commandOrGroup(path, []) : null
-  return command ? { type: "command", command, before: new Map(), rest: ["--help"] } : { type: "help", path }
+  return command
+    ? { type: "command", command, before: new Map(), rest: ["--help"] }
+    : { type: "help", path: wordsOf(path) }
 }
 
 /** The command with this path or alias; null for a group. `rest` is for the suggestion. Errors: unknown_command. */
@@ -44,8 +47,13 @@ async function commandOrGroup(path: readonly string[], rest: readonly string[]):
   const name = path.join(" ")
   if (Object.hasOwn(COMMAND_TABLE, name)) return COMMAND_TABLE[name]!()
   if (Object.keys(COMMAND_TABLE).some((each) => each.startsWith(`${name} `))) return null
-  const siblings = await loadCommands((word) => word === path[0])
+  const siblings = await loadCommands((word) => word === wordsOf(path)[0])
   const command = siblings.find((sibling) => pathsOf(sibling).some((alias) => alias.join(" ") === name))
   if (command) return command
   throw (await import("./help/unknown-command.ts")).unknownCommand(path, rest)
+}
+
+/** One argument may have several words of a name: zsh does not split a variable. */
+function wordsOf(path: readonly string[]): string[] {
+  return path.flatMap((each) => each.split(" "))
 }
