@@ -1,6 +1,6 @@
 /** The supervisor that the daemon starts ahead for the next `ovl run -d` with a command. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { copyFileSync, readFileSync, renameSync, writeFileSync } from "node:fs"
+import { copyFileSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
@@ -31,16 +31,16 @@ describeAsRoot("a spare supervisor", () => {
   const waiting = () => node.machine.try(["pgrep", "-f", "__enter -$"]).stdout.trim()
   const isAlive = (pid: number) => /^[^ZX]/.test(node.machine.try(`ps -o stat= -p ${pid}`).stdout)
 
-  /** Waits for the spare, and returns its pid and that of its child. */
-  async function spare(): Promise<{ supervisor: number; command: number }> {
+  /** Runs a workload and waits for the spare that follows it. Returns the spare's pid and that of its child. */
+  async function spareAfter(name: string): Promise<{ supervisor: number; command: number }> {
+    run(name, "exec sleep 1000")
     await until(() => waiting() !== "", "a spare waits")
     const command = Number(waiting())
     return { command, supervisor: Number(node.machine.run(`ps -o ppid= -p ${command}`)) }
   }
 
   test("the next run starts no process, and its command has the caller's settings and no other descriptor", async () => {
-    run("first", "exec sleep 1000")
-    const { command, supervisor } = await spare()
+    const { command, supervisor } = await spareAfter("first")
     const script = "id -un; echo $LANG $COLOUR; hostname; readlink /proc/$$/fd/0; ls /proc/$$/fd; echo end >/dev/stdout"
     expect(run("second", `${script}; exec sleep 1000`, "-u nobody -e COLOUR=red", { LANG: "POSIX" })).toBe(command)
     await until(() => node.ovl("logs second").endsWith("end"), "the command has printed")
@@ -49,24 +49,23 @@ describeAsRoot("a spare supervisor", () => {
   })
 
   test.each(["supervisor", "command"] as const)("a run succeeds after the spare's %s was killed", async (which) => {
-    const pids = await spare()
+    const pids = await spareAfter(`before-${which}`)
     node.machine.run(`kill -9 ${pids[which]}`)
     await until(() => !isAlive(pids[which]) && !isAlive(pids.command), "the waiting process ends")
     expect(run(`after-${which}`, "exec sleep 1000")).toBeGreaterThan(pids.command)
   })
 
   test("it ends with a daemon that is killed, and the running commands do not", async () => {
-    const { supervisor } = await spare()
-    const { pid } = find("second")
+    const { supervisor } = await spareAfter("survivor")
+    const { pid } = find("survivor")
     await node.stop("SIGKILL")
     await until(() => !isAlive(supervisor) && waiting() === "", "the spare ends")
     await node.resume()
-    expect(find("second")).toMatchObject({ status: "running", pid })
+    expect(find("survivor")).toMatchObject({ status: "running", pid })
   })
 
   test("after the executable was replaced, a run starts the new one, in the form that every version takes", async () => {
-    run("before", "exec sleep 1000")
-    const { supervisor } = await spare()
+    const { supervisor } = await spareAfter("before")
     const calls = join(cluster.scratch, "calls")
     const program = `#!/bin/sh\necho "$*" >>${calls}\nexec ${ovlCommand().join(" ")} "$@"\n`
     writeFileSync(`${installed}.new`, program, { mode: 0o755 })
@@ -75,5 +74,14 @@ describeAsRoot("a spare supervisor", () => {
     run("after", "exec sleep 1000")
     await until(() => !isAlive(supervisor), "the outdated spare ends")
     expect(readFileSync(calls, "utf8")).toBe("__supervise /run/ovl/workloads/after\n")
+  })
+
+  test("a run whose supervisor does not start says why, since its log is deleted", () => {
+    const failure = () => node.try("run -d --network red --name none -- true").stderr
+    writeFileSync(`${installed}.new`, "#!/bin/sh\necho out of memory >&2\n", { mode: 0o755 })
+    renameSync(`${installed}.new`, installed)
+    expect(failure()).toContain("the supervisor did not start the command: out of memory\n")
+    rmSync(installed)
+    expect(failure()).toMatch(/did not start the command: .*no such file/i)
   })
 })

@@ -1,5 +1,5 @@
 /** Starts the supervisor of a detached workload. */
-import { closeSync, openSync, writeSync } from "node:fs"
+import { closeSync, openSync, readFileSync, statSync } from "node:fs"
 import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import type { EnterSpec } from "../../model/workload.ts"
 import { writeFileAtomic } from "../host/atomic-files.ts"
@@ -50,22 +50,25 @@ export async function startSupervisor(
   deleteCommandFiles(runDir, record.name)
   writeFileAtomic(`${paths.dir}/start.json`, JSON.stringify(task), 0o600)
   const env = record.callerEnv ?? {}
+  const loggedBytes = statSync(paths.log, { throwIfNoEntry: false })?.size ?? 0
   const waiting = spare.take()
   if (waiting) handOver(waiting, paths.dir, env)
-  const child = waiting ?? spawnSupervisor(paths, env)
-  child?.unref()
-  const first = child && (await firstLine(child.stdout))
-  if (child === null || first === null)
-    throw new OvlError("supervisor_failed", `cannot run ${record.name}: the supervisor did not start the command`, {
-      hint: `see ${paths.log}`,
-    })
+  const child = waiting ?? spawnSupervisor(record.name, paths, env)
+  child.unref()
+  const first = await firstLine(child.stdout)
+  // The log is deleted with a workload that did not start, so the error quotes it.
+  if (first === null) throw supervisorFailed(record.name, loggedLine(paths.log, loggedBytes))
   const start = JSON.parse(first) as SupervisorStart
   if ("failure" in start) throw notStarted(record.name, start.failure)
   return { process: start, supervisor: identifyProcess(child.pid) }
 }
 
-/** Every version takes this form. Null if no process can be started; the log says why. */
-function spawnSupervisor(paths: WorkloadPaths, env: Record<string, string>): Bun.Subprocess<"ignore", "pipe"> | null {
+/** Every version takes this form. */
+function spawnSupervisor(
+  workload: string,
+  paths: WorkloadPaths,
+  env: Record<string, string>,
+): Bun.Subprocess<"ignore", "pipe"> {
   // The supervisor's own errors go to the workload's log.
   const log = openSync(paths.log, "a", 0o600)
   try {
@@ -77,8 +80,7 @@ function spawnSupervisor(paths: WorkloadPaths, env: Record<string, string>): Bun
       detached: true,
     })
   } catch (error) {
-    tryOr(0, () => writeSync(log, `ovl: ${messageOf(error)}\n`))
-    return null
+    throw supervisorFailed(workload, messageOf(error))
   } finally {
     closeSync(log)
   }
@@ -92,6 +94,23 @@ async function firstLine(stream: ReadableStream<Uint8Array>): Promise<string | n
     if (bytes.includes("\n")) return bytes.toString("utf8", 0, bytes.indexOf("\n"))
   }
   return null
+}
+
+/** The line that begins at this offset; empty if there is none. */
+function loggedLine(log: string, offset: number): string {
+  return tryOr("", () =>
+    readFileSync(log)
+      .toString("utf8", offset)
+      .split("\n", 1)[0]!
+      .replace(/^ovl: /, ""),
+  )
+}
+
+function supervisorFailed(workload: string, why: string): OvlError {
+  const message = `cannot run ${workload}: the supervisor did not start the command${why && `: ${why}`}`
+  return new OvlError("supervisor_failed", message, {
+    hint: "check the host's free memory and its limit of processes; if ovl was moved, restart the daemon",
+  })
 }
 
 function notStarted(workload: string, { message, status }: StartFailure): OvlError {

@@ -256,8 +256,8 @@ export const WORKLOAD_CODES = {
   supervisor_failed: {
     kinds: ["failed"],
     means: "The command of a detached workload was not started.",
-    causes: "The program does not exist or is not executable, or the host has no memory or processes left.",
-    remedy: "Check the log in the hint, or run the command once without -d.",
+    causes: "The daemon's executable was moved or deleted, or the host has no memory or processes left.",
+    remedy: "Free memory or processes, or restart the daemon from its new path.",
   },
   task_missing: {
     kinds: ["usage"],
