@@ -7,7 +7,7 @@ import { codeOnly, importsOf } from "../scripts/source-text.ts"
 
 /** The violations found in one sample file. */
 function verdict(file: string, text: string): string[] {
-  return checkLayering(new Map([[file, text]]), ["lmdb", "hono", "cac", "netlink", "zod"]).map(line)
+  return checkLayering(new Map([[file, text]]), ["lmdb", "hono", "netlink", "zod"]).map(line)
 }
 
 describe("docs/ARCHITECTURE.md", () => {
@@ -166,7 +166,6 @@ describe("packages", () => {
     ["netlink/dist/structs", "netlink/link.ts", "kernel/linux.ts"],
     ["hono", "api/app.ts", "agent/loop.ts"],
     ["hono/streaming", "ui/page.ts", "cli/render.ts"],
-    ["cac", "cli/parse.ts", "api/app.ts"],
   ]
   for (const [specifier, allowed, forbidden] of places) {
     test(`${specifier} only in ${allowed}`, () => {

@@ -67,7 +67,7 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   const configuration = await readConfiguration(line.options, env, warn)
   const globals = resolveOptions(GLOBAL_OPTIONS, null, line.options, env, configuration, warn)
   const own = resolveOptions(command.options, command, line.options, env, configuration, warn)
-  const args = await bindArguments(command, line, warn)
+  const args = bindArguments(command, line, warn)
   await checkFormats(command, own, args)
   const settings = settingsOf(globals.values as GlobalValues)
   const context = Object.assign(new BaseContext(runtime, settings, { ...globals.origins, ...own.origins }), {

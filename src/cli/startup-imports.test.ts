@@ -76,7 +76,7 @@ function loadedBy(lines: readonly string[]): string[] {
   return [...new Set(names)].sort()
 }
 
-test("a command loads no other one and no package but cac, also after an option, by an alias and with checks", () => {
+test("a command loads no other one and no package, also after an option, by an alias and with checks", () => {
   const lines = [
     "--socket /run/x.sock ps",
     "run -d --network red --ip 10.0.0.2 --mac 02:00:00:00:00:01 -p 80:80 --restart always -m 64m -- sleep 1",
@@ -85,7 +85,7 @@ test("a command loads no other one and no package but cac, also after an option,
   ]
   const nodeCommands = ["node/resource", "node/rotate-key"]
   const files = ["attach", "exec", "kv/get", "logs", "network/resource", ...nodeCommands, "ps", "rm", "run", "status"]
-  expect(loadedBy(lines)).toEqual([...files, "cac"].sort())
+  expect(loadedBy(lines)).toEqual(files)
 })
 
 test("a configuration file loads its parser, the node's options and the commands that it names", () => {

@@ -1,57 +1,42 @@
-/**
- * Binds the words of a line to a command's arguments. A `cac` program with one default command counts them; it cannot match
- * commands of several words and turns values into numbers, so `find-command.ts` finds the command and `split-line.ts` the
- * options.
- */
-
+/** Binds the words of a line to a command's arguments. */
 import { replaceForeignBytes, type Warn } from "../../base/byte-text.ts"
 import { invocationOf, type Command, nameOf } from "../command.ts"
 import type { Argument } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
 import type { SplitLine } from "./split-line.ts"
 
-/** Prepended to every argument for `cac`, which would take one that begins with a dash for an option. Removed again below. */
-const MARK = "="
-
 /** The texts of a command's arguments, by key. */
 export type BoundArguments = Record<string, string | string[] | undefined>
 
 /** Errors: argument_missing, argument_unexpected, argument_empty, argument_invalid. */
-export async function bindArguments(command: Command, line: SplitLine, warn: Warn = () => {}): Promise<BoundArguments> {
+export function bindArguments(command: Command, line: SplitLine, warn: Warn = () => {}): BoundArguments {
   if (line.positionals.includes(""))
     throw usageError(
       "argument_empty",
       `${nameOf(command)}: an argument is empty`,
       "an unset variable in a script is a common cause",
     )
-  const bound = withCommand(command, await bindPositionals(command, line.positionals), line.command)
+  const bound = withCommand(command, bindPositionals(command, line.positionals), line.command)
   cleanTexts(command, bound, warn)
   checkChoices(command, bound)
   return bound
 }
 
-/** Binds all arguments but the command to run. */
-async function bindPositionals(command: Command, positionals: readonly string[]): Promise<BoundArguments> {
-  const entries = Object.entries(command.arguments).filter(([, argument]) => argument.takes !== "command")
+/** Binds all arguments but the command to run. Only the last of them may take many words. */
+function bindPositionals(command: Command, words: readonly string[]): BoundArguments {
+  const wanted = Object.entries(command.arguments).filter(([, argument]) => argument.takes !== "command")
   const values: BoundArguments = {}
-  if (entries.length === 0 && positionals.length === 0) return values
-  const { cac } = await import("cac")
-  const program = cac("ovl")
-  const bind = program.command(entries.map(([, argument]) => pattern(argument)).join(" "))
-  bind.action((...bound: (string | string[] | undefined)[]) => {
-    for (const [index, [key]] of entries.entries()) values[key] = unmark(bound[index])
-  })
-  try {
-    program.parse(["", "", ...positionals.map((text) => MARK + text)])
-  } catch (error) {
-    if (!(error instanceof Error) || error.name !== "CACError") throw error
-    throw wrongCount(
-      command,
-      entries.map(([, argument]) => argument),
-      positionals,
-    )
+  for (const [at, [key, argument]] of wanted.entries()) {
+    if (!argument.optional && at >= words.length) throw missingArgumentError(command, argument)
+    values[key] = argument.takes === "many" ? words.slice(at) : words[at]
   }
-  return values
+  const extra = words[wanted.length]
+  if (extra === undefined || wanted.at(-1)?.[1].takes === "many") return values
+  throw usageError(
+    "argument_unexpected",
+    `${nameOf(command)}: unexpected argument "${extra}"`,
+    `\`${invocationOf(command)} --help\` shows the arguments`,
+  )
 }
 
 function cleanTexts(command: Command, values: BoundArguments, warn: Warn): void {
@@ -76,16 +61,6 @@ function checkChoices(command: Command, values: BoundArguments): void {
   }
 }
 
-function pattern({ name, optional, takes }: Argument): string {
-  const inside = takes === "many" ? `...${name}` : name
-  return optional ? `[${inside}]` : `<${inside}>`
-}
-
-function unmark(bound: string | string[] | undefined): string | string[] | undefined {
-  if (Array.isArray(bound)) return bound.map((text) => text.slice(MARK.length))
-  return bound?.slice(MARK.length)
-}
-
 function withCommand(command: Command, values: BoundArguments, words: string[] | null): BoundArguments {
   for (const [key, argument] of Object.entries(command.arguments)) {
     if (argument.takes !== "command") continue
@@ -93,17 +68,6 @@ function withCommand(command: Command, values: BoundArguments, words: string[] |
     values[key] = words ?? []
   }
   return values
-}
-
-function wrongCount(command: Command, wanted: Argument[], words: readonly string[]): Error {
-  const firstMissing = wanted.find((argument, index) => !argument.optional && index >= words.length)
-  if (firstMissing) return missingArgumentError(command, firstMissing)
-  const extra = words[wanted.length] ?? words.at(-1)
-  return usageError(
-    "argument_unexpected",
-    `${nameOf(command)}: unexpected argument "${extra}"`,
-    `\`${invocationOf(command)} --help\` shows the arguments`,
-  )
 }
 
 function missingArgumentError(command: Command, { name, description }: Argument): Error {

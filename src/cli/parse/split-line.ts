@@ -1,7 +1,6 @@
 /**
- * Splits a command line into options, arguments and the command that ovl is to run. Done here because `cac` does not support
- * it: combined short flags (`-it`), values that stay text (`007`, `-`), options before the command's name, and the end of
- * ovl's options where another program's command begins.
+ * Splits a command line into options, arguments and the command that ovl is to run. Short flags may be combined (`-it`),
+ * values stay text (`007`, `-`), and ovl's options end where another program's command begins.
  */
 import type { Command } from "../command.ts"
 import type { GivenOption, Option, OptionTable } from "../option.ts"
