@@ -1,4 +1,4 @@
-/** Traffic of a full host, beside that of a host with one endpoint or one port. */
+/** Traffic of a full network and of a host with many ports, beside one endpoint and one port. */
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import { type TestCluster, type TestNode, withCluster } from "../../test/support/cluster.ts"
 import { inParallel } from "../../test/support/in-parallel.ts"
@@ -25,7 +25,7 @@ async function endpointsRow(cluster: TestCluster): Promise<Row> {
   const attach = (name: string) => async () => void (await client.run({ networks: ["full"], name, detach: true }))
   await inParallel(names("idle", ENDPOINTS - 1).map(attach), ATTACHES_AT_ONCE)
   const what = `TCP to another host, from a network with ${grouped(ENDPOINTS)} endpoints on the sender's host`
-  return throughputRow(what, "ovl with one endpoint", await inPairs(full, empty))
+  return throughputRow(what, "a network with one endpoint on that host", await inPairs(full, empty))
 }
 
 /** A new network with one workload on each host. */
