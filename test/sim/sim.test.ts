@@ -66,7 +66,7 @@ test.each([
   ["a follower acknowledges before its disk", "I12"],
   ["the leader counts itself before its disk", "I13"],
   ["rows are written without the applied index: applied twice after a crash", "I14"],
-  ["a torn record of the write-ahead file is recovered", "I21"],
+  ["a record of the write-ahead file is not flushed", "I21"],
 ])("caught: %s", async (mutant, invariant) => {
   const ends = await simulate({ count: 40, untilFailure: true, mutant })
   expect(ends.at(-1)?.failure?.invariant).toBe(invariant)
