@@ -136,7 +136,7 @@ const NETFILTER: readonly KernelOption[] = [
   },
   {
     name: "iptables addrtype and DNAT",
-    consequence: "no port can be published with -p",
+    consequence: "-p cannot publish long ranges, nor any port unless nf_tables has NAT",
     required: false,
     config: ["NETFILTER_XT_MATCH_ADDRTYPE"],
     attempt: rule(

@@ -8,7 +8,6 @@ import { isErrno, LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import type { FirewallState, PublishedPort } from "../../model/firewall.ts"
 import {
-  attributeList,
   attributesOf,
   DELETE_ELEMENT,
   FAMILY_INET,
@@ -28,6 +27,8 @@ import { takeoverChains } from "./takeover-filter.ts"
 const TABLE = "ovl"
 /** NFTA_SET_ELEM_LIST_ELEMENTS, then the key and value of an element (include/uapi/linux/netfilter/nf_tables.h). */
 const ELEMENT = { list: 3, key: 1, value: 2 } as const
+/** `struct nlattr`: length, then type. */
+const HEADER_BYTES = 4
 const NOTHING = Buffer.alloc(0)
 
 type TableState = Pick<FirewallState, "egress" | "formerOwners" | "tunnel">
@@ -107,8 +108,9 @@ export class HostTable {
   private elementChanges(state: TableState): NftChange[] {
     return [...this.wantedElements(state)].flatMap(([map, wanted]) => {
       const installed = readElements(map)
-      const surplus = [...installed].filter(([key, value]) => wanted.get(key) !== value)
       const missing = [...wanted].filter(([key, value]) => installed.get(key) !== value)
+      if (missing.length === 0 && installed.size === wanted.size) return []
+      const surplus = [...installed].filter(([key, value]) => wanted.get(key) !== value)
       return [
         ...changeMapElements(DELETE_ELEMENT, TABLE, map, surplus),
         ...changeMapElements(NEW_ELEMENT, TABLE, map, missing),
@@ -120,14 +122,22 @@ export class HostTable {
 function readElements(map: string): Map<string, string> {
   const request = [text(1, TABLE), text(2, map)]
   const found = new Map<string, string>()
-  // Each is one nested attribute, with a header of four bytes.
-  const hexOf = (data: Buffer | undefined) => data?.toString("hex", 4) ?? ""
-  for (const message of NetfilterSocket.use(HOST_NAMESPACE, (socket) => socket.dump(GET_ELEMENT, request, FAMILY_INET)))
-    for (const [, element] of attributeList(attributesOf(message).get(ELEMENT.list) ?? NOTHING)) {
-      const parts = attributesOf(element)
-      found.set(hexOf(parts.get(ELEMENT.key)), hexOf(parts.get(ELEMENT.value)))
-    }
+  const messages = NetfilterSocket.use(HOST_NAMESPACE, (socket) => socket.dump(GET_ELEMENT, request, FAMILY_INET))
+  for (const message of messages) addElements(attributesOf(message).get(ELEMENT.list) ?? NOTHING, found)
   return found
+}
+
+/** Reads by offsets: a buffer and a map for each of thousands of elements would take milliseconds. */
+function addElements(list: Buffer, found: Map<string, string>): void {
+  const hex = list.toString("hex")
+  const endOf = (attribute: number) => attribute + ((list.readUInt16LE(attribute) + 3) & ~3)
+  for (let element = 0; element < list.length; element = endOf(element)) {
+    const parts: string[] = []
+    // A key or value is an attribute within an attribute.
+    for (let at = element + HEADER_BYTES; at < endOf(element); at = endOf(at))
+      parts[list[at + 2]!] = hex.slice(2 * (at + 2 * HEADER_BYTES), 2 * endOf(at))
+    found.set(parts[ELEMENT.key] ?? "", parts[ELEMENT.value] ?? "")
+  }
 }
 
 function commit(changes: readonly NftChange[]): void {

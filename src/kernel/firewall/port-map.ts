@@ -2,7 +2,7 @@
  * Published ports as elements of maps in the table `inet ovl`. A connection's first packet costs the same lookups
  * whatever their number, and a port is published by adding an element. Pure.
  */
-import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { type Family, ipBytes } from "../../model/addresses/ip.ts"
 import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { dnatByMap, IP_PRIORITY, type MapType } from "../../netlink/nft-rules.ts"
@@ -68,12 +68,17 @@ export function portElements(families: readonly Family[], published: readonly Pu
   const maps: MapElements = new Map(Object.keys(portMaps(families)).map((name) => [name, new Map()]))
   const hexOf = new Map<string, string>()
   const addressHex = (address: string) => hexOf.getOrInsertComputed(address, () => ipBytes(address).toHex())
-  for (const each of families.flatMap((family) => portsOfFamily(published.filter(isMappable), family))) {
-    const { protocol, address, hostPort, port, count, to } = each
-    const elements = maps.get(mapName(familyOf(to), address !== null))!
-    const prefix = `${address === null ? "" : addressHex(address)}${field(PROTOCOL[protocol], 1)}`
-    for (let at = 0; at < count; at++)
-      elements.getOrInsert(prefix + field(hostPort + at, 2), addressHex(to) + field(port + at, 2))
+  for (const family of families) {
+    const [onAll, byAddress] = [maps.get(mapName(family, false))!, maps.get(mapName(family, true))!]
+    for (const { protocol, address, hostPort, port, count, to } of portsOfFamily(
+      published.filter(isMappable),
+      family,
+    )) {
+      const elements = address === null ? onAll : byAddress
+      const prefix = `${address === null ? "" : addressHex(address)}${field(PROTOCOL[protocol], 1)}`
+      for (let at = 0; at < count; at++)
+        elements.getOrInsert(prefix + field(hostPort + at, 2), addressHex(to) + field(port + at, 2))
+    }
   }
   return maps
 }
