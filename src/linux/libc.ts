@@ -136,6 +136,20 @@ export function tryLock(fd: number): boolean {
   throw new LinuxError(`flock descriptor ${fd}`, errno)
 }
 
+const AT_FDCWD = -100
+const STATX_INO = 0x100
+
+/**
+ * Device and inode of a path. Unlike stat(2) it does not ask for the times: after that, the next write of the file gets
+ * a new timestamp (Documentation/filesystems/multigrain-ts.rst), and its flush may have to write the inode too.
+ */
+export function fileIdentity(path: string): string {
+  // `struct statx`: stx_ino is at byte 32, stx_dev_major and stx_dev_minor at byte 136.
+  const fields = new BigUint64Array(32)
+  check(libc().calls.statx(AT_FDCWD, cstring(path), 0, STATX_INO, fields), `statx ${path}`)
+  return `${fields[17]}:${fields[4]}`
+}
+
 /** The file system's magic number and the ST_* mount flags. */
 export function statfs(path: string): { type: number; flags: number } {
   const buffer = new Uint8Array(120)

@@ -1,11 +1,13 @@
 /**
  * Detects that LMDB's data file was removed, moved, replaced or overwritten while it is open. LMDB would keep writing to
- * its descriptor, and the next start would not find these commits. The path costs one stat(2), the content one pread(2).
+ * its descriptor, and the next start would not find these commits. The path costs one statx(2), the content one pread(2).
  * Of the write-ahead file only the path is checked: the next commit writes its entries from memory.
  */
-import { closeSync, openSync, readSync, statSync } from "node:fs"
+import { closeSync, openSync, readSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import type { LinuxError } from "../../linux/errno.ts"
+import { fileIdentity } from "../../linux/libc.ts"
 import type { FileCheck } from "./backend.ts"
 import { META_BYTES, PAGE_HEADER_BYTES } from "./lmdb-file-check.ts"
 import type { StoreDirectory } from "./store-directory.ts"
@@ -16,7 +18,7 @@ export class DataFileGuard {
   readonly #path: string
   readonly #log: Log
   readonly #fd: number
-  readonly #opened: { path: string; dev: bigint; ino: bigint }[]
+  readonly #opened: { path: string; identity: string }[]
   /** Both meta pages, as the last transaction left them and as the last check found them. */
   readonly #expected: Buffer
   readonly #found: Buffer
@@ -27,10 +29,7 @@ export class DataFileGuard {
     this.#path = dataFile
     this.#log = log
     this.#fd = openSync(dataFile, "r")
-    this.#opened = [dataFile, writeAheadFile].map((path) => {
-      const { dev, ino } = statSync(path, { bigint: true })
-      return { path, dev, ino }
-    })
+    this.#opened = [dataFile, writeAheadFile].map((path) => ({ path, identity: fileIdentity(path) }))
     this.#expected = this.#readInto(Buffer.alloc(pageBytes + HEAD_BYTES))
     this.#found = Buffer.alloc(this.#expected.length)
   }
@@ -75,12 +74,11 @@ export class DataFileGuard {
 
   #pathError(): OvlError | null {
     const rescue = "run `ovl backup save FILE` before you stop the daemon, or move the original back"
-    for (const { path, dev, ino } of this.#opened) {
+    for (const { path, identity } of this.#opened) {
       try {
-        const found = statSync(path, { bigint: true })
-        if (found.dev !== dev || found.ino !== ino) return this.#replaced(`${path} was replaced`, rescue)
+        if (fileIdentity(path) !== identity) return this.#replaced(`${path} was replaced`, rescue)
       } catch (thrown) {
-        return this.#replaced(`${path} was removed or moved (${(thrown as NodeJS.ErrnoException).code})`, rescue)
+        return this.#replaced(`${path} was removed or moved (${(thrown as LinuxError).errnoName})`, rescue)
       }
     }
     return null
