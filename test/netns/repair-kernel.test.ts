@@ -4,6 +4,7 @@
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { resolve } from "node:path"
+import { tryOr } from "../../src/base/errors.ts"
 import { changeAntiSpoofPorts } from "../../src/kernel/anti-spoof/table.ts"
 import type { EventView } from "../../src/model/event.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
@@ -57,8 +58,9 @@ describeAsRoot("changes by others in the kernel", () => {
     } finally {
       one.daemon!.signal("SIGCONT")
     }
+    // A check that the stop has interrupted may count a repair while a deleted device cannot be listed yet.
     await until(
-      () => one.status().kernel.repairs > repairs && kernelText(one) === before,
+      () => one.status().kernel.repairs > repairs && tryOr("", () => kernelText(one)) === before,
       () => `all is as before\n${before}\n${kernelText(one)}\n${eventStream.stdout}`,
       REPAIRED_WITHIN_MS,
     )
