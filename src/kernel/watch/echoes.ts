@@ -23,11 +23,21 @@ export type IsEcho = (path: NamespacePath, notification: Notification) => boolea
 export function operationEchoes(operations: readonly Operation[], sockets: NamespaceSockets): IsEcho {
   const ports = operations.filter((each) => each.op === "veth-add")
   const isOfPort = portEchoes(ports, sockets)
-  const rows = operations.filter(isVxlanRow)
-  const vxlans = new Map([...new Set(rows.map(({ ns }) => ns))].map((ns) => [ns, indexOf(sockets, ns, VXLAN_NAME)]))
-  return (path, notification) => {
-    const { kind, index } = notification
-    return ((kind === "fdb" || kind === "neigh") && index === vxlans.get(path)) || isOfPort(path, notification)
+  const isOfRow = rowEchoes(operations.filter(isVxlanRow), sockets)
+  return (path, notification) => isOfRow(path, notification) || isOfPort(path, notification)
+}
+
+/** A notification does not say which row it is about, so they are counted: one more is a change by others. */
+function rowEchoes(rows: readonly Operation[], sockets: NamespaceSockets): IsEcho {
+  const vxlans = new Map<NamespacePath, { index: number | null; echoesLeft: number }>()
+  for (const { op, ns } of rows) {
+    const vxlan = vxlans.getOrInsertComputed(ns, () => ({ index: indexOf(sockets, ns, VXLAN_NAME), echoesLeft: 0 }))
+    // A neighbour is first marked as failed, and then removed (neigh_delete in net/core/neighbour.c).
+    vxlan.echoesLeft += op === "neigh-del" ? 2 : 1
+  }
+  return (path, { kind, index }) => {
+    const vxlan = vxlans.get(path)
+    return (kind === "fdb" || kind === "neigh") && index === vxlan?.index && vxlan.echoesLeft-- > 0
   }
 }
 
