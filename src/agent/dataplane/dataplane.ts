@@ -128,7 +128,7 @@ export class DataPlane {
       repairHost: () => this.#reconciler.repairFirewall(),
       onEgress: (desired) => this.#reconciler.findConflicts(desired),
     })
-    const mustWait = () => this.removals.isBusy
+    const mustWait = () => this.removals.postponesComparison()
     return new ReconcileTimer({
       clock,
       mustWait,

@@ -9,6 +9,7 @@ import type { Catalog } from "../../model/catalog.ts"
 import { hiddenNamespace } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { type Operation, renderPlan } from "../../model/operation.ts"
+import { parsePortMapping } from "../../model/port-mapping.ts"
 import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { DataPlane } from "./dataplane.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
@@ -92,6 +93,12 @@ function settle(): void {
   events = []
   readCount = 0
   kernel.performed.length = 0
+}
+
+function change(id: string, value: EndpointRecord | null): void {
+  const batch = { revision: catalog.revision + 1, snapshot: false, changes: [{ type: "endpoint" as const, id, value }] }
+  catalog.apply(batch)
+  dataplane.applyBatch(batch)
 }
 
 /** The whole kernel state, sorted: a line for each link and sysctl. */
@@ -409,6 +416,18 @@ describe("an attach by this node", () => {
     expect(events).toEqual([])
   })
 
+  test("with the only published port leaves nothing to repair when it is removed", async () => {
+    const value = { ...ninth, egress: { ...EGRESS, ip: "172.18.0.9/16" }, ports: [parsePortMapping("80:80")] }
+    kernel.host.addNamespace(W9)
+    dataplane.presence.beginAttach([value])
+    change(value.id, value)
+    await dataplane.attach([value])
+    change(value.id, null)
+    await dataplane.settled()
+    dataplane.reconcile()
+    expect(events).toEqual([])
+  })
+
   test("does not hide changes by others", () => {
     attach()
     const before = world()
@@ -495,16 +514,6 @@ describe("while the links of a removed endpoint are being deleted", () => {
   let deletion: PromiseWithResolvers<void>
   const local = () => catalog.endpointsOfNode(NODE_1)[0]!
 
-  function change(id: string, value: EndpointRecord | null): void {
-    const batch = {
-      revision: catalog.revision + 1,
-      snapshot: false,
-      changes: [{ type: "endpoint" as const, id, value }],
-    }
-    catalog.apply(batch)
-    dataplane.applyBatch(batch)
-  }
-
   beforeEach(() => {
     deletion = Promise.withResolvers()
     kernel.slowDeletion = deletion.promise
@@ -512,9 +521,11 @@ describe("while the links of a removed endpoint are being deleted", () => {
 
   test("nothing is deleted on the event loop or counted as a repair, and the rules stay until the links are gone", async () => {
     const before = kernel.inventory()
+    // The timer's comparison becomes due meanwhile.
+    clock.advance(RECONCILE_INTERVAL_MS - 3_100)
     change(local().id, null)
     kernel.watching!.changed([NS, HOST_NAMESPACE], false)
-    clock.advance(2 * RECONCILE_INTERVAL_MS)
+    clock.advance(300)
     expect([kernel.inventory(), kernel.performed]).toEqual([before, []])
     deletion.resolve()
     await dataplane.removals.idle()
@@ -536,6 +547,23 @@ describe("while the links of a removed endpoint are being deleted", () => {
     clock.advance(2 * RECONCILE_INTERVAL_MS)
     expect([world(), events]).toEqual([attached, []])
     expect(dataplane.isInSync(successor)).toBe(true)
+  })
+
+  test.each([
+    ["with a notification", true, REPAIRED_WITHIN_MS],
+    ["without a notification", false, 2 * RECONCILE_INTERVAL_MS],
+  ])("removals without a pause do not hold up a repair, %s", (_, isNotified, withinMs) => {
+    const before = world()
+    const damage: Operation = { op: "fdb-del", ...VXLAN, mac: "02:42:0a:41:0a:03", dst: "192.168.1.52" }
+    const remove = () => dataplane.removals.start([{ op: "link-del", ns: NS, name: "veth77" }], () => {})
+    remove()
+    if (isNotified) kernel.disturb(damage)
+    else kernel.host.perform(damage)
+    for (let ms = 0; ms < withinMs; ms += 5) {
+      if (!dataplane.removals.isBusy) remove()
+      clock.advance(5)
+    }
+    expect([world(), events.length]).toEqual([before, 1])
   })
 
   test("a deletion that the kernel refuses shows in the status", async () => {

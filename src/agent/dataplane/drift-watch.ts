@@ -30,7 +30,7 @@ export interface DriftWatchOptions extends Pick<AgentContext, "clock" | "log"> {
   kernel: Pick<Kernel, "watch">
   /** Namespaces to watch, besides the host's own. */
   namespaces: () => ReadonlySet<NamespacePath>
-  /** True while a check would count what is being removed. */
+  /** True while a check would block, as it completes the running removals first. */
   mustWait?: () => boolean
   /** Checks and repairs these namespaces and, with `rules`, the host's firewall. `egressPorts`: as in `KernelChanges`. */
   check: (namespaces: ReadonlySet<NamespacePath>, rules: boolean, egressPorts: boolean) => void
@@ -54,6 +54,8 @@ export class DriftWatch {
   readonly #due = new Map<NamespacePath, number>()
   #rulesDue = Number.POSITIVE_INFINITY
   #egressPortsDue = false
+  /** When the turn that is waiting for removals was due. */
+  #waitingSince = Number.POSITIVE_INFINITY
   #needsFullCheck = false
   #failing = false
   readonly #hostListeners = new Set<() => void>()
@@ -92,7 +94,8 @@ export class DriftWatch {
 
   #turn(): void {
     this.#nextTurn = Number.POSITIVE_INFINITY
-    if (this.#o.mustWait?.()) return this.#turnWithin(BUSY_RETRY_MS)
+    if (this.#waitsForRemovals()) return this.#turnWithin(BUSY_RETRY_MS)
+    this.#waitingSince = Number.POSITIVE_INFINITY
     try {
       if (this.#spentMs === 0) this.#readChanges()
       if (this.#checkDue()) this.#turnWithin(SLICE_PAUSE_MS)
@@ -106,6 +109,14 @@ export class DriftWatch {
       this.#spentMs = 0
       this.#turnWithin(POLLED_STATE_INTERVAL_MS)
     }
+  }
+
+  /** Only until the turn or a check is LATE_MS overdue: removals may follow each other without a pause. */
+  #waitsForRemovals(): boolean {
+    if (!this.#o.mustWait?.()) return false
+    const now = this.#o.clock.monotonic()
+    this.#waitingSince = Math.min(this.#waitingSince, now)
+    return now - Math.min(this.#waitingSince, this.#rulesDue, ...this.#due.values()) < LATE_MS
   }
 
   /** Until the next notification, scheduled check or poll. */

@@ -14,16 +14,19 @@ import {
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Operation } from "../../model/operation.ts"
+import { isOnLoopback } from "../../model/port-mapping.ts"
 import { networkMtu } from "../../model/views.ts"
 import { localMacsOn, peerOf } from "../../overlay/desired-network.ts"
 import {
   changeFlood,
   changePeer,
+  isTeardown,
   orderRemovals,
   removeEgress,
   removeEgressPort,
   removeNetwork,
   removePort,
+  setRouteLocalnet,
 } from "../../overlay/operations.ts"
 import { addressingOf, isTunnelled } from "../../model/paths.ts"
 import type { NodeRecord } from "../../model/node.ts"
@@ -63,6 +66,8 @@ export class ProgrammedState {
    */
   egressIpv6: string | null = null
   #egressMtu = 0
+  /** As `EgressState.loopback`. */
+  #egressLoopback = false
   /** How each node was addressed when its rows were last written. */
   #nodes = new Map<string, Addressing>()
   readonly #catalog: Catalog
@@ -96,6 +101,7 @@ export class ProgrammedState {
     this.egressAddress = state?.address ?? null
     this.egressIpv6 = state?.ipv6?.address ?? null
     this.#egressMtu = state?.mtu ?? 0
+    this.#egressLoopback = state?.loopback ?? false
     for (const [id, port] of state?.ports ?? []) this.egressPorts.set(id, port.device)
   }
 
@@ -103,6 +109,7 @@ export class ProgrammedState {
   recordPorts(endpoint: EndpointRecord, device: string, egressDevice: string | null): void {
     this.networks.get(endpoint.networkId)?.ports.set(endpoint.id, device)
     if (egressDevice !== null) this.egressPorts.set(endpoint.id, egressDevice)
+    if (endpoint.ports?.some(isOnLoopback)) this.#egressLoopback = true
   }
 
   recordNodes(): void {
@@ -199,7 +206,10 @@ export class ProgrammedState {
       if (change.type === "endpoint" && change.value === null) gone.push(...this.#endpointGone(change.id, touched))
     const operations = orderRemovals(gone)
     const changed = changes.flatMap(({ type, value }) => (type === "endpoint" && value ? value : []))
-    changed.push(...this.#unpinnedPeers(touched))
+    if (gone.some(isTeardown)) {
+      changed.push(...this.#unpinnedPeers(touched))
+      operations.push(...this.#followLoopback())
+    }
     for (const [networkId, endpoints] of Map.groupBy(changed, ({ networkId }) => networkId)) {
       // The endpoints of a newly followed network arrive before the network is in the kernel.
       if (!this.networks.has(networkId)) continue
@@ -221,6 +231,14 @@ export class ProgrammedState {
         ...this.#endpointsChanged(networkId, [...this.#catalog.endpointsOf(networkId)]),
       ]
     })
+  }
+
+  /** Switches route_localnet off after the last port that was published on loopback. */
+  #followLoopback(): Operation[] {
+    if (!this.#egressLoopback || this.egressAddress === null) return []
+    const { publishers } = this.#catalog.indexOfNode(this.#nodeId)
+    this.#egressLoopback = publishers.values().some(({ ports }) => ports?.some(isOnLoopback))
+    return this.#egressLoopback ? [] : [setRouteLocalnet(false)]
   }
 
   /** Remote endpoints that have shared their MAC with a local one, which may be gone now. */

@@ -8,6 +8,8 @@ import type { Operation } from "../../model/operation.ts"
 
 /** `idle` waits for removals that begin meanwhile only this often, so that they cannot hold it up for ever. */
 const IDLE_ROUNDS_MAX = 8
+/** The same for the periodic comparison, which asks about a hundred times a second. */
+const POSTPONEMENTS_MAX = 100
 
 interface Removal {
   operations: readonly Operation[]
@@ -18,6 +20,7 @@ interface Removal {
 export class Removals {
   readonly #kernel: Pick<Kernel, "deleteInBackground">
   readonly #running = new Map<Removal, Promise<void>>()
+  #postponements = 0
 
   constructor(kernel: Pick<Kernel, "deleteInBackground">) {
     this.#kernel = kernel
@@ -51,6 +54,14 @@ export class Removals {
   /** Resolves when the removals that have begun are complete, and usually when no other is running either. */
   async idle(): Promise<void> {
     for (let round = 0; this.isBusy && round < IDLE_ROUNDS_MAX; round++) await Promise.all(this.#running.values())
+  }
+
+  /** True if the periodic comparison must ask again later. Otherwise no removal is running now. */
+  postponesComparison(): boolean {
+    if (this.isBusy && this.#postponements++ < POSTPONEMENTS_MAX) return true
+    this.#postponements = 0
+    this.finish()
+    return false
   }
 
   /** Completes all removals now, which may block. */
