@@ -165,7 +165,7 @@ describeUnless(whyNoDocker())("the life of containers", () => {
     const call = `curl -s --unix-socket /run/docker/plugins/ovl.sock -d ${request} http://plugin/IpamDriver.RequestAddress`
     expect(two.node.machine.run(call)).toContain("10.65.10.")
     await onlyLeft("peer,web")
-    expect(two.node.machine.run("ip -o link")).not.toContain("ovlc")
+    await until(() => !two.node.machine.run("ip -o link").includes("ovlc"), "its links are deleted")
   })
 
   test("a container replaces one of the same name on a host that died", async () => {
