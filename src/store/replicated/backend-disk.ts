@@ -232,7 +232,9 @@ export class BackendDisk implements RaftDisk {
     return this.#writeAhead.append(numbers, entries)
   }
 
+  /** Ends the present cycle, and returns the one for the commit that follows. */
   #nextCycle(): number {
+    this.#writeAhead.endCycle()
     return this.#usesWriteAhead ? this.#backend.writeAhead.newCycle() : NO_CYCLE
   }
 

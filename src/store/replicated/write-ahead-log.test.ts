@@ -208,6 +208,19 @@ test("a write that a full disk cuts short leaves no entry", async () => {
   expect([await server.append("b"), server.crashed().log]).toEqual(["ok", "b"])
 })
 
+test("a commit that reports a full disk but has reached it does not hide later entries", async () => {
+  const server = await started()
+  const { backend } = server
+  await server.append("a")
+  const commitNow = backend.commitNow.bind(backend)
+  spyOn(backend, "commitNow").mockImplementationOnce((work) => {
+    commitNow(work)
+    throw storeFull(top)
+  })
+  expect((await server.write({}))?.code).toBe("store_full")
+  expect([await server.append("b"), server.crashed().log]).toEqual(["ok", "ab"])
+})
+
 test("after a failed flush a stop writes nothing", async () => {
   const server = await started()
   await server.append("a")

@@ -69,6 +69,11 @@ export class WriteAheadLog {
     return true
   }
 
+  /** Call before a commit. If that fails, the disk may have either cycle, so no record may follow. */
+  endCycle(): void {
+    this.#offset = null
+  }
+
   /** Call when a commit with `rows` and this cycle is durable. */
   beginCycle(cycle: number): void {
     this.rows.clear()
