@@ -49,3 +49,26 @@ test("a delayed append is sent after a moment, and the next ones at once", () =>
   queue.close()
   expect([clock.timers, sent()]).toEqual([0, ""])
 })
+
+test("a pause between writes costs two appends without entries for each follower", () => {
+  const { clock, queue, sent } = appends()
+  for (let write = 0; write < 200; write++) {
+    queue.send([append(2), append(3)])
+    queue.send([commit(2), commit(3)])
+    clock.advance(write % 20 === 0 ? 3 : 1)
+  }
+  expect(sent().match(/appendEntries>2/g)).toHaveLength(2 * 10)
+})
+
+test("few of the writes that wait for the commit index are delayed", () => {
+  const { clock, queue, sent } = appends()
+  let delays = 0
+  for (let write = 0; write < 360; write++) {
+    queue.send([append(2), append(3)])
+    queue.send([commit(2), commit(3)])
+    if (!sent().includes("appendEntries>2")) delays++
+    clock.advance(2)
+    sent()
+  }
+  expect(delays).toBe(15)
+})

@@ -8,10 +8,12 @@ import type { NodeId } from "../../raft/types.ts"
 
 const DELAY_MS = 2
 /**
- * After a delay that ended without another append, this many are sent undelayed, because a write through a follower
- * waits for them.
+ * After a delay that ended without another append, the next ones are sent undelayed, because a write through a follower
+ * may wait for them. It may also have been a mere pause, so their number starts low and doubles with each such delay in
+ * a row.
  */
-const UNDELAYED_AFTER_TIMEOUT = 64
+const UNDELAYED_MIN = 2
+const UNDELAYED_MAX = 64
 
 export class CommitAppends {
   readonly #timer: Timer
@@ -19,6 +21,7 @@ export class CommitAppends {
   /** The delayed append of each follower. */
   readonly #delayed = new Map<NodeId, Message>()
   #undelayed = 0
+  #undelayedAfterTimeout = UNDELAYED_MIN
 
   constructor(clock: Clock, send: (messages: readonly Message[]) => void) {
     this.#timer = new Timer(clock, () => this.#timeout())
@@ -39,7 +42,7 @@ export class CommitAppends {
   #delay(message: Message): boolean {
     if (message.type !== "appendEntries") return false
     if (message.entries.length > 0) {
-      this.#delayed.delete(message.to)
+      if (this.#delayed.delete(message.to)) this.#undelayedAfterTimeout = UNDELAYED_MIN
       // Otherwise the timer would cut the next delay short, which would then count as one in vain.
       if (this.#delayed.size === 0) this.#timer.cancel()
       return false
@@ -54,7 +57,8 @@ export class CommitAppends {
   }
 
   #timeout(): void {
-    this.#undelayed = UNDELAYED_AFTER_TIMEOUT
+    this.#undelayed = this.#undelayedAfterTimeout
+    this.#undelayedAfterTimeout = Math.min(2 * this.#undelayed, UNDELAYED_MAX)
     const messages = [...this.#delayed.values()]
     this.#delayed.clear()
     this.#send(messages)
