@@ -10,6 +10,7 @@ import { silentLog } from "../../src/base/log.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
 import { openStandaloneStore } from "../../src/store/open.ts"
 import type { Operation, Store } from "../../src/store/store.ts"
+import { DiskSpace } from "../../src/store/tables/disk-space.ts"
 
 const disk = process.argv[2]!
 const dir = join(disk, "data")
@@ -102,6 +103,17 @@ writeFileSync(junk, new Uint8Array(statfsSync(disk).bavail * statfsSync(disk).bs
 print("a new store on a full disk", await outcome(open()))
 unlinkSync(junk)
 print("and with room", await outcome(open().then((opened) => opened.close())))
+
+const space = new DiskSpace(join(dir, "store"), silentLog)
+fillDisk()
+const commitsUntilRefill = (): number => {
+  space.checkFullAfterFailure()
+  let commits = 0
+  for (; space.fullDiskError(); commits++) space.afterCommit()
+  return commits
+}
+print("commits that may use the reserve after each failure", Array.from({ length: 6 }, commitsUntilRefill))
+unlinkSync(junk)
 
 print("remounted", run("mount", "-o", "remount,ro", disk))
 print("read-only", await outcome(open()))

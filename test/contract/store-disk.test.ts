@@ -35,6 +35,7 @@ testUnless(NOT_ROOT)("a full disk is reported, reads and deletions continue, and
       "the reserve: 2097152",
       "a new store on a full disk: store_full",
       "and with room: ok",
+      "commits that may use the reserve after each failure: 1,2,4,8,16,16",
       "remounted: 0",
       "read-only: data_read_only",
     ])

@@ -16,11 +16,17 @@ const STORE_FREE_MIN_BYTES = 2_097_152
 /** Size of a test file that shows whether a commit failed for lack of space. With quotas, free blocks do not tell. */
 const PROBE_BYTES = 262_144
 
+/** The most commits for which the reserve stays released while the disk has no other space. */
+const RELEASED_COMMITS_MAX = 16
+
 export class DiskSpace {
   readonly #directory: string
   readonly #reserve: string
   readonly #log: Log
   #full = false
+  /** Commits for which the reserve stays released: now, and after the next failure. */
+  #releasedCommits = 0
+  #nextReleasedCommits = 1
   /** Whether the reserve has its whole size. */
   hasReserve = false
 
@@ -34,7 +40,7 @@ export class DiskSpace {
   /** `store_full` while the disk is full; checks whether it still is. */
   fullDiskError(): OvlError | null {
     if (!this.#full) return null
-    if (this.#hasRoomForReserve()) this.checkRecovered()
+    if (this.#hasRoomForReserve()) this.#checkRecovered()
     return this.#full ? storeFull(this.#directory) : null
   }
 
@@ -45,11 +51,20 @@ export class DiskSpace {
     return true
   }
 
+  /**
+   * A commit may have freed pages, so the reserve takes its space back, but twice as late after each failure. The
+   * election that follows a failure takes several commits, and would otherwise fail forever at one that needs space.
+   */
+  afterCommit(): void {
+    if (!this.#full || --this.#releasedCommits <= 0 || this.#hasRoomForReserve()) this.#checkRecovered()
+  }
+
   /** Returns to normal operation if the reserve can be refilled, and completes a reserve that is too small. */
-  checkRecovered(): void {
+  #checkRecovered(): void {
     if (!this.#full && !this.hasReserve && this.#hasRoomForReserve() && !this.#fillReserve()) return this.#setFull()
     if (!this.#full || !this.#fillReserve()) return
     this.#full = false
+    if (this.#freeBytes() >= STORE_FREE_MIN_BYTES) this.#nextReleasedCommits = 1
     this.#log.info("disk space available, writes accepted again", { directory: this.#directory })
   }
 
@@ -57,6 +72,8 @@ export class DiskSpace {
     if (!this.#full) this.#log.error("disk full, only reads and deletions accepted", { directory: this.#directory })
     this.#full = true
     this.hasReserve = false
+    this.#releasedCommits = this.#nextReleasedCommits
+    this.#nextReleasedCommits = Math.min(2 * this.#releasedCommits, RELEASED_COMMITS_MAX)
     try {
       truncateSync(this.#reserve, 0)
     } catch (thrown) {

@@ -234,7 +234,7 @@ class LmdbBackend implements Backend {
     this.#snapshot = { pinned: this.#pin(), generation }
     before.done()
     if (isSwept) this.#hasLeftovers = false
-    this.#space.checkRecovered()
+    this.#space.afterCommit()
   }
 
   /**
