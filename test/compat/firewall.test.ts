@@ -74,11 +74,26 @@ describeUnless("missing" in released ? released.missing : null, notInstalled("nf
     expect(tables()).not.toMatch(/ovl-notrack|map /)
     node.ovl("rm --force first")
     node.ovl("run -d --network red --name filler")
-    node.ovl("run -d --network red --name third -p 5301:53/udp")
+    node.ovl("run -d --network red --name third -p 5301:53/udp -p 5302:53/udp")
     await serve("third", 53)
     const stream = askFromOutside(5301)
     stream.write("answer of")
     await stream.waitForOutput("answer of third")
+    await expectNoLoss()
+  })
+
+  test("an upgrade keeps the effect of a rule that was inserted ahead of the ports, and loses no packet when it goes", async () => {
+    // No stream has used this port, so no tracked connection decides.
+    const redirect = "PREROUTING -p udp --dport 5302 -j REDIRECT --to-ports 5399"
+    await node.machine.start([...ECHO, "serve", "5399", "host"]).waitForOutput("listens")
+    node.machine.run(`iptables -t nat -I ${redirect}`)
+    await restartWith(ovlCommand())
+    const stream = askFromOutside(5302)
+    stream.write("answer of")
+    await stream.waitForOutput(/answer of \w+\n/)
+    expect(stream.stdout).toBe("answer of host\n")
+    node.machine.run(`iptables -t nat -D ${redirect}`)
+    await until(() => !rules().includes("--dport 5300"), "the ports are in the maps")
     await expectNoLoss()
   })
 })

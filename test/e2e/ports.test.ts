@@ -218,6 +218,18 @@ describeAsRoot("published ports", () => {
     expect(fromMachine(cluster.outside, one.address, 8080)).toBe(`web to ${OUTSIDE_UNDERLAY}`)
   })
 
+  test("a rule that is inserted in the table nat comes first, and one that is appended does not", async () => {
+    const exemption = `PREROUTING -s ${OUTSIDE_UNDERLAY} -p tcp --dport 8080 -j RETURN`
+    const fromOutside = (port: number) => fromMachine(cluster.outside, one.address, port) !== ""
+    one.machine.run(`iptables -t nat -I ${exemption}`)
+    await until(() => !fromOutside(8080), "the source is exempt")
+    expect([fromOutside(9004), fromMachine(two.machine, one.address, 8080)]).toEqual([true, `web to ${two.address}`])
+    one.machine.sh(`iptables -t nat -D ${exemption}; iptables -t nat -A ${exemption}`)
+    await until(() => !one.machine.run("iptables -t nat -S").includes("-j DNAT"), "the ports are in the maps again")
+    expect(fromOutside(8080)).toBe(true)
+    one.machine.run(`iptables -t nat -D ${exemption}`)
+  })
+
   test("a continuous UDP stream follows the port when it is published, removed and moved", async () => {
     const asker = cluster.outside.start([process.execPath, "-e", ASKER, one.address, "5301"])
     const answers = () => asker.stdout.split("\n").slice(-2)[0] ?? ""

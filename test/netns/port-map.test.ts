@@ -1,4 +1,4 @@
-/** Published ports on the real kernel: large maps, and a kernel that refuses them. */
+/** Published ports on the real kernel: large maps, a kernel that refuses them, and other programs that write too. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
 import { runBlocking } from "../../src/base/steps.ts"
 import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
@@ -10,6 +10,7 @@ import { TestHost } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 const ENOENT = 2
+const FLUSH = `${process.execPath} ${import.meta.dir}/../support/flush-ruleset.ts`
 const port = (text: string): PublishedPort => ({ ...parsePortMapping(text), to: "172.18.0.2", to6: "fd00:18::2" })
 const PORTS = Array.from({ length: 20 }, (_, n) => port(`${1_000 * (n + 1)}-${1_000 * (n + 1) + 99}:1-100`))
 
@@ -56,6 +57,35 @@ describeAsRoot("the port map", () => {
     expect(change([ipv4, long], [], [long])).toBe(false)
     expect(change([ipv4], [port("127.0.0.1:82:80")], [])).toBe(false)
     expect(difference([ipv4])).toEqual([])
+  })
+
+  /** Another program runs `script` when iptables has written, before the result is read. */
+  const applyDuring = (script: string, ports: PublishedPort[]) =>
+    host.enter(() => {
+      const steps = kernel.applyFirewall(stateOf(ports))
+      for (let step = steps.next(), isFirst = true; !step.done; isFirst = false) {
+        const result = step.value.blocking()
+        if (isFirst) host.sh(script)
+        step = steps.next(result)
+      }
+    })
+
+  test.each([
+    ["a chain that was written is flushed", "iptables -F OVL-FORWARD", "OVL-FORWARD"],
+    ["a rule of another chain is replaced", "iptables -R OVL-INPUT 1 -j DROP", "OVL-INPUT"],
+  ])("it is a difference if, while iptables runs, %s", (_, script, chain) => {
+    apply([])
+    applyDuring(script, PORTS)
+    expect(difference(PORTS)).toEqual([expect.stringContaining(`chain ${chain} has other rules`)])
+  })
+
+  test("a rule that has got the handle of a surplus jump stays", () => {
+    apply([])
+    host.run("iptables -A FORWARD -j OVL-FORWARD")
+    const reload = `${FLUSH}; for n in $(seq 60); do echo "-A FORWARD -s 192.0.2.$n -j DROP"; done |
+      sed -e '1i*filter' -e '$aCOMMIT' | iptables-restore`
+    applyDuring(reload, [])
+    expect(host.run("iptables -S FORWARD").match(/192\.0\.2/g)).toHaveLength(60)
   })
 
   test("is replaced by rules of iptables where the kernel refuses it", () => {

@@ -8,6 +8,7 @@ import {
   compareTable,
   emptyTable,
   hookPlace,
+  type InstalledJump,
   type InstalledTable,
   type InstalledTables,
   isJumpOf,
@@ -17,6 +18,8 @@ import {
 } from "./installed-rules.ts"
 import { parseSaveText, restoreLegacyRules, restoreRules, saveLegacyRules, targetOf, usesNfTables } from "./iptables.ts"
 import { deleteUnusedChain, deleteUnusedTable, nftBackend } from "./nft-backend.ts"
+import { PORTS_CHAIN } from "./port-chains.ts"
+import { portFamilies } from "./port-map.ts"
 import { toIptables } from "./rule.ts"
 import { DOCKER_USER_CHAIN, SOURCE_NAT_CHAIN, type WantedTable, wantedTables } from "./rules.ts"
 import { VNI_MATCH } from "./vxlan-filter.ts"
@@ -75,6 +78,14 @@ export class HostRules {
     const changed = before.filter((installed) => installed !== null)
     if (changed.length > 0 && state.vxlan === null && state.egress === null && !state.tunnel) this.removeCreated()
     return { wrote: changed.length > 0, sourceNatWasMissing: changed.includes("no-source-nat") }
+  }
+
+  /** The installed jumps to the published ports. Errors: no_iptables. */
+  *portJumps(state: FirewallState): Steps<InstalledJump[]> {
+    const jumps: InstalledJump[] = []
+    for (const family of portFamilies(state))
+      jumps.push(...((yield* backendOf(family).read(family)).get("nat")?.jumps ?? []))
+    return jumps.filter(({ target }) => target === PORTS_CHAIN)
   }
 
   /** Removes all of ovl's rules, in both implementations of iptables. Returns a line for each family that had some. */
@@ -172,22 +183,36 @@ export class HostRules {
     this.backends.set(family, backend)
   }
 
-  /** Deletes what the new rules replace, and records the fingerprints of the rules as they are now. */
+  /**
+   * Deletes what the new rules replace, and records the fingerprints of those that were written. Other programs may
+   * have changed the rest while iptables ran.
+   */
   private *cleanUp(
     family: Family,
     wanted: Record<TableName, WantedTable>,
     changes: ReadonlyMap<TableName, TableChange>,
   ): Steps<void> {
     const backend = backendOf(family)
-    for (const [table, { surplusJumps, surplusChains }] of changes)
+    let installed = yield* backend.read(family)
+    for (const [table, change] of changes) {
+      const { jumps, chains } = installed.get(table) ?? emptyTable()
+      // In a table that was created anew, the id of a jump is that of another rule.
+      const surplusJumps = change.surplusJumps.filter((jump) => jumps.some((each) => isSameJump(each, jump)))
+      const surplusChains = change.surplusChains.filter((chain) => chains.has(chain))
+      if (surplusJumps.length + surplusChains.length === 0) continue
       yield* backend.remove(family, table, surplusJumps, surplusChains)
-    const installed = yield* backend.read(family)
-    const written = TABLES.flatMap((table) =>
-      writtenPlaces(`${family} ${table}`, wanted[table], installed.get(table) ?? emptyTable()),
-    )
+      installed = yield* backend.read(family)
+    }
     this.saved.update((state) => {
       const others = Object.entries(state.rules).filter(([ruleKey]) => !ruleKey.startsWith(`${family} `))
-      state.rules = Object.fromEntries([...others, ...written])
+      const own = [...changes].flatMap(([table, { chains, hooks }]) => {
+        const written = new Set([...chains, ...hooks.map(hookPlace)])
+        return placeHashes(wanted[table], installed.get(table) ?? emptyTable()).map(([place, hash]) => {
+          const ruleKey = `${family} ${table} ${place}`
+          return [ruleKey, written.has(place) ? hash : (state.rules[ruleKey] ?? hash)]
+        })
+      })
+      state.rules = Object.fromEntries([...others, ...own])
     })
   }
 
@@ -228,14 +253,18 @@ export class HostRules {
   }
 }
 
-function writtenPlaces(key: string, wanted: WantedTable, { chains, jumps }: InstalledTable): [string, string][] {
+function isSameJump(a: InstalledJump, b: InstalledJump): boolean {
+  return a.id === b.id && hookPlace(a) === hookPlace(b)
+}
+
+function placeHashes(wanted: WantedTable, { chains, jumps }: InstalledTable): [string, string][] {
   return [
     ...[...wanted.chains.keys()].map((chain): [string, string] => {
-      return [`${key} ${chain}`, writtenHash(chainText(wanted, chain), chains.get(chain) ?? [])]
+      return [chain, writtenHash(chainText(wanted, chain), chains.get(chain) ?? [])]
     }),
     ...wanted.hooks.map((hook): [string, string] => {
       const jump = jumps.find((each) => isJumpOf(each, hook))
-      return [`${key} ${hookPlace(hook)}`, writtenHash(toIptables(hook.rule), [jump?.fingerprint ?? ""])]
+      return [hookPlace(hook), writtenHash(toIptables(hook.rule), [jump?.fingerprint ?? ""])]
     }),
   ]
 }
@@ -294,7 +323,8 @@ export function tablesOf(saveText: string): InstalledTables {
       for (const [index, rule] of rules.entries()) {
         const target = targetOf(rule)
         if (!target.startsWith(CHAIN_PREFIX)) continue
-        found.jumps.push({ chain, target, fingerprint: rule, isLast: index === rules.length - 1, id: rule })
+        const place = { chain, isFirst: index === 0, isLast: index === rules.length - 1 }
+        found.jumps.push({ ...place, target, fingerprint: rule, id: rule })
       }
     }
   }

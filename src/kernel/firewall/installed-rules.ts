@@ -33,8 +33,9 @@ export function compareTable(
   const differences: string[] = []
   const chains = [...wanted.chains.keys()].filter((chain) => {
     const found = installed.chains.get(chain)
-    if (found && isAsWritten(chain, chainText(wanted, chain), found)) return false
     const count = wanted.chains.get(chain)!.length
+    // Others may have flushed the chain before its fingerprints were taken.
+    if (found?.length === count && isAsWritten(chain, chainText(wanted, chain), found)) return false
     differences.push(
       `${name}: chain ${chain} ${found ? `has other rules (${found.length} of ${count})` : "is missing"}`,
     )
@@ -125,7 +126,8 @@ export interface InstalledJump {
   chain: string
   target: string
   fingerprint: string
-  /** It is the last rule of its chain. */
+  /** Its place among the rules of its chain. */
+  isFirst: boolean
   isLast: boolean
   /** Identifies the rule to the backend. */
   id: string

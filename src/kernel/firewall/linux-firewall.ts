@@ -14,6 +14,7 @@ import {
 } from "./conntrack.ts"
 import { HostRules } from "./host-rules.ts"
 import { HostTable } from "./host-table.ts"
+import type { InstalledJump } from "./installed-rules.ts"
 import { usesOnlyNfTables } from "./iptables.ts"
 import { isMappable, portFamilies } from "./port-map.ts"
 import { applyReplyRoutes, replyRoutesMatch } from "./reply-routes.ts"
@@ -24,7 +25,6 @@ export class LinuxFirewall {
   private readonly table = new HostTable()
   private readonly rules: HostRules
   private readonly cache = new RulesetCache()
-  private isFirstWrite = true
 
   /** `onWritten` is called after each change of the rules. */
   constructor(
@@ -41,8 +41,10 @@ export class LinuxFirewall {
     const remember = usesOnlyNfTables() ? this.cache.lookUp(HOST_NAMESPACE, wanted) : () => {}
     const difference: string[] = []
     if (remember !== "matches") {
-      difference.push(...(yield* this.rules.difference(state, this.table.hasPortMap)))
-      if (!this.table.matches(state)) difference.push("nf_tables: the table inet ovl is missing or has other rules")
+      const mayMap = mayMapPorts(yield* this.rules.portJumps(state))
+      difference.push(...(yield* this.rules.difference(state, mayMap && this.table.hasPortMap)))
+      if (!this.table.matches(mayMap ? state : withoutPorts(state)))
+        difference.push("nf_tables: the table inet ovl is missing or has other rules")
       if (difference.length === 0) remember()
     }
     if (!replyRoutesMatch(this.host, state.egress))
@@ -51,19 +53,21 @@ export class LinuxFirewall {
   }
 
   /**
-   * A port is translated only once iptables admits and masquerades its connections. The first write is the exception:
-   * it may find the ports as rules of version 0.2, which must stay until the maps have taken over.
+   * The first port is translated only once iptables admits and masquerades its connections. Ports that move between
+   * rules of iptables and the maps are written to their new place first.
    */
   *apply(state: FirewallState): Steps<boolean> {
-    const tookOver = this.isFirstWrite && this.table.apply(state)
-    this.isFirstWrite = false
+    const jumps = yield* this.rules.portJumps(state)
+    const mayMap = mayMapPorts(jumps)
+    const isTableFirst = mayMap && jumps.length > 0
+    let changedTable = isTableFirst && this.table.apply(state)
     const { hasPortMap } = this.table
-    const { wrote, sourceNatWasMissing } = yield* this.rules.apply(state, hasPortMap)
-    const changedTable = this.table.apply(state)
+    const { wrote, sourceNatWasMissing } = yield* this.rules.apply(state, mayMap && hasPortMap)
+    if (!isTableFirst) changedTable = this.table.apply(mayMap ? state : withoutPorts(state))
     const fellBack = hasPortMap !== this.table.hasPortMap
     if (fellBack) yield* this.rules.apply(state, false)
     const routed = applyReplyRoutes(this.host, state.egress)
-    if (!tookOver && !wrote && !changedTable && !fellBack) return routed
+    if (!wrote && !changedTable && !fellBack) return routed
     this.onWritten()
     if (sourceNatWasMissing && state.egress !== null) yield* this.deleteUntranslatedConnections(state.egress)
     return true
@@ -116,4 +120,13 @@ export class LinuxFirewall {
   private ownAddresses(): string[] {
     return addr.list(this.host).map(({ address }) => bareIp(address))
   }
+}
+
+/** A rule ahead of a jump may redirect or exempt a port. It applies only if the ports are rules of iptables too. */
+function mayMapPorts(portJumps: readonly InstalledJump[]): boolean {
+  return portJumps.every(({ isFirst }) => isFirst)
+}
+
+function withoutPorts(state: FirewallState): FirewallState {
+  return { ...state, egress: state.egress && { ...state.egress, published: [] } }
 }

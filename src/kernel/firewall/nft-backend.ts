@@ -114,13 +114,12 @@ function readTables(socket: NetfilterSocket, nfFamily: number): InstalledTables 
 }
 
 function readRules(rules: readonly Map<number, Buffer>[], found: InstalledTable): void {
-  const lastHandles = new Map(rules.map((rule) => [textOf(rule.get(RULE.chain)), rule.get(RULE.handle)]))
-  for (const rule of rules) {
-    const chain = textOf(rule.get(RULE.chain))
-    const expressions = expressionsOf(rule)
+  for (const [chain, members] of Map.groupBy(rules, (rule) => textOf(rule.get(RULE.chain)))) {
     const own = found.chains.get(chain)
-    if (own !== undefined) own.push(fingerprint(rule, expressions))
-    else found.jumps.push(...jumpOf(rule, chain, expressions, rule.get(RULE.handle) === lastHandles.get(chain)))
+    for (const [at, rule] of members.entries()) {
+      if (own !== undefined) own.push(fingerprint(rule, expressionsOf(rule)))
+      else found.jumps.push(...jumpOf(rule, { chain, isFirst: at === 0, isLast: at === members.length - 1 }))
+    }
   }
 }
 
@@ -130,11 +129,15 @@ export function expressionsOf(rule: Map<number, Buffer>): Expression[] {
   return attributeList(rule.get(RULE.expressions) ?? Buffer.alloc(0)).map(([, each]) => attributesOf(each))
 }
 
-function jumpOf(rule: Map<number, Buffer>, chain: string, expressions: Expression[], isLast: boolean): InstalledJump[] {
+function jumpOf(
+  rule: Map<number, Buffer>,
+  place: Pick<InstalledJump, "chain" | "isFirst" | "isLast">,
+): InstalledJump[] {
+  const expressions = expressionsOf(rule)
   const target = expressions.map(targetOf).find((each) => each.startsWith(CHAIN_PREFIX))
   if (target === undefined) return []
   const id = rule.get(RULE.handle)?.toString("hex") ?? ""
-  return [{ chain, target, fingerprint: fingerprint(rule, expressions), isLast, id }]
+  return [{ ...place, target, fingerprint: fingerprint(rule, expressions), id }]
 }
 
 /** The chain that an expression jumps to; empty if it does not. */

@@ -1,5 +1,5 @@
 /**
- * Published ports as rules of iptables: long ranges, and all ports on a kernel without NAT in nf_tables. Many rules are
+ * Published ports as rules of iptables: long ranges, and all ports where the maps cannot be used. Many rules are
  * divided by port into a tree of chains, so that a packet passes a few dozen at most. Pure.
  */
 import type { PublishedPort } from "../../model/firewall.ts"

@@ -13,7 +13,7 @@ import { ACCEPT, type Rule, rule } from "./rule.ts"
 
 /** Each port of a range is an element, since nf_tables cannot shift a range. A longer one is a rule of iptables. */
 export const MAPPED_RANGE_MAX_PORTS = 256
-/** Ahead of the table `nat` of iptables, so that other programs' rules do not take a published port. */
+/** Ahead of the table `nat` of iptables, so that rules that are appended there do not take a published port. */
 const PRIORITY = IP_PRIORITY.dnat - 1
 
 /** Keys and values in hexadecimal, by the name of the map. */

@@ -217,8 +217,9 @@ function natTable(egress: EgressRules | null, hasTunnel: boolean, hasPortMap: bo
   })
   const hooks = [hook("POSTROUTING", SOURCE_NAT_CHAIN, "first")]
   const chains = new Map([[SOURCE_NAT_CHAIN, [...sources, out, ...returnRules(egress)]]])
-  const ports = hasPortMap ? egress.published.filter((port) => !isMappable(port)) : egress.published
-  if (ports.length > 0) {
+  // Even to an empty chain: the jumps show which rules of others were inserted ahead of the ports.
+  if (egress.published.length > 0) {
+    const ports = hasPortMap ? egress.published.filter((port) => !isMappable(port)) : egress.published
     const reserved = rule([dport("udp", TUNNEL_PORT, HELLO_PORT)], RETURN, "ports of the tunnel")
     for (const [name, rules] of portChains(ports))
       chains.set(name, hasTunnel && name === PORTS_CHAIN ? [reserved, ...rules] : rules)
