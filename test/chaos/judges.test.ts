@@ -13,6 +13,8 @@ const CLIENTS = 12
 const LOCKERS = 4
 /** Enough for every bug to show, also on a busy machine. */
 const OPERATIONS = 1_000
+/** This bug shows only about five times in a thousand operations. */
+const MORE_OPERATIONS: Partial<Record<Wrong, number>> = { "stale reads that go back": 3_000 }
 /** Only ends a run that hangs. */
 const RUN_MAX_MS = 90_000
 
@@ -25,7 +27,7 @@ async function violationsOf(wrong: Wrong): Promise<string> {
     const clients = new KvClients({ api, nodes, recorder, random, count: CLIENTS })
     const locks = new LockClients({ nodes, random, count: LOCKERS })
     const watchers = new BlockingQueries({ nodes, random })
-    await becomesTrue(async () => recorder.counts.ok > OPERATIONS, RUN_MAX_MS)
+    await becomesTrue(async () => recorder.counts.ok > (MORE_OPERATIONS[wrong] ?? OPERATIONS), RUN_MAX_MS)
     await clients.stop()
     const held = await locks.stop()
     await watchers.stop()

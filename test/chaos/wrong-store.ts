@@ -32,7 +32,7 @@ interface Row {
 }
 
 interface Version {
-  at: number
+  revision: number
   row: Row | null
 }
 
@@ -44,9 +44,11 @@ interface Step {
 }
 
 const WRONG_EVERY = 8
-const BEHIND_MS = 80
-/** Longer, as few stale reads of one node have the same key. */
-const FAR_BEHIND_MS = 500
+/** In revisions, so that a bug is as large on a slow machine. */
+const BEHIND = 20
+/** More, as few stale reads of one node have the same key. */
+const FAR_BEHIND = 200
+const REPEAT_AFTER_MS = 80
 const DELAY_MAX_MS = 4
 const POLL_MS = 2
 
@@ -97,7 +99,7 @@ export class WrongStore {
   #get(key: string, isStale: boolean, node: number): Response {
     const isOld = this.#wrong === "stale reads" && node === 1 && !isStale
     const isBack = this.#wrong === "stale reads that go back" && isStale && this.#isTurn(3)
-    const row = this.#read(key, performance.now() - (isOld ? BEHIND_MS : isBack ? FAR_BEHIND_MS : 0))
+    const row = this.#read(key, this.#revision - (isOld ? BEHIND : isBack ? FAR_BEHIND : 0))
     const headers = { "X-Consul-Index": String(row?.modified ?? this.#revision) }
     if (row === null) return new Response("", { status: 404, headers })
     return Response.json([shown(key, row)], { headers })
@@ -113,7 +115,7 @@ export class WrongStore {
     if (release !== null && row?.session !== release) return Response.json(false)
     if (this.#wrong === "lost writes" && cas === null && this.#isTurn()) return Response.json(true)
     this.#write(key, value, acquire ?? (release === null ? (row?.session ?? null) : null))
-    if (this.#wrong === "repeated writes" && this.#isTurn()) setTimeout(() => this.#write(key, value), BEHIND_MS)
+    if (this.#wrong === "repeated writes" && this.#isTurn()) setTimeout(() => this.#write(key, value), REPEAT_AFTER_MS)
     return Response.json(true)
   }
 
@@ -164,15 +166,15 @@ export class WrongStore {
     return Math.max(0, ...keys.map((key) => this.#read(key)?.modified ?? 0))
   }
 
-  #read(key: string, at = performance.now()): Row | null {
-    return this.#versions.get(key)?.findLast((version) => version.at <= at)?.row ?? null
+  #read(key: string, revision = this.#revision): Row | null {
+    return this.#versions.get(key)?.findLast((version) => version.revision <= revision)?.row ?? null
   }
 
   #write(key: string, value: string | null, session: string | null = null, revision = this.#revision + 1): void {
     const before = this.#read(key)
     this.#revision = revision
     const row = value === null ? null : { value, created: before?.created ?? revision, modified: revision, session }
-    this.#versions.set(key, [...(this.#versions.get(key) ?? []), { at: performance.now(), row }].slice(-200))
+    this.#versions.set(key, [...(this.#versions.get(key) ?? []), { revision, row }].slice(-200))
   }
 
   #isTurn(every = WRONG_EVERY): boolean {

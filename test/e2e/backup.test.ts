@@ -69,7 +69,9 @@ describeAsRoot("a cluster in one file", () => {
       expect(shown).toMatch(/^nodes +3\nnetworks +1\nendpoints +2$/m)
       expect(statSync(join(cluster.scratch, "cluster.age")).mode & 0o777).toBe(0o600)
       await until(() => typeof s1.status().backup?.newest === "string", "the scheduled backup is saved")
-      expect(readdirSync(scheduled)).toEqual([expect.stringMatching(/^ovl-[0-9a-f]{8}-\d{8}T\d{4}00Z\.age$/)])
+      // If a full hour passes meanwhile, a second one follows.
+      const [first] = readdirSync(scheduled).sort()
+      expect(first).toMatch(/^ovl-[0-9a-f]{8}-\d{8}T\d{4}00Z\.age$/)
     },
     2 * PASSPHRASE_TIMEOUT_MS,
   )
