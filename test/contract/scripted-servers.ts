@@ -16,6 +16,9 @@ import { ScriptedCluster, type ScriptedMember } from "./scripted-consensus.ts"
 
 export const SERVER_IDS = ["a", "b", "c"].map((digit) => digit.repeat(64))
 
+/** Real time. A busy machine can exceed the daemon's timeout, and the retry would wait for the test's manual clock. */
+const CONNECT_TIMEOUT_MS = 60_000
+
 export interface ScriptedServer {
   member: ScriptedMember
   /** Forwards to the leader. */
@@ -59,9 +62,10 @@ export class ScriptedServers {
     const address = `192.168.1.5${n + 1}:8300`
     const link = new LeaderConnection({
       replication: member.replication,
-      connect: (id, options) => {
+      connect: (id) => {
         const to = this.servers.find((server) => server.member.nodeId === id)?.address ?? ""
-        return this.network.connect({ ...options, address: to, nodeId: id, expect: this.expect, credentials })
+        const options = { address: to, nodeId: id, timeoutMs: CONNECT_TIMEOUT_MS }
+        return this.network.connect({ ...options, expect: this.expect, credentials })
       },
       clock: systemClock,
       log: silentLog,
