@@ -39,7 +39,11 @@ describe("while iptables runs in the background", () => {
     iptables = Promise.withResolvers()
     kernel.iptablesRun = () => iptables.promise
   })
-  afterEach(() => dataplane.close())
+  afterEach(() => {
+    // After a failed test, closing would wait for it.
+    iptables.resolve()
+    return dataplane.close()
+  })
 
   const change = (...changes: Change[]) => {
     const batch = { revision: catalog.revision + 1, snapshot: false, changes }
