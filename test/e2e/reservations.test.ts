@@ -82,6 +82,8 @@ describeAsRoot("reserved addresses", () => {
     expect(await start(two, "web")).toBe("10.65.10.3 fd00:10::3")
     await stop(two, "web")
     await isListed("red", ["web n2 10.65.10.3 fd00:10::3"])
+    // At once: the node has on disk what the cluster lists.
+    await two.stop("SIGKILL")
     expect(one.ovl("reservation ls")).toMatch(/^web +red +n2 +10.65.10.3 fd00:10::3$/m)
     expect([one.ovl("endpoint ls -q"), neighbourRows(one, one.hidden("red"))]).toEqual(["peer", []])
     await two.resume()

@@ -147,8 +147,13 @@ export class FormerAddresses {
     writeFileAtomic(this.#path, JSON.stringify({ clusterId: this.#o.clusterId, entries: this.#entries }), 0o600)
   }
 
-  close(): void {
+  /** Writes changes that are waiting. A failure is logged. */
+  flush(): void {
     if (this.#saving.isPending) this.#trySave()
+  }
+
+  close(): void {
+    this.flush()
     this.#saving.close()
   }
 

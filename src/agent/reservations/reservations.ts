@@ -137,6 +137,8 @@ export class Reservations {
     const remove = [...this.#sent.keys()].filter((id) => !claims.has(id)).slice(0, RESERVATIONS_PER_CALL_MAX)
     if (add.length + remove.length === 0 && !list) return false
     if (remove.length > 0) former.save()
+    // A daemon that is killed now would otherwise not know whose addresses it has reserved.
+    else former.flush()
     for (const { id } of add) this.#sent.set(id, null)
     if (list) this.#isUnsure = false
     const { refused, stored } = await contact.call(() => cluster.reserveAddresses({ nodeId, add, remove, list }))
