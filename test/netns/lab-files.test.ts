@@ -62,9 +62,10 @@ expect:
   - all of six reach each other
 `
 
-/** Prints the rules of ovl's chains, the FDB rows of VXLAN devices, and the IPv4 addresses of workloads. */
+/** Prints the rules of ovl's chains, its published ports, the FDB rows of VXLAN devices, and the IPv4 addresses of workloads. */
 const REALITY = `
   iptables-save | grep "^-A OVL"
+  nft list map inet ovl ports4 2>/dev/null | grep -oE "[a-z]+ . [0-9]+ : [0-9.]+ . [0-9]+"
   for ns in $(ip netns ls | cut -d" " -f1); do
     case $ns in
       1-*) bridge -n $ns fdb show dev vxlan1 | grep "dst .* self" | sed "s/^/fdb /";;
@@ -76,6 +77,8 @@ const REALITY = `
 function asReality(line: string): string[] {
   const rule = /^iptables -t \w+ (-A OVL.*)$/.exec(line)
   if (rule) return [rule[1]!]
+  const port = /^nft 'add element inet ovl ports4 \{ (.*) \}'$/.exec(line)
+  if (port) return [port[1]!]
   const row = /^bridge -n \S+ fdb (?:replace|append) (\S+) dev vxlan1 dst (\S+) self permanent$/.exec(line)
   if (row) return [`fdb ${row[1]} dst ${row[2]} self permanent`]
   const address = /^ip -n (ovl-\S+) addr add (\S+) dev (\S+)$/.exec(line)

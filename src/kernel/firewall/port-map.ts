@@ -29,7 +29,7 @@ export function portFamilies({ egress }: Pick<FirewallState, "egress">): Family[
   return egress.ipv6 ? [4, 6] : [4]
 }
 
-function mapName(family: Family, byAddress: boolean): string {
+export function mapName(family: Family, byAddress: boolean): string {
   return `${byAddress ? "address-ports" : "ports"}${family}`
 }
 

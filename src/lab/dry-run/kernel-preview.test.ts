@@ -48,7 +48,7 @@ workloads: { a: { node: n1, networks: [inner, auto], ports: ["80:80"] } }
     "ip -n ovl-a addr add 172.18.0.2/16 dev eth2",
   ])
     expect(lines).toContain(line)
-  expect(lines.some((line) => line.includes("--dport 80 ") && line.includes("DNAT"))).toBe(true)
+  expect(lines).toContain("nft 'add element inet ovl ports4 { tcp . 80 : 172.18.0.2 . 80 }'")
 })
 
 test("several subnets: the second is used when the first is full, and workloads get routes to the other subnets", () => {

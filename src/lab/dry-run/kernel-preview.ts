@@ -4,13 +4,16 @@
  * names derived from them, are placeholders.
  */
 import { VNI_FIRST } from "../../base/limits.ts"
+import { hostTable } from "../../kernel/firewall/host-table.ts"
 import { restoreText } from "../../kernel/firewall/installed-rules.ts"
+import { isMappable, mapName } from "../../kernel/firewall/port-map.ts"
 import { wantedTables } from "../../kernel/firewall/rules.ts"
 import { type Family, familyOf, subnetContains, parseIp, parseSubnet, bareIp } from "../../model/addresses/ip.ts"
 import { Catalog } from "../../model/catalog.ts"
 import { parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import { type FirewallState, portsOfFamily } from "../../model/firewall.ts"
 import { addressPools, allocate, type NetworkCursor, NEW_CURSOR } from "../../model/addresses/ipam.ts"
 import { macOfAddress, macOfName } from "../../model/addresses/mac.ts"
 import { DEFAULT_TENANT, endpointName } from "../../model/names.ts"
@@ -27,6 +30,7 @@ import { nextEgressAddress } from "../../overlay/egress-ipv4.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import { isDefaultRoute, isWayOut, parseRoute, routerRoutes, routesOn } from "../../model/routes.ts"
+import { tableCommands } from "../sites/router-table.ts"
 import { assignAddresses } from "../cluster/addresses.ts"
 import { routesAtStart } from "../cluster/steps.ts"
 import { interfacesOf, type LabHost, type Topology } from "../topology.ts"
@@ -199,7 +203,8 @@ function linesOf(topology: Topology, catalog: Catalog, host: LabHost): string[] 
   const firewall = desiredFirewall(catalog, ids.length > 0, egress, facts, publishedPorts(catalog, view.nodeId))
   const workloads = topology.workloads.filter((workload) => workload.host === host.name)
   return [
-    ...iptablesLines(restoreText(wantedTables(firewall, 4, false))),
+    ...iptablesLines(restoreText(wantedTables(firewall, 4, false, true))),
+    ...nftLines(firewall),
     ...workloads.flatMap(({ name }) => [`ip netns add ovl-${name}`, `ip -n ovl-${name} link set lo up`]),
     ...ids.flatMap((id) => planNetwork(desiredNetwork(catalog, view, id), null)).map(renderOperation),
     ...planEgress(egress, null, facts).map(renderOperation),
@@ -216,6 +221,19 @@ function factsOf(topology: Topology, { address, mtu }: LabHost): HostFacts {
     forwardingDevices: [],
     switchedDevices: [],
   }
+}
+
+/** The table `inet ovl`, with an element for each published port. */
+function nftLines(firewall: FirewallState): string[] {
+  if (firewall.egress === null) return []
+  const ports = portsOfFamily(firewall.egress.published.filter(isMappable), 4)
+  const elements = ports.flatMap(({ address, protocol, hostPort, to, port, count }) =>
+    Array.from({ length: count }, (_, at) => {
+      const key = [...(address === null ? [] : [address]), protocol, hostPort + at].join(" . ")
+      return `'add element inet ovl ${mapName(4, address !== null)} { ${key} : ${to} . ${port + at} }'`
+    }),
+  )
+  return [...tableCommands(hostTable(firewall, true)), ...elements].map((words) => `nft ${words}`)
 }
 
 /** Converts the input of `iptables-restore` to `iptables` commands. */

@@ -53,11 +53,14 @@ function matchOf({ protocol, ports }: Traffic) {
 }
 
 /** The arguments of the nft(8) commands that replace the table. */
-export function tableCommands({ family, name: table, chains }: Table): string[] {
+export function tableCommands({ family, name: table, chains, maps = {} }: Table): string[] {
   const add = (what: string, rest = "") => `add ${what} ${family} ${table} ${rest}`.trim()
   return [
     add("table"),
     `flush table ${family} ${table}`,
+    ...Object.entries(maps).map(
+      ([name, { key, value }]) => `'${add("map", `${name} { type ${key.join(" . ")} : ${value.join(" . ")}; }`)}'`,
+    ),
     ...chains.flatMap(({ name, type = "filter", hook, priority, rules }) => [
       `'${add("chain", `${name} { type ${type} hook ${hook} priority ${priority}; }`)}'`,
       ...rules.map((each) => add("rule", `${name} ${toText(each)}`)),
