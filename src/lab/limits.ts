@@ -49,6 +49,8 @@ export const REROUTE_MS = 20_000
 export const CONVERGENCE_MS = 60_000
 /** In a lab with sites, how long the nodes may search for their paths. */
 export const PATH_SEARCH_MS = 30_000
+/** Paths count as found when they have stayed for this long, within which a node gives up a broken one that has traffic. */
+export const PATH_STEADY_MS = 2_000
 /** Duplicate address detection of IPv6 takes up to 2 s by default. */
 export const DAD_MS = 3_000
 /** Parallel UDP requests: each needs a socket. */

@@ -3,7 +3,7 @@ import type { StatusView } from "../../../model/node.ts"
 import { pairText } from "../../../model/tunnel/usage.ts"
 import { PATH_KINDS } from "../../expectation.ts"
 import { dropsAll } from "../../faults/fault.ts"
-import { PATH_SEARCH_MS, REPLY_TIMEOUT_MS } from "../../limits.ts"
+import { PATH_SEARCH_MS, PATH_STEADY_MS, REPLY_TIMEOUT_MS } from "../../limits.ts"
 import type { LabPaths } from "../../paths.ts"
 import { areConnected, cutBy, hostsWithLeader, type LabHost, type Topology } from "../../topology.ts"
 import type { Check, Findings } from "../check.ts"
@@ -58,13 +58,18 @@ export async function loadSettledContext(paths: LabPaths, topology: Topology): P
   const until = performance.now() + PATH_SEARCH_MS
   const wanted = wantedPaths(topology)
   let context = await loadVerifyContext(paths, topology)
+  let steady: { paths: string; since: number } | null = null
   while (wanted.length > 0 && performance.now() < until) {
-    // A node reports a path for a moment after it has broken.
+    // Until a node has given up a broken path, it alternates between that and its peer's, and some packets pass.
     const isPassing = await passesPings(context)
     context = await loadVerifyContext(paths, topology)
     const isFound = ({ name, status }: VerifiedHost) =>
       status.kernel.inSync && wanted.every((each) => each.from !== name || hasPath(status, each))
-    if (isPassing && context.hosts.every(isFound)) break
+    const statuses = new Map(context.hosts.map(({ name, status }) => [name, status]))
+    const found = wanted.map(({ from, to }) => pathTo(statuses.get(from)!, to)?.kind).join()
+    if (!isPassing || !context.hosts.every(isFound)) steady = null
+    else if (steady === null || steady.paths !== found) steady = { paths: found, since: performance.now() }
+    else if (performance.now() - steady.since >= PATH_STEADY_MS) break
     await Bun.sleep(STATUS_POLL_MS)
   }
   return context
