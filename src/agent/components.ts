@@ -9,6 +9,7 @@ import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import type { Problem } from "../model/node.ts"
+import type { ServiceTracker } from "../model/services/tracker.ts"
 import type { EventBus } from "./events/event-bus.ts"
 
 /** What all parts of the agent are made from. A part picks the fields that it uses, so that its tests need no others. */
@@ -18,6 +19,8 @@ export interface AgentContext {
   runDir: string
   dataDir: string
   catalog: Catalog
+  /** Has applied a batch before any component gets it. */
+  serviceTracker: ServiceTracker
   cluster: Cluster
   kernel: Kernel
   events: EventBus

@@ -1,6 +1,6 @@
 /**
- * Types of events, with the description for the reference pages. Every node reports those of networks, nodes and takeovers;
- * endpoints, workloads, repairs and paths are reported by their own node.
+ * Types of events, with the description for the reference pages. Every node reports those of networks, nodes, services and takeovers,
+ * and those of members on its own networks; endpoints, workloads, repairs and paths are reported by their own node.
  */
 export const EVENT_MEANINGS = {
   network_created: "A network was created",
@@ -17,6 +17,12 @@ export const EVENT_MEANINGS = {
   endpoint_lost: "An endpoint of this node was disconnected, because it was taken over while this node had failed",
   takeover_ended:
     "The former node of an endpoint has disconnected it or was removed, so its frames are no longer filtered",
+  service_created: "A service was created",
+  service_updated: "The settings of a service were changed",
+  service_removed: "A service was removed",
+  member_passing: "A member of a service passes its check and gets connections",
+  member_critical: "A member of a service has failed its check, or its node has failed",
+  member_draining: "A member of a service was drained",
   nodes_lagging: "Other nodes have not applied a change in time",
   workload_started: "A workload of this node was started",
   workload_exited: "The command of a workload of this node exited",

@@ -12,6 +12,7 @@ import type { EventView } from "../model/event.ts"
 import { KvClient } from "./kv.ts"
 import type { KeyRotationView } from "../model/tunnel/schemas.ts"
 import type { Plural, SpecOf, ViewOf } from "../model/resources.ts"
+import type { ServiceUpdate, ServiceView } from "../model/services/service.ts"
 
 export type { DaemonAddress } from "./http.ts"
 
@@ -77,6 +78,15 @@ export class Client {
   disconnect(network: string, workload: string): Promise<void> {
     const target = `/api/v1/networks/${encode(network)}/disconnect`
     return this.#done({ method: "POST", target, body: { workload } })
+  }
+
+  updateService(reference: string, update: ServiceUpdate): Promise<ServiceView> {
+    return this.#post(`/api/v1/services/${encode(reference)}/update`, update)
+  }
+
+  /** Resolves when no live node sends new connections to the member. */
+  drainMember(service: string, request: { member: string; undo?: boolean }): Promise<ServiceView> {
+    return this.#post(`/api/v1/services/${encode(service)}/drain`, request)
   }
 
   /** Resolves when the node's old key is out of use. */

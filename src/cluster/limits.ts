@@ -10,3 +10,5 @@ export const DECISION_QUEUE_MAX_CALLS = 8_192
 export const MEMBER_CHANGE_WAIT_MS = 3_000
 /** Reports of programmed revisions in one call to the leader. */
 export const REPORTS_PER_CALL_MAX = 4_096
+/** How long the change of a service waits for the first checks of its members. */
+export const FIRST_CHECKS_WAIT_MS = 1_000

@@ -28,6 +28,8 @@ import { requestKeyRotation, setSecureByDefault, updateTunnel } from "./nodes/tu
 import { readRecord } from "./records.ts"
 import { completeRecovery, recoveryPreview } from "./servers/recovery.ts"
 import { localRaftView, removeServer, transferLeader } from "./servers/servers.ts"
+import { serviceCalls } from "./services/calls.ts"
+import { ServiceSweeper } from "./services/sweeper.ts"
 import { CatalogStream } from "./stream/catalog-stream.ts"
 import { StreamPacer } from "./stream/stream-pacer.ts"
 import { OptimisticTransactions } from "./transactions.ts"
@@ -113,12 +115,15 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   })
   const removed = new Set<string>()
   const sessions = new SessionInvalidator({ store, replication, clock, log })
+  const catalog = () => stream.currentCatalog()
+  const sweeper = new ServiceSweeper(context, catalog)
   const subscription = stream.subscribe(
     0,
     (batch) => {
       convergence.apply(batch)
       rememberRemoved(removed, batch)
       sessions.apply(batch)
+      sweeper.apply(batch)
     },
     (error) => log.error("the stream of catalog changes ended", { why: error.message }),
   )
@@ -129,6 +134,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     clock,
     pacer: new StreamPacer(clock),
     ...storedCalls(context),
+    ...serviceCalls(context, { catalog, convergence, sweeper }),
     info: async () => clusterInfo(context, record, stream),
     awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker: requester = self }) => {
       const lagging = await convergence.wait(networkIds, revision, timeoutMs, requester)
@@ -154,6 +160,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     close: () => {
       subscription.close()
       sessions.close()
+      sweeper.close()
       unlisten()
       requests.close()
     },
@@ -234,5 +241,13 @@ function clusterInfo(
   const { leader, term } = replication.status()
   const servers = serverAddresses(store)
   const { id, kvPrefix } = record
-  return { id, kvPrefix, leader, term, index: store.status().index, servers, endpoints: stream.endpoints }
+  return {
+    id,
+    kvPrefix,
+    leader,
+    term,
+    index: store.status().index,
+    servers,
+    endpoints: stream.currentCatalog().endpoints.size,
+  }
 }

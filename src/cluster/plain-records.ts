@@ -51,7 +51,7 @@ export async function removeRecord(
 }
 
 /** The number of records has a key of its own, so that checking the limit does not read them all. */
-function changeCount(store: Store, plural: Plural, change: 1 | -1) {
+export function changeCount(store: Store, plural: Plural, change: number) {
   const key = `ovl/counts/${plural}`
   const { value = 0, modRevision } = readVersioned<number>(store, key)
   return { value: value + change, compare: { key, modRevision }, operation: put(key, value + change) }
@@ -79,7 +79,7 @@ function recordExists(kind: string, name: string): OvlError {
   return new OvlError("record_exists", `${kind} ${name}: the name is taken`, { kind: "conflict", hint })
 }
 
-function recordsExhausted(kind: string, limit: string): OvlError {
+export function recordsExhausted(kind: string, limit: string): OvlError {
   const hint = `remove some with ovl ${kind} rm`
   return new OvlError("records_exhausted", `the cluster has ${limit}, which is the limit`, { kind: "conflict", hint })
 }

@@ -70,6 +70,11 @@ export function recordByIndex<P extends Plural>(store: Store, plural: P, key: st
   return readRecord(store, plural, read<string>(store, key) ?? "")
 }
 
+/** The records that the index keys with this prefix name. */
+export function* recordsByIndex<P extends Plural>(store: Store, plural: P, prefix: string): Generator<RecordOf<P>> {
+  for (const entry of entriesWithPrefix(store, prefix)) yield readRecord(store, plural, decode<string>(entry))!
+}
+
 /** Writes a record and its index keys. `before` is the record that it replaces: only keys that differ are changed. */
 export function writeRecord<P extends Plural>(plural: P, record: RecordOf<P>, before?: RecordOf<P>): Operation[] {
   const { indexKeys } = resourceOf(plural)

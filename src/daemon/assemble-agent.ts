@@ -54,6 +54,7 @@ import type { Change, ChangeBatch } from "../model/catalog.ts"
 import type { TraceRequest } from "../model/diagnostics/trace.ts"
 import { nodesWithout } from "../model/features.ts"
 import { clusterUsesTunnel } from "../model/paths.ts"
+import { ServiceTracker } from "../model/services/tracker.ts"
 import { ContainerAliases } from "../plugins/containers/names/container-aliases.ts"
 import { DnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import { downgradeGuard } from "../agent/host/downgrade-guard.ts"
@@ -117,6 +118,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const catalogParts = openCatalog(options, {
     onBatch: (batch, source) => {
       if (batch.changes.some(({ type }) => type !== "alive")) loopDelay.sample()
+      common.serviceTracker.applyBatch(batch)
       components.applyBatch(batch, source)
       if (source === "cluster") acknowledgeBatch(batch, common, agent)
     },
@@ -127,7 +129,8 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const { replica } = catalogParts
   const { catalog, synced } = replica
   const sources = { clock: systemClock, random: systemRandom }
-  const context = { ...options, ...sources, nodeId, clusterId, replica, catalog, events }
+  const serviceTracker = new ServiceTracker(catalog)
+  const context = { ...options, ...sources, nodeId, clusterId, replica, catalog, serviceTracker, events }
   const common: Common = { ...context, requests: new NodeRequests(context), fallback: options.fallback ?? true }
   const kernelParts = createKernelParts(common, {
     onReconciled: () => {

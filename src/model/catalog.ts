@@ -21,6 +21,9 @@ import {
   resourceOf,
 } from "./resources.ts"
 import type { FeatureUse } from "./features.ts"
+import { OvlError } from "../base/errors.ts"
+import { labelSelectorText } from "./services/selector.ts"
+import type { ServiceRecord } from "./services/service.ts"
 
 /** The change of one record. `value` null: the record was removed. */
 export type Change =
@@ -84,7 +87,11 @@ export class Catalog {
   readonly #nodeIndexes = new Map<string, NodeIndex>()
   readonly #endpointsOfWorkload = new RecordIndex()
   readonly #endpointsOfAlias = new RecordIndex()
+  /** By the text of the label's selector. */
+  readonly #endpointsOfLabel = new RecordIndex()
   readonly #networkByName = new Map<string, string>()
+  /** By the id of the network, and by `<network id>/<name>`. */
+  readonly #services = new RecordIndex<ServiceRecord>()
 
   /** Ignores a batch at or below the present revision, unless it is a snapshot. */
   apply(batch: ChangeBatch): void {
@@ -115,6 +122,7 @@ export class Catalog {
   find<P extends Plural>(plural: P, reference: string): RecordOf<P> | undefined {
     if (plural === "networks") return this.findNetwork(reference) as RecordOf<P> | undefined
     if (plural === "endpoints") return this.findEndpoint(reference) as RecordOf<P> | undefined
+    if (plural === "services") return this.#findService(reference) as RecordOf<P> | undefined
     const records = this.records(plural)
     const folded = foldName(reference)
     const exact = records.get(reference) ?? records.values().find((record) => foldName(nameOf(record)) === folded)
@@ -189,6 +197,20 @@ export class Catalog {
     return this.#endpointsOfAlias.get(foldName(alias))
   }
 
+  /** The endpoints that `label:KEY=VALUE` selects, on any network. */
+  endpointsOfLabel(selector: string): Iterable<EndpointRecord> {
+    return this.#endpointsOfLabel.get(selector)
+  }
+
+  servicesOf(networkId: string): Iterable<ServiceRecord> {
+    return this.#services.get(networkId)
+  }
+
+  serviceNamed(networkId: string, name: string): ServiceRecord | undefined {
+    const [service] = this.#services.get(`${networkId}/${foldName(name)}`)
+    return service
+  }
+
   endpointsOfNode(nodeId: string): EndpointRecord[] {
     return [...this.#endpointsOfNode.get(nodeId)]
   }
@@ -215,6 +237,21 @@ export class Catalog {
     return undefined
   }
 
+  /** By id, name, `<service>.<network>` or id prefix. Errors: service_ambiguous (usage). */
+  #findService(reference: string): ServiceRecord | undefined {
+    const services = this.records("services")
+    const qualified = ({ name, networkId }: ServiceRecord) => `${name}.${this.nameOf("networks", networkId)}`
+    const named = [...this.networks.keys()].flatMap((id) => this.serviceNamed(id, reference) ?? [])
+    if (named.length > 1)
+      throw new OvlError("service_ambiguous", `service ${reference}: on ${named.length} networks`, {
+        kind: "usage",
+        hint: `add the network, such as ${named.slice(0, 2).map(qualified).join(" or ")}`,
+      })
+    const isQualified = (each: ServiceRecord) => foldName(qualified(each)) === foldName(reference)
+    const found = services.get(reference) ?? named[0] ?? services.values().find(isQualified)
+    return found ?? findByIdPrefix(services.values(), reference)
+  }
+
   #clear(): void {
     this.nodesVersion++
     this.networksVersion++
@@ -225,7 +262,9 @@ export class Catalog {
     this.#nodeIndexes.clear()
     this.#endpointsOfWorkload.clear()
     this.#endpointsOfAlias.clear()
+    this.#endpointsOfLabel.clear()
     this.#networkByName.clear()
+    this.#services.clear()
   }
 
   #applyOne(change: Change): void {
@@ -233,6 +272,7 @@ export class Catalog {
     if (type === "alive") return void (value ? this.alive.add(id) : this.alive.delete(id))
     if (type === "network") this.#indexNetwork(id, value)
     if (type === "endpoint") this.#indexEndpoint(id, value)
+    if (type === "service") this.#indexService(id, value)
     if (type === "node") this.nodesVersion++
     const plural = pluralOf(type)
     assert(plural, `a server sent a change of the unknown kind ${type}`)
@@ -253,6 +293,14 @@ export class Catalog {
     if (value) this.#networkByName.set(`${value.tenant}/${foldName(value.name)}`, id)
   }
 
+  #indexService(id: string, value: ServiceRecord | null): void {
+    const service = value ?? this.records("services").get(id)
+    if (!service) return
+    // Its name and its network never change.
+    for (const key of [service.networkId, `${service.networkId}/${foldName(service.name)}`])
+      this.#services[value ? "add" : "remove"](key, service)
+  }
+
   #indexEndpoint(id: string, value: EndpointRecord | null): void {
     const before = this.endpoints.get(id)
     if (before) this.#updateIndexes("remove", before)
@@ -265,6 +313,8 @@ export class Catalog {
     this.#nodeIndexes.get(endpoint.nodeId)?.update(change, endpoint)
     this.#endpointsOfWorkload[change](foldName(endpoint.workload), endpoint)
     for (const alias of aliasesOf(endpoint)) this.#endpointsOfAlias[change](foldName(alias), endpoint)
+    for (const [key, value] of Object.entries(endpoint.labels ?? {}))
+      this.#endpointsOfLabel[change](labelSelectorText(key, value), endpoint)
   }
 
   #countNode({ networkId, nodeId }: EndpointRecord, change: 1 | -1): void {

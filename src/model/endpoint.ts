@@ -99,6 +99,9 @@ export const endpointRecordSchema = z.object({
   moreAliases: moreAliasesSchema.optional(),
   /** The container fails its health check. */
   unhealthy: z.literal(true).optional(),
+  /** The container has a health check and has not passed it yet. Needs the feature `services`, as do labels. */
+  starting: z.literal(true).optional(),
+  labels: z.record(z.string(), z.string()).optional(),
   /** Left out unless a container runtime asked for it. Only written when every node of the cluster knows it. */
   owner: endpointOwnerSchema.optional(),
   state: endpointStateSchema,
@@ -171,6 +174,8 @@ export const endpointViewSchema = z.object({
   aliases: z.array(z.string()).optional(),
   /** Left out unless the container fails its health check. */
   unhealthy: z.boolean().optional(),
+  /** Left out without labels. */
+  labels: z.record(z.string(), z.string()).optional(),
   /** Left out unless a container runtime asked for the endpoint. */
   owner: endpointOwnerSchema.optional(),
   state: endpointStateSchema,

@@ -45,6 +45,8 @@ export const FEATURES = {
   takeovers: "0.3.0",
   /** Nodes with several addresses, of either family, and pairs that find their own path. */
   paths: "0.3.0",
+  /** Services, and the labels of endpoints and the starting health of containers, by which they choose members. */
+  services: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

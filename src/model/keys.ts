@@ -43,6 +43,12 @@ export const reservedAddressKey = (networkId: string, address: string): string =
 export const networkReservationsPrefix = (networkId: string): string => `ovl/network-reservations/${networkId}/`
 export const nodeReservationsPrefix = (nodeId: string): string => `ovl/node-reservations/${nodeId}/`
 
+export const serviceNamesPrefix = (networkId: string): string => `ovl/service-names/${networkId}/`
+export const serviceNameKey = (networkId: string, name: string): string =>
+  serviceNamesPrefix(networkId) + foldName(name)
+export const vipKey = (networkId: string, address: string): string => `ovl/vips/${networkId}/${address}`
+export const PUBLISHED_SERVICES_PREFIX = "ovl/published-services/"
+
 /** An address that was taken from this node, until it has acknowledged that. */
 export const takenAddressKey = (nodeId: string, networkId: string, address: string): string =>
   `ovl/taken-addresses/${nodeId}/${networkId}/${address}`
@@ -59,8 +65,9 @@ export const nodeEndpointsPrefix = (nodeId: string): string => `ovl/node-endpoin
 export const nodeEndpointKey = (nodeId: string, endpointId: string): string =>
   `${nodeEndpointsPrefix(nodeId)}${endpointId}`
 
+export const PORTS_PREFIX = "ovl/ports/"
 /** Published ports of a node, one key for each mapping, such as `tcp/127.0.0.1:8080/<endpoint id>`. */
-export const portsPrefix = (nodeId: string): string => `ovl/ports/${nodeId}/`
+export const portsPrefix = (nodeId: string): string => `${PORTS_PREFIX}${nodeId}/`
 export const portKey = (nodeId: string, mapping: PortMapping, endpointId: string): string =>
   `${portsPrefix(nodeId)}${mapping.protocol}/${mapping.address ?? "*"}:${mapping.hostPort}/${endpointId}`
 

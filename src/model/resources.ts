@@ -14,6 +14,7 @@ import { featureOfNode } from "./node-addresses.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./node.ts"
 import { reservationRecordSchema, reservationViewSchema } from "./reservation.ts"
 import { featureOfNetwork } from "./network-settings.ts"
+import { memberRecordSchema, serviceRecordSchema, serviceSpecSchema, serviceViewSchema } from "./services/service.ts"
 import { takenText, takeoverRecordSchema, takeoverViewSchema } from "./takeover.ts"
 
 export interface Identified {
@@ -161,6 +162,31 @@ export const RESOURCES = {
       const message = `endpoint ${takenText(takeover)} taken from the failed node ${node} by ${by}`
       return { type: "endpoint_taken", message, fields: { endpoint, network, node, by, id } }
     },
+  }),
+  // In every catalog: a published port is on every node.
+  services: resource({
+    kind: "service",
+    since: "services",
+    record: serviceRecordSchema,
+    view: serviceViewSchema,
+    spec: serviceSpecSchema,
+    indexKeys: ({ id, networkId, name, vips, publish }) => [
+      keys.serviceNameKey(networkId, name),
+      ...vips.map((vip) => keys.vipKey(networkId, vip)),
+      ...(publish.length > 0 ? [keys.PUBLISHED_SERVICES_PREFIX + id] : []),
+    ],
+    replicate: "all",
+    rights: USUAL_RIGHTS,
+  }),
+  // The API shows them as a part of their service.
+  members: resource({
+    kind: "member",
+    since: "services",
+    record: memberRecordSchema,
+    view: memberRecordSchema,
+    indexKeys: () => [],
+    replicate: "network",
+    rights: USUAL_RIGHTS,
   }),
   tokens: resource({
     kind: "token",

@@ -1,4 +1,4 @@
-/** Keeps older versions from starting on this data directory while the cluster has a network or a node that they do not know. */
+/** Keeps older versions from starting on this data directory while the cluster has a network, a node or a service that they do not know. */
 import { messageOf } from "../../base/errors.ts"
 import { featureOfNetwork } from "../../model/network-settings.ts"
 import { featureOf } from "../../model/catalog.ts"
@@ -12,7 +12,7 @@ export function downgradeGuard({ dataDir, identity, catalog, log }: Options): Co
   const update = () => {
     try {
       const isNeeded = catalog.networks.values().some(featureOfNetwork) || catalog.nodes.values().some(featureOfNode)
-      setMark(dataDir, identity, "records", isNeeded)
+      setMark(dataDir, identity, "records", isNeeded || catalog.records("services").size > 0)
     } catch (error) {
       log.warn("cannot record which versions may use the data directory", { why: messageOf(error) })
     }
@@ -22,7 +22,7 @@ export function downgradeGuard({ dataDir, identity, catalog, log }: Options): Co
     applyBatch({ snapshot, changes }) {
       const isMarked = hasMark(identity, "records")
       const mayChange = changes.some(
-        (change) => (change.type === "network" || change.type === "node") && (isMarked || featureOf(change)),
+        (change) => ["network", "node", "service"].includes(change.type) && (isMarked || featureOf(change)),
       )
       if (snapshot || mayChange) update()
     },

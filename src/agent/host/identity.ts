@@ -17,7 +17,7 @@ const IDENTITY_FILE = "node.json"
 const MARKS = {
   /** The cluster uses the tunnel. Version 0.1 would send secure networks in plain. */
   tunnel: 1,
-  /** A network or a node needs a feature. Version 0.2 would program it wrongly, and damage it as the leader. */
+  /** A network, a node or a service needs a feature. Version 0.2 would program it wrongly, and damage it as the leader. */
   records: 2,
 }
 type Mark = keyof typeof MARKS

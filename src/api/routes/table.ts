@@ -7,6 +7,7 @@ import { metricsRoutes } from "./metrics.ts"
 import { networkRoutes } from "./networks.ts"
 import { nodeRoutes } from "./nodes.ts"
 import { raftRoutes } from "./raft.ts"
+import { serviceRoutes } from "./services.ts"
 import { statusRoutes } from "./status.ts"
 import { reservationRoutes } from "./reservations.ts"
 import { tokenRoutes } from "./tokens.ts"
@@ -18,6 +19,7 @@ import { plainRoutes } from "./resource.ts"
 export const ROUTES: Route[] = [
   ...networkRoutes,
   ...endpointRoutes,
+  ...serviceRoutes,
   ...nodeRoutes,
   ...reservationRoutes,
   ...tokenRoutes,

@@ -5,6 +5,7 @@
 import { nearest } from "../nearest.ts"
 import { API_CODES } from "./api.ts"
 import { BACKUP_CODES } from "./backup.ts"
+import { BALANCING_CODES } from "./balancing.ts"
 import { CLUSTER_CODES } from "./cluster.ts"
 import { COMMAND_LINE_CODES } from "./command-line.ts"
 import { CONTAINER_CODES } from "./containers.ts"
@@ -38,12 +39,13 @@ const SUBJECTS = [
   { title: "Values", codes: VALUE_CODES },
   { title: "Networks", codes: NETWORK_CODES },
   { title: "Workloads and endpoints", codes: WORKLOAD_CODES },
+  { title: "Services", codes: BALANCING_CODES },
   { title: "Docker", codes: DOCKER_CODES },
   { title: "Container runtimes", codes: CONTAINER_CODES },
   { title: "Encryption and NAT", codes: TUNNEL_CODES },
   { title: "Health", codes: HEALTH_CODES },
   { title: "Joining", codes: JOINING_CODES },
-  { title: "Service and audit", codes: SERVICE_CODES },
+  { title: "Installation and audit", codes: SERVICE_CODES },
   { title: "Daemon and cluster", codes: CLUSTER_CODES },
   { title: "Between nodes", codes: PEER_CODES },
   { title: "Keys, values and the store", codes: STORE_CODES },

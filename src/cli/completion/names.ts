@@ -69,6 +69,11 @@ const LISTERS: Partial<Record<ValueFormat, Lister>> = {
       word: name,
       description: `${ip?.split("/")[0] ?? "no address"} on ${network}, ${node}`,
     })),
+  service: async ({ client }) =>
+    (await (await client()).list("services")).map(({ name, network, vip }) => ({
+      word: name,
+      description: `${vip} on ${network}`,
+    })),
   node: async ({ client }) =>
     (await (await client()).list("nodes")).map(({ name, address, role, state }) => ({
       word: name,

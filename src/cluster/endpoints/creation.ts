@@ -24,7 +24,8 @@ import { mappingsOverlap, type PortMapping, portTaken } from "../../model/port-m
 import type { ReservationRecord } from "../../model/reservation.ts"
 import { isRouter, routeByItself } from "../../model/routes.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
-import { decode, entriesWithPrefix, put, readRecord, readVersioned, writeRecord } from "../records.ts"
+import { decode, entriesWithPrefix, put, readRecord, readVersioned, recordByIndex, writeRecord } from "../records.ts"
+import { checkNotOfServices } from "../services/published-ports.ts"
 import type { Decision } from "../transactions.ts"
 import {
   addressOutsideSubnets,
@@ -161,6 +162,8 @@ export class EndpointCreation {
       const held = readRecord(this.#store, "endpoints", owner)
       throw addressTaken(address, network, this.#nameOf(owner), held && takeoverHint(this.#store, [held], network.id))
     }
+    const service = recordByIndex(this.#store, "services", keys.vipKey(network.id, address))
+    if (service) throw addressTaken(address, network, `service ${service.name}`)
     const reservation = this.#reservationAt(network.id, address)
     if (reservation && reservation.nodeId !== request.spec.nodeId)
       throw addressTaken(address, network, stoppedContainer(this.#store, reservation))
@@ -190,6 +193,7 @@ export class EndpointCreation {
       isRouter(allocation.network, [address]) ||
       spec.routes?.some(({ via }) => via === address) ||
       this.#ownerOf(allocation, address) !== undefined ||
+      this.#store.get(keys.vipKey(allocation.network.id, address)) !== undefined ||
       this.#reservationAt(allocation.network.id, address) !== undefined ||
       wasTakenFrom(this.#store, spec.nodeId, allocation.network.id, address)
     const { pool, address, cursors } = allocate(ofFamily, allocation.cursor, isTaken)
@@ -303,6 +307,7 @@ export class EndpointCreation {
   /** Published ports are unique on a node. The node itself checks for conflicts with other programs' sockets. */
   #reservePorts({ id, nodeId, ports = [] }: EndpointRecord): void {
     if (ports.length === 0) return
+    checkNotOfServices(this.#store, ports)
     const prefix = keys.portsPrefix(nodeId)
     const taken: { mapping: PortMapping; endpointId: string }[] = [...entriesWithPrefix(this.#store, prefix)].map(
       (entry) => {

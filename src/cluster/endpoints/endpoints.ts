@@ -66,7 +66,7 @@ function checkSpec(spec: EndpointSpec, id: string): EndpointRequest {
 }
 
 /** Either field may have an address of either family, but not both of the same. Errors: `address_invalid` (usage). */
-function requestedAddresses({ ip, ip6 }: EndpointSpec): string[] {
+export function requestedAddresses({ ip, ip6 }: Pick<EndpointSpec, "ip" | "ip6">): string[] {
   const addresses = [ip, ip6 ?? null].filter((text) => text !== null).map(checkAddress)
   const [first, second] = addresses
   if (first === undefined || second === undefined || familyOf(first) !== familyOf(second)) return addresses

@@ -50,6 +50,7 @@ export function withFormerGuest<Request extends { spec: EndpointSpec; addresses:
   // A router's address is only given on request: the node has already chosen the endpoint's routes.
   const isFree = (address: string) =>
     !store.get(keys.addressKey(networkId, address)) &&
+    !store.get(keys.vipKey(networkId, address)) &&
     !reservationAt(store, networkId, address) &&
     !isRouter(network, [address])
   const isOpen = (address: string) => !request.addresses.some((each) => familyOf(each) === familyOf(address))

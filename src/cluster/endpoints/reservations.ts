@@ -80,7 +80,9 @@ function mayReserve(store: Store, reservation: ReservationRecord): boolean {
   const reserved = [readRecord(store, "reservations", id) ?? [], withAddressesOf(store, reservation)].flat()
   const others = [...reserved.filter((each) => isHolder(store, each.nodeId)), ...endpointsAt(store, reservation)]
   const isOfOtherNode = others.some((each) => each.nodeId !== nodeId)
-  const wasTaken = reservation.addresses.some((address) => wasTakenFrom(store, nodeId, networkId, address))
+  const wasTaken = reservation.addresses.some(
+    (address) => wasTakenFrom(store, nodeId, networkId, address) || store.get(keys.vipKey(networkId, address)),
+  )
   return !isOfOtherNode && !wasTaken && store.get(recordKey("networks", networkId)) !== undefined
 }
 

@@ -60,3 +60,10 @@ export function networkReserved(network: NetworkRecord, container: string): OvlE
     hint: `remove that container, or run: ovl network rm ${network.name}`,
   })
 }
+
+export function networkHasService(network: NetworkRecord, service: string): OvlError {
+  return new OvlError("network_in_use", `network ${network.name}: has the service ${service}`, {
+    kind: "conflict",
+    hint: `remove its services first (ovl service ls --network ${network.name}), or the network with --force`,
+  })
+}

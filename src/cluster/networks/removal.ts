@@ -1,4 +1,4 @@
-/** Removes a network's record and index entries, and with `force` its endpoints. */
+/** Removes a network's record and index entries, and with `force` its endpoints and services. */
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
@@ -7,11 +7,12 @@ import { endpointRecord, removableAtOnce, removal } from "../endpoints/removal.t
 import { stoppedContainer } from "../endpoints/errors.ts"
 import { removeReservations, reservationsOn } from "../endpoints/reservations.ts"
 import * as keys from "../../model/keys.ts"
-import { type Decision, networkLock, NETWORKS_LOCK } from "../transactions.ts"
+import { type Decision, networkLock, NETWORKS_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import { decode, deleteRecord, put, readVersioned, remove, versionedRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./creation.ts"
-import { networkInUse, networkReserved } from "./errors.ts"
+import { serviceRemoval, someServicesOn } from "../services/services.ts"
+import { networkHasService, networkInUse, networkReserved } from "./errors.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 
@@ -25,7 +26,9 @@ export async function removeNetwork(
 ): Promise<{ revision: number }> {
   const { store, transactions } = context
   for (;;) {
-    const decided = await transactions.run([NETWORKS_LOCK, networkLock(params.id)], () => decideRemoval(store, params))
+    const decided = await transactions.run([NETWORKS_LOCK, SERVICES_LOCK, networkLock(params.id)], () =>
+      decideRemoval(store, params),
+    )
     if (decided.result !== "removed") continue
     await removeReservations(context, keys.networkReservationsPrefix(params.id))
     return { revision: decided.revision }
@@ -43,6 +46,11 @@ function decideRemoval(store: Store, { id, force, prune }: Params<"removeNetwork
   if (endpoints.length > 0 && !force) throw networkInUse(store, network, endpoints, page.more)
   const reserved = prune && reservationsOn(store, id).find(({ nodeId }) => nodeId !== prune.exceptNode)
   if (reserved) throw networkReserved(network, stoppedContainer(store, reserved))
+  const services = someServicesOn(store, id)
+  // One from labels ends with its members anyway.
+  const kept = services.find(({ fromLabels }) => !fromLabels)
+  if (kept && !force) throw networkHasService(network, kept.name)
+  if (services.length > 0) return { ...serviceRemoval(store, services), result: "more" }
   const first = removableAtOnce(endpoints)
   const more = page.more || first.length < endpoints.length
   const emptied = removal(store, first, more ? [] : [id])

@@ -10,7 +10,8 @@ import type { Change, ChangeBatch } from "../../model/catalog.ts"
 
 interface Waiter {
   revision: number
-  networkIds: string[]
+  /** Null: all nodes. */
+  networkIds: string[] | null
   /** Nodes that have not reported the revision yet. */
   missing: Set<string>
   settle: () => void
@@ -52,11 +53,11 @@ export class ConvergenceTracker {
   }
 
   /**
-   * Waits for all nodes that are alive, have one of the networks and are not `requester`. Resolves with the ids of those
+   * Waits for all nodes that are alive, have one of the networks (null: all nodes) and are not `requester`. Resolves with the ids of those
    * that have not programmed `revision` within `timeoutMs`. Errors: `cluster_busy`.
    */
-  wait(networkIds: string[], revision: number, timeoutMs: number, requester: string): Promise<string[]> {
-    const nodeIds = new Set(networkIds.flatMap((id) => [...(this.#nodesOf.get(id)?.keys() ?? [])]))
+  wait(networkIds: string[] | null, revision: number, timeoutMs: number, requester = ""): Promise<string[]> {
+    const nodeIds = new Set(networkIds?.flatMap((id) => [...(this.#nodesOf.get(id)?.keys() ?? [])]) ?? this.#alive)
     nodeIds.delete(requester)
     const waiter: Waiter = { revision, networkIds, missing: new Set(), settle: () => {} }
     for (const nodeId of nodeIds) if (!this.#done(nodeId, waiter)) waiter.missing.add(nodeId)
@@ -78,7 +79,7 @@ export class ConvergenceTracker {
   /** Whether the node has programmed the revision, failed, or has no endpoint on the networks any more. */
   #done(nodeId: string, waiter: Waiter): boolean {
     if ((this.#reported.get(nodeId) ?? 0) >= waiter.revision || !this.#alive.has(nodeId)) return true
-    return !waiter.networkIds.some((id) => this.#nodesOf.get(id)?.has(nodeId))
+    return waiter.networkIds?.every((id) => !this.#nodesOf.get(id)?.has(nodeId)) ?? false
   }
 
   #checkWaiters(nodeId: string): void {

@@ -5,12 +5,13 @@
  */
 import * as z from "zod"
 import { ENDPOINTS_PER_CALL_MAX, NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
-import { MEMBER_CHANGE_WAIT_MS, NETWORKS_MAX, REPORTS_PER_CALL_MAX } from "../limits.ts"
+import { FIRST_CHECKS_WAIT_MS, MEMBER_CHANGE_WAIT_MS, NETWORKS_MAX, REPORTS_PER_CALL_MAX } from "../limits.ts"
 import { endpointOwnerSchema, endpointRecordSchema, moreAliasesSchema } from "../../model/endpoint.ts"
 import { networkRecordSchema } from "../../model/network.ts"
 import { roleSchema, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
 import { raftViewSchema } from "../../model/raft.ts"
 import { RESERVATIONS_PER_CALL_MAX, reservationRecordSchema } from "../../model/reservation.ts"
+import { checkResultSchema, serviceRecordSchema, serviceUpdateSchema } from "../../model/services/service.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
@@ -25,7 +26,9 @@ const ANNOUNCE_MAX_MS = 4_000
 
 const { idSchema: id, method, revisionSchema: revision, textSchema: text } = schemas
 const nothing = z.null()
+const waitMs = z.number().min(0).max(PROGRAMMED_WAIT_MAX_MS)
 const revisionAnswer = z.object({ revision })
+const serviceAnswer = z.object({ service: serviceRecordSchema, revision })
 const memberChangeMs = () => MEMBER_CHANGE_WAIT_MS
 
 /** All writes answer with the revision that made them: wait for a replica to reach it before reading there. */
@@ -147,6 +150,52 @@ export const METHODS = {
     repeatable: true,
   }),
   /**
+   * This and the next five calls need the feature `services`. Errors: network_not_found, service_name_taken,
+   * service_invalid, selector_invalid, address_invalid, address_taken, addresses_exhausted, port_taken, nodes_too_old.
+   */
+  createService: method({
+    params: serviceUpdateSchema.extend({ name: text, networkId: id, fromLabels: z.literal(true).optional() }),
+    answer: serviceAnswer,
+    decidedBy: "leader",
+  }),
+  /** Errors: service_not_found, and those of `createService`. */
+  updateService: method({
+    params: serviceUpdateSchema.extend({ id }),
+    answer: serviceAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+  }),
+  /** Errors: service_not_found. */
+  removeService: method({ params: z.strictObject({ id }), answer: revisionAnswer, decidedBy: "leader" }),
+  /** The results of checks that have changed, each member once. Those of former members are ignored. */
+  reportChecks: method({
+    params: z
+      .array(z.strictObject({ serviceId: id, endpointId: id, result: checkResultSchema }))
+      .max(ENDPOINTS_PER_CALL_MAX),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+    endpoints: (reports) => reports.map(({ endpointId }) => endpointId),
+  }),
+  /** Errors: service_not_found, endpoint_not_found. */
+  drainMember: method({
+    params: z.strictObject({ serviceId: id, endpointId: id, draining: z.boolean() }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+  }),
+  /**
+   * Waits briefly for the first checks of the service's members, and then as `awaitProgrammed`: for the nodes of its
+   * network, the caller included, or with `isPublished` for all. `failed` names those that are not waited for.
+   */
+  awaitService: method({
+    params: z.strictObject({ id, networkId: id, isPublished: z.boolean(), revision, timeoutMs: waitMs }),
+    answer: z.object({ lagging: z.array(z.string()), failed: z.array(z.string()), revision }),
+    decidedBy: "leader",
+    repeatable: true,
+    durationMs: ({ timeoutMs }) => FIRST_CHECKS_WAIT_MS + timeoutMs,
+  }),
+  /**
    * Resolves when every live node that has one of the networks has programmed `revision` into its kernel; `lagging`
    * names those that have not within `timeoutMs`.
    */
@@ -154,7 +203,7 @@ export const METHODS = {
     params: z.strictObject({
       networkIds: z.array(id).max(NETWORKS_MAX),
       revision,
-      timeoutMs: z.number().min(0).max(PROGRAMMED_WAIT_MAX_MS),
+      timeoutMs: waitMs,
       /** The node that need not be waited for. Left out: the one that makes the call. */
       asker: id.optional(),
     }),

@@ -55,11 +55,6 @@ export class CatalogStream {
     this.store = store
   }
 
-  /** Number of endpoints in the cluster. */
-  get endpoints(): number {
-    return this.#currentCatalog().endpoints.size
-  }
-
   /**
    * As `follow` of `Cluster`. The first batch is delivered before this returns, except where this server's store has
    * not reached `fromRevision`: then after it has caught up, or the subscription ends with `no_leader` (unavailable).
@@ -79,13 +74,13 @@ export class CatalogStream {
   resumption(revision: number, scope: SubscriptionScope | null): ChangeBatch {
     const head = Math.max(revision, this.store.lastChange(OVL_PREFIX))
     const networks = scope && [...scope.interest.networks]
-    const changes = scope ? this.#currentCatalog().changesOn(scope.interest.fresh) : []
+    const changes = scope ? this.currentCatalog().changesOn(scope.interest.fresh) : []
     return { revision, snapshot: false, changes, opening: { head, networks } }
   }
 
   /** While nothing changes, subscribers with the same interest receive the same object. */
   snapshot(scope: SubscriptionScope | null): ChangeBatch {
-    const catalog = this.#currentCatalog()
+    const catalog = this.currentCatalog()
     if (this.#snapshotsAt !== catalog.revision) this.#snapshots.clear()
     this.#snapshotsAt = catalog.revision
     const networks = scope && snapshotNetworks(catalog, scope.interest, scope.nodeId)
@@ -121,7 +116,7 @@ export class CatalogStream {
   }
 
   /** Each decoded revision is applied to the catalog. Without subscribers it falls behind and has to be read again. */
-  #currentCatalog(): Catalog {
+  currentCatalog(): Catalog {
     if (this.#catalog.revision === 0 || this.#catalog.revision < this.store.lastChange(OVL_PREFIX))
       this.#catalog.apply(readCatalog(this.store))
     return this.#catalog

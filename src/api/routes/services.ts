@@ -1,0 +1,158 @@
+/** `/api/v1/services`. A change is answered when the nodes have it in their kernels, or the answer names those that do not. */
+import * as z from "zod"
+import { OvlError } from "../../base/errors.ts"
+import { nameHint } from "../../base/nearest.ts"
+import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { isOfWorkload } from "../../model/endpoint.ts"
+import { requireFeature } from "../../model/features.ts"
+import { foldName } from "../../model/names.ts"
+import type { Problem } from "../../model/node.ts"
+import { membersOf, serviceView } from "../../model/services/members.ts"
+import { type ServiceRecord, serviceUpdateSchema, type ServiceView } from "../../model/services/service.ts"
+import { type Route, type RouteCall, route } from "../route.ts"
+import { standardRoutes } from "./resource.ts"
+
+const { list, create, get, remove } = standardRoutes("services")
+const change = { method: "POST", requirement: "full", answer: get.answer } as const
+
+const CHANGE_WAIT_MS = 2_000
+/** Long enough for a node whose daemon has just ended to count as failed. */
+const DRAIN_WAIT_MS = NODE_LEASE_TTL_MS + 2_000
+
+type Call = Pick<RouteCall<unknown, unknown>, "node" | "waitFor">
+
+export const serviceRoutes: Route[] = [
+  route({
+    ...list,
+    summary: "List the services of all networks, or of one, with their members",
+    query: z.strictObject({ network: z.string().optional() }),
+    async handle({ node, query }) {
+      const only = query.network === undefined ? null : node.catalog.get("networks", query.network).id
+      const servicesIn = (catalog: Catalog) => [
+        ...(only ? catalog.servicesOf(only) : catalog.records("services").values()),
+      ]
+      const catalog = await node.completeCatalog([...new Set(servicesIn(node.catalog).map((each) => each.networkId))])
+      const views = servicesIn(catalog).map((service) => serviceView(catalog, service))
+      return views.sort((a, b) => (`${a.name} ${a.network}` < `${b.name} ${b.network}` ? -1 : 1))
+    },
+  }),
+  route({
+    ...create,
+    summary: "Create a service; omitted fields get defaults",
+    object: ({ body }) => `${body.name}.${body.network}`,
+    async handle({ body: { network, ...request }, ...call }) {
+      const { catalog, cluster } = call.node
+      // The leader checks too, but an older one does not know the call.
+      requireFeature(catalog, "services", "service create")
+      const networkId = catalog.get("networks", network).id
+      const { service, revision } = await cluster.createService({ ...request, networkId })
+      return show(call, service, await settle(call, [service], revision))
+    },
+  }),
+  route({
+    ...get,
+    summary: "Show a service by id, name or <service>.<network>",
+    handle: (call) => show(call, call.node.catalog.get("services", call.params.ref!)),
+  }),
+  route({
+    ...change,
+    path: "/api/v1/services/:ref/update",
+    operationId: "updateService",
+    summary: "Change a service; omitted fields keep their values, and a list is replaced",
+    body: serviceUpdateSchema,
+    change: "service update",
+    async handle(call) {
+      const before = userService(call)
+      const { service, revision } = await call.node.cluster.updateService({ id: before.id, ...call.body })
+      return show(call, service, await settle(call, [service, before], revision))
+    },
+  }),
+  route({
+    ...change,
+    path: "/api/v1/services/:ref/drain",
+    operationId: "drainMember",
+    summary: "Stop new connections to a member, or with undo resume them; open connections stay",
+    body: z.strictObject({ member: z.string(), undo: z.boolean().optional() }),
+    change: "service drain",
+    object: ({ params, body }) => `${params.ref} ${body.member}`,
+    async handle({ params, body: { member, undo }, ...call }) {
+      const { node } = call
+      const service = node.catalog.get("services", params.ref!)
+      const endpointId = memberNamed(await node.completeCatalog([service.networkId]), service, member)
+      const { revision } = await node.cluster.drainMember({ serviceId: service.id, endpointId, draining: !undo })
+      const problems = await settle(call, [service], revision, undo ? CHANGE_WAIT_MS : DRAIN_WAIT_MS)
+      const lagging = !undo && problems.find(({ code }) => code === "service_nodes_lagging")
+      if (!lagging) return show(call, service, problems)
+      const hint = "the member stays drained; see `ovl status` on those nodes, then repeat the command"
+      throw new OvlError("service_nodes_lagging", lagging.message, { kind: "unavailable", hint })
+    },
+  }),
+  route({
+    ...remove,
+    summary: "Remove a service; its connections end",
+    async handle(call) {
+      const service = userService(call)
+      const { revision } = await call.node.cluster.removeService({ id: service.id })
+      const [late] = await settle(call, [service], revision)
+      if (late) call.log.warn("a removed service is still in the kernel of some nodes", { why: late.message })
+    },
+  }),
+]
+
+async function show({ node }: Call, service: ServiceRecord, problems: Problem[] = []): Promise<ServiceView> {
+  const view = serviceView(await node.completeCatalog([service.networkId]), service)
+  return problems.length > 0 ? { ...view, problems } : view
+}
+
+/** Waits for the nodes that translate the address or a published port of any of these versions of a service. */
+async function settle(
+  { node, waitFor }: Call,
+  versions: [ServiceRecord, ...ServiceRecord[]],
+  revision: number,
+  timeoutMs = CHANGE_WAIT_MS,
+): Promise<Problem[]> {
+  const [{ id, name, networkId }] = versions
+  const isPublished = versions.some(({ publish }) => publish.length > 0)
+  await waitFor(revision)
+  const { lagging, failed, ...seen } = await node.cluster.awaitService({
+    id,
+    networkId,
+    isPublished,
+    revision,
+    timeoutMs,
+  })
+  await node.waitForRevision(seen.revision)
+  const warning = (code: Problem["code"], nodes: string[], why: string, hint: string): Problem[] =>
+    nodes.length === 0
+      ? []
+      : [{ code, message: `service ${name}: ${why}: ${nodes.join(", ")}`, hint, level: "warning" }]
+  return [
+    ...warning("service_nodes_lagging", lagging, "nodes have not confirmed the change", "see `ovl status` there"),
+    ...warning("service_nodes_failed", failed, "failed nodes lack the change", "they follow when their daemons return"),
+  ]
+}
+
+/** Errors: service_not_found, service_from_labels (conflict). */
+function userService({ node, params }: Pick<RouteCall<unknown, unknown>, "node" | "params">): ServiceRecord {
+  const service = node.catalog.get("services", params.ref!)
+  if (!service.fromLabels) return service
+  throw new OvlError("service_from_labels", `service ${service.name}: defined by the labels of its members`, {
+    kind: "conflict",
+    hint: "change the labels ovl.service.*; the service ends with its last member",
+  })
+}
+
+/** The id of the endpoint. Errors: endpoint_not_found. */
+function memberNamed(catalog: Catalog, service: ServiceRecord, reference: string): string {
+  const endpoints = membersOf(catalog, service).map(({ endpoint }) => endpoint)
+  const found =
+    endpoints.find((each) => isOfWorkload(each, reference)) ??
+    endpoints.find(({ id, name }) => id === reference || foldName(name) === foldName(reference))
+  if (found) return found.id
+  const names = endpoints.map(({ name }) => name)
+  throw new OvlError("endpoint_not_found", `service ${service.name}: has no member ${reference}`, {
+    kind: "not_found",
+    hint: nameHint(reference, names, `ovl service inspect ${service.name}`),
+  })
+}

@@ -1,0 +1,63 @@
+/** Services, their members and their selectors. */
+import type { CodeTable } from "./row.ts"
+
+export const BALANCING_CODES = {
+  service_not_found: {
+    kinds: ["not_found"],
+    means: "There is no service with this name or id.",
+    causes: "A misspelt name, or a removed service.",
+    remedy: "`ovl service ls` lists the services.",
+  },
+  service_ambiguous: {
+    kinds: ["usage"],
+    means: "Several networks have a service of this name.",
+    causes: "The name of a service is unique only on its network.",
+    remedy: "Write NAME.NETWORK, such as web.red.",
+  },
+  service_name_taken: {
+    kinds: ["conflict"],
+    means: "The network has a service with this name.",
+    causes: "Names are unique without regard to case: `Web` is `web`.",
+    remedy: "Choose another name, or change the service with `ovl service update`.",
+  },
+  service_invalid: {
+    kinds: ["usage"],
+    means: "A port, the check or a published port of a service is not valid.",
+    causes:
+      "A malformed value, a check without a TCP port, or -p for a port that the service lacks or on an internal network.",
+    remedy: "`ovl service create --help` shows the forms.",
+  },
+  selector_invalid: {
+    kinds: ["usage"],
+    means: "The text is no selector.",
+    causes: "A label without `label:` or without a value, or a mistyped address.",
+    remedy: "Write a name or alias, label:KEY=VALUE, an address or CIDR, or any.",
+  },
+  service_from_labels: {
+    kinds: ["conflict"],
+    means: "The service is defined by the labels of its members, and cannot be changed or removed by a command.",
+    causes: "Containers or workloads with labels `ovl.service.*`.",
+    remedy: "Start them again with other labels. The service ends with its last member.",
+  },
+  service_nodes_lagging: {
+    kinds: ["unavailable"],
+    problem: "warning",
+    means: "The change of a service is stored, but some live nodes have not confirmed it in their kernels.",
+    causes: "A node is overloaded, has lost its servers, or cannot change its kernel.",
+    remedy: "See `ovl status` on those nodes. Repeat `ovl service drain` before you stop the member.",
+  },
+  service_nodes_failed: {
+    kinds: [],
+    problem: "warning",
+    means: "Failed nodes lack the change of a service. If such a host still runs, its clients use the former members.",
+    causes: "A host or its daemon is down.",
+    remedy: "Start its daemon, or remove the node with `ovl node rm`.",
+  },
+  service_unavailable: {
+    kinds: [],
+    problem: "warning",
+    means: "A service has members, but none of them gets connections.",
+    causes: "All members fail their check or are drained.",
+    remedy: "`ovl service inspect NAME` has the output of each member's check.",
+  },
+} as const satisfies CodeTable

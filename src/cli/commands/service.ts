@@ -1,0 +1,201 @@
+/** `service create`, `update`, `drain`, `ls`, `inspect` and `rm`. */
+import { formatPortMapping } from "../../model/port-mapping-text.ts"
+import type { ServiceUpdate, ServiceView } from "../../model/services/service.ts"
+import {
+  CHECK_INTERVAL_MAX_MS,
+  CHECK_INTERVAL_MIN_MS,
+  formatServicePort,
+  newSettings,
+} from "../../model/services/settings.ts"
+import { defineCommand } from "../command.ts"
+import type { Context } from "../context.ts"
+import type { OptionTable, OptionValues } from "../option.ts"
+import { withProgress } from "../render/progress.ts"
+import type { Column } from "../render/text.ts"
+import { inspectCommand, listCommand, referenceTo, removeCommand } from "../resource-commands.ts"
+import { optionMissing, usageError } from "../usage-error.ts"
+
+const SERVICES = { plural: "services", kind: "service", task: "Networks" } as const
+
+const SETTINGS = {
+  port: {
+    kind: "list",
+    value: "PORT[:TARGET][/udp]",
+    description: "Port of the service, and the members' port if it differs",
+  },
+  select: {
+    kind: "text",
+    value: "SELECTOR",
+    description:
+      "The members: a name or alias, label:KEY=VALUE, an address or CIDR, or any (default: the service's name)",
+  },
+  check: {
+    kind: "text",
+    value: "CHECK",
+    description: "tcp, http:/PATH or none, on the first TCP port (default: tcp, or none without a TCP port)",
+    suggests: ["tcp", "http:/", "none"],
+  },
+  interval: {
+    kind: "duration",
+    value: "DURATION",
+    min: CHECK_INTERVAL_MIN_MS,
+    max: CHECK_INTERVAL_MAX_MS,
+    description: "Time between checks, and the most that one may take (default: 2s)",
+  },
+  vip: {
+    kind: "list",
+    value: "ADDR",
+    description: "Address of the service, one of each family (default: the last free one of the subnet)",
+    format: "address",
+  },
+  publish: {
+    kind: "list",
+    short: "p",
+    value: "[ADDR:]HOSTPORT:PORT[/udp]",
+    description: "Publish a port of the service on every node; members see the client's address",
+    format: "ports",
+  },
+} as const satisfies OptionTable
+
+function requestOf({ port, select, check, interval, vip, publish }: OptionValues<typeof SETTINGS>): ServiceUpdate {
+  if (vip.length > 2) throw usageError("address_invalid", "--vip: more than two addresses", "give one of each family")
+  const given = (list: string[]) => (list.length > 0 ? list : undefined)
+  return { ports: given(port), select, check, intervalMs: interval, vip: vip[0], vip6: vip[1], publish: given(publish) }
+}
+
+function writeChanged(context: Pick<Context, "writeResult" | "warnOf" | "settings">, view: ServiceView, word: string) {
+  context.writeResult(view, () => `${word}\n`)
+  if (!context.settings.json) context.warnOf(view.problems)
+}
+
+export const serviceCreate = defineCommand({
+  path: ["service", "create"],
+  task: "Networks",
+  summary: "Give several workloads one address and print the service's id",
+  details:
+    "The name resolves to the service's address, and tasks.NAME to its healthy members. New connections go in turn to the members that pass their check, and are refused if none does. Members need not exist yet.",
+  examples: [
+    {
+      what: "For all workloads with the name or alias web",
+      line: "ovl service create web --network red --port 80:8080",
+    },
+    {
+      what: "By label, with an HTTP check, and on port 8080 of every node",
+      line: "ovl service create api --network red --port 80 --select label:app=api --check http:/healthz -p 8080:80",
+    },
+  ],
+  arguments: {
+    name: { name: "NAME", description: "The service's name, unique on its network", format: "new service" },
+  },
+  options: {
+    network: { kind: "text", value: "NET", description: "The network of the service", format: "network" },
+    ...SETTINGS,
+  },
+  async run(context) {
+    const [{ name }, { network, port }] = [context.arguments, context.options]
+    if (network === undefined) throw optionMissing("service create", "--network", "name one of `ovl network ls`")
+    if (port.length === 0)
+      throw optionMissing("service create", "--port", "add --port PORT[:TARGET][/udp], such as --port 80:8080")
+    const spec = { ...requestOf(context.options), name, network, ports: port }
+    newSettings(name, spec)
+    const client = await context.client()
+    const service = await withProgress(context, client.create("services", spec), `creating service ${name}`)
+    writeChanged(context, service, service.id)
+  },
+})
+
+export const serviceUpdate = defineCommand({
+  path: ["service", "update"],
+  task: "Networks",
+  summary: "Change a service",
+  details: "Settings that are not given keep their values. --port and -p replace all ports of their kind.",
+  examples: [
+    { what: "Switch to other members", line: "ovl service update web --select label:version=2" },
+    { what: "No longer on the ports of the nodes", line: "ovl service update web --unpublish" },
+  ],
+  arguments: { name: referenceTo(SERVICES, "one") },
+  options: { ...SETTINGS, unpublish: { kind: "flag", description: "Publish no ports" } },
+  async run(context) {
+    const { name } = context.arguments
+    const request = requestOf(context.options)
+    if (context.options.unpublish) {
+      if (request.publish)
+        throw usageError("options_conflict", "-p and --unpublish exclude each other", "leave one out")
+      request.publish = []
+    }
+    if (Object.values(request).every((value) => value === undefined))
+      throw optionMissing(
+        "service update",
+        "an option",
+        "give --port, --select, --check, --interval, --vip, -p or --unpublish",
+      )
+    const client = await context.client()
+    writeChanged(context, await withProgress(context, client.updateService(name, request), `updating ${name}`), name)
+  },
+})
+
+export const serviceDrain = defineCommand({
+  path: ["service", "drain"],
+  task: "Networks",
+  summary: "Stop new connections to a member of a service",
+  details:
+    "Returns when no node sends new connections to the member; open ones stay. Fails if a live node does not confirm that, and warns of failed nodes. The member stays drained until --undo, or until its endpoint ends.",
+  examples: [
+    { what: "Before a replica is replaced", line: "ovl service drain web web-1" },
+    { what: "Send connections to it again", line: "ovl service drain web web-1 --undo" },
+  ],
+  arguments: {
+    name: referenceTo(SERVICES, "one"),
+    member: { name: "MEMBER", description: "The member's workload", format: "endpoint" },
+  },
+  options: { undo: { kind: "flag", description: "End the drain" } },
+  async run(context) {
+    const { name, member } = context.arguments
+    const drained = (await context.client()).drainMember(name, { member, undo: context.options.undo })
+    writeChanged(context, await withProgress(context, drained, "waiting for the nodes"), member)
+  },
+})
+
+const COLUMNS: readonly Column<ServiceView>[] = [
+  { title: "NAME", text: ({ name }) => name },
+  { title: "NETWORK", text: ({ network }) => network },
+  { title: "VIP", text: ({ vip, vip6 }) => (vip6 && vip6 !== vip ? `${vip} ${vip6}` : vip) },
+  { title: "PORTS", text: ({ ports }) => ports.map(formatServicePort).join(", ") },
+  { title: "PUBLISHED", text: ({ publish }) => publish.map(formatPortMapping).join(", ") || "-" },
+  { title: "CHECK", text: ({ check }) => check },
+  {
+    title: "PASSING",
+    text: ({ members }) => `${members.filter(({ health }) => health === "passing").length}/${members.length}`,
+  },
+]
+
+export const serviceLs = listCommand(SERVICES, {
+  summary: "List the cluster's services",
+  details: "-q prints only the full ids.",
+  examples: [
+    { what: "All services", line: "ovl service ls" },
+    { what: "Those of one network", line: "ovl service ls --network red" },
+  ],
+  options: {
+    network: { kind: "text", value: "NET", description: "Only services of this network", format: "network" },
+  },
+  columns: () => COLUMNS,
+  word: ({ id }) => id,
+})
+
+export const serviceInspect = inspectCommand(SERVICES, {
+  summary: "Show a service and the health of its members as JSON",
+  examples: [
+    { what: "By its name", line: "ovl service inspect web" },
+    { what: "Where several networks have one of that name", line: "ovl service inspect web.red" },
+  ],
+})
+
+export const serviceRm = removeCommand(SERVICES, {
+  summary: "Remove services",
+  details: "Their connections end. The members keep running.",
+  examples: [
+    { what: "Two at once", line: "ovl service rm web api" },
+    { what: "All services of a network", line: "ovl service rm $(ovl service ls --network red -q)" },
+  ],
+})

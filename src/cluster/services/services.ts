@@ -1,0 +1,138 @@
+/** Creates, changes and removes services. */
+import { OvlError } from "../../base/errors.ts"
+import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
+import { randomHex } from "../../base/random.ts"
+import { requireFeature } from "../../model/features.ts"
+import * as keys from "../../model/keys.ts"
+import { notFound } from "../../model/lookup.ts"
+import { checkName } from "../../model/name-rule.ts"
+import { isWire, type NetworkRecord } from "../../model/network.ts"
+import { recordKey } from "../../model/resources.ts"
+import type { ServiceRecord, ServiceUpdate } from "../../model/services/service.ts"
+import { changedSettings, newSettings, serviceInvalid, SERVICES_MAX } from "../../model/services/settings.ts"
+import type { Store } from "../../store/store.ts"
+import { type ClusterContext, timestamp } from "../context.ts"
+import type { Changes } from "../endpoints/removal.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
+import { changeCount, recordsExhausted } from "../plain-records.ts"
+import {
+  deleteRecord,
+  put,
+  readRecord,
+  readVersioned,
+  recordsByIndex,
+  versionedRecord,
+  writeRecord,
+} from "../records.ts"
+import type { Answer, Params } from "../rpc/methods.ts"
+import { type Decision, networkLock, NODES_LOCK, SERVICES_LOCK } from "../transactions.ts"
+import { checkPublishable } from "./published-ports.ts"
+import { chooseVips } from "./vips.ts"
+
+/** Errors: those of `newSettings`, `chooseVips` and `checkPublishable`; network_not_found, service_name_taken, records_exhausted, nodes_too_old. */
+export async function createService(
+  { store, transactions, random, clock }: ClusterContext,
+  { name, networkId, fromLabels, ...request }: Params<"createService">,
+): Promise<Answer<"createService">> {
+  checkName(name, "service")
+  const fields = { id: randomHex(random, 64), name, networkId, vips: [], ...newSettings(name, request) }
+  const service = { ...fields, ...(fromLabels && { fromLabels }), created: timestamp(clock) }
+  // Under the first lock no older node joins between the check and the commit.
+  const { result, revision } = await transactions.run([NODES_LOCK, SERVICES_LOCK, networkLock(networkId)], () => {
+    requireFeature({ nodes: nodeRecords(store) }, "services", "service create")
+    const key = keys.serviceNameKey(networkId, name)
+    if (store.get(key)) throw nameTaken(name, networkOf(store, service))
+    const count = changeCount(store, "services", 1)
+    if (count.value > SERVICES_MAX) throw recordsExhausted("service", `${SERVICES_MAX} services`)
+    const { compare, operations, result } = decideWrite(store, service, request)
+    return {
+      compare: [...compare, { key, exists: false }, count.compare],
+      operations: [...operations, count.operation],
+      result,
+    }
+  })
+  return { service: result, revision }
+}
+
+/** Errors: those of `changedSettings`, `chooseVips` and `checkPublishable`; service_not_found. */
+export async function updateService(
+  { store, transactions, clock }: ClusterContext,
+  { id, ...request }: Params<"updateService">,
+): Promise<Answer<"updateService">> {
+  const { result, revision } = await transactions.run(locksOf(store, id), () => {
+    const { value: before, modRevision } = versionedRecord(store, "services", id)
+    if (!before) throw notFound("service", id)
+    const service = { ...before, ...changedSettings(before.name, before, request), updated: timestamp(clock) }
+    const decision = decideWrite(store, service, request, before)
+    if (Bun.deepEquals({ ...decision.result, updated: before.updated }, before))
+      return { compare: [], operations: [], result: before }
+    return { ...decision, compare: [...decision.compare, { key: recordKey("services", id), modRevision }] }
+  })
+  return { service: result, revision }
+}
+
+function decideWrite(
+  store: Store,
+  wanted: ServiceRecord,
+  request: ServiceUpdate,
+  before?: ServiceRecord,
+): Decision<ServiceRecord> {
+  const network = networkOf(store, wanted)
+  if (isWire(network))
+    throw serviceInvalid(`service ${wanted.name}`, `network ${network.name} has no subnet`, "choose another network")
+  checkPublishable(store, network, wanted)
+  const service = { ...wanted, vips: chooseVips(store, network, wanted, request) }
+  // Rewritten, because the creation of an endpoint and the removal of a network compare it.
+  const key = keys.addressCursorKey(network.id)
+  const { value, modRevision } = readVersioned(store, key)
+  const operations = [...writeRecord("services", service, before), put(key, value)]
+  return { compare: [{ key, modRevision }], operations, result: service }
+}
+
+/** Errors: service_not_found. */
+export function removeService(
+  { store, transactions }: ClusterContext,
+  { id }: Params<"removeService">,
+): Promise<Answer<"removeService">> {
+  return transactions.change(locksOf(store, id), () => {
+    const service = readRecord(store, "services", id)
+    if (!service) throw notFound("service", id)
+    return { ...serviceRemoval(store, [service]), result: null }
+  })
+}
+
+/** The records of their members are left to `ServiceSweeper`. */
+export function serviceRemoval(store: Store, services: readonly ServiceRecord[]): Changes {
+  const count = changeCount(store, "services", -services.length)
+  const unchanged = ({ id }: ServiceRecord) => {
+    const key = recordKey("services", id)
+    return { key, modRevision: store.get(key)?.modRevision ?? 0 }
+  }
+  return {
+    compare: [...services.map(unchanged), count.compare],
+    operations: [...services.flatMap((each) => deleteRecord("services", each)), count.operation],
+  }
+}
+
+/** As many services of a network as one transaction can remove. */
+export function someServicesOn(store: Store, networkId: string): ServiceRecord[] {
+  return recordsByIndex(store, "services", keys.serviceNamesPrefix(networkId)).take(ENDPOINTS_PER_CALL_MAX).toArray()
+}
+
+function locksOf(store: Store, id: string): string[] {
+  const service = readRecord(store, "services", id)
+  return service ? [SERVICES_LOCK, networkLock(service.networkId)] : [SERVICES_LOCK]
+}
+
+function networkOf(store: Store, { networkId }: ServiceRecord): NetworkRecord {
+  const network = readRecord(store, "networks", networkId)
+  if (!network) throw notFound("network", networkId)
+  return network
+}
+
+function nameTaken(name: string, network: NetworkRecord): OvlError {
+  return new OvlError("service_name_taken", `service ${name}: the name is taken on network ${network.name}`, {
+    kind: "conflict",
+    hint: `choose another, or change it with ovl service update ${name}.${network.name}`,
+  })
+}

@@ -1,0 +1,78 @@
+/**
+ * Removes what has lost its reason to exist: the record of an endpoint that is no member any more, and a service from
+ * labels that has no members. Nothing reads such records meanwhile. One endpoint may have thousands of them, so they
+ * cannot be part of its removal. Only the leader sweeps.
+ */
+import { Timer } from "../../base/clock.ts"
+import { messageOf } from "../../base/errors.ts"
+import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
+import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import { recordKey } from "../../model/resources.ts"
+import { selectEndpoints, selectorOf } from "../../model/services/members.ts"
+import { memberId } from "../../model/services/service.ts"
+import type { ClusterContext } from "../context.ts"
+import { remove } from "../records.ts"
+import { type Decision, NO_CHANGE, SERVICES_LOCK } from "../transactions.ts"
+import { serviceRemoval } from "./services.ts"
+
+/** A sweep reads all services, so the changes of this time share one. */
+const SWEEP_DELAY_MS = 1_000
+
+export class ServiceSweeper {
+  readonly #context: ClusterContext
+  readonly #catalog: () => Catalog
+  readonly #timer: Timer
+  readonly #unsubscribe: () => void
+  #hasRecords = false
+
+  /** `catalog` returns all records, as the store has them. */
+  constructor(context: ClusterContext, catalog: () => Catalog) {
+    this.#context = context
+    this.#catalog = catalog
+    this.#timer = new Timer(context.clock, () => void this.sweep())
+    this.#unsubscribe = context.replication.onChange(() => this.#schedule())
+  }
+
+  /** Call with each batch of the catalog. */
+  apply({ changes }: ChangeBatch): void {
+    this.#hasRecords ||= changes.some(({ type }) => type === "service" || type === "member")
+    if (changes.some(({ type }) => type === "service" || type === "member" || type === "endpoint")) this.#schedule()
+  }
+
+  /** Never rejects; tries again after a failure. */
+  async sweep(): Promise<void> {
+    const { transactions, replication, log } = this.#context
+    if (replication.status().role !== "leader") return
+    try {
+      for (let hasMore = true; hasMore; )
+        hasMore = (await transactions.run([SERVICES_LOCK], () => this.#decide())).result
+    } catch (error) {
+      log.debug("cannot remove the records of former members, will retry", { why: messageOf(error) })
+      this.#schedule()
+    }
+  }
+
+  close(): void {
+    this.#unsubscribe()
+    this.#timer.close()
+  }
+
+  #schedule(): void {
+    if (this.#hasRecords) this.#timer.setUnlessPending(SWEEP_DELAY_MS)
+  }
+
+  /** The result is true if it removes anything. */
+  #decide(): Decision<boolean> {
+    const catalog = this.#catalog()
+    const orphans = new Set(catalog.records("members").keys())
+    const ended = [...catalog.records("services").values()].filter((service) => {
+      const endpoints = selectEndpoints(catalog, service.networkId, selectorOf(catalog, service))
+      for (const { id } of endpoints) orphans.delete(memberId(service.id, id))
+      return service.fromLabels && endpoints.length === 0
+    })
+    if (ended.length > 0)
+      return { ...serviceRemoval(this.#context.store, ended.slice(0, ENDPOINTS_PER_CALL_MAX)), result: true }
+    const operations = [...orphans].slice(0, ENDPOINTS_PER_CALL_MAX).map((id) => remove(recordKey("members", id)))
+    return { ...NO_CHANGE, operations, result: operations.length > 0 }
+  }
+}

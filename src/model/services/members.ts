@@ -1,0 +1,108 @@
+/** The members of a service and their health, as a function of the catalog. */
+import { bareIp, familyOf } from "../addresses/ip.ts"
+import type { Catalog } from "../catalog.ts"
+import { addressesOf, type EndpointRecord } from "../endpoint.ts"
+import { DEFAULT_TENANT } from "../names.ts"
+import { containsAny, labelSelectorText, parseSelector, type Selector } from "./selector.ts"
+import { type Health, memberId, type MemberRecord, type ServiceRecord, type ServiceView } from "./service.ts"
+import { checkOf } from "./settings.ts"
+
+export interface Member {
+  endpoint: EndpointRecord
+  /** Only a member that is `passing` gets new connections. One that is `draining` keeps those that it has. */
+  health: Health
+  /** The reason, or the output of the last check that changed the health. */
+  output: string
+}
+
+export const NOT_CHECKED = "not checked yet"
+
+/** A service that selects the name of another one has its members. */
+export function selectorOf(catalog: Catalog, service: ServiceRecord): Selector {
+  const seen = new Set<ServiceRecord>()
+  for (let current = service; ; ) {
+    seen.add(current)
+    const selector = parseSelector(current.select)
+    const named = selector.kind === "name" ? catalog.serviceNamed(service.networkId, selector.name) : undefined
+    if (!named || seen.has(named)) return selector
+    current = named
+  }
+}
+
+/** The cost is that of the result, except for `any` and addresses, which read the network's endpoints. */
+export function selectEndpoints(catalog: Catalog, networkId: string, selector: Selector): EndpointRecord[] {
+  if (selector.kind === "any") return [...catalog.endpointsOf(networkId)]
+  if (selector.kind === "addresses")
+    return [...catalog.endpointsOf(networkId)].filter((each) => containsAny(selector.subnet, addressesOf(each)))
+  const found =
+    selector.kind === "label"
+      ? catalog.endpointsOfLabel(labelSelectorText(selector.key, selector.value))
+      : new Set([...catalog.endpointsOfWorkload(selector.name), ...catalog.endpointsOfAlias(selector.name)])
+  return [...found].filter((each) => each.networkId === networkId)
+}
+
+/**
+ * By name. The catalog must have the endpoints of the service's network. Nobody checks the members of a failed node,
+ * but they may still work: they are left out only while a member of another node passes.
+ */
+export function membersOf(catalog: Catalog, service: ServiceRecord): Member[] {
+  const members = selectEndpoints(catalog, service.networkId, selectorOf(catalog, service))
+    .sort((a, b) => (a.name < b.name ? -1 : 1))
+    .map((endpoint) => memberOf(service, endpoint, catalog.records("members").get(memberId(service.id, endpoint.id))))
+  const isWatched = ({ endpoint }: Member) => catalog.alive.has(endpoint.nodeId)
+  const hasOthers = members.some((each) => each.health === "passing" && isWatched(each))
+  return members.map((member) => {
+    if (member.health !== "passing" || isWatched(member)) return member
+    const output = `node ${catalog.nameOf("nodes", member.endpoint.nodeId)} has failed, so the member is not checked`
+    return { ...member, health: hasOthers ? "critical" : "passing", output }
+  })
+}
+
+function memberOf(service: ServiceRecord, endpoint: EndpointRecord, record: MemberRecord | undefined): Member {
+  const result = record?.result?.netnsId === endpoint.netnsId ? record.result : undefined
+  const unchecked = checkOf(service) ? { isPassing: false, output: NOT_CHECKED } : { isPassing: true, output: "" }
+  const why = whyNotReady(endpoint)
+  const { isPassing, output } = why ? { isPassing: false, output: why } : (result ?? unchecked)
+  return { endpoint, health: record?.draining ? "draining" : isPassing ? "passing" : "critical", output }
+}
+
+/** What the endpoint's own record says against it. */
+export function whyNotReady({ netns, state, owner, unhealthy, starting }: EndpointRecord): string | null {
+  if (netns === null) return "the container is stopped"
+  if (state !== "up") return `the endpoint is ${state}`
+  // Docker names its container, and tells its health, after the attach.
+  if (starting || owner?.id === "") return "the container is starting"
+  return unhealthy ? "the container is unhealthy" : null
+}
+
+export function serviceView(catalog: Catalog, service: ServiceRecord): ServiceView {
+  const { id, name, networkId, vips, ports, publish, select, intervalMs, fromLabels, created } = service
+  const [vip, vip6] = firstAndIpv6(vips)
+  const members = membersOf(catalog, service).map(({ endpoint, health, output }) => {
+    const [ip, ip6] = firstAndIpv6(addressesOf(endpoint).map(bareIp))
+    return { name: endpoint.name, node: catalog.nameOf("nodes", endpoint.nodeId), ip, ip6, health, output }
+  })
+  const network = catalog.nameOf("networks", networkId)
+  const tenant = catalog.networks.get(networkId)?.tenant ?? DEFAULT_TENANT
+  const check = checkOf(service) ? (service.check ?? "tcp") : "none"
+  return {
+    id,
+    name,
+    network,
+    tenant,
+    vip,
+    vip6,
+    ports,
+    publish,
+    select,
+    check,
+    intervalMs,
+    fromLabels,
+    members,
+    created,
+  }
+}
+
+function firstAndIpv6(addresses: readonly string[]): [string, string | null] {
+  return [addresses[0]!, addresses.find((each) => familyOf(each) === 6) ?? null]
+}

@@ -1,0 +1,60 @@
+/** A selector chooses endpoints of one network: by a workload's name or alias, `label:KEY=VALUE`, an address or CIDR, or `any`. */
+import { OvlError } from "../../base/errors.ts"
+import { LABEL_MAX_CHARS } from "../../base/limits.ts"
+import { bareIp, parseIp, parseSubnet, type Subnet, subnetContains } from "../addresses/ip.ts"
+import { foldName } from "../name-rule.ts"
+
+export type Selector =
+  /** In lower case. The name need not exist. */
+  | { kind: "name"; name: string }
+  | { kind: "label"; key: string; value: string }
+  | { kind: "addresses"; subnet: Subnet }
+  | { kind: "any" }
+
+const LABEL_PREFIX = "label:"
+/** A workload's name, or a container's alias, which may be a domain name. */
+const NAME_PATTERN = /^\w[\w.-]{0,252}$/
+/** No name consists of digits and dots alone, so `10.65.10` is a mistyped address. */
+const ADDRESS_PATTERN = /^\d+(\.\d+)+\.?$|[:/]/
+
+/** Errors: selector_invalid (usage). */
+export function parseSelector(text: string): Selector {
+  if (foldName(text) === "any") return { kind: "any" }
+  if (text.startsWith(LABEL_PREFIX)) return labelSelector(text)
+  if (ADDRESS_PATTERN.test(text)) return { kind: "addresses", subnet: subnetOf(text) }
+  if (NAME_PATTERN.test(text)) return { kind: "name", name: foldName(text) }
+  throw invalid(text, text.includes("=") ? `a label is written ${LABEL_PREFIX}KEY=VALUE` : "malformed")
+}
+
+function labelSelector(text: string): Selector {
+  const at = text.indexOf("=")
+  if (at <= LABEL_PREFIX.length) throw invalid(text, "a label needs a key and a value")
+  const [key, value] = [text.slice(LABEL_PREFIX.length, at), text.slice(at + 1)]
+  if (Math.max(key.length, value.length) > LABEL_MAX_CHARS)
+    throw invalid(text, `the key or the value is longer than ${LABEL_MAX_CHARS} characters`)
+  return { kind: "label", key, value }
+}
+
+function subnetOf(text: string): Subnet {
+  const ip = parseIp(bareIp(text))
+  if (!ip) throw invalid(text, "not an address")
+  if (text.includes("/")) return parseSubnet(text)
+  return { family: ip.family, address: ip.value, prefix: ip.family === 4 ? 32 : 128 }
+}
+
+function invalid(text: string, why: string): OvlError {
+  return new OvlError("selector_invalid", `selector ${JSON.stringify(text.slice(0, 100))}: ${why}`, {
+    kind: "usage",
+    hint: "write a name or alias, label:KEY=VALUE, an address or CIDR, or any",
+  })
+}
+
+/** `addresses` may have prefix lengths. */
+export function containsAny(subnet: Subnet, addresses: readonly string[]): boolean {
+  return addresses.some((address) => subnetContains(subnet, parseIp(bareIp(address))!))
+}
+
+/** The text of the selector for a label. */
+export function labelSelectorText(key: string, value: string): string {
+  return `${LABEL_PREFIX}${key}=${value}`
+}

@@ -1,0 +1,117 @@
+/**
+ * A service: one address on a network for the endpoints that its selector chooses. A `MemberRecord` holds what the
+ * member's node has found out about one of them, and whether it is drained.
+ */
+import * as z from "zod"
+import { nameSchema } from "../names.ts"
+import { problemSchema } from "../node.ts"
+import { portMappingSchema } from "../port-mapping-schema.ts"
+
+/** Of a check's output. */
+export const OUTPUT_MAX_CHARS = 256
+
+const servicePortSchema = z.object({ port: z.int(), target: z.int(), protocol: z.enum(["tcp", "udp"]) })
+const portRequestSchema = z.strictObject(servicePortSchema.partial({ target: true, protocol: true }).shape)
+
+/** The body of `POST /api/v1/services/{ref}/update`. A field that is left out keeps its value; a list is replaced. */
+export const serviceUpdateSchema = z.strictObject({
+  /** `PORT[:TARGET][/udp]`, or as a service shows them. */
+  ports: z.array(z.union([z.string(), z.int(), portRequestSchema])).optional(),
+  select: z.string().optional(),
+  check: z.string().optional(),
+  intervalMs: z.int().optional(),
+  /** An IPv6 address here counts as `vip6`. */
+  vip: z.string().optional(),
+  vip6: z.string().optional(),
+  /** `[ADDR:]HOSTPORT:PORT[/udp]`. */
+  publish: z.array(z.string()).optional(),
+})
+export type ServiceUpdate = z.infer<typeof serviceUpdateSchema>
+
+/** The body of `POST /api/v1/services`. */
+export const serviceSpecSchema = z.strictObject({
+  name: nameSchema,
+  network: z.string(),
+  ...serviceUpdateSchema.shape,
+  ports: serviceUpdateSchema.shape.ports.unwrap(),
+})
+export type ServiceSpec = z.infer<typeof serviceSpecSchema>
+
+export const serviceRecordSchema = z.object({
+  id: z.string().length(64),
+  name: nameSchema,
+  networkId: z.string(),
+  /** One of each family of the network, IPv4 first, without prefix length. */
+  vips: z.array(z.string()),
+  ports: z.array(servicePortSchema),
+  select: z.string(),
+  check: z.string().optional(),
+  intervalMs: z.int(),
+  publish: z.array(portMappingSchema),
+  /** The labels of its members define the service, and it ends with the last of them. */
+  fromLabels: z.literal(true).optional(),
+  created: z.string(),
+  updated: z.string().optional(),
+})
+export type ServiceRecord = z.infer<typeof serviceRecordSchema>
+
+/** What the member's node reports. */
+export const checkResultSchema = z.object({
+  isPassing: z.boolean(),
+  output: z.string().max(OUTPUT_MAX_CHARS),
+  /** The endpoint's at the time of the check. A member in a new namespace has to pass again. */
+  netnsId: z.string().nullable(),
+})
+export type CheckResult = z.infer<typeof checkResultSchema>
+
+export const memberRecordSchema = z.object({
+  /** `memberId`. */
+  id: z.string(),
+  serviceId: z.string(),
+  endpointId: z.string(),
+  networkId: z.string(),
+  nodeId: z.string(),
+  /** Left out before the first check. */
+  result: checkResultSchema.optional(),
+  draining: z.literal(true).optional(),
+})
+export type MemberRecord = z.infer<typeof memberRecordSchema>
+
+export function memberId(serviceId: string, endpointId: string): string {
+  return `${serviceId.slice(0, 32)}${endpointId.slice(0, 32)}`
+}
+
+export const healthSchema = z.enum(["passing", "critical", "draining"])
+export type Health = z.infer<typeof healthSchema>
+
+export const serviceViewSchema = z.object({
+  id: z.string(),
+  name: z.string(),
+  network: z.string(),
+  tenant: z.string(),
+  /** On an IPv6-only network the same as `vip6`. */
+  vip: z.string(),
+  vip6: z.string().nullable(),
+  ports: z.array(servicePortSchema),
+  publish: z.array(portMappingSchema),
+  select: z.string(),
+  check: z.string(),
+  intervalMs: z.int(),
+  /** Left out unless the labels of its members define the service. */
+  fromLabels: z.boolean().optional(),
+  members: z.array(
+    z.object({
+      name: z.string(),
+      node: z.string(),
+      /** Without prefix length, as `vip` and `vip6`. */
+      ip: z.string(),
+      ip6: z.string().nullable(),
+      health: healthSchema,
+      output: z.string(),
+    }),
+  ),
+  created: z.string(),
+  /** Only in the answer to a change, and only if there are any. */
+  problems: z.array(problemSchema).optional(),
+})
+export type ServiceView = z.infer<typeof serviceViewSchema>
