@@ -1,6 +1,10 @@
 /** Creates the components of a node's agent and connects them. */
 import { join } from "node:path"
 import { DataPlane } from "../agent/dataplane/dataplane.ts"
+import { LabelServices } from "../agent/balancing/label-services.ts"
+import { MemberChecks } from "../agent/balancing/member-checks.ts"
+import { Checker } from "../agent/checks/checker.ts"
+import { probe } from "../agent/checks/probes.ts"
 import { DriftWatch } from "../agent/dataplane/drift-watch.ts"
 import type { OpenDnsListener } from "../agent/dns/dns-listener.ts"
 import { HostResolvers } from "../agent/dns/host-resolvers.ts"
@@ -55,6 +59,8 @@ import type { TraceRequest } from "../model/diagnostics/trace.ts"
 import { nodesWithout } from "../model/features.ts"
 import { clusterUsesTunnel } from "../model/paths.ts"
 import { ServiceTracker } from "../model/services/tracker.ts"
+import type { EndpointRecord } from "../model/endpoint.ts"
+import { ContainerLabels } from "../plugins/containers/container-labels.ts"
 import { ContainerAliases } from "../plugins/containers/names/container-aliases.ts"
 import { DnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import { downgradeGuard } from "../agent/host/downgrade-guard.ts"
@@ -179,12 +185,14 @@ function addComponents(common: Common, agent: Agent): void {
     watch: repairsAreOff() ? null : agent.watch,
     names: agent.names,
     containerAliases: agent.containerAliases,
+    containerLabels: agent.containerLabels,
     dnsRedirects: common.listenForNames && agent.dnsRedirects,
     guests,
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
     taken: agent.taken,
     workloads: agent.workloads,
+    ...createMemberParts(common, agent),
     underlay: agent.underlay,
     prober: agent.prober,
     pinger: agent.pinger,
@@ -201,6 +209,14 @@ function addComponents(common: Common, agent: Agent): void {
     reservations: agent.reservations,
     replica: { close: () => replica.close() },
   })
+}
+
+/** The health of this node's members of services, and the services that their labels define. */
+function createMemberParts(common: Common, { dataplane }: KernelParts) {
+  const checker = new Checker(common.clock)
+  const isAttaching = (endpoint: EndpointRecord) => dataplane.presence.isAttaching(endpoint)
+  const memberChecks = new MemberChecks({ ...common, checker, probe, isAttaching })
+  return { checker, memberChecks, labelServices: new LabelServices(common) }
 }
 
 /** When off, changes by other programs stay in the kernel, so that they can be studied or traced. */
@@ -284,7 +300,7 @@ function createEndpointParts(
   const secureContainers = new SecureContainers(common)
   const connections = new NetworkConnections({ ...common, endpoints, workloads, secureContainers, taken })
   const containerNames = { containerAliases: new ContainerAliases(common), dnsRedirects: new DnsRedirects(common) }
-  const attached = { workloads, guests, secureContainers, connections }
+  const attached = { workloads, guests, secureContainers, connections, containerLabels: new ContainerLabels(common) }
   return { endpoints, former, reservations, taken, names, ...containerNames, ...attached }
 }
 
@@ -309,13 +325,18 @@ function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: Kern
 }
 
 /** Reports a batch that all components have applied: to the leader, and as events. */
-function acknowledgeBatch(batch: ChangeBatch, common: Common, { dataplane, withdrawals }: Agent): void {
+function acknowledgeBatch(
+  batch: ChangeBatch,
+  common: Common,
+  { dataplane, withdrawals, containerLabels }: Agent,
+): void {
   const { nodeId, cluster, catalog, events } = common
   // Without this report the leader names the node to callers that wait for the change.
   const report = () => {
     if (dataplane.health().inSync) cluster.reportProgrammed({ nodeId, revision: batch.revision })
   }
-  if (dataplane.removals.isBusy || dataplane.pendingRules) void dataplane.settled().then(report)
+  if (containerLabels.catchingUp) void containerLabels.catchingUp.then(() => dataplane.settled()).then(report)
+  else if (dataplane.removals.isBusy || dataplane.pendingRules) void dataplane.settled().then(report)
   else report()
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)

@@ -41,10 +41,10 @@ export function epollCreate(): number {
   return check(libc().calls.epoll_create1(O_CLOEXEC), "epoll_create1")
 }
 
-/** Makes `epoll` readable while `fd` is (epoll(7)). */
-export function epollWatch(epoll: number, fd: number): void {
+/** Makes `epoll` readable while `fd` has one of the events of `poll`, or an error (epoll(7)). */
+export function epollWatch(epoll: number, fd: number, events = POLLIN): void {
   // `struct epoll_event`: the events, then data that is not used here. EPOLLIN equals POLLIN.
-  const event = new Uint32Array([POLLIN, 0, 0, 0])
+  const event = new Uint32Array([events, 0, 0, 0])
   check(libc().calls.epoll_ctl(epoll, EPOLL_CTL_ADD, fd, event), `epoll_ctl descriptor ${fd}`)
 }
 

@@ -3,12 +3,12 @@ import { close, epollCreate, epollWatch } from "./libc.ts"
 
 /**
  * Calls `wake` once, in a later turn, when one of the descriptors is readable. Nothing is read from them. The returned
- * function cancels the wait.
+ * function cancels the wait. `events` of `poll` replace readability.
  */
-export function whenReadable(fds: readonly number[], wake: () => void): () => void {
+export function whenReadable(fds: readonly number[], wake: () => void, events?: number): () => void {
   const epoll = epollCreate()
   try {
-    for (const fd of fds) epollWatch(epoll, fd)
+    for (const fd of fds) epollWatch(epoll, fd, events)
   } catch (error) {
     close(epoll)
     throw error

@@ -6,6 +6,7 @@ import * as z from "zod"
 import type { Bandwidth } from "./dataplane.ts"
 import { CONTAINER_PATTERN } from "./name-rule.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX, ROUTES_PER_WORKLOAD_MAX } from "../base/limits.ts"
+import { labelsSchema } from "./labels.ts"
 import { foldName, nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping-schema.ts"
 import { bareIp } from "./addresses/ip.ts"
@@ -102,12 +103,37 @@ export const endpointRecordSchema = z.object({
   /** The container has a health check and has not passed it yet. Needs the feature `services`, as do labels. */
   starting: z.literal(true).optional(),
   labels: z.record(z.string(), z.string()).optional(),
+  /** Of `attach --container`: the keys of the labels that follow the container. The others are those of `--label`. */
+  containerLabels: z.array(z.string()).optional(),
   /** Left out unless a container runtime asked for it. Only written when every node of the cluster knows it. */
   owner: endpointOwnerSchema.optional(),
   state: endpointStateSchema,
   created: z.string(),
 })
 export type EndpointRecord = z.infer<typeof endpointRecordSchema>
+
+/** They are replaced together: a field that is left out is removed. */
+export const labelsAndHealthSchema = endpointRecordSchema.pick({
+  labels: true,
+  containerLabels: true,
+  starting: true,
+  unhealthy: true,
+})
+export type LabelsAndHealth = z.infer<typeof labelsAndHealthSchema>
+
+/** Only the fields that are set. */
+export function labelsAndHealthOf({ labels, containerLabels, starting, unhealthy }: LabelsAndHealth): LabelsAndHealth {
+  return Object.fromEntries(
+    Object.entries({ labels, containerLabels, starting, unhealthy }).filter(([, value]) => value),
+  )
+}
+
+/** The same object if it has them. */
+export function withLabelsAndHealth(endpoint: EndpointRecord, wanted: LabelsAndHealth): EndpointRecord {
+  const { labels: _labels, containerLabels: _keys, starting: _starting, unhealthy: _unhealthy, ...rest } = endpoint
+  const fields = labelsAndHealthOf(wanted)
+  return JSON.stringify(fields) === JSON.stringify(labelsAndHealthOf(endpoint)) ? endpoint : { ...rest, ...fields }
+}
 
 /** The body of `POST /api/v1/endpoints`: an interface for an existing namespace. */
 export const attachSpecSchema = z.strictObject({
@@ -127,12 +153,14 @@ export const attachSpecSchema = z.strictObject({
   ip6: z.string().optional(),
   mac: z.string().optional(),
   egress: z.boolean().optional(),
+  labels: labelsSchema.optional(),
 })
 export type AttachSpec = z.infer<typeof attachSpecSchema>
 
 /** The body of `POST /api/v1/networks/{ref}/connect`: a further interface for a running workload. */
 export const connectSpecSchema = attachSpecSchema
   .omit({ network: true, name: true, netns: true, pid: true, tap: true, user: true, publish: true, container: true })
+  .omit({ labels: true })
   .extend({ workload: nameSchema })
 export type ConnectSpec = z.infer<typeof connectSpecSchema>
 

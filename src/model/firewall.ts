@@ -27,6 +27,8 @@ export type AntiSpoofState =
       gateways: readonly string[]
       allowSpoof: boolean
       hasRouter?: true
+      /** The gateways are the source of health checks, whose replies must reach them. */
+      hasChecks?: true
       ports: readonly AntiSpoofPort[]
     }
   /** The host's namespace, which also has other programs' bridges: only the listed ports are filtered. */

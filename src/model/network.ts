@@ -3,17 +3,15 @@
  * `NetworkView` the JSON of the API.
  */
 import * as z from "zod"
-import { LABEL_MAX_CHARS, LABELS_MAX, MTU_MAX_BYTES, MTU_MIN_BYTES, VNI_MAX } from "../base/limits.ts"
+import { MTU_MAX_BYTES, MTU_MIN_BYTES, VNI_MAX } from "../base/limits.ts"
 import { type EndpointView, endpointViewSchema } from "./endpoint.ts"
 import { KERNEL_OBJECTS, KERNEL_STATES, type KernelView } from "./kernel-view.ts"
+import { labelsSchema } from "./labels.ts"
 import { nameSchema } from "./names.ts"
 import { problemSchema } from "./node.ts"
 
 /** `gateway` is null in all subnets of a network or in none. */
 const subnetSchema = z.object({ subnet: z.string(), gateway: z.string().nullable() })
-export const labelsSchema = z
-  .record(z.string().min(1).max(LABEL_MAX_CHARS), z.string().max(LABEL_MAX_CHARS))
-  .refine((labels) => Object.keys(labels).length <= LABELS_MAX, `at most ${LABELS_MAX} labels`)
 
 /** The body of `POST /api/v1/networks`. Fields that are left out are chosen by ovl. */
 export const networkSpecSchema = z.strictObject({

@@ -145,6 +145,7 @@ export function endpointView(catalog: Catalog, endpoint: EndpointRecord): Endpoi
     ...(endpoint.routes?.length ? { routes: endpoint.routes } : {}),
     ...(endpoint.aliases || endpoint.moreAliases ? { aliases: aliasesOf(endpoint) } : {}),
     ...(endpoint.unhealthy ? { unhealthy: true } : {}),
+    ...(endpoint.labels ? { labels: endpoint.labels } : {}),
     ...(endpoint.owner ? { owner: endpoint.owner } : {}),
     state: endpoint.state,
     created: endpoint.created,

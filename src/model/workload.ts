@@ -10,6 +10,7 @@ import {
   parseRestartPolicy,
   PIDS_MAX,
 } from "./workload-options.ts"
+import { labelsSchema } from "./labels.ts"
 import { nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping-schema.ts"
 import { SYSCTLS_PER_WORKLOAD_MAX } from "./sysctls.ts"
@@ -42,6 +43,8 @@ export const runSpecSchema = z.strictObject({
   hostname: nameSchema.optional(),
   /** Additional DNS names on the workload's networks. */
   aliases: z.array(nameSchema).max(WORKLOAD_ALIASES_MAX).optional(),
+  /** Of all its endpoints. */
+  labels: labelsSchema.optional(),
   /** Lines for its own /etc/hosts: `NAME:ADDRESS`. */
   addHosts: z.array(z.string()).max(ADDED_HOSTS_MAX).optional(),
   ip: z.string().optional(),

@@ -16,6 +16,7 @@ import type {
 import type { HostFacts } from "../model/observed.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
 import { clusterUsesTunnel, usesOnlyTunnel } from "../model/paths.ts"
+import { checkOf } from "../model/services/settings.ts"
 import { vxlanPortOf } from "../model/tunnel/usage.ts"
 
 /** The frames that a network's ports may send. */
@@ -30,8 +31,13 @@ export function networkAntiSpoof(
     gateways: state.bridge.addresses.map(bareIp),
     allowSpoof,
     ...(routers && { hasRouter: true }),
+    ...(hasChecks(catalog, state.networkId) && { hasChecks: true }),
     ports,
   }
+}
+
+export function hasChecks(catalog: Catalog, networkId: string): boolean {
+  return [...catalog.servicesOf(networkId)].some((service) => checkOf(service) !== null)
 }
 
 /** The frames that the egress bridge's ports may send. */

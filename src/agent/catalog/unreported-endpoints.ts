@@ -12,7 +12,7 @@ import { SharedTasks } from "../../base/keyed-queue.ts"
 import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
 import { endpointSpecSchema } from "../../cluster/rpc/schemas.ts"
 import type { Change } from "../../model/catalog.ts"
-import { bareAddresses, type EndpointRecord, endpointRecordSchema } from "../../model/endpoint.ts"
+import { bareAddresses, type EndpointRecord, endpointRecordSchema, labelsAndHealthOf } from "../../model/endpoint.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import { NAME_MAX_CHARS } from "../../model/name-rule.ts"
 import { foldName } from "../../model/names.ts"
@@ -158,17 +158,16 @@ export class UnreportedEndpoints {
           Promise.reject(asOvlError(next).kind === "not_found" ? error : next),
         )
       })
-      // A new record is healthy.
-      await waitForRevision(endpoint.unhealthy ? (await this.#update(endpoint)).revision : revision)
+      await waitForRevision(revision)
     }
   }
 
   /** Only containers change without a server. Errors: endpoint_not_found. */
   async #update(endpoint: EndpointRecord): Promise<{ revision: number }> {
-    const { id, netns, netnsId, ifname, workload, aliases = [], moreAliases, unhealthy, owner } = endpoint
+    const { id, netns, netnsId, ifname, workload, aliases = [], moreAliases, owner } = endpoint
     if (kindOf(endpoint) !== "container") return this.#o.cluster.updateEndpoints([{ id }])
     await this.#o.cluster.updateEndpoints([{ id, netns, netnsId, ifname }])
-    return this.#o.cluster.renameEndpoint({ id, workload, aliases, moreAliases, unhealthy, owner })
+    return this.#o.cluster.renameEndpoint({ id, workload, aliases, moreAliases, owner, ...labelsAndHealthOf(endpoint) })
   }
 
   #refused(endpoints: EndpointRecord[], { code, message: why }: OvlError): void {

@@ -7,12 +7,18 @@ import { Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import { isErrno } from "../../linux/errno.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { type EgressState, HOST_NAMESPACE, type NamespacePath, type PortState } from "../../model/dataplane.ts"
+import {
+  type EgressState,
+  hiddenNamespace,
+  HOST_NAMESPACE,
+  type NamespacePath,
+  type PortState,
+} from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
 import type { Operation } from "../../model/operation.ts"
 import { desiredNetwork, networkBase, type NodeView, overlayPort } from "../../overlay/desired-network.ts"
-import { antiSpoofPort, egressAntiSpoof, networkAntiSpoof } from "../../overlay/desired-rules.ts"
+import { antiSpoofPort, egressAntiSpoof, hasChecks, networkAntiSpoof } from "../../overlay/desired-rules.ts"
 import type { AgentContext } from "../components.ts"
 import type { AttachPlan } from "./plan-attach.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
@@ -75,6 +81,13 @@ export class AntiSpoofRules {
   install(ns: NamespacePath, state: AntiSpoofState): void {
     this.#o.kernel.applyAntiSpoof(ns, state)
     this.#note(ns, state)
+  }
+
+  /** Admits the replies to health checks, or ends that. */
+  setChecks(ns: NamespacePath, hasChecks: true | undefined): void {
+    const guarded = this.#bridges.get(ns)
+    if (guarded?.state.place === "overlay" && guarded.state.hasChecks !== hasChecks)
+      this.install(ns, { ...guarded.state, hasChecks, ports: [...guarded.ports.values()] })
   }
 
   /** True if another program had removed the table or a part of it, which is then written again. */
@@ -190,6 +203,15 @@ export class AntiSpoofSync {
     if (!network) return
     const port = antiSpoofPort(overlayPort(catalog, endpoint, network))
     repairs.attempt(`endpoint ${endpoint.name}`, () => this.#rules.allowPorts(network.netns, [port]))
+  }
+
+  /** Call when services have changed, with the networks that are in the kernel. */
+  followChecks(networkIds: Iterable<string>): void {
+    for (const id of networkIds) {
+      const ns = hiddenNamespace(id)
+      const isWanted = hasChecks(this.#o.catalog, id) || undefined
+      this.#o.repairs.attempt(`anti-spoofing rules in ${ns}`, () => this.#rules.setChecks(ns, isWanted))
+    }
   }
 
   /** True if the rules that were written last are right for the port. Reads no kernel state. */

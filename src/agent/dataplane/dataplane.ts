@@ -275,6 +275,8 @@ export class DataPlane {
   /** Call with each batch after the catalog has applied it. */
   applyBatch(batch: ChangeBatch, source: BatchSource = "cluster"): void {
     if (source === "disk") return this.#restoreFromCache()
+    if (batch.snapshot || batch.changes.some(({ type }) => type === "service"))
+      this.#antiSpoof.followChecks(this.localNetworks())
     if (batch.snapshot && !this.#reconciler.additiveOnly) this.#followRemoteEndpoints()
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
     const hasNewPaths = this.#programmed.hasNewPaths(batch.changes)

@@ -14,8 +14,11 @@ import {
   type AttachSpec,
   type EndpointOwner,
   type EndpointRecord,
+  type LabelsAndHealth,
+  labelsAndHealthOf,
   type Route,
 } from "../../model/endpoint.ts"
+import type { Labels } from "../../model/labels.ts"
 import { foldName } from "../../model/names.ts"
 import { hasGateway, type NetworkRecord } from "../../model/network.ts"
 import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
@@ -28,7 +31,8 @@ import {
   routesOn,
 } from "../../model/routes.ts"
 import type { ObservedWorkload } from "../../model/observed.ts"
-import { requireFeature } from "../../model/features.ts"
+import { nodesWithout, requireFeature } from "../../model/features.ts"
+import { withMembership } from "../../model/services/from-labels.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import {
   type AttachTarget,
@@ -41,7 +45,7 @@ import type { FormerAddress } from "../reservations/former-addresses.ts"
 import { EndpointAllocator, type EndpointOptions } from "./endpoint-allocator.ts"
 
 /** An attach for a container runtime. */
-export interface ContainerAttach extends AttachSpec {
+export interface ContainerAttach extends AttachSpec, LabelsAndHealth {
   /** The name that the user has given, if the workload has had to take another. */
   takeOver?: string
   owner?: EndpointOwner
@@ -103,6 +107,7 @@ export interface WorkloadEndpoints {
   ports: PortMapping[]
   /** Additional DNS names of the workload. */
   aliases: string[]
+  labels?: Labels
   /** A user asks now, so a failed node's endpoint with the name and a requested address is taken over. */
   mayTakeOver?: boolean
 }
@@ -182,6 +187,7 @@ export class EndpointCreator {
         ports: index === egress ? ports : [],
         ...routesField(routes[index]!),
         ...aliasesField(request.aliases),
+        ...this.#labelsOfWorkload(request, network),
         ...takeOverField(request.mayTakeOver ? workload : undefined, { ip, ip6 }),
       }),
     )
@@ -294,6 +300,7 @@ export class EndpointCreator {
         ...routesField(routes),
         ...aliasesField(aliases.length > 0 ? aliases : this.#aliasesOf(workload, namespace.id)),
         ...(spec.moreAliases ? { moreAliases: spec.moreAliases } : {}),
+        ...this.#labelsOfAttach(workload, network, spec),
         ...(owner ? { owner } : {}),
         ...takeOverField(spec.takeOver ?? workload, spec),
         ...(spec.bandwidth ? { bandwidth: spec.bandwidth } : {}),
@@ -334,6 +341,20 @@ export class EndpointCreator {
   #isNameInUse(workload: string, netnsId: string): boolean {
     const folded = foldName(workload)
     return this.#ownIn(workload, netnsId).some((each) => foldName(each.name) === folded)
+  }
+
+  /** A workload that comes back beside an older node starts without them, and gets them after the upgrade. */
+  #labelsOfWorkload({ workload, labels }: WorkloadEndpoints, network: NetworkRecord): LabelsAndHealth {
+    if (!labels || nodesWithout(this.catalog.nodes.values(), "services").length > 0) return {}
+    return { labels: withMembership(labels, network.name, workload) }
+  }
+
+  /** An additional endpoint also gets the labels of the workload's others. Errors: nodes_too_old. */
+  #labelsOfAttach(workload: string, network: NetworkRecord, spec: ContainerAttach): LabelsAndHealth {
+    const labels = { ...this.#ownOf(workload).find((each) => each.labels)?.labels, ...spec.labels }
+    if (Object.keys(labels).length === 0) return labelsAndHealthOf({ ...spec, labels: undefined })
+    requireFeature(this.catalog, "services", `labels of ${workload}`)
+    return labelsAndHealthOf({ ...spec, labels: withMembership(labels, network.name, workload) })
   }
 
   /** An additional endpoint inherits the aliases of the workload's other endpoints. */

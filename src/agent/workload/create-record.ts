@@ -45,6 +45,7 @@ export function createRecord(
     cwd: spec.cwd ?? "/",
     callerEnv: spec.callerEnv,
     aliases: aliasesOf(spec, name, catalog),
+    ...labelsOf(spec, catalog),
     addedHosts: (spec.addHosts ?? []).map(parseAddedHost),
     ...connections,
     sysctls: spec.sysctls && sysctlsOf(spec.sysctls),
@@ -116,6 +117,12 @@ function aliasesOf({ aliases = [], hostname }: RunSpec, name: string, catalog: C
   const names = hostname === undefined || !isKnown ? aliases : [...aliases, hostname]
   const others = names.filter((alias) => foldName(alias) !== foldName(name))
   return [...new Map(others.map((alias) => [foldName(alias), alias])).values()]
+}
+
+function labelsOf({ labels = {} }: RunSpec, catalog: Catalog): Pick<WorkloadRecord, "labels"> {
+  if (Object.keys(labels).length === 0) return {}
+  requireFeature(catalog, "services", "--label")
+  return { labels }
 }
 
 /** A domain name has up to 253 characters (RFC 1035, section 2.3.4: 255 octets when encoded). */

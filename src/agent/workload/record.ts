@@ -55,6 +55,8 @@ export const recordSchema = z.object({
   callerEnv: z.record(z.string(), z.string()).optional(),
   /** Additional DNS names, including the requested host name. */
   aliases: z.array(z.string()).default([]),
+  /** Left out without any. */
+  labels: z.record(z.string(), z.string()).optional(),
   /** Lines of `--add-host`. */
   addedHosts: z.array(z.object({ name: z.string(), address: z.string() })).default([]),
   networks: z.array(networkReferenceSchema),

@@ -137,7 +137,7 @@ export class WorkloadManager {
   }
 
   /**
-   * What an explicit connect takes from the workload's description: its aliases and routes, no second default route,
+   * What an explicit connect takes from the workload's description: its aliases, labels and routes, no second default route,
    * and on the successor of a secure network the requested addresses that the network has.
    */
   settingsOn(name: string, network: NetworkRecord): Partial<ContainerAttach> {
@@ -148,7 +148,7 @@ export class WorkloadManager {
     const hasDefault =
       hasOwnDefaultRoute(record) || this.#options.restoredEndpoints.of(record.name).some(hasDefaultRoute)
     const routes = routesOn(network, [network], record.routes ?? [])
-    const described = { aliases: record.aliases, routes, ...(hasDefault && { egress: false }) }
+    const described = { aliases: record.aliases, labels: record.labels, routes, ...(hasDefault && { egress: false }) }
     if (!lost) return described
     const inside = (ip: string | null) => (ip && subnetOfAddress(network.subnets, bareIp(ip)) ? ip : undefined)
     const { ip, ip6, mac } = requestedOn(record, lost)

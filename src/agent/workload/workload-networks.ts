@@ -2,7 +2,10 @@
 import { sleep, waitAtMost } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
+import { requireFeature } from "../../model/features.ts"
+import type { Labels } from "../../model/labels.ts"
 import { foldName } from "../../model/names.ts"
+import { withMembership } from "../../model/services/from-labels.ts"
 import type { Problem } from "../../model/node.ts"
 import { isWayOut, routerRoutes } from "../../model/routes.ts"
 import type { AgentContext } from "../components.ts"
@@ -27,7 +30,7 @@ const FIRST_CATALOG_WAIT_MS = 3_000
 const REPAIR_RETRY_MS = 5_000
 const CATCH_UP_RETRY_MS = 250
 
-export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "clock" | "runDir"> {
+export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "cluster" | "clock" | "runDir"> {
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints
   taken: Pick<TakenEndpoints, "has" | "forget">
@@ -124,6 +127,7 @@ export class WorkloadNetworks {
     const attempt = (what: string, step: Promise<void>) =>
       step.catch((error) => void failures.push(`${what}: ${asOvlError(error).message}`))
     if (record.awaited?.length) await attempt("waits for a network", this.#joinMissing(record))
+    if (record.labels) await attempt("lacks its labels", this.#restoreLabels(record, record.labels))
     const { name, egressIfname, ports } = record
     const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
     await attempt(
@@ -139,6 +143,18 @@ export class WorkloadNetworks {
     else if (lostPorts(record, catalog)) failures.push(`${lacks}: none of its networks has egress`)
     if (failures.length > 0) this.#failures.set(record, failures.join("; "))
     else this.#failures.delete(record)
+  }
+
+  /** Endpoints that were created beside an older node have none. */
+  async #restoreLabels({ name }: WorkloadRecord, labels: Labels): Promise<void> {
+    const { catalog, cluster, restoredEndpoints } = this.#o
+    const bare = restoredEndpoints.of(name).filter((each) => !each.labels)
+    if (bare.length === 0) return
+    requireFeature(catalog, "services", "--label")
+    const labelsOn = (networkId: string) => withMembership(labels, catalog.nameOf("networks", networkId), name)
+    await cluster.updateEndpoints(
+      bare.map(({ id, networkId }) => ({ id, labelsAndHealth: { labels: labelsOn(networkId) } })),
+    )
   }
 
   /** One network at a time, so that a removed one does not hold up the others. */

@@ -39,6 +39,13 @@ export const BALANCING_CODES = {
     causes: "Containers or workloads with labels `ovl.service.*`.",
     remedy: "Start them again with other labels. The service ends with its last member.",
   },
+  service_labels_ignored: {
+    kinds: [],
+    problem: "warning",
+    means: "The labels `ovl.service.*` of a container or workload have not created or changed its service.",
+    causes: "A mistyped label, a port or address that is in use, or a service of that name that a user has created.",
+    remedy: "Start it again with other labels, or free the port, the address or the name; ovl keeps trying.",
+  },
   service_nodes_lagging: {
     kinds: ["unavailable"],
     problem: "warning",

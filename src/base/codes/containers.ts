@@ -10,6 +10,13 @@ export const CONTAINER_CODES = {
       "It has more than 1,024, one is no valid DNS name, or a node older than 0.3.0 limits them to 32 short ones.",
     remedy: "Remove these aliases or upgrade the older nodes, then restart the container.",
   },
+  labels_omitted: {
+    kinds: [],
+    problem: "warning",
+    means: "Labels of a container that ovl would use are missing from its endpoint.",
+    causes: "It has more than 64 of them, one is longer than 1,024 characters, or a node is older than 0.3.0.",
+    remedy: "Start the container with fewer or shorter labels, or upgrade the older nodes.",
+  },
   attach_cancelled: {
     kinds: ["conflict"],
     means: "The runtime ended its call before the container's interface was ready. The interface was removed again.",

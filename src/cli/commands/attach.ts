@@ -2,6 +2,7 @@ import { resolve } from "node:path"
 import type { AttachSpec } from "../../model/endpoint.ts"
 import { checkTapName, CONTAINER_PATTERN } from "../../model/name-rule.ts"
 import { defineCommand } from "../command.ts"
+import { labelsOf } from "../labels.ts"
 import type { OptionTable, OptionValues } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
 import type { Context } from "../context.ts"
@@ -62,6 +63,12 @@ const OPTIONS = {
     description: "Name of the endpoint (default: the container's, the device's, or a generated one)",
     format: "new workload",
   },
+  label: {
+    kind: "pair",
+    value: "KEY=VALUE",
+    description: "Label of the endpoint, for the selectors of services",
+    variable: "OVL_ATTACH_LABEL",
+  },
   ...INTERFACE_OPTIONS,
 } as const satisfies OptionTable
 
@@ -106,6 +113,7 @@ export const attach = defineCommand({
       ip6: options.ip6,
       mac: options.mac,
       egress: egressOption(context),
+      labels: labelsOf("attach", options.label),
     }
     const client = await context.client()
     const endpoint = await withProgress(context, client.attach(spec), `attaching to ${network}`)

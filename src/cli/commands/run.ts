@@ -11,6 +11,7 @@ import {
 import type { RunSpec } from "../../model/workload.ts"
 import { defineCommand, NOT_STARTED } from "../command.ts"
 import type { Context } from "../context.ts"
+import { labelsOf } from "../labels.ts"
 import { withProgress } from "../render/progress.ts"
 import { requireRoot, requireTerminal } from "../preconditions.ts"
 import { optionMissing, usageError } from "../usage-error.ts"
@@ -64,6 +65,12 @@ const OPTIONS = {
     value: "NAME",
     description: "Additional DNS name on the workload's networks",
     format: "host",
+  },
+  label: {
+    kind: "pair",
+    value: "KEY=VALUE",
+    description: "Label of its endpoints, for the selectors of services",
+    variable: "OVL_RUN_LABEL",
   },
   "add-host": {
     kind: "list",
@@ -251,6 +258,7 @@ function specOf({ options, io, arguments: { command } }: RunContext): RunSpec {
     name: options.name,
     hostname: options.hostname,
     aliases: options.alias.length === 0 ? undefined : options.alias,
+    labels: labelsOf("run", options.label),
     addHosts: options["add-host"].length === 0 ? undefined : options["add-host"],
     ip: options.ip,
     ip6: options.ip6,

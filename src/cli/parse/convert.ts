@@ -1,5 +1,6 @@
 /** Converts the text of an option to its value. Errors name the source: `--vni`, `OVL_VNI`, `config.yaml:3: vni`. */
 import { replaceForeignBytes, type Warn } from "../../base/byte-text.ts"
+import { durationMs, UNIT_MS } from "../../base/duration.ts"
 import type { OvlError } from "../../base/errors.ts"
 import type { GivenTexts, NumberOption, Option, TextOption } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
@@ -100,15 +101,10 @@ function integer(source: string, text: string): number {
   return value
 }
 
-const UNIT_MS: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 }
-
-/** `24h`, `1h30m`, `1.5h` or `500ms`, in milliseconds. The syntax of Go's durations, plus days and weeks. */
 function duration(source: string, text: string): number {
-  const hint = "write a number with a unit, such as 90s, 30m, 24h or 7d"
-  if (!/^(\d+(\.\d+)?(ms|s|m|h|d|w))+$/.test(text)) throw invalidValue(source, `"${text}" is not a duration`, hint)
-  let total = 0
-  for (const [, count, unit] of text.matchAll(/(\d+(?:\.\d+)?)(ms|[smhdw])/g)) total += Number(count) * UNIT_MS[unit!]!
-  return Math.round(total)
+  const ms = durationMs(text)
+  if (ms !== null) return ms
+  throw invalidValue(source, `"${text}" is not a duration`, "write a number with a unit, such as 90s, 30m, 24h or 7d")
 }
 
 function checkBounds(option: NumberOption, source: string, value: number): number {

@@ -6,7 +6,7 @@ import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { parseIpv4 } from "../../model/addresses/ipv4.ts"
-import type { EndpointRecord } from "../../model/endpoint.ts"
+import { type EndpointRecord, labelsAndHealthOf } from "../../model/endpoint.ts"
 import {
   type AddressPool,
   addressPools,
@@ -228,6 +228,7 @@ export class EndpointCreation {
       ...(spec.ports?.length ? { ports: spec.ports } : {}),
       ...(spec.aliases?.length ? { aliases: spec.aliases } : {}),
       ...(spec.moreAliases?.length ? { moreAliases: spec.moreAliases } : {}),
+      ...labelsAndHealthOf(spec),
       ...(spec.owner ? { owner: spec.owner } : {}),
       state: "up",
       created: this.#created,

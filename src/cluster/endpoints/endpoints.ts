@@ -6,7 +6,7 @@ import { OvlError } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
 import { canonicalIp, familyOf } from "../../model/addresses/ip.ts"
-import type { EndpointRecord } from "../../model/endpoint.ts"
+import { type EndpointRecord, withLabelsAndHealth } from "../../model/endpoint.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
 import { checkIfname, checkName } from "../../model/name-rule.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
@@ -130,7 +130,7 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
   const owner = update.owner ? { owner: update.owner } : {}
   const ports = update.ports?.length && !endpoint.ports?.length ? { ports: update.ports } : {}
   return {
-    ...endpoint,
+    ...withLabelsAndHealth(endpoint, update.labelsAndHealth ?? endpoint),
     mac,
     state,
     egress,

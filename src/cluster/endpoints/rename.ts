@@ -3,7 +3,13 @@
  * container.
  */
 import { type AliasFields, aliasesOf } from "../../model/aliases.ts"
-import { type EndpointOwner, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
+import {
+  type EndpointOwner,
+  type EndpointRecord,
+  isOfWorkload,
+  type LabelsAndHealth,
+  withLabelsAndHealth,
+} from "../../model/endpoint.ts"
 import { checkName } from "../../model/name-rule.ts"
 import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
 import type { Store } from "../../store/store.ts"
@@ -16,28 +22,27 @@ import { endpointRecord, type WorkloadName } from "./removal.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 
-/** Aliases and health replace the previous ones. */
-export interface EndpointNames extends AliasFields {
+/** Aliases, labels and health replace the previous ones. */
+export interface EndpointNames extends AliasFields, LabelsAndHealth {
   id: string
   workload: string
-  unhealthy?: true
   /** Left out: unchanged. */
   owner?: EndpointOwner
 }
 
 /** The record with these names; the same object if it has them. `name` is the endpoint's own name. */
 export function withNames(endpoint: EndpointRecord, names: EndpointNames, name = endpoint.name): EndpointRecord {
-  const { workload, aliases, moreAliases, unhealthy, owner } = names
-  const { aliases: _aliases, moreAliases: _moreAliases, unhealthy: wasUnhealthy, ...unnamed } = endpoint
+  const { workload, aliases, moreAliases, owner } = names
+  const labelled = withLabelsAndHealth(endpoint, names)
+  const { aliases: _aliases, moreAliases: _moreAliases, ...unnamed } = labelled
   const isSameName = endpoint.workload === workload && endpoint.name === name
   const isSameOwner = owner === undefined || owner.id === endpoint.owner?.id
   const hasAliases = aliasesOf(endpoint).join() === aliasesOf(names).join()
-  if (isSameName && isSameOwner && hasAliases && wasUnhealthy === unhealthy) return endpoint
+  if (isSameName && isSameOwner && hasAliases) return labelled
   return {
     ...{ ...unnamed, workload, name },
     ...(aliases.length > 0 ? { aliases } : {}),
     ...(moreAliases ? { moreAliases } : {}),
-    ...(unhealthy ? { unhealthy } : {}),
     ...(owner ? { owner } : {}),
   }
 }

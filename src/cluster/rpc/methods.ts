@@ -6,7 +6,12 @@
 import * as z from "zod"
 import { ENDPOINTS_PER_CALL_MAX, NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import { FIRST_CHECKS_WAIT_MS, MEMBER_CHANGE_WAIT_MS, NETWORKS_MAX, REPORTS_PER_CALL_MAX } from "../limits.ts"
-import { endpointOwnerSchema, endpointRecordSchema, moreAliasesSchema } from "../../model/endpoint.ts"
+import {
+  endpointOwnerSchema,
+  endpointRecordSchema,
+  labelsAndHealthSchema,
+  moreAliasesSchema,
+} from "../../model/endpoint.ts"
 import { networkRecordSchema } from "../../model/network.ts"
 import { roleSchema, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
 import { raftViewSchema } from "../../model/raft.ts"
@@ -92,7 +97,7 @@ export const METHODS = {
       workload: text,
       aliases: z.array(text).max(WORKLOAD_ALIASES_MAX + 1),
       moreAliases: moreAliasesSchema.optional(),
-      unhealthy: z.literal(true).optional(),
+      ...labelsAndHealthSchema.shape,
       owner: endpointOwnerSchema.optional(),
     }),
     answer: revisionAnswer,

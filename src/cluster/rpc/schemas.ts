@@ -10,6 +10,7 @@ import {
   egressSchema,
   endpointOwnerSchema,
   endpointStateSchema,
+  labelsAndHealthSchema,
   LINK_LOCAL_ADDRESSES_MAX,
   moreAliasesSchema,
 } from "../../model/endpoint.ts"
@@ -98,6 +99,8 @@ export const endpointSpecSchema = z.strictObject({
     .max(WORKLOAD_ALIASES_MAX + 1)
     .optional(),
   moreAliases: moreAliasesSchema.optional(),
+  /** They need the feature `services`. */
+  ...labelsAndHealthSchema.shape,
   /** The container runtime that asked for it; an older server rejects the call. */
   owner: endpointOwnerSchema.optional(),
   /**
@@ -126,6 +129,8 @@ export const endpointUpdateSchema = z.strictObject({
   mac: textSchema.optional(),
   /** Needs the feature `followed_renames`. */
   owner: endpointOwnerSchema.optional(),
+  /** Needs the feature `services`. */
+  labelsAndHealth: labelsAndHealthSchema.optional(),
   /** Published ports of a removed endpoint that this one takes over. Only for endpoints with an owner. */
   ports: z.array(portMappingSchema).optional(),
 })

@@ -2,6 +2,7 @@
 import { sleep } from "../../base/clock.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { membersOf, NOT_CHECKED } from "../../model/services/members.ts"
+import { parseSelector } from "../../model/services/selector.ts"
 import type { Cluster } from "../cluster.ts"
 import type { ClusterContext } from "../context.ts"
 import { FIRST_CHECKS_WAIT_MS } from "../limits.ts"
@@ -43,6 +44,10 @@ async function awaitService(
 ): Promise<Answer<"awaitService">> {
   if (store.revision < params.revision) await store.barrier()
   const deadline = clock.monotonic() + FIRST_CHECKS_WAIT_MS
+  // A node acknowledges a new selector when its containers' endpoints have the label.
+  const select = current().records("services").get(id)?.select
+  if (select && parseSelector(select).kind === "label")
+    await convergence.wait([networkId], params.revision, FIRST_CHECKS_WAIT_MS)
   while (awaitsCheck(current(), id) && clock.monotonic() < deadline) await sleep(clock, FIRST_CHECKS_POLL_MS)
   const { revision } = current()
   const lagging = await convergence.wait(isPublished ? null : [networkId], revision, timeoutMs)

@@ -1,6 +1,6 @@
 /**
  * The rules of the table `bridge ovl`: a workload's port passes frames with its own MAC and addresses only, and the
- * node's end of the bridge answers ARP, echo requests and DNS only. Pure: rules as values.
+ * node's end of the bridge gets only ARP, echo requests, DNS and replies to its health checks. Pure: rules as values.
  */
 import { ipBytes, parseIp } from "../../model/addresses/ip.ts"
 import { BRIDGE_NAME, VXLAN_NAME } from "../../model/dataplane.ts"
@@ -19,6 +19,7 @@ import {
   not,
   payload,
   saddr,
+  TCP_ANSWER,
 } from "../firewall/matches.ts"
 import type { Chain } from "../firewall/nft-table.ts"
 import { ACCEPT, DROP, type Match, type Rule, rule } from "../firewall/rule.ts"
@@ -51,6 +52,8 @@ const ND_TARGET: Field = { base: "transport", offset: 8, bytes: 16 }
 const ARP = network("arp")
 const ND_SOLICIT = icmpType(6, ICMP[6].neighbourSolicit)
 const ND_ADVERT = icmpType(6, ICMP[6].neighbourAdvert)
+/** net.ipv4.ip_local_port_range of a new namespace, for both families (net/ipv4/af_inet.c). */
+const LOCAL_PORTS = dport("tcp", 32_768, 60_999)
 
 const accept = (comment: string, ...matches: Match[]) => rule(matches, ACCEPT, `${comment} accept`)
 const drop = (comment: string, ...matches: Match[]) => rule(matches, DROP, `${comment} drop`)
@@ -85,7 +88,7 @@ export function antiSpoofChains(state: AntiSpoofState): Chain[] {
   const foreign = [rule([iif(VXLAN_NAME)], ACCEPT), ...routers, ...OWN_ADDRESSES]
   return [
     chain("spoofing", "prerouting", state.allowSpoof ? [] : foreign),
-    chain("host", "input", hostRules(state.gateways)),
+    chain("host", "input", hostRules(state.gateways, state.hasChecks)),
   ]
 }
 
@@ -93,8 +96,8 @@ function chain(name: string, hook: Chain["hook"], rules: Rule[]): Chain {
   return { name, hook, priority: PRIORITY_FILTER_BRIDGED, rules }
 }
 
-/** What may reach the gateway addresses: ARP and neighbour discovery, echo requests, DNS. */
-function hostRules(gateways: readonly string[]): Rule[] {
+/** What may reach the gateway addresses: ARP and neighbour discovery, echo requests, DNS, replies to health checks. */
+function hostRules(gateways: readonly string[], hasChecks = false): Rule[] {
   const rules = [accept("arp", ARP)]
   for (const gateway of gateways) {
     const family = parseIp(gateway)?.family
@@ -104,6 +107,7 @@ function hostRules(gateways: readonly string[]): Rule[] {
       accept(`daddr ${gateway} tcp dport 53`, daddr(gateway), dport("tcp", 53)),
       accept(`daddr ${gateway} echo-request`, daddr(gateway), icmpType(family, ICMP[family].echo)),
     )
+    if (hasChecks) rules.push(rule([daddr(gateway), LOCAL_PORTS, TCP_ANSWER], ACCEPT))
   }
   if (gateways.some((gateway) => gateway.includes(":")))
     rules.push(accept("icmpv6 nd-neighbor-solicit", ND_SOLICIT), accept("icmpv6 nd-neighbor-advert", ND_ADVERT))

@@ -114,6 +114,12 @@ export const TCP_SYN: Match = {
   netlink: (not) => [...isProtocol("tcp"), ...hasBit({ base: "transport", offset: 13, bytes: 1 }, 0x02, not)],
 }
 
+/** ACK or RST: the segment opens no connection (RFC 9293, 3.10.7.2). */
+export const TCP_ANSWER: Match = {
+  text: ["tcp flags", "ack,rst"],
+  netlink: (not) => [...isProtocol("tcp"), ...hasBit({ base: "transport", offset: 13, bytes: 1 }, 0x14, not)],
+}
+
 export function icmpType(family: Family, type: number): Match {
   return {
     text: [family === 4 ? "icmp type" : "icmpv6 type", `${type}`],

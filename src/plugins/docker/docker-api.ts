@@ -74,6 +74,7 @@ const containerSchema = z.object({
     Error: z.string(),
     Health: z.object({ Status: z.string() }).nullish(),
   }),
+  Config: z.object({ Labels: labelsSchema }).nullish(),
   HostConfig: z.object({ RestartPolicy: z.object({ Name: z.string() }) }),
   NetworkSettings: z.object({ SandboxKey: z.string(), Networks: attachmentsSchema }),
 })

@@ -32,6 +32,7 @@ export class DockerDriver {
   readonly #options: ContainerOptions
   readonly #timer = setInterval(() => this.#tick(), UNSETTLED_INTERVAL_MS)
   readonly #unsubscribe: () => void
+  readonly #unsubscribeLabels: () => void
   /** On the monotonic clock. */
   #dueAt = 0
   #isComparing = false
@@ -59,6 +60,7 @@ export class DockerDriver {
       this.#isSynced = true
       void this.#compare()
     })
+    this.#unsubscribeLabels = context.containerLabels.onNewSelector(() => this.#endpoints.records.catchUp())
     this.#unsubscribe = context.events.subscribe(({ type }) => {
       if (type === "endpoint_gone") this.#endpoints.unbindRemoved()
       if (COMPARED_EVENTS.includes(type)) void this.#compare()
@@ -105,11 +107,12 @@ export class DockerDriver {
   }
 
   handle({ Type, Action, Actor }: DockerEvent): void {
+    const { records } = this.#endpoints
     const { containers } = this.#endpoints.resolvers
     if (Action === "connect" || Action === "disconnect")
       return void containers.refresh(Actor.Attributes?.container ?? "")
-    if (Action === "rename" || Action.startsWith("health_status"))
-      void containers.refresh(Actor.ID).then(() => this.#tick())
+    if (Action === "rename") void containers.refresh(Actor.ID).then(() => this.#tick())
+    if (Action.startsWith("health_status")) void containers.refresh(Actor.ID).then(() => records.catchUp())
     if (Type === "container" && Action === "destroy") {
       this.#endpoints.leases.removed(Actor.ID)
       if (this.#c.secureContainers.forget(({ id }) => id === Actor.ID)) void this.#compare()
@@ -122,6 +125,7 @@ export class DockerDriver {
   close(): void {
     clearInterval(this.#timer)
     this.#unsubscribe()
+    this.#unsubscribeLabels()
     this.#egress.close()
     this.#options.close()
     this.#endpoints.resolvers.close()

@@ -8,6 +8,7 @@ import type { LeaderContact } from "../../agent/servers/leader-contact.ts"
 import type { Events, LocalMember, Services } from "../../agent/services.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
+import type { ContainerLabels } from "../containers/container-labels.ts"
 import type { ContainerAliases } from "../containers/names/container-aliases.ts"
 import type { DnsRedirects } from "../containers/names/dns-redirects.ts"
 import type { DockerApi } from "./docker-api.ts"
@@ -34,6 +35,7 @@ export interface PluginHost {
   >
   names: Pick<NameServers, "answerIfKnown" | "catchingUp">
   containerAliases: Pick<ContainerAliases, "fit" | "isSupported">
+  containerLabels: Pick<ContainerLabels, "fit" | "onNewSelector">
   dnsRedirects: Pick<DnsRedirects, "toListener">
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>

@@ -1,6 +1,7 @@
 /** Asks Docker, Podman, systemd-machined and LXC for the first process of a container. */
 import { existsSync } from "node:fs"
 import { messageOf, nullIfNotFound, OvlError } from "../../base/errors.ts"
+import type { LabelledContainer } from "../containers/container-labels.ts"
 import { DockerApi, isPodmanError } from "../docker/docker-api.ts"
 
 const COMMAND_TIMEOUT_MS = 10_000
@@ -20,6 +21,8 @@ export interface FoundContainer {
   pid: number | null
   /** Set if another program than the one that was asked has the container. */
   program?: string
+  /** Only Docker tells labels and health. */
+  labelled?: LabelledContainer
 }
 
 export interface ContainerManager {
@@ -63,7 +66,7 @@ function docker(socket: string, podman: ContainerManager): ContainerManager {
     async find(reference) {
       try {
         const found = await api.container(reference).catch(nullIfNotFound)
-        return found && { id: found.Id, name: found.Name, pid: found.State.Pid || null }
+        return found && { id: found.Id, name: found.Name, pid: found.State.Pid || null, labelled: found }
       } catch (error) {
         if (!isPodmanError(error)) throw error
         const found = await podman.find(reference)

@@ -11,9 +11,16 @@ import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { EndpointUpdate } from "../../cluster/cluster.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { AttachSpec, EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
+import {
+  type AttachSpec,
+  type EndpointOwner,
+  type EndpointRecord,
+  type LabelsAndHealth,
+  withLabelsAndHealth,
+} from "../../model/endpoint.ts"
 import { endpointsOfKind } from "../../model/endpoint-kind.ts"
 import { nodesWithout } from "../../model/features.ts"
+import type { ContainerLabels } from "../containers/container-labels.ts"
 import { type ContainerManager, type FoundContainer, findRunning } from "./container-managers.ts"
 import { findFollowed, ownerFor } from "./container-identity.ts"
 
@@ -28,6 +35,7 @@ export interface FollowedContainersOptions {
   endpoints: Pick<EndpointManager, "attach" | "detach">
   dataplane: Pick<DataPlane, "presence" | "reconcile" | "deferredReconcile">
   kernel: Pick<Kernel, "identify" | "observeWorkload">
+  containerLabels: Pick<ContainerLabels, "fit" | "onNewSelector">
   managers: readonly ContainerManager[]
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>
@@ -46,6 +54,7 @@ export class FollowedContainers {
   constructor(options: FollowedContainersOptions) {
     this.#o = options
     void options.synced.then(() => this.#check())
+    options.containerLabels.onNewSelector(() => Promise.all(this.#followed().map((each) => this.#checkRunning(each))))
   }
 
   /** Errors: netns_ambiguous, those of `findRunning` and of an attach. */
@@ -57,7 +66,15 @@ export class FollowedContainers {
     const found = await findRunning(this.#o.managers, container)
     const { program, name, pid } = found
     const owner = this.#ownerFor({ program, id: name, ifname: spec.ifname ?? "", followed: true }, found)
-    const endpoint = await this.#o.endpoints.attach({ ...spec, name: spec.name ?? name, pid, owner })
+    const networkId = this.#o.node.catalog.get("networks", spec.network).id
+    const labelsAndHealth = this.#labelsAndHealth({ networkId, labels: spec.labels }, found)
+    const endpoint = await this.#o.endpoints.attach({
+      ...spec,
+      ...labelsAndHealth,
+      name: spec.name ?? name,
+      pid,
+      owner,
+    })
     this.#check()
     return endpoint
   }
@@ -67,10 +84,15 @@ export class FollowedContainers {
     clearTimeout(this.#timer)
   }
 
+  #followed(): EndpointRecord[] {
+    const { node } = this.#o
+    return endpointsOfKind(node.catalog.endpointsOfNode(node.id), "followed")
+  }
+
   #check(): void {
     const { node, dataplane } = this.#o
     clearTimeout(this.#timer)
-    const followed = endpointsOfKind(node.catalog.endpointsOfNode(node.id), "followed")
+    const followed = this.#followed()
     for (const id of this.#nameCheckAt.keys()) if (!node.catalog.endpoints.has(id)) this.#nameCheckAt.delete(id)
     if (this.#closed || followed.length === 0) return
     this.#timer = setTimeout(() => this.#check(), CHECK_INTERVAL_MS)
@@ -80,19 +102,19 @@ export class FollowedContainers {
       const isRunning = dataplane.presence.hasNamespace(endpoint)
       if (isRunning && performance.now() < (this.#nameCheckAt.get(id) ?? 0)) continue
       this.#busy.add(id)
-      void (isRunning ? this.#checkName(endpoint) : this.#awaitContainer(id)).then(() => this.#busy.delete(id))
+      void (isRunning ? this.#checkRunning(endpoint) : this.#awaitContainer(id)).then(() => this.#busy.delete(id))
     }
   }
 
-  /** Records the name of a running container, and its id if an older release has attached it. Never throws. */
-  async #checkName(endpoint: EndpointRecord): Promise<void> {
+  /** Records the name, labels and health of a running container, and its id if an older release has attached it. Never throws. */
+  async #checkRunning(endpoint: EndpointRecord): Promise<void> {
     const manager = this.#managerOf(endpoint)
     this.#nameCheckAt.set(endpoint.id, performance.now() + (manager?.nameCheckMs ?? Number.POSITIVE_INFINITY))
     if (manager?.nameCheckMs === undefined || !manager.isPresent() || !this.#storesIds) return
     try {
       const found = await findFollowed(manager, endpoint.owner!)
       if (found?.pid && this.#o.kernel.identify(`/proc/${found.pid}/ns/net`) === endpoint.netnsId)
-        await this.#recordOwner(endpoint, found)
+        await this.#record(endpoint, found)
     } catch (error) {
       this.#o.log.debug("cannot check a container's name", { endpoint: endpoint.name, why: messageOf(error) })
     }
@@ -110,11 +132,26 @@ export class FollowedContainers {
     return this.#storesIds ? ownerFor(owner, found) : owner
   }
 
-  async #recordOwner(endpoint: EndpointRecord, found: FoundContainer): Promise<void> {
+  /** Undefined where the manager tells neither, or a node is too old for them. */
+  #labelsAndHealth(
+    endpoint: Pick<EndpointRecord, "networkId" | "labels" | "containerLabels">,
+    { labelled }: FoundContainer,
+  ): LabelsAndHealth | undefined {
+    if (!labelled) return undefined
+    const given = Object.entries(endpoint.labels ?? {}).filter(([key]) => !endpoint.containerLabels?.includes(key))
+    const fitted = this.#o.containerLabels.fit(endpoint, labelled, Object.fromEntries(given))
+    const keys = Object.keys(fitted?.labels ?? {}).filter((key) => given.every(([own]) => own !== key))
+    return keys.length > 0 ? { ...fitted, containerLabels: keys } : fitted
+  }
+
+  async #record(endpoint: EndpointRecord, found: FoundContainer): Promise<void> {
     const { node } = this.#o
     const owner = this.#ownerFor(endpoint.owner!, found)
-    if (Bun.deepEquals(owner, endpoint.owner)) return
-    await node.waitForRevision((await node.cluster.updateEndpoints([{ id: endpoint.id, owner }])).revision)
+    const labelsAndHealth = this.#labelsAndHealth(endpoint, found)
+    const isLabelled = withLabelsAndHealth(endpoint, labelsAndHealth ?? endpoint) === endpoint
+    if (isLabelled && Bun.deepEquals(owner, endpoint.owner)) return
+    const { revision } = await node.cluster.updateEndpoints([{ id: endpoint.id, owner, labelsAndHealth }])
+    await node.waitForRevision(revision)
   }
 
   /** Returns when the endpoint is in its container again, or gone. Never throws. */
@@ -154,7 +191,7 @@ export class FollowedContainers {
       return false
     }
     seen.unknownSince = null
-    await this.#recordOwner(endpoint, found)
+    await this.#record(endpoint, found)
     // A manager notices the end of a process later than the kernel.
     if (found.pid === null || this.#o.kernel.identify(`/proc/${found.pid}/ns/net`) === null) return false
     await this.#moveInto(endpoint, found.pid)

@@ -1,19 +1,11 @@
 import { notAvailable } from "../../../base/errors.ts"
-import {
-  LABEL_MAX_CHARS,
-  LABELS_MAX,
-  MTU_MAX_BYTES,
-  MTU_MIN_BYTES,
-  SUBNETS_PER_NETWORK_MAX,
-  VNI_MAX,
-} from "../../../base/limits.ts"
+import { MTU_MAX_BYTES, MTU_MIN_BYTES, SUBNETS_PER_NETWORK_MAX, VNI_MAX } from "../../../base/limits.ts"
 import { subnetRequest, validateSubnets } from "../../../model/addresses/network-subnets.ts"
 import type { NetworkSpec } from "../../../model/network.ts"
 import { parseRouters } from "../../../model/routes.ts"
 import { defineCommand } from "../../command.ts"
-import { splitPair } from "../../option.ts"
+import { labelsOf } from "../../labels.ts"
 import { withProgress } from "../../render/progress.ts"
-import { usageError } from "../../usage-error.ts"
 
 export const networkCreate = defineCommand({
   path: ["network", "create"],
@@ -121,7 +113,7 @@ export const networkCreate = defineCommand({
       allowSpoof: options["allow-spoof"] || undefined,
       noDhcp: options["no-dhcp"] || undefined,
       driver: options.driver,
-      labels: labelsOf(options.label),
+      labels: labelsOf(`network ${context.arguments.name}`, options.label),
     }
     checkNetwork(spec)
     const client = await context.client()
@@ -133,23 +125,8 @@ export const networkCreate = defineCommand({
 
 /**
  * Checks the options of `network create` in combination. Errors: subnet_invalid, subnets_too_many, subnet_overlap,
- * gateway_invalid, ip_range_invalid, labels_invalid.
+ * gateway_invalid, ip_range_invalid.
  */
 function checkNetwork(spec: NetworkSpec): void {
-  checkLabels(spec)
   parseRouters(spec.routers ?? [], validateSubnets(spec)?.subnets ?? [])
-}
-
-function checkLabels({ name, labels = {} }: NetworkSpec): void {
-  const texts = Object.entries(labels).flat()
-  if (Object.hasOwn(labels, "__proto__"))
-    throw usageError("labels_invalid", `network ${name}: labels: __proto__ is reserved`, "use another key")
-  const tooLong = texts.some((text) => text.length > LABEL_MAX_CHARS)
-  if (!tooLong && texts.length / 2 <= LABELS_MAX) return
-  const why = tooLong ? `a key or a value is longer than ${LABEL_MAX_CHARS} characters` : `at most ${LABELS_MAX} labels`
-  throw usageError("labels_invalid", `network ${name}: labels: ${why}`, "use fewer or shorter labels")
-}
-
-function labelsOf(pairs: readonly string[]): Record<string, string> | undefined {
-  return pairs.length === 0 ? undefined : Object.fromEntries(pairs.map(splitPair))
 }

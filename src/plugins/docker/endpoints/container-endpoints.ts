@@ -41,8 +41,8 @@ export interface EndpointRequest {
 export class ContainerEndpoints {
   readonly leases: AddressLeases
   readonly resolvers: ContainerResolvers
+  readonly records: ContainerRecords
   readonly #c: PluginContext
-  readonly #records: ContainerRecords
   /** Ids of dual-stack endpoints whose IPv6 address Docker requests next, by network. */
   readonly #awaitingIpv6 = new Map<string, string>()
   /** Since when Docker has not shown an endpoint, by id, on the monotonic clock. */
@@ -54,7 +54,7 @@ export class ContainerEndpoints {
     this.#c = context
     this.leases = new AddressLeases(context)
     this.resolvers = new ContainerResolvers(context)
-    this.#records = new ContainerRecords(context, this.leases, this.resolvers.containers)
+    this.records = new ContainerRecords(context, this.leases, this.resolvers.containers)
     void context.usable.then(() => {
       this.#inherited = new Set(this.#own().map(({ id }) => id))
     })
@@ -113,7 +113,7 @@ export class ContainerEndpoints {
         hint: "start the container again",
       })
     this.#setSandbox(dockerEndpoint, sandbox)
-    void this.#records.record(dockerEndpoint, null)
+    void this.records.record(dockerEndpoint, null)
     return endpoint
   }
 
@@ -146,7 +146,7 @@ export class ContainerEndpoints {
 
   /** False while an endpoint is being joined to a container, or may be an orphan. */
   get isSettled(): boolean {
-    return this.#missingSince.size === 0 && this.#own().every(isRecorded) && this.#records.areCurrent
+    return this.#missingSince.size === 0 && this.#own().every(isRecorded) && this.records.areCurrent
   }
 
   /**
@@ -174,7 +174,7 @@ export class ContainerEndpoints {
 
   #isComplete(dockerEndpoint: string, endpoint: EndpointRecord, name: string): boolean {
     const hasSandbox = this.#c.state.bindings.get(dockerEndpoint)?.sandbox != null
-    return hasSandbox && isRecorded(endpoint) && endpoint.workload === name && this.#records.isCurrent(dockerEndpoint)
+    return hasSandbox && isRecorded(endpoint) && endpoint.workload === name && this.records.isCurrent(dockerEndpoint)
   }
 
   /** Restores a binding that was not yet saved when the daemon crashed. */
@@ -193,7 +193,7 @@ export class ContainerEndpoints {
       if (!container?.State.Running) return
       this.#setSandbox(dockerEndpoint, container.NetworkSettings.SandboxKey)
     }
-    await this.#records.record(dockerEndpoint, name)
+    await this.records.record(dockerEndpoint, name)
   }
 
   #setSandbox(dockerEndpoint: string, sandbox: string | null): void {

@@ -14,7 +14,8 @@ const SHORT_ID_CHARS = 12
 interface ContainerNames {
   name: string
   aliases: string[]
-  isUnhealthy?: boolean
+  /** Left out until it has started. */
+  container?: DockerContainer
   owner?: EndpointOwner
 }
 
@@ -35,15 +36,22 @@ export class ContainerRecords {
     return this.#c.state.bindings.keys().every((dockerEndpoint) => this.isCurrent(dockerEndpoint))
   }
 
-  /** False if the container's aliases or health are known to differ from its record. */
+  /** False if the container's aliases, labels or health are known to differ from its record. */
   isCurrent(dockerEndpoint: string): boolean {
     const { node, state } = this.#c
     const endpoint = node.catalog.endpoints.get(state.bindings.get(dockerEndpoint)?.id ?? "")
     const container = this.#containers.containerOf(dockerEndpoint)
     const wanted = container && namesOf(container, dockerEndpoint)
+    if (!endpoint || !wanted) return true
+    const { names } = this.#fit(endpoint.id, endpoint.workload, wanted)
     // A server that was taken back to 0.2.0 cannot change the fields that it does not know.
-    if (!endpoint || !wanted || !this.#c.containerAliases.isSupported) return true
-    return withNames(endpoint, this.#fit(endpoint.id, endpoint.workload, wanted).names) === endpoint
+    return !this.#c.containerAliases.isSupported || withNames(endpoint, names) === endpoint
+  }
+
+  /** Records the containers that differ from their records. Never rejects. */
+  catchUp(): Promise<unknown> {
+    const outdated = [...this.#c.state.bindings.keys()].filter((each) => !this.isCurrent(each))
+    return Promise.all(outdated.map((each) => this.record(each, this.#containers.containerOf(each)!.Name)))
   }
 
   /** Records names, owner and namespace. Never throws: the next comparison finds what is missing. */
@@ -101,11 +109,12 @@ export class ContainerRecords {
     }
   }
 
-  #fit(id: string, workload: string, { name, aliases, isUnhealthy }: ContainerNames) {
-    const { containerAliases } = this.#c
+  #fit(id: string, workload: string, { name, aliases, container }: ContainerNames) {
+    const { containerAliases, containerLabels, node } = this.#c
     const { fields, recorded } = containerAliases.fit([name, ...aliases].filter((each) => each !== workload))
-    const health = isUnhealthy && containerAliases.isSupported ? { unhealthy: true as const } : {}
-    return { names: { id, workload, ...fields, ...health }, recorded }
+    const endpoint = node.catalog.endpoints.get(id)
+    const labelsAndHealth = container && endpoint ? containerLabels.fit(endpoint, container) : {}
+    return { names: { id, workload, ...fields, ...labelsAndHealth }, recorded }
   }
 
   /** The cluster would merge two workloads of one node that have the same name. */
@@ -117,9 +126,8 @@ export class ContainerRecords {
 }
 
 /** Null if the container does not have this endpoint. */
-function namesOf({ Name, State, NetworkSettings }: DockerContainer, dockerEndpoint: string): ContainerNames | null {
+function namesOf(container: DockerContainer, dockerEndpoint: string): ContainerNames | null {
+  const { Name, NetworkSettings } = container
   const attachment = Object.values(NetworkSettings.Networks).find(({ EndpointID }) => EndpointID === dockerEndpoint)
-  return attachment
-    ? { name: Name, aliases: aliasesOn(attachment), isUnhealthy: State.Health?.Status === "unhealthy" }
-    : null
+  return attachment ? { name: Name, aliases: aliasesOn(attachment), container } : null
 }

@@ -1,0 +1,125 @@
+/**
+ * Creates and updates the services that the labels of this node's endpoints define. Only the node of the defining member
+ * writes, so nodes agree while old and new members differ. The leader removes a service after its last member.
+ */
+import { Timer } from "../../base/clock.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
+import type { Cluster } from "../../cluster/cluster.ts"
+import type { Change, ChangeBatch } from "../../model/catalog.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import { requireFeature } from "../../model/features.ts"
+import type { Problem } from "../../model/node.ts"
+import {
+  definingMember,
+  hasServiceLabels,
+  hasSettings,
+  MEMBERSHIP_LABEL,
+  requestOfLabels,
+} from "../../model/services/from-labels.ts"
+import type { CatalogReplica } from "../catalog/catalog-replica.ts"
+import type { AgentContext } from "../components.ts"
+
+/** A pass reads all endpoints of this node, so the changes of this time share one. */
+export const PASS_DELAY_MS = 20
+/** A port or an address may become free on a network whose endpoints this node does not receive. */
+export const PASS_RETRY_MS = 2_000
+
+export interface LabelServicesOptions extends Pick<AgentContext, "nodeId" | "catalog" | "clock"> {
+  cluster: Pick<Cluster, "createService" | "updateService">
+  replica: Pick<CatalogReplica, "waitForRevision">
+}
+
+export class LabelServices {
+  readonly #o: LabelServicesOptions
+  readonly #timer: Timer
+  readonly #retry: Timer
+  /** This node's endpoints with labels of a service, at the last pass. */
+  #labelled: EndpointRecord[] = []
+  #failures: Problem[] = []
+  #isSynced = false
+  #isRunning = false
+
+  constructor(options: LabelServicesOptions) {
+    this.#o = options
+    this.#timer = new Timer(options.clock, () => void this.#pass())
+    this.#retry = new Timer(options.clock, () => this.#schedule())
+  }
+
+  catalogSynced(): void {
+    this.#isSynced = true
+    this.#schedule()
+  }
+
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    const isNew = ({ type, value }: Change) =>
+      type === "endpoint" && value?.nodeId === this.#o.nodeId && hasServiceLabels(value.labels)
+    const mayMatter = ({ type }: Change) => this.#labelled.length > 0 && type !== "member"
+    if (snapshot || changes.some((each) => mayMatter(each) || isNew(each))) this.#schedule()
+  }
+
+  problems(): Problem[] {
+    const workloads = Map.groupBy(this.#labelled, ({ workload }) => workload)
+    const misplaced = [...workloads].filter(([, own]) => own.every(({ labels }) => !(MEMBERSHIP_LABEL in labels!)))
+    const hint = "name one of its networks of ovl, or leave the label out"
+    return [
+      ...this.#failures,
+      ...misplaced.map(([workload]) => notApplied(workload, "ovl.service.network names none of its networks", hint)),
+    ]
+  }
+
+  close(): void {
+    this.#timer.close()
+    this.#retry.close()
+  }
+
+  #schedule(): void {
+    if (this.#isSynced) this.#timer.setUnlessPending(PASS_DELAY_MS)
+  }
+
+  async #pass(): Promise<void> {
+    if (this.#isRunning) return this.#schedule()
+    const { catalog, nodeId } = this.#o
+    this.#isRunning = true
+    this.#labelled = catalog.endpointsOfNode(nodeId).filter(({ labels }) => hasServiceLabels(labels))
+    const services = new Map(
+      this.#labelled.map((each) => [`${each.networkId} ${each.labels![MEMBERSHIP_LABEL]}`, each]),
+    )
+    const failures: Problem[] = []
+    for (const { networkId, labels } of services.values()) {
+      const name = labels![MEMBERSHIP_LABEL]
+      const member = name === undefined ? undefined : definingMember(catalog, networkId, name)
+      if (member?.nodeId !== nodeId || this.#timer.isClosed) continue
+      const error = await this.#apply(name!, member).catch(asOvlError)
+      if (error) failures.push(notApplied(member.name, error.message, error.hint))
+      if (error && error.kind !== "usage") this.#retry.setUnlessPending(PASS_RETRY_MS)
+    }
+    this.#failures = failures
+    this.#isRunning = false
+  }
+
+  async #apply(name: string, member: EndpointRecord): Promise<undefined> {
+    const { catalog, cluster, replica } = this.#o
+    const { networkId } = member
+    const service = catalog.serviceNamed(networkId, name)
+    if (service && !service.fromLabels) throw madeByUser(`${service.name}.${catalog.nameOf("networks", networkId)}`)
+    const request = requestOfLabels(catalog, member)
+    if (service && hasSettings(service, request)) return
+    requireFeature(catalog, "services", `service ${name}`)
+    const { revision } = await (service
+      ? cluster.updateService({ ...request, id: service.id })
+      : cluster.createService({ ...request, name, networkId, fromLabels: true }))
+    await replica.waitForRevision(revision)
+  }
+}
+
+function notApplied(workload: string, why: string, hint = "ovl keeps trying"): Problem {
+  const message = `the labels ovl.service.* of ${workload} are not applied: ${why}`
+  return { code: "service_labels_ignored", message, hint, level: "warning" }
+}
+
+function madeByUser(service: string): OvlError {
+  return new OvlError("service_name_taken", `service ${service} was made by \`ovl service create\``, {
+    kind: "conflict",
+    hint: `remove it with \`ovl service rm ${service}\`, or choose another name with the label ovl.service.name`,
+  })
+}

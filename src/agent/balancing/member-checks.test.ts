@@ -1,0 +1,112 @@
+import { expect, test } from "bun:test"
+import type { Log } from "../../base/log.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { Catalog, type Change } from "../../model/catalog.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import { memberId, type ServiceRecord } from "../../model/services/service.ts"
+import { ServiceTracker } from "../../model/services/tracker.ts"
+import { endpointRecord, networkRecord, NODE_1, NODE_2, RED, serviceRecord } from "../../overlay/fixture.ts"
+import { Checker } from "../checks/checker.ts"
+import { MemberChecks, type MemberChecksOptions, REPORT_RETRY_MS } from "./member-checks.ts"
+
+const endpoint = (value: EndpointRecord): Change => ({ type: "endpoint", id: value.id, value })
+const service = (value: ServiceRecord): Change => ({ type: "service", id: value.id, value })
+
+const own = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
+const web = serviceRecord(1, RED, { select: "any", check: "tcp" })
+const INTERVAL_MS = web.intervalMs
+
+function member(isPassing: boolean, { id: endpointId, netnsId } = own, serviceId = web.id): Change {
+  const id = memberId(serviceId, endpointId)
+  const result = { isPassing, output: "", netnsId }
+  return { type: "member", id, value: { id, serviceId, endpointId, networkId: RED, nodeId: NODE_1, result } }
+}
+
+function world(...first: Change[]) {
+  const [clock, catalog] = [new ManualClock(), new Catalog()]
+  const serviceTracker = new ServiceTracker(catalog)
+  const state = { isPassing: true, isAttaching: false, hasLeader: true, probes: 0, calls: [] as boolean[][] }
+  const reportChecks: MemberChecksOptions["cluster"]["reportChecks"] = async (reports) => {
+    if (!state.hasLeader) throw new Error("no leader")
+    state.calls.push(reports.map(({ result }) => result.isPassing))
+    change(
+      ...reports.map((each) => member(each.result.isPassing, catalog.endpoints.get(each.endpointId), each.serviceId)),
+    )
+    return { revision: catalog.revision }
+  }
+  const checks = new MemberChecks({
+    ...{ nodeId: NODE_1, catalog, serviceTracker, clock, log: { debug() {} } as unknown as Log },
+    ...{ cluster: { reportChecks }, checker: new Checker(clock), isAttaching: () => state.isAttaching },
+    probe: async () => ({ isPassing: state.isPassing, output: `probe ${++state.probes}` }),
+  })
+  const change = (...changes: Change[]) => {
+    const batch = { revision: catalog.revision + 1, snapshot: false, changes }
+    catalog.apply(batch)
+    serviceTracker.applyBatch(batch)
+    checks.applyBatch(batch)
+  }
+  change({ type: "network", id: RED, value: networkRecord(RED, 256) }, ...first)
+  checks.catalogSynced()
+  /** Returns the calls of that time. */
+  const pass = async (ms: number) => {
+    const end = clock.now() + ms
+    for (let next = clock.next(); next !== null && next <= end; next = clock.next()) {
+      clock.advance(next - clock.now())
+      await new Promise(setImmediate)
+    }
+    clock.advance(end - clock.now())
+    return state.calls.splice(0)
+  }
+  return { state, change, pass, clock }
+}
+
+test("own members are reported in one call, and again only when passing changes", async () => {
+  const others = [endpointRecord(2, RED, NODE_1, "10.65.10.3/24"), endpointRecord(3, RED, NODE_2, "10.65.10.4/24")]
+  const { state, pass } = world(service(web), ...[own, ...others].map(endpoint))
+  expect(await pass(3 * INTERVAL_MS)).toEqual([[true, true]])
+  state.isPassing = false
+  expect(await pass(3 * INTERVAL_MS)).toEqual([[false, false]])
+})
+
+test("a start writes nothing for a member whose record is right", async () => {
+  const { state, pass } = world(service(web), endpoint(own), member(true))
+  expect([await pass(INTERVAL_MS), state.probes]).toEqual([[], 2])
+})
+
+test("a failed call, a late one, a lost record and a new namespace are made up for", async () => {
+  const { state, change, pass } = world(service(web), endpoint(own))
+  state.hasLeader = false
+  await pass(1)
+  state.hasLeader = true
+  expect(await pass(REPORT_RETRY_MS)).toEqual([[true]])
+  for (const each of [member(false), { ...member(true), value: null }, endpoint({ ...own, netnsId: "other" })]) {
+    change(each)
+    expect(await pass(1)).toEqual([[true]])
+  }
+  expect(state.probes).toBe(2)
+})
+
+test("a member is not probed during its attach or while it is stopped, which ends its result", async () => {
+  const { state, change, pass } = world(service(web), endpoint(own))
+  state.isAttaching = true
+  expect(await pass(100)).toEqual([])
+  state.isAttaching = false
+  expect(await pass(100)).toEqual([[true]])
+  change(endpoint({ ...own, netns: null, state: "pending" }))
+  expect([await pass(2 * INTERVAL_MS), state.probes]).toEqual([[[false]], 1])
+})
+
+test("without a check a member is stored as passing, and stays so when it gets one", async () => {
+  const { state, change, pass } = world(service({ ...web, check: "none" }), endpoint(own))
+  expect([await pass(INTERVAL_MS), state.probes]).toEqual([[[true]], 0])
+  change(service(web))
+  expect([await pass(1), state.probes]).toEqual([[], 1])
+})
+
+test("services with equal checks share a probe, and nothing runs after the last", async () => {
+  const other = serviceRecord(2, RED, { select: "any", check: "tcp" })
+  const { state, change, pass, clock } = world(service(web), service(other), endpoint(own))
+  expect([await pass(1), state.probes]).toEqual([[[true, true]], 1])
+  change({ ...service(web), value: null }, { ...service(other), value: null })
+  expect(clock.timers).toBe(0)
+})

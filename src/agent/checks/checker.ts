@@ -1,0 +1,134 @@
+/** Runs the probes of health checks: at once, then at their intervals, never two of one check at a time. */
+import { type Clock, Timer } from "../../base/clock.ts"
+import { messageOf } from "../../base/errors.ts"
+import { gauge, type Measure } from "../../base/measures.ts"
+
+/** A bridge has as many ports. Further probes wait for their turn. */
+export const PROBES_RUNNING_MAX = 1_024
+/** In one turn of the event loop. A probe of a local target runs both ends of its handshake in this thread. */
+export const STARTS_PER_TURN_MAX = 8
+/** Until a check has passed, its pause is this share of its age, from the minimum up to its interval. */
+const STARTING_PAUSE_SHARE = 0.1
+const STARTING_PAUSE_MIN_MS = 50
+
+export interface ProbeResult {
+  isPassing: boolean
+  output: string
+}
+
+export interface Check {
+  /** Checks with the same key share their probes, so it must cover all other fields. */
+  key: string
+  /** From the start of one probe to the start of the next. */
+  intervalMs: number
+  timeoutMs: number
+  /** Must end when `signal` is aborted. Null: no probe was possible, and the last result stands. */
+  probe(signal: AbortSignal): Promise<ProbeResult | null>
+}
+
+type Listener = (result: ProbeResult) => void
+
+interface Entry {
+  check: Check
+  listeners: Set<Listener>
+  /** The next start, or during a probe its timeout. */
+  timer: Timer
+  running: AbortController | null
+  last: ProbeResult | null
+  /** On the monotonic clock; null once the check has passed. */
+  startingSince: number | null
+}
+
+export class Checker {
+  readonly #clock: Clock
+  readonly #entries = new Map<string, Entry>()
+  /** In the order in which they became due. */
+  readonly #due = new Set<Entry>()
+  readonly #turn: Timer
+  readonly #counts = { passing: 0, failing: 0, skipped: 0 }
+  #running = 0
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+    this.#turn = new Timer(clock, () => this.#startSome())
+  }
+
+  /** Calls `listener` with each result, and at once with the last one of a shared check. The returned function ends that. */
+  watch(check: Check, listener: Listener): () => void {
+    const entry = this.#entries.get(check.key) ?? this.#add(check)
+    entry.listeners.add(listener)
+    if (entry.last) listener(entry.last)
+    return () => {
+      if (entry.listeners.delete(listener) && entry.listeners.size === 0) this.#remove(entry)
+    }
+  }
+
+  measures(): Measure[] {
+    const values = Object.entries(this.#counts).map(([result, count]) => [{ result }, count] as const)
+    return [
+      gauge("ovl_health_checks", "Health checks that this node runs; equal ones count once.", this.#entries.size),
+      gauge("ovl_health_probes_running", "Probes of health checks that wait for an answer.", this.#running),
+      gauge("ovl_health_probes_waiting", "Probes of health checks that are due and not started.", this.#due.size),
+      { name: "ovl_health_probes_total", type: "counter", help: "Probes of health checks, by result.", values },
+    ]
+  }
+
+  close(): void {
+    this.#turn.close()
+    for (const entry of this.#entries.values()) this.#remove(entry)
+  }
+
+  #add(check: Check): Entry {
+    const timer = new Timer(this.#clock, () => (entry.running ? entry.running.abort() : this.#enqueue(entry)))
+    const startingSince = this.#clock.monotonic()
+    const entry: Entry = { check, listeners: new Set(), timer, running: null, last: null, startingSince }
+    this.#entries.set(check.key, entry)
+    this.#enqueue(entry)
+    return entry
+  }
+
+  #remove(entry: Entry): void {
+    this.#entries.delete(entry.check.key)
+    this.#due.delete(entry)
+    entry.timer.close()
+    entry.running?.abort()
+  }
+
+  #enqueue(entry: Entry): void {
+    this.#due.add(entry)
+    this.#turn.setUnlessPending(0)
+  }
+
+  #startSome(): void {
+    const room = Math.min(STARTS_PER_TURN_MAX, PROBES_RUNNING_MAX - this.#running)
+    for (const entry of this.#due.values().take(room).toArray()) void this.#run(entry)
+    if (this.#due.size > 0 && room > 0) this.#turn.setUnlessPending(0)
+  }
+
+  async #run(entry: Entry): Promise<void> {
+    const { check, timer } = entry
+    const startedAt = this.#clock.monotonic()
+    this.#due.delete(entry)
+    this.#running++
+    entry.running = new AbortController()
+    timer.set(check.timeoutMs)
+    const result = await check
+      .probe(entry.running.signal)
+      .catch((error) => ({ isPassing: false, output: messageOf(error) }))
+    entry.running = null
+    this.#running--
+    if (this.#due.size > 0) this.#turn.setUnlessPending(0)
+    if (timer.isClosed) return
+    this.#counts[result ? (result.isPassing ? "passing" : "failing") : "skipped"]++
+    if (result?.isPassing) entry.startingSince = null
+    timer.set(Math.max(0, startedAt + pauseMs(entry, startedAt) - this.#clock.monotonic()))
+    if (!result) return
+    entry.last = result
+    for (const listener of entry.listeners) listener(result)
+  }
+}
+
+function pauseMs({ check, startingSince }: Entry, now: number): number {
+  if (startingSince === null) return check.intervalMs
+  return Math.min(check.intervalMs, Math.max(STARTING_PAUSE_MIN_MS, (now - startingSince) * STARTING_PAUSE_SHARE))
+}

@@ -1,0 +1,73 @@
+/**
+ * A TCP connection from any namespace. Bun's own does not promise to create its socket before it returns, and cannot be
+ * cancelled while it connects.
+ */
+import { errnoName, LinuxError } from "./errno.ts"
+import { lastErrno, libc } from "./ffi.ts"
+import { AF_INET, AF_INET6, socketAddress } from "./ip-sockets.ts"
+import { close, POLLIN, POLLOUT } from "./libc.ts"
+import type { NamespaceRef } from "./namespaces.ts"
+import { whenReadable } from "./readable.ts"
+import { openSocket, recv, send, SOCK_NONBLOCK } from "./sockets.ts"
+
+const SOCK_STREAM = 1
+const MSG_NOSIGNAL = 0x4000
+const ETIMEDOUT = 110
+const READ_MAX_BYTES = 4_096
+
+/** Calls throw `LinuxError`: ETIMEDOUT if they would have to wait after `signal` has been aborted. */
+export class TcpClient {
+  readonly #fd: number
+  readonly #peer: Uint8Array
+
+  /** `address` has four or sixteen bytes. Without `namespace`, the socket is in this thread's own. */
+  constructor(address: Uint8Array, port: number, namespace?: NamespaceRef) {
+    const family = address.length === 4 ? AF_INET : AF_INET6
+    this.#peer = socketAddress(address, port)
+    this.#fd = openSocket({ family, type: SOCK_STREAM | SOCK_NONBLOCK, protocol: 0, namespace }, (fd) => fd)
+  }
+
+  /** A repeated connect(2) has the result of the first. With a local peer, that is usually known at once. */
+  async connect(signal: AbortSignal): Promise<void> {
+    while (libc().calls.connect(this.#fd, this.#peer, this.#peer.length) < 0) {
+      const errno = lastErrno()
+      if (errnoName(errno) === "EALREADY") await this.#wait(POLLOUT, signal)
+      else if (errnoName(errno) !== "EINPROGRESS") throw new LinuxError("connect", errno)
+    }
+  }
+
+  /** For a few kilobytes, which fit into the buffer of a new socket. */
+  write(bytes: Uint8Array): void {
+    send(this.#fd, bytes, bytes.length, MSG_NOSIGNAL)
+  }
+
+  /** Empty at the end of the stream. */
+  async read(signal: AbortSignal): Promise<Buffer> {
+    const buffer = Buffer.allocUnsafe(READ_MAX_BYTES)
+    for (;;) {
+      const count = recv(this.#fd, buffer)
+      if (count >= 0) return buffer.subarray(0, count)
+      if (errnoName(-count) !== "EAGAIN") throw new LinuxError("recv", -count)
+      await this.#wait(POLLIN, signal)
+    }
+  }
+
+  /** Call once, when no other call is waiting. */
+  close(): void {
+    close(this.#fd)
+  }
+
+  /** An abort leaves the caller one more try: after a stall of this process, timers run before descriptors are read. */
+  #wait(events: number, signal: AbortSignal): Promise<void> {
+    if (signal.aborted) throw new LinuxError("poll", ETIMEDOUT)
+    return new Promise((resolve) => {
+      const wake = () => {
+        cancel()
+        signal.removeEventListener("abort", wake)
+        resolve()
+      }
+      const cancel = whenReadable([this.#fd], wake, events)
+      signal.addEventListener("abort", wake)
+    })
+  }
+}

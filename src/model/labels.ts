@@ -1,0 +1,8 @@
+/** The labels of networks and endpoints. */
+import * as z from "zod"
+import { LABEL_MAX_CHARS, LABELS_MAX } from "../base/limits.ts"
+
+export const labelsSchema = z
+  .record(z.string().min(1).max(LABEL_MAX_CHARS), z.string().max(LABEL_MAX_CHARS))
+  .refine((labels) => Object.keys(labels).length <= LABELS_MAX, `at most ${LABELS_MAX} labels`)
+export type Labels = z.infer<typeof labelsSchema>

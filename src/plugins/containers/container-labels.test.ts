@@ -1,0 +1,87 @@
+import { expect, test } from "bun:test"
+import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { Catalog, type Change } from "../../model/catalog.ts"
+import { endpointRecord, NODE_1, nodeRecord, RED, serviceRecord } from "../../overlay/fixture.ts"
+import { ContainerLabels } from "./container-labels.ts"
+
+const endpoint = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
+const node = (version: string): Change => ({
+  type: "node",
+  id: NODE_1,
+  value: nodeRecord(NODE_1, "10.0.0.1", { version }),
+})
+
+function selecting(select: string): Change {
+  const value = serviceRecord(1, RED, { select })
+  return { type: "service", id: value.id, value }
+}
+
+function world(version = "0.3.0") {
+  const [catalog, clock] = [new Catalog(), new ManualClock()]
+  const labels = new ContainerLabels({ catalog, clock })
+  const change = (...changes: Change[]) => {
+    const batch = { revision: catalog.revision + 1, snapshot: false, changes }
+    catalog.apply(batch)
+    labels.applyBatch(batch)
+  }
+  change(node(version), { type: "endpoint", id: endpoint.id, value: endpoint })
+  const fit = (Labels: Record<string, string>, Status = "healthy") =>
+    labels.fit(endpoint, {
+      Name: "c1",
+      Config: { Labels },
+      State: { Running: true, Pid: 1, Error: "", Health: { Status } },
+    })
+  return { labels, clock, change, fit }
+}
+
+test("only labels of ovl, of Traefik and of selectors are stored", () => {
+  const { change, fit } = world()
+  const always = { "ovl.tags": "a", "traefik.enable": "true" }
+  expect(fit({ app: "db" })).toEqual({})
+  change(selecting("label:app=web"))
+  expect(fit({ ...always, app: "db", other: "x" }, "starting")).toEqual({
+    labels: { ...always, app: "db" },
+    starting: true,
+  })
+})
+
+test.each([
+  ["False", "web"],
+  ["True", undefined],
+  [undefined, "c1"],
+])("with Compose's one-off label %s, a container is a member of %s", (oneOff, name) => {
+  const compose = { "com.docker.compose.service": "web", ...(oneOff && { "com.docker.compose.oneoff": oneOff }) }
+  expect(world().fit({ ...compose, "ovl.service.port": "80" })!.labels?.["ovl.service"]).toBe(name!)
+})
+
+test("labels beyond the limits are left out with a warning, those of selectors last", () => {
+  const { labels, change, fit } = world()
+  change(selecting("label:zone=a"))
+  const many = Object.fromEntries(Array.from({ length: LABELS_MAX }, (_, at) => [`traefik.${at}`, ""]))
+  const stored = fit({ "ovl.long": "x".repeat(LABEL_MAX_CHARS + 1), ...many, zone: "a" })!.labels!
+  expect([Object.keys(stored).length, stored.zone]).toEqual([LABELS_MAX, "a"])
+  expect(labels.problems()).toMatchObject([{ message: expect.stringMatching(/w1: 2 of .* "ovl.long"/) }])
+  change({ type: "endpoint", id: endpoint.id, value: null })
+  expect(labels.problems()).toEqual([])
+})
+
+test("beside an older node nothing is stored, and a service's labels are a warning until the upgrade", () => {
+  const { labels, change, fit } = world("0.2.0")
+  expect([fit({ "traefik.enable": "true" }, "starting"), labels.problems()]).toEqual([undefined, []])
+  fit({ "ovl.service.port": "80" })
+  expect(labels.problems()).toMatchObject([{ hint: expect.stringContaining("upgrade") }])
+  change(node("0.3.0"))
+  expect([fit({ "ovl.service.port": "80" })!.labels!["ovl.service"], labels.problems()]).toEqual(["c1", []])
+})
+
+test("only a new key waits for the containers, and for a limited time", async () => {
+  const { labels, clock, change } = world()
+  labels.onNewSelector(() => new Promise(() => {}))
+  change(selecting("label:app=web"))
+  expect(labels.catchingUp).not.toBeNull()
+  clock.advance(clock.next()! - clock.now())
+  await labels.catchingUp
+  for (const select of ["label:app=db", "label:ovl.service=web", "web"]) change(selecting(select))
+  expect(labels.catchingUp).toBeNull()
+})

@@ -1,0 +1,110 @@
+/** Chooses the labels and the health of Docker's containers that their endpoints store, and reports labels that do not fit. */
+import type { AgentContext } from "../../agent/components.ts"
+import { waitAtMost } from "../../base/clock.ts"
+import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
+import type { EndpointRecord, LabelsAndHealth } from "../../model/endpoint.ts"
+import { FEATURES, nodesWithout } from "../../model/features.ts"
+import type { Labels } from "../../model/labels.ts"
+import type { Problem } from "../../model/node.ts"
+import { isServiceLabel, withMembership } from "../../model/services/from-labels.ts"
+import { parseSelector } from "../../model/services/selector.ts"
+import type { DockerContainer } from "../docker/docker-api.ts"
+
+/** A new selector is acknowledged after this time, also if Docker or the leader has not answered. */
+const CATCH_UP_MAX_MS = 1_000
+const COMPOSE_SERVICE = "com.docker.compose.service"
+/** `True` for `compose run`, else `False`. An image that Compose has built lacks it, but has the service's label. */
+const COMPOSE_ONE_OFF = "com.docker.compose.oneoff"
+
+const LIMITS = `an endpoint stores at most ${LABELS_MAX} labels, with keys and values of ${LABEL_MAX_CHARS} characters`
+const TOO_OLD = `labels need version ${FEATURES.services} on every node: upgrade the older ones`
+
+export type LabelledContainer = Pick<DockerContainer, "Name" | "Config" | "State">
+
+export class ContainerLabels {
+  readonly #o: Pick<AgentContext, "catalog" | "clock">
+  readonly #listeners = new Set<() => Promise<unknown>>()
+  /** By the id of the endpoint. */
+  readonly #omitted = new Map<string, { keys: string[]; hint: string }>()
+  /** The keys that selectors name. All values are stored, so a change of the selected value has no gap. */
+  #selected = new Set<string>()
+  #isSupported = false
+  /** Set while running containers get the labels that a new selector names. Never rejects. */
+  catchingUp: Promise<unknown> | null = null
+
+  constructor(options: Pick<AgentContext, "catalog" | "clock">) {
+    this.#o = options
+  }
+
+  /** `catchUp` stores what `fit` returns now, and never rejects. The returned function ends the calls. */
+  onNewSelector(catchUp: () => Promise<unknown>): () => void {
+    this.#listeners.add(catchUp)
+    return () => this.#listeners.delete(catchUp)
+  }
+
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    const { catalog } = this.#o
+    const hasChanged = (kind: string) => snapshot || changes.some(({ type }) => type === kind)
+    if (hasChanged("node")) this.#isSupported = nodesWithout(catalog.nodes.values(), "services").length === 0
+    if (hasChanged("service")) this.#followSelectors()
+    for (const id of this.#omitted.keys()) if (!catalog.endpoints.has(id)) this.#omitted.delete(id)
+  }
+
+  #followSelectors(): void {
+    const { catalog, clock } = this.#o
+    const before = this.#selected
+    const texts = new Set(Array.from(catalog.records("services").values(), ({ select }) => select))
+    this.#selected = new Set([...texts].map(parseSelector).flatMap((each) => (each.kind === "label" ? each.key : [])))
+    if (this.#selected.values().every((key) => before.has(key) || isAlwaysStored(key))) return
+    const calls = Promise.all(Array.from(this.#listeners, (catchUp) => catchUp()))
+    const done = waitAtMost(clock, CATCH_UP_MAX_MS, calls).then(() => {
+      if (this.catchingUp === done) this.catchingUp = null
+    })
+    this.catchingUp = done
+  }
+
+  /** `given` are those of `--label`, which win. Without an id, the endpoint does not exist yet. Undefined beside an older node. */
+  fit(
+    { id, networkId }: Pick<EndpointRecord, "networkId"> & { id?: string },
+    { Name, Config, State }: LabelledContainer,
+    given: Labels = {},
+  ): LabelsAndHealth | undefined {
+    const all = Config?.Labels ?? {}
+    const { kept, omitted } = this.#choose(all)
+    if (id && omitted.length > 0) this.#omitted.set(id, { keys: omitted, hint: this.#isSupported ? LIMITS : TOO_OLD })
+    else if (id) this.#omitted.delete(id)
+    if (!this.#isSupported) return undefined
+    const name = (all[COMPOSE_ONE_OFF] === "False" && all[COMPOSE_SERVICE]) || Name
+    const labels = withMembership({ ...kept, ...given }, this.#o.catalog.nameOf("networks", networkId), name)
+    return {
+      ...(Object.keys(labels).length > 0 && { labels }),
+      ...(State.Health?.Status === "starting" && { starting: true }),
+      ...(State.Health?.Status === "unhealthy" && { unhealthy: true }),
+    }
+  }
+
+  /** Those that decide about services come first. */
+  #choose(all: Labels): { kept: Labels; omitted: string[] } {
+    const keys = Object.keys(all).filter((key) => all[COMPOSE_ONE_OFF] !== "True" || !isServiceLabel(key))
+    if (!this.#isSupported) return { kept: {}, omitted: keys.filter(isServiceLabel) }
+    const decisive = keys.filter((key) => this.#selected.has(key) || isServiceLabel(key))
+    const wanted = [...new Set([...decisive, ...keys.filter(isAlwaysStored)])]
+    const fits = (key: string) => key !== "__proto__" && Math.max(key.length, all[key]!.length) <= LABEL_MAX_CHARS
+    const stored = wanted.filter(fits).slice(0, LABELS_MAX)
+    const kept = Object.fromEntries(stored.map((key) => [key, all[key]!]))
+    return { kept, omitted: wanted.filter((key) => !stored.includes(key)) }
+  }
+
+  problems(): Problem[] {
+    return [...this.#omitted].map(([id, { keys, hint }]) => {
+      const [name, first] = [this.#o.catalog.endpoints.get(id)?.name, JSON.stringify(keys[0]!.slice(0, 100))]
+      const message = `endpoint ${name}: ${keys.length} of its container's labels are not stored, such as ${first}`
+      return { code: "labels_omitted", message, hint, level: "warning" }
+    })
+  }
+}
+
+function isAlwaysStored(key: string): boolean {
+  return key.startsWith("ovl.") || key.startsWith("traefik.")
+}
