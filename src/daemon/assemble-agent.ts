@@ -1,5 +1,6 @@
 /** Creates the components of a node's agent and connects them. */
 import { join } from "node:path"
+import { trackedConnections } from "../agent/balancing/tracked-connections.ts"
 import { DataPlane } from "../agent/dataplane/dataplane.ts"
 import { LabelServices } from "../agent/balancing/label-services.ts"
 import { MemberChecks } from "../agent/balancing/member-checks.ts"
@@ -183,6 +184,7 @@ function addComponents(common: Common, agent: Agent): void {
     loopbackPorts: agent.loopbackPorts,
     dataplane: agent.dataplane,
     watch: repairsAreOff() ? null : agent.watch,
+    trackedConnections: trackedConnections(common, agent.dataplane.services),
     names: agent.names,
     containerAliases: agent.containerAliases,
     containerLabels: agent.containerLabels,
@@ -336,8 +338,8 @@ function acknowledgeBatch(
     if (dataplane.health().inSync) cluster.reportProgrammed({ nodeId, revision: batch.revision })
   }
   if (containerLabels.catchingUp) void containerLabels.catchingUp.then(() => dataplane.settled()).then(report)
-  else if (dataplane.removals.isBusy || dataplane.pendingRules) void dataplane.settled().then(report)
-  else report()
+  else if (dataplane.isSettled) report()
+  else void dataplane.settled().then(report)
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)
   if (batch.opening && withdrawals.size > 0) void withdrawals.send()

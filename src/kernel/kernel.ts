@@ -7,6 +7,7 @@ import type { UdpCaptureOptions } from "../linux/ip-sockets.ts"
 import type { ListeningPort, ListeningProcess } from "../linux/listening-sockets.ts"
 import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
 import type { Steps } from "../base/steps.ts"
+import type { BalancerState, ObservedBalancer, VirtualAddress } from "../model/balancer.ts"
 import type { LinkName, NamespacePath } from "../model/dataplane.ts"
 import type { FirewallState, AntiSpoofPort, AntiSpoofState, OwnVxlan, PublishedPort } from "../model/firewall.ts"
 import type { GuestState } from "../model/guest.ts"
@@ -126,6 +127,27 @@ export interface GuestDriver {
   remove(isMeant: (tap: string) => boolean): string[]
 }
 
+/** The present addresses of a network's services, by VIP; null while they are unknown. */
+export type CurrentAddresses = () => ReadonlyMap<string, VirtualAddress> | null
+
+/** Translates the addresses of services in a network's namespace. Errors: netns_not_found, service_rules_refused. */
+export interface BalancerDriver {
+  /** Loads br_netfilter if it is missing, and keeps it away from other bridges. Errors: bridge_filter_missing. */
+  requireBridgeFilter(): void
+  observe(ns: NamespacePath): ObservedBalancer
+  /**
+   * The parts of the table that differ from `state`; null if it is missing. `isKnown`: `state` is the result of the calls
+   * so far, so the table is read only if something else has changed the namespace's rules.
+   */
+  difference(ns: NamespacePath, state: BalancerState, isKnown: boolean): string[] | null
+  /** Replaces the table in one transaction, which moves no connection. Null removes it. */
+  write(ns: NamespacePath, state: BalancerState | null): void
+  /** Replaces a part of the table in one transaction. */
+  change(ns: NamespacePath, before: BalancerState, after: BalancerState): void
+  /** Deletes the tracked connections that lead to no member that may have them. Returns how many. */
+  deleteStaleConnections(ns: NamespacePath, families: readonly (4 | 6)[], current: CurrentAddresses): Steps<number>
+}
+
 /** Bytes that a packet has at an offset from its transport header. */
 export interface TransportMark {
   offset: number
@@ -214,6 +236,7 @@ export interface PacketSockets {
 export interface Kernel {
   readonly tunnel: TunnelDriver
   readonly guests: GuestDriver
+  readonly balancer: BalancerDriver
   readonly diagnostics: Diagnostics
   readonly sockets: PacketSockets
   /** A network's hidden namespace with its links and rows; null if it does not exist. */

@@ -12,6 +12,7 @@ import type {
   ObservedWorkload,
   PathMtu,
 } from "../model/observed.ts"
+import { linuxBalancer } from "./balancer/linux-balancer.ts"
 import { linuxDiagnostics } from "./diagnostics.ts"
 import { ensureGuest, guestLinks, releaseNetwork, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
 import { readEgress, readNetwork, readPort } from "./observe/bridges.ts"
@@ -51,6 +52,7 @@ import { NamespaceSockets } from "./namespace-sockets.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
 import type {
   ApplyMode,
+  BalancerDriver,
   BridgeScope,
   GuestDriver,
   HiddenNamespace,
@@ -88,6 +90,7 @@ export class LinuxKernel implements Kernel {
     links: guestLinks,
     remove: removeGuests,
   }
+  readonly balancer: BalancerDriver
   readonly diagnostics = linuxDiagnostics
   readonly sockets = linuxSockets
   private readonly namespaces: NamespaceSockets
@@ -107,6 +110,9 @@ export class LinuxKernel implements Kernel {
   /** Uses the network namespace of this thread. Errors: `not_permitted` on the first change without root. */
   constructor(options: LinuxKernelOptions) {
     this.namespaces = new NamespaceSockets()
+    this.balancer = linuxBalancer(this.namespaces, (ns, write) =>
+      this.watching ? this.watching.duringRulesChange(ns, write) : write(),
+    )
     this.workloads = new WorkloadInterfaces(this.namespaces)
     this.saved = new SavedHostState(options.stateFile)
     this.firewall = new LinuxFirewall(this.namespaces.host, this.saved, () => this.watching?.rulesWritten())

@@ -19,6 +19,8 @@ const HELD_NAMESPACES_MAX = 64
 export class OpenNamespace {
   private opened: NetlinkSocket | undefined
   private netfilter: NetfilterSocket | undefined
+  /** The generation of nf_tables at the last `verifyRuleset`, moved on by each `commit`. */
+  private verified: number | null = null
 
   constructor(
     readonly fd: number,
@@ -33,16 +35,31 @@ export class OpenNamespace {
   }
 
   /** As `NetfilterSocket.commit`. */
-  commit(changes: readonly NftChange[]): void {
+  commit(changes: readonly NftChange[], family?: number): void {
     this.netfilter ??= NetfilterSocket.open(this.fd)
+    const before = this.isRulesetVerified() ? this.verified : null
+    this.verified = null
     try {
-      this.netfilter.commit(changes)
+      this.netfilter.commit(changes, family)
     } catch (error) {
       // Further answers may wait in it.
       this.netfilter.release()
       this.netfilter = undefined
       throw error
     }
+    if (before !== null) this.verified = Math.min(before + 1, this.netfilter.generation() ?? 0)
+  }
+
+  /** If `isRight` returns true, the rules count as verified until anything but `commit` changes them. */
+  verifyRuleset(isRight: (socket: NetfilterSocket) => boolean): void {
+    this.netfilter ??= NetfilterSocket.open(this.fd)
+    // Read first: a change during the comparison has a higher generation.
+    const generation = this.netfilter.generation()
+    this.verified = isRight(this.netfilter) ? generation : null
+  }
+
+  isRulesetVerified(): boolean {
+    return this.verified !== null && this.verified === this.netfilter?.generation()
   }
 
   release(): void {

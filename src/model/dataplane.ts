@@ -12,6 +12,13 @@ export const HOST_NAMESPACE: NamespacePath = ""
 export const NETNS_DIRECTORY = "/run/netns"
 export const BRIDGE_NAME = "br0"
 export const VXLAN_NAME = "vxlan1"
+/**
+ * On a multicast network, where vxlan1 floods ARP and neighbour solicitations, this port answers them for services. It is
+ * a vxlan device without any destination.
+ */
+export const RESPONDER_NAME = "responder"
+/** The links in a network's namespace that belong to no endpoint. */
+export const NETWORK_DEVICES: readonly string[] = ["lo", BRIDGE_NAME, VXLAN_NAME, RESPONDER_NAME]
 export const EGRESS_BRIDGE_NAME = "ovl_gwbridge"
 /** The egress interface in containers. Runtimes name their interfaces eth0, eth1, ... in the order of the networks. */
 export const CONTAINER_EGRESS_IFNAME = "egress0"
@@ -157,6 +164,8 @@ export interface PortState {
   linkLocal?: readonly string[]
   /** The network's `--router`, which may send from any address. */
   isRouter?: true
+  /** The network has services, so the port has the flag `hairpin`: a member may get its own connection. */
+  hasServices?: true
   /** Each end of the pair limits what it sends. */
   bandwidth?: Bandwidth
 }
@@ -196,7 +205,8 @@ export interface NetworkState {
   vtep: string
   port: number
   mtu: number
-  bridge: { mac: string; addresses: string[] }
+  /** `isFiltered`: its frames pass the namespace's IP hooks. */
+  bridge: { mac: string; addresses: string[]; isFiltered?: true }
   vxlan: { mac: string }
   /**
    * The network has an IPv6 subnet: IPv6 is enabled on br0 and vxlan1, which answer for the gateway and for the peers.
@@ -215,6 +225,15 @@ export interface NetworkState {
   peers: ReadonlyMap<string, PeerState>
   /** VTEPs of the other nodes that have an endpoint here; empty unless `multicast`. */
   flood: ReadonlySet<string>
+  /** The MAC of each service address. Left out without services. */
+  services?: ReadonlyMap<string, string>
+}
+
+/** The neighbour rows of the vxlan device: the MAC of each address. */
+export function neighboursOf({ peers, services }: Pick<NetworkState, "peers" | "services">): Map<string, string> {
+  const rows = new Map(services)
+  for (const { ips, mac } of peers.values()) for (const ip of ips) rows.set(ip, mac)
+  return rows
 }
 
 /** The egress bridge of this node. It exists while an endpoint has egress. */

@@ -18,6 +18,8 @@ export interface AntiSpoofPort {
   addresses: readonly string[]
   /** It may use any addresses. */
   isRouter?: true
+  /** The bridge would send its floods back to it. */
+  isHairpin?: true
 }
 
 export type AntiSpoofState =
@@ -26,6 +28,7 @@ export type AntiSpoofState =
       place: "overlay"
       gateways: readonly string[]
       allowSpoof: boolean
+      hasServices?: true
       hasRouter?: true
       /** The gateways are the source of health checks, whose replies must reach them. */
       hasChecks?: true

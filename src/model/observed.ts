@@ -40,6 +40,8 @@ export interface ObservedBridge extends ObservedLink {
   /** IPv4 and IPv6 addresses. */
   addresses: string[]
   multicastSnooping: boolean
+  /** The families whose frames pass the IP hooks by the bridge's own flags. Left out: none. */
+  filtered?: readonly (4 | 6)[]
   /** IPv6 is on. */
   ipv6: boolean
 }

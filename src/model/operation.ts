@@ -30,6 +30,8 @@ export interface LinkChange {
   master?: string
   /** `addrgenmode none`: no link-local address is generated, so the interface sends nothing by itself. */
   quietIpv6?: true
+  /** Of a bridge: `nf_call_iptables` and `nf_call_ip6tables`. */
+  isFiltered?: boolean
 }
 
 export type Operation =
@@ -53,6 +55,8 @@ export type Operation =
       /** Answers ARP and neighbour solicitations from its neighbour entries, and forwards none. */
       proxy: boolean
     }
+  /** Down, and in no bridge; see RESPONDER_NAME. */
+  | { op: "responder-add"; ns: NamespacePath; name: string; alias: string }
   /** Creates both ends in their namespaces with the same MTU; the peer is down, as the kernel cannot create it up. */
   | {
       op: "veth-add"
@@ -82,6 +86,9 @@ export type Operation =
   | { op: "sysctl"; ns: NamespacePath; key: string; value: string; remember: boolean }
   /** Restores saved values, except where forwarding was enabled for the whole host meanwhile. */
   | { op: "sysctl-restore"; ns: NamespacePath }
+
+/** The responder's socket is in the network's namespace. A bridge takes the smallest MTU of its ports. */
+export const RESPONDER = { vni: 1, port: 4790, mtu: 65_535 } as const
 
 /** The equivalent command line. */
 export function renderOperation(operation: Operation): string {
@@ -150,6 +157,10 @@ function renderIp(o: IpOperation): string {
         `link add ${o.name} address ${o.mac} mtu ${o.mtu} master ${o.master} alias ${o.alias} up ` +
         `type vxlan id ${o.vni} local ${o.local} dstport ${o.port} nolearning${o.proxy ? " proxy" : ""}`
       )
+    case "responder-add": {
+      const { vni, port, mtu } = RESPONDER
+      return `link add ${o.name} mtu ${mtu} alias ${o.alias} type vxlan id ${vni} dstport ${port} nolearning proxy`
+    }
     case "veth-add":
       return (
         `link add ${o.name} index ${o.index} address ${o.mac} mtu ${o.mtu} master ${o.master} alias ${o.alias} up ` +
@@ -185,7 +196,13 @@ function renderChange(change: LinkChange): string {
   if (change.master !== undefined) parts.push(`master ${change.master}`)
   if (change.quietIpv6) parts.push("addrgenmode none")
   if (change.up !== undefined) parts.push(change.up ? "up" : "down")
+  if (change.isFiltered !== undefined) parts.push(`type bridge ${bridgeFilterText(change.isFiltered ? [4, 6] : [])}`)
   return parts.map((part) => ` ${part}`).join("")
+}
+
+/** The flags of a bridge that filters these families. */
+export function bridgeFilterText(families: readonly (4 | 6)[] = []): string {
+  return `nf_call_iptables ${Number(families.includes(4))} nf_call_ip6tables ${Number(families.includes(6))}`
 }
 
 /** The inverse operation. Null where it is not needed, as the containing object is deleted, or where there is none. */
@@ -196,6 +213,7 @@ export function undoOperation(operation: Operation): Operation | null {
       return { op: "netns-del", ns }
     case "bridge-add":
     case "vxlan-add":
+    case "responder-add":
     case "veth-add":
       return { op: "link-del", ns, name: operation.name }
     case "addr-add":

@@ -2,7 +2,7 @@
  * Decodes links. Common attributes are read in place, since there may be thousands of links; the data of vxlan and
  * bridge devices is decoded by npm's `netlink`.
  */
-import type { Vxlan } from "netlink/dist/rt/ifla"
+import type { Bridge, Vxlan } from "netlink/dist/rt/ifla"
 import { parseBridge, parseVxlan } from "netlink/dist/rt/ifla"
 import {
   AF_INET6,
@@ -48,6 +48,8 @@ export interface VxlanInfo {
 
 export interface BridgeInfo {
   mcastSnooping: boolean
+  /** The families whose frames pass the IP hooks: `nf_call_iptables`, `nf_call_ip6tables`. Left out: none. */
+  filtered?: (4 | 6)[]
 }
 
 export interface Link {
@@ -175,11 +177,15 @@ function decodeInfo(link: Link, info: AttributeReader): void {
 function decodeKind(link: Link, data: Buffer): void {
   try {
     if (link.kind === "vxlan") link.vxlan = vxlanInfo(parseVxlan(data))
-    else if (link.kind === "bridge")
-      link.bridge = { mcastSnooping: parseBridge(data).mcastSnooping?.readUInt8(0) === 1 }
+    else if (link.kind === "bridge") link.bridge = bridgeInfo(parseBridge(data))
   } catch (error) {
     throw malformed(`the ${link.kind} data of ${link.name}: ${String(error)}`)
   }
+}
+
+function bridgeInfo({ mcastSnooping, nfCallIptables, nfCallIp6tables }: Bridge): BridgeInfo {
+  const filtered = ([4, 6] as const).filter((family) => (family === 4 ? nfCallIptables : nfCallIp6tables)?.[0] === 1)
+  return { mcastSnooping: mcastSnooping?.[0] === 1, ...(filtered.length > 0 && { filtered }) }
 }
 
 function vxlanInfo(data: Vxlan): VxlanInfo {

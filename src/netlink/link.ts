@@ -13,6 +13,8 @@ import {
   IFLA_ALT_IFNAME,
   IFLA_BR_FORWARD_DELAY,
   IFLA_BR_MCAST_SNOOPING,
+  IFLA_BR_NF_CALL_IP6TABLES,
+  IFLA_BR_NF_CALL_IPTABLES,
   IFLA_BR_VLAN_DEFAULT_PVID,
   IFLA_EXT_MASK,
   IFLA_GROUP,
@@ -134,6 +136,8 @@ export interface LinkChange {
   group?: number
   /** `txqueuelen`. */
   queueFrames?: number
+  /** `nf_call_iptables` and `nf_call_ip6tables` of a bridge. */
+  isFiltered?: boolean
 }
 
 /** `struct ifinfomsg`. */
@@ -229,7 +233,17 @@ export function set(target: RequestTarget, device: Device, change: LinkChange): 
   const writer = target.begin(RTM_NEWLINK, 0)
   putDevice(writer, device, change.up)
   putCommon(writer, change)
+  if (change.isFiltered !== undefined) putBridgeFilter(writer, change.isFiltered)
   target.end()
+}
+
+function putBridgeFilter(writer: MessageWriter, isOn: boolean): void {
+  const info = writer.nest(IFLA_LINKINFO)
+  writer.attributeString(IFLA_INFO_KIND, "bridge")
+  const data = writer.nest(IFLA_INFO_DATA)
+  for (const flag of [IFLA_BR_NF_CALL_IPTABLES, IFLA_BR_NF_CALL_IP6TABLES]) putFlag(writer, flag, isOn)
+  writer.endNest(data)
+  writer.endNest(info)
 }
 
 /** Deletes a link; for a veth pair, both ends. */

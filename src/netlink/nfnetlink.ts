@@ -83,6 +83,8 @@ export const NEW_ELEMENT = 12
 export const GET_ELEMENT = 13
 export const DELETE_ELEMENT = 14
 export const GET_GENERATION = 16
+/** NFTA_GEN_ID. */
+const GENERATION_ID = 1
 
 const DELETIONS: ReadonlySet<number> = new Set([DELETE_TABLE, DELETE_CHAIN, DELETE_RULE, DELETE_ELEMENT])
 /** NLM_F_NONREC: a deletion is refused (EBUSY) if the object is in use or not empty. */
@@ -243,6 +245,12 @@ export class NetfilterSocket {
     this.#send(message(nftType(type), NLM_F_REQUEST, 0, 0, []))
     const answer = this.#receive()?.[0]
     return answer === undefined || answer.type === NLMSG_ERROR ? null : answer.body.subarray(NFGENMSG_BYTES)
+  }
+
+  /** Counts the transactions of the namespace; null if the kernel has no nf_tables. */
+  generation(): number | null {
+    const answer = this.get(GET_GENERATION)
+    return (answer && attributesOf(answer).get(GENERATION_ID)?.readUInt32BE(0)) ?? null
   }
 
   /** The attributes of each nf_tables object of a family; none if what the request names does not exist. */

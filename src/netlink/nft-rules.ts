@@ -6,7 +6,6 @@ import {
   FAMILY_IPV6,
   nested,
   NEW_CHAIN,
-  NEW_ELEMENT,
   NEW_RULE,
   NEW_SET,
   NEW_TABLE,
@@ -17,7 +16,7 @@ import {
 
 /** What a rule reads of a packet. */
 export type Field =
-  | { meta: "iifname" | "oifname" | "protocol" | "nfproto" | "l4proto" }
+  | { meta: "iifname" | "oifname" | "protocol" | "nfproto" | "l4proto" | "mark" }
   /** 0: as the connection's first packet, 1: a reply. A rule with it matches no packet without a tracked connection. */
   | { ct: "direction" }
   | { base: "link" | "network" | "transport"; offset: number; bytes: number }
@@ -53,10 +52,22 @@ const NFT_SET_MAP = 0x8
 const NFT_SET_TIMEOUT = 0x10
 const NFT_SET_EVAL = 0x20
 /** enum nft_meta_keys and nft_payload_bases (include/uapi/linux/netfilter/nf_tables.h). */
-export const META_KEYS = { protocol: 1, iif: 4, oif: 5, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const
+export const META_KEYS = {
+  protocol: 1,
+  mark: 3,
+  iif: 4,
+  oif: 5,
+  iifname: 6,
+  oifname: 7,
+  nfproto: 15,
+  l4proto: 16,
+} as const
 const META_NFTRACE = 12
 /** enum nft_ct_keys. */
 const CT_DIRECTION = 1
+const CT_DESTINATION = { 4: 20, 6: 22 } as const
+/** enum nft_reject_types and nft_reject_inet_code. */
+const REJECT = { tcpReset: 1, unreachable: 2, portUnreachable: 1 } as const
 /** enum nft_range_ops. */
 const RANGE_NOT_EQUAL = 1
 /** enum nft_cmp_ops. */
@@ -64,6 +75,7 @@ export const COMPARE = { equal: 0, notEqual: 1, atMost: 3, atLeast: 5 } as const
 export const PAYLOAD_BASES = { link: 0, network: 1, transport: 2 } as const
 /** The first register of four bytes; the parts of a key lie in consecutive registers. */
 const REGISTER_0 = 8
+const REGISTER_VERDICT = 0
 export const LIST_ELEMENT = 1
 const IFNAME_BYTES = 16
 /** libnftnl's form of a comment: kind 0, length, text. */
@@ -116,14 +128,40 @@ export function inSet(fields: readonly Field[], set: string, not: boolean): Attr
 
 /** Translates to the address and port that the map has for the concatenated fields. */
 export function dnatByMap(fields: readonly Field[], map: string, family: 4 | 6): Attribute[] {
-  const lookup = expression("lookup", [text(1, map), number(2, REGISTER_0), number(3, REGISTER_0)])
   const nat = [number(1, NFT_NAT_DNAT), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
-  return [...loadKey(fields), lookup, expression("nat", [...nat, number(5, REGISTER_0 + (family === 4 ? 1 : 4))])]
+  return [
+    ...lookUp({ map, key: fields }, REGISTER_0),
+    expression("nat", [...nat, number(5, REGISTER_0 + (family === 4 ? 1 : 4))]),
+  ]
 }
 
-function loadKey(fields: readonly Field[]): Attribute[] {
+export interface MapLookup {
+  map: string
+  key: readonly Field[]
+}
+
+/** As `dnatByMap`, with a map for the address and one for the port. */
+export function dnatByMaps(address: MapLookup, port: MapLookup, family: 4 | 6): Attribute[] {
+  const portRegister = REGISTER_0 + 4
+  const nat = [number(1, NFT_NAT_DNAT), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
+  return [
+    ...lookUp(address, REGISTER_0),
+    ...lookUp(port, portRegister),
+    expression("nat", [...nat, number(5, portRegister)]),
+  ]
+}
+
+export function verdictByMap(field: Field, map: string): Attribute[] {
+  return lookUp({ map, key: [field] }, REGISTER_0, REGISTER_VERDICT)
+}
+
+function lookUp({ map, key }: MapLookup, register: number, result = register): Attribute[] {
+  return [...loadKey(key, register), expression("lookup", [text(1, map), number(2, register), number(3, result)])]
+}
+
+function loadKey(fields: readonly Field[], first = REGISTER_0): Attribute[] {
   const loads: Attribute[] = []
-  let register = REGISTER_0
+  let register = first
   for (const field of fields) {
     loads.push(load(field, register))
     register += Math.ceil(widthOf(field) / 4)
@@ -155,6 +193,37 @@ export function snat(address: Uint8Array): Attribute[] {
   const family = address.length === 4 ? FAMILY_IPV4 : FAMILY_IPV6
   const nat = [number(1, NFT_NAT_SNAT), number(2, family), number(3, REGISTER_0)]
   return [immediate(REGISTER_0, address), expression("nat", nat)]
+}
+
+export function snatToOriginalDestination(family: 4 | 6): Attribute[] {
+  const original = [number(1, REGISTER_0), number(2, CT_DESTINATION[family]), bytes(3, Uint8Array.of(0))]
+  const nat = [number(1, NFT_NAT_SNAT), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
+  return [expression("ct", original), expression("nat", nat)]
+}
+
+/** In a table of the family `inet`. */
+export function reject(protocol: "tcp" | "udp"): Attribute[] {
+  const unreachable = [number(1, REJECT.unreachable), bytes(2, Uint8Array.of(REJECT.portUnreachable))]
+  return [expression("reject", protocol === "tcp" ? [number(1, REJECT.tcpReset)] : unreachable)]
+}
+
+export function clearMark(): Attribute[] {
+  return [immediate(REGISTER_0, [0, 0, 0, 0]), storeMark()]
+}
+
+/** Sets the packet's mark to 0, 1, ... `count` - 1, and begins again. */
+export function markInTurn(count: number): Attribute[] {
+  return [expression("numgen", [number(1, REGISTER_0), number(2, count), number(3, 0)]), storeMark()]
+}
+
+function storeMark(): Attribute {
+  return expression("meta", [number(2, META_KEYS.mark), number(3, REGISTER_0)])
+}
+
+/** Corrects the checksum of the IPv4 header, but not those of TCP and UDP. */
+export function setIpv4Source(value: Field): Attribute[] {
+  const source = [number(2, PAYLOAD_BASES.network), number(3, 12), number(4, 4), number(5, REGISTER_0)]
+  return [load(value, REGISTER_0), expression("payload", [...source, number(6, 1), number(7, 10)])]
 }
 
 export function notrack(): Attribute[] {
@@ -230,28 +299,29 @@ const KEY_TYPES = {
   ether_addr: { id: 9, paddedBytes: 8 },
   inet_proto: { id: 12, paddedBytes: 4 },
   inet_service: { id: 13, paddedBytes: 4 },
+  mark: { id: 19, paddedBytes: 4 },
   ifname: { id: 41, paddedBytes: 16 },
+  /** NFT_DATA_VERDICT; only by itself, as the value of a map. */
+  verdict: { id: 0xffffff00, paddedBytes: 0 },
 } as const
 /** The type of a concatenation has this many bits for each part. */
 const TYPE_BITS = 6
 /** libnftnl's user data: NFTNL_UDATA_SET_KEYBYTEORDER, length, BYTEORDER_HOST_ENDIAN. */
 const HOST_BYTE_ORDER = Uint8Array.of(0, 4, 1, 0, 0, 0)
 
-/** A device's name, and the addresses that are concatenated with it. */
-export type SetKey = readonly ["ifname", ...(keyof typeof KEY_TYPES)[]]
+/** The parts of a concatenation. */
+export type SetKey = readonly (keyof typeof KEY_TYPES)[]
 
 /** `id` must be unique in the transaction. The kernel uses only a key's length; `nft` needs its type to print it. */
 export function newSet(table: string, name: string, key: SetKey, id: number): NftChange {
   const { type, length } = concatenation(key)
   const attributes = [text(1, table), text(2, name), number(3, 0), number(4, type), number(5, length), number(10, id)]
   // Without its byte order, nft prints a lone name as an empty string.
-  if (key.length === 1) attributes.push(bytes(13, HOST_BYTE_ORDER))
+  if (key.join() === "ifname") attributes.push(bytes(13, HOST_BYTE_ORDER))
   return { type: NEW_SET, attributes }
 }
 
-type Concatenation = readonly (keyof typeof KEY_TYPES)[]
-
-function concatenation(parts: Concatenation): { type: number; length: number } {
+function concatenation(parts: SetKey): { type: number; length: number } {
   return {
     type: parts.reduce((sum, part) => (sum << TYPE_BITS) | KEY_TYPES[part].id, 0),
     length: parts.reduce((sum, part) => sum + KEY_TYPES[part].paddedBytes, 0),
@@ -259,8 +329,8 @@ function concatenation(parts: Concatenation): { type: number; length: number } {
 }
 
 export interface MapType {
-  key: Concatenation
-  value: Concatenation
+  key: SetKey
+  value: SetKey
 }
 
 export function newMap(table: string, name: string, type: MapType, id: number): NftChange {
@@ -270,24 +340,6 @@ export function newMap(table: string, name: string, type: MapType, id: number): 
     type: NEW_SET,
     attributes: [text(1, table), text(2, name), number(3, NFT_SET_MAP), ...types, number(10, id)],
   }
-}
-
-/** The list is one attribute, whose length has 16 bits. */
-const ELEMENTS_PER_CHANGE_MAX = 512
-
-/** `type`: NEW_ELEMENT or DELETE_ELEMENT. Keys and values are in hexadecimal. */
-export function changeMapElements(
-  type: number,
-  table: string,
-  map: string,
-  elements: readonly (readonly [key: string, value: string])[],
-): NftChange[] {
-  const hexData = (attribute: number, hex: string) => nested(attribute, [bytes(1, Buffer.from(hex, "hex"))])
-  const encoded = elements.map(([key, value]) =>
-    nested(LIST_ELEMENT, [hexData(1, key), ...(type === NEW_ELEMENT ? [hexData(2, value)] : [])]),
-  )
-  const parts = Map.groupBy(encoded, (_, at) => Math.floor(at / ELEMENTS_PER_CHANGE_MAX))
-  return [...parts.values()].map((part) => ({ type, attributes: [text(1, table), text(2, map), nested(3, part)] }))
 }
 
 /** TYPE_ETHERTYPE of nft. */

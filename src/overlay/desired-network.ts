@@ -18,6 +18,7 @@ import { IPV4_GROUPS, isRouter } from "../model/routes.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
 import { isIpv6Text, MULTICAST_PORT_FLAGS, OVERLAY_PORT_FLAGS, WIRE_PORT_FLAGS } from "./operations.ts"
+import { hasServices, needsBridgeFilter, serviceNeighbours } from "./service-networks.ts"
 import { vtepOf } from "../model/paths.ts"
 import { vxlanPortOf } from "../model/tunnel/usage.ts"
 
@@ -62,7 +63,8 @@ export function networkWithoutPorts(catalog: Catalog, nodeId: string, networkId:
   }
   const flood = new Set<string>()
   if (base.multicast) for (const { vtep } of peers.values()) flood.add(vtep)
-  return { ...base, ports: new Map(), peers: base.wire ? new Map() : peers, flood }
+  const services = hasServices(catalog, networkId) && { services: serviceNeighbours(catalog, networkId) }
+  return { ...base, ports: new Map(), peers: base.wire ? new Map() : peers, flood, ...services }
 }
 
 /**
@@ -77,8 +79,6 @@ export function networkBase(
   const network = catalog.networks.get(networkId)
   const node = catalog.nodes.get(nodeId)
   if (!network || !node) return null
-  const gateways = gatewayAddresses(network)
-  const first = gateways[0]
   const vtep = vtepOf(catalog, network, node, node)
   if (vtep === null) return null
   return {
@@ -88,13 +88,22 @@ export function networkBase(
     vtep,
     port: vxlanPortOf(network),
     mtu: networkMtu(catalog, network, nodeId),
-    // The same MAC on every node, so that a workload that moves keeps its gateway.
-    bridge: { mac: first ? macOfAddress(bareIp(first)) : bridgeMac(networkId, nodeId), addresses: gateways },
+    bridge: bridgeOf(catalog, network, nodeId),
     vxlan: { mac: vxlanMac(networkId, nodeId) },
     ipv6: network.subnets.some(({ subnet }) => isIpv6Text(subnet)),
     multicast: network.multicast,
     ...(isWire(network) && { wire: true }),
   }
+}
+
+function bridgeOf(catalog: Catalog, network: NetworkRecord, nodeId: string): NetworkState["bridge"] {
+  const addresses = gatewayAddresses(network)
+  // The same MAC on every node, so that a workload that moves keeps its gateway.
+  const mac = addresses[0] ? macOfAddress(bareIp(addresses[0])) : bridgeMac(network.id, nodeId)
+  const lacksIpv6 = network.subnets.some(({ subnet }) => isIpv6Text(subnet)) && !addresses.some(isIpv6Text)
+  // The refusal of a datagram to a service needs a source address, and so does neighbour discovery of its client.
+  if (lacksIpv6 && hasServices(catalog, network.id)) addresses.push(linkLocalOf(mac))
+  return { mac, addresses, ...(needsBridgeFilter(catalog, network.id) && { isFiltered: true }) }
 }
 
 function gatewayAddresses(network: NetworkRecord): string[] {
@@ -148,11 +157,13 @@ export function overlayPort(
   const subnets = subnetsOf(catalog, endpoint.networkId)
   const addresses = addressesOf(endpoint)
   const isUnmanaged = endpoint.netns === HOST_NAMESPACE
+  const flags = multicast ? MULTICAST_PORT_FLAGS : OVERLAY_PORT_FLAGS
   return {
     endpointId: endpoint.id,
     ...portName(endpoint, subnets),
     mac: hostVethMac(endpoint.id),
-    flags: multicast ? MULTICAST_PORT_FLAGS : OVERLAY_PORT_FLAGS,
+    flags,
+    ...(hasServices(catalog, endpoint.networkId) && { flags: { ...flags, hairpin: true }, hasServices: true }),
     ...(endpoint.ip === null && { flags: WIRE_PORT_FLAGS, flooded: true }),
     ...(endpoint.linkLocal && { linkLocal: endpoint.linkLocal }),
     ...(network?.routers && isRouter(network, addresses) && { isRouter: true }),

@@ -22,7 +22,7 @@ import { vxlanPortOf } from "../model/tunnel/usage.ts"
 /** The frames that a network's ports may send. */
 export function networkAntiSpoof(
   catalog: Catalog,
-  state: Pick<NetworkState, "networkId" | "bridge" | "ports">,
+  state: Pick<NetworkState, "networkId" | "bridge" | "ports" | "services">,
 ): AntiSpoofState {
   const { allowSpoof = false, routers } = catalog.networks.get(state.networkId) ?? {}
   const ports = [...state.ports.values()].map(antiSpoofPort)
@@ -30,6 +30,7 @@ export function networkAntiSpoof(
     place: "overlay",
     gateways: state.bridge.addresses.map(bareIp),
     allowSpoof,
+    ...(state.services && { hasServices: true }),
     ...(routers && { hasRouter: true }),
     ...(hasChecks(catalog, state.networkId) && { hasChecks: true }),
     ports,
@@ -46,9 +47,15 @@ export function egressAntiSpoof({ ports, ipv6 }: Pick<EgressState, "ports" | "ip
   return { place: "egress", ...filtered, ports: [...ports.values()].map(antiSpoofPort) }
 }
 
-export function antiSpoofPort({ device, workload, linkLocal = [], isRouter }: PortState): AntiSpoofPort {
+export function antiSpoofPort({ device, workload, linkLocal = [], isRouter, hasServices }: PortState): AntiSpoofPort {
   const addresses = [...new Set([...workload.addresses.map(bareIp), ...linkLocal])]
-  return { device, mac: workload.mac, addresses, ...(isRouter && { isRouter }) }
+  return {
+    device,
+    mac: workload.mac,
+    addresses,
+    ...(isRouter && { isRouter }),
+    ...(hasServices && { isHairpin: true }),
+  }
 }
 
 /**

@@ -7,6 +7,7 @@ import {
   BRIDGE_NAME,
   FLOOD_MAC,
   mark,
+  neighboursOf,
   type NetworkState,
   type PortFlags,
   type PortState,
@@ -16,6 +17,7 @@ import {
 import type { EndpointRecord } from "../model/endpoint.ts"
 import { KERNEL_OBJECTS, type KernelRow, type KernelView } from "../model/kernel-view.ts"
 import type { FdbRow, NeighbourRow, ObservedLink, ObservedNetwork, ObservedPort } from "../model/observed.ts"
+import { bridgeFilterText } from "../model/operation.ts"
 import { vxlanPortFlags } from "./operations.ts"
 
 /** An object's wanted and observed state; null where it does not exist. */
@@ -28,11 +30,12 @@ type Sides = Pick<KernelRow, "object" | "device"> & {
 /** The network's endpoints on all nodes, to name the owner of a port or row. */
 type Owners = Iterable<Pick<EndpointRecord, "id" | "mac" | "name">>
 
-/** Null if the network is neither wanted nor present on this node. */
+/** Null if the network is neither wanted nor present on this node. `more`: the rows of its services. */
 export function kernelView(
   desired: NetworkState | null,
   observed: ObservedNetwork | null,
   owners: Owners,
+  more: readonly KernelRow[] = [],
 ): KernelView | null {
   const netns = desired?.netns ?? observed?.netns
   if (netns === undefined) return null
@@ -56,7 +59,9 @@ export function kernelView(
     ...remoteRows(desired, observed, ofMac),
     ...staticRows(desired, observed, ofMac),
     ...neighbourRows(desired, observed, ofMac),
-  ].flatMap(rowOf)
+  ]
+    .flatMap(rowOf)
+    .concat(more)
   const inOrder = KERNEL_OBJECTS.flatMap((object) => rows.filter((row) => row.object === object))
   return { netns, inSync: rows.every(({ state }) => state === "ok"), rows: inOrder }
 }
@@ -210,13 +215,11 @@ function neighbourRows(
   const left = new Map(observed?.neighbours.map((row) => [row.ip, row]))
   const location = { object: "neigh", device: VXLAN_NAME } as const
   const sides: Sides[] = []
-  for (const { ips, mac } of desired?.peers.values() ?? []) {
-    for (const ip of ips) {
-      const row = left.get(ip)
-      left.delete(ip)
-      const wanted = neighbourText({ ip, mac, permanent: true })
-      sides.push({ ...location, endpoint: nameOf(mac), wanted, found: row ? neighbourText(row) : null })
-    }
+  for (const [ip, mac] of desired ? neighboursOf(desired) : []) {
+    const row = left.get(ip)
+    left.delete(ip)
+    const wanted = neighbourText({ ip, mac, permanent: true })
+    sides.push({ ...location, endpoint: nameOf(mac), wanted, found: row ? neighbourText(row) : null })
   }
   for (const row of left.values()) sides.push({ ...location, wanted: null, found: neighbourText(row) })
   return sides
@@ -253,7 +256,8 @@ function linkText(link: Pick<ObservedLink, "mtu" | "mac" | "up" | "master" | "al
 
 function wantedBridge({ networkId, mtu, bridge, ipv6 }: NetworkState): LinkText {
   const link = { mtu, mac: bridge.mac, up: true, master: null, alias: mark(networkId) }
-  return [...linkText(link), ["type bridge mcast_snooping 0"], ipv6Text(BRIDGE_NAME, ipv6)]
+  const filter = bridgeFilterText(bridge.isFiltered ? [4, 6] : [])
+  return [...linkText(link), ["type bridge mcast_snooping 0"], [filter, "quiet"], ipv6Text(BRIDGE_NAME, ipv6)]
 }
 
 /** Whether the bridge itself has a master is not compared. */
@@ -261,7 +265,12 @@ function observedBridge(observed: ObservedNetwork | null): LinkText | null {
   const bridge = observed?.bridge
   if (!bridge) return null
   const kind = `type ${bridge.kind} mcast_snooping ${bridge.multicastSnooping ? 1 : 0}`
-  return [...linkText({ ...bridge, master: null }), [kind], ipv6Text(bridge.name, bridge.ipv6)]
+  return [
+    ...linkText({ ...bridge, master: null }),
+    [kind],
+    [bridgeFilterText(bridge.filtered), "quiet"],
+    ipv6Text(bridge.name, bridge.ipv6),
+  ]
 }
 
 function wantedVxlan(desired: NetworkState): LinkText {

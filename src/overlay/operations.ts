@@ -93,7 +93,7 @@ export function addBridge(network: NetworkBase): Operation[] {
     { op: "bridge-add", ns, name: BRIDGE_NAME, mac: bridge.mac, mtu, alias: mark(network.networkId) },
     ...(network.ipv6 ? enableIpv6(ns, BRIDGE_NAME) : []),
     ...bridge.addresses.map((address): Operation => ({ op: "addr-add", ns, name: BRIDGE_NAME, address })),
-    { op: "link-set", ns, name: BRIDGE_NAME, up: true },
+    { op: "link-set", ns, name: BRIDGE_NAME, up: true, ...(bridge.isFiltered && { isFiltered: true }) },
   ]
 }
 
@@ -120,10 +120,17 @@ export function addVxlan(network: NetworkBase): Operation[] {
 
 /** Everything of a network except its ports, for the first endpoint on this node. */
 export function addNetwork(network: Omit<NetworkState, "ports">): Operation[] {
+  return [...addNamespace(network), ...addBridge(network), ...addVxlan(network), ...addRows(network)]
+}
+
+/** The rows of a new vxlan device. */
+export function addRows(network: Omit<NetworkState, "ports">): Operation[] {
   const rows: Operation[] = []
   for (const peer of network.peers.values()) rows.push(...addPeer(network.netns, peer))
+  for (const [ip, mac] of network.services ?? [])
+    rows.push({ op: "neigh-replace", ns: network.netns, name: VXLAN_NAME, ip, mac })
   for (const vtep of network.flood) rows.push(addFlood(network.netns, vtep))
-  return [...addNamespace(network), ...addBridge(network), ...addVxlan(network), ...rows]
+  return rows
 }
 
 /** Deletes the links first and together, since each deletion waits for the kernel; then the namespace. */

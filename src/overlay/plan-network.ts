@@ -2,15 +2,23 @@
  * Plans the changes of a network: compares the wanted and the observed state and returns operations. It repairs instead
  * of recreating where the kernel allows it, and returns nothing if both states are equal.
  */
-import { BRIDGE_NAME, FLOOD_MAC, mark, type NetworkState, sameFlags, VXLAN_NAME } from "../model/dataplane.ts"
+import {
+  BRIDGE_NAME,
+  FLOOD_MAC,
+  mark,
+  neighboursOf,
+  type NetworkState,
+  sameFlags,
+  VXLAN_NAME,
+} from "../model/dataplane.ts"
 import type { ObservedNetwork, ObservedVxlan } from "../model/observed.ts"
 import type { Operation } from "../model/operation.ts"
 import {
   addBridge,
   addFlood,
   addNetwork,
-  addPeer,
   addPort,
+  addRows,
   addVxlan,
   disableIpv6,
   disableIpv6ByDefault,
@@ -63,8 +71,11 @@ function planBridge(desired: NetworkState, observed: ObservedNetwork): Operation
     return [{ op: "link-del", ns, name: BRIDGE_NAME }, ...addBridge(desired)]
   }
   const change = changeOf(bridge, { alias: mark(desired.networkId), mac: desired.bridge.mac, mtu: desired.mtu })
+  const isFiltered = desired.bridge.isFiltered ?? false
+  const isFilterRight = isFiltered ? bridge.filtered?.length === 2 : !bridge.filtered
   return [
     ...(change ? [{ op: "link-set", ns, name: BRIDGE_NAME, ...change } as const] : []),
+    ...(isFilterRight ? [] : [{ op: "link-set", ns, name: BRIDGE_NAME, isFiltered } as const]),
     ...planIpv6(ns, BRIDGE_NAME, desired.ipv6, bridge.ipv6),
     ...planAddresses(ns, BRIDGE_NAME, desired.bridge.addresses, bridge.addresses),
   ]
@@ -117,10 +128,7 @@ function isSameTunnel(desired: NetworkState, vxlan: ObservedVxlan): boolean {
 /** FDB and neighbour rows. Deletions come first, since an address may have moved to another MAC. */
 function planRows(desired: NetworkState, observed: ObservedNetwork | null): Operation[] {
   const ns = desired.netns
-  if (observed === null) {
-    const floods = [...desired.flood].map((vtep) => addFlood(ns, vtep))
-    return [...[...desired.peers.values()].flatMap((peer) => addPeer(ns, peer)), ...floods]
-  }
+  if (observed === null) return addRows(desired)
   const name = VXLAN_NAME
   const deletions: Operation[] = []
   const additions: Operation[] = []
@@ -146,9 +154,8 @@ function planRows(desired: NetworkState, observed: ObservedNetwork | null): Oper
 }
 
 function planNeighbours(desired: NetworkState, observed: ObservedNetwork) {
-  const { netns: ns, peers } = desired
-  const wanted = new Map<string, string>()
-  for (const { ips, mac } of peers.values()) for (const ip of ips) wanted.set(ip, mac)
+  const ns = desired.netns
+  const wanted = neighboursOf(desired)
   const deletions: Operation[] = []
   const additions: Operation[] = []
   const right = new Set<string>()

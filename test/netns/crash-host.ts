@@ -4,6 +4,7 @@
  * program of its own, because only a process can be killed.
  */
 import { silentLog } from "../../src/base/log.ts"
+import { ServiceTracker } from "../../src/model/services/tracker.ts"
 import { DataPlane } from "../../src/agent/dataplane/dataplane.ts"
 import { OperationRunner } from "../../src/kernel/apply/operation-runner.ts"
 import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
@@ -118,6 +119,7 @@ async function runHost({ endpoints, attach, detach, dieAfter }: HostRun): Promis
   const nothing = () => {}
   const dataplane = new DataPlane({
     ...options,
+    serviceTracker: new ServiceTracker(options.catalog),
     onRepair: nothing,
     onReconciled: nothing,
     onRenamed: nothing,

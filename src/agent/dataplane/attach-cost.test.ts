@@ -15,6 +15,7 @@ import {
   nodeRecord,
   RED,
 } from "../../overlay/fixture.ts"
+import { ServiceTracker } from "../../model/services/tracker.ts"
 import { DataPlane } from "./dataplane.ts"
 
 /** Records every kernel call as a line in `calls`. */
@@ -52,6 +53,7 @@ function attachBeside(local: number, remote: number) {
   fake.host.addNamespace("/run/netns/w1")
   const catalog = catalogOf({ ...parts, endpoints: [...here, ...remoteEndpoints] })
   const dataplane = new DataPlane({
+    serviceTracker: new ServiceTracker(catalog),
     kernel: counted(fake, calls),
     catalog,
     nodeId: NODE_1,

@@ -27,6 +27,7 @@ import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
 import { planNewIpv6, withoutTakenDefaults } from "../../overlay/plan-interface.ts"
 import { addRoute, isTeardown, limitRate } from "../../overlay/operations.ts"
+import { ServiceAddresses } from "../balancing/service-addresses.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
@@ -47,7 +48,9 @@ import { SecureSubnets } from "./secure-subnets.ts"
 /** The VNIs of networks without a device on this node reach the firewall this long after the last of them. */
 const VNI_WRITE_DELAY_MS = 500
 
-export interface DataPlaneOptions extends Omit<EgressBridgeOptions, "programmed">, Pick<AgentContext, "clock" | "log"> {
+export interface DataPlaneOptions
+  extends Omit<EgressBridgeOptions, "programmed">,
+    Pick<AgentContext, "serviceTracker" | "clock" | "log"> {
   /** No reconcile runs on a timer. */
   repairsOff?: boolean
   /** Called with each repaired difference. */
@@ -67,6 +70,7 @@ export class DataPlane {
   readonly egress: EgressBridge
   readonly presence: EndpointPresence
   readonly removals: Removals
+  readonly services: ServiceAddresses
   readonly #programmed: ProgrammedState
   readonly #repairs: RepairTracker
   readonly #reconciler: Reconciler
@@ -99,6 +103,11 @@ export class DataPlane {
     this.removals = new Removals(options.kernel)
     this.egress = new EgressBridge({ ...options, programmed: this.#programmed })
     this.#repairs = new RepairTracker(options)
+    this.services = new ServiceAddresses({
+      ...{ ...options, programmed: this.#programmed, repairs: this.#repairs },
+      isAdditiveOnly: () => this.#reconciler.additiveOnly,
+      onFailed: () => this.#timer.retrySoon(),
+    })
     this.#secure = new SecureSubnets({ ...options, presence: this.presence, repairs: this.#repairs })
     this.#antiSpoof = new AntiSpoofSync({ ...options, repairs: this.#repairs })
     this.#firewall = new HostFirewall({
@@ -115,8 +124,15 @@ export class DataPlane {
   }
 
   #parts() {
-    const { presence, egress } = this
-    return { presence, egress, programmed: this.#programmed, antiSpoof: this.#antiSpoof, repairs: this.#repairs }
+    const { presence, egress, services } = this
+    return {
+      presence,
+      egress,
+      services,
+      programmed: this.#programmed,
+      antiSpoof: this.#antiSpoof,
+      repairs: this.#repairs,
+    }
   }
 
   #createTimer(): ReconcileTimer {
@@ -169,7 +185,8 @@ export class DataPlane {
     const view = this.presence.viewpoint((endpoint) => endpoint.networkId === networkId)
     const observed = kernel.observeNetwork(hiddenNamespace(networkId))
     const desired = desiredNetwork(catalog, view, networkId)
-    const found = kernelView(desired, observed, catalog.endpointsOf(networkId))
+    const ofServices = desired && observed ? this.services.rows(networkId) : []
+    const found = kernelView(desired, observed, catalog.endpointsOf(networkId), ofServices)
     const kept = desired && observed ? keptValues(this.#o, desired.ports, observed.ports) : []
     return found && kept.length > 0 ? { ...found, kept } : found
   }
@@ -185,10 +202,15 @@ export class DataPlane {
     return this.#firewall.pendingWrite
   }
 
-  /** As `pendingRules`, after the removals that have begun. */
+  /** As `pendingRules`, after the removals that have begun; also waits until open connections follow the services. */
   async settled(): Promise<void> {
     await this.removals.idle()
     await this.pendingRules
+    await this.services.pending
+  }
+
+  get isSettled(): boolean {
+    return !this.removals.isBusy && !this.pendingRules && !this.services.pending
   }
 
   /** As `pendingRules`; also waits until open connections follow the published ports that came or went. */
@@ -278,7 +300,21 @@ export class DataPlane {
     if (batch.snapshot || batch.changes.some(({ type }) => type === "service"))
       this.#antiSpoof.followChecks(this.localNetworks())
     if (batch.snapshot && !this.#reconciler.additiveOnly) this.#followRemoteEndpoints()
-    if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
+    const needsReconcile = batch.snapshot || this.#programmed.needsReconcile(batch.changes)
+    if (!needsReconcile) this.#applyChanges(batch)
+    this.#followServices()
+    if (needsReconcile) this.reconcile()
+  }
+
+  /** The first service of a network changes its bridge, ports and rules, and so does the last. */
+  #followServices(): void {
+    const namespaces = this.services.applyChanges()
+    if (namespaces.length === 0) return
+    this.removals.finish()
+    this.#repairs.unreported(() => this.#reconciler.checkNamespaces(new Set(namespaces), false, false))
+  }
+
+  #applyChanges(batch: ChangeBatch): void {
     const hasNewPaths = this.#programmed.hasNewPaths(batch.changes)
     if (hasNewPaths) this.#followRemoteEndpoints()
     const isLocalNetwork = ({ type, id }: Change) => type === "network" && this.#programmed.networks.has(id)
@@ -366,10 +402,12 @@ export class DataPlane {
     // Its network may have been removed while the rules were written.
     const gone = endpoints.find(({ id }) => !this.#o.catalog.endpoints.has(id))
     if (gone) throw notFound("endpoint", gone.name, [])
+    const writeServices = this.services.prepareAttach(endpoints)
     const absent = () => this.presence.othersAbsent(endpoints)
     const plan = planAttach({ ...this.#o, ...this.#parts(), endpoints, absent })
     this.#antiSpoof.applyAttach(plan)
     plan.recordProgrammed()
+    writeServices()
     this.#secure.containNew(endpoints)
     this.presence.attached(endpoints)
     this.#o.onAttached()

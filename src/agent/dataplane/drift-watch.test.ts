@@ -11,6 +11,7 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import { type Operation, renderPlan } from "../../model/operation.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { ServiceTracker } from "../../model/services/tracker.ts"
 import { DataPlane } from "./dataplane.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import { emitRepairEvents, EventBus } from "../events/event-bus.ts"
@@ -75,6 +76,7 @@ function newDataPlane(): DataPlane {
   const bus = new EventBus(clock, silentLog, "h1")
   bus.subscribe(({ type, message }) => events.push(`${type}: ${message.replaceAll(/1-[0-9a-f]{10}/g, "RED")}`))
   return new DataPlane({
+    serviceTracker: new ServiceTracker(catalog),
     kernel,
     catalog,
     nodeId: NODE_1,
@@ -486,6 +488,7 @@ test("nothing is repaired before the catalog is known", () => {
   watch.close()
   dataplane.close()
   const unknowing = new DataPlane({
+    serviceTracker: new ServiceTracker(catalog),
     kernel,
     catalog: catalogOf({ nodes: [], networks: [], endpoints: [] }),
     nodeId: NODE_1,

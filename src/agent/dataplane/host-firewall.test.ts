@@ -6,6 +6,7 @@ import type { Catalog, Change } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { ServiceTracker } from "../../model/services/tracker.ts"
 import { DataPlane } from "./dataplane.ts"
 import { firewallRepair, REPORTED_RULES_MAX } from "./host-firewall.ts"
 import { NEW_TCP_PORTS_DELAY_MS } from "./stale-connections.ts"
@@ -34,7 +35,15 @@ describe("while iptables runs in the background", () => {
       endpoints: [],
     })
     const callbacks = { onRepair() {}, onReconciled() {}, onRenamed() {}, onAttached() {} }
-    dataplane = new DataPlane({ kernel, catalog, nodeId: NODE_1, clock, log: silentLog, ...callbacks })
+    dataplane = new DataPlane({
+      serviceTracker: new ServiceTracker(catalog),
+      kernel,
+      catalog,
+      nodeId: NODE_1,
+      clock,
+      log: silentLog,
+      ...callbacks,
+    })
     dataplane.reconcile()
     iptables = Promise.withResolvers()
     kernel.iptablesRun = () => iptables.promise

@@ -20,6 +20,7 @@ import { planEgress } from "../../overlay/plan-egress.ts"
 import { yieldDefaultRoutes } from "../../overlay/plan-interface.ts"
 import { isPairOutdated } from "../../overlay/plan-links.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
+import type { ServiceAddresses } from "../balancing/service-addresses.ts"
 import type { AgentContext } from "../components.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
@@ -44,6 +45,7 @@ export interface ReconcilerOptions extends Pick<AgentContext, "nodeId" | "catalo
   firewall: HostFirewall
   antiSpoof: AntiSpoofSync
   secure: SecureSubnets
+  services: ServiceAddresses
   removals: Removals
   /** Carries out the operations as one of `removals`. */
   remove: (operations: readonly Operation[]) => void
@@ -168,6 +170,7 @@ export class Reconciler {
   #reconcileNetwork(id: string, view: NodeView, workloads: ObservedWorkloads): void {
     this.#attempt(`network ${id.slice(0, 10)}`, () => this.#repairNetwork(id, view, workloads))
     if (!this.additiveOnly) this.#o.antiSpoof.checkNetwork(id, view)
+    this.#o.services.check(id)
   }
 
   #reconcileEgress(desired: EgressState | null, workloads: ObservedWorkloads): void {
@@ -211,6 +214,7 @@ export class Reconciler {
     if (desired === null) return
     const { ports } = desired
     const observed = kernel.observeNetwork(hiddenNamespace(id))
+    if (observed) this.#o.services.clear(id, observed.bridge?.filtered !== undefined)
     const ends = this.#observeEnds(ports, observed?.ports, workloads)
     for (const [id, end] of ends) if (end === null) this.#keepDefaultRoutes(ports.get(id)!)
     const observedState = { network: observed, workloadInterfaces: endsOf(ports, ends) }
@@ -310,6 +314,7 @@ function withoutLosses(planned: readonly Operation[]): Operation[] {
   const created = new Set(planned.flatMap((o) => (o.op.endsWith("-add") && "name" in o ? [`${o.ns} ${o.name}`] : [])))
   return planned.filter((o) => {
     if (o.op === "link-del") return created.has(`${o.ns} ${o.name}`)
+    if (o.op === "link-set") return o.isFiltered !== false
     return !o.op.endsWith("-del") && o.op !== "sysctl-restore"
   })
 }

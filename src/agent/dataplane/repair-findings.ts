@@ -12,13 +12,14 @@ import {
   type RouteState,
 } from "../../model/dataplane.ts"
 import type {
+  ObservedBridge,
   ObservedEgress,
   ObservedInterface,
   ObservedLink,
   ObservedNetwork,
   ObservedPort,
 } from "../../model/observed.ts"
-import { type Operation, renderOperation } from "../../model/operation.ts"
+import { bridgeFilterText, type Operation, renderOperation } from "../../model/operation.ts"
 
 export interface Finding {
   object: string
@@ -35,7 +36,11 @@ export interface ObservedState {
 }
 
 type ObservedLinkDetails = ObservedLink &
-  Partial<Pick<ObservedPort, "flags"> & Pick<ObservedInterface, "addresses" | "routes" | "destinations">>
+  Partial<
+    Pick<ObservedPort, "flags"> &
+      Pick<ObservedBridge, "filtered"> &
+      Pick<ObservedInterface, "addresses" | "routes" | "destinations">
+  >
 type LinkSet = Extract<Operation, { op: "link-set" }>
 
 const NOTHING = "nothing"
@@ -168,6 +173,8 @@ function rowFinding(o: Operation, observed: ObservedState): Finding {
 const ADDS_TO: ReadonlySet<string> = new Set(["addr-add", "flood-add"])
 
 function changeOf(o: LinkSet, link: ObservedLinkDetails | undefined): Pick<Finding, "expected" | "found"> {
+  if (o.isFiltered !== undefined)
+    return { expected: bridgeFilterText(o.isFiltered ? [4, 6] : []), found: bridgeFilterText(link?.filtered) }
   const keys = (["up", "mac", "mtu", "master", "alias"] as const).filter((key) => o[key] !== undefined)
   if (keys.length === 0) return { expected: "no automatic IPv6 address", found: "automatic IPv6 addresses" }
   const text = (key: (typeof keys)[number], value: unknown) =>

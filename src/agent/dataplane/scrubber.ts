@@ -9,6 +9,7 @@ import { type EgressState, HOST_NAMESPACE } from "../../model/dataplane.ts"
 import { networkWithoutPorts, overlayPort } from "../../overlay/desired-network.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
+import type { ServiceAddresses } from "../balancing/service-addresses.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import { type EndpointCheckOptions, isEndpointInSync } from "./endpoint-check.ts"
@@ -137,6 +138,7 @@ export interface ScrubbedNode extends EndpointCheckOptions {
   presence: EndpointPresence
   egress: EgressBridge
   antiSpoof: AntiSpoofSync
+  services: ServiceAddresses
   repairs: RepairTracker
   /** Ids of the local endpoints whose records have changed. The next scrub compares them and empties the set. */
   changed: Set<string>
@@ -161,7 +163,7 @@ export function scrubComparisons(node: ScrubbedNode): Omit<ScrubberOptions, "clo
     },
     networks: {
       ids: () => programmed.networks.keys(),
-      peerCount: (id) => programmed.networks.get(id)?.peers.size ?? 0,
+      peerCount: (id) => (programmed.networks.get(id)?.peers.size ?? 0) + [...catalog.servicesOf(id)].length,
       matches: (id) => !programmed.networks.has(id) || networkMatches(id, node),
     },
     endpoints: {
@@ -190,11 +192,12 @@ function namespacesMatch({ kernel, programmed: { networks } }: ScrubbedNode): bo
   return found.length === networks.size && found.every(({ networkId }) => networkId !== null && networks.has(networkId))
 }
 
-function networkMatches(id: string, { kernel, catalog, nodeId, antiSpoof }: ScrubbedNode): boolean {
+function networkMatches(id: string, { kernel, catalog, nodeId, antiSpoof, services }: ScrubbedNode): boolean {
   const desired = networkWithoutPorts(catalog, nodeId, id)
   if (desired === null || planNetwork(desired, kernel.observeNetwork(desired.netns, "without-ports")).length > 0)
     return false
   antiSpoof.recheck(desired.netns)
+  services.check(id)
   return true
 }
 

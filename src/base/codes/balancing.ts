@@ -27,6 +27,19 @@ export const BALANCING_CODES = {
       "A malformed value, a check without a TCP port, or -p for a port that the service lacks or on an internal network.",
     remedy: "`ovl service create --help` shows the forms.",
   },
+  bridge_filter_missing: {
+    kinds: ["failed"],
+    means: "The network has services, and this node cannot load the kernel module br_netfilter that they need.",
+    causes:
+      "A kernel without it, an upgraded kernel before the reboot, or a daemon in a container without the modules.",
+    remedy: "Run `modprobe br_netfilter` on the host. `ovl doctor` checks it.",
+  },
+  service_rules_refused: {
+    kinds: ["failed"],
+    means: "The kernel has refused the rules that translate the addresses of services.",
+    causes: "A missing module: nft_nat, nft_chain_nat, nft_ct, nft_numgen or nft_reject_inet.",
+    remedy: "`ovl doctor` names what is missing.",
+  },
   selector_invalid: {
     kinds: ["usage"],
     means: "The text is no selector.",

@@ -218,7 +218,9 @@ export const NETWORK_CODES = {
   },
   conntrack_full: {
     kinds: ["failed"],
-    means: "The table of tracked connections of a host is full, so that new ones are dropped.",
+    problem: "warning",
+    means:
+      "The table of tracked connections of a host, or of a network with services, is full or nearly so. New ones are then dropped.",
     causes: "Many short connections, or a small limit.",
     remedy: "`sysctl -w net.netfilter.nf_conntrack_max=262144` raises the limit.",
   },

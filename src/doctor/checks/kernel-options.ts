@@ -7,6 +7,8 @@ import { gunzipSync } from "node:zlib"
 import { asOvlError, tryOr } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { writeAntiSpoofTable } from "../../kernel/anti-spoof/table.ts"
+import { checkBridgeFilter } from "../../kernel/balancer/bridge-filter.ts"
+import { tryBalancer } from "../../kernel/balancer/table.ts"
 import { hasIptables, restoreRules } from "../../kernel/firewall/iptables.ts"
 import { vniMatches } from "../../kernel/firewall/vxlan-filter.ts"
 import { runBlocking } from "../../base/steps.ts"
@@ -84,6 +86,21 @@ const NEEDED: readonly KernelOption[] = [
     config: ["NF_TABLES_BRIDGE"],
     attempt: () =>
       writeAntiSpoofTable(HOST_NAMESPACE, { place: "overlay", gateways: [], allowSpoof: false, ports: [] }),
+  },
+  {
+    name: "br_netfilter",
+    consequence: "no workload can be attached to a network with services",
+    required: false,
+    config: ["BRIDGE_NETFILTER"],
+    attempt: checkBridgeFilter,
+  },
+  {
+    name: "nf_tables for services",
+    consequence:
+      "services do not work: they need nft_nat, nft_chain_nat, nft_ct, nft_numgen, nft_reject_inet and nf_conntrack_netlink",
+    required: false,
+    config: ["NFT_NUMGEN"],
+    attempt: tryBalancer,
   },
 ]
 

@@ -3,7 +3,7 @@
  * node's end of the bridge gets only ARP, echo requests, DNS and replies to its health checks. Pure: rules as values.
  */
 import { ipBytes, parseIp } from "../../model/addresses/ip.ts"
-import { BRIDGE_NAME, VXLAN_NAME } from "../../model/dataplane.ts"
+import { BRIDGE_NAME, RESPONDER_NAME, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
 import { deviceNameBytes, type Field, PRIORITY_FILTER_BRIDGED, type SetKey } from "../../netlink/nft-rules.ts"
 import {
@@ -17,6 +17,7 @@ import {
   memberOf,
   network,
   not,
+  oif,
   payload,
   saddr,
   TCP_ANSWER,
@@ -25,7 +26,7 @@ import type { Chain } from "../firewall/nft-table.ts"
 import { ACCEPT, DROP, type Match, type Rule, rule } from "../firewall/rule.ts"
 import { ETHERTYPE } from "../../packets/fields.ts"
 
-export type SetName = "ports" | "macs" | "ipv4" | "ipv6" | "routers"
+export type SetName = "ports" | "macs" | "ipv4" | "ipv6" | "routers" | "hairpins"
 
 const SETS: Readonly<Record<string, SetKey>> = {
   ports: ["ifname"],
@@ -35,11 +36,14 @@ const SETS: Readonly<Record<string, SetKey>> = {
 }
 
 export function setsOf(state: AntiSpoofState): Readonly<Record<string, SetKey>> {
-  return state.place === "overlay" && state.hasRouter ? { ...SETS, routers: ["ifname"] } : SETS
+  if (state.place === "egress") return SETS
+  const { hasRouter, hasServices } = state
+  return { ...SETS, ...(hasRouter && { routers: ["ifname"] }), ...(hasServices && { hairpins: ["ifname", "ifname"] }) }
 }
 
 const IIFNAME: Field = { meta: "iifname" }
 const OIFNAME: Field = { meta: "oifname" }
+const ETHER_DESTINATION: Field = { base: "link", offset: 0, bytes: 6 }
 const ETHER_SOURCE: Field = { base: "link", offset: 6, bytes: 6 }
 const SOURCE = ADDRESS_FIELDS.saddr
 /** RFC 826: address types and lengths, then the sender's MAC and address. */
@@ -82,11 +86,19 @@ const OWN_ADDRESSES: readonly Rule[] = [
   drop("iifname . ip6 saddr != @ipv6", network(6), not(own("ipv6", ETHER_SOURCE, SOURCE[6]))),
 ]
 
+/** A port gets back only its own connections to a service, and the responder answers only this node's endpoints. */
+const SERVICE_RULES: Rule[] = [
+  drop("iifname . oifname @hairpins ether daddr != own", own("hairpins", OIFNAME), not(own("macs", ETHER_DESTINATION))),
+  rule([oif(RESPONDER_NAME), iif(VXLAN_NAME)], DROP),
+]
+
 export function antiSpoofChains(state: AntiSpoofState): Chain[] {
   if (state.place === "egress") return egressChains(state.ipv6Filtered ?? false)
   const routers = state.hasRouter ? [rule([own("routers")], ACCEPT)] : []
-  const foreign = [rule([iif(VXLAN_NAME)], ACCEPT), ...routers, ...OWN_ADDRESSES]
+  const trusted = state.hasServices ? [VXLAN_NAME, RESPONDER_NAME] : [VXLAN_NAME]
+  const foreign = [...trusted.map((device) => rule([iif(device)], ACCEPT)), ...routers, ...OWN_ADDRESSES]
   return [
+    ...(state.hasServices ? [chain("services", "forward", SERVICE_RULES)] : []),
     chain("spoofing", "prerouting", state.allowSpoof ? [] : foreign),
     chain("host", "input", hostRules(state.gateways, state.hasChecks)),
   ]
@@ -135,6 +147,7 @@ export function elementsOf(port: AntiSpoofPort): [SetName, Buffer][] {
     ["macs", Buffer.concat([name, mac])],
   ]
   if (port.isRouter) elements.push(["routers", name])
+  if (port.isHairpin) elements.push(["hairpins", Buffer.concat([name, name])])
   for (const address of port.addresses) {
     const ip = parseIp(address)
     if (ip === null) continue

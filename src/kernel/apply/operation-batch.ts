@@ -106,7 +106,7 @@ function isHarmless({ op }: NetlinkOperation, errno: string): boolean {
   return op.endsWith("-del") && ABSENT_ERRORS.includes(errno)
 }
 
-const CHANGES_INDEXES: ReadonlySet<string> = new Set(["bridge-add", "link-del"])
+const CHANGES_INDEXES: ReadonlySet<string> = new Set(["bridge-add", "responder-add", "link-del"])
 /** Maximum number of requests for one operation. */
 const REQUESTS_PER_OPERATION_MAX = 4
 /**

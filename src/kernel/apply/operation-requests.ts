@@ -1,7 +1,7 @@
 /** The netlink requests of each operation. */
 import { unreachable } from "../../base/assert.ts"
 import { FLOOD_MAC, type RouteState, HOST_NAMESPACE } from "../../model/dataplane.ts"
-import type { Operation } from "../../model/operation.ts"
+import { type Operation, RESPONDER } from "../../model/operation.ts"
 import { addr, type Batch, fdb, link, neigh, qdisc, route } from "../../netlink/index.ts"
 import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
 
@@ -22,6 +22,7 @@ export function isDeletion(operation: Operation): boolean {
 export function needsIndexOf(operation: NetlinkOperation): string | null {
   switch (operation.op) {
     case "bridge-add":
+    case "responder-add":
     case "link-del":
       return null
     case "veth-add":
@@ -41,13 +42,16 @@ export function request(batch: Batch, o: NetlinkOperation, index: number, descri
   switch (o.op) {
     case "bridge-add":
       return addBridge(batch, o)
+    case "responder-add":
+      link.add(batch, { kind: "vxlan", name: o.name, ...RESPONDER, learning: false, proxy: true })
+      return link.set(batch, o.name, { alias: o.alias })
     case "veth-add":
       return addVeth(batch, o, index, descriptorOf(o.peer.ns))
     case "link-set": {
-      const { up, mtu, mac, alias } = o
+      const { up, mtu, mac, alias, isFiltered } = o
       // Before the interface goes up: at that moment IPv6 would generate an address.
       if (o.quietIpv6) link.disableAddressGeneration(batch, o.name)
-      link.set(batch, o.name, { up, mtu, mac, alias, master: o.master === undefined ? undefined : index })
+      link.set(batch, o.name, { up, mtu, mac, alias, isFiltered, master: o.master === undefined ? undefined : index })
       return
     }
     case "link-del":

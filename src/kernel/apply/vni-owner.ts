@@ -31,7 +31,7 @@ export function findVniOwner(host: NetlinkSocket, vni: number, port: number): Vn
   const matches = (one: Link) => one.vxlan?.vni === vni && one.vxlan.port === port
   const inHost = link.list(host, { kind: "vxlan" }).find((one) => matches(one) && one.linkNetnsid === null)
   if (inHost) return { where: "host", device: inHost.name, ours: false, pinned: true }
-  for (const { path, hidden, pinned } of candidates()) {
+  for (const { path, hidden, pinned } of otherNamespaces()) {
     const found = devicesOfHost(path, matches)[0]
     if (found !== undefined)
       return { where: path, device: found.name, ours: hidden || markedId(found.alias) !== null, pinned }
@@ -48,7 +48,7 @@ export function listForeignVnis(host: NetlinkSocket, port: number, skipped: Read
   const isForeign = (one: Link) => one.vxlan?.port === port && markedId(one.alias) === null
   for (const one of link.list(host, { kind: "vxlan" }))
     if (isForeign(one) && one.linkNetnsid === null) vnis.add(one.vxlan!.vni)
-  for (const { path, hidden } of candidates(skipped))
+  for (const { path, hidden } of otherNamespaces(skipped))
     for (const one of hidden ? [] : devicesOfHost(path, isForeign)) vnis.add(one.vxlan!.vni)
   return [...vnis].sort((a, b) => a - b)
 }
@@ -67,8 +67,8 @@ export function removeStaleVxlan(owner: VniOwner): void {
   link.del(socket, owner.device)
 }
 
-/** Each namespace once: pinned ones first, then those held only by processes. */
-function* candidates(
+/** Each namespace but this thread's, once: pinned ones first, then those held only by processes. */
+export function* otherNamespaces(
   skipped: ReadonlyMap<string, number> = new Map(),
 ): Generator<{ path: string; hidden: boolean; pinned: boolean }> {
   const seen = new Set([namespaceId().ino, ...skipped.values()])

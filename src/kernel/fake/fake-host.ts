@@ -29,6 +29,8 @@ export interface FakeLink {
   alias: string | null
   master: string | null
   qdisc?: string
+  /** Of a bridge. */
+  isFiltered?: boolean
   flags: PortFlags
   /** Static rows of the bridge on this port. */
   staticMacs: Set<string>
@@ -49,6 +51,8 @@ export interface FakeNamespace {
   sysctls: Map<string, string>
   /** Subnets with an `unreachable` route. */
   unreachable: Set<string>
+  /** The lines of the table of its services. */
+  balancer?: Set<string>
 }
 
 const IPV6_SWITCH = /^net\.ipv6\.conf\.(.+)\.disable_ipv6$/
@@ -156,6 +160,9 @@ export class FakeHost {
       }
       case "vxlan-add":
         return this.addVxlan(operation)
+      case "responder-add":
+        this.addLink(ns, { name: operation.name, alias: operation.alias, kind: "vxlan" })
+        return
       case "veth-add":
         return this.addVeth(operation)
       case "link-del":
@@ -274,7 +281,7 @@ export class FakeHost {
   }
 
   private changeLink(link: FakeLink, operation: Extract<Operation, { op: "link-set" }>): void {
-    const { up, mtu, mac, alias, master } = operation
+    const { up, mtu, mac, alias, master, isFiltered } = operation
     if (master !== undefined) {
       this.link(operation.ns, master)
       if (link.master !== master) leaveBridge(link)
@@ -284,12 +291,21 @@ export class FakeHost {
     if (mtu !== undefined) link.mtu = mtu
     if (mac !== undefined) link.mac = mac
     if (alias !== undefined) link.alias = alias
+    if (isFiltered !== undefined) link.isFiltered = isFiltered
   }
 }
 
 type LinkOperation = Exclude<
   Operation,
-  { op: "netns-add" | "netns-del" | "sysctl" | "sysctl-restore" | "bridge-add" | "vxlan-add" | "veth-add" | "link-del" }
+  {
+    op:
+      | "netns-add"
+      | "netns-del"
+      | "sysctl"
+      | "sysctl-restore"
+      | `${"bridge" | "vxlan" | "responder" | "veth"}-add`
+      | "link-del"
+  }
 >
 
 type RowOperation = Extract<Operation, { op: `${"fdb" | "flood" | "neigh"}-${string}` }>

@@ -19,6 +19,7 @@ import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/observed.ts"
 import { isVxlanRow, type Operation, undoOperation } from "../../model/operation.ts"
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
+import { FakeBalancer } from "./fake-balancer.ts"
 import { fakeDiagnostics, fakeGuests, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import type { FakeLink } from "./fake-host.ts"
@@ -41,6 +42,7 @@ const NO_RULES: FirewallState = { vxlan: null, egress: null }
 export class FakeKernel extends FakeObserver implements Kernel {
   readonly tunnel = fakeTunnel(this.host)
   readonly guests = fakeGuests(this.host)
+  readonly balancer = new FakeBalancer(this.host)
   readonly diagnostics = fakeDiagnostics(this.host)
   readonly sockets = fakeSockets(this.host)
   /** Path MTUs by VTEP. */

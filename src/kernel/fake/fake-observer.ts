@@ -11,6 +11,7 @@ import {
   isHiddenPath,
   markedId,
   type NamespacePath,
+  NETWORK_DEVICES,
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
 import type {
@@ -46,7 +47,7 @@ export class FakeObserver {
       ),
       bridge: bridge ? observedBridge(bridge, this.hasIpv6(netns, bridge)) : null,
       vxlan: vxlan ? observedVxlan(vxlan, this.hasIpv6(netns, vxlan)) : null,
-      ports: scope === "whole" ? portsOf(found, [BRIDGE_NAME, VXLAN_NAME, "lo"]) : [],
+      ports: scope === "whole" ? portsOf(found, NETWORK_DEVICES) : [],
       fdb: [...(vxlan?.fdb.values() ?? [])],
       neighbours: [...(vxlan?.neighbours ?? [])].map(([ip, row]) => ({ ip, ...row })),
     }
@@ -140,7 +141,8 @@ function destinationsOf({ addresses, routes }: FakeLink, isOwn: boolean): RouteD
 }
 
 function observedBridge(link: FakeLink, ipv6: boolean): ObservedBridge {
-  return { ...observedLink(link), addresses: [...link.addresses], multicastSnooping: false, ipv6 }
+  const filtered = link.isFiltered && { filtered: [4, 6] as const }
+  return { ...observedLink(link), addresses: [...link.addresses], multicastSnooping: false, ...filtered, ipv6 }
 }
 
 function observedVxlan(link: FakeLink, ipv6: boolean): NonNullable<ObservedNetwork["vxlan"]> {

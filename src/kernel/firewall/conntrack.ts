@@ -34,6 +34,7 @@ const PROTOCOLS: ReadonlyMap<number, TrackedConnection["protocol"]> = new Map([
 /** enum ctattr_type, ctattr_tuple, ctattr_ip and ctattr_l4proto. */
 const TUPLE_ORIGINAL = 1
 const TUPLE_REPLY = 2
+const STATUS = 3
 const ID = 12
 const ZONE = 18
 const FILTER = 25
@@ -44,6 +45,8 @@ const TUPLE_PROTOCOL = 2
 const PROTOCOL_NUMBER = 1
 const SOURCE_PORT = 2
 const DESTINATION_PORT = 3
+/** IPS_SEEN_REPLY of enum ip_conntrack_status. */
+const SEEN_REPLY = 2
 /** Flags of a filter: the parts of the tuple that must be equal. */
 const FILTER_BY_PROTOCOL = 1 << 3
 const FILTER_BY_DESTINATION_PORT = 1 << 5
@@ -89,6 +92,11 @@ export function* deleteConnections(
     socket.release()
   }
   return deleted
+}
+
+/** Deletes all connections of the socket's namespace; false on a kernel without CONFIG_NF_CT_NETLINK. */
+export function flushConnections(socket: NetfilterSocket): boolean {
+  return socket.request(DELETE, 0, [])
 }
 
 /** Lets the event loop do other work. */
@@ -153,6 +161,7 @@ function decode(attributes: Map<number, Buffer>): TrackedConnection | null {
     replyAddress: replyTuple.source,
     replyPort: replyTuple.sourcePort,
     replyDestination: replyTuple.destination,
+    isAnswered: ((attributes.get(STATUS)?.readUInt32BE(0) ?? 0) & SEEN_REPLY) !== 0,
   }
 }
 
@@ -184,6 +193,7 @@ export interface TrackedConnection {
   replyPort: number
   /** Where replies go: the original source, or the address that it was translated to. */
   replyDestination: string
+  isAnswered?: boolean
 }
 
 export function addressHex(address: string): string {

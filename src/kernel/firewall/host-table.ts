@@ -8,28 +8,20 @@ import { isErrno, LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import type { FirewallState, PublishedPort } from "../../model/firewall.ts"
 import {
-  attributesOf,
   DELETE_ELEMENT,
   FAMILY_INET,
-  GET_ELEMENT,
   NEW_ELEMENT,
   NetfilterSocket,
   type NftChange,
-  text,
   UNSUPPORTED,
 } from "../../netlink/nfnetlink.ts"
-import { changeMapElements } from "../../netlink/nft-rules.ts"
+import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
 import { isTableInstalled, replaceTable, type Table } from "./nft-table.ts"
-import { type MapElements, portElements, portFamilies, portMapChains, portMaps } from "./port-map.ts"
+import { portElements, portFamilies, portMapChains, portMaps } from "./port-map.ts"
 import { sourceFilterChains } from "./source-filter.ts"
 import { takeoverChains } from "./takeover-filter.ts"
 
 const TABLE = "ovl"
-/** NFTA_SET_ELEM_LIST_ELEMENTS, then the key and value of an element (include/uapi/linux/netfilter/nf_tables.h). */
-const ELEMENT = { list: 3, key: 1, value: 2 } as const
-/** `struct nlattr`: length, then type. */
-const HEADER_BYTES = 4
-const NOTHING = Buffer.alloc(0)
 
 type TableState = Pick<FirewallState, "egress" | "formerOwners" | "tunnel">
 
@@ -107,7 +99,7 @@ export class HostTable {
 
   private elementChanges(state: TableState): NftChange[] {
     return [...this.wantedElements(state)].flatMap(([map, wanted]) => {
-      const installed = readElements(map)
+      const installed = NetfilterSocket.use(HOST_NAMESPACE, (socket) => readElements(socket, TABLE, map))
       const missing = [...wanted].filter(([key, value]) => installed.get(key) !== value)
       if (missing.length === 0 && installed.size === wanted.size) return []
       const surplus = [...installed].filter(([key, value]) => wanted.get(key) !== value)
@@ -116,27 +108,6 @@ export class HostTable {
         ...changeMapElements(NEW_ELEMENT, TABLE, map, missing),
       ]
     })
-  }
-}
-
-function readElements(map: string): Map<string, string> {
-  const request = [text(1, TABLE), text(2, map)]
-  const found = new Map<string, string>()
-  const messages = NetfilterSocket.use(HOST_NAMESPACE, (socket) => socket.dump(GET_ELEMENT, request, FAMILY_INET))
-  for (const message of messages) addElements(attributesOf(message).get(ELEMENT.list) ?? NOTHING, found)
-  return found
-}
-
-/** Reads by offsets: a buffer and a map for each of thousands of elements would take milliseconds. */
-function addElements(list: Buffer, found: Map<string, string>): void {
-  const hex = list.toString("hex")
-  const endOf = (attribute: number) => attribute + ((list.readUInt16LE(attribute) + 3) & ~3)
-  for (let element = 0; element < list.length; element = endOf(element)) {
-    const parts: string[] = []
-    // A key or value is an attribute within an attribute.
-    for (let at = element + HEADER_BYTES; at < endOf(element); at = endOf(at))
-      parts[list[at + 2]!] = hex.slice(2 * (at + 2 * HEADER_BYTES), 2 * endOf(at))
-    found.set(parts[ELEMENT.key] ?? "", parts[ELEMENT.value] ?? "")
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Runs `iptables-save` and `iptables-restore`, the only external programs that ovl uses. They work with both back ends
+ * Runs `iptables-save` and `iptables-restore`. They work with both back ends
  * (legacy and nf_tables), and administrators see the same rules. No shell is involved.
  */
 import { existsSync, readFileSync, realpathSync } from "node:fs"
@@ -15,13 +15,13 @@ const RESTORE_OPTIONS = ["--noflush", "-w", String(IPTABLES_LOCK_WAIT_SECONDS)]
 /** Searched in addition to the PATH, which may be incomplete. */
 const DIRECTORIES = ["/usr/sbin", "/sbin", "/usr/bin", "/bin", "/usr/local/sbin"]
 
-function find(program: string): string | null {
+export function findProgram(program: string): string | null {
   return Bun.which(program) ?? DIRECTORIES.map((dir) => `${dir}/${program}`).find(existsSync) ?? null
 }
 
 /** Errors: `no_iptables`. */
 function locate(program: string): string {
-  const found = find(program)
+  const found = findProgram(program)
   if (found !== null) return found
   throw new OvlError("no_iptables", `firewall: ${program} is not installed`, {
     hint: "install it: apt-get install iptables (or your distribution's package of that name)",
@@ -33,7 +33,7 @@ function programName(family: Family, verb: "save" | "restore"): string {
 }
 
 export function hasIptables(family: Family): boolean {
-  return find(programName(family, "save")) !== null && find(programName(family, "restore")) !== null
+  return findProgram(programName(family, "save")) !== null && findProgram(programName(family, "restore")) !== null
 }
 
 /** A positive result is cached. */
@@ -90,7 +90,7 @@ export function* restoreLegacyRules(family: Family, text: string): Steps<void> {
 
 function legacyName(family: Family, verb: "save" | "restore"): string {
   const name = `${family === 4 ? "iptables" : "ip6tables"}-legacy-${verb}`
-  return find(name) === null ? programName(family, verb) : name
+  return findProgram(name) === null ? programName(family, verb) : name
 }
 
 /** The names of the tables of iptables-legacy. The file does not exist before its modules are loaded. */

@@ -19,9 +19,12 @@ import { type Rule, type TableFamily, toNetlink, toText } from "./rule.ts"
 
 const FAMILIES = { inet: FAMILY_INET, ip: FAMILY_IPV4, ip6: FAMILY_IPV6, bridge: FAMILY_BRIDGE }
 
-export interface Chain extends nft.BaseChain {
+export interface RegularChain {
+  name: string
   rules: readonly Rule[]
 }
+
+export interface Chain extends nft.BaseChain, RegularChain {}
 
 export interface Table {
   family: TableFamily
@@ -35,18 +38,19 @@ export interface Table {
 
 /** The changes that create the table. An owned one ends with the socket that commits them (Linux 5.12). */
 export function creationOf(table: Table, isOwned = false): NftChange[] {
-  const { family, name, chains, sets = {}, maps = {}, expiringSets = {} } = table
+  const { name, chains, sets = {}, maps = {}, expiringSets = {} } = table
   let id = 0
   return [
     nft.newTable(name, isOwned),
     ...Object.entries(sets).map(([set, key]) => nft.newSet(name, set, key, ++id)),
     ...Object.entries(maps).map(([map, type]) => nft.newMap(name, map, type, ++id)),
     ...Object.entries(expiringSets).map(([set, ms]) => nft.newExpiringSet(name, set, ms, ++id)),
-    ...chains.flatMap((chain) => [
-      nft.newChain(name, chain),
-      ...chain.rules.map((rule) => nft.newRule(name, chain.name, toNetlink(rule, family), commentOf(rule))),
-    ]),
+    ...chains.flatMap((chain) => [nft.newChain(name, chain), ...ruleCreations(table, chain)]),
   ]
+}
+
+export function ruleCreations({ family, name }: Pick<Table, "family" | "name">, chain: RegularChain): NftChange[] {
+  return chain.rules.map((rule) => nft.newRule(name, chain.name, toNetlink(rule, family), commentOf(rule)))
 }
 
 /** A table without chains is removed. `more` are further changes of the same transaction. Throws `LinuxError`. */
@@ -95,7 +99,7 @@ export function hasRules(socket: NetfilterSocket, table: Table): boolean {
 }
 
 /** What `ruleComments` returns once the table is installed. */
-export function wantedComments({ chains }: Table): string[] {
+export function wantedComments({ chains }: { chains: readonly RegularChain[] }): string[] {
   return chains.flatMap((chain) => chain.rules.map((rule) => `${chain.name} ${commentOf(rule)}`))
 }
 

@@ -5,6 +5,7 @@
 import { type Family, ipBytes } from "../../model/addresses/ip.ts"
 import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import { keyPart, type MapElements } from "../../netlink/nft-elements.ts"
 import { dnatByMap, IP_PRIORITY, type MapType } from "../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
 import { ADDRESS_FIELDS, DESTINATION_PORT, daddr, dport, not, TO_THIS_HOST } from "./matches.ts"
@@ -15,9 +16,6 @@ import { ACCEPT, type Rule, rule } from "./rule.ts"
 export const MAPPED_RANGE_MAX_PORTS = 256
 /** Ahead of the table `nat` of iptables, so that rules that are appended there do not take a published port. */
 const PRIORITY = IP_PRIORITY.dnat - 1
-
-/** Keys and values in hexadecimal, by the name of the map. */
-export type MapElements = Map<string, Map<string, string>>
 
 export function isMappable({ count }: PublishedPort): boolean {
   return count <= MAPPED_RANGE_MAX_PORTS
@@ -75,16 +73,10 @@ export function portElements(families: readonly Family[], published: readonly Pu
       family,
     )) {
       const elements = address === null ? onAll : byAddress
-      const prefix = `${address === null ? "" : addressHex(address)}${field(PROTOCOL[protocol], 1)}`
+      const prefix = `${address === null ? "" : addressHex(address)}${keyPart(PROTOCOL[protocol], 1)}`
       for (let at = 0; at < count; at++)
-        elements.getOrInsert(prefix + field(hostPort + at, 2), addressHex(to) + field(port + at, 2))
+        elements.getOrInsert(prefix + keyPart(hostPort + at, 2), addressHex(to) + keyPart(port + at, 2))
     }
   }
   return maps
-}
-
-/** A part of a concatenation is padded to four bytes. */
-function field(value: number, bytes: number): string {
-  const digits = value.toString(16).padStart(2 * bytes, "0")
-  return digits.padEnd(8, "0")
 }

@@ -86,6 +86,8 @@ function words(...parts: (string | false | undefined)[]): string {
 export const ACCEPT: Action = { text: "accept", iptables: "-j ACCEPT", netlink: () => nft.verdict(nft.NF_ACCEPT) }
 export const DROP: Action = { text: "drop", iptables: "-j DROP", netlink: () => nft.verdict(nft.NF_DROP) }
 export const RETURN: Action = { text: "return", iptables: "-j RETURN" }
+export const REJECT_TCP: Action = { text: "reject with tcp reset", netlink: () => nft.reject("tcp") }
+export const REJECT_UDP: Action = { text: "reject", netlink: () => nft.reject("udp") }
 export const TRACE: Action = { text: "meta nftrace set 1", netlink: nft.setTrace }
 export const NOTRACK: Action = { text: "notrack", netlink: nft.notrack }
 /** Like all translations, it needs a chain of type `nat`. */

@@ -6,10 +6,7 @@
 import { nullOnErrno } from "../../linux/errno.ts"
 import { namespaceId, NO_NAMESPACE } from "../../linux/namespaces.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
-import { attributesOf, GET_GENERATION, NetfilterSocket, UNSUPPORTED } from "../../netlink/nfnetlink.ts"
-
-/** NFTA_GEN_ID (include/uapi/linux/netfilter/nf_tables.h). */
-const GENERATION_ID = 1
+import { NetfilterSocket, UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 
 export class RulesetCache {
   /** By namespace: its identity, its generation and the state that its rules matched. */
@@ -50,8 +47,7 @@ export class RulesetCache {
 function generationOf(ns: NamespacePath): string | null {
   return nullOnErrno([...UNSUPPORTED, ...NO_NAMESPACE], () => {
     const { dev, ino } = ns === HOST_NAMESPACE ? namespaceId() : namespaceId(ns)
-    const answer = NetfilterSocket.use(ns, (socket) => socket.get(GET_GENERATION))
-    const id = answer && attributesOf(answer).get(GENERATION_ID)
-    return id ? `${dev}:${ino} ${id.readUInt32BE(0)}` : null
+    const generation = NetfilterSocket.use(ns, (socket) => socket.generation())
+    return generation === null ? null : `${dev}:${ino} ${generation}`
   })
 }

@@ -8,6 +8,7 @@ import {
   isEgressPort,
   markedId,
   type NamespacePath,
+  NETWORK_DEVICES,
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
 import type {
@@ -70,7 +71,7 @@ export function readNetwork(socket: NetlinkSocket, netns: NamespacePath, scope: 
   const bridge = links.find((one) => one.name === BRIDGE_NAME)
   const vxlan = links.find((one) => one.name === VXLAN_NAME)
   const rows = links.length > 1 ? fdb.list(socket, isWhole ? {} : { index: vxlan?.index }) : []
-  const ports = links.filter((one) => one !== loopback && one !== bridge && one !== vxlan && !isDetour(one))
+  const ports = links.filter((one) => !NETWORK_DEVICES.includes(one.name) && !isDetour(one))
   const macs = staticRows(rows)
   const inside = withNamespace(netns, () => ({
     filters: activeBridgeFilters(),

@@ -30,7 +30,8 @@ export function observedBridge(
   nameOf: NameOf,
   rest: Pick<ObservedBridge, "addresses" | "ipv6">,
 ): ObservedBridge {
-  return { ...observedLink(one, nameOf), multicastSnooping: one.bridge?.mcastSnooping ?? false, ...rest }
+  const { mcastSnooping = false, filtered } = one.bridge ?? {}
+  return { ...observedLink(one, nameOf), multicastSnooping: mcastSnooping, ...(filtered && { filtered }), ...rest }
 }
 
 /** Call it inside the device's namespace. False on a kernel without IPv6. */

@@ -179,6 +179,11 @@ export class LinuxKernelWatch implements KernelWatch {
     return this.ignoringEchoes((path, { kind }) => path === ns && kind === "elements", run)
   }
 
+  /** As `duringOperations`, for any transaction of nf_tables in a network's namespace. */
+  duringRulesChange(ns: NamespacePath, run: () => void): void {
+    this.ignoringEchoes((path, { kind }) => path === ns && kind === "rules", run)
+  }
+
   private ignoringEchoes<T>(isEcho: IsEcho, run: () => T): T {
     this.readNotifications(isNoEcho)
     try {

@@ -1,0 +1,81 @@
+/** The `BalancerDriver` of this machine. */
+import { OvlError } from "../../base/errors.ts"
+import { LinuxError } from "../../linux/errno.ts"
+import { BALANCER_TABLE, type ObservedBalancer } from "../../model/balancer.ts"
+import { BRIDGE_NAME, type NamespacePath, RESPONDER_NAME } from "../../model/dataplane.ts"
+import { link, neigh, type NetlinkSocket, route } from "../../netlink/index.ts"
+import { FAMILY_INET } from "../../netlink/nfnetlink.ts"
+import { namespaceNotFound } from "../apply/errors.ts"
+import { allConnections, deleteConnections } from "../firewall/conntrack.ts"
+import type { BalancerDriver } from "../kernel.ts"
+import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"
+import { namesOf, observedLink } from "../observe/links.ts"
+import { requireBridgeFilter } from "./bridge-filter.ts"
+import { staleServiceConnections } from "./stale-connections.ts"
+import { balancerChanges, balancerDifference, writeBalancerTable } from "./table.ts"
+
+/** `unnoticed` runs a write whose notifications the watch must ignore. */
+export function linuxBalancer(
+  namespaces: NamespaceSockets,
+  unnoticed: (ns: NamespacePath, write: () => void) => void,
+): BalancerDriver {
+  const inside = <T>(ns: NamespacePath, use: (open: OpenNamespace) => T): T => {
+    const result = namespaces.with(ns, (open) => ({ value: use(open) }))
+    if (result === null) throw namespaceNotFound(ns)
+    return result.value
+  }
+  const write = (ns: NamespacePath, change: (open: OpenNamespace) => void) => {
+    try {
+      unnoticed(ns, () => inside(ns, change))
+    } catch (error) {
+      throw error instanceof LinuxError ? refusal(error) : error
+    }
+  }
+  return {
+    requireBridgeFilter,
+    observe: (ns) => inside(ns, ({ socket }) => readBalancer(socket)),
+    difference: (ns, state, isKnown) =>
+      inside(ns, (open) => {
+        let difference: string[] | null = []
+        if (isKnown && open.isRulesetVerified()) return difference
+        open.verifyRuleset((socket) => {
+          difference = balancerDifference(socket, state)
+          return difference?.length === 0
+        })
+        return difference
+      }),
+    write: (ns, state) =>
+      write(ns, (open) => {
+        writeBalancerTable(ns, state)
+        open.verifyRuleset(() => state !== null)
+      }),
+    change(ns, before, after) {
+      const changes = balancerChanges(before, after)
+      if (changes.length > 0) write(ns, (open) => open.commit(changes, FAMILY_INET))
+    },
+    deleteStaleConnections: (ns, families, current) =>
+      deleteConnections(allConnections(families), staleServiceConnections(current), ns),
+  }
+}
+
+function refusal(cause: LinuxError): OvlError {
+  return new OvlError("service_rules_refused", `table ${BALANCER_TABLE}: ${cause.message}`, {
+    hint: "`ovl doctor` names missing kernel modules",
+    cause,
+  })
+}
+
+function readBalancer(socket: NetlinkSocket): ObservedBalancer {
+  const [bridge, responder] = [link.get(socket, BRIDGE_NAME), link.get(socket, RESPONDER_NAME)]
+  const links = [bridge, responder].filter((each) => each !== null)
+  const routes = bridge ? route.list(socket, { index: bridge.index }) : []
+  return {
+    responder: responder && observedLink(responder, namesOf(links)),
+    neighbours: links.flatMap(({ index, name: device }) =>
+      neigh
+        .list(socket, { index })
+        .flatMap(({ ip, mac, state }) => (state === "permanent" && mac ? { device, ip, mac } : [])),
+    ),
+    defaultRoutes: routes.flatMap(({ dst, via, family }) => (dst === "default" && via === null ? family : [])),
+  }
+}

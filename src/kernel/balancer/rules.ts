@@ -1,0 +1,138 @@
+/**
+ * The table `inet ovl` of a network with services. Pure.
+ *
+ * The chain of an address only counts: it puts the number of the next member into the packet's mark, and one shared rule
+ * translates by that number. If each chain had a map of its own, or used the shared one, the kernel would search or
+ * validate all of them for every rule and element.
+ */
+import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import type { BalancerState, VirtualAddress } from "../../model/balancer.ts"
+import { jumpValue, keyPart, type MapElements } from "../../netlink/nft-elements.ts"
+import * as nft from "../../netlink/nft-rules.ts"
+import { PROTOCOL } from "../../packets/fields.ts"
+import { ADDRESS_FIELDS, DESTINATION_PORT, dport, icmpType, l4proto, memberOf } from "../firewall/matches.ts"
+import type { Chain, Table } from "../firewall/nft-table.ts"
+import { type Action, REJECT_TCP, REJECT_UDP, type Rule, rule } from "../firewall/rule.ts"
+
+const FAMILIES = [4, 6] as const
+const ICMP_UNREACHABLE = 3
+/** The destination in the IPv4 header that an ICMP error quotes. */
+const QUOTED_DESTINATION: nft.Field = { base: "transport", offset: 24, bytes: 4 }
+const CLEAR_MARK: Action = { text: "meta mark set 0", netlink: nft.clearMark }
+
+/** The part that is the same whatever the services are. */
+export function baseTable(): Table {
+  const sets: Record<string, nft.SetKey> = {}
+  const maps: Record<string, nft.MapType> = {}
+  for (const family of FAMILIES) {
+    const address = `ipv${family}_addr` as const
+    sets[`vips${family}`] = [address]
+    sets[`self${family}`] = [address, address]
+    maps[`counters${family}`] = { key: [address], value: ["verdict"] }
+    maps[`members${family}`] = { key: [address, "mark"], value: [address] }
+    maps[`ports${family}`] = { key: [address, "inet_proto", "inet_service"], value: ["inet_service"] }
+  }
+  return { family: "inet", name: "ovl", sets, maps, chains: baseChains() }
+}
+
+function baseChains(): Chain[] {
+  const { dnat, snat, filter } = nft.IP_PRIORITY
+  const balance = [
+    ...FAMILIES.flatMap((family) => [rule([], count(family)), rule([], translate(family))]),
+    // A packet that has met a change of the members may have a number that is gone by now.
+    rule([], CLEAR_MARK),
+    ...FAMILIES.map((family) => rule([], translate(family))),
+  ]
+  // The mark would choose the route of the VXLAN packet.
+  const refuse = [rule([], CLEAR_MARK), ...FAMILIES.flatMap(refusals)]
+  return [
+    { name: "balance", type: "nat", hook: "prerouting", priority: dnat, rules: balance },
+    { name: "refuse", hook: "prerouting", priority: dnat + 10, rules: refuse },
+    { name: "hairpin", type: "nat", hook: "postrouting", priority: snat, rules: FAMILIES.map(hairpin) },
+    { name: "errors", hook: "output", priority: filter, rules: [errorSource()] },
+  ]
+}
+
+const ipOf = (family: Family) => (family === 4 ? "ip" : "ip6")
+
+function count(family: Family): Action {
+  const map = `counters${family}`
+  const netlink = () => nft.verdictByMap(ADDRESS_FIELDS.daddr[family], map)
+  return { text: `${ipOf(family)} daddr vmap @${map}`, netlink, network: family }
+}
+
+function translate(family: Family): Action {
+  const [ip, daddr] = [ipOf(family), ADDRESS_FIELDS.daddr[family]]
+  const address = { map: `members${family}`, key: [daddr, { meta: "mark" }] } as const
+  const port = { map: `ports${family}`, key: [daddr, { meta: "l4proto" }, DESTINATION_PORT] } as const
+  return {
+    text: `dnat ${ip} to ${ip} daddr . meta mark map @${address.map} : ${ip} daddr . meta l4proto . th dport map @${port.map}`,
+    netlink: () => nft.dnatByMaps(address, port, family),
+    network: family,
+  }
+}
+
+/** For what was not translated. Such a packet leaves no tracked connection. */
+function refusals(family: Family): Rule[] {
+  const toService = { ...memberOf(`vips${family}`, ADDRESS_FIELDS.daddr[family]), network: family }
+  return [rule([l4proto("tcp"), toService], REJECT_TCP), rule([l4proto("udp"), toService], REJECT_UDP)]
+}
+
+/** A member would drop a packet from its own address. */
+function hairpin(family: Family): Rule {
+  const toItself = memberOf(`self${family}`, ADDRESS_FIELDS.saddr[family], ADDRESS_FIELDS.daddr[family])
+  const text = `snat ${ipOf(family)} to ct original ${ipOf(family)} daddr`
+  return rule([{ ...toItself, network: family }], { text, netlink: () => nft.snatToOriginalDestination(family) })
+}
+
+/** Without a gateway, the refusal of a datagram would have a source that the client's reverse path filter drops. */
+function errorSource(): Rule {
+  const action = { text: "ip saddr set @th,192,32", netlink: () => nft.setIpv4Source(QUOTED_DESTINATION) }
+  return rule([icmpType(4, ICMP_UNREACHABLE), memberOf("vips4", QUOTED_DESTINATION)], action)
+}
+
+/** The rest of the table. */
+export interface Contents {
+  /** By name. */
+  chains: Map<string, Rule[]>
+  elements: MapElements
+}
+
+export function contentsOf({ addresses, members }: BalancerState): Contents {
+  const contents: Contents = { chains: new Map(), elements: new Map() }
+  for (const address of addresses) addAddress(contents, address)
+  for (const { ip, isLocal } of members) if (isLocal) setOf(contents, "self", ip).set(hexOf(ip).repeat(2), "")
+  return contents
+}
+
+function addAddress(contents: Contents, { vip, ports, members }: VirtualAddress): void {
+  const key = hexOf(vip)
+  setOf(contents, "vips", vip).set(key, "")
+  for (const { protocol, port, target } of ports)
+    setOf(contents, "ports", vip).set(key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2), keyPart(target, 2))
+  const targets = members.filter(({ health }) => health === "passing")
+  const numbered = setOf(contents, "members", vip)
+  for (const [at, { ip }] of targets.entries()) numbered.set(key + markHex(at), hexOf(ip))
+  if (targets.length < 2) return
+  const chain = `vip-${vip.replaceAll(":", "-")}`
+  const next = { text: `meta mark set numgen inc mod ${targets.length}`, netlink: () => nft.markInTurn(targets.length) }
+  // Each port has its own counter, or clients that alternate between two ports would always get the same members.
+  contents.chains.set(
+    chain,
+    ports.map(({ protocol, port }) => rule([dport(protocol, port)], next)),
+  )
+  setOf(contents, "counters", vip).set(key, jumpValue(chain))
+}
+
+function setOf({ elements }: Contents, name: string, address: string): Map<string, string> {
+  return elements.getOrInsertComputed(`${name}${familyOf(address)}`, () => new Map())
+}
+
+function hexOf(address: string): string {
+  return ipBytes(address).toHex()
+}
+
+/** A mark is in host byte order. */
+function markHex(mark: number): string {
+  return new Uint8Array(Uint32Array.of(mark).buffer).toHex()
+}

@@ -1,0 +1,79 @@
+/** Writes and reads the elements of nf_tables sets and maps. Keys and values are in hexadecimal; a set's value is empty. */
+import {
+  attributesOf,
+  bytes,
+  FAMILY_INET,
+  GET_ELEMENT,
+  nested,
+  type NetfilterSocket,
+  NEW_ELEMENT,
+  type NftChange,
+  number,
+  text,
+} from "./nfnetlink.ts"
+import { LIST_ELEMENT } from "./nft-rules.ts"
+
+/** By the name of the set or map. */
+export type MapElements = Map<string, Map<string, string>>
+
+/** NFTA_SET_ELEM_LIST_ELEMENTS, then the key and value of an element (include/uapi/linux/netfilter/nf_tables.h). */
+const ELEMENT = { list: 3, key: 1, value: 2 } as const
+/** `struct nlattr`: length, then type. */
+const HEADER_BYTES = 4
+const NOTHING = Buffer.alloc(0)
+/** The list is one attribute, whose length has 16 bits. */
+const ELEMENTS_PER_CHANGE_MAX = 512
+const NFT_JUMP = -3
+
+/** A part of a concatenation is padded to four bytes. */
+export function keyPart(value: number, bytes: number): string {
+  const digits = value.toString(16).padStart(2 * bytes, "0")
+  return digits.padEnd(8, "0")
+}
+
+/** A value of a verdict map. */
+export function jumpValue(chain: string): string {
+  return Buffer.concat([number(1, NFT_JUMP), text(2, chain)]).toString("hex")
+}
+
+/** `type`: NEW_ELEMENT or DELETE_ELEMENT. */
+export function changeMapElements(
+  type: number,
+  table: string,
+  map: string,
+  elements: readonly (readonly [key: string, value: string])[],
+  hasVerdicts = false,
+): NftChange[] {
+  const data = (hex: string) => bytes(1, Buffer.from(hex, "hex"))
+  const encodeValue = (hex: string) => (hasVerdicts ? nested(2, [Buffer.from(hex, "hex")]) : data(hex))
+  const encoded = elements.map(([key, value]) => {
+    const values = type === NEW_ELEMENT && value !== "" ? [nested(ELEMENT.value, [encodeValue(value)])] : []
+    return nested(LIST_ELEMENT, [nested(ELEMENT.key, [data(key)]), ...values])
+  })
+  const parts = Map.groupBy(encoded, (_, at) => Math.floor(at / ELEMENTS_PER_CHANGE_MAX))
+  return [...parts.values()].map((part) => ({
+    type,
+    attributes: [text(1, table), text(2, map), nested(ELEMENT.list, part)],
+  }))
+}
+
+/** Of a table of the family `inet`. Empty if the map does not exist. */
+export function readElements(socket: NetfilterSocket, table: string, map: string): Map<string, string> {
+  const found = new Map<string, string>()
+  for (const message of socket.dump(GET_ELEMENT, [text(1, table), text(2, map)], FAMILY_INET))
+    addElements(attributesOf(message).get(ELEMENT.list) ?? NOTHING, found)
+  return found
+}
+
+/** Reads by offsets: a buffer and a map for each of thousands of elements would take milliseconds. */
+function addElements(list: Buffer, found: Map<string, string>): void {
+  const hex = list.toString("hex")
+  const endOf = (attribute: number) => attribute + ((list.readUInt16LE(attribute) + 3) & ~3)
+  for (let element = 0; element < list.length; element = endOf(element)) {
+    const parts: string[] = []
+    // A key or value is an attribute within an attribute.
+    for (let at = element + HEADER_BYTES; at < endOf(element); at = endOf(at))
+      parts[list[at + 2]!] = hex.slice(2 * (at + 2 * HEADER_BYTES), 2 * endOf(at))
+    found.set(parts[ELEMENT.key] ?? "", parts[ELEMENT.value] ?? "")
+  }
+}

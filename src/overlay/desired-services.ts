@@ -1,0 +1,162 @@
+/**
+ * The kernel objects of a network's services, except for the table. Desired and observed objects have the same form, so
+ * one comparison serves a change, a repair and `network inspect --kernel`.
+ */
+import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
+import type { BalancerState, MemberAddress, ObservedBalancer, VirtualAddress } from "../model/balancer.ts"
+import { BRIDGE_NAME, deviceSysctl, mark, type NetworkState, RESPONDER_NAME, VXLAN_NAME } from "../model/dataplane.ts"
+import { addressesOf } from "../model/endpoint.ts"
+import type { KernelRow } from "../model/kernel-view.ts"
+import type { Operation } from "../model/operation.ts"
+import type { TrackedService } from "../model/services/tracker.ts"
+import { MULTICAST_PORT_FLAGS, setSysctl } from "./operations.ts"
+import { serviceMac } from "./service-networks.ts"
+
+export type ServiceNetwork = Pick<NetworkState, "networkId" | "netns" | "ipv6" | "multicast">
+/** Null if the kernel has no such key. */
+type ReadSysctl = (key: string) => string | null
+
+export interface ServiceObject extends Pick<KernelRow, "object" | "device"> {
+  /** Identifies it among the objects of its device. */
+  name: string
+  /** As `ip` prints it. */
+  text: string
+  write: Operation[]
+  remove: Operation[]
+}
+
+export function virtualAddresses({ service, members }: TrackedService): VirtualAddress[] {
+  const all = members.flatMap(({ endpoint, health }) => addressesOf(endpoint).map((ip) => ({ ip: bareIp(ip), health })))
+  return service.vips.map((vip) => ({
+    vip,
+    mac: serviceMac(service),
+    ports: service.ports,
+    members: all.filter(({ ip }) => familyOf(ip) === familyOf(vip)),
+  }))
+}
+
+/** Whatever their health, since open connections go on. */
+export function memberAddresses({ members }: TrackedService, nodeId: string): MemberAddress[] {
+  return members.flatMap(({ endpoint }) =>
+    addressesOf(endpoint).map((ip) => ({ ip: bareIp(ip), mac: endpoint.mac, isLocal: endpoint.nodeId === nodeId })),
+  )
+}
+
+/** `state` is null for a network without services. */
+export function desiredObjects(
+  network: ServiceNetwork,
+  state: BalancerState | null,
+  read: ReadSysctl,
+): ServiceObject[] {
+  const sysctls = sysctlValues(state !== null, read).map(([key, value]) => sysctl(network, key, value))
+  if (state === null) return sysctls
+  return [
+    ...sysctls,
+    ...familiesOf(network).map((family) => defaultRoute(network, family)),
+    ...(network.multicast ? responder(network, { master: BRIDGE_NAME, up: true }) : []),
+    ...neighbourRows(network, state),
+  ]
+}
+
+export function observedObjects(
+  network: ServiceNetwork,
+  observed: ObservedBalancer,
+  read: ReadSysctl,
+): ServiceObject[] {
+  return [
+    ...sysctlValues(true, read).map(([key]) => sysctl(network, key, read(key)!)),
+    ...observed.defaultRoutes.map((family) => defaultRoute(network, family)),
+    ...observed.neighbours.map(({ device, ip, mac }) => neighbour(network, device, ip, mac)),
+    ...(observed.responder ? responder(network, observed.responder) : []),
+  ]
+}
+
+/** The rows that come and go with `state`. Those of vxlan1 are also part of the network's own plan. */
+export function changingObjects(network: ServiceNetwork, state: BalancerState): ServiceObject[] {
+  const own = state.addresses.map(({ vip, mac }) => neighbour(network, VXLAN_NAME, vip, mac))
+  return [...neighbourRows(network, state), ...own]
+}
+
+export function familiesOf({ ipv6 }: ServiceNetwork): Family[] {
+  return ipv6 ? [4, 6] : [4]
+}
+
+/** After a translation, br_netfilter takes the member's MAC from the bridge's neighbour table. */
+function neighbourRows(network: ServiceNetwork, { addresses, members }: BalancerState): ServiceObject[] {
+  return [
+    ...members.map(({ ip, mac }) => neighbour(network, BRIDGE_NAME, ip, mac)),
+    ...(network.multicast ? addresses.map(({ vip, mac }) => neighbour(network, RESPONDER_NAME, vip, mac)) : []),
+  ]
+}
+
+function neighbour({ netns: ns }: ServiceNetwork, device: string, ip: string, mac: string): ServiceObject {
+  const row = { ns, name: device, ip, mac }
+  const [write, remove] = [[{ op: "neigh-replace", ...row } as const], [{ op: "neigh-del", ...row } as const]]
+  return { object: "neigh", device, name: ip, text: `${ip} lladdr ${mac} PERMANENT`, write, remove }
+}
+
+/** br_netfilter routes each translated packet, and a refusal is routed too: also without a gateway, and behind a router. */
+function defaultRoute({ netns: ns }: ServiceNetwork, family: Family): ServiceObject {
+  const dst = family === 4 ? "0.0.0.0/0" : "::/0"
+  const route = { ns, name: BRIDGE_NAME, dst, via: null }
+  const [write, remove] = [[{ op: "route-replace", ...route } as const], [{ op: "route-del", ...route } as const]]
+  return { object: "route", device: BRIDGE_NAME, name: dst, text: dst, write, remove }
+}
+
+function responder(network: ServiceNetwork, { master, up }: { master: string | null; up: boolean }): ServiceObject[] {
+  const link = { ns: network.netns, name: RESPONDER_NAME }
+  const common = { object: "link", device: RESPONDER_NAME } as const
+  const add: Operation = { op: "responder-add", ...link, alias: mark(network.networkId) }
+  const join: Operation[] = [
+    { op: "link-set", ...link, master: BRIDGE_NAME, up: true },
+    { op: "port-set", ...link, ...MULTICAST_PORT_FLAGS },
+  ]
+  const text = `${master === null ? "nomaster" : `master ${master}`} ${up ? "up" : "down"}`
+  return [
+    { ...common, name: "device", text: "type vxlan proxy", write: [add], remove: [{ op: "link-del", ...link }] },
+    { ...common, name: "port", text, write: join, remove: [] },
+  ]
+}
+
+/** Without services they have the values of a new namespace. Keys that the kernel lacks are left out. */
+function sysctlValues(isOn: boolean, read: ReadSysctl): [key: string, value: string][] {
+  const values: [string, string][] = [
+    [deviceSysctl(4, BRIDGE_NAME, "forwarding"), isOn ? "1" : read(deviceSysctl(4, "default", "forwarding"))!],
+    // "Destination unreachable" has no rate limit, so that every datagram is refused.
+    ["net.ipv4.icmp_ratemask", isOn ? "6160" : "6168"],
+    ["net.ipv6.icmp.ratemask", isOn ? "0,3-127" : "0-1,3-127"],
+    // Otherwise a segment outside the window is not translated, and its receiver resets the connection.
+    ["net.netfilter.nf_conntrack_tcp_be_liberal", isOn ? "1" : "0"],
+  ]
+  return values.filter(([key]) => read(key) !== null)
+}
+
+function sysctl({ netns }: ServiceNetwork, key: string, value: string): ServiceObject {
+  const write = [setSysctl(netns, key, value)]
+  return { object: "sysctl", device: BRIDGE_NAME, name: key, text: `${key}=${value}`, write, remove: [] }
+}
+
+export interface ComparedObject {
+  row: KernelRow
+  /** They make it as wanted. */
+  operations: Operation[]
+}
+
+/** In the order of `wanted`, then the surplus ones. */
+export function compareObjects(wanted: readonly ServiceObject[], found: readonly ServiceObject[]): ComparedObject[] {
+  const keyOf = ({ device, name }: ServiceObject) => `${device} ${name}`
+  const left = new Map(found.map((each) => [keyOf(each), each]))
+  const compared = wanted.map((each): ComparedObject => {
+    const { object, device, text: expected } = each
+    const found = left.get(keyOf(each))?.text ?? null
+    left.delete(keyOf(each))
+    const state = found === expected ? "ok" : found === null ? "missing" : "differs"
+    return {
+      row: { state, object, device, endpoint: null, expected, found },
+      operations: state === "ok" ? [] : each.write,
+    }
+  })
+  for (const { object, device, text: found, remove: operations } of left.values())
+    compared.push({ row: { state: "foreign", object, device, endpoint: null, expected: null, found }, operations })
+  return compared
+}

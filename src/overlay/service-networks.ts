@@ -1,0 +1,32 @@
+/** What a network's links need because it has services. `desired-services.ts` has the objects of the services themselves. */
+import { macOfAddress } from "../model/addresses/mac.ts"
+import type { Catalog } from "../model/catalog.ts"
+import type { ServiceRecord } from "../model/services/service.ts"
+
+export function hasServices(catalog: Catalog, networkId: string): boolean {
+  const [first] = catalog.servicesOf(networkId)
+  return first !== undefined
+}
+
+/**
+ * The one place that decides whether a network's frames pass the IP hooks and connection tracking, by br_netfilter. That
+ * makes every packet of the network slower.
+ */
+export function needsBridgeFilter(catalog: Catalog, networkId: string): boolean {
+  return hasServices(catalog, networkId)
+}
+
+/** That of an endpoint with these addresses, so that the neighbour entries of clients stay right when one gets them. */
+export function serviceMac({ vips }: ServiceRecord): string {
+  return macOfAddress(vips[0]!)
+}
+
+/** The MAC of each service address. */
+export function serviceNeighbours(catalog: Catalog, networkId: string): Map<string, string> {
+  const rows = new Map<string, string>()
+  for (const service of catalog.servicesOf(networkId)) {
+    const mac = serviceMac(service)
+    for (const vip of service.vips) rows.set(vip, mac)
+  }
+  return rows
+}
