@@ -14,6 +14,7 @@ export const BACKUP_SCOPE: SnapshotScope = { areas: [KV_PREFIX, OVL_PREFIX], exc
 const COUNTED = {
   networks: recordsPrefix("networks"),
   endpoints: recordsPrefix("endpoints"),
+  services: recordsPrefix("services"),
   nodes: recordsPrefix("nodes"),
   tokens: recordsPrefix("tokens"),
   keys: KV_PREFIX,
@@ -33,7 +34,7 @@ export interface BackupInfo extends Record<keyof typeof COUNTED, number> {
 
 /** Checks the whole content. Errors: `backup_invalid`, also for a snapshot without a cluster. */
 export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promise<BackupInfo> {
-  const counts = { networks: 0, endpoints: 0, nodes: 0, tokens: 0, keys: 0 }
+  const counts = { networks: 0, endpoints: 0, services: 0, nodes: 0, tokens: 0, keys: 0 }
   const servers: NodeRecord[] = []
   let cluster: ClusterRecord | null = null
   const count = (entry: Entry) => {
@@ -51,7 +52,7 @@ export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promis
 
 /** JSON form of a backup's content. */
 export function backupDocument(info: BackupInfo): object {
-  const { cluster, revision, time, networks, endpoints, nodes, tokens, keys, sessions, bytes } = info
-  const counts = { networks, endpoints, nodes, tokens, keys, sessions, bytes }
+  const { cluster, revision, time, networks, endpoints, services, nodes, tokens, keys, sessions, bytes } = info
+  const counts = { networks, endpoints, services, nodes, tokens, keys, sessions, bytes }
   return { cluster: cluster.id, revision, time: new Date(time).toISOString(), ...counts }
 }

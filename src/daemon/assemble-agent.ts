@@ -1,6 +1,7 @@
 /** Creates the components of a node's agent and connects them. */
 import { join } from "node:path"
 import { trackedConnections } from "../agent/balancing/tracked-connections.ts"
+import { ServiceReporter } from "../agent/balancing/service-reporter.ts"
 import { DataPlane } from "../agent/dataplane/dataplane.ts"
 import { LabelServices } from "../agent/balancing/label-services.ts"
 import { MemberChecks } from "../agent/balancing/member-checks.ts"
@@ -200,6 +201,7 @@ function addComponents(common: Common, agent: Agent): void {
     pinger: agent.pinger,
     capturer: agent.capturer,
     paths: agent.paths,
+    serviceReporter: new ServiceReporter(common),
     unusedTaps: common.listenForNames && { catalogSynced: () => guests.removeUnused() },
     traffic: { measures: () => trafficMeasures(readTraffic(catalog, nodeId)) },
     host: { problems: hostProblems(common.dataDir, common.identity.caPem, common.clock) },

@@ -3,6 +3,7 @@ import { ManualClock } from "../base/manual-clock.ts"
 import { Catalog, type ChangeBatch } from "../model/catalog.ts"
 import type { EndpointRecord } from "../model/endpoint.ts"
 import type { NetworkRecord } from "../model/network.ts"
+import { serviceRecord } from "../model/services/fixture.ts"
 import { answerMessage, type DnsTransport } from "./answer.ts"
 import { type QuestionOptions, question, readable, type TypeName } from "./test-messages.ts"
 import { SearchListQueries } from "./resolv-conf.ts"
@@ -53,6 +54,31 @@ class World {
     return this.message(from, question(name, type, options), "udp", options.through ?? RED)
   }
 }
+
+test("a service's name wins over a workload's, and tasks.NAME has its passing members", () => {
+  const given = { aliases: ["web"], state: "up" }
+  const members = [3, 4].map((n) => endpoint(RED, `web${n}`, `10.65.10.${n}`, given))
+  const sick = endpoint(RED, "web", "10.65.10.5", { ...given, unhealthy: true })
+  const networks = [network(RED, "red", "10.65.10.0/24"), network(GREEN, "green", "10.65.10.0/24")]
+  const world = new World(networks, [endpoint(RED, "client", "10.65.10.2"), sick, ...members], [RED])
+  const services = [
+    serviceRecord(1, RED, { name: "Web", select: "web", vips: ["10.65.10.254", "fd00::fe"] }),
+    serviceRecord(2, RED, { name: "empty" }),
+    serviceRecord(3, GREEN, { name: "hidden" }),
+  ]
+  world.change(...services.map((value) => ({ type: "service" as const, id: value.id, value })))
+  const ask = (name: string, type: TypeName = "A") => world.ask("10.65.10.2", name, type)
+  const addresses = (name: string) => ask(name).match(/10\.65\.10\.\d+/g)
+  expect(["web", "WEB.red"].map(addresses)).toEqual([["10.65.10.254"], ["10.65.10.254"]])
+  expect(ask("web", "AAAA")).toContain("fd00")
+  expect(["tasks.web", "tasks.web.red"].map(addresses)).toEqual([
+    ["10.65.10.3", "10.65.10.4"],
+    ["10.65.10.4", "10.65.10.3"],
+  ])
+  expect(ask("254.10.65.10.in-addr.arpa", "PTR")).toContain("Web.red")
+  expect([ask("tasks.empty"), addresses("tasks.empty")]).toEqual([expect.stringContaining("NOERROR"), null])
+  expect(ask("hidden")).toContain("NXDOMAIN")
+})
 
 test("a name that several workloads have leaves out failed nodes, and means a local container of that name", () => {
   const world = new World(

@@ -1,5 +1,5 @@
 /**
- * The names that a workload can resolve: the workloads on its own networks. Lookups read the catalog, so that a name
+ * The names that a workload can resolve: the workloads and services on its own networks. Lookups read the catalog, so that a name
  * changes together with the kernel. Only an index of addresses is kept beside it.
  */
 import type { Clock } from "../base/clock.ts"
@@ -11,6 +11,8 @@ import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { nodesWithout } from "../model/features.ts"
 import { foldName } from "../model/names.ts"
 import { hasGateway, type NetworkRecord } from "../model/network.ts"
+import { membersOf } from "../model/services/members.ts"
+import type { ServiceRecord } from "../model/services/service.ts"
 import { RecentKeys } from "./recent-keys.ts"
 
 /** How long queries for an ended workload's name are not forwarded, and how many such names are kept. */
@@ -20,6 +22,8 @@ const ENDED_NAMES_MAX = 16_384
 const TURNS_MAX = 4_096
 /** Podman's containers are also called `<name>.dns.podman`. */
 const PODMAN_DOMAIN = ".dns.podman"
+/** `tasks.<service>` stands for the members of a service, as in Docker's swarm mode. */
+const TASKS_PREFIX = "tasks."
 
 /** The workload that sent a query: an endpoint of this node, found by its address on the network of the query. */
 export interface DnsClient {
@@ -116,14 +120,32 @@ export class WorkloadNames {
     return name === asked ? "elsewhere" : "unknown"
   }
 
-  /** The addresses of a name or alias, in the order of the networks. Within a network, each comes first in turn. */
+  /**
+   * The addresses of a service, else of a name or alias in the order of the networks. Within a network, each endpoint
+   * comes first in turn.
+   */
   exactAddresses(networks: readonly NetworkRecord[], name: string, type: number): LookupResult<string[]> {
-    const found = this.#onNetworks(name, networks)
-    if (found.length <= 1) return found[0] ? { known: bareAddresses(found[0]) } : "elsewhere"
+    const service = this.#service(name, networks)
+    if (service) return { known: service.vips }
+    const tasks = this.#passingMembers(name, networks)
+    const found = tasks ?? this.#onNetworks(name, networks)
+    if (found.length <= 1) return found[0] || tasks ? { known: found.flatMap(bareAddresses) } : "elsewhere"
     const groups = [...Map.groupBy(found, ({ networkId }) => networkId)]
     return {
       known: groups.flatMap(([id, each]) => this.#rotated(`${id}/${type}/${name}`, each)).flatMap(bareAddresses),
     }
+  }
+
+  #service(name: string, networks: readonly NetworkRecord[]): ServiceRecord | undefined {
+    if (this.#catalog.records("services").size === 0) return undefined
+    return networks.flatMap(({ id }) => this.#catalog.serviceNamed(id, name) ?? [])[0]
+  }
+
+  /** Undefined unless the name is `tasks.<service>`. */
+  #passingMembers(name: string, networks: readonly NetworkRecord[]): EndpointRecord[] | undefined {
+    const service = name.startsWith(TASKS_PREFIX) ? this.#service(name.slice(TASKS_PREFIX.length), networks) : undefined
+    const members = service && membersOf(this.#catalog, service)
+    return members?.filter(({ health }) => health === "passing").map(({ endpoint }) => endpoint)
   }
 
   #rotated(key: string, endpoints: EndpointRecord[]): EndpointRecord[] {
@@ -134,13 +156,15 @@ export class WorkloadNames {
     return [...endpoints.slice(first), ...endpoints.slice(0, first)]
   }
 
-  /** `<workload>` and `<workload>.<network>` for an address on the first of the client's networks that has it. */
+  /** `<name>` and `<name>.<network>` for an address on the first of the client's networks that has it. */
   namesOf(client: DnsClient, address: string): LookupResult<string[]> {
     const ip = parseIp(address)
     let result: LookupResult<string[]> = "elsewhere"
     for (const network of client.networks) {
-      const endpoint = this.#indexOf(network.id)?.get(address)
-      if (endpoint) return { known: [endpoint.workload, `${endpoint.workload}.${network.name}`] }
+      const name =
+        this.#indexOf(network.id)?.get(address)?.workload ??
+        Iterator.from(this.#catalog.servicesOf(network.id)).find(({ vips }) => vips.includes(address))?.name
+      if (name) return { known: [name, `${name}.${network.name}`] }
       if (ip && network.subnets.some(({ subnet }) => subnetContains(parseSubnet(subnet), ip))) result = "unknown"
     }
     return result

@@ -14,6 +14,7 @@ import { MEMBERSHIP_CHORES } from "./steps/membership.ts"
 import { MOVE_CHORES } from "./steps/moves.ts"
 import { NAMESPACE_CHORES } from "./steps/namespaces.ts"
 import { NETWORK_CHORES } from "./steps/networks.ts"
+import { SERVICE_CHORES } from "./steps/services.ts"
 import { TAKEOVER_CHORES } from "./steps/takeovers.ts"
 import { WORKLOAD_CHORES } from "./steps/workloads.ts"
 
@@ -22,6 +23,7 @@ export const CHORES: readonly Chore[] = [
   ...WORKLOAD_CHORES,
   ...NAMESPACE_CHORES,
   ...INSIDE_CHORES,
+  ...SERVICE_CHORES,
   ...KEY_CHORES,
   ...HOST_CHORES,
   ...MOVE_CHORES,

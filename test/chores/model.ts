@@ -103,6 +103,18 @@ export interface Workload {
   exempt: ("loopback" | "egress")[]
 }
 
+export interface Service {
+  name: string
+  network: string
+  /** An alias. */
+  select: string
+  vip: string
+  /** Published for TCP and UDP. */
+  hostPort: number | null
+  /** By the name of a member: the step that drained it; null if it is open whether that still holds. */
+  drained: Record<string, number | null>
+}
+
 /** The underlay drops VXLAN, all UDP, or UDP packets larger than `mtu`. */
 export interface Fault {
   kind: "vxlan" | "udp" | "narrow"
@@ -120,10 +132,11 @@ export interface Model {
   hosts: Host[]
   networks: Network[]
   workloads: Workload[]
+  services: Service[]
   keys: Record<string, string>
   fault: Fault | null
   membersChangedAt: number
-  backup: { savedAt: number; networks: Network[]; keys: Record<string, string> } | null
+  backup: { savedAt: number; networks: Network[]; services: Service[]; keys: Record<string, string> } | null
   snapshot: Record<string, string> | null
   /** About the last step only. */
   last: {
@@ -150,6 +163,7 @@ export function emptyModel(): Model {
     })),
     networks: [],
     workloads: [],
+    services: [],
     keys: {},
     fault: null,
     membersChangedAt: 0,

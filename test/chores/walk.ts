@@ -9,6 +9,7 @@ import { listings } from "./checks/listings.ts"
 import { names } from "./checks/names.ts"
 import { packets } from "./checks/packets.ts"
 import { processes, terminations } from "./checks/processes.ts"
+import { services } from "./checks/services.ts"
 import { wires } from "./checks/wires.ts"
 import { EXIT } from "./chore.ts"
 import { advance, choreOf, isPossible, situationOf, statusOf } from "./chore-table.ts"
@@ -28,6 +29,7 @@ const CHECKS: Check[] = [
   health,
   inside,
   packets,
+  services,
   wires,
   names,
 ]

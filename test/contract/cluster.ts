@@ -9,6 +9,7 @@ import { endpointSpec, type Harness, networkSpec, outcome } from "./cluster-harn
 import { nodesContract } from "./cluster-nodes.ts"
 import { propertiesContract } from "./cluster-properties.ts"
 import { serversContract } from "./cluster-servers.ts"
+import { servicesContract } from "./cluster-services.ts"
 import { takeoversContract } from "./cluster-takeovers.ts"
 import { tunnelsContract } from "./cluster-tunnels.ts"
 
@@ -28,6 +29,7 @@ export function clusterContract(name: string, open: () => Promise<Harness>, { se
     nodesContract(() => h)
     tunnelsContract(() => h)
     takeoversContract(() => h)
+    servicesContract(() => h)
     if (servers) serversContract(() => h)
     propertiesContract(() => h)
   })

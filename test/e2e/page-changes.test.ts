@@ -279,6 +279,28 @@ describeUnless(NOT_ROOT, notInstalled("chromium"))("changes on the page", () => 
     expect(node.machine.run(["curl", "-s", url("blob")])).toContain('"/wD+"')
   })
 
+  test("a service is created, shows its members' health, and is removed", async () => {
+    node.ovl("run -d --network red --name replica --alias shop")
+    await go("Manage")
+    const entries = {
+      "Service name": "shop",
+      "Its network": "red",
+      "Its ports": "80:8080, 53/udp",
+      "Health check": "none",
+    }
+    for (const [label, text] of Object.entries(entries)) await field(label).fill(text)
+    await see("--port 80:8080 --port 53/udp --check none")
+    await button("Add service").click()
+    await see("replica passing")
+    node.ovl("service drain shop replica")
+    await see("replica draining")
+    await screenshot(page, "services")
+    await confirm("Remove", "shop.red")
+    await see("No services.")
+    expect(node.json<unknown[]>("service ls")).toEqual([])
+    node.ovl("rm -f replica")
+  })
+
   test("a shell command keeps its lines and spaces", async () => {
     const command = "echo 'a  b' # first\nsleep 600"
     await go("Manage")

@@ -36,6 +36,13 @@ groups:
         annotations:
           summary: "Nodes without a heartbeat: {{ $value }}"
           description: ovl node ls names them.
+      - alert: OvlServiceUnavailable
+        expr: max by (job, network, service) (ovl_service_members{health="passing"}) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The service {{ $labels.service }} on {{ $labels.network }} has no passing member"
+          description: Connections to it are refused. ovl service inspect shows the output of each check.
       - alert: OvlPathBroken
         expr: ovl_paths{kind="none"} > 0
         for: 2m

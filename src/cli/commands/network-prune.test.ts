@@ -13,10 +13,12 @@ function setUp() {
       unused("green", { project: "shop" }),
       unused("busy"),
       unused("kept"),
+      unused("served"),
     ],
     "list reservations": async () => [
       { id: "1", network: "kept", node: "n", container: "c", addresses: [], fixed: false },
     ],
+    "list services": async () => [{ name: "web", network: "served" }],
     "remove networks": async (id: string, options?: unknown) => {
       if (id === "id-busy") throw new OvlError("network_in_use", "it has endpoints now", { kind: "conflict" })
       removed.push([id, options])
@@ -93,7 +95,7 @@ test("nothing to remove: exit 0; an error does not stop the others", async () =>
   expect(await ovl(line("network prune"), { client: none })).toEqual({
     status: 0,
     stdout: "",
-    stderr: "nothing to remove: every network has endpoints or stopped containers\n",
+    stderr: "nothing to remove: every network has endpoints, services or stopped containers\n",
   })
   const { client } = setUp()
   const removeNetwork = async (id: string) => {

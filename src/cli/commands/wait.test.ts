@@ -5,7 +5,7 @@ import type { FakeWorld } from "../testing.ts"
 import { ovl } from "../testing.ts"
 import { ENDPOINT, line, NODE, RED, STATUS, WORKLOAD } from "./fixtures.ts"
 
-const notFound = (what: "endpoint" | "network" | "node" | "workload") => () => {
+const notFound = (what: "endpoint" | "network" | "node" | "service" | "workload") => () => {
   throw new OvlError(`${what}_not_found`, `no ${what}`, { kind: "not_found" })
 }
 
@@ -23,6 +23,10 @@ function silent(client: FakeWorld["client"]): FakeWorld {
 
 test("all conditions, with the present state", async () => {
   const exited = { ...WORKLOAD, name: "job", status: "exited", exitCode: 3 }
+  const members = [
+    { name: "a", health: "passing", output: "" },
+    { name: "b.red", health: "critical", output: "refused" },
+  ]
   const world = silent({
     status: async () => STATUS,
     "list nodes": async () => [NODE, { ...NODE, state: "failed" }],
@@ -30,6 +34,7 @@ test("all conditions, with the present state", async () => {
     "get networks": async (name: string) => (name === "red" ? RED : notFound("network")()),
     "get endpoints": async (name: string) => (name === "ns1" ? ENDPOINT : notFound("endpoint")()),
     workloads: async () => [WORKLOAD, exited],
+    "get services": async (name: string) => (name === "web" ? { network: "red", members } : notFound("service")()),
   })
   for (const [condition, now] of [
     ["leader", "swarm-01 is the leader"],
@@ -44,11 +49,18 @@ test("all conditions, with the present state", async () => {
     ["endpoint=ns2:gone", "there is no endpoint ns2"],
     ["workload=WEB:running", "workload WEB is running"],
     ["workload=none:gone", "there is no workload none on the node that was asked"],
+    ["service=web", "1 of 2 members of service web are passing"],
+    ["service=db:gone", "there is no service db"],
+    ["member=web/A", "member A of service web is passing"],
+    ["member=web/b:critical", "member b of service web is critical: refused"],
+    ["member=web/c:gone", "service web has no member c"],
   ])
     expect([condition, await ovl(["wait", "--for", condition!], world)]).toEqual([
       condition!,
       { status: 0, stdout: "", stderr: `${now}\n` },
     ])
+  for (const unmet of ["member=web/b", "member=db/a", "service=db"])
+    expect((await ovl(["wait", "--for", unmet], world)).status, unmet).toBe(1)
   expect(await ovl(line("wait --for workload=job:exited"), world)).toEqual({ status: 0, stdout: "3\n", stderr: "" })
   expect(JSON.parse((await ovl(line("wait --json --for workload=job:exited,leader"), world)).stdout)).toEqual([
     { condition: "workload=job:exited", met: true, now: "workload job has ended, exit status 3", exitCode: 3 },

@@ -17,6 +17,7 @@ const SHARED_LINES: readonly { words: readonly string[]; about: string }[] = [
   { words: ["stop", "rm"], about: "Stop workloads; remove them with their endpoints and logs" },
   { words: ["attach", "detach"], about: "Connect a container or namespace to a network; remove it" },
   { words: ["ping", "trace", "capture"], about: "Ping workloads; follow packets; show frames" },
+  { words: ["events", "metrics"], about: "Show this node's events; its metrics for Prometheus" },
   { words: ["graph", "ui"], about: "Draw networks and workloads; open the web page" },
   { words: ["completion", "version"], about: "Tab completion for bash, zsh and fish; the version" },
 ]
@@ -30,7 +31,6 @@ const SHORT_SUMMARIES: Record<string, string> = {
   doctor: "Check this host and its node for problems",
   explain: "Explain an error code: meaning, usual causes, remedy",
   wait: "Wait for a condition, such as a leader or a node",
-  events: "Show past events of this node, or with -f new ones",
 }
 
 /** Width of the left column on the first page, the same for all tasks, and of the right one. */

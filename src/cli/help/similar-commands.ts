@@ -15,7 +15,6 @@ export const SIMILAR_COMMANDS: Readonly<Record<string, readonly string[]>> = {
   networks: ["network ls"],
   port: ["ps"],
   restart: ["run -d"],
-  service: ["run -d"],
   start: ["run -d"],
   stats: ["metrics"],
   swarm: ["serve", "join"],

@@ -23,7 +23,7 @@ interface Kind {
   /** Accepted states, the default first; empty if the condition has none. */
   states: readonly string[]
   /** Placeholder of the value after `=`, or null. */
-  names: "NAME" | "N" | null
+  names: "NAME" | "SERVICE/NAME" | "N" | null
   check: Check
 }
 
@@ -36,6 +36,8 @@ const KINDS: Record<string, Kind> = {
   network: { names: "NAME", states: ["present", "gone"], check: network },
   endpoint: { names: "NAME", states: ["up", "present", "gone"], check: endpoint },
   workload: { names: "NAME", states: ["exited", "running", "gone"], check: workload },
+  service: { names: "NAME", states: ["passing", "present", "gone"], check: service },
+  member: { names: "SERVICE/NAME", states: ["passing", "critical", "draining", "gone"], check: member },
 }
 
 /** The syntax of all conditions, for help and errors. */
@@ -73,6 +75,7 @@ export function parseCondition(text: string): Condition {
 
 function isComplete({ names }: Kind, name: string, hasValue: boolean): boolean {
   if (names === null) return !hasValue
+  if (names === "SERVICE/NAME") return /^[^/]+\/[^/]+$/.test(name)
   return names === "N" ? /^[1-9]\d{0,5}$/.test(name) : name !== ""
 }
 
@@ -127,4 +130,22 @@ async function workload(client: Client, name: string, wanted: string): Promise<S
   if (status === "running") return { met: wanted === status, now: `workload ${name} is running` }
   const statusText = exitCode === null ? "" : `, exit status ${exitCode}`
   return { met: wanted === status, now: `workload ${name} has ended${statusText}`, exitCode }
+}
+
+async function service(client: Client, name: string, wanted: string): Promise<Seen> {
+  const found = await client.get("services", name).catch(nullIfNotFound)
+  if (!found) return { met: wanted === "gone", now: `there is no service ${name}` }
+  const passing = found.members.filter(({ health }) => health === "passing").length
+  const now = `${passing} of ${found.members.length} members of service ${name} are passing`
+  return { met: wanted === "present" || (wanted === "passing" && passing > 0), now }
+}
+
+async function member(client: Client, path: string, wanted: string): Promise<Seen> {
+  const [of = "", name = ""] = path.split("/")
+  const { members = [], network } = (await client.get("services", of).catch(nullIfNotFound)) ?? {}
+  const names = [name, `${name}.${network}`].map((each) => each.toLowerCase())
+  const found = members.find((each) => names.includes(each.name.toLowerCase()))
+  if (!found) return { met: wanted === "gone", now: `service ${of} has no member ${name}` }
+  const { health, output } = found
+  return { met: health === wanted, now: `member ${name} of service ${of} is ${health}${output && `: ${output}`}` }
 }

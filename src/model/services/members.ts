@@ -59,7 +59,7 @@ export function membersOf(catalog: Catalog, service: ServiceRecord): Member[] {
 }
 
 function memberOf(service: ServiceRecord, endpoint: EndpointRecord, record: MemberRecord | undefined): Member {
-  const result = record?.result?.netnsId === endpoint.netnsId ? record.result : undefined
+  const result = record?.result && record.result.netnsId === endpoint.netnsId ? record.result : undefined
   const unchecked = checkOf(service) ? { isPassing: false, output: NOT_CHECKED } : { isPassing: true, output: "" }
   const why = whyNotReady(endpoint)
   const { isPassing, output } = why ? { isPassing: false, output: why } : (result ?? unchecked)

@@ -12,7 +12,7 @@ const READINGS_KEPT = 4
 /** A host shows a repair for this time. */
 const REPAIRED_MS = 5_000
 /** Every node reports these events; only those of the page's own node are used. */
-const CLUSTER_EVENT = /^(network|node)_/
+const CLUSTER_EVENT = /^(network|node|service|member)_/
 
 /** Bytes per second. */
 export interface Rate {

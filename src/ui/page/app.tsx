@@ -12,6 +12,7 @@ import { networkHues } from "./map-model.ts"
 import { ClusterMap } from "./map.tsx"
 import { Networks, Tokens, Workloads } from "./manage.tsx"
 import { Command, ErrorNote, type Failure, Shell } from "./parts.tsx"
+import { Services } from "./services.tsx"
 import { type Ends, Trace } from "./trace.tsx"
 
 const TITLES = { map: "Map", trace: "Packet", manage: "Manage", keys: "Keys", health: "Health", lesson: "Lesson" }
@@ -76,6 +77,7 @@ function Page({ logOut }: { logOut(why: Failure | null): void }) {
           <div class="screen">
             <Networks cluster={cluster} refresh={follower.refresh} />
             <Workloads cluster={cluster} refresh={follower.refresh} />
+            <Services cluster={cluster} refresh={follower.refresh} />
             <Tokens />
           </div>
         )}

@@ -1,6 +1,7 @@
 /** The page's copy of the cluster, and its updates. A hidden tab asks for nothing. */
 import type { NetworkView } from "../../model/network.ts"
 import type { NodeView, StatusView } from "../../model/node.ts"
+import type { ServiceView } from "../../model/services/service.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { ActivityTracker, type ClusterActivity } from "./activity.ts"
 import { ApiError, readEvents, request } from "./api.ts"
@@ -10,6 +11,7 @@ export interface Cluster {
   /** Without those that have left. */
   nodes: NodeView[]
   networks: NetworkView[]
+  services: ServiceView[]
   /** Of the page's own node. */
   workloads: WorkloadView[]
   /** In a lab, the words before a host's name in a command line. */
@@ -102,17 +104,26 @@ export class ClusterFollower {
   }
 }
 
-/** Takes the networks of `known`, if there is one. */
+/** Takes the networks and services of `known`, if there is one. */
 async function loadCluster(known: Cluster | null): Promise<Cluster> {
   const get = <Answer>(path: string) => request<Answer>("GET", `/api/v1/${path}`)
-  const [status, nodes, workloads, networks, { labExec, faults }] = await Promise.all([
+  const [status, nodes, workloads, networks, services, { labExec, faults }] = await Promise.all([
     get<StatusView>("status"),
     get<NodeView[]>("nodes"),
     get<WorkloadView[]>("workloads"),
     known?.networks ?? get<NetworkView[]>("networks"),
+    known?.services ?? get<ServiceView[]>("services"),
     known?.labExec === null ? known : request<Pick<Cluster, "labExec" | "faults">>("GET", "/ui/lab"),
   ])
-  return { status, nodes: nodes.filter(({ state }) => state !== "left"), networks, workloads, labExec, faults }
+  return {
+    status,
+    nodes: nodes.filter(({ state }) => state !== "left"),
+    networks,
+    services,
+    workloads,
+    labExec,
+    faults,
+  }
 }
 
 function sleep(ms: number): Promise<void> {

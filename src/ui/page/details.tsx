@@ -13,6 +13,7 @@ import { KernelRows } from "./kernel-rows.tsx"
 import { tunnelsOf } from "./map-model.ts"
 import { pathLabel, pathsOf, type ShownPath } from "./pair-paths.ts"
 import { Command, countOf, type Fact, Facts, hueStyle } from "./parts.tsx"
+import { ServiceList } from "./services.tsx"
 import type { Selection, View } from "./cluster.ts"
 
 const TUNNELS_MAX = 12
@@ -165,6 +166,7 @@ function NetworkDetails({ view, network }: { view: View; network: NetworkView })
           ],
         ]}
       />
+      <ServiceList services={view.cluster.services.filter((service) => service.network === network.name)} />
       <h3>On the command line</h3>
       <Command line={`ovl network inspect ${shellWord(network.name)}`} />
       <Command line={`ovl capture ${shellWord(network.name)}`} />
@@ -199,6 +201,11 @@ function TunnelDetails({ view, network, node }: { view: View; network: NetworkVi
 function EndpointDetails({ view, network, endpoint }: { view: View; network: NetworkView; endpoint: EndpointView }) {
   const { name, node, egress } = endpoint
   const other = network.endpoints.find((each) => each.node !== node)?.node
+  const memberships = view.cluster.services
+    .filter((service) => service.network === network.name)
+    .flatMap((service) =>
+      service.members.filter((each) => each.name === name).map(({ health }) => `${service.name} (${health})`),
+    )
   return (
     <div>
       <Facts
@@ -213,6 +220,7 @@ function EndpointDetails({ view, network, endpoint }: { view: View; network: Net
           ["Network", link(view, "network", network.name)],
           ["Host", link(view, "host", node)],
           ["Egress", egress && `${egress.ip} on ${egress.ifname}`],
+          ["Member of", memberships.join(", ")],
           ["Ports", endpoint.ports.map(formatPortMapping).join(", ")],
           ...trafficFacts(view.activity.hosts.get(node)?.rates.get(rateKey(network.name, name))),
         ]}

@@ -87,6 +87,11 @@ export function Field({ label, value, onValue, placeholder, prefix, suggests, re
   )
 }
 
+/** The items of a field that takes several, separated by spaces or commas. */
+export function wordsOf(text: string): string[] {
+  return text.match(/[^\s,]+/g) ?? []
+}
+
 interface TextAreaProps extends Pick<FieldProps, "label" | "value" | "placeholder"> {
   rows: number
   onValue(value: string, caret: number): void

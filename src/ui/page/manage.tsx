@@ -9,7 +9,7 @@ import type { WorkloadView } from "../../model/workload.ts"
 import { removeById, request } from "./api.ts"
 import type { Cluster } from "./cluster.ts"
 import { ConfirmButton } from "./confirm.tsx"
-import { type Action, Field, Rows, TextArea, useAction, useDraft } from "./form.tsx"
+import { type Action, Field, Rows, TextArea, useAction, useDraft, wordsOf } from "./form.tsx"
 import { Command, countOf, ErrorNote } from "./parts.tsx"
 
 interface RemovableRowsProps<Item> {
@@ -99,14 +99,10 @@ interface Spec {
 
 const EMPTY: Spec = { name: "", network: "", publish: "", command: "" }
 
-function mappingsOf(text: string): string[] {
-  return text.match(/[^\s,]+/g) ?? []
-}
-
 function runLine({ name, network, publish, command }: Spec): string {
   const words = ["ovl run -d --network", shellWord(network || "NETWORK")]
   if (name !== "") words.push("--name", shellWord(name))
-  for (const mapping of mappingsOf(publish)) words.push("-p", shellWord(mapping))
+  for (const mapping of wordsOf(publish)) words.push("-p", shellWord(mapping))
   if (command !== "") words.push("-- sh -c", shellWord(command))
   return words.join(" ")
 }
@@ -121,7 +117,7 @@ function bodyOf({ name, network, publish, command }: Spec) {
     networks: [network],
     detach: true,
     ...(name !== "" && { name }),
-    publish: mappingsOf(publish),
+    publish: wordsOf(publish),
     ...(command !== "" && { command: ["sh", "-c", command] }),
   }
 }

@@ -23,7 +23,8 @@ const saveBackup: Chore = {
   weight: 2,
   possible: ({ model, host }) => isReady(model, host),
   apply({ model }) {
-    model.backup = { savedAt: model.now, networks: [...model.networks], keys: { ...model.keys } }
+    const services = structuredClone(model.services)
+    model.backup = { savedAt: model.now, networks: [...model.networks], services, keys: { ...model.keys } }
   },
   // With a key, since a passphrase takes a second of processor time.
   async perform(site, { step }) {
@@ -64,7 +65,8 @@ const restoreBackup: Chore = {
     )
   },
   apply({ model, host }) {
-    const { networks, keys } = model.backup!
+    const { networks, services, keys } = model.backup!
+    model.services = structuredClone(services)
     model.networks = [...networks, ...usedByOthers(model, host).filter(({ name }) => !named(networks, name))]
     model.keys = { ...keys }
     forget(model, workloadsOn(model, host))

@@ -52,7 +52,9 @@ const join: Chore = {
     !(host.isOld && model.fault !== null && !hasOldMember(model) && !replacesVxlan(model)) &&
     (!step.has("server") || (servers(model).length < SERVERS_MAX && servers(model).every(isRunning))),
   status: ({ model, host }) =>
-    host.isOld && (model.networks.some(isUnknownToOld) || replacesVxlan(model)) ? EXIT.conflict : EXIT.done,
+    host.isOld && (model.networks.some(isUnknownToOld) || model.services.length > 0 || replacesVxlan(model))
+      ? EXIT.conflict
+      : EXIT.done,
   apply: ({ model, host, step }) => admit(model, host, step.has("server") ? "server" : "client"),
   isAsynchronous: true,
   async perform(site, { model, host, step }) {

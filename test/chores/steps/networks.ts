@@ -138,10 +138,13 @@ const remove: Chore = {
     isReady(model, host) && !model.workloads.some((each) => linkTo(each, name) && !canLoseNetwork(model, each)),
   status({ model, step, operands: [name = ""] }) {
     if (!named(model.networks, name)) return EXIT.notFound
-    return !step.has("force") && model.workloads.some((each) => isOn(each, name)) ? EXIT.conflict : EXIT.done
+    const isUsed =
+      model.workloads.some((each) => isOn(each, name)) || model.services.some((each) => each.network === name)
+    return !step.has("force") && isUsed ? EXIT.conflict : EXIT.done
   },
   apply({ model, operands: [name = ""] }) {
     model.networks = model.networks.filter((each) => each.name !== name)
+    model.services = model.services.filter((each) => each.network !== name)
     for (const container of model.workloads.filter((each) => isContainer(each) && linkTo(each, name)))
       linkTo(container, name)!.wasRemoved = true
     for (const workload of model.workloads.filter((each) => isOn(each, name))) {

@@ -30,9 +30,10 @@ export const networkPrune = defineCommand({
   async run(context) {
     const { yes, force, label } = context.options
     const client = await context.client()
-    // An older daemon has no reservations.
+    // An older daemon has neither reservations nor services.
     const reservations = await client.list("reservations").catch(nullIfNotFound)
-    const reserved = new Set(reservations?.map(({ network }) => network))
+    const services = await client.list("services").catch(nullIfNotFound)
+    const reserved = new Set([...(reservations ?? []), ...(services ?? [])].map(({ network }) => network))
     const isUnused = ({ name, endpoints }: NetworkView) => endpoints.length === 0 && !reserved.has(name)
     const unused = (await client.list("networks")).filter((network) => isUnused(network) && hasLabels(network, label))
     if (unused.length > 0 && !yes && !force && !askConfirmation(context, unused)) {
@@ -56,7 +57,7 @@ export const networkPrune = defineCommand({
     }
     if (context.settings.json) context.writeJson({ removed })
     else if (removed.length === 0 && failed === null)
-      context.notice("nothing to remove: every network has endpoints or stopped containers")
+      context.notice("nothing to remove: every network has endpoints, services or stopped containers")
     return failed?.exitStatus ?? 0
   },
 })

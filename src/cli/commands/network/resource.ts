@@ -74,10 +74,10 @@ export const networkInspect = defineCommand({
 export const networkRm = removeCommand(NETWORKS, {
   aliases: [["network", "delete"]],
   summary: "Remove networks from the whole cluster",
-  details: "A network with endpoints is refused, unless --force removes its endpoints too.",
+  details: "A network with endpoints or services is refused, unless --force removes them too.",
   examples: [
     { what: "Two at once", line: "ovl network rm red green" },
     { what: "With all its endpoints", line: "ovl network rm --force red" },
   ],
-  options: { force: { kind: "flag", short: "f", description: "Remove its endpoints too" } },
+  options: { force: { kind: "flag", short: "f", description: "Remove its endpoints and services too" } },
 })

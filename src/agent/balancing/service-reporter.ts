@@ -1,0 +1,99 @@
+/** Events, metrics and status problems of services. A client reports members only on the networks that it follows. */
+import { gauge, type Measure } from "../../base/measures.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
+import type { Problem } from "../../model/node.ts"
+import { type Member, NOT_CHECKED } from "../../model/services/members.ts"
+import { healthSchema, type ServiceRecord } from "../../model/services/service.ts"
+import type { ServiceChange, TrackedService } from "../../model/services/tracker.ts"
+import type { CatalogReplica } from "../catalog/catalog-replica.ts"
+import type { AgentContext, BatchSource, Component } from "../components.ts"
+
+/** Services that have a problem of their own in the status. */
+const PROBLEMS_MAX = 10
+
+interface Options extends Pick<AgentContext, "catalog" | "serviceTracker" | "events"> {
+  replica: Pick<CatalogReplica, "covers">
+}
+
+export class ServiceReporter implements Component {
+  readonly #o: Options
+
+  constructor(options: Options) {
+    this.#o = options
+  }
+
+  /** The first batch of a stream repeats known facts. */
+  applyBatch({ snapshot, opening }: ChangeBatch, source: BatchSource): void {
+    if (snapshot || opening || source === "disk") return
+    for (const change of this.#o.serviceTracker.changes) {
+      this.#emitService(change)
+      this.#emitMembers(change)
+    }
+  }
+
+  #emitService({ before, after }: ServiceChange): void {
+    if (before?.service === after?.service) return
+    const { service } = (after ?? before)!
+    const verb = after ? (before ? "updated" : "created") : "removed"
+    const fields = { ...this.#names(service), vip: service.vips[0]!, id: service.id }
+    this.#o.events.emit(
+      `service_${verb}`,
+      `service ${service.name} at ${fields.vip} on ${fields.network} ${verb}`,
+      fields,
+    )
+  }
+
+  #emitMembers({ before, after }: ServiceChange): void {
+    if (!after) return
+    const known = (member: Member) =>
+      member.health === "critical" && member.output === NOT_CHECKED ? null : member.health
+    const earlier = new Map(before?.members.map((member) => [member.endpoint.id, known(member)]))
+    for (const member of after.members) {
+      const { endpoint, health, output } = member
+      if (known(member) === null || earlier.get(endpoint.id) === health) continue
+      const why = health === "critical" ? `: ${output}` : ""
+      const message = `member ${endpoint.name} of service ${after.service.name} is ${health}${why}`
+      this.#o.events.emit(`member_${health}`, message, { ...this.#names(after.service), member: endpoint.name, output })
+    }
+  }
+
+  problems(): Problem[] {
+    const unavailable = this.#followed().filter(
+      ({ members }) => members.length > 0 && !members.some(({ health }) => health === "passing"),
+    )
+    return unavailable.slice(0, PROBLEMS_MAX).map(({ service, members: [first] }, at) => {
+      const { network } = this.#names(service)
+      const why = `${first!.endpoint.name}: ${first!.health === "draining" ? "drained" : first!.output}`
+      const others = at === PROBLEMS_MAX - 1 ? unavailable.length - PROBLEMS_MAX : 0
+      const message = `service ${service.name} on ${network}: no member is passing (${why})`
+      return {
+        code: "service_unavailable",
+        message: others > 0 ? `${message}; the same holds for ${others} more` : message,
+        hint: `ovl service inspect ${service.name}.${network}`,
+        level: "warning",
+      }
+    })
+  }
+
+  measures(): Measure[] {
+    const values = this.#followed().flatMap(({ service, members }) =>
+      healthSchema.options.map((health) => {
+        const count = members.filter((member) => member.health === health).length
+        return [{ ...this.#names(service), health }, count] as const
+      }),
+    )
+    return [
+      gauge("ovl_services", "Services in the cluster.", this.#o.serviceTracker.services.size),
+      { name: "ovl_service_members", type: "gauge", help: "Members of a service, by their health.", values },
+    ]
+  }
+
+  #followed(): TrackedService[] {
+    const { serviceTracker, replica } = this.#o
+    return [...serviceTracker.services.values()].filter(({ service }) => replica.covers(service.networkId))
+  }
+
+  #names({ name, networkId }: ServiceRecord) {
+    return { service: name, network: this.#o.catalog.nameOf("networks", networkId) }
+  }
+}

@@ -1,0 +1,123 @@
+/** The contract of `Cluster`: services, their addresses, and the records of their members. */
+import { expect, test } from "bun:test"
+import { allRecords } from "../../src/cluster/records.ts"
+import type { Params } from "../../src/cluster/rpc/methods.ts"
+import { parsePortMapping } from "../../src/model/port-mapping.ts"
+import { endpointSpec, eventually, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
+
+const PASSING = { isPassing: true, output: "", netnsId: null }
+
+async function withNetwork(harness: Harness) {
+  const { cluster, local, store, node, otherNode } = harness
+  for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version: "0.3.0" } })
+  const subnets = [{ subnet: "fd00:1::/64" }, { subnet: "10.1.0.0/29" }]
+  const red = (await local.createNetwork({ name: "red", subnets })).network.id
+  const create = async (name: string, given: Partial<Params<"createService">> = {}) =>
+    (await cluster.createService({ name, networkId: red, ports: ["80"], ...given })).service
+  const attach = async (name: string, given = {}) =>
+    (await cluster.createEndpoints([endpointSpec(red, node, name, given)])).endpoints[0]!
+  const stored = (plural: "services" | "members") => [...allRecords(store, plural)]
+  return { ...harness, red, create, attach, stored }
+}
+
+export function servicesContract(harness: () => Harness): void {
+  test("services take addresses from the end of each family's subnet, and share none with endpoints", async () => {
+    const { cluster, node, red, create, attach } = await withNetwork(harness())
+    expect((await create("a")).vips).toEqual(["10.1.0.6", "fd00:1::ffff:ffff:ffff:ffff"])
+    await attach("w", { ip: "10.1.0.5" })
+    const b = await create("b", { vip: "FD00:1::B" })
+    expect(b.vips).toEqual(["10.1.0.4", "fd00:1::b"])
+    expect(await outcome(create("c", { vip: "10.1.0.5" }))).toContain("in use by w")
+    expect(await outcome(create("c", { vip: "10.1.0.6" }))).toContain("in use by service a")
+    for (const vip of ["10.1.0.1", "10.1.0.7", "10.2.0.3"])
+      expect(await outcome(create("c", { vip }))).toContain("address_invalid")
+    expect(await outcome(attach("x", { ip: "10.1.0.4" }))).toContain("in use by service b")
+    const add = [{ id: "c".repeat(32), networkId: red, container: "x", addresses: ["10.1.0.4"], fixed: true }]
+    expect((await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })).refused).toHaveLength(1)
+    expect([(await attach("x")).ip, (await attach("y")).ip]).toEqual(["10.1.0.2/29", "10.1.0.3/29"])
+    for (const full of [() => attach("z"), () => create("c")])
+      expect(await outcome(full())).toContain("addresses_exhausted")
+    await cluster.removeService({ id: b.id })
+    expect((await attach("z")).ip).toBe("10.1.0.4/29")
+  })
+
+  test("a service's name is unique on its network, and keeps that network unless it is forced", async () => {
+    const { cluster, red, create, stored } = await withNetwork(harness())
+    const green = (await cluster.createNetwork(networkSpec("green"))).network.id
+    await create("web")
+    expect(await outcome(create("WEB"))).toContain("service_name_taken")
+    await create("web", { networkId: green, fromLabels: true })
+    expect(await outcome(cluster.removeNetwork({ id: red, force: false }))).toContain("has the service web")
+    await cluster.removeNetwork({ id: green, force: false })
+    expect(stored("services")).toMatchObject([{ networkId: red }])
+    await cluster.removeNetwork({ id: red, force: true })
+    expect(stored("services")).toEqual([])
+  })
+
+  test("an update keeps what it does not name, frees the former address, and writes nothing twice", async () => {
+    const { cluster, store, create, attach } = await withNetwork(harness())
+    const { id, vips } = await create("web", { check: "http:/up", publish: ["8080:80"] })
+    const update = { id, vip: "10.1.0.3", ports: ["80:81", "53/udp"] }
+    const { service } = await cluster.updateService(update)
+    expect(service).toMatchObject({ vips: ["10.1.0.3", vips[1]], check: "http:/up", publish: [{ hostPort: 8080 }] })
+    const { revision } = store
+    await cluster.updateService(update)
+    expect(store.revision).toBe(revision)
+    expect((await attach("w", { ip: vips[0] })).ip).toBe("10.1.0.6/29")
+    expect(await outcome(cluster.updateService({ id, ports: ["90"] }))).toContain("leads to no port")
+  })
+
+  test("a service's published port excludes those of other services and of endpoints", async () => {
+    const { cluster, create, attach } = await withNetwork(harness())
+    const { id } = await create("web", { publish: ["8080:80"] })
+    const ports = (text: string) => ({ ports: [parsePortMapping(text)] })
+    await attach("w", ports("9000-9009:1-10"))
+    expect(await outcome(create("api", { publish: ["127.0.0.1:8080:80"] }))).toContain("taken by service web")
+    expect(await outcome(create("api", { publish: ["9005:80"] }))).toContain("taken by w on")
+    expect(await outcome(attach("x", ports("8080:1")))).toContain("taken by service web")
+    await cluster.updateService({ id, publish: [] })
+    await attach("x", ports("8080:1"))
+    const vault = (await cluster.createNetwork(networkSpec("vault", "10.2.0.0/24", { internal: true }))).network.id
+    expect(await outcome(create("db", { networkId: vault, publish: ["1:80"] }))).toContain("is internal")
+  })
+
+  test("a result and a drain keep each other, and the same result is not written again", async () => {
+    const { cluster, store, create, attach, stored } = await withNetwork(harness())
+    const member = { serviceId: (await create("web")).id, endpointId: (await attach("web")).id }
+    await cluster.drainMember({ ...member, draining: true })
+    await cluster.reportChecks([{ ...member, result: PASSING }])
+    expect(stored("members")).toMatchObject([{ draining: true, result: PASSING }])
+    const { revision } = store
+    await cluster.reportChecks([{ ...member, result: PASSING }])
+    expect(store.revision).toBe(revision)
+    await cluster.drainMember({ ...member, draining: false })
+    expect(stored("members")[0]).not.toHaveProperty("draining")
+    expect(stored("members")).toMatchObject([{ result: PASSING }])
+  })
+
+  test("the leader removes the records of former members, and a service from labels after its last member", async () => {
+    const { cluster, clock, create, attach, stored } = await withNetwork(harness())
+    const [web, db] = [await attach("web"), await attach("db")]
+    const services = [await create("web", { fromLabels: true }), await create("all", { select: "any" })]
+    await cluster.reportChecks(services.map(({ id }) => ({ serviceId: id, endpointId: web.id, result: PASSING })))
+    await cluster.reportChecks([{ serviceId: services[1]!.id, endpointId: db.id, result: PASSING }])
+    await clock.pass(1_100)
+    expect([stored("services").length, stored("members").length]).toEqual([2, 3])
+    await cluster.removeEndpoints([web.id])
+    await clock.pass(1_100)
+    await eventually(() => stored("members").length === 1)
+    expect(stored("services")).toMatchObject([{ name: "all" }])
+    expect(stored("members")).toMatchObject([{ endpointId: db.id }])
+  })
+
+  test("a service and an older node exclude each other", async () => {
+    const { cluster, local, create, attach } = await withNetwork(harness())
+    const old = await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.2.0" })
+    const { id } = await create("web")
+    await cluster.reportChecks([{ serviceId: id, endpointId: (await attach("web")).id, result: PASSING }])
+    expect(await outcome(local.join(old))).toContain("the cluster has a service")
+    await cluster.removeService({ id })
+    await local.join(old)
+    expect(await outcome(create("web"))).toContain("older: old (0.2.0)")
+  })
+}

@@ -1,0 +1,124 @@
+import { expect, test } from "bun:test"
+import { endpointRecord, GREEN, NODE_1, NODE_2, RED } from "../src/overlay/fixture.ts"
+import { serviceRecord } from "../src/model/services/fixture.ts"
+import { SEED } from "./support/seed.ts"
+import { SeededRandom } from "./support/seeded-random.ts"
+import { Catalog, type Change } from "../src/model/catalog.ts"
+import type { EndpointRecord } from "../src/model/endpoint.ts"
+import { membersOf } from "../src/model/services/members.ts"
+import { memberId, type MemberRecord, type ServiceRecord } from "../src/model/services/service.ts"
+import { ServiceTracker } from "../src/model/services/tracker.ts"
+
+const endpoint = (value: EndpointRecord): Change => ({ type: "endpoint", id: value.id, value })
+const service = (value: ServiceRecord): Change => ({ type: "service", id: value.id, value })
+const alive = (id: string, isAlive = true): Change => ({ type: "alive", id, value: isAlive || null })
+
+function member(
+  of: ServiceRecord,
+  { id: endpointId, networkId, nodeId }: EndpointRecord,
+  given: Partial<MemberRecord>,
+) {
+  const id = memberId(of.id, endpointId)
+  return { type: "member", id, value: { id, serviceId: of.id, endpointId, networkId, nodeId, ...given } } as const
+}
+
+const result = (isPassing: boolean, netnsId: string | null = null) => ({ result: { isPassing, output: "", netnsId } })
+
+function world(...first: Change[]) {
+  const catalog = new Catalog()
+  const tracker = new ServiceTracker(catalog)
+  const change = (...changes: Change[]) => {
+    const batch = { revision: catalog.revision + 1, snapshot: false, changes }
+    catalog.apply(batch)
+    tracker.applyBatch(batch)
+  }
+  change(alive(NODE_1), alive(NODE_2), ...first)
+  const shown = ({ id }: ServiceRecord) =>
+    tracker.services.get(id)!.members.map((each) => `${each.endpoint.name} ${each.health}`)
+  return { catalog, tracker, change, shown }
+}
+
+const w1 = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { aliases: ["Web"], labels: { app: "a=b" } })
+const w2 = endpointRecord(2, RED, NODE_2, "10.65.10.9/24", { aliases: ["web"], ip6: "fd00::9/64" })
+const elsewhere = endpointRecord(3, GREEN, NODE_1, "10.65.10.2/24", { aliases: ["web"], labels: { app: "a=b" } })
+
+test.each([
+  ["web", "w1 w2"],
+  ["W2", "w2"],
+  ["label:app=a=b", "w1"],
+  ["label:App=a=b", ""],
+  ["10.65.10.9", "w2"],
+  ["10.65.10.0/29", "w1"],
+  ["fd00::/64", "w2"],
+  ["any", "w1 w2"],
+  ["other", "w1"],
+])("the selector %s chooses '%s' of its own network", (select, names) => {
+  const own = serviceRecord(1, RED, { select })
+  const other = serviceRecord(2, RED, { name: "other", select: "w1" })
+  const { tracker } = world(...[own, other].map(service), ...[w1, w2, elsewhere].map(endpoint))
+  expect(
+    tracker.services
+      .get(own.id)!
+      .members.map((each) => each.endpoint.name)
+      .join(" "),
+  ).toBe(names)
+})
+
+test("a member passes only after its check, again in a new namespace, and never while its container is not ready", () => {
+  const web = serviceRecord(1, RED, { select: "w1", check: "tcp" })
+  const { change, shown } = world(service(web), endpoint(w1))
+  expect(shown(web)).toEqual(["w1 critical"])
+  change(member(web, w1, result(true)))
+  expect(shown(web)).toEqual(["w1 passing"])
+  const owner = { program: "docker", id: "", ifname: "" }
+  for (const given of [
+    { netnsId: "new" },
+    { starting: true },
+    { unhealthy: true },
+    { netns: null },
+    { owner },
+  ] as const) {
+    change(endpoint({ ...w1, ...given }))
+    expect(shown(web), JSON.stringify(given)).toEqual(["w1 critical"])
+  }
+  change(endpoint(w1), member(web, w1, { ...result(true), draining: true }))
+  expect(shown(web)).toEqual(["w1 draining"])
+})
+
+test("the members of a failed node are left out only while another one passes", () => {
+  const web = serviceRecord(1, RED, { select: "web" })
+  const { change, shown } = world(service(web), endpoint(w1), endpoint(w2))
+  change(alive(NODE_2, false))
+  expect(shown(web)).toEqual(["w1 passing", "w2 critical"])
+  change(member(web, w1, result(false)))
+  expect(shown(web)).toEqual(["w1 critical", "w2 passing"])
+})
+
+test("after random changes the tracker has what the catalog says, and has reported each difference", () => {
+  const random = new SeededRandom(SEED)
+  const { catalog, tracker, change } = world()
+  const selectors = ["w1", "web", "s1", "s2", "s3", "label:k=1", "10.65.10.0/30", "any"]
+  const anyService = () => serviceRecord(random.whole(1, 3), RED, { select: random.pick(selectors) })
+  const anyEndpoint = (n = random.whole(1, 4)) =>
+    endpointRecord(n, RED, n % 2 ? NODE_1 : NODE_2, `10.65.10.${n + 1}/24`, {
+      aliases: random.sample(["web", "s2"], random.below(3)),
+      labels: { k: `${random.below(2)}` },
+    })
+  const reported = new Map<string, unknown>()
+  for (let step = 0; step < 3_000; step++) {
+    const drawn = random.pick<Change>([
+      service(anyService()),
+      endpoint(anyEndpoint()),
+      member(anyService(), anyEndpoint(), result(random.happens(0.5))),
+      ...(random.happens(0.1) ? [alive(NODE_2)] : []),
+    ])
+    change(random.happens(0.3) ? { ...drawn, value: null } : drawn)
+    for (const { before, after } of tracker.changes)
+      if (after) reported.set(after.service.id, after)
+      else reported.delete(before!.service.id)
+    const expected = [...catalog.records("services")].map(
+      ([id, each]) => [id, { service: each, members: membersOf(catalog, each) }] as const,
+    )
+    expect(reported, `step ${step}`).toEqual(new Map(expected))
+  }
+})
