@@ -27,15 +27,15 @@ export const SECURE_CONTAINERS_FILE = "secure-containers.json"
 
 /**
  * Writes a temporary file, syncs and renames it, and syncs the directory, without which the rename is not durable.
- * Throws the system's error.
+ * Without `durable` it syncs neither, for files that end with a reboot anyway. Throws the system's error.
  */
-export function writeFileAtomic(path: string, content: string | Uint8Array, mode: number): void {
+export function writeFileAtomic(path: string, content: string | Uint8Array, mode: number, { durable = true } = {}): void {
   const temporaryPath = `${path}.${process.pid}.new`
   try {
     const file = openSync(temporaryPath, "w", mode)
     try {
       writeWhole(file, content)
-      fsyncSync(file)
+      if (durable) fsyncSync(file)
     } finally {
       closeSync(file)
     }
@@ -44,6 +44,7 @@ export function writeFileAtomic(path: string, content: string | Uint8Array, mode
     rmSync(temporaryPath, { force: true })
     throw error
   }
+  if (!durable) return
   const dir = openSync(dirname(path), "r")
   try {
     fsyncSync(dir)

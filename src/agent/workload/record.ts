@@ -151,7 +151,7 @@ function isDirectory(path: string): boolean {
 export function saveRecord(runDir: string, record: WorkloadRecord): void {
   const paths = new WorkloadPaths(runDir, record.name)
   mkdirSync(paths.dir, { recursive: true, mode: 0o700 })
-  writeFileAtomic(paths.record, JSON.stringify(record), 0o600)
+  writeFileAtomic(paths.record, JSON.stringify(record), 0o600, { durable: false })
 }
 
 /** The workloads that have a folder below `runDir`. */

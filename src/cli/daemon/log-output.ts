@@ -15,6 +15,7 @@ export class LogOutput {
   #queuedBytes = 0
   #dropped = 0
   #retry: Timer | undefined
+  #turnEnd: NodeJS.Immediate | undefined
 
   /** `onDropped` is called when the descriptor has taken all queued lines, and others were lost. */
   constructor(fd: number, onDropped: (lines: number) => void) {
@@ -22,14 +23,19 @@ export class LogOutput {
     this.#onDropped = onDropped
   }
 
+  /** The lines of one turn of the event loop are written at its end, so that they do not delay its answers. */
   write(line: string): void {
+    if (this.#queuedBytes >= QUEUE_MAX_BYTES) this.#flush(0)
     if (this.#queuedBytes >= QUEUE_MAX_BYTES) this.#dropped++
     else {
       const bytes = Buffer.from(line)
       this.#queue.push(bytes)
       this.#queuedBytes += bytes.length
     }
-    this.#flush(0)
+    this.#turnEnd ??= setImmediate(() => {
+      this.#turnEnd = undefined
+      this.#flush(0)
+    })
   }
 
   /** Call before the process exits: blocks for up to a second while lines are queued. */
