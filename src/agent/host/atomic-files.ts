@@ -29,7 +29,12 @@ export const SECURE_CONTAINERS_FILE = "secure-containers.json"
  * Writes a temporary file, syncs and renames it, and syncs the directory, without which the rename is not durable.
  * Without `durable` it syncs neither, for files that end with a reboot anyway. Throws the system's error.
  */
-export function writeFileAtomic(path: string, content: string | Uint8Array, mode: number, { durable = true } = {}): void {
+export function writeFileAtomic(
+  path: string,
+  content: string | Uint8Array,
+  mode: number,
+  { durable = true } = {},
+): void {
   const temporaryPath = `${path}.${process.pid}.new`
   try {
     const file = openSync(temporaryPath, "w", mode)

@@ -91,7 +91,11 @@ test("--label", async () => {
 })
 
 test("nothing to remove: exit 0; an error does not stop the others", async () => {
-  const none = { "list networks": async () => [RED], "list reservations": async () => [] }
+  const none = {
+    "list networks": async () => [RED],
+    "list reservations": async () => [],
+    "list services": async () => [],
+  }
   expect(await ovl(line("network prune"), { client: none })).toEqual({
     status: 0,
     stdout: "",

@@ -24,6 +24,7 @@ Usage: ovl COMMAND [options]; \`ovl COMMAND --help\` has options and examples`,
 Networks
   network             create, ls, inspect, rm, prune, connect, disconnect
   endpoint            ls, inspect, rm: workload interfaces on all nodes
+  service             create, ls, inspect, update, drain, rm
   reservation         ls: addresses of stopped containers
 Workloads on this node
 `)

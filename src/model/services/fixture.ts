@@ -2,7 +2,11 @@
 import type { ServiceRecord } from "./service.ts"
 
 /** Unchecked, on TCP port 80, at an address from the end of 10.65.10.0/24. */
-export function serviceRecord(number: number, networkId: string, overrides: Partial<ServiceRecord> = {}): ServiceRecord {
+export function serviceRecord(
+  number: number,
+  networkId: string,
+  overrides: Partial<ServiceRecord> = {},
+): ServiceRecord {
   return {
     id: number.toString(16).padStart(4, "0").padEnd(64, "5"),
     name: `s${number}`,
