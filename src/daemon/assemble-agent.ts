@@ -20,6 +20,7 @@ import { KeptRecords } from "../agent/catalog/kept-records.ts"
 import { UnreportedEndpoints } from "../agent/catalog/unreported-endpoints.ts"
 import { LostRecords, type LostRecordsOptions } from "../agent/catalog/lost-records.ts"
 import { EndpointManager } from "../agent/endpoints/endpoint-manager.ts"
+import { HostMemberships } from "../agent/endpoints/host-memberships.ts"
 import { LoopbackPortProxy } from "../agent/endpoints/loopback-port-proxy.ts"
 import { NetworkConnections } from "../agent/endpoints/network-connections.ts"
 import { PendingRemovals } from "../agent/endpoints/pending-removals.ts"
@@ -193,6 +194,7 @@ function addComponents(common: Common, agent: Agent): void {
     guests,
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
+    hostMemberships: agent.hostMemberships,
     taken: agent.taken,
     workloads: agent.workloads,
     ...createMemberParts(common, agent),
@@ -302,10 +304,17 @@ function createEndpointParts(
     removals: dataplane.removals,
   })
   const secureContainers = new SecureContainers(common)
-  const connections = new NetworkConnections({ ...common, endpoints, workloads, secureContainers, taken })
+  const hostMemberships = new HostMemberships({ ...common, endpoints, removals: dataplane.removals })
+  const attached = {
+    workloads,
+    guests,
+    secureContainers,
+    hostMemberships,
+    containerLabels: new ContainerLabels(common),
+  }
+  const connections = new NetworkConnections({ ...common, ...attached, endpoints, taken })
   const containerNames = { containerAliases: new ContainerAliases(common), dnsRedirects: new DnsRedirects(common) }
-  const attached = { workloads, guests, secureContainers, connections, containerLabels: new ContainerLabels(common) }
-  return { endpoints, former, reservations, taken, names, ...containerNames, ...attached }
+  return { endpoints, former, reservations, taken, names, connections, ...containerNames, ...attached }
 }
 
 /** Probes, pings, captures, traces, and the answers to other nodes' requests. */

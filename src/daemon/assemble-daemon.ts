@@ -124,6 +124,7 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
   const { connections, workloads, dataplane, tunnel, paths, events, probes, pinger, capturer } = agent
   const endpoints: Endpoints = {
     attach: (spec) => {
+      if (spec.host || spec.expose?.length) return agent.hostMemberships.attach(spec)
       if (spec.tap !== undefined) return agent.guests.attach(spec.tap, spec)
       return spec.container === undefined ? agent.endpoints.attach(spec) : followed.attach(spec.container, spec)
     },

@@ -2,6 +2,7 @@
  * Decides how a query is answered: from the names of workloads, or by the host's resolvers. Queries for a workload's
  * name are never forwarded: a missing record type gets an empty answer.
  */
+import { foldName } from "../model/names.ts"
 import {
   addressBytes,
   type DnsClient,
@@ -92,6 +93,12 @@ function answerQuestion(
   if (name !== null && records.length === 0 && (typeof found === "object" || found === "ended"))
     search.noteEmptyAnswer(client.workload, name, type)
   if (typeof found === "object") return { reply: replyTo(query, transport, RCODE.ok, records) }
+  if (client.isHost) {
+    const isOfNetwork =
+      found !== "elsewhere" || client.networks.some((each) => name?.endsWith(`.${foldName(each.name)}`))
+    // After a refusal, a resolver tries its next server.
+    return { reply: replyTo(query, transport, isOfNetwork ? RCODE.nameError : RCODE.refused) }
+  }
   // Workloads that are only on internal networks cannot reach other names.
   const isInternal = client.networks.every((network) => network.internal)
   const isFollowUp = name !== null && search.isFollowUp(client.workload, name, type)

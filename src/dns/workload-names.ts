@@ -6,7 +6,7 @@ import type { Clock } from "../base/clock.ts"
 import { bareIp, canonicalIp, ipBytes, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import { aliasesOf } from "../model/aliases.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
-import { isGuest, kindOf } from "../model/endpoint-kind.ts"
+import { isGuest, isHost, kindOf } from "../model/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { nodesWithout } from "../model/features.ts"
 import { foldName } from "../model/names.ts"
@@ -32,6 +32,8 @@ export interface DnsClient {
   networks: NetworkRecord[]
   /** The runtime of a container. */
   program?: string
+  /** The host itself. Its queries are never forwarded: they would go to its own resolver, and could come back. */
+  isHost?: boolean
 }
 
 /**
@@ -96,7 +98,7 @@ export class WorkloadNames {
       const isSame = nodeId === own.nodeId && (netns === own.netns || isGuest(own))
       if (network && hasGateway(network) && isSame) networks.push(network)
     }
-    return { workload: own.workload, networks, program: own.owner?.program }
+    return { workload: own.workload, networks, program: own.owner?.program, ...(isHost(own) && { isHost: true }) }
   }
 
   /**

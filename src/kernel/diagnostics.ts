@@ -35,7 +35,8 @@ export const linuxDiagnostics: Diagnostics = {
 
   deliveredPackets(ns, family) {
     const path = `/proc/thread-self/net/snmp${family === 6 ? 6 : ""}`
-    const text = withNamespace(ns, () => (existsSync(path) ? readFileSync(path, "latin1") : ""))
+    const read = () => (existsSync(path) ? readFileSync(path, "latin1") : "")
+    const text = ns === HOST_NAMESPACE ? read() : withNamespace(ns, read)
     const found = IN_DELIVERS[family].exec(text)
     return found && Number(found[1])
   },

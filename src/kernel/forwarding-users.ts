@@ -6,6 +6,7 @@
 import { readFileSync } from "node:fs"
 import { runBlocking } from "../base/steps.ts"
 import { EGRESS_BRIDGE_NAME } from "../model/dataplane.ts"
+import { isMemberDevice } from "../model/host-member.ts"
 import { link, type NetlinkSocket, route } from "../netlink/index.ts"
 import { hasIptables, saveRules } from "./firewall/iptables.ts"
 import { nativelyAccepted } from "./firewall/native-accepts.ts"
@@ -26,7 +27,9 @@ export function devicesWithIpv6(): string[] {
       const [, , , scope, flags = "0", name = ""] = line.split(/ +/)
       return scope === SCOPE_GLOBAL && Number.parseInt(flags, 16) & IFA_F_PERMANENT ? name : []
     })
-  return [...new Set(names)].filter((name) => name !== EGRESS_BRIDGE_NAME && PLAIN_NAME.test(name)).sort()
+  return [...new Set(names)]
+    .filter((name) => name !== EGRESS_BRIDGE_NAME && !isMemberDevice(name) && PLAIN_NAME.test(name))
+    .sort()
 }
 
 /**

@@ -9,7 +9,15 @@ import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
 import type { Steps } from "../base/steps.ts"
 import type { BalancerState, ObservedBalancer, VirtualAddress } from "../model/balancer.ts"
 import type { LinkName, NamespacePath } from "../model/dataplane.ts"
-import type { FirewallState, AntiSpoofPort, AntiSpoofState, OwnVxlan, PublishedPort } from "../model/firewall.ts"
+import type {
+  FirewallState,
+  AntiSpoofPort,
+  AntiSpoofState,
+  GuardResult,
+  HostMember,
+  OwnVxlan,
+  PublishedPort,
+} from "../model/firewall.ts"
 import type { GuestState } from "../model/guest.ts"
 import type {
   HostFacts,
@@ -313,6 +321,11 @@ export interface Kernel {
    * that their next packet passes the NAT rules again. Returns how many; 0 if the kernel does not list connections.
    */
   deleteStaleConnections(changed: readonly PublishedPort[], published: readonly PublishedPort[]): Steps<number>
+  /**
+   * Writes the guard of the host's own interfaces on networks, if it differs. Without members it closes such interfaces
+   * while there are any, and is then removed. Errors: host_guard_refused.
+   */
+  guardMembers(members: readonly HostMember[]): GuardResult
   /** True if the anti-spoof rules of a bridge's ports match; false if the namespace does not exist. */
   antiSpoofMatches(ns: NamespacePath, state: AntiSpoofState): boolean
   /** Replaces the anti-spoof rules in one transaction; null removes them. Errors: guard_refused. */

@@ -1,7 +1,15 @@
 /** The `Kernel` of this machine: netlink, namespaces, /proc/sys and iptables. */
 import { OvlError } from "../base/errors.ts"
 import { VXLAN_PORT } from "../base/limits.ts"
-import type { FirewallState, AntiSpoofPort, AntiSpoofState, OwnVxlan, PublishedPort } from "../model/firewall.ts"
+import type {
+  FirewallState,
+  AntiSpoofPort,
+  AntiSpoofState,
+  GuardResult,
+  HostMember,
+  OwnVxlan,
+  PublishedPort,
+} from "../model/firewall.ts"
 import type {
   HostFacts,
   Ipv6Facts,
@@ -40,6 +48,7 @@ import { listForeignVnis } from "./apply/vni-owner.ts"
 import { unguardedDevices } from "./forwarding-users.ts"
 import { OwnedObjects } from "./owned-objects.ts"
 import { LinuxFirewall } from "./firewall/linux-firewall.ts"
+import { guardMembers } from "./firewall/member-guard.ts"
 import { RulesetCache } from "./firewall/ruleset-cache.ts"
 import { UntrackedVxlan } from "./firewall/untracked-vxlan.ts"
 import {
@@ -257,6 +266,10 @@ export class LinuxKernel implements Kernel {
 
   deleteStaleConnections(changed: readonly PublishedPort[], published: readonly PublishedPort[]): Steps<number> {
     return this.firewall.deleteStaleConnections(changed, published)
+  }
+
+  guardMembers(members: readonly HostMember[]): GuardResult {
+    return guardMembers(this.namespaces.host, members)
   }
 
   antiSpoofMatches(ns: NamespacePath, state: AntiSpoofState): boolean {

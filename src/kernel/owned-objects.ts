@@ -13,6 +13,7 @@ import {
 import type { Operation } from "../model/operation.ts"
 import { type Link, link } from "../netlink/index.ts"
 import type { LinuxFirewall } from "./firewall/linux-firewall.ts"
+import { removeMemberGuard } from "./firewall/member-guard.ts"
 import { removeAntiSpoofTable } from "./anti-spoof/table.ts"
 import { deleteMarkedLinks } from "./apply/delete-links.ts"
 import { removeGuests } from "./guests/guest-devices.ts"
@@ -60,7 +61,7 @@ export class OwnedObjects {
       this.removeHidden(netns)
       removed.push(`namespace ${netns}`)
     }
-    removed.push(...removeTunnel())
+    removed.push(...removeMemberGuard(), ...removeTunnel())
     const links = this.hostLinks().map((one) => one.name)
     apply(links.map((name) => ({ op: "link-del", ns: HOST_NAMESPACE, name })))
     removed.push(...links.map((name) => `link ${name}`), ...this.firewall.removeRules())

@@ -19,6 +19,7 @@ const ACCEPTED_TYPES_V4 = [0, 3, 11]
 const ACCEPTED_TYPES_V6 = [129, 1, 2, 3]
 
 export interface IcmpOptions {
+  /** Empty: this thread's own. */
   namespace: NamespaceRef
   family: 4 | 6
   /** Source address of four or sixteen bytes; null lets the kernel choose. */
@@ -39,7 +40,8 @@ export interface IcmpSocket {
 
 /** Throws `LinuxError` for a missing namespace (`not_found`), address or interface, and EPERM without CAP_NET_RAW. */
 export async function openIcmp(options: IcmpOptions): Promise<IcmpSocket> {
-  const fd = withNamespace(options.namespace, () => openInside(options))
+  const fd =
+    options.namespace === "" ? openInside(options) : withNamespace(options.namespace, () => openInside(options))
   let closed = false
   const markClosed = () => {
     closed = true

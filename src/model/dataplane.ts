@@ -141,6 +141,8 @@ export interface InterfaceState {
   unmanaged?: true
   /** The workload may be a router: after the interface's creation, ovl restores none of its addresses and routes. */
   isSelfConfigured?: true
+  /** The host's own. ovl undoes all changes to it; a renamed one is replaced, since the guard knows it by its name. */
+  isHost?: true
 }
 
 /** The bridge port of a local endpoint, and the workload's interface behind it. */

@@ -19,11 +19,14 @@ export type Attachment =
   | { kind: "followed"; program: string; container: string }
   /** A virtual machine behind a tap device, which `uid` may open besides root. The record's namespace is the relay. */
   | { kind: "guest"; tap: string; uid: number }
+  /** The host itself. Unlike a container's interface that waits in the host's namespace, ovl configures it there. */
+  | { kind: "host" }
 
 export type EndpointKind = Attachment["kind"]
-type Stored = Pick<EndpointRecord, "origin" | "owner">
+type Stored = Pick<EndpointRecord, "origin" | "owner" | "host">
 
-export function attachmentOf({ origin, owner }: Stored): Attachment {
+export function attachmentOf({ origin, owner, host }: Stored): Attachment {
+  if (host) return { kind: "host" }
   if (origin === "run") return { kind: "workload" }
   if (!owner) return { kind: "namespace" }
   if (owner.program === TAP_PROGRAM) return { kind: "guest", tap: owner.id, uid: owner.uid ?? 0 }
@@ -37,6 +40,15 @@ export function kindOf(endpoint: Stored): EndpointKind {
 
 export function isGuest(endpoint: Stored): boolean {
   return kindOf(endpoint) === "guest"
+}
+
+export function isHost(endpoint: Stored): boolean {
+  return kindOf(endpoint) === "host"
+}
+
+/** The namespace in which ovl configures the interface. Null for a stopped container, and before a runtime has taken it. */
+export function managedNamespace(endpoint: EndpointRecord): string | null {
+  return isHost(endpoint) ? endpoint.netns : endpoint.netns || null
 }
 
 export type EndpointOfKind<Kind extends EndpointKind> = EndpointRecord & Extract<Attachment, { kind: Kind }>
@@ -66,6 +78,7 @@ const KIND_RULES: Record<EndpointKind, KindRules> = {
   container: { onLoss: "withdraw", onRestart: "withdraw", onRestore: "ignore" },
   followed: { onLoss: "await-container", onRestart: "keep", onRestore: "ignore" },
   guest: { onLoss: "recreate", onRestart: "keep", onRestore: "rebind" },
+  host: { onLoss: "recreate", onRestart: "keep", onRestore: "ignore" },
 }
 
 export function rulesOf(endpoint: Stored): KindRules {

@@ -4,6 +4,7 @@
  */
 import * as z from "zod"
 import type { Bandwidth } from "./dataplane.ts"
+import { EXPOSED_PORTS_MAX } from "./host-member.ts"
 import { CONTAINER_PATTERN } from "./name-rule.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX, ROUTES_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import { labelsSchema } from "./labels.ts"
@@ -63,6 +64,11 @@ export const CONTAINER_ALIASES_MAX = 1_024
 export const DOMAIN_NAME_MAX_CHARS = 253
 export const moreAliasesSchema = z.array(z.string().max(DOMAIN_NAME_MAX_CHARS)).max(CONTAINER_ALIASES_MAX)
 
+/** Of an endpoint whose interface is the host's own: the ports of the host that members may reach. */
+export const hostSettingsSchema = z.object({
+  expose: z.array(z.object({ port: z.int(), protocol: z.enum(["tcp", "udp"]) })).max(EXPOSED_PORTS_MAX),
+})
+
 export const endpointStateSchema = z.enum(["up", "pending", "failed"])
 
 export const endpointRecordSchema = z.object({
@@ -81,7 +87,7 @@ export const endpointRecordSchema = z.object({
   linkLocal: z.array(z.string()).optional(),
   mac: z.string(),
   ifname: z.string(),
-  /** A path on the endpoint's node. */
+  /** A path on the endpoint's node. Empty: the host's namespace. */
   netns: z.string().nullable(),
   /** Device and inode of the namespace, to notice when the path refers to another namespace. */
   netnsId: z.string().nullable(),
@@ -107,6 +113,8 @@ export const endpointRecordSchema = z.object({
   containerLabels: z.array(z.string()).optional(),
   /** Left out unless a container runtime asked for it. Only written when every node of the cluster knows it. */
   owner: endpointOwnerSchema.optional(),
+  /** Of `attach --host`. Needs the feature `services`. */
+  host: hostSettingsSchema.optional(),
   state: endpointStateSchema,
   created: z.string(),
 })
@@ -145,6 +153,9 @@ export const attachSpecSchema = z.strictObject({
   /** Instead of a namespace: the name of a new tap device, and the user besides root that may open it. */
   tap: z.string().optional(),
   user: z.string().optional(),
+  /** Instead of a namespace: the host itself, and its ports that members may reach, as `PORT[/udp]`. */
+  host: z.boolean().optional(),
+  expose: z.array(z.union([z.string(), z.int()])).optional(),
   /** Ports to publish, as for `run`. */
   publish: z.array(z.string()).max(PORT_MAPPINGS_PER_WORKLOAD_MAX).optional(),
   ifname: z.string().optional(),
@@ -160,7 +171,7 @@ export type AttachSpec = z.infer<typeof attachSpecSchema>
 /** The body of `POST /api/v1/networks/{ref}/connect`: a further interface for a running workload. */
 export const connectSpecSchema = attachSpecSchema
   .omit({ network: true, name: true, netns: true, pid: true, tap: true, user: true, publish: true, container: true })
-  .omit({ labels: true })
+  .omit({ labels: true, host: true, expose: true })
   .extend({ workload: nameSchema })
 export type ConnectSpec = z.infer<typeof connectSpecSchema>
 
@@ -206,6 +217,8 @@ export const endpointViewSchema = z.object({
   labels: z.record(z.string(), z.string()).optional(),
   /** Left out unless a container runtime asked for the endpoint. */
   owner: endpointOwnerSchema.optional(),
+  /** Left out unless the endpoint is the host itself. */
+  host: hostSettingsSchema.optional(),
   state: endpointStateSchema,
   created: z.string(),
 })

@@ -45,7 +45,7 @@ export const FEATURES = {
   takeovers: "0.3.0",
   /** Nodes with several addresses, of either family, and pairs that find their own path. */
   paths: "0.3.0",
-  /** Services, and the labels of endpoints and the starting health of containers, by which they choose members. */
+  /** Services, the labels of endpoints and the starting health of containers, and hosts as members of networks. */
   services: "0.3.0",
 } as const
 
@@ -64,6 +64,10 @@ export function nodesWithout(nodes: Iterable<NodeRecord>, feature: Feature): Nod
 
 export function knowsFeature(version: string, feature: Feature): boolean {
   return isAtLeast(version, FEATURES[feature])
+}
+
+export function knowsAllFeatures(version: string): boolean {
+  return Object.values(FEATURES).every((first) => isAtLeast(version, first))
 }
 
 /**

@@ -1,4 +1,5 @@
 /** The desired state of the host's firewall and of the anti-spoofing rules. `kernel/` turns it into rules. */
+import type { ExposedPort } from "./host-member.ts"
 import { ANY_IPV6, IPV6_LOOPBACK, isIpv6Only, type PortMapping } from "./port-mapping.ts"
 
 /** The tables of iptables that ovl has chains in. */
@@ -9,6 +10,8 @@ export const CHAIN_PREFIX = "OVL-"
 export const USER_CHAIN = "OVL-USER"
 /** The tunnel's table in nf_tables, of the family `inet`. */
 export const TUNNEL_TABLE = "ovl-wg"
+/** The guard of the host's own endpoints, also of the family `inet`. */
+export const MEMBER_TABLE = "ovl-host"
 
 /** A bridge port and the source addresses that it may use. */
 export interface AntiSpoofPort {
@@ -97,6 +100,20 @@ export interface OwnVxlan {
   lastVni: number
 }
 
+/** An interface of the host itself on a network. */
+export interface HostMember {
+  device: string
+  /** Without prefix length. */
+  addresses: readonly string[]
+  subnets: readonly string[]
+  exposed: readonly ExposedPort[]
+}
+
+export interface GuardResult {
+  exists: boolean
+  hasChanged: boolean
+}
+
 /** The host's firewall rules. A part that is null has no chains. */
 export interface FirewallState {
   /** VXLAN packets with these VNIs (null: all) are accepted from these VTEPs only. */
@@ -105,6 +122,8 @@ export interface FirewallState {
   tunnel?: boolean
   /** These packets are dropped. Default: none. */
   formerOwners?: readonly FormerOwner[]
+  /** What their guard admits also passes a policy of DROP. Default: none. */
+  hostMembers?: readonly HostMember[]
   egress: {
     /** `172.18.0.0/16`. */
     subnet: string

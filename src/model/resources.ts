@@ -6,6 +6,7 @@ import * as z from "zod"
 import type { EventType } from "../base/event-types.ts"
 import { bareIp } from "./addresses/ip.ts"
 import { addressesOf, endpointRecordSchema, endpointViewSchema } from "./endpoint.ts"
+import { isHost } from "./endpoint-kind.ts"
 import type { Feature, FeatureUse } from "./features.ts"
 import * as keys from "./keys.ts"
 import { foldName } from "./names.ts"
@@ -123,6 +124,7 @@ export const RESOURCES = {
   // The endpoint's own node reports its events.
   endpoints: resource({
     kind: "endpoint",
+    needs: (endpoint) => (isHost(endpoint) ? { feature: "services", what: "a host as a member" } : undefined),
     record: endpointRecordSchema,
     view: endpointViewSchema,
     indexKeys: (endpoint) => [

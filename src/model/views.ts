@@ -147,6 +147,7 @@ export function endpointView(catalog: Catalog, endpoint: EndpointRecord): Endpoi
     ...(endpoint.unhealthy ? { unhealthy: true } : {}),
     ...(endpoint.labels ? { labels: endpoint.labels } : {}),
     ...(endpoint.owner ? { owner: endpoint.owner } : {}),
+    ...(endpoint.host ? { host: endpoint.host } : {}),
     state: endpoint.state,
     created: endpoint.created,
   }

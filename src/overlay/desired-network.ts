@@ -13,7 +13,7 @@ import {
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { bridgeMac, hostVethMac, linkLocalOf, macOfAddress, vxlanMac } from "../model/addresses/mac.ts"
 import { isWire, type NetworkRecord } from "../model/network.ts"
-import { isGuest } from "../model/endpoint-kind.ts"
+import { isGuest, isHost } from "../model/endpoint-kind.ts"
 import { IPV4_GROUPS, isRouter } from "../model/routes.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
@@ -156,7 +156,7 @@ export function overlayPort(
   const network = catalog.networks.get(endpoint.networkId)
   const subnets = subnetsOf(catalog, endpoint.networkId)
   const addresses = addressesOf(endpoint)
-  const isUnmanaged = endpoint.netns === HOST_NAMESPACE
+  const isUnmanaged = endpoint.netns === HOST_NAMESPACE && !isHost(endpoint)
   const flags = multicast ? MULTICAST_PORT_FLAGS : OVERLAY_PORT_FLAGS
   return {
     endpointId: endpoint.id,
@@ -178,10 +178,10 @@ export function overlayPort(
       addresses: addresses.some(isIpv6Text) ? [...addresses, linkLocalOf(endpoint.mac)] : addresses,
       routes: [
         ...subnetsWithoutAddress(addresses, subnets).map((dst) => ({ dst, via: null })),
-        ...(multicast && !isGuest(endpoint) ? multicastRoutes(addresses) : []),
+        ...(multicast && !isGuest(endpoint) && !isHost(endpoint) ? multicastRoutes(addresses) : []),
         ...(endpoint.routes ?? []),
       ],
-      ...selfConfiguration(catalog, endpoint),
+      ...(isHost(endpoint) ? { isHost: true } : selfConfiguration(catalog, endpoint)),
       ...(isUnmanaged ? { unmanaged: true } : {}),
     },
   }

@@ -3,17 +3,21 @@ import { VXLAN_PORT } from "../base/limits.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import type { EgressState, NetworkState, PortState } from "../model/dataplane.ts"
+import { type EgressState, HOST_NAMESPACE, type NetworkState, type PortState } from "../model/dataplane.ts"
+import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
+import { isHost } from "../model/endpoint-kind.ts"
 import type {
   EgressSource,
   FirewallState,
   FormerOwner,
+  HostMember,
   AntiSpoofPort,
   AntiSpoofState,
   OwnVxlan,
   PublishedPort,
 } from "../model/firewall.ts"
 import type { HostFacts } from "../model/observed.ts"
+import { subnetsOf } from "./desired-network.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
 import { clusterUsesTunnel, usesOnlyTunnel } from "../model/paths.ts"
 import { checkOf } from "../model/services/settings.ts"
@@ -74,6 +78,21 @@ export function formerOwners(catalog: Catalog, nodeId: string): FormerOwner[] {
     const frames = { port: vxlanPortOf(network), vni: network.vni, mac: dropsAll ? null : mac }
     return sources.map((source) => ({ source, ...frames }))
   })
+}
+
+/** The endpoints of `attach --host`, in a fixed order. */
+export function hostEndpoints(catalog: Catalog, nodeId: string): EndpointRecord[] {
+  const inHost = [...catalog.indexOfNode(nodeId).byNamespace.get(HOST_NAMESPACE)]
+  return inHost.filter(isHost).sort((a, b) => (a.id < b.id ? -1 : 1))
+}
+
+export function hostMembers(catalog: Catalog, nodeId: string): HostMember[] {
+  return hostEndpoints(catalog, nodeId).map((endpoint) => ({
+    device: endpoint.ifname,
+    addresses: addressesOf(endpoint).map(bareIp),
+    subnets: subnetsOf(catalog, endpoint.networkId),
+    exposed: endpoint.host?.expose ?? [],
+  }))
 }
 
 /** The VXLAN filter exists while a network is on this node, the egress chains while the egress bridge does. */

@@ -280,12 +280,19 @@ export function configureInterface(port: PortState): Operation[] {
   const isQuiet = !(port.workload.isSelfConfigured && (hasIpv6 || addresses.length === 0))
   return [
     ...(hasIpv6 ? ipv6Switches(ns, name) : []),
+    ...(port.workload.isHost ? hostSwitches(name, hasIpv6) : []),
     ...(keepsIpv6 ? [setSysctl(ns, deviceSysctl(6, name, "keep_addr_on_down"), "1")] : []),
     ...limitRate(ns, name, port.bandwidth?.egress),
     { op: "link-set", ns, name, alias: mark(port.endpointId), ...(isQuiet && { quietIpv6: true }), up: true },
     ...addresses.map((address): Operation => ({ op: "addr-add", ns, name, address })),
     ...routes.map((route) => addRoute(ns, name, route)),
   ]
+}
+
+/** ARP on the host's interface shows none of the host's other addresses. */
+function hostSwitches(name: string, hasIpv6: boolean): Operation[] {
+  const arp = (setting: string, value: string) => setSysctl(HOST_NAMESPACE, deviceSysctl(4, name, setting), value)
+  return [arp("arp_ignore", "1"), arp("arp_announce", "2"), ...(hasIpv6 ? [] : [disableIpv6(HOST_NAMESPACE, name)])]
 }
 
 /** Replaces an existing default route. The route to another subnet comes after an existing one. */

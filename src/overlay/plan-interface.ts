@@ -37,7 +37,7 @@ export function planInterface(wanted: PortState, port: ObservedPort, observed: O
   const restoring = isLeftAlone ? { repairs: plan.withheld, withheld: plan.withheld } : plan
   const addresses = planAddresses(restoring, wanted.workload, current, former)
   if (observed.up) planRoutes(restoring, wanted.workload, current, addresses)
-  return plan
+  return wanted.workload.isHost ? { repairs: [...plan.withheld, ...plan.repairs], withheld: [] } : plan
 }
 
 /** For an interface that is to have IPv6 from now on, also in a workload where nothing is restored. */

@@ -17,6 +17,7 @@ import {
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import { isHost } from "../../model/endpoint-kind.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -34,6 +35,7 @@ import { WatchedNamespaces } from "./drift-watch.ts"
 import { Reconciler } from "./reconciler.ts"
 import { type Repair, RepairTracker } from "./repair-tracker.ts"
 import { type FirewallNeeds, HostFirewall } from "./host-firewall.ts"
+import { HostGuard } from "./host-guard.ts"
 import { EgressBridge, type EgressBridgeOptions } from "./egress-bridge.ts"
 import { keptValues } from "./kept-values.ts"
 import { planAttach } from "./plan-attach.ts"
@@ -75,6 +77,7 @@ export class DataPlane {
   readonly #repairs: RepairTracker
   readonly #reconciler: Reconciler
   readonly #firewall: HostFirewall
+  readonly #guard: HostGuard
   readonly #antiSpoof: AntiSpoofSync
   readonly #secure: SecureSubnets
   readonly #timer: ReconcileTimer
@@ -110,6 +113,7 @@ export class DataPlane {
     })
     this.#secure = new SecureSubnets({ ...options, presence: this.presence, repairs: this.#repairs })
     this.#antiSpoof = new AntiSpoofSync({ ...options, repairs: this.#repairs })
+    this.#guard = new HostGuard({ ...options, ...this.#parts(), onFailed: () => this.#timer.retrySoon() })
     this.#firewall = new HostFirewall({
       ...options,
       ...this.#parts(),
@@ -118,6 +122,7 @@ export class DataPlane {
     })
     this.#reconciler = new Reconciler({
       ...{ ...options, ...this.#parts(), firewall: this.#firewall, secure: this.#secure, removals: this.removals },
+      guard: this.#guard,
       remove: (operations) => this.#remove(operations),
     })
     this.#timer = this.#createTimer()
@@ -344,6 +349,7 @@ export class DataPlane {
       this.#reconcileOnFailure(() => {
         this.#o.kernel.apply(operations, "best-effort")
         this.#antiSpoof.operationsApplied(operations)
+        this.#guard.check()
         this.#firewall.update()
       }),
     )
@@ -402,6 +408,7 @@ export class DataPlane {
     // Its network may have been removed while the rules were written.
     const gone = endpoints.find(({ id }) => !this.#o.catalog.endpoints.has(id))
     if (gone) throw notFound("endpoint", gone.name, [])
+    if (endpoints.some(isHost)) this.#guard.write()
     const writeServices = this.services.prepareAttach(endpoints)
     const absent = () => this.presence.othersAbsent(endpoints)
     const plan = planAttach({ ...this.#o, ...this.#parts(), endpoints, absent })

@@ -21,6 +21,8 @@ export class EndpointPresence {
   readonly #attaching = new Set<string>()
   /** New namespaces of restored workloads, by endpoint, which the endpoints' records may not have yet. */
   readonly #rebound = new Map<string, string>()
+  /** Ids of the host's own endpoints while their guard cannot be written. */
+  readonly unguarded = new Set<string>()
 
   constructor(options: EndpointPresenceOptions) {
     this.#o = options
@@ -59,11 +61,11 @@ export class EndpointPresence {
   }
 
   /**
-   * The endpoints to leave out of the desired state: those being attached and, where `isChecked` is true, those whose
+   * The endpoints to leave out of the desired state: those being attached, unguarded ones and, where `isChecked` is true, those whose
    * namespace is gone.
    */
   viewpoint(isChecked: (endpoint: EndpointRecord) => boolean): NodeView & { absent: Set<string> } {
-    const absent = new Set<string>()
+    const absent = new Set(this.unguarded)
     for (const endpoint of this.#o.catalog.endpointsOfNode(this.#o.nodeId)) {
       if (this.isAttaching(endpoint) || (isChecked(endpoint) && !this.hasNamespace(endpoint))) absent.add(endpoint.id)
     }

@@ -8,7 +8,7 @@ import { runBlocking, SerialJob, type Steps } from "../../base/steps.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { FirewallState, PublishedPort } from "../../model/firewall.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
-import { desiredFirewall, formerOwners, ownVxlan } from "../../overlay/desired-rules.ts"
+import { desiredFirewall, formerOwners, hostMembers, ownVxlan } from "../../overlay/desired-rules.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
@@ -254,7 +254,8 @@ export class HostFirewall {
     const { generation, usesTunnel, networkIds } = this.#clusterInputs()
     const bridge = this.#bridgeOf(needs)
     const dropped = JSON.stringify(formerOwners(this.#o.catalog, this.#o.nodeId))
-    const key = [networks, networks ? generation : usesTunnel, bridge, this.#foreignDevices, dropped].join(" ")
+    const own = JSON.stringify(hostMembers(this.#o.catalog, this.#o.nodeId))
+    const key = [networks, networks ? generation : usesTunnel, bridge, this.#foreignDevices, dropped, own].join(" ")
     const ports = egress ? this.#wantedPorts() : NO_PORTS
     return { needs, networkIds: networks ? networkIds : NO_NETWORKS, bridge, ports, key }
   }
@@ -310,7 +311,12 @@ export class HostFirewall {
       : null
     const rules = desiredFirewall(catalog, networks, bridge, facts, ports, ipv6, familyOf(nodeAddress))
     const dropped = formerOwners(catalog, this.#o.nodeId)
-    return dropped.length > 0 ? { ...rules, formerOwners: dropped } : rules
+    const own = hostMembers(catalog, this.#o.nodeId)
+    return {
+      ...rules,
+      ...(dropped.length > 0 && { formerOwners: dropped }),
+      ...(own.length > 0 && { hostMembers: own }),
+    }
   }
 }
 

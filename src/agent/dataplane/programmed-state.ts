@@ -13,6 +13,7 @@ import {
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import { managedNamespace } from "../../model/endpoint-kind.ts"
 import type { Operation } from "../../model/operation.ts"
 import { isOnLoopback } from "../../model/port-mapping.ts"
 import { networkMtu } from "../../model/views.ts"
@@ -161,7 +162,7 @@ export class ProgrammedState {
       const mtu = network ? networkMtu(this.#catalog, network, this.#nodeId) : programmed.mtu
       const { netns, ports } = programmed
       if (mtu === programmed.mtu) continue
-      const pairs = [...ports].map(([id, port]) => ({ ...this.#catalog.endpoints.get(id), port }))
+      const pairs = [...ports].map(([id, port]) => this.#pairOf(id, port, ({ ifname }) => ifname))
       operations.push(...this.#resize({ ns: netns, devices: [BRIDGE_NAME, VXLAN_NAME], pairs }, programmed.mtu, mtu))
       programmed.mtu = mtu
     }
@@ -172,12 +173,14 @@ export class ProgrammedState {
     const mtu = this.#catalog.nodes.get(this.#nodeId)?.underlayMtu
     const before = this.#egressMtu
     if (this.egressAddress === null || mtu === undefined || mtu === before) return []
-    const pairs = [...this.egressPorts].map(([id, port]) => {
-      const endpoint = this.#catalog.endpoints.get(id)
-      return { netns: endpoint?.netns, ifname: endpoint?.egress?.ifname, port }
-    })
+    const pairs = [...this.egressPorts].map(([id, port]) => this.#pairOf(id, port, ({ egress }) => egress?.ifname))
     this.#egressMtu = mtu
     return this.#resize({ ns: HOST_NAMESPACE, devices: [EGRESS_BRIDGE_NAME], pairs }, before, mtu)
+  }
+
+  #pairOf(id: string, port: string, nameOf: (endpoint: EndpointRecord) => string | undefined) {
+    const endpoint = this.#catalog.endpoints.get(id)
+    return { port, netns: endpoint ? managedNamespace(endpoint) : null, ifname: endpoint && nameOf(endpoint) }
   }
 
   /**
@@ -189,7 +192,7 @@ export class ProgrammedState {
     const outside = devices.map((name) => set(ns, name))
     const inside: Operation[] = []
     for (const { netns, ifname, port } of pairs) {
-      const found = netns && ifname ? this.#mtuOf(netns, ifname) : undefined
+      const found = netns !== null && ifname ? this.#mtuOf(netns, ifname) : undefined
       if (found !== undefined) outside.push(set(ns, port))
       if (found === before) inside.push(set(netns!, ifname!))
     }
@@ -302,7 +305,7 @@ export class ProgrammedState {
 interface ResizedBridge {
   ns: string
   devices: readonly string[]
-  pairs: readonly { port: string; netns?: string | null; ifname?: string }[]
+  pairs: readonly { port: string; netns: string | null; ifname?: string }[]
 }
 
 /**

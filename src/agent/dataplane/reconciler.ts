@@ -27,6 +27,7 @@ import type { EgressBridge } from "./egress-bridge.ts"
 import { isEndpointInSync } from "./endpoint-check.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
 import type { HostFirewall } from "./host-firewall.ts"
+import type { HostGuard } from "./host-guard.ts"
 import type { Removals } from "./removals.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
@@ -43,6 +44,7 @@ export interface ReconcilerOptions extends Pick<AgentContext, "nodeId" | "catalo
   presence: EndpointPresence
   egress: EgressBridge
   firewall: HostFirewall
+  guard: HostGuard
   antiSpoof: AntiSpoofSync
   secure: SecureSubnets
   services: ServiceAddresses
@@ -83,6 +85,7 @@ export class Reconciler {
     const { catalog, kernel } = this.#o
     this.#mayDefer = isUnattended && !this.mayHoldMore
     this.#o.repairs.clearProblems()
+    this.#o.guard.check()
     const view = this.#o.presence.viewpoint(() => true)
     this.#o.secure.containEach(catalog.endpointsOfNode(this.#o.nodeId))
     const wanted = localNetworkIds(catalog, view)
@@ -106,6 +109,8 @@ export class Reconciler {
     this.#isUnfinished = false
     // A removal writes the rules at its end.
     if (!this.#o.removals.isBusy) this.#o.firewall.update()
+    // The last interface of the host may have gone.
+    this.#o.guard.check()
     return view.absent.size > 0 ? "partial" : "complete"
   }
 
@@ -184,6 +189,7 @@ export class Reconciler {
   }
 
   repairFirewall(): void {
+    this.#o.guard.check()
     this.#o.antiSpoof.recheck(HOST_NAMESPACE)
     this.#o.firewall.check()
   }
@@ -279,9 +285,9 @@ export class Reconciler {
   /** Follows an interface that was renamed inside its workload; `port` then has the new name. */
   #observeEnd(id: string, port: PortState): ObservedInterface | null {
     const { kernel, onRenamed } = this.#o
-    const { netns, ifname, mac } = port.workload
+    const { netns, ifname, mac, isHost } = port.workload
     const observed = kernel.observeInterface(netns, ifname)
-    if (observed?.alias === mark(id) || observed?.mac === mac) return observed
+    if (observed?.alias === mark(id) || observed?.mac === mac || isHost) return observed
     const renamed = kernel.observeMarked(netns, mark(id), mac, port.index)
     if (renamed === null) return observed
     port.workload = { ...port.workload, ifname: renamed.name }

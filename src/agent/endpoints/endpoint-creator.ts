@@ -284,13 +284,10 @@ export class EndpointCreator {
       const wantsIpv6 = wantsEgress && (spec.egress === true || !seen.defaultRoute6)
       const ipv6 = wantsIpv6 && this.allocator.egress.getsIpv6([network], workload)
       const endpoint: EndpointSpec = {
-        networkId: network.id,
+        ...requestedFields(network, spec.takeOver ?? workload, spec),
         nodeId: this.options.nodeId,
         workload,
         name: spec.isFurther || this.#isNameInUse(workload, namespace.id) ? `${workload}.${network.name}` : workload,
-        ip: requestedOn(network, spec.ip),
-        ip6: requestedOn(network, spec.ip6),
-        mac: spec.mac ?? null,
         ifname,
         netns: namespace.path,
         netnsId: namespace.id,
@@ -300,9 +297,8 @@ export class EndpointCreator {
         ...routesField(routes),
         ...aliasesField(aliases.length > 0 ? aliases : this.#aliasesOf(workload, namespace.id)),
         ...(spec.moreAliases ? { moreAliases: spec.moreAliases } : {}),
-        ...this.#labelsOfAttach(workload, network, spec),
+        ...this.labelsOfAttach(workload, network, spec),
         ...(owner ? { owner } : {}),
-        ...takeOverField(spec.takeOver ?? workload, spec),
         ...(spec.bandwidth ? { bandwidth: spec.bandwidth } : {}),
       }
       const egressName = owner ? CONTAINER_EGRESS_IFNAME : nextFreeIfname([...seen.interfaces, ifname])
@@ -350,7 +346,7 @@ export class EndpointCreator {
   }
 
   /** An additional endpoint also gets the labels of the workload's others. Errors: nodes_too_old. */
-  #labelsOfAttach(workload: string, network: NetworkRecord, spec: ContainerAttach): LabelsAndHealth {
+  labelsOfAttach(workload: string, network: NetworkRecord, spec: ContainerAttach): LabelsAndHealth {
     const labels = { ...this.#ownOf(workload).find((each) => each.labels)?.labels, ...spec.labels }
     if (Object.keys(labels).length === 0) return labelsAndHealthOf({ ...spec, labels: undefined })
     requireFeature(this.catalog, "services", `labels of ${workload}`)
@@ -370,6 +366,12 @@ function aliasesField(aliases: string[]): Pick<EndpointSpec, "aliases"> {
 
 function takeOverField(name: string | undefined, { ip, ip6 }: Partial<Pick<EndpointSpec, "ip" | "ip6">>) {
   return name !== undefined && (ip || ip6) ? { takeOver: name } : {}
+}
+
+/** The fields of a new endpoint that its request chooses. */
+export function requestedFields(network: NetworkRecord, name: string, spec: AttachSpec) {
+  const [ip, ip6] = [requestedOn(network, spec.ip), requestedOn(network, spec.ip6)]
+  return { networkId: network.id, ip, ip6, mac: spec.mac ?? null, ...takeOverField(name, spec) }
 }
 
 function routesField(routes: Route[]): Pick<EndpointSpec, "routes"> {

@@ -8,6 +8,7 @@ test("the workload's networks are updated even if its egress could not be moved"
   const own = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
   const calls: string[] = []
   const connections = new NetworkConnections({
+    hostMemberships: { attach: () => Promise.reject(new Error("no host is a member")) },
     taken: { dismiss: () => false },
     catalog: catalogOf({ nodes: [nodeRecord(NODE_1, "192.168.1.51")], networks: [red], endpoints: [own] }),
     nodeId: NODE_1,

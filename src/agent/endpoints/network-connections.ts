@@ -4,12 +4,13 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { type ConnectSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isGuest, isHost } from "../../model/endpoint-kind.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isDefaultRoute } from "../../model/routes.ts"
 import type { AgentContext } from "../components.ts"
 import type { AttachTarget } from "./target-namespace.ts"
 import type { EndpointManager } from "./endpoint-manager.ts"
+import type { HostMemberships } from "./host-memberships.ts"
 import type { SecureContainers } from "./secure-containers.ts"
 import type { TakenEndpoints } from "./taken-endpoints.ts"
 import type { WorkloadManager } from "../workload/workload-manager.ts"
@@ -17,6 +18,7 @@ import type { WorkloadManager } from "../workload/workload-manager.ts"
 export interface NetworkConnectionsOptions extends Pick<AgentContext, "nodeId" | "catalog"> {
   endpoints: Pick<EndpointManager, "resolveNetworks" | "connect" | "disconnect">
   workloads: Pick<WorkloadManager, "attachTarget" | "settingsOn" | "updateNetworks" | "forgetLostNetwork">
+  hostMemberships: Pick<HostMemberships, "attach">
   secureContainers: Pick<SecureContainers, "release">
   taken: Pick<TakenEndpoints, "dismiss">
 }
@@ -37,6 +39,8 @@ export class NetworkConnections {
     const { workload, ...options } = spec
     const own = this.#endpointsOf(workload)
     if (own.some(isGuest)) throw guestHasOneNetwork(workload, network)
+    if (own.some(isHost))
+      return this.#o.hostMemberships.attach({ ...options, network: network.id, name: own[0]!.workload, host: true })
     const target = this.#o.workloads.attachTarget(workload) ?? attachTargetOf(own)
     if (target === null) throw this.#notHere(workload)
     const described = this.#o.workloads.settingsOn(target.workload, network)

@@ -30,7 +30,7 @@ export function resolveNamespace(spec: AttachSpec, kernel: Pick<Kernel, "identif
   if (id === kernel.identify(HOST_NAMESPACE))
     throw new OvlError("netns_is_host", `cannot attach to ${path}: it is the host's own network namespace`, {
       kind: "invalid",
-      hint: "use the namespace of a workload",
+      hint: "use the namespace of a workload, or --host to make the host a member",
     })
   if (path.startsWith(`${NETNS_DIRECTORY}/1-`))
     throw new OvlError("netns_is_hidden", `cannot attach to ${path}: it belongs to a network of ovl`, {

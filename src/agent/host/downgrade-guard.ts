@@ -1,4 +1,4 @@
-/** Keeps older versions from starting on this data directory while the cluster has a network, a node or a service that they do not know. */
+/** Keeps older versions from starting on this data directory while the cluster has a network, a node, an endpoint or a service that they do not know. */
 import { messageOf } from "../../base/errors.ts"
 import { featureOfNetwork } from "../../model/network-settings.ts"
 import { featureOf } from "../../model/catalog.ts"
@@ -9,10 +9,12 @@ import { hasMark, type Identity, setMark } from "./identity.ts"
 type Options = Pick<AgentContext, "dataDir" | "catalog" | "log"> & { identity: Identity }
 
 export function downgradeGuard({ dataDir, identity, catalog, log }: Options): Component {
+  /** Ids of the endpoints that older versions do not know. */
+  const endpoints = new Set<string>()
   const update = () => {
     try {
       const isNeeded = catalog.networks.values().some(featureOfNetwork) || catalog.nodes.values().some(featureOfNode)
-      setMark(dataDir, identity, "records", isNeeded || catalog.records("services").size > 0)
+      setMark(dataDir, identity, "records", isNeeded || catalog.records("services").size + endpoints.size > 0)
     } catch (error) {
       log.warn("cannot record which versions may use the data directory", { why: messageOf(error) })
     }
@@ -20,11 +22,17 @@ export function downgradeGuard({ dataDir, identity, catalog, log }: Options): Co
   return {
     catalogSynced: update,
     applyBatch({ snapshot, changes }) {
+      const before = endpoints.size
+      if (snapshot) endpoints.clear()
+      for (const change of changes.filter(({ type }) => type === "endpoint")) {
+        if (featureOf(change)) endpoints.add(change.id)
+        else endpoints.delete(change.id)
+      }
       const isMarked = hasMark(identity, "records")
       const mayChange = changes.some(
         (change) => ["network", "node", "service"].includes(change.type) && (isMarked || featureOf(change)),
       )
-      if (snapshot || mayChange) update()
+      if (snapshot || mayChange || endpoints.size !== before) update()
     },
   }
 }

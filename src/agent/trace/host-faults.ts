@@ -5,6 +5,7 @@ import type { Catalog } from "../../model/catalog.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
+import { formatExposedPort } from "../../model/host-member.ts"
 import { admitsAnySource, commandIn, type LocalEnd, type TraceHost } from "./local-end.ts"
 
 export function hostFaults({ catalog, kernel: { diagnostics } }: TraceHost, end: LocalEnd): TraceFault[] {
@@ -23,7 +24,7 @@ export function hostFaults({ catalog, kernel: { diagnostics } }: TraceHost, end:
       : [
           ofRoute(end, netns, catalog),
           neighbourFault(diagnostics, end, netns),
-          closedPortFault(diagnostics, end, netns),
+          unexposedPortFault(end) ?? closedPortFault(diagnostics, end, netns),
         ]
   const inHost = [hostRouteFault(end), conntrackFault(diagnostics), heldPortFault(diagnostics, end)]
   return [...inWorkload, ...inHost, ...workedAroundFaults(end)].filter((fault) => fault !== null)
@@ -102,6 +103,17 @@ function neighbourFault(diagnostics: Diagnostics, end: LocalEnd, netns: string):
   const detail = `${endpoint.workload} has the neighbour ${peerIp} at ${macs[0]}, but ${peer.name} has ${peer.mac}`
   const hint = commandIn(netns, `ip neigh del ${peerIp} dev ${endpoint.ifname}`)
   return { place: "interface", stops: "outbound", code: "trace_neighbour", detail, hint }
+}
+
+function unexposedPortFault({ role, task, endpoint, network }: LocalEnd): TraceFault | null {
+  const [{ host, name, workload }, port] = [endpoint, task.ports?.inner]
+  if (role !== "target" || !host || port === undefined) return null
+  if (host.expose.some((each) => each.protocol === "tcp" && each.port === port)) return null
+  const expose = [...host.expose.map(formatExposedPort), port].join()
+  const attach = `ovl attach --network ${network.name} --host --name ${workload} --expose ${expose}`
+  const hint = [`ovl network disconnect ${network.name} ${workload}`, attach].join(" && ")
+  const detail = `${name} is a host, and does not expose TCP port ${port}`
+  return { place: "interface", stops: "all", code: "trace_port_closed", detail, hint }
 }
 
 function closedPortFault(

@@ -15,7 +15,7 @@ import {
 } from "../../model/dataplane.ts"
 import type { TraceEnd, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isGuest, managedNamespace } from "../../model/endpoint-kind.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { PathView, Problem } from "../../model/node.ts"
 import type { ObservedNetwork, ObservedRoute } from "../../model/observed.ts"
@@ -95,7 +95,8 @@ function localEnd(host: TraceHost, task: TraceTask, role: LocalEnd["role"]): Loc
   const isOverlay = task.way === "overlay"
   const peer = (isOverlay && catalog.endpoints.get(peerId ?? "")) || null
   const peerIp = role === "source" ? task.to : task.from
-  const netns = endpoint.netns && kernel.identify(endpoint.netns) !== null ? endpoint.netns : null
+  const managed = managedNamespace(endpoint)
+  const netns = managed !== null && kernel.identify(managed) !== null ? managed : null
   const hidden = hiddenNamespace(network.id)
   const observed = isOverlay ? kernel.observeNetwork(hidden) : null
   const subnets = network.subnets.map(({ subnet }) => subnet)

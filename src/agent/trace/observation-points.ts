@@ -81,7 +81,7 @@ export class ObservationPoints {
     const [{ kind }, { ttl, port }, packet] = [mark, readTtlAndPort(inner), end.task.leg?.packet]
     if (packet?.kind === kind && ttl > packet.ttl) return
     const device = this.#captures.get(netns)!.interfaceName(interfaceIndex) ?? ""
-    if (kind !== "error" && workloadNamespaces(end).includes(netns)) {
+    if (kind !== "error" && !vxlan && workloadNamespaces(end).includes(netns)) {
       const { macs, ips } = decodeFrame(inner)
       const frame = { netns, device, outgoing, kind, ttl, port, ...ips!, mac: macs.to, isForOtherHost }
       this.#frames.set(`${netns} ${device} ${outgoing} ${kind} ${ttl}`, frame)

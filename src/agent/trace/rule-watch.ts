@@ -4,7 +4,7 @@ import type { Diagnostics, RuleTrace, RuleVerdict, TransportMark } from "../../k
 import { familyOf, formatIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
-import { CHAIN_PREFIX, TABLES, TUNNEL_TABLE, USER_CHAIN } from "../../model/firewall.ts"
+import { CHAIN_PREFIX, MEMBER_TABLE, TABLES, TUNNEL_TABLE, USER_CHAIN } from "../../model/firewall.ts"
 import { isLinkEndpoint, isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { readPayloadMark } from "../../packets/trace-mark.ts"
 import { commandIn, type LocalEnd } from "./local-end.ts"
@@ -29,7 +29,7 @@ export class RuleWatch {
 
   constructor(diagnostics: Diagnostics, end: LocalEnd) {
     this.#end = end
-    for (const netns of end.netns === null ? [HOST_NAMESPACE] : [HOST_NAMESPACE, end.netns]) {
+    for (const netns of new Set([HOST_NAMESPACE, end.netns ?? HOST_NAMESPACE])) {
       const trace = diagnostics.traceRules(netns, `ovl-trace-${end.task.token}-${end.role}`, marksOf(end))
       // On an older kernel the hop is named without its rule.
       if (trace) this.#traces.set(netns, trace)
@@ -120,6 +120,7 @@ function dropFault(
 /** Accepts only such packets, in the chain that drops them: an accept elsewhere does not outweigh a drop. */
 function acceptCommand({ family, table, chain }: RuleVerdict, packet: Packet): string {
   const { protocol, from, to, port } = packet
+  if (table === MEMBER_TABLE) return "ovl endpoint ls"
   // ovl's own guards of VXLAN and of the tunnel must not be opened.
   if (table === TUNNEL_TABLE || (protocol === "udp" && chain.startsWith(CHAIN_PREFIX))) return "ovl doctor"
   const ip = packet.family === 4 ? "ip" : "ip6"

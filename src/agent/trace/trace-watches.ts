@@ -4,7 +4,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { PacketSockets } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { TraceEnd, TraceFault, TraceLeg, TraceSighting, TraceTask } from "../../model/diagnostics/trace.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isGuest, managedNamespace } from "../../model/endpoint-kind.ts"
 import { encodeEchoMark, encodeSynMark } from "../../packets/trace-mark.ts"
 import { driftFaults } from "./drift-faults.ts"
 import { onwardOf } from "./forwarding.ts"
@@ -144,7 +144,8 @@ type Sender = Omit<TraceLeg["origin"], "id"> & { netns: string }
 function senderOf({ catalog, nodeId }: TraceHost, task: TraceTask, [end]: readonly LocalEnd[]): Sender | null {
   if (task.leg) {
     const origin = catalog.endpoints.get(task.leg.origin.id)
-    return origin?.nodeId === nodeId && origin.netns ? { ...task.leg.origin, netns: origin.netns } : null
+    const netns = origin?.nodeId === nodeId ? managedNamespace(origin) : null
+    return netns === null ? null : { ...task.leg.origin, netns }
   }
   if (end?.role !== "source" || end.netns === null || end.route === null) return null
   return { netns: end.netns, from: end.route.source ?? task.from, to: task.to, port: task.ports?.called ?? null }

@@ -24,7 +24,8 @@ export const endpointRoutes: Route[] = [
   route({
     ...create,
     operationId: "attachEndpoint",
-    summary: "Attach a network namespace of this node, given by its path or by the pid of a process in it",
+    summary:
+      "Attach a network namespace of this node, given by its path or by the pid of a process in it, or the host itself",
     body: attachSpecSchema,
     change: "attach",
     object: ({ body, result }) => (result as EndpointView | null)?.name ?? body.name ?? "",

@@ -227,7 +227,27 @@ export const WORKLOAD_CODES = {
     kinds: ["invalid"],
     means: "This is the host's own network namespace.",
     causes: "A pid of a process on the host, or /proc/1/ns/net.",
-    remedy: "Use the namespace of a container, or one created with `ip netns add`.",
+    remedy: "Use the namespace of a container, or one created with `ip netns add`; or `ovl attach --host`.",
+  },
+  expose_invalid: {
+    kinds: ["usage"],
+    means: "A port of --expose is not valid.",
+    causes: "A range or a mapping, more than 64 ports, or a UDP port that the nodes use among themselves.",
+    remedy: "Write PORT or PORT/udp, once for each port.",
+  },
+  host_subnet_overlap: {
+    kinds: ["conflict"],
+    problem: "warning",
+    means: "A network of `attach --host` overlaps an address or a route of the host, or the address of a node.",
+    causes: "A LAN, a VPN or a container bridge in the same range, or another network of the host with that subnet.",
+    remedy: "Use a network with another subnet, or remove the route. `ip route show table all` lists the routes.",
+  },
+  host_guard_refused: {
+    kinds: ["failed"],
+    means:
+      "The rules that close the host to members cannot be installed, so the host gets no interface on the network.",
+    causes: "The kernel lacks the family inet of nf_tables or connection tracking, or another program owns the table.",
+    remedy: "Use a kernel with CONFIG_NF_TABLES_INET and CONFIG_NFT_CT.",
   },
   netns_is_hidden: {
     kinds: ["invalid"],

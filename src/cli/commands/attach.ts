@@ -1,5 +1,6 @@
 import { resolve } from "node:path"
 import type { AttachSpec } from "../../model/endpoint.ts"
+import { parseExposedPorts } from "../../model/host-member.ts"
 import { checkTapName, CONTAINER_PATTERN } from "../../model/name-rule.ts"
 import { defineCommand } from "../command.ts"
 import { labelsOf } from "../labels.ts"
@@ -50,6 +51,13 @@ const OPTIONS = {
   },
   tap: { kind: "text", value: "IFNAME", description: "Create a tap device of this name for a virtual machine" },
   user: { kind: "text", value: "USER", description: "With --tap: a user besides root that may open the device" },
+  host: { kind: "flag", variable: "OVL_ATTACH_HOST", description: "Make this host itself a member of the network" },
+  expose: {
+    kind: "list",
+    value: "PORT[/udp]",
+    variable: "OVL_ATTACH_EXPOSE",
+    description: "With --host: a port of the host that members may reach",
+  },
   publish: {
     kind: "list",
     short: "p",
@@ -60,7 +68,7 @@ const OPTIONS = {
   name: {
     kind: "text",
     value: "NAME",
-    description: "Name of the endpoint (default: the container's, the device's, or a generated one)",
+    description: "Name of the endpoint (default: the container's, the device's, the node's, or a generated one)",
     format: "new workload",
   },
   label: {
@@ -75,9 +83,9 @@ const OPTIONS = {
 export const attach = defineCommand({
   path: ["attach"],
   task: "Workloads on this node",
-  summary: "Connect a network namespace, container or virtual machine to a network",
+  summary: "Connect a network namespace, container, virtual machine or this host to a network",
   details:
-    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC; devices with the same --name are interfaces of one guest. Prints the endpoint's name, which `ovl detach` takes.",
+    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC; devices with the same --name are interfaces of one guest. With --host the interface is ovlh-NET on this host, which members reach only by ping and on the ports of --expose. Prints the endpoint's name, which `ovl detach` takes.",
   examples: [
     {
       what: "A namespace made with ip netns",
@@ -91,6 +99,7 @@ export const attach = defineCommand({
       what: "A tap device for QEMU or libvirt",
       line: "ovl attach --network red --tap vm1 --name db --mac 52:54:00:00:00:01",
     },
+    { what: "This host, with one port open to members", line: "ovl attach --network red --host --expose 9100" },
   ],
   options: OPTIONS,
   async run(context) {
@@ -106,6 +115,7 @@ export const attach = defineCommand({
       container,
       tap,
       user: options.user,
+      ...(options.host && { host: true, expose: options.expose }),
       publish: options.publish.length === 0 ? undefined : options.publish,
       name: options.name,
       ifname: options.ifname,
@@ -130,24 +140,26 @@ export const attach = defineCommand({
   },
 })
 
-function checkTarget({ netns, pid, container, tap, user }: OptionValues<typeof OPTIONS>): void {
+function checkTarget({ netns, pid, container, tap, user, host, expose }: OptionValues<typeof OPTIONS>): void {
   if (container !== undefined && !CONTAINER_PATTERN.test(container))
     throw usageError(
       "name_invalid",
       `container ${JSON.stringify(container)}: invalid name`,
       "such as web or podman:web",
     )
-  const targets = Object.entries({ netns, pid, container, tap }).flatMap(([name, value]) =>
+  const targets = Object.entries({ netns, pid, container, tap, host: host || undefined }).flatMap(([name, value]) =>
     value === undefined ? [] : `--${name}`,
   )
   if (targets.length === 0)
     throw optionMissing(
       "attach",
-      "--netns, --pid, --container or --tap",
+      "--netns, --pid, --container, --tap or --host",
       "choose the namespace with --netns /run/netns/h1, with --pid and a process in it, or with --container web",
     )
   if (targets.length > 1)
     throw usageError("netns_and_pid", `attach: ${targets.join(" and ")}: only one can be used`, "leave one of them out")
+  if (parseExposedPorts(expose).length > 0 && !host)
+    throw usageError("options_conflict", "attach: --expose needs --host", "leave out --expose")
   if (tap !== undefined) checkTapName(tap)
   else if (user !== undefined) throw usageError("options_conflict", "attach: --user needs --tap", "leave out --user")
 }

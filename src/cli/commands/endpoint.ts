@@ -1,5 +1,6 @@
 /** `endpoint ls`, `inspect` and `rm`. */
 import type { EndpointView } from "../../model/endpoint.ts"
+import { formatExposedPort } from "../../model/host-member.ts"
 import { defineCommand } from "../command.ts"
 import { forEachName } from "../for-each-name.ts"
 import type { Column } from "../render/text.ts"
@@ -10,10 +11,13 @@ const ENDPOINTS = { plural: "endpoints", kind: "endpoint", task: "Networks" } as
 /** Length of a short container id in `podman ps` and `crictl ps`. */
 const OWNER_ID_CHARS = 12
 
-/** Only shown if a container runtime owns one of the endpoints. */
+/** Only shown if one of the endpoints is a container's, a guest's or a host. */
 const OWNER: Column<EndpointView> = {
   title: "OWNER",
-  text: ({ owner }) => (owner ? `${owner.program} ${owner.id.slice(0, OWNER_ID_CHARS)}` : ""),
+  text: ({ owner, host }) => {
+    if (host) return ["host", ...host.expose.map(formatExposedPort)].join(" ")
+    return owner ? `${owner.program} ${owner.id.slice(0, OWNER_ID_CHARS)}` : ""
+  },
 }
 
 const COLUMNS: readonly Column<EndpointView>[] = [
@@ -36,7 +40,7 @@ export const endpointLs = listCommand(ENDPOINTS, {
   options: {
     network: { kind: "text", value: "NET", description: "Only endpoints of this network", format: "network" },
   },
-  columns: (endpoints) => (endpoints.some(({ owner }) => owner !== undefined) ? [...COLUMNS, OWNER] : COLUMNS),
+  columns: (endpoints) => (endpoints.some(({ owner, host }) => owner ?? host) ? [...COLUMNS, OWNER] : COLUMNS),
   word: ({ name }) => name,
 })
 

@@ -230,6 +230,7 @@ export class EndpointCreation {
       ...(spec.moreAliases?.length ? { moreAliases: spec.moreAliases } : {}),
       ...labelsAndHealthOf(spec),
       ...(spec.owner ? { owner: spec.owner } : {}),
+      ...(spec.host ? { host: spec.host } : {}),
       state: "up",
       created: this.#created,
     }

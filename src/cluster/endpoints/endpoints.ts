@@ -7,13 +7,16 @@ import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
 import { canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import { type EndpointRecord, withLabelsAndHealth } from "../../model/endpoint.ts"
+import { isHost } from "../../model/endpoint-kind.ts"
+import { requireFeature } from "../../model/features.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
 import { checkIfname, checkName } from "../../model/name-rule.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { put, readRecord, versionedRecord, writeRecord } from "../records.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
-import { catalogRevision, type Decision, endpointLock, networkLock } from "../transactions.ts"
+import { catalogRevision, type Decision, endpointLock, networkLock, NODES_LOCK } from "../transactions.ts"
 import type { EndpointSpec, EndpointUpdate } from "../cluster.ts"
 import { EndpointCreation, type EndpointRequest } from "./creation.ts"
 import { withFormerGuest } from "./former-guests.ts"
@@ -38,7 +41,12 @@ export async function createEndpoints(
   const { store } = context
   const taken = takenByRequests(store, requests)
   const locks = new Set([...specs.map((spec) => networkLock(spec.networkId)), ...(taken ? takeoverLocks(taken) : [])])
-  const decided = await context.transactions.run([...locks], () => decideCreation(store, requests, created))
+  const hasHost = specs.some(isHost)
+  // Under that lock no older node joins between the check and the commit.
+  const decided = await context.transactions.run([...(hasHost ? locks.add(NODES_LOCK) : locks)], () => {
+    if (hasHost) requireFeature({ nodes: nodeRecords(store) }, "services", "attach --host")
+    return decideCreation(store, requests, created)
+  })
   return { endpoints: decided.result, revision: decided.revision }
 }
 

@@ -6,7 +6,7 @@ import { createHash } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
 import { NODE_CERTIFICATE_DAYS } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
-import { type FeatureUse, knowsFeature, nodesWithout, requireFeature } from "../../model/features.ts"
+import { type FeatureUse, knowsAllFeatures, knowsFeature, nodesWithout, requireFeature } from "../../model/features.ts"
 import { isTranslated } from "../../model/tunnel/usage.ts"
 import { checkName } from "../../model/names.ts"
 import { type NodeRecord, raftIdOf } from "../../model/node.ts"
@@ -156,8 +156,9 @@ function checkKnowsRecords(store: Store, node: NodeRecord): void {
     requireFeature({ nodes: new Map([[node.id, node]]) }, use.feature, `cannot join: the cluster has ${use.what}`)
 }
 
-/** What a record of the store needs and the version lacks. Reads all networks. */
+/** What a record of the store needs and the version lacks. Reads all networks and endpoints, if it lacks a feature. */
 export function featureUnknownTo(store: Store, version: string): FeatureUse | undefined {
+  if (knowsAllFeatures(version)) return undefined
   const restricted = plurals().filter((plural) => resourceOf(plural).since ?? resourceOf(plural).needs)
   const uses = restricted.flatMap((plural) =>
     [...(plural === "nodes" ? nodeRecords(store).values() : allRecords(store, plural))].map((each) =>

@@ -10,6 +10,7 @@ import {
   egressSchema,
   endpointOwnerSchema,
   endpointStateSchema,
+  hostSettingsSchema,
   labelsAndHealthSchema,
   LINK_LOCAL_ADDRESSES_MAX,
   moreAliasesSchema,
@@ -103,6 +104,8 @@ export const endpointSpecSchema = z.strictObject({
   ...labelsAndHealthSchema.shape,
   /** The container runtime that asked for it; an older server rejects the call. */
   owner: endpointOwnerSchema.optional(),
+  /** Needs the feature `services`. */
+  host: hostSettingsSchema.optional(),
   /**
    * The name that a user has given together with `ip` or `ip6`. A workload of a failed node that has both loses its
    * endpoints. Needs the feature `takeovers`.

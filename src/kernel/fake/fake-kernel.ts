@@ -14,7 +14,7 @@ import {
   type LinkName,
   type NamespacePath,
 } from "../../model/dataplane.ts"
-import type { FirewallState, AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
+import type { FirewallState, AntiSpoofPort, AntiSpoofState, GuardResult, HostMember } from "../../model/firewall.ts"
 import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/observed.ts"
 import { isVxlanRow, type Operation, undoOperation } from "../../model/operation.ts"
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
@@ -58,6 +58,8 @@ export class FakeKernel extends FakeObserver implements Kernel {
   slowDeletion: Promise<void> | null = null
   private readonly guards = new Map<NamespacePath, AntiSpoofState>()
   private rules: FirewallState = NO_RULES
+  /** The host's own interfaces that have a guard. */
+  guarded: readonly HostMember[] = []
   /** If set, a write of the firewall in the background waits for it. */
   iptablesRun: (() => Promise<void>) | null = null
   watching: FakeKernelWatch | null = null
@@ -224,6 +226,12 @@ export class FakeKernel extends FakeObserver implements Kernel {
     return atOnce(() => 0)
   }
 
+  guardMembers(members: readonly HostMember[]): GuardResult {
+    const hasChanged = !Bun.deepEquals(members, this.guarded)
+    this.guarded = members
+    return { exists: members.length > 0, hasChanged }
+  }
+
   antiSpoofMatches(ns: NamespacePath, state: AntiSpoofState): boolean {
     return this.host.namespaces.has(ns) && JSON.stringify(sorted(state)) === JSON.stringify(this.guards.get(ns) ?? null)
   }
@@ -252,6 +260,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   /** Another program removes the rules. */
   flushRules(): void {
     this.rules = NO_RULES
+    this.guarded = []
     this.watching?.rulesChanged("others")
   }
 
@@ -278,6 +287,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
     for (const { name } of this.hostLinks()) this.host.deleteLink(HOST_NAMESPACE, name)
     this.host.restoreSysctls()
     this.rules = NO_RULES
+    this.guarded = []
     this.guards.clear()
     return [...ofDrivers, ...namespaces, ...links, ...sysctls]
   }

@@ -113,9 +113,10 @@ export class HostRules {
     return lines.sort()
   }
 
-  /** IPv6 rules are compared only if a VTEP or the bridge has an IPv6 address, or if ovl has written some before. */
+  /** IPv6 rules are compared only if a VTEP, the bridge or an endpoint of the host has an IPv6 address, or if ovl has written some before. */
   private familiesOf(state: FirewallState): Family[] {
-    const wantsIpv6 = state.vxlan?.members.some((member) => member.includes(":")) ?? false
+    const addresses = [...(state.vxlan?.members ?? []), ...(state.hostMembers ?? []).flatMap((each) => each.addresses)]
+    const wantsIpv6 = addresses.some((address) => address.includes(":"))
     return wantsIpv6 || state.egress?.ipv6 || this.saved.read().ipv6Rules ? [4, 6] : [4]
   }
 

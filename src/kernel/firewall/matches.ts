@@ -168,6 +168,7 @@ export function ctMark(mark: number, mask: number): Match {
 /** Matches no packet without a tracked connection, even if it is negated. */
 export const IS_REPLY: Match = {
   text: ["ct direction", "reply"],
+  iptables: ["-m conntrack", "--ctdir REPLY"],
   netlink: (not) => equals({ ct: "direction" }, [1], not),
 }
 export const TO_THIS_HOST: Match = {

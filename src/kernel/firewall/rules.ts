@@ -2,11 +2,12 @@
  * The host's iptables rules: ovl's chains with their rules, and the jumps to them from other chains. All chains
  * are named OVL-*. OVL-USER belongs to the administrator: it is created and never written to. Pure.
  */
-import type { Family } from "../../model/addresses/ip.ts"
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import {
   type EgressSource,
   type FirewallState,
+  type HostMember,
   portsOfFamily,
   type PublishedPort,
   type ReplyTable,
@@ -27,6 +28,7 @@ import {
   saddr,
   TO_THIS_HOST,
 } from "./matches.ts"
+import { memberInputRules } from "./member-guard.ts"
 import { PORTS_CHAIN, portChains } from "./port-chains.ts"
 import { isMappable } from "./port-map.ts"
 import { REPLY_MARK_MASK, replyMarks } from "./reply-routes.ts"
@@ -84,9 +86,10 @@ export function wantedTables(
   const vxlan = state.vxlan !== null && (family === 4 || members.length > 0) ? { ...state.vxlan, members } : null
   const egress = egressOf(state.egress, family)
   const hasTunnel = state.tunnel === true && family === 4
-  if (vxlan === null && egress === null && !hasTunnel)
+  const own = state.hostMembers?.filter(({ addresses }) => addresses.some((each) => familyOf(each) === family)) ?? []
+  if (vxlan === null && egress === null && !hasTunnel && own.length === 0)
     return { raw: EMPTY_TABLE, mangle: EMPTY_TABLE, filter: EMPTY_TABLE, nat: EMPTY_TABLE }
-  const filter = filterTable(vxlan, egress, family, hasDockerUser)
+  const filter = withHostMembers(filterTable(vxlan, egress, family, hasDockerUser), own, family)
   return {
     raw: rawTable(egress),
     mangle: mangleTable(egress),
@@ -192,6 +195,12 @@ function guardRules({ guards, unguarded }: EgressRules): Rule[] {
     ...exempt.map((match) => rule([match], RETURN, "device of another program")),
     ...guards.map((matches) => rule(matches, DROP, "forwarding for workloads only")),
   ]
+}
+
+function withHostMembers(table: WantedTable, members: readonly HostMember[], family: Family): WantedTable {
+  if (members.length === 0) return table
+  const input = [...memberInputRules(members, [family]), ...(table.chains.get("OVL-INPUT") ?? [])]
+  return { ...table, chains: new Map([...table.chains, ["OVL-INPUT", input]]) }
 }
 
 /** WireGuard has authenticated what leaves its devices, so it passes the member list and a policy of DROP. */

@@ -5,6 +5,7 @@ import { parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.t
 import { formatIpv4, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { deviceSysctl, EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { ReplyTable } from "../../model/firewall.ts"
+import { isMemberDevice } from "../../model/host-member.ts"
 import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/observed.ts"
 import {
   addr,
@@ -29,10 +30,7 @@ const STANDARD_TABLES = [253, RT_TABLE_MAIN, RT_TABLE_LOCAL]
 
 /** `remembered`: the sysctl keys that ovl has changed. */
 export function readHostFacts(socket: NetlinkSocket, remembered: readonly string[]): HostFacts {
-  // The tunnel is neither an uplink nor a candidate for the node's address.
-  const addresses = addr.list(socket).filter(({ address }) => !isInTunnelRange(address))
-  const unicast = route.list(socket, { family: 4, table: "all" }).flatMap(pathsOf)
-  const links = linksByIndex(socket, new Set([...addresses, ...unicast].flatMap(({ index }) => index ?? [])))
+  const { links, addresses, unicast } = readUnderlay(socket)
   const nameOf = namesOf(links)
   const uplinks = new Set(unicast.flatMap(({ index }) => nameOf(index) ?? []))
   const devices = new Set(uplinks)
@@ -61,6 +59,20 @@ export function readHostFacts(socket: NetlinkSocket, remembered: readonly string
       .sort(),
     ipv6Switched: remembered.includes("net.ipv6.conf.all.forwarding"),
     switchedDevices: remembered.flatMap((key) => switchedDevice(key) ?? []).sort(),
+  }
+}
+
+/** Neither the tunnel nor the host's own interface on a network is an uplink, or a candidate for the node's address. */
+function readUnderlay(socket: NetlinkSocket) {
+  const addresses = addr.list(socket).filter(({ address }) => !isInTunnelRange(address))
+  const unicast = route.list(socket, { family: 4, table: "all" }).flatMap(pathsOf)
+  const links = linksByIndex(socket, new Set([...addresses, ...unicast].flatMap(({ index }) => index ?? [])))
+  const members = new Set(links.flatMap(({ name, index }) => (isMemberDevice(name) ? index : [])))
+  const isUnderlay = ({ index }: { index: number | null }) => index === null || !members.has(index)
+  return {
+    links: links.filter(isUnderlay),
+    addresses: addresses.filter(isUnderlay),
+    unicast: unicast.filter(isUnderlay),
   }
 }
 
@@ -146,7 +158,7 @@ function whyNone(): string | null {
 
 function devices(): string[] {
   const names = nullOnErrno(["ENOENT"], () => readdirSync("/proc/sys/net/ipv6/conf")) ?? []
-  return names.filter((name) => !NOT_DEVICES.includes(name) && !EGRESS_PORT.test(name)).sort()
+  return names.filter((name) => !NOT_DEVICES.includes(name) && !EGRESS_PORT.test(name) && !isMemberDevice(name)).sort()
 }
 
 /**

@@ -1,0 +1,142 @@
+/** `attach --host`: endpoints whose interface is in the host's own namespace, and their overlaps with the host's routes. */
+import { OvlError } from "../../base/errors.ts"
+import { KeyedQueue } from "../../base/keyed-queue.ts"
+import { bareIp, parseSubnet, subnetOfInterface, subnetsOverlap } from "../../model/addresses/ip.ts"
+import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { type AttachSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
+import { requireFeature } from "../../model/features.ts"
+import { memberDevice, parseExposedPorts } from "../../model/host-member.ts"
+import { endpointName } from "../../model/names.ts"
+import { isWire, type NetworkRecord } from "../../model/network.ts"
+import type { Problem } from "../../model/node.ts"
+import { subnetsOf } from "../../overlay/desired-network.ts"
+import { hostEndpoints } from "../../overlay/desired-rules.ts"
+import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
+import type { AgentContext } from "../components.ts"
+import type { Removals } from "../dataplane/removals.ts"
+import { type EndpointCreator, requestedFields } from "./endpoint-creator.ts"
+
+const NOT_FOR_HOSTS = ["netns", "pid", "container", "tap", "user", "publish", "ifname", "egress"] as const
+
+export interface HostMembershipsOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel"> {
+  endpoints: Pick<EndpointCreator, "allocator" | "labelsOfAttach">
+  removals: Pick<Removals, "idle">
+}
+
+export class HostMemberships {
+  readonly #o: HostMembershipsOptions
+  /** One attach at a time, so that each sees the subnets of those before it. */
+  readonly #queue = new KeyedQueue()
+
+  constructor(options: HostMembershipsOptions) {
+    this.#o = options
+  }
+
+  /**
+   * Errors: options_conflict, expose_invalid (usage), already_connected, host_subnet_overlap, ifname_taken (conflict),
+   * host_guard_refused, nodes_too_old, and those of the cluster.
+   */
+  async attach(spec: AttachSpec): Promise<EndpointRecord> {
+    const { catalog, nodeId, endpoints, removals } = this.#o
+    checkOptions(spec)
+    const host = { expose: parseExposedPorts(spec.expose ?? []) }
+    requireFeature(catalog, "services", "attach --host")
+    return this.#queue.run("", async () => {
+      // The interface of a former endpoint may still have its name and routes.
+      await removals.idle()
+      const network = catalog.get("networks", spec.network)
+      this.#requireJoinable(network)
+      const workload = spec.name ?? catalog.nameOf("nodes", nodeId)
+      const isFirst = !hostEndpoints(catalog, nodeId).some(({ name }) => isOfWorkload({ workload: name }, workload))
+      const names = { workload, name: endpointName(workload, network.name, isFirst), ifname: memberDevice(network) }
+      const place = { nodeId, netns: HOST_NAMESPACE, netnsId: null, origin: "attach", egress: null, host } as const
+      const chosen = {
+        ...requestedFields(network, workload, spec),
+        ...endpoints.labelsOfAttach(workload, network, spec),
+      }
+      return (await endpoints.allocator.create([{ ...names, ...place, ...chosen }], null))[0]!
+    })
+  }
+
+  problems(): Problem[] {
+    const { catalog, nodeId } = this.#o
+    return hostEndpoints(catalog, nodeId).flatMap(({ name, networkId, ifname }) => {
+      const network = catalog.networks.get(networkId)
+      const overlap = network && this.#overlapOf(network, ifname)
+      if (!overlap) return []
+      const message = `${overlap}: the host reaches only one of the two`
+      return { code: "host_subnet_overlap", message, hint: `remove that, or \`ovl detach ${name}\``, level: "warning" }
+    })
+  }
+
+  #requireJoinable(network: NetworkRecord): void {
+    const { catalog, nodeId, kernel } = this.#o
+    const refusal = (why: string) => `cannot attach the host: ${why}`
+    if (isWire(network)) throw conflictingOptions(`network ${network.name} has no subnet`, "choose another network")
+    const own = hostEndpoints(catalog, nodeId).find(({ networkId }) => networkId === network.id)
+    if (own)
+      throw new OvlError("already_connected", refusal(`it is on network ${network.name} already, as ${own.name}`), {
+        kind: "conflict",
+        hint: `to change it, run \`ovl detach ${own.name}\` first`,
+      })
+    const overlap = this.#overlapOf(network, null)
+    if (overlap)
+      throw new OvlError("host_subnet_overlap", refusal(overlap), {
+        kind: "conflict",
+        hint: "use a network with another --subnet; `ip route show table all` lists the host's routes",
+      })
+    const device = memberDevice(network)
+    if (kernel.observeInterface(HOST_NAMESPACE, device))
+      throw new OvlError("ifname_taken", refusal(`it already has an interface ${device}`), {
+        kind: "conflict",
+        hint: `rename or remove it: ip link del ${device}`,
+      })
+  }
+
+  /** `ifname`: the host's interface on the network, if it has one. The kernel accepts an overlap, and one route wins. */
+  #overlapOf(network: NetworkRecord, ifname: string | null): string | null {
+    const used = this.#usedPrefixes(network.id, ifname)
+    for (const { subnet } of network.subnets) {
+      const own = parseSubnet(subnet)
+      const found = used.find(({ prefix }) => subnetsOverlap(own, prefix))
+      if (found) return `network ${network.name} (${subnet}) overlaps ${found.what}`
+    }
+    return null
+  }
+
+  #usedPrefixes(networkId: string, ifname: string | null) {
+    const { catalog, nodeId, kernel } = this.#o
+    const used = (text: string, what: string) => ({ prefix: prefixOf(text), what })
+    const others = hostEndpoints(catalog, nodeId).filter((each) => each.networkId !== networkId)
+    // The observation of any interface has the addresses and routes of all others.
+    const seen = kernel.observeInterface(HOST_NAMESPACE, ifname ?? "lo")
+    const addresses = [...(seen?.otherAddresses ?? []), ...((ifname === null && seen?.addresses) || [])]
+    const routes = (seen?.destinations ?? []).filter(({ dst, isOwn }) => dst !== "default" && !(ifname && isOwn))
+    const nodes = [...catalog.nodes.values()].filter(({ state, nat }) => state === "member" && !nat)
+    return [
+      ...others.flatMap(({ networkId: id }) =>
+        subnetsOf(catalog, id).map((each) =>
+          used(each, `network ${catalog.nameOf("networks", id)}, which the host is on`),
+        ),
+      ),
+      ...addresses.map((address) => used(bareIp(address), `the host's address ${address}`)),
+      ...routes.map(({ dst }) => used(dst, `the host's route to ${dst}`)),
+      // The host may reach them by its default route.
+      ...nodes.map(({ name, address }) => used(address, `the address ${address} of node ${name}`)),
+    ].filter(({ prefix }) => prefix.prefix > CATCH_ALL_PREFIX_MAX)
+  }
+}
+
+function prefixOf(text: string) {
+  return subnetOfInterface(text.includes("/") ? text : `${text}/${text.includes(":") ? 128 : 32}`)
+}
+
+function checkOptions(spec: AttachSpec): void {
+  if (!spec.host) throw conflictingOptions("expose needs host", "add --host, or leave out --expose")
+  const other = NOT_FOR_HOSTS.find((field) => spec[field] !== undefined && spec[field] !== false)
+  if (other) throw conflictingOptions(`${other} cannot be used with host`, `leave out --${other}`)
+}
+
+function conflictingOptions(why: string, hint: string): OvlError {
+  return new OvlError("options_conflict", `cannot attach: ${why}`, { kind: "usage", hint })
+}

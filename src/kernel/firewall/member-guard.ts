@@ -1,0 +1,95 @@
+/**
+ * The table `inet ovl-host`, which guards the host's own interfaces on networks. Members reach the host's address there by
+ * ping and on its exposed ports, and nothing else of it. No packet is forwarded to or from a network.
+ */
+import { OvlError } from "../../base/errors.ts"
+import { LinuxError } from "../../linux/errno.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
+import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { type GuardResult, type HostMember, MEMBER_TABLE } from "../../model/firewall.ts"
+import { isMemberDevice, MEMBER_DEVICE_PREFIX } from "../../model/host-member.ts"
+import { link, type NetlinkSocket } from "../../netlink/index.ts"
+import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { daddr, dport, ICMP, icmpType, iif, IS_REPLY, oif, saddr } from "./matches.ts"
+import { applyHostTable, type Chain, isTableInstalled, type Table } from "./nft-table.ts"
+import { ACCEPT, DROP, type Rule, rule } from "./rule.ts"
+
+const DEVICES = { prefix: MEMBER_DEVICE_PREFIX }
+const FROM_NETWORK = iif(DEVICES)
+const NO_TABLE: Table = { family: "inet", name: MEMBER_TABLE, chains: [] }
+/** Ahead of the table `filter` of iptables. */
+const FILTER_PRIORITY = IP_PRIORITY.filter - 10
+
+const NEIGHBOUR_DISCOVERY = [ICMP[6].neighbourSolicit, ICMP[6].neighbourAdvert].map((type) =>
+  rule([FROM_NETWORK, icmpType(6, type)], ACCEPT),
+)
+
+/** As `Kernel.guardMembers`. */
+export function guardMembers(host: NetlinkSocket, members: readonly HostMember[]): GuardResult {
+  if (members.length === 0) {
+    const isAbsent = NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => isTableInstalled(socket, NO_TABLE))
+    if (isAbsent !== false) return { exists: false, hasChanged: false }
+  }
+  const exists = members.length > 0 || link.list(host).some(({ name }) => isMemberDevice(name))
+  try {
+    const hasChanged = applyHostTable(exists ? guardTable(members) : NO_TABLE)
+    if (hasChanged !== null) return { exists, hasChanged }
+  } catch (error) {
+    throw error instanceof LinuxError ? refusal(error.message) : error
+  }
+  throw refusal("not supported by this kernel")
+}
+
+/** Call when the interfaces are gone. Returns a line if there was a guard. */
+export function removeMemberGuard(): string[] {
+  return applyHostTable(NO_TABLE) ? [`nf_tables inet ${MEMBER_TABLE}`] : []
+}
+
+function refusal(why: string): OvlError {
+  return new OvlError("host_guard_refused", `cannot guard the host: table inet ${MEMBER_TABLE}: ${why}`, {
+    hint: "the kernel needs CONFIG_NF_TABLES_INET and CONFIG_NFT_CT, and no other program may own the table",
+  })
+}
+
+function guardTable(members: readonly HostMember[]): Table {
+  const chain = (hook: Chain["hook"], priority: number, rules: Rule[]): Chain => ({ name: hook, hook, priority, rules })
+  const chains = [
+    chain("prerouting", IP_PRIORITY.raw, addressRules(members)),
+    chain("input", FILTER_PRIORITY, memberInputRules(members, [4, 6])),
+    chain("forward", FILTER_PRIORITY, [rule([FROM_NETWORK], DROP), rule([oif(DEVICES)], DROP)]),
+  ]
+  return { ...NO_TABLE, chains }
+}
+
+/**
+ * Linux accepts a packet for any of its addresses on any interface. So a network is limited to the host's address there,
+ * and that address to the network. These rules precede destination NAT.
+ */
+function addressRules(members: readonly HostMember[]): Rule[] {
+  const own = members.flatMap(({ device, addresses, subnets }) =>
+    subnets.flatMap((subnet) =>
+      addresses
+        .filter((address) => familyOf(address) === familyOf(subnet))
+        .map((address) => rule([iif(device), saddr(subnet), daddr(address)], ACCEPT)),
+    ),
+  )
+  const fromElsewhere = members.flatMap(({ addresses }) => addresses.map((address) => rule([daddr(address)], DROP)))
+  return [...own, ...NEIGHBOUR_DISCOVERY, rule([FROM_NETWORK], DROP), rule([iif("lo")], ACCEPT), ...fromElsewhere]
+}
+
+/**
+ * iptables has them too, since only an accept there outweighs its policy. Replies pass, not established connections: one
+ * that a member has opened while the rules were flushed ends when they are back.
+ */
+export function memberInputRules(members: readonly HostMember[], families: readonly (4 | 6)[]): Rule[] {
+  return [
+    rule([FROM_NETWORK, IS_REPLY], ACCEPT),
+    ...members.flatMap(({ device, exposed }) =>
+      exposed.map(({ protocol, port }) => rule([iif(device), dport(protocol, port)], ACCEPT)),
+    ),
+    ...families.map((family) => rule([FROM_NETWORK, icmpType(family, ICMP[family].echo)], ACCEPT)),
+    ...(families.includes(6) ? NEIGHBOUR_DISCOVERY : []),
+    rule([FROM_NETWORK], DROP),
+  ]
+}
