@@ -25,6 +25,7 @@ import type { sendEchoRequests } from "./icmp-echo.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { type PingPair, pairsOf } from "./ping-pairs.ts"
 import { routedPairOf } from "./routed-pairs.ts"
+import { refuseService } from "./service-target.ts"
 
 /** Pings that a node has in flight at a time. */
 export const PING_AT_ONCE_MAX = 64
@@ -59,11 +60,13 @@ export class Pinger {
   }
 
   /**
-   * Errors: those of `pairOf`, before the first call of `onLine`. Later failures are in the view. Answers are passed on
+   * Errors: those of `pairOf` and `refuseService`, before the first call of `onLine`. Later failures are in the view. Answers are passed on
    * one by one only if the source is on this node.
    */
   async ping(request: PingRequest, onLine: (line: PingLine) => void = () => {}): Promise<PingView> {
-    const pair = await routedPairOf({ catalog: await this.#allEndpoints(), requests: this.#o.requests }, request)
+    const catalog = await this.#allEndpoints()
+    refuseService(catalog, request)
+    const pair = await routedPairOf({ catalog, requests: this.#o.requests }, request)
     onLine({ pair: pair.sides })
     const isHere = pair.source.nodeId === this.#o.nodeId
     const [result] = await this.#pingPairs([pair], request, isHere ? (reply) => onLine({ reply }) : undefined)

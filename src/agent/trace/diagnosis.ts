@@ -73,10 +73,8 @@ const IN_TUNNEL: Sentences["underlay"] = [
 
 /** All hops up to the first that is broken, which is the last one. */
 export function diagnose(facts: TraceFacts): Diagnosis {
-  const steps = stepsOf(facts)
-  const cause = findCause(facts, steps)
-  const sentences = facts.plan.path === "egress" ? ON_EGRESS : facts.plan.leg ? ON_LEG : ON_OVERLAY
-  const hops = steps.map((_, index) => hopAt(steps, index, sentences))
+  const cause = findCause(facts, stepsOf(facts))
+  const hops = hopsOf(facts)
   if (!cause) return { hops, warnings: warningsOf(facts, null), open: undefined }
   const { step, code, detail, hint, beyond, open } = cause
   const place = beyond && {
@@ -87,6 +85,12 @@ export function diagnose(facts: TraceFacts): Diagnosis {
   }
   const broken = { ...hops[step]!, ...place, ok: false, code, detail, hint }
   return { hops: [...hops.slice(0, step), broken], warnings: warningsOf(facts, cause), open }
+}
+
+/** A hop for each step, whether or not the packet has passed it. */
+export function hopsOf(facts: TraceFacts): TraceHop[] {
+  const sentences = facts.plan.path === "egress" ? ON_EGRESS : facts.plan.leg ? ON_LEG : ON_OVERLAY
+  return stepsOf(facts).map((_, index, steps) => hopAt(steps, index, sentences))
 }
 
 /** The hop at which a workload sends the packet on, if the leg after it cannot be watched. */

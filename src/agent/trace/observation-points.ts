@@ -1,7 +1,7 @@
 /** Reads the frames of a trace where they pass this node: one packet socket for each namespace on the path. */
 import type { CapturedFrame, FrameCapture, PacketSockets } from "../../kernel/kernel.ts"
-import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
-import type { TracePacket, TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"
+import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, isHiddenPath, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
+import type { TraceEnd, TracePacket, TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"
 import { decodeFrame, decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
 import { any, inTransportHeader, isProtocol, match, vxlanCondition } from "../../packets/filter/condition.ts"
@@ -28,6 +28,8 @@ export class ObservationPoints {
   readonly #sightings: Map<LocalEnd, Map<string, TraceSighting>>
   /** The latest of each interface, direction, kind and TTL, in the order of the first. */
   readonly #frames = new Map<string, WorkloadFrame>()
+  /** Where the first request has left the network's bridge for, if that is not the address that it was sent to. */
+  translated: TraceEnd["translated"]
 
   constructor(sockets: PacketSockets, ends: readonly LocalEnd[]) {
     this.#sightings = new Map(ends.map((end) => [end, new Map()]))
@@ -85,6 +87,10 @@ export class ObservationPoints {
       const { macs, ips } = decodeFrame(inner)
       const frame = { netns, device, outgoing, kind, ttl, port, ...ips!, mac: macs.to, isForOtherHost }
       this.#frames.set(`${netns} ${device} ${outgoing} ${kind} ${ttl}`, frame)
+    }
+    if (kind === "request" && outgoing && port !== null && isHiddenPath(netns) && !packet) {
+      const { to } = decodeFrame(inner).ips!
+      if (to !== end.task.to) this.translated ??= { to, port }
     }
     const place = vxlan ? "underlay" : placeOf(end, netns, device)
     // A wire also brings the sender the answers that are on their way to a router.

@@ -92,6 +92,7 @@ class Watch {
         sightings: onward?.refusal ? this.#points.sightings(end) : this.#accepted(end),
         places: placeDetails(end),
         onward,
+        translated: this.#points.translated,
         path: end.pair?.path,
         faults: [...faults, ...(this.#rules.get(end)?.faults() ?? [])]
           .sort((a, b) => Number(a.stops === "none") - Number(b.stops === "none"))

@@ -11,11 +11,13 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import { gatewaysOf } from "../../model/network.ts"
 import { type PingPair, pairOf } from "../reachability/ping-pairs.ts"
 import { routedPairOf } from "../reachability/routed-pairs.ts"
+import { serviceTarget } from "../reachability/service-target.ts"
 import { firstHop, leadsToRouter, type RouteContext } from "../reachability/workload-routes.ts"
 import { followLegs } from "./legs.ts"
+import { traceService } from "./service-trace.ts"
 import { isAnswered, type Side, type TraceFacts } from "./steps.ts"
 import { ownerOf, planTrace } from "./trace-plan.ts"
-import { refined, run, SECOND_WAIT_MS, WAIT_MS } from "./trace-run.ts"
+import { type RunContext, refined, run, SECOND_WAIT_MS, WAIT_MS } from "./trace-run.ts"
 
 /** An ICMP redirect can change each direction of a path once while it is followed. */
 const ATTEMPTS_MAX = 3
@@ -27,9 +29,16 @@ export interface TracerOptions extends RouteContext {
   random: Random
 }
 
-/** Errors: those of `pairOf`; trace_silent if the source's node takes no part. */
+/** Errors: those of `pairOf` and `traceService`; trace_silent if the source's node takes no part. */
 export async function trace(own: TracerOptions, request: TraceRequest): Promise<TraceView> {
   const context = { ...own, catalog: await catalogFor(own, request), flow: randomHex(own.random, 8) }
+  const target = serviceTarget(context.catalog, request)
+  if (!target) return traceAddress(context, request)
+  const { to, hops, warnings } = await traceService(context, target, request, (each) => traceAddress(context, each))
+  return { from: target.source.name, to, ok: hops.every(({ ok }) => ok), hops, warnings }
+}
+
+async function traceAddress(context: TracerOptions & RunContext, request: TraceRequest): Promise<TraceView> {
   const { pair, twin } = await pairOrTwin(context, request)
   const plan = planTrace(context.catalog, request, pair, twin)
   const to = twin?.name ?? pair.sides.to.name ?? plan.to
@@ -40,7 +49,7 @@ export async function trace(own: TracerOptions, request: TraceRequest): Promise<
   for (let attempt = 1; ; attempt++) {
     const facts = await run(context, plan, { waitMs: twin ? SECOND_WAIT_MS : WAIT_MS, withRules: false })
     if (!isRouted(context.catalog, facts)) return view(await refined(context, withOlderNodes(context.catalog, facts)))
-    const catalog = await own.completeCatalog().catch(() => context.catalog)
+    const catalog = await context.completeCatalog().catch(() => context.catalog)
     const path = await followLegs({ ...context, catalog }, facts, named)
     if (!path.hasChanged || attempt === ATTEMPTS_MAX) return view(path)
   }

@@ -210,6 +210,18 @@ export const NETWORK_CODES = {
     causes: "No program listens on the port, or it listens only at 127.0.0.1.",
     remedy: "Start the program, or let it listen at 0.0.0.0; `ovl exec NAME ss -ltnp` lists the ports.",
   },
+  trace_service: {
+    kinds: ["failed"],
+    means: "A connection to a service gets to no member, or its answer does not return.",
+    causes: "The service lacks the port or passing members, or the client's node does not translate its address.",
+    remedy: "`ovl service inspect NAME` shows the members and their checks, `ovl status` the faults of the node.",
+  },
+  service_not_probed: {
+    kinds: ["usage"],
+    means: "The address of a service answers only on its ports, and ovl can test only TCP ports.",
+    causes: "`ovl ping` to a service, or `ovl trace` to one that has only UDP ports.",
+    remedy: "Use `ovl trace` for a TCP port, or ping one of the members.",
+  },
   trace_silent: {
     kinds: ["failed"],
     means: "A part of the way cannot be observed.",

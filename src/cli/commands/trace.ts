@@ -17,6 +17,7 @@ export const trace = defineCommand({
   examples: [
     { what: "Why web cannot reach db", line: "ovl trace web db" },
     { what: "A connection to a port", line: "ovl trace web db --port 5432" },
+    { what: "Which member of a service gets a connection, or why none", line: "ovl trace web api" },
     { what: "The way out of the cluster", line: "ovl trace web 203.0.113.1" },
     { what: "A port that is published on another host", line: "ovl trace web 192.168.1.52 --port 8080" },
   ],
@@ -24,7 +25,7 @@ export const trace = defineCommand({
     from: { name: "FROM", description: "Workload that sends", format: "endpoint" },
     to: {
       name: "TO",
-      description: "A workload of the same network or behind a router, or an address",
+      description: "A service or workload of the same network, a workload behind a router, or an address",
       suggests: "endpoint",
     },
   },
@@ -35,7 +36,7 @@ export const trace = defineCommand({
       config: NO_CONFIG_KEY,
       min: 1,
       max: 65_535,
-      description: "Ask for a TCP connection to this port instead of sending pings",
+      description: "Ask for a TCP connection to this port instead of sending pings (default for a service: its first)",
     },
     size: {
       kind: "integer",

@@ -5,10 +5,10 @@ import { pathViewSchema } from "../node.ts"
 export const traceRequestSchema = z.strictObject({
   /** A workload or endpoint. */
   from: z.string(),
-  /** A workload of the same network or behind a router, or any address. */
+  /** A service or workload of the same network, a workload behind a router, or any address. */
   to: z.string(),
   network: z.string().optional(),
-  /** Left out: an echo request. */
+  /** Left out: an echo request, or a service's first TCP port. */
   port: z.int().min(1).max(65_535).optional(),
   /** Size of the large packet, IP header included; left out: the network's MTU. */
   size: z.int().min(84).max(65_535).optional(),
@@ -20,7 +20,7 @@ const headerSchema = z.object({ layer: z.string(), text: z.string() })
 
 export const traceHopSchema = z.object({
   node: z.string(),
-  /** `eth0`, `veth2`, `br0`, `vxlan1`, `firewall`, `underlay`, `ovl_gwbridge`, `outside`. */
+  /** `eth0`, `veth2`, `br0`, `vxlan1`, `firewall`, `underlay`, `ovl_gwbridge`, `service`, `outside`. */
   at: z.string(),
   ok: z.boolean(),
   /** What decides here, as `ip` and `bridge` print it; of a broken hop, the reason. */
@@ -160,6 +160,8 @@ export const traceEndSchema = z.object({
   faults: z.array(faultSchema),
   /** Null if nothing has arrived, or a guest has sent nothing. Version 0.2 leaves it out. */
   onward: onwardSchema.nullish(),
+  /** The member to which the source's node has sent a connection for a service. */
+  translated: z.object({ to: addressSchema, port: portSchema }).optional(),
   /** To the other end's node. Version 0.2 leaves it out. */
   path: pathViewSchema.nullish(),
 })

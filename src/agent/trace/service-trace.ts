@@ -1,0 +1,120 @@
+/**
+ * Traces a connection to a service. The first run shows which member the source's kernel chooses. The next connection
+ * would go to another one, so the rest of the path is traced with packets to that member's own address.
+ */
+import { OvlError } from "../../base/errors.ts"
+import type { TraceHop, TraceRequest, TraceView } from "../../model/diagnostics/trace.ts"
+import { type Member, membersOf } from "../../model/services/members.ts"
+import type { ServiceRecord } from "../../model/services/service.ts"
+import { findPort, formatServicePort } from "../../model/services/settings.ts"
+import { pairOf } from "../reachability/ping-pairs.ts"
+import type { ServiceTarget } from "../reachability/service-target.ts"
+import { findCause } from "./causes.ts"
+import { diagnose, hopsOf } from "./diagnosis.ts"
+import { stepsOf, type TraceFacts } from "./steps.ts"
+import { ownerOf, planTrace } from "./trace-plan.ts"
+import { type RunContext, run, WAIT_MS } from "./trace-run.ts"
+
+/** Members that are named as the reason why a service has none to choose. */
+const MEMBERS_NAMED_MAX = 5
+/** The source's interface and its port precede the translation. */
+const HOPS_BEFORE = 2
+
+/** `to` is the member, or without one the service. */
+type Path = Pick<TraceView, "to" | "hops" | "warnings">
+
+interface ServiceTrace {
+  service: ServiceRecord
+  members: readonly Member[]
+  facts: TraceFacts
+  /** A command that shows the members. */
+  inspect: string
+}
+
+/** `traceAddress` is an ordinary trace. Errors: service_not_probed, options_conflict (usage), and those of `run`. */
+export async function traceService(
+  context: RunContext,
+  { service, source, vip }: ServiceTarget,
+  request: TraceRequest,
+  traceAddress: (request: TraceRequest) => Promise<Path>,
+): Promise<Path> {
+  const { catalog } = context
+  const inspect = `ovl service inspect ${service.name}.${catalog.nameOf("networks", service.networkId)}`
+  const toVip = { from: source.id, to: vip, port: portOf(service, request, inspect) }
+  const plan = { ...planTrace(catalog, toVip, pairOf(catalog, toVip), null), twin: null }
+  const facts = await run(context, plan, { waitMs: WAIT_MS, withRules: false })
+  const trace = { service, members: membersOf(catalog, service), facts, inspect }
+  const { translated } = facts.source
+  if (!translated) return { ...withoutMember(trace), to: service.name }
+  return throughMember(trace, translated, await traceAddress({ from: source.id, ...translated }))
+}
+
+function portOf({ name, ports }: ServiceRecord, { port, size }: TraceRequest, hint: string): number {
+  if (size !== undefined)
+    throw new OvlError("options_conflict", `trace: --size cannot be used with service ${name}`, {
+      kind: "usage",
+      hint: "leave it out, or trace one of its members",
+    })
+  const chosen = port ?? ports.find(({ protocol }) => protocol === "tcp")?.port
+  if (chosen !== undefined) return chosen
+  throw new OvlError("service_not_probed", `cannot trace: service ${name} has only UDP ports`, {
+    kind: "usage",
+    hint: `trace one of its members; \`${hint}\` lists them`,
+  })
+}
+
+function throughMember(trace: ServiceTrace, { to, port }: { to: string; port: number }, rest: Path): Path {
+  const { service, members, facts, inspect } = trace
+  const { plan, source } = facts
+  const member = members.find(({ endpoint }) => ownerOf([endpoint], to))
+  const chosen = `${member?.endpoint.name ?? "no member"} at ${to} port ${port}`
+  const translation = serviceHop(facts, `${service.name} at ${plan.to} port ${plan.ports!.called} leads to ${chosen}`)
+  // A workload reaches its own address by `lo`, without its port.
+  const repeated = member?.endpoint.id === plan.source.id ? 1 : HOPS_BEFORE
+  const later = rest.hops.filter(({ ok }, at) => at >= repeated || !ok)
+  const hops = [...hopsOf(facts).slice(0, HOPS_BEFORE), translation, ...later]
+  const isAnswered = source.sightings.some(({ place, inbound, kind }) => place === "interface" && inbound && kind === "reply")
+  if (!isAnswered && later.every(({ ok }) => ok))
+    hops.push({ ...broken(facts, `${chosen} answers, but not through ${plan.to}`, "ovl status"), direction: "back" })
+  if (member?.health === "passing") return { ...rest, hops }
+  const detail = `the kernel has chosen ${chosen}, which is ${member?.health ?? "not selected"}`
+  return { to: rest.to, hops, warnings: [...rest.warnings, { node: source.node, code: "trace_service", detail, hint: inspect }] }
+}
+
+function withoutMember(trace: ServiceTrace): Omit<Path, "to"> {
+  const { facts } = trace
+  const diagnosis = diagnose(facts)
+  const hasLeft = facts.source.sightings.some(({ place, kind }) => place === "port" && kind === "request")
+  // A fault of the source's own interface or port.
+  if (!hasLeft && findCause(facts, stepsOf(facts))?.faults) return diagnosis
+  const hops = [...hopsOf(facts).slice(0, hasLeft ? HOPS_BEFORE : 0), broken(facts, ...whyNoMember(trace, hasLeft))]
+  return { hops, warnings: diagnosis.warnings }
+}
+
+function whyNoMember({ service, members, facts, inspect }: ServiceTrace, hasLeft: boolean): [string, string] {
+  const { name, ports, select } = service
+  const { to, source, network } = facts.plan
+  const port = facts.plan.ports!.called
+  if (!findPort(service, { port, protocol: "tcp" }))
+    return [`${port}/tcp is not a port of ${name}, which has ${ports.map(formatServicePort).join(", ")}`, inspect]
+  if (members.length === 0)
+    return [`${name} has no members: ${select} selects no endpoint`, `ovl endpoint ls --network ${network.name}`]
+  if (members.some(({ health }) => health === "passing")) {
+    const what = hasLeft ? `does not translate ${to}` : `does not resolve ${to}, or ${source.workload} drops the packet`
+    return [`${name} has passing members, but the kernel ${what}`, "ovl status"]
+  }
+  const states = members.map(({ endpoint, health, output }) =>
+    health === "draining" ? `${endpoint.name} is drained` : `${endpoint.name} is critical (${output})`,
+  )
+  const more = states.length > MEMBERS_NAMED_MAX ? [`and ${states.length - MEMBERS_NAMED_MAX} more`] : []
+  return [`no member of ${name} passes: ${[...states.slice(0, MEMBERS_NAMED_MAX), ...more].join(", ")}`, inspect]
+}
+
+function serviceHop({ source }: TraceFacts, detail: string): TraceHop {
+  const why = "The client's own node replaces the service's address by that of a passing member, in turn (NAT)."
+  return { node: source.node, at: "service", ok: true, detail, code: null, hint: null, direction: "there", why, headers: [] }
+}
+
+function broken(facts: TraceFacts, detail: string, hint: string): TraceHop {
+  return { ...serviceHop(facts, detail), ok: false, code: "trace_service", hint }
+}
