@@ -4,6 +4,7 @@ import { endpointName } from "../model/names.ts"
 import { type UsedAddresses, usedAddresses } from "./cluster/addresses.ts"
 import { type Clients, observeCluster } from "./cluster/observe.ts"
 import { type ObservedCluster, EMPTY_CLUSTER } from "./cluster/plan.ts"
+import { asObserved } from "./cluster/plan-services.ts"
 import { clientOf, daemonPid } from "./host/daemon.ts"
 import { LabPaths } from "./paths.ts"
 import type { LabState } from "./saved-state.ts"
@@ -53,9 +54,10 @@ async function observedOrSavedCluster(
   return savedCluster(before.topology)
 }
 
-function savedCluster({ networks, workloads, hosts }: Topology): ObservedCluster {
+function savedCluster({ networks, services, workloads, hosts }: Topology): ObservedCluster {
   return {
     networks: networks.map((network) => network.name),
+    services: services?.map(asObserved),
     endpoints: workloads.flatMap(({ name, networks: on, host }) =>
       on.map((network, at) => ({ name: endpointName(name, network, at === 0), network, node: host })),
     ),

@@ -12,7 +12,7 @@ const reachSchema = z.strictObject({
   kind: z.literal("reach"),
   text: z.string(),
   from: z.string(),
-  /** A workload, a node, the outside host, or an address. */
+  /** A service, a workload, a node, the outside host, or an address. */
   to: z.string(),
   holds: z.boolean(),
   /** Null: a UDP datagram to the responder of `verify/`. */
@@ -21,6 +21,8 @@ const reachSchema = z.strictObject({
   bytes: z.int().nullable(),
   /** The path that their nodes must use; left out for any. */
   by: z.string().optional(),
+  /** `<service>.<network>`, if `to` is one. `port` is then set. */
+  service: z.string().optional(),
 })
 const hearSchema = z.strictObject({
   kind: z.literal("hear"),

@@ -21,6 +21,8 @@ export const labStateSchema = z.strictObject({
   nodes: z.array(savedNodeSchema),
   networks: z.array(savedNetworkSchema),
   workloads: z.array(savedWorkloadSchema),
+  /** By `<service>.<network>`. Left out if there are none, because an older release refuses the key. */
+  services: z.array(z.strictObject({ name: z.string() })).optional(),
 })
 export type LabState = z.infer<typeof labStateSchema>
 

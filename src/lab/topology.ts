@@ -3,8 +3,10 @@
  * `file/` produces it from a lab file and fills in all defaults.
  */
 import * as z from "zod"
+import { canonicalIp } from "../model/addresses/ip.ts"
 import { nameSchema, NAME_PATTERN } from "../model/names.ts"
 import { networkSpecSchema } from "../model/network.ts"
+import { type ServiceSpec, serviceSpecSchema } from "../model/services/service.ts"
 import { expectationSchema } from "./expectation.ts"
 import { directionsOf, type Fault, faultSchema, newFault, obstructsCluster, SWITCH_NAME } from "./faults/fault.ts"
 import { siteSchema, trafficSchema } from "./sites/site.ts"
@@ -75,6 +77,7 @@ const workloadSchema = z.strictObject({
   furtherInterfaces: z.array(interfaceSchema).optional(),
   routes: z.array(routeSchema).optional(),
   sysctls: z.record(z.string(), z.string()).optional(),
+  labels: z.record(z.string(), z.string()).optional(),
   /** Argument vectors. */
   exec: z.array(z.array(z.string())).optional(),
 })
@@ -121,10 +124,22 @@ export const topologySchema = z.strictObject({
   /** All other faults of the file; left out if there are none. */
   faults: z.array(faultSchema).optional(),
   networks: z.array(networkSpecSchema),
+  /** Left out if there are none. */
+  services: z.array(serviceSpecSchema).optional(),
   workloads: z.array(workloadSchema),
   expect: z.array(expectationSchema),
 })
 export type Topology = z.infer<typeof topologySchema>
+
+/** `<service>.<network>`. */
+export function qualifiedName({ name, network }: Pick<ServiceSpec, "name" | "network">): string {
+  return `${name}.${network}`
+}
+
+/** The addresses that a request or a view of a service has, as canonical text. */
+export function vipsOf({ vip, vip6 }: { vip?: string; vip6?: string | null }): string[] {
+  return [...new Set([vip, vip6].flatMap((each) => (each ? (canonicalIp(each) ?? each) : [])))]
+}
 
 /** The host whose daemon creates the cluster (`ovl serve`). */
 export function firstServer(topology: Topology): LabHost {

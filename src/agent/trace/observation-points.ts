@@ -1,6 +1,12 @@
 /** Reads the frames of a trace where they pass this node: one packet socket for each namespace on the path. */
 import type { CapturedFrame, FrameCapture, PacketSockets } from "../../kernel/kernel.ts"
-import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, isHiddenPath, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
+import {
+  EGRESS_BRIDGE_NAME,
+  HOST_NAMESPACE,
+  isHiddenPath,
+  type NamespacePath,
+  VXLAN_NAME,
+} from "../../model/dataplane.ts"
 import type { TraceEnd, TracePacket, TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"
 import { decodeFrame, decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"

@@ -73,12 +73,18 @@ function throughMember(trace: ServiceTrace, { to, port }: { to: string; port: nu
   const repeated = member?.endpoint.id === plan.source.id ? 1 : HOPS_BEFORE
   const later = rest.hops.filter(({ ok }, at) => at >= repeated || !ok)
   const hops = [...hopsOf(facts).slice(0, HOPS_BEFORE), translation, ...later]
-  const isAnswered = source.sightings.some(({ place, inbound, kind }) => place === "interface" && inbound && kind === "reply")
+  const isAnswered = source.sightings.some(
+    ({ place, inbound, kind }) => place === "interface" && inbound && kind === "reply",
+  )
   if (!isAnswered && later.every(({ ok }) => ok))
     hops.push({ ...broken(facts, `${chosen} answers, but not through ${plan.to}`, "ovl status"), direction: "back" })
   if (member?.health === "passing") return { ...rest, hops }
   const detail = `the kernel has chosen ${chosen}, which is ${member?.health ?? "not selected"}`
-  return { to: rest.to, hops, warnings: [...rest.warnings, { node: source.node, code: "trace_service", detail, hint: inspect }] }
+  return {
+    to: rest.to,
+    hops,
+    warnings: [...rest.warnings, { node: source.node, code: "trace_service", detail, hint: inspect }],
+  }
 }
 
 function withoutMember(trace: ServiceTrace): Omit<Path, "to"> {
@@ -112,7 +118,17 @@ function whyNoMember({ service, members, facts, inspect }: ServiceTrace, hasLeft
 
 function serviceHop({ source }: TraceFacts, detail: string): TraceHop {
   const why = "The client's own node replaces the service's address by that of a passing member, in turn (NAT)."
-  return { node: source.node, at: "service", ok: true, detail, code: null, hint: null, direction: "there", why, headers: [] }
+  return {
+    node: source.node,
+    at: "service",
+    ok: true,
+    detail,
+    code: null,
+    hint: null,
+    direction: "there",
+    why,
+    headers: [],
+  }
 }
 
 function broken(facts: TraceFacts, detail: string, hint: string): TraceHop {

@@ -8,7 +8,14 @@ import { type AddressPool, addressPools, nextFit } from "../../model/addresses/i
 import { validateSubnets } from "../../model/addresses/network-subnets.ts"
 import { endpointName } from "../../model/names.ts"
 import type { NetworkSpec } from "../../model/network.ts"
-import { interfaceFields, interfacesOf, type LabInterface, type LabWorkload, type Topology } from "../topology.ts"
+import {
+  interfaceFields,
+  interfacesOf,
+  type LabInterface,
+  type LabWorkload,
+  type Topology,
+  vipsOf,
+} from "../topology.ts"
 
 /** What a workload has, or had last, on a network. */
 export const usedAddressesSchema = z.object({
@@ -38,7 +45,7 @@ export function usedAddresses(
 
 /** `kept`: the networks that exist and are not replaced. An address stays null if the cluster must choose it. */
 export function assignAddresses(
-  { networks, workloads }: Topology,
+  { networks, services = [], workloads }: Topology,
   used: readonly UsedAddresses[],
   kept: readonly string[],
 ): LabWorkload[] {
@@ -51,7 +58,12 @@ export function assignAddresses(
     for (const { workload, interfaces } of all)
       for (const each of interfaces) if (each.network === spec.name) members.set(workload.name, each)
     const here = used.filter(({ network }) => network === spec.name)
-    assignOn(spec, members, here, kept.includes(spec.name))
+    const vips = {
+      workload: "",
+      network: spec.name,
+      addresses: services.filter(({ network }) => network === spec.name).flatMap(vipsOf),
+    }
+    assignOn(spec, members, [vips, ...here], kept.includes(spec.name))
   }
   return all.map(({ workload, interfaces }) => ({ ...workload, ...interfaceFields(interfaces) }))
 }

@@ -4,7 +4,7 @@ import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
 import type { Client } from "../../client/client.ts"
 import { endpointName } from "../../model/names.ts"
 import type { Progress } from "../progress.ts"
-import { interfacesOf, type LabWorkload, runsPrograms, type Topology } from "../topology.ts"
+import { interfacesOf, type LabWorkload, qualifiedName, runsPrograms, type Topology } from "../topology.ts"
 import { runLimited } from "../run-limited.ts"
 import type { Clients } from "./observe.ts"
 import { STARTS_AT_ONCE_MAX, answerOrWhy, waitUntilReady } from "./start-nodes.ts"
@@ -33,6 +33,7 @@ export async function applyCluster(
   const networksOf = async (client: Client) => (await client.list("networks")).map(nameOf)
   // A node whose link was blocked until now needs a moment to reconnect.
   await everyNodeSees(topology, clients, [], networksOf)
+  for (const { name } of stepsOfKind("service-remove")) await first.remove("services", name)
   for (const { name, host } of stepsOfKind("workload-remove")) {
     progress(`removing workload ${name}`)
     await clients.get(host)!.removeWorkload(name, { force: true })
@@ -47,12 +48,20 @@ export async function applyCluster(
   }
   const networks = topology.networks.map((network) => network.name)
   await everyNodeSees(topology, clients, networks, networksOf)
+  for (const { spec } of stepsOfKind("service-update")) {
+    const { name, network, ...settings } = spec
+    await first.updateService(qualifiedName({ name, network }), settings)
+  }
   progress("workloads")
   const runs = stepsOfKind("workload-run").map((step) => step.workload)
   // Hosts in parallel, the workloads of one host in the order of the file.
   await runLimited([...clients], STARTS_AT_ONCE_MAX, async ([host, client]) => {
     for (const workload of runs) if (workload.host === host) await run(client, workload)
   })
+  for (const { spec } of stepsOfKind("service-create")) {
+    progress(`service ${spec.name}`)
+    await first.create("services", spec)
+  }
   await everyNodeSees(topology, clients, topology.workloads.flatMap(endpointNames), async (client) => [
     ...(await client.list("endpoints")).filter((each) => each.state === "up").map(nameOf),
     ...(await endedWorkloads(topology, clients)).flatMap(endpointNames),
@@ -104,7 +113,7 @@ async function run(client: Client, workload: LabWorkload): Promise<void> {
 }
 
 async function runOnce(client: Client, workload: LabWorkload): Promise<void> {
-  const { name, networks, hostname, env, publish, sysctls, furtherInterfaces } = workload
+  const { name, networks, hostname, env, publish, sysctls, labels, furtherInterfaces } = workload
   const [command, routes] = [processOf(workload), routesAtStart(workload)]
   const addresses = interfacesOf(workload).map(({ address, address6, mac }) => {
     return { ip: address ?? undefined, ip6: address6 ?? undefined, mac: mac ?? undefined }
@@ -116,6 +125,7 @@ async function runOnce(client: Client, workload: LabWorkload): Promise<void> {
     ...(furtherInterfaces ? { addresses } : addresses[0]),
     routes: routes.length === 0 ? undefined : routes,
     sysctls,
+    labels,
     hostname: hostname ?? undefined,
     env,
     command: command.length === 0 ? undefined : command,

@@ -1,7 +1,10 @@
-/** Reads networks, endpoints and workloads from the daemons of a lab. */
+/** Reads networks, endpoints, services and workloads from the daemons of a lab. */
+import { asOvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import type { ObservedCluster } from "./plan.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
+import type { ServiceView } from "../../model/services/service.ts"
+import { vipsOf } from "../topology.ts"
 
 /** API clients by host name. */
 export type Clients = ReadonlyMap<string, Client>
@@ -9,14 +12,16 @@ export type Clients = ReadonlyMap<string, Client>
 /** `server`: the node that is asked for networks and endpoints. */
 export async function observeCluster(clients: Clients, server: string): Promise<ObservedCluster> {
   const client = clients.get(server)!
-  const [networks, endpoints, workloads] = await Promise.all([
+  const [networks, endpoints, services, workloads] = await Promise.all([
     client.list("networks"),
     client.list("endpoints"),
+    listServices(client),
     Promise.all([...clients].map(async ([host, each]) => [host, await each.workloads()] as const)),
   ])
   return {
     networks: networks.map((network) => network.name),
     plainNetworks: networks.filter(({ secure }) => !secure).map((network) => network.name),
+    services: services.map((service) => ({ ...service, vips: vipsOf(service) })),
     endpoints: endpoints.map(({ name, network, node, ip, ip6 }) => {
       return {
         name,
@@ -32,4 +37,12 @@ export async function observeCluster(clients: Clients, server: string): Promise<
       ]),
     ),
   }
+}
+
+/** The daemon may be of a release without services. */
+export function listServices(client: Client): Promise<ServiceView[]> {
+  return client.list("services").catch((error) => {
+    if (asOvlError(error).kind === "not_found") return []
+    throw error
+  })
 }

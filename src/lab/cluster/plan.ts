@@ -8,6 +8,7 @@ import { endpointName } from "../../model/names.ts"
 import { type LabState, type SavedNode, savedNetworks, savedWorkloads } from "../saved-state.ts"
 import { firstServer, interfacesOf, type LabHost, type LabWorkload, type Topology } from "../topology.ts"
 import { assignAddresses, type UsedAddresses, usedAddresses } from "./addresses.ts"
+import { type ObservedService, planServices } from "./plan-services.ts"
 import { type ClusterStep, nodeOptions } from "./steps.ts"
 import { outerAddress, portOf } from "../sites/reach.ts"
 
@@ -17,6 +18,7 @@ export interface ObservedCluster {
   /** Those of `networks` that are not secure. */
   plainNetworks?: readonly string[]
   endpoints: readonly { name: string; network: string; node: string; addresses?: readonly string[] }[]
+  services?: readonly ObservedService[]
   /** Addresses that workloads of the lab have had, also those without an endpoint now. */
   remembered?: readonly UsedAddresses[]
   /** By host; only hosts whose daemon answers. */
@@ -100,7 +102,7 @@ function labDiffersError(lab: string, why: string, remedy?: string): OvlError {
 }
 
 /**
- * Steps for networks and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
+ * Steps for networks, services and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
  * if a network that must be removed or replaced has endpoints that do not belong to the lab; name_taken (conflict) if
  * a new workload would replace a running one that was created by hand.
  */
@@ -121,11 +123,16 @@ export function planCluster(
   const runs = complete.filter(({ name, host }) => {
     return removed.has(name) || leaving.has(host) || !workloadsOn(live, host).some((each) => each.name === name)
   })
+  const services = planServices(before, wanted, live.services ?? [], outdated)
   return [
+    ...services.removals,
     ...removals.map(({ name, host }): ClusterStep => ({ do: "workload-remove", name, host })),
     ...outdated.map((name): ClusterStep => ({ do: "network-remove", name })),
     ...networks.map((spec): ClusterStep => ({ do: "network-create", spec })),
+    ...services.updates,
     ...runs.map((workload): ClusterStep => ({ do: "workload-run", workload })),
+    // After the workloads, so that no service is given an address that the file has for one of them.
+    ...services.creations,
   ]
 }
 

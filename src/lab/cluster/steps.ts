@@ -5,7 +5,16 @@
 import { shellWord } from "../../base/shell-word.ts"
 import { unreachable } from "../../base/assert.ts"
 import type { NetworkSpec } from "../../model/network.ts"
-import { type LabHost, type LabRoute, type LabWorkload, routeWords, type Topology } from "../topology.ts"
+import type { ServiceSpec } from "../../model/services/service.ts"
+import {
+  type LabHost,
+  type LabRoute,
+  type LabWorkload,
+  qualifiedName,
+  routeWords,
+  type Topology,
+  vipsOf,
+} from "../topology.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { addressFrom, portOf, serversToJoin } from "../sites/reach.ts"
 
@@ -15,6 +24,9 @@ export type ClusterStep =
   | { do: "node-remove"; name: string }
   | { do: "network-create"; spec: NetworkSpec }
   | { do: "network-remove"; name: string }
+  | { do: "service-create"; spec: ServiceSpec }
+  | { do: "service-update"; spec: ServiceSpec }
+  | { do: "service-remove"; name: string }
   | { do: "workload-run"; workload: LabWorkload }
   | { do: "workload-remove"; name: string; host: string }
   | (StartupStep & { workload: LabWorkload })
@@ -72,6 +84,21 @@ export function renderClusterStep(topology: Topology, server: LabHost, step: Clu
       return on(server.name, ["network", "create", ...networkWords(step.spec)])
     case "network-remove":
       return on(server.name, ["network", "rm", step.name])
+    case "service-create":
+      return on(server.name, [
+        "service",
+        "create",
+        step.spec.name,
+        "--network",
+        step.spec.network,
+        ...serviceWords(step.spec),
+      ])
+    case "service-update": {
+      const unpublish = step.spec.publish?.length ? [] : ["--unpublish"]
+      return on(server.name, ["service", "update", qualifiedName(step.spec), ...serviceWords(step.spec), ...unpublish])
+    }
+    case "service-remove":
+      return on(server.name, ["service", "rm", step.name])
     case "workload-run":
       return on(step.workload.host, ["run", "-d", ...workloadWords(step.workload)]) + furtherAddresses(step.workload)
     case "workload-exec":
@@ -107,12 +134,21 @@ function networkWords(spec: NetworkSpec): string[] {
   return words
 }
 
+function serviceWords(spec: ServiceSpec): string[] {
+  const { ports: port, select, check, intervalMs, publish } = spec
+  const options = { port, select, check, interval: `${intervalMs}ms`, vip: vipsOf(spec), publish }
+  return Object.entries(options).flatMap(([name, values = []]) =>
+    [values].flat().flatMap((each) => [`--${name}`, `${each}`]),
+  )
+}
+
 function workloadWords(workload: LabWorkload): string[] {
   const words = ["--network", workload.networks.join(","), "--name", workload.name]
   if (workload.address !== null) words.push("--ip", workload.address)
   if (workload.address6 !== null) words.push("--ip6", workload.address6)
   if (workload.mac !== null) words.push("--mac", workload.mac)
   if (workload.hostname !== null) words.push("--hostname", workload.hostname)
+  for (const [key, value] of Object.entries(workload.labels ?? {})) words.push("--label", `${key}=${value}`)
   for (const pair of workload.env) words.push("-e", pair)
   for (const port of workload.publish) words.push("-p", port)
   for (const route of routesAtStart(workload)) words.push("--route", route)

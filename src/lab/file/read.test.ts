@@ -175,6 +175,7 @@ test("every sample is valid, refers to the schema, and has the name of its file"
     "red-green",
     "same-subnet",
     "secure",
+    "services",
     "sites",
     "three-hosts",
     "three-servers",

@@ -4,6 +4,7 @@ import { runsPrograms, type Topology } from "../topology.ts"
 import { checkShape } from "./check-shape.ts"
 import { LabFileError, MistakeReport, UniqueValues } from "./file-error.ts"
 import { resolveFaults } from "./resolve-faults.ts"
+import { resolveServices, withService } from "./resolve-services.ts"
 import { resolveUnderlay, unknownName } from "./resolve-underlay.ts"
 import { type ForeignAddress, resolveWorkloads } from "./resolve-workloads.ts"
 import type { LabFile } from "./schema.ts"
@@ -59,8 +60,9 @@ function resolve(
   const underlay = resolveUnderlay(file, report, names, before)
   const networks = resolveNetworks(file, report)
   if (underlay === null) return null
-  const workloads = resolveWorkloads(file, underlay.hosts, networks, report, names, before, foreign)
-  const members = { ...underlay, networks, workloads }
+  const services = resolveServices(file, report)
+  const defined = { ...underlay, networks, ...(services.length > 0 && { services }) }
+  const members = { ...defined, workloads: resolveWorkloads(file, defined, report, names, before, foreign) }
   return {
     name: file.name,
     description: file.description ?? "",
@@ -130,7 +132,7 @@ function specOf(name: string, entry: NetworkEntry, report: MistakeReport): Netwo
   }
 }
 
-type Members = Pick<Topology, "hosts" | "sites" | "outside" | "networks" | "workloads">
+type Members = Pick<Topology, "hosts" | "sites" | "outside" | "networks" | "services" | "workloads">
 
 /** Parses the expectations of a lab file and checks the names in them. */
 function resolveExpectations(file: LabFile, members: Members, report: MistakeReport): Expectation[] {
@@ -150,13 +152,16 @@ function resolveExpectations(file: LabFile, members: Members, report: MistakeRep
       if (!isGroup(expectation.group)) report.add(path, `${expectation.group} is not an IPv4 multicast address`)
     } else {
       checkKnown(path, expectation.from, "workload or node", sources, report)
-      checkTarget(path, expectation.to, expectation.holds, members, sources, report)
-      if (expectation.from === expectation.to) report.add(path, `source and target are both ${expectation.to}`)
+      const toService = withService(path, expectation, members, report)
+      if (!toService) checkTarget(path, expectation.to, expectation.holds, members, sources, report)
+      if (!toService && expectation.from === expectation.to)
+        report.add(path, `source and target are both ${expectation.to}`)
       const { port, bytes } = expectation
       if (port && (port.number < 1 || port.number > PORT_MAX)) report.add(path, `a port must be from 1 to ${PORT_MAX}`)
       if (bytes !== null && (bytes < PACKET_MIN_BYTES || bytes > PACKET_MAX_BYTES))
         report.add(path, `the packet size must be from ${PACKET_MIN_BYTES} to ${PACKET_MAX_BYTES} bytes`)
       if (port && bytes !== null) report.add(path, "a packet size cannot be combined with a port")
+      if (toService) return [toService]
       if (expectation.by !== undefined) return [withPathEnds(path, expectation, members, report)]
     }
     return [expectation]

@@ -32,8 +32,10 @@ import {
   type LabInterface,
   type LabWorkload,
   type Topology,
+  vipsOf,
 } from "../topology.ts"
 import { type MistakeReport, UniqueValues } from "./file-error.ts"
+import { pathOfService } from "./resolve-services.ts"
 import { commandOf, type FileNetwork, resolveStartup } from "./resolve-startup.ts"
 import { unknownName } from "./resolve-underlay.ts"
 import type { LabFile, WorkloadEntry } from "./schema.ts"
@@ -59,8 +61,7 @@ export interface ForeignAddress {
 
 export function resolveWorkloads(
   file: LabFile,
-  hosts: readonly LabHost[],
-  networks: readonly NetworkSpec[],
+  { hosts, networks, services = [] }: Pick<Topology, "hosts" | "networks" | "services">,
   report: MistakeReport,
   names: UniqueValues,
   before: Topology | null,
@@ -70,6 +71,9 @@ export function resolveWorkloads(
   const workloads = Object.entries(file.workloads ?? {}).map(([name, entry]) => {
     return resolveWorkload(name, entry, hosts, spaces, report, names)
   })
+  for (const service of services)
+    for (const vip of vipsOf(service))
+      addressOf([...pathOfService(service), "vip"], vip, spaces.get(service.network), `service ${service.name}`, report)
   const published: { host: string; owner: string; mapping: PortMapping }[] = []
   for (const workload of workloads) checkPorts(workload, networks, published, report)
   // Order of precedence: addresses in the file (already reserved), those of workloads outside the file, each workload's
@@ -130,6 +134,7 @@ function resolveWorkload(
   const interfaces = networks.map((network, at) => {
     return interfaceOf(name, entry, network, at === 0, spaces.get(network), report)
   })
+  const labels = Object.keys(entry.labels ?? {}).map((key) => [key, report.text([...path, "labels", key])])
   const workload: LabWorkload = {
     name,
     host: entry.node,
@@ -139,6 +144,7 @@ function resolveWorkload(
     command: entry.command === undefined ? [] : commandOf([...path, "command"], entry.command, report),
     env: Object.keys(entry.env ?? {}).map((key) => `${key}=${report.text([...path, "env", key])}`),
     publish: entry.ports ?? [],
+    ...(labels.length > 0 && { labels: Object.fromEntries(labels) }),
   }
   const own = networks.map((network) => spaces.get(network)?.settings ?? null)
   return { ...workload, ...resolveStartup(workload, entry, own.every((each) => each !== null) ? own : null, report) }

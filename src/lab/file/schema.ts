@@ -16,6 +16,7 @@ import {
   VXLAN_OVERHEAD_V4_BYTES,
 } from "../../base/limits.ts"
 import { NAME_PATTERN, NAME_RULE } from "../../model/name-rule.ts"
+import { serviceEntrySchema } from "../../model/services/file-entry.ts"
 import { SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 
 const EXPECTATIONS_MAX = 512
@@ -140,6 +141,10 @@ const networkSchema = z.strictObject({
   dhcp: described(z.boolean(), "Answer the DHCP requests of guests; default: true").optional(),
   "no-dhcp": described(z.boolean(), "The opposite of dhcp, as on the command line").optional(),
   labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),
+  services: described(
+    z.record(name, serviceEntrySchema),
+    "Its services, as `ovl service create` makes them",
+  ).optional(),
 })
 
 const interfaceSchema = z.strictObject({
@@ -162,6 +167,7 @@ const workloadSchema = z.strictObject({
   ip6: described(text, "IPv6 address on the first network, in addition to an IPv4 one").optional(),
   mac: described(text, "MAC address on the first network; default: 02:42 followed by the IPv4 address").optional(),
   hostname: described(name, "Host name; default: the name of the workload").optional(),
+  labels: described(z.record(z.string(), scalar), "Labels of its endpoints, by which services select").optional(),
   routes: described(
     z.array(text).max(ROUTES_PER_WORKLOAD_MAX),
     "Routes: `default via 10.1.0.254`, `10.2.0.0/24 via 10.1.0.254`",
@@ -225,6 +231,7 @@ export function keysAt(path: readonly (string | number)[]): string[] | null {
   if (section === "underlay") return Object.keys((path[1] === "links" ? linkSchema : partitionSchema).shape)
   if (section === "outside") return Object.keys(outsideSchema.shape)
   if (section === "workloads" && rest[0] === "networks") return Object.keys(interfaceSchema.shape)
+  if (section === "networks" && rest[0] === "services") return Object.keys(serviceEntrySchema.shape)
   const schema = SECTIONS[section as keyof typeof SECTIONS]
   return schema && path.length === 2 && rest.length === 0 ? Object.keys(schema.shape) : null
 }

@@ -6,6 +6,8 @@ import type { Egress, EndpointView } from "../../model/endpoint.ts"
 import { endpointName } from "../../model/names.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { PathView, StatusView } from "../../model/node.ts"
+import type { ServiceView } from "../../model/services/service.ts"
+import { listServices } from "../cluster/observe.ts"
 import { type ObservedWorkload, observeWorkloads } from "../cluster/startup-state.ts"
 import { clientOf, pathInsideHost } from "../host/daemon.ts"
 import { hasFirewall, type Inside, readInside } from "../host/inside.ts"
@@ -57,6 +59,7 @@ export interface VerifiedHost {
   networks: NetworkView[]
   /** Endpoints of all nodes, as this node's API lists them. */
   endpoints: EndpointView[]
+  services: ServiceView[]
   /** Translates a path inside the host to one for this process. */
   pathInside(path: string): string
 }
@@ -65,6 +68,8 @@ export interface VerifyContext {
   topology: Topology
   outside: { name: string; netns: string; address: string }
   hosts: VerifiedHost[]
+  /** Also those that were created by hand. */
+  services: ServiceView[]
   /** Those that run. */
   workloads: VerifiedWorkload[]
   /** Also those that have exited. */
@@ -81,6 +86,7 @@ export async function loadVerifyContext(paths: LabPaths, topology: Topology): Pr
   return {
     topology,
     hosts,
+    services: hosts[0]!.services,
     workloads,
     observed,
     outside: { name, netns: paths.namespaceFile(name, "net"), address: bareIp(address) },
@@ -121,7 +127,7 @@ function incomplete(why: string): OvlError {
   return new OvlError("lab_incomplete", `the lab is incomplete: ${why}`, { hint: "repair it with `ovl lab up`" })
 }
 
-type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints">
+type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints" | "services">
 
 /**
  * Reads each node's view. A node that cannot reach a leader cannot list cluster objects, so those are taken from
@@ -158,17 +164,18 @@ async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedH
 }
 
 async function listClusterObjects(client: Client): Promise<ClusterObjects> {
-  const [networks, endpoints] = await Promise.all([client.list("networks"), client.list("endpoints")])
-  return { networks, endpoints }
+  const lists = [client.list("networks"), client.list("endpoints"), listServices(client)] as const
+  const [networks, endpoints, services] = await Promise.all(lists)
+  return { networks, endpoints, services }
 }
 
 /** Derives `local` of each network for `host` from its endpoints. */
-function asSeenFrom(host: string, { networks, endpoints }: ClusterObjects): ClusterObjects {
+function asSeenFrom(host: string, { networks, endpoints, services }: ClusterObjects): ClusterObjects {
   const localTo = ({ id, name }: NetworkView): NetworkView["local"] => {
     const isHere = endpoints.some((each) => each.network === name && each.node === host)
     return isHere ? { netns: hiddenNamespace(id), bridge: BRIDGE_NAME, vxlan: VXLAN_NAME } : null
   }
-  return { endpoints, networks: networks.map((network) => ({ ...network, local: localTo(network) })) }
+  return { endpoints, services, networks: networks.map((network) => ({ ...network, local: localTo(network) })) }
 }
 
 /** Other workloads on the network of `from` that are connected to it. */

@@ -62,16 +62,23 @@ async function openTestListener(wanted: TestListener): Promise<Disposable | "in 
   }
 }
 
-/** Connects to a TCP port and returns the first data, "" if the server sends nothing at once, null without a connection. */
-export function readGreeting(netns: string, address: string, port: number, timeoutMs: number): Promise<string | null> {
+/** Connects to a TCP port and returns the first data, "" if the server sends nothing at once, null without a connection. It sends `request` first. */
+export function readGreeting(
+  netns: string,
+  address: string,
+  port: number,
+  timeoutMs: number,
+  request = "",
+): Promise<string | null> {
   const { promise, resolve } = Promise.withResolvers<string | null>()
   let text = ""
   let isOpen = false
   const finish = () => resolve(isOpen ? text.trim() : null)
   const timer = setTimeout(finish, timeoutMs)
   const socket = {
-    open: () => {
+    open: (peer: Bun.Socket) => {
       isOpen = true
+      if (request) peer.write(request)
       // Many servers wait for a request: an accepted connection is enough.
       setTimeout(finish, REPLY_TIMEOUT_MS / 4)
     },

@@ -13,6 +13,7 @@ import { egressChecks } from "./checks/egress.ts"
 import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
 import { loadSettledContext, pathChecks } from "./checks/paths.ts"
+import { checkServices } from "./checks/services.ts"
 import { recordChecks } from "./checks/store.ts"
 import { wireChecks } from "./checks/wire.ts"
 import { workloadChecks } from "./checks/workloads.ts"
@@ -53,15 +54,12 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
       runChecks([isolationChecks, workloadChecks, kernelChecks, egressChecks].flatMap((checks) => checks(context))),
     )
     const records = await run("health and store", () => runChecks(recordChecks(context)))
-    if (context.topology.expect.length === 0) return [...wire, ...kernel, ...records]
+    const services = topology.services ? await run("services", () => checkServices(context)) : []
+    const checks = [...wire, ...kernel, ...records, ...services]
+    if (context.topology.expect.length === 0) return checks
     // The expectations open their own, one for each address.
     responders.dispose()
-    return [
-      ...wire,
-      ...kernel,
-      ...records,
-      ...(await run("expectations of the file", () => checkExpectations(context))),
-    ]
+    return [...checks, ...(await run("expectations of the file", () => checkExpectations(context)))]
   } catch (error) {
     progress.failed()
     return [{ name: "the lab is complete", ok: false, detail: asOvlError(error).message }]

@@ -90,6 +90,7 @@ describeAsRoot("a host that is a member", () => {
     expect(await greeting(vip6, 80, WAIT_TIMEOUT_MS)).toBe("host")
     for (const address of [vip, vip6])
       expect(await readGreeting(`/proc/self/fd/${two.machine.fd}`, address, 80, WAIT_TIMEOUT_MS)).toBe("host")
+    expect(one.ovl("trace two metrics")).toContain("leads to two at")
     two.ovl("service rm metrics")
   })
 

@@ -7,6 +7,7 @@ import { OvlError, tryOr } from "../../../base/errors.ts"
 import { nullOnErrno } from "../../../linux/errno.ts"
 import { NO_NAMESPACE, processesIn } from "../../../linux/namespaces.ts"
 import { bareIp, familyOf, parseIp } from "../../../model/addresses/ip.ts"
+import type { PortMapping } from "../../../model/port-mapping.ts"
 import { link, NetlinkSocket, route } from "../../../netlink/index.ts"
 import type { Expectation, HearExpectation, ReachExpectation } from "../../expectation.ts"
 import { hasTentativeAddress, readInside } from "../../host/inside.ts"
@@ -31,6 +32,7 @@ import { ping } from "../ping.ts"
 import { askByUdp, ECHO_PORT, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
 import { askDespiteFaults } from "./faults.ts"
 import { checkPathKind } from "./paths.ts"
+import { checkServiceReach, memberListeners, membersIn } from "./services.ts"
 import {
   listenersFor,
   membersOf,
@@ -104,7 +106,8 @@ async function checkOnce(lab: VerifyContext, expectations: readonly Expectation[
   const context = { ...lab, workloads: lab.workloads.flatMap((each) => current(each) ?? []) }
   // An expectation about a workload that has exited fails in its own check.
   const wanted = lab.topology.expect.flatMap((each) => tryOr([], () => listenersFor(context, each)))
-  const distinct = new Map(wanted.map((each) => [JSON.stringify(each), each]))
+  const ofMembers = lab.services.flatMap((each) => memberListeners(context, each))
+  const distinct = new Map([...ofMembers, ...wanted].map((each) => [JSON.stringify(each), each]))
   using listeners = await openTestListeners([...distinct.values()])
   const round = { ...context, leftToOwner: listeners.leftToOwner }
   return await runChecks(
@@ -113,6 +116,8 @@ async function checkOnce(lab: VerifyContext, expectations: readonly Expectation[
 }
 
 function checkExpectation(context: Round, expectation: Expectation, findings: Findings): Promise<void> {
+  if (expectation.kind === "reach" && expectation.service)
+    return checkServiceReach(context, participant(context, expectation.from).netns, expectation, findings)
   if (expectation.kind === "reach") return checkReach(context, expectation, findings)
   if (expectation.kind === "hear") return checkHear(context, expectation, findings)
   return checkAllPairs(context, expectation.network, findings)
@@ -142,7 +147,7 @@ async function attempt(
 ): Promise<{ isReached: boolean; text: string }> {
   const { port, bytes, holds, to } = expectation
   const from = participant(context, expectation.from)
-  const names = owners.map((owner) => (port && publishedPort(context, owner, port)?.workload.name) ?? owner.name)
+  const names = owners.flatMap((owner) => answeringFor(context, owner, port))
   const answer = await answerOf(context, from, address, expectation)
   const text = `${address}: ${answer.text}`
   if (answer.name === null) {
@@ -159,6 +164,14 @@ async function attempt(
   const isAnyoneEnough = names.length === 0 || (!holds && parseIp(to) !== null)
   const isReached = isAnyoneEnough || mayForwardPorts || (isNamed ? names.includes(answer.name) : !isShadowed)
   return { isReached, text: isReached ? text : `${text}, not ${names.join(" or ")}` }
+}
+
+/** The owner of the address, or the workloads behind a published port of a node. */
+function answeringFor(context: Round, owner: Participant, port: ReachExpectation["port"]): string[] {
+  const isCalled = ({ protocol, hostPort }: PortMapping) => protocol === port?.protocol && hostPort === port.number
+  const service = owner.workload ? undefined : context.services.find(({ publish }) => publish.some(isCalled))
+  if (service) return membersIn(context, service).map(({ workload }) => workload.name)
+  return [(port && publishedPort(context, owner, port)?.workload.name) ?? owner.name]
 }
 
 /** `name` is null without a reply, "" if the reply has no name. */

@@ -1,10 +1,12 @@
 /** Compares the devices, FDB and neighbour rows of each node with the API. */
 import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
+import { macOfAddress } from "../../../model/addresses/mac.ts"
 import { BRIDGE_NAME, FLOOD_MAC, isDetour, VXLAN_NAME } from "../../../model/dataplane.ts"
 import { addressesOf } from "../../../model/endpoint.ts"
 import { isWire, type NetworkView } from "../../../model/network.ts"
 import { vxlanPortOf } from "../../../model/tunnel/usage.ts"
 import { type Address, addr, fdb, link, NetlinkSocket, neigh } from "../../../netlink/index.ts"
+import { vipsOf } from "../../topology.ts"
 import type { Check, Findings } from "../check.ts"
 import { type VerifyContext, type VerifiedHost, vtepOn } from "../context.ts"
 
@@ -36,7 +38,14 @@ function rows({ hosts }: VerifyContext, host: VerifiedHost, name: string, findin
   const netns = `/run/netns/1-${network.id.slice(0, 10)}`
   findings.expect(network.local.netns === netns, netns, `the namespace is ${network.local.netns}, not ${netns}`)
   using socket = NetlinkSocket.open({ namespace: host.pathInside(network.local.netns) })
-  devices(socket, host, network, local.length, findings)
+  const services = host.services.filter((each) => each.network === name)
+  devices(
+    socket,
+    host,
+    network,
+    { endpoints: local.length, hasResponder: network.multicast && services.length > 0 },
+    findings,
+  )
   const vxlan = link.indexOf(socket, VXLAN_NAME)
   if (vxlan === null) return
   const members = hosts.filter((each) => endpoints.some(({ node }) => node === each.name))
@@ -63,18 +72,23 @@ function rows({ hosts }: VerifyContext, host: VerifiedHost, name: string, findin
       .filter((row) => row.state !== "noarp")
       .map((row) => `${row.ip} lladdr ${row.mac} ${row.state}`),
     // On an IPv6-only network, `ip` and `ip6` of an endpoint are equal.
-    remote.flatMap((each) => [...new Set(addressesOf(each))].map((ip) => `${bareIp(ip)} lladdr ${each.mac} permanent`)),
+    [
+      ...remote.flatMap((each) =>
+        [...new Set(addressesOf(each))].map((ip) => `${bareIp(ip)} lladdr ${each.mac} permanent`),
+      ),
+      ...services.flatMap((each) => vipsOf(each).map((vip) => `${vip} lladdr ${macOfAddress(each.vip)} permanent`)),
+    ],
   )
   const learned = fdb.list(socket).filter((row) => row.state === "dynamic").length
   findings.expect(learned === 0, "no learned entries", `${learned} learned entries`)
 }
 
-/** Expects br0 with the gateway address, vxlan1, and one vethN per local endpoint. */
+/** Expects br0 with the gateway address, vxlan1, one vethN per local endpoint, and the device that answers ARP for services. */
 function devices(
   socket: NetlinkSocket,
   host: VerifiedHost,
   network: NetworkView,
-  endpoints: number,
+  { endpoints, hasResponder }: { endpoints: number; hasResponder: boolean },
   findings: Findings,
 ): void {
   const links = link.list(socket).filter((each) => each.name !== "lo" && !isDetour(each))
@@ -95,7 +109,7 @@ function devices(
   findings.expect(text === expected, `${VXLAN_NAME} ${text}`, `${VXLAN_NAME} is ${text}, not ${expected}`)
   const ports = links.filter((each) => each.name.startsWith("veth") && each.master === bridge?.index)
   findings.expect(
-    ports.length === endpoints && links.length === endpoints + 2,
+    ports.length === endpoints && links.length === endpoints + 2 + Number(hasResponder),
     `${ports.map((each) => each.name).join(", ")} on ${BRIDGE_NAME}`,
     `${endpoints} endpoints, but ${links.map((each) => each.name).join(", ")}`,
   )

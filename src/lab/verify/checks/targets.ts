@@ -120,7 +120,7 @@ export function membersOf({ workloads }: VerifyContext, network: string) {
 
 /** Listeners on the nodes themselves are not among them: there a published port or a service must answer. */
 export function listenersFor(context: VerifyContext, expectation: Expectation): TestListener[] {
-  if (expectation.kind === "hear") return []
+  if (expectation.kind === "hear" || (expectation.kind === "reach" && expectation.service)) return []
   if (expectation.kind === "all")
     return membersOf(context, expectation.network).flatMap(({ workload: { netns, name }, address }) =>
       address ? [{ netns, name, protocol: "udp", address, port: ECHO_PORT }] : [],

@@ -1,0 +1,65 @@
+/** Plans the changes of a lab's services. One that differs is updated in place, so its connections stay. Pure. */
+import { OvlError } from "../../base/errors.ts"
+import type { ServiceSpec } from "../../model/services/service.ts"
+import { newSettings, type ServiceSettings } from "../../model/services/settings.ts"
+import type { LabState } from "../saved-state.ts"
+import { qualifiedName, type Topology, vipsOf } from "../topology.ts"
+import type { ClusterStep } from "./steps.ts"
+
+export interface ObservedService extends ServiceSettings {
+  name: string
+  network: string
+  vips: readonly string[]
+  /** It ends with its members. */
+  fromLabels?: boolean
+}
+
+export function asObserved(spec: ServiceSpec): ObservedService {
+  return { name: spec.name, network: spec.network, vips: vipsOf(spec), ...newSettings(spec.name, spec) }
+}
+
+/** `outdated`: the networks that are removed or replaced. Errors: lab_network_in_use (conflict). */
+export function planServices(
+  before: LabState | null,
+  { name: lab, hosts, services = [] }: Topology,
+  live: readonly ObservedService[],
+  outdated: readonly string[],
+): Record<"removals" | "updates" | "creations", ClusterStep[]> {
+  const wanted = new Set(services.map(qualifiedName))
+  const own = wanted.union(new Set(before?.services?.map(({ name }) => name)))
+  const doomed = live.filter(({ network, fromLabels }) => outdated.includes(network) && !fromLabels)
+  const foreign = doomed.find((each) => !own.has(qualifiedName(each)))
+  if (foreign) throw foreignService(lab, hosts[0]!.name, foreign)
+  const dropped = live.filter((each) => own.has(qualifiedName(each)) && !wanted.has(qualifiedName(each)))
+  const removed = new Set([...doomed, ...dropped].map(qualifiedName))
+  const kept = new Map(live.map((each) => [qualifiedName(each), each] as const).filter(([name]) => !removed.has(name)))
+  const differs = (spec: ServiceSpec) => !isAsWanted(asObserved(spec), kept.get(qualifiedName(spec))!)
+  const { present = [], missing = [] } = Object.groupBy(services, (spec) =>
+    kept.has(qualifiedName(spec)) ? "present" : "missing",
+  )
+  return {
+    removals: [...removed].map((name) => ({ do: "service-remove", name })),
+    updates: present.filter(differs).map((spec) => ({ do: "service-update", spec })),
+    creations: missing.map((spec) => ({ do: "service-create", spec })),
+  }
+}
+
+/** A service keeps an address that the file does not fix. */
+function isAsWanted(wanted: ObservedService, found: ObservedService): boolean {
+  const keys = ["ports", "select", "check", "intervalMs", "publish"] as const
+  return (
+    keys.every((key) => Bun.deepEquals(wanted[key], found[key])) && wanted.vips.every((vip) => found.vips.includes(vip))
+  )
+}
+
+function foreignService(lab: string, host: string, service: ObservedService): OvlError {
+  const why = `its service ${service.name} is not in the file`
+  return new OvlError(
+    "lab_network_in_use",
+    `lab ${lab}: network ${service.network} cannot be changed or removed: ${why}`,
+    {
+      kind: "conflict",
+      hint: `remove it: \`ovl lab exec --name ${lab} ${host} -- ovl service rm ${qualifiedName(service)}\``,
+    },
+  )
+}

@@ -1,0 +1,126 @@
+/** Checks services with real connections. Each carries a marker, and a capture at each member shows which one got it. */
+import { OvlError } from "../../../base/errors.ts"
+import type { ServiceView } from "../../../model/services/service.ts"
+import { formatServicePort, type ServicePort } from "../../../model/services/settings.ts"
+import type { ReachExpectation } from "../../expectation.ts"
+import { PROGRAM_START_MS, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
+import { areConnected, qualifiedName, vipsOf } from "../../topology.ts"
+import { CaptureSet, newMarkers } from "../capture.ts"
+import { type Findings, type LabCheck, runChecks } from "../check.ts"
+import type { VerifiedWorkload, VerifyContext } from "../context.ts"
+import { askByUdp, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
+
+const HEALTH_POLL_MS = 100
+/** A round has one connection for each member. Other clients may take turns in between, and frames may be lost. */
+const ROUNDS_MAX = 4
+
+type Destination = Pick<ServicePort, "protocol" | "port"> & { address: string }
+
+/** Waits for the members' first checks, and updates `context.services`. */
+export async function checkServices(context: VerifyContext): Promise<LabCheck[]> {
+  const { topology, hosts } = context
+  const { client } = hosts.find(({ status }) => status.cluster.leader !== null) ?? hosts[0]!
+  const until = Date.now() + PROGRAM_START_MS
+  const isStarting = ({ members, intervalMs }: ServiceView) =>
+    members.some(({ health }) => health === "critical") && Date.now() < until + Math.min(intervalMs, PROGRAM_START_MS)
+  for (; context.services.some(isStarting); context.services = await client.list("services"))
+    await Bun.sleep(HEALTH_POLL_MS)
+  using _listeners = await openTestListeners(context.services.flatMap((each) => memberListeners(context, each)))
+  return await runChecks(
+    (topology.services ?? []).map((spec) => ({
+      name: `service ${spec.name} on ${spec.network}: answers from its passing members`,
+      run: (findings) => checkService(context, serviceNamed(context, qualifiedName(spec)), findings),
+    })),
+  )
+}
+
+function serviceNamed({ services }: VerifyContext, name: string): ServiceView {
+  const found = services.find((each) => qualifiedName(each) === name)
+  if (!found) throw new OvlError("lab_incomplete", `service ${name} is missing`)
+  return found
+}
+
+/** The members that are workloads of the lab. */
+export function membersIn({ workloads }: VerifyContext, service: ServiceView) {
+  return service.members.flatMap(({ name, health }) =>
+    workloads.flatMap((workload) =>
+      workload.endpoints.flatMap(({ endpoint }) => (endpoint.name === name ? { workload, endpoint, health } : [])),
+    ),
+  )
+}
+
+/** For members without a program. Only in passing ones: a listener would make another one pass. */
+export function memberListeners(context: VerifyContext, service: ServiceView): TestListener[] {
+  const address = service.vip6 ? "::" : "0.0.0.0"
+  return membersIn(context, service)
+    .filter(({ health }) => health === "passing")
+    .flatMap(({ workload: { netns, name } }) =>
+      service.ports.map(({ protocol, target }) => ({ netns, name, protocol, address, port: target })),
+    )
+}
+
+async function checkService(context: VerifyContext, service: ServiceView, findings: Findings): Promise<void> {
+  const passing = membersIn(context, service).flatMap(({ workload, health }) => (health === "passing" ? workload : []))
+  const others = service.members.filter(({ health }) => health !== "passing")
+  const states = others.map(({ name, health, output }) => `${name} is ${health}${output && ` (${output})`}`)
+  if (passing.length === 0) return findings.fail(["no workload of the lab is a passing member", ...states].join(": "))
+  for (const state of states) findings.pass(state)
+  const clients = clientsOf(context, service, passing)
+  if (clients.length === 0) return findings.pass("not connected to: faults separate each client from a member")
+  const names = passing.map(({ name }) => name)
+  const ask = async (client: VerifiedWorkload, address: string, port: ServicePort) => {
+    const reached = new Set<string>()
+    for (let round = 0; round < ROUNDS_MAX && !names.every((name) => reached.has(name)); round++)
+      for (const name of await receivers(context, service, client.netns, { ...port, address })) reached.add(name)
+    findings.expectRows(`${client.name} to ${address} ${formatServicePort(port)}`, [...reached], names)
+  }
+  for (const address of vipsOf(service))
+    for (const port of service.ports) await Promise.all(clients.map((client) => ask(client, address, port)))
+}
+
+/** Each node translates by itself, so one client of each: one that is no member, if there is a choice. */
+function clientsOf({ workloads, topology }: VerifyContext, service: ServiceView, members: VerifiedWorkload[]) {
+  const reaches = (from: VerifiedWorkload, to: VerifiedWorkload) =>
+    areConnected(topology, from.host.name, to.host.name) && areConnected(topology, from.name, to.name)
+  const candidates = workloads
+    .filter((each) => each.wanted.networks.includes(service.network) && members.every((to) => reaches(each, to)))
+    .sort((a, b) => Number(members.includes(b)) - Number(members.includes(a)))
+  return [...new Map(candidates.map((each) => [each.host, each])).values()]
+}
+
+/** The workloads that receive the data of one round of connections. */
+async function receivers(
+  context: VerifyContext,
+  service: ServiceView,
+  netns: string,
+  { protocol, address, port }: Destination,
+  timeoutMs = REPLY_TIMEOUT_MS,
+): Promise<string[]> {
+  using captures = new CaptureSet()
+  const members = membersIn(context, service).map(({ workload, endpoint }) => {
+    return { name: workload.name, capture: captures.open(workload.netns, endpoint.ifname) }
+  })
+  const marker = newMarkers("service")(service.name)
+  const connect = () =>
+    protocol === "tcp"
+      ? readGreeting(netns, address, port, timeoutMs, `${marker}\r\n\r\n`)
+      : askByUdp(netns, address, marker, timeoutMs, port)
+  await captures.readDuring(Promise.all(service.members.map(connect)))
+  await captures.waitUntil(() => true)
+  return members.flatMap(({ name, capture }) => (capture.received(marker) ? name : []))
+}
+
+/** Another network's service may answer at the same address, so only a member counts. */
+export async function checkServiceReach(
+  context: VerifyContext,
+  netns: string,
+  { from, to, holds, port, service: name }: ReachExpectation,
+  findings: Findings,
+): Promise<void> {
+  const service = serviceNamed(context, name!)
+  const address = to === service.vip6 ? to : service.vip
+  const destination = { protocol: port!.protocol, port: port!.number, address }
+  const reached = await receivers(context, service, netns, destination, holds ? REPLY_TIMEOUT_MS : SILENCE_MS)
+  const fact = `${from} to ${address} at ${port!.protocol} ${port!.number}: ${reached.join(", ") || "no member"}`
+  findings.expect(reached.length > 0 === holds, fact, fact)
+}
