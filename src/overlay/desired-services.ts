@@ -9,7 +9,7 @@ import { addressesOf } from "../model/endpoint.ts"
 import type { KernelRow } from "../model/kernel-view.ts"
 import type { Operation } from "../model/operation.ts"
 import type { TrackedService } from "../model/services/tracker.ts"
-import { MULTICAST_PORT_FLAGS, setSysctl } from "./operations.ts"
+import { enableIpv6, MULTICAST_PORT_FLAGS, setSysctl } from "./operations.ts"
 import { serviceMac } from "./service-networks.ts"
 
 export type ServiceNetwork = Pick<NetworkState, "networkId" | "netns" | "ipv6" | "multicast">
@@ -106,14 +106,17 @@ function defaultRoute({ netns: ns }: ServiceNetwork, family: Family): ServiceObj
 function responder(network: ServiceNetwork, { master, up }: { master: string | null; up: boolean }): ServiceObject[] {
   const link = { ns: network.netns, name: RESPONDER_NAME }
   const common = { object: "link", device: RESPONDER_NAME } as const
-  const add: Operation = { op: "responder-add", ...link, alias: mark(network.networkId) }
+  const add: Operation[] = [
+    { op: "responder-add", ...link, alias: mark(network.networkId) },
+    ...(network.ipv6 ? enableIpv6(link.ns, link.name) : []),
+  ]
   const join: Operation[] = [
     { op: "link-set", ...link, master: BRIDGE_NAME, up: true },
     { op: "port-set", ...link, ...MULTICAST_PORT_FLAGS },
   ]
   const text = `${master === null ? "nomaster" : `master ${master}`} ${up ? "up" : "down"}`
   return [
-    { ...common, name: "device", text: "type vxlan proxy", write: [add], remove: [{ op: "link-del", ...link }] },
+    { ...common, name: "device", text: "type vxlan proxy", write: add, remove: [{ op: "link-del", ...link }] },
     { ...common, name: "port", text, write: join, remove: [] },
   ]
 }
