@@ -7,7 +7,7 @@ import { memberId, type ServiceRecord } from "../../model/services/service.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 import { endpointRecord, networkRecord, NODE_1, NODE_2, RED, serviceRecord } from "../../overlay/fixture.ts"
 import { Checker } from "../checks/checker.ts"
-import { MemberChecks, type MemberChecksOptions, REPORT_RETRY_MS } from "./member-checks.ts"
+import { MemberChecks, type MemberChecksOptions, REPORT_PAUSE_MS, REPORT_RETRY_MS } from "./member-checks.ts"
 
 const endpoint = (value: EndpointRecord): Change => ({ type: "endpoint", id: value.id, value })
 const service = (value: ServiceRecord): Change => ({ type: "service", id: value.id, value })
@@ -81,7 +81,7 @@ test("a failed call, a late one, a lost record and a new namespace are made up f
   expect(await pass(REPORT_RETRY_MS)).toEqual([[true]])
   for (const each of [member(false), { ...member(true), value: null }, endpoint({ ...own, netnsId: "other" })]) {
     change(each)
-    expect(await pass(1)).toEqual([[true]])
+    expect(await pass(REPORT_PAUSE_MS)).toEqual([[true]])
   }
   expect(state.probes).toBe(2)
 })
@@ -108,5 +108,6 @@ test("services with equal checks share a probe, and nothing runs after the last"
   const { state, change, pass, clock } = world(service(web), service(other), endpoint(own))
   expect([await pass(1), state.probes]).toEqual([[[true, true]], 1])
   change({ ...service(web), value: null }, { ...service(other), value: null })
+  await pass(REPORT_PAUSE_MS)
   expect(clock.timers).toBe(0)
 })

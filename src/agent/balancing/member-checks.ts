@@ -17,6 +17,8 @@ import type { Check, Checker, ProbeResult } from "../checks/checker.ts"
 import type { probe } from "../checks/probes.ts"
 import type { AgentContext } from "../components.ts"
 
+/** Every write makes all nodes read the service's members, so a wave of results is sent in few calls. */
+export const REPORT_PAUSE_MS = 50
 export const REPORT_RETRY_MS = 250
 /** With a longer interval, a silent member would keep a probe's socket for all of it. */
 const PROBE_MAX_MS = 10_000
@@ -145,10 +147,11 @@ export class MemberChecks {
     const ids = this.#unreported.values().take(ENDPOINTS_PER_CALL_MAX).toArray()
     for (const id of ids) this.#unreported.delete(id)
     const reports = ids.filter((id) => this.#isUnreported(id)).map((id) => reportOf(this.#members.get(id)!))
+    if (ids.length === 0) return
     this.#isReporting = true
     try {
       if (reports.length > 0) await this.#o.cluster.reportChecks(reports)
-      if (this.#unreported.size > 0) this.#timer.set(0)
+      this.#timer.set(ids.length < ENDPOINTS_PER_CALL_MAX ? REPORT_PAUSE_MS : 0)
     } catch (error) {
       this.#o.log.debug("cannot report the health of members, will retry", { why: messageOf(error) })
       for (const id of ids) this.#unreported.add(id)

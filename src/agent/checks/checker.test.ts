@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { type Check, Checker, type ProbeResult, PROBES_RUNNING_MAX, STARTS_PER_TURN_MAX } from "./checker.ts"
+import { type Check, Checker, type ProbeResult, PROBES_RUNNING_MAX, TURN_MAX_MS } from "./checker.ts"
 
 const PASSING = { isPassing: true, output: "up" }
 const FAILING = { isPassing: false, output: "down" }
@@ -91,13 +91,14 @@ test("probes start a few in each turn, a bounded number runs, and the others fol
     if (ms === 0) turns.push(callback)
     return () => {}
   }
-  const checker = new Checker({ now: () => 0, monotonic: () => 0, after })
   const answers: ((result: ProbeResult) => void)[] = []
+  // Each start takes a millisecond.
+  const checker = new Checker({ now: () => 0, monotonic: () => answers.length, after })
   const probe = () => new Promise<ProbeResult>((resolve) => answers.push(resolve))
   for (let at = 0; at < PROBES_RUNNING_MAX + 5; at++)
-    checker.watch({ key: `${at}`, intervalMs: 1, timeoutMs: 1, probe }, () => {})
+    checker.watch({ key: `${at}`, intervalMs: 60_000, timeoutMs: 1, probe }, () => {})
   turns.pop()!()
-  expect(answers).toHaveLength(STARTS_PER_TURN_MAX)
+  expect(answers).toHaveLength(TURN_MAX_MS)
   while (turns.length > 0) turns.pop()!()
   expect(answers).toHaveLength(PROBES_RUNNING_MAX)
   answers[0]!(PASSING)

@@ -5,8 +5,11 @@ import { gauge, type Measure } from "../../base/measures.ts"
 
 /** A bridge has as many ports. Further probes wait for their turn. */
 export const PROBES_RUNNING_MAX = 1_024
-/** In one turn of the event loop. A probe of a local target runs both ends of its handshake in this thread. */
-export const STARTS_PER_TURN_MAX = 8
+/**
+ * Of starting probes, in one turn of the event loop. The kernel runs both ends of a local handshake in this thread, and
+ * the first one floods the target's ARP request to all ports of its bridge.
+ */
+export const TURN_MAX_MS = 2
 /** Until a check has passed, its pause is this share of its age, from the minimum up to its interval. */
 const STARTING_PAUSE_SHARE = 0.1
 const STARTING_PAUSE_MIN_MS = 50
@@ -100,9 +103,12 @@ export class Checker {
   }
 
   #startSome(): void {
-    const room = Math.min(STARTS_PER_TURN_MAX, PROBES_RUNNING_MAX - this.#running)
-    for (const entry of this.#due.values().take(room).toArray()) void this.#run(entry)
-    if (this.#due.size > 0 && room > 0) this.#turn.setUnlessPending(0)
+    const end = this.#clock.monotonic() + TURN_MAX_MS
+    for (const entry of this.#due) {
+      if (this.#running >= PROBES_RUNNING_MAX) break
+      if (this.#clock.monotonic() >= end) return this.#turn.set(0)
+      void this.#run(entry)
+    }
   }
 
   async #run(entry: Entry): Promise<void> {

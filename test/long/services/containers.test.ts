@@ -1,0 +1,112 @@
+/** `make services-test`: the labels and the health of Docker's containers, and the Compose file of the docs. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { existsSync, readFileSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { type DockerHost, whyNoDocker } from "../../support/docker-host.ts"
+import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../../support/docker-lab.ts"
+import { ROOT } from "../../support/environment.ts"
+import type { Background } from "../../support/host.ts"
+import { describeUnless, testUnless } from "../../support/needs.ts"
+import { healthBecomes, healthOf, serviceOf, warningsOf } from "../../support/service-health.ts"
+import { until } from "../../support/wait.ts"
+
+setDefaultTimeout(DOCKER_TEST_MS)
+const COMPOSE = join(ROOT, ".cache/conda-containers/bin/docker-compose")
+const NO_COMPOSE = existsSync(COMPOSE) ? null : "needs the Compose that make containers installs"
+/** Passes while the container has /true, and is starting until then. */
+const HEALTHCHECK = "--health-cmd=/true --health-interval 200ms --health-retries 1 --health-start-period 1h"
+
+describeUnless(whyNoDocker())("services of Docker's containers", () => {
+  let lab: DockerLab
+  let one: DockerHost
+  let two: DockerHost
+  let events: Background
+  beforeAll(async () => {
+    lab = await startDockerLab()
+    ;({ one, two } = lab)
+    events = one.node.machine.start([...one.node.program, "events"])
+    one.node.ovl("network create red --subnet 10.65.10.0/24")
+    for (const host of [one, two]) await host.hasNetwork("red")
+  })
+  afterAll(() => lab?.close())
+
+  const labelsOf = (name: string) => one.node.endpoint(name).labels
+
+  test("a new selector has the running containers when service create returns", async () => {
+    one.run("a", "--network red --label app=web --label private=1")
+    two.run("b", "--network red --label app=web --label traefik.enable=true")
+    two.run("c", "--network none --label app=web")
+    two.node.ovl("attach --network red --container c --label given=1")
+    expect((await one.endpoint("a")).labels).toBeUndefined()
+    expect((await two.endpoint("b")).labels).toEqual({ "traefik.enable": "true" })
+    one.node.ovl("service create web --network red --port 80 --check none --select label:app=web")
+    expect(healthOf(one.node, "web")).toBe("a passing, b passing, c passing")
+    expect(["a", "c"].map(labelsOf)).toEqual([{ app: "web" }, { app: "web", given: "1" }])
+  })
+
+  test("an attached container that is created again brings its own labels, and those of attach stay", async () => {
+    two.docker("rm -f c")
+    two.run("c", "--network none --label ovl.tags=new")
+    await healthBecomes(one.node, "web", "a passing, b passing")
+    expect(labelsOf("c")).toEqual({ "ovl.tags": "new", given: "1" })
+  })
+
+  test.each(["red", "none"])("with --network %s, a container passes only while it is healthy", async (network) => {
+    const name = `slow-${network}`
+    const passes = () => events.stdout.split(`member ${name} of service ${name} is passing`).length - 1
+    const outputBecomes = (output: string) =>
+      until(() => serviceOf(one.node, name)!.members[0]?.output === output, `${name}: ${output}`)
+    one.node.ovl(`service create ${name} --network red --port 80 --check none`)
+    two.run(name, `--network ${network} ${HEALTHCHECK}`)
+    if (network === "none") two.node.ovl(`attach --network red --container ${name}`)
+    for (const before of [0, 1]) {
+      await outputBecomes("the container is starting")
+      await two.endpoint(name)
+      await until(() => one.node.endpoint(name).state === "up", "it is attached")
+      expect([healthOf(one.node, name), passes()]).toEqual([`${name} critical`, before])
+      two.inside(name, "ln -s /bin/busybox /true")
+      await until(() => passes() === before + 1, "it passes")
+      two.inside(name, "rm /true")
+      await outputBecomes("the container is unhealthy")
+      two.docker(`restart ${name}`)
+    }
+    two.docker(`rm -f ${name}`)
+  })
+
+  test("labels that are too long or wrong fail no start, and are warnings also after a restart", async () => {
+    two.run("odd", `--network red --label traefik.rule=${"x".repeat(2_000)} --label ovl.service.port=0`)
+    const warnings = () => ["labels_omitted", "service_labels_ignored"].flatMap((code) => warningsOf(two.node, code))
+    await until(() => warnings().length === 2, "both are reported")
+    await two.node.resume()
+    await until(() => warnings().length === 2, "both are reported again")
+    expect(warnings().join()).toMatch(/odd: 1 of .*traefik.rule.*odd are not applied: port 0/)
+    two.docker("rm -f odd")
+    await until(() => warnings().length === 0, "both are gone")
+  })
+
+  testUnless(NO_COMPOSE)("Compose creates, updates and removes a service on two hosts", async () => {
+    const page = readFileSync(join(ROOT, "docs/integrations/compose-services.md"), "utf8")
+    const text = /```yaml\n(.*?)```/s.exec(page)![1]!.replace("    deploy:", "    stop_signal: KILL\n    deploy:")
+    const file = join(lab.cluster.scratch, "compose.yaml")
+    const compose = ({ node }: DockerHost, line: string) =>
+      node.machine.run(`${COMPOSE} -f ${file} ${line}`, { timeoutMs: DOCKER_TEST_MS })
+    const passing = () => serviceOf(one.node, "web")?.members.filter(({ health }) => health === "passing").length
+    one.node.ovl("service rm web")
+    writeFileSync(file, text)
+    compose(one, "up -d")
+    await two.hasNetwork("shop_default")
+    compose(two, "up -d")
+    compose(two, "run -d web")
+    await until(() => passing() === 4, "the replicas of both hosts pass")
+    const { id, vip } = serviceOf(one.node, "web")!
+    writeFileSync(file, `${text}      ovl.service.interval: 1s\n`)
+    compose(two, "up -d")
+    await until(() => passing() === 4 && serviceOf(one.node, "web")!.intervalMs === 1_000, "the new labels count")
+    expect(serviceOf(one.node, "web")).toMatchObject({ id, vip, fromLabels: true, members: { length: 4 } })
+    expect(events.stdout.match(/service web .* updated/g)).toHaveLength(1)
+    compose(one, "down")
+    compose(two, "down --remove-orphans")
+    await until(() => one.node.try("network inspect shop_default").status !== 0, "the network is gone")
+    expect(serviceOf(one.node, "web")).toBeUndefined()
+  })
+})
