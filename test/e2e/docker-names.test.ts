@@ -4,6 +4,7 @@ import { addressesIn, ask, type AskOptions, probeServers, startResolver } from "
 import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { describeUnless } from "../support/needs.ts"
+import { healthBecomes } from "../support/service-health.ts"
 import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
@@ -69,6 +70,14 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
     one.inside("second", "mv /true /bin/true")
     await becomes("web", [FIRST, SECOND])
     one.docker("rm -f second")
+  })
+
+  test("a container's label creates a service, which ends with it", async () => {
+    one.run("labelled", "--network shared --label ovl.service.port=53/udp --label private=1")
+    await healthBecomes(two.node, "labelled", "labelled passing")
+    expect(two.node.endpoint("labelled").labels).toEqual({ "ovl.service.port": "53/udp", "ovl.service": "labelled" })
+    one.docker("rm -f labelled")
+    await healthBecomes(two.node, "labelled", undefined)
   })
 
   test("the first network by name answers alone, whatever its driver", async () => {

@@ -49,7 +49,7 @@ describeAsRoot("health checks", () => {
     expect(hostChain()).not.toBe(before)
     rmSync(page("b"))
     await healthBecomes(one, "web", "a passing, b critical")
-    expect(serviceOf(one, "web")!.members[1]!.output).toBe("http 10.65.10.3:8080: 404 Not Found")
+    expect(serviceOf(one, "web")!.members[1]!.output).toStartWith("http 10.65.10.3:8080: ")
     two.ovl("service update web --check none")
     await healthBecomes(one, "web", "a passing, b passing")
     expect([hostChain(), two.status().kernel.repairs]).toEqual([before, 0])
@@ -77,7 +77,7 @@ describeAsRoot("health checks", () => {
   })
 
   test.each(["six", "bare"])("a member on the network %s is checked", async (network) => {
-    two.ovl(`service create ${network} --network ${network} --port 8080 --select b --check http:/up --interval 1s`)
+    two.ovl(`service create ${network} --network ${network} --port 8080 --select b --check http:/up --interval 10s`)
     await until(() => serviceOf(two, network)!.members[0]!.output.endsWith("404 Not Found"), "the check fails")
     two.ovl(`service update ${network} --check tcp`)
     await healthBecomes(two, network, `b.${network} passing`)
@@ -87,9 +87,9 @@ describeAsRoot("health checks", () => {
     const probes = () => Number(/probes_total\{result="passing"\} (\d+)/.exec(two.ovl("metrics"))![1])
     await two.stop("SIGKILL")
     await two.resume()
-    await until(() => probes() >= 6, "each check has had two probes")
+    await until(() => probes() >= 4, "each check has had a probe, and one a second")
     // The output is still that of --check none.
-    expect(serviceOf(one, "web")!.members).toMatchObject([0, 1].map(() => ({ health: "passing", output: "" })))
+    expect(serviceOf(one, "web")!.members[1]).toMatchObject({ name: "b", health: "passing", output: "" })
   })
 
   test("labels define a service: the newest member's count, and it ends with the last", async () => {

@@ -2,7 +2,7 @@
  * Creates and updates the services that the labels of this node's endpoints define. Only the node of the defining member
  * writes, so nodes agree while old and new members differ. The leader removes a service after its last member.
  */
-import { Timer } from "../../base/clock.ts"
+import { sleep, Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
@@ -20,9 +20,11 @@ import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 import type { AgentContext } from "../components.ts"
 
 /** A pass reads all endpoints of this node, so the changes of this time share one. */
-export const PASS_DELAY_MS = 20
+const PASS_DELAY_MS = 20
+/** Of a pass, in one turn of the event loop. */
+const SERVICES_PER_TURN_MAX = 64
 /** A port or an address may become free on a network whose endpoints this node does not receive. */
-export const PASS_RETRY_MS = 2_000
+const PASS_RETRY_MS = 2_000
 
 export interface LabelServicesOptions extends Pick<AgentContext, "nodeId" | "catalog" | "clock"> {
   cluster: Pick<Cluster, "createService" | "updateService">
@@ -85,7 +87,8 @@ export class LabelServices {
       this.#labelled.map((each) => [`${each.networkId} ${each.labels![MEMBERSHIP_LABEL]}`, each]),
     )
     const failures: Problem[] = []
-    for (const { networkId, labels } of services.values()) {
+    for (const [at, { networkId, labels }] of [...services.values()].entries()) {
+      if ((at + 1) % SERVICES_PER_TURN_MAX === 0) await sleep(this.#o.clock, 0)
       const name = labels![MEMBERSHIP_LABEL]
       const member = name === undefined ? undefined : definingMember(catalog, networkId, name)
       if (member?.nodeId !== nodeId || this.#timer.isClosed) continue

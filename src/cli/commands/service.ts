@@ -40,7 +40,7 @@ const SETTINGS = {
     value: "DURATION",
     min: CHECK_INTERVAL_MIN_MS,
     max: CHECK_INTERVAL_MAX_MS,
-    description: "Time between checks, and the most that one may take (default: 2s)",
+    description: "Time between checks, and up to 10s the most that one may take (default: 2s)",
   },
   vip: {
     kind: "list",

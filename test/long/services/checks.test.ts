@@ -82,6 +82,16 @@ describeAsRoot("health checks and labels", () => {
     for (const node of [one, two]) node.ovl(`rm --force ${name}-${node.name}`)
   })
 
+  test.each(["red", "bare"])("the host is checked as a member of %s", async (network) => {
+    two.ovl(`attach --network ${network} --host --expose 80 --label ovl.service.port=80`)
+    await healthBecomes(one, "n2", "n2 critical")
+    const server = two.machine.start(HTTPD)
+    await healthBecomes(one, "n2", "n2 passing")
+    server.signal("SIGKILL")
+    two.ovl("detach n2")
+    await healthBecomes(one, "n2", undefined)
+  })
+
   test("a silent member fails, and a deleted rule for the replies comes back", async () => {
     two.ovl(`run -d --network red --name web --restart always --label ovl.service.port=80 -- ${HTTPD}`)
     await healthBecomes(one, "web", "web passing")

@@ -2,17 +2,19 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { existsSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { type DockerHost, whyNoDocker } from "../../support/docker-host.ts"
+import { releasedProgram } from "../../compat/released.ts"
+import { ovlCommand } from "../../support/cluster.ts"
+import { type DockerHost, PAGE, whyNoDocker } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../../support/docker-lab.ts"
 import { ROOT } from "../../support/environment.ts"
-import type { Background } from "../../support/host.ts"
-import { describeUnless, testUnless } from "../../support/needs.ts"
+import { describeUnless, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { healthBecomes, healthOf, serviceOf, warningsOf } from "../../support/service-health.ts"
 import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 const COMPOSE = join(ROOT, ".cache/conda-containers/bin/docker-compose")
 const NO_COMPOSE = existsSync(COMPOSE) ? null : "needs the Compose that make containers installs"
+const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
 /** Passes while the container has /true, and is starting until then. */
 const HEALTHCHECK = "--health-cmd=/true --health-interval 200ms --health-retries 1 --health-start-period 1h"
 
@@ -20,11 +22,9 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
   let lab: DockerLab
   let one: DockerHost
   let two: DockerHost
-  let events: Background
   beforeAll(async () => {
     lab = await startDockerLab()
     ;({ one, two } = lab)
-    events = one.node.machine.start([...one.node.program, "events"])
     one.node.ovl("network create red --subnet 10.65.10.0/24")
     for (const host of [one, two]) await host.hasNetwork("red")
   })
@@ -32,28 +32,45 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
 
   const labelsOf = (name: string) => one.node.endpoint(name).labels
 
+  testUnless("missing" in released ? released.missing : null)("labels and health wait for an older node", async () => {
+    const serveWith = async (program: string[]) => {
+      await one.node.stop()
+      one.node.program = program
+      await one.node.resume()
+    }
+    await serveWith("path" in released ? [released.path] : [])
+    await until(() => warningsOf(two.node, "versions_differ").length > 0, "the older node is known")
+    two.run("early", `--network red --label ovl.service.port=80 --label ovl.service.check=none ${HEALTHCHECK}`)
+    expect((await two.endpoint("early")).labels).toBeUndefined()
+    expect(warningsOf(two.node, "labels_omitted")).toHaveLength(1)
+    await serveWith(ovlCommand())
+    await healthBecomes(one.node, "early", "early critical")
+    expect(warningsOf(two.node, "labels_omitted")).toEqual([])
+    two.docker("rm -f early")
+  })
+
   test("a new selector has the running containers when service create returns", async () => {
-    one.run("a", "--network red --label app=web --label private=1")
-    two.run("b", "--network red --label app=web --label traefik.enable=true")
-    two.run("c", "--network none --label app=web")
-    two.node.ovl("attach --network red --container c --label given=1")
-    expect((await one.endpoint("a")).labels).toBeUndefined()
-    expect((await two.endpoint("b")).labels).toEqual({ "traefik.enable": "true" })
+    one.run("aa", "--network red --label app=web --label private=1")
+    two.run("bb", "--network red --label app=web --label traefik.enable=true")
+    two.run("cc", "--network none --label app=web")
+    two.node.ovl("attach --network red --container cc --label given=1")
+    expect((await one.endpoint("aa")).labels).toBeUndefined()
+    expect((await two.endpoint("bb")).labels).toEqual({ "traefik.enable": "true" })
     one.node.ovl("service create web --network red --port 80 --check none --select label:app=web")
-    expect(healthOf(one.node, "web")).toBe("a passing, b passing, c passing")
-    expect(["a", "c"].map(labelsOf)).toEqual([{ app: "web" }, { app: "web", given: "1" }])
+    expect(healthOf(one.node, "web")).toBe("aa passing, bb passing, cc passing")
+    expect(["aa", "cc"].map(labelsOf)).toEqual([{ app: "web" }, { app: "web", given: "1" }])
   })
 
   test("an attached container that is created again brings its own labels, and those of attach stay", async () => {
-    two.docker("rm -f c")
-    two.run("c", "--network none --label ovl.tags=new")
-    await healthBecomes(one.node, "web", "a passing, b passing")
-    expect(labelsOf("c")).toEqual({ "ovl.tags": "new", given: "1" })
+    two.docker("rm -f cc")
+    two.run("cc", "--network none --label ovl.tags=new")
+    await healthBecomes(one.node, "web", "aa passing, bb passing")
+    expect(labelsOf("cc")).toEqual({ "ovl.tags": "new", given: "1" })
   })
 
   test.each(["red", "none"])("with --network %s, a container passes only while it is healthy", async (network) => {
     const name = `slow-${network}`
-    const passes = () => events.stdout.split(`member ${name} of service ${name} is passing`).length - 1
+    const passes = () => one.node.ovl("events").split(`member ${name} of service ${name} is passing`).length - 1
     const outputBecomes = (output: string) =>
       until(() => serviceOf(one.node, name)!.members[0]?.output === output, `${name}: ${output}`)
     one.node.ovl(`service create ${name} --network red --port 80 --check none`)
@@ -65,7 +82,10 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
       await until(() => one.node.endpoint(name).state === "up", "it is attached")
       expect([healthOf(one.node, name), passes()]).toEqual([`${name} critical`, before])
       two.inside(name, "ln -s /bin/busybox /true")
-      await until(() => passes() === before + 1, "it passes")
+      await until(
+        () => passes() === before + 1,
+        () => `it passes: ${one.node.ovl("events")} ${JSON.stringify(serviceOf(one.node, name))}`,
+      )
       two.inside(name, "rm /true")
       await outputBecomes("the container is unhealthy")
       two.docker(`restart ${name}`)
@@ -99,11 +119,13 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
     compose(two, "run -d web")
     await until(() => passing() === 4, "the replicas of both hosts pass")
     const { id, vip } = serviceOf(one.node, "web")!
+    expect(two.resolves("shop-web-1", "web")).toEqual([vip])
+    for (let count = 0; count < 4; count++) expect(two.inside("shop-web-1", "wget -qO- web").stdout).toBe(PAGE)
     writeFileSync(file, `${text}      ovl.service.interval: 1s\n`)
     compose(two, "up -d")
     await until(() => passing() === 4 && serviceOf(one.node, "web")!.intervalMs === 1_000, "the new labels count")
     expect(serviceOf(one.node, "web")).toMatchObject({ id, vip, fromLabels: true, members: { length: 4 } })
-    expect(events.stdout.match(/service web .* updated/g)).toHaveLength(1)
+    expect(one.node.ovl("events").match(/service web .* updated/g)).toHaveLength(1)
     compose(one, "down")
     compose(two, "down --remove-orphans")
     await until(() => one.node.try("network inspect shop_default").status !== 0, "the network is gone")
