@@ -9,6 +9,7 @@
  */
 import { EGRESS_BRIDGE_NAME, egressDevice } from "../../model/dataplane.ts"
 import { guestVethName, TAP_ALTNAME_PREFIX } from "../../model/guest.ts"
+import { MEMBER_DEVICE_PREFIX } from "../../model/host-member.ts"
 import { STANDBY_DEVICE, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 
 export const UNIT_NAME = "ovl.service"
@@ -84,6 +85,7 @@ export function unitWord(word: string): string {
 
 /** A hexadecimal digit as a pattern of glob(7). */
 const DIGIT = "[0-9a-f]"
+const MEMBER_GLOB = `${MEMBER_DEVICE_PREFIX}*`
 const PORT_PREFIX = egressDevice("")
 const PORT_DIGITS = egressDevice("0".repeat(64)).length - PORT_PREFIX.length
 const FIXED_NAMES = [EGRESS_BRIDGE_NAME, TUNNEL_DEVICE, STANDBY_DEVICE]
@@ -91,9 +93,10 @@ const GLOBS = [
   ...FIXED_NAMES,
   ...[egressDevice, guestVethName].map((nameOf) => nameOf("0".repeat(64)).replaceAll("0", DIGIT)),
   `${TAP_ALTNAME_PREFIX}*`,
+  MEMBER_GLOB,
 ].join(" ")
 /** systemd 252 ignores a pattern of an interface name that is longer than a name may be (IFNAMSIZ) in OriginalName. */
-const SHORT_GLOBS = `${EGRESS_BRIDGE_NAME} ${PORT_PREFIX}${"?".repeat(PORT_DIGITS)}`
+const SHORT_GLOBS = `${EGRESS_BRIDGE_NAME} ${PORT_PREFIX}${"?".repeat(PORT_DIGITS)} ${MEMBER_GLOB}`
 
 export function networkdText(head = HEAD): string {
   return `${head}
@@ -120,7 +123,7 @@ MACAddressPolicy=none
 
 /** NetworkManager supports only `*` and `?` (NetworkManager.conf(5), "Device List Format"). */
 export function networkManagerText(head = HEAD): string {
-  const names = [...FIXED_NAMES.map((name) => `=${name}`), `${PORT_PREFIX}${"?".repeat(PORT_DIGITS)}`]
+  const names = [...FIXED_NAMES.map((name) => `=${name}`), `${PORT_PREFIX}${"?".repeat(PORT_DIGITS)}`, MEMBER_GLOB]
   return `${head}
 [keyfile]
 unmanaged-devices+=${names.map((name) => `interface-name:${name}`).join(";")}

@@ -2,11 +2,14 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { loadIdentity } from "../../../src/agent/host/identity.ts"
 import { readGreeting } from "../../../src/lab/verify/test-listeners.ts"
-import { TestCluster, type TestNode } from "../../support/cluster.ts"
+import type { TraceView } from "../../../src/model/diagnostics/trace.ts"
+import { releasedProgram } from "../../compat/released.ts"
+import { ovlCommand, TestCluster, type TestNode, withCluster } from "../../support/cluster.ts"
 import { DockerHost, whyNoDocker } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../../support/docker-lab.ts"
-import { describeAsRoot, testUnless } from "../../support/needs.ts"
+import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { eventually, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 
 const OWN = ["10.65.10.9", "fd00:65::9"]
@@ -128,6 +131,23 @@ describeAsRoot("a host that is a member", () => {
     expect(two.machine.sh("ip link; nft list ruleset")).not.toContain(ifname)
   })
 
+  test("reaches members of a secure network without IPv4, on both nodes", async () => {
+    two.ovl("network create six --subnet fd00:6::/64 --secure")
+    one.ovl("run -d --network six --name remote")
+    two.ovl("run -d --network six --name local")
+    two.ovl("attach --network six --host --name host6 --label role=proxy")
+    expect(one.endpoint("host6").labels).toEqual({ role: "proxy" })
+    for (const pair of ["host6 remote", "remote host6", "host6 local", "local host6"])
+      expect([pair, two.json<TraceView>(`trace ${pair}`).hops.filter(({ ok }) => !ok)]).toEqual([pair, []])
+    one.ovl("rm --force remote")
+    two.ovl("rm --force local")
+    two.ovl("network rm --force six")
+    await until(
+      () => !two.machine.sh("ip link; nft list ruleset").includes("ovlh-six"),
+      "the network has left the host",
+    )
+  })
+
   test("keeps its interface over a restart, and gets it back after a reboot without a server", async () => {
     const index = () => two.machine.run("ip -o link show ovlh-red").split(":")[0]
     const before = index()
@@ -159,3 +179,36 @@ describeAsRoot("a host that is a member", () => {
     expect(one.ovl("endpoint ls -q")).toBe("far")
   })
 })
+
+const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
+
+testUnless("missing" in released ? released.missing : null)(
+  "a node of 0.2 prevents a host as a member, and neither joins nor starts while there is one",
+  () =>
+    withCluster({ nodes: ["server", "client", "late"], start: false }, async ({ nodes }) => {
+      const [server, client, late] = nodes as [TestNode, TestNode, TestNode]
+      const before = "path" in released ? [released.path] : []
+      server.program = late.program = before
+      await server.serve()
+      await client.join(server)
+      client.ovl("network create red")
+      const attach = () => client.try("attach --network red --host")
+      expect(attach()).toMatchObject({ status: 4, stderr: expect.stringContaining("older: server (0.2.0)") })
+
+      server.program = ovlCommand()
+      await server.serve()
+      await until(() => attach().status === 0, "the host is attached")
+      await expect(late.join(server)).rejects.toThrow("a host as a member: needs version 0.3.0")
+      const formats = () => [server, client].map(({ dataDir }) => loadIdentity(dataDir)?.format)
+      await until(() => formats().every((format) => format === 3), "the data directories are marked")
+      await client.stop()
+      client.program = before
+      await expect(client.resume()).rejects.toThrow("node.json")
+
+      client.program = ovlCommand()
+      await client.resume()
+      client.ovl("detach client")
+      await until(() => !formats().includes(3), "the marks are removed")
+    }),
+  180_000,
+)
