@@ -161,7 +161,7 @@ describeAsRoot("the host as a member", () => {
     await until(() => hasAddresses() && two.machine.try("ip link show mine").status !== 0, "the interface is replaced")
     two.machine.run("ip link set ovlh-red down")
     await until(hasAddresses, "the interface is up")
-    await until(() => two.machine.run("iptables -S OVL-INPUT").includes("ovlh-"), "iptables has its rules")
+    await until(() => two.machine.try("iptables -S OVL-INPUT").stdout.includes("ovlh-"), "iptables has its rules")
   })
 
   test("without a daemon the guard closes each path, and nothing else does", async () => {
