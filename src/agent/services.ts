@@ -25,7 +25,7 @@ export interface Services {
   endpoints: Endpoints
   connections: Pick<NetworkConnections, "connect" | "disconnect">
   workloads: Workloads
-  dataplane: Pick<DataPlane, "localNetwork" | "kernelView">
+  dataplane: Pick<DataPlane, "localNetwork" | "kernelView" | "requireFreePorts">
   /** Left out with a fake kernel. */
   tunnel?: Pick<TunnelManager, "view" | "requireWireguard">
   events: Events

@@ -338,22 +338,35 @@ function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: Kern
 }
 
 /** Reports a batch that all components have applied: to the leader, and as events. */
-function acknowledgeBatch(
-  batch: ChangeBatch,
-  common: Common,
-  { dataplane, withdrawals, containerLabels }: Agent,
-): void {
-  const { nodeId, cluster, catalog, events } = common
+function acknowledgeBatch(batch: ChangeBatch, common: Common, agent: Agent): void {
+  const { nodeId, cluster, catalog, events, replica } = common
+  const { dataplane, withdrawals, containerLabels } = agent
+  const published = [...catalog.publishedNetworks()]
+  // Otherwise the stream is about to be opened again, and its first batch is reported.
+  const hasMembers = published.every((id) => replica.covers(id))
   // Without this report the leader names the node to callers that wait for the change.
   const report = () => {
-    if (dataplane.health().inSync) cluster.reportProgrammed({ nodeId, revision: batch.revision })
+    if (hasMembers && dataplane.health().inSync) cluster.reportProgrammed({ nodeId, revision: batch.revision })
   }
-  if (containerLabels.catchingUp) void containerLabels.catchingUp.then(() => dataplane.settled()).then(report)
-  else if (dataplane.isSettled) report()
-  else void dataplane.settled().then(report)
+  const mayHaveNewPaths =
+    published.length > 0 && (batch.opening || batch.changes.some(({ type }) => type === "service"))
+  const waits = [containerLabels.catchingUp, mayHaveNewPaths && awaitPaths(agent, published)].filter(Boolean)
+  if (waits.length === 0 && dataplane.isSettled) report()
+  else
+    void Promise.all(waits)
+      .then(() => dataplane.settled())
+      .then(report)
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)
   if (batch.opening && withdrawals.size > 0) void withdrawals.send()
+}
+
+/** Waits a limited time until this node can forward connections to the nodes of these networks. Never rejects. */
+async function awaitPaths({ paths, tunnel }: Agent, networkIds: readonly string[]): Promise<void> {
+  // A node that cannot have the tunnel says so in its status.
+  await tunnel?.prepare(networkIds).catch(() => {})
+  await paths.settle(networkIds)
+  await tunnel?.awaitHandshakes(networkIds)
 }
 
 /** The node's copy of the catalog, and what it has changed without a server; on a client also its cache on disk. */

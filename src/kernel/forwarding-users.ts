@@ -6,7 +6,7 @@
 import { readFileSync } from "node:fs"
 import { runBlocking } from "../base/steps.ts"
 import { EGRESS_BRIDGE_NAME } from "../model/dataplane.ts"
-import { isMemberDevice } from "../model/host-member.ts"
+import { isOverlayDevice } from "../model/host-member.ts"
 import { link, type NetlinkSocket, route } from "../netlink/index.ts"
 import { hasIptables, saveRules } from "./firewall/iptables.ts"
 import { nativelyAccepted } from "./firewall/native-accepts.ts"
@@ -28,7 +28,7 @@ export function devicesWithIpv6(): string[] {
       return scope === SCOPE_GLOBAL && Number.parseInt(flags, 16) & IFA_F_PERMANENT ? name : []
     })
   return [...new Set(names)]
-    .filter((name) => name !== EGRESS_BRIDGE_NAME && !isMemberDevice(name) && PLAIN_NAME.test(name))
+    .filter((name) => name !== EGRESS_BRIDGE_NAME && !isOverlayDevice(name) && PLAIN_NAME.test(name))
     .sort()
 }
 

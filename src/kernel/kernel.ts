@@ -31,6 +31,7 @@ import type {
   PathMtu,
 } from "../model/observed.ts"
 import type { Operation } from "../model/operation.ts"
+import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import type { WireguardImplementation } from "../model/tunnel/schemas.ts"
 import type { DeviceChange, LinkSettings, ObservedDevice } from "../model/tunnel/wireguard.ts"
 import type { NftTrace } from "../netlink/nft-trace.ts"
@@ -326,6 +327,10 @@ export interface Kernel {
    * while there are any, and is then removed. Errors: host_guard_refused.
    */
   guardMembers(members: readonly HostMember[]): GuardResult
+  /** As `deleteStaleConnections`, for the ports of services; null: for all. `current` may change meanwhile. */
+  deleteStaleIngress(changed: readonly IngressPort[] | null, current: () => readonly IngressPort[]): Steps<number>
+  /** Writes what a transit needs besides its links, which must exist. Returns the names of the objects that it wrote. */
+  ensureTransit(transit: TransitState): string[]
   /** True if the anti-spoof rules of a bridge's ports match; false if the namespace does not exist. */
   antiSpoofMatches(ns: NamespacePath, state: AntiSpoofState): boolean
   /** Replaces the anti-spoof rules in one transaction; null removes them. Errors: guard_refused. */

@@ -41,6 +41,7 @@ import {
   type NamespacePath,
 } from "../model/dataplane.ts"
 import type { Operation } from "../model/operation.ts"
+import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import { link, NetlinkSocket } from "../netlink/index.ts"
 import { deleteLinksInBackground } from "./apply/delete-links.ts"
 import { OperationRunner } from "./apply/operation-runner.ts"
@@ -57,6 +58,7 @@ import {
   removeAntiSpoofTable,
   writeAntiSpoofTable,
 } from "./anti-spoof/table.ts"
+import { ensureTransit } from "./ingress/transit.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
 import type {
@@ -270,6 +272,14 @@ export class LinuxKernel implements Kernel {
 
   guardMembers(members: readonly HostMember[]): GuardResult {
     return guardMembers(this.namespaces.host, members)
+  }
+
+  deleteStaleIngress(changed: readonly IngressPort[] | null, current: () => readonly IngressPort[]): Steps<number> {
+    return this.firewall.deleteStaleIngress(changed, current)
+  }
+
+  ensureTransit(transit: TransitState): string[] {
+    return ensureTransit(this.namespaces.host, transit)
   }
 
   antiSpoofMatches(ns: NamespacePath, state: AntiSpoofState): boolean {

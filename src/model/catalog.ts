@@ -74,9 +74,11 @@ export class Catalog {
   readonly endpoints = this.records("endpoints")
   readonly nodes = this.records("nodes")
   readonly alive = new Set<string>()
+  /** The services with published ports, by id. */
+  readonly publishedServices = new Map<string, ServiceRecord>()
   /** Changes whenever a node record does. */
   nodesVersion = 0
-  /** Changes whenever a node gets its first endpoint on a network, or loses its last one. */
+  /** Changes whenever a node gets its first endpoint on a network or loses its last one, and with a published service. */
   presenceVersion = 0
   /** Changes whenever a network record does. */
   networksVersion = 0
@@ -206,6 +208,11 @@ export class Catalog {
     return this.#services.get(networkId)
   }
 
+  /** Ids of the networks of `publishedServices`. Every node follows them. */
+  publishedNetworks(): Set<string> {
+    return new Set(this.publishedServices.values().map(({ networkId }) => networkId))
+  }
+
   serviceNamed(networkId: string, name: string): ServiceRecord | undefined {
     const [service] = this.#services.get(`${networkId}/${foldName(name)}`)
     return service
@@ -265,6 +272,7 @@ export class Catalog {
     this.#endpointsOfLabel.clear()
     this.#networkByName.clear()
     this.#services.clear()
+    this.publishedServices.clear()
   }
 
   #applyOne(change: Change): void {
@@ -296,6 +304,8 @@ export class Catalog {
   #indexService(id: string, value: ServiceRecord | null): void {
     const service = value ?? this.records("services").get(id)
     if (!service) return
+    if (this.publishedServices.delete(id) || value?.publish.length) this.presenceVersion++
+    if (value?.publish.length) this.publishedServices.set(id, value)
     // Its name and its network never change.
     for (const key of [service.networkId, `${service.networkId}/${foldName(service.name)}`])
       this.#services[value ? "add" : "remove"](key, service)

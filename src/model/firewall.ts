@@ -1,6 +1,7 @@
 /** The desired state of the host's firewall and of the anti-spoofing rules. `kernel/` turns it into rules. */
 import type { ExposedPort } from "./host-member.ts"
 import { ANY_IPV6, IPV6_LOOPBACK, isIpv6Only, type PortMapping } from "./port-mapping.ts"
+import type { IngressState } from "./services/ingress.ts"
 
 /** The tables of iptables that ovl has chains in. */
 export const TABLES = ["raw", "mangle", "filter", "nat"] as const
@@ -124,6 +125,8 @@ export interface FirewallState {
   formerOwners?: readonly FormerOwner[]
   /** What their guard admits also passes a policy of DROP. Default: none. */
   hostMembers?: readonly HostMember[]
+  /** The ports of services. They need `vxlan` and `egress`. Default: none. */
+  ingress?: IngressState
   egress: {
     /** `172.18.0.0/16`. */
     subnet: string

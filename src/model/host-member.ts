@@ -1,6 +1,7 @@
 /** The host itself as a member of networks: the names of its interfaces, and its open ports. Without zod, for the command line. */
 import { OvlError } from "../base/errors.ts"
 import { IFNAME_MAX_CHARS, PORT_MAX, VXLAN_PORT } from "../base/limits.ts"
+import { isTransitDevice } from "./services/transit.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "./tunnel/addresses.ts"
 
 /** The guard closes every interface with this prefix, also one whose endpoint is gone. */
@@ -21,6 +22,11 @@ export function memberDevice({ name, id }: { name: string; id: string }): string
 
 export function isMemberDevice(name: string | null | undefined): boolean {
   return name?.startsWith(MEMBER_DEVICE_PREFIX) ?? false
+}
+
+/** An interface of the host that leads into an overlay: it is no uplink, and its addresses are not the node's. */
+export function isOverlayDevice(name: string): boolean {
+  return isMemberDevice(name) || isTransitDevice(name)
 }
 
 /** Parses `PORT[/udp]`, and drops repetitions. Errors: expose_invalid (usage). */

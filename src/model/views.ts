@@ -13,10 +13,11 @@ import type { NetworkRecord, NetworkView } from "./network.ts"
 import type { NodeRecord, NodeView, Problem } from "./node.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "./tunnel/addresses.ts"
 import { pathsAmong } from "./paths.ts"
+import { isTransitId } from "./services/transit.ts"
 
 const VLAN_TAG_BYTES = 4
 /** RFC 8200, section 5, and RFC 2131, section 2. */
-const IPV6_MTU_MIN_BYTES = 1_280
+export const IPV6_MTU_MIN_BYTES = 1_280
 const DHCP_MTU_MIN_BYTES = 576
 
 /** Size of the outer headers on an underlay of this node's address family, in bytes. The tunnel carries IPv4. */
@@ -66,7 +67,8 @@ export function lowestMtu({ mtu, subnets = [] }: SizedNetwork): number {
 
 function mtuLimits(catalog: Catalog, { id, secure = false, subnets }: SizedNetwork, nodeId?: string) {
   const { narrowest, isByNetwork } = underlayOf(catalog)
-  const ids = isByNetwork ? new Set([...catalog.nodesOf(id), ...(nodeId === undefined ? [] : [nodeId])]) : []
+  const present = isTransitId(id) ? catalog.nodes.keys() : catalog.nodesOf(id)
+  const ids = isByNetwork ? new Set([...present, ...(nodeId === undefined ? [] : [nodeId])]) : []
   const nodes = [...ids].map((each) => catalog.nodes.get(each)).filter((node) => node !== undefined)
   const decisive = narrowestMember(nodes) ?? narrowest
   const { usesTunnel, narrowest: narrowestPath } = pathsAmong(catalog, { secure }, nodes)

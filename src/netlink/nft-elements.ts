@@ -11,7 +11,7 @@ import {
   number,
   text,
 } from "./nfnetlink.ts"
-import { LIST_ELEMENT } from "./nft-rules.ts"
+import { hostOrder, LIST_ELEMENT } from "./nft-rules.ts"
 
 /** By the name of the set or map. */
 export type MapElements = Map<string, Map<string, string>>
@@ -29,6 +29,11 @@ const NFT_JUMP = -3
 export function keyPart(value: number, bytes: number): string {
   const digits = value.toString(16).padStart(2 * bytes, "0")
   return digits.padEnd(8, "0")
+}
+
+/** A mark is in host byte order. */
+export function markPart(mark: number): string {
+  return hostOrder(mark).toHex()
 }
 
 /** A value of a verdict map. */

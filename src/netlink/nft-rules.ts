@@ -19,13 +19,15 @@ export type Field =
   | { meta: "iifname" | "oifname" | "protocol" | "nfproto" | "l4proto" | "mark" }
   /** 0: as the connection's first packet, 1: a reply. A rule with it matches no packet without a tracked connection. */
   | { ct: "direction" }
+  /** The addresses are the destination of the connection's first packet, before NAT. */
+  | { ct: "state" | "status" | "daddr4" | "daddr6" }
   | { base: "link" | "network" | "transport"; offset: number; bytes: number }
 
 /** A base chain with the policy `accept`. */
 export interface BaseChain {
   name: string
   /** Default: `filter`. */
-  type?: "filter" | "nat"
+  type?: "filter" | "nat" | "route"
   hook: "prerouting" | "input" | "forward" | "output" | "postrouting"
   priority: number
 }
@@ -46,7 +48,7 @@ const TCPOPT_MSS = 2
 const NFT_TABLE_F_OWNER = 2
 const NFT_DYNSET_OP_UPDATE = 1
 const NFT_FIB_RESULT_ADDRTYPE = 3
-const NFTA_FIB_F_DADDR = 2
+const FIB_FLAGS = { saddr: 1, daddr: 2 } as const
 const RTN_LOCAL = 2
 const NFT_SET_MAP = 0x8
 const NFT_SET_TIMEOUT = 0x10
@@ -64,8 +66,7 @@ export const META_KEYS = {
 } as const
 const META_NFTRACE = 12
 /** enum nft_ct_keys. */
-const CT_DIRECTION = 1
-const CT_DESTINATION = { 4: 20, 6: 22 } as const
+const CT_KEYS = { state: 0, direction: 1, status: 2, daddr4: 20, daddr6: 22 } as const
 /** enum nft_reject_types and nft_reject_inet_code. */
 const REJECT = { tcpReset: 1, unreachable: 2, portUnreachable: 1 } as const
 /** enum nft_range_ops. */
@@ -107,10 +108,15 @@ export function equals(field: Field, value: Iterable<number>, not = false): Attr
   return [load(field, REGISTER_0), compare(not ? COMPARE.notEqual : COMPARE.equal, value)]
 }
 
-/** For a field of one byte. */
-export function hasBit(field: Field, bit: number, not: boolean): Attribute[] {
-  const mask = [number(1, REGISTER_0), number(2, REGISTER_0), number(3, 1), data(4, [bit]), data(5, [0])]
-  return [load(field, REGISTER_0), expression("bitwise", mask), compare(not ? COMPARE.equal : COMPARE.notEqual, [0])]
+/** Any of the bits, which have the field's length. */
+export function hasBits(field: Field, bits: Uint8Array, not: boolean): Attribute[] {
+  const zero = new Uint8Array(bits.length)
+  return [load(field, REGISTER_0), bitwise(bits, zero), compare(not ? COMPARE.equal : COMPARE.notEqual, zero)]
+}
+
+function bitwise(and: Uint8Array, xor: Iterable<number>): Attribute {
+  const registers = [number(1, REGISTER_0), number(2, REGISTER_0), number(3, and.length)]
+  return expression("bitwise", [...registers, data(4, and), data(5, xor)])
 }
 
 /** Both ends are included. */
@@ -128,11 +134,18 @@ export function inSet(fields: readonly Field[], set: string, not: boolean): Attr
 
 /** Translates to the address and port that the map has for the concatenated fields. */
 export function dnatByMap(fields: readonly Field[], map: string, family: 4 | 6): Attribute[] {
+  return [...lookUp({ map, key: fields }, REGISTER_0), dnatToValue(family)]
+}
+
+/** As `dnatByMap`, with the keys `offset`, ... `offset` + `count` - 1 in turn. */
+export function dnatInTurn(turns: { map: string; count: number; offset: number }, family: 4 | 6): Attribute[] {
+  const next = [number(1, REGISTER_0), number(2, turns.count), number(3, 0), number(4, turns.offset)]
+  return [expression("numgen", next), ...dnatByMap([], turns.map, family)]
+}
+
+function dnatToValue(family: 4 | 6): Attribute {
   const nat = [number(1, NFT_NAT_DNAT), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
-  return [
-    ...lookUp({ map, key: fields }, REGISTER_0),
-    expression("nat", [...nat, number(5, REGISTER_0 + (family === 4 ? 1 : 4))]),
-  ]
+  return expression("nat", [...nat, number(5, REGISTER_0 + (family === 4 ? 1 : 4))])
 }
 
 export interface MapLookup {
@@ -151,8 +164,8 @@ export function dnatByMaps(address: MapLookup, port: MapLookup, family: 4 | 6): 
   ]
 }
 
-export function verdictByMap(field: Field, map: string): Attribute[] {
-  return lookUp({ map, key: [field] }, REGISTER_0, REGISTER_VERDICT)
+export function verdictByMap(key: readonly Field[], map: string): Attribute[] {
+  return lookUp({ map, key }, REGISTER_0, REGISTER_VERDICT)
 }
 
 function lookUp({ map, key }: MapLookup, register: number, result = register): Attribute[] {
@@ -170,8 +183,8 @@ function loadKey(fields: readonly Field[], first = REGISTER_0): Attribute[] {
 }
 
 /** `fib daddr type local`. The type is in host byte order. */
-export function isToLocalAddress(not: boolean): Attribute[] {
-  const fib = [number(1, REGISTER_0), number(2, NFT_FIB_RESULT_ADDRTYPE), number(3, NFTA_FIB_F_DADDR)]
+export function isLocalAddress(which: "saddr" | "daddr", not: boolean): Attribute[] {
+  const fib = [number(1, REGISTER_0), number(2, NFT_FIB_RESULT_ADDRTYPE), number(3, FIB_FLAGS[which])]
   return [expression("fib", fib), compare(not ? COMPARE.notEqual : COMPARE.equal, [RTN_LOCAL, 0, 0, 0])]
 }
 
@@ -195,10 +208,15 @@ export function snat(address: Uint8Array): Attribute[] {
   return [immediate(REGISTER_0, address), expression("nat", nat)]
 }
 
-export function snatToOriginalDestination(family: 4 | 6): Attribute[] {
-  const original = [number(1, REGISTER_0), number(2, CT_DESTINATION[family]), bytes(3, Uint8Array.of(0))]
+export function snatToField(field: Field, family: 4 | 6): Attribute[] {
   const nat = [number(1, NFT_NAT_SNAT), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
-  return [expression("ct", original), expression("nat", nat)]
+  return [load(field, REGISTER_0), expression("nat", nat)]
+}
+
+/** Writes `from` XOR `mask` to a field of the link header, which has no checksum. */
+export function copyXor(from: Field, to: { offset: number; bytes: number }, mask: Iterable<number>): Attribute[] {
+  const place = [number(2, PAYLOAD_BASES.link), number(3, to.offset), number(4, to.bytes), number(5, REGISTER_0)]
+  return [load(from, REGISTER_0), bitwise(new Uint8Array(to.bytes).fill(0xff), mask), expression("payload", place)]
 }
 
 /** In a table of the family `inet`. */
@@ -207,8 +225,13 @@ export function reject(protocol: "tcp" | "udp"): Attribute[] {
   return [expression("reject", protocol === "tcp" ? [number(1, REJECT.tcpReset)] : unreachable)]
 }
 
-export function clearMark(): Attribute[] {
-  return [immediate(REGISTER_0, [0, 0, 0, 0]), storeMark()]
+/** As the kernel holds marks and the bits of a connection. */
+export function hostOrder(value: number): Uint8Array {
+  return new Uint8Array(Uint32Array.of(value).buffer)
+}
+
+export function setMark(mark: number): Attribute[] {
+  return [immediate(REGISTER_0, hostOrder(mark)), storeMark()]
 }
 
 /** Sets the packet's mark to 0, 1, ... `count` - 1, and begins again. */
@@ -269,13 +292,16 @@ function compare(operator: number, value: Iterable<number>): Attribute {
 
 function widthOf(field: Field): number {
   if ("base" in field) return field.bytes
-  if ("ct" in field) return 1
+  if ("ct" in field) return field.ct === "daddr6" ? 16 : 4
   return field.meta === "iifname" || field.meta === "oifname" ? IFNAME_BYTES : 4
 }
 
 function load(field: Field, register: number): Attribute {
   if ("meta" in field) return expression("meta", [number(1, register), number(2, META_KEYS[field.meta])])
-  if ("ct" in field) return expression("ct", [number(1, register), number(2, CT_DIRECTION)])
+  if ("ct" in field) {
+    const direction = field.ct.startsWith("daddr") ? [bytes(3, Uint8Array.of(0))] : []
+    return expression("ct", [number(1, register), number(2, CT_KEYS[field.ct]), ...direction])
+  }
   const { base, offset, bytes: length } = field
   return expression("payload", [
     number(1, register),
@@ -336,9 +362,10 @@ export interface MapType {
 export function newMap(table: string, name: string, type: MapType, id: number): NftChange {
   const [key, value] = [concatenation(type.key), concatenation(type.value)]
   const types = [number(4, key.type), number(5, key.length), number(6, value.type), number(7, value.length)]
+  const byteOrder = type.key.join() === "mark" ? [bytes(13, HOST_BYTE_ORDER)] : []
   return {
     type: NEW_SET,
-    attributes: [text(1, table), text(2, name), number(3, NFT_SET_MAP), ...types, number(10, id)],
+    attributes: [text(1, table), text(2, name), number(3, NFT_SET_MAP), ...types, number(10, id), ...byteOrder],
   }
 }
 

@@ -25,16 +25,16 @@ const FRA_FWMASK = 16
 /** Attributes that every rule has, or that do not restrict it: padding, suppression of results, the protocol. */
 const UNRESTRICTING: ReadonlySet<number> = new Set([FRA_SRC, FRA_PRIORITY, FRA_TABLE, 13, 14, 18, 21])
 
-/** Packets that come in by `device` with `mark` in the bits of `mask` use `table`. */
+/** Packets with `mark` in the bits of `mask` use `table`; with `device`, only those that come in by it. */
 export interface MarkRule {
-  device: string
+  device?: string
   mark: number
   mask: number
   table: number
   priority: number
 }
 
-/** Packets to the IPv4 prefix `dst` use `table`. */
+/** Packets to the prefix `dst` use `table`. */
 export interface DestinationRule {
   dst: string
   table: number
@@ -57,7 +57,8 @@ export interface SourceRule {
   priority: number
 }
 
-type RuleSpec = MarkRule | DestinationRule | SourceRule | FamilyRule
+/** The default family is IPv4. */
+export type RuleSpec = (MarkRule | DestinationRule | SourceRule | FamilyRule) & { family?: Family }
 
 export interface Rule extends Omit<MarkRule, "device"> {
   /** The incoming interface; null: any. */
@@ -76,7 +77,7 @@ function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec)
   const source = "source" in spec ? splitPrefix(spec.source) : null
   const writer = target.begin(type, flags)
   for (const byte of [
-    familyNumber("family" in spec ? spec.family : 4),
+    familyNumber(spec.family ?? 4),
     dst?.length ?? 0,
     source?.length ?? 0,
     0,

@@ -89,8 +89,8 @@ export function ipv6OnlyMac(endpointId: string): string {
 }
 
 /**
- * The egress bridge; null while no local endpoint has egress. `address` is its gateway with prefix length
- * (`chooseEgressAddress`). `ipv6Only` has the ports of endpoints whose records have no egress.
+ * The egress bridge; null while no local endpoint has egress and no service is published, whose ports need the same
+ * forwarding and guards. `address` is its gateway with prefix length (`chooseEgressAddress`). `ipv6Only` has the ports of endpoints whose records have no egress.
  */
 export function desiredEgress(
   catalog: Catalog,
@@ -109,7 +109,7 @@ export function desiredEgress(
       egressPort(catalog, endpoint, node.underlayMtu, facts.bridgesFiltered ?? false) ?? ipv6Only(endpoint.id)
     if (port) ports.set(endpoint.id, port)
   }
-  if (ports.size === 0) return null
+  if (ports.size === 0 && catalog.publishedServices.size === 0) return null
   const loopback = publishedPorts(catalog, view.nodeId).some(isOnLoopback)
   return { ...egressBase(address, node.underlayMtu, facts), loopback, ports, ipv6 }
 }

@@ -21,6 +21,7 @@ import { subnetsOf } from "./desired-network.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
 import { clusterUsesTunnel, usesOnlyTunnel } from "../model/paths.ts"
 import { checkOf } from "../model/services/settings.ts"
+import type { IngressState } from "../model/services/ingress.ts"
 import { vxlanPortOf } from "../model/tunnel/usage.ts"
 
 /** The frames that a network's ports may send. */
@@ -125,6 +126,18 @@ export function desiredFirewall(
       ...(published.length > 0 && facts.replyTables?.length ? { replies: facts.replyTables } : {}),
       ...(ipv6 ? { ipv6 } : {}),
     },
+  }
+}
+
+/** `rules` must have the VXLAN filter and the egress chains. */
+export function withIngress(rules: FirewallState, ingress: IngressState, { replyTables }: HostFacts): FirewallState {
+  const [vxlan, egress] = [rules.vxlan!, rules.egress!]
+  const vnis = new Set([...(vxlan.vnis ?? []), ...ingress.transits.map(({ vni }) => vni)])
+  return {
+    ...rules,
+    vxlan: { ...vxlan, vnis: [...vnis].sort((a, b) => a - b) },
+    egress: replyTables?.length ? { ...egress, replies: replyTables } : egress,
+    ingress,
   }
 }
 

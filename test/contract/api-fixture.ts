@@ -300,6 +300,7 @@ async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "no
     dataplane: {
       localNetwork: (id) => ({ netns: `/run/netns/1-${id.slice(0, 10)}`, bridge: "br0", vxlan: "vxlan1" }),
       kernelView: (id) => (catalog.findNetwork(id)?.name === "elsewhere" ? null : kernelViewOf(id)),
+      requireFreePorts() {},
     },
     endpoints: {
       async attach(spec: AttachSpec) {

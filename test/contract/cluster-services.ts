@@ -81,6 +81,25 @@ export function servicesContract(harness: () => Harness): void {
     expect(await outcome(create("db", { networkId: vault, publish: ["1:80"] }))).toContain("is internal")
   })
 
+  test("published ports share a VNI that no network has, and each keeps a slot of its own", async () => {
+    const { cluster, create } = await withNetwork(harness())
+    const network = (name: string, vni: number) => cluster.createNetwork(networkSpec(name, `10.${vni}.0.0/24`, { vni }))
+    await network("early", 255)
+    const web = await create("web", { publish: ["10.9.0.1:8080:80"] })
+    const api = await create("api", { publish: ["10.9.0.2:8080:80", "65535:80"] })
+    const slots = { "10.9.0.2:8080/tcp": 65_535, "0.0.0.0:65535/tcp": 65_534 }
+    expect([web.transit, api.transit]).toEqual([
+      { vni: 254, slots: {} },
+      { vni: 254, slots },
+    ])
+    expect(await outcome(network("late", 254))).toContain("in use by the ports of services")
+    await cluster.removeService({ id: web.id })
+    expect((await cluster.updateService({ id: api.id, check: "none" })).service.transit).toEqual(api.transit)
+    expect(await outcome(cluster.updateService({ id: api.id, publish: ["4795:80/udp"] }))).toContain("of the tunnel")
+    await cluster.updateService({ id: api.id, publish: [] })
+    await network("late", 254)
+  })
+
   test("a result and a drain keep each other, and the same result is not written again", async () => {
     const { cluster, store, create, attach, stored } = await withNetwork(harness())
     const member = { serviceId: (await create("web")).id, endpointId: (await attach("web")).id }

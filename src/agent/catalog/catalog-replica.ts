@@ -229,8 +229,12 @@ export class CatalogReplica {
     return new Set([...this.#ownNetworks(), ...this.#holds.keys(), ...(this.#options.alsoNeeded?.() ?? [])])
   }
 
+  /** Every node takes part in the networks of published services. */
   #ownNetworks(): string[] {
-    return [...this.catalog.indexOfNode(this.#options.nodeId ?? "").byNetwork.keys()]
+    return [
+      ...this.catalog.indexOfNode(this.#options.nodeId ?? "").byNetwork.keys(),
+      ...this.catalog.publishedNetworks(),
+    ]
   }
 
   #receive(received: ChangeBatch): void {
@@ -259,7 +263,7 @@ export class CatalogReplica {
     if (
       opening ||
       batch.changes.length === 0 ||
-      batch.changes.some((change) => change.type === "endpoint" && !change.value)
+      batch.changes.some(({ type, value }) => type === "service" || (type === "endpoint" && !value))
     )
       this.#scheduleNarrowing()
     if (misses) this.#retryTimer.setUnlessPending(0)

@@ -22,13 +22,17 @@ import type { PublishedPort } from "../../model/firewall.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { NetworkView } from "../../model/network.ts"
+import type { Problem } from "../../model/node.ts"
+import type { PortMapping } from "../../model/port-mapping.ts"
 import type { ObservedInterface } from "../../model/observed.ts"
 import type { Operation } from "../../model/operation.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
+import { removeTransit } from "../../overlay/ingress/transits.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
 import { planNewIpv6, withoutTakenDefaults } from "../../overlay/plan-interface.ts"
 import { addRoute, isTeardown, limitRate } from "../../overlay/operations.ts"
 import { ServiceAddresses } from "../balancing/service-addresses.ts"
+import { Ingress, type IngressContext } from "../balancing/ingress.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
@@ -52,7 +56,8 @@ const VNI_WRITE_DELAY_MS = 500
 
 export interface DataPlaneOptions
   extends Omit<EgressBridgeOptions, "programmed">,
-    Pick<AgentContext, "serviceTracker" | "clock" | "log"> {
+    IngressContext,
+    Pick<AgentContext, "clock"> {
   /** No reconcile runs on a timer. */
   repairsOff?: boolean
   /** Called with each repaired difference. */
@@ -73,6 +78,7 @@ export class DataPlane {
   readonly presence: EndpointPresence
   readonly removals: Removals
   readonly services: ServiceAddresses
+  readonly ingress: Ingress
   readonly #programmed: ProgrammedState
   readonly #repairs: RepairTracker
   readonly #reconciler: Reconciler
@@ -89,7 +95,9 @@ export class DataPlane {
    * networks share it: such a network has no VXLAN device here before its first attach, which writes the rules first.
    */
   readonly #vniWrite: Timer
-  /** Calls of `applyChangedRecords` that wait. */
+  /** Set while changed transits wait for their rules. */
+  #transitChange: Promise<void> | null = null
+  /** Calls of `applyChangedRecords` and `#followTransits` that wait. */
   #pendingChanges = 0
   /** Set while a reconcile waits for the firewall, whose rules do not cover yet what it has to create. */
   deferredReconcile: Promise<void> | null = null
@@ -104,13 +112,18 @@ export class DataPlane {
     )
     this.presence = new EndpointPresence(options)
     this.removals = new Removals(options.kernel)
-    this.egress = new EgressBridge({ ...options, programmed: this.#programmed })
+    this.egress = new EgressBridge({
+      ...options,
+      programmed: this.#programmed,
+      forwardsIpv6: () => this.ingress.hasIpv6,
+    })
     this.#repairs = new RepairTracker(options)
     this.services = new ServiceAddresses({
       ...{ ...options, programmed: this.#programmed, repairs: this.#repairs },
       isAdditiveOnly: () => this.#reconciler.additiveOnly,
       onFailed: () => this.#timer.retrySoon(),
     })
+    this.ingress = new Ingress({ ...options, repairs: this.#repairs, isCached: () => this.#reconciler.additiveOnly })
     this.#secure = new SecureSubnets({ ...options, presence: this.presence, repairs: this.#repairs })
     this.#antiSpoof = new AntiSpoofSync({ ...options, repairs: this.#repairs })
     this.#guard = new HostGuard({ ...options, ...this.#parts(), onFailed: () => this.#timer.retrySoon() })
@@ -129,11 +142,12 @@ export class DataPlane {
   }
 
   #parts() {
-    const { presence, egress, services } = this
+    const { presence, egress, services, ingress } = this
     return {
       presence,
       egress,
       services,
+      ingress,
       programmed: this.#programmed,
       antiSpoof: this.#antiSpoof,
       repairs: this.#repairs,
@@ -146,7 +160,11 @@ export class DataPlane {
       ...this.#o,
       ...this.#parts(),
       changed: this.#changedEndpoints,
-      repairHost: () => this.#reconciler.repairFirewall(),
+      repairHost: () => {
+        this.ingress.readHost(false)
+        this.#reconciler.repairFirewall()
+        if (!this.#transitChange) this.ingress.repairTransits()
+      },
       onEgress: (desired) => this.#reconciler.findConflicts(desired),
     })
     const mustWait = () => this.removals.postponesComparison()
@@ -171,6 +189,15 @@ export class DataPlane {
       problems,
       conflicts: this.#reconciler.conflicts,
     }
+  }
+
+  problems(): Problem[] {
+    return this.ingress.problems()
+  }
+
+  /** Errors: port_taken (conflict), if a program of this host listens on one of the ports. */
+  requireFreePorts(mappings: readonly PortMapping[]): void {
+    this.ingress.listeners.requireFree(mappings)
   }
 
   /** Ids of the networks that are in this kernel. */
@@ -204,7 +231,7 @@ export class DataPlane {
 
   /** Resolves when the firewall has followed the changes so far; null if it has. Never rejects. */
   get pendingRules(): Promise<unknown> | null {
-    return this.#firewall.pendingWrite
+    return this.#transitChange ?? this.#firewall.pendingWrite
   }
 
   /** As `pendingRules`, after the removals that have begun; also waits until open connections follow the services. */
@@ -226,6 +253,7 @@ export class DataPlane {
   /** Hidden and workload namespaces. Returns the same set while nothing changes. */
   watchedNamespaces(): ReadonlySet<NamespacePath> {
     const hidden = [...this.#programmed.networks.values()].map(({ netns }) => netns)
+    hidden.push(...this.ingress.transits.map(({ network }) => network.netns))
     return this.#watched.of(hidden, this.#o.catalog.indexOfNode(this.#o.nodeId).namespaces)
   }
 
@@ -309,6 +337,7 @@ export class DataPlane {
     if (!needsReconcile) this.#applyChanges(batch)
     this.#followServices()
     if (needsReconcile) this.reconcile()
+    else this.#updateIngress(batch)
   }
 
   /** The first service of a network changes its bridge, ports and rules, and so does the last. */
@@ -341,6 +370,34 @@ export class DataPlane {
       if (onlyVnis) this.#vniWrite.set(VNI_WRITE_DELAY_MS)
       else this.#firewall.update()
     })
+  }
+
+  #updateIngress(batch: ChangeBatch): void {
+    const { transits: before, version } = this.ingress
+    this.#reconcileOnFailure(() => this.ingress.applyBatch(batch))
+    const { transits } = this.ingress
+    if (this.ingress.version === version && transits === before) return
+    if (transits === before) return this.#firewall.update()
+    const gone = before.filter(({ id }) => !transits.some((each) => each.id === id))
+    for (const { network } of gone) this.#remove(removeTransit(network))
+    this.#transitChange ??= this.#followTransits()
+  }
+
+  /** The egress bridge comes and goes with them, unless it has ports. Reported changes are left to this comparison. */
+  async #followTransits(): Promise<void> {
+    this.#pendingChanges++
+    this.#firewall.update()
+    do await Promise.all([this.removals.idle(), this.#firewall.pendingWrite])
+    while (this.#firewall.pendingWrite)
+    this.#pendingChanges--
+    this.#transitChange = null
+    if (this.#timer.isClosed) return
+    this.removals.finish()
+    this.#repairs.unreported(() => this.#reconciler.checkNamespaces(new Set([HOST_NAMESPACE]), false, true))
+    if (this.#repairs.problems.length > 0) this.#timer.retrySoon()
+    if (!this.removals.isBusy) this.#firewall.update()
+    await this.removals.idle()
+    await this.#firewall.pendingWrite
   }
 
   /** The rules for the links stay until these are gone. */

@@ -31,6 +31,8 @@ export interface EgressBridgeOptions extends Pick<AgentContext, "nodeId" | "cata
   egressSubnet?: string | null
   /** Subnets that other programs will route later. Default: none. */
   storedSubnets?: () => string[]
+  /** True while a service has a published port in IPv6. */
+  forwardsIpv6?: () => boolean
 }
 
 export class EgressBridge {
@@ -107,13 +109,14 @@ export class EgressBridge {
     // After a restart the bridge may be gone, but the records still name its gateway.
     const gateway = mayHave ? this.#own().find(({ egress }) => egress?.ip6)?.egress?.gateway6 : null
     if (gateway) return `${gateway}/64`
-    return this.ipv6Only.size > 0 || kernel.hasChangedSysctl(IPV6_FORWARDING_KEY) ? this.ipv6Address() : null
+    const isNeeded = this.ipv6Only.size > 0 || this.#o.forwardsIpv6?.()
+    return isNeeded || kernel.hasChangedSysctl(IPV6_FORWARDING_KEY) ? this.ipv6Address() : null
   }
 
-  /** Null where no endpoint here has egress. */
+  /** Null where no endpoint here has egress, and no service is published. */
   desired(view: NodeView): EgressState | null {
     const { catalog, kernel } = this.#o
-    if (!this.#own().some((each) => this.hasPort(each))) return null
+    if (catalog.publishedServices.size === 0 && !this.#own().some((each) => this.hasPort(each))) return null
     const ipv6Only = (id: string) => this.#ipv6OnlyPort(id)
     return desiredEgress(catalog, view, this.address(), kernel.hostFacts(), this.#desiredIpv6(), ipv6Only)
   }

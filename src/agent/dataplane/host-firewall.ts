@@ -7,11 +7,14 @@ import { asOvlError, type OvlError, tryOr } from "../../base/errors.ts"
 import { runBlocking, SerialJob, type Steps } from "../../base/steps.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { FirewallState, PublishedPort } from "../../model/firewall.ts"
+import type { IngressState } from "../../model/services/ingress.ts"
+import { loopbackPorts } from "../../overlay/ingress/ports.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
-import { desiredFirewall, formerOwners, hostMembers, ownVxlan } from "../../overlay/desired-rules.ts"
+import { desiredFirewall, formerOwners, hostMembers, ownVxlan, withIngress } from "../../overlay/desired-rules.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
+import type { Ingress } from "../balancing/ingress.ts"
 import type { AgentContext } from "../components.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import type { Repair, RepairTracker } from "./repair-tracker.ts"
@@ -32,6 +35,7 @@ export interface FirewallNeeds {
 
 export interface HostFirewallOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel" | "clock"> {
   egress: EgressBridge
+  ingress: Pick<Ingress, "state" | "version" | "transitIds">
   repairs: RepairTracker
   /** What is in the kernel, or what a reconcile is about to create. */
   needs: () => FirewallNeeds
@@ -57,6 +61,7 @@ interface Inputs {
   /** The addresses of the egress bridge; empty without one. */
   bridge: string
   ports: readonly PublishedPort[]
+  ingress: IngressState | null
   /** Stands for all inputs but the ports. */
   key: string
 }
@@ -240,14 +245,20 @@ export class HostFirewall {
     this.#written = { inputs, rules }
     this.#published = ports
     this.#o.kernel.untrackVxlan(ownVxlan(rules, this.#o.catalog.nodes.get(this.#o.nodeId)?.address))
-    this.#o.onPublished?.(ports)
+    this.#o.onPublished?.(inputs.ingress ? [...ports, ...loopbackPorts(inputs.ingress)] : ports)
+    this.#stale.ingressChanged(inputs.ingress, wasRepaired)
     if (before === null) return
     const { gone, added } = portChanges(before, ports)
     this.#stale.portsChanged(gone, wasRepaired ? ports : added, ports)
   }
 
   #inputs(): Inputs {
-    const all = [this.#o.needs(), ...this.#holds]
+    const { state: ingress, version, transitIds } = this.#o.ingress
+    const all: FirewallNeeds[] = [
+      this.#o.needs(),
+      ...this.#holds,
+      ...(ingress ? [{ networks: true, egress: true }] : []),
+    ]
     const ipv6Egress = this.expectsIpv6Egress || all.some((each) => each.ipv6Egress)
     const [networks, egress] = [all.some((each) => each.networks), ipv6Egress || all.some((each) => each.egress)]
     const needs = { networks, egress, ipv6Egress }
@@ -255,9 +266,18 @@ export class HostFirewall {
     const bridge = this.#bridgeOf(needs)
     const dropped = JSON.stringify(formerOwners(this.#o.catalog, this.#o.nodeId))
     const own = JSON.stringify(hostMembers(this.#o.catalog, this.#o.nodeId))
-    const key = [networks, networks ? generation : usesTunnel, bridge, this.#foreignDevices, dropped, own].join(" ")
+    const key = [
+      networks,
+      networks ? generation : usesTunnel,
+      bridge,
+      this.#foreignDevices,
+      dropped,
+      own,
+      version,
+    ].join(" ")
     const ports = egress ? this.#wantedPorts() : NO_PORTS
-    return { needs, networkIds: networks ? networkIds : NO_NETWORKS, bridge, ports, key }
+    const covered = ingress ? networkIds.union(transitIds) : networks ? networkIds : NO_NETWORKS
+    return { needs, networkIds: covered, bridge, ports, ingress, key }
   }
 
   /** Until the bridge exists, a new route of the host can change its addresses. */
@@ -292,7 +312,7 @@ export class HostFirewall {
     return this.#ports.ports
   }
 
-  #wanted({ needs, ports }: Inputs): FirewallState {
+  #wanted({ needs, ports, ingress }: Inputs): FirewallState {
     const { catalog, kernel } = this.#o
     const { networks, egress } = needs
     const facts = kernel.hostFacts()
@@ -309,7 +329,8 @@ export class HostFirewall {
           sources: egressSources(facts, nodeAddress),
         }
       : null
-    const rules = desiredFirewall(catalog, networks, bridge, facts, ports, ipv6, familyOf(nodeAddress))
+    const base = desiredFirewall(catalog, networks, bridge, facts, ports, ipv6, familyOf(nodeAddress))
+    const rules = ingress ? withIngress(base, ingress, facts) : base
     const dropped = formerOwners(catalog, this.#o.nodeId)
     const own = hostMembers(catalog, this.#o.nodeId)
     return {

@@ -294,7 +294,7 @@ export class ProgrammedState {
     const device = this.egressPorts.get(id)
     if (device === undefined) return []
     this.egressPorts.delete(id)
-    if (this.egressPorts.size > 0) return removeEgressPort({ device })
+    if (this.egressPorts.size > 0 || this.#catalog.publishedServices.size > 0) return removeEgressPort({ device })
     this.egressAddress = null
     this.egressIpv6 = null
     return removeEgress([device])

@@ -21,6 +21,7 @@ import { yieldDefaultRoutes } from "../../overlay/plan-interface.ts"
 import { isPairOutdated } from "../../overlay/plan-links.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import type { ServiceAddresses } from "../balancing/service-addresses.ts"
+import type { Ingress } from "../balancing/ingress.ts"
 import type { AgentContext } from "../components.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
@@ -43,6 +44,7 @@ export interface ReconcilerOptions extends Pick<AgentContext, "nodeId" | "catalo
   repairs: RepairTracker
   presence: EndpointPresence
   egress: EgressBridge
+  ingress: Ingress
   firewall: HostFirewall
   guard: HostGuard
   antiSpoof: AntiSpoofSync
@@ -88,7 +90,9 @@ export class Reconciler {
     this.#o.guard.check()
     const view = this.#o.presence.viewpoint(() => true)
     this.#o.secure.containEach(catalog.endpointsOfNode(this.#o.nodeId))
-    const wanted = localNetworkIds(catalog, view)
+    this.#attempt("ports of services", () => this.#o.ingress.readHost(true))
+    const networkIds = localNetworkIds(catalog, view)
+    const wanted = networkIds.union(this.#o.ingress.transitIds)
     const egress = this.#attempt("egress", () => this.#o.egress.desired(view))
     const namespaces = this.#attempt("namespaces", () => kernel.listHiddenNamespaces()) ?? []
     const keepsEgress = this.additiveOnly && this.#attempt("egress bridge", () => kernel.observeEgress()) != null
@@ -102,9 +106,10 @@ export class Reconciler {
     for (const { netns, networkId } of namespaces)
       if (networkId === null || !wanted.has(networkId)) this.#attempt(netns, () => this.#removeNetwork(netns))
     this.#o.programmed.networks.clear()
-    for (const id of wanted) this.#reconcileNetwork(id, view, "all")
+    for (const id of networkIds) this.#reconcileNetwork(id, view, "all")
     // If the desired state is unknown, keep what is there.
     if (egress !== undefined) this.#reconcileEgress(egress, "all")
+    this.#o.ingress.repairTransits()
     this.#o.programmed.recordNodes()
     this.#isUnfinished = false
     // A removal writes the rules at its end.
@@ -126,7 +131,17 @@ export class Reconciler {
     const touched = [...namespaces].flatMap((path) => [...byNamespace.get(path)])
     this.#o.secure.containEach(touched)
     const gone = this.#o.kernel.withCachedFacts(() => this.#checkTouched(touched, namespaces, egressPorts))
+    this.#checkIngress(namespaces)
     return gone || this.#o.repairs.count !== repairs
+  }
+
+  #checkIngress(namespaces: ReadonlySet<NamespacePath>): void {
+    const { ingress, firewall } = this.#o
+    if (ingress.transits.length === 0) return
+    this.#attempt("ports of services", () => ingress.namespacesChanged(namespaces))
+    firewall.update()
+    const isTouched = ingress.transits.some(({ network }) => namespaces.has(network.netns))
+    if (isTouched || namespaces.has(HOST_NAMESPACE)) ingress.repairTransits()
   }
 
   /**

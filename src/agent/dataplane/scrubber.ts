@@ -10,6 +10,7 @@ import { networkWithoutPorts, overlayPort } from "../../overlay/desired-network.
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import type { ServiceAddresses } from "../balancing/service-addresses.ts"
+import type { Ingress } from "../balancing/ingress.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import { type EndpointCheckOptions, isEndpointInSync } from "./endpoint-check.ts"
@@ -137,6 +138,7 @@ class Rotation {
 export interface ScrubbedNode extends EndpointCheckOptions {
   presence: EndpointPresence
   egress: EgressBridge
+  ingress: Pick<Ingress, "transitIds">
   antiSpoof: AntiSpoofSync
   services: ServiceAddresses
   repairs: RepairTracker
@@ -186,9 +188,9 @@ export function egressBridgeMatches(node: Pick<ScrubbedNode, "kernel" | "egress"
   return planEgress(desired, kernel.observeEgress("without-ports"), kernel.hostFacts()).length === 0
 }
 
-/** True if exactly the programmed networks have a hidden namespace. */
-function namespacesMatch({ kernel, programmed: { networks } }: ScrubbedNode): boolean {
-  const found = kernel.listHiddenNamespaces()
+/** True if exactly the programmed networks and the transits have a hidden namespace. */
+function namespacesMatch({ kernel, ingress, programmed: { networks } }: ScrubbedNode): boolean {
+  const found = kernel.listHiddenNamespaces().filter(({ networkId }) => !ingress.transitIds.has(networkId ?? ""))
   return found.length === networks.size && found.every(({ networkId }) => networkId !== null && networks.has(networkId))
 }
 

@@ -2,6 +2,8 @@
 import { Timer } from "../../base/clock.ts"
 import { SerialJob, type Steps } from "../../base/steps.ts"
 import { portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
+import type { IngressPort, IngressState } from "../../model/services/ingress.ts"
+import { portsWithStaleConnections } from "../../overlay/ingress/ports.ts"
 import type { AgentContext } from "../components.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 
@@ -18,6 +20,10 @@ export class StaleConnections {
   readonly #timer: Timer
   readonly #changed = new Set<PublishedPort>()
   #published: readonly PublishedPort[] = []
+  /** The ports of services as last written from a current catalog; null: none yet. */
+  #ingress: readonly IngressPort[] | null = null
+  /** Those whose connections have to be listed; null: all connections. */
+  #changedIngress: IngressPort[] | null = []
   /** Resolves when the deletions that an operation must wait for are done. */
   done: Promise<void> = Promise.resolve()
 
@@ -38,6 +44,16 @@ export class StaleConnections {
     else if (added.length > 0) this.#timer.setUnlessPending(NEW_TCP_PORTS_DELAY_MS)
   }
 
+  /** Call when the rules for `state` are in force. With `wasRepaired`, connections may have begun without them. */
+  ingressChanged(state: IngressState | null, wasRepaired: boolean): void {
+    if (state?.isCached) return
+    const [before, now] = [this.#ingress, state?.ports ?? []]
+    this.#ingress = now
+    if (state && (wasRepaired || before === null)) this.#changedIngress = null
+    else this.#changedIngress?.push(...portsWithStaleConnections(before ?? [], now))
+    if (this.#changedIngress?.length !== 0) this.done = this.#job.request()
+  }
+
   /** Returns a promise if deletions have to end first. */
   close(): Promise<void> | undefined {
     this.#timer.close()
@@ -46,12 +62,15 @@ export class StaleConnections {
   }
 
   *#delete(): Steps<void> {
-    const changed = [...this.#changed]
+    const [changed, ofServices] = [[...this.#changed], this.#changedIngress]
     this.#changed.clear()
-    if (changed.length === 0) return
+    this.#changedIngress = []
+    if (changed.length === 0 && ofServices?.length === 0) return
     const both = (ports: readonly PublishedPort[]) => [...portsOfFamily(ports, 4), ...portsOfFamily(ports, 6)]
     try {
-      yield* this.#o.kernel.deleteStaleConnections(both(changed), both(this.#published))
+      const { kernel } = this.#o
+      if (changed.length > 0) yield* kernel.deleteStaleConnections(both(changed), both(this.#published))
+      if (ofServices?.length !== 0) yield* kernel.deleteStaleIngress(ofServices, () => this.#ingress!)
       this.#o.repairs.succeeded("tracked connections")
     } catch (error) {
       this.#o.repairs.failed("tracked connections", error)

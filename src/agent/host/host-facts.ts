@@ -1,7 +1,7 @@
 /** The host's name and addresses. */
 import { hostname, networkInterfaces } from "node:os"
 import { OvlError } from "../../base/errors.ts"
-import { isMemberDevice } from "../../model/host-member.ts"
+import { isOverlayDevice } from "../../model/host-member.ts"
 import { NAME_PATTERN } from "../../model/names.ts"
 import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
 
@@ -22,7 +22,7 @@ export function defaultNodeName(): string {
 /** This host's IPv4 addresses, to detect NAT; null if there are too many to send. */
 export function localAddresses(): string[] | null {
   const all = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
-    isMemberDevice(name) ? [] : addresses,
+    isOverlayDevice(name) ? [] : addresses,
   )
   const addresses = all.filter(({ family }) => family === "IPv4").map(({ address }) => address)
   return addresses.length > LOCAL_ADDRESSES_MAX ? null : addresses

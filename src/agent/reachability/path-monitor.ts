@@ -7,6 +7,7 @@ import type { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { type ProbeFault, probeFaults, type ProbeView } from "../../model/diagnostics/probe.ts"
 import { mayBePlain } from "../../model/paths.ts"
+import { sharedNetworks } from "../../model/services/ingress.ts"
 import { lowestMtu, unhinderedMtu } from "../../model/views.ts"
 import type { AgentContext } from "../components.ts"
 import type { Prober } from "./prober.ts"
@@ -197,7 +198,7 @@ export class PathMonitor {
   shared(): ReadonlyMap<string, SharedNetworks> {
     const { catalog, nodeId } = this.#o
     const version = `${catalog.nodesVersion} ${catalog.networksVersion} ${catalog.presenceVersion}`
-    if (version !== this.#sharedAt) this.#shared = sharedNetworks(catalog, nodeId)
+    if (version !== this.#sharedAt) this.#shared = sharedByNode(catalog, nodeId)
     this.#sharedAt = version
     return this.#shared
   }
@@ -209,14 +210,13 @@ function paired(nodes: readonly NodeRecord[], views: readonly ProbeView[]): [Nod
   return nodes.flatMap((node) => (byName.has(node.name) ? [[node, byName.get(node.name)!]] : []))
 }
 
-function sharedNetworks(catalog: Catalog, nodeId: string): Map<string, SharedNetworks> {
+function sharedByNode(catalog: Catalog, nodeId: string): Map<string, SharedNetworks> {
   const peers = new Map<string, SharedNetworks>()
   const self = catalog.nodes.get(nodeId)
-  for (const networkId of catalog.indexOfNode(nodeId).byNetwork.keys()) {
-    const network = catalog.networks.get(networkId)
-    if (!network || !self) continue
+  if (!self) return peers
+  for (const [network, nodeIds] of sharedNetworks(catalog, nodeId)) {
     const [full, lowest] = [unhinderedMtu(catalog, network, nodeId), lowestMtu(network)]
-    for (const id of catalog.nodesOf(networkId)) {
+    for (const id of nodeIds) {
       const node = catalog.nodes.get(id)
       if (id === nodeId || node?.state !== "member") continue
       const shared = peers.get(id) ?? { hasSecure: false, hasPlain: false }

@@ -45,7 +45,8 @@ export class Paths {
     if (presenceVersion === this.#presenceVersion) return
     this.#presenceVersion = presenceVersion
     const nodeIds = changes.flatMap(({ type, value }) => (type === "endpoint" && value ? value.nodeId : []))
-    const mayBeNew = nodeIds.includes(this.#o.nodeId) || nodeIds.some((id) => this.#isDoubtful(id))
+    const isPublishing = this.#o.catalog.publishedServices.size > 0
+    const mayBeNew = isPublishing || nodeIds.includes(this.#o.nodeId) || nodeIds.some((id) => this.#isDoubtful(id))
     if (mayBeNew) this.#monitor.checkAtOnce((id) => this.#isDoubtful(id))
   }
 

@@ -8,6 +8,8 @@ import { isOfWorkload } from "../../model/endpoint.ts"
 import { requireFeature } from "../../model/features.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
+import { parsePortMapping } from "../../model/port-mapping.ts"
+import { slotKey } from "../../model/services/ingress.ts"
 import { membersOf, serviceView } from "../../model/services/members.ts"
 import { type ServiceRecord, serviceUpdateSchema, type ServiceView } from "../../model/services/service.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
@@ -46,6 +48,7 @@ export const serviceRoutes: Route[] = [
       // The leader checks too, but an older one does not know the call.
       requireFeature(catalog, "services", "service create")
       const networkId = catalog.get("networks", network).id
+      requireFreePorts(call, request.publish)
       const { service, revision } = await cluster.createService({ ...request, networkId })
       return show(call, service, await settle(call, [service], revision))
     },
@@ -64,6 +67,7 @@ export const serviceRoutes: Route[] = [
     change: "service update",
     async handle(call) {
       const before = userService(call)
+      requireFreePorts(call, call.body.publish, before)
       const { service, revision } = await call.node.cluster.updateService({ id: before.id, ...call.body })
       return show(call, service, await settle(call, [service, before], revision))
     },
@@ -99,6 +103,16 @@ export const serviceRoutes: Route[] = [
     },
   }),
 ]
+
+/** Other nodes report such a conflict in their status. Errors: port_taken (conflict), port_mapping_invalid (usage). */
+function requireFreePorts(
+  { dataplane }: Pick<RouteCall<unknown, unknown>, "dataplane">,
+  publish: readonly string[] = [],
+  before?: ServiceRecord,
+): void {
+  const known = new Set(before?.publish.map(slotKey))
+  dataplane.requireFreePorts(publish.map(parsePortMapping).filter((mapping) => !known.has(slotKey(mapping))))
+}
 
 async function show({ node }: Call, service: ServiceRecord, problems: Problem[] = []): Promise<ServiceView> {
   const view = serviceView(await node.completeCatalog([service.networkId]), service)

@@ -73,6 +73,29 @@ export const BALANCING_CODES = {
     causes: "A host or its daemon is down.",
     remedy: "Start its daemon, or remove the node with `ovl node rm`.",
   },
+  service_port_taken: {
+    kinds: [],
+    problem: "warning",
+    means: "A program of this host listens on a port that a service publishes.",
+    causes:
+      "The program keeps the port if it listened first, or if the port is below 1024. Otherwise it receives nothing.",
+    remedy: "Stop the program, or publish another port or only one address.",
+  },
+  service_port_without_tunnel: {
+    kinds: [],
+    problem: "warning",
+    means: "This node does not publish the ports of a service, because they need the tunnel.",
+    causes: "The service is on a secure network or the node is behind NAT, and the node has no WireGuard.",
+    remedy: "`ovl doctor` says what to install.",
+  },
+  service_member_unreachable: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "A member gets no connections from the published ports of its service. The service's address still reaches it.",
+    causes: "Its replies would not return through its host: it has no egress, or a default route by a router.",
+    remedy: "Give it a default route by its host, such as ovl's egress.",
+  },
   service_unavailable: {
     kinds: [],
     problem: "warning",

@@ -10,6 +10,7 @@
 import { EGRESS_BRIDGE_NAME, egressDevice } from "../../model/dataplane.ts"
 import { guestVethName, TAP_ALTNAME_PREFIX } from "../../model/guest.ts"
 import { MEMBER_DEVICE_PREFIX } from "../../model/host-member.ts"
+import { TRANSIT_DEVICE_PREFIX, TRANSITS } from "../../model/services/transit.ts"
 import { STANDBY_DEVICE, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 
 export const UNIT_NAME = "ovl.service"
@@ -88,7 +89,7 @@ const DIGIT = "[0-9a-f]"
 const MEMBER_GLOB = `${MEMBER_DEVICE_PREFIX}*`
 const PORT_PREFIX = egressDevice("")
 const PORT_DIGITS = egressDevice("0".repeat(64)).length - PORT_PREFIX.length
-const FIXED_NAMES = [EGRESS_BRIDGE_NAME, TUNNEL_DEVICE, STANDBY_DEVICE]
+const FIXED_NAMES = [EGRESS_BRIDGE_NAME, TUNNEL_DEVICE, STANDBY_DEVICE, ...TRANSITS.map(({ device }) => device)]
 const GLOBS = [
   ...FIXED_NAMES,
   ...[egressDevice, guestVethName].map((nameOf) => nameOf("0".repeat(64)).replaceAll("0", DIGIT)),
@@ -96,7 +97,7 @@ const GLOBS = [
   MEMBER_GLOB,
 ].join(" ")
 /** systemd 252 ignores a pattern of an interface name that is longer than a name may be (IFNAMSIZ) in OriginalName. */
-const SHORT_GLOBS = `${EGRESS_BRIDGE_NAME} ${PORT_PREFIX}${"?".repeat(PORT_DIGITS)} ${MEMBER_GLOB}`
+const SHORT_GLOBS = `${EGRESS_BRIDGE_NAME} ${PORT_PREFIX}${"?".repeat(PORT_DIGITS)} ${MEMBER_GLOB} ${TRANSIT_DEVICE_PREFIX}*`
 
 export function networkdText(head = HEAD): string {
   return `${head}

@@ -11,6 +11,8 @@ import {
   validateSubnets,
   withDefaultSubnet,
 } from "../../model/addresses/network-subnets.ts"
+import { VNI_FIRST } from "../../base/limits.ts"
+import { transitVni } from "../services/published-ports.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec, nextVni } from "./validate.ts"
 import { DOCKER_RECORD_FLAGS, dockerRecordValue } from "../../model/docker-record.ts"
 import { DEFAULT_TENANT } from "../../model/names.ts"
@@ -141,7 +143,8 @@ function chooseVni(
   cursor: NetworksCursor,
   nodes: NodeRecord[],
 ): { vni: number; last: number | null } {
-  const isTaken = (vni: number) => store.get(keys.vniKey(vni)) !== undefined
+  const isTaken = (vni: number) =>
+    store.get(keys.vniKey(vni)) !== undefined || (vni < VNI_FIRST && vni === transitVni(store))
   // Where another program's device has a VNI, the kernel refuses a second one.
   const used = new Set(nodes.flatMap((node) => (node.state === "member" ? (node.usedVnis ?? []) : [])))
   const next = nextVni(cursor.vni, (vni) => used.has(vni) || isTaken(vni))

@@ -23,10 +23,14 @@ export function networksExhausted(): OvlError {
 
 export function vniTaken(store: Store, vni: number): OvlError {
   const owner = recordByIndex(store, "networks", keys.vniKey(vni))
-  return new OvlError("vni_taken", `VNI ${vni}: in use by network ${owner?.name ?? "?"}`, {
-    kind: "conflict",
-    hint: "leave --vni out to get the next free one",
-  })
+  return new OvlError(
+    "vni_taken",
+    `VNI ${vni}: in use by ${owner ? `network ${owner.name}` : "the ports of services"}`,
+    {
+      kind: "conflict",
+      hint: "leave --vni out to get the next free one",
+    },
+  )
 }
 
 export function vnisExhausted(): OvlError {

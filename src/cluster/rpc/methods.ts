@@ -182,6 +182,16 @@ export const METHODS = {
     repeatable: true,
     endpoints: (reports) => reports.map(({ endpointId }) => endpointId),
   }),
+  /** As `reportChecks`, for the families in which published ports cannot reach a member. */
+  reportUnreachable: method({
+    params: z
+      .array(z.strictObject({ serviceId: id, endpointId: id, unreachable: z.array(z.literal([4, 6])).max(2) }))
+      .max(ENDPOINTS_PER_CALL_MAX),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+    endpoints: (reports) => reports.map(({ endpointId }) => endpointId),
+  }),
   /** Errors: service_not_found, endpoint_not_found. */
   drainMember: method({
     params: z.strictObject({ serviceId: id, endpointId: id, draining: z.boolean() }),

@@ -8,12 +8,12 @@ import { put, readRecord, versionedRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, endpointLock } from "../transactions.ts"
 
-type MemberChange = Pick<MemberRecord, "serviceId" | "endpointId" | "result" | "draining">
+type MemberChange = Pick<MemberRecord, "serviceId" | "endpointId" | "result" | "draining" | "unreachable">
 
 /** Results for a service or an endpoint that is gone are ignored, as are those that the store has. */
 export function reportChecks(
   { store, transactions }: ClusterContext,
-  reports: Params<"reportChecks">,
+  reports: Params<"reportChecks" | "reportUnreachable">,
 ): Promise<Answer<"reportChecks">> {
   const locks = [...new Set(reports.map(({ endpointId }) => endpointLock(endpointId)))]
   return transactions.change(locks, () => decideChanges(store, reports))

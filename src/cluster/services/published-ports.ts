@@ -1,12 +1,19 @@
 /** A service's published port is on every node, so it excludes that port for other services and for all endpoints. */
+import { PORT_MAX, VNI_FIRST } from "../../base/limits.ts"
 import * as keys from "../../model/keys.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import { mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
+import { isIpv6Only, mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
+import { slotKey, slotOf } from "../../model/services/ingress.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { serviceInvalid } from "../../model/services/settings.ts"
 import type { Store } from "../../store/store.ts"
+import { vnisExhausted } from "../networks/errors.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { decode, entriesWithPrefix, readRecord, recordsByIndex } from "../records.ts"
+
+/** Of all services. Every node has rules for each. */
+export const PUBLISHED_PORTS_MAX = 1_024
 
 /** Errors: service_invalid (usage), port_taken (conflict). */
 export function checkPublishable(store: Store, network: NetworkRecord, { id, name, publish }: ServiceRecord): void {
@@ -17,6 +24,8 @@ export function checkPublishable(store: Store, network: NetworkRecord, { id, nam
       `network ${network.name} is internal and publishes no ports`,
       "leave out -p",
     )
+  if (publish.some(isIpv6Only) && !network.subnets.some(({ subnet }) => subnet.includes(":")))
+    throw serviceInvalid(`service ${name}`, `network ${network.name} has no IPv6 subnet`, "publish on an IPv4 address")
   checkNotOfServices(store, publish, id)
   for (const entry of entriesWithPrefix(store, keys.PORTS_PREFIX)) {
     const mapping = publish.find((each) => mappingsOverlap(each, decode<PortMapping>(entry)))
@@ -27,8 +36,51 @@ export function checkPublishable(store: Store, network: NetworkRecord, { id, nam
 
 /** `exceptId`: the service that asks. Errors: port_taken (conflict). */
 export function checkNotOfServices(store: Store, mappings: readonly PortMapping[], exceptId?: string): void {
-  for (const { id, name, publish } of recordsByIndex(store, "services", keys.PUBLISHED_SERVICES_PREFIX)) {
+  for (const { id, name, publish } of publishedServices(store)) {
     const mapping = id !== exceptId && mappings.find((each) => publish.some((other) => mappingsOverlap(each, other)))
     if (mapping) throw portTaken(mapping, `service ${name}`)
   }
+}
+
+function publishedServices(store: Store) {
+  return recordsByIndex(store, "services", keys.PUBLISHED_SERVICES_PREFIX)
+}
+
+/** Undefined while no service is published. */
+export function transitVni(store: Store): number | undefined {
+  const [first] = publishedServices(store)
+  return first?.transit?.vni
+}
+
+/**
+ * A slot is the host's port, unless the same port of another address has it. It stays while its port is published.
+ * Errors: service_invalid (usage), vnis_exhausted (conflict).
+ */
+export function chooseTransit(store: Store, { id, name, publish }: ServiceRecord): ServiceRecord["transit"] {
+  if (publish.length === 0) return undefined
+  const keysNow = new Set(publish.map(slotKey))
+  const slots = new Map<string, number>()
+  const taken = new Set<string>()
+  for (const service of publishedServices(store))
+    for (const mapping of service.publish.filter((each) => service.id !== id || keysNow.has(slotKey(each)))) {
+      slots.set(slotKey(mapping), slotOf(service, mapping))
+      taken.add(`${slotOf(service, mapping)}/${mapping.protocol}`)
+    }
+  if (keysNow.union(slots).size > PUBLISHED_PORTS_MAX)
+    throw serviceInvalid(`service ${name}`, `services publish at most ${PUBLISHED_PORTS_MAX} ports`, "publish fewer")
+  const moved = publish.flatMap((mapping) => {
+    let slot = slots.get(slotKey(mapping)) ?? mapping.hostPort
+    if (!slots.has(slotKey(mapping)))
+      for (let next = PORT_MAX; taken.has(`${slot}/${mapping.protocol}`); next--) slot = next
+    taken.add(`${slot}/${mapping.protocol}`)
+    return slot === mapping.hostPort ? [] : [[slotKey(mapping), slot]]
+  })
+  return { vni: transitVni(store) ?? freeVni(store), slots: Object.fromEntries(moved) }
+}
+
+/** Below those that ovl gives to networks. */
+function freeVni(store: Store): number {
+  const foreign = new Set([...nodeRecords(store).values()].flatMap(({ usedVnis }) => usedVnis ?? []))
+  for (let vni = VNI_FIRST - 1; vni > 0; vni--) if (!foreign.has(vni) && !store.get(keys.vniKey(vni))) return vni
+  throw vnisExhausted()
 }

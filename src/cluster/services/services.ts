@@ -26,7 +26,7 @@ import {
 } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, networkLock, NODES_LOCK, SERVICES_LOCK } from "../transactions.ts"
-import { checkPublishable } from "./published-ports.ts"
+import { checkPublishable, chooseTransit } from "./published-ports.ts"
 import { chooseVips } from "./vips.ts"
 
 /** Errors: those of `newSettings`, `chooseVips` and `checkPublishable`; network_not_found, service_name_taken, records_exhausted, nodes_too_old. */
@@ -59,7 +59,8 @@ export async function updateService(
   { store, transactions, clock }: ClusterContext,
   { id, ...request }: Params<"updateService">,
 ): Promise<Answer<"updateService">> {
-  const { result, revision } = await transactions.run(locksOf(store, id), () => {
+  // Under the first lock no network takes the VNI of the transit.
+  const { result, revision } = await transactions.run([NODES_LOCK, ...locksOf(store, id)], () => {
     const { value: before, modRevision } = versionedRecord(store, "services", id)
     if (!before) throw notFound("service", id)
     const service = { ...before, ...changedSettings(before.name, before, request), updated: timestamp(clock) }
@@ -81,7 +82,11 @@ function decideWrite(
   if (isWire(network))
     throw serviceInvalid(`service ${wanted.name}`, `network ${network.name} has no subnet`, "choose another network")
   checkPublishable(store, network, wanted)
-  const service = { ...wanted, vips: chooseVips(store, network, wanted, request) }
+  const service = {
+    ...wanted,
+    vips: chooseVips(store, network, wanted, request),
+    transit: chooseTransit(store, wanted),
+  }
   // Rewritten, because the creation of an endpoint and the removal of a network compare it.
   const key = keys.addressCursorKey(network.id)
   const { value, modRevision } = readVersioned(store, key)

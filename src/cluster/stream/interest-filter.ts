@@ -78,10 +78,10 @@ export class InterestFilter {
   }
 }
 
-/** The networks of a subscriber's snapshot: those of its interest, and those on which it has endpoints. */
+/** The networks of a subscriber's snapshot: those of its interest, of its endpoints, and of published services. */
 export function snapshotNetworks(catalog: Catalog, interest: Interest, nodeId: string): string[] {
   const own = catalog.endpointsOfNode(nodeId).map((endpoint) => endpoint.networkId)
-  return [...new Set([...interest.networks, ...own])].sort()
+  return [...new Set([...interest.networks, ...own, ...catalog.publishedNetworks()])].sort()
 }
 
 /** The catalog with the endpoints of these networks; null: of all. Nodes come before their endpoints. */

@@ -7,18 +7,19 @@
  */
 import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import type { BalancerState, VirtualAddress } from "../../model/balancer.ts"
-import { jumpValue, keyPart, type MapElements } from "../../netlink/nft-elements.ts"
+import { jumpValue, keyPart, markPart } from "../../netlink/nft-elements.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
 import { ADDRESS_FIELDS, DESTINATION_PORT, dport, icmpType, l4proto, memberOf } from "../firewall/matches.ts"
 import type { Chain, Table } from "../firewall/nft-table.ts"
-import { type Action, REJECT_TCP, REJECT_UDP, type Rule, rule } from "../firewall/rule.ts"
+import { type Action, REJECT_TCP, REJECT_UDP, type Rule, rule, setMark } from "../firewall/rule.ts"
+import type { Contents } from "../firewall/table-contents.ts"
 
 const FAMILIES = [4, 6] as const
 const ICMP_UNREACHABLE = 3
 /** The destination in the IPv4 header that an ICMP error quotes. */
 const QUOTED_DESTINATION: nft.Field = { base: "transport", offset: 24, bytes: 4 }
-const CLEAR_MARK: Action = { text: "meta mark set 0", netlink: nft.clearMark }
+const CLEAR_MARK = setMark(0)
 
 /** The part that is the same whatever the services are. */
 export function baseTable(): Table {
@@ -57,7 +58,7 @@ const ipOf = (family: Family) => (family === 4 ? "ip" : "ip6")
 
 function count(family: Family): Action {
   const map = `counters${family}`
-  const netlink = () => nft.verdictByMap(ADDRESS_FIELDS.daddr[family], map)
+  const netlink = () => nft.verdictByMap([ADDRESS_FIELDS.daddr[family]], map)
   return { text: `${ipOf(family)} daddr vmap @${map}`, netlink, network: family }
 }
 
@@ -82,7 +83,10 @@ function refusals(family: Family): Rule[] {
 function hairpin(family: Family): Rule {
   const toItself = memberOf(`self${family}`, ADDRESS_FIELDS.saddr[family], ADDRESS_FIELDS.daddr[family])
   const text = `snat ${ipOf(family)} to ct original ${ipOf(family)} daddr`
-  return rule([{ ...toItself, network: family }], { text, netlink: () => nft.snatToOriginalDestination(family) })
+  return rule([{ ...toItself, network: family }], {
+    text,
+    netlink: () => nft.snatToField({ ct: `daddr${family}` }, family),
+  })
 }
 
 /** Without a gateway, the refusal of a datagram would have a source that the client's reverse path filter drops. */
@@ -92,12 +96,6 @@ function errorSource(): Rule {
 }
 
 /** The rest of the table. */
-export interface Contents {
-  /** By name. */
-  chains: Map<string, Rule[]>
-  elements: MapElements
-}
-
 export function contentsOf({ addresses, members }: BalancerState): Contents {
   const contents: Contents = { chains: new Map(), elements: new Map() }
   for (const address of addresses) addAddress(contents, address)
@@ -112,7 +110,7 @@ function addAddress(contents: Contents, { vip, ports, members }: VirtualAddress)
     setOf(contents, "ports", vip).set(key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2), keyPart(target, 2))
   const targets = members.filter(({ health }) => health === "passing")
   const numbered = setOf(contents, "members", vip)
-  for (const [at, { ip }] of targets.entries()) numbered.set(key + markHex(at), hexOf(ip))
+  for (const [at, { ip }] of targets.entries()) numbered.set(key + markPart(at), hexOf(ip))
   if (targets.length < 2) return
   const chain = `vip-${vip.replaceAll(":", "-")}`
   const next = { text: `meta mark set numgen inc mod ${targets.length}`, netlink: () => nft.markInTurn(targets.length) }
@@ -130,9 +128,4 @@ function setOf({ elements }: Contents, name: string, address: string): Map<strin
 
 function hexOf(address: string): string {
   return ipBytes(address).toHex()
-}
-
-/** A mark is in host byte order. */
-function markHex(mark: number): string {
-  return new Uint8Array(Uint32Array.of(mark).buffer).toHex()
 }

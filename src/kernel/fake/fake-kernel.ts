@@ -232,6 +232,14 @@ export class FakeKernel extends FakeObserver implements Kernel {
     return { exists: members.length > 0, hasChanged }
   }
 
+  deleteStaleIngress(): Steps<number> {
+    return atOnce(() => 0)
+  }
+
+  ensureTransit(): string[] {
+    return []
+  }
+
   antiSpoofMatches(ns: NamespacePath, state: AntiSpoofState): boolean {
     return this.host.namespaces.has(ns) && JSON.stringify(sorted(state)) === JSON.stringify(this.guards.get(ns) ?? null)
   }

@@ -63,7 +63,7 @@ export function allConnections(families: readonly (4 | 6)[]): ConnectionFilter[]
 }
 
 /** The lists that together hold all connections to these ports. */
-export function connectionFilters(ports: readonly PublishedPort[]): ConnectionFilter[] {
+export function connectionFilters(ports: readonly Omit<PublishedPort, "address" | "port">[]): ConnectionFilter[] {
   if (ports.length <= FILTERED_LISTS_MAX && ports.every(({ count }) => count === 1))
     return ports.map(({ protocol, hostPort: port, to }) => ({ family: familyOf(to), only: { protocol, port } }))
   return allConnections([...new Set(ports.map(({ to }) => familyOf(to)))])

@@ -3,7 +3,11 @@ import { runBlocking, type Steps } from "../../base/steps.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/dataplane.ts"
 import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
+import type { IngressPort, IngressState } from "../../model/services/ingress.ts"
+import { PAIR_RANGES } from "../../model/services/transit.ts"
 import { addr, link, type NetlinkSocket } from "../../netlink/index.ts"
+import { staleIngressConnections } from "../ingress/stale-connections.ts"
+import { IngressTable } from "../ingress/table.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
 import {
   allConnections,
@@ -20,9 +24,12 @@ import { isMappable, portFamilies } from "./port-map.ts"
 import { applyReplyRoutes, replyRoutesMatch } from "./reply-routes.ts"
 import { RulesetCache } from "./ruleset-cache.ts"
 
+const NO_PORTS: readonly IngressPort[] = []
+
 /** The methods are those of `Kernel`. */
 export class LinuxFirewall {
   private readonly table = new HostTable()
+  private readonly ingress = new IngressTable()
   private readonly rules: HostRules
   private readonly cache = new RulesetCache()
 
@@ -45,10 +52,10 @@ export class LinuxFirewall {
       difference.push(...(yield* this.rules.difference(state, mayMap && this.table.hasPortMap)))
       if (!this.table.matches(mayMap ? state : withoutPorts(state)))
         difference.push("nf_tables: the table inet ovl is missing or has other rules")
+      if (!this.ingress.matches(state.ingress)) difference.push("nf_tables: the table inet ovl-ingress differs")
       if (difference.length === 0) remember()
     }
-    if (!replyRoutesMatch(this.host, state.egress))
-      difference.push("ip rule: ovl's routing rules are missing or changed")
+    if (!replyRoutesMatch(this.host, state)) difference.push("ip rule: ovl's routing rules are missing or changed")
     return difference
   }
 
@@ -66,8 +73,9 @@ export class LinuxFirewall {
     if (!isTableFirst) changedTable = this.table.apply(mayMap ? state : withoutPorts(state))
     const fellBack = hasPortMap !== this.table.hasPortMap
     if (fellBack) yield* this.rules.apply(state, false)
-    const routed = applyReplyRoutes(this.host, state.egress)
-    if (!wrote && !changedTable && !fellBack) return routed
+    const routed = applyReplyRoutes(this.host, state)
+    const changedIngress = yield* this.applyIngress(state.ingress)
+    if (!wrote && !changedTable && !fellBack && !changedIngress) return routed
     this.onWritten()
     if (sourceNatWasMissing && state.egress !== null) yield* this.deleteUntranslatedConnections(state.egress)
     return true
@@ -92,11 +100,27 @@ export class LinuxFirewall {
     return deleteConnections(connectionFilters(changed), isStale)
   }
 
+  deleteStaleIngress(changed: readonly IngressPort[] | null, current: () => readonly IngressPort[]): Steps<number> {
+    const ports = changed?.flatMap(({ family, protocol, hostPort, slot }) =>
+      [...new Set([hostPort, slot])].map((each) => ({ protocol, hostPort: each, count: 1, to: PAIR_RANGES[family] })),
+    )
+    const filters = ports ? connectionFilters(ports) : allConnections([4, 6])
+    return deleteConnections(filters, staleIngressConnections(current, this.ownAddresses()))
+  }
+
+  /** Without the table, the packets of a connection that is still translated would leave by the default route. */
+  private *applyIngress(state: IngressState | undefined): Steps<boolean> {
+    if (!state && this.ingress.matches(state)) return false
+    if (!state) yield* this.deleteStaleIngress(null, () => NO_PORTS)
+    return this.ingress.apply(state)
+  }
+
   /** Removes the table and the routing rules. Returns a line for each object. */
   removeTable(): string[] {
     return [
       ...(this.table.apply({ egress: null }) ? ["nf_tables inet ovl"] : []),
-      ...(applyReplyRoutes(this.host, null) ? ["ip rules"] : []),
+      ...(runBlocking(this.applyIngress(undefined)) ? ["nf_tables inet ovl-ingress"] : []),
+      ...(applyReplyRoutes(this.host, { egress: null }) ? ["ip rules"] : []),
     ]
   }
 

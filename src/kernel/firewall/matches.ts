@@ -5,10 +5,11 @@ import {
   deviceNameBytes,
   equals,
   type Field,
-  hasBit,
+  hasBits,
+  hostOrder,
   inRange,
   inSet,
-  isToLocalAddress,
+  isLocalAddress,
 } from "../../netlink/nft-rules.ts"
 import { type Bytes, macBytes, uint16, PROTOCOL } from "../../packets/fields.ts"
 import { ETHER_TYPE, hex, type Match, type Network } from "./rule.ts"
@@ -53,9 +54,15 @@ function device(meta: "iifname" | "oifname", option: string, devices: Devices): 
 export const saddr = (addresses: string) => address("saddr", "-s", addresses)
 export const daddr = (addresses: string) => address("daddr", "-d", addresses)
 
-function address(which: keyof typeof ADDRESS_FIELDS, option: string, addresses: string): Match {
+/** The destination of the connection's first packet, before NAT. */
+export function originalDaddr(addresses: string): Match {
+  const { text, netlink, network } = address("daddr", "", addresses, { ct: `daddr${familyOf(addresses)}` })
+  return { text: [`ct original ${text[0]}`, addresses], netlink, network }
+}
+
+function address(which: keyof typeof ADDRESS_FIELDS, option: string, addresses: string, read?: Field): Match {
   const family = familyOf(addresses)
-  const field = ADDRESS_FIELDS[which][family]
+  const field = read ?? ADDRESS_FIELDS[which][family]
   const netlink = (not: boolean) => {
     if (!addresses.includes("/")) return equals(field, ipBytes(addresses), not)
     const subnet = parseSubnet(addresses)
@@ -111,13 +118,19 @@ export function dport(protocol: "tcp" | "udp", first: number, last = first): Mat
 
 export const TCP_SYN: Match = {
   text: ["tcp flags", "syn"],
-  netlink: (not) => [...isProtocol("tcp"), ...hasBit({ base: "transport", offset: 13, bytes: 1 }, 0x02, not)],
+  netlink: (not) => [
+    ...isProtocol("tcp"),
+    ...hasBits({ base: "transport", offset: 13, bytes: 1 }, Uint8Array.of(0x02), not),
+  ],
 }
 
 /** ACK or RST: the segment opens no connection (RFC 9293, 3.10.7.2). */
 export const TCP_ANSWER: Match = {
   text: ["tcp flags", "ack,rst"],
-  netlink: (not) => [...isProtocol("tcp"), ...hasBit({ base: "transport", offset: 13, bytes: 1 }, 0x14, not)],
+  netlink: (not) => [
+    ...isProtocol("tcp"),
+    ...hasBits({ base: "transport", offset: 13, bytes: 1 }, Uint8Array.of(0x14), not),
+  ],
 }
 
 export function icmpType(family: Family, type: number): Match {
@@ -157,8 +170,17 @@ export function memberOf(set: string, ...fields: Field[]): Match {
   return { text: [names.join(" . "), `@${set}`], netlink: (not) => inSet(fields, set, not) }
 }
 
-export function ctState(...states: ("NEW" | "RELATED" | "ESTABLISHED" | "INVALID" | "DNAT")[]): Match {
-  return { text: ["ct state", states.join().toLowerCase()], iptables: ["-m conntrack", `--ctstate ${states.join()}`] }
+/** NF_CT_STATE_BIT of each state. DNAT is IPS_DST_NAT of the status (include/uapi/linux/netfilter/nf_conntrack_common.h). */
+const CT_BITS = { INVALID: 1, ESTABLISHED: 2, RELATED: 4, NEW: 8, DNAT: 0x20 }
+
+export function ctState(...states: ["DNAT"] | Exclude<keyof typeof CT_BITS, "DNAT">[]): Match {
+  const ct = states[0] === "DNAT" ? "status" : "state"
+  const bits = states.map((state) => CT_BITS[state]).reduce((sum, bit) => sum | bit)
+  return {
+    text: [`ct ${ct}`, states.join().toLowerCase()],
+    iptables: ["-m conntrack", `--ctstate ${states.join()}`],
+    netlink: (not) => hasBits({ ct }, hostOrder(bits), not),
+  }
 }
 
 export function ctMark(mark: number, mask: number): Match {
@@ -174,6 +196,10 @@ export const IS_REPLY: Match = {
 export const TO_THIS_HOST: Match = {
   text: ["fib daddr type", "local"],
   iptables: ["-m addrtype", "--dst-type LOCAL"],
-  netlink: isToLocalAddress,
+  netlink: (not) => isLocalAddress("daddr", not),
+}
+export const FROM_THIS_HOST: Match = {
+  text: ["fib saddr type", "local"],
+  netlink: (not) => isLocalAddress("saddr", not),
 }
 export const IS_BRIDGED: Match = { text: ["physdev", "bridged"], iptables: ["-m physdev", "--physdev-is-bridged"] }

@@ -130,6 +130,10 @@ export function clampMss(bytes: number): Action {
   return { text: `tcp option maxseg size set ${bytes}`, netlink: () => nft.setMss(bytes) }
 }
 
+export function setMark(mark: number): Action {
+  return { text: `meta mark set ${mark}`, netlink: () => nft.setMark(mark) }
+}
+
 export function setConnectionMark(mark: number, mask: number): Action {
   return {
     text: `ct mark set ${hex(mark)}/${hex(mask)}`,

@@ -29,6 +29,7 @@ import {
   TO_THIS_HOST,
 } from "./matches.ts"
 import { memberInputRules } from "./member-guard.ts"
+import { TRANSIT_DEVICE_PREFIX } from "../../model/services/transit.ts"
 import { PORTS_CHAIN, portChains } from "./port-chains.ts"
 import { isMappable } from "./port-map.ts"
 import { REPLY_MARK_MASK, replyMarks } from "./reply-routes.ts"
@@ -71,6 +72,8 @@ export interface WantedTable {
 const EMPTY_TABLE: WantedTable = { chains: new Map(), hooks: [], userChain: false }
 const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
 const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)
+const FROM_TRANSIT = iif({ prefix: TRANSIT_DEVICE_PREFIX })
+const TO_TRANSIT = oif({ prefix: TRANSIT_DEVICE_PREFIX })
 
 /**
  * The rules of one family. IPv6 rules exist only if a VTEP or the egress bridge has an IPv6 address. With
@@ -84,7 +87,7 @@ export function wantedTables(
 ): Record<TableName, WantedTable> {
   const members = state.vxlan?.members.filter((member) => member.includes(":") === (family === 6)) ?? []
   const vxlan = state.vxlan !== null && (family === 4 || members.length > 0) ? { ...state.vxlan, members } : null
-  const egress = egressOf(state.egress, family)
+  const egress = egressOf(state, family)
   const hasTunnel = state.tunnel === true && family === 4
   const own = state.hostMembers?.filter(({ addresses }) => addresses.some((each) => familyOf(each) === family)) ?? []
   if (vxlan === null && egress === null && !hasTunnel && own.length === 0)
@@ -112,23 +115,26 @@ interface EgressRules {
   vxlanPort: number
   published: readonly PublishedPort[]
   replies: readonly ReplyTable[]
+  /** A service has a published port. */
+  hasTransit: boolean
 }
 
-function egressOf(state: FirewallState["egress"], family: Family): EgressRules | null {
+function egressOf({ egress: state, ingress }: FirewallState, family: Family): EgressRules | null {
   if (state === null) return null
   const { vxlanPort, ipv6 } = state
+  const hasTransit = ingress !== undefined
   const published = portsOfFamily(state.published, family)
   if (family === 4) {
     const guards = state.guarded.map((device) => [iif(device)])
     const { subnet, sources = [], replies = [] } = state
-    return { family, subnet, sources, guards, unguarded: [], vxlanPort, published, replies }
+    return { family, subnet, sources, guards, unguarded: [], vxlanPort, published, replies, hasTransit }
   }
   if (!ipv6) return null
   // IPv6 forwarding has one switch for all devices. Bridged packets did not need it before, and still must pass.
   const routed = ipv6.bridgesFiltered ? [not(IS_BRIDGED)] : []
   const guards = ipv6.guarded ? [[not(FROM_BRIDGE), ...routed]] : []
   const { subnet, unguarded = [] } = ipv6
-  return { family, subnet, sources: [], guards, unguarded, vxlanPort, published, replies: [] }
+  return { family, subnet, sources: [], guards, unguarded, vxlanPort, published, replies: [], hasTransit }
 }
 
 /**
@@ -153,9 +159,11 @@ function mangleTable(egress: EgressRules | null): WantedTable {
     return rule(matches, setConnectionMark(mark, REPLY_MARK_MASK), "connections by this uplink")
   })
   const isMarked = not(ctMark(0, REPLY_MARK_MASK))
-  const restore = rule([FROM_BRIDGE, isMarked], restoreMark(REPLY_MARK_MASK), "replies by the same uplink")
+  const restores = [FROM_BRIDGE, ...(egress.hasTransit ? [FROM_TRANSIT] : [])].map((from) =>
+    rule([from, isMarked], restoreMark(REPLY_MARK_MASK), "replies by the same uplink"),
+  )
   return {
-    chains: new Map([["OVL-REPLIES", [...marks, restore]]]),
+    chains: new Map([["OVL-REPLIES", [...marks, ...restores]]]),
     hooks: [hook("PREROUTING", "OVL-REPLIES", "first")],
     userChain: false,
   }
@@ -278,16 +286,23 @@ function inputRules(vxlan: Vxlan | null, egress: EgressRules | null, family: Fam
   ]
 }
 
+/** The table `inet ovl-ingress` has dropped all other packets of the transits. */
+const TRANSIT_RULES = [FROM_TRANSIT, TO_TRANSIT].flatMap((match) => [
+  rule([match], jump(USER_CHAIN)),
+  rule([match, ctState("DNAT")], ACCEPT, "port of a service"),
+])
+
 /**
  * The first rules precede OVL-USER, so that an ACCEPT there does not bypass them. A workload's VXLAN packet would leave
  * with this node's address, and other nodes would accept it. An INVALID packet, such as the FIN of a connection that the
  * kernel has forgotten, would leave without source NAT.
  */
-function forwardRules({ subnet, vxlanPort, published }: EgressRules): Rule[] {
+function forwardRules({ subnet, vxlanPort, published, hasTransit }: EgressRules): Rule[] {
   return [
     rule([FROM_BRIDGE, dport("udp", vxlanPort)], DROP, "no VXLAN from workloads"),
     rule([not(saddr(subnet)), FROM_BRIDGE], DROP, "no spoofed source address"),
     rule([FROM_BRIDGE, ctState("INVALID")], DROP, "untracked, without source NAT"),
+    ...(hasTransit ? TRANSIT_RULES : []),
     rule([FROM_BRIDGE], jump(USER_CHAIN)),
     rule([TO_BRIDGE], jump(USER_CHAIN)),
     ...(published.length === 0 ? [] : [rule([TO_BRIDGE, ctState("DNAT")], ACCEPT, "published")]),

@@ -5,7 +5,7 @@ import { parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.t
 import { formatIpv4, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { deviceSysctl, EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { ReplyTable } from "../../model/firewall.ts"
-import { isMemberDevice } from "../../model/host-member.ts"
+import { isOverlayDevice } from "../../model/host-member.ts"
 import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/observed.ts"
 import {
   addr,
@@ -67,7 +67,7 @@ function readUnderlay(socket: NetlinkSocket) {
   const addresses = addr.list(socket).filter(({ address }) => !isInTunnelRange(address))
   const unicast = route.list(socket, { family: 4, table: "all" }).flatMap(pathsOf)
   const links = linksByIndex(socket, new Set([...addresses, ...unicast].flatMap(({ index }) => index ?? [])))
-  const members = new Set(links.flatMap(({ name, index }) => (isMemberDevice(name) ? index : [])))
+  const members = new Set(links.flatMap(({ name, index }) => (isOverlayDevice(name) ? index : [])))
   const isUnderlay = ({ index }: { index: number | null }) => index === null || !members.has(index)
   return {
     links: links.filter(isUnderlay),
@@ -158,7 +158,7 @@ function whyNone(): string | null {
 
 function devices(): string[] {
   const names = nullOnErrno(["ENOENT"], () => readdirSync("/proc/sys/net/ipv6/conf")) ?? []
-  return names.filter((name) => !NOT_DEVICES.includes(name) && !EGRESS_PORT.test(name) && !isMemberDevice(name)).sort()
+  return names.filter((name) => !NOT_DEVICES.includes(name) && !EGRESS_PORT.test(name) && !isOverlayDevice(name)).sort()
 }
 
 /**

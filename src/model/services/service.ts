@@ -48,6 +48,8 @@ export const serviceRecordSchema = z.object({
   check: z.string().optional(),
   intervalMs: z.int(),
   publish: z.array(portMappingSchema),
+  /** With published ports: the VNI that all such services share, and by `slotKey` the slots that are not the host's port. */
+  transit: z.object({ vni: z.int(), slots: z.record(z.string(), z.int()) }).optional(),
   /** The labels of its members define the service, and it ends with the last of them. */
   fromLabels: z.literal(true).optional(),
   created: z.string(),
@@ -74,6 +76,8 @@ export const memberRecordSchema = z.object({
   /** Left out before the first check. */
   result: checkResultSchema.optional(),
   draining: z.literal(true).optional(),
+  /** The families in which published ports cannot reach the member. */
+  unreachable: z.array(z.literal([4, 6])).optional(),
 })
 export type MemberRecord = z.infer<typeof memberRecordSchema>
 

@@ -3,6 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { formatPortMapping } from "../port-mapping-text.ts"
 import { mappingsOverlap, parsePortMapping, type PortMapping } from "../port-mapping.ts"
+import { HELLO_PORT, TUNNEL_PORT } from "../tunnel/addresses.ts"
 import { parseSelector } from "./selector.ts"
 
 export const SERVICES_MAX = 10_000
@@ -12,6 +13,12 @@ export const CHECK_INTERVAL_DEFAULT_MS = 2_000
 export const CHECK_INTERVAL_MIN_MS = 100
 export const CHECK_INTERVAL_MAX_MS = 3_600_000
 const CHECK_PATH_MAX_CHARS = 1_024
+const TUNNEL_PORTS = {
+  protocol: "udp",
+  address: null,
+  hostPort: TUNNEL_PORT,
+  count: HELLO_PORT - TUNNEL_PORT + 1,
+} as const
 
 export interface ServicePort {
   /** On the service's address. */
@@ -123,6 +130,7 @@ function publishFault(settings: ServiceSettings): Fault {
   for (const [at, mapping] of publish.entries()) {
     const what = `published port ${formatPortMapping(mapping)}`
     if (mapping.count > 1) return [`${what} is a range`, "give each port its own -p"]
+    if (mappingsOverlap(mapping, TUNNEL_PORTS)) return [`${what} is a port of the tunnel`, "publish another one"]
     if (!findPort(settings, mapping))
       return [`${what} leads to no port of the service`, `its ports are ${ports.map(formatServicePort).join(", ")}`]
     if (publish.slice(0, at).some((other) => mappingsOverlap(other, mapping)))

@@ -4,6 +4,7 @@ import type { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { candidateAddresses } from "../../model/node-addresses.ts"
 import { faultsBetween, findsPaths, isTunnelled, usesOnlyTunnel } from "../../model/paths.ts"
+import { sharedNetworks } from "../../model/services/ingress.ts"
 import { RELAYS_MAX, slotOf, TUNNEL_NUMBER_MAX, tunnelNumber } from "../../model/tunnel/addresses.ts"
 import type { TunnelRecord } from "../../model/tunnel/schemas.ts"
 import { overlayMtu, unhinderedMtu } from "../../model/views.ts"
@@ -108,11 +109,9 @@ function needsRelays(catalog: Catalog, node: NodeRecord): boolean {
 
 function sharedMtus(catalog: Catalog, self: NodeRecord): Map<string, number> {
   const mtus = new Map<string, number>()
-  for (const networkId of new Set(catalog.endpointsOfNode(self.id).map((endpoint) => endpoint.networkId))) {
-    const network = catalog.networks.get(networkId)
-    if (!network) continue
+  for (const [network, nodeIds] of sharedNetworks(catalog, self.id)) {
     const mtu = unhinderedMtu(catalog, network)
-    for (const id of catalog.nodesOf(networkId)) {
+    for (const id of nodeIds) {
       const node = catalog.nodes.get(id)
       if (node && id !== self.id && isTunnelled(catalog, network, self, node))
         mtus.set(id, Math.max(mtu, mtus.get(id) ?? 0))

@@ -1,0 +1,69 @@
+/** The regular chains and the elements of a table of the family `inet`, which are changed by difference. */
+import {
+  DELETE_CHAIN,
+  DELETE_ELEMENT,
+  DELETE_RULE,
+  type NetfilterSocket,
+  NEW_CHAIN,
+  NEW_ELEMENT,
+  type NftChange,
+  text,
+} from "../../netlink/nfnetlink.ts"
+import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
+import { ruleComments, ruleCreations, type Table, wantedComments } from "./nft-table.ts"
+import { type Rule, toText } from "./rule.ts"
+
+export interface Contents {
+  /** By name. */
+  chains: Map<string, Rule[]>
+  elements: MapElements
+}
+
+export const NO_CONTENTS: Contents = { chains: new Map(), elements: new Map() }
+
+/** Only what differs. A chain that stays keeps its counters. */
+export function contentChanges(table: Table, before: Contents, after: Contents): NftChange[] {
+  const textOf = (rules: readonly Rule[]) => rules.map(toText).join()
+  const chainChange = (type: number, name: string) => ({ type, attributes: [text(1, table.name), text(3, name)] })
+  const written = [...after.chains].flatMap(([name, rules]) => {
+    const former = before.chains.get(name)
+    if (former && textOf(former) === textOf(rules)) return []
+    const emptied = former ? { type: DELETE_RULE, attributes: [text(1, table.name), text(2, name)] } : null
+    return [emptied ?? chainChange(NEW_CHAIN, name), ...ruleCreations(table, { name, rules })]
+  })
+  const unused = [...before.chains.keys()].filter((name) => !after.chains.has(name))
+  return [
+    ...written,
+    ...elementChanges(table, DELETE_ELEMENT, before.elements, after.elements),
+    ...elementChanges(table, NEW_ELEMENT, after.elements, before.elements),
+    ...unused.map((name) => chainChange(DELETE_CHAIN, name)),
+  ]
+}
+
+function elementChanges(table: Table, type: number, all: MapElements, except: MapElements): NftChange[] {
+  return [...all].flatMap(([name, elements]) => {
+    const changed = [...elements].filter(([key, value]) => except.get(name)?.get(key) !== value)
+    return changeMapElements(type, table.name, name, changed, table.maps?.[name]?.value[0] === "verdict")
+  })
+}
+
+/** The chains and sets that differ. Null if the table is missing, or has no rules. */
+export function contentDifference(
+  socket: NetfilterSocket,
+  base: Table,
+  { chains, elements }: Contents,
+): string[] | null {
+  const found = ruleComments(socket, base)
+  if (found.length === 0) return null
+  const wanted = wantedComments({
+    chains: [...base.chains, ...Array.from(chains, ([name, rules]) => ({ name, rules }))],
+  })
+  const byChain = (comments: string[]) => Map.groupBy(comments, (each) => each.slice(0, each.indexOf(" ")))
+  const [expected, present] = [byChain(wanted), byChain(found)]
+  const names = [...new Set([...expected.keys(), ...present.keys()])]
+  const isRight = (set: string) => Bun.deepEquals(readElements(socket, base.name, set), elements.get(set) ?? new Map())
+  return [
+    ...names.filter((name) => !Bun.deepEquals(expected.get(name), present.get(name))).map((name) => `chain ${name}`),
+    ...Object.keys({ ...base.sets, ...base.maps }).flatMap((set) => (isRight(set) ? [] : `@${set}`)),
+  ]
+}

@@ -1,0 +1,89 @@
+/**
+ * A service's port on every node. The node that a client connects to, the entry node, translates the connection to the
+ * node of a member, which may be itself. That node translates it to the member. Between the two it crosses a transit: a
+ * VXLAN network of all nodes. docs/development/decisions/029-service-ports.md has the reasons.
+ */
+import type { Family } from "../addresses/ip.ts"
+import type { Catalog } from "../catalog.ts"
+import type { NetworkState } from "../dataplane.ts"
+import type { NetworkRecord } from "../network.ts"
+import { formatHostPorts, type PortMapping } from "../port-mapping-text.ts"
+import type { ServiceRecord } from "./service.ts"
+import { type Transit, transitOf } from "./transit.ts"
+
+export function slotKey(mapping: PortMapping): string {
+  return `${formatHostPorts(mapping)}/${mapping.protocol}`
+}
+
+/** The port that stands for a published port on the transit. */
+export function slotOf({ transit }: Pick<ServiceRecord, "transit">, mapping: PortMapping): number {
+  return transit?.slots[slotKey(mapping)] ?? mapping.hostPort
+}
+
+export type SharedNetwork = Pick<NetworkRecord, "id" | "secure" | "mtu" | "subnets">
+
+/** For the functions that compute a network's MTU. */
+export function transitNetwork({ id, secure }: Transit): SharedNetwork {
+  return { id, secure, mtu: 0, subnets: [] }
+}
+
+/**
+ * The networks on which a node exchanges frames, each with the nodes at their other end. On a transit these are the
+ * nodes that may have members, and for such a node all.
+ */
+export function* sharedNetworks(catalog: Catalog, nodeId: string): Generator<[SharedNetwork, Iterable<string>]> {
+  const own = new Set(catalog.indexOfNode(nodeId).byNetwork.keys())
+  const known = (ids: Iterable<string>) => [...ids].flatMap((id) => catalog.networks.get(id) ?? [])
+  for (const network of known(own)) yield [network, catalog.nodesOf(network.id)]
+  for (const [transit, networks] of Map.groupBy(known(catalog.publishedNetworks()), transitOf)) {
+    const mayHaveMembers = networks.some(({ id }) => own.has(id))
+    const others = mayHaveMembers ? catalog.nodes.keys() : networks.flatMap(({ id }) => [...catalog.nodesOf(id)])
+    yield [transitNetwork(transit), new Set(others)]
+  }
+}
+
+/** A transit on this node. */
+export interface TransitState extends Transit {
+  /** This node's. */
+  number: number
+  families: readonly Family[]
+  vni: number
+  mtu: number
+}
+
+export interface TransitLinks extends TransitState {
+  network: NetworkState
+}
+
+/** A published port in one family. */
+export interface IngressPort extends Pick<PortMapping, "protocol" | "address" | "hostPort"> {
+  family: Family
+  /** False where a program of the host keeps the port. The members still get the connections of other nodes. */
+  isOpen: boolean
+  /** The device of its transit. */
+  device: string
+  slot: number
+  /** The members' port. */
+  target: number
+  /** Pair addresses, each as often as its node has passing members. */
+  nodes: readonly string[]
+  /** Addresses of the local members that get new connections. */
+  members: readonly string[]
+  /** A local member may pass in a moment, and an entry node may learn that before this one. */
+  awaitsCheck: boolean
+  /** The addresses of pairs and of local members: of all members, and of those that pass or are drained. */
+  present: readonly string[]
+  usable: readonly string[]
+}
+
+/** What the host's firewall needs for the ports of services. */
+export interface IngressState {
+  transits: readonly TransitState[]
+  ports: readonly IngressPort[]
+  /** Those of all nodes. */
+  nodeAddresses: readonly string[]
+  /** The host's devices that lead to local members. */
+  bridges: readonly string[]
+  /** From the catalog on disk, which may lack members: no connection is ended. */
+  isCached: boolean
+}

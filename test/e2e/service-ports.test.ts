@@ -1,0 +1,56 @@
+/** A service's published port answers on every node. test/long/services/ has the rarer situations. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
+import { ask, type Client, runMember } from "../support/service-ports.ts"
+
+describeUnless(NOT_ROOT, notInstalled("python3"))("a port on every node", () => {
+  let cluster: TestCluster
+  let busy: TestNode
+  let empty: TestNode
+  let outside: Client
+  let before: string[]
+
+  const kernelOf = ({ machine }: TestNode) =>
+    machine.sh(
+      "ip -br link; ip rule; ip netns; iptables -S; nft list tables | grep -v notrack; sysctl net.ipv4.conf.eth0.forwarding",
+    )
+
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["busy", "empty"] })
+    ;[busy, empty] = cluster.nodes as [TestNode, TestNode]
+    outside = { machine: cluster.outside, source: OUTSIDE }
+    for (const { machine } of cluster.nodes) machine.run("sysctl -qw net.ipv4.conf.all.rp_filter=1")
+    busy.ovl("network create red --subnet 10.65.10.0/24")
+    await runMember(busy, "web", "--network red")
+    before = cluster.nodes.map(kernelOf)
+  })
+  afterAll(() => cluster.close())
+
+  test("answers at once on a node without endpoints, and the member sees the client's address", () => {
+    const ports = "--port 80 --port 53:80/udp -p 8080:80 -p 5300:53/udp"
+    expect(busy.json(`service create web --network red --check none ${ports}`)).not.toHaveProperty("problems")
+    for (const { address } of [empty, busy]) {
+      expect(ask(outside, address, 8080)).toBe(`web ${OUTSIDE} 1`)
+      expect(ask(outside, address, 5300, { protocol: "udp" })).toBe(`web ${OUTSIDE} 1`)
+    }
+  })
+
+  test("answers the nodes and the member itself", () => {
+    for (const { machine } of [empty, busy]) expect(ask({ machine }, "127.0.0.1", 8080)).toBe("web 247.113.0.1 1")
+    expect(ask({ machine: busy.machine }, empty.address, 8080)).toBe("web 247.113.0.1 1")
+    const member = { machine: busy.machine, netns: "/run/netns/ovl-web" }
+    expect(ask(member, busy.address, 8080)).toBe("web 247.113.0.1 1")
+  })
+
+  test("refuses a connection when its only member is drained", () => {
+    busy.ovl("service drain web web")
+    for (const { address } of [empty, busy]) expect(ask(outside, address, 8080)).toBe("ECONNREFUSED")
+  })
+
+  test("leaves nothing after the service, and has needed no repair", () => {
+    busy.ovl("service rm web")
+    expect(cluster.nodes.map(kernelOf)).toEqual(before)
+    for (const node of cluster.nodes) expect(node.status()).toMatchObject({ health: "ok", kernel: { repairs: 0 } })
+  })
+})
