@@ -106,7 +106,10 @@ function nextTurn(): Steps<void> {
 
 interface Entry {
   family: number
-  /** Identifies the entry: its original tuple, its zone and its id, as received. */
+  /**
+   * Identifies the entry: its reply tuple, its zone and its id, as received. The id is a hash of the entry's address and
+   * original tuple (nf_ct_get_id), so a new connection from the port of a closed one gets the same id.
+   */
   key: Attribute[]
 }
 
@@ -124,9 +127,9 @@ function* list(
       const attributes = attributesOf(object.attributes)
       const connection = decode(attributes)
       if (connection === null || !isStale(connection)) return
-      const key = [TUPLE_ORIGINAL, ZONE, ID].flatMap((part) => {
+      const key = [TUPLE_REPLY, ZONE, ID].flatMap((part) => {
         const value = attributes.get(part)
-        return value === undefined ? [] : [part === TUPLE_ORIGINAL ? nested(part, [value]) : bytes(part, value)]
+        return value === undefined ? [] : [part === TUPLE_REPLY ? nested(part, [value]) : bytes(part, value)]
       })
       found.push({ family: object.family, key })
     },
