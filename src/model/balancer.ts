@@ -1,6 +1,5 @@
 /** What translates the addresses of services in a network's namespace, as plain values. */
 import type { Family } from "./addresses/ip.ts"
-import type { ObservedLink } from "./observed.ts"
 import type { Health } from "./services/service.ts"
 import type { ServicePort } from "./services/settings.ts"
 
@@ -30,9 +29,16 @@ export interface BalancerState {
   members: readonly MemberAddress[]
 }
 
+export interface ResponderSettings {
+  master: string | null
+  up: boolean
+  /** The kernel refuses neighbour rows for IPv6 without it. */
+  ipv6: boolean
+}
+
 /** The objects beside the table. */
 export interface ObservedBalancer {
-  responder: ObservedLink | null
+  responder: ResponderSettings | null
   /** The permanent rows of the bridge and of the responder. */
   neighbours: { device: string; ip: string; mac: string }[]
   /** The families that have a default route by the bridge. */

@@ -3,13 +3,19 @@
  * one comparison serves a change, a repair and `network inspect --kernel`.
  */
 import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
-import type { BalancerState, MemberAddress, ObservedBalancer, VirtualAddress } from "../model/balancer.ts"
+import type {
+  BalancerState,
+  MemberAddress,
+  ObservedBalancer,
+  ResponderSettings,
+  VirtualAddress,
+} from "../model/balancer.ts"
 import { BRIDGE_NAME, deviceSysctl, mark, type NetworkState, RESPONDER_NAME, VXLAN_NAME } from "../model/dataplane.ts"
 import { addressesOf } from "../model/endpoint.ts"
 import type { KernelRow } from "../model/kernel-view.ts"
 import type { Operation } from "../model/operation.ts"
 import type { TrackedService } from "../model/services/tracker.ts"
-import { enableIpv6, MULTICAST_PORT_FLAGS, setSysctl } from "./operations.ts"
+import { disableIpv6, enableIpv6, MULTICAST_PORT_FLAGS, setSysctl } from "./operations.ts"
 import { serviceMac } from "./service-networks.ts"
 
 export type ServiceNetwork = Pick<NetworkState, "networkId" | "netns" | "ipv6" | "multicast">
@@ -53,7 +59,7 @@ export function desiredObjects(
   return [
     ...sysctls,
     ...familiesOf(network).map((family) => defaultRoute(network, family)),
-    ...(network.multicast ? responder(network, { master: BRIDGE_NAME, up: true }) : []),
+    ...(network.multicast ? responder(network, { master: BRIDGE_NAME, up: true, ipv6: network.ipv6 }) : []),
     ...neighbourRows(network, state),
   ]
 }
@@ -103,18 +109,16 @@ function defaultRoute({ netns: ns }: ServiceNetwork, family: Family): ServiceObj
   return { object: "route", device: BRIDGE_NAME, name: dst, text: dst, write, remove }
 }
 
-function responder(network: ServiceNetwork, { master, up }: { master: string | null; up: boolean }): ServiceObject[] {
+function responder(network: ServiceNetwork, { master, up, ipv6 }: ResponderSettings): ServiceObject[] {
   const link = { ns: network.netns, name: RESPONDER_NAME }
   const common = { object: "link", device: RESPONDER_NAME } as const
-  const add: Operation[] = [
-    { op: "responder-add", ...link, alias: mark(network.networkId) },
-    ...(network.ipv6 ? enableIpv6(link.ns, link.name) : []),
-  ]
+  const add: Operation[] = [{ op: "responder-add", ...link, alias: mark(network.networkId) }]
   const join: Operation[] = [
+    ...(network.ipv6 ? enableIpv6(link.ns, link.name) : [disableIpv6(link.ns, link.name)]),
     { op: "link-set", ...link, master: BRIDGE_NAME, up: true },
     { op: "port-set", ...link, ...MULTICAST_PORT_FLAGS },
   ]
-  const text = `${master === null ? "nomaster" : `master ${master}`} ${up ? "up" : "down"}`
+  const text = `${master === null ? "nomaster" : `master ${master}`} ${up ? "up" : "down"} disable_ipv6 ${ipv6 ? 0 : 1}`
   return [
     { ...common, name: "device", text: "type vxlan proxy", write: add, remove: [{ op: "link-del", ...link }] },
     { ...common, name: "port", text, write: join, remove: [] },

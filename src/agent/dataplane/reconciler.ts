@@ -9,6 +9,7 @@ import {
   HOST_NAMESPACE,
   mark,
   type NamespacePath,
+  type NetworkState,
   type PortState,
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
@@ -235,7 +236,9 @@ export class Reconciler {
     if (desired === null) return
     const { ports } = desired
     const observed = kernel.observeNetwork(hiddenNamespace(id))
-    if (observed) this.#o.services.clear(id, observed.bridge?.filtered !== undefined)
+    const isFiltered = observed?.bridge?.filtered !== undefined
+    if (observed) this.#o.services.clear(id, isFiltered)
+    if (isFiltered && this.additiveOnly) keepServiceFlags(desired)
     const ends = this.#observeEnds(ports, observed?.ports, workloads)
     for (const [id, end] of ends) if (end === null) this.#keepDefaultRoutes(ports.get(id)!)
     const observedState = { network: observed, workloadInterfaces: endsOf(ports, ends) }
@@ -330,12 +333,17 @@ function bridgeIn(ns: NamespacePath): string {
   return ns === HOST_NAMESPACE ? EGRESS_BRIDGE_NAME : BRIDGE_NAME
 }
 
+/** The kernel may have services that are newer than the catalog. */
+function keepServiceFlags({ bridge, ports }: NetworkState): void {
+  bridge.isFiltered = true
+  for (const port of ports.values()) port.flags = { ...port.flags, hairpin: true }
+}
+
 /** Keeps deletions only of objects that the same plan creates again. */
 function withoutLosses(planned: readonly Operation[]): Operation[] {
   const created = new Set(planned.flatMap((o) => (o.op.endsWith("-add") && "name" in o ? [`${o.ns} ${o.name}`] : [])))
   return planned.filter((o) => {
     if (o.op === "link-del") return created.has(`${o.ns} ${o.name}`)
-    if (o.op === "link-set") return o.isFiltered !== false
     return !o.op.endsWith("-del") && o.op !== "sysctl-restore"
   })
 }

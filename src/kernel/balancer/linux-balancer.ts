@@ -9,7 +9,7 @@ import { namespaceNotFound } from "../apply/errors.ts"
 import { allConnections, deleteConnections } from "../firewall/conntrack.ts"
 import type { BalancerDriver } from "../kernel.ts"
 import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"
-import { namesOf, observedLink } from "../observe/links.ts"
+import { namesOf } from "../observe/links.ts"
 import { requireBridgeFilter } from "./bridge-filter.ts"
 import { staleServiceConnections } from "./stale-connections.ts"
 import { balancerChanges, balancerDifference, writeBalancerTable } from "./table.ts"
@@ -70,7 +70,11 @@ function readBalancer(socket: NetlinkSocket): ObservedBalancer {
   const links = [bridge, responder].filter((each) => each !== null)
   const routes = bridge ? route.list(socket, { index: bridge.index }) : []
   return {
-    responder: responder && observedLink(responder, namesOf(links)),
+    responder: responder && {
+      master: namesOf(links)(responder.master),
+      up: responder.up,
+      ipv6: responder.ipv6 ?? false,
+    },
     neighbours: links.flatMap(({ index, name: device }) =>
       neigh
         .list(socket, { index })

@@ -2,7 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { atOnce, type Steps } from "../../base/steps.ts"
 import type { BalancerState, ObservedBalancer } from "../../model/balancer.ts"
-import { BRIDGE_NAME, familyOfRoute, type NamespacePath, RESPONDER_NAME } from "../../model/dataplane.ts"
+import { BRIDGE_NAME, deviceSysctl, familyOfRoute, type NamespacePath, RESPONDER_NAME } from "../../model/dataplane.ts"
 import type { BalancerDriver } from "../kernel.ts"
 import type { FakeHost } from "./fake-host.ts"
 
@@ -19,8 +19,9 @@ export class FakeBalancer implements BalancerDriver {
 
   observe(ns: NamespacePath): ObservedBalancer {
     const [bridge, responder] = [BRIDGE_NAME, RESPONDER_NAME].map((name) => this.host.namespaceAt(ns).links.get(name))
+    const ipv6 = this.host.sysctlOf(ns, deviceSysctl(6, RESPONDER_NAME, "disable_ipv6")) === "0"
     return {
-      responder: responder ?? null,
+      responder: responder ? { ...responder, ipv6 } : null,
       neighbours: [bridge, responder].flatMap((link) =>
         link ? Array.from(link.neighbours, ([ip, { mac }]) => ({ device: link.name, ip, mac })) : [],
       ),
