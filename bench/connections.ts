@@ -6,7 +6,7 @@ import { dlopen } from "bun:ffi"
 import { check } from "../src/linux/ffi.ts"
 import { close, closeAfter } from "../src/linux/libc.ts"
 import { withNamespace } from "../src/linux/namespaces.ts"
-import { bind, openSocket, SOL_SOCKET, setsockopt, socket } from "../src/linux/sockets.ts"
+import { bind, openSocket, recv, SOL_SOCKET, send, setsockopt, socket } from "../src/linux/sockets.ts"
 import type { Row } from "./benchmark.ts"
 import { grouped } from "./figures.ts"
 import { pairedRow } from "./rows.ts"
@@ -18,6 +18,8 @@ const CONNECTIONS_PER_ROUND = 500
 export const ACCEPTING_PORT = 80
 
 const TCP = { family: 2, type: 1, protocol: 0 }
+const [TCP_LEVEL, TCP_NODELAY] = [6, 1]
+const MSG_WAITALL = 0x100
 const SO_REUSEADDR = 2
 const SO_LINGER = 13
 const SO_RCVTIMEO = 20
@@ -57,7 +59,7 @@ export async function connectionsRow(
   return pairedRow(`${what}, in runs of ${grouped(CONNECTIONS_PER_ROUND)}`, "/s", name, pairs)
 }
 
-function connectionRate({ sender, receiver, to, port }: ConnectionPath): number {
+export function connectionRate({ sender, receiver, to, port }: ConnectionPath): number {
   const destination = socketAddress(to, port)
   return closeAfter(listenIn(receiver), (listener) =>
     withNamespace(sender, () => {
@@ -66,6 +68,35 @@ function connectionRate({ sender, receiver, to, port }: ConnectionPath): number 
       return (CONNECTIONS_PER_ROUND * 1_000) / (performance.now() - start)
     }),
   )
+}
+
+/** Both ends of one open connection. */
+export class OpenConnection {
+  readonly #ends: [client: number, server: number]
+
+  constructor({ sender, receiver, to, port }: ConnectionPath) {
+    const destination = socketAddress(to, port)
+    this.#ends = closeAfter(listenIn(receiver), (listener) => {
+      const client = withNamespace(sender, () => socket(TCP.family, TCP.type, TCP.protocol))
+      check(connect(client, destination, destination.length), "connect")
+      return [client, check(accept(listener, null, null), "accept")]
+    })
+    for (const end of this.#ends) {
+      setsockopt(end, TCP_LEVEL, TCP_NODELAY, 1)
+      for (const limit of [SO_RCVTIMEO, SO_SNDTIMEO]) setsockopt(end, SOL_SOCKET, limit, TIMEOUT)
+    }
+  }
+
+  /** From the client to the server, or back. The socket's buffer must hold all of it. */
+  transfer(data: Uint8Array, isReply = false): void {
+    const [from, to] = isReply ? this.#ends.toReversed() : this.#ends
+    send(from!, data, data.length)
+    if (recv(to!, data, MSG_WAITALL) !== data.length) throw new Error("the data did not arrive")
+  }
+
+  [Symbol.dispose](): void {
+    for (const end of this.#ends) close(end)
+  }
 }
 
 function listenIn(namespace: string): number {

@@ -38,6 +38,7 @@ import { scaleTraffic } from "./scale/traffic.ts"
 import { nat } from "./nat.ts"
 import { relay } from "./relay.ts"
 import { secure } from "./secure.ts"
+import { services } from "./services.ts"
 import { throughput } from "./throughput.ts"
 import { workloads } from "./workloads.ts"
 import {
@@ -53,7 +54,7 @@ import {
 /** By the headings of docs/benchmarks.md. */
 const GROUPS: Record<string, Benchmark[]> = {
   "Connecting a workload": [firstPing, attach, workloads, runtimes, docker],
-  Traffic: [throughput, ports, secure, nat, relay, dns],
+  Traffic: [throughput, ports, services, secure, nat, relay, dns],
   "Start and memory": [daemon, lab],
   "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleTraffic, scaleJoin, peers, replicatedFollowers],

@@ -1,0 +1,83 @@
+/** TCP between two hosts through the address of a service. One thread holds both ends, so the time is the kernels'. */
+import { type TestNode, withCluster } from "../test/support/cluster.ts"
+import { inParallel } from "../test/support/in-parallel.ts"
+import type { Benchmark, Row } from "./benchmark.ts"
+import { ACCEPTING_PORT, type ConnectionPath, connectionRate, OpenConnection } from "./connections.ts"
+import { grouped } from "./figures.ts"
+import { clientOf, workloadNamespace } from "./nodes.ts"
+import { pairedRow } from "./rows.ts"
+import { inTurn } from "./turns.ts"
+
+const SERVICES = 1_000
+const ROUNDS = { rounds: 301, warmUp: 10 }
+const CONNECTION_ROUNDS = { rounds: 61, warmUp: 2 }
+const REPEATS = 100
+const [BULK, BYTE] = [new Uint8Array(60_000), new Uint8Array(1)]
+
+function run(): Promise<Row[]> {
+  return withCluster({ nodes: ["ovl-1", "ovl-2"] }, async ({ nodes }) => {
+    const direct = await pathOn(nodes, "plain", 0)
+    const one = await pathOn(nodes, "one", 1)
+    const many = await pathOn(nodes, "many", SERVICES)
+    return [
+      ...(await compare("through a service's address", one, "a network without services", direct)),
+      ...(await compare(`through one of ${grouped(SERVICES)} services`, many, "the only service", one)),
+    ]
+  })
+}
+
+/** A network with a client on one node, and on the other the member of all services. */
+async function pathOn([first, second]: TestNode[], network: string, services: number): Promise<ConnectionPath> {
+  const client = clientOf(first!)
+  await client.create("networks", { name: network, subnets: [{ subnet: "10.65.0.0/16" }], internal: true })
+  const [sender, receiver] = [`${network}-client`, `${network}-member`]
+  first!.ovl(`run -d --network ${network} --name ${sender}`)
+  second!.ovl(`run -d --network ${network} --name ${receiver} --ip 10.65.0.9`)
+  let to = "10.65.0.9"
+  const create = async (at: number) => {
+    const spec = { name: `s${at}`, network, ports: [ACCEPTING_PORT], select: receiver, check: "none" }
+    to = (await client.create("services", spec)).vip
+  }
+  await inParallel(
+    Array.from({ length: services }, (_, at) => () => create(at)),
+    8,
+  )
+  const [from, into] = [workloadNamespace(first!, sender), workloadNamespace(second!, receiver)]
+  return { sender: from, receiver: into, to, port: ACCEPTING_PORT }
+}
+
+async function compare(what: string, path: ConnectionPath, name: string, reference: ConnectionPath): Promise<Row[]> {
+  using ours = new OpenConnection(path)
+  using theirs = new OpenConnection(reference)
+  const timeOf = (work: (connection: OpenConnection) => void) =>
+    inTurn(
+      ROUNDS,
+      () => repeated(() => work(ours)),
+      () => repeated(() => work(theirs)),
+    )
+  const bulk = await timeOf((connection) => connection.transfer(BULK))
+  const roundTrips = await timeOf((connection) => {
+    connection.transfer(BYTE)
+    connection.transfer(BYTE, true)
+  })
+  const msOf = (each: ConnectionPath) => () => (REPEATS * 1_000) / connectionRate(each)
+  const connections = await inTurn(CONNECTION_ROUNDS, msOf(path), msOf(reference))
+  return [
+    pairedRow(`${REPEATS} times 60 kB ${what}`, "ms", name, bulk),
+    pairedRow(`${REPEATS} round trips ${what}`, "ms", name, roundTrips),
+    pairedRow(`${REPEATS} connections ${what}`, "ms", name, connections),
+  ]
+}
+
+/** In milliseconds. */
+function repeated(work: () => void): number {
+  const start = performance.now()
+  for (let n = 0; n < REPEATS; n++) work()
+  return performance.now() - start
+}
+
+export const services: Benchmark = {
+  name: "services",
+  summary: "TCP through a service's address, beside a direct path; 1,000 services beside one",
+  run,
+}
