@@ -18,6 +18,7 @@ const SAMPLES = [
   "published-ports",
   "same-subnet",
   "secure",
+  "services",
   "three-hosts",
   "three-servers",
 ]
@@ -123,6 +124,7 @@ describeAsRoot("the samples", () => {
       "published-ports 3",
       "same-subnet 3",
       "secure 3",
+      "services 3",
       "three-hosts 4",
       "three-servers 5",
     ])
