@@ -66,7 +66,7 @@ describeAsRoot("a cluster in one file", () => {
     async () => {
       const shown = runPage(c1, save)
       expect(shown).toMatch(new RegExp(`^cluster +${clusterId}$`, "m"))
-      expect(shown).toMatch(/^nodes +3\nnetworks +1\nendpoints +2$/m)
+      expect(shown).toMatch(/^nodes +3\nnetworks +1\nendpoints +2\nservices +0$/m)
       expect(statSync(join(cluster.scratch, "cluster.age")).mode & 0o777).toBe(0o600)
       await until(() => typeof s1.status().backup?.newest === "string", "the scheduled backup is saved")
       // If a full hour passes meanwhile, a second one follows.
