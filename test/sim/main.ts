@@ -99,7 +99,10 @@ async function many({ first, seeds, seconds, jobs, lines }: Settings): Promise<b
     count++
     steps += end.steps
     tally.merge(end.situations)
-    if (end.failure !== null) failures.push(end)
+    if (end.failure !== null) {
+      failures.push(end)
+      console.log(`failed: ${command(end, [])}`)
+    }
     const now = performance.now()
     if (now - reported > REPORT_MS) {
       reported = now

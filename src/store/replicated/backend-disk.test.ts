@@ -104,3 +104,12 @@ test("small batches are committed on the event loop, unless the disk is slow", a
   commitMs = 100
   expect(await countInline("small")).toBe(2)
 })
+
+test("a large entry is replaced after a compaction, whose estimate has taken a part of its size", async () => {
+  const { backend, disk } = await started()
+  await write(disk, { entries: [entry(5, 1, "x".repeat(1_000))], applied: { index: 3, term: 1 } })
+  await write(disk, { compactTo: 3 })
+  expect(await write(disk, { entries: [entry(5, 2)] })).toBeNull()
+  const again = new BackendDisk(backend, systemClock)
+  expect([terms(again), again.logBytes]).toEqual(["12", 3])
+})

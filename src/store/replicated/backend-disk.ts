@@ -285,6 +285,8 @@ export class BackendDisk implements RaftDisk {
       assert(first.index <= lastIndex + 1, "the entries leave a gap in the log", first.index)
       assert(first.index > base.index, "the entry is already compacted", first.index)
       for (let index = first.index; index <= lastIndex; index++) logBytes -= this.entry(index).data.length
+      // The estimate of a compaction may have taken more than the deleted entries had.
+      logBytes = Math.max(0, logBytes)
       for (const { data } of entries) logBytes += data.length
       lastIndex = entries.at(-1)!.index
     }
