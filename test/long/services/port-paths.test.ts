@@ -32,6 +32,9 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("ports of services 
       expect(ask(client, "192.168.2.2", 8081, { message: "not-a-secret" })).toBe("plain 192.168.2.1 12")
       expect([await tap.contains(SECRET), await tap.contains("not-a-secret")]).toEqual([false, true])
 
+      // On a router, no guard of the forwarding would drop these packets.
+      empty.machine.run("sysctl -qw net.ipv4.ip_forward=1")
+      await until(() => !empty.machine.run("iptables -S").includes("OVL-GUARD"), "the guard is gone")
       await empty.stop()
       const leaks = await startTcpdump(
         cluster.underlay,

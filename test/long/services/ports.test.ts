@@ -101,6 +101,21 @@ describeUnless(NOT_ROOT, notInstalled("python3", "conntrack", "nft"))("ports of 
     expect(empty.machine.sh("ip -6 rule | wc -l")).toBe("2\n")
   })
 
+  test("a network with IPv6 only is published in both families, and doctor has no complaint", async () => {
+    const findings = () =>
+      empty
+        .try("doctor")
+        .stdout.split("\n")
+        .filter((line) => /^(warn|fail)/i.test(line))
+    const before = findings()
+    one.ovl("network create six --subnet fd00:65:30::/64")
+    await member(two, "a", "six")
+    create(`--network six ${PORTS}`)
+    expect(ask({ machine: cluster.outside }, ipv6Of(empty), 8080)).toBe(`a ${OUTSIDE6} 1`)
+    expect(ask(outside, empty.address, 8080)).toBe(`a ${OUTSIDE} 1`)
+    expect(findings()).toEqual(before)
+  })
+
   test("a service with IPv6 comes and goes beside one without", async () => {
     await Promise.all([member(two, "a", "dual"), runMember(two, "other", "--network red")])
     one.ovl("service create other --network red --check none --port 80 -p 8081:80")
@@ -257,10 +272,12 @@ describeUnless(NOT_ROOT, notInstalled("python3", "conntrack", "nft"))("ports of 
     create(`--network red ${PORTS}`)
     using tcp = new Flow({ ...outside, sourcePort: 40_001 }, empty.address, 8080)
     await tcp.ask()
-    cluster.outside.sh(`nft 'table ip late { chain out { type filter hook output priority 0;
-      tcp sport 40001 tcp flags & psh != 0 limit rate 1/day burst 1 packets tcp sequence set 1 counter; }; }'`)
+    // Newer kernels count only a segment ahead of the window as invalid, and one of these two is.
+    const once = "tcp sport 40001 tcp flags & psh != 0 limit rate 1/day burst 1 packets"
+    const rules = [1, 2 ** 31].map((sequence) => `${once} tcp sequence set ${sequence} counter accept;`).join(" ")
+    cluster.outside.run(["nft", `table ip late { chain out { type filter hook output priority 0; ${rules} }; }`])
     expect(nameIn(await tcp.ask())).toBe("a")
-    expect(cluster.outside.sh("nft list table ip late; nft delete table ip late")).toContain("counter packets 1 ")
+    expect(cluster.outside.sh("nft list table ip late; nft delete table ip late")).not.toContain("packets 0 ")
   })
 
   test("a guest and an attached namespace are members; one without a way out is left out, and status says why", async () => {
