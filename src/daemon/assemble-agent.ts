@@ -13,6 +13,7 @@ import { HostResolvers } from "../agent/dns/host-resolvers.ts"
 import { NameServers } from "../agent/dns/name-servers.ts"
 import { hostProblems } from "../agent/status/host-problems.ts"
 import { type AgentContext, Components } from "../agent/components.ts"
+import { Acknowledger } from "../agent/catalog/acknowledger.ts"
 import { CatalogCache } from "../agent/catalog/catalog-cache.ts"
 import { CatalogReplica, type CatalogReplicaOptions } from "../agent/catalog/catalog-replica.ts"
 import { catchUp } from "../agent/catalog/catch-up.ts"
@@ -113,6 +114,7 @@ type EndpointParts = ReturnType<typeof createEndpointParts>
 type DiagnosticParts = ReturnType<typeof createDiagnostics>
 
 export interface Agent extends CatalogParts, KernelParts, EndpointParts, DiagnosticParts {
+  acknowledger: Acknowledger
   components: Components
   events: EventBus
   /** Resolves when the first catalog has been received and applied to the kernel. */
@@ -163,7 +165,13 @@ export function assembleAgent(options: AgentOptions, components = new Components
     (ids): Promise<void> => agent.paths.settle(ids),
   )
   const diagnostics = createDiagnostics(common, kernelParts, endpointParts)
-  const agent: Agent = { ...catalogParts, ...kernelParts, ...endpointParts, ...diagnostics, components, events, synced }
+  const agent: Agent = {
+    ...catalogParts,
+    ...kernelParts,
+    ...endpointParts,
+    ...diagnostics,
+    ...{ acknowledger: createAcknowledger(common, kernelParts), components, events, synced },
+  }
   addComponents(common, agent)
   void synced.then(() => components.catalogSynced())
   return agent
@@ -213,6 +221,7 @@ function addComponents(common: Common, agent: Agent): void {
     unreported: agent.unreported,
     former: agent.former,
     reservations: agent.reservations,
+    acknowledger: agent.acknowledger,
     replica: { close: () => replica.close() },
   })
 }
@@ -337,25 +346,24 @@ function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: Kern
   return { prober, probes, paths, pinger, capturer, requests, trace }
 }
 
+function createAcknowledger({ nodeId, cluster, catalog, replica, clock }: Common, { dataplane }: KernelParts) {
+  // Without them the stream is about to be opened again.
+  const hasMembers = () => [...catalog.publishedNetworks()].every((id) => replica.covers(id))
+  return new Acknowledger({
+    clock,
+    pendingWork: () => (dataplane.isSettled ? null : dataplane.settled()),
+    isInSync: () => hasMembers() && dataplane.health().inSync,
+    report: (revision) => cluster.reportProgrammed({ nodeId, revision }),
+  })
+}
+
 /** Reports a batch that all components have applied: to the leader, and as events. */
-function acknowledgeBatch(batch: ChangeBatch, common: Common, agent: Agent): void {
-  const { nodeId, cluster, catalog, events, replica } = common
-  const { dataplane, withdrawals, containerLabels } = agent
-  const published = [...catalog.publishedNetworks()]
-  // Otherwise the stream is about to be opened again, and its first batch is reported.
-  const hasMembers = published.every((id) => replica.covers(id))
-  // Without this report the leader names the node to callers that wait for the change.
-  const report = () => {
-    if (hasMembers && dataplane.health().inSync) cluster.reportProgrammed({ nodeId, revision: batch.revision })
-  }
-  const mayHaveNewPaths =
-    published.length > 0 && (batch.opening || batch.changes.some(({ type }) => type === "service"))
-  const waits = [containerLabels.catchingUp, mayHaveNewPaths && awaitPaths(agent, published)].filter(Boolean)
-  if (waits.length === 0 && dataplane.isSettled) report()
-  else
-    void Promise.all(waits)
-      .then(() => dataplane.settled())
-      .then(report)
+function acknowledgeBatch(batch: ChangeBatch, { catalog, events }: Common, agent: Agent): void {
+  const { acknowledger, withdrawals, containerLabels } = agent
+  const mayHaveNewPaths = batch.opening || batch.changes.some(({ type }) => type === "service")
+  const published = mayHaveNewPaths ? [...catalog.publishedNetworks()] : []
+  const paths = published.length > 0 ? awaitPaths(agent, published) : null
+  acknowledger.applied(batch.revision, [containerLabels.catchingUp, paths])
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)
   if (batch.opening && withdrawals.size > 0) void withdrawals.send()

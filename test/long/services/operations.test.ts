@@ -100,16 +100,19 @@ describeAsRoot("services in operation", () => {
     expect(await exchange()).toEqual(before)
   })
 
-  testUnless("missing" in release ? release.missing : null)("the last release joins only without services, and then prevents them", async () => {
-    const old = await cluster.addNode("old")
-    old.program = ["path" in release ? release.path : ""]
-    const refused = old.try(`join ${server.address} --advertise ${old.address} --token ${server.ovl("token create")}`)
-    expect(refused).toMatchObject({ status: 4, stderr: expect.stringContaining("the cluster has a service") })
-    server.ovl("service rm web")
-    await old.join(server)
-    const again = server.try("service create web --network red --port 80")
-    expect(again).toMatchObject({ status: 4, stderr: expect.stringContaining(`old (${LAST_RELEASE})`) })
-    old.ovl("run -d --network red --name elder")
-    old.exec("elder", "ping -c1 -W2 client")
-  })
+  testUnless("missing" in release ? release.missing : null)(
+    "the last release joins only without services, and then prevents them",
+    async () => {
+      const old = await cluster.addNode("old")
+      old.program = ["path" in release ? release.path : ""]
+      const refused = old.try(`join ${server.address} --advertise ${old.address} --token ${server.ovl("token create")}`)
+      expect(refused).toMatchObject({ status: 4, stderr: expect.stringContaining("the cluster has a service") })
+      server.ovl("service rm web")
+      await old.join(server)
+      const again = server.try("service create web --network red --port 80")
+      expect(again).toMatchObject({ status: 4, stderr: expect.stringContaining(`old (${LAST_RELEASE})`) })
+      old.ovl("run -d --network red --name elder")
+      old.exec("elder", "ping -c1 -W2 client")
+    },
+  )
 })
