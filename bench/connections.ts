@@ -59,13 +59,13 @@ export async function connectionsRow(
   return pairedRow(`${what}, in runs of ${grouped(CONNECTIONS_PER_ROUND)}`, "/s", name, pairs)
 }
 
-export function connectionRate({ sender, receiver, to, port }: ConnectionPath): number {
+export function connectionRate({ sender, receiver, to, port }: ConnectionPath, count = CONNECTIONS_PER_ROUND): number {
   const destination = socketAddress(to, port)
   return closeAfter(listenIn(receiver), (listener) =>
     withNamespace(sender, () => {
       const start = performance.now()
-      for (let n = 0; n < CONNECTIONS_PER_ROUND; n++) connectOnce(destination, listener)
-      return (CONNECTIONS_PER_ROUND * 1_000) / (performance.now() - start)
+      for (let n = 0; n < count; n++) connectOnce(destination, listener)
+      return (count * 1_000) / (performance.now() - start)
     }),
   )
 }

@@ -9,9 +9,9 @@ import { pairedRow } from "./rows.ts"
 import { inTurn } from "./turns.ts"
 
 const SERVICES = 1_000
-const ROUNDS = { rounds: 301, warmUp: 10 }
-const CONNECTION_ROUNDS = { rounds: 61, warmUp: 2 }
-const REPEATS = 100
+const ROUNDS = { rounds: 1_001, warmUp: 50 }
+/** Few, so that most rounds are not interrupted. */
+const REPEATS = 10
 const [BULK, BYTE] = [new Uint8Array(60_000), new Uint8Array(1)]
 
 function run(): Promise<Row[]> {
@@ -60,8 +60,8 @@ async function compare(what: string, path: ConnectionPath, name: string, referen
     connection.transfer(BYTE)
     connection.transfer(BYTE, true)
   })
-  const msOf = (each: ConnectionPath) => () => (REPEATS * 1_000) / connectionRate(each)
-  const connections = await inTurn(CONNECTION_ROUNDS, msOf(path), msOf(reference))
+  const msOf = (each: ConnectionPath) => () => (REPEATS * 1_000) / connectionRate(each, REPEATS)
+  const connections = await inTurn(ROUNDS, msOf(path), msOf(reference))
   return [
     pairedRow(`${REPEATS} times 60 kB ${what}`, "ms", name, bulk),
     pairedRow(`${REPEATS} round trips ${what}`, "ms", name, roundTrips),

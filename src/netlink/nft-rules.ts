@@ -361,6 +361,8 @@ export interface MapType {
 
 export function newMap(table: string, name: string, type: MapType, id: number): NftChange {
   const [key, value] = [concatenation(type.key), concatenation(type.value)]
+  // By itself a port is not padded; nft would print another number.
+  if (type.value.join() === "inet_service") value.length = 2
   const types = [number(4, key.type), number(5, key.length), number(6, value.type), number(7, value.length)]
   const byteOrder = type.key.join() === "mark" ? [bytes(13, HOST_BYTE_ORDER)] : []
   return {

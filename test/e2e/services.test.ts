@@ -42,6 +42,7 @@ describeAsRoot("the address of a service", () => {
   test("connections go to the members in turn, which see the client's address", async () => {
     for (const target of TARGETS)
       expect(await client.ask(target, 4)).toEqual(["a", "a", "b", "b"].map((name) => `${name} ${seenAs(2, target)}`))
+    expect(inRed("nft list map inet ovl ports4")).toContain(`${VIPS[0]} . tcp . 80 : 8080`)
     expect(neighbourRows(one, one.hidden("red"))).toContain(`${VIPS[1]} 02:42:0a:41:0a:64 PERMANENT`)
     expect([one, two].map((node) => node.status().kernel)).toMatchObject(Array(2).fill({ inSync: true, repairs: 0 }))
   })

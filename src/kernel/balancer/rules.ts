@@ -9,7 +9,7 @@ import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import type { BalancerState, VirtualAddress } from "../../model/balancer.ts"
 import { jumpValue, keyPart, markPart } from "../../netlink/nft-elements.ts"
 import * as nft from "../../netlink/nft-rules.ts"
-import { PROTOCOL } from "../../packets/fields.ts"
+import { PROTOCOL, uint16 } from "../../packets/fields.ts"
 import { ADDRESS_FIELDS, DESTINATION_PORT, dport, icmpType, l4proto, memberOf } from "../firewall/matches.ts"
 import type { Chain, Table } from "../firewall/nft-table.ts"
 import { type Action, REJECT_TCP, REJECT_UDP, type Rule, rule, setMark } from "../firewall/rule.ts"
@@ -107,7 +107,7 @@ function addAddress(contents: Contents, { vip, ports, members }: VirtualAddress)
   const key = hexOf(vip)
   setOf(contents, "vips", vip).set(key, "")
   for (const { protocol, port, target } of ports)
-    setOf(contents, "ports", vip).set(key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2), keyPart(target, 2))
+    setOf(contents, "ports", vip).set(key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2), Buffer.from(uint16(target)).toHex())
   const targets = members.filter(({ health }) => health === "passing")
   const numbered = setOf(contents, "members", vip)
   for (const [at, { ip }] of targets.entries()) numbered.set(key + markPart(at), hexOf(ip))

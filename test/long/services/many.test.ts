@@ -61,7 +61,7 @@ describeAsRoot("many services and members", () => {
     const exchange = await client.open(Array(MEMBERS).fill(["10.66.9.9", 53, "udp"]))
     inNetns(one, one.hidden("green"), "sysctl -w net.netfilter.nf_conntrack_udp_timeout=600")
     expect(new Set(await exchange())).toEqual(new Set(["ECONNREFUSED"]))
-    const entries = inNetns(one, one.hidden("green"), "cat /proc/net/nf_conntrack")
+    const entries = inNetns(one, one.hidden("green"), "grep dst=10.66.9.9 /proc/net/nf_conntrack")
     expect(new Set(entries.match(/src=\S+ dst=\S+ sport=53 /g)).size).toBe(MEMBERS)
     expect(isInSync("green")).toBe(true)
   })
