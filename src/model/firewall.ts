@@ -33,6 +33,8 @@ export type AntiSpoofState =
       gateways: readonly string[]
       allowSpoof: boolean
       hasServices?: true
+      /** A multicast network with services. */
+      hasResponder?: true
       hasRouter?: true
       /** The gateways are the source of health checks, whose replies must reach them. */
       hasChecks?: true

@@ -78,7 +78,10 @@ function addElements(list: Buffer, found: Map<string, string>): void {
     const parts: string[] = []
     // A key or value is an attribute within an attribute.
     for (let at = element + HEADER_BYTES; at < endOf(element); at = endOf(at))
-      parts[list[at + 2]!] = hex.slice(2 * (at + 2 * HEADER_BYTES), 2 * (at + HEADER_BYTES + list.readUInt16LE(at + HEADER_BYTES)))
+      parts[list[at + 2]!] = hex.slice(
+        2 * (at + 2 * HEADER_BYTES),
+        2 * (at + HEADER_BYTES + list.readUInt16LE(at + HEADER_BYTES)),
+      )
     found.set(parts[ELEMENT.key] ?? "", parts[ELEMENT.value] ?? "")
   }
 }

@@ -27,7 +27,7 @@ import { vxlanPortOf } from "../model/tunnel/usage.ts"
 /** The frames that a network's ports may send. */
 export function networkAntiSpoof(
   catalog: Catalog,
-  state: Pick<NetworkState, "networkId" | "bridge" | "ports" | "services">,
+  state: Pick<NetworkState, "networkId" | "bridge" | "ports" | "services" | "multicast">,
 ): AntiSpoofState {
   const { allowSpoof = false, routers } = catalog.networks.get(state.networkId) ?? {}
   const ports = [...state.ports.values()].map(antiSpoofPort)
@@ -36,6 +36,7 @@ export function networkAntiSpoof(
     gateways: state.bridge.addresses.map(bareIp),
     allowSpoof,
     ...(state.services && { hasServices: true }),
+    ...(state.services && state.multicast && { hasResponder: true }),
     ...(routers && { hasRouter: true }),
     ...(hasChecks(catalog, state.networkId) && { hasChecks: true }),
     ports,

@@ -20,6 +20,7 @@ import {
   oif,
   payload,
   saddr,
+  TO_GROUP,
   TCP_ANSWER,
 } from "../firewall/matches.ts"
 import type { Chain } from "../firewall/nft-table.ts"
@@ -87,18 +88,23 @@ const OWN_ADDRESSES: readonly Rule[] = [
 ]
 
 /** A port gets back only its own connections to a service, and the responder answers only this node's endpoints. */
-const SERVICE_RULES: Rule[] = [
-  drop("iifname . oifname @hairpins ether daddr != own", own("hairpins", OIFNAME), not(own("macs", ETHER_DESTINATION))),
-  rule([oif(RESPONDER_NAME), iif(VXLAN_NAME)], DROP),
-]
+function serviceRules(isMulticast: boolean): Rule[] {
+  const returns = own("hairpins", OIFNAME)
+  // No port gets unknown unicast then, so nearly all frames need no lookup.
+  if (!isMulticast) return [drop("multicast iifname . oifname @hairpins", TO_GROUP, returns)]
+  return [
+    drop("iifname . oifname @hairpins ether daddr != own", returns, not(own("macs", ETHER_DESTINATION))),
+    rule([oif(RESPONDER_NAME), iif(VXLAN_NAME)], DROP),
+  ]
+}
 
 export function antiSpoofChains(state: AntiSpoofState): Chain[] {
   if (state.place === "egress") return egressChains(state.ipv6Filtered ?? false)
   const routers = state.hasRouter ? [rule([own("routers")], ACCEPT)] : []
-  const trusted = state.hasServices ? [VXLAN_NAME, RESPONDER_NAME] : [VXLAN_NAME]
+  const trusted = state.hasResponder ? [VXLAN_NAME, RESPONDER_NAME] : [VXLAN_NAME]
   const foreign = [...trusted.map((device) => rule([iif(device)], ACCEPT)), ...routers, ...OWN_ADDRESSES]
   return [
-    ...(state.hasServices ? [chain("services", "forward", SERVICE_RULES)] : []),
+    ...(state.hasServices ? [chain("services", "forward", serviceRules(state.hasResponder ?? false))] : []),
     chain("spoofing", "prerouting", state.allowSpoof ? [] : foreign),
     chain("host", "input", hostRules(state.gateways, state.hasChecks)),
   ]

@@ -10,9 +10,9 @@ import type { BalancerState, VirtualAddress } from "../../model/balancer.ts"
 import { jumpValue, keyPart, markPart } from "../../netlink/nft-elements.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import { PROTOCOL, uint16 } from "../../packets/fields.ts"
-import { ADDRESS_FIELDS, DESTINATION_PORT, dport, icmpType, l4proto, memberOf } from "../firewall/matches.ts"
+import { ADDRESS_FIELDS, ctState, DESTINATION_PORT, dport, icmpType, l4proto, memberOf } from "../firewall/matches.ts"
 import type { Chain, Table } from "../firewall/nft-table.ts"
-import { type Action, REJECT_TCP, REJECT_UDP, type Rule, rule, setMark } from "../firewall/rule.ts"
+import { ACCEPT, type Action, REJECT_TCP, REJECT_UDP, type Rule, rule, setMark } from "../firewall/rule.ts"
 import type { Contents } from "../firewall/table-contents.ts"
 
 const FAMILIES = [4, 6] as const
@@ -44,8 +44,13 @@ function baseChains(): Chain[] {
     rule([], CLEAR_MARK),
     ...FAMILIES.map((family) => rule([], translate(family))),
   ]
-  // The mark would choose the route of the VXLAN packet.
-  const refuse = [rule([], CLEAR_MARK), ...FAMILIES.flatMap(refusals)]
+  const refuse = [
+    // Nearly all packets.
+    rule([ctState("ESTABLISHED")], ACCEPT),
+    // The mark would choose the route of the VXLAN packet.
+    rule([], CLEAR_MARK),
+    ...FAMILIES.flatMap(refusals),
+  ]
   return [
     { name: "balance", type: "nat", hook: "prerouting", priority: dnat, rules: balance },
     { name: "refuse", hook: "prerouting", priority: dnat + 10, rules: refuse },
@@ -107,7 +112,10 @@ function addAddress(contents: Contents, { vip, ports, members }: VirtualAddress)
   const key = hexOf(vip)
   setOf(contents, "vips", vip).set(key, "")
   for (const { protocol, port, target } of ports)
-    setOf(contents, "ports", vip).set(key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2), Buffer.from(uint16(target)).toHex())
+    setOf(contents, "ports", vip).set(
+      key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2),
+      Buffer.from(uint16(target)).toHex(),
+    )
   const targets = members.filter(({ health }) => health === "passing")
   const numbered = setOf(contents, "members", vip)
   for (const [at, { ip }] of targets.entries()) numbered.set(key + markPart(at), hexOf(ip))

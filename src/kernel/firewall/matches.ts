@@ -93,6 +93,12 @@ export function etherSaddr(mac: string): Match {
   }
 }
 
+/** Broadcast and multicast. */
+export const TO_GROUP: Match = {
+  text: ["ether daddr & 01:00:00:00:00:00", "01:00:00:00:00:00"],
+  netlink: (not) => hasBits({ base: "link", offset: 0, bytes: 1 }, Uint8Array.of(1), not),
+}
+
 export function l4proto(name: keyof typeof PROTOCOL): Match {
   return { text: ["meta l4proto", name.replace("icmp6", "ipv6-icmp")], netlink: (not) => isProtocol(name, not) }
 }
