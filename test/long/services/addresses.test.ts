@@ -177,9 +177,11 @@ describeAsRoot("the address of a service", () => {
     two.ovl(`service drain window ${b.name}`)
     const exchange = await client.open([["10.65.10.254", 80, "tcp"]])
     expect(await exchange()).toEqual([a.name])
-    // The member's next segment, and only that, gets a sequence number that is far ahead.
-    const rule = "tcp sport 8080 tcp flags & psh == psh numgen inc mod 1000 0 @th,32,8 set @th,32,8 ^ 0x40"
-    const table = `table ip far { chain out { type filter hook output priority 0; ${rule}; }\n}`
+    // Of the member's next segment and its first repetition, one is far behind the window and one far ahead.
+    const rules = ["0x40", "0xc0"].map(
+      (bits, at) => `tcp sport 8080 tcp flags & psh == psh numgen inc mod 1000 ${at} @th,32,8 set @th,32,8 ^ ${bits}`,
+    )
+    const table = `table ip far { chain out { type filter hook output priority 0; ${rules.join("; ")}; }\n}`
     one.machine.run(`ip netns exec ovl-${a.name} nft -f -`, { input: table })
     inside("nft add table ip seen; nft 'add chain ip seen late { type filter hook postrouting priority 200; }'")
     inside("nft add rule ip seen late tcp sport 8080 counter")
