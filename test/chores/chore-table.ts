@@ -6,6 +6,7 @@ import { BACKUP_CHORES } from "./steps/backups.ts"
 import { CONTAINER_CHORES } from "./steps/containers.ts"
 import { DOCKER_NETWORK_CHORES } from "./steps/docker-networks.ts"
 import { FAULT_CHORES } from "./steps/faults.ts"
+import { HOST_MEMBER_CHORES } from "./steps/host-members.ts"
 import { HOST_CHORES } from "./steps/hosts.ts"
 import { INSIDE_CHORES } from "./steps/inside.ts"
 import { KEY_CHORES } from "./steps/keys.ts"
@@ -24,6 +25,7 @@ export const CHORES: readonly Chore[] = [
   ...NAMESPACE_CHORES,
   ...INSIDE_CHORES,
   ...SERVICE_CHORES,
+  ...HOST_MEMBER_CHORES,
   ...KEY_CHORES,
   ...HOST_CHORES,
   ...MOVE_CHORES,

@@ -115,6 +115,15 @@ export interface Service {
   drained: Record<string, number | null>
 }
 
+/** Of `attach --host`. A host has at most one. */
+export interface HostMember {
+  host: string
+  network: string
+  ip: string
+  /** Each `PORT/PROTOCOL`. */
+  exposed: string[]
+}
+
 /** The underlay drops VXLAN, all UDP, or UDP packets larger than `mtu`. */
 export interface Fault {
   kind: "vxlan" | "udp" | "narrow"
@@ -133,10 +142,11 @@ export interface Model {
   networks: Network[]
   workloads: Workload[]
   services: Service[]
+  hostMembers: HostMember[]
   keys: Record<string, string>
   fault: Fault | null
   membersChangedAt: number
-  backup: { savedAt: number; networks: Network[]; services: Service[]; keys: Record<string, string> } | null
+  backup: ({ savedAt: number } & Pick<Model, "networks" | "services" | "hostMembers" | "keys">) | null
   snapshot: Record<string, string> | null
   /** About the last step only. */
   last: {
@@ -164,6 +174,7 @@ export function emptyModel(): Model {
     networks: [],
     workloads: [],
     services: [],
+    hostMembers: [],
     keys: {},
     fault: null,
     membersChangedAt: 0,
@@ -198,6 +209,15 @@ export const isUnknownToOld = (network: Network) => network.router !== null || !
 export const linkTo = (workload: Workload, network: string | undefined) =>
   workload.links.find((link) => link.network.name === network)
 export const isOn = (workload: Workload, network: string) => linkTo(workload, network)?.hasEndpoint === true
+
+/** Those of which the host itself is a member, or has a workload with an endpoint. */
+export function networksUsedBy(model: Model, host: Host): Network[] {
+  const isMember = (network: string) =>
+    model.hostMembers.some((each) => each.host === host.name && each.network === network)
+  return model.networks.filter(
+    ({ name }) => isMember(name) || workloadsOn(model, host).some((each) => isOn(each, name)),
+  )
+}
 
 export function hasQuorum(model: Model): boolean {
   return servers(model).filter(isRunning).length > servers(model).length / 2

@@ -3,14 +3,13 @@ import {
   allRun,
   type Host,
   hasOldMember,
-  isOn,
   isReady,
   isRunning,
   type Model,
   members,
   type Network,
+  networksUsedBy,
   servers,
-  workloadsOn,
 } from "./model.ts"
 
 /** The warnings of which a node reports one while a fault is worked around. */
@@ -27,7 +26,7 @@ const isHit = ({ fault }: Model, network: Network) => fault?.kind !== "vxlan" ||
 
 /** The networks that a host shares with running ones across the fault. */
 function networksAcross(model: Model, host: Host): Network[] {
-  const uses = (user: Host, { name }: Network) => workloadsOn(model, user).some((each) => isOn(each, name))
+  const uses = (user: Host, network: Network) => networksUsedBy(model, user).includes(network)
   const peers = members(model).filter((other) => isRunning(other) && isBetween(model, host, other))
   return model.networks.filter((network) => uses(host, network) && peers.some((peer) => uses(peer, network)))
 }

@@ -3,6 +3,7 @@ import type { CommandResult } from "../support/host.ts"
 import { type Check, differences, type Problem } from "./checks/check.ts"
 import { docker } from "./checks/docker.ts"
 import { health, leader, warnings } from "./checks/health.ts"
+import { hostMembers } from "./checks/host-members.ts"
 import { inside } from "./checks/inside.ts"
 import { inventories, leftovers } from "./checks/leftovers.ts"
 import { listings } from "./checks/listings.ts"
@@ -30,6 +31,7 @@ const CHECKS: Check[] = [
   inside,
   packets,
   services,
+  hostMembers,
   wires,
   names,
 ]

@@ -57,7 +57,8 @@ const withoutLength = (address: string | null) => address?.split("/")[0] ?? null
 
 /** Also records in the model the addresses and interface names that ovl has chosen. */
 const endpoints: Listing = (node, model) => {
-  const listed = node.get<EndpointView[]>("endpoints").map((each) => ({
+  const ofWorkloads = node.get<EndpointView[]>("endpoints").filter(({ host }) => !host)
+  const listed = ofWorkloads.map((each) => ({
     ...each,
     workload: each.name.split(".")[0],
     // Docker numbers the interfaces at each start.

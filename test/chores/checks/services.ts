@@ -19,7 +19,7 @@ import { selectedBy, VIP_PORT } from "../steps/services.ts"
 import { type Check, differences, namespaceOf, type Problem } from "./check.ts"
 
 const OUTSIDE = "outside"
-const placeOf = ({ name, host }: Workload) => `${name}@${host}`
+export const placeOf = ({ name, host }: Workload) => `${name}@${host}`
 
 /** Null if that is open: a drain ends with its endpoint, and the model does not follow the ids of endpoints. */
 function isDrained({ drained }: Service, { name, changedAt }: Workload): boolean | null {
@@ -29,13 +29,13 @@ function isDrained({ drained }: Service, { name, changedAt }: Workload): boolean
 }
 
 /** A daemon that has just ended has left the present state in its kernel. */
-function isSettled(model: Model): boolean {
+export function isSettled(model: Model): boolean {
   const isCurrent = ({ state, stoppedAt }: Model["hosts"][number]) =>
     state === "running" || (state === "stopped" && stoppedAt === model.now)
   return members(model).every(isCurrent) && model.fault === null && !model.workloads.some((each) => each.isUnreported)
 }
 
-type Expectation = Omit<Probe, "isAwaited"> & { receivers: string[] }
+export type Expectation = Omit<Probe, "isAwaited"> & { receivers: string[] }
 
 function expectationsOf(site: Site, model: Model, service: Service): Expectation[] {
   const live = liveWorkloads(model)
@@ -64,16 +64,28 @@ export const services: Check = async (site, model) => {
   const problems = listings(site, model)
   const expectations = isSettled(model) ? model.services.flatMap((each) => expectationsOf(site, model, each)) : []
   if (expectations.length === 0) return problems
+  const outside = [OUTSIDE, site.cluster.outside.netns] as const
+  return [...problems, ...(await problemsOfRound(site, model, "service", expectations, [outside]))]
+}
+
+/** `others`: the places besides the workloads, with their namespaces. */
+export async function problemsOfRound(
+  site: Site,
+  model: Model,
+  kind: string,
+  expectations: Expectation[],
+  others: (readonly [string, string])[],
+): Promise<Problem[]> {
+  const problems: Problem[] = []
   const live = liveWorkloads(model).filter((each) => hostOf(model, each).role !== null)
-  const places = new Map(live.map((each) => [placeOf(each), namespaceOf(site, each)]))
-  places.set(OUTSIDE, site.cluster.outside.netns)
+  const places = new Map([...live.map((each) => [placeOf(each), namespaceOf(site, each)] as const), ...others])
   const probes = expectations.map((each) => ({ ...each, isAwaited: each.receivers.length > 0 }))
   for (const [at, { receiver, isAnswered }] of (await sendProbes(places, probes)).entries()) {
     const { from, protocol, address, port, receivers } = expectations[at]!
     if (receiver === null ? receivers.length === 0 : receivers.includes(receiver) && isAnswered) continue
     const found = receiver === null ? "reaches nothing" : `reaches ${receiver}${isAnswered ? "" : " without an answer"}`
     const text = `${from} to ${address} ${protocol} ${port} must reach one of [${receivers}]: ${found}`
-    problems.push({ kind: "service", text })
+    problems.push({ kind, text })
   }
   return problems
 }

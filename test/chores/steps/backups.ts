@@ -7,12 +7,13 @@ import { endDaemon, forget, startDaemon } from "../life-cycle.ts"
 import {
   allRun,
   type Host,
+  type HostMember,
   isContainer,
-  isOn,
   isReady,
   type Model,
   type Network,
   named,
+  networksUsedBy,
   servers,
   workloadsOn,
 } from "../model.ts"
@@ -23,8 +24,8 @@ const saveBackup: Chore = {
   weight: 2,
   possible: ({ model, host }) => isReady(model, host),
   apply({ model }) {
-    const services = structuredClone(model.services)
-    model.backup = { savedAt: model.now, networks: [...model.networks], services, keys: { ...model.keys } }
+    const { services, hostMembers } = structuredClone(model)
+    model.backup = { savedAt: model.now, networks: [...model.networks], services, hostMembers, keys: { ...model.keys } }
   },
   // With a key, since a passphrase takes a second of processor time.
   async perform(site, { step }) {
@@ -36,9 +37,8 @@ const saveBackup: Chore = {
 
 /** The networks that clients report to a restored server. */
 function usedByOthers(model: Model, server: Host): Network[] {
-  return model.networks.filter(({ name }) =>
-    model.workloads.some((each) => each.host !== server.name && isOn(each, name)),
-  )
+  const used = model.hosts.flatMap((host) => (host === server ? [] : networksUsedBy(model, host)))
+  return model.networks.filter((each) => used.includes(each))
 }
 
 /** The only server is lost with its disk, and `ovl serve --restore` runs on a new machine at its address. */
@@ -65,11 +65,13 @@ const restoreBackup: Chore = {
     )
   },
   apply({ model, host }) {
-    const { networks, services, keys } = model.backup!
+    const { networks, services, hostMembers, keys } = model.backup!
     model.services = structuredClone(services)
     model.networks = [...networks, ...usedByOthers(model, host).filter(({ name }) => !named(networks, name))]
     model.keys = { ...keys }
     forget(model, workloadsOn(model, host))
+    const isOwn = (each: HostMember) => each.host === host.name
+    model.hostMembers = [...model.hostMembers.filter((each) => !isOwn(each)), ...hostMembers.filter(isOwn)]
     removeDocker(model, host)
     endDaemon(model, host, "off")
     startDaemon(model, host)

@@ -52,7 +52,10 @@ const join: Chore = {
     !(host.isOld && model.fault !== null && !hasOldMember(model) && !replacesVxlan(model)) &&
     (!step.has("server") || (servers(model).length < SERVERS_MAX && servers(model).every(isRunning))),
   status: ({ model, host }) =>
-    host.isOld && (model.networks.some(isUnknownToOld) || model.services.length > 0 || replacesVxlan(model))
+    host.isOld &&
+    (model.networks.some(isUnknownToOld) ||
+      model.services.length + model.hostMembers.length > 0 ||
+      replacesVxlan(model))
       ? EXIT.conflict
       : EXIT.done,
   apply: ({ model, host, step }) => admit(model, host, step.has("server") ? "server" : "client"),

@@ -139,12 +139,14 @@ const remove: Chore = {
   status({ model, step, operands: [name = ""] }) {
     if (!named(model.networks, name)) return EXIT.notFound
     const isUsed =
-      model.workloads.some((each) => isOn(each, name)) || model.services.some((each) => each.network === name)
+      model.workloads.some((each) => isOn(each, name)) ||
+      [...model.services, ...model.hostMembers].some((each) => each.network === name)
     return !step.has("force") && isUsed ? EXIT.conflict : EXIT.done
   },
   apply({ model, operands: [name = ""] }) {
     model.networks = model.networks.filter((each) => each.name !== name)
     model.services = model.services.filter((each) => each.network !== name)
+    model.hostMembers = model.hostMembers.filter((each) => each.network !== name)
     for (const container of model.workloads.filter((each) => isContainer(each) && linkTo(each, name)))
       linkTo(container, name)!.wasRemoved = true
     for (const workload of model.workloads.filter((each) => isOn(each, name))) {
