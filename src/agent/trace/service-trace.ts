@@ -15,7 +15,6 @@ import { stepsOf, type TraceFacts } from "./steps.ts"
 import { ownerOf, planTrace } from "./trace-plan.ts"
 import { type RunContext, run, WAIT_MS } from "./trace-run.ts"
 
-/** Members that are named as the reason why a service has none to choose. */
 const MEMBERS_NAMED_MAX = 5
 /** The source's interface and its port precede the translation. */
 const HOPS_BEFORE = 2
@@ -23,13 +22,16 @@ const HOPS_BEFORE = 2
 /** `to` is the member, or without one the service. */
 type Path = Pick<TraceView, "to" | "hops" | "warnings">
 
-interface ServiceTrace {
+interface Selection {
   service: ServiceRecord
   members: readonly Member[]
-  facts: TraceFacts
+  network: string
   /** A command that shows the members. */
   inspect: string
 }
+
+type ServiceTrace = Selection & { facts: TraceFacts }
+type Fault = [detail: string, hint: string]
 
 /** `traceAddress` is an ordinary trace. Errors: service_not_probed, options_conflict (usage), and those of `run`. */
 export async function traceService(
@@ -39,27 +41,42 @@ export async function traceService(
   traceAddress: (request: TraceRequest) => Promise<Path>,
 ): Promise<Path> {
   const { catalog } = context
-  const inspect = `ovl service inspect ${service.name}.${catalog.nameOf("networks", service.networkId)}`
-  const toVip = { from: source.id, to: vip, port: portOf(service, request, inspect) }
+  const network = catalog.nameOf("networks", service.networkId)
+  const inspect = `ovl service inspect ${service.name}.${network}`
+  const members = membersOf(catalog, service)
+  const selection = { service, members, network, inspect }
+  const port = tcpPortOf(service, request)
+  if (port === null) return withoutProbe(selection, catalog.nameOf("nodes", source.nodeId), request)
+  const toVip = { from: source.id, to: vip, port }
   const plan = { ...planTrace(catalog, toVip, pairOf(catalog, toVip), null), twin: null }
   const facts = await run(context, plan, { waitMs: WAIT_MS, withRules: false })
-  const trace = { service, members: membersOf(catalog, service), facts, inspect }
+  const trace = { ...selection, facts }
   const { translated } = facts.source
   if (!translated) return { ...withoutMember(trace), to: service.name }
   return throughMember(trace, translated, await traceAddress({ from: source.id, ...translated }))
 }
 
-function portOf({ name, ports }: ServiceRecord, { port, size }: TraceRequest, hint: string): number {
+/** Null if only a UDP port is meant. */
+function tcpPortOf({ name, ports }: ServiceRecord, { port, size }: TraceRequest): number | null {
   if (size !== undefined)
     throw new OvlError("options_conflict", `trace: --size cannot be used with service ${name}`, {
       kind: "usage",
       hint: "leave it out, or trace one of its members",
     })
-  const chosen = port ?? ports.find(({ protocol }) => protocol === "tcp")?.port
-  if (chosen !== undefined) return chosen
-  throw new OvlError("service_not_probed", `cannot trace: service ${name} has only UDP ports`, {
+  const meant = ports.filter((each) => each.port === (port ?? each.port))
+  return meant.length === 0 ? port! : (meant.find(({ protocol }) => protocol === "tcp")?.port ?? null)
+}
+
+/** A trace sends no UDP, so only the lack of members is a result. */
+function withoutProbe(selection: Selection, node: string, { from }: TraceRequest): Path {
+  const { service, members } = selection
+  const fault = whyNonePasses(selection)
+  if (fault) return { to: service.name, hops: [broken(node, fault)], warnings: [] }
+  const names = members.flatMap(({ endpoint, health }) => (health === "passing" ? endpoint.name : []))
+  const why = `${service.name} has ${service.ports.map(formatServicePort).join(", ")}, and UDP cannot be followed`
+  throw new OvlError("service_not_probed", `cannot trace: ${why}; its passing members are ${listed(names)}`, {
     kind: "usage",
-    hint: `trace one of its members; \`${hint}\` lists them`,
+    hint: `trace the way to one of them: ovl trace ${from} ${names[0]}`,
   })
 }
 
@@ -68,7 +85,10 @@ function throughMember(trace: ServiceTrace, { to, port }: { to: string; port: nu
   const { plan, source } = facts
   const member = members.find(({ endpoint }) => ownerOf([endpoint], to))
   const chosen = `${member?.endpoint.name ?? "no member"} at ${to} port ${port}`
-  const translation = serviceHop(facts, `${service.name} at ${plan.to} port ${plan.ports!.called} leads to ${chosen}`)
+  const translation = serviceHop(
+    source.node,
+    `${service.name} at ${plan.to} port ${plan.ports!.called} leads to ${chosen}`,
+  )
   // A workload reaches its own address by `lo`, without its port.
   const repeated = member?.endpoint.id === plan.source.id ? 1 : HOPS_BEFORE
   const later = rest.hops.filter(({ ok }, at) => at >= repeated || !ok)
@@ -77,7 +97,10 @@ function throughMember(trace: ServiceTrace, { to, port }: { to: string; port: nu
     ({ place, inbound, kind }) => place === "interface" && inbound && kind === "reply",
   )
   if (!isAnswered && later.every(({ ok }) => ok))
-    hops.push({ ...broken(facts, `${chosen} answers, but not through ${plan.to}`, "ovl status"), direction: "back" })
+    hops.push({
+      ...broken(source.node, [`${chosen} answers, but not through ${plan.to}`, "ovl status"]),
+      direction: "back",
+    })
   if (member?.health === "passing") return { ...rest, hops }
   const detail = `the kernel has chosen ${chosen}, which is ${member?.health ?? "not selected"}`
   return {
@@ -93,44 +116,43 @@ function withoutMember(trace: ServiceTrace): Omit<Path, "to"> {
   const hasLeft = facts.source.sightings.some(({ place, kind }) => place === "port" && kind === "request")
   // A fault of the source's own interface or port.
   if (!hasLeft && findCause(facts, stepsOf(facts))?.faults) return diagnosis
-  const hops = [...hopsOf(facts).slice(0, hasLeft ? HOPS_BEFORE : 0), broken(facts, ...whyNoMember(trace, hasLeft))]
+  const hops = [
+    ...hopsOf(facts).slice(0, hasLeft ? HOPS_BEFORE : 0),
+    broken(facts.source.node, whyNoMember(trace, hasLeft)),
+  ]
   return { hops, warnings: diagnosis.warnings }
 }
 
-function whyNoMember({ service, members, facts, inspect }: ServiceTrace, hasLeft: boolean): [string, string] {
-  const { name, ports, select } = service
-  const { to, source, network } = facts.plan
-  const port = facts.plan.ports!.called
-  if (!findPort(service, { port, protocol: "tcp" }))
-    return [`${port}/tcp is not a port of ${name}, which has ${ports.map(formatServicePort).join(", ")}`, inspect]
+function whyNoMember(trace: ServiceTrace, hasLeft: boolean): Fault {
+  const { name, ports } = trace.service
+  const { to, source } = trace.facts.plan
+  const port = trace.facts.plan.ports!.called
+  if (!findPort({ ports }, { port, protocol: "tcp" }))
+    return [`${port}/tcp is not a port of ${name}, which has ${ports.map(formatServicePort).join(", ")}`, trace.inspect]
+  const what = hasLeft ? `does not translate ${to}` : `does not resolve ${to}, or ${source.workload} drops the packet`
+  return whyNonePasses(trace) ?? [`${name} has passing members, but the kernel ${what}`, "ovl status"]
+}
+
+function whyNonePasses({ service: { name, select }, members, network, inspect }: Selection): Fault | null {
   if (members.length === 0)
-    return [`${name} has no members: ${select} selects no endpoint`, `ovl endpoint ls --network ${network.name}`]
-  if (members.some(({ health }) => health === "passing")) {
-    const what = hasLeft ? `does not translate ${to}` : `does not resolve ${to}, or ${source.workload} drops the packet`
-    return [`${name} has passing members, but the kernel ${what}`, "ovl status"]
-  }
+    return [`${name} has no members: ${select} selects no endpoint`, `ovl endpoint ls --network ${network}`]
+  if (members.some(({ health }) => health === "passing")) return null
   const states = members.map(({ endpoint, health, output }) =>
     health === "draining" ? `${endpoint.name} is drained` : `${endpoint.name} is critical (${output})`,
   )
-  const more = states.length > MEMBERS_NAMED_MAX ? [`and ${states.length - MEMBERS_NAMED_MAX} more`] : []
-  return [`no member of ${name} passes: ${[...states.slice(0, MEMBERS_NAMED_MAX), ...more].join(", ")}`, inspect]
+  return [`no member of ${name} passes: ${listed(states)}`, inspect]
 }
 
-function serviceHop({ source }: TraceFacts, detail: string): TraceHop {
+function listed(members: readonly string[]): string {
+  const more = members.length - MEMBERS_NAMED_MAX
+  return members.slice(0, MEMBERS_NAMED_MAX).join(", ") + (more > 0 ? `, and ${more} more` : "")
+}
+
+function serviceHop(node: string, detail: string): TraceHop {
   const why = "The client's own node replaces the service's address by that of a passing member, in turn (NAT)."
-  return {
-    node: source.node,
-    at: "service",
-    ok: true,
-    detail,
-    code: null,
-    hint: null,
-    direction: "there",
-    why,
-    headers: [],
-  }
+  return { node, at: "service", ok: true, detail, code: null, hint: null, direction: "there", why, headers: [] }
 }
 
-function broken(facts: TraceFacts, detail: string, hint: string): TraceHop {
-  return { ...serviceHop(facts, detail), ok: false, code: "trace_service", hint }
+function broken(node: string, [detail, hint]: Fault): TraceHop {
+  return { ...serviceHop(node, detail), ok: false, code: "trace_service", hint }
 }

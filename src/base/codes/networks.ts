@@ -219,7 +219,7 @@ export const NETWORK_CODES = {
   service_not_probed: {
     kinds: ["usage"],
     means: "The address of a service answers only on its ports, and ovl can test only TCP ports.",
-    causes: "`ovl ping` to a service, or `ovl trace` to one that has only UDP ports.",
+    causes: "`ovl ping` to a service, or `ovl trace` to a UDP port of one.",
     remedy: "Use `ovl trace` for a TCP port, or ping one of the members.",
   },
   trace_silent: {
