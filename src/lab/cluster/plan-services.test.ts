@@ -46,6 +46,21 @@ test("only the lab's own services are removed, and one made by hand keeps its ne
   expect(() => commands(WEB, [RUNNING, BY_HAND], ["red"])).toThrow("its service mine is not in the file")
 })
 
+test("a service is replaced if the file gives its address or published port to another, which is created first", () => {
+  const verbs = (services: string) => commands(services, [RUNNING]).map((line) => line.split(" ", 2).join(" "))
+  expect(verbs(`${WEB}, api: { port: 80, vip: 10.65.10.254 }`)).toEqual(["rm web.red", "create api", "create web"])
+  expect(verbs('api: { port: 80, publish: "8080:80" }, web: { port: 80 }')[0]).toBe("rm web.red")
+  const onWorkload = { ...RUNNING, vips: [LAB.workloads[0]!.address!] }
+  expect(commands(WEB, [onWorkload])[0]).toBe("rm web.red")
+})
+
+test("a mistyped service in an expectation, and labels in another form, are reported with the right one", () => {
+  expect(mistakesOf(fileWith(WEB, "expect: [a reaches wbe]"))[0]).toContain("did you mean web?")
+  const withLabels = (labels: string) => mistakesOf(fileWith(WEB).replace("{ version: 1.10 }", labels))[0]
+  expect(withLabels("[app=web]")).toContain('write "app: web" instead of "- app=web"')
+  expect(withLabels('{ "": web }')).toContain("a key has 1 to")
+})
+
 test("a workload gets no address of a service, and its labels keep their text", () => {
   const [workload] = readLabFile("f", fileWith("web: { port: 80, vip: 10.65.10.2 }")).workloads
   expect(workload).toMatchObject({ address: "10.65.10.3", labels: { version: "1.10" } })
@@ -62,6 +77,9 @@ test.each([
   ["web: { prot: 80 }", "unknown key prot: did you mean port?"],
   ["web: { port: 70000 }", "ports are from 1 to 65535"],
   ["web: { port: 80, interval: soon }", "the interval soon is not a duration"],
+  ["web: { port: 80, interval: 2 }", "write 500ms or 2s"],
+  ["web: { port: 80, check: /health }", "write tcp, none, or http:/PATH"],
+  ["web: { port: 80, publish: 8080 }", "HOST"],
   ["web: { port: 80, select: app=web }", "a label is written label:KEY=VALUE"],
   ["web: { port: 80, vip: 10.9.9.9 }", "outside the subnet 10.65.10.0/24"],
   ["web: { port: 80, vip: 10.65.10.1 }", "is used by the gateway"],

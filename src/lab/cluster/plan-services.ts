@@ -1,9 +1,10 @@
 /** Plans the changes of a lab's services. One that differs is updated in place, so its connections stay. Pure. */
 import { OvlError } from "../../base/errors.ts"
+import { mappingsOverlap, parsePortMapping } from "../../model/port-mapping.ts"
 import type { ServiceSpec } from "../../model/services/service.ts"
 import { newSettings, type ServiceSettings } from "../../model/services/settings.ts"
 import type { LabState } from "../saved-state.ts"
-import { qualifiedName, type Topology, vipsOf } from "../topology.ts"
+import { interfacesOf, qualifiedName, type Topology, vipsOf } from "../topology.ts"
 import type { ClusterStep } from "./steps.ts"
 
 export interface ObservedService extends ServiceSettings {
@@ -21,16 +22,18 @@ export function asObserved(spec: ServiceSpec): ObservedService {
 /** `outdated`: the networks that are removed or replaced. Errors: lab_network_in_use (conflict). */
 export function planServices(
   before: LabState | null,
-  { name: lab, hosts, services = [] }: Topology,
+  topology: Topology,
   live: readonly ObservedService[],
   outdated: readonly string[],
 ): Record<"removals" | "updates" | "creations", ClusterStep[]> {
+  const { name: lab, hosts, services = [] } = topology
   const wanted = new Set(services.map(qualifiedName))
   const own = wanted.union(new Set(before?.services?.map(({ name }) => name)))
   const doomed = live.filter(({ network, fromLabels }) => outdated.includes(network) && !fromLabels)
   const foreign = doomed.find((each) => !own.has(qualifiedName(each)))
   if (foreign) throw foreignService(lab, hosts[0]!.name, foreign)
-  const dropped = live.filter((each) => own.has(qualifiedName(each)) && !wanted.has(qualifiedName(each)))
+  const isUnwanted = (each: ObservedService) => !wanted.has(qualifiedName(each)) || holdsWhatOthersGet(each, topology)
+  const dropped = live.filter((each) => own.has(qualifiedName(each)) && isUnwanted(each))
   const removed = new Set([...doomed, ...dropped].map(qualifiedName))
   const kept = new Map(live.map((each) => [qualifiedName(each), each] as const).filter(([name]) => !removed.has(name)))
   const differs = (spec: ServiceSpec) => !isAsWanted(asObserved(spec), kept.get(qualifiedName(spec))!)
@@ -40,8 +43,27 @@ export function planServices(
   return {
     removals: [...removed].map((name) => ({ do: "service-remove", name })),
     updates: present.filter(differs).map((spec) => ({ do: "service-update", spec })),
-    creations: missing.map((spec) => ({ do: "service-create", spec })),
+    // Fixed addresses first, so that no other service is given one of them.
+    creations: missing
+      .sort((a, b) => vipsOf(b).length - vipsOf(a).length)
+      .map((spec) => ({ do: "service-create", spec })),
   }
+}
+
+/** No order of updates lets two services exchange an address or a published port. */
+function holdsWhatOthersGet(found: ObservedService, { services = [], workloads }: Topology): boolean {
+  const others = services.filter((each) => qualifiedName(each) !== qualifiedName(found))
+  const isNear = ({ network }: { network: string }) => network === found.network
+  const ofWorkloads = workloads.flatMap(interfacesOf).filter(isNear)
+  const addresses = [
+    ...others.filter(isNear).flatMap(vipsOf),
+    ...ofWorkloads.flatMap((each) => [each.address, each.address6]),
+  ]
+  const ports = others.flatMap(({ publish = [] }) => publish.map(parsePortMapping))
+  return (
+    found.vips.some((vip) => addresses.includes(vip)) ||
+    found.publish.some((mapping) => ports.some((other) => mappingsOverlap(mapping, other)))
+  )
 }
 
 /** A service keeps an address that the file does not fix. */

@@ -123,7 +123,7 @@ export function planCluster(
   const runs = complete.filter(({ name, host }) => {
     return removed.has(name) || leaving.has(host) || !workloadsOn(live, host).some((each) => each.name === name)
   })
-  const services = planServices(before, wanted, live.services ?? [], outdated)
+  const services = planServices(before, { ...wanted, workloads: complete }, live.services ?? [], outdated)
   return [
     ...services.removals,
     ...removals.map(({ name, host }): ClusterStep => ({ do: "workload-remove", name, host })),

@@ -101,7 +101,7 @@ function describeIssue(issue: Issue, value: unknown): string {
     case "invalid_type":
       if (issue.expected === "int") return `${describeValue(value)} is not an integer`
       if (issue.expected === "record" || issue.expected === "object")
-        return `must be a mapping, not ${describeType(value)}${isNameList(value) ? `: write "${value[0]}:" instead of "- ${value[0]}"` : ""}`
+        return `must be a mapping, not ${describeType(value)}${isNameList(value) ? `: write "${asEntry(value[0]!)}" instead of "- ${value[0]}"` : ""}`
       if (issue.expected === "array" || issue.expected === "tuple") return `must be a list, not ${describeType(value)}`
       if (issue.expected === "boolean") return `must be true or false, not ${describeValue(value)}`
       if (issue.expected === "number" && typeof value === "number") return `${value} is not a valid number`
@@ -163,4 +163,9 @@ function describeType(value: unknown): string {
 /** Whether the value is a list of names, the form that other tools use where a lab file has a mapping. */
 function isNameList(value: unknown): value is string[] {
   return Array.isArray(value) && typeof value[0] === "string"
+}
+
+/** Compose also takes labels and variables as a list of `KEY=VALUE`. */
+function asEntry(item: string): string {
+  return item.includes("=") ? item.replace("=", ": ") : `${item}:`
 }

@@ -3,6 +3,8 @@
  * itself and a caret below the position.
  */
 import { OvlError } from "../../base/errors.ts"
+import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
+import { type Labels, labelsSchema } from "../../model/labels.ts"
 import { excerpt, withoutControls } from "../../base/excerpt.ts"
 import { foldName } from "../../model/names.ts"
 import { type LabFileMistake, type Path, pathText, type YamlSource } from "./yaml-source.ts"
@@ -79,7 +81,7 @@ export class MistakeReport {
       return check()
     } catch (error) {
       if (!(error instanceof OvlError)) throw error
-      this.add(path, error.hint.startsWith("did you mean") ? `${error.message}: ${error.hint}` : error.message)
+      this.add(path, isCorrection(error) ? `${error.message}: ${error.hint}` : error.message)
       return null
     }
   }
@@ -89,10 +91,24 @@ export class MistakeReport {
     return this.#source.keysOf(path)
   }
 
+  /** The key `labels` of the entry at `path`, with the source text of each value; nothing if it has none. */
+  labels(path: Path): { labels?: Labels } {
+    const at = [...path, "labels"]
+    const labels = Object.fromEntries(this.keys(at).map((key) => [key, this.text([...at, key])]))
+    if (!labelsSchema.safeParse(labels).success)
+      this.add(at, `at most ${LABELS_MAX} labels; a key has 1 to ${LABEL_MAX_CHARS} characters, and a value no more`)
+    return Object.keys(labels).length > 0 ? { labels } : {}
+  }
+
   /** The source text of a scalar. */
   text(path: Path): string {
     return this.#source.textOf(path) ?? ""
   }
+}
+
+/** Other hints name options of the command line. */
+function isCorrection({ hint }: OvlError): boolean {
+  return /^(did you mean|write )/.test(hint) && !hint.includes(" -")
 }
 
 /** Values that must be unique, such as names and addresses, and their owners. Case is ignored. */

@@ -115,7 +115,6 @@ function specOf(name: string, entry: NetworkEntry, report: MistakeReport): Netwo
   const wellFormed = gateways.filter((gateway) => !malformed.includes(gateway))
   const subnets =
     report.validate([...path, "gateway"], () => subnetRequest(requested, wellFormed)) ?? subnetRequest(requested, [])
-  const labels = Object.keys(entry.labels ?? {}).map((key) => [key, report.text([...path, "labels", key])])
   return {
     name,
     ...subnets,
@@ -128,7 +127,7 @@ function specOf(name: string, entry: NetworkEntry, report: MistakeReport): Netwo
     ...(entry.multicast && { multicast: true }),
     ...(entry["allow-spoof"] && { allowSpoof: true }),
     ...((entry["no-dhcp"] || entry.dhcp === false) && { noDhcp: true }),
-    ...(labels.length > 0 && { labels: Object.fromEntries(labels) }),
+    ...report.labels(path),
   }
 }
 
@@ -196,11 +195,12 @@ function checkTarget(
   path: Path,
   to: string,
   holds: boolean,
-  { hosts, sites = [], outside, workloads }: Members,
+  { hosts, sites = [], outside, workloads, services = [] }: Members,
   sources: readonly string[],
   report: MistakeReport,
 ): void {
-  if (parseIp(to) === null) return checkKnown(path, to, "workload, node or address", sources, report)
+  const names = [...new Set([...sources, ...services.map(({ name }) => name)])]
+  if (parseIp(to) === null) return checkKnown(path, to, "workload, node or address", names, report)
   if (workloads.some((workload) => workload.networks.length > 1 || runsPrograms(workload))) return
   const outer = hosts.flatMap(({ publicAddress }) => publicAddress ?? [])
   const own = [...[...hosts, ...sites].map(({ address }) => address), ...outer, outside.address, outside.underlay]

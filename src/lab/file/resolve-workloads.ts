@@ -134,7 +134,6 @@ function resolveWorkload(
   const interfaces = networks.map((network, at) => {
     return interfaceOf(name, entry, network, at === 0, spaces.get(network), report)
   })
-  const labels = Object.keys(entry.labels ?? {}).map((key) => [key, report.text([...path, "labels", key])])
   const workload: LabWorkload = {
     name,
     host: entry.node,
@@ -144,7 +143,7 @@ function resolveWorkload(
     command: entry.command === undefined ? [] : commandOf([...path, "command"], entry.command, report),
     env: Object.keys(entry.env ?? {}).map((key) => `${key}=${report.text([...path, "env", key])}`),
     publish: entry.ports ?? [],
-    ...(labels.length > 0 && { labels: Object.fromEntries(labels) }),
+    ...report.labels(path),
   }
   const own = networks.map((network) => spaces.get(network)?.settings ?? null)
   return { ...workload, ...resolveStartup(workload, entry, own.every((each) => each !== null) ? own : null, report) }

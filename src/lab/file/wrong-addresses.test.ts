@@ -88,7 +88,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "no subnet",
     withLine(6, "  red: { subnet: 10.65.10 }"),
-    ["6:18 networks.red.subnet: subnet 10.65.10: not a subnet"],
+    ["6:18 networks.red.subnet: subnet 10.65.10: not a subnet: write it as 10.65.10.0/24 or fd00:65:10::/64"],
   ],
   [
     "a subnet with host bits",

@@ -63,7 +63,9 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "a bad port",
     withLine(12, '  b: { node: n2, network: red, ports: ["80"] }'),
-    ["12:40 workloads.b.ports[0]: port 80: malformed"],
+    [
+      "12:40 workloads.b.ports[0]: port 80: malformed: write [ADDR:]HOST:PORT[/udp|tcp], such as 8080:80, 127.0.0.1:5300:53/udp, [::1]:8080:80 or 9000-9009:9000-9009",
+    ],
   ],
   [
     "a port twice",

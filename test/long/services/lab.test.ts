@@ -91,7 +91,12 @@ describeAsRoot("the lab with services", () => {
       /passes: web-1 is critical \(.*refused.*\), web-2 is drained, web-3/,
     )
     await ovl("service update other --port 53/udp --check none")
-    expect(done(await ovl("trace client other"))).toMatch(/^status 2: .*has only UDP ports/)
+    for (const port of ["", "--port 53"])
+      expect(done(await ovl(`trace client other ${port}`))).toMatch(
+        /^status 2: .*53\/udp.* are web-1, web-3\n.*client web-1/,
+      )
+    await ovl("service update other --select nobody")
+    expect(await brokenHop("client other")).toContain("other has no members: nobody selects no endpoint")
     await ovl("service rm other")
   })
 
@@ -114,6 +119,26 @@ describeAsRoot("the lab with services", () => {
     expect([await id(), (await ovl("service ls --network green -q")).stdout]).toEqual([before, ""])
     expect(await machine.failures()).toEqual([])
     expect(done(await up(SAMPLE))).toBe("done")
+  })
+
+  test("up moves an address and a published port from one service to another", async () => {
+    const withOther = (text: string, keys: string) =>
+      text.replace("    services:\n", `    services:\n      other: { port: "80:8080", select: web-1${keys} }\n`)
+    expect(done(await up(withOther(SAMPLE, "")))).toBe("done")
+    const bare = SAMPLE.replace(/^ {8}(vip|publish): .*\n/gm, "")
+    expect(done(await up(withOther(bare, ', vip: 10.65.10.100, publish: "8080:80"')))).toBe("done")
+    expect((await ovl("service ls")).stdout).toMatch(/^other +red +10\.65\.10\.100 .*:8080->80/m)
+    expect(done(await up(SAMPLE))).toBe("done")
+  })
+
+  test("verify notices a node on which a published port is closed, without an expectation", async () => {
+    const rule = "PREROUTING -i eth0 -p tcp --dport 8080 -j DROP"
+    expect(done(await machine.on("host-2", `iptables -t raw -A ${rule}`))).toBe("done")
+    const failures = await machine.failures()
+    expect(done(await machine.on("host-2", `iptables -t raw -D ${rule}`))).toBe("done")
+    expect(failures).toContainEqual(
+      expect.stringMatching(/^service web on red.*outside to host-2 at tcp 8080: no member$/),
+    )
   })
 
   test("verify notices a passing member that a client does not reach", async () => {

@@ -65,6 +65,7 @@ async function checkService(context: VerifyContext, service: ServiceView, findin
   const states = others.map(({ name, health, output }) => `${name} is ${health}${output && ` (${output})`}`)
   if (passing.length === 0) return findings.fail(["no workload of the lab is a passing member", ...states].join(": "))
   for (const state of states) findings.pass(state)
+  await checkPublished(context, service, passing, findings)
   const clients = clientsOf(context, service, passing)
   if (clients.length === 0) return findings.pass("not connected to: faults separate each client from a member")
   const names = passing.map(({ name }) => name)
@@ -76,6 +77,28 @@ async function checkService(context: VerifyContext, service: ServiceView, findin
   }
   for (const address of vipsOf(service))
     for (const port of service.ports) await Promise.all(clients.map((client) => ask(client, address, port)))
+}
+
+/** From the outside to each node that is connected to the members. */
+async function checkPublished(
+  context: VerifyContext,
+  service: ServiceView,
+  members: VerifiedWorkload[],
+  findings: Findings,
+): Promise<void> {
+  const { topology, outside } = context
+  const peers = [outside, ...members.map(({ host }) => host)]
+  const hosts = context.hosts.filter(
+    ({ name, wanted }) => !wanted.site && peers.every((peer) => areConnected(topology, name, peer.name)),
+  )
+  for (const { protocol, address, hostPort: port } of service.publish)
+    for (const { name, vtep } of hosts.filter((each) => [each.vtep, "0.0.0.0"].includes(address ?? each.vtep))) {
+      let reached: string[] = []
+      for (let round = 0; round < ROUNDS_MAX && reached.length === 0; round++)
+        reached = await receivers(context, service, outside.netns, { protocol, address: vtep, port })
+      const fact = `${outside.name} to ${name} at ${protocol} ${port}: ${reached.join(", ") || "no member"}`
+      findings.expect(reached.length > 0, fact, fact)
+    }
 }
 
 /** Each node translates by itself, so one client of each: one that is no member, if there is a choice. */
@@ -97,9 +120,9 @@ async function receivers(
   timeoutMs = REPLY_TIMEOUT_MS,
 ): Promise<string[]> {
   using captures = new CaptureSet()
-  const members = membersIn(context, service).map(({ workload, endpoint }) => {
-    return { name: workload.name, capture: captures.open(workload.netns, endpoint.ifname) }
-  })
+  const members = membersIn(context, service).flatMap(({ workload: { name, netns, egress }, endpoint }) =>
+    [endpoint, egress ?? []].flat().map(({ ifname }) => ({ name, capture: captures.open(netns, ifname) })),
+  )
   const marker = newMarkers("service")(service.name)
   const connect = () =>
     protocol === "tcp"
