@@ -110,6 +110,7 @@ export interface HostMember {
   addresses: readonly string[]
   subnets: readonly string[]
   exposed: readonly ExposedPort[]
+  isSecure: boolean
 }
 
 export interface GuardResult {

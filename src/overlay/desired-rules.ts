@@ -94,6 +94,7 @@ export function hostMembers(catalog: Catalog, nodeId: string): HostMember[] {
     addresses: addressesOf(endpoint).map(bareIp),
     subnets: subnetsOf(catalog, endpoint.networkId),
     exposed: endpoint.host?.expose ?? [],
+    isSecure: catalog.networks.get(endpoint.networkId)?.secure === true,
   }))
 }
 

@@ -142,7 +142,9 @@ describeAsRoot("the host as a member", () => {
       const { status, stderr } = two.try(`attach --network green${at} --host`)
       expect([status, stderr]).toEqual([4, expect.stringContaining(`(${subnet}) overlaps ${what}`)])
     }
-    expect(two.try("attach --network red --host --name again").stderr).toContain("on network red already, as two")
+    expect(two.try("attach --network red --host --name again").stderr).toMatch(
+      /already, as two\n.*network disconnect red two/,
+    )
     expect(two.try("attach --network blue --host -p 80:80").stderr).toContain("publish cannot be used with host")
   })
 

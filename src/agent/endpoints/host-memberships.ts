@@ -60,12 +60,13 @@ export class HostMemberships {
 
   problems(): Problem[] {
     const { catalog, nodeId } = this.#o
-    return hostEndpoints(catalog, nodeId).flatMap(({ name, networkId, ifname }) => {
+    return hostEndpoints(catalog, nodeId).flatMap(({ workload, networkId, ifname }) => {
       const network = catalog.networks.get(networkId)
       const overlap = network && this.#overlapOf(network, ifname)
       if (!overlap) return []
       const message = `${overlap}: the host reaches only one of the two`
-      return { code: "host_subnet_overlap", message, hint: `remove that, or \`ovl detach ${name}\``, level: "warning" }
+      const hint = `remove that, or \`ovl network disconnect ${network.name} ${workload}\``
+      return { code: "host_subnet_overlap", message, hint, level: "warning" }
     })
   }
 
@@ -77,7 +78,7 @@ export class HostMemberships {
     if (own)
       throw new OvlError("already_connected", refusal(`it is on network ${network.name} already, as ${own.name}`), {
         kind: "conflict",
-        hint: `to change it, run \`ovl detach ${own.name}\` first`,
+        hint: `to change it, run \`ovl network disconnect ${network.name} ${own.workload}\` first`,
       })
     const overlap = this.#overlapOf(network, null)
     if (overlap)

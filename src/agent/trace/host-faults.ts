@@ -110,8 +110,7 @@ function unexposedPortFault({ role, task, endpoint, network }: LocalEnd): TraceF
   if (role !== "target" || !host || port === undefined) return null
   if (host.expose.some((each) => each.protocol === "tcp" && each.port === port)) return null
   const expose = [...host.expose.map(formatExposedPort), port].join()
-  const attach = `ovl attach --network ${network.name} --host --name ${workload} --expose ${expose}`
-  const hint = [`ovl network disconnect ${network.name} ${workload}`, attach].join(" && ")
+  const hint = `\`ovl network disconnect ${network.name} ${workload}\`, then attach it as before with --expose ${expose}`
   const detail = `${name} is a host, and does not expose TCP port ${port}`
   return { place: "interface", stops: "all", code: "trace_port_closed", detail, hint }
 }

@@ -11,7 +11,7 @@ import { isMemberDevice, MEMBER_DEVICE_PREFIX } from "../../model/host-member.ts
 import { link, type NetlinkSocket } from "../../netlink/index.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
-import { daddr, dport, ICMP, icmpType, iif, IS_REPLY, oif, saddr } from "./matches.ts"
+import { daddr, dport, ICMP, icmpType, iif, IS_REPLY, not, oif, saddr } from "./matches.ts"
 import { applyHostTable, type Chain, isTableInstalled, type Table } from "./nft-table.ts"
 import { ACCEPT, DROP, type Rule, rule } from "./rule.ts"
 
@@ -58,8 +58,9 @@ function guardTable(members: readonly HostMember[]): Table {
     chain("prerouting", IP_PRIORITY.raw, addressRules(members)),
     chain("input", FILTER_PRIORITY, memberInputRules(members, [4, 6])),
     chain("forward", FILTER_PRIORITY, [rule([FROM_NETWORK], DROP), rule([oif(DEVICES)], DROP)]),
+    chain("output", FILTER_PRIORITY, secureSubnetRules(members)),
   ]
-  return { ...NO_TABLE, chains }
+  return { ...NO_TABLE, chains: chains.filter(({ rules }) => rules.length > 0) }
 }
 
 /**
@@ -76,6 +77,13 @@ function addressRules(members: readonly HostMember[]): Rule[] {
   )
   const fromElsewhere = members.flatMap(({ addresses }) => addresses.map((address) => rule([daddr(address)], DROP)))
   return [...own, ...NEIGHBOUR_DISCOVERY, rule([FROM_NETWORK], DROP), rule([iif("lo")], ACCEPT), ...fromElsewhere]
+}
+
+/** Without the interface, or by the table of a VPN, the host would send a secure network's packets elsewhere, in plain. */
+function secureSubnetRules(members: readonly HostMember[]): Rule[] {
+  return members.flatMap(({ device, subnets, isSecure }) =>
+    isSecure ? subnets.map((subnet) => rule([daddr(subnet), not(oif(device)), not(oif("lo"))], DROP)) : [],
+  )
 }
 
 /**

@@ -148,6 +148,26 @@ describeAsRoot("a host that is a member", () => {
     )
   })
 
+  test("sends nothing for a secure network by another route, also without its interface", async () => {
+    const subnets = { "10.68.0.7": "10.68.0.0/24", "fd00:68::7": "fd00:68::/64" }
+    two.ovl(`network create sealed --secure --subnet ${Object.values(subnets).join(" --subnet ")}`)
+    // The remedy of the guide for the time before the daemon starts is no overlap.
+    two.machine.run("ip route add unreachable 10.68.0.0/24 metric 2147483647")
+    two.ovl("attach --network sealed --host")
+    await two.stop()
+    two.machine.sh(`ip link del ovlh-sealed; ip route del unreachable 10.68.0.0/24
+      ip addr add fd00:1::52/64 dev eth0 nodad; ip route add fd00:68::/48 via fd00:1::1`)
+    cluster.outside.sh(
+      `ip addr add fd00:1::1/64 dev eth0 nodad; ip addr add 10.68.0.7 dev lo; ip addr add fd00:68::7 dev lo`,
+    )
+    const leaving = () => Object.keys(subnets).filter((to) => two.machine.try(`ping -c1 -W1 ${to}`).status === 0)
+    expect(leaving()).toEqual([])
+    two.machine.run("nft delete table inet ovl-host")
+    await until(() => leaving().length === 2, "they leave without the guard")
+    await two.resume()
+    two.ovl("network rm --force sealed")
+  })
+
   test("keeps its interface over a restart, and gets it back after a reboot without a server", async () => {
     const index = () => two.machine.run("ip -o link show ovlh-red").split(":")[0]
     const before = index()
