@@ -25,6 +25,11 @@ async function serviceAnswers({ server, client }: Site): Promise<void> {
   assert.equal(await server.until(`ip netns exec ovl-web curl -fsS -m 20 ${VIP}/hostname`), "web")
 }
 
+async function portAnswers({ server, client, router }: Site): Promise<void> {
+  for (const { address } of [server, client])
+    assert.equal(await router.until(`curl -fsS -m 20 ${address}:8090/hostname`), "web")
+}
+
 const loadingChecks = (site: Site, { server, client } = site) => ({
   "neither a cluster without services nor ovl doctor loads br_netfilter": async () => {
     await healthy(site)
@@ -74,9 +79,18 @@ export const services: Scenario = {
       await client.sh("ovl run -d --network six --name client6")
       await client.until("ip netns exec ovl-client6 curl -fsS -m 20 [fd00:65::100]/hostname")
     },
+    "a published port answers on both nodes, also in IPv6": async () => {
+      await server.sh(`ovl service update site -p 8090:80
+        ovl network create open6 --subnet fd00:66::/64
+        ovl run -d --network open6 --name open6 -- busybox httpd -f -h /etc
+        ovl service create open6 --network open6 --port 80 --check none -p 8091:80`)
+      await portAnswers(site)
+      await client.until("curl -fsS -m 20 127.0.0.1:8090/hostname && curl -fsS -m 20 [::1]:8091/hostname")
+    },
     "the service works after a reboot": async () => {
       await client.reboot()
       await serviceAnswers(site)
+      await portAnswers(site)
       assert.equal(await client.sh(FILTERS), "0 0 0")
     },
   }),
