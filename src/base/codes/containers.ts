@@ -14,8 +14,9 @@ export const CONTAINER_CODES = {
     kinds: [],
     problem: "warning",
     means: "Labels of a container that ovl would use are missing from its endpoint.",
-    causes: "It has more than 64 of them, one is longer than 1,024 characters, or a node is older than 0.3.0.",
-    remedy: "Start the container with fewer or shorter labels, or upgrade the older nodes.",
+    causes:
+      "It has more than 64 of them, one is longer than 1,024 characters, a label `ovl.service*` is that of its image, or a node is older than 0.3.0.",
+    remedy: "Start the container with other labels or another image, or upgrade the older nodes.",
   },
   attach_cancelled: {
     kinds: ["conflict"],

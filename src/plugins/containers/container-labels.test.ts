@@ -2,10 +2,12 @@ import { expect, test } from "bun:test"
 import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { Catalog, type Change } from "../../model/catalog.ts"
+import type { Labels } from "../../model/labels.ts"
 import { endpointRecord, NODE_1, nodeRecord, RED, serviceRecord } from "../../overlay/fixture.ts"
 import { ContainerLabels } from "./container-labels.ts"
 
 const endpoint = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
+const CREATED_BY_COMPOSE = { "com.docker.compose.oneoff": "False", "com.docker.compose.config-hash": "1" }
 const node = (version: string): Change => ({
   type: "node",
   id: NODE_1,
@@ -26,12 +28,16 @@ function world(version = "0.3.0") {
     labels.applyBatch(batch)
   }
   change(node(version), { type: "endpoint", id: endpoint.id, value: endpoint })
-  const fit = (Labels: Record<string, string>, Status = "healthy") =>
-    labels.fit(endpoint, {
-      Name: "c1",
-      Config: { Labels },
-      State: { Running: true, Pid: 1, Error: "", Health: { Status } },
-    })
+  const fit = (Labels: Labels, Status = "healthy", imageLabels: Labels | null = {}, stored?: Labels) =>
+    labels.fit(
+      { ...endpoint, labels: stored },
+      {
+        Name: "c1",
+        imageLabels,
+        Config: { Labels },
+        State: { Running: true, Pid: 1, Error: "", Health: { Status } },
+      },
+    )
   return { labels, clock, change, fit }
 }
 
@@ -51,8 +57,29 @@ test.each([
   ["True", undefined],
   [undefined, "c1"],
 ])("with Compose's one-off label %s, a container is a member of %s", (oneOff, name) => {
-  const compose = { "com.docker.compose.service": "web", ...(oneOff && { "com.docker.compose.oneoff": oneOff }) }
+  const compose = {
+    "com.docker.compose.service": "web",
+    ...(oneOff && { ...CREATED_BY_COMPOSE, "com.docker.compose.oneoff": oneOff }),
+  }
   expect(world().fit({ ...compose, "ovl.service.port": "80" })!.labels?.["ovl.service"]).toBe(name!)
+})
+
+test("an image's labels define no service and give it no name, and that is a warning", () => {
+  const { labels, fit } = world()
+  const ofCompose = { ...CREATED_BY_COMPOSE, "com.docker.compose.service": "db" }
+  const image = { ...ofCompose, "ovl.service": "db", "ovl.service.port": "80", "ovl.service.publish": "22:80" }
+  expect(fit(image, "healthy", image)).toEqual({})
+  expect(labels.problems()).toMatchObject([{ hint: expect.stringContaining("image") }])
+  const own = { ...image, "ovl.service.port": "81" }
+  expect(fit(own, "healthy", image)!.labels).toEqual({ "ovl.service.port": "81", "ovl.service": "c1" })
+  expect(fit({ ...own, "com.docker.compose.config-hash": "2" }, "healthy", image)!.labels!["ovl.service"]).toBe("db")
+})
+
+test("when Docker no longer has the image, the labels that are stored stay and no others count", () => {
+  const stored = { "ovl.service.port": "80", "ovl.service": "web" }
+  const all = { "ovl.service.port": "80", "ovl.service.publish": "22:80" }
+  expect(world().fit(all, "healthy", null, stored)!.labels).toEqual(stored)
+  expect(world().fit(all, "healthy", null)).toEqual({})
 })
 
 test("labels beyond the limits are left out with a warning, those of selectors last", () => {

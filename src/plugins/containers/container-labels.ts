@@ -7,26 +7,32 @@ import type { EndpointRecord, LabelsAndHealth } from "../../model/endpoint.ts"
 import { FEATURES, nodesWithout } from "../../model/features.ts"
 import type { Labels } from "../../model/labels.ts"
 import type { Problem } from "../../model/node.ts"
-import { isServiceLabel, withMembership } from "../../model/services/from-labels.ts"
+import { isServiceLabel, MEMBERSHIP_LABEL, withMembership } from "../../model/services/from-labels.ts"
 import { parseSelector } from "../../model/services/selector.ts"
 import type { DockerContainer } from "../docker/docker-api.ts"
 
 /** A new selector is acknowledged after this time, also if Docker or the leader has not answered. */
 const CATCH_UP_MAX_MS = 1_000
 const COMPOSE_SERVICE = "com.docker.compose.service"
-/** `True` for `compose run`, else `False`. An image that Compose has built lacks it, but has the service's label. */
+/** `True` for `compose run`, else `False`. */
 const COMPOSE_ONE_OFF = "com.docker.compose.oneoff"
+/** Differs from that of the image, also if that was committed from a container of Compose. */
+const COMPOSE_HASH = "com.docker.compose.config-hash"
 
 const LIMITS = `an endpoint stores at most ${LABELS_MAX} labels, with keys and values of ${LABEL_MAX_CHARS} characters`
 const TOO_OLD = `labels need version ${FEATURES.services} on every node: upgrade the older ones`
+const OF_IMAGE =
+  "labels ovl.service* count only if Docker has the container's image, and that lacks them or has other values"
 
-export type LabelledContainer = Pick<DockerContainer, "Name" | "Config" | "State">
+export type LabelledContainer = Pick<DockerContainer, "Name" | "Config" | "State" | "imageLabels">
+
+type Omitted = { keys: string[]; hint: string }
 
 export class ContainerLabels {
   readonly #o: Pick<AgentContext, "catalog" | "clock">
   readonly #listeners = new Set<() => Promise<unknown>>()
   /** By the id of the endpoint. */
-  readonly #omitted = new Map<string, { keys: string[]; hint: string }>()
+  readonly #omitted = new Map<string, Omitted>()
   /** The keys that selectors name. All values are stored, so a change of the selected value has no gap. */
   #selected = new Set<string>()
   #isSupported = false
@@ -66,16 +72,20 @@ export class ContainerLabels {
 
   /** `given` are those of `--label`, which win. Without an id, the endpoint does not exist yet. Undefined beside an older node. */
   fit(
-    { id, networkId }: Pick<EndpointRecord, "networkId"> & { id?: string },
-    { Name, Config, State }: LabelledContainer,
+    { id, networkId, labels: stored }: Pick<EndpointRecord, "networkId" | "labels"> & { id?: string },
+    { Name, Config, State, imageLabels = {} }: LabelledContainer,
     given: Labels = {},
   ): LabelsAndHealth | undefined {
     const all = Config?.Labels ?? {}
-    const { kept, omitted } = this.#choose(all)
-    if (id && omitted.length > 0) this.#omitted.set(id, { keys: omitted, hint: this.#isSupported ? LIMITS : TOO_OLD })
+    // Docker gives a container the labels of its image, whose author must not open ports or take names.
+    const isOwn = (key: string) => (imageLabels ? imageLabels[key] !== all[key] : stored?.[key] === all[key])
+    const { kept, omitted } = this.#choose(all, isOwn)
+    if (id && omitted.keys.length > 0) this.#omitted.set(id, omitted)
     else if (id) this.#omitted.delete(id)
     if (!this.#isSupported) return undefined
-    const name = (all[COMPOSE_ONE_OFF] === "False" && all[COMPOSE_SERVICE]) || Name
+    const isOfCompose = all[COMPOSE_ONE_OFF] === "False" && imageLabels?.[COMPOSE_HASH] !== all[COMPOSE_HASH]
+    // Without the image, the name stays as it is.
+    const name = (imageLabels ? isOfCompose && all[COMPOSE_SERVICE] : stored?.[MEMBERSHIP_LABEL]) || Name
     const labels = withMembership({ ...kept, ...given }, this.#o.catalog.nameOf("networks", networkId), name)
     return {
       ...(Object.keys(labels).length > 0 && { labels }),
@@ -85,15 +95,17 @@ export class ContainerLabels {
   }
 
   /** Those that decide about services come first. */
-  #choose(all: Labels): { kept: Labels; omitted: string[] } {
+  #choose(all: Labels, isOwn: (key: string) => boolean): { kept: Labels; omitted: Omitted } {
     const keys = Object.keys(all).filter((key) => all[COMPOSE_ONE_OFF] !== "True" || !isServiceLabel(key))
-    if (!this.#isSupported) return { kept: {}, omitted: keys.filter(isServiceLabel) }
+    if (!this.#isSupported) return { kept: {}, omitted: { keys: keys.filter(isServiceLabel), hint: TOO_OLD } }
+    const inherited = keys.filter((key) => isServiceLabel(key) && !isOwn(key))
     const decisive = keys.filter((key) => this.#selected.has(key) || isServiceLabel(key))
-    const wanted = [...new Set([...decisive, ...keys.filter(isAlwaysStored)])]
+    const wanted = [...new Set([...inherited, ...decisive, ...keys.filter(isAlwaysStored)])]
     const fits = (key: string) => key !== "__proto__" && Math.max(key.length, all[key]!.length) <= LABEL_MAX_CHARS
-    const stored = wanted.filter(fits).slice(0, LABELS_MAX)
+    const stored = wanted.slice(inherited.length).filter(fits).slice(0, LABELS_MAX)
     const kept = Object.fromEntries(stored.map((key) => [key, all[key]!]))
-    return { kept, omitted: wanted.filter((key) => !stored.includes(key)) }
+    const hint = inherited.length > 0 ? OF_IMAGE : LIMITS
+    return { kept, omitted: { keys: wanted.filter((key) => !stored.includes(key)), hint } }
   }
 
   problems(): Problem[] {

@@ -5,6 +5,8 @@ import * as z from "zod"
 import { asOvlError, messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { parseJson, parseJsonOrNull } from "../../base/json.ts"
 import { ActivatedSocket } from "../../linux/activated-socket.ts"
+import type { Labels } from "../../model/labels.ts"
+import { hasServiceLabels } from "../../model/services/from-labels.ts"
 
 export const DRIVER = "ovl"
 const CALL_TIMEOUT_MS = 10_000
@@ -65,8 +67,11 @@ const attachmentsSchema = z
   .nullish()
   .transform((attachments) => attachments ?? {})
 
+const configSchema = z.object({ Labels: labelsSchema }).nullish()
+
 const containerSchema = z.object({
   Id: z.string(),
+  Image: z.string(),
   Name: z.string().transform((name) => name.replace(/^\//, "")),
   State: z.object({
     Running: z.boolean(),
@@ -74,11 +79,14 @@ const containerSchema = z.object({
     Error: z.string(),
     Health: z.object({ Status: z.string() }).nullish(),
   }),
-  Config: z.object({ Labels: labelsSchema }).nullish(),
+  Config: configSchema,
   HostConfig: z.object({ RestartPolicy: z.object({ Name: z.string() }) }),
   NetworkSettings: z.object({ SandboxKey: z.string(), Networks: attachmentsSchema }),
 })
-export type DockerContainer = z.infer<typeof containerSchema>
+export type DockerContainer = z.infer<typeof containerSchema> & {
+  /** Only for a container with labels `ovl.service*`. Null: Docker does not show the image. */
+  imageLabels?: Labels | null
+}
 
 const listedContainerSchema = z
   .object({
@@ -186,9 +194,22 @@ export class DockerApi {
 
   /** Waits while the container is being started or stopped. */
   async container(reference: string, signal?: AbortSignal): Promise<DockerContainer> {
-    return containerSchema.parse(
+    const found = containerSchema.parse(
       await this.#call("GET", `/containers/${encodeURIComponent(reference)}/json`, undefined, signal),
     )
+    if (!hasServiceLabels(found.Config?.Labels ?? undefined)) return found
+    return { ...found, imageLabels: await this.#imageLabels(found.Image) }
+  }
+
+  async #imageLabels(id: string): Promise<Labels | null> {
+    try {
+      return (
+        z.object({ Config: configSchema }).parse(await this.#call("GET", `/images/${id}/json`)).Config?.Labels ?? {}
+      )
+    } catch (error) {
+      if (asOvlError(error).code === "docker_refused") return null
+      throw error
+    }
   }
 
   /** Calls `onEvent` for the events in its filter until the connection ends. `onOpen` is called when it is open. */

@@ -104,6 +104,22 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
     await until(() => warnings().length === 0, "both are gone")
   })
 
+  test.each(["red", "none"])("with --network %s, only a container's own labels define a service", async (network) => {
+    const name = `own-${network}`
+    two.node.machine.sh(
+      "docker export bb | docker import -c 'LABEL ovl.service.name=db ovl.service.publish=81:80' - db",
+    )
+    const labels = "--label ovl.service.port=80 --label ovl.service.vip=10.65.10.99 --label ovl.service.check=none"
+    two.docker(`run -d --name ${name} --network ${network} ${labels} db sleep 3600`)
+    if (network === "none") two.node.ovl(`attach --network red --container ${name}`)
+    await healthBecomes(one.node, name, `${name} passing`)
+    expect(serviceOf(one.node, name)).toMatchObject({ vip: "10.65.10.99", publish: [] })
+    await until(() => warningsOf(two.node, "labels_omitted").length === 1, "the image's labels are a warning")
+    if (network === "none") two.node.ovl(`detach ${name}`)
+    two.docker(`rm -f ${name}`)
+    await healthBecomes(one.node, name, undefined)
+  })
+
   testUnless(NO_COMPOSE)("Compose creates, updates and removes a service on two hosts", async () => {
     const page = readFileSync(join(ROOT, "docs/integrations/compose-services.md"), "utf8")
     const text = /```yaml\n(.*?)```/s.exec(page)![1]!.replace("    deploy:", "    stop_signal: KILL\n    deploy:")
