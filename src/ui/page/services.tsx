@@ -50,13 +50,15 @@ export function Services({ cluster, refresh }: { cluster: Cluster; refresh(): vo
   }
   const row = (service: ServiceView) => (
     <>
-      <b>{nameOf(service)}</b>
+      <b>
+        {nameOf(service)} {service.fromLabels && <small>from labels</small>}
+      </b>
       <Summary service={service} />
-      <small>{service.check}</small>
+      <small />
       <ConfirmButton
         verb="Remove"
         name={nameOf(service)}
-        disabled={action.busy}
+        disabled={action.busy || service.fromLabels === true}
         onConfirm={() => void remove(service)}
       />
     </>
@@ -70,7 +72,7 @@ export function Services({ cluster, refresh }: { cluster: Cluster; refresh(): vo
         <Field label="Its network" value={spec.network} onValue={set("network")} suggests={networks} required />
         <Field label="Its ports" value={spec.ports} onValue={set("ports")} placeholder="80:8080, 53/udp" required />
         <Field label="Selector" value={spec.select} onValue={set("select")} placeholder="its name" />
-        <Field label="Health check" value={spec.check} onValue={set("check")} placeholder="tcp, http:/PATH or none" />
+        <Field label="Health check" value={spec.check} onValue={set("check")} placeholder="tcp" />
         <button type="submit" class="primary" disabled={action.busy}>
           Add service
         </button>
@@ -86,14 +88,15 @@ function nameOf({ name, network }: ServiceView): string {
   return `${name}.${network}`
 }
 
-/** Address, ports and members. */
-function Summary({ service: { vip, ports, publish, members } }: { service: ServiceView }) {
+/** Address, ports, check and members. */
+function Summary({ service: { vip, ports, publish, check, members } }: { service: ServiceView }) {
+  const passingLast = members.toSorted((a, b) => Number(a.health === "passing") - Number(b.health === "passing"))
   return (
     <span>
-      {[vip, ...ports.map(formatServicePort), ...publish.map(formatPortMapping)].join(" · ")}
+      {[vip, ...ports.map(formatServicePort), ...publish.map(formatPortMapping), `check ${check}`].join(" · ")}
       <span class="members">
         {members.length === 0 && <small>no members</small>}
-        {members.slice(0, SHOWN_MAX).map(({ name, health, output }) => (
+        {passingLast.slice(0, SHOWN_MAX).map(({ name, health, output }) => (
           <span key={name} class={health === "passing" ? "pill ok" : "pill bad"} title={output}>
             {name} {health}
           </span>
