@@ -94,6 +94,15 @@ test("the members of a failed node are left out only while another one passes", 
   expect(shown(web)).toEqual(["w1 critical", "w2 passing"])
 })
 
+test("a member whose node has returned is left out until it has passed again", () => {
+  const web = serviceRecord(1, RED, { select: "web" })
+  const stale = { result: { ...result(true).result, isStale: true as const } }
+  const { change, shown } = world(service(web), endpoint(w1), endpoint(w2), member(web, w2, stale))
+  expect(shown(web)).toEqual(["w1 passing", "w2 critical"])
+  change(member(web, w1, result(false)))
+  expect(shown(web)).toEqual(["w1 critical", "w2 passing"])
+})
+
 test("after random changes the tracker has what the catalog says, and has reported each difference", () => {
   const random = new SeededRandom(SEED)
   const { catalog, tracker, change } = world()

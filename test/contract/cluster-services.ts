@@ -129,6 +129,18 @@ export function servicesContract(harness: () => Harness): void {
     expect(stored("members")).toMatchObject([{ endpointId: db.id }])
   })
 
+  test("the leader marks the passing results of a failed node as stale, until the node reports again", async () => {
+    const { cluster, clock, create, attach, stored } = await withNetwork(harness())
+    const member = { serviceId: (await create("web")).id, endpointId: (await attach("web")).id }
+    await cluster.drainMember({ ...member, draining: true })
+    await cluster.reportChecks([{ ...member, result: PASSING }])
+    await clock.pass(1_100)
+    await eventually(() => JSON.stringify(stored("members")).includes("isStale"))
+    expect(stored("members")).toMatchObject([{ draining: true, result: { ...PASSING, isStale: true } }])
+    await cluster.reportChecks([{ ...member, result: PASSING }])
+    expect(stored("members")[0]).toHaveProperty("result", PASSING)
+  })
+
   test("a service and an older node exclude each other", async () => {
     const { cluster, local, create, attach } = await withNetwork(harness())
     const old = await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.2.0" })

@@ -7,7 +7,13 @@ import { memberId, type ServiceRecord } from "../../model/services/service.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 import { endpointRecord, networkRecord, NODE_1, NODE_2, RED, serviceRecord } from "../../overlay/fixture.ts"
 import { Checker } from "../checks/checker.ts"
-import { MemberChecks, type MemberChecksOptions, REPORT_PAUSE_MS, REPORT_RETRY_MS } from "./member-checks.ts"
+import {
+  MemberChecks,
+  type MemberChecksOptions,
+  REASONS_MAX,
+  REPORT_PAUSE_MS,
+  REPORT_RETRY_MS,
+} from "./member-checks.ts"
 
 const endpoint = (value: EndpointRecord): Change => ({ type: "endpoint", id: value.id, value })
 const service = (value: ServiceRecord): Change => ({ type: "service", id: value.id, value })
@@ -16,28 +22,40 @@ const own = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
 const web = serviceRecord(1, RED, { select: "any", check: "tcp" })
 const INTERVAL_MS = web.intervalMs
 
-function member(isPassing: boolean, { id: endpointId, netnsId } = own, serviceId = web.id): Change {
+function member(isPassing: boolean, { id: endpointId, netnsId } = own, serviceId = web.id, given = {}): Change {
   const id = memberId(serviceId, endpointId)
-  const result = { isPassing, output: "", netnsId }
+  const result = { isPassing, output: "", netnsId, ...given }
   return { type: "member", id, value: { id, serviceId, endpointId, networkId: RED, nodeId: NODE_1, result } }
 }
 
 function world(...first: Change[]) {
   const [clock, catalog] = [new ManualClock(), new Catalog()]
   const serviceTracker = new ServiceTracker(catalog)
-  const state = { isPassing: true, isAttaching: false, hasLeader: true, probes: 0, calls: [] as boolean[][] }
+  const state = {
+    isPassing: true,
+    isAttaching: false,
+    hasLeader: true,
+    probes: 0,
+    output: "",
+    calls: [] as boolean[][],
+  }
   const reportChecks: MemberChecksOptions["cluster"]["reportChecks"] = async (reports) => {
     if (!state.hasLeader) throw new Error("no leader")
-    state.calls.push(reports.map(({ result }) => result.isPassing))
+    state.calls.push(reports.map(({ result }) => result!.isPassing))
     change(
-      ...reports.map((each) => member(each.result.isPassing, catalog.endpoints.get(each.endpointId), each.serviceId)),
+      ...reports.map((each) =>
+        member(each.result!.isPassing, catalog.endpoints.get(each.endpointId), each.serviceId, each.result),
+      ),
     )
     return { revision: catalog.revision }
   }
   const checks = new MemberChecks({
     ...{ nodeId: NODE_1, catalog, serviceTracker, clock, log: { debug() {} } as unknown as Log },
     ...{ cluster: { reportChecks }, checker: new Checker(clock), isAttaching: () => state.isAttaching },
-    probe: async () => ({ isPassing: state.isPassing, output: `probe ${++state.probes}` }),
+    probe: async () => {
+      state.probes++
+      return { isPassing: state.isPassing, output: state.output }
+    },
   })
   const change = (...changes: Change[]) => {
     const batch = { revision: catalog.revision + 1, snapshot: false, changes }
@@ -68,18 +86,36 @@ test("own members are reported in one call, and again only when passing changes"
   expect(await pass(3 * INTERVAL_MS)).toEqual([[false, false]])
 })
 
+test("a failing member's new reasons are written, up to a bound that a changed check renews", async () => {
+  const { state, change, pass } = world(service(web), endpoint(own), member(true))
+  const writesOfNewOutputs = async () => {
+    let writes = 0
+    for (let count = 0; count < 2 * REASONS_MAX; count++) {
+      state.output += "."
+      writes += (await pass(INTERVAL_MS)).length
+    }
+    return writes
+  }
+  expect(await writesOfNewOutputs()).toBe(0)
+  state.isPassing = false
+  expect(await writesOfNewOutputs()).toBe(REASONS_MAX)
+  change(service({ ...web, check: "http:/" }))
+  expect(await writesOfNewOutputs()).toBe(REASONS_MAX)
+})
+
 test("a start writes nothing for a member whose record is right", async () => {
   const { state, pass } = world(service(web), endpoint(own), member(true))
   expect([await pass(INTERVAL_MS), state.probes]).toEqual([[], 2])
 })
 
-test("a failed call, a late one, a lost record and a new namespace are made up for", async () => {
+test("a failed call, a late one, a stale or lost record and a new namespace are made up for", async () => {
   const { state, change, pass } = world(service(web), endpoint(own))
   state.hasLeader = false
   await pass(1)
   state.hasLeader = true
   expect(await pass(REPORT_RETRY_MS)).toEqual([[true]])
-  for (const each of [member(false), { ...member(true), value: null }, endpoint({ ...own, netnsId: "other" })]) {
+  const stale = member(true, own, web.id, { isStale: true })
+  for (const each of [member(false), stale, { ...member(true), value: null }, endpoint({ ...own, netnsId: "other" })]) {
     change(each)
     expect(await pass(REPORT_PAUSE_MS)).toEqual([[true]])
   }

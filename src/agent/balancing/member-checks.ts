@@ -20,6 +20,8 @@ import type { AgentContext } from "../components.ts"
 /** Every write makes all nodes read the service's members, so a wave of results is sent in few calls. */
 export const REPORT_PAUSE_MS = 50
 export const REPORT_RETRY_MS = 250
+/** Of the outputs of a member that keeps failing, so many are written: `refused` may be followed by `404`. */
+export const REASONS_MAX = 4
 /** With a longer interval, a silent member would keep a probe's socket for all of it. */
 const PROBE_MAX_MS = 10_000
 const GUEST_UNCHECKED = "a guest cannot be checked on a network without a gateway: use --check none"
@@ -92,8 +94,11 @@ export class MemberChecks {
     if (before?.service === service && before.endpoint === endpoint) return
     const member: LocalMember = { service, endpoint, result: null }
     this.#members.set(id, member)
+    let reasons = 0
     const onResult = (result: ProbeResult) => {
-      member.result = result
+      if (result.isPassing) reasons = 0
+      else if (member.result?.isPassing !== false || result.output !== member.result.output) reasons++
+      if (reasons <= REASONS_MAX) member.result = result
       this.#compare(id)
     }
     const check = this.#checkOf(service, endpoint)
@@ -133,12 +138,14 @@ export class MemberChecks {
     this.#timer.setUnlessPending(0)
   }
 
-  /** Another output alone is not worth a write. */
+  /** Another output of a passing member is not worth a write. */
   #isUnreported(id: string): boolean {
     const member = this.#members.get(id)
     if (!member?.result) return false
     const stored = this.#o.catalog.records("members").get(id)?.result
-    return stored?.isPassing !== member.result.isPassing || stored.netnsId !== member.endpoint.netnsId
+    const { isPassing, output, netnsId } = reportOf(member).result
+    if (stored?.isPassing !== isPassing || stored.netnsId !== netnsId) return true
+    return isPassing ? stored.isStale === true : stored.output !== output
   }
 
   /** One call at a time; results that change meanwhile share the next. */

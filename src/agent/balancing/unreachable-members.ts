@@ -18,7 +18,7 @@ interface Finding {
 
 export interface UnreachableMembersOptions extends Pick<AgentContext, "nodeId" | "catalog" | "log"> {
   /** Left out: nothing is reported. */
-  cluster?: Pick<AgentContext["cluster"], "reportUnreachable">
+  cluster?: Pick<AgentContext["cluster"], "reportChecks">
   routes: MemberRoutes
 }
 
@@ -61,7 +61,7 @@ export class UnreachableMembers {
     if (news.length === 0 || !cluster) return
     this.#isReporting = true
     await cluster
-      .reportUnreachable(news.slice(0, ENDPOINTS_PER_CALL_MAX))
+      .reportChecks(news.slice(0, ENDPOINTS_PER_CALL_MAX))
       .catch((error) => log.debug("unreachable members not reported, will retry", { why: messageOf(error) }))
     this.#isReporting = false
     if (this.#findings !== findings) await this.#report()

@@ -22,7 +22,7 @@ const CHANGE_WAIT_MS = 2_000
 /** Long enough for a node whose daemon has just ended to count as failed. */
 const DRAIN_WAIT_MS = NODE_LEASE_TTL_MS + 2_000
 
-type Call = Pick<RouteCall<unknown, unknown>, "node" | "waitFor">
+type Call = Pick<RouteCall<unknown, unknown>, "node" | "waitFor" | "dataplane" | "params">
 
 export const serviceRoutes: Route[] = [
   route({
@@ -80,8 +80,8 @@ export const serviceRoutes: Route[] = [
     body: z.strictObject({ member: z.string(), undo: z.boolean().optional() }),
     change: "service drain",
     object: ({ params, body }) => `${params.ref} ${body.member}`,
-    async handle({ params, body: { member, undo }, ...call }) {
-      const { node } = call
+    async handle({ body: { member, undo }, ...call }) {
+      const { node, params } = call
       const service = node.catalog.get("services", params.ref!)
       const endpointId = memberNamed(await node.completeCatalog([service.networkId]), service, member)
       const { revision } = await node.cluster.drainMember({ serviceId: service.id, endpointId, draining: !undo })
@@ -105,11 +105,7 @@ export const serviceRoutes: Route[] = [
 ]
 
 /** Other nodes report such a conflict in their status. Errors: port_taken (conflict), port_mapping_invalid (usage). */
-function requireFreePorts(
-  { dataplane }: Pick<RouteCall<unknown, unknown>, "dataplane">,
-  publish: readonly string[] = [],
-  before?: ServiceRecord,
-): void {
+function requireFreePorts({ dataplane }: Call, publish: readonly string[] = [], before?: ServiceRecord): void {
   const known = new Set(before?.publish.map(slotKey))
   dataplane.requireFreePorts(publish.map(parsePortMapping).filter((mapping) => !known.has(slotKey(mapping))))
 }
@@ -148,7 +144,7 @@ async function settle(
 }
 
 /** Errors: service_not_found, service_from_labels (conflict). */
-function userService({ node, params }: Pick<RouteCall<unknown, unknown>, "node" | "params">): ServiceRecord {
+function userService({ node, params }: Call): ServiceRecord {
   const service = node.catalog.get("services", params.ref!)
   if (!service.fromLabels) return service
   throw new OvlError("service_from_labels", `service ${service.name}: defined by the labels of its members`, {
@@ -167,6 +163,10 @@ function memberNamed(catalog: Catalog, service: ServiceRecord, reference: string
   const names = endpoints.map(({ name }) => name)
   throw new OvlError("endpoint_not_found", `service ${service.name}: has no member ${reference}`, {
     kind: "not_found",
-    hint: nameHint(reference, names, `ovl service inspect ${service.name}`),
+    hint: nameHint(
+      reference,
+      names,
+      `ovl service inspect ${service.name}.${catalog.nameOf("networks", service.networkId)}`,
+    ),
   })
 }

@@ -16,7 +16,7 @@ import { networkRecordSchema } from "../../model/network.ts"
 import { roleSchema, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
 import { raftViewSchema } from "../../model/raft.ts"
 import { RESERVATIONS_PER_CALL_MAX, reservationRecordSchema } from "../../model/reservation.ts"
-import { checkResultSchema, serviceRecordSchema, serviceUpdateSchema } from "../../model/services/service.ts"
+import { memberRecordSchema, serviceRecordSchema, serviceUpdateSchema } from "../../model/services/service.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
@@ -34,6 +34,8 @@ const nothing = z.null()
 const waitMs = z.number().min(0).max(PROGRAMMED_WAIT_MAX_MS)
 const revisionAnswer = z.object({ revision })
 const serviceAnswer = z.object({ service: serviceRecordSchema, revision })
+const { result, unreachable } = memberRecordSchema.shape
+const memberReportSchema = z.strictObject({ serviceId: id, endpointId: id, result, unreachable })
 const memberChangeMs = () => MEMBER_CHANGE_WAIT_MS
 
 /** All writes answer with the revision that made them: wait for a replica to reach it before reading there. */
@@ -172,21 +174,9 @@ export const METHODS = {
   }),
   /** Errors: service_not_found. */
   removeService: method({ params: z.strictObject({ id }), answer: revisionAnswer, decidedBy: "leader" }),
-  /** The results of checks that have changed, each member once. Those of former members are ignored. */
+  /** What has changed about members, each member once; a field that is left out stays. Former members are ignored. */
   reportChecks: method({
-    params: z
-      .array(z.strictObject({ serviceId: id, endpointId: id, result: checkResultSchema }))
-      .max(ENDPOINTS_PER_CALL_MAX),
-    answer: revisionAnswer,
-    decidedBy: "leader",
-    repeatable: true,
-    endpoints: (reports) => reports.map(({ endpointId }) => endpointId),
-  }),
-  /** As `reportChecks`, for the families in which published ports cannot reach a member. */
-  reportUnreachable: method({
-    params: z
-      .array(z.strictObject({ serviceId: id, endpointId: id, unreachable: z.array(z.literal([4, 6])).max(2) }))
-      .max(ENDPOINTS_PER_CALL_MAX),
+    params: z.array(memberReportSchema).max(ENDPOINTS_PER_CALL_MAX),
     answer: revisionAnswer,
     decidedBy: "leader",
     repeatable: true,

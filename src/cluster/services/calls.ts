@@ -32,7 +32,6 @@ export function serviceCalls(context: ClusterContext, parts: Parts) {
       return answer
     },
     reportChecks: (reports) => reportChecks(context, reports),
-    reportUnreachable: (reports) => reportChecks(context, reports),
     drainMember: (params) => drainMember(context, params),
     awaitService: (params) => awaitService(context, parts, params),
   } satisfies Partial<Cluster>

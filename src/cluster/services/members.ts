@@ -13,7 +13,7 @@ type MemberChange = Pick<MemberRecord, "serviceId" | "endpointId" | "result" | "
 /** Results for a service or an endpoint that is gone are ignored, as are those that the store has. */
 export function reportChecks(
   { store, transactions }: ClusterContext,
-  reports: Params<"reportChecks" | "reportUnreachable">,
+  reports: Params<"reportChecks">,
 ): Promise<Answer<"reportChecks">> {
   const locks = [...new Set(reports.map(({ endpointId }) => endpointLock(endpointId)))]
   return transactions.change(locks, () => decideChanges(store, reports))
@@ -31,7 +31,7 @@ export function drainMember(
   })
 }
 
-function decideChanges(store: Store, changes: readonly MemberChange[]): Decision<null> {
+export function decideChanges(store: Store, changes: readonly MemberChange[]): Decision<null> {
   const decision: Decision<null> = { compare: [], operations: [], result: null }
   for (const change of changes) {
     const endpoint = readRecord(store, "endpoints", change.endpointId)

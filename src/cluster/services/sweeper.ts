@@ -1,7 +1,7 @@
 /**
  * Removes what has lost its reason to exist: the record of an endpoint that is no member any more, and a service from
  * labels that has no members. Nothing reads such records meanwhile. One endpoint may have thousands of them, so they
- * cannot be part of its removal. Only the leader sweeps.
+ * cannot be part of its removal. Also marks the passing results of failed nodes as stale. Only the leader sweeps.
  */
 import { Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
@@ -13,6 +13,7 @@ import { memberId } from "../../model/services/service.ts"
 import type { ClusterContext } from "../context.ts"
 import { remove } from "../records.ts"
 import { type Decision, NO_CHANGE, SERVICES_LOCK } from "../transactions.ts"
+import { decideChanges } from "./members.ts"
 import { serviceRemoval } from "./services.ts"
 
 /** A sweep reads all services, so the changes of this time share one. */
@@ -36,7 +37,7 @@ export class ServiceSweeper {
   /** Call with each batch of the catalog. */
   apply({ changes }: ChangeBatch): void {
     this.#hasRecords ||= changes.some(({ type }) => type === "service" || type === "member")
-    if (changes.some(({ type }) => type === "service" || type === "member" || type === "endpoint")) this.#schedule()
+    if (changes.some(({ type }) => ["service", "member", "endpoint", "alive"].includes(type))) this.#schedule()
   }
 
   /** Never rejects; tries again after a failure. */
@@ -61,7 +62,7 @@ export class ServiceSweeper {
     if (this.#hasRecords) this.#timer.setUnlessPending(SWEEP_DELAY_MS)
   }
 
-  /** The result is true if it removes anything. */
+  /** The result is true if it changes anything. */
   #decide(): Decision<boolean> {
     const catalog = this.#catalog()
     const orphans = new Set(catalog.records("members").keys())
@@ -73,6 +74,17 @@ export class ServiceSweeper {
     if (ended.length > 0)
       return { ...serviceRemoval(this.#context.store, ended.slice(0, ENDPOINTS_PER_CALL_MAX)), result: true }
     const operations = [...orphans].slice(0, ENDPOINTS_PER_CALL_MAX).map((id) => remove(recordKey("members", id)))
-    return { ...NO_CHANGE, operations, result: operations.length > 0 }
+    if (operations.length > 0) return { ...NO_CHANGE, operations, result: true }
+    const unwatched = catalog
+      .records("members")
+      .values()
+      .filter(({ nodeId, result }) => result?.isPassing && !result.isStale && !catalog.alive.has(nodeId))
+      .map(({ serviceId, endpointId, result }) => ({
+        serviceId,
+        endpointId,
+        result: { ...result!, isStale: true as const },
+      }))
+    const marks = decideChanges(this.#context.store, unwatched.take(ENDPOINTS_PER_CALL_MAX).toArray())
+    return { ...marks, result: marks.operations.length > 0 }
   }
 }

@@ -8,11 +8,11 @@ import { subnetOfAddress } from "../addresses/network-subnets.ts"
 import type { Catalog } from "../catalog.ts"
 import type { EndpointRecord } from "../endpoint.ts"
 import type { Labels } from "../labels.ts"
-import { foldName } from "../names.ts"
+import { checkName, foldName } from "../name-rule.ts"
 import type { NetworkRecord } from "../network.ts"
 import { labelSelectorText } from "./selector.ts"
 import type { ServiceRecord, ServiceUpdate } from "./service.ts"
-import { CHECK_INTERVAL_DEFAULT_MS, checkOf, newSettings, serviceInvalid } from "./settings.ts"
+import { CHECK_INTERVAL_DEFAULT_MS, checkText, newSettings, serviceInvalid } from "./settings.ts"
 
 export const MEMBERSHIP_LABEL = "ovl.service"
 const PREFIX = `${MEMBERSHIP_LABEL}.`
@@ -57,11 +57,11 @@ export function definingMember(catalog: Catalog, networkId: string, name: string
 
 /**
  * All settings, so that a label which is gone restores its default. The catalog must have all endpoints of the member's
- * workload. Errors: those of `newSettings`.
+ * workload. Errors: name_invalid, and those of `newSettings`.
  */
 export function requestOfLabels(catalog: Catalog, member: EndpointRecord): ServiceUpdate {
   const labels = member.labels!
-  const name = labels[MEMBERSHIP_LABEL]!
+  const name = checkName(labels[MEMBERSHIP_LABEL]!, "service")
   const invalid = (why: string, hint: string) => serviceInvalid(`service ${name}`, why, hint)
   const unknown = Object.keys(labels).find((key) => key.startsWith(PREFIX) && !KNOWN.includes(key.slice(PREFIX.length)))
   if (unknown) throw invalid(`unknown label ${unknown}`, `${PREFIX} is followed by one of ${KNOWN.join(", ")}`)
@@ -70,8 +70,8 @@ export function requestOfLabels(catalog: Catalog, member: EndpointRecord): Servi
   const interval = labels[`${PREFIX}interval`]
   const intervalMs = interval === undefined ? CHECK_INTERVAL_DEFAULT_MS : durationMs(interval)
   if (intervalMs === null) throw invalid(`the interval ${JSON.stringify(interval)} is no duration`, "write 2s or 500ms")
-  const check = labels[`${PREFIX}check`] ?? (checkOf(newSettings(name, { ports })) ? "tcp" : "none")
   const select = labelSelectorText(MEMBERSHIP_LABEL, name)
+  const check = labels[`${PREFIX}check`] ?? checkText(newSettings(name, { ports, select }))
   const { publish, vips } = shareOfNetwork(catalog, member)
   if (vips.length > 2) throw invalid("more than two addresses", "give one of each family")
   return { ports, select, check, intervalMs, publish, vip: vips[0], vip6: vips[1] }

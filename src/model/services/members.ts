@@ -5,7 +5,7 @@ import { addressesOf, type EndpointRecord } from "../endpoint.ts"
 import { DEFAULT_TENANT } from "../names.ts"
 import { containsAny, labelSelectorText, parseSelector, type Selector } from "./selector.ts"
 import { type Health, memberId, type MemberRecord, type ServiceRecord, type ServiceView } from "./service.ts"
-import { checkOf } from "./settings.ts"
+import { checkOf, checkText } from "./settings.ts"
 
 export interface Member {
   endpoint: EndpointRecord
@@ -43,17 +43,18 @@ export function selectEndpoints(catalog: Catalog, networkId: string, selector: S
 
 /**
  * By name. The catalog must have the endpoints of the service's network. Nobody checks the members of a failed node,
- * but they may still work: they are left out only while a member of another node passes.
+ * but they may still work: until their next check they are left out only while a member of another node passes.
  */
 export function membersOf(catalog: Catalog, service: ServiceRecord): Member[] {
+  const recordOf = ({ id }: EndpointRecord) => catalog.records("members").get(memberId(service.id, id))
   const members = selectEndpoints(catalog, service.networkId, selectorOf(catalog, service))
     .sort((a, b) => (a.name < b.name ? -1 : 1))
-    .map((endpoint) => memberOf(service, endpoint, catalog.records("members").get(memberId(service.id, endpoint.id))))
-  const isWatched = ({ endpoint }: Member) => catalog.alive.has(endpoint.nodeId)
+    .map((endpoint) => memberOf(service, endpoint, recordOf(endpoint)))
+  const isWatched = ({ endpoint }: Member) => catalog.alive.has(endpoint.nodeId) && !recordOf(endpoint)?.result?.isStale
   const hasOthers = members.some((each) => each.health === "passing" && isWatched(each))
   return members.map((member) => {
     if (member.health !== "passing" || isWatched(member)) return member
-    const output = `node ${catalog.nameOf("nodes", member.endpoint.nodeId)} has failed, so the member is not checked`
+    const output = `not checked since node ${catalog.nameOf("nodes", member.endpoint.nodeId)} failed`
     return { ...member, health: hasOthers ? "critical" : "passing", output }
   })
 }
@@ -84,23 +85,8 @@ export function serviceView(catalog: Catalog, service: ServiceRecord): ServiceVi
   })
   const network = catalog.nameOf("networks", networkId)
   const tenant = catalog.networks.get(networkId)?.tenant ?? DEFAULT_TENANT
-  const check = checkOf(service) ? (service.check ?? "tcp") : "none"
-  return {
-    id,
-    name,
-    network,
-    tenant,
-    vip,
-    vip6,
-    ports,
-    publish,
-    select,
-    check,
-    intervalMs,
-    fromLabels,
-    members,
-    created,
-  }
+  const settings = { ports, publish, select, check: checkText(service), intervalMs }
+  return { id, name, network, tenant, vip, vip6, ...settings, fromLabels, members, created }
 }
 
 function firstAndIpv6(addresses: readonly string[]): [string, string | null] {

@@ -26,6 +26,11 @@ export function parseSelector(text: string): Selector {
   throw invalid(text, text.includes("=") ? `a label is written ${LABEL_PREFIX}KEY=VALUE` : "malformed")
 }
 
+/** False for a name that a selector would read as `any` or as an address. */
+export function isNameSelector(name: string): boolean {
+  return foldName(name) !== "any" && !ADDRESS_PATTERN.test(name)
+}
+
 function labelSelector(text: string): Selector {
   const at = text.indexOf("=")
   if (at <= LABEL_PREFIX.length) throw invalid(text, "a label needs a key and a value")

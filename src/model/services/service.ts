@@ -10,6 +10,7 @@ import { portMappingSchema } from "../port-mapping-schema.ts"
 /** Of a check's output. */
 export const OUTPUT_MAX_CHARS = 256
 
+/** `port` is on the service's address, `target` on the members. */
 const servicePortSchema = z.object({ port: z.int(), target: z.int(), protocol: z.enum(["tcp", "udp"]) })
 const portRequestSchema = z.strictObject(servicePortSchema.partial({ target: true, protocol: true }).shape)
 
@@ -45,8 +46,10 @@ export const serviceRecordSchema = z.object({
   vips: z.array(z.string()),
   ports: z.array(servicePortSchema),
   select: z.string(),
+  /** `tcp`, `http:/PATH` or `none`. Left out: the default, which follows the ports; read it with `checkOf`. */
   check: z.string().optional(),
   intervalMs: z.int(),
+  /** Ports of every node. `port` is one of the service's, and `count` is 1. */
   publish: z.array(portMappingSchema),
   /** With published ports: the VNI that all such services share, and by `slotKey` the slots that are not the host's port. */
   transit: z.object({ vni: z.int(), slots: z.record(z.string(), z.int()) }).optional(),
@@ -58,13 +61,14 @@ export const serviceRecordSchema = z.object({
 export type ServiceRecord = z.infer<typeof serviceRecordSchema>
 
 /** What the member's node reports. */
-export const checkResultSchema = z.object({
+const checkResultSchema = z.object({
   isPassing: z.boolean(),
   output: z.string().max(OUTPUT_MAX_CHARS),
   /** The endpoint's at the time of the check. A member in a new namespace has to pass again. */
   netnsId: z.string().nullable(),
+  /** Set by the leader when the node has failed. It may return from a reboot, without the member. */
+  isStale: z.literal(true).optional(),
 })
-export type CheckResult = z.infer<typeof checkResultSchema>
 
 export const memberRecordSchema = z.object({
   /** `memberId`. */
@@ -77,7 +81,10 @@ export const memberRecordSchema = z.object({
   result: checkResultSchema.optional(),
   draining: z.literal(true).optional(),
   /** The families in which published ports cannot reach the member. */
-  unreachable: z.array(z.literal([4, 6])).optional(),
+  unreachable: z
+    .array(z.literal([4, 6]))
+    .max(2)
+    .optional(),
 })
 export type MemberRecord = z.infer<typeof memberRecordSchema>
 

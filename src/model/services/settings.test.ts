@@ -20,6 +20,11 @@ test("the default check follows the first TCP port through updates", () => {
   expect(checkOf({ ...both, check: "http:/a?b=c" })).toEqual({ kind: "http", port: 5353, path: "/a?b=c" })
 })
 
+test.each(["any", "1.2"])("the name %s is no default selector", (name) => {
+  expect(() => newSettings(name, { ports: ["80"] })).toThrow("cannot select its own name")
+  expect(newSettings(name, { ports: ["80"], select: "web" }).select).toBe("web")
+})
+
 test.each<[SettingsRequest, string]>([
   [{ ports: [] }, "a port is required"],
   [{ ports: ["0"] }, "from 1 to 65535"],

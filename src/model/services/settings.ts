@@ -2,13 +2,14 @@
 import { OvlError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { formatPortMapping } from "../port-mapping-text.ts"
-import { mappingsOverlap, parsePortMapping, type PortMapping } from "../port-mapping.ts"
+import { mappingsOverlap, parsePortMapping } from "../port-mapping.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "../tunnel/addresses.ts"
-import { parseSelector } from "./selector.ts"
+import { isNameSelector, parseSelector } from "./selector.ts"
+import type { ServiceRecord, ServiceUpdate } from "./service.ts"
 
 export const SERVICES_MAX = 10_000
 /** Of one service: its ports, and its published ports. */
-export const SERVICE_PORTS_MAX = 64
+const SERVICE_PORTS_MAX = 64
 export const CHECK_INTERVAL_DEFAULT_MS = 2_000
 export const CHECK_INTERVAL_MIN_MS = 100
 export const CHECK_INTERVAL_MAX_MS = 3_600_000
@@ -20,34 +21,9 @@ const TUNNEL_PORTS = {
   count: HELLO_PORT - TUNNEL_PORT + 1,
 } as const
 
-export interface ServicePort {
-  /** On the service's address. */
-  port: number
-  /** On the members. */
-  target: number
-  protocol: "tcp" | "udp"
-}
-
-export interface ServiceSettings {
-  ports: ServicePort[]
-  /** A selector. */
-  select: string
-  /** `tcp`, `http:/PATH` or `none`. Left out: the default, which follows the ports; read it with `checkOf`. */
-  check?: string
-  intervalMs: number
-  /** Ports of every node. `port` is one of the service's, and `count` is 1. */
-  publish: PortMapping[]
-}
-
-/** A setting that is left out keeps its value, or has its default. */
-export interface SettingsRequest {
-  /** `PORT[:TARGET][/udp]`, or as the API shows a port. */
-  ports?: (string | number | { port: number; target?: number; protocol?: ServicePort["protocol"] })[]
-  select?: string
-  check?: string
-  intervalMs?: number
-  publish?: string[]
-}
+export type ServiceSettings = Pick<ServiceRecord, "ports" | "select" | "check" | "intervalMs" | "publish">
+export type ServicePort = ServiceRecord["ports"][number]
+export type SettingsRequest = Omit<ServiceUpdate, "vip" | "vip6">
 
 /** A probe of a member's port. */
 export type Check = { kind: "tcp"; port: number } | { kind: "http"; port: number; path: string }
@@ -59,8 +35,15 @@ export function checkOf({ check = "tcp", ports }: Pick<ServiceSettings, "check" 
   return check === "tcp" ? { kind: "tcp", port } : { kind: "http", port, path: check.slice("http:".length) }
 }
 
+/** With the default resolved. */
+export function checkText(settings: Pick<ServiceSettings, "check" | "ports">): string {
+  return checkOf(settings) ? (settings.check ?? "tcp") : "none"
+}
+
 /** The settings of a new service. Errors: those of `changedSettings`. */
 export function newSettings(name: string, request: SettingsRequest): ServiceSettings {
+  if (request.select === undefined && !isNameSelector(name))
+    throw serviceInvalid(`service ${name}`, "cannot select its own name", "choose another name, or add --select")
   const defaults = { ports: [], select: name, intervalMs: CHECK_INTERVAL_DEFAULT_MS, publish: [] }
   return changedSettings(name, defaults, request)
 }
@@ -82,7 +65,7 @@ function portText(port: NonNullable<SettingsRequest["ports"]>[number]): string {
 }
 
 /** Errors: service_invalid (usage). */
-export function parseServicePort(text: string): ServicePort {
+function parseServicePort(text: string): ServicePort {
   const match = /^(\d{1,5})(?::(\d{1,5}))?(?:\/(tcp|udp))?$/.exec(text.toLowerCase())
   const hint = "write PORT[:TARGET][/udp], such as 80, 80:8080 or 53/udp"
   if (!match) throw serviceInvalid(`port ${JSON.stringify(text)}`, "malformed", hint)
