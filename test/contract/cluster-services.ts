@@ -1,7 +1,9 @@
 /** The contract of `Cluster`: services, their addresses, and the records of their members. */
 import { expect, test } from "bun:test"
+import { NODE_LEASE_TTL_MS } from "../../src/cluster/limits.ts"
 import { allRecords } from "../../src/cluster/records.ts"
 import type { Params } from "../../src/cluster/rpc/methods.ts"
+import { aliveKey } from "../../src/model/keys.ts"
 import { parsePortMapping } from "../../src/model/port-mapping.ts"
 import { endpointSpec, eventually, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
 
@@ -130,13 +132,19 @@ export function servicesContract(harness: () => Harness): void {
   })
 
   test("the leader marks the passing results of a failed node as stale, until the node reports again", async () => {
-    const { cluster, clock, create, attach, stored } = await withNetwork(harness())
+    const { cluster, clock, store, node, create, attach, stored } = await withNetwork(harness())
+    await cluster.heartbeat({ nodeId: node })
     const member = { serviceId: (await create("web")).id, endpointId: (await attach("web")).id }
     await cluster.drainMember({ ...member, draining: true })
     await cluster.reportChecks([{ ...member, result: PASSING }])
+    await clock.pass(NODE_LEASE_TTL_MS / 2)
+    expect(stored("members")[0]).toHaveProperty("result", PASSING)
+    await clock.pass(NODE_LEASE_TTL_MS * 2)
+    await eventually(() => store.get(aliveKey(node)) === undefined)
     await clock.pass(1_100)
     await eventually(() => JSON.stringify(stored("members")).includes("isStale"))
     expect(stored("members")).toMatchObject([{ draining: true, result: { ...PASSING, isStale: true } }])
+    await cluster.heartbeat({ nodeId: node })
     await cluster.reportChecks([{ ...member, result: PASSING }])
     expect(stored("members")[0]).toHaveProperty("result", PASSING)
   })

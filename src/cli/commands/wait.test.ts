@@ -59,7 +59,8 @@ test("all conditions, with the present state", async () => {
       condition!,
       { status: 0, stdout: "", stderr: `${now}\n` },
     ])
-  for (const unmet of ["member=web/b", "member=db/a", "service=db"])
+  members.shift()
+  for (const unmet of ["member=web/b", "member=db/a", "service=db", "service=web"])
     expect((await ovl(["wait", "--for", unmet], world)).status, unmet).toBe(1)
   expect(await ovl(line("wait --for workload=job:exited"), world)).toEqual({ status: 0, stdout: "3\n", stderr: "" })
   expect(JSON.parse((await ovl(line("wait --json --for workload=job:exited,leader"), world)).stdout)).toEqual([
