@@ -18,9 +18,9 @@ import { standardRoutes } from "./resource.ts"
 const { list, create, get, remove } = standardRoutes("services")
 const change = { method: "POST", requirement: "full", answer: get.answer } as const
 
-const CHANGE_WAIT_MS = 2_000
-/** Long enough for a node whose daemon has just ended to count as failed. */
-const DRAIN_WAIT_MS = NODE_LEASE_TTL_MS + 2_000
+const CHANGE_WAIT_MS = 5_000
+/** For changes that stop traffic. Long enough for a node whose daemon has just ended to count as failed. */
+const STOP_WAIT_MS = NODE_LEASE_TTL_MS + 2_000
 
 type Call = Pick<RouteCall<unknown, unknown>, "node" | "waitFor" | "dataplane" | "params">
 
@@ -85,11 +85,9 @@ export const serviceRoutes: Route[] = [
       const service = node.catalog.get("services", params.ref!)
       const endpointId = memberNamed(await node.completeCatalog([service.networkId]), service, member)
       const { revision } = await node.cluster.drainMember({ serviceId: service.id, endpointId, draining: !undo })
-      const problems = await settle(call, [service], revision, undo ? CHANGE_WAIT_MS : DRAIN_WAIT_MS)
-      const lagging = !undo && problems.find(({ code }) => code === "service_nodes_lagging")
-      if (!lagging) return show(call, service, problems)
-      const hint = "the member stays drained; see `ovl status` on those nodes, then repeat the command"
-      throw new OvlError("service_nodes_lagging", lagging.message, { kind: "unavailable", hint })
+      const problems = await settle(call, [service], revision, undo ? CHANGE_WAIT_MS : STOP_WAIT_MS)
+      if (!undo) requireConfirmed(problems, "the member stays drained; see `ovl status` there, then repeat the command")
+      return show(call, service, problems)
     },
   }),
   route({
@@ -98,8 +96,8 @@ export const serviceRoutes: Route[] = [
     async handle(call) {
       const service = userService(call)
       const { revision } = await call.node.cluster.removeService({ id: service.id })
-      const [late] = await settle(call, [service], revision)
-      if (late) call.log.warn("a removed service is still in the kernel of some nodes", { why: late.message })
+      const problems = await settle(call, [service], revision, STOP_WAIT_MS)
+      requireConfirmed(problems, "the service is removed, but may still work on those nodes; see `ovl status` there")
     },
   }),
 ]
@@ -141,6 +139,12 @@ async function settle(
     ...warning("service_nodes_lagging", lagging, "nodes have not confirmed the change", "see `ovl status` there"),
     ...warning("service_nodes_failed", failed, "failed nodes lack the change", "they follow when their daemons return"),
   ]
+}
+
+/** Errors: service_nodes_lagging (unavailable). */
+function requireConfirmed(problems: readonly Problem[], hint: string): void {
+  const lagging = problems.find(({ code }) => code === "service_nodes_lagging")
+  if (lagging) throw new OvlError("service_nodes_lagging", lagging.message, { kind: "unavailable", hint })
 }
 
 /** Errors: service_not_found, service_from_labels (conflict). */

@@ -62,7 +62,7 @@ describeAsRoot("services in operation", () => {
     expect(near.json<ServiceView>("service inspect web").network).toBe("red")
   })
 
-  test("drain fails while a live node cannot confirm it, and warns of a failed one", async () => {
+  test("drain and rm fail while a live node cannot confirm them, and drain warns of a failed one", async () => {
     expect(server.try("service drain web client")).toMatchObject({ status: 3 })
     const hidden = near.hidden("red")
     // An owned table cannot be changed by another process.
@@ -70,6 +70,8 @@ describeAsRoot("services in operation", () => {
     blocker.write("delete table inet ovl; add table inet ovl { flags owner; }\n")
     await until(() => !near.status().kernel.inSync)
     expect(server.try("service drain web b")).toMatchObject({ status: 6, stderr: expect.stringContaining(": near") })
+    expect(server.try("service create spare --network red --port 1").stderr).toContain("confirmed the change: near")
+    expect(server.try("service rm spare")).toMatchObject({ status: 6, stderr: expect.stringContaining("is removed") })
     blocker.signal("SIGKILL")
     await until(() => near.status().kernel.inSync)
     expect(server.try("service drain web b")).toMatchObject({ status: 0, stderr: "" })
