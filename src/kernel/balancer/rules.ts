@@ -17,8 +17,6 @@ import type { Contents } from "../firewall/table-contents.ts"
 
 const FAMILIES = [4, 6] as const
 const ICMP_UNREACHABLE = 3
-/** The destination in the IPv4 header that an ICMP error quotes. */
-const QUOTED_DESTINATION: nft.Field = { base: "transport", offset: 24, bytes: 4 }
 const CLEAR_MARK = setMark(0)
 
 /** The part that is the same whatever the services are. */
@@ -39,10 +37,10 @@ export function baseTable(): Table {
 function baseChains(): Chain[] {
   const { dnat, snat, filter } = nft.IP_PRIORITY
   const balance = [
-    ...FAMILIES.flatMap((family) => [rule([], count(family)), rule([], translate(family))]),
+    ...FAMILIES.flatMap((family) => [rule([], count(family)), ...translations(family)]),
     // A packet that has met a change of the members may have a number that is gone by now.
     rule([], CLEAR_MARK),
-    ...FAMILIES.map((family) => rule([], translate(family))),
+    ...FAMILIES.flatMap(translations),
   ]
   const refuse = [
     // Nearly all packets.
@@ -67,15 +65,17 @@ function count(family: Family): Action {
   return { text: `${ipOf(family)} daddr vmap @${map}`, netlink, network: family }
 }
 
-function translate(family: Family): Action {
+/** nft(8) loads a translation of the port only after a match of the protocol. */
+function translations(family: Family): Rule[] {
   const [ip, daddr] = [ipOf(family), ADDRESS_FIELDS.daddr[family]]
   const address = { map: `members${family}`, key: [daddr, { meta: "mark" }] } as const
   const port = { map: `ports${family}`, key: [daddr, { meta: "l4proto" }, DESTINATION_PORT] } as const
-  return {
+  const action = {
     text: `dnat ${ip} to ${ip} daddr . meta mark map @${address.map} : ${ip} daddr . meta l4proto . th dport map @${port.map}`,
     netlink: () => nft.dnatByMaps(address, port, family),
     network: family,
   }
+  return [rule([l4proto("tcp")], action), rule([l4proto("udp")], action)]
 }
 
 /** For what was not translated. Such a packet leaves no tracked connection. */
@@ -96,8 +96,10 @@ function hairpin(family: Family): Rule {
 
 /** Without a gateway, the refusal of a datagram would have a source that the client's reverse path filter drops. */
 function errorSource(): Rule {
-  const action = { text: "ip saddr set @th,192,32", netlink: () => nft.setIpv4Source(QUOTED_DESTINATION) }
-  return rule([icmpType(4, ICMP_UNREACHABLE), memberOf("vips4", QUOTED_DESTINATION)], action)
+  // The kernel gives an error the connection of the packet that has caused it.
+  const vip = { ct: "daddr4" } as const
+  const action = { text: "ip saddr set ct original ip daddr", netlink: () => nft.setIpv4Source(vip) }
+  return rule([icmpType(4, ICMP_UNREACHABLE), memberOf("vips4", vip)], action)
 }
 
 /** The rest of the table. */
