@@ -3,6 +3,8 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "
 import { join } from "node:path"
 import { runBlocking } from "../../../src/base/steps.ts"
 import { allConnections, deleteConnections, type TrackedConnection } from "../../../src/kernel/firewall/conntrack.ts"
+import { bareIp } from "../../../src/model/addresses/ip.ts"
+import { addressesOf } from "../../../src/model/endpoint.ts"
 import type { KernelView } from "../../../src/model/kernel-view.ts"
 import type { ServiceView } from "../../../src/model/services/service.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
@@ -98,6 +100,39 @@ describeAsRoot("the address of a service", () => {
       await expectBalanced(a, targets, [a, b])
       expect(received()).not.toEqual(["packets 0"])
     }
+  })
+
+  test("the first service and the last leave the flows between members alone", async () => {
+    const { client, a, b } = await setUp("calm", `${DUAL} --multicast`)
+    const toMembers = [a, b].flatMap(({ name }) => targetsOf(addressesOf(one.endpoint(name)).map(bareIp), 8080))
+    const exchange = await client.open(toMembers)
+    for (const change of ["rm calm", `create calm --network calm ${PORTS} --check none`, "rm calm"]) {
+      two.ovl(`service ${change}`)
+      expect(await exchange()).toEqual([a, b].flatMap(({ name }) => Array(4).fill(name)))
+    }
+  })
+
+  test.each([
+    ["strict", ""],
+    ["lax", "--allow-spoof --multicast"],
+    ["routed", "--router 10.65.10.200"],
+  ])("on the network %s the gateway forwards nothing, and a client's mark chooses no member", async (net, options) => {
+    const { a, b, targets, inside } = await setUp(net, `${DUAL} ${options}`)
+    const client = await ServicePeer.run(one, `${net}-own`, `--network ${net} --ip 10.65.10.200`)
+    const asClient = (script: string) => one.machine.sh(`ip netns exec ovl-${client.name} sh -ec '${script}'`)
+    asClient(`nft "table inet own { chain out { type filter hook output priority 0; meta mark set 1; }; }"`)
+    await expectBalanced(client, targets, [a, b])
+    asClient("ping -c1 -W5 10.65.10.1; ip route add 10.65.10.3 via 10.65.10.1; ip route add 10.9.9.9 via 10.65.10.1")
+    asClient("for to in 10.65.10.3 10.9.9.9; do ! ping -c1 -W0.2 $to || exit 1; done")
+    expect(inside("nstat -asz IpForwDatagrams")).toMatch(/IpForwDatagrams +0 /)
+  })
+
+  test("nft can load the table that it prints", async () => {
+    const { a, b, targets, inside } = await setUp("printed", `${DUAL} --gateway none`)
+    const table = inside("nft list table inet ovl")
+    one.machine.run(`ip netns exec ${one.hidden("printed")} nft -f -`, { input: `delete table inet ovl\n${table}` })
+    await expectBalanced(a, targets, [a, b])
+    expect([kernelOf("printed").inSync, one.status().kernel.repairs]).toEqual([true, 0])
   })
 
   test("a guest is a client and a member", async () => {
