@@ -76,6 +76,7 @@ export const COMPARE = { equal: 0, notEqual: 1, atMost: 3, atLeast: 5 } as const
 export const PAYLOAD_BASES = { link: 0, network: 1, transport: 2 } as const
 /** The first register of four bytes; the parts of a key lie in consecutive registers. */
 const REGISTER_0 = 8
+const PORT_REGISTER = { 4: REGISTER_0 + 1, 6: REGISTER_0 + 4 } as const
 const REGISTER_VERDICT = 0
 export const LIST_ELEMENT = 1
 const IFNAME_BYTES = 16
@@ -134,7 +135,7 @@ export function inSet(fields: readonly Field[], set: string, not: boolean): Attr
 
 /** Translates to the address and port that the map has for the concatenated fields. */
 export function dnatByMap(fields: readonly Field[], map: string, family: 4 | 6): Attribute[] {
-  return [...lookUp({ map, key: fields }, REGISTER_0), dnatToValue(family)]
+  return [...lookUp({ map, key: fields }, REGISTER_0), nat(NFT_NAT_DNAT, family, true)]
 }
 
 /** As `dnatByMap`, with the keys `offset`, ... `offset` + `count` - 1 in turn. */
@@ -143,9 +144,10 @@ export function dnatInTurn(turns: { map: string; count: number; offset: number }
   return [expression("numgen", next), ...dnatByMap([], turns.map, family)]
 }
 
-function dnatToValue(family: 4 | 6): Attribute {
-  const nat = [number(1, NFT_NAT_DNAT), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
-  return expression("nat", [...nat, number(5, REGISTER_0 + (family === 4 ? 1 : 4))])
+/** To the address in the first register. With `hasPort`, to the port in the one behind it. */
+function nat(type: number, family: 4 | 6, hasPort = false): Attribute {
+  const address = [number(1, type), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
+  return expression("nat", hasPort ? [...address, number(5, PORT_REGISTER[family])] : address)
 }
 
 export interface MapLookup {
@@ -155,13 +157,7 @@ export interface MapLookup {
 
 /** As `dnatByMap`, with a map for the address and one for the port. */
 export function dnatByMaps(address: MapLookup, port: MapLookup, family: 4 | 6): Attribute[] {
-  const portRegister = REGISTER_0 + 4
-  const nat = [number(1, NFT_NAT_DNAT), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
-  return [
-    ...lookUp(address, REGISTER_0),
-    ...lookUp(port, portRegister),
-    expression("nat", [...nat, number(5, portRegister)]),
-  ]
+  return [...lookUp(address, REGISTER_0), ...lookUp(port, PORT_REGISTER[family]), nat(NFT_NAT_DNAT, family, true)]
 }
 
 export function verdictByMap(key: readonly Field[], map: string): Attribute[] {
@@ -203,14 +199,11 @@ export function masquerade(hasRandomPorts = false): Attribute[] {
 }
 
 export function snat(address: Uint8Array): Attribute[] {
-  const family = address.length === 4 ? FAMILY_IPV4 : FAMILY_IPV6
-  const nat = [number(1, NFT_NAT_SNAT), number(2, family), number(3, REGISTER_0)]
-  return [immediate(REGISTER_0, address), expression("nat", nat)]
+  return [immediate(REGISTER_0, address), nat(NFT_NAT_SNAT, address.length === 4 ? 4 : 6)]
 }
 
 export function snatToField(field: Field, family: 4 | 6): Attribute[] {
-  const nat = [number(1, NFT_NAT_SNAT), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
-  return [load(field, REGISTER_0), expression("nat", nat)]
+  return [load(field, REGISTER_0), nat(NFT_NAT_SNAT, family)]
 }
 
 /** Writes `from` XOR `mask` to a field of the link header, which has no checksum. */
@@ -263,15 +256,9 @@ export function setMss(mss: number): Attribute[] {
 }
 
 export function dnat(address: Uint8Array, port?: number): Attribute[] {
-  const family = address.length === 4 ? FAMILY_IPV4 : FAMILY_IPV6
-  const nat = [number(1, NFT_NAT_DNAT), number(2, family), number(3, REGISTER_0)]
-  if (port === undefined) return [immediate(REGISTER_0, address), expression("nat", nat)]
-  const portRegister = REGISTER_0 + address.length / 4
-  return [
-    immediate(REGISTER_0, address),
-    immediate(portRegister, [port >> 8, port & 0xff]),
-    expression("nat", [...nat, number(5, portRegister)]),
-  ]
+  const family = address.length === 4 ? 4 : 6
+  const toPort = port === undefined ? [] : [immediate(PORT_REGISTER[family], [port >> 8, port & 0xff])]
+  return [immediate(REGISTER_0, address), ...toPort, nat(NFT_NAT_DNAT, family, port !== undefined)]
 }
 
 function expression(name: string, attributes: readonly Attribute[]): Attribute {

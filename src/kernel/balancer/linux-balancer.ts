@@ -1,18 +1,20 @@
 /** The `BalancerDriver` of this machine. */
 import { OvlError } from "../../base/errors.ts"
 import { LinuxError } from "../../linux/errno.ts"
-import { BALANCER_TABLE, type ObservedBalancer } from "../../model/balancer.ts"
-import { BRIDGE_NAME, type NamespacePath, RESPONDER_NAME } from "../../model/dataplane.ts"
+import { BALANCER_TABLE, type BalancerState, type ObservedBalancer } from "../../model/balancer.ts"
+import { BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath, RESPONDER_NAME } from "../../model/dataplane.ts"
 import { link, neigh, type NetlinkSocket, route } from "../../netlink/index.ts"
-import { FAMILY_INET } from "../../netlink/nfnetlink.ts"
+import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { namespaceNotFound } from "../apply/errors.ts"
-import { allConnections, deleteConnections } from "../firewall/conntrack.ts"
+import { allConnections, deleteConnections, flushConnections } from "../firewall/conntrack.ts"
+import { replaceTable } from "../firewall/nft-table.ts"
+import { contentChanges, contentDifference, NO_CONTENTS } from "../firewall/table-contents.ts"
 import type { BalancerDriver } from "../kernel.ts"
 import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"
 import { namesOf } from "../observe/links.ts"
 import { requireBridgeFilter } from "./bridge-filter.ts"
+import { baseTable, contentsOf } from "./rules.ts"
 import { staleServiceConnections } from "./stale-connections.ts"
-import { balancerChanges, balancerDifference, writeBalancerTable } from "./table.ts"
 
 /** `unnoticed` runs a write whose notifications the watch must ignore. */
 export function linuxBalancer(
@@ -39,23 +41,37 @@ export function linuxBalancer(
         let difference: string[] | null = []
         if (isKnown && open.isRulesetVerified()) return difference
         open.verifyRuleset((socket) => {
-          difference = balancerDifference(socket, state)
+          difference = contentDifference(socket, baseTable(), contentsOf(state))
           return difference?.length === 0
         })
         return difference
       }),
     write: (ns, state) =>
       write(ns, (open) => {
-        writeBalancerTable(ns, state)
+        writeTable(ns, state)
         open.verifyRuleset(() => state !== null)
       }),
     change(ns, before, after) {
-      const changes = balancerChanges(before, after)
+      const changes = contentChanges(baseTable(), contentsOf(before), contentsOf(after))
       if (changes.length > 0) write(ns, (open) => open.commit(changes, FAMILY_INET))
     },
     deleteStaleConnections: (ns, families, current) =>
       deleteConnections(allConnections(families), staleServiceConnections(current), ns),
   }
+}
+
+/** Uses every module that services need. Call it in a temporary namespace. Throws if one is missing. */
+export function tryBalancer(): void {
+  const members = ["192.0.2.2", "192.0.2.3"].map((ip) => ({ ip, health: "passing" as const }))
+  const ports = [{ port: 80, target: 80, protocol: "tcp" as const }]
+  writeTable(HOST_NAMESPACE, { addresses: [{ vip: "192.0.2.1", mac: "", ports, members }], members: [] })
+  if (!NetfilterSocket.use(HOST_NAMESPACE, flushConnections)) throw new Error("nf_conntrack_netlink is not available")
+}
+
+/** In one transaction; null removes the table. Throws `LinuxError`. */
+function writeTable(ns: NamespacePath, state: BalancerState | null): void {
+  if (state === null) replaceTable(ns, { ...baseTable(), chains: [] })
+  else replaceTable(ns, baseTable(), contentChanges(baseTable(), NO_CONTENTS, contentsOf(state)))
 }
 
 function refusal(cause: LinuxError): OvlError {

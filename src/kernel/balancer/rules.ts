@@ -5,15 +5,16 @@
  * translates by that number. If each chain had a map of its own, or used the shared one, the kernel would search or
  * validate all of them for every rule and element.
  */
-import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import type { BalancerState, VirtualAddress } from "../../model/balancer.ts"
 import { jumpValue, keyPart, markPart } from "../../netlink/nft-elements.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import { PROTOCOL, uint16 } from "../../packets/fields.ts"
+import { addressHex } from "../firewall/conntrack.ts"
 import { ADDRESS_FIELDS, ctState, DESTINATION_PORT, dport, icmpType, l4proto, memberOf } from "../firewall/matches.ts"
 import type { Chain, Table } from "../firewall/nft-table.ts"
 import { ACCEPT, type Action, REJECT_TCP, REJECT_UDP, type Rule, rule, setMark } from "../firewall/rule.ts"
-import type { Contents } from "../firewall/table-contents.ts"
+import { type Contents, setOf } from "../firewall/table-contents.ts"
 
 const FAMILIES = [4, 6] as const
 const ICMP_UNREACHABLE = 3
@@ -106,21 +107,22 @@ function errorSource(): Rule {
 export function contentsOf({ addresses, members }: BalancerState): Contents {
   const contents: Contents = { chains: new Map(), elements: new Map() }
   for (const address of addresses) addAddress(contents, address)
-  for (const { ip, isLocal } of members) if (isLocal) setOf(contents, "self", ip).set(hexOf(ip).repeat(2), "")
+  for (const { ip, isLocal } of members)
+    if (isLocal) setOf(contents, `self${familyOf(ip)}`).set(addressHex(ip).repeat(2), "")
   return contents
 }
 
 function addAddress(contents: Contents, { vip, ports, members }: VirtualAddress): void {
-  const key = hexOf(vip)
-  setOf(contents, "vips", vip).set(key, "")
+  const [key, family] = [addressHex(vip), familyOf(vip)]
+  setOf(contents, `vips${family}`).set(key, "")
   for (const { protocol, port, target } of ports)
-    setOf(contents, "ports", vip).set(
+    setOf(contents, `ports${family}`).set(
       key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2),
       Buffer.from(uint16(target)).toHex(),
     )
   const targets = members.filter(({ health }) => health === "passing")
-  const numbered = setOf(contents, "members", vip)
-  for (const [at, { ip }] of targets.entries()) numbered.set(key + markPart(at), hexOf(ip))
+  const numbered = setOf(contents, `members${family}`)
+  for (const [at, { ip }] of targets.entries()) numbered.set(key + markPart(at), addressHex(ip))
   if (targets.length < 2) return
   const chain = `vip-${vip.replaceAll(":", "-")}`
   const next = { text: `meta mark set numgen inc mod ${targets.length}`, netlink: () => nft.markInTurn(targets.length) }
@@ -129,13 +131,5 @@ function addAddress(contents: Contents, { vip, ports, members }: VirtualAddress)
     chain,
     ports.map(({ protocol, port }) => rule([dport(protocol, port)], next)),
   )
-  setOf(contents, "counters", vip).set(key, jumpValue(chain))
-}
-
-function setOf({ elements }: Contents, name: string, address: string): Map<string, string> {
-  return elements.getOrInsertComputed(`${name}${familyOf(address)}`, () => new Map())
-}
-
-function hexOf(address: string): string {
-  return ipBytes(address).toHex()
+  setOf(contents, `counters${family}`).set(key, jumpValue(chain))
 }

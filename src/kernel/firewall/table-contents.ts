@@ -21,6 +21,11 @@ export interface Contents {
 
 export const NO_CONTENTS: Contents = { chains: new Map(), elements: new Map() }
 
+/** The elements of a set or map, to be filled. */
+export function setOf({ elements }: Contents, name: string): Map<string, string> {
+  return elements.getOrInsertComputed(name, () => new Map())
+}
+
 /** Only what differs. A chain that stays keeps its counters. */
 export function contentChanges(table: Table, before: Contents, after: Contents): NftChange[] {
   const textOf = (rules: readonly Rule[]) => rules.map(toText).join()

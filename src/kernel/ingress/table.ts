@@ -1,15 +1,16 @@
 /** Writes and compares the table `inet ovl-ingress`: the chains and elements of the ports. `rules.ts` has the rest. */
 import { LinuxError } from "../../linux/errno.ts"
-import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import type { IngressPort, IngressState } from "../../model/services/ingress.ts"
 import { FAMILY_INET, NetfilterSocket, type NftChange } from "../../netlink/nfnetlink.ts"
 import { jumpValue, keyPart, markPart } from "../../netlink/nft-elements.ts"
 import { deviceNameBytes, dnatInTurn } from "../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
+import { addressHex } from "../firewall/conntrack.ts"
 import { applyHostTable, isTableInstalled, replaceTable } from "../firewall/nft-table.ts"
 import { DROP, type Rule, rule } from "../firewall/rule.ts"
-import { type Contents, contentChanges, contentDifference, NO_CONTENTS } from "../firewall/table-contents.ts"
+import { type Contents, contentChanges, contentDifference, NO_CONTENTS, setOf } from "../firewall/table-contents.ts"
 import { baseTable } from "./rules.ts"
 
 /** A key of the map `targets` has a bit each for the stage and the protocol, 16 for the slot, and the rest for the turn. */
@@ -60,7 +61,7 @@ function tryCommit(changes: readonly NftChange[]): boolean {
 
 function contentsOf({ ports, nodeAddresses, bridges }: IngressState): Contents {
   const contents: Contents = { chains: new Map(), elements: new Map() }
-  for (const address of nodeAddresses) setOf(contents, `nodes${familyOf(address)}`).set(hexOf(address), "")
+  for (const address of nodeAddresses) setOf(contents, `nodes${familyOf(address)}`).set(addressHex(address), "")
   for (const device of bridges) setOf(contents, "bridges").set(deviceNameBytes(device).toHex(), "")
   for (const port of ports) {
     if (port.isOpen) addEntry(contents, port)
@@ -72,7 +73,7 @@ function contentsOf({ ports, nodeAddresses, bridges }: IngressState): Contents {
 /** The first stage: from a port of this node to a node. */
 function addEntry(contents: Contents, port: IngressPort): void {
   const { family, protocol, address, hostPort, slot, nodes } = port
-  const [prefix, key] = address === null ? ["", ""] : ["address-", hexOf(address)]
+  const [prefix, key] = address === null ? ["", ""] : ["address-", addressHex(address)]
   const portKey = key + keyPart(PROTOCOL[protocol], 1) + keyPart(hostPort, 2)
   setOf(contents, `${prefix}ports${family}`).set(portKey, "")
   if (nodes.length === 0) return
@@ -104,18 +105,10 @@ function inTurn(contents: Contents, { family, protocol, slot }: IngressPort, tar
   const offset = ((2 * targets.stage + (protocol === "udp" ? 1 : 0)) * 2 ** 16 + slot) * TARGETS_MAX
   const addresses = targets.addresses.slice(0, TARGETS_MAX)
   for (const [turn, address] of addresses.entries())
-    setOf(contents, map).set(markPart(offset + turn), hexOf(address) + keyPart(targets.port, 2))
+    setOf(contents, map).set(markPart(offset + turn), addressHex(address) + keyPart(targets.port, 2))
   // A packet that has met a change of the targets may have a turn that is gone by now.
   return [addresses.length, 1].map((count) => {
     const text = `dnat to numgen inc mod ${count} offset ${offset} map @${map}`
     return rule([], { text, netlink: () => dnatInTurn({ map, count, offset }, family), network: family })
   })
-}
-
-function setOf({ elements }: Contents, name: string): Map<string, string> {
-  return elements.getOrInsertComputed(name, () => new Map())
-}
-
-function hexOf(address: string): string {
-  return ipBytes(address).toHex()
 }
