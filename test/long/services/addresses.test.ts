@@ -127,6 +127,29 @@ describeAsRoot("the address of a service", () => {
     expect(inside("nstat -asz IpForwDatagrams")).toMatch(/IpForwDatagrams +0 /)
   })
 
+  test("a member's number does not choose the route of the VXLAN packet", async () => {
+    const { client, a, b, targets, inside } = await setUp("marks")
+    const chain = "chain late { type filter hook postrouting priority 0; meta mark != 0 counter; }"
+    inside(`nft 'table bridge seen { ${chain}; }'`)
+    await expectBalanced(client, targets, [a, b])
+    expect(inside("nft list table bridge seen")).toContain("packets 0")
+  })
+
+  test("a packet whose number has no member goes to the first one", async () => {
+    const { client, a, targets, inside } = await setUp("raced")
+    inside("nft 'table inet race { chain early { type filter hook prerouting priority -150; meta mark set 7; }; }'")
+    two.ovl(`service update raced --select ${a.name}`)
+    await expectBalanced(client, targets, [a])
+  })
+
+  test("on a multicast network only the client's node answers for the address", async () => {
+    const { client } = await setUp("asked", "--subnet 10.65.10.0/24 --multicast")
+    const chain = "chain in { type filter hook ingress device eth0 priority 0; arp saddr ip 10.65.10.254 counter; }"
+    one.machine.sh(`ip netns exec ovl-${client.name} nft 'table netdev seen { ${chain}; }'`)
+    await client.ask(["10.65.10.254", 80, "udp"], 2)
+    expect(inNetns(one, `ovl-${client.name}`, "nft list table netdev seen")).toContain("packets 1 ")
+  })
+
   test("nft can load the table that it prints", async () => {
     const { a, b, targets, inside } = await setUp("printed", `${DUAL} --gateway none`)
     const table = inside("nft list table inet ovl")

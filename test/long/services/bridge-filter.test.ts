@@ -33,6 +33,9 @@ describeAsRoot("br_netfilter", () => {
       expect(node.status().problems[0]!.message).toContain("br_netfilter: Module br_netfilter not found")
       const refused = node.try("run -d --network red --json")
       expect(refused.stdout + refused.stderr).toContain("bridge_filter_missing")
+      // It looks in a new namespace, which has other sysctls.
+      const doctor = ["unshare", "-m", "sh", "-c", 'mount -t tmpfs hidden /proc/sys/net; "$@" doctor', "sh"]
+      expect(node.machine.try([...doctor, ...node.program]).stdout).toMatch(/^warn.*br_netfilter.*not found/m)
       node.machine.run("touch /run/installed")
       await until(() => node.status().kernel.inSync, "modprobe is tried again", 60_000)
       expect(node.machine.sh(`${FILTERS}; ip netns exec other sh -c '${FILTERS}'`)).toBe("0 0 0\n0 0 0\n")
