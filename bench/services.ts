@@ -9,6 +9,7 @@ import { pairedRow } from "./rows.ts"
 import { inTurn } from "./turns.ts"
 
 const SERVICES = 1_000
+const MEMBER = "10.65.0.9"
 const ROUNDS = { rounds: 1_001, warmUp: 50 }
 /** Few, so that most rounds are not interrupted. */
 const REPEATS = 10
@@ -21,6 +22,7 @@ function run(): Promise<Row[]> {
     const many = await pathOn(nodes, "many", SERVICES)
     return [
       ...(await compare("through a service's address", one, "a network without services", direct)),
+      ...(await compare("to a member through its service", one, "its own address", { ...one, to: MEMBER })),
       ...(await compare(`through one of ${grouped(SERVICES)} services`, many, "the only service", one)),
     ]
   })
@@ -32,8 +34,8 @@ async function pathOn([first, second]: TestNode[], network: string, services: nu
   await client.create("networks", { name: network, subnets: [{ subnet: "10.65.0.0/16" }], internal: true })
   const [sender, receiver] = [`${network}-client`, `${network}-member`]
   first!.ovl(`run -d --network ${network} --name ${sender}`)
-  second!.ovl(`run -d --network ${network} --name ${receiver} --ip 10.65.0.9`)
-  let to = "10.65.0.9"
+  second!.ovl(`run -d --network ${network} --name ${receiver} --ip ${MEMBER}`)
+  let to = MEMBER
   const create = async (at: number) => {
     const spec = { name: `s${at}`, network, ports: [ACCEPTING_PORT], select: receiver, check: "none" }
     to = (await client.create("services", spec)).vip
