@@ -113,8 +113,11 @@ export class ServiceAddresses {
 
   /** Compares and repairs the services of a network that is in the kernel. A failure is kept in `repairs`. */
   check(id: string): void {
-    if (this.#o.programmed.networks.has(id) && hasServices(this.#o.catalog, id))
-      this.#attempt(id, () => this.#repair(id))
+    const { programmed, catalog, repairs, onFailed } = this.#o
+    if (!programmed.networks.has(id) || !hasServices(catalog, id)) return
+    const hadProblems = repairs.problems.length > 0
+    repairs.attempt(stepOf(id), () => this.#repair(id))
+    if (!hadProblems && repairs.problems.length > 0) onFailed()
   }
 
   /**
@@ -140,13 +143,6 @@ export class ServiceAddresses {
     const { state } = services
     const table = tableRow(state, this.#o.kernel.balancer.difference(network.netns, state, isCurrent))
     return [table, ...this.#compare(network, state).map(({ row }) => row)]
-  }
-
-  #attempt(id: string, step: () => void): void {
-    const { repairs, onFailed } = this.#o
-    const hadProblems = repairs.problems.length > 0
-    repairs.attempt(stepOf(id), step)
-    if (!hadProblems && repairs.problems.length > 0) onFailed()
   }
 
   #desired(id: string): Balanced {
