@@ -10,6 +10,7 @@ import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import type { EndpointView } from "../model/endpoint.ts"
 import type { NodeView, StatusView } from "../model/node.ts"
 import type { NetworkView } from "../model/network.ts"
+import type { ServiceView } from "../model/services/service.ts"
 import type { ProbeView } from "../model/diagnostics/probe.ts"
 
 /** How long the doctor waits for the daemon, and for its probe of all other nodes. */
@@ -40,6 +41,7 @@ export interface DaemonAnswers {
   nodes: NodeView[]
   /** Endpoints of all nodes. */
   endpoints: EndpointView[]
+  services: ServiceView[]
   /** Probes of the paths to all other nodes, or why they failed. */
   paths: ProbeView[] | OvlError
 }
@@ -116,17 +118,18 @@ export class DoctorContext {
     const { client } = this.options
     const probing = client.probe().catch((error) => asOvlError(error))
     try {
-      const [status, networks, nodes, endpoints] = await answerWithin(
+      const [status, networks, nodes, endpoints, services] = await answerWithin(
         Promise.all([
           client.status(),
           client.list("networks").catch(() => []),
           client.list("nodes").catch(() => []),
           client.list("endpoints").catch(() => []),
+          client.list("services").catch(() => []),
         ]),
         DAEMON_ANSWER_TIMEOUT_MS,
       )
       const paths = await answerWithin(probing, DAEMON_PROBE_TIMEOUT_MS).catch((error) => asOvlError(error))
-      return { status, networks, nodes, endpoints, paths }
+      return { status, networks, nodes, endpoints, services, paths }
     } catch (error) {
       return asOvlError(error)
     }

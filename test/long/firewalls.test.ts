@@ -10,6 +10,7 @@ import { DockerHost } from "../support/docker-host.ts"
 import { until } from "../support/wait.ts"
 import { NATIVE_RULES } from "../support/native-rules.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { ask, runMember } from "../support/service-ports.ts"
 import { mountPackages } from "../support/unpacked-packages.ts"
 import { pings } from "../support/tunnel.ts"
 
@@ -133,6 +134,21 @@ describeAsRoot("beside other firewalls", () => {
   for (const firewall of FIREWALLS)
     for (const order of ["before", "after"])
       test(`${firewall.name}, started ${order} ovl`, () => startBoth(firewall, order), TIMEOUT_MS)
+
+  test(
+    "a service's port passes each, as entry node and as the member's",
+    async () => {
+      const nodes = cluster.nodes.slice(1)
+      for (const node of nodes) await runMember(node, `web-${node.name}`, "--network red --label app=web")
+      const server = cluster.node("server")
+      server.ovl("service create web --network red --select label:app=web --check none --port 80 -p 8080:80")
+      const askAt = ({ address }: TestNode) => ask({ machine: cluster.outside, source: OUTSIDE }, address, 8080)
+      const byServer = nodes.map(() => askAt(server))
+      expect(byServer.sort()).toEqual(nodes.map(({ name }) => `web-${name} ${OUTSIDE} 1`).sort())
+      for (const node of nodes) expect(askAt(node), node.name).toEndWith(` ${OUTSIDE} 1`)
+    },
+    TIMEOUT_MS,
+  )
 
   test(
     "a secure network passes each, after the commands that doctor prints",

@@ -6,11 +6,13 @@ import { deviceWithAddress } from "../../agent/underlay/choose-vtep.ts"
 import { OvlError } from "../../base/errors.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
-import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/dataplane.ts"
 import { CHAIN_PREFIX, USER_CHAIN } from "../../model/firewall.ts"
 import { isIpv6Only, type PortMapping } from "../../model/port-mapping.ts"
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
+import { pairAddress, transitOf } from "../../model/services/transit.ts"
 import { type Check, type Finding, failed, ok, skipped, warning } from "../check.ts"
+import type { DaemonAnswers } from "../context.ts"
 import { outputOf } from "../host-programs.ts"
 import { type Dropper, type PacketFields, Ruleset } from "../nft-verdict.ts"
 
@@ -22,8 +24,9 @@ const TRY_IT = "connect to the port from another host"
 
 interface Connection {
   mapping: PortMapping
-  /** Where it arrives, and the workload's address on the egress bridge. */
+  /** Where it arrives, where it leaves, and its destination there. */
   device: string | null
+  out: string
   to: string
 }
 
@@ -33,18 +36,20 @@ export const publishedPorts: Check = {
     const answers = await context.daemonAnswers()
     if (answers instanceof OvlError || !context.options.isRoot) return []
     const self = answers.status.node
-    const published = answers.endpoints.flatMap(({ node, name, egress, ports }) =>
-      node === self.name && egress ? ports.filter(isPublic).map((mapping) => ({ name, mapping, egress })) : [],
+    // The daemon's status says why a transit is missing.
+    const ofServices = portsOfServices(answers).filter(({ out }) =>
+      context.kernel.observeInterface(HOST_NAMESPACE, out),
     )
+    const published = [...portsOfWorkloads(answers), ...ofServices].filter(isPublic)
     if (published.length === 0) return []
     const json = outputOf("nft", ["--json", "list", "ruleset"])
     if (json === null) return [skipped("not checked: nft cannot list the rules", "install the package nftables")]
     const ruleset = new Ruleset(json)
     const worstCase = new Ruleset(json, (chain) => chain === USER_CHAIN || !chain.startsWith(CHAIN_PREFIX))
-    const connections = published.map(({ name, mapping, egress }) => {
+    const connections = published.map(({ name, mapping, out, to }) => {
       const device = deviceWithAddress(context.facts, mapping.address ?? self.address)
       const what = `${mapping.protocol.toUpperCase()} port ${formatHostPorts(mapping)} of ${name}`
-      return { what, mapping, device: device === "lo" ? null : device, to: bareIp(egress.ip) }
+      return { what, mapping, device: device === "lo" ? null : device, out, to }
     })
     const found = connections.flatMap((connection) => {
       const dropper = dropperOf(ruleset, connection)
@@ -59,12 +64,31 @@ export const publishedPorts: Check = {
   },
 }
 
-function isPublic(mapping: PortMapping): boolean {
+function portsOfWorkloads({ endpoints, status }: DaemonAnswers) {
+  return endpoints.flatMap(({ node, name, egress, ports }) =>
+    node === status.node.name && egress
+      ? ports.map((mapping) => ({ name, mapping, out: EGRESS_BRIDGE_NAME, to: bareIp(egress.ip) }))
+      : [],
+  )
+}
+
+/** As far as the transit, which a connection to a local member crosses too. */
+function portsOfServices({ services, networks }: DaemonAnswers) {
+  return services.flatMap(({ name, network, tenant, publish }) => {
+    const transit = transitOf(
+      networks.find((each) => each.name === network && each.tenant === tenant) ?? { secure: false },
+    )
+    const way = { out: transit.device, to: pairAddress(transit, 4, 0, 0) }
+    return publish.map((each) => ({ name: `service ${name}`, mapping: { ...each, port: each.hostPort }, ...way }))
+  })
+}
+
+function isPublic({ mapping }: Pick<Connection, "mapping">): boolean {
   return !isIpv6Only(mapping) && !mapping.address?.startsWith("127.")
 }
 
 /** Of a range, the first port is followed. */
-function dropperOf(ruleset: Ruleset, { mapping, device, to }: Connection): Dropper | null {
+function dropperOf(ruleset: Ruleset, { mapping, device, out, to }: Connection): Dropper | null {
   const { protocol, hostPort, port } = mapping
   const arriving: PacketFields = {
     ...(device === null ? {} : { iif: device, iifname: device }),
@@ -82,7 +106,7 @@ function dropperOf(ruleset: Ruleset, { mapping, device, to }: Connection): Dropp
     "ct state": "new",
     "ct status": "dnat",
   }
-  const routed = { ...translated, oif: EGRESS_BRIDGE_NAME, oifname: EGRESS_BRIDGE_NAME }
+  const routed = { ...translated, oif: out, oifname: out }
   for (const chain of ["prerouting", "forward", "postrouting"].flatMap((hook) => ruleset.baseChains(hook))) {
     const unrouted = (chain.prio ?? 0) > DNAT_PRIORITY ? translated : arriving
     const dropper = ruleset.dropperIn(chain, chain.hook === "prerouting" ? unrouted : routed)

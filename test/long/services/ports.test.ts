@@ -319,6 +319,20 @@ describeUnless(NOT_ROOT, notInstalled("python3", "conntrack", "nft"))("ports of 
     await until(() => nameIn(ask(outside, empty.address, 80)) === "a", "the service has the port")
   })
 
+  test("doctor finds a forward chain that closes the port, and its hint opens it", async () => {
+    await member(two, "a")
+    create(`--network red ${PORTS}`)
+    const chain = "chain forward { type filter hook forward priority 0; policy drop; ct state established accept; }"
+    empty.machine.run("nft -f -", { input: `table inet own {\n${chain}\n}\n` })
+    expect(ask(outside, empty.address, 8080, LOST)).toBe("timeout")
+    const { stdout } = empty.try("doctor")
+    expect(stdout).toContain("TCP port 0.0.0.0:8080 of service web is closed to other hosts")
+    empty.machine.sh(/nft insert .*/.exec(stdout)![0])
+    expect(nameIn(ask(outside, empty.address, 8080))).toBe("a")
+    expect(empty.ovl("doctor")).toMatch(/^ok +published ports/m)
+    empty.machine.run("nft delete table inet own")
+  })
+
   test("OVL-USER applies on the entry node and on the member's", async () => {
     await member(two, "a")
     create(`--network red ${PORTS}`)
