@@ -38,7 +38,7 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("ports of services 
       await empty.stop()
       const leaks = await startTcpdump(
         cluster.underlay,
-        "-i sw0 -n udp port 4796 or udp port 4789 or tcp port 8080 or udp port 9",
+        "-i sw0 -s 200 udp port 4796 or udp port 4789 or tcp port 8080 or udp port 9",
       )
       for (const device of ["ovl-wg", "ovl_ingress_wg"]) {
         empty.machine.run(`ip link del ${device}`)
