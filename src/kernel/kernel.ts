@@ -31,6 +31,7 @@ import type {
   PathMtu,
 } from "../model/observed.ts"
 import type { Operation } from "../model/operation.ts"
+import type { Family } from "../model/addresses/ip.ts"
 import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import type { WireguardImplementation } from "../model/tunnel/schemas.ts"
 import type { DeviceChange, LinkSettings, ObservedDevice } from "../model/tunnel/wireguard.ts"
@@ -329,6 +330,8 @@ export interface Kernel {
   guardMembers(members: readonly HostMember[]): GuardResult
   /** As `deleteStaleConnections`, for the ports of services; null: for all. `current` may change meanwhile. */
   deleteStaleIngress(changed: readonly IngressPort[] | null, current: () => readonly IngressPort[]): Steps<number>
+  /** The kernel's error if it lacks what the ports of services need; else null. Slow: it tries in a new namespace. */
+  ingressRefusal(family: Family): string | null
   /** Writes what a transit needs besides its links, which must exist. Returns the names of the objects that it wrote. */
   ensureTransit(transit: TransitState): string[]
   /** True if the anti-spoof rules of a bridge's ports match; false if the namespace does not exist. */

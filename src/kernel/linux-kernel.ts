@@ -58,6 +58,7 @@ import {
   removeAntiSpoofTable,
   writeAntiSpoofTable,
 } from "./anti-spoof/table.ts"
+import { ingressRefusal } from "./ingress/probe.ts"
 import { ensureTransit } from "./ingress/transit.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
@@ -277,6 +278,8 @@ export class LinuxKernel implements Kernel {
   deleteStaleIngress(changed: readonly IngressPort[] | null, current: () => readonly IngressPort[]): Steps<number> {
     return this.firewall.deleteStaleIngress(changed, current)
   }
+
+  readonly ingressRefusal = ingressRefusal
 
   ensureTransit(transit: TransitState): string[] {
     return ensureTransit(this.namespaces.host, transit)

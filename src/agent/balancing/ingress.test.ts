@@ -23,13 +23,21 @@ const EGRESS = { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" }
 const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress: EGRESS })
 const REMOTE = endpointRecord(2, RED, NODE_2, "10.65.10.3/24", { egress: EGRESS })
 
-function publishing(port: number, { secure = false } = {}) {
+function publishing(port: number, { secure = false, refusal = null as string | null } = {}) {
   const nodes = [nodeRecord(NODE_1, "192.168.1.51"), nodeRecord(NODE_2, "192.168.1.52")]
   const catalog = catalogOf({ nodes, networks: [networkRecord(RED, 256, { secure })], endpoints: [LOCAL, REMOTE] })
   const [kernel, serviceTracker] = [new FakeKernel(), new ServiceTracker(catalog)]
   const common = { nodeId: NODE_1, catalog, kernel, serviceTracker, log: silentLog }
+  kernel.ingressRefusal = () => refusal
+  const reports: unknown[] = []
   const ingress = new Ingress({
     ...common,
+    cluster: {
+      async reportChecks(findings) {
+        reports.push(...findings)
+        return { revision: 0 }
+      },
+    },
     repairs: new RepairTracker({ ...common, onRepair() {} }),
     isCached: () => false,
   })
@@ -49,7 +57,7 @@ function publishing(port: number, { secure = false } = {}) {
     const id = memberId(service.id, endpointId)
     apply({ type: "member", id, value: { id, serviceId: service.id, endpointId, networkId: RED, nodeId, ...fields } })
   }
-  return { ingress, kernel, record, port: () => ingress.state!.ports[0]! }
+  return { ingress, kernel, reports, apply, record, port: () => ingress.state!.ports[0]! }
 }
 
 test("a drained member gets no connections of this node, but still those of nodes that lag", () => {
@@ -90,4 +98,24 @@ test("of two nodes with the same number, the older one keeps it", () => {
     [older.id, alone],
     [younger.id, alone + 1],
   ])
+})
+
+test("a member's change leaves the ports of other services alone", () => {
+  const { ingress, apply, record } = publishing(8080)
+  const fields = { select: "any", publish: [parsePortMapping("8081:80")], transit: { vni: 255, slots: {} } }
+  const other = { ...serviceRecord(2, RED, fields), id: "f".repeat(64) }
+  apply({ type: "service", id: other.id, value: other })
+  const before = ingress.state!.ports[1]!
+  record(REMOTE, { draining: true })
+  expect(ingress.state!.ports.map(({ nodes }) => nodes.length)).toEqual([1, 2])
+  expect(ingress.state!.ports[1]).toBe(before)
+})
+
+test("a kernel that refuses the rules gets none, and other nodes are told to leave its members out", () => {
+  const { ingress, kernel, reports } = publishing(8080, { refusal: "not supported" })
+  expect([ingress.state, ingress.problems().map(({ code }) => code)]).toEqual([null, ["service_port_unsupported"]])
+  expect(reports).toMatchObject([{ endpointId: LOCAL.id, unreachable: [4] }])
+  kernel.ingressRefusal = () => null
+  ingress.readHost(true)
+  expect([ingress.state?.ports.length, ingress.problems()]).toEqual([1, []])
 })

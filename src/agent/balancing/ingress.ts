@@ -2,9 +2,10 @@
 import { bareIp, type Family } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
-import { type IngressState, type TransitLinks, transitNetwork } from "../../model/services/ingress.ts"
+import { type IngressPort, type IngressState, type TransitLinks, transitNetwork } from "../../model/services/ingress.ts"
 import { type Transit, transitOf } from "../../model/services/transit.ts"
 import type { TrackedService } from "../../model/services/tracker.ts"
 import { IPV6_MTU_MIN_BYTES, networkMtu } from "../../model/views.ts"
@@ -14,15 +15,22 @@ import { planNetwork } from "../../overlay/plan-network.ts"
 import type { AgentContext } from "../components.ts"
 import type { RepairTracker } from "../dataplane/repair-tracker.ts"
 import { HostListeners } from "./host-listeners.ts"
-import { MemberRoutes } from "./member-routes.ts"
+import { type MemberRoute, MemberRoutes } from "./member-routes.ts"
 import { UnreachableMembers, type UnreachableMembersOptions } from "./unreachable-members.ts"
 
-export type IngressContext = Pick<AgentContext, "serviceTracker" | "kernel"> & Omit<UnreachableMembersOptions, "routes">
+export type IngressContext = Pick<AgentContext, "serviceTracker" | "kernel"> &
+  Omit<UnreachableMembersOptions, "routeOf">
 
 export interface IngressOptions extends IngressContext {
   repairs: RepairTracker
   /** True while the catalog is the one from the disk. */
   isCached: () => boolean
+}
+
+/** A service's part of the state. */
+interface ServicePart {
+  ports: IngressPort[]
+  bridges: Set<string>
 }
 
 export class Ingress {
@@ -35,15 +43,19 @@ export class Ingress {
   version = 0
   /** Replaced only when they change. */
   transits: readonly TransitLinks[] = []
-  /** Published services whose transit this node cannot have. */
-  #withoutTransit: TrackedService[] = []
+  #numbers: ReadonlyMap<string, number> = new Map()
+  #nodeAddresses: readonly string[] = []
+  /** By the id of each published service; null if this node cannot have its transit. */
+  #parts = new Map<string, ServicePart | null>()
   #hostHasIpv6: boolean | null = null
+  /** As `Kernel.ingressRefusal`, for the families that were needed. */
+  readonly #refusals = new Map<Family, string | null>()
 
   constructor(options: IngressOptions) {
     this.#o = options
     this.listeners = new HostListeners(options.kernel)
     this.#routes = new MemberRoutes(options.kernel)
-    this.#unreachable = new UnreachableMembers({ ...options, routes: this.#routes })
+    this.#unreachable = new UnreachableMembers({ ...options, routeOf: (...args) => this.#routeOf(...args) })
   }
 
   get transitIds(): Set<string> {
@@ -56,15 +68,20 @@ export class Ingress {
 
   applyBatch({ changes }: ChangeBatch): void {
     const { catalog, serviceTracker } = this.#o
-    const versions = serviceTracker.changes.flatMap(({ before, after }) => [before, after])
-    const isConcerned =
-      versions.some((each) => each?.service.publish.length) ||
-      changes.some(
-        ({ type, value }) =>
-          (type === "node" && catalog.publishedServices.size > 0) ||
-          (type === "member" && catalog.publishedServices.has(value?.serviceId ?? "")),
-      )
-    if (isConcerned) this.#update(false)
+    const concerned = serviceTracker.changes.filter(({ before, after }) =>
+      [before, after].some((each) => each?.service.publish.length),
+    )
+    if (concerned.some(({ before, after }) => before?.service !== after?.service)) return this.#update(false)
+    if (catalog.publishedServices.size === 0) return
+    if (changes.some(({ type }) => type === "node")) return this.#update(false)
+    // A change of `unreachable` is none for the tracker.
+    const ids = new Set([
+      ...concerned.map(({ after }) => after?.service.id),
+      ...changes.map(({ type, value }) => (type === "member" ? value?.serviceId : undefined)),
+    ])
+    const services = this.#services()
+    const changed = services.filter(({ service }) => ids.has(service.id))
+    if (changed.length > 0) this.#followMembers(services, changed)
   }
 
   /** Reads again what the state takes from the host. `isFull` includes the routes of members that were reachable. */
@@ -72,6 +89,7 @@ export class Ingress {
     const { catalog, nodeId } = this.#o
     this.#routes.prune((ns) => !isFull && catalog.indexOfNode(nodeId).namespaces.has(ns))
     if (isFull) this.#hostHasIpv6 = null
+    for (const [family, why] of this.#refusals) if (isFull && why !== null) this.#refusals.delete(family)
     if (this.state !== null || catalog.publishedServices.size > 0) this.#update(true)
   }
 
@@ -103,56 +121,106 @@ export class Ingress {
   }
 
   problems(): Problem[] {
-    const withoutTransit = this.#withoutTransit.map(({ service }): Problem => {
-      const message = `service ${service.name}: this node does not publish its ports, because it has no tunnel`
-      return { code: "service_port_without_tunnel", message, hint: "see `ovl doctor`", level: "warning" }
-    })
-    const taken = [...this.#o.catalog.publishedServices.values()].flatMap((each) => this.listeners.problems(each))
-    return [...withoutTransit, ...taken, ...this.#unreachable.problems]
+    const services = [...this.#o.catalog.publishedServices.values()]
+    if (services.length === 0) return []
+    const refused = [...this.#refusals].flatMap(([family, why]) => (why === null ? [] : kernelProblem(family, why)))
+    if (this.#refusals.get(4)) return refused
+    const ofServices = services.flatMap((each) =>
+      this.#parts.get(each.id) === null ? tunnelProblem(each.name) : this.listeners.problems(each),
+    )
+    return [...refused, ...ofServices, ...this.#unreachable.problems]
   }
 
+  #services(): TrackedService[] {
+    const { catalog, serviceTracker } = this.#o
+    return [...catalog.publishedServices.keys()].sort().flatMap((id) => serviceTracker.services.get(id) ?? [])
+  }
+
+  /** Computes everything. */
   #update(readsListeners: boolean): void {
-    const { catalog, serviceTracker, nodeId, isCached } = this.#o
-    const services = [...catalog.publishedServices.keys()].sort().flatMap((id) => serviceTracker.services.get(id) ?? [])
+    const { catalog } = this.#o
+    const services = this.#services()
     const mappings = services.flatMap(({ service }) => service.publish)
     this.listeners.update(mappings, readsListeners)
-    this.#unreachable.update(services)
-    const numbers = nodeNumbers(catalog)
-    const byTransit = Map.groupBy(services, ({ service }) =>
-      transitOf(catalog.networks.get(service.networkId) ?? { secure: true }),
-    )
-    const groups = [...byTransit].map(([transit, group]) => ({ group, links: this.#linksOf(transit, group, numbers) }))
-    this.#withoutTransit = groups.flatMap(({ group, links }) => (links ? [] : group))
-    const transits = groups.flatMap(({ links }) => links ?? []).sort((a, b) => a.table - b.table)
+    this.#numbers = nodeNumbers(catalog)
+    const nodes = [...this.#numbers.keys()].map((id) => catalog.nodes.get(id)!)
+    const addresses = nodes.flatMap((node) => [node.address, ...(node.addresses ?? [])].map(bareIp))
+    this.#nodeAddresses = [...new Set(addresses)].sort()
+    const groups = [...Map.groupBy(services, (each) => this.#transitOf(each))]
+    const transits = groups.flatMap((group) => this.#linksOf(...group) ?? []).sort((a, b) => a.table - b.table)
     if (!Bun.deepEquals(transits, this.transits)) this.transits = transits
-    const bridges = new Set([EGRESS_BRIDGE_NAME])
-    const addressOf: PortsView["addressOf"] = (endpoint, family) => {
-      const route = this.#routes.of(endpoint, family)
-      if (route.address !== null) bridges.add(route.device)
-      return route.address
+    this.#parts = new Map()
+    this.#followMembers(services, services)
+  }
+
+  /** Computes the ports of the services in `changed`, and keeps those of the others. */
+  #followMembers(services: readonly TrackedService[], changed: readonly TrackedService[]): void {
+    this.#unreachable.update(services)
+    for (const each of changed) this.#parts.set(each.service.id, this.#partOf(each))
+    const parts = [...this.#parts.values()].filter((part) => part !== null)
+    const wanted = {
+      transits: this.transits.map(({ network, ...each }) => each),
+      ports: parts.flatMap(({ ports }) => ports),
+      nodeAddresses: this.#nodeAddresses,
+      bridges: [...new Set([EGRESS_BRIDGE_NAME, ...parts.flatMap(({ bridges }) => [...bridges])])].sort(),
+      isCached: this.#o.isCached(),
     }
-    const view = { nodeId, catalog, numbers, addressOf, isOpen: (each: PortMapping) => this.listeners.isOpen(each) }
-    const ports = groups.flatMap(({ group, links }) =>
-      links ? group.flatMap((each) => ingressPorts(each, { ...view, transit: links })) : [],
-    )
-    const nodes = [...numbers.keys()].map((id) => catalog.nodes.get(id)!)
-    const nodeAddresses = [...new Set(nodes.flatMap((node) => [node.address, ...(node.addresses ?? [])].map(bareIp)))]
-    const parts = { ports, nodeAddresses: nodeAddresses.sort(), bridges: [...bridges].sort(), isCached: isCached() }
-    const state = transits.length === 0 ? null : { transits: transits.map(({ network, ...each }) => each), ...parts }
+    const state = this.transits.length > 0 ? wanted : null
     if (Bun.deepEquals(state, this.state)) return
     this.state = state
     this.version++
   }
 
-  #linksOf(transit: Transit, services: readonly TrackedService[], numbers: Map<string, number>): TransitLinks | null {
+  #partOf(tracked: TrackedService): ServicePart | null {
+    const { catalog, nodeId } = this.#o
+    const transit = this.transits.find(({ id }) => id === this.#transitOf(tracked).id)
+    if (!transit) return null
+    const bridges = new Set<string>()
+    const addressOf: PortsView["addressOf"] = (endpoint, family) => {
+      const route = this.#routeOf(endpoint, family)
+      if (route.address !== null) bridges.add(route.device)
+      return route.address
+    }
+    const isOpen = (mapping: PortMapping) => this.listeners.isOpen(mapping)
+    const ports = ingressPorts(tracked, { nodeId, catalog, transit, numbers: this.#numbers, addressOf, isOpen })
+    return { ports, bridges }
+  }
+
+  #routeOf(endpoint: EndpointRecord, family: Family): MemberRoute {
+    const isRefused = this.#refusals.get(4) || this.#refusals.get(family)
+    return isRefused ? { address: null, why: "the kernel refuses the rules" } : this.#routes.of(endpoint, family)
+  }
+
+  #transitOf({ service }: TrackedService): Transit {
+    return transitOf(this.#o.catalog.networks.get(service.networkId) ?? { secure: true })
+  }
+
+  #linksOf(transit: Transit, services: readonly TrackedService[]): TransitLinks | null {
     const { catalog, kernel, nodeId } = this.#o
+    const vni = services[0]?.service.transit?.vni
+    if (vni === undefined || !this.#kernelAccepts(4)) return null
     const wantsIpv6 = services.some(({ service }) =>
       service.publish.some((each) => familiesOf(service, each).includes(6)),
     )
-    if (wantsIpv6) this.#hostHasIpv6 ??= kernel.ipv6Facts().missing === null
+    if (wantsIpv6) this.#hostHasIpv6 ??= kernel.ipv6Facts().missing === null && this.#kernelAccepts(6)
     const fitsIpv6 = () => networkMtu(catalog, transitNetwork(transit), nodeId) >= IPV6_MTU_MIN_BYTES
     const families: Family[] = wantsIpv6 && this.#hostHasIpv6 && fitsIpv6() ? [4, 6] : [4]
-    const vni = services[0]?.service.transit?.vni
-    return vni === undefined ? null : desiredTransit(catalog, transit, { nodeId, numbers, families, vni })
+    return desiredTransit(catalog, transit, { nodeId, numbers: this.#numbers, families, vni })
   }
+
+  /** Rules that it refuses would fail every write of the host's firewall, and with it every attach. */
+  #kernelAccepts(family: Family): boolean {
+    return this.#refusals.getOrInsertComputed(family, () => this.#o.kernel.ingressRefusal(family)) === null
+  }
+}
+
+function kernelProblem(family: Family, why: string): Problem {
+  const ports = family === 4 ? "ports" : "IPv6 ports"
+  const message = `this node publishes no ${ports} of services, because its kernel refuses their rules: ${why}`
+  return { code: "service_port_unsupported", message, hint: "see `ovl doctor`", level: "warning" }
+}
+
+function tunnelProblem(service: string): Problem {
+  const message = `service ${service}: this node does not publish its ports, because it has no tunnel`
+  return { code: "service_port_without_tunnel", message, hint: "see `ovl doctor`", level: "warning" }
 }

@@ -19,7 +19,7 @@ interface Finding {
 export interface UnreachableMembersOptions extends Pick<AgentContext, "nodeId" | "catalog" | "log"> {
   /** Left out: nothing is reported. */
   cluster?: Pick<AgentContext["cluster"], "reportChecks">
-  routes: MemberRoutes
+  routeOf: MemberRoutes["of"]
 }
 
 export class UnreachableMembers {
@@ -34,14 +34,14 @@ export class UnreachableMembers {
 
   /** A report that fails is repeated by the next call. */
   update(services: readonly TrackedService[]): void {
-    const { nodeId, routes } = this.#o
+    const { nodeId, routeOf } = this.#o
     this.problems = []
     this.#findings = services.flatMap(({ service, members }) => {
       const families = [...new Set(service.publish.flatMap((mapping) => familiesOf(service, mapping)))].sort()
       const own = members.filter(({ endpoint }) => endpoint.nodeId === nodeId && whyNotReady(endpoint) === null)
       return own.map(({ endpoint }) => {
         const unreachable = families.filter((family) => {
-          const route = routes.of(endpoint, family)
+          const route = routeOf(endpoint, family)
           if (route.address === null) this.problems.push(problemOf(service.name, endpoint.name, family, route.why))
           return route.address === null
         })

@@ -88,6 +88,13 @@ export const BALANCING_CODES = {
     causes: "The service is on a secure network or the node is behind NAT, and the node has no WireGuard.",
     remedy: "`ovl doctor` says what to install.",
   },
+  service_port_unsupported: {
+    kinds: [],
+    problem: "warning",
+    means: "This node does not publish the ports of services, and its members get no connections from them.",
+    causes: "Its kernel lacks NAT or `fib` in nf_tables, or policy routing.",
+    remedy: "Install the modules that `ovl doctor` names, and restart the daemon.",
+  },
   service_member_unreachable: {
     kinds: [],
     problem: "warning",

@@ -11,6 +11,7 @@ import { checkBridgeFilter } from "../../kernel/balancer/bridge-filter.ts"
 import { tryBalancer } from "../../kernel/balancer/linux-balancer.ts"
 import { hasIptables, restoreRules } from "../../kernel/firewall/iptables.ts"
 import { vniMatches } from "../../kernel/firewall/vxlan-filter.ts"
+import { tryIngress } from "../../kernel/ingress/probe.ts"
 import { runBlocking } from "../../base/steps.ts"
 import { createTap } from "../../linux/interfaces.ts"
 import { withNewNamespace } from "../../linux/namespaces.ts"
@@ -101,6 +102,13 @@ const NEEDED: readonly KernelOption[] = [
     required: false,
     config: ["NFT_NUMGEN"],
     attempt: tryBalancer,
+  },
+  {
+    name: "ports of services",
+    consequence: "this node publishes none: they need policy routing, nft_fib_inet and the modules for services",
+    required: false,
+    config: ["NFT_FIB_INET"],
+    attempt: () => tryIngress(4),
   },
 ]
 

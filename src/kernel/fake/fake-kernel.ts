@@ -236,6 +236,8 @@ export class FakeKernel extends FakeObserver implements Kernel {
     return atOnce(() => 0)
   }
 
+  ingressRefusal: Kernel["ingressRefusal"] = () => null
+
   ensureTransit(): string[] {
     return []
   }

@@ -29,7 +29,7 @@ import {
   TO_THIS_HOST,
 } from "./matches.ts"
 import { memberInputRules } from "./member-guard.ts"
-import { TRANSIT_DEVICE_PREFIX } from "../../model/services/transit.ts"
+import { FROM_TRANSIT, TO_TRANSIT } from "../ingress/rules.ts"
 import { PORTS_CHAIN, portChains } from "./port-chains.ts"
 import { isMappable } from "./port-map.ts"
 import { REPLY_MARK_MASK, replyMarks } from "./reply-routes.ts"
@@ -72,8 +72,6 @@ export interface WantedTable {
 const EMPTY_TABLE: WantedTable = { chains: new Map(), hooks: [], userChain: false }
 const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
 const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)
-const FROM_TRANSIT = iif({ prefix: TRANSIT_DEVICE_PREFIX })
-const TO_TRANSIT = oif({ prefix: TRANSIT_DEVICE_PREFIX })
 
 /**
  * The rules of one family. IPv6 rules exist only if a VTEP or the egress bridge has an IPv6 address. With

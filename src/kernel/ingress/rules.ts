@@ -46,8 +46,8 @@ import {
 
 const FAMILIES = [4, 6] as const
 const TCP_HEADER_BYTES = 20
-const FROM_TRANSIT = iif({ prefix: TRANSIT_DEVICE_PREFIX })
-const TO_TRANSIT = oif({ prefix: TRANSIT_DEVICE_PREFIX })
+export const FROM_TRANSIT = iif({ prefix: TRANSIT_DEVICE_PREFIX })
+export const TO_TRANSIT = oif({ prefix: TRANSIT_DEVICE_PREFIX })
 const PORT = [{ meta: "l4proto" }, DESTINATION_PORT] as const
 /** After conntrack and the table `mangle`; ahead of the NAT and filter rules of others; after source NAT. */
 const PRIORITIES = { mark: -140, dnat: -102, filter: -10, snat: 99, last: 150 }
