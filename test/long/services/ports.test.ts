@@ -333,6 +333,17 @@ describeUnless(NOT_ROOT, notInstalled("python3", "conntrack", "nft"))("ports of 
     empty.machine.run("nft delete table inet own")
   })
 
+  test("a client that another program masquerades gets its answers", async () => {
+    await member(two, "a")
+    create(`--network red ${PORTS}`)
+    const masquerade = `POSTROUTING -s ${OUTSIDE} ! -o ovl_gwbridge -j MASQUERADE`
+    for (const { address, machine } of [empty, two]) {
+      machine.run(`iptables -t nat -A ${masquerade}`)
+      expect(nameIn(ask(outside, address, 8080))).toBe("a")
+      machine.run(`iptables -t nat -D ${masquerade}`)
+    }
+  })
+
   test("OVL-USER applies on the entry node and on the member's", async () => {
     await member(two, "a")
     create(`--network red ${PORTS}`)
