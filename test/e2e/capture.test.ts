@@ -156,6 +156,8 @@ describeAsRoot("frames of two hosts", () => {
   })
 
   test("metrics count as `ip -s link` does in the workload, and include all that dashboard and alerts use", () => {
+    one.ovl("network create idle")
+    one.ovl("service create unused --network idle --port 80")
     // Broadcasts go in one direction only, and the VXLAN device drops them.
     one.try("exec web ping -b -c 7 -i 0.01 -W 0.01 10.65.10.255")
     one.exec("web", `ping -c 1 ${OUTSIDE}`)

@@ -83,7 +83,7 @@ const OPTIONS = {
 export const attach = defineCommand({
   path: ["attach"],
   task: "Workloads on this node",
-  summary: "Connect a network namespace, container, virtual machine or this host to a network",
+  summary: "Connect a namespace, container, virtual machine or this host to a network",
   details:
     "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC; devices with the same --name are interfaces of one guest. With --host the interface is ovlh-NET on this host, which members reach only by ping and on the ports of --expose. Prints the endpoint's name, which `ovl detach` takes.",
   examples: [

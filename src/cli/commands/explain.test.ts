@@ -7,7 +7,7 @@ test("ovl explain CODE", async () => {
     status: 0,
     stderr: "",
     stdout: `network_in_use
-  The network still has endpoints.
+  The network still has endpoints or services.
 
 Usual causes
   Workloads in the cluster use it; the message names some.

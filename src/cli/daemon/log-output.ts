@@ -15,6 +15,7 @@ export class LogOutput {
   #queuedBytes = 0
   #dropped = 0
   #retry: Timer | undefined
+  #isDeferring = false
   #turnEnd: NodeJS.Immediate | undefined
 
   /** `onDropped` is called when the descriptor has taken all queued lines, and others were lost. */
@@ -23,7 +24,18 @@ export class LogOutput {
     this.#onDropped = onDropped
   }
 
-  /** The lines of one turn of the event loop are written at its end, so that they do not delay its answers. */
+  /**
+   * Until `serving` settles, the lines of one turn of the event loop are written at its end, so that they do not delay its
+   * answers. Before and afterwards they keep their order with what else the command prints.
+   */
+  deferDuring<T>(serving: Promise<T>): Promise<T> {
+    this.#isDeferring = true
+    return serving.finally(() => {
+      this.#isDeferring = false
+      this.#flush(0)
+    })
+  }
+
   write(line: string): void {
     if (this.#queuedBytes >= QUEUE_MAX_BYTES) this.#flush(0)
     if (this.#queuedBytes >= QUEUE_MAX_BYTES) this.#dropped++
@@ -32,6 +44,7 @@ export class LogOutput {
       this.#queue.push(bytes)
       this.#queuedBytes += bytes.length
     }
+    if (!this.#isDeferring) return this.#flush(0)
     this.#turnEnd ??= setImmediate(() => {
       this.#turnEnd = undefined
       this.#flush(0)

@@ -44,7 +44,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   const { ensureUnpackDirectory } = await import("./unpack-directory.ts")
   await ensureUnpackDirectory(context.settings.runDir, options["data-dir"])
   const { startDaemon } = await importDaemon()
-  const log = await openLog(context, options)
+  const { log, output } = await openLog(context, options)
   const auditLog = options["audit-log"] ?? "off"
   if (options["audit-log"] === "off") log.info("--audit-log is off: audit lines go to this log only")
   const daemon = await startDaemon({
@@ -81,7 +81,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   for (const warning of [...ignored, ...ignoredOnHost(context, options)]) log.warn(warning)
   // The executable starts with raised thresholds of the JIT compiler (scripts/compile.ts).
   Bun.unsafe.setJITPolicy(1)
-  return daemon.done
+  return output.deferDuring(daemon.done)
 }
 
 /** Undefined where the flag is neither switched on nor off. */
@@ -103,7 +103,7 @@ async function disableService({ io }: DaemonContext): Promise<void> {
   await disableOwnUnit(systemdOf(io))
 }
 
-async function openLog(context: DaemonContext, options: DaemonValues): Promise<Log> {
+async function openLog(context: DaemonContext, options: DaemonValues) {
   const { LogOutput } = await import("./log-output.ts")
   const output = new LogOutput(STDERR, (lines) => log.warn("log lines dropped: stderr was not writable", { lines }))
   process.once("exit", () => output.drain())
@@ -113,7 +113,7 @@ async function openLog(context: DaemonContext, options: DaemonValues): Promise<L
     logLevel(context),
     () => new Date(context.now()).toISOString(),
   )
-  return log
+  return { log, output }
 }
 
 function logLevel({ settings }: DaemonContext): "debug" | "info" | "warn" {
