@@ -49,6 +49,8 @@ export interface Component {
 
 export class Components {
   readonly #list: { name: string; component: Component; isStarted: boolean }[] = []
+  /** Those with `applyBatch`: every attach waits for them. */
+  #followers: NonNullable<Component["applyBatch"]>[] | null = null
   readonly #log: Log
 
   constructor(log: Log) {
@@ -61,6 +63,7 @@ export class Components {
       assert(!this.#list.some((each) => each.name === name), "duplicate component", name)
       if (component) this.#list.push({ name, component, isStarted: false })
     }
+    this.#followers = null
   }
 
   /** Starts those that are new, one after the other. Synchronous steps follow each other without yielding. */
@@ -77,7 +80,8 @@ export class Components {
   }
 
   applyBatch(batch: ChangeBatch, source: BatchSource): void {
-    for (const { component } of this.#list) component.applyBatch?.(batch, source)
+    this.#followers ??= this.#list.flatMap(({ component }) => component.applyBatch?.bind(component) ?? [])
+    for (const apply of this.#followers) apply(batch, source)
   }
 
   /** By component. */
@@ -93,6 +97,7 @@ export class Components {
   /** Closes and removes all, the last one first. A failure is logged and does not prevent the others. */
   async close(): Promise<void> {
     for (let entry = this.#list.pop(); entry; entry = this.#list.pop()) {
+      this.#followers = null
       try {
         const closed = entry.component.close?.()
         if (closed) await closed

@@ -348,7 +348,8 @@ function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: Kern
 
 function createAcknowledger({ nodeId, cluster, catalog, replica, clock }: Common, { dataplane }: KernelParts) {
   // Without them the stream is about to be opened again.
-  const hasMembers = () => [...catalog.publishedNetworks()].every((id) => replica.covers(id))
+  const hasMembers = () =>
+    catalog.publishedServices.size === 0 || [...catalog.publishedNetworks()].every((id) => replica.covers(id))
   return new Acknowledger({
     clock,
     pendingWork: () => (dataplane.isSettled ? null : dataplane.settled()),

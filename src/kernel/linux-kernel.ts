@@ -31,7 +31,7 @@ import {
   WorkloadInterfaces,
 } from "./observe/workload-interfaces.ts"
 import { LinuxError, nullOnErrno } from "../linux/errno.ts"
-import { isNamespace, type NamespaceId, namespaceId, SpareNamespace } from "../linux/namespaces.ts"
+import { isNamespace, type NamespaceId, namespaceId, namespaceIdAt, SpareNamespace } from "../linux/namespaces.ts"
 import type { Steps } from "../base/steps.ts"
 import {
   EGRESS_BRIDGE_NAME,
@@ -177,7 +177,8 @@ export class LinuxKernel implements Kernel {
   identify(netns: NamespacePath): string | null {
     if (netns === HOST_NAMESPACE) return idText(namespaceId())
     const known = this.identified.get(netns)
-    const id = nullOnErrno(["ENOENT", "ENOTDIR", "ESRCH", "EACCES"], () => idText(namespaceId(netns)))
+    const found = nullOnErrno(["EACCES"], () => namespaceIdAt(netns))
+    const id = found && idText(found)
     // The same inode is still the same namespace.
     if (id !== null && id === known) return id
     this.identified.delete(netns)

@@ -102,9 +102,13 @@ export function namespaceId(namespace: NamespaceRef = OWN_NETWORK): NamespaceId 
   return { dev: stat.dev, ino: stat.ino }
 }
 
-/** Null if the path does not exist. */
+/** Null if the path does not exist. That is usual, so it costs no exception. */
+export function namespaceIdAt(path: string): NamespaceId | null {
+  return nullOnErrno(["ENOTDIR", "ESRCH"], () => statSync(path, { throwIfNoEntry: false })) ?? null
+}
+
 export function namespaceInode(path: string): number | null {
-  return nullOnErrno(["ENOENT", "ENOTDIR", "ESRCH"], () => statSync(path).ino)
+  return namespaceIdAt(path)?.ino ?? null
 }
 
 export function sameNamespace(a: NamespaceRef, b: NamespaceRef): boolean {

@@ -65,7 +65,20 @@ export function lowestMtu({ mtu, subnets = [] }: SizedNetwork): number {
   return mtu || (hasIpv6 ? IPV6_MTU_MIN_BYTES : DHCP_MTU_MIN_BYTES)
 }
 
-function mtuLimits(catalog: Catalog, { id, secure = false, subnets }: SizedNetwork, nodeId?: string) {
+type MtuLimits = ReturnType<typeof findMtuLimits>
+
+/** The limits that were asked for last. An attach needs them twice, and finding them reads all nodes of the network. */
+const lastLimits = new WeakMap<Catalog, { network: SizedNetwork; key: string; limits: MtuLimits }>()
+
+function mtuLimits(catalog: Catalog, network: SizedNetwork, nodeId?: string): MtuLimits {
+  const [last, key] = [lastLimits.get(catalog), `${catalog.nodesVersion} ${catalog.presenceVersion} ${nodeId}`]
+  if (last?.network === network && last.key === key) return last.limits
+  const limits = findMtuLimits(catalog, network, nodeId)
+  lastLimits.set(catalog, { network, key, limits })
+  return limits
+}
+
+function findMtuLimits(catalog: Catalog, { id, secure = false, subnets }: SizedNetwork, nodeId?: string) {
   const { narrowest, isByNetwork } = underlayOf(catalog)
   const present = isTransitId(id) ? catalog.nodes.keys() : catalog.nodesOf(id)
   const ids = isByNetwork ? new Set([...present, ...(nodeId === undefined ? [] : [nodeId])]) : []

@@ -39,13 +39,25 @@ export interface BatchResult {
   readonly failures: readonly NetlinkError[]
 }
 
+/** A writer keeps room for the longest request, so a smaller one would grow at the second. */
+const WRITER_BYTES = 2 * NETLINK_REQUEST_MAX_BYTES
+/** That of the last batch that was sent: allocating one takes longer than filling it. */
+let idleWriter: MessageWriter | null = null
+
 /** Collects requests for one socket. Not a transaction: the requests after a refused one are still carried out. */
 export class Batch implements RequestTarget {
-  /** The writer keeps room for the longest request, so a smaller one would grow at the second. */
-  private readonly writer = new MessageWriter(2 * NETLINK_REQUEST_MAX_BYTES)
+  #writer: MessageWriter | null = null
   private count = 0
 
   constructor(private readonly socket: BatchSocket) {}
+
+  private get writer(): MessageWriter {
+    if (this.#writer === null) {
+      this.#writer = idleWriter ?? new MessageWriter(WRITER_BYTES)
+      idleWriter = null
+    }
+    return this.#writer
+  }
 
   /** The number of waiting requests. */
   get length(): number {
@@ -105,6 +117,8 @@ export class Batch implements RequestTarget {
 
   private clear(): void {
     this.writer.reset()
+    if (this.writer.bytes.length === WRITER_BYTES) idleWriter = this.writer
+    this.#writer = null
     this.count = 0
   }
 

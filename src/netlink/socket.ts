@@ -76,7 +76,7 @@ let answers: { slots: MmsgHeaders; view: DataView } | undefined
 let receiveBuffer: Uint8Array | undefined
 
 export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
-  private readonly writer = new MessageWriter(NETLINK_REQUEST_MAX_BYTES)
+  #writer: MessageWriter | null = null
   private seq = 0
   private open = true
 
@@ -125,6 +125,12 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
     this.writer.end()
     const failure = this.transact(this.writer)[0]
     if (failure !== undefined) throw failure
+  }
+
+  /** A socket that only sends batches needs none. */
+  private get writer(): MessageWriter {
+    this.#writer ??= new MessageWriter(NETLINK_REQUEST_MAX_BYTES)
+    return this.#writer
   }
 
   /**

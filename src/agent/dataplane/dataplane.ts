@@ -368,8 +368,15 @@ export class DataPlane {
       if (teardown.length > 0) return this.#remove(teardown)
       const onlyVnis = batch.changes.length > 0 && batch.changes.every((change) => this.#onlyAddsVni(change))
       if (onlyVnis) this.#vniWrite.set(VNI_WRITE_DELAY_MS)
-      else this.#firewall.update()
+      // An attach updates the rules itself.
+      else if (!this.#isOnlyAttaches(batch)) this.#firewall.update()
     })
+  }
+
+  #isOnlyAttaches({ changes }: ChangeBatch): boolean {
+    const isAttach = ({ type, value }: Change) =>
+      type === "endpoint" && value !== null && this.presence.isAttaching(value)
+    return changes.length > 0 && changes.every(isAttach)
   }
 
   #updateIngress(batch: ChangeBatch): void {

@@ -277,7 +277,8 @@ export class WorkloadLifecycle {
   #follow(record: WorkloadRecord): void {
     this.#up.add(record)
     this.watch(record)
-    void this.networks.repair(record)
+    // For what has changed during the start. The answer does not wait for it.
+    setImmediate(() => void this.networks.repair(record))
   }
 
   async #startCommand(record: WorkloadRecord, { restored }: { restored: boolean }): Promise<void> {
