@@ -54,7 +54,8 @@ import {
 /** By the headings of docs/benchmarks.md. */
 const GROUPS: Record<string, Benchmark[]> = {
   "Connecting a workload": [firstPing, attach, workloads, runtimes, docker],
-  Traffic: [throughput, ports, services, secure, nat, relay, dns],
+  Traffic: [throughput, ports, secure, nat, relay, dns],
+  Services: [services],
   "Start and memory": [daemon, lab],
   "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleTraffic, scaleJoin, peers, replicatedFollowers],
