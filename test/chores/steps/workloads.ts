@@ -73,7 +73,8 @@ function refusalsOf(situation: Situation): number[] {
   const isTooNew = situation.step.value("route") !== null && hasOldMember(situation.model)
   return [
     ...(requestOf(situation).rivals.length > 0 || isTooNew ? [EXIT.conflict] : []),
-    ...(workload.port !== null && !hasEgress(workload) ? [EXIT.invalid] : []),
+    // A port does not move the default route of a new workload.
+    ...(workload.port !== null && !hasEgress({ ...workload, port: null }) ? [EXIT.invalid] : []),
   ]
 }
 
