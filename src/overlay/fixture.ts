@@ -6,7 +6,6 @@ import type { EndpointRecord } from "../model/endpoint.ts"
 import { macOfAddress } from "../model/addresses/mac.ts"
 import type { NetworkRecord } from "../model/network.ts"
 import type { NodeRecord } from "../model/node.ts"
-import type { ServiceRecord } from "../model/services/service.ts"
 import { tunnelAddress } from "../model/tunnel/addresses.ts"
 import { topologyOf } from "./tunnel/topology.ts"
 
@@ -73,27 +72,6 @@ export function endpointRecord(
     origin: "run",
     egress: null,
     state: "up",
-    created: CREATED,
-    ...overrides,
-  }
-}
-
-/** Unchecked, on TCP port 80, at an address from the end of the subnet. */
-export function serviceRecord(
-  number: number,
-  networkId: string,
-  overrides: Partial<ServiceRecord> = {},
-): ServiceRecord {
-  return {
-    id: number.toString(16).padStart(4, "0").padEnd(64, "5"),
-    name: `s${number}`,
-    networkId,
-    vips: [`10.65.10.${255 - number}`],
-    ports: [{ port: 80, target: 8080, protocol: "tcp" }],
-    select: `s${number}`,
-    check: "none",
-    intervalMs: 2_000,
-    publish: [],
     created: CREATED,
     ...overrides,
   }

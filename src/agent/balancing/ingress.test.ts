@@ -5,16 +5,8 @@ import type { Change } from "../../model/catalog.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { memberId } from "../../model/services/service.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
-import {
-  catalogOf,
-  endpointRecord,
-  NODE_1,
-  NODE_2,
-  networkRecord,
-  nodeRecord,
-  RED,
-  serviceRecord,
-} from "../../overlay/fixture.ts"
+import { serviceRecord } from "../../model/services/fixture.ts"
+import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { nodeNumbers } from "../../overlay/ingress/transits.ts"
 import { RepairTracker } from "../dataplane/repair-tracker.ts"
 import { Ingress } from "./ingress.ts"

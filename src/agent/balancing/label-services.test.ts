@@ -1,14 +1,6 @@
 import { expect, test } from "bun:test"
-import {
-  catalogOf,
-  endpointRecord,
-  GREEN,
-  networkRecord,
-  NODE_1,
-  NODE_2,
-  RED,
-  serviceRecord,
-} from "../../overlay/fixture.ts"
+import { serviceRecord } from "../../model/services/fixture.ts"
+import { catalogOf, endpointRecord, GREEN, networkRecord, NODE_1, NODE_2, RED } from "../../overlay/fixture.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { definingMember, hasSettings, requestOfLabels, withMembership } from "../../model/services/from-labels.ts"
 

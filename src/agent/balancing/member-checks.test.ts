@@ -5,7 +5,8 @@ import { Catalog, type Change } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { memberId, type ServiceRecord } from "../../model/services/service.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
-import { endpointRecord, networkRecord, NODE_1, NODE_2, RED, serviceRecord } from "../../overlay/fixture.ts"
+import { serviceRecord } from "../../model/services/fixture.ts"
+import { endpointRecord, networkRecord, NODE_1, NODE_2, RED } from "../../overlay/fixture.ts"
 import { Checker } from "../checks/checker.ts"
 import {
   MemberChecks,

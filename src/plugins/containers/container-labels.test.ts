@@ -3,7 +3,8 @@ import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { Catalog, type Change } from "../../model/catalog.ts"
 import type { Labels } from "../../model/labels.ts"
-import { endpointRecord, NODE_1, nodeRecord, RED, serviceRecord } from "../../overlay/fixture.ts"
+import { serviceRecord } from "../../model/services/fixture.ts"
+import { endpointRecord, NODE_1, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { ContainerLabels } from "./container-labels.ts"
 
 const endpoint = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
