@@ -1,0 +1,26 @@
+/** Long computations in slices, between which the event loop does other work. */
+import { setImmediate as nextTurn } from "node:timers/promises"
+
+/** How long a computation keeps the event loop. */
+const SLICE_MS = 2
+/** Items between two readings of the clock. */
+const ITEMS_PER_READING = 16
+
+let lastTurn: Promise<void> = Promise.resolve()
+
+/** Resolves in a turn of the event loop that no other caller shares, so that many who wake together do not add up. */
+export function takeTurn(): Promise<void> {
+  lastTurn = lastTurn.then(() => nextTurn())
+  return lastTurn
+}
+
+/** The first slice runs before this returns. */
+export async function forEachInSlices<T>(items: Iterable<T>, visit: (item: T) => void): Promise<void> {
+  let [count, end] = [0, performance.now() + SLICE_MS]
+  for (const item of items) {
+    visit(item)
+    if (++count % ITEMS_PER_READING > 0 || performance.now() < end) continue
+    await takeTurn()
+    end = performance.now() + SLICE_MS
+  }
+}
