@@ -24,7 +24,8 @@ const errorSchema = z.object({ error: z.object({ code: z.string(), message: z.st
 /** Schemas listed under `components`; all others are written inline. */
 const named = z.registry<{ id: string }>()
 for (const plural of plurals()) {
-  const { kind, view, spec } = resourceOf(plural)
+  const { kind, view, spec, area } = resourceOf(plural)
+  if (area !== undefined) continue
   named.add(view, { id: capitalised(kind) })
   if (spec) named.add(spec, { id: `${capitalised(kind)}Spec` })
 }

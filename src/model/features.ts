@@ -47,6 +47,8 @@ export const FEATURES = {
   paths: "0.3.0",
   /** Services, the labels of endpoints and the starting health of containers, and hosts as members of networks. */
   services: "0.3.0",
+  /** Consul's service registry, and sessions that end with its checks. */
+  registry: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -1,7 +1,7 @@
 /**
  * Keys in the store. `ovl/` has ovl's own records and the indexes that keep names, addresses and VNIs unique. `kv/` has
  * what the Consul-compatible API shows, including Docker's record of each network. Nothing secret may be stored below
- * `kv/`. The keys of the records themselves follow from `resources.ts`.
+ * `kv/`. `registry/` is described in `registry/keys.ts`. The keys of the records themselves follow from `resources.ts`.
  */
 import { assert } from "../base/assert.ts"
 import { OvlError } from "../base/errors.ts"

@@ -13,6 +13,8 @@ import { foldName } from "./names.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./network.ts"
 import { featureOfNode } from "./node-addresses.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./node.ts"
+import { checkIndexKey, instanceIndexKey, REGISTRY_PREFIX } from "./registry/keys.ts"
+import { checkRecordSchema, externalRecordSchema, instanceRecordSchema } from "./registry/records.ts"
 import { reservationRecordSchema, reservationViewSchema } from "./reservation.ts"
 import { featureOfNetwork } from "./network-settings.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceSpecSchema, serviceViewSchema } from "./services/service.ts"
@@ -27,6 +29,8 @@ export interface Resource<Stored extends Identified = Identified, View = unknown
   kind: string
   /** Older nodes do not know the kind. Left out: every release does. */
   since?: Feature
+  /** The part of the store that has the records. Default: `ovl/`. */
+  area?: string
   /** Older nodes know the kind, but not a record for which this returns a feature. */
   needs?(record: Stored): FeatureUse | undefined
   record: z.ZodType<Stored>
@@ -81,6 +85,16 @@ export function plainResource<const Kind extends string, Spec extends { name: st
   const indexKeys = ({ name }: Stored) => [`ovl/${kind}-names/${foldName(name)}`]
   const derived = { record, view: record, indexKeys, replicate: "all", rights: USUAL_RIGHTS, plainMax: max } as const
   return resource<Stored, Stored, Spec, Kind>({ kind, since, spec, ...derived })
+}
+
+/** A record of Consul's registry: only servers have it, and only Consul's paths show it. */
+function registryResource<Stored extends Identified, const Kind extends string>(
+  kind: Kind,
+  record: z.ZodType<Stored>,
+  indexKeys: (record: Stored) => string[],
+) {
+  const common = { since: "registry", area: REGISTRY_PREFIX, replicate: "none", rights: USUAL_RIGHTS } as const
+  return resource({ ...common, kind, record, view: record, indexKeys })
 }
 
 /** By plural, as in `ovl/networks/ID` and `/api/v1/networks`. A snapshot has the records in this order. */
@@ -190,6 +204,9 @@ export const RESOURCES = {
     replicate: "network",
     rights: USUAL_RIGHTS,
   }),
+  instances: registryResource("registered service", instanceRecordSchema, (each) => [instanceIndexKey(each)]),
+  checks: registryResource("registered check", checkRecordSchema, (each) => [checkIndexKey(each)]),
+  externals: registryResource("catalog node", externalRecordSchema, () => []),
   tokens: resource({
     kind: "token",
     record: tokenRecordSchema,
@@ -234,5 +251,5 @@ export function pluralOf(kind: string): Plural | undefined {
   return undefined
 }
 
-export const recordsPrefix = (plural: Plural): string => `${keys.OVL_PREFIX}${plural}/`
+export const recordsPrefix = (plural: Plural): string => `${RESOURCES[plural].area ?? keys.OVL_PREFIX}${plural}/`
 export const recordKey = (plural: Plural, id: string): string => `${recordsPrefix(plural)}${id}`
