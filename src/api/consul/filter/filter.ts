@@ -1,0 +1,74 @@
+/**
+ * `?filter=`: checks an expression against the shape of an answer's elements, and selects the elements for which it holds.
+ * Reading needs no token, so the work is bounded and done in slices.
+ */
+import { takeTurn } from "../../../linux/slices.ts"
+import { type Condition, compileMatch, type Test } from "./match.ts"
+import { type Expression, filterInvalid, parseFilter } from "./parse.ts"
+import type { Shape } from "./shapes.ts"
+
+/** A step is one comparison, or one instruction of a regular expression. */
+export const SELECTION_STEPS_MAX = 50_000_000
+const STEPS_PER_SLICE = 4_096
+/** The instructions of all regular expressions of a filter, which a blocking query keeps while it waits. */
+const PATTERNS_SIZE_MAX = 4_000
+
+export interface Filter {
+  /**
+   * The items for which the filter holds, in their order. `elementOf` gives what the filter reads of an item.
+   * Errors: `query_invalid` (usage), after `SELECTION_STEPS_MAX`.
+   */
+  select<T>(items: readonly T[], elementOf?: (item: T) => unknown): Promise<T[]>
+}
+
+/** `source` is a byte string, as in a parsed query. Null: it is absent or empty. Errors: `query_invalid` (usage). */
+export async function compileFilter(source: string | undefined, shape: Shape): Promise<Filter | null> {
+  if (!source) return null
+  let patternsSize = 0
+  const search = async (text: string): Promise<Test> => {
+    const { Pattern } = await import("./pattern.ts")
+    await takeTurn()
+    const pattern = new Pattern(text)
+    patternsSize += pattern.size
+    if (patternsSize > PATTERNS_SIZE_MAX) throw filterInvalid("its regular expressions are too large together")
+    return (value) => pattern.search(value as string)
+  }
+  const compile = async (expression: Expression): Promise<Expression<Condition>> => {
+    if (expression.kind === "match") return { kind: "match", match: await compileMatch(expression.match, shape, search) }
+    if (expression.kind === "not") return { kind: "not", operand: await compile(expression.operand) }
+    const operands: Expression<Condition>[] = []
+    for (const operand of expression.operands) operands.push(await compile(operand))
+    return { kind: expression.kind, operands }
+  }
+  await takeTurn()
+  const compiled = await compile(parseFilter(source))
+  return { select: (items, elementOf = (item) => item) => select(compiled, items, elementOf) }
+}
+
+async function select<T>(expression: Expression<Condition>, items: readonly T[], elementOf: (item: T) => unknown) {
+  const selected: T[] = []
+  let steps = 0
+  let sliceEnd = STEPS_PER_SLICE
+  for (const item of items) {
+    const evaluation = holds(expression, elementOf(item))
+    let step = evaluation.next()
+    for (; !step.done; step = evaluation.next()) {
+      steps += step.value
+      if (steps < sliceEnd) continue
+      if (steps > SELECTION_STEPS_MAX) throw filterInvalid(`too much work for ${items.length} elements: simplify it`)
+      await takeTurn()
+      sliceEnd = steps + STEPS_PER_SLICE
+    }
+    if (step.value) selected.push(item)
+  }
+  return selected
+}
+
+/** Yields the number of steps since the last yield. */
+function* holds(expression: Expression<Condition>, element: unknown): Generator<number, boolean> {
+  if (expression.kind === "match") return yield* expression.match(element)
+  if (expression.kind === "not") return !(yield* holds(expression.operand, element))
+  const decisive = expression.kind === "or"
+  for (const operand of expression.operands) if ((yield* holds(operand, element)) === decisive) return decisive
+  return !decisive
+}
