@@ -2,7 +2,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises"
 
 /** How long a computation keeps the event loop. */
-const SLICE_MS = 2
+export const SLICE_MS = 2
 /** Items between two readings of the clock. */
 const ITEMS_PER_READING = 16
 

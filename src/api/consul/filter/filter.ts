@@ -2,14 +2,15 @@
  * `?filter=`: checks an expression against the shape of an answer's elements, and selects the elements for which it holds.
  * Reading needs no token, so the work is bounded and done in slices.
  */
-import { takeTurn } from "../../../linux/slices.ts"
+import { SLICE_MS, takeTurn } from "../../../linux/slices.ts"
 import { type Condition, compileMatch, type Test } from "./match.ts"
 import { type Expression, filterInvalid, parseFilter } from "./parse.ts"
 import type { Shape } from "./shapes.ts"
 
 /** A step is one comparison, or one instruction of a regular expression. */
-export const SELECTION_STEPS_MAX = 50_000_000
-const STEPS_PER_SLICE = 4_096
+const SELECTION_STEPS_MAX = 50_000_000
+/** Steps between two readings of the clock. The first slice is no longer, as many queries may wake together. */
+const STEPS_PER_READING = 4_096
 /** The instructions of all regular expressions of a filter, which a blocking query keeps while it waits. */
 const PATTERNS_SIZE_MAX = 4_000
 
@@ -34,30 +35,31 @@ export async function compileFilter(source: string | undefined, shape: Shape): P
     return (value) => pattern.search(value as string)
   }
   const compile = async (expression: Expression): Promise<Expression<Condition>> => {
-    if (expression.kind === "match") return { kind: "match", match: await compileMatch(expression.match, shape, search) }
+    if (expression.kind === "match")
+      return { kind: "match", match: await compileMatch(expression.match, shape, search) }
     if (expression.kind === "not") return { kind: "not", operand: await compile(expression.operand) }
     const operands: Expression<Condition>[] = []
     for (const operand of expression.operands) operands.push(await compile(operand))
     return { kind: expression.kind, operands }
   }
-  await takeTurn()
   const compiled = await compile(parseFilter(source))
   return { select: (items, elementOf = (item) => item) => select(compiled, items, elementOf) }
 }
 
 async function select<T>(expression: Expression<Condition>, items: readonly T[], elementOf: (item: T) => unknown) {
   const selected: T[] = []
-  let steps = 0
-  let sliceEnd = STEPS_PER_SLICE
+  let [steps, nextReading, sliceEnd] = [0, STEPS_PER_READING, 0]
   for (const item of items) {
     const evaluation = holds(expression, elementOf(item))
     let step = evaluation.next()
     for (; !step.done; step = evaluation.next()) {
       steps += step.value
-      if (steps < sliceEnd) continue
+      if (steps < nextReading) continue
       if (steps > SELECTION_STEPS_MAX) throw filterInvalid(`too much work for ${items.length} elements: simplify it`)
+      nextReading = steps + STEPS_PER_READING
+      if (performance.now() < sliceEnd) continue
       await takeTurn()
-      sliceEnd = steps + STEPS_PER_SLICE
+      sliceEnd = performance.now() + SLICE_MS
     }
     if (step.value) selected.push(item)
   }

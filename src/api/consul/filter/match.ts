@@ -8,7 +8,7 @@ export type Condition = (element: unknown) => Generator<number, boolean>
 /** The same for the selected field, before a negation. */
 export type Test = (value: unknown) => boolean | Generator<number, boolean>
 
-/** The steps that reading a field counts as, besides one for each character or entry. */
+/** What reading a field counts as, besides a step for each entry of a list or map and for each 8 characters. */
 const FIELD_STEPS = 8
 
 /** `search` compiles a regular expression. Errors: `query_invalid` (usage). */
@@ -23,12 +23,18 @@ export async function compileMatch(
   return function* (item) {
     yield FIELD_STEPS
     for (const field of read(item)) {
-      yield FIELD_STEPS + (typeof field === "string" || Array.isArray(field) ? field.length : 0)
+      yield FIELD_STEPS + sizeOf(field)
       const result = field !== MISSING_KEY && test(field)
       if ((typeof result === "boolean" ? result : yield* result) !== negated) return true
     }
     return false
   }
+}
+
+function sizeOf(field: unknown): number {
+  if (typeof field === "string") return field.length >> 3
+  if (Array.isArray(field)) return field.length
+  return typeof field === "object" ? Object.keys(field!).length : 0
 }
 
 const MISSING_KEY = Symbol("missing key")

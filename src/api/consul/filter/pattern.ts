@@ -5,8 +5,8 @@
 import { RE2JS, RE2JSSyntaxException } from "re2js"
 import { filterInvalid } from "./parse.ts"
 
-/** The limit of `estimatedSize`. Compiling cannot be paused, and takes about 2 µs for an instruction. */
-const PATTERN_SIZE_MAX = 3_000
+/** The limit of `estimatedSize`. Compiling cannot be paused. */
+const PATTERN_SIZE_MAX = 2_000
 /** A search yields after this many instructions. */
 const STEPS_PER_YIELD = 4_096
 
@@ -94,7 +94,7 @@ function isWord(code: number): boolean {
 
 /** What takes re2js as long as so many instructions: a Unicode class, and the case folding of a range beyond ASCII. */
 const UNICODE_CLASS_SIZE = 150
-const FOLDED_RANGE_SIZE = 1_400
+const FOLDED_RANGE_SIZE = 900
 
 /** An upper bound of the work to compile a pattern, without parsing it: a repeated group counts as all that precedes it. */
 function estimatedSize(source: string): number {
