@@ -1,4 +1,5 @@
 /** `/openapi.json`: an OpenAPI 3.1 description, generated from the route tables. */
+import { problemSchema } from "../model/node.ts"
 import * as z from "zod"
 import { attachSpecSchema, connectSpecSchema } from "../model/endpoint.ts"
 import { statusViewSchema, tokenCreatedSchema } from "../model/node.ts"
@@ -97,9 +98,16 @@ function describeRoute(row: Route): Json {
     ...(row.body ? { requestBody: requestBody(row.body) } : {}),
     responses: {
       [status]: { description: status === 204 ? "Done" : "OK", ...(content ? { content } : {}) },
-      default: { description: "Error", content: { "application/json": { schema: jsonSchema(errorSchema) } } },
+      ...(row.answer.mayWarn && { 200: jsonAnswer("Done, with warnings", warningsSchema) }),
+      default: jsonAnswer("Error", errorSchema),
     },
   }
+}
+
+const warningsSchema = z.object({ problems: z.array(problemSchema) })
+
+function jsonAnswer(description: string, schema: z.ZodType): Json {
+  return { description, content: { "application/json": { schema: jsonSchema(schema) } } }
 }
 
 /** A missing body counts as `{}`. */

@@ -42,8 +42,11 @@ export interface Route {
   requirement: Requirement
   body?: z.ZodType
   query?: z.ZodObject
-  /** `schema` describes a JSON response, `type` is the media type of any other; without both there is no body (204). */
-  answer: { status: 200 | 201 | 204; schema?: z.ZodType; type?: string }
+  /**
+   * `schema` describes a JSON response, `type` is the media type of any other; without both there is no body (204).
+   * With `mayWarn` the handler returns problems, and if there are any the answer is 200 with `{"problems"}` instead.
+   */
+  answer: { status: 200 | 201 | 204; schema?: z.ZodType; type?: string; mayWarn?: true }
   /** Noun and verb of the change for the audit: `network create`. Routes without it change nothing. */
   change?: string
   /** Clients forward the request to a server, which answers it for them. */
@@ -111,6 +114,7 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
       })
       nameIt(result)
       if (result instanceof Response) return result
+      if (answer.mayWarn && (result as unknown[]).length > 0) return Response.json({ problems: result })
       if (answer.status === 204) return new Response(null, { status: 204 })
       return Response.json(result, { status: answer.status })
     },

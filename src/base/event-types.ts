@@ -1,9 +1,11 @@
 /**
- * Types of events, with the description for the reference pages. Every node reports those of networks, nodes, services and takeovers,
- * and those of members on its own networks; endpoints, workloads, repairs and paths are reported by their own node.
+ * Types of events, with the description for the reference pages. Every node reports those of networks, nodes, services,
+ * rules and takeovers, and those of members on its own networks; endpoints, workloads, repairs and paths are reported
+ * by their own node.
  */
 export const EVENT_MEANINGS = {
   network_created: "A network was created",
+  network_updated: "A network was closed or opened, or its other settings were changed",
   network_removed: "A network was removed",
   node_changed: "A node joined, or its address or role changed",
   node_removed: "A node left or was removed",
@@ -23,6 +25,8 @@ export const EVENT_MEANINGS = {
   member_passing: "A member of a service passes its check and gets connections",
   member_critical: "A member of a service has failed its check, or its node has failed",
   member_draining: "A member of a service was drained",
+  rule_added: "A rule was added",
+  rule_removed: "A rule was removed",
   nodes_lagging: "Other nodes have not applied a change in time",
   workload_started: "A workload of this node was started",
   workload_exited: "The command of a workload of this node exited",

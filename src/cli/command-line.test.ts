@@ -90,7 +90,7 @@ describe("invalid command lines", () => {
     [
       "network",
       "ovl: network: a command is missing",
-      "hint: choose one of create, ls, inspect, rm, prune, connect, disconnect",
+      "hint: choose one of create, ls, inspect, update, rm, prune, connect, disconnect",
     ],
     ["--frob status", "ovl: unknown option --frob", "hint: `ovl --help` lists the options"],
     ["status --frob", "ovl: status: unknown option --frob", "hint: `ovl status --help` lists the options"],

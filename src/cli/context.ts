@@ -152,6 +152,12 @@ export class BaseContext {
     for (const { message, hint } of problems) this.warn(`${message}\nhint: ${hint}`)
   }
 
+  /** The answer to a change: with `--json` the view, else `word` and the view's problems. */
+  writeChanged(view: { problems?: Parameters<Context["warnOf"]>[0] }, word: string): void {
+    this.writeResult(view, () => `${word}\n`)
+    if (!this.settings.json) this.warnOf(view.problems)
+  }
+
   /** Warns about those of the options that are on the command line. Variables and the file also serve other calls. */
   warnIgnored(names: readonly string[], why: string): void {
     for (const name of names) if (this.origins[name] === "line") this.warn(`--${name} has no effect: ${why}`)

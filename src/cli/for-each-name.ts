@@ -1,5 +1,6 @@
 /** Runs a command for several names. A failure does not stop the others; the exit status is that of the first failure. */
 import { asOvlError, type OvlError } from "../base/errors.ts"
+import type { Problem } from "../model/node.ts"
 import type { Context } from "./context.ts"
 import { withProgress } from "./render/progress.ts"
 import { escapeControls } from "./render/text.ts"
@@ -9,22 +10,23 @@ export const NAMES_AT_ONCE_MAX = 128
 
 /**
  * Calls `act` for each name, `atOnce` at a time, and prints the successful names in the given order, like docker; with
- * `--json` one document. Resolves to the exit status.
+ * `--json` one document. `act` may resolve with warnings. Resolves to the exit status.
  */
 export async function forEachName(
   context: Pick<
     Context,
-    "commandName" | "settings" | "io" | "errorStyle" | "sleep" | "reportError" | "writeLine" | "writeJson"
+    "commandName" | "settings" | "io" | "errorStyle" | "sleep" | "reportError" | "writeLine" | "writeJson" | "warnOf"
   >,
   names: readonly string[],
-  act: (name: string) => Promise<void>,
+  act: (name: string) => Promise<unknown>,
   atOnce = 1,
 ): Promise<number> {
   const done: string[] = []
+  const problems: Problem[] = []
   const failed: { name: string; error: OvlError }[] = []
   // A repeated name must not run twice at the same time.
   const width = new Set(names).size === names.length ? atOnce : 1
-  const answers: Promise<void>[] = []
+  const answers: Promise<unknown>[] = []
   const startUpTo = (end: number) => {
     while (answers.length < Math.min(end, names.length)) {
       const name = names[answers.length]!
@@ -36,15 +38,19 @@ export async function forEachName(
   for (const [index, name] of names.entries()) {
     startUpTo(index + width)
     try {
-      await withProgress(context, answers[index]!, `${context.commandName} ${escapeControls(name)}`)
+      const answer = await withProgress(context, answers[index]!, `${context.commandName} ${escapeControls(name)}`)
+      const warnings = Array.isArray(answer) ? (answer as Problem[]) : []
       done.push(name)
-      if (!context.settings.json) context.writeLine(name)
+      problems.push(...warnings)
+      if (context.settings.json) continue
+      context.writeLine(name)
+      context.warnOf(warnings)
     } catch (thrown) {
       failed.push({ name, error: asOvlError(thrown) })
       context.reportError(thrown)
     }
   }
-  if (context.settings.json)
-    context.writeJson({ done, failed: failed.map(({ name, error }) => ({ name, ...error.toJSON() })) })
+  const errors = failed.map(({ name, error }) => ({ name, ...error.toJSON() }))
+  if (context.settings.json) context.writeJson({ done, failed: errors, ...(problems.length > 0 && { problems }) })
   return failed[0]?.error.exitStatus ?? 0
 }

@@ -3,7 +3,7 @@ import type { Query } from "../client/client.ts"
 import type { KindOf, Plural, ViewOf } from "../model/resources.ts"
 import { type Command, defineCommand, type Task } from "./command.ts"
 import { forEachName } from "./for-each-name.ts"
-import type { Argument, OptionTable } from "./option.ts"
+import type { Argument, ArgumentTable, OptionTable } from "./option.ts"
 import { type Column, table } from "./render/text.ts"
 
 export interface Noun<P extends Plural> {
@@ -16,6 +16,8 @@ export interface Noun<P extends Plural> {
 type Declaration = Pick<Command, "summary" | "details" | "examples" | "aliases"> & { options?: OptionTable }
 
 interface Listing<View> extends Declaration {
+  /** Sent as the query too. */
+  arguments?: ArgumentTable
   columns(views: readonly View[], nowMs: number): readonly Column<View>[]
   /** What `-q` prints. */
   word(view: View): string
@@ -28,7 +30,7 @@ export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, l
   return defineCommand({
     ...{ path: [kind, "ls"], aliases: [[kind, "list"]], task, ...help, options },
     async run(context) {
-      const views = await (await context.client()).list(plural, context.options as Query)
+      const views = await (await context.client()).list(plural, { ...context.options, ...context.arguments } as Query)
       context.writeResult(views, () => {
         if (context.settings.quiet) return views.map((view) => `${word(view)}\n`).join("")
         return table(columns(views, context.now()), views)

@@ -1,4 +1,5 @@
 /** The client of ovl's API, with generic methods for the resources. Every command loads it, so it imports nothing large. */
+import type { NetworkUpdate, NetworkView } from "../model/network.ts"
 import type { AttachSpec, ConnectSpec, EndpointView } from "../model/endpoint.ts"
 import type { Problem, StatusView, TokenCreated, TokenSpec } from "../model/node.ts"
 import type { PingLine, PingNetworkView, PingNetworkOptions, PingView, PingOptions } from "../model/diagnostics/ping.ts"
@@ -51,9 +52,11 @@ export class Client {
     return this.#post(`/api/v1/${plural}`, spec)
   }
 
-  /** `networks` takes the query `force`, which removes its endpoints too. */
-  remove(plural: Plural, reference: string, query: Query = {}): Promise<void> {
-    return this.#delete(`/api/v1/${plural}/${encode(reference)}${queryText(query)}`)
+  /** Resolves with warnings, if there are any. `networks` takes the query `force`, which removes its endpoints too. */
+  async remove(plural: Plural, reference: string, query: Query = {}): Promise<Problem[] | undefined> {
+    const target = `/api/v1/${plural}/${encode(reference)}${queryText(query)}`
+    const text = await this.#text({ method: "DELETE", target })
+    return text ? (JSON.parse(text) as { problems: Problem[] }).problems : undefined
   }
 
   /** Creates an interface in an existing namespace of the daemon's node. */
@@ -78,6 +81,10 @@ export class Client {
   disconnect(network: string, workload: string): Promise<void> {
     const target = `/api/v1/networks/${encode(network)}/disconnect`
     return this.#done({ method: "POST", target, body: { workload } })
+  }
+
+  updateNetwork(reference: string, update: NetworkUpdate): Promise<NetworkView> {
+    return this.#post(`/api/v1/networks/${encode(reference)}/update`, update)
   }
 
   updateService(reference: string, update: ServiceUpdate): Promise<ServiceView> {

@@ -15,6 +15,8 @@ import { listReservations, reserveAddresses } from "./endpoints/reservations.ts"
 import { acknowledgeTakeovers, freeEndpoints } from "./endpoints/takeover.ts"
 import { createNetwork, restoreNetwork } from "./networks/creation.ts"
 import { removeNetwork } from "./networks/removal.ts"
+import { updateNetwork } from "./networks/update.ts"
+import { awaitChange } from "./nodes/await-change.ts"
 import { ConvergenceTracker } from "./nodes/convergence.ts"
 import { RequestRelay } from "./requests/adapter.ts"
 import { Heartbeats } from "./nodes/heartbeat.ts"
@@ -28,7 +30,9 @@ import { requestKeyRotation, setSecureByDefault, updateTunnel } from "./nodes/tu
 import { readRecord } from "./records.ts"
 import { completeRecovery, recoveryPreview } from "./servers/recovery.ts"
 import { localRaftView, removeServer, transferLeader } from "./servers/servers.ts"
-import { serviceCalls } from "./services/calls.ts"
+import { addRule, removeRule } from "./rules/rules.ts"
+import { drainMember, reportChecks } from "./services/members.ts"
+import { createService, removeService, updateService } from "./services/services.ts"
 import { ServiceSweeper } from "./services/sweeper.ts"
 import { CatalogStream } from "./stream/catalog-stream.ts"
 import { StreamPacer } from "./stream/stream-pacer.ts"
@@ -134,7 +138,8 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     clock,
     pacer: new StreamPacer(clock),
     ...storedCalls(context),
-    ...serviceCalls(context, { catalog, convergence, sweeper }),
+    removeService: (params) => removeService(context, params).finally(() => sweeper.sweepAfterLast()),
+    awaitChange: (params) => awaitChange(context, { catalog, convergence }, params),
     info: async () => clusterInfo(context, record, stream),
     awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker: requester = self }) => {
       const lagging = await convergence.wait(networkIds, revision, timeoutMs, requester)
@@ -190,6 +195,7 @@ function storedCalls(context: ClusterContext) {
   return {
     createNetwork: (spec) => createNetwork(context, spec),
     restoreNetwork: (params) => restoreNetwork(context, params),
+    updateNetwork: (params) => updateNetwork(context, params),
     removeNetwork: (params) => removeNetwork(context, params),
     createEndpoints: (specs) => createEndpoints(context, specs),
     updateEndpoints: (updates) => updateEndpoints(context, updates),
@@ -199,6 +205,12 @@ function storedCalls(context: ClusterContext) {
     acknowledgeTakeovers: (params) => acknowledgeTakeovers(context, params),
     reserveAddresses: (params) => reserveAddresses(context, params),
     listReservations: (params) => listReservations(context, params),
+    createService: (params) => createService(context, params),
+    updateService: (params) => updateService(context, params),
+    reportChecks: (reports) => reportChecks(context, reports),
+    drainMember: (params) => drainMember(context, params),
+    addRule: (params) => addRule(context, params),
+    removeRule: (params) => removeRule(context, params),
     updateNode: (params) => updateNode(context, params),
     updateTunnel: (params) => updateTunnel(context, params),
     requestKeyRotation: (params) => requestKeyRotation(context, params),

@@ -17,6 +17,7 @@ export const NODES_LOCK = "nodes"
 export const TOKENS_LOCK = "tokens"
 export const RESERVATIONS_LOCK = "reservations"
 export const SERVICES_LOCK = "services"
+export const RULES_LOCK = "rules"
 export const RECOVERY_LOCK = "recovery"
 export const networkLock = (networkId: string): string => `network/${networkId}`
 export const endpointLock = (endpointId: string): string => `endpoint/${endpointId}`

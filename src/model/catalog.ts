@@ -22,6 +22,7 @@ import {
 } from "./resources.ts"
 import type { FeatureUse } from "./features.ts"
 import { OvlError } from "../base/errors.ts"
+import type { RuleRecord } from "./rules/rule.ts"
 import { labelSelectorText } from "./services/selector.ts"
 import type { ServiceRecord } from "./services/service.ts"
 
@@ -94,6 +95,7 @@ export class Catalog {
   readonly #networkByName = new Map<string, string>()
   /** By the id of the network, and by `<network id>/<name>`. */
   readonly #services = new RecordIndex<ServiceRecord>()
+  readonly #rulesOfNetwork = new RecordIndex<RuleRecord>()
 
   /** Ignores a batch at or below the present revision, unless it is a snapshot. */
   apply(batch: ChangeBatch): void {
@@ -208,6 +210,10 @@ export class Catalog {
     return this.#services.get(networkId)
   }
 
+  rulesOf(networkId: string): Iterable<RuleRecord> {
+    return this.#rulesOfNetwork.get(networkId)
+  }
+
   /** Ids of the networks of `publishedServices`. Every node follows them. */
   publishedNetworks(): Set<string> {
     return new Set(this.publishedServices.values().map(({ networkId }) => networkId))
@@ -272,6 +278,7 @@ export class Catalog {
     this.#endpointsOfLabel.clear()
     this.#networkByName.clear()
     this.#services.clear()
+    this.#rulesOfNetwork.clear()
     this.publishedServices.clear()
   }
 
@@ -281,6 +288,7 @@ export class Catalog {
     if (type === "network") this.#indexNetwork(id, value)
     if (type === "endpoint") this.#indexEndpoint(id, value)
     if (type === "service") this.#indexService(id, value)
+    if (type === "rule") this.#indexRule(id, value)
     if (type === "node") this.nodesVersion++
     const plural = pluralOf(type)
     assert(plural, `a server sent a change of the unknown kind ${type}`)
@@ -309,6 +317,11 @@ export class Catalog {
     // Its name and its network never change.
     for (const key of [service.networkId, `${service.networkId}/${foldName(service.name)}`])
       this.#services[value ? "add" : "remove"](key, service)
+  }
+
+  #indexRule(id: string, value: RuleRecord | null): void {
+    const rule = value ?? this.records("rules").get(id)
+    if (rule) this.#rulesOfNetwork[value ? "add" : "remove"](rule.networkId, rule)
   }
 
   #indexEndpoint(id: string, value: EndpointRecord | null): void {

@@ -49,6 +49,8 @@ export const FEATURES = {
   services: "0.3.0",
   /** Consul's service registry, and sessions that end with its checks. */
   registry: "0.3.0",
+  /** Closed networks, their rules and flows, and changes of a network. */
+  rules: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -48,6 +48,7 @@ export const serviceNameKey = (networkId: string, name: string): string =>
   serviceNamesPrefix(networkId) + foldName(name)
 export const vipKey = (networkId: string, address: string): string => `ovl/vips/${networkId}/${address}`
 export const PUBLISHED_SERVICES_PREFIX = "ovl/published-services/"
+export const networkRulesPrefix = (networkId: string): string => `ovl/network-rules/${networkId}/`
 
 /** An address that was taken from this node, until it has acknowledged that. */
 export const takenAddressKey = (nodeId: string, networkId: string, address: string): string =>

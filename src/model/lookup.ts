@@ -2,7 +2,13 @@
 import { OvlError } from "../base/errors.ts"
 import { nameHint } from "../base/nearest.ts"
 
-const NOT_FOUND_CODES = ["network_not_found", "endpoint_not_found", "node_not_found", "service_not_found"] as const
+const NOT_FOUND_CODES = [
+  "network_not_found",
+  "endpoint_not_found",
+  "node_not_found",
+  "service_not_found",
+  "rule_not_found",
+] as const
 
 /** `known` are the names to suggest from. A kind without a code of its own has `record_not_found`. */
 export function notFound(kind: string, reference: string, known: Iterable<string> = []): OvlError {

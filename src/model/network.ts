@@ -28,11 +28,19 @@ export const networkSpecSchema = z.strictObject({
   allowSpoof: z.boolean().optional(),
   noDhcp: z.boolean().optional(),
   routers: z.array(z.string()).optional(),
+  closed: z.boolean().optional(),
+  flows: z.boolean().optional(),
   tenant: z.string().optional(),
   driver: z.string().optional(),
   labels: labelsSchema.optional(),
 })
 export type NetworkSpec = z.infer<typeof networkSpecSchema>
+
+/** The body of `POST /api/v1/networks/{ref}/update`. What is left out keeps its value, and so do other labels. */
+export const networkUpdateSchema = networkSpecSchema
+  .pick({ closed: true, flows: true, labels: true })
+  .extend({ removeLabels: z.array(z.string()).optional() })
+export type NetworkUpdate = z.infer<typeof networkUpdateSchema>
 
 /** `mtu` 0: derived from the nodes' underlay. */
 export const networkRecordSchema = z.object({
@@ -53,14 +61,23 @@ export const networkRecordSchema = z.object({
   noDhcp: z.literal(true).optional(),
   /** The default routes of the endpoints, in place of the egress interface. At most one of each family. */
   routers: z.array(z.string()).optional(),
+  /** Only the connections between members that a rule allows pass. */
+  closed: z.literal(true).optional(),
+  /** Flows are recorded also while the network is open. Read it with `recordsFlows`. */
+  flows: z.literal(true).optional(),
   labels: labelsSchema,
   created: z.string(),
+  updated: z.string().optional(),
 })
 export type NetworkRecord = z.infer<typeof networkRecordSchema>
 
 /** A wire has no subnet: its endpoints have no address, and every frame passes. */
 export function isWire({ subnets }: Pick<NetworkRecord, "subnets">): boolean {
   return subnets.length === 0
+}
+
+export function recordsFlows({ closed, flows }: Pick<NetworkRecord, "closed" | "flows">): boolean {
+  return Boolean(closed || flows)
 }
 
 /** Without a gateway, a network has neither names nor egress. */
@@ -104,6 +121,9 @@ export const networkViewSchema = z.object({
   internal: z.boolean(),
   multicast: z.boolean(),
   allowSpoof: z.boolean(),
+  closed: z.boolean(),
+  /** As `--flows`. A closed network records flows without it. */
+  flows: z.boolean(),
   /** Left out unless true. */
   noDhcp: z.boolean().optional(),
   /** Left out without `--router`. */
@@ -114,7 +134,7 @@ export const networkViewSchema = z.object({
   local: z.object({ netns: z.string(), bridge: z.string(), vxlan: z.string() }).nullable(),
   /** Only on request; null where the node has no endpoint on the network. */
   kernel: kernelViewSchema.nullable().optional(),
-  /** Only in the answer to the creation of a network, and only if there are any. */
+  /** Only in the answer to a change, and only if there are any. */
   problems: z.array(problemSchema).optional(),
 })
 export type NetworkView = z.infer<typeof networkViewSchema>

@@ -16,6 +16,8 @@ import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, t
 import { checkIndexKey, instanceIndexKey, REGISTRY_PREFIX } from "./registry/keys.ts"
 import { checkRecordSchema, externalRecordSchema, instanceRecordSchema } from "./registry/records.ts"
 import { reservationRecordSchema, reservationViewSchema } from "./reservation.ts"
+import { ruleRecordSchema, ruleSpecSchema, ruleViewSchema } from "./rules/rule.ts"
+import { describeRule, shortRuleId } from "./rules/settings.ts"
 import { featureOfNetwork } from "./network-settings.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceSpecSchema, serviceViewSchema } from "./services/service.ts"
 import { takenText, takeoverRecordSchema, takeoverViewSchema } from "./takeover.ts"
@@ -48,7 +50,7 @@ export interface Resource<Stored extends Identified = Identified, View = unknown
   /** The token that reading and changing need over TCP: any (`read`) or one of role server (`full`). */
   rights: Record<"read" | "write", "read" | "full">
   /** The event that every node reports for a change; `record` is null after a removal. */
-  event?(id: string, record: Stored | null): ResourceEvent
+  event?(id: string, record: Stored | null, nameOfNetwork: (id: string) => string): ResourceEvent
   /** Set by `plainResource`: the most records of a cluster. */
   plainMax?: number
 }
@@ -113,8 +115,10 @@ export const RESOURCES = {
     rights: USUAL_RIGHTS,
     event(id, network): ResourceEvent {
       if (!network) return { type: "network_removed", message: `network ${id.slice(0, 10)} removed`, fields: { id } }
-      const { name, vni } = network
-      return { type: "network_created", message: `network ${name} created, VNI ${vni}`, fields: { network: name, id } }
+      const { name, vni, closed, updated } = network
+      const fields = { network: name, id }
+      if (!updated) return { type: "network_created", message: `network ${name} created, VNI ${vni}`, fields }
+      return { type: "network_updated", message: `network ${name} updated, ${closed ? "closed" : "open"}`, fields }
     },
   }),
   nodes: resource({
@@ -207,6 +211,23 @@ export const RESOURCES = {
   instances: registryResource("registered service", instanceRecordSchema, (each) => [instanceIndexKey(each)]),
   checks: registryResource("registered check", checkRecordSchema, (each) => [checkIndexKey(each)]),
   externals: registryResource("catalog node", externalRecordSchema, () => []),
+  // In every catalog, so that a node has them before its first endpoint on the network.
+  rules: resource({
+    kind: "rule",
+    since: "rules",
+    record: ruleRecordSchema,
+    view: ruleViewSchema,
+    spec: ruleSpecSchema,
+    indexKeys: ({ id, networkId }) => [keys.networkRulesPrefix(networkId) + id],
+    replicate: "all",
+    rights: USUAL_RIGHTS,
+    event(id, rule, nameOfNetwork): ResourceEvent {
+      const what = `rule ${shortRuleId({ id })}`
+      if (!rule) return { type: "rule_removed", message: `${what} removed`, fields: { id } }
+      const fields = { network: nameOfNetwork(rule.networkId), from: rule.from, to: rule.to, id }
+      return { type: "rule_added", message: `${what} on ${fields.network} allows ${describeRule(rule)}`, fields }
+    },
+  }),
   tokens: resource({
     kind: "token",
     record: tokenRecordSchema,

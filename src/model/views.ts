@@ -126,6 +126,8 @@ export function networkView(catalog: Catalog, network: NetworkRecord, local: Net
     internal: network.internal,
     multicast: network.multicast,
     allowSpoof: network.allowSpoof ?? false,
+    closed: network.closed ?? false,
+    flows: network.flows ?? false,
     ...(network.noDhcp && { noDhcp: true }),
     ...(network.routers && { routers: network.routers }),
     labels: network.labels,

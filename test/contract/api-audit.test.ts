@@ -57,6 +57,8 @@ describe("audit of ovl's own API", () => {
       const target = path.replace(/:\w+/, "none")
       await overSocket(method, target, method === "POST" ? {} : undefined)
       expect([method, path, newLines().length]).toEqual([method, path, changes ? 1 : 0])
+      // Only 25 refusals a second are written.
+      if (changes) await Bun.sleep(1_000 / 24)
       await overTcp(method, target)
       expect([method, path, newLines().length]).toEqual([method, path, changes ? 1 : 0])
     }

@@ -56,7 +56,7 @@ export function emitCatalogEvents(batch: ChangeBatch, catalog: Catalog, events: 
 
 function emitChange({ type, id, value }: Change, catalog: Catalog, events: EventBus): void {
   if (type !== "alive") {
-    const event = resourceOf(pluralOf(type)!).event?.(id, value)
+    const event = resourceOf(pluralOf(type)!).event?.(id, value, (each) => catalog.nameOf("networks", each))
     if (event) events.emit(event.type, event.message, event.fields)
     return
   }

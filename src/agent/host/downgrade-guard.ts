@@ -1,4 +1,4 @@
-/** Keeps older versions from starting on this data directory while the cluster has a network, a node, an endpoint or a service that they do not know. */
+/** Keeps older versions from starting on this data directory while the cluster has a record that they do not know. */
 import { messageOf } from "../../base/errors.ts"
 import { featureOfNetwork } from "../../model/network-settings.ts"
 import { featureOf } from "../../model/catalog.ts"
@@ -14,7 +14,8 @@ export function downgradeGuard({ dataDir, identity, catalog, log }: Options): Co
   const update = () => {
     try {
       const isNeeded = catalog.networks.values().some(featureOfNetwork) || catalog.nodes.values().some(featureOfNode)
-      setMark(dataDir, identity, "records", isNeeded || catalog.records("services").size + endpoints.size > 0)
+      const unknown = catalog.records("services").size + catalog.records("rules").size + endpoints.size
+      setMark(dataDir, identity, "records", isNeeded || unknown > 0)
     } catch (error) {
       log.warn("cannot record which versions may use the data directory", { why: messageOf(error) })
     }
@@ -30,7 +31,7 @@ export function downgradeGuard({ dataDir, identity, catalog, log }: Options): Co
       }
       const isMarked = hasMark(identity, "records")
       const mayChange = changes.some(
-        (change) => ["network", "node", "service"].includes(change.type) && (isMarked || featureOf(change)),
+        (change) => ["network", "node", "service", "rule"].includes(change.type) && (isMarked || featureOf(change)),
       )
       if (snapshot || mayChange || endpoints.size !== before) update()
     },

@@ -5,11 +5,12 @@ import type { Services } from "../../agent/services.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"
 import { nameSchema } from "../../model/names.ts"
-import type { NetworkRecord, NetworkView } from "../../model/network.ts"
+import { type NetworkRecord, networkUpdateSchema, type NetworkView } from "../../model/network.ts"
 import { endpointView, networkProblems, networkView, spoofWithoutMulticast } from "../../model/views.ts"
 import { type Route, route, flagSchema } from "../route.ts"
 import { requireFeature } from "../../model/features.ts"
 import { standardRoutes } from "./resource.ts"
+import { settle, withProblems } from "./settle.ts"
 import { validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
 import { featureOfNetwork, networkSettings } from "../../model/network-settings.ts"
 
@@ -41,7 +42,7 @@ export const networkRoutes: Route[] = [
       const { network, revision } = await node.cluster.createNetwork(body)
       await waitFor(revision)
       const problems = [...networkProblems(node.catalog, network), ...spoofWithoutMulticast(network)]
-      return { ...show(dataplane, node.catalog, network), ...(problems.length > 0 && { problems }) }
+      return withProblems(show(dataplane, node.catalog, network), problems)
     },
   }),
   route({
@@ -53,6 +54,29 @@ export const networkRoutes: Route[] = [
       const network = node.catalog.get("networks", params.ref!)
       const view = show(dataplane, await node.completeCatalog([network.id]), network)
       return query.kernel ? { ...view, kernel: dataplane.kernelView(network.id) } : view
+    },
+  }),
+  route({
+    method: "POST",
+    path: "/api/v1/networks/:ref/update",
+    operationId: "updateNetwork",
+    summary: "Close or open a network, record its flows, or change its labels; omitted fields keep their values",
+    requirement: "full",
+    body: networkUpdateSchema,
+    answer: get.answer,
+    change: "network update",
+    object: ({ params, body: { closed } }) =>
+      `${params.ref}${closed === undefined ? "" : closed ? " closed" : " open"}`,
+    async handle({ body, ...call }) {
+      const { node, dataplane, params } = call
+      // The leader checks too, but an older one does not know the call.
+      requireFeature(node.catalog, "rules", "network update")
+      const { id, name } = node.catalog.get("networks", params.ref!)
+      const { network, revision } = await node.cluster.updateNetwork({ id, ...body })
+      const hint = "it may still be open between workloads there; see `ovl status` there, then repeat the command"
+      const ifUnconfirmed = body.closed ? hint : undefined
+      const problems = await settle(call, { what: `network ${name}`, revision, networkIds: [id], ifUnconfirmed })
+      return withProblems(show(dataplane, await node.completeCatalog([id]), network), problems)
     },
   }),
   route({

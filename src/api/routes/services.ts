@@ -1,8 +1,7 @@
-/** `/api/v1/services`. A change is answered when the nodes have it in their kernels, or the answer names those that do not. */
+/** `/api/v1/services`. */
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { nameHint } from "../../base/nearest.ts"
-import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { isOfWorkload } from "../../model/endpoint.ts"
 import { requireFeature } from "../../model/features.ts"
@@ -14,13 +13,10 @@ import { membersOf, serviceView } from "../../model/services/members.ts"
 import { type ServiceRecord, serviceUpdateSchema, type ServiceView } from "../../model/services/service.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
+import { settle, withProblems } from "./settle.ts"
 
 const { list, create, get, remove } = standardRoutes("services")
 const change = { method: "POST", requirement: "full", answer: get.answer } as const
-
-const CHANGE_WAIT_MS = 5_000
-/** For changes that stop traffic. Long enough for a node whose daemon has just ended to count as failed. */
-const STOP_WAIT_MS = NODE_LEASE_TTL_MS + 2_000
 
 type Call = Pick<RouteCall<unknown, unknown>, "node" | "waitFor" | "dataplane" | "params">
 
@@ -50,7 +46,7 @@ export const serviceRoutes: Route[] = [
       const networkId = catalog.get("networks", network).id
       requireFreePorts(call, request.publish)
       const { service, revision } = await cluster.createService({ ...request, networkId })
-      return show(call, service, await settle(call, [service], revision))
+      return show(call, service, await settleService(call, [service], revision))
     },
   }),
   route({
@@ -69,7 +65,7 @@ export const serviceRoutes: Route[] = [
       const before = userService(call)
       requireFreePorts(call, call.body.publish, before)
       const { service, revision } = await call.node.cluster.updateService({ id: before.id, ...call.body })
-      return show(call, service, await settle(call, [service, before], revision))
+      return show(call, service, await settleService(call, [service, before], revision))
     },
   }),
   route({
@@ -85,19 +81,19 @@ export const serviceRoutes: Route[] = [
       const service = node.catalog.get("services", params.ref!)
       const endpointId = memberNamed(await node.completeCatalog([service.networkId]), service, member)
       const { revision } = await node.cluster.drainMember({ serviceId: service.id, endpointId, draining: !undo })
-      const problems = await settle(call, [service], revision, undo ? CHANGE_WAIT_MS : STOP_WAIT_MS)
-      if (!undo) requireConfirmed(problems, "the member stays drained; see `ovl status` there, then repeat the command")
-      return show(call, service, problems)
+      const hint = "the member stays drained; see `ovl status` there, then repeat the command"
+      return show(call, service, await settleService(call, [service], revision, undo ? undefined : hint))
     },
   }),
   route({
     ...remove,
     summary: "Remove a service; its connections end",
+    answer: { status: 204, mayWarn: true },
     async handle(call) {
       const service = userService(call)
       const { revision } = await call.node.cluster.removeService({ id: service.id })
-      const problems = await settle(call, [service], revision, STOP_WAIT_MS)
-      requireConfirmed(problems, "the service is removed, but may still work on those nodes; see `ovl status` there")
+      const hint = "the service is removed, but may still work on those nodes; see `ovl status` there"
+      return settleService(call, [service], revision, hint)
     },
   }),
 ]
@@ -109,42 +105,14 @@ function requireFreePorts({ dataplane }: Call, publish: readonly string[] = [], 
 }
 
 async function show({ node }: Call, service: ServiceRecord, problems: Problem[] = []): Promise<ServiceView> {
-  const view = serviceView(await node.completeCatalog([service.networkId]), service)
-  return problems.length > 0 ? { ...view, problems } : view
+  return withProblems(serviceView(await node.completeCatalog([service.networkId]), service), problems)
 }
 
 /** Waits for the nodes that translate the address or a published port of any of these versions of a service. */
-async function settle(
-  { node, waitFor }: Call,
-  versions: [ServiceRecord, ...ServiceRecord[]],
-  revision: number,
-  timeoutMs = CHANGE_WAIT_MS,
-): Promise<Problem[]> {
-  const [{ id, name, networkId }] = versions
-  const isPublished = versions.some(({ publish }) => publish.length > 0)
-  await waitFor(revision)
-  const { lagging, failed, ...seen } = await node.cluster.awaitService({
-    id,
-    networkId,
-    isPublished,
-    revision,
-    timeoutMs,
-  })
-  await node.waitForRevision(seen.revision)
-  const warning = (code: Problem["code"], nodes: string[], why: string, hint: string): Problem[] =>
-    nodes.length === 0
-      ? []
-      : [{ code, message: `service ${name}: ${why}: ${nodes.join(", ")}`, hint, level: "warning" }]
-  return [
-    ...warning("service_nodes_lagging", lagging, "nodes have not confirmed the change", "see `ovl status` there"),
-    ...warning("service_nodes_failed", failed, "failed nodes lack the change", "they follow when their daemons return"),
-  ]
-}
-
-/** Errors: service_nodes_lagging (unavailable). */
-function requireConfirmed(problems: readonly Problem[], hint: string): void {
-  const lagging = problems.find(({ code }) => code === "service_nodes_lagging")
-  if (lagging) throw new OvlError("service_nodes_lagging", lagging.message, { kind: "unavailable", hint })
+function settleService(call: Call, versions: ServiceRecord[], revision: number, ifUnconfirmed?: string) {
+  const { id, name, networkId } = versions[0]!
+  const networkIds = versions.some(({ publish }) => publish.length > 0) ? null : [networkId]
+  return settle(call, { what: `service ${name}`, revision, networkIds, serviceIds: [id], ifUnconfirmed })
 }
 
 /** Errors: service_not_found, service_from_labels (conflict). */

@@ -7,6 +7,7 @@ import { metricsRoutes } from "./metrics.ts"
 import { networkRoutes } from "./networks.ts"
 import { nodeRoutes } from "./nodes.ts"
 import { raftRoutes } from "./raft.ts"
+import { ruleRoutes } from "./rules.ts"
 import { serviceRoutes } from "./services.ts"
 import { statusRoutes } from "./status.ts"
 import { reservationRoutes } from "./reservations.ts"
@@ -20,6 +21,7 @@ export const ROUTES: Route[] = [
   ...networkRoutes,
   ...endpointRoutes,
   ...serviceRoutes,
+  ...ruleRoutes,
   ...nodeRoutes,
   ...reservationRoutes,
   ...tokenRoutes,

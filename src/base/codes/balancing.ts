@@ -59,20 +59,6 @@ export const BALANCING_CODES = {
     causes: "A mistyped label, a port or address that is in use, or a service of that name that a user has created.",
     remedy: "Start it again with other labels, or free the port, the address or the name; ovl keeps trying.",
   },
-  service_nodes_lagging: {
-    kinds: ["unavailable"],
-    problem: "warning",
-    means: "The change of a service is stored, but some live nodes have not confirmed it in their kernels.",
-    causes: "A node is overloaded, has lost its servers, or cannot change its kernel.",
-    remedy: "See `ovl status` on those nodes. Repeat `ovl service drain` before you stop the member.",
-  },
-  service_nodes_failed: {
-    kinds: [],
-    problem: "warning",
-    means: "Failed nodes lack the change of a service. If such a host still runs, its clients use the former members.",
-    causes: "A host or its daemon is down.",
-    remedy: "Start its daemon, or remove the node with `ovl node rm`.",
-  },
   service_port_taken: {
     kinds: [],
     problem: "warning",

@@ -18,6 +18,7 @@ import { LAB_CODES } from "./labs.ts"
 import { NETWORK_CODES } from "./networks.ts"
 import { PEER_CODES } from "./peers.ts"
 import type { CodeRow, CodeTable } from "./row.ts"
+import { RULE_CODES } from "./rules.ts"
 import { SERVICE_CODES } from "./service.ts"
 import { STORE_CODES } from "./store.ts"
 import { TUNNEL_CODES } from "./tunnel.ts"
@@ -40,6 +41,7 @@ const SUBJECTS = [
   { title: "Networks", codes: NETWORK_CODES },
   { title: "Workloads and endpoints", codes: WORKLOAD_CODES },
   { title: "Services", codes: BALANCING_CODES },
+  { title: "Rules and flows", codes: RULE_CODES },
   { title: "Docker", codes: DOCKER_CODES },
   { title: "Container runtimes", codes: CONTAINER_CODES },
   { title: "Encryption and NAT", codes: TUNNEL_CODES },

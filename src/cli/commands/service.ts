@@ -8,7 +8,6 @@ import {
   newSettings,
 } from "../../model/services/settings.ts"
 import { defineCommand } from "../command.ts"
-import type { Context } from "../context.ts"
 import type { OptionTable, OptionValues } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
 import type { Column } from "../render/text.ts"
@@ -63,11 +62,6 @@ function requestOf({ port, select, check, interval, vip, publish }: OptionValues
   return { ports: given(port), select, check, intervalMs: interval, vip: vip[0], vip6: vip[1], publish: given(publish) }
 }
 
-function writeChanged(context: Pick<Context, "writeResult" | "warnOf" | "settings">, view: ServiceView, word: string) {
-  context.writeResult(view, () => `${word}\n`)
-  if (!context.settings.json) context.warnOf(view.problems)
-}
-
 export const serviceCreate = defineCommand({
   path: ["service", "create"],
   task: "Networks",
@@ -100,7 +94,7 @@ export const serviceCreate = defineCommand({
     newSettings(name, spec)
     const client = await context.client()
     const service = await withProgress(context, client.create("services", spec), `creating service ${name}`)
-    writeChanged(context, service, service.id)
+    context.writeChanged(service, service.id)
   },
 })
 
@@ -130,7 +124,7 @@ export const serviceUpdate = defineCommand({
         "give --port, --select, --check, --interval, --vip, -p or --unpublish",
       )
     const client = await context.client()
-    writeChanged(context, await withProgress(context, client.updateService(name, request), `updating ${name}`), name)
+    context.writeChanged(await withProgress(context, client.updateService(name, request), `updating ${name}`), name)
   },
 })
 
@@ -152,7 +146,7 @@ export const serviceDrain = defineCommand({
   async run(context) {
     const { name, member } = context.arguments
     const drained = (await context.client()).drainMember(name, { member, undo: context.options.undo })
-    writeChanged(context, await withProgress(context, drained, "waiting for the nodes"), member)
+    context.writeChanged(await withProgress(context, drained, "waiting for the nodes"), member)
   },
 })
 

@@ -23,7 +23,7 @@ describe("words", () => {
   test("commands, at the top and within a group", async () => {
     expect(await offered("ne")).toBe("network")
     expect(await offered("")).toStartWith("lab serve join ")
-    expect(await offered("network ")).toStartWith("create ls inspect rm ")
+    expect(await offered("network ")).toStartWith("create ls inspect update rm ")
     expect(await offered("lab link ")).toBe("down up set")
     expect(await offered("--json network c")).toBe("create connect")
     expect(await offered("help token ")).toBe("create ls rm")

@@ -22,11 +22,10 @@ Usage: ovl COMMAND [options]; \`ovl COMMAND --help\` has options and examples`,
   )
   expect(stdout).toContain(`
 Networks
-  network             create, ls, inspect, rm, prune, connect, disconnect
+  network             create, ls, inspect, update, rm, prune, connect,
+                      disconnect
   endpoint            ls, inspect, rm: workload interfaces on all nodes
   service             create, ls, inspect, update, drain, rm
-  reservation         ls: addresses of stopped containers
-Workloads on this node
 `)
   expect(stdout).toContain("  leave, down         Leave the cluster; remove ovl's state from this host\n")
   expect(lines.at(-1)).toBe("New here? As root: ovl lab up, then ovl lab verify.")

@@ -11,27 +11,21 @@ import { GROUPS } from "../command-table.ts"
 
 /** Commands that share a line of the first page, so that it fits on one screen. */
 const SHARED_LINES: readonly { words: readonly string[]; about: string }[] = [
+  { words: ["serve", "join"], about: "Run a new cluster's first server; join a cluster" },
   { words: ["leave", "down"], about: "Leave the cluster; remove ovl's state from this host" },
   { words: ["install", "uninstall"], about: "Install ovl as a systemd service; remove it again" },
+  { words: ["apply", "export"], about: "Set networks, rules and services from a file; write it" },
+  { words: ["run", "exec"], about: "Run a command on networks; run another one beside it" },
   { words: ["ps", "logs"], about: "List the workloads of `ovl run`; show their output" },
   { words: ["stop", "rm"], about: "Stop workloads; remove them with their endpoints and logs" },
   { words: ["attach", "detach"], about: "Connect a container or namespace to a network; remove it" },
+  { words: ["status", "doctor"], about: "Show the health of node and cluster; check this host" },
   { words: ["ping", "trace", "capture"], about: "Ping workloads; follow packets; show frames" },
   { words: ["events", "metrics"], about: "Show this node's events; its metrics for Prometheus" },
+  { words: ["wait", "explain"], about: "Wait for a leader or another condition; explain a code" },
   { words: ["graph", "ui"], about: "Draw networks and workloads; open the web page" },
   { words: ["completion", "version"], about: "Tab completion for bash, zsh and fish; the version" },
 ]
-
-/** Shorter summaries for the first page, where the command's own is too long. */
-const SHORT_SUMMARIES: Record<string, string> = {
-  serve: "Run the first server of a new cluster, in the foreground",
-  join: "Join this host to a cluster, in the foreground",
-  run: "Run a command in a namespace on one or more networks",
-  exec: "Run a command in a workload's namespaces",
-  doctor: "Check this host and its node for problems",
-  explain: "Explain an error code: meaning, usual causes, remedy",
-  wait: "Wait for a condition, such as a leader or a node",
-}
 
 /** Width of the left column on the first page, the same for all tasks, and of the right one. */
 const FIRST_PAGE_COLUMN = "install, uninstall".length
@@ -76,7 +70,7 @@ function taskRows(task: Task): string[] {
 /** The summary of a command; for a group its commands, followed by its description if it fits. */
 function wordSummary(word: string): string {
   const own = COMMANDS.filter((command) => command.path[0] === word)
-  if (own[0]!.path.length === 1) return SHORT_SUMMARIES[word] ?? own[0]!.summary
+  if (own[0]!.path.length === 1) return own[0]!.summary
   const verbs = [...new Set(own.map((command) => command.path[1]))].join(", ")
   const both = `${verbs}: ${GROUPS[word] ?? ""}`
   return both.length <= FIRST_PAGE_SUMMARY_WIDTH ? both : verbs

@@ -71,3 +71,10 @@ export function networkHasService(network: NetworkRecord, service: string): OvlE
     hint: `remove its services first (ovl service ls --network ${network.name}), or the network with --force`,
   })
 }
+
+export function networkHasRules({ name }: NetworkRecord): OvlError {
+  return new OvlError("network_in_use", `network ${name}: is closed or has rules`, {
+    kind: "conflict",
+    hint: `ovl network rm ${name} removes it with its rules`,
+  })
+}

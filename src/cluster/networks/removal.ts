@@ -1,4 +1,4 @@
-/** Removes a network's record and index entries, and with `force` its endpoints and services. */
+/** Removes a network's record, index entries and rules, and with `force` its endpoints and services. */
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
@@ -7,18 +7,19 @@ import { endpointRecord, removableAtOnce, removal } from "../endpoints/removal.t
 import { stoppedContainer } from "../endpoints/errors.ts"
 import { removeReservations, reservationsOn } from "../endpoints/reservations.ts"
 import * as keys from "../../model/keys.ts"
-import { type Decision, networkLock, NETWORKS_LOCK, SERVICES_LOCK } from "../transactions.ts"
+import { type Decision, networkLock, NETWORKS_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import { decode, deleteRecord, put, readVersioned, remove, versionedRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./creation.ts"
+import { ruleRemoval, someRulesOn } from "../rules/rules.ts"
 import { serviceRemoval, someServicesOn } from "../services/services.ts"
-import { networkHasService, networkInUse, networkReserved } from "./errors.ts"
+import { networkHasRules, networkHasService, networkInUse, networkReserved } from "./errors.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 
 /**
  * With `force`, as many endpoints as fit are removed in the same commit, and any others in earlier commits.
- * Errors: network_not_found; network_in_use (conflict) unless `force`, and with `prune` for a reservation.
+ * Errors: network_not_found; network_in_use (conflict) unless `force`, and with `prune` for a reservation or a rule.
  */
 export async function removeNetwork(
   context: ClusterContext,
@@ -26,7 +27,7 @@ export async function removeNetwork(
 ): Promise<{ revision: number }> {
   const { store, transactions } = context
   for (;;) {
-    const decided = await transactions.run([NETWORKS_LOCK, SERVICES_LOCK, networkLock(params.id)], () =>
+    const decided = await transactions.run([NETWORKS_LOCK, SERVICES_LOCK, RULES_LOCK, networkLock(params.id)], () =>
       decideRemoval(store, params),
     )
     if (decided.result !== "removed") continue
@@ -50,7 +51,12 @@ function decideRemoval(store: Store, { id, force, prune }: Params<"removeNetwork
   // One from labels ends with its members anyway.
   const kept = services.find(({ fromLabels }) => !fromLabels)
   if (kept && !force) throw networkHasService(network, kept.name)
+  const rules = ruleRemoval(store, someRulesOn(store, id))
+  const hasRules = rules.operations.length > 0
+  // After `compose down`, the next `compose up` would create it open.
+  if (prune && (hasRules || (network.closed && prune.exceptNode !== null))) throw networkHasRules(network)
   if (services.length > 0) return { ...serviceRemoval(store, services), result: "more" }
+  if (hasRules) return { ...rules, result: "more" }
   const first = removableAtOnce(endpoints)
   const more = page.more || first.length < endpoints.length
   const emptied = removal(store, first, more ? [] : [id])
@@ -58,7 +64,7 @@ function decideRemoval(store: Store, { id, force, prune }: Params<"removeNetwork
   if (more) return { compare, operations: emptied.operations, result: "more" }
   const removed = networkRemoval(store, network)
   return {
-    compare: [...compare, ...removed.compare],
+    compare: [...compare, ...rules.compare, ...removed.compare],
     operations: [...emptied.operations, ...removed.operations],
     result: "removed",
   }

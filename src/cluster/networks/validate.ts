@@ -21,12 +21,16 @@ export function checkNetworkSpec(spec: NetworkSpec): void {
   checkAvailable(spec)
   if (spec.vni !== undefined) checkVni(spec.vni)
   if (spec.mtu !== undefined) checkMtu(spec.mtu)
-  const labels = labelsSchema.safeParse(spec.labels ?? {})
-  if (!labels.success) {
-    const why = labels.error.issues[0]?.message ?? "malformed"
-    throw new OvlError("labels_invalid", `network ${spec.name}: labels: ${why}`, { kind: "usage" })
-  }
+  checkLabels(spec)
   parseRouters(spec.routers ?? [], validateSubnets(spec)?.subnets ?? [])
+}
+
+/** Errors: labels_invalid (usage). */
+export function checkLabels({ name, labels = {} }: Pick<NetworkSpec, "name" | "labels">): void {
+  const { error } = labelsSchema.safeParse(labels)
+  if (!error) return
+  const why = error.issues[0]?.message ?? "malformed"
+  throw new OvlError("labels_invalid", `network ${name}: labels: ${why}`, { kind: "usage" })
 }
 
 /** Errors: `not_available` for options that this version lacks; `driver_unknown` (usage). */

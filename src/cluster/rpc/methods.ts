@@ -12,11 +12,13 @@ import {
   labelsAndHealthSchema,
   moreAliasesSchema,
 } from "../../model/endpoint.ts"
-import { networkRecordSchema } from "../../model/network.ts"
+import { ruleRecordSchema, ruleSpecSchema } from "../../model/rules/rule.ts"
+import { networkRecordSchema, networkUpdateSchema } from "../../model/network.ts"
 import { roleSchema, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
 import { raftViewSchema } from "../../model/raft.ts"
 import { RESERVATIONS_PER_CALL_MAX, reservationRecordSchema } from "../../model/reservation.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceUpdateSchema } from "../../model/services/service.ts"
+import { SERVICES_MAX } from "../../model/services/settings.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
@@ -57,6 +59,13 @@ export const METHODS = {
   restoreNetwork: method({
     params: z.strictObject({ network: networkRecordSchema }),
     answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+  }),
+  /** Needs the feature `rules`. Errors: network_not_found, network_not_closable, labels_invalid, nodes_too_old. */
+  updateNetwork: method({
+    params: networkUpdateSchema.extend({ id }),
+    answer: z.object({ network: networkRecordSchema, revision }),
     decidedBy: "leader",
     repeatable: true,
   }),
@@ -157,7 +166,7 @@ export const METHODS = {
     repeatable: true,
   }),
   /**
-   * This and the next five calls need the feature `services`. Errors: network_not_found, service_name_taken,
+   * This and the next four calls need the feature `services`. Errors: network_not_found, service_name_taken,
    * service_invalid, selector_invalid, address_invalid, address_taken, addresses_exhausted, port_taken, nodes_too_old.
    */
   createService: method({
@@ -189,16 +198,30 @@ export const METHODS = {
     decidedBy: "leader",
     repeatable: true,
   }),
+  /** Needs the feature `rules`. Errors: network_not_found, rule_invalid, selector_invalid, records_exhausted. */
+  addRule: method({
+    params: ruleSpecSchema.omit({ network: true }).extend({ networkId: id }),
+    answer: z.object({ rule: ruleRecordSchema, revision }),
+    decidedBy: "leader",
+    repeatable: true,
+  }),
+  /** Errors: rule_not_found. */
+  removeRule: method({ params: z.strictObject({ id }), answer: revisionAnswer, decidedBy: "leader" }),
   /**
-   * Waits briefly for the first checks of the service's members, and then as `awaitProgrammed`: for the nodes of its
-   * network, the caller included, or with `isPublished` for all. `failed` names those that are not waited for.
+   * As `awaitProgrammed`, with the caller, or with null for all nodes; also waits briefly for the first checks of the
+   * services' members. `failed` names the nodes that are not waited for. Needs the feature `services`.
    */
-  awaitService: method({
-    params: z.strictObject({ id, networkId: id, isPublished: z.boolean(), revision, timeoutMs: waitMs }),
+  awaitChange: method({
+    params: z.strictObject({
+      networkIds: z.array(id).max(NETWORKS_MAX).nullable(),
+      serviceIds: z.array(id).max(SERVICES_MAX),
+      revision,
+      timeoutMs: waitMs,
+    }),
     answer: z.object({ lagging: z.array(z.string()), failed: z.array(z.string()), revision }),
     decidedBy: "leader",
     repeatable: true,
-    durationMs: ({ timeoutMs }) => FIRST_CHECKS_WAIT_MS + timeoutMs,
+    durationMs: ({ timeoutMs }) => FIRST_CHECKS_WAIT_MS + 2 * timeoutMs,
   }),
   /**
    * Resolves when every live node that has one of the networks has programmed `revision` into its kernel; `lagging`

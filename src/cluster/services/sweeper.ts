@@ -53,6 +53,11 @@ export class ServiceSweeper {
     }
   }
 
+  /** Call after a removal. The records of the last service's members would keep an older node out. */
+  async sweepAfterLast(): Promise<void> {
+    if (this.#catalog().records("services").size === 0) await this.sweep()
+  }
+
   close(): void {
     this.#unsubscribe()
     this.#timer.close()
@@ -66,6 +71,7 @@ export class ServiceSweeper {
   #decide(): Decision<boolean> {
     const catalog = this.#catalog()
     const orphans = new Set(catalog.records("members").keys())
+    this.#hasRecords = orphans.size + catalog.records("services").size > 0
     const ended = [...catalog.records("services").values()].filter((service) => {
       const endpoints = selectEndpoints(catalog, service.networkId, selectorOf(catalog, service))
       for (const { id } of endpoints) orphans.delete(memberId(service.id, id))

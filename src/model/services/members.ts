@@ -2,8 +2,9 @@
 import { bareIp, familyOf } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import { addressesOf, type EndpointRecord } from "../endpoint.ts"
-import { DEFAULT_TENANT } from "../names.ts"
-import { containsAny, labelSelectorText, parseSelector, type Selector } from "./selector.ts"
+import { aliasesOf } from "../aliases.ts"
+import { DEFAULT_TENANT, foldName } from "../names.ts"
+import { labelSelectorText, parseSelector, type Selector, containsAny } from "./selector.ts"
 import { type Health, memberId, type MemberRecord, type ServiceRecord, type ServiceView } from "./service.ts"
 import { checkOf, checkText } from "./settings.ts"
 
@@ -29,11 +30,19 @@ export function selectorOf(catalog: Catalog, service: ServiceRecord): Selector {
   }
 }
 
+/** Whether `selectEndpoints` returns this endpoint for its network. */
+export function selects(selector: Selector, endpoint: EndpointRecord): boolean {
+  if (selector.kind === "any") return true
+  if (selector.kind === "label") return endpoint.labels?.[selector.key] === selector.value
+  if (selector.kind === "name")
+    return [endpoint.workload, ...aliasesOf(endpoint)].some((name) => foldName(name) === selector.name)
+  return containsAny(selector.subnet, addressesOf(endpoint))
+}
+
 /** The cost is that of the result, except for `any` and addresses, which read the network's endpoints. */
 export function selectEndpoints(catalog: Catalog, networkId: string, selector: Selector): EndpointRecord[] {
-  if (selector.kind === "any") return [...catalog.endpointsOf(networkId)]
-  if (selector.kind === "addresses")
-    return [...catalog.endpointsOf(networkId)].filter((each) => containsAny(selector.subnet, addressesOf(each)))
+  if (selector.kind === "any" || selector.kind === "addresses")
+    return [...catalog.endpointsOf(networkId)].filter((each) => selects(selector, each))
   const found =
     selector.kind === "label"
       ? catalog.endpointsOfLabel(labelSelectorText(selector.key, selector.value))

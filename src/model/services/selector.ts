@@ -1,7 +1,16 @@
 /** A selector chooses endpoints of one network: by a workload's name or alias, `label:KEY=VALUE`, an address or CIDR, or `any`. */
 import { OvlError } from "../../base/errors.ts"
 import { LABEL_MAX_CHARS } from "../../base/limits.ts"
-import { bareIp, parseIp, parseSubnet, type Subnet, subnetContains } from "../addresses/ip.ts"
+import {
+  bareIp,
+  formatIp,
+  formatSubnet,
+  subnetSize,
+  parseIp,
+  parseSubnet,
+  type Subnet,
+  subnetContains,
+} from "../addresses/ip.ts"
 import { foldName } from "../name-rule.ts"
 
 export type Selector =
@@ -24,6 +33,15 @@ export function parseSelector(text: string): Selector {
   if (ADDRESS_PATTERN.test(text)) return { kind: "addresses", subnet: subnetOf(text) }
   if (NAME_PATTERN.test(text)) return { kind: "name", name: foldName(text) }
   throw invalid(text, text.includes("=") ? `a label is written ${LABEL_PREFIX}KEY=VALUE` : "malformed")
+}
+
+/** The one text of a selector. An address has no prefix length. */
+export function formatSelector(selector: Selector): string {
+  if (selector.kind === "any") return "any"
+  if (selector.kind === "name") return selector.name
+  if (selector.kind === "label") return labelSelectorText(selector.key, selector.value)
+  const { subnet } = selector
+  return subnetSize(subnet) === 1n ? formatIp({ family: subnet.family, value: subnet.address }) : formatSubnet(subnet)
 }
 
 /** False for a name that a selector would read as `any` or as an address. */

@@ -53,7 +53,7 @@ export class ContainerLabels {
     const { catalog } = this.#o
     const hasChanged = (kind: string) => snapshot || changes.some(({ type }) => type === kind)
     if (hasChanged("node")) this.#isSupported = nodesWithout(catalog.nodes.values(), "services").length === 0
-    if (hasChanged("service")) this.#followSelectors()
+    if (hasChanged("service") || hasChanged("rule")) this.#followSelectors()
     for (const id of this.#omitted.keys()) if (!catalog.endpoints.has(id)) this.#omitted.delete(id)
   }
 
@@ -61,6 +61,7 @@ export class ContainerLabels {
     const { catalog, clock } = this.#o
     const before = this.#selected
     const texts = new Set(Array.from(catalog.records("services").values(), ({ select }) => select))
+    for (const { from, to } of catalog.records("rules").values()) texts.add(from).add(to)
     this.#selected = new Set([...texts].map(parseSelector).flatMap((each) => (each.kind === "label" ? each.key : [])))
     if (this.#selected.values().every((key) => before.has(key) || isAlwaysStored(key))) return
     const calls = Promise.all(Array.from(this.#listeners, (catchUp) => catchUp()))
@@ -94,7 +95,7 @@ export class ContainerLabels {
     }
   }
 
-  /** Those that decide about services come first. */
+  /** Those that decide about services and rules come first. */
   #choose(all: Labels, isOwn: (key: string) => boolean): { kept: Labels; omitted: Omitted } {
     const keys = Object.keys(all).filter((key) => all[COMPOSE_ONE_OFF] !== "True" || !isServiceLabel(key))
     if (!this.#isSupported) return { kept: {}, omitted: { keys: keys.filter(isServiceLabel), hint: TOO_OLD } }

@@ -96,6 +96,16 @@ export const networkCreate = defineCommand({
       description: "Do not answer the DHCP requests of guests; leave them to another server",
       variable: "OVL_NETWORK_CREATE_NO_DHCP",
     },
+    closed: {
+      kind: "flag",
+      description: "Pass only the connections between members that a rule allows",
+      variable: "OVL_NETWORK_CREATE_CLOSED",
+    },
+    flows: {
+      kind: "flag",
+      description: "Record who connects to whom; a closed network always does",
+      variable: "OVL_NETWORK_CREATE_FLOWS",
+    },
   },
   async run(context) {
     const { options } = context
@@ -112,14 +122,15 @@ export const networkCreate = defineCommand({
       multicast: options.multicast,
       allowSpoof: options["allow-spoof"] || undefined,
       noDhcp: options["no-dhcp"] || undefined,
+      closed: options.closed || undefined,
+      flows: options.flows || undefined,
       driver: options.driver,
       labels: labelsOf(`network ${context.arguments.name}`, options.label),
     }
     checkNetwork(spec)
     const client = await context.client()
     const network = await withProgress(context, client.create("networks", spec), `creating network ${spec.name}`)
-    context.writeResult(network, () => `${network.id}\n`)
-    if (!context.settings.json) context.warnOf(network.problems)
+    context.writeChanged(network, network.id)
   },
 })
 

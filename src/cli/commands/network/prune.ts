@@ -57,7 +57,7 @@ export const networkPrune = defineCommand({
     }
     if (context.settings.json) context.writeJson({ removed })
     else if (removed.length === 0 && failed === null)
-      context.notice("nothing to remove: every network has endpoints, services or stopped containers")
+      context.notice("nothing to remove: every network has endpoints, services, rules or stopped containers")
     return failed?.exitStatus ?? 0
   },
 })

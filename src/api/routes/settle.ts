@@ -1,0 +1,46 @@
+/** A change of a network, rule or service is answered when the nodes have it in their kernels, or names those that do not. */
+import { OvlError } from "../../base/errors.ts"
+import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
+import type { Problem } from "../../model/node.ts"
+import type { RouteCall } from "../route.ts"
+
+const CHANGE_WAIT_MS = 5_000
+/** Long enough for a node whose daemon has just ended to count as failed. */
+const STOP_WAIT_MS = NODE_LEASE_TTL_MS + 2_000
+
+export interface StoredChange {
+  /** For messages: `service web`. */
+  what: string
+  revision: number
+  /** The networks whose nodes are concerned. Null: all nodes. */
+  networkIds: string[] | null
+  /** Services whose members' first checks are waited for. */
+  serviceIds?: string[]
+  /** Set for a change that stops traffic, which fails unless all live nodes confirm it: the hint of that error. */
+  ifUnconfirmed?: string | undefined
+}
+
+/** Returns warnings that name the nodes without the change. Errors: nodes_lagging (unavailable). */
+export async function settle(
+  { node, waitFor }: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
+  { what, revision, networkIds, serviceIds = [], ifUnconfirmed }: StoredChange,
+): Promise<Problem[]> {
+  await waitFor(revision)
+  const timeoutMs = ifUnconfirmed ? STOP_WAIT_MS : CHANGE_WAIT_MS
+  const { lagging, failed, ...seen } = await node.cluster.awaitChange({ networkIds, serviceIds, revision, timeoutMs })
+  await node.waitForRevision(seen.revision)
+  const warning = (code: Problem["code"], nodes: string[], why: string, hint: string): Problem[] =>
+    nodes.length === 0 ? [] : [{ code, message: `${what}: ${why}: ${nodes.join(", ")}`, hint, level: "warning" }]
+  const problems = [
+    ...warning("nodes_lagging", lagging, "nodes have not confirmed the change", "see `ovl status` there"),
+    ...warning("nodes_failed", failed, "failed nodes lack the change", "they follow when their daemons return"),
+  ]
+  if (!ifUnconfirmed || lagging.length === 0) return problems
+  const message = problems.map((each) => each.message).join("; ")
+  throw new OvlError("nodes_lagging", message, { kind: "unavailable", hint: ifUnconfirmed })
+}
+
+/** The field is left out without any. */
+export function withProblems<View extends object>(view: View, problems: Problem[]): View & { problems?: Problem[] } {
+  return problems.length > 0 ? { ...view, problems } : view
+}

@@ -1,0 +1,44 @@
+import { defineCommand } from "../../command.ts"
+import { labelsOf } from "../../labels.ts"
+import { withProgress } from "../../render/progress.ts"
+import { optionMissing, usageError } from "../../usage-error.ts"
+
+/** A variable or the configuration file must not open every network that a script relabels. */
+const SWITCH = { kind: "flag", commandLineOnly: true } as const
+
+export const networkUpdate = defineCommand({
+  path: ["network", "update"],
+  task: "Networks",
+  summary: "Close or open a network, record its flows, or change its labels",
+  details:
+    "Settings that are not given keep their values. Closing ends the connections that no rule allows. It fails if a live node of the network does not confirm that, and warns of failed nodes.",
+  examples: [
+    { what: "Record who connects to whom", line: "ovl network update red --flows" },
+    { what: "Pass only what the rules allow", line: "ovl network update red --closed" },
+  ],
+  arguments: { name: { name: "NAME", description: "The network's name or id", format: "network" } },
+  options: {
+    closed: { ...SWITCH, description: "Pass only the connections between members that a rule allows" },
+    open: { ...SWITCH, description: "Pass everything between members; the rules stay stored" },
+    flows: { ...SWITCH, description: "Record flows also while the network is open; --no-flows ends that" },
+    label: { kind: "pair", value: "KEY=VALUE", description: "Add or change a label", commandLineOnly: true },
+    "label-rm": { kind: "list", value: "KEY", description: "Remove a label", commandLineOnly: true },
+  },
+  async run(context) {
+    const [{ name }, { options, origins }] = [context.arguments, context]
+    const given = (flag: "closed" | "open" | "flows") => (origins[flag] === "line" ? options[flag] : undefined)
+    const [closed, open] = [given("closed"), given("open")]
+    if (closed !== undefined && closed === open)
+      throw usageError("options_conflict", "--closed and --open exclude each other", "leave one out")
+    const update = {
+      closed: open === undefined ? closed : !open,
+      flows: given("flows"),
+      labels: labelsOf(`network ${name}`, options.label),
+      removeLabels: options["label-rm"].length > 0 ? options["label-rm"] : undefined,
+    }
+    if (Object.values(update).every((value) => value === undefined))
+      throw optionMissing("network update", "an option", "give --closed, --open, --flows, --no-flows or --label")
+    const updated = (await context.client()).updateNetwork(name, update)
+    context.writeChanged(await withProgress(context, updated, "waiting for the nodes"), name)
+  },
+})

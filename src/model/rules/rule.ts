@@ -1,0 +1,31 @@
+/** A rule allows connections between members of a closed network. Rules only allow, so their order has no meaning. */
+import * as z from "zod"
+import { problemSchema } from "../node.ts"
+
+/** The body of `POST /api/v1/rules`. */
+export const ruleSpecSchema = z.strictObject({
+  network: z.string(),
+  from: z.string(),
+  to: z.string(),
+  /** `N[-M][/tcp|udp]` or `icmp`. Left out or empty: everything. */
+  ports: z.array(z.union([z.string(), z.int()])).optional(),
+})
+export type RuleSpec = z.infer<typeof ruleSpecSchema>
+
+/** A rule never changes. Its texts are those of `ruleSettings`, and its id follows from them and the network. */
+export const ruleRecordSchema = z.object({
+  id: z.string().length(64),
+  networkId: z.string(),
+  from: z.string(),
+  to: z.string(),
+  ports: z.array(z.string()),
+  created: z.string(),
+})
+export type RuleRecord = z.infer<typeof ruleRecordSchema>
+
+export const ruleViewSchema = ruleRecordSchema.omit({ networkId: true }).extend({
+  network: z.string(),
+  /** Only in the answer to a change, and only if there are any. */
+  problems: z.array(problemSchema).optional(),
+})
+export type RuleView = z.infer<typeof ruleViewSchema>

@@ -1,0 +1,80 @@
+/** What a rule allows, as users write it and as it is stored. Without zod, so that the command line checks it too. */
+import { OvlError } from "../../base/errors.ts"
+import { PORT_MAX } from "../../base/limits.ts"
+import { shellWord } from "../../base/shell-word.ts"
+import { formatSelector, parseSelector } from "../services/selector.ts"
+import type { RuleRecord, RuleSpec } from "./rule.ts"
+
+/** Of a cluster. */
+export const RULES_MAX = 10_000
+/** Ports and ranges of one rule. */
+export const RULE_PORTS_MAX = 64
+/** As many digits of an id as listings and messages show. */
+const SHORT_ID_CHARS = 12
+
+export type RuleSettings = Pick<RuleRecord, "from" | "to" | "ports">
+
+/** `icmp` is ICMP and ICMPv6. */
+export type RulePort = { protocol: "tcp" | "udp"; first: number; last: number } | { protocol: "icmp" }
+
+/** Two ways to write one rule give the same texts. Errors: selector_invalid, subnet_invalid, rule_invalid (usage). */
+export function ruleSettings({ from, to, ports = [] }: Omit<RuleSpec, "network">): RuleSettings {
+  const merged = mergePorts(ports.map((each) => parseRulePort(String(each))))
+  if (merged.length > RULE_PORTS_MAX)
+    throw ruleInvalid(`a rule has at most ${RULE_PORTS_MAX} ports`, "use ranges such as 8000-8100, or several rules")
+  const canonical = (text: string) => formatSelector(parseSelector(text))
+  return { from: canonical(from), to: canonical(to), ports: merged.map(formatRulePort) }
+}
+
+/** Errors: rule_invalid (usage). */
+export function parseRulePort(text: string): RulePort {
+  if (text.toLowerCase() === "icmp") return { protocol: "icmp" }
+  const match = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp))?$/.exec(text.toLowerCase())
+  const invalid = (why: string) =>
+    ruleInvalid(
+      `port ${JSON.stringify(text.slice(0, 100))}: ${why}`,
+      "write N[-M][/tcp|udp] or icmp, such as 5432, 8000-8100 or 53/udp",
+    )
+  if (!match) throw invalid("malformed")
+  const [first, last] = [Number(match[1]), Number(match[2] ?? match[1])]
+  if (first > last) throw invalid("the range ends before it begins")
+  if (first < 1 || last > PORT_MAX) throw invalid(`ports are from 1 to ${PORT_MAX}`)
+  return { protocol: match[3] === "udp" ? "udp" : "tcp", first, last }
+}
+
+export function formatRulePort(port: RulePort): string {
+  if (port.protocol === "icmp") return "icmp"
+  return `${port.first}${port.last > port.first ? `-${port.last}` : ""}/${port.protocol}`
+}
+
+/** TCP, UDP and ICMP in this order, each ascending, with overlapping ranges joined. */
+export function mergePorts(ports: readonly RulePort[]): RulePort[] {
+  const ranges = ports.filter((each) => each.protocol !== "icmp")
+  const merged: typeof ranges = []
+  for (const range of ranges.sort((a, b) => a.protocol.localeCompare(b.protocol) || a.first - b.first)) {
+    const before = merged.at(-1)
+    if (before?.protocol === range.protocol && range.first <= before.last)
+      before.last = Math.max(before.last, range.last)
+    else merged.push({ ...range })
+  }
+  return ranges.length < ports.length ? [...merged, { protocol: "icmp" }] : merged
+}
+
+export function shortRuleId({ id }: Pick<RuleRecord, "id">): string {
+  return id.slice(0, SHORT_ID_CHARS)
+}
+
+/** For messages: `web to db on 5432/tcp`. */
+export function describeRule({ from, to, ports }: RuleSettings): string {
+  return `${from} to ${to}${ports.length > 0 ? ` on ${ports.join(", ")}` : ""}`
+}
+
+/** The command that adds the rule, as a shell runs it. */
+export function ruleAddCommand(network: string, { from, to, ports }: RuleSettings): string {
+  const words = [network, "--from", from, "--to", to, ...ports.flatMap((port) => ["--port", port])]
+  return `ovl rule add ${words.map(shellWord).join(" ")}`
+}
+
+function ruleInvalid(message: string, hint: string): OvlError {
+  return new OvlError("rule_invalid", message, { kind: "usage", hint })
+}

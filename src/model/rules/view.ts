@@ -1,0 +1,50 @@
+/** A rule as the API shows it, and the reasons why it allows nothing at present. */
+import { shellWord } from "../../base/shell-word.ts"
+import { nameHint } from "../../base/nearest.ts"
+import { parseSubnet, subnetsOverlap } from "../addresses/ip.ts"
+import { aliasesOf } from "../aliases.ts"
+import type { Catalog } from "../catalog.ts"
+import type { NetworkRecord } from "../network.ts"
+import type { Problem } from "../node.ts"
+import { selectEndpoints } from "../services/members.ts"
+import { parseSelector } from "../services/selector.ts"
+import type { RuleRecord, RuleView } from "./rule.ts"
+import { shortRuleId } from "./settings.ts"
+
+export function ruleView(catalog: Catalog, { id, networkId, ...rest }: RuleRecord): RuleView {
+  return { id, network: catalog.nameOf("networks", networkId), ...rest }
+}
+
+/** The catalog must have the endpoints of the rule's network. */
+export function ruleWarnings(catalog: Catalog, rule: RuleRecord): Problem[] {
+  const network = catalog.networks.get(rule.networkId)
+  if (!network) return []
+  const what = `rule ${shortRuleId(rule)}`
+  const listing = `ovl endpoint ls --network ${shellWord(network.name)}`
+  const unknown = [...new Set([rule.from, rule.to])].filter((text) => selectsNothing(catalog, network, text))
+  const warnings = unknown.map((text): Problem => {
+    const message = `${what}: ${text} selects nothing on network ${network.name} at present`
+    const hint = nameHint(text, namesOn(catalog, network), listing)
+    return { code: "rule_selects_nothing", message, hint, level: "warning" }
+  })
+  if (network.closed) return warnings
+  const message = `${what}: has no effect while network ${network.name} is open`
+  const hint = `when all rules are there: ovl network update ${network.name} --closed`
+  return [...warnings, { code: "network_open", message, hint, level: "warning" }]
+}
+
+function selectsNothing(catalog: Catalog, { id, subnets, multicast }: NetworkRecord, text: string): boolean {
+  const selector = parseSelector(text)
+  if (selector.kind === "any" || (selector.kind === "name" && catalog.serviceNamed(id, text))) return false
+  if (selector.kind !== "addresses") return selectEndpoints(catalog, id, selector).length === 0
+  const ranges = [...subnets.map(({ subnet }) => subnet), "fe80::/10", ...(multicast ? GROUPS : [])]
+  return !ranges.some((range) => subnetsOverlap(parseSubnet(range), selector.subnet))
+}
+
+/** Multicast groups and the limited broadcast address. */
+const GROUPS = ["224.0.0.0/3", "ff00::/8"]
+
+function namesOn(catalog: Catalog, { id }: NetworkRecord): string[] {
+  const workloads = [...catalog.endpointsOf(id)].flatMap((each) => [each.workload, ...aliasesOf(each)])
+  return [...Array.from(catalog.servicesOf(id), ({ name }) => name), ...workloads]
+}
