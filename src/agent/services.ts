@@ -74,6 +74,8 @@ export interface LocalServer {
   status(): ReplicationStatus
   /** The servers as this one sees them. */
   view(): RaftView
+  /** The records exactly as the store has them. The object stays the same, and has a batch before `follow` delivers it. */
+  storedCatalog(): Catalog
   /** The error with which other servers reject this one; null if none does. */
   refusal(): OvlError | null
   measures(): Measure[]

@@ -3,7 +3,7 @@ import type { Clock } from "../base/clock.ts"
 import type { OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Random } from "../base/random.ts"
-import type { ChangeBatch } from "../model/catalog.ts"
+import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { Replication } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
@@ -86,6 +86,8 @@ export interface LocalCluster extends Cluster {
     interest?: Interest,
     nodeId?: string,
   ): CatalogSubscription
+  /** As `LocalServer.storedCatalog`. */
+  storedCatalog(): Catalog
   /** As `raft`, but answered by this server whether or not there is a leader. */
   localRaftView(): RaftView
   /** What would be lost if this server continued alone. */
@@ -150,6 +152,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     ...requests.calls,
     follow: (fromRevision, onBatch, onEnd, interest, nodeId = self) =>
       stream.subscribe(fromRevision, onBatch, onEnd, interest ? { interest, nodeId } : null),
+    storedCatalog: catalog,
     isMember: (nodeId) => isMember(store, nodeId),
     mayConnect: (nodeId) => {
       const node = readRecord(store, "nodes", nodeId)

@@ -46,6 +46,8 @@ export const nodeReservationsPrefix = (nodeId: string): string => `ovl/node-rese
 export const serviceNamesPrefix = (networkId: string): string => `ovl/service-names/${networkId}/`
 export const serviceNameKey = (networkId: string, name: string): string =>
   serviceNamesPrefix(networkId) + foldName(name)
+/** The services of all networks with this name, which may be any text. */
+export const namedServicesPrefix = (name: string): string => `ovl/named-services/${encodeURIComponent(foldName(name))}/`
 export const vipKey = (networkId: string, address: string): string => `ovl/vips/${networkId}/${address}`
 export const PUBLISHED_SERVICES_PREFIX = "ovl/published-services/"
 export const networkRulesPrefix = (networkId: string): string => `ovl/network-rules/${networkId}/`

@@ -192,6 +192,7 @@ export const RESOURCES = {
     spec: serviceSpecSchema,
     indexKeys: ({ id, networkId, name, vips, publish }) => [
       keys.serviceNameKey(networkId, name),
+      keys.namedServicesPrefix(name) + id,
       ...vips.map((vip) => keys.vipKey(networkId, vip)),
       ...(publish.length > 0 ? [keys.PUBLISHED_SERVICES_PREFIX + id] : []),
     ],

@@ -35,7 +35,7 @@ import { type LocalCluster, openCluster } from "../../src/cluster/local-cluster.
 import { notFound } from "../../src/model/lookup.ts"
 import { FakeReplication } from "../../src/cluster/servers/replication-fake.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
-import type { Store } from "../../src/store/store.ts"
+import type { Store, Wait } from "../../src/store/store.ts"
 import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
 import type { PeerConnection } from "../../src/transport/peer.ts"
 
@@ -76,7 +76,7 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
   const dir = mkdtempSync(join(tmpdir(), `ovl-api-${process.pid}-`))
   const store = options.store ?? openMemoryStore({ clock: systemClock })
   const { node, services } = await makeNode(store, dir)
-  const waiting = countWaits(store)
+  const waiting = openWaits(store)
   const internalErrors: LogFields[] = []
   const log = {
     debug() {},
@@ -119,7 +119,7 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
       return blocking.size
     },
     get storeWaits() {
-      return waiting.open
+      return waiting.size
     },
     async losePeers() {
       await peers?.close()
@@ -133,23 +133,24 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
   }
 }
 
-function countWaits(store: Store): { open: number } {
-  const counts = { open: 0 }
+/** The waits that have neither woken nor been cancelled. */
+function openWaits(store: Store): Set<Wait> {
+  const open = new Set<Wait>()
   const waitFor = store.waitFor.bind(store)
   store.waitFor = (target, wake) => {
-    counts.open++
     const wait = waitFor(target, () => {
-      counts.open--
+      open.delete(wait)
       wake()
     })
+    open.add(wait)
     return {
       cancel() {
-        counts.open--
+        open.delete(wait)
         wait.cancel()
       },
     }
   }
-  return counts
+  return open
 }
 
 /** A connection from a client to the server, as between nodes but inside this process. */
@@ -239,6 +240,7 @@ async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "no
     server: {
       status: () => replication.status(),
       view: () => cluster.localRaftView(),
+      storedCatalog: cluster.storedCatalog,
       refusal: () => null,
       measures: () => [gauge("ovl_raft_proposals_waiting", "Made up", 3)],
       recoveryPreview: () => cluster.recoveryPreview(),

@@ -16,12 +16,13 @@ const JITTER_PART = 16
 
 /** All queries that wait for the same target. */
 interface WaitGroup {
-  wait: Wait
+  waits: Wait[]
   waiters: Set<() => void>
 }
 
 export interface BlockingQuery {
-  target: WaitTarget
+  /** Of several, the first one that changes ends the wait. */
+  target: WaitTarget | WaitTarget[]
   options: ReadOptions
   /** The index of a response at this moment. */
   index: () => number
@@ -101,25 +102,21 @@ export class BlockingQueries {
     return answer
   }
 
-  #join(store: Store, name: string, target: WaitTarget, waiter: () => void): void {
-    let group = this.#groups.get(name)
-    if (!group) {
-      group = { wait: store.waitFor(target, () => this.#wake(name)), waiters: new Set() }
-      this.#groups.set(name, group)
+  #join(store: Store, name: string, target: BlockingQuery["target"], waiter: () => void): void {
+    const known = this.#groups.get(name)
+    if (known) return void known.waiters.add(waiter)
+    const group: WaitGroup = { waits: [], waiters: new Set([waiter]) }
+    this.#groups.set(name, group)
+    const wake = () => {
+      for (const each of group.waiters) each()
     }
-    group.waiters.add(waiter)
-  }
-
-  #wake(name: string): void {
-    const group = this.#groups.get(name)
-    this.#groups.delete(name)
-    for (const waiter of group?.waiters ?? []) waiter()
+    for (const each of [target].flat()) group.waits.push(store.waitFor(each, wake))
   }
 
   #leave(name: string, waiter: () => void): void {
     const group = this.#groups.get(name)
     if (!group?.waiters.delete(waiter) || group.waiters.size > 0) return
-    group.wait.cancel()
+    for (const wait of group.waits) wait.cancel()
     this.#groups.delete(name)
   }
 }

@@ -62,6 +62,16 @@ export function parseQuery(raw: string): Map<string, string> | null {
   return query
 }
 
+/** All values of a parameter, as byte strings, in a query that `parseQuery` accepts. */
+export function queryValues(raw: string, name: string): string[] {
+  return raw.split("&").flatMap((pair) => parseQuery(pair)?.get(name) ?? [])
+}
+
+/** Like Go's `strconv.ParseBool`, in any case; null for another text. */
+export function parseBoolean(text: string): boolean | null {
+  return /^(1|t|true)$/i.test(text) ? true : /^(0|f|false)$/i.test(text) ? false : null
+}
+
 function unescapeQuery(encoded: string): string | null {
   return percentDecode(encoded.replaceAll("+", " "))
 }

@@ -72,6 +72,7 @@ async function dispatch(
     method,
     rest: path.slice(endpoint.path.length),
     query,
+    rawQuery: queryOf(target),
     body: NO_BODY,
     pretty: query.has("pretty"),
     read,

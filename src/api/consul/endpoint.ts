@@ -37,6 +37,8 @@ export interface LocalCall extends Omit<ConsulContext, "tokenWatch"> {
   /** The rest of the path after the endpoint's prefix, still encoded: a key or a session id. */
   rest: string
   query: Map<string, string>
+  /** For parameters that may be repeated: `queryValues`. */
+  rawQuery: string
   /** The body of a PUT; empty for endpoints that read it as a stream. */
   body: Uint8Array
   pretty: boolean

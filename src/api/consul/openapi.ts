@@ -90,6 +90,9 @@ const BLOCKING = {
   wait: text("Longest wait with index, such as 30s; default 5m, at most 10m"),
   ...CONSISTENCY,
 }
+const FILTERED = { filter: text("Only elements for which this expression holds"), ...BLOCKING }
+const BY_NODE_META = { "node-meta": text("Only nodes with this KEY:VALUE; may be repeated"), ...FILTERED }
+const tag = text("Only instances with this tag; may be repeated")
 const cas = number("Only if the key has this ModifyIndex; 0: only if it does not exist")
 const done = z.boolean().describe("False if the condition did not hold")
 const sessions = z.array(sessionSchema)
@@ -151,7 +154,12 @@ const OPERATIONS: Record<string, Operation> = {
   "GET /v1/status/peers": { answer: z.array(z.string()) },
   "GET /v1/snapshot": { operationId: "saveSnapshot", query: CONSISTENCY, answer: "bytes" },
   "PUT /v1/snapshot": { operationId: "restoreSnapshot", body: { schema: "bytes", required: true }, answer: "none" },
-  "GET /v1/health/service/": { query: { passing: flag("Only healthy nodes"), ...BLOCKING } },
+  "GET /v1/catalog/nodes": { query: BY_NODE_META },
+  "GET /v1/catalog/services": { query: BY_NODE_META },
+  "GET /v1/catalog/service/": { query: { tag, ...BY_NODE_META } },
+  "GET /v1/health/service/": { query: { passing: flag("Only instances whose checks all pass"), tag, ...BY_NODE_META } },
+  "GET /v1/health/checks/": { query: BY_NODE_META },
+  "GET /v1/health/state/": { query: BY_NODE_META },
   "DELETE /v1/operator/raft/peer": {
     query: { id: text("The server's id"), address: text("The server's ADDR:PORT") },
     answer: "none",
@@ -176,9 +184,9 @@ export function describeEndpoint(endpoint: ConsulEndpoint, jsonSchema: (schema: 
 
 function describe(endpoint: ConsulEndpoint, method: ConsulMethod, jsonSchema: (schema: z.ZodType) => Json): Json {
   const { path } = endpoint
-  const readsMembers = !endpoint.local && /^\/v1\/(catalog|health)\//.test(path)
+  const readsCatalog = method === "GET" && !endpoint.local && /^\/v1\/(catalog|health)\//.test(path)
   const operation = OPERATIONS[`${method} ${path}`] ?? {}
-  const { query = readsMembers ? BLOCKING : {}, body, answer = z.unknown(), hasRawAnswer, others = {} } = operation
+  const { query = readsCatalog ? FILTERED : {}, body, answer = z.unknown(), hasRawAnswer, others = {} } = operation
   const content = (schema: z.ZodType | "bytes") =>
     schema === "bytes" ? { "application/octet-stream": BYTES } : { "application/json": { schema: jsonSchema(schema) } }
   const headers = "index" in query ? INDEX_HEADER : undefined

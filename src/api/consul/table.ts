@@ -2,7 +2,7 @@
 import { consulText } from "../errors.ts"
 import { agentEndpoints } from "./cluster/agent.ts"
 import type { ConsulEndpoint } from "./endpoint.ts"
-import { catalogEndpoints, healthEndpoints } from "./cluster/catalog.ts"
+import { catalogEndpoints } from "./catalog/endpoints.ts"
 import { kvEndpoint } from "./kv/endpoint.ts"
 import { operatorEndpoints } from "./cluster/operator.ts"
 import { sessionEndpoints } from "./session/endpoints.ts"
@@ -29,7 +29,6 @@ export const CONSUL_ENDPOINTS: ConsulEndpoint[] = [
   ...statusEndpoints,
   ...agentEndpoints,
   ...catalogEndpoints,
-  ...healthEndpoints,
   ...operatorEndpoints,
   snapshotEndpoint,
   ...NO_REGISTRY,

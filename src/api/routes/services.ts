@@ -9,6 +9,7 @@ import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { slotKey } from "../../model/services/ingress.ts"
+import { listingView } from "../../model/services/listing.ts"
 import { membersOf, serviceView } from "../../model/services/members.ts"
 import { type ServiceRecord, serviceUpdateSchema, type ServiceView } from "../../model/services/service.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
@@ -52,7 +53,11 @@ export const serviceRoutes: Route[] = [
   route({
     ...get,
     summary: "Show a service by id, name or <service>.<network>",
-    handle: (call) => show(call, call.node.catalog.get("services", call.params.ref!)),
+    async handle(call) {
+      const { catalog, id } = call.node
+      const service = catalog.get("services", call.params.ref!)
+      return { ...(await show(call, service)), catalog: listingView(catalog, service, id) }
+    },
   }),
   route({
     ...change,

@@ -35,6 +35,7 @@ export function openLocalServer(options: LocalServerOptions): LocalServer & { pr
   return {
     status: () => replication.status(),
     view: () => viewOf(cluster.localRaftView(), options.peers()),
+    storedCatalog: cluster.storedCatalog,
     refusal: () => refusalOf(options.peers()),
     problems: () => [...storeProblems(options), ...options.peers().flatMap(problemsOf)],
     measures: () => options.measures(),

@@ -18,7 +18,7 @@ export const entryId = (nodeId: string, id: string): string => `${nodeId}/${segm
 const nameFolder = (service: string): string => `${REGISTRY_PREFIX}names/${segment(foldName(service))}/`
 export const serviceInstancesFolder = (service: string): string => `${nameFolder(service)}instances/`
 export const serviceChecksFolder = (service: string): string => `${nameFolder(service)}checks/`
-const NODE_CHECKS_PREFIX = `${REGISTRY_PREFIX}node-checks/`
+export const NODE_CHECKS_PREFIX = `${REGISTRY_PREFIX}node-checks/`
 /** The checks of a node that belong to no instance. */
 export const nodeChecksFolder = (nodeId: string): string => `${NODE_CHECKS_PREFIX}${nodeId}/`
 

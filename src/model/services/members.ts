@@ -69,11 +69,16 @@ export function membersOf(catalog: Catalog, service: ServiceRecord): Member[] {
 }
 
 function memberOf(service: ServiceRecord, endpoint: EndpointRecord, record: MemberRecord | undefined): Member {
+  const { isPassing, output } = checkResultOf(service, endpoint, record)
+  return { endpoint, health: record?.draining ? "draining" : isPassing ? "passing" : "critical", output }
+}
+
+/** Whether or not the member is drained. */
+export function checkResultOf(service: ServiceRecord, endpoint: EndpointRecord, record: MemberRecord | undefined) {
   const result = record?.result && record.result.netnsId === endpoint.netnsId ? record.result : undefined
   const unchecked = checkOf(service) ? { isPassing: false, output: NOT_CHECKED } : { isPassing: true, output: "" }
   const why = whyNotReady(endpoint)
-  const { isPassing, output } = why ? { isPassing: false, output: why } : (result ?? unchecked)
-  return { endpoint, health: record?.draining ? "draining" : isPassing ? "passing" : "critical", output }
+  return why ? { isPassing: false, output: why } : (result ?? unchecked)
 }
 
 /** What the endpoint's own record says against it. */

@@ -95,6 +95,10 @@ export function memberId(serviceId: string, endpointId: string): string {
 export const healthSchema = z.enum(["passing", "critical", "draining"])
 export type Health = z.infer<typeof healthSchema>
 
+/** What Consul's catalog shows a host of a service: its members, its published port, or nothing. */
+const listingSchema = z.enum(["members", "published", "none"])
+export type Listing = z.infer<typeof listingSchema>
+
 export const serviceViewSchema = z.object({
   id: z.string(),
   name: z.string(),
@@ -122,6 +126,8 @@ export const serviceViewSchema = z.object({
     }),
   ),
   created: z.string(),
+  /** Only in `service inspect`, for the node that answers. `hint` tells how to get it listed. */
+  catalog: z.object({ listing: listingSchema, hint: z.string().optional() }).optional(),
   /** Only in the answer to a change, and only if there are any. */
   problems: z.array(problemSchema).optional(),
 })

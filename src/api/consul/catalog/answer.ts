@@ -1,0 +1,79 @@
+/** Answers a read of the catalog, after waiting for a change of its scope if it is a blocking query. */
+import { takeTurn } from "../../../linux/slices.ts"
+import type { ConsulCall } from "../endpoint.ts"
+import { afterWaiting, beforeReading, freshness } from "../read-options.ts"
+import { JSON_TYPE, readHeaders } from "../respond.ts"
+import { type Answer, renderJson } from "./answer-cache.ts"
+import { CatalogReader } from "./reader.ts"
+import { type Scope, Selection } from "./selection.ts"
+
+export interface CatalogRead {
+  scope: Scope
+  /** Reads with the same key have the same content. */
+  key: string
+  /** The answer, for `renderJson`. It must call the selection before it awaits anything. */
+  content(selection: Selection): Promise<unknown>
+}
+
+export async function answerRead(call: ConsulCall, what: CatalogRead): Promise<Response> {
+  const { store, read } = call
+  await beforeReading(call)
+  let revision = store.revision
+  if (read.index > 0n) {
+    call.disableIdleTimeout()
+    revision = await waitForChange(call, what.scope)
+    await afterWaiting(call)
+  }
+  const { index, body } = await answerOf(call, what, read.consistent ? store.revision : revision)
+  const headers = {
+    "Content-Type": JSON_TYPE,
+    ...readHeaders(index, freshness(call)),
+    "X-Consul-Effective-Consistency": read.consistent ? "consistent" : read.stale ? "stale" : "leader",
+  }
+  return new Response(body, { headers })
+}
+
+/** Returns the revision at which the wait has ended. An index that is ahead of the store is answered at once. */
+async function waitForChange(call: ConsulCall, scope: Scope): Promise<number> {
+  const { node, store, read, blocking, askedNode } = call
+  const { signal } = call.request
+  const end = performance.now() + read.waitMs
+  let selection = new Selection(await CatalogReader.of(node, store), scope, askedNode)
+  const { index, version } = selection
+  if (BigInt(index) > read.index || read.index > BigInt(store.revision)) return store.revision
+  for (;;) {
+    const target = selection.sources.map((prefix) => ({ prefix }))
+    const options = { ...read, waitMs: end - performance.now() }
+    await blocking.wait(store, { target, options, index: () => index, signal })
+    const { revision } = store
+    await takeTurn()
+    if (signal.aborted || performance.now() >= end) return revision
+    selection = new Selection(await CatalogReader.of(node, store), scope, askedNode)
+    if (!isSame(selection.version, version)) return revision
+  }
+}
+
+function isSame(a: readonly unknown[], b: readonly unknown[]): boolean {
+  return a.length === b.length && a.every((each, at) => each === b[at])
+}
+
+/** An answer that shows at least `revision`: while changes keep coming, those who woke together still share one. */
+async function answerOf(call: ConsulCall, { scope, key, content }: CatalogRead, revision: number): Promise<Answer> {
+  const { node, store, read, askedNode, pretty } = call
+  for (;;) {
+    const reader = await CatalogReader.of(node, store)
+    const selection = new Selection(reader, scope, askedNode)
+    const query = `${selection.host} ${pretty} ${key}`
+    const known = reader.answers.get(query)
+    if (known?.index === selection.index) return known
+    if (known && known.revision >= revision && known.index > read.index) return known
+    const pending = reader.answers.pending(query)
+    if (pending) await pending
+    else
+      return reader.answers.renew(query, async () => ({
+        index: selection.index,
+        revision: store.revision,
+        body: await renderJson(await content(selection), pretty),
+      }))
+  }
+}

@@ -1,0 +1,195 @@
+/** The reads of Consul's `/v1/catalog/` and `/v1/health/`. */
+import { forEachInSlices } from "../../../linux/slices.ts"
+import { foldName } from "../../../model/names.ts"
+import { CHECK_STATUSES } from "../../../model/registry/records.ts"
+import { consulText } from "../../errors.ts"
+import { DATACENTER } from "../cluster/members.ts"
+import { decodeSegment } from "../decode.ts"
+import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
+import { SHAPES, type Shape } from "../filter/shapes.ts"
+import { consulJson } from "../respond.ts"
+import { answerRead } from "./answer.ts"
+import { type Criteria, criteriaOf } from "./criteria.ts"
+import { checksOf, flatJson, healthJson, type Instance, type ListedNode, sortBy } from "./formats.ts"
+import type { Scope, Selection } from "./selection.ts"
+
+const STATES = ["any", ...CHECK_STATUSES, "unknown", "maintenance"]
+
+interface Read {
+  path: string
+  summary: string
+  /** What the rest of the path is. */
+  rest?: "service name" | "node name" | "check state"
+  /** Default: the service or node of the path, else the cluster. */
+  of?: "nodes"
+  /** Of the elements that `?filter` selects. */
+  shape: Shape
+  content(selection: Selection, criteria: Criteria, name: string): Promise<unknown>
+}
+
+const READS: Read[] = [
+  {
+    path: "/v1/catalog/nodes",
+    summary: "List the members and the external nodes",
+    of: "nodes",
+    shape: SHAPES.node,
+    content: (selection, { hasMeta, filter }) =>
+      filter(
+        selection
+          .nodes()
+          .filter(hasMeta)
+          .map(({ json }) => json),
+      ),
+  },
+  {
+    path: "/v1/catalog/services",
+    summary: "List the names of the services with their tags",
+    shape: SHAPES.flat,
+    content: tagsByService,
+  },
+  {
+    path: "/v1/catalog/service/",
+    summary: "List the instances of a service",
+    rest: "service name",
+    shape: SHAPES.flat,
+    content: async (selection, criteria) => criteria.filter(await matching(selection, criteria, flatJson)),
+  },
+  {
+    path: "/v1/catalog/node/",
+    summary: "A node and its services by ID",
+    rest: "node name",
+    shape: SHAPES.service,
+    async content(selection, criteria) {
+      const services = new Map((await servicesOf(selection, criteria)).map((service) => [service.ID, service]))
+      return selection.node ? withNode(selection.node, services) : null
+    },
+  },
+  {
+    path: "/v1/catalog/node-services/",
+    summary: "A node and the list of its services",
+    rest: "node name",
+    shape: SHAPES.service,
+    content: async (selection, criteria) =>
+      selection.node ? withNode(selection.node, await servicesOf(selection, criteria)) : { Node: null, Services: null },
+  },
+  {
+    path: "/v1/health/service/",
+    summary: "List the instances of a service with their nodes and checks",
+    rest: "service name",
+    shape: SHAPES.health,
+    async content(selection, criteria) {
+      const all = await matching(selection, criteria, healthJson)
+      const passes = ({ Checks }: (typeof all)[number]) => Checks.every(({ Status }) => Status === "passing")
+      return criteria.filter(criteria.onlyPassing ? all.filter(passes) : all)
+    },
+  },
+  {
+    path: "/v1/health/checks/",
+    summary: "List the checks of a service",
+    rest: "service name",
+    shape: SHAPES.check,
+    content: async (selection, { hasMeta, filter }) => filter(await checks([], selection.instances(), hasMeta)),
+  },
+  {
+    path: "/v1/health/node/",
+    summary: "List the checks of a node and of its services",
+    rest: "node name",
+    shape: SHAPES.check,
+    content: async (selection, { filter }) =>
+      filter(await checks(selection.nodes(), selection.instances(), () => true)),
+  },
+  {
+    path: "/v1/health/state/",
+    summary: "List the checks with a status, or with any",
+    rest: "check state",
+    shape: SHAPES.check,
+    async content(selection, { hasMeta, filter }, state) {
+      const all = await checks(selection.nodes(), selection.instances(), hasMeta)
+      return filter(all.filter(({ Status }) => state === "any" || Status === state))
+    },
+  },
+  ...["catalog", "health"].map(
+    (area): Read => ({
+      path: `/v1/${area}/connect/`,
+      summary: "Always empty: there are no Connect proxies",
+      rest: "service name",
+      shape: area === "health" ? SHAPES.health : SHAPES.flat,
+      content: async () => [],
+    }),
+  ),
+]
+
+const common = { methods: ["GET"] as "GET"[], access: "reading", bodyMaxBytes: 0 } as const
+
+export const catalogEndpoints: ConsulEndpoint[] = [
+  {
+    ...common,
+    local: true,
+    path: "/v1/catalog/datacenters",
+    summary: "The only datacenter, dc1",
+    handle: ({ pretty }) => consulJson([DATACENTER], pretty),
+  },
+  ...READS.map((read) => ({
+    ...common,
+    path: read.path,
+    summary: read.summary,
+    handle: (call: ConsulCall) => handle(call, read),
+  })),
+]
+
+async function handle(call: ConsulCall, read: Read): Promise<Response> {
+  const { path, rest, shape } = read
+  const name = decodeSegment(call.rest)
+  if (name === null) return consulText(400, `Invalid ${rest}: malformed encoding`)
+  if (rest && name === "") return consulText(400, `Missing ${rest}`)
+  if (rest === "check state" && !STATES.includes(name))
+    return consulText(400, `Invalid check state: ${JSON.stringify(name)}`)
+  const criteria = await criteriaOf(call, shape)
+  if (criteria instanceof Response) return criteria
+  const key = `${path}${foldName(name)} ${criteria.key}`
+  return answerRead(call, { scope: scopeOf(read, name), key, content: (each) => read.content(each, criteria, name) })
+}
+
+function scopeOf({ path, rest, of }: Read, name: string): Scope {
+  const withChecks = path.startsWith("/v1/health/")
+  if (rest === "service name") return { of: "service", name, withChecks }
+  return rest === "node name" ? { of: "node", name, withChecks } : { of: of ?? "cluster", withChecks }
+}
+
+/** The instances with the tags and the node's metadata, in a format. */
+async function matching<T>(selection: Selection, { hasTags, hasMeta }: Criteria, format: (instance: Instance) => T) {
+  const found: T[] = []
+  await forEachInSlices(await selection.instances(), (instance) => {
+    if (hasTags(instance.service) && hasMeta(instance.node)) found.push(format(instance))
+  })
+  return found
+}
+
+async function tagsByService(selection: Selection, criteria: Criteria): Promise<Map<string, string[]>> {
+  const all = await matching(selection, { ...criteria, hasTags: () => true }, flatJson)
+  const tags = new Map<string, Set<string>>()
+  await forEachInSlices(await criteria.filter(all), ({ ServiceName, ServiceTags }) => {
+    const union = tags.get(ServiceName) ?? new Set()
+    for (const tag of ServiceTags) union.add(tag)
+    tags.set(ServiceName, union)
+  })
+  return new Map(sortBy([...tags], ([name]) => name).map(([name, union]) => [name, [...union]]))
+}
+
+async function servicesOf(selection: Selection, { filter }: Criteria) {
+  return filter((await selection.instances()).map(({ service }) => service))
+}
+
+function withNode({ json }: ListedNode, services: unknown): Map<string, unknown> {
+  return new Map(Object.entries({ Node: json, Services: services }))
+}
+
+/** Those of the nodes and of the instances, by node and ID. */
+async function checks(nodes: ListedNode[], instances: Promise<Instance[]>, isWanted: Criteria["hasMeta"]) {
+  const byNode = new Map(nodes.map((node) => [node, [...node.checks]]))
+  await forEachInSlices(await instances, (instance) => {
+    if (!byNode.has(instance.node)) byNode.set(instance.node, [])
+    byNode.get(instance.node)!.push(...checksOf(instance))
+  })
+  return [...byNode].flatMap(([node, all]) => (isWanted(node) ? sortBy(all, ({ CheckID }) => CheckID) : []))
+}

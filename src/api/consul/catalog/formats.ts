@@ -1,0 +1,123 @@
+/** The JSON of `/v1/catalog/` and `/v1/health/`, and what a member of the cluster has there without registering it. */
+import type { NodeRecord } from "../../../model/node.ts"
+import {
+  type CheckFields,
+  checkJson,
+  type ExternalRecord,
+  SERF_HEALTH,
+  type ServiceDefinition,
+} from "../../../model/registry/records.ts"
+import type { Entry } from "../../../store/store.ts"
+import { CONSUL_SERVICE, DATACENTER, portOf } from "../cluster/members.ts"
+
+export interface Indexes {
+  CreateIndex: number
+  ModifyIndex: number
+}
+
+export type NodeJson = ExternalRecord["node"] & Indexes & { Datacenter: string }
+export type ServiceJson = ServiceDefinition & Indexes
+export type Check = CheckFields & Indexes
+export type CheckJson = ReturnType<typeof checkJson>
+
+/** A member or an external node. */
+export interface ListedNode {
+  id: string
+  json: NodeJson
+  /** Those that belong to no instance. */
+  checks: readonly CheckJson[]
+}
+
+export interface Instance {
+  node: ListedNode
+  service: ServiceJson
+  checks: readonly Check[]
+}
+
+/** The indexes of something that is made of these entries; it was created with the first. */
+export function indexesOf(...entries: (Entry | undefined)[]): Indexes {
+  const ModifyIndex = Math.max(...entries.map((entry) => entry?.modRevision ?? 0))
+  return { CreateIndex: entries[0]?.createRevision ?? 0, ModifyIndex }
+}
+
+export function nodeJson(node: ExternalRecord["node"], indexes: Indexes): NodeJson {
+  const { ID, Node, Address, TaggedAddresses, Meta } = node
+  return { ID, Node, Address, Datacenter: DATACENTER, TaggedAddresses, Meta, ...indexes }
+}
+
+export function memberNodeJson({ id, name, address }: NodeRecord, indexes: Indexes): NodeJson {
+  const TaggedAddresses = { lan: address, wan: address }
+  return nodeJson({ ID: id, Node: name, Address: address, TaggedAddresses, Meta: {} }, indexes)
+}
+
+/** A service with Consul's defaults. */
+export function serviceJson(fields: Pick<ServiceJson, "ID" | "Service" | keyof Indexes> & Partial<ServiceJson>) {
+  const defaults = { Tags: [], Address: "", Port: 0, Meta: {}, TaggedAddresses: {}, EnableTagOverride: false }
+  return { ...defaults, Weights: { Passing: 1, Warning: 1 }, ...fields } satisfies ServiceJson
+}
+
+/** A check with Consul's defaults. */
+export function checkFields(
+  fields: Pick<Check, "CheckID" | "Name" | "Status" | keyof Indexes> & Partial<Check>,
+): Check {
+  return { Notes: "", Output: "", ServiceID: "", Type: "", Definition: {}, ...fields }
+}
+
+/** The instance of the service `consul` that every server has. */
+export function consulService(record: NodeRecord, { CreateIndex, ModifyIndex }: Indexes): ServiceJson {
+  return serviceJson({ ID: CONSUL_SERVICE, Service: CONSUL_SERVICE, Port: portOf(record), CreateIndex, ModifyIndex })
+}
+
+/** Whether a member sends heartbeats. */
+export function serfCheck(isAlive: boolean, indexes: Indexes): Check {
+  const result = isAlive
+    ? ({ Status: "passing", Output: "Agent alive and reachable" } as const)
+    : ({ Status: "critical", Output: "Agent not live or unreachable" } as const)
+  return checkFields({ CheckID: SERF_HEALTH, Name: "Serf Health Status", ...result, ...indexes })
+}
+
+/** Without those of its node. */
+export function checksOf({ node, service, checks }: Instance): CheckJson[] {
+  return checksJson(node.json, checks, service)
+}
+
+/** By their IDs. */
+export function checksJson({ Node }: NodeJson, checks: readonly Check[], service?: ServiceJson): CheckJson[] {
+  return sortBy([...checks], ({ CheckID }) => CheckID).map((check) => checkJson(Node, check, service))
+}
+
+/** An element of `health/service/NAME`. */
+export function healthJson(instance: Instance) {
+  const { node, service } = instance
+  return { Node: node.json, Service: service, Checks: [...node.checks, ...checksOf(instance)] }
+}
+export type HealthJson = ReturnType<typeof healthJson>
+
+/** An element of `catalog/service/NAME`. */
+export function flatJson({ node: { json }, service }: Instance) {
+  return {
+    ID: json.ID,
+    Node: json.Node,
+    Address: json.Address,
+    Datacenter: json.Datacenter,
+    TaggedAddresses: json.TaggedAddresses,
+    NodeMeta: json.Meta,
+    ServiceKind: "",
+    ServiceID: service.ID,
+    ServiceName: service.Service,
+    ServiceTags: service.Tags,
+    ServiceAddress: service.Address,
+    ServiceTaggedAddresses: service.TaggedAddresses,
+    ServiceWeights: service.Weights,
+    ServiceMeta: service.Meta,
+    ServicePort: service.Port,
+    ServiceEnableTagOverride: service.EnableTagOverride,
+    CreateIndex: service.CreateIndex,
+    ModifyIndex: service.ModifyIndex,
+  }
+}
+
+/** Sorts in place. */
+export function sortBy<T>(items: T[], keyOf: (item: T) => string): T[] {
+  return items.sort((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)))
+}

@@ -1,0 +1,42 @@
+/** Reads of the catalog for other parts of the daemon. They take the path of a request, so a client asks a server. */
+import { OvlError } from "../../../base/errors.ts"
+import type { Application } from "../../request-context.ts"
+import type { HealthJson, NodeJson } from "./formats.ts"
+
+/** Decoded answers that are kept until their index changes. */
+const KEPT_ANSWERS_MAX = 256
+
+/** The results are shared, and must not be modified. Errors: `no_server` (unavailable). */
+export interface CatalogLookup {
+  /** As `health/service/NAME`. */
+  instances(service: string): Promise<readonly HealthJson[]>
+  node(name: string): Promise<NodeJson | null>
+}
+
+/** Reads are stale, as those of Consul's DNS: they work without a leader, and show this node's own writes. */
+export function catalogLookup(app: Application, nodeName: string): CatalogLookup {
+  const kept = new Map<string, { index: string | null; value: unknown }>()
+  const listener = { kind: "peer", node: nodeName } as const
+  const read = async (path: string, name: string, query = ""): Promise<unknown> => {
+    const target = `${path}${encodeURIComponent(name.toLowerCase().toWellFormed())}?stale${query}`
+    const bindings = { listener, target, remote: () => nodeName, disableIdleTimeout() {} }
+    const response = await app.fetch(new Request("http://peer/"), bindings)
+    // No service or node has a name that is refused.
+    if (response.status === 400) return null
+    if (!response.ok)
+      throw new OvlError("no_server", `cannot read the catalog: ${await response.text()}`, { kind: "unavailable" })
+    const index = response.headers.get("x-consul-index")
+    const known = kept.get(target)
+    if (known?.index === index) return response.body!.cancel().then(() => known.value)
+    const value: unknown = await response.json()
+    if (kept.size >= KEPT_ANSWERS_MAX) kept.clear()
+    kept.set(target, { index, value })
+    return value
+  }
+  return {
+    instances: async (service) => ((await read("/v1/health/service/", service)) as HealthJson[] | null) ?? [],
+    // The filter leaves out the node's services: none has an empty ID.
+    node: async (name) =>
+      ((await read("/v1/catalog/node/", name, "&filter=ID==``")) as { Node: NodeJson } | null)?.Node ?? null,
+  }
+}

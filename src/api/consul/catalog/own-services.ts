@@ -1,0 +1,168 @@
+/** ovl's own services as instances of the catalog. They are derived from the cluster's records for the host that asks. */
+import { forEachInSlices } from "../../../linux/slices.ts"
+import { bareIp } from "../../../model/addresses/ip.ts"
+import type { Catalog, ChangeBatch } from "../../../model/catalog.ts"
+import { isHost } from "../../../model/endpoint-kind.ts"
+import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
+import { DEFAULT_TENANT } from "../../../model/names.ts"
+import type { NodeRecord } from "../../../model/node.ts"
+import { recordKey } from "../../../model/resources.ts"
+import { listingOf, publishedAddress } from "../../../model/services/listing.ts"
+import { checkResultOf, type Member } from "../../../model/services/members.ts"
+import { type Listing, memberId, type ServiceRecord } from "../../../model/services/service.ts"
+import { checkOf } from "../../../model/services/settings.ts"
+import { ServiceTracker, type TrackedService } from "../../../model/services/tracker.ts"
+import type { Store } from "../../../store/store.ts"
+import { type Check, checkFields, type Instance, indexesOf, type ServiceJson, serviceJson } from "./formats.ts"
+
+const TRAEFIK_PREFIX = "traefik."
+const TAGS_LABEL = "ovl.tags"
+
+/** A service as one host is shown it. */
+export interface OwnService {
+  tracked: TrackedService
+  listing: Listing
+  host: NodeRecord
+}
+
+export type OwnInstance = Omit<Instance, "node"> & { nodeId: string }
+
+export class OwnServices {
+  readonly #store: Store
+  readonly #catalog: Catalog
+  readonly #tracker: ServiceTracker
+  /** The endpoints of `attach --host`, by id. */
+  readonly #hosts = new Map<string, EndpointRecord>()
+
+  constructor(store: Store, catalog: Catalog) {
+    this.#store = store
+    this.#catalog = catalog
+    this.#tracker = new ServiceTracker(catalog)
+  }
+
+  /** Call after the catalog has applied the batch. */
+  applyBatch(batch: ChangeBatch): void {
+    this.#tracker.applyBatch(batch)
+    if (batch.snapshot) this.#hosts.clear()
+    for (const { type, id, value } of batch.changes) {
+      if (type !== "endpoint") continue
+      if (value && isHost(value)) this.#hosts.set(id, value)
+      else this.#hosts.delete(id)
+    }
+  }
+
+  /** The services that the host can reach, or only those with a name. */
+  listed(host: NodeRecord, name?: string): OwnService[] {
+    const catalog = this.#catalog
+    const own = [...this.#hosts.values()].filter(({ nodeId }) => nodeId === host.id)
+    return [...new Set([...own.map(({ networkId }) => networkId), ...catalog.publishedNetworks()])]
+      .filter((id) => catalog.networks.get(id)?.tenant === DEFAULT_TENANT)
+      .flatMap((id) => (name === undefined ? [...catalog.servicesOf(id)] : (catalog.serviceNamed(id, name) ?? [])))
+      .flatMap(({ id }) => this.#tracker.services.get(id) ?? [])
+      .map((tracked) => ({ tracked, listing: listingOf(tracked.service, own), host }))
+      .filter(({ listing }) => listing !== "none")
+  }
+
+  async instances(services: readonly OwnService[]): Promise<OwnInstance[]> {
+    const instances: OwnInstance[] = []
+    await forEachInSlices(this.#derive(services), (each) => instances.push(each))
+    return instances
+  }
+
+  *#derive(services: readonly OwnService[]): Generator<OwnInstance> {
+    const published = services.filter(({ listing }) => listing === "published")
+    const namesakes = Map.groupBy(published, ({ tracked }) => tracked.service.name)
+    for (const own of services) {
+      const { service, members } = own.tracked
+      if (own.listing === "members") for (const member of members) yield this.#ofMember(service, member)
+      else yield* this.#ofNodes(own, namesakes.get(service.name)!.length > 1)
+    }
+  }
+
+  #ofMember(record: ServiceRecord, member: Member): OwnInstance {
+    const { endpoint, health, output } = member
+    const service = this.#service(record, [member], {
+      ID: `ovl:${record.name}:${endpoint.name}`,
+      Address: bareIp(addressesOf(endpoint)[0]!),
+      Port: record.ports[0]!.target,
+    })
+    const stored = this.#catalog.records("members").get(memberId(record.id, endpoint.id))
+    const isPassing = health === "draining" ? checkResultOf(record, endpoint, stored).isPassing : health === "passing"
+    const check = this.#check(record, [member], service, { isPassing, output })
+    const drain = {
+      CheckID: `_service_maintenance:${service.ID}`,
+      Name: "Service Maintenance Mode",
+      Status: "critical",
+      Notes: "drained by ovl service drain",
+      Output: "",
+      Type: "maintenance",
+    } as const
+    return {
+      nodeId: endpoint.nodeId,
+      service,
+      checks: health === "draining" ? [check, { ...check, ...drain }] : [check],
+    }
+  }
+
+  /** Any node passes connections on to the members of all, so the instances have the same health. */
+  *#ofNodes({ tracked: { service: record, members }, host }: OwnService, hasNamesake: boolean): Generator<OwnInstance> {
+    const passing = members.filter(({ health }) => health === "passing").length
+    const result = { isPassing: passing > 0, output: `${passing} of ${members.length} members are passing` }
+    const ID = `ovl:${record.name}${hasNamesake ? `.${this.#catalog.nameOf("networks", record.networkId)}` : ""}`
+    for (const [nodeId, local] of Map.groupBy(members, ({ endpoint }) => endpoint.nodeId)) {
+      const node = this.#catalog.nodes.get(nodeId)
+      const address = node && publishedAddress(record, node, host)
+      if (!address) continue
+      const Address = address === node.address ? "" : address
+      const service = this.#service(record, local, { ID, Address, Port: record.publish[0]!.hostPort })
+      yield { nodeId, service, checks: [this.#check(record, local, service, result)] }
+    }
+  }
+
+  #service(
+    record: ServiceRecord,
+    members: Member[],
+    fields: Pick<ServiceJson, "ID" | "Address" | "Port">,
+  ): ServiceJson {
+    const keys = [
+      recordKey("services", record.id),
+      ...members.map(({ endpoint }) => recordKey("endpoints", endpoint.id)),
+    ]
+    const network = this.#catalog.nameOf("networks", record.networkId)
+    return serviceJson({
+      ...fields,
+      Service: record.name,
+      Tags: [...new Set(members.flatMap(({ endpoint }) => tagsOf(endpoint)))],
+      Meta: { "external-source": "ovl", "ovl-network": network, "ovl-vip": record.vips[0]! },
+      ...indexesOf(...keys.map((key) => this.#store.get(key))),
+    })
+  }
+
+  #check(
+    record: ServiceRecord,
+    members: Member[],
+    service: ServiceJson,
+    result: { isPassing: boolean; output: string },
+  ) {
+    const reports = members.map(({ endpoint }) =>
+      this.#store.get(recordKey("members", memberId(record.id, endpoint.id))),
+    )
+    return checkFields({
+      CheckID: `service:${service.ID}`,
+      Name: `Service '${record.name}' check`,
+      Status: result.isPassing ? "passing" : "critical",
+      Output: result.output,
+      ServiceID: service.ID,
+      Type: checkOf(record)?.kind ?? "",
+      CreateIndex: service.CreateIndex,
+      ModifyIndex: Math.max(service.ModifyIndex, indexesOf(...reports).ModifyIndex),
+    }) satisfies Check
+  }
+}
+
+/** All other labels stay private. */
+function tagsOf({ labels = {} }: EndpointRecord): string[] {
+  const routing = Object.entries(labels).filter(([key]) => key.startsWith(TRAEFIK_PREFIX))
+  const words = (labels[TAGS_LABEL] ?? "").split(",").map((word) => word.trim())
+  return [...routing.map(([key, value]) => `${key}=${value}`), ...words.filter(Boolean)]
+}

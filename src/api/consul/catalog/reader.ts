@@ -1,0 +1,112 @@
+/**
+ * The nodes and instances of a server's catalog: the cluster's members, what is registered, and ovl's own services. It is
+ * built at the first read, and then follows the store in the same turn of the event loop.
+ */
+import type { LocalMember } from "../../../agent/services.ts"
+import type { CatalogSubscription } from "../../../cluster/cluster.ts"
+import type { Catalog, ChangeBatch } from "../../../model/catalog.ts"
+import { aliveKey } from "../../../model/keys.ts"
+import { entryId, nodeChecksFolder } from "../../../model/registry/keys.ts"
+import { recordKey } from "../../../model/resources.ts"
+import type { Store } from "../../../store/store.ts"
+import { AnswerCache } from "./answer-cache.ts"
+import {
+  type Check,
+  checksJson,
+  indexesOf,
+  type ListedNode,
+  memberNodeJson,
+  type NodeJson,
+  serfCheck,
+  sortBy,
+} from "./formats.ts"
+import { OwnServices } from "./own-services.ts"
+import { RegistryReplica } from "./registry-replica.ts"
+
+export interface NodeState extends ListedNode {
+  /** The last revision that changed its checks. */
+  checksIndex: number
+}
+
+const readers = new WeakMap<Store, CatalogReader>()
+
+export class CatalogReader {
+  readonly store: Store
+  readonly catalog: Catalog
+  readonly registry: RegistryReplica
+  readonly own: OwnServices
+  readonly answers = new AnswerCache()
+  readonly #subscription: CatalogSubscription
+  /** By id, until they change. */
+  readonly #nodes = new Map<string, NodeState>()
+
+  /** The reader of this server. Use it at once: a restore replaces it. Errors: those of the store. */
+  static async of(node: LocalMember, store: Store): Promise<CatalogReader> {
+    for (;;) {
+      const reader = readers.get(store) ?? new CatalogReader(node, store)
+      readers.set(store, reader)
+      await reader.registry.loaded.finally(() => reader.#dropIfEnded())
+      if (!reader.registry.isEnded) return reader
+    }
+  }
+
+  private constructor({ cluster, server }: LocalMember, store: Store) {
+    this.store = store
+    this.catalog = server!.storedCatalog()
+    this.registry = new RegistryReplica(store, (id) => this.#nodes.delete(id))
+    this.own = new OwnServices(store, this.catalog)
+    // Only the end of the store ends the stream, and that ends the replica too.
+    this.#subscription = cluster.follow(
+      0,
+      (batch) => this.#applyBatch(batch),
+      () => {},
+    )
+  }
+
+  /** Undefined for a node that has left, whose entries are about to be removed. */
+  node(id: string): NodeState | undefined {
+    const node = this.#nodes.get(id) ?? this.#member(id) ?? this.#external(id)
+    if (node) this.#nodes.set(id, node)
+    return node
+  }
+
+  /** By name. */
+  nodes(): NodeState[] {
+    const ids = [...this.catalog.nodes.keys(), ...this.registry.externals.keys()]
+    return sortBy(
+      ids.flatMap((id) => this.node(id) ?? []),
+      ({ json }) => json.Node,
+    )
+  }
+
+  #member(id: string): NodeState | undefined {
+    const record = this.catalog.nodes.get(id)
+    if (record?.state !== "member") return undefined
+    const json = memberNodeJson(record, indexesOf(this.store.get(recordKey("nodes", id))))
+    const alive = this.store.get(aliveKey(id))
+    const ModifyIndex = alive?.modRevision ?? Math.max(json.CreateIndex, this.store.lastChange(aliveKey(id)))
+    return this.#withChecks(id, json, [serfCheck(alive !== undefined, { CreateIndex: json.CreateIndex, ModifyIndex })])
+  }
+
+  #external(id: string): NodeState | undefined {
+    const json = this.registry.externals.get(id)
+    return json && this.#withChecks(id, json, [])
+  }
+
+  #withChecks(id: string, json: NodeJson, derived: Check[]): NodeState {
+    const checks = checksJson(json, [...derived, ...this.registry.checksOf(entryId(id, ""))])
+    const checksIndex = Math.max(this.store.lastChange(nodeChecksFolder(id)), derived[0]?.ModifyIndex ?? 0)
+    return { id, json, checks, checksIndex }
+  }
+
+  #applyBatch(batch: ChangeBatch): void {
+    this.own.applyBatch(batch)
+    for (const { type, id } of batch.changes) if (type === "node" || type === "alive") this.#nodes.delete(id)
+  }
+
+  #dropIfEnded(): void {
+    if (!this.registry.isEnded || readers.get(this.store) !== this) return
+    readers.delete(this.store)
+    this.#subscription.close()
+  }
+}

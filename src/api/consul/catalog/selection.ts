@@ -1,0 +1,150 @@
+/**
+ * The part of the catalog that a query reads, and its index. The index comes from the store's marks of folders, which
+ * cover removals too, so it never falls and is the same on every server.
+ */
+import { ALIVE_PREFIX, namedServicesPrefix } from "../../../model/keys.ts"
+import { foldName } from "../../../model/names.ts"
+import {
+  entryId,
+  externalId,
+  NODE_CHECKS_PREFIX,
+  serviceChecksFolder,
+  serviceInstancesFolder,
+} from "../../../model/registry/keys.ts"
+import { recordsPrefix } from "../../../model/resources.ts"
+import { CONSUL_SERVICE, memberNamed, servers } from "../cluster/members.ts"
+import { consulService, type Instance, sortBy } from "./formats.ts"
+import type { OwnService } from "./own-services.ts"
+import type { CatalogReader, NodeState } from "./reader.ts"
+
+export type Scope = { withChecks: boolean } & ({ of: "nodes" | "cluster" } | { of: "service" | "node"; name: string })
+
+const NODES = [recordsPrefix("nodes"), recordsPrefix("externals")]
+const NODE_CHECKS = [ALIVE_PREFIX, NODE_CHECKS_PREFIX]
+/**
+ * What ovl's own services are derived from. No narrower folder records that an endpoint has stopped being a member, so
+ * their index also rises with other endpoints. `version` keeps that from waking a query.
+ */
+const OWN_SOURCES = [...(["services", "endpoints", "members", "nodes"] as const).map(recordsPrefix), ALIVE_PREFIX]
+
+/** Of the present revision: use it in the turn of the event loop that has made it. */
+export class Selection {
+  readonly index: number
+  /** The prefixes of all keys that can change it. */
+  readonly sources: string[]
+  /** Another one has the same elements unless it shows something else. */
+  readonly version: unknown[]
+  /** The name of the host, if the selection is not the same for all. */
+  readonly host: string
+  /** In the scope of a node, that node. */
+  readonly node: NodeState | undefined
+  readonly #reader: CatalogReader
+  readonly #scope: Scope
+  readonly #own: OwnService[]
+
+  constructor(reader: CatalogReader, scope: Scope, askedNode: string) {
+    const { store, catalog } = reader
+    const lastChange = (prefixes: string[]) => Math.max(0, ...prefixes.map((prefix) => store.lastChange(prefix)))
+    this.#reader = reader
+    this.#scope = scope
+    this.node =
+      scope.of === "node" ? reader.node(memberNamed(catalog, scope.name)?.id ?? externalId(scope.name)) : undefined
+    const ownSources = this.#ownSources()
+    this.#own = ownSources === OWN_SOURCES ? this.#ownServices(askedNode) : []
+    this.host = this.#own.length > 0 ? askedNode : ""
+    const folders = this.#folders()
+    const index = Math.max(lastChange(folders), this.#nodesIndex())
+    // A large command is on the disk a moment before the watches have it.
+    this.index = Math.min(Math.max(index, lastChange(ownSources)), store.revision)
+    this.sources = [...new Set([...folders, ...ownSources, ...NODES, ...(scope.withChecks ? NODE_CHECKS : [])])]
+    this.version = [reader, index, ...this.#own.flatMap(Object.values)]
+  }
+
+  /** By name. */
+  nodes(): NodeState[] {
+    if (this.#scope.of === "node") return this.node ? [this.node] : []
+    return this.#reader.nodes()
+  }
+
+  /** By the name of the node, then by ID. */
+  async instances(): Promise<Instance[]> {
+    const { registry, own } = this.#reader
+    const nodes = this.#scope.of === "service" ? this.#nodesOfService() : this.nodes()
+    const byNode = new Map(nodes.map((node) => [node.id, { node, instances: [] as Instance[] }]))
+    const add = (nodeId: string, service: Instance["service"], checks: Instance["checks"]) => {
+      const group = byNode.get(nodeId)
+      group?.instances.push({ node: group.node, service, checks })
+    }
+    for (const each of this.#registered()) add(each.nodeId, each.service, registry.checksOf(each.id))
+    for (const server of this.#servers()) add(server.id, consulService(server, this.#reader.node(server.id)!.json), [])
+    for (const each of await own.instances(this.#own)) add(each.nodeId, each.service, each.checks)
+    const groups = sortBy([...byNode.values()], ({ node }) => node.json.Node)
+    return groups.flatMap(({ instances }) => sortBy(instances, ({ service }) => service.ID))
+  }
+
+  #registered() {
+    const [scope, { registry }] = [this.#scope, this.#reader]
+    if (scope.of === "service") return registry.byName.get(foldName(scope.name))
+    return scope.of === "node" ? registry.byNode.get(this.node?.id ?? "") : registry.instances.values()
+  }
+
+  /** Those whose instance of the service `consul` may be in the scope. */
+  #servers() {
+    const scope = this.#scope
+    return scope.of !== "service" || foldName(scope.name) === CONSUL_SERVICE ? servers(this.#reader.catalog) : []
+  }
+
+  /** The folders that change only with the scope. */
+  #folders(): string[] {
+    const scope = this.#scope
+    const pick = (always: string[], ofChecks: string[]) => (scope.withChecks ? [...always, ...ofChecks] : always)
+    const [instances, checks] = [recordsPrefix("instances"), recordsPrefix("checks")]
+    if (scope.of === "cluster") return pick([...NODES, instances], [checks, ALIVE_PREFIX])
+    if (scope.of === "service") {
+      const ofServers = foldName(scope.name) === CONSUL_SERVICE ? [recordsPrefix("nodes")] : []
+      return pick([...ofServers, serviceInstancesFolder(scope.name)], [serviceChecksFolder(scope.name)])
+    }
+    if (!this.node) return NODES
+    return pick([instances + entryId(this.node.id, "")], [checks + entryId(this.node.id, "")])
+  }
+
+  /** Without such a service, the folder that has recorded the removal of the last one. */
+  #ownSources(): string[] {
+    const [scope, { store, catalog }] = [this.#scope, this.#reader]
+    if (scope.of === "nodes") return []
+    const folder = scope.of === "service" ? namedServicesPrefix(scope.name) : recordsPrefix("services")
+    const exists = catalog.records("services").size > 0 && store.keys(folder, "", { limit: 1 }).names.length > 0
+    return exists ? OWN_SOURCES : [folder]
+  }
+
+  #ownServices(askedNode: string): OwnService[] {
+    const [scope, { own, catalog }] = [this.#scope, this.#reader]
+    const host = memberNamed(catalog, askedNode)
+    const listed = host ? own.listed(host, scope.of === "service" ? scope.name : undefined) : []
+    const isOnNode = ({ tracked }: OwnService) => tracked.members.some((each) => each.endpoint.nodeId === this.node?.id)
+    return scope.of === "node" ? listed.filter(isOnNode) : listed
+  }
+
+  #nodeIdsOfService(): Set<string> {
+    const ids = new Set(this.#servers().map(({ id }) => id))
+    for (const { nodeId } of this.#registered()) ids.add(nodeId)
+    for (const { tracked } of this.#own) for (const { endpoint } of tracked.members) ids.add(endpoint.nodeId)
+    return ids
+  }
+
+  #nodesOfService(): NodeState[] {
+    return [...this.#nodeIdsOfService()].flatMap((id) => this.#reader.node(id) ?? [])
+  }
+
+  /** The last change of the nodes that the scope shows. A node leaves it by a change of `#folders`, which is later. */
+  #nodesIndex(): number {
+    const { of, withChecks } = this.#scope
+    let highest = 0
+    for (const id of of === "service" ? this.#nodeIdsOfService() : this.node ? [this.node.id] : []) {
+      const node = this.#reader.node(id)
+      if (node) highest = Math.max(highest, node.json.ModifyIndex, withChecks ? node.checksIndex : 0)
+      else highest = Math.max(highest, ...NODES.map((prefix) => this.#reader.store.lastChange(prefix)))
+    }
+    return highest
+  }
+}

@@ -1,0 +1,39 @@
+/**
+ * How a host finds a service in Consul's catalog. Networks may have the same subnet, so a host is given only addresses
+ * that it can reach: those of the members if it is on their network, else the published port.
+ */
+import { familyOf } from "../addresses/ip.ts"
+import type { Catalog } from "../catalog.ts"
+import { isHost } from "../endpoint-kind.ts"
+import type { EndpointRecord } from "../endpoint.ts"
+import type { NodeRecord } from "../node.ts"
+import { ANY_IPV6 } from "../port-mapping.ts"
+import type { Listing, ServiceRecord, ServiceView } from "./service.ts"
+
+/** `own` are endpoints of the host's node. */
+export function listingOf({ networkId, publish }: ServiceRecord, own: readonly EndpointRecord[]): Listing {
+  if (own.some((each) => isHost(each) && each.networkId === networkId)) return "members"
+  return publish.length > 0 ? "published" : "none"
+}
+
+export function listingView(catalog: Catalog, service: ServiceRecord, nodeId: string): ServiceView["catalog"] {
+  const listing = listingOf(service, catalog.endpointsOfNode(nodeId))
+  if (listing !== "none") return { listing }
+  const network = catalog.nameOf("networks", service.networkId)
+  const { port, protocol } = service.ports[0]!
+  const mapping = `HOSTPORT:${port}${protocol === "udp" ? "/udp" : ""}`
+  const ways = `\`ovl attach --network ${network} --host\` or \`ovl service update ${service.name}.${network} -p ${mapping}\``
+  return { listing, hint: `this host cannot reach the service, so Consul's catalog omits it here; run ${ways}` }
+}
+
+/**
+ * The address at which `host` reaches the first published port for the members of `node`; null if there is none. Every
+ * node has the port, so the host stands in for a node behind NAT.
+ */
+export function publishedAddress({ publish, vips }: ServiceRecord, node: NodeRecord, host: NodeRecord): string | null {
+  const { address } = publish[0]!
+  if (address !== null && address !== ANY_IPV6) return address
+  const entry = node.nat || node.displaced ? host : node
+  const families = (address ? [address] : vips).map(familyOf)
+  return [entry.address, ...(entry.addresses ?? [])].find((each) => families.includes(familyOf(each))) ?? null
+}
