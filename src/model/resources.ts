@@ -17,7 +17,7 @@ import { checkIndexKey, instanceIndexKey, REGISTRY_PREFIX } from "./registry/key
 import { checkRecordSchema, externalRecordSchema, instanceRecordSchema } from "./registry/records.ts"
 import { reservationRecordSchema, reservationViewSchema } from "./reservation.ts"
 import { ruleRecordSchema, ruleSpecSchema, ruleViewSchema } from "./rules/rule.ts"
-import { describeRule, shortRuleId } from "./rules/settings.ts"
+import { describeRule } from "./rules/settings.ts"
 import { featureOfNetwork } from "./network-settings.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceSpecSchema, serviceViewSchema } from "./services/service.ts"
 import { takenText, takeoverRecordSchema, takeoverViewSchema } from "./takeover.ts"
@@ -223,7 +223,7 @@ export const RESOURCES = {
     replicate: "all",
     rights: USUAL_RIGHTS,
     event(id, rule, nameOfNetwork): ResourceEvent {
-      const what = `rule ${shortRuleId({ id })}`
+      const what = `rule ${id}`
       if (!rule) return { type: "rule_removed", message: `${what} removed`, fields: { id } }
       const fields = { network: nameOfNetwork(rule.networkId), from: rule.from, to: rule.to, id }
       return { type: "rule_added", message: `${what} on ${fields.network} allows ${describeRule(rule)}`, fields }

@@ -127,7 +127,8 @@ function pairToAddress(
   }
 }
 
-function addressOf(endpoint: EndpointRecord, family: Family): string | null {
+/** Without prefix length. */
+export function addressOf(endpoint: EndpointRecord, family: Family): string | null {
   const found = addressesOf(endpoint).find((each) => familyOf(each) === family)
   return found === undefined ? null : bareIp(found)
 }

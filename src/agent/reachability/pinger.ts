@@ -20,6 +20,7 @@ import type {
 import { isAnswered, pingDurationMs, pingStatistics } from "../../model/diagnostics/ping-statistics.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { pathViewSchema } from "../../model/node.ts"
+import { judgeOf } from "../../model/rules/verdict.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { sendEchoRequests } from "./icmp-echo.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
@@ -70,7 +71,7 @@ export class Pinger {
     onLine({ pair: pair.sides })
     const isHere = pair.source.nodeId === this.#o.nodeId
     const [result] = await this.#pingPairs([pair], request, isHere ? (reply) => onLine({ reply }) : undefined)
-    const view = await this.#withPath(result!, pair)
+    const view = await this.#withPath(withVerdicts(catalog, pair.source.networkId, [result!])[0]!, pair)
     onLine({ view })
     return view
   }
@@ -79,7 +80,14 @@ export class Pinger {
   async #withPath(view: PingView, { source: { nodeId, networkId } }: PingPair): Promise<PingView> {
     const { requests, replica } = this.#o
     const { network, from, to, problem } = view
-    if (isAnswered(view) || problem !== null || network === null || to.node === null || to.node === from.node)
+    if (
+      isAnswered(view) ||
+      view.verdict?.hint ||
+      problem !== null ||
+      network === null ||
+      to.node === null ||
+      to.node === from.node
+    )
       return view
     const wanted = { [nodeId]: { since: Number.MAX_SAFE_INTEGER, traffic: true } }
     const result = (await requests.call([nodeId], "activity", wanted, { timeoutMs: PATH_WAIT_MS })).get(nodeId)!
@@ -93,7 +101,8 @@ export class Pinger {
   async pingNetwork(reference: string, request: PingNetworkRequest): Promise<PingNetworkView> {
     const network = this.#o.replica.catalog.get("networks", reference)
     const catalog = await this.#o.replica.completeCatalog([network.id])
-    const pairs = await this.#pingPairs(pairsOf(catalog, network.id, request.family ?? null), request)
+    const results = await this.#pingPairs(pairsOf(catalog, network.id, request.family ?? null), request)
+    const pairs = withVerdicts(catalog, network.id, results)
     return { network: network.name, pairs, failed: pairs.filter((pair) => !isAnswered(pair)).length }
   }
 
@@ -186,6 +195,19 @@ export class Pinger {
     while (this.#running >= PING_AT_ONCE_MAX) await new Promise<void>((resolve) => this.#waiting.push(resolve))
     this.#running++
   }
+}
+
+/** Adds what the rules of a closed network say about each pair of its members. */
+function withVerdicts(catalog: Catalog, networkId: string, views: PingView[]): PingView[] {
+  const network = catalog.networks.get(networkId)
+  const judge = network && judgeOf(catalog, network)
+  if (!judge) return views
+  const members = new Map(Array.from(catalog.endpointsOf(networkId), (each) => [each.name, each]))
+  return views.map((view) => {
+    const [from, to] = [view.from, view.to].map(({ name, ip }) => ({ address: ip, endpoint: members.get(name ?? "") }))
+    const isJudged = view.network !== null && to!.endpoint && to!.endpoint !== from!.endpoint
+    return isJudged ? { ...view, verdict: judge({ from: from!, to: to!, protocol: "icmp" }) } : view
+  })
 }
 
 function silent(task: number, node: string): PingResult {

@@ -33,7 +33,8 @@ export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | nu
   // A firewall may send the reset, and another holder of the address or the published port may answer.
   const mayBeOthers = isReset || facts.target !== null
   const small = (mayBeOthers ? lossOf(there, 0) : null) ?? lossOf(steps, 0)
-  if (small) return faultAround(steps, small, false) ?? withIcmpError(lostAt(facts, steps, small), facts)
+  const refusal = small && withoutRule(facts, steps, small)
+  if (small) return refusal ?? faultAround(steps, small, false) ?? withIcmpError(lostAt(facts, steps, small), facts)
   if (isReset) return refused(facts, there)
   const large = lossOf(steps, plan.sizes.at(-1)!)
   // A router that reports a smaller MTU is not a fault: the workload adapts its packets.
@@ -65,6 +66,13 @@ function faultAround(steps: readonly Step[], { last, next }: Loss, isLarge: bool
   // Missing routes can be the result of a missing device, so prefer other causes.
   const nearest = causes.filter(({ step }) => steps[step]!.side === steps[causes[0]!.step]!.side)
   return nearest.find(({ code }) => code !== "trace_route") ?? nearest[0] ?? null
+}
+
+/** The packet has entered a bridge of a closed network and has not left it. */
+function withoutRule({ verdict }: TraceFacts, steps: readonly Step[], { last, next }: Loss): Cause | null {
+  const step = steps.findIndex(({ place, isBack }, at) => place === "bridge" && !isBack && last < at && at <= next)
+  if (!verdict?.hint || step < 0) return null
+  return { step, code: "rule_missing", detail: verdict.detail, hint: verdict.hint }
 }
 
 /** Uses the first fault as the cause. The hint also repairs the other rows of the same step. */

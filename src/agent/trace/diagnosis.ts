@@ -71,6 +71,9 @@ const IN_TUNNEL: Sentences["underlay"] = [
   "WireGuard has decrypted the packet, and has checked that the key belongs to its source address.",
 ]
 
+const IN_CLOSED_NETWORK =
+  "The bridge of a closed network passes a connection only if a rule allows it, and then its replies."
+
 /** All hops up to the first that is broken, which is the last one. */
 export function diagnose(facts: TraceFacts): Diagnosis {
   const cause = findCause(facts, stepsOf(facts))
@@ -90,7 +93,11 @@ export function diagnose(facts: TraceFacts): Diagnosis {
 /** A hop for each step, whether or not the packet has passed it. */
 export function hopsOf(facts: TraceFacts): TraceHop[] {
   const sentences = facts.plan.path === "egress" ? ON_EGRESS : facts.plan.leg ? ON_LEG : ON_OVERLAY
-  return stepsOf(facts).map((_, index, steps) => hopAt(steps, index, sentences))
+  const steps = stepsOf(facts)
+  const hops = steps.map((_, index) => hopAt(steps, index, sentences))
+  const bridge = facts.verdict && hops[steps.findIndex(({ place }) => place === "bridge")]
+  if (bridge) Object.assign(bridge, { detail: `${facts.verdict!.detail}; ${bridge.detail}`, why: IN_CLOSED_NETWORK })
+  return hops
 }
 
 /** The hop at which a workload sends the packet on, if the leg after it cannot be watched. */
@@ -122,7 +129,7 @@ function hopAt(steps: readonly Step[], index: number, sentences: Sentences): Tra
   }
 }
 
-function warningsOf({ source, target, silent }: TraceFacts, cause: Cause | null): TraceView["warnings"] {
+function warningsOf({ source, target, silent, verdict }: TraceFacts, cause: Cause | null): TraceView["warnings"] {
   const told = new Set(cause?.faults?.map(({ detail }) => detail))
   const warnings: TraceView["warnings"] = []
   for (const { node, faults } of target ? [source, target] : [source])
@@ -130,6 +137,10 @@ function warningsOf({ source, target, silent }: TraceFacts, cause: Cause | null)
       if (!told.has(detail)) warnings.push({ node, code, detail, hint })
       told.add(detail)
     }
+  if (verdict?.rule === null && target?.sightings.some(({ place, kind }) => place === "port" && kind === "request")) {
+    const detail = `${verdict.detail}, but the packet has passed: the kernel does not have the present rules`
+    warnings.push({ node: target.node, code: "nodes_lagging", detail, hint: "ovl status" })
+  }
   if (!silent || cause?.code === "trace_silent") return warnings
   const detail = `its hops are not shown: ${silent.why}`
   return [...warnings, { node: silent.node, code: "trace_silent", detail, hint: "ovl node ls" }]

@@ -3,11 +3,15 @@
  * would go to another one, so the rest of the path is traced with packets to that member's own address.
  */
 import { OvlError } from "../../base/errors.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import { judgeOf } from "../../model/rules/verdict.ts"
 import type { TraceHop, TraceRequest, TraceView } from "../../model/diagnostics/trace.ts"
 import { type Member, membersOf } from "../../model/services/members.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
-import { findPort, formatServicePort } from "../../model/services/settings.ts"
-import { pairOf } from "../reachability/ping-pairs.ts"
+import { findPort, formatServicePort, type ServicePort } from "../../model/services/settings.ts"
+import { addressOf, pairOf } from "../reachability/ping-pairs.ts"
 import type { ServiceTarget } from "../reachability/service-target.ts"
 import { findCause } from "./causes.ts"
 import { diagnose, hopsOf } from "./diagnosis.ts"
@@ -28,24 +32,36 @@ interface Selection {
   network: string
   /** A command that shows the members. */
   inspect: string
+  /** Why a closed network refuses the connections to a passing member. */
+  refusal: Fault | undefined
 }
 
 type ServiceTrace = Selection & { facts: TraceFacts }
-type Fault = [detail: string, hint: string]
+type Fault = [detail: string, hint: string, code?: string]
 
 /** `traceAddress` is an ordinary trace. Errors: service_not_probed, options_conflict (usage), and those of `run`. */
 export async function traceService(
   context: RunContext,
-  { service, source, vip }: ServiceTarget,
+  target: ServiceTarget,
   request: TraceRequest,
   traceAddress: (request: TraceRequest) => Promise<Path>,
 ): Promise<Path> {
-  const { catalog } = context
+  const [{ catalog }, { service, source, vip }] = [context, target]
   const network = catalog.nameOf("networks", service.networkId)
   const inspect = `ovl service inspect ${service.name}.${network}`
   const members = membersOf(catalog, service)
-  const selection = { service, members, network, inspect }
   const port = tcpPortOf(service, request)
+  const called = findPort(service, {
+    port: port ?? request.port ?? service.ports[0]!.port,
+    protocol: port ? "tcp" : "udp",
+  })
+  const selection = {
+    service,
+    members,
+    network,
+    inspect,
+    refusal: called && refusalOf(catalog, target, called, members),
+  }
   if (port === null) return withoutProbe(selection, catalog.nameOf("nodes", source.nodeId), request)
   const toVip = { from: source.id, to: vip, port }
   const plan = { ...planTrace(catalog, toVip, pairOf(catalog, toVip), null), twin: null }
@@ -54,6 +70,21 @@ export async function traceService(
   const { translated } = facts.source
   if (!translated) return { ...withoutMember(trace), to: service.name }
   return throughMember(trace, translated, await traceAddress({ from: source.id, ...translated }))
+}
+
+function refusalOf(
+  catalog: Catalog,
+  { service, source, vip }: ServiceTarget,
+  { protocol, port, target }: ServicePort,
+  members: readonly Member[],
+): Fault | undefined {
+  const judge = judgeOf(catalog, catalog.networks.get(service.networkId)!)
+  const endOf = (endpoint: EndpointRecord) => ({ endpoint, address: addressOf(endpoint, familyOf(vip))! })
+  for (const { endpoint } of members.filter(({ health }) => health === "passing")) {
+    const verdict = judge?.({ from: endOf(source), to: endOf(endpoint), protocol, port: target }, { ...service, port })
+    if (verdict?.hint) return [verdict.detail, verdict.hint, "rule_missing"]
+  }
+  return undefined
 }
 
 /** Null if only a UDP port is meant. */
@@ -67,10 +98,10 @@ function tcpPortOf({ name, ports }: ServiceRecord, { port, size }: TraceRequest)
   return meant.length === 0 ? port! : (meant.find(({ protocol }) => protocol === "tcp")?.port ?? null)
 }
 
-/** A trace sends no UDP, so only the lack of members is a result. */
+/** A trace sends no UDP, so only the lack of members or of a rule is a result. */
 function withoutProbe(selection: Selection, node: string, { from }: TraceRequest): Path {
   const { service, members } = selection
-  const fault = whyNonePasses(selection)
+  const fault = whyNonePasses(selection) ?? selection.refusal
   if (fault) return { to: service.name, hops: [broken(node, fault)], warnings: [] }
   const names = members.flatMap(({ endpoint, health }) => (health === "passing" ? endpoint.name : []))
   const why = `${service.name} has ${service.ports.map(formatServicePort).join(", ")}, and UDP cannot be followed`
@@ -101,6 +132,10 @@ function throughMember(trace: ServiceTrace, { to, port }: { to: string; port: nu
       ...broken(source.node, [`${chosen} answers, but not through ${plan.to}`, "ovl status"]),
       direction: "back",
     })
+  if (trace.refusal) {
+    const detail = `connections to other members are refused: ${trace.refusal[0]}`
+    rest.warnings.push({ node: source.node, code: "rule_missing", detail, hint: trace.refusal[1] })
+  }
   if (member?.health === "passing") return { ...rest, hops }
   const detail = `the kernel has chosen ${chosen}, which is ${member?.health ?? "not selected"}`
   return {
@@ -129,6 +164,7 @@ function whyNoMember(trace: ServiceTrace, hasLeft: boolean): Fault {
   const port = trace.facts.plan.ports!.called
   if (!findPort({ ports }, { port, protocol: "tcp" }))
     return [`${port}/tcp is not a port of ${name}, which has ${ports.map(formatServicePort).join(", ")}`, trace.inspect]
+  if (hasLeft && trace.refusal) return trace.refusal
   const what = hasLeft ? `does not translate ${to}` : `does not resolve ${to}, or ${source.workload} drops the packet`
   return whyNonePasses(trace) ?? [`${name} has passing members, but the kernel ${what}`, "ovl status"]
 }
@@ -153,6 +189,6 @@ function serviceHop(node: string, detail: string): TraceHop {
   return { node, at: "service", ok: true, detail, code: null, hint: null, direction: "there", why, headers: [] }
 }
 
-function broken(node: string, [detail, hint]: Fault): TraceHop {
-  return { ...serviceHop(node, detail), ok: false, code: "trace_service", hint }
+function broken(node: string, [detail, hint, code = "trace_service"]: Fault): TraceHop {
+  return { ...serviceHop(node, detail), ok: false, code, hint }
 }

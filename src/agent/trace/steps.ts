@@ -1,5 +1,6 @@
 /** The places that a packet and its answer pass, in order, with what was seen at each. Pure. */
 import { TRACE_PLACES, type TraceEnd, type TracePlace, type TraceSighting } from "../../model/diagnostics/trace.ts"
+import type { Verdict } from "../../model/rules/verdict.ts"
 import { isWayBack, type TracePlan } from "./trace-plan.ts"
 
 export interface Side extends TraceEnd {
@@ -14,6 +15,8 @@ export interface TraceFacts {
   target: Side | null
   /** The target's node, if it takes no part. */
   silent: { node: string; why: string } | null
+  /** Set if the packet goes from one member of a closed network to another. */
+  verdict?: Verdict | undefined
 }
 
 export interface Step {

@@ -5,6 +5,7 @@ import type { TraceRequest, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { mappingsOverlap } from "../../model/port-mapping.ts"
+import { judgeOf, type Verdict } from "../../model/rules/verdict.ts"
 import { networkMtu } from "../../model/views.ts"
 import { TRACE_SIZE_MIN_BYTES } from "../../packets/trace-mark.ts"
 import type { PingPair } from "../reachability/ping-pairs.ts"
@@ -56,6 +57,16 @@ export function byEgress(catalog: Catalog, plan: TracePlan): TracePlan {
     ports: ports && { ...ports, inner: published?.port ?? ports.called },
     isOwnHost: [vtep, source.egress?.gateway, source.egress?.gateway6].includes(to),
   }
+}
+
+/** Undefined where the rules do not decide: on an open network, for an answer, and for what does not cross the bridge. */
+export function verdictOn(catalog: Catalog, plan: TracePlan): Verdict | undefined {
+  const { source, target, network, leg } = plan
+  if (plan.path !== "overlay" || !target || target.id === source.id || isWayBack(plan)) return undefined
+  const { from, to, port } = leg?.packet ?? { ...plan, port: plan.ports?.called ?? null }
+  const endOf = (address: string) => ({ address, endpoint: ownerOf([source, target], address) ?? undefined })
+  const kind = port === null ? ({ protocol: "icmp" } as const) : ({ protocol: "tcp", port } as const)
+  return judgeOf(catalog, network)?.({ from: endOf(from), to: endOf(to), ...kind })
 }
 
 export function isWayBack({ leg }: TracePlan): boolean {

@@ -7,7 +7,7 @@ import type { RouteContext } from "../reachability/workload-routes.ts"
 import { REQUEST_TIMEOUT_MS } from "../requests/node-requests.ts"
 import { type Diagnosis, diagnose } from "./diagnosis.ts"
 import type { Side, TraceFacts } from "./steps.ts"
-import type { TracePlan } from "./trace-plan.ts"
+import { type TracePlan, verdictOn } from "./trace-plan.ts"
 
 /** Time for the answers. The kernel repeats an unanswered ARP request after one second. */
 export const WAIT_MS = 1_100
@@ -77,7 +77,8 @@ export async function run(
   const [sender, receiver] = [sideOf("source", source), sideOf("target", target)]
   if (failures.has(origin.nodeId)) throw cannotSend(origin.name, silenceOf(origin))
   if (!sender) throw cannotSend(source.name, silenceOf(source))
-  return { plan, source: sender, target: receiver, silent: target && !receiver ? silenceOf(target) : null }
+  const silent = target && !receiver ? silenceOf(target) : null
+  return { plan, source: sender, target: receiver, silent, verdict: verdictOn(catalog, plan) }
 }
 
 function cannotSend(name: string, { node, why }: { node: string; why: string }): OvlError {

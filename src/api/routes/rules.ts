@@ -2,7 +2,7 @@
 import * as z from "zod"
 import { requireFeature } from "../../model/features.ts"
 import { sortedRules } from "../../model/rules/resolve.ts"
-import { describeRule, ruleSettings, shortRuleId } from "../../model/rules/settings.ts"
+import { describeRule, ruleSettings } from "../../model/rules/settings.ts"
 import { ruleView, ruleWarnings } from "../../model/rules/view.ts"
 import { type Route, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
@@ -32,7 +32,7 @@ export const ruleRoutes: Route[] = [
       requireFeature(node.catalog, "rules", "rule add")
       const networkId = node.catalog.get("networks", network).id
       const { rule, revision } = await node.cluster.addRule({ ...request, networkId })
-      const problems = await settle(call, { what: `rule ${shortRuleId(rule)}`, revision, networkIds: [networkId] })
+      const problems = await settle(call, { what: `rule ${rule.id}`, revision, networkIds: [networkId] })
       const catalog = await node.completeCatalog([networkId])
       return withProblems(ruleView(catalog, rule), [...problems, ...ruleWarnings(catalog, rule)])
     },
@@ -50,7 +50,7 @@ export const ruleRoutes: Route[] = [
       const rule = call.node.catalog.get("rules", call.params.ref!)
       const { revision } = await call.node.cluster.removeRule({ id: rule.id })
       const ifUnconfirmed = "the rule is removed, but may still hold between workloads there; see `ovl status` there"
-      return settle(call, { what: `rule ${shortRuleId(rule)}`, revision, networkIds: [rule.networkId], ifUnconfirmed })
+      return settle(call, { what: `rule ${rule.id}`, revision, networkIds: [rule.networkId], ifUnconfirmed })
     },
   }),
 ]

@@ -21,6 +21,12 @@ export const RULE_CODES = {
     causes: "The workload does not exist yet, or the selector is mistyped.",
     remedy: "Start the workload, or remove the rule with `ovl rule rm`.",
   },
+  rule_missing: {
+    kinds: ["failed"],
+    means: "The network is closed, and no rule allows the connection.",
+    causes: "The rule is missing, or is for other ports. Without --port, ping and trace need a rule for icmp.",
+    remedy: "The hint has the `ovl rule add` that allows it.",
+  },
   network_open: {
     kinds: [],
     problem: "warning",

@@ -1,6 +1,6 @@
 /** `rule add`, `ls` and `rm`. */
 import type { RuleView } from "../../model/rules/rule.ts"
-import { ruleSettings, shortRuleId } from "../../model/rules/settings.ts"
+import { ruleSettings } from "../../model/rules/settings.ts"
 import { defineCommand } from "../command.ts"
 import { withProgress } from "../render/progress.ts"
 import type { Column } from "../render/text.ts"
@@ -42,7 +42,7 @@ export const ruleAdd = defineCommand({
 })
 
 const COLUMNS: readonly Column<RuleView>[] = [
-  { title: "RULE ID", text: shortRuleId },
+  { title: "RULE ID", text: ({ id }) => id },
   { title: "NETWORK", text: ({ network }) => network },
   { title: "FROM", text: ({ from }) => from },
   { title: "TO", text: ({ to }) => to },
@@ -51,7 +51,7 @@ const COLUMNS: readonly Column<RuleView>[] = [
 
 export const ruleLs = listCommand(RULES, {
   summary: "List the rules of all networks, or of one",
-  details: "-q prints only the full ids.",
+  details: "-q prints only the ids.",
   examples: [
     { what: "All rules", line: "ovl rule ls" },
     { what: "Those of one network", line: "ovl rule ls red" },

@@ -21,11 +21,15 @@ export function replyText({ seq, ms, why }: PingReply, style: Style): string {
     : `seq=${seq} time=${msText(ms)} ms`
 }
 
-export function pingSum({ sent, received, lossPercent, min, avg, max, problem }: PingView, style: Style): string {
+export function pingSum(
+  { sent, received, lossPercent, min, avg, max, problem, verdict }: PingView,
+  style: Style,
+): string {
   if (problem !== null) return `${style.bad("nothing was sent")}: ${escapeControls(problem)}`
   const sum = `${sent} sent, ${received} answered, ${lossPercent}% lost`
-  if (min === null || avg === null || max === null) return sum
-  return `${sum}; min/avg/max ${msText(min)}/${msText(avg)}/${msText(max)} ms`
+  const times = min === null || avg === null || max === null ? [] : [min, avg, max].map(msText)
+  const rule = verdict ? `${escapeControls(verdict.detail)}\n` : ""
+  return `${rule}${sum}${times.length > 0 ? `; min/avg/max ${times.join("/")} ms` : ""}`
 }
 
 /** Three significant digits: `0.412`, `3.21`, `102`. */
@@ -38,8 +42,12 @@ export function packetsLost(view: PingView): OvlError | null {
   if (isAnswered(view)) return null
   const { from, to, problem } = view
   const name = to.name ?? to.ip
-  const why = problem ?? lostText(view)
+  const why = problem ?? (isRefused(view) ? view.verdict!.detail : lostText(view))
   return new OvlError("packets_lost", `ping from ${from.name} to ${name}: ${why}`, { hint: hintFor(view) })
+}
+
+function isRefused({ verdict, received }: PingView): boolean {
+  return verdict?.rule === null && received === 0
 }
 
 function lostText({ sent, received, replies }: PingView): string {
@@ -63,9 +71,10 @@ function numbersText(numbers: readonly number[]): string {
   return runs.map(([first, last]) => (first === last ? String(first) : `${first}-${last}`)).join(", ")
 }
 
-function hintFor({ network, from, to, problem, path }: PingView): string {
+function hintFor({ network, from, to, problem, path, verdict }: PingView): string {
   if (problem !== null)
     return "check the state of the node with `ovl node ls`, and of the endpoint with `ovl endpoint inspect`"
+  if (verdict?.hint) return verdict.hint
   if (to.node === null) return "check that the address is in use and has a route back to this cluster"
   if (network === null) return `\`ovl trace ${from.name} ${to.ip}\` shows where the packets are lost`
   if (to.node === from.node) return `check that ${to.name} answers pings, and \`ovl status\` on ${from.node}`
@@ -103,6 +112,7 @@ function cellText(pair: PingView | undefined, style: Style): string {
   if (!pair) return "-".padStart(CELL_WIDTH)
   const { avg, lossPercent } = pair
   if (isAnswered(pair) && avg !== null) return msText(avg).padStart(CELL_WIDTH)
+  if (isRefused(pair)) return style.bad("closed".padStart(CELL_WIDTH))
   return style.bad((avg === null ? "lost" : `${Math.round(lossPercent)}%`).padStart(CELL_WIDTH))
 }
 
@@ -111,21 +121,26 @@ const PAIRS_NAMED_MAX = 10
 /** Null if every packet of every pair was answered. */
 export function pairsLost({ network, pairs, failed }: PingNetworkView): OvlError | null {
   if (failed === 0) return null
-  const broken = pairs.filter((pair) => !isAnswered(pair))
+  // Losses that no rule explains come first.
+  const broken = pairs.filter((pair) => !isAnswered(pair)).sort((a, b) => Number(isRefused(a)) - Number(isRefused(b)))
   const named = broken
     .slice(0, PAIRS_NAMED_MAX)
     .map((pair) => `\n  ${pair.from.name} to ${pair.to.name}: ${shortWhy(pair)}`)
   const more = broken.length > PAIRS_NAMED_MAX ? `\n  and ${broken.length - PAIRS_NAMED_MAX} more` : ""
   const between = new Set(broken.map(({ from, to }) => `${from.node} and ${to.node}`))
   const [first] = broken
+  const isOneCause = between.size === 1 || isRefused(first!)
+  const hint = isOneCause ? hintFor(first!) : "`ovl doctor` on each node tests the VXLAN paths to all others"
   return new OvlError(
     "packets_lost",
     `ping of all pairs of ${network}: ${failed} of ${plural(pairs.length, "pair")} lost packets:${named.join("")}${more}`,
-    { hint: between.size === 1 ? hintFor(first!) : "`ovl doctor` on each node tests the VXLAN paths to all others" },
+    { hint: isRefused(first!) && failed > 1 ? `ovl rule add ${network} --from any --to any --port icmp` : hint },
   )
 }
 
-function shortWhy({ problem, sent, received, from, to }: PingView): string {
+function shortWhy(view: PingView): string {
+  const { problem, sent, received, from, to } = view
+  if (problem === null && isRefused(view)) return "the network is closed, and no rule allows ping"
   const path = from.node === to.node ? `on ${from.node}` : `${from.node} to ${to.node}`
   return escapeControls(problem ?? `${sent - received} of ${sent} lost, ${path}`)
 }

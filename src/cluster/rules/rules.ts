@@ -5,7 +5,7 @@ import { requireFeature } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { recordKey } from "../../model/resources.ts"
-import type { RuleRecord } from "../../model/rules/rule.ts"
+import { RULE_ID_CHARS, type RuleRecord } from "../../model/rules/rule.ts"
 import { RULES_MAX, type RuleSettings, ruleSettings } from "../../model/rules/settings.ts"
 import type { Store } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
@@ -21,6 +21,7 @@ export function newRule(networkId: string, { from, to, ports }: RuleSettings, cr
   const id = createHash("sha256")
     .update(JSON.stringify([networkId, from, to, ports]))
     .digest("hex")
+    .slice(0, RULE_ID_CHARS)
   return { id, networkId, from, to, ports, created }
 }
 

@@ -15,6 +15,7 @@ import {
   PING_PAIRS_MAX,
 } from "../../base/limits.ts"
 import { pathViewSchema } from "../node.ts"
+import { verdictSchema } from "../rules/verdict.ts"
 import { pingDurationMs } from "./ping-statistics.ts"
 
 const countSchema = z.int().min(1).max(PING_COUNT_MAX)
@@ -76,6 +77,8 @@ export const pingViewSchema = z.object({
   problem: z.string().nullable(),
   /** From the node of `from` to that of `to`. Only after a loss in a single ping, and if that node reports it. */
   path: pathViewSchema.optional(),
+  /** Only between two members of a closed network. */
+  verdict: verdictSchema.optional(),
 })
 export type PingView = z.infer<typeof pingViewSchema>
 

@@ -1,4 +1,4 @@
-/** What a rule allows at present, as a function of the catalog, and the rule that allows a given connection. */
+/** What a rule allows at present, as a function of the catalog. */
 import type { Subnet } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import type { EndpointRecord } from "../endpoint.ts"
@@ -84,11 +84,6 @@ export function allows(rule: ResolvedRule, { from, to, protocol, port = 0 }: Con
 function includes(side: RuleSide, { address, endpoint }: ConnectionEnd): boolean {
   if (side.kind === "endpoints") return endpoint !== undefined && selects(side.selector, endpoint)
   return side.kind === "any" || containsAny(side.subnet, [address])
-}
-
-/** The oldest rule that allows the connection, whether or not the network is closed. */
-export function allowingRule(catalog: Catalog, networkId: string, connection: Connection): RuleRecord | undefined {
-  return sortedRules(catalog.rulesOf(networkId)).find((rule) => allows(resolveRule(catalog, rule), connection))
 }
 
 /** Oldest first. */

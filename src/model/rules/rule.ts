@@ -2,6 +2,9 @@
 import * as z from "zod"
 import { problemSchema } from "../node.ts"
 
+/** Hexadecimal. Short enough that every listing and message has the whole id. */
+export const RULE_ID_CHARS = 16
+
 /** The body of `POST /api/v1/rules`. */
 export const ruleSpecSchema = z.strictObject({
   network: z.string(),
@@ -14,7 +17,7 @@ export type RuleSpec = z.infer<typeof ruleSpecSchema>
 
 /** A rule never changes. Its texts are those of `ruleSettings`, and its id follows from them and the network. */
 export const ruleRecordSchema = z.object({
-  id: z.string().length(64),
+  id: z.string().length(RULE_ID_CHARS),
   networkId: z.string(),
   from: z.string(),
   to: z.string(),

@@ -9,8 +9,6 @@ import type { RuleRecord, RuleSpec } from "./rule.ts"
 export const RULES_MAX = 10_000
 /** Ports and ranges of one rule. */
 export const RULE_PORTS_MAX = 64
-/** As many digits of an id as listings and messages show. */
-const SHORT_ID_CHARS = 12
 
 export type RuleSettings = Pick<RuleRecord, "from" | "to" | "ports">
 
@@ -58,10 +56,6 @@ export function mergePorts(ports: readonly RulePort[]): RulePort[] {
     else merged.push({ ...range })
   }
   return ranges.length < ports.length ? [...merged, { protocol: "icmp" }] : merged
-}
-
-export function shortRuleId({ id }: Pick<RuleRecord, "id">): string {
-  return id.slice(0, SHORT_ID_CHARS)
 }
 
 /** For messages: `web to db on 5432/tcp`. */

@@ -9,7 +9,6 @@ import type { Problem } from "../node.ts"
 import { selectEndpoints } from "../services/members.ts"
 import { parseSelector } from "../services/selector.ts"
 import type { RuleRecord, RuleView } from "./rule.ts"
-import { shortRuleId } from "./settings.ts"
 
 export function ruleView(catalog: Catalog, { id, networkId, ...rest }: RuleRecord): RuleView {
   return { id, network: catalog.nameOf("networks", networkId), ...rest }
@@ -19,7 +18,7 @@ export function ruleView(catalog: Catalog, { id, networkId, ...rest }: RuleRecor
 export function ruleWarnings(catalog: Catalog, rule: RuleRecord): Problem[] {
   const network = catalog.networks.get(rule.networkId)
   if (!network) return []
-  const what = `rule ${shortRuleId(rule)}`
+  const what = `rule ${rule.id}`
   const listing = `ovl endpoint ls --network ${shellWord(network.name)}`
   const unknown = [...new Set([rule.from, rule.to])].filter((text) => selectsNothing(catalog, network, text))
   const warnings = unknown.map((text): Problem => {
