@@ -4,7 +4,7 @@ import { bareIp } from "../../../model/addresses/ip.ts"
 import type { Catalog, ChangeBatch } from "../../../model/catalog.ts"
 import { isHost } from "../../../model/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
-import { DEFAULT_TENANT } from "../../../model/names.ts"
+import { DEFAULT_TENANT, foldName } from "../../../model/names.ts"
 import type { NodeRecord } from "../../../model/node.ts"
 import { recordKey } from "../../../model/resources.ts"
 import { listingOf, publishedAddress } from "../../../model/services/listing.ts"
@@ -23,6 +23,8 @@ export interface OwnService {
   tracked: TrackedService
   listing: Listing
   host: NodeRecord
+  /** The host is shown another service of this name in the same way. */
+  hasNamesake: boolean
 }
 
 export type OwnInstance = Omit<Instance, "node"> & { nodeId: string }
@@ -55,12 +57,15 @@ export class OwnServices {
   listed(host: NodeRecord, name?: string): OwnService[] {
     const catalog = this.#catalog
     const own = [...this.#hosts.values()].filter(({ nodeId }) => nodeId === host.id)
-    return [...new Set([...own.map(({ networkId }) => networkId), ...catalog.publishedNetworks()])]
+    const listed = [...new Set([...own.map(({ networkId }) => networkId), ...catalog.publishedNetworks()])]
       .filter((id) => catalog.networks.get(id)?.tenant === DEFAULT_TENANT)
       .flatMap((id) => (name === undefined ? [...catalog.servicesOf(id)] : (catalog.serviceNamed(id, name) ?? [])))
       .flatMap(({ id }) => this.#tracker.services.get(id) ?? [])
       .map((tracked) => ({ tracked, listing: listingOf(tracked.service, own), host }))
       .filter(({ listing }) => listing !== "none")
+    const keyOf = ({ tracked, listing }: (typeof listed)[number]) => `${listing} ${foldName(tracked.service.name)}`
+    const namesakes = Map.groupBy(listed, keyOf)
+    return listed.map((each) => ({ ...each, hasNamesake: namesakes.get(keyOf(each))!.length > 1 }))
   }
 
   async instances(services: readonly OwnService[]): Promise<OwnInstance[]> {
@@ -70,12 +75,10 @@ export class OwnServices {
   }
 
   *#derive(services: readonly OwnService[]): Generator<OwnInstance> {
-    const published = services.filter(({ listing }) => listing === "published")
-    const namesakes = Map.groupBy(published, ({ tracked }) => tracked.service.name)
     for (const own of services) {
       const { service, members } = own.tracked
       if (own.listing === "members") for (const member of members) yield this.#ofMember(service, member)
-      else yield* this.#ofNodes(own, namesakes.get(service.name)!.length > 1)
+      else yield* this.#ofNodes(own)
     }
   }
 
@@ -105,7 +108,7 @@ export class OwnServices {
   }
 
   /** Any node passes connections on to the members of all, so the instances have the same health. */
-  *#ofNodes({ tracked: { service: record, members }, host }: OwnService, hasNamesake: boolean): Generator<OwnInstance> {
+  *#ofNodes({ tracked: { service: record, members }, host, hasNamesake }: OwnService): Generator<OwnInstance> {
     const passing = members.filter(({ health }) => health === "passing").length
     const result = { isPassing: passing > 0, output: `${passing} of ${members.length} members are passing` }
     const ID = `ovl:${record.name}${hasNamesake ? `.${this.#catalog.nameOf("networks", record.networkId)}` : ""}`
