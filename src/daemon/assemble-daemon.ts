@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs"
 import { catchUp } from "../agent/catalog/catch-up.ts"
 import type { Component } from "../agent/components.ts"
+import { type DnsListener, openDnsListener } from "../agent/dns/dns-listener.ts"
 import { followCatalog } from "../agent/servers/server-directory.ts"
 import { leaveCluster } from "../agent/host/leave.ts"
 import { socketPath } from "../agent/host/run-dir.ts"
@@ -11,12 +12,16 @@ import { nodeHealth } from "../agent/status/status.ts"
 import { VtepMonitor } from "../agent/underlay/vtep-monitor.ts"
 import { createApp } from "../api/app.ts"
 import { Audit } from "../api/audit.ts"
+import { catalogLookup } from "../api/consul/catalog/lookup.ts"
 import { answerForwarded } from "../api/forward.ts"
+import type { HttpAddress } from "../api/http-address.ts"
 import { type ApiListener, listenTcp, listenUnix } from "../api/http-listeners.ts"
+import type { Application } from "../api/request-context.ts"
 import { VERSION } from "../base/version.ts"
 import { faultKeeper, faultsOfOwnLab } from "../lab/faults/own-lab.ts"
 import { withFaults } from "../lab/faults/trace-faults.ts"
 import { HOST_MARKER_FILE } from "../lab/paths.ts"
+import { OWN_NETWORK } from "../linux/namespaces.ts"
 import { systemClock as clock } from "../linux/system-clock.ts"
 import { canonicalIp } from "../model/addresses/ip.ts"
 import { servesFamily } from "../model/node-addresses.ts"
@@ -93,6 +98,7 @@ function addComponents(parts: Parts): Services {
     facts,
     secureDefault: secureByDefault === undefined ? null : secureDefault(secureByDefault, node, clock, log),
     egressSubnet: { start: () => warnAboutEgressSubnet(options, parts) },
+    registryDns: parts.dns && listening(() => listenForRegistryNames(app, node.name, parts.dns!)),
     // The TCP listener first: once the socket accepts requests, the daemon is ready.
     tcpListener: http && listening(() => listenTcp(app, http, tls)),
     socketListener: listening(() => listenUnix(app, socket)),
@@ -135,6 +141,7 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
     kernel: dataplane.health(),
     tunnel: tunnel?.view(),
     paths: paths.views(),
+    dns: parts.options.dns,
     ...(backups && { backup: { newest: backups.newest() } }),
   })
   const health = nodeHealth({ ...parts, sections })
@@ -160,8 +167,16 @@ function createApi({ options, agent, kernel, node, server, http, auditOutputs }:
   return { app, audit, labPage, optionWarnings }
 }
 
-function listening(listen: () => ApiListener | Promise<ApiListener>): Component {
-  let listener: ApiListener | undefined
+async function listenForRegistryNames(app: Application, nodeName: string, { hostname, port }: HttpAddress) {
+  const { RegistryDns } = await import("../api/consul/registry-dns.ts")
+  const { answer } = new RegistryDns(catalogLookup(app, nodeName), clock)
+  return openDnsListener({ netns: OWN_NETWORK, address: hostname, port, answer, clock })
+}
+
+type Listener = Pick<ApiListener | DnsListener, "close">
+
+function listening(listen: () => Listener | Promise<Listener>): Component {
+  let listener: Listener | undefined
   return {
     async start() {
       listener = await listen()

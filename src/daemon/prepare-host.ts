@@ -26,6 +26,7 @@ export async function prepareHost({ options, components, stop }: Startup) {
   requireCapabilities()
   const bind = parseAddress(options.bind)
   const http = parseHttpAddress(options.http ?? "off")
+  const dns = parseHttpAddress(options.dns ?? "off")
   prepareRunDir(runDir)
   const lock = acquireDaemonLock(runDir)
   components.add({ lock: { close: () => lock.release() } })
@@ -44,10 +45,11 @@ export async function prepareHost({ options, components, stop }: Startup) {
   await checkListenAddresses([
     ...(isServer ? [{ option: "--bind", ...bind } as const] : []),
     ...(http ? [{ option: "--http", host: http.hostname, port: http.port } as const] : []),
+    ...(dns ? [{ option: "--dns", host: dns.hostname, port: dns.port } as const] : []),
   ])
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
   components.add({ kernelSockets: kernel })
-  return { kernel, bind, http, auditOutputs, openFiles }
+  return { kernel, bind, http, dns, auditOutputs, openFiles }
 }
 
 export function warnAboutHost({ dataDir, log }: DaemonOptions, { openFiles }: Host): void {
@@ -71,7 +73,7 @@ export function warnAboutEgressSubnet({ egressSubnet, log }: DaemonOptions, { ke
 
 /** An address to listen on, and the option that sets it. */
 export interface ListenAddress {
-  option: "--bind" | "--http"
+  option: "--bind" | "--http" | "--dns"
   host: string
   port: number
 }
@@ -105,10 +107,11 @@ async function checkPort({ option, host, port }: ListenAddress): Promise<void> {
       server.once("error", reject)
       server.listen({ host, port, exclusive: true }, resolve)
     })
+    await new Promise<void>((resolve) => server.close(() => resolve()))
+    if (option === "--dns") (await Bun.udpSocket({ hostname: host, port })).close()
   } catch (cause) {
     throw refusal(option, formatAddress({ host, port }), cause)
   }
-  await new Promise<void>((resolve) => server.close(() => resolve()))
 }
 
 function refusal(option: ListenAddress["option"], address: string, cause: unknown): OvlError {

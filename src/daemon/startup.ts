@@ -18,6 +18,8 @@ export interface DaemonOptions {
   runDir: string
   /** `ADDR:PORT`, or null for none. */
   http: string | null
+  /** `ADDR:PORT` of the name server for `consul.`. */
+  dns?: string
   bind: string
   kvPrefix: string
   servers: string[]

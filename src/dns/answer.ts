@@ -13,6 +13,7 @@ import {
 import {
   type AnswerRecord,
   CLASS_IN,
+  encodeName,
   parseQuery,
   type Query,
   RCODE,
@@ -37,7 +38,7 @@ export type Resolution = { reply: Uint8Array | null } | { forward: Query }
 /** Record types for which a single-label name means a top-level domain; only resolvers send such queries. */
 const TOP_LEVEL_TYPES = [TYPE.NS, TYPE.SOA, TYPE.DS, TYPE.DNSKEY]
 /** Zone transfers are refused. */
-const TRANSFERS = [TYPE.AXFR, TYPE.IXFR]
+export const TRANSFERS = [TYPE.AXFR, TYPE.IXFR]
 
 export interface AnswerContext {
   names: WorkloadNames
@@ -128,19 +129,16 @@ function addressRecords(found: LookupResult<string[]>, type: number): LookupResu
   return typeof found === "object" ? { known: found.known.flatMap((text) => addressRecord(text, type)) } : found
 }
 
-function addressRecord(text: string, queryType: number): AnswerRecord[] {
+export function addressRecord(text: string, queryType: number): AnswerRecord[] {
   const data = addressBytes(text)
   if (data === null) return []
   const type = data.length === 4 ? TYPE.A : TYPE.AAAA
   return matchesType(queryType, type) ? [{ type, data }] : []
 }
 
-/** Empty for a name with two consecutive dots, which DNS cannot encode. */
 function pointer(name: string): AnswerRecord[] {
-  const labels = name.split(".")
-  if (labels.some((label) => label === "" || label.length > 63)) return []
-  const data = Uint8Array.from(labels.flatMap((label) => [label.length, ...Buffer.from(label, "latin1")]).concat(0))
-  return [{ type: TYPE.PTR, data }]
+  const data = encodeName(name)
+  return data === null ? [] : [{ type: TYPE.PTR, data }]
 }
 
 /** An answer within the size limit of the transport. */
@@ -153,6 +151,6 @@ export function replyTo(
   return writeAnswer(query, rcode, records, DNS_TTL_SECONDS, replyLimit(query, transport))
 }
 
-export function replyLimit(query: Query, transport: DnsTransport): number {
-  return transport === "udp" ? udpLimit(query) : TCP_MESSAGE_MAX_BYTES
+export function replyLimit(query: Query, transport: DnsTransport, ednsMaxBytes?: number): number {
+  return transport === "udp" ? udpLimit(query, ednsMaxBytes) : TCP_MESSAGE_MAX_BYTES
 }

@@ -7,9 +7,11 @@
 export const TYPE = {
   A: 1,
   NS: 2,
+  CNAME: 5,
   SOA: 6,
   PTR: 12,
   AAAA: 28,
+  SRV: 33,
   OPT: 41,
   DS: 43,
   DNSKEY: 48,
@@ -38,6 +40,11 @@ const NAME_MAX_BYTES = 255
 /** Additional records that a query may have: OPT, and a signature. */
 const EXTRA_RECORDS_MAX = 4
 const OPT_BYTES = 11
+/** Type, class, TTL and the length of the data. */
+const RECORD_HEAD_BYTES = 10
+/** A compression pointer has an offset of 14 bits (RFC 1035 4.1.4). */
+const POINTER_BYTES = 2
+const POINTER_OFFSET_MAX = 0x3fff
 
 const QR = 0x8000
 const OPCODE = 0x7800
@@ -160,10 +167,67 @@ function readEdns(bytes: Uint8Array, start: number): Query["edns"] | undefined {
   return edns
 }
 
-/** An answer record for the name in the question. */
+/** The labels of the question's name in lower case, whatever their bytes. */
+export function labelsOf({ question }: Query): string[] {
+  const labels: string[] = []
+  for (let at = 0; question[at] !== 0; at += 1 + question[at]!)
+    labels.push(new TextDecoder().decode(question.subarray(at + 1, at + 1 + question[at]!)).toLowerCase())
+  return labels
+}
+
+/** Null for a name that DNS cannot encode, such as one with two consecutive dots. */
+export function encodeName(name: string): Uint8Array | null {
+  const labels = name.split(".").map((label) => new TextEncoder().encode(label))
+  if (labels.some(({ length }) => length === 0 || length > 63)) return null
+  const bytes = Uint8Array.from([...labels.flatMap((label) => [label.length, ...label]), 0])
+  return bytes.length > NAME_MAX_BYTES ? null : bytes
+}
+
 export interface AnswerRecord {
+  /** Encoded. Default: the name in the question. */
+  name?: Uint8Array
   type: number
   data: Uint8Array
+  /** The address of the name that ends `data`, for the additional section. */
+  glue?: Required<Omit<AnswerRecord, "glue">>
+}
+
+export interface Answer {
+  rcode: number
+  records: readonly AnswerRecord[]
+  authority?: AnswerRecord
+  ttlSeconds: number
+  isTruncated: boolean
+  /** Whether the server resolves other names too. */
+  hasRecursion: boolean
+}
+
+/** The length of a record without its glue. */
+function recordBytes({ name, data }: AnswerRecord): number {
+  return (name?.length ?? POINTER_BYTES) + RECORD_HEAD_BYTES + data.length
+}
+
+/** The length of an answer without records. */
+function emptyAnswerBytes({ question, edns }: Query): number {
+  return HEADER_BYTES + question.length + (edns === null ? 0 : OPT_BYTES)
+}
+
+/** The first records that fit into `maxBytes`. A datagram has room for their glue too; by TCP, records go before glue. */
+export function fittingRecords(
+  query: Query,
+  all: Iterable<AnswerRecord>,
+  maxBytes: number,
+): Pick<Answer, "records" | "isTruncated"> {
+  const records: AnswerRecord[] = []
+  let length = emptyAnswerBytes(query)
+  for (const record of all) {
+    length += recordBytes(record)
+    if (record.glue && maxBytes <= POINTER_OFFSET_MAX)
+      length += POINTER_BYTES + RECORD_HEAD_BYTES + record.glue.data.length
+    if (length > maxBytes) return { records, isTruncated: true }
+    records.push(record)
+  }
+  return { records, isTruncated: false }
 }
 
 /** An authoritative answer with recursion available. Without records and with the TC bit if longer than `maxBytes`. */
@@ -174,33 +238,72 @@ export function writeAnswer(
   ttlSeconds: number,
   maxBytes: number,
 ): Uint8Array {
+  const { isTruncated } = fittingRecords(query, records, maxBytes)
+  const answer = { rcode, records: isTruncated ? [] : records, ttlSeconds, isTruncated, hasRecursion: true }
+  return writeMessage(query, answer, maxBytes)
+}
+
+/** The records must fit into `maxBytes`. Their glue follows as far as it fits, once for each name. */
+export function writeMessage(query: Query, answer: Answer, maxBytes: number): Uint8Array {
   const { edns, question } = query
-  const tail = edns === null ? 0 : OPT_BYTES
-  const body = records.reduce((sum, record) => sum + 12 + record.data.length, 0)
-  const fits = HEADER_BYTES + question.length + body + tail <= maxBytes
-  const included = fits ? records : []
-  const bytes = new Uint8Array(HEADER_BYTES + question.length + (fits ? body : 0) + tail)
+  const { rcode, records, authority } = answer
+  const all = authority ? [...records, authority] : [...records]
+  let length = all.reduce((sum, record) => sum + recordBytes(record), emptyAnswerBytes(query))
+  const required = all.length
+  for (const glue of glueOf(records, HEADER_BYTES + question.length)) {
+    if (length + recordBytes(glue) > maxBytes) break
+    length += recordBytes(glue)
+    all.push(glue)
+  }
+  const bytes = new Uint8Array(length)
   const isOurs = rcode === RCODE.ok || rcode === RCODE.nameError
+  const flags = (isOurs ? AA : 0) | (answer.isTruncated ? TC : 0) | (answer.hasRecursion ? RA : 0)
   put16(bytes, 0, query.id)
-  put16(bytes, 2, QR | RA | (query.flags & (RD | CD)) | (isOurs ? AA : 0) | (fits ? 0 : TC) | (rcode & 15))
+  put16(bytes, 2, QR | flags | (query.flags & (RD | CD)) | (rcode & 15))
   put16(bytes, 4, 1)
-  put16(bytes, 6, included.length)
-  put16(bytes, 10, edns === null ? 0 : 1)
+  put16(bytes, 6, records.length)
+  put16(bytes, 8, authority ? 1 : 0)
+  put16(bytes, 10, all.length - required + (edns === null ? 0 : 1))
   bytes.set(question, HEADER_BYTES)
   let at = HEADER_BYTES + question.length
-  for (const { type, data } of included) {
-    // A pointer to the question's name.
-    put16(bytes, at, 0xc000 | HEADER_BYTES)
-    put16(bytes, at + 2, type)
-    put16(bytes, at + 4, CLASS_IN)
-    put16(bytes, at + 8, ttlSeconds)
-    put16(bytes, at + 10, data.length)
-    bytes.set(data, at + 12)
-    at += 12 + data.length
-  }
+  for (const record of all) at = writeRecord(bytes, at, record, answer.ttlSeconds)
   if (edns !== null)
     writeOpt(bytes, at, { udpBytes: EDNS_UDP_BYTES, dnssecOk: edns.dnssecOk, extendedRcode: rcode >> 4 })
   return bytes
+}
+
+/** The glue of records that are written from `start` on. Its names point into them where a pointer reaches. */
+function glueOf(records: readonly AnswerRecord[], start: number): Iterable<AnswerRecord> {
+  const byName = new Map<string, AnswerRecord>()
+  let end = start
+  for (const record of records) {
+    end += recordBytes(record)
+    const { glue } = record
+    const key = glue?.name.toHex() ?? ""
+    if (!glue || byName.has(key)) continue
+    const offset = end - glue.name.length
+    byName.set(key, offset > POINTER_OFFSET_MAX ? glue : { ...glue, name: pointerTo(offset) })
+  }
+  return byName.values()
+}
+
+function pointerTo(offset: number): Uint8Array {
+  return Uint8Array.of(0xc0 | (offset >> 8), offset & 255)
+}
+
+const QUESTION_NAME = pointerTo(HEADER_BYTES)
+
+/** Returns the offset after the record. */
+function writeRecord(bytes: Uint8Array, start: number, record: AnswerRecord, ttlSeconds: number): number {
+  const { name = QUESTION_NAME, type, data } = record
+  const at = start + name.length
+  bytes.set(name, start)
+  put16(bytes, at, type)
+  put16(bytes, at + 2, CLASS_IN)
+  put16(bytes, at + 6, ttlSeconds)
+  put16(bytes, at + 8, data.length)
+  bytes.set(data, at + RECORD_HEAD_BYTES)
+  return at + RECORD_HEAD_BYTES + data.length
 }
 
 /** The answer to a malformed query: only a header. */
@@ -241,8 +344,8 @@ function writeOpt(
 }
 
 /** Longest answer by UDP, in bytes. */
-export function udpLimit({ edns }: Query): number {
-  return edns === null ? PLAIN_UDP_BYTES : Math.min(EDNS_UDP_BYTES, Math.max(PLAIN_UDP_BYTES, edns.udpBytes))
+export function udpLimit({ edns }: Query, ednsMaxBytes = EDNS_UDP_BYTES): number {
+  return edns === null ? PLAIN_UDP_BYTES : Math.min(ednsMaxBytes, Math.max(PLAIN_UDP_BYTES, edns.udpBytes))
 }
 
 /** The RCODE of a response to `query`, which was sent with `id`; null if the message is not a response to it. */

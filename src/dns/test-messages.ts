@@ -90,7 +90,9 @@ function typeName(type: number): string {
 function data(bytes: Uint8Array, type: number, start: number, end: number): string {
   const raw = bytes.subarray(start, end)
   if (type === TYPE.A) return raw.join(".")
-  if (type === TYPE.PTR) return readName(bytes, start).text
+  if (type === TYPE.PTR || type === TYPE.CNAME || type === TYPE.SOA) return readName(bytes, start).text
+  if (type === TYPE.SRV)
+    return [...[0, 2, 4].map((at) => (raw[at]! << 8) | raw[at + 1]!), readName(bytes, start + 6).text].join(" ")
   const hex = Buffer.from(raw).toString("hex")
   return type === TYPE.AAAA ? (hex.match(/.{4}/g) ?? []).join(":") : hex
 }

@@ -147,6 +147,8 @@ export const statusViewSchema = z.object({
   }),
   /** Only on servers with scheduled backups: when the newest one was made. */
   backup: z.object({ newest: z.string().nullable() }).optional(),
+  /** Only with `--dns`: its address. */
+  dns: z.string().optional(),
   /** Only while this node has a tunnel. */
   tunnel: tunnelViewSchema.optional(),
   /** By name. Older daemons do not send it. */

@@ -1,6 +1,6 @@
 /**
- * DNS listener on a network's gateway address, UDP and TCP port 53. The sockets are created inside the network's hidden
- * namespace and served by this process's event loop.
+ * DNS listener, UDP and TCP. The sockets are created in a given namespace, such as the hidden one of a network for its
+ * gateway address, and served by this process's event loop.
  */
 import { type Clock, Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
@@ -93,7 +93,10 @@ export async function openDnsListener(options: DnsListenerOptions): Promise<DnsL
       throw error
     }
   })
-  const udp = await opened.udp
+  const udp = await opened.udp.catch((error) => {
+    opened.tcp.stop(true)
+    throw error
+  })
   const renewal = new LeaseRenewal(clock, () => udp.send(RENEWAL, port, address))
   return {
     holdLease: (onLapsed = () => {}) => renewal.start(onLapsed),

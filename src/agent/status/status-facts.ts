@@ -39,6 +39,8 @@ export interface StatusFacts {
   paths?: PathView[]
   /** Left out: no backups are scheduled here. */
   backup?: { newest: string | null }
+  /** The address of `--dns`. */
+  dns?: string
   /** Why the cluster did not answer. */
   refusal: OvlError | null
 }

@@ -22,7 +22,7 @@ export interface HealthOptions {
   identity: Identity
   components: Pick<Components, "problems" | "measures">
   /** The parts of the document that components fill in. */
-  sections(): Pick<StatusFacts, "kernel" | "tunnel" | "paths" | "backup">
+  sections(): Pick<StatusFacts, "kernel" | "tunnel" | "paths" | "backup" | "dns">
 }
 
 export function nodeHealth(options: HealthOptions): Health {
@@ -101,6 +101,7 @@ export function statusView(facts: StatusFacts): StatusView {
       repairs: facts.kernel.repairs,
     },
     ...(facts.backup && { backup: facts.backup }),
+    ...(facts.dns && { dns: facts.dns }),
     ...(facts.tunnel && { tunnel: facts.tunnel }),
     paths: facts.paths ?? [],
     health:

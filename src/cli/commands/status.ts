@@ -47,6 +47,7 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
   )
   if (view.tunnel) lines.push(...tunnelLines(view.tunnel, node.nat === true))
   lines.push(...pathLines(view.paths ?? []))
+  if (view.dns) lines.push(["dns", `consul. at ${view.dns}`])
   if (view.backup) {
     const { newest } = view.backup
     lines.push(["backup", newest === null ? "none yet" : `saved ${relativeTime(newest, nowMs)}`])

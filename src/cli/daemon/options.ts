@@ -60,6 +60,15 @@ export const DAEMON_OPTIONS = {
     canBeOff: true,
     description: "TCP address of the HTTP API, besides the socket; off for none",
   },
+  dns: {
+    kind: "text",
+    value: "ADDR:PORT",
+    config: "dns",
+    variable: "OVL_DAEMON_DNS",
+    default: "off",
+    canBeOff: true,
+    description: "UDP and TCP address at which NAME.service.consul is resolved, such as 127.0.0.1:8600",
+  },
   bind: {
     kind: "text",
     value: "ADDR:PORT",
@@ -193,6 +202,7 @@ export function checkDaemonOptions(
       "choose the directory with --run-dir",
     )
   if (options.http !== "off") checkListener(sources.http ?? "--http", options.http, 0, "127.0.0.1:8500 or [::1]:8500")
+  if (options.dns !== "off") checkListener(sources.dns ?? "--dns", options.dns, 1, "127.0.0.1:8600 or [::1]:8600")
   checkListener(sources.bind ?? "--bind", options.bind, 1, "0.0.0.0:8300 or [::]:8300")
   if (options.advertise !== undefined && isIP(options.advertise) === 0)
     throw usageError(

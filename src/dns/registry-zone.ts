@@ -1,0 +1,88 @@
+/** The zone `consul.`: what a name asks for, and the records of instances and nodes. */
+import { ipText } from "../model/addresses/ip.ts"
+import { addressRecord } from "./answer.ts"
+import { type AnswerRecord, encodeName, TYPE } from "./message.ts"
+
+export const ZONE = "consul"
+
+export type Subject =
+  | { kind: "service"; name: string; tag: string | null }
+  | { kind: "node"; name: string }
+  | { kind: "addr"; address: string }
+  | { kind: "apex" | "unknown" | "other datacenter" }
+
+const KINDS = ["service", "node", "addr", "query", "connect"]
+
+/** `labels` are in lower case, and the last is `ZONE`. */
+export function subjectOf(labels: readonly string[], datacenter: string): Subject {
+  const path = labels.slice(0, -1)
+  if (path.length === 0) return { kind: "apex" }
+  const isRfc2782 = path.length > 1 && path[0]!.startsWith("_") && path[1]!.startsWith("_")
+  if (isRfc2782 && !path.some((label) => KINDS.includes(label))) path.splice(2, 0, "service")
+  const at = path.findLastIndex((label) => KINDS.includes(label))
+  const [kind, asked = datacenter, ...rest] = path.slice(at)
+  if (at < 1 || rest.length > 0) return { kind: "unknown" }
+  if (asked !== datacenter) return { kind: "other datacenter" }
+  const words = path.slice(0, at)
+  const name = words.join(".")
+  if (kind === "node") return { kind, name }
+  if (kind === "addr" && /^([\da-f]{8}|[\da-f]{32})$/.test(name))
+    return { kind, address: ipText(Uint8Array.fromHex(name)) }
+  if (kind !== "service") return { kind: "unknown" }
+  if (isRfc2782 && at === 2) return { kind, name: words[0]!.slice(1), tag: words[1] === "_tcp" ? null : words[1]!.slice(1) }
+  return { kind, name: words.at(-1)!, tag: at > 1 ? words.slice(0, -1).join(".") : null }
+}
+
+/** An instance, a node or an encoded address. */
+export interface Target {
+  /** An IP address or a host name. */
+  address: string
+  /** Of an instance. `node` is its node's name, unless it has an address of its own. */
+  service?: { port: number; weight: number; node: string | null }
+}
+
+/** The records of a type, each once. They are made on demand, as an answer has room for a limited number. */
+export function* recordsOf(targets: readonly Target[], type: number, datacenter: string): Generator<AnswerRecord> {
+  const seen = new Set<string>()
+  for (const target of targets) {
+    const { address, service } = target
+    const key = type === TYPE.SRV ? `${address} ${service?.port} ${service?.node}` : address
+    const isOtherFamily = type === (address.includes(":") ? TYPE.A : TYPE.AAAA)
+    if (isOtherFamily || seen.has(key)) continue
+    seen.add(key)
+    yield* type === TYPE.SRV ? srvRecord(target, datacenter) : addressRecord(address, type)
+  }
+}
+
+/** A CNAME record cannot stand beside others (RFC 1034 3.6.2), so it is the answer only where no address is. */
+export function aliasOf(targets: readonly Target[]): { host: string; record: AnswerRecord } | null {
+  const host = targets.map(({ address }) => address).find((address) => !/:|^[\d.]*$/.test(address))
+  const data = host === undefined ? null : encodeHost(host)
+  return data && { host: host!, record: { type: TYPE.CNAME, data } }
+}
+
+function encodeHost(host: string): Uint8Array | null {
+  return encodeName(host.replace(/\.$/, ""))
+}
+
+function srvRecord({ address, service }: Target, datacenter: string): AnswerRecord[] {
+  if (!service) return []
+  const [ip] = addressRecord(address, TYPE.ANY)
+  const inZone = (label: string, kind: string) => encodeName(`${label}.${kind}.${datacenter}.${ZONE}`)
+  const name = ip ? (service.node && inZone(service.node, "node")) || inZone(ip.data.toHex(), "addr") : encodeHost(address)
+  if (name === null) return []
+  const numbers = [1, Math.min(service.weight, 0xffff), service.port]
+  const data = Uint8Array.of(...numbers.flatMap((number) => [number >> 8, number & 255]), ...name)
+  return [{ type: TYPE.SRV, data, glue: ip && { ...ip, name } }]
+}
+
+/** Consul's values: the serial is the time, and with a minimum of 0 no resolver caches a negative answer. */
+export function soaRecord(nowMs: number): AnswerRecord {
+  const numbers = [Math.floor(nowMs / 1_000), 3_600, 600, 86_400, 0]
+  const data = Uint8Array.of(
+    ...encodeName(`ns.${ZONE}`)!,
+    ...encodeName(`hostmaster.${ZONE}`)!,
+    ...numbers.flatMap((number) => [number >>> 24, (number >> 16) & 255, (number >> 8) & 255, number & 255]),
+  )
+  return { name: encodeName(ZONE)!, type: TYPE.SOA, data }
+}
