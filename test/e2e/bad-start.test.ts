@@ -42,6 +42,7 @@ describeAsRoot("a failing start", () => {
     expect(start("--name -x")).toMatch(/^2 /)
     expect(start("--advertise here")).toBe("2 option_value_invalid")
     expect(start("--http 127.0.0.1")).toBe("2 option_value_invalid")
+    expect(start("--dns 8600")).toBe("2 option_value_invalid")
     expect(start("--bind 0.0.0.0:99999")).toBe("2 option_value_invalid")
     expect(start("--bind 192.168.1.51:8300")).toBe("2 address_not_local")
     expect(start("--http 192.168.1.51:8500")).toMatch(/^\d address_/)
@@ -58,16 +59,17 @@ describeAsRoot("a failing start", () => {
     expect(inventory(two.machine, ["/run", two.dataDir])).toBe(before)
   })
 
-  test("a used port is reported, for the API and for other nodes", async () => {
+  test("a used port is reported, for the API, DNS and other nodes", async () => {
     const holder = two.machine.start([
       process.execPath,
       "-e",
-      'for (const p of [8500, 8300]) require("net").createServer().listen(p, "0.0.0.0", () => console.log(p))',
+      'await Bun.udpSocket({ port: 8600 }); for (const p of [8500, 8300]) require("net").createServer().listen(p, "0.0.0.0", () => console.log(p))',
     ])
     await holder.waitForOutput(/8500[\s\S]*8300|8300[\s\S]*8500/)
     expect(start("")).toBe("4 port_in_use")
     expect(start("--bind 0.0.0.0:8301")).toBe("4 port_in_use")
     expect(start("--http off")).toBe("4 port_in_use")
+    expect(start("--http off --bind 0.0.0.0:8301 --dns 127.0.0.1:8600")).toBe("4 port_in_use")
     holder.signal("SIGKILL")
     await holder.ended
   })

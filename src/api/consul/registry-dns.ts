@@ -23,7 +23,7 @@ import { DATACENTER } from "./cluster/members.ts"
 /** Queries that wait for the catalog; further ones get SERVFAIL. */
 export const PENDING_QUERIES_MAX = 1_024
 /** Less than the 5 s after which resolvers give up (resolv.conf(5)). */
-export const LOOKUP_TIMEOUT_MS = 2_000
+const LOOKUP_TIMEOUT_MS = 2_000
 /** The largest datagram that HAProxy accepts. */
 const EDNS_MAX_BYTES = 8_192
 /** CNAME records within the zone that are followed. */
@@ -86,8 +86,7 @@ export class RegistryDns {
     const next = alias.host.toLowerCase().replace(/\.$/, "").split(".")
     const isFollowed = next.at(-1) === ZONE && aliases < ALIASES_MAX && type !== TYPE.CNAME
     const { records: further = [] } = isFollowed ? await this.#resolve(next, type, aliases + 1) : {}
-    const named = [...further].map((record) => ({ name: alias.record.data, ...record }))
-    return { rcode: RCODE.ok, records: [alias.record, ...named] }
+    return { rcode: RCODE.ok, records: behindAlias(alias.record, further) }
   }
 
   async #targetsOf(subject: Subject): Promise<Target[]> {
@@ -108,6 +107,11 @@ export class RegistryDns {
     }
     return targets
   }
+}
+
+function* behindAlias(alias: AnswerRecord, records: Iterable<AnswerRecord>): Generator<AnswerRecord> {
+  yield alias
+  for (const record of records) yield { name: alias.data, ...record }
 }
 
 /** One step of the Fisher-Yates shuffle. */
