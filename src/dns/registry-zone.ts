@@ -29,7 +29,8 @@ export function subjectOf(labels: readonly string[], datacenter: string): Subjec
   if (kind === "addr" && /^([\da-f]{8}|[\da-f]{32})$/.test(name))
     return { kind, address: ipText(Uint8Array.fromHex(name)) }
   if (kind !== "service") return { kind: "unknown" }
-  if (isRfc2782 && at === 2) return { kind, name: words[0]!.slice(1), tag: words[1] === "_tcp" ? null : words[1]!.slice(1) }
+  if (isRfc2782 && at === 2)
+    return { kind, name: words[0]!.slice(1), tag: words[1] === "_tcp" ? null : words[1]!.slice(1) }
   return { kind, name: words.at(-1)!, tag: at > 1 ? words.slice(0, -1).join(".") : null }
 }
 
@@ -69,7 +70,9 @@ function srvRecord({ address, service }: Target, datacenter: string): AnswerReco
   if (!service) return []
   const [ip] = addressRecord(address, TYPE.ANY)
   const inZone = (label: string, kind: string) => encodeName(`${label}.${kind}.${datacenter}.${ZONE}`)
-  const name = ip ? (service.node && inZone(service.node, "node")) || inZone(ip.data.toHex(), "addr") : encodeHost(address)
+  const name = ip
+    ? (service.node && inZone(service.node, "node")) || inZone(ip.data.toHex(), "addr")
+    : encodeHost(address)
   if (name === null) return []
   const numbers = [1, Math.min(service.weight, 0xffff), service.port]
   const data = Uint8Array.of(...numbers.flatMap((number) => [number >> 8, number & 255]), ...name)

@@ -14,7 +14,8 @@ function instance(service: object, status = "passing", node = NODE): HealthJson 
   return { Node: node, Service: { ...defaults, ...service }, Checks: [{ Status: status }] } as unknown as HealthJson
 }
 
-const many = (count: number) => Array.from({ length: count }, (_, at) => instance({ Address: `10.0.${at >> 8}.${at & 255}` }))
+const many = (count: number) =>
+  Array.from({ length: count }, (_, at) => instance({ Address: `10.0.${at >> 8}.${at & 255}` }))
 
 const SERVICES: Record<string, HealthJson[]> = {
   web: [
@@ -46,7 +47,10 @@ function exchange(name: string, type: TypeName, options: Options = {}): Promise<
 /** The code and flags, then the records in sorted order; `@` is the name in the question. */
 async function ask(name: string, type: TypeName, options?: Options): Promise<string[]> {
   const [head, , ...records] = readable(await exchange(name, type, options)).split("; ")
-  return [head!, ...records.map((record) => (record.startsWith(`${name} `) ? record.replace(name, "@") : record)).sort()]
+  return [
+    head!,
+    ...records.map((record) => (record.startsWith(`${name} `) ? record.replace(name, "@") : record)).sort(),
+  ]
 }
 
 const OK = "NOERROR qr aa rd"
@@ -74,7 +78,11 @@ describe("the zone consul.", () => {
         "n1.rack.node.dc1.consul 0 A 192.168.1.51",
       ],
     ],
-    ["odd.service.consul", "SRV", ["@ 0 SRV 1 5 80 c0a80133.addr.dc1.consul", "c0a80133.addr.dc1.consul 0 A 192.168.1.51"]],
+    [
+      "odd.service.consul",
+      "SRV",
+      ["@ 0 SRV 1 5 80 c0a80133.addr.dc1.consul", "c0a80133.addr.dc1.consul 0 A 192.168.1.51"],
+    ],
     ["n1.rack.node.dc1.consul", "A", ["@ 0 A 192.168.1.51"]],
     ["n1.rack.node.consul", "SRV", [SOA]],
     [SIX, "AAAA", [`@ ${SIX_ADDRESS}`]],
@@ -86,10 +94,16 @@ describe("the zone consul.", () => {
     ["consul", "SOA", ["@ 0 SOA ns.consul"]],
   ])("answers %s %s", async (name, type, records) => expect(await ask(name, type)).toEqual([OK, ...records]))
 
-  test.each(["none.service", "down.web.service", "_web._udp.service", "n2.node", "0a00.addr", "web.query", "service", "web"])(
-    "has no %s",
-    async (name) => expect(await ask(`${name}.consul`, "A")).toEqual(["NXDOMAIN qr aa rd", SOA]),
-  )
+  test.each([
+    "none.service",
+    "down.web.service",
+    "_web._udp.service",
+    "n2.node",
+    "0a00.addr",
+    "web.query",
+    "service",
+    "web",
+  ])("has no %s", async (name) => expect(await ask(`${name}.consul`, "A")).toEqual(["NXDOMAIN qr aa rd", SOA]))
 
   test("refuses other zones and transfers, and fails for another datacenter", async () => {
     expect(await ask("example.org", "A")).toEqual(["REFUSED qr rd"])
@@ -130,7 +144,20 @@ describe("the zone consul.", () => {
 
   test("answers any sequence of labels with a well-formed datagram", async () => {
     const random = seededRandom()
-    const labels = ["service", "node", "addr", "dc1", "web", "_web", "_tcp", "_", "0a000001", "\xff", "loop", "x".repeat(30)]
+    const labels = [
+      "service",
+      "node",
+      "addr",
+      "dc1",
+      "web",
+      "_web",
+      "_tcp",
+      "_",
+      "0a000001",
+      "\xff",
+      "loop",
+      "x".repeat(30),
+    ]
     for (let round = 0; round < 500; round++) {
       const name = [...Array.from({ length: random.below(6) }, () => random.pick(labels)), "consul"].join(".")
       const answer = await exchange(name, random.pick(["A", "SRV", "ANY", "CNAME"] as const))

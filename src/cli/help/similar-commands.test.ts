@@ -72,6 +72,11 @@ test("options of docker that ovl does not have", async () => {
   expect(stderr).toBe(
     "ovl: run: unknown option --rm\nhint: `ovl rm NAME` removes an exited workload; `ovl run --help` lists the options\n",
   )
-  for (const command of COMMANDS)
-    for (const name of Object.keys(DOCKER_OPTIONS)) expect(Object.keys(command.options)).not.toContain(name.slice(2))
+  const sameNames = COMMANDS.flatMap(({ path, options }) =>
+    Object.keys(DOCKER_OPTIONS)
+      .filter((name) => name.slice(2) in options)
+      .map((name) => `${path.join(" ")} ${name}`),
+  )
+  // The daemon's option has another meaning.
+  expect(sameNames).toEqual(["serve --dns", "join --dns", "install --dns"])
 })

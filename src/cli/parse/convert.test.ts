@@ -88,9 +88,9 @@ test("addresses with a port", () => {
   for (const wrong of ["8500", "127.0.0.1", "127.0.0.1:", "1.2.3.4:65536", "::1:8500", "1.2.3.4:http"])
     expect(() => addressAndPort("--http", wrong, 0)).toThrow(`--http: "${wrong}" is not ADDR:PORT`)
   expect(() => addressAndPort("--bind", "0.0.0.0:0", 1)).toThrow('--bind: "0.0.0.0:0" is not ADDR:PORT')
-  expect(() => checkDaemonOptions({ origins: {}, sources: {} }, { http: "off", bind: "8300" } as DaemonValues)).toThrow(
-    expect.objectContaining({ hint: "write it as 0.0.0.0:8300 or [::]:8300" }),
-  )
+  expect(() =>
+    checkDaemonOptions({ origins: {}, sources: {} }, { http: "off", dns: "off", bind: "8300" } as DaemonValues),
+  ).toThrow(expect.objectContaining({ hint: "write it as 0.0.0.0:8300 or [::]:8300" }))
 })
 
 test("options that take off also take the other words for true and false", () => {
