@@ -49,7 +49,7 @@ test.each(options)("%s --%s", async (_, name, option, command) => {
     yaml.replaceAll(/:( *)(?=[a-z-]+:)/g, ":\n$1"),
     configKeys(COMMANDS),
   )
-  const env = { [variableOf(name)]: inVariable }
+  const env = { [variableOf(name, option)]: inVariable }
   const words = option.kind === "flag" ? [`--${name}`] : [`--${name}`, onLine]
   const line = splitLine(words, optionTablesOf(command), null, "ovl").options
   const found = (...given: [typeof line, typeof env | Record<string, never>, typeof configuration]) => {
