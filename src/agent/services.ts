@@ -16,6 +16,7 @@ import type { EventBus } from "./events/event-bus.ts"
 import type { Paths } from "./reachability/paths.ts"
 import type { Pinger } from "./reachability/pinger.ts"
 import type { ProbeCalls } from "./reachability/probe-calls.ts"
+import type { LocalRegistry } from "./registry/local-registry.ts"
 import type { ForwardRequest } from "./servers/monotonic-reads.ts"
 import type { TunnelManager } from "./tunnel/tunnel-manager.ts"
 import type { WorkloadManager } from "./workload/workload-manager.ts"
@@ -67,6 +68,8 @@ export interface LocalMember {
   /** Call before a name is denied. Waits for the changes that the leader has; false if it does not answer soon. */
   catchUp(): Promise<boolean>
   forwardRequest: ForwardRequest
+  /** What is registered on this node through Consul's agent API. */
+  readonly registry: LocalRegistry
 }
 
 /** Replication on a server, available without a leader too. */

@@ -6,10 +6,11 @@ import type { NodeRecord } from "../model/node.ts"
 import { inspectSnapshot } from "../store/snapshot/check.ts"
 import type { Entry, SnapshotScope } from "../store/store.ts"
 import { backupInvalid } from "./age-header.ts"
+import { REGISTRY_PREFIX } from "../model/registry/keys.ts"
 import { recordsPrefix } from "../model/resources.ts"
 
 /** Everything but the leases of the nodes, which are granted again. */
-export const BACKUP_SCOPE: SnapshotScope = { areas: [KV_PREFIX, OVL_PREFIX], except: [ALIVE_PREFIX] }
+export const BACKUP_SCOPE: SnapshotScope = { areas: [KV_PREFIX, OVL_PREFIX, REGISTRY_PREFIX], except: [ALIVE_PREFIX] }
 
 const COUNTED = {
   networks: recordsPrefix("networks"),
@@ -26,6 +27,8 @@ export interface BackupInfo extends Record<keyof typeof COUNTED, number> {
   revision: number
   time: number
   sessions: number
+  /** As `BACKUP_SCOPE`, but a backup of version 0.2 has no registry. */
+  scope: SnapshotScope
   /** Size before encryption. */
   bytes: number
   /** The servers that were members. */
@@ -45,9 +48,10 @@ export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promis
     const node = decode<NodeRecord>(entry)
     if (node.role === "server" && node.state === "member") servers.push(node)
   }
-  const { revision, time, sessions, bytes } = await inspectSnapshot(chunks, count)
+  const { revision, time, sessions, bytes, scope: held } = await inspectSnapshot(chunks, count)
+  const areas = BACKUP_SCOPE.areas.filter((area) => area !== REGISTRY_PREFIX || held.areas.includes(area))
   if (cluster === null || servers.length === 0) throw backupInvalid("it contains no cluster")
-  return { ...counts, cluster, revision, time, sessions, bytes, servers }
+  return { ...counts, cluster, revision, time, sessions, bytes, servers, scope: { ...BACKUP_SCOPE, areas } }
 }
 
 /** JSON form of a backup's content. */

@@ -28,6 +28,7 @@ import { SessionInvalidator } from "./nodes/session-invalidator.ts"
 import { createToken, listTokens, removeToken, validToken } from "./nodes/tokens.ts"
 import { requestKeyRotation, setSecureByDefault, updateTunnel } from "./nodes/tunnels.ts"
 import { readRecord } from "./records.ts"
+import { registryCalls } from "./registry/calls.ts"
 import { completeRecovery, recoveryPreview } from "./servers/recovery.ts"
 import { localRaftView, removeServer, transferLeader } from "./servers/servers.ts"
 import { addRule, removeRule } from "./rules/rules.ts"
@@ -140,6 +141,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     clock,
     pacer: new StreamPacer(clock),
     ...storedCalls(context),
+    ...registryCalls(context),
     removeService: (params) => removeService(context, params).finally(() => sweeper.sweepAfterLast()),
     awaitChange: (params) => awaitChange(context, { catalog, convergence }, params),
     info: async () => clusterInfo(context, record, stream),

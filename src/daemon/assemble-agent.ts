@@ -43,6 +43,7 @@ import { Pinger } from "../agent/reachability/pinger.ts"
 import { openProbeSocket } from "../agent/reachability/probe-socket.ts"
 import { ProbeCalls } from "../agent/reachability/probe-calls.ts"
 import { Prober } from "../agent/reachability/prober.ts"
+import { LocalRegistry } from "../agent/registry/local-registry.ts"
 import { FormerAddresses } from "../agent/reservations/former-addresses.ts"
 import { Reservations } from "../agent/reservations/reservations.ts"
 import { LeaderContact } from "../agent/servers/leader-contact.ts"
@@ -67,6 +68,7 @@ import type { EndpointRecord } from "../model/endpoint.ts"
 import { ContainerLabels } from "../plugins/containers/container-labels.ts"
 import { ContainerAliases } from "../plugins/containers/names/container-aliases.ts"
 import { DnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
+import type { Store } from "../store/store.ts"
 import { downgradeGuard } from "../agent/host/downgrade-guard.ts"
 
 /** Matches no cluster's recovery epoch. */
@@ -78,6 +80,8 @@ export interface AgentOptions {
   dataDir: string
   kernel: Kernel
   cluster: Cluster
+  /** Of a server. */
+  store?: Store
   /** Left out: with a fake kernel, which has no tunnel. */
   connectServer?: ConnectServer
   /** Subnet of the egress bridge; null or omitted: the first free one. */
@@ -111,9 +115,10 @@ type SettlePaths = (networkIds: readonly string[]) => Promise<void>
 type CatalogParts = ReturnType<typeof openCatalog>
 type KernelParts = ReturnType<typeof createKernelParts>
 type EndpointParts = ReturnType<typeof createEndpointParts>
+type CheckParts = ReturnType<typeof createCheckParts>
 type DiagnosticParts = ReturnType<typeof createDiagnostics>
 
-export interface Agent extends CatalogParts, KernelParts, EndpointParts, DiagnosticParts {
+export interface Agent extends CatalogParts, KernelParts, EndpointParts, DiagnosticParts, CheckParts {
   acknowledger: Acknowledger
   components: Components
   events: EventBus
@@ -170,6 +175,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     ...kernelParts,
     ...endpointParts,
     ...diagnostics,
+    ...createCheckParts(common),
     ...{ acknowledger: createAcknowledger(common, kernelParts), components, events, synced },
   }
   addComponents(common, agent)
@@ -186,7 +192,7 @@ function addComponents(common: Common, agent: Agent): void {
       applyBatch: ({ snapshot, changes }) => (snapshot || changes.length > 0 ? cache.changed() : undefined),
       close: () => cache.close(),
     },
-    downgradeGuard: downgradeGuard(common),
+    downgradeGuard: agent.downgradeGuard,
     // Closed after the tunnel, whose last pass may open a link.
     links: agent.links,
     tunnel: agent.tunnel,
@@ -206,6 +212,7 @@ function addComponents(common: Common, agent: Agent): void {
     taken: agent.taken,
     workloads: agent.workloads,
     ...createMemberParts(common, agent),
+    registry: agent.registry,
     underlay: agent.underlay,
     prober: agent.prober,
     pinger: agent.pinger,
@@ -226,9 +233,16 @@ function addComponents(common: Common, agent: Agent): void {
   })
 }
 
-/** The health of this node's members of services, and the services that their labels define. */
-function createMemberParts(common: Common, { dataplane }: KernelParts) {
+/** The checker, and Consul's registry on this node, whose entries an older version would not check. */
+function createCheckParts(common: Common) {
   const checker = new Checker(common.clock)
+  const guard = downgradeGuard({ ...common, hasRegistrations: (): boolean | undefined => registry.hasEntries })
+  const registry = new LocalRegistry({ ...common, checker, onStored: guard.registryChanged })
+  return { checker, registry, downgradeGuard: guard }
+}
+
+/** The health of this node's members of services, and the services that their labels define. */
+function createMemberParts(common: Common, { dataplane, checker }: Agent) {
   const isAttaching = (endpoint: EndpointRecord) => dataplane.presence.isAttaching(endpoint)
   const memberChecks = new MemberChecks({ ...common, checker, probe, isAttaching })
   return { checker, memberChecks, labelServices: new LabelServices(common) }

@@ -62,7 +62,8 @@ export function assembleDaemon(opened: Opened): Services {
   const onHost = { storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)), listenForNames: gatewayListener(log) }
   const labFaults = faultKeeper(clock, log)
   const agentOptions = { identity, runDir, dataDir, kernel, cluster, connectServer, egressSubnet, fallback, log }
-  const agent = assembleAgent({ ...agentOptions, ...onHost, afterAttach: () => labFaults?.repair() }, components)
+  const afterAttach = () => labFaults?.repair()
+  const agent = assembleAgent({ ...agentOptions, ...onHost, store: opened.server?.store, afterAttach }, components)
   components.add({ labFaults })
   opened.server?.serveLinks(agent.links)
   return addComponents({ ...opened, agent, node: localMember(opened, agent) })
@@ -107,7 +108,8 @@ function addComponents(parts: Parts): Services {
   return services
 }
 
-function localMember({ identity, cluster, server, link }: Opened, { replica, contact, dataplane }: Agent): LocalMember {
+function localMember({ identity, cluster, server, link }: Opened, agent: Agent): LocalMember {
+  const { replica, contact, dataplane, registry } = agent
   return {
     id: identity.nodeId,
     name: identity.name,
@@ -122,6 +124,7 @@ function localMember({ identity, cluster, server, link }: Opened, { replica, con
     store: server?.store ?? null,
     server: server?.localServer ?? null,
     forwardRequest: requestForwarder(link, clock),
+    registry,
   }
 }
 

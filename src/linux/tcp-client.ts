@@ -41,6 +41,17 @@ export class TcpClient {
     send(this.#fd, bytes, bytes.length, MSG_NOSIGNAL)
   }
 
+  /** Waits for room in the socket's buffer. */
+  async writeAll(bytes: Uint8Array, signal: AbortSignal): Promise<void> {
+    for (let rest = bytes; rest.length > 0; ) {
+      const count = Number(libc().calls.send(this.#fd, rest, rest.length, MSG_NOSIGNAL))
+      const errno = count < 0 ? lastErrno() : 0
+      if (count >= 0) rest = rest.subarray(count)
+      else if (errnoName(errno) === "EAGAIN") await this.#wait(POLLOUT, signal)
+      else throw new LinuxError("send", errno)
+    }
+  }
+
   /** Empty at the end of the stream. */
   async read(signal: AbortSignal): Promise<Buffer> {
     const buffer = Buffer.allocUnsafe(READ_MAX_BYTES)

@@ -121,7 +121,11 @@ export class StoreEngine extends StateQueries implements Store {
   }
 
   async transact(transaction: Transaction): Promise<TransactionResult> {
-    const { revision, outcome } = await this.#consensus.propose(transactionCommand(transaction, this.#now()))
+    const proposal = transactionCommand(transaction, this.#now())
+    const endsSessions = transaction.operations.some(({ op }) => op === "endSessions")
+    const { revision, outcome } = await (endsSessions
+      ? this.#proposeSessionEnd(proposal)
+      : this.#consensus.propose(proposal))
     if (outcome.type === "lease_unknown") throw leaseUnknown(outcome.lease)
     if (outcome.type === "compare_failed")
       return { succeeded: false, revision, failed: outcome.failed, changed: transaction.operations.map(() => 0) }

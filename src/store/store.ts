@@ -36,6 +36,8 @@ export type Operation =
   | { op: "delete"; key: string }
   /** Deletes the keys with this prefix, except those that begin with one of `except`. */
   | { op: "deletePrefix"; prefix: string; except?: string[] }
+  /** Ends the sessions of the node that have one of the checks. Needs the feature `registry` on all servers. */
+  | { op: "endSessions"; node: string; checks: string[] }
 
 /** If all conditions hold, all operations are done in one revision; otherwise none. */
 export interface Transaction {
@@ -99,8 +101,10 @@ export interface SessionSpec {
   ttl: string
   /** 0: the session does not expire. */
   ttlMs: number
-  /** Names of node checks. A session with `serfHealth` ends when its node fails. */
+  /** IDs of checks of the node. A session with `serfHealth` ends when its node fails. */
   checks: string[]
+  /** Those of `checks` that the client gave as `ServiceChecks`. Needs the feature `registry` on all servers. */
+  serviceChecks?: string[]
 }
 
 export interface Session extends SessionSpec {

@@ -18,6 +18,8 @@ import { BlockingQueries } from "../../src/api/consul/blocking-queries.ts"
 import type { Application } from "../../src/api/request-context.ts"
 import { answerForwarded } from "../../src/api/forward.ts"
 import { type ApiListener, listenTcp, listenUnix } from "../../src/api/http-listeners.ts"
+import { Checker } from "../../src/agent/checks/checker.ts"
+import { LocalRegistry } from "../../src/agent/registry/local-registry.ts"
 import { OvlError } from "../../src/base/errors.ts"
 import { gauge } from "../../src/base/measures.ts"
 import type { LogFields } from "../../src/base/log.ts"
@@ -127,6 +129,7 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
     async close() {
       await Promise.all(listeners.map((listener) => listener.close()))
       await peers?.close()
+      node.registry.close()
       await store.close()
       rmSync(dir, { recursive: true })
     },
@@ -219,6 +222,7 @@ async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "no
       check()
     })
   while (!catalog.nodes.has(SELF)) await Bun.sleep(1)
+  const checker = new Checker(clock)
   const workloads = new Map<string, WorkloadView>()
   const listeners = new Set<(event: EventView) => void>()
   const history: EventView[] = []
@@ -256,6 +260,7 @@ async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "no
     waitForRevision: waitFor,
     catchUp: async () => true,
     forwardRequest: () => Promise.reject(new Error("a server forwards nothing")),
+    registry: new LocalRegistry({ nodeId: SELF, cluster, catalog, checker, clock, random: systemRandom, log }),
     emit: (event) => {
       history.push(event)
       listeners.forEach((listener) => void listener(event))

@@ -3,6 +3,9 @@ import fc from "fast-check"
 import type { Compare, Operation, TransactionResult } from "../../src/store/store.ts"
 import { show } from "./store-fixture.ts"
 
+/** The model has no sessions. */
+type KeyOperation = Exclude<Operation, { op: "endSessions" }>
+
 interface ModelEntry {
   value: string
   flags: bigint
@@ -18,7 +21,7 @@ export class StoreModel {
   /** Every change of a key, with its revision. */
   readonly changes: { key: string; revision: number }[] = []
 
-  transact(compare: Compare[], operations: Operation[]): TransactionResult | "lease_unknown" {
+  transact(compare: Compare[], operations: KeyOperation[]): TransactionResult | "lease_unknown" {
     const failed = compare.findIndex((condition) => !this.#holds(condition))
     const none = operations.map(() => 0)
     if (failed >= 0) return { succeeded: false, revision: this.revision, failed, changed: none }
@@ -59,7 +62,7 @@ export class StoreModel {
     return (entry ? entry.modRevision : 0) === condition.modRevision
   }
 
-  #operate(operation: Operation): number {
+  #operate(operation: KeyOperation): number {
     if (operation.op === "put") return this.#put(operation)
     const gone = [...this.entries.keys()].filter((key) =>
       operation.op === "delete"
@@ -106,7 +109,7 @@ const compare: fc.Arbitrary<Compare> = fc.oneof(
   fc.record({ key, modRevision: fc.nat(8) }),
   fc.record({ lease, exists }),
 )
-const operation: fc.Arbitrary<Operation> = fc.oneof(
+const operation: fc.Arbitrary<KeyOperation> = fc.oneof(
   { weight: 4, arbitrary: fc.record({ op: fc.constant("put" as const), key, value }) },
   fc.record({ op: fc.constant("put" as const), key, value, flags: fc.constant(2n ** 64n - 1n) }),
   fc.record({ op: fc.constant("put" as const), key, value, lease: fc.option(lease) }),
@@ -120,7 +123,7 @@ const operation: fc.Arbitrary<Operation> = fc.oneof(
 
 export type Step =
   /** Submitted together, so that they may share a commit. */
-  | { step: "transact"; burst: { compare: Compare[]; operations: Operation[] }[] }
+  | { step: "transact"; burst: { compare: Compare[]; operations: KeyOperation[] }[] }
   | { step: "grant" | "revoke"; lease: string }
   | { step: "expire" | "reopen" }
 

@@ -5,6 +5,8 @@ import { gauge, type Measure } from "../../base/measures.ts"
 
 /** A bridge has as many ports. Further probes wait for their turn. */
 export const PROBES_RUNNING_MAX = 1_024
+/** Checks of Consul's registry have a bound of their own, so that they cannot hold up those of members. */
+export const REGISTRY_PROBES_RUNNING_MAX = 256
 /**
  * Of starting probes, in one turn of the event loop. The kernel runs both ends of a local handshake in this thread, and
  * the first one floods the target's ARP request to all ports of its bridge.
@@ -16,6 +18,8 @@ const STARTING_PAUSE_MIN_MS = 50
 
 export interface ProbeResult {
   isPassing: boolean
+  /** Not passing, but no failure. */
+  isWarning?: boolean
   output: string
 }
 
@@ -25,14 +29,26 @@ export interface Check {
   /** From the start of one probe to the start of the next. */
   intervalMs: number
   timeoutMs: number
+  /** Default: `members`. */
+  pool?: "members" | "registry"
+  /** The delay of the first probe, which then keeps to the interval. Left out: none, and short pauses until it passes. */
+  startAfterMs?: number
   /** Must end when `signal` is aborted. Null: no probe was possible, and the last result stands. */
   probe(signal: AbortSignal): Promise<ProbeResult | null>
 }
 
 type Listener = (result: ProbeResult) => void
 
+interface Pool {
+  /** In the order in which they became due. */
+  due: Set<Entry>
+  running: number
+  runningMax: number
+}
+
 interface Entry {
   check: Check
+  pool: Pool
   listeners: Set<Listener>
   /** The next start, or during a probe its timeout. */
   timer: Timer
@@ -45,11 +61,12 @@ interface Entry {
 export class Checker {
   readonly #clock: Clock
   readonly #entries = new Map<string, Entry>()
-  /** In the order in which they became due. */
-  readonly #due = new Set<Entry>()
+  readonly #pools: Record<NonNullable<Check["pool"]>, Pool> = {
+    members: { due: new Set(), running: 0, runningMax: PROBES_RUNNING_MAX },
+    registry: { due: new Set(), running: 0, runningMax: REGISTRY_PROBES_RUNNING_MAX },
+  }
   readonly #turn: Timer
   readonly #counts = { passing: 0, failing: 0, skipped: 0 }
-  #running = 0
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -68,10 +85,12 @@ export class Checker {
 
   measures(): Measure[] {
     const values = Object.entries(this.#counts).map(([result, count]) => [{ result }, count] as const)
+    const { members, registry } = this.#pools
+    const [running, waiting] = [members.running + registry.running, members.due.size + registry.due.size]
     return [
       gauge("ovl_health_checks", "Health checks that this node runs; equal ones count once.", this.#entries.size),
-      gauge("ovl_health_probes_running", "Probes of health checks that wait for an answer.", this.#running),
-      gauge("ovl_health_probes_waiting", "Probes of health checks that are due and not started.", this.#due.size),
+      gauge("ovl_health_probes_running", "Probes of health checks that wait for an answer.", running),
+      gauge("ovl_health_probes_waiting", "Probes of health checks that are due and not started.", waiting),
       { name: "ovl_health_probes_total", type: "counter", help: "Probes of health checks, by result.", values },
     ]
   }
@@ -83,47 +102,51 @@ export class Checker {
 
   #add(check: Check): Entry {
     const timer = new Timer(this.#clock, () => (entry.running ? entry.running.abort() : this.#enqueue(entry)))
-    const startingSince = this.#clock.monotonic()
-    const entry: Entry = { check, listeners: new Set(), timer, running: null, last: null, startingSince }
+    const startingSince = check.startAfterMs === undefined ? this.#clock.monotonic() : null
+    const pool = this.#pools[check.pool ?? "members"]
+    const entry: Entry = { check, pool, listeners: new Set(), timer, running: null, last: null, startingSince }
     this.#entries.set(check.key, entry)
-    this.#enqueue(entry)
+    if (check.startAfterMs) timer.set(check.startAfterMs)
+    else this.#enqueue(entry)
     return entry
   }
 
   #remove(entry: Entry): void {
     this.#entries.delete(entry.check.key)
-    this.#due.delete(entry)
+    entry.pool.due.delete(entry)
     entry.timer.close()
     entry.running?.abort()
   }
 
   #enqueue(entry: Entry): void {
-    this.#due.add(entry)
+    entry.pool.due.add(entry)
     this.#turn.setUnlessPending(0)
   }
 
   #startSome(): void {
     const end = this.#clock.monotonic() + TURN_MAX_MS
-    for (const entry of this.#due) {
-      if (this.#running >= PROBES_RUNNING_MAX) break
-      if (this.#clock.monotonic() >= end) return this.#turn.set(0)
-      void this.#run(entry)
+    for (const pool of Object.values(this.#pools)) {
+      for (const entry of pool.due) {
+        if (pool.running >= pool.runningMax) break
+        if (this.#clock.monotonic() >= end) return this.#turn.set(0)
+        void this.#run(entry)
+      }
     }
   }
 
   async #run(entry: Entry): Promise<void> {
-    const { check, timer } = entry
+    const { check, timer, pool } = entry
     const startedAt = this.#clock.monotonic()
-    this.#due.delete(entry)
-    this.#running++
+    pool.due.delete(entry)
+    pool.running++
     entry.running = new AbortController()
     timer.set(check.timeoutMs)
     const result = await check
       .probe(entry.running.signal)
       .catch((error) => ({ isPassing: false, output: messageOf(error) }))
     entry.running = null
-    this.#running--
-    if (this.#due.size > 0) this.#turn.setUnlessPending(0)
+    pool.running--
+    if (pool.due.size > 0) this.#turn.setUnlessPending(0)
     if (timer.isClosed) return
     this.#counts[result ? (result.isPassing ? "passing" : "failing") : "skipped"]++
     if (result?.isPassing) entry.startingSince = null

@@ -11,7 +11,7 @@ const REST_MAX_BYTES = 65_536
 const REST_MAX_MS = 100
 const REASON_MAX_CHARS = 64
 /** They say nothing about the target. */
-const OWN_ERRORS = ["EMFILE", "ENFILE", "ENOMEM", "ENOBUFS"]
+export const OWN_ERRORS = ["EMFILE", "ENFILE", "ENOMEM", "ENOBUFS"]
 
 /** RFC 9110, 15.2. */
 const INTERIM_RESPONSE = /^HTTP\/1\.\d 1\d\d/

@@ -1,27 +1,58 @@
 /** Keeps older versions from starting on this data directory while the cluster has a record that they do not know. */
+import { Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { featureOfNetwork } from "../../model/network-settings.ts"
 import { featureOf } from "../../model/catalog.ts"
 import { featureOfNode } from "../../model/node-addresses.ts"
+import { REGISTRY_PREFIX } from "../../model/registry/keys.ts"
+import { recordsPrefix } from "../../model/resources.ts"
+import type { Store, Wait } from "../../store/store.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { hasMark, type Identity, setMark } from "./identity.ts"
 
-type Options = Pick<AgentContext, "dataDir" | "catalog" | "log"> & { identity: Identity }
+type Options = Pick<AgentContext, "dataDir" | "catalog" | "clock" | "log"> & {
+  identity: Identity
+  /** Of a server. */
+  store?: Store
+  /** Whether something is registered on this node; undefined until that is known. */
+  hasRegistrations(): boolean | undefined
+}
 
-export function downgradeGuard({ dataDir, identity, catalog, log }: Options): Component {
+export function downgradeGuard(options: Options): Component & { registryChanged(): void } {
+  const { dataDir, identity, catalog, store, log } = options
+  let usesRegistry: boolean | undefined
+  let wait: Wait | undefined
   /** Ids of the endpoints that older versions do not know. */
   const endpoints = new Set<string>()
   const update = () => {
     try {
       const isNeeded = catalog.networks.values().some(featureOfNetwork) || catalog.nodes.values().some(featureOfNode)
       const unknown = catalog.records("services").size + catalog.records("rules").size + endpoints.size
-      setMark(dataDir, identity, "records", isNeeded || unknown > 0)
+      setMark(dataDir, identity, "records", isNeeded || unknown > 0 || (usesRegistry ?? hasMark(identity, "records")))
     } catch (error) {
       log.warn("cannot record which versions may use the data directory", { why: messageOf(error) })
     }
   }
+  const registryChanged = () => {
+    const before = usesRegistry
+    usesRegistry = store ? hasRegistryRecords(store) : options.hasRegistrations()
+    if (usesRegistry !== before) update()
+  }
+  const followStore = () => {
+    wait = store?.waitFor({ prefix: REGISTRY_PREFIX }, () => timer.set(0))
+    registryChanged()
+  }
+  const timer = new Timer(options.clock, followStore)
   return {
-    catalogSynced: update,
+    registryChanged,
+    catalogSynced() {
+      if (!timer.isClosed) followStore()
+      update()
+    },
+    close() {
+      timer.close()
+      wait?.cancel()
+    },
     applyBatch({ snapshot, changes }) {
       const before = endpoints.size
       if (snapshot) endpoints.clear()
@@ -36,4 +67,9 @@ export function downgradeGuard({ dataDir, identity, catalog, log }: Options): Co
       if (snapshot || mayChange || endpoints.size !== before) update()
     },
   }
+}
+
+function hasRegistryRecords(store: Store): boolean {
+  const kinds = ["instances", "checks", "externals"] as const
+  return kinds.some((plural) => store.range(recordsPrefix(plural), { limit: 1 }).entries.length > 0)
 }

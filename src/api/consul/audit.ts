@@ -2,6 +2,7 @@
 import { type Caller, type Audit, type AuditedChange, type AuditedOutcome, callerOf } from "../audit.ts"
 import { type Bindings, pathOf, queryOf } from "../request-context.ts"
 import type { ConsulChange, ConsulMethod } from "./endpoint.ts"
+import { auditedObjects } from "./respond.ts"
 import { findEndpoint } from "./table.ts"
 
 /** A request that changes something, for the audit. */
@@ -45,7 +46,8 @@ export async function audited(
     // After a server error the servers may be unreachable, and the check would delay the response.
     if (caller.who === "nobody" && response.status < 500) caller.who = await identify()
     const outcome = await outcomeOf(response, everyday && queryOf(bindings.target) !== "")
-    audit.write(caller, change, outcome, refused ? "refused" : everyday ? "everyday" : null)
+    const object = auditedObjects.get(response) ?? change.object
+    audit.write(caller, { ...change, object }, outcome, refused ? "refused" : everyday ? "everyday" : null)
   }
   return response
 }

@@ -60,7 +60,7 @@ export type ConsulMethod = "GET" | "PUT" | "POST" | "DELETE"
 export interface ConsulChange {
   /** Noun and verb, as on the command line: `kv put`. */
   what: string
-  /** A change of keys or sessions, recorded only with the scope `all`. */
+  /** A change of keys, sessions or registrations, recorded only with the scope `all`. */
   everyday: boolean
 }
 

@@ -26,6 +26,7 @@ export const sessionSpecSchema = z
     LockDelay: z.string().describe("A duration, such as 15s"),
     Behavior: behavior,
     NodeChecks: z.array(z.string()),
+    ServiceChecks: z.array(z.object({ ID: z.string() })),
   })
   .partial()
 

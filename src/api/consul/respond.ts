@@ -60,3 +60,11 @@ export function readHeaders(index: number, fresh: Freshness): Record<string, str
 export function freshnessHeaders({ knownLeader, lastContactMs }: Freshness): Record<string, string> {
   return { "X-Consul-Knownleader": String(knownLeader), "X-Consul-Lastcontact": String(Math.round(lastContactMs)) }
 }
+
+/** By response: the object of a change that the request's body names. */
+export const auditedObjects = new WeakMap<Response, string>()
+
+export function auditedAs(object: string, response: Response): Response {
+  auditedObjects.set(response, object)
+  return response
+}

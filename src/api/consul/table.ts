@@ -5,21 +5,23 @@ import type { ConsulEndpoint } from "./endpoint.ts"
 import { catalogEndpoints } from "./catalog/endpoints.ts"
 import { kvEndpoint } from "./kv/endpoint.ts"
 import { operatorEndpoints } from "./cluster/operator.ts"
+import { registryReads } from "./registry/reads.ts"
+import { registryWrites } from "./registry/writes.ts"
 import { sessionEndpoints } from "./session/endpoints.ts"
 import { snapshotEndpoint } from "./snapshot.ts"
 import { statusEndpoints } from "./cluster/status.ts"
 import { API_BODY_MAX_BYTES } from "../body.ts"
 import { txnEndpoint } from "./txn/endpoint.ts"
 
-/** Explains the missing service registry instead of answering "not a recognized endpoint". */
-const NO_REGISTRY: ConsulEndpoint[] = ["/v1/agent/", "/v1/catalog/", "/v1/health/"].map((path) => ({
+/** Says that a path is left out, instead of answering "not a recognized endpoint". */
+const LEFT_OUT: ConsulEndpoint[] = ["/v1/agent/", "/v1/catalog/", "/v1/health/"].map((path) => ({
   path,
   methods: ["GET", "PUT"],
   access: "reading",
-  summary: "All other paths: 404, there is no service registry",
+  summary: "All other paths: 404",
   bodyMaxBytes: API_BODY_MAX_BYTES,
   local: true,
-  handle: () => consulText(404, "No such endpoint: there is no service registry, only the cluster's own members"),
+  handle: ({ rest }) => consulText(404, `No such endpoint: ${path}${rest} is not supported`),
 }))
 
 export const CONSUL_ENDPOINTS: ConsulEndpoint[] = [
@@ -28,10 +30,12 @@ export const CONSUL_ENDPOINTS: ConsulEndpoint[] = [
   txnEndpoint,
   ...statusEndpoints,
   ...agentEndpoints,
+  ...registryWrites,
+  ...registryReads,
   ...catalogEndpoints,
   ...operatorEndpoints,
   snapshotEndpoint,
-  ...NO_REGISTRY,
+  ...LEFT_OUT,
   {
     path: "/v1/operator/",
     methods: ["GET", "PUT", "DELETE"],

@@ -17,6 +17,7 @@ import { KERNEL_CODES } from "./kernel.ts"
 import { LAB_CODES } from "./labs.ts"
 import { NETWORK_CODES } from "./networks.ts"
 import { PEER_CODES } from "./peers.ts"
+import { REGISTRY_CODES } from "./registry.ts"
 import type { CodeRow, CodeTable } from "./row.ts"
 import { RULE_CODES } from "./rules.ts"
 import { SERVICE_CODES } from "./service.ts"
@@ -51,6 +52,7 @@ const SUBJECTS = [
   { title: "Daemon and cluster", codes: CLUSTER_CODES },
   { title: "Between nodes", codes: PEER_CODES },
   { title: "Keys, values and the store", codes: STORE_CODES },
+  { title: "Consul's service registry", codes: REGISTRY_CODES },
   { title: "Backup", codes: BACKUP_CODES },
   { title: "API and listeners", codes: API_CODES },
   { title: "Kernel", codes: KERNEL_CODES },

@@ -138,7 +138,7 @@ export const DAEMON_OPTIONS = {
     config: "audit",
     default: "changes",
     choices: ["changes", "all"],
-    description: "Log each change requested through this node; all: also writes of keys and sessions",
+    description: "Log each change requested through this node; all: also keys, sessions and registrations",
   },
   "audit-log": {
     kind: "text",

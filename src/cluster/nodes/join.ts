@@ -14,6 +14,8 @@ import type { Compare, Store } from "../../store/store.ts"
 import { formatAddress } from "../../transport/address.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
 import { allRecords, recordByIndex, remove, writeRecord } from "../records.ts"
+import { externalId } from "../../model/registry/keys.ts"
+import { removeAllEntries } from "../registry/stored-entries.ts"
 import { clusterRecord, type ClusterContext, timestamp } from "../context.ts"
 import { type Decision, NODES_LOCK } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
@@ -43,7 +45,7 @@ export async function join(context: ClusterContext, request: JoinRequest): Promi
   checkFree(context, request, node)
   const certPem = await sign(context, request, node)
   const former = formerNodeNamed(context.store, node.name)
-  if (former) await withdrawEndpoints(context, former.id)
+  if (former) await withdrawEndpoints(context, former.id).then(() => removeAllEntries(context, former))
   await context.transactions.run([NODES_LOCK], () => decideJoin(context, request, node))
   context.log.info("node joined", { node: node.name, address: node.address })
   return answer(context, nodeRecords(context.store).get(node.id) ?? node, certPem)
@@ -143,11 +145,19 @@ function checkFree({ store, clock }: ClusterContext, { source = null }: JoinRequ
       hint: `choose another with --name; if that node no longer exists, remove it first: ovl node rm ${node.name}`,
     })
   }
+  if (store.get(externalKey(node))) {
+    throw new OvlError("name_taken", `node ${node.name}: an external node of Consul's catalog has the name`, {
+      kind: "conflict",
+      hint: "choose another with --name, or remove that node with PUT /v1/catalog/deregister",
+    })
+  }
   checkKnowsTunnel(store, node)
   checkKnowsRecords(store, node)
   if (node.nat) requireTunnelFeature(store, "--nat")
   return claimOfNewNode(store, node, source, clock.now())
 }
+
+const externalKey = ({ name }: NodeRecord): string => recordKey("externals", externalId(name))
 
 /** An older node could not follow the catalog. Errors: `nodes_too_old` (conflict). */
 function checkKnowsRecords(store: Store, node: NodeRecord): void {
@@ -183,6 +193,7 @@ function decideJoin(context: ClusterContext, request: JoinRequest, node: NodeRec
   const compare: Compare[] = [
     { key: recordKey("tokens", token.id), modRevision },
     { key: nameKey, modRevision: store.get(nameKey)?.modRevision ?? 0 },
+    { key: externalKey(node), exists: false },
     ...claim.compare,
   ]
   const operations = [...claim.operations, ...writeRecord("nodes", claim.node)]

@@ -10,6 +10,7 @@ import { removeTakeovers } from "../endpoints/takeover.ts"
 import * as keys from "../../model/keys.ts"
 import { catalogRevision, type Decision, networkLock, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
 import { decode, read, readRecord, remove, versionedRecord, writeRecord } from "../records.ts"
+import { removeAllEntries } from "../registry/stored-entries.ts"
 import type { Params } from "../rpc/methods.ts"
 import { removeFromRaft } from "../servers/raft-removal.ts"
 import { ignoreUnknownLease } from "./heartbeat.ts"
@@ -19,8 +20,8 @@ import { notFound } from "../../model/lookup.ts"
 
 /**
  * In this order, each step its own commit, so that a call that was cut off can be repeated: a server leaves Raft; the
- * node stops being a member and can create nothing; its endpoints are withdrawn; unless it `leave`s, its record is
- * deleted. Errors: node_not_found, last_server (conflict), and for a server those of `removeFromRaft`.
+ * node stops being a member and can create nothing; its endpoints and registrations are withdrawn; unless it
+ * `leave`s, its record is deleted. Errors: node_not_found, last_server (conflict), and for a server those of `removeFromRaft`.
  */
 export async function removeNode(
   context: ClusterContext,
@@ -34,6 +35,7 @@ export async function removeNode(
   await withdrawEndpoints(context, id)
   await removeReservations(context, keys.nodeReservationsPrefix(id))
   await removeTakeovers(context, id)
+  await removeAllEntries(context, node)
   if (!leave) await transactions.run([NODES_LOCK], () => decideDeletion(store, id))
   await store.revokeLease(keys.nodeLease(id)).catch(ignoreUnknownLease)
   context.log.info(leave ? "node left" : "node removed", { node: node.name })

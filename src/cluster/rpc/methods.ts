@@ -22,6 +22,7 @@ import { SERVICES_MAX } from "../../model/services/settings.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
+import { REGISTRY_METHODS } from "../registry/methods.ts"
 import { pendingRequestsSchema, REQUEST_METHODS } from "../requests/methods.ts"
 import * as schemas from "./schemas.ts"
 
@@ -287,6 +288,7 @@ export const METHODS = {
     durationMs: () => ANNOUNCE_MAX_MS,
   }),
   ...REQUEST_METHODS,
+  ...REGISTRY_METHODS,
   /** Errors: node_not_found, not_member (forbidden), address_taken, address_family. */
   updateNode: method({
     params: z.strictObject({ id, facts: schemas.nodeFactsSchema }),

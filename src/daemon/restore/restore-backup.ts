@@ -6,7 +6,7 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { SECURE_CONTAINERS_FILE } from "../../agent/host/atomic-files.ts"
-import { BACKUP_SCOPE, type BackupInfo, inspectContents } from "../../backup/contents.ts"
+import { type BackupInfo, inspectContents } from "../../backup/contents.ts"
 import type { Secret } from "../../backup/keys.ts"
 import { type Clock, waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
@@ -116,7 +116,7 @@ async function importContent(
   const key = `${KV_PREFIX}restore`
   await store.transact({ operations: [{ op: "put", key, value: new Uint8Array() }] })
   const ahead = REVISIONS_AHEAD_MIN + Math.max(0, Math.floor(now - info.time))
-  await store.importSnapshot(withHigherRevision(content, ahead), BACKUP_SCOPE)
+  await store.importSnapshot(withHigherRevision(content, ahead), info.scope)
 }
 
 export interface ServerChoice {

@@ -98,3 +98,13 @@ export function checkJson(node: string, check: CheckFields, service?: ServiceDef
 export function worstStatus(checks: readonly Pick<CheckFields, "Status">[]): CheckStatus {
   return CHECK_STATUSES.findLast((status) => checks.some(({ Status }) => Status === status)) ?? "passing"
 }
+
+export const OUTPUT_MAX_BYTES = 4_096
+
+export function cutOutput(output: string): string {
+  const bytes = new TextEncoder().encode(output)
+  if (bytes.length <= OUTPUT_MAX_BYTES) return output
+  // As a stream, so that a character that is cut is left out.
+  const kept = new TextDecoder().decode(bytes.subarray(0, OUTPUT_MAX_BYTES), { stream: true })
+  return `${kept} ... (cut to ${OUTPUT_MAX_BYTES} bytes)`
+}

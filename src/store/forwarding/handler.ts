@@ -62,6 +62,7 @@ const sessionSpec = byId.extend({
   ttl: z.string(),
   ttlMs: z.number(),
   checks: z.array(z.string()),
+  serviceChecks: z.array(z.string()).optional(),
 })
 const restoreStart = z.strictObject({
   id: z.string().max(64),

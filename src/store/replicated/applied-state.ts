@@ -156,8 +156,10 @@ export class AppliedState {
 function fitsInMemory(command: Command, reader: StateReader): boolean {
   switch (command.type) {
     case "transaction":
-      for (const operation of command.operations)
+      for (const operation of command.operations) {
         if (operation.op === "deletePrefix" && !isFew(reader.entries(operation.prefix))) return false
+        if (operation.op === "endSessions" && !holdFewKeys(reader, sessionIds(reader, operation.node))) return false
+      }
       return true
     case "kv":
       for (const verb of command.verbs)
@@ -178,13 +180,14 @@ function fitsInMemory(command: Command, reader: StateReader): boolean {
         command.leases.map(({ id }) => id),
       )
     case "invalidate":
-      return holdFewKeys(
-        reader,
-        reader.sessionsOf(command.node).map(({ id }) => id),
-      )
+      return holdFewKeys(reader, sessionIds(reader, command.node))
     case "restore":
       return false
   }
+}
+
+function sessionIds(reader: StateReader, node: string): string[] {
+  return reader.sessionsOf(node).map(({ id }) => id)
 }
 
 /** Whether these leases and sessions hold few keys together. */

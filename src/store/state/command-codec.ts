@@ -24,7 +24,7 @@ const TYPES = [
   "discard",
 ] as const satisfies Command["type"][]
 
-const OPERATIONS = ["put", "delete", "deletePrefix"] as const satisfies Operation["op"][]
+const OPERATIONS = ["put", "delete", "deletePrefix", "endSessions"] as const satisfies Operation["op"][]
 const VERBS = [
   "set",
   "cas",
@@ -159,6 +159,10 @@ const REMOVES_LEASE = 4
 
 function writeOperation(to: ByteWriter, operation: Operation): void {
   to.uint8(OPERATIONS.indexOf(operation.op))
+  if (operation.op === "endSessions") {
+    to.text(operation.node)
+    return to.list(operation.checks, (_, check) => to.text(check))
+  }
   if (operation.op === "deletePrefix") {
     to.byteString(operation.prefix)
     return writeExcept(to, operation.except)
@@ -176,6 +180,7 @@ function writeOperation(to: ByteWriter, operation: Operation): void {
 function readOperation(from: ByteReader): Operation {
   const op = OPERATIONS[from.uint8()]
   if (op === undefined) throw logTooNew()
+  if (op === "endSessions") return { op, node: from.text(), checks: from.list(1, () => from.text()) }
   const key = from.byteString()
   if (op === "deletePrefix") return { op, prefix: key, ...readExcept(from) }
   if (op === "delete") return { op, key }

@@ -132,7 +132,8 @@ export function openCommand(spec: SessionSpec, at: number): ValidatedCommand {
       `more than ${SESSION_CHECKS_MAX} checks, or a text longer than ${SESSION_TEXT_MAX_BYTES} bytes`,
     )
   const delay = Math.min(Math.ceil(lockDelayMs), SESSION_LOCK_DELAY_MAX_MS)
-  const session = { id, name, node, behavior, lockDelayMs: delay, ttl, ttlMs, checks: [...checks] }
+  const session: SessionSpec = { id, name, node, behavior, lockDelayMs: delay, ttl, ttlMs, checks: [...checks] }
+  if (spec.serviceChecks) session.serviceChecks = spec.serviceChecks.filter((check) => checks.includes(check))
   const bytes = COMMAND_BYTES + id.length + texts.reduce((sum, text) => sum + text.length, 0)
   return { command: { type: "open", at, session }, bytes, needsSpace: true }
 }
@@ -177,6 +178,8 @@ function compareBytes(condition: Compare): number {
 }
 
 function operationBytes(operation: Operation): number {
+  if (operation.op === "endSessions")
+    return operation.checks.reduce((sum, id) => sum + id.length, operation.node.length)
   if (operation.op === "deletePrefix") {
     const prefixes = [operation.prefix, ...(operation.except ?? [])]
     if (prefixes.length > TRANSACTION_PARTS_MAX)

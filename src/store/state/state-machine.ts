@@ -4,6 +4,7 @@
  * that changes something creates one revision, which all changed keys get. Applying a validated command never fails; a
  * condition that does not hold or a missing lease is an outcome.
  */
+import { SERF_HEALTH } from "../../model/registry/records.ts"
 import { DELETE_SLICE_KEYS, WATCH_HISTORY_MAX_EVENTS } from "../limits.ts"
 import type { AppliedCommand, LeaseChange, Outcome } from "./applied-command.ts"
 import { encodeEntry, encodeHeader, encodeLease, encodeRevision, encodeSession, type Header } from "./rows.ts"
@@ -147,7 +148,7 @@ export class StateMachine extends StateReader {
         return DONE
       }
       case "invalidate":
-        return { type: "done", changed: [yield* this.#invalidate(command.node, revision)] }
+        return { type: "done", changed: [yield* this.#invalidate(command.node, [SERF_HEALTH], revision)] }
       case "piece":
         return (yield* this.#restoreChunks.add(command.id, command.offset, command.bytes))
           ? DONE
@@ -209,6 +210,8 @@ export class StateMachine extends StateReader {
       }
       case "deletePrefix":
         return yield* this.#removePrefix(operation.prefix, operation.except ?? [], revision)
+      case "endSessions":
+        return yield* this.#invalidate(operation.node, operation.checks, revision)
     }
   }
 
@@ -316,10 +319,10 @@ export class StateMachine extends StateReader {
     }
   }
 
-  *#invalidate(node: string, revision: number): Generator<void, number> {
+  *#invalidate(node: string, checks: string[], revision: number): Generator<void, number> {
     let count = 0
     for (const session of this.sessionsOf(node)) {
-      if (session.node !== node || !session.checks.includes("serfHealth")) continue
+      if (session.node !== node || !session.checks.some((check) => checks.includes(check))) continue
       yield* this.#endSession(session, revision)
       count++
     }

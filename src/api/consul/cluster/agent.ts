@@ -26,24 +26,13 @@ export const agentEndpoints: ConsulEndpoint[] = [
     summary: "A few metrics in Consul's format; /metrics has all",
     handle: metrics,
   },
-  {
-    ...common,
-    path: "/v1/agent/services",
-    summary: "Always empty: there is no service registry",
-    handle: ({ pretty }) => consulJson({}, pretty),
-  },
-  {
-    ...common,
-    path: "/v1/agent/checks",
-    summary: "Always empty: there is no service registry",
-    handle: ({ pretty }) => consulJson({}, pretty),
-  },
 ]
 
 async function self(call: LocalCall): Promise<Response> {
   const { node, pretty } = call
   const { catalog, id, name, role, version } = node
   const record = catalog.nodes.get(id)
+  const member = record && memberJson(catalog, record)
   const config = {
     Datacenter: DATACENTER,
     PrimaryDatacenter: DATACENTER,
@@ -57,9 +46,10 @@ async function self(call: LocalCall): Promise<Response> {
   return consulJson(
     {
       Config: config,
-      DebugConfig: {},
+      // Nomad reads these, and the version in the tag `build`.
+      DebugConfig: { ConnectEnabled: false, GRPCPort: -1, GRPCTLSPort: -1, DNSPort: -1, DNSAddrs: [] },
       Coord: null,
-      Member: record ? memberJson(catalog, record) : null,
+      Member: member ? { ...member, Tags: { ...member.Tags, build: `${CONSUL_VERSION}:ovl-${version}` } } : null,
       Stats: await agentStats(call),
       Meta: {},
     },
@@ -91,8 +81,9 @@ async function agentStats({ node }: LocalCall): Promise<Stats> {
   const leader = info?.leader ? catalog.nodes.get(info.leader) : undefined
   const all = members(catalog, { left: true })
   const current = members(catalog)
+  const { instances, checks, ttls } = node.registry.counts
   return {
-    agent: { check_monitors: "0", check_ttls: "0", checks: "0", services: "0" },
+    agent: { check_monitors: "0", check_ttls: String(ttls), checks: String(checks), services: String(instances) },
     build: { prerelease: "", revision: `ovl-${version}`, version: CONSUL_VERSION },
     consul: {
       acl: "disabled",

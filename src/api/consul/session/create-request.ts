@@ -1,14 +1,15 @@
 /** Parses the body of `PUT /v1/session/create` by Consul's rules. */
 import { SESSION_LOCK_DELAY_MAX_MS, SESSION_TTL_MAX_MS } from "../../../base/limits.ts"
+import { readRecord } from "../../../cluster/records.ts"
 import { foldName } from "../../../model/names.ts"
+import { entryId, externalId } from "../../../model/registry/keys.ts"
+import { SERF_HEALTH } from "../../../model/registry/records.ts"
 import type { SessionSpec } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
-import type { LocalCall } from "../endpoint.ts"
+import type { ConsulCall } from "../endpoint.ts"
 import { formatDuration, parseDuration } from "../decode.ts"
 import { field, isObject, JsonNumber, type JsonObject, parseJson, stringField } from "../json.ts"
 
-/** The check that every node has. */
-export const SERF_HEALTH = "serfHealth"
 const LOCK_DELAY_DEFAULT_MS = 15_000
 /** A LockDelay without unit means seconds below this number, and nanoseconds from it on. */
 const LOCK_DELAY_SECONDS_BELOW = 1_000
@@ -16,7 +17,7 @@ const LOCK_DELAY_SECONDS_BELOW = 1_000
 type Fields = Omit<SessionSpec, "id">
 
 /** The requested session, or the refusal. */
-export function sessionSpec(call: LocalCall): Fields | Response {
+export function sessionSpec(call: ConsulCall): Fields | Response {
   try {
     return readSpec(call, call.body.length === 0 ? {} : parseJson(call.body))
   } catch (error) {
@@ -26,23 +27,34 @@ export function sessionSpec(call: LocalCall): Fields | Response {
 }
 
 /** Throws SyntaxError for a field of the wrong type. */
-function readSpec(call: LocalCall, body: unknown): Fields | Response {
+function readSpec(call: ConsulCall, body: unknown): Fields | Response {
   if (body !== null && !isObject(body)) throw new SyntaxError("the body is not an object")
   const fields: JsonObject = body ?? {}
-  const checks = checksOf(fields)
+  const { checks, serviceChecks } = checksOf(fields)
   const lockDelayMs = lockDelay(field(fields, "LockDelay"))
   const ttl = stringField(fields, "TTL")
   const behavior = stringField(fields, "Behavior") || "release"
   const node = nodeOf(call, stringField(fields, "Node"))
   if (node === null) return consulText(500, "Missing node registration")
-  const unknown = checks.find((check) => check !== SERF_HEALTH)
-  if (unknown !== undefined) return consulText(500, `Missing check '${unknown}' registration`)
   if (behavior !== "release" && behavior !== "delete") {
     return consulText(500, `Invalid Behavior setting '${behavior}'`)
   }
   const ttlMs = ttlOf(ttl, call.settings.sessionTtlMinMs)
   if (ttlMs instanceof Response) return ttlMs
-  return { name: stringField(fields, "Name"), node, behavior, lockDelayMs, ttl, ttlMs, checks: [...new Set(checks)] }
+  const spec: Fields = { name: stringField(fields, "Name"), node: node.name, behavior, lockDelayMs, ttl, ttlMs, checks }
+  return serviceChecks.length > 0 ? { ...spec, serviceChecks } : spec
+}
+
+/** The refusal of a session whose check is missing or critical in this server's store; null if there is none. */
+export function refuseChecks(call: ConsulCall, { node: name, checks }: Fields): Response | null {
+  const node = nodeOf(call, name)
+  if (node === null) return consulText(500, "Missing node registration")
+  for (const id of checks.filter((each) => each !== SERF_HEALTH || !node.isMember)) {
+    const record = readRecord(call.store, "checks", entryId(node.id, id))
+    if (!record) return consulText(500, `Missing check '${id}' registration`)
+    if (record.check.Status === "critical") return consulText(500, `Check '${id}' is in critical state`)
+  }
+  return null
 }
 
 function lockDelay(value: unknown): number {
@@ -58,22 +70,25 @@ function bareDelay({ text }: JsonNumber): number {
   return number < LOCK_DELAY_SECONDS_BELOW ? number * 1e3 : number / 1e6
 }
 
-/** The member's name as recorded in the cluster, or null when there is no such member. */
-function nodeOf({ node, askedNode }: LocalCall, requested: string): string | null {
+/** The member or external node, with its name as recorded in the cluster; null when there is none. */
+function nodeOf({ node, store, askedNode }: ConsulCall, requested: string) {
   const folded = foldName(requested === "" ? askedNode : requested)
-  for (const { name, state } of node.catalog.nodes.values())
-    if (state === "member" && foldName(name) === folded) return name
-  return null
+  for (const { id, name, state } of node.catalog.nodes.values())
+    if (state === "member" && foldName(name) === folded) return { id, name, isMember: true }
+  const external = readRecord(store, "externals", externalId(folded))
+  return external ? { id: external.id, name: external.node.Node, isMember: false } : null
 }
 
-/** The checks of the session: `Checks` of old clients, `NodeChecks` of newer ones, and service checks, which are refused. */
-function checksOf(fields: JsonObject): string[] {
+/** The checks of the session: `Checks` of old clients, `NodeChecks` and `ServiceChecks` of newer ones. */
+function checksOf(fields: JsonObject): { checks: string[]; serviceChecks: string[] } {
   const requested = [...strings(fields, "Checks"), ...strings(fields, "NodeChecks")]
   const serviceChecks = field(fields, "ServiceChecks") ?? []
   if (!Array.isArray(serviceChecks)) throw new SyntaxError("ServiceChecks is not a list")
   const ofServices = serviceChecks.map((check) => (isObject(check) ? stringField(check, "ID") : ""))
   const isDefault = field(fields, "Checks") === undefined && field(fields, "NodeChecks") === undefined
-  return [...(isDefault ? [SERF_HEALTH] : requested), ...ofServices]
+  const checks = [...new Set([...(isDefault ? [SERF_HEALTH] : requested), ...ofServices])]
+  // Older servers do not know the field, and a session may have `serfHealth` beside them.
+  return { checks, serviceChecks: [...new Set(ofServices)].filter((id) => id !== SERF_HEALTH) }
 }
 
 function strings(fields: JsonObject, name: string): string[] {

@@ -1,5 +1,6 @@
 /** Consul's `/v1/session/`: sessions hold locks on keys, which are released or deleted when the session ends. */
 import { OvlError } from "../../../base/errors.ts"
+import { SERF_HEALTH } from "../../../model/registry/records.ts"
 import type { Session, WaitTarget } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
@@ -7,7 +8,7 @@ import { decodeSegment } from "../decode.ts"
 import { afterWaiting, beforeReading, freshness } from "../read-options.ts"
 import { consulJson, readHeaders } from "../respond.ts"
 import { API_BODY_MAX_BYTES } from "../../body.ts"
-import { sessionSpec } from "./create-request.ts"
+import { refuseChecks, sessionSpec } from "./create-request.ts"
 
 const common = { access: "open", bodyMaxBytes: API_BODY_MAX_BYTES } as const
 
@@ -67,8 +68,16 @@ function withId(call: ConsulCall, handle: (id: string) => Promise<Response>): Re
 async function create(call: ConsulCall): Promise<Response> {
   const spec = sessionSpec(call)
   if (spec instanceof Response) return spec
-  const { id } = await call.store.createSession({ ...spec, id: crypto.randomUUID() })
-  return consulJson({ ID: id }, call.pretty)
+  const { store } = call
+  // A follower may not have the check's last change yet.
+  if (spec.checks.some((check) => check !== SERF_HEALTH)) await store.barrier()
+  const refusal = refuseChecks(call, spec)
+  if (refusal) return refusal
+  const { id } = await store.createSession({ ...spec, id: crypto.randomUUID() })
+  // A check that failed just before this commit has not ended the session. One that fails after it does.
+  const lateRefusal = refuseChecks(call, spec)
+  if (lateRefusal) await store.destroySession(id)
+  return lateRefusal ?? consulJson({ ID: id }, call.pretty)
 }
 
 async function destroy({ store, pretty }: ConsulCall, id: string): Promise<Response> {
@@ -114,7 +123,8 @@ function one(session: Session | undefined): Session[] {
 const NS_PER_MS = 1_000_000
 
 function sessionJson(session: Session) {
-  const { id, name, node, lockDelayMs, behavior, ttl, checks, createRevision, modRevision } = session
+  const { id, name, node, lockDelayMs, behavior, ttl, serviceChecks, createRevision, modRevision } = session
+  const checks = session.checks.filter((check) => !serviceChecks?.includes(check))
   return {
     ID: id,
     Name: name,
@@ -123,7 +133,7 @@ function sessionJson(session: Session) {
     Behavior: behavior,
     TTL: ttl,
     NodeChecks: checks,
-    ServiceChecks: null,
+    ServiceChecks: serviceChecks?.map((ID) => ({ ID })) ?? null,
     // The name of NodeChecks before Consul 1.7, which older clients read.
     Checks: checks,
     CreateIndex: createRevision,

@@ -1,0 +1,112 @@
+/** The state of one registered check on its node: status, output, TTL, thresholds, and the time of being critical. */
+import { type Clock, Timer } from "../../base/clock.ts"
+import type { Random } from "../../base/random.ts"
+import { type CheckSpec, type CheckStatus, cutOutput, type ProbeSettings } from "../../model/registry/records.ts"
+import type { Checker, ProbeResult } from "../checks/checker.ts"
+
+/** `setTimeout` runs at once beyond 2^31 ms. */
+const TIMER_MAX_MS = 86_400_000
+
+export interface RunningCheckOptions {
+  checker: Pick<Checker, "watch">
+  probe(target: ProbeSettings["target"], signal: AbortSignal): Promise<ProbeResult | null>
+  clock: Clock
+  random: Random
+  /** The status has changed, or `isOverdue` has become true. */
+  onChange(id: string): void
+}
+
+export class RunningCheck {
+  status: CheckStatus
+  output: string
+  readonly #id: string
+  readonly #o: RunningCheckOptions
+  readonly #timer: Timer
+  #run: CheckSpec["run"] = {}
+  #unwatch: (() => void) | undefined
+  /** On the monotonic clock. */
+  #renewedAt: number
+  #statusSince: number
+  /** Failures in a row, or other results in a row. */
+  #streak = { isFailing: false, length: 0 }
+
+  constructor({ check }: CheckSpec, options: RunningCheckOptions) {
+    this.status = check.Status
+    this.output = check.Output
+    this.#id = check.CheckID
+    this.#o = options
+    this.#timer = new Timer(options.clock, () => this.#review())
+    this.#renewedAt = this.#statusSince = options.clock.monotonic()
+  }
+
+  /** Critical for so long that its instance is to be deregistered. */
+  get isOverdue(): boolean {
+    return this.#overdueAt() <= this.#o.clock.monotonic()
+  }
+
+  /** Starts the check, or continues it with other settings. Equal probes keep their schedule. */
+  configure(run: CheckSpec["run"]): void {
+    const before = this.#run
+    this.#run = run
+    if (run.ttlMs !== before.ttlMs) this.#renewedAt = this.#o.clock.monotonic()
+    if (!Bun.deepEquals(run.probe, before.probe)) {
+      this.#unwatch?.()
+      this.#streak.length = 0
+      this.#unwatch = run.probe && this.#watch(run.probe)
+    }
+    this.#review()
+  }
+
+  /** Restarts the TTL. */
+  renew(status = this.status, output = this.output): void {
+    this.#renewedAt = this.#o.clock.monotonic()
+    this.#set(status, output)
+    if (!this.#timer.isPending) this.#review()
+  }
+
+  close(): void {
+    this.#timer.close()
+    this.#unwatch?.()
+  }
+
+  #watch({ target, intervalMs, timeoutMs, thresholds }: ProbeSettings): () => void {
+    const { checker, probe, random } = this.#o
+    const startAfterMs = (Buffer.from(random.bytes(2)).readUInt16BE() / 0x10000) * intervalMs
+    const schedule = { key: `registry/${this.#id}`, pool: "registry", intervalMs, timeoutMs, startAfterMs } as const
+    return checker.watch({ ...schedule, probe: (signal) => probe(target, signal) }, (result) =>
+      this.#count(result, thresholds),
+    )
+  }
+
+  #count({ isPassing, isWarning, output }: ProbeResult, thresholds: ProbeSettings["thresholds"]): void {
+    const isFailing = !isPassing && !isWarning
+    const length = (this.#streak.isFailing === isFailing ? this.#streak.length : 0) + 1
+    this.#streak = { isFailing, length }
+    const status = isFailing ? "critical" : isPassing ? "passing" : "warning"
+    if (status === this.status || length >= thresholds[isFailing ? "critical" : "passing"]) this.#set(status, output)
+    else if (isFailing && length >= thresholds.warning) this.#set("warning", output)
+  }
+
+  #set(status: CheckStatus, output: string): void {
+    this.output = cutOutput(output)
+    if (status === this.status) return
+    this.status = status
+    this.#statusSince = this.#o.clock.monotonic()
+    this.#o.onChange(this.#id)
+    this.#review()
+  }
+
+  #overdueAt(): number {
+    return this.status === "critical" ? this.#statusSince + (this.#run.deregisterAfterMs ?? Infinity) : Infinity
+  }
+
+  /** Acts on the deadlines that have passed, and sets the timer for the next. A renewal only moves a deadline. */
+  #review(): void {
+    const now = this.#o.clock.monotonic()
+    const expiresAt = this.#renewedAt + (this.#run.ttlMs ?? Infinity)
+    if (expiresAt <= now) this.#set("critical", "TTL expired")
+    if (this.isOverdue) this.#o.onChange(this.#id)
+    const next = Math.min(...[expiresAt, this.#overdueAt()].filter((at) => at > now))
+    if (next < Infinity) this.#timer.set(Math.min(Math.ceil(next - now), TIMER_MAX_MS))
+  }
+}

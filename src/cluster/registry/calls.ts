@@ -1,0 +1,120 @@
+/** The server's side of `REGISTRY_METHODS`. */
+import { OvlError } from "../../base/errors.ts"
+import { randomHex } from "../../base/random.ts"
+import { nodeNameKey } from "../../model/keys.ts"
+import { Entries } from "./entries.ts"
+import { entryId, externalId } from "../../model/registry/keys.ts"
+import type { CheckRecord, InstanceRecord } from "../../model/registry/records.ts"
+import { recordKey, recordsPrefix } from "../../model/resources.ts"
+import type { Compare, Store } from "../../store/store.ts"
+import type { Cluster } from "../cluster.ts"
+import type { ClusterContext } from "../context.ts"
+import { notMember } from "../nodes/errors.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
+import { decode, readRecord, recordByIndex, remove, writeRecord } from "../records.ts"
+import type { Answer, Params } from "../rpc/methods.ts"
+import { type Decision, NO_CHANGE } from "../transactions.ts"
+import type { REGISTRY_METHODS } from "./methods.ts"
+import { type Owner, registryLock, removeAllEntries, requireRegistry, StoredEntries } from "./stored-entries.ts"
+
+/** With the largest entries, a page has half the size of a frame. */
+const PAGE_MAX_ENTRIES = 100
+
+export function registryCalls(context: ClusterContext): Pick<Cluster, keyof typeof REGISTRY_METHODS> {
+  const { store, transactions, random } = context
+  const change = (nodeId: string, decide: () => Decision<null>) => transactions.change([registryLock(nodeId)], decide)
+  return {
+    listEntries: async (params) => {
+      await store.barrier()
+      return listEntries(store, params)
+    },
+    changeEntries: (params) => change(params.nodeId, () => decideChange(store, params)),
+    registerExternal: (params) =>
+      change(externalId(params.node.Node), () => decideExternal(store, params, randomHex(random, 16))),
+    deregisterExternal: async ({ name, serviceId, checkId }) => {
+      await store.barrier()
+      const { owner } = externalNamed(store, name)
+      if (serviceId === "" && checkId === "")
+        return { revision: await removeAllEntries(context, owner, [remove(recordKey("externals", owner.id))]) }
+      return change(owner.id, () => {
+        const stored = new StoredEntries(store, owner)
+        const draft = new Entries(stored)
+        if (serviceId !== "") draft.removeInstance(serviceId)
+        if (checkId !== "") draft.removeCheck(checkId)
+        return draft.isEmpty ? NO_CHANGE : stored.decide(draft, randomHex(random, 16))
+      })
+    },
+  }
+}
+
+/** The instances, then the checks. */
+function listEntries(store: Store, { nodeId, after }: Params<"listEntries">): Answer<"listEntries"> {
+  const [ofInstances, ofChecks] = [recordsPrefix("instances"), recordsPrefix("checks")]
+  const range = (prefix: string) => {
+    const own = prefix + entryId(nodeId, "")
+    return store.range(own, { after: after?.startsWith(own) ? after : undefined, limit: PAGE_MAX_ENTRIES })
+  }
+  const instances = after?.startsWith(ofChecks) ? undefined : range(ofInstances)
+  const checks = instances?.more ? undefined : range(ofChecks)
+  const last = (checks ?? instances)!
+  const services = instances?.entries.map((entry) => decode<InstanceRecord>(entry).service) ?? []
+  const records = checks?.entries.map((entry) => decode<CheckRecord>(entry)) ?? []
+  return {
+    page: {
+      instances: services.map((service) => [service.ID, service]),
+      checks: records.map(({ check, run }) => [check.CheckID, { check, run }]),
+    },
+    version: new StoredEntries(store, { id: nodeId, name: "" }).version,
+    next: last.more ? last.entries.at(-1)!.key : null,
+  }
+}
+
+function decideChange(store: Store, { nodeId, from, to, change }: Params<"changeEntries">): Decision<null> {
+  const node = nodeRecords(store).get(nodeId)
+  if (node?.state !== "member") throw notMember(node?.name ?? nodeId)
+  const stored = new StoredEntries(store, node)
+  if (stored.version === to) return NO_CHANGE
+  if (stored.version !== from)
+    throw new OvlError("registry_outdated", `node ${node.name}: its registrations differ from the stored ones`, {
+      kind: "conflict",
+    })
+  const draft = new Entries(stored)
+  draft.apply(change)
+  const decision = stored.decide(draft, to)
+  decision.compare.push(unchanged(store, recordKey("nodes", nodeId)))
+  return decision
+}
+
+function decideExternal(store: Store, params: Params<"registerExternal">, version: string): Decision<null> {
+  const { node, keepsNode, service, checks } = params
+  const { owner, before, compare } = externalNamed(store, node.Node)
+  if (!before) requireRegistry(store)
+  const stored = new StoredEntries(store, owner)
+  const draft = new Entries(stored)
+  if (service) draft.putInstance(service)
+  for (const check of checks) draft.putCheck(check)
+  // Its sessions know the node by its first spelling.
+  const record = before && keepsNode ? before : { id: owner.id, node: { ...node, Node: owner.name } }
+  if (draft.isEmpty && Bun.deepEquals(record, before)) return NO_CHANGE
+  const decision = stored.decide(draft, version)
+  decision.compare.push(...compare)
+  decision.operations.push(...writeRecord("externals", record))
+  return decision
+}
+
+/** `compare` holds while no member takes the name. Errors: `registration_invalid` for a member's name. */
+function externalNamed(store: Store, name: string) {
+  // A member's name is ASCII, and no other text is a valid key.
+  const nameKey = nodeNameKey(encodeURIComponent(name.toWellFormed()))
+  if (recordByIndex(store, "nodes", nameKey)?.state === "member") {
+    const why = `node ${name} is a member of the cluster: use /v1/agent/ on that node`
+    throw new OvlError("registration_invalid", why, { kind: "invalid" })
+  }
+  const before = readRecord(store, "externals", externalId(name))
+  const owner: Owner = { id: externalId(name), name: before?.node.Node ?? name }
+  return { owner, before, compare: [unchanged(store, nameKey)] }
+}
+
+function unchanged(store: Store, key: string): Compare {
+  return { key, modRevision: store.get(key)?.modRevision ?? 0 }
+}

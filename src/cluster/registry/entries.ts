@@ -1,0 +1,155 @@
+/** The instances and checks of one node, and the rules that tie a check to its instance. */
+import * as z from "zod"
+import { OvlError } from "../../base/errors.ts"
+import {
+  type CheckSpec,
+  checkSpecSchema,
+  INSTANCE_CHECKS_MAX,
+  instanceRecordSchema,
+  NODE_ENTRIES_MAX,
+  type ServiceDefinition,
+} from "../../model/registry/records.ts"
+
+/** A change takes no further request beyond these. With the largest request it still fits into a transaction. */
+const CHANGE_FULL_ENTRIES = 128
+const CHANGE_FULL_CHARS = 524_288
+
+/** Pairs of an ID and its new value; null removes the entry. */
+export const entriesChangeSchema = z.strictObject({
+  instances: z.array(z.tuple([z.string(), instanceRecordSchema.shape.service.nullable()])),
+  checks: z.array(z.tuple([z.string(), checkSpecSchema.nullable()])),
+})
+export type EntriesChange = z.output<typeof entriesChangeSchema>
+
+export interface Counts {
+  instances: number
+  checks: number
+}
+
+export interface EntriesReader {
+  readonly counts: Counts
+  instance(id: string): ServiceDefinition | undefined
+  check(id: string): CheckSpec | undefined
+  /** With "": the checks of the node itself. */
+  checkIdsOf(serviceId: string): string[]
+}
+
+/** All entries of a node, or with `base` the changes to them. */
+export class Entries implements EntriesReader {
+  /** Null, only with a base: removed. */
+  readonly instances = new Map<string, ServiceDefinition | null>()
+  readonly checks = new Map<string, CheckSpec | null>()
+  readonly counts: Counts
+  readonly #base: EntriesReader | undefined
+  /** The IDs in `checks`, by their `ServiceID`. */
+  readonly #checkIds = new Map<string, Set<string>>()
+  #chars = 0
+
+  constructor(base?: EntriesReader) {
+    this.#base = base
+    this.counts = { instances: 0, checks: 0, ...base?.counts }
+  }
+
+  get isEmpty(): boolean {
+    return this.instances.size + this.checks.size === 0
+  }
+
+  get isFull(): boolean {
+    return this.instances.size + this.checks.size >= CHANGE_FULL_ENTRIES || this.#chars >= CHANGE_FULL_CHARS
+  }
+
+  get change(): EntriesChange {
+    return { instances: [...this.instances], checks: [...this.checks] }
+  }
+
+  instance(id: string): ServiceDefinition | undefined {
+    return this.instances.has(id) ? (this.instances.get(id) ?? undefined) : this.#base?.instance(id)
+  }
+
+  check(id: string): CheckSpec | undefined {
+    return this.checks.has(id) ? (this.checks.get(id) ?? undefined) : this.#base?.check(id)
+  }
+
+  checkIdsOf(serviceId: string): string[] {
+    const unchanged = this.#base?.checkIdsOf(serviceId).filter((id) => !this.checks.has(id)) ?? []
+    return [...unchanged, ...(this.#checkIds.get(serviceId) ?? [])]
+  }
+
+  /** Errors: `registration_not_found`. */
+  requireInstance(id: string): ServiceDefinition {
+    const service = this.instance(id)
+    if (service) return service
+    throw notRegistered("service", id)
+  }
+
+  /** An equal definition changes nothing. Errors: `registry_full`. */
+  putInstance(service: ServiceDefinition): void {
+    const before = this.instance(service.ID)
+    if (Bun.deepEquals(before, service)) return
+    if (!before && this.counts.instances >= NODE_ENTRIES_MAX) throw full("the node", `${NODE_ENTRIES_MAX} instances`)
+    // The store lists a check under the name of its service.
+    if (before && before.Service !== service.Service)
+      for (const id of this.checkIdsOf(service.ID)) this.#setCheck(id, this.check(id)!)
+    this.#setInstance(service.ID, service)
+  }
+
+  /** An equal check changes nothing. Errors: `registration_not_found` for its instance, `registry_full`. */
+  putCheck(spec: CheckSpec): void {
+    const { CheckID, ServiceID } = spec.check
+    const before = this.check(CheckID)
+    if (Bun.deepEquals(before, spec)) return
+    if (!before && this.counts.checks >= NODE_ENTRIES_MAX) throw full("the node", `${NODE_ENTRIES_MAX} checks`)
+    if (ServiceID !== "" && before?.check.ServiceID !== ServiceID) {
+      this.requireInstance(ServiceID)
+      if (this.checkIdsOf(ServiceID).length >= INSTANCE_CHECKS_MAX)
+        throw full(`service ${JSON.stringify(ServiceID)}`, `${INSTANCE_CHECKS_MAX} checks`)
+    }
+    this.#setCheck(CheckID, spec)
+  }
+
+  /** With its checks. */
+  removeInstance(id: string): void {
+    if (!this.instance(id)) return
+    for (const checkId of this.checkIdsOf(id)) this.#setCheck(checkId, null)
+    this.#setInstance(id, null)
+  }
+
+  removeCheck(id: string): void {
+    if (this.check(id)) this.#setCheck(id, null)
+  }
+
+  /** Takes over a change that was made with the methods above. */
+  apply({ instances, checks }: EntriesChange): void {
+    for (const [id, service] of instances) this.#setInstance(id, service)
+    for (const [id, spec] of checks) this.#setCheck(id, spec)
+  }
+
+  #setInstance(id: string, service: ServiceDefinition | null): void {
+    this.counts.instances += Number(service !== null) - Number(this.instance(id) !== undefined)
+    this.#set(this.instances, id, service)
+  }
+
+  #setCheck(id: string, spec: CheckSpec | null): void {
+    this.counts.checks += Number(spec !== null) - Number(this.check(id) !== undefined)
+    const former = this.checks.get(id)?.check.ServiceID
+    if (former !== undefined) this.#checkIds.get(former)!.delete(id)
+    if (former !== undefined && this.#checkIds.get(former)!.size === 0) this.#checkIds.delete(former)
+    if (spec) this.#checkIds.set(spec.check.ServiceID, (this.#checkIds.get(spec.check.ServiceID) ?? new Set()).add(id))
+    this.#set(this.checks, id, spec)
+  }
+
+  #set<T>(map: Map<string, T | null>, id: string, value: T | null): void {
+    if (this.#base) this.#chars += JSON.stringify(value).length
+    if (value || this.#base) map.set(id, value)
+    else map.delete(id)
+  }
+}
+
+export function notRegistered(what: "service" | "check", id: string): OvlError {
+  // Consul's words, which Nomad looks for.
+  return new OvlError("registration_not_found", `Unknown ${what} ID ${JSON.stringify(id)}`, { kind: "not_found" })
+}
+
+function full(what: string, limit: string): OvlError {
+  return new OvlError("registry_full", `cannot register: ${what} already has ${limit}`, { kind: "invalid" })
+}

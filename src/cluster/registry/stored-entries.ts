@@ -1,0 +1,154 @@
+/** The instances and checks of a node in the store, and the transaction that changes them. */
+import { OvlError } from "../../base/errors.ts"
+import { type Counts, Entries, type EntriesReader } from "./entries.ts"
+import { entryId, ledgerKey, nodeChecksFolder, serviceChecksFolder } from "../../model/registry/keys.ts"
+import { type CheckRecord, NODE_ENTRIES_MAX } from "../../model/registry/records.ts"
+import { type RecordOf, recordsPrefix, resourceOf } from "../../model/resources.ts"
+import { requireFeature } from "../../model/features.ts"
+import type { Operation, Store } from "../../store/store.ts"
+import type { ClusterContext } from "../context.ts"
+import { nodeRecords, serverRecords } from "../nodes/node-records.ts"
+import {
+  decode,
+  deleteRecord,
+  encode,
+  entriesWithPrefix,
+  put,
+  readRecord,
+  readVersioned,
+  recordsByIndex,
+  remove,
+  writeRecord,
+} from "../records.ts"
+import type { Decision } from "../transactions.ts"
+
+export const registryLock = (nodeId: string): string => `registry/${nodeId}`
+
+interface Ledger extends Counts {
+  /** Chosen by the member with each change, so that a call that arrives late cannot undo a later one. */
+  version: string
+}
+
+/** A node by its id in the registry, and by the name that its sessions have. */
+export interface Owner {
+  id: string
+  name: string
+}
+
+/** Valid within one turn of the event loop. */
+export class StoredEntries implements EntriesReader {
+  readonly counts: Counts
+  readonly version: string
+  readonly #store: Store
+  readonly #owner: Owner
+  readonly #modRevision: number
+
+  constructor(store: Store, owner: Owner) {
+    const { value, modRevision } = readVersioned<Ledger>(store, ledgerKey(owner.id))
+    this.counts = { instances: value?.instances ?? 0, checks: value?.checks ?? 0 }
+    this.version = value?.version ?? ""
+    this.#store = store
+    this.#owner = owner
+    this.#modRevision = modRevision
+  }
+
+  instance(id: string) {
+    return this.#record("instances", id)?.service
+  }
+
+  check(id: string) {
+    const record = this.#record("checks", id)
+    return record && { check: record.check, run: record.run }
+  }
+
+  checkIdsOf(serviceId: string): string[] {
+    const name = this.instance(serviceId)?.Service
+    if (serviceId !== "" && name === undefined) return []
+    const { id } = this.#owner
+    const prefix = name === undefined ? nodeChecksFolder(id) : serviceChecksFolder(name) + entryId(id, "")
+    const checks = [...recordsByIndex(this.#store, "checks", prefix)].map(({ check }) => check)
+    return checks.filter(({ ServiceID }) => ServiceID === serviceId).map(({ CheckID }) => CheckID)
+  }
+
+  /**
+   * Writes `draft`, whose base is this object, and ends the sessions of the checks that it removes or makes critical.
+   * With `version` null the node's ledger is removed. Errors: nodes_too_old, registry_full, registration_not_found.
+   */
+  decide(draft: Entries, version: string | null): Decision<null> {
+    const { id: nodeId, name } = this.#owner
+    this.#checkGrowth(draft.counts)
+    const operations: Operation[] = []
+    const ended: string[] = []
+    for (const [id, service] of draft.instances)
+      operations.push(...this.#write("instances", id, service && { id: entryId(nodeId, id), nodeId, service }))
+    for (const [id, spec] of draft.checks) {
+      const serviceName = spec?.check.ServiceID ? draft.requireInstance(spec.check.ServiceID).Service : ""
+      operations.push(...this.#write("checks", id, spec && { id: entryId(nodeId, id), nodeId, serviceName, ...spec }))
+      if (this.check(id) && (spec === null || spec.check.Status === "critical")) ended.push(id)
+    }
+    if (ended.length > 0) operations.push({ op: "endSessions", node: name, checks: ended })
+    const key = ledgerKey(nodeId)
+    operations.push(version === null ? remove(key) : put(key, { ...draft.counts, version } satisfies Ledger))
+    return { compare: [{ key, modRevision: this.#modRevision }], operations, result: null }
+  }
+
+  #checkGrowth({ instances, checks }: Counts): void {
+    if (Math.max(instances, checks) > NODE_ENTRIES_MAX)
+      throw new OvlError("registry_full", `node ${this.#owner.name}: too many entries`, { kind: "invalid" })
+    if (instances > this.counts.instances || checks > this.counts.checks) requireRegistry(this.#store)
+    // An older server would stop at `endSessions`.
+    else requireFeature({ nodes: new Map(serverRecords(this.#store).map((each) => [each.id, each])) }, "registry", WHAT)
+  }
+
+  #record<P extends "instances" | "checks">(plural: P, id: string): RecordOf<P> | undefined {
+    return readRecord(this.#store, plural, entryId(this.#owner.id, id))
+  }
+
+  #write<P extends "instances" | "checks">(plural: P, id: string, record: RecordOf<P> | null): Operation[] {
+    const before = this.#record(plural, id)
+    if (!record) return before ? deleteRecord(plural, before) : []
+    if (!before) return writeRecord(plural, record)
+    // Other flags make it a change, which raises the index of the key's folder.
+    const touch = { op: "put", value: encode(record.id), flags: BigInt(this.#store.revision) } as const
+    const touches = resourceOf(plural).indexKeys(record)
+    return [...writeRecord(plural, record, before), ...touches.map((key) => ({ ...touch, key }))]
+  }
+}
+
+const WHAT = "the service registry"
+
+/** Errors: `nodes_too_old` (conflict). */
+export function requireRegistry(store: Store): void {
+  requireFeature({ nodes: nodeRecords(store) }, "registry", WHAT)
+}
+
+/** Removes all entries of a node: in one commit, unless they are many. `last` is part of the final commit. */
+export async function removeAllEntries(
+  { store, transactions }: ClusterContext,
+  owner: Owner,
+  last: Operation[] = [],
+): Promise<number> {
+  for (;;) {
+    const { result: isDone, revision } = await transactions.run([registryLock(owner.id)], () => {
+      if (!store.get(ledgerKey(owner.id))) return { compare: [], operations: [], result: true }
+      const stored = new StoredEntries(store, owner)
+      const draft = removalOfSome(store, owner, new Entries(stored))
+      const isLast = !draft.isFull
+      const { compare, operations } = stored.decide(draft, isLast ? null : stored.version)
+      return { compare, operations: [...operations, ...(isLast ? last : [])], result: isLast }
+    })
+    if (isDone) return revision
+  }
+}
+
+/** The checks of the node go last: without them, its remaining instances could count as passing. */
+function removalOfSome(store: Store, owner: Owner, draft: Entries): Entries {
+  for (const plural of ["instances", "checks"] as const) {
+    for (const entry of entriesWithPrefix(store, recordsPrefix(plural) + entryId(owner.id, ""))) {
+      if (draft.isFull) return draft
+      if (plural === "checks") draft.removeCheck(decode<CheckRecord>(entry).check.CheckID)
+      else draft.removeInstance(decode<RecordOf<"instances">>(entry).service.ID)
+    }
+  }
+  return draft
+}

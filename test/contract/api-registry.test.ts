@@ -1,0 +1,289 @@
+/** The writes of Consul's service registry and the agent's reads, through the API into a real store. */
+import { afterEach, beforeEach, describe, expect, test } from "bun:test"
+import { aliveKey } from "../../src/model/keys.ts"
+import { put as putValue, readRecord, writeRecord } from "../../src/cluster/records.ts"
+import { catalogRevision } from "../../src/cluster/transactions.ts"
+import { REGISTRY_PREFIX, serviceChecksFolder, serviceInstancesFolder } from "../../src/model/registry/keys.ts"
+import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
+
+let f: Fixture
+
+async function setVersion(version: string): Promise<void> {
+  const self = { ...readRecord(f.store, "nodes", SELF)!, version }
+  const operations = [...writeRecord("nodes", self), putValue(aliveKey(SELF), true)]
+  await f.node.waitForRevision((await f.store.transact({ operations })).revision)
+}
+
+beforeEach(async () => {
+  f = await openFixture({ audit: "all" })
+  await setVersion("0.3.0")
+})
+afterEach(async () => {
+  expect(f.internalErrors).toEqual([])
+  await f.close()
+})
+
+async function ask(method: string, path: string, body?: unknown): Promise<string> {
+  const text = typeof body === "string" ? body : JSON.stringify(body)
+  const answer = await fetch(`${f.url}/v1/${path}`, { method, body: text })
+  return `${answer.status} ${await answer.text()}`.trimEnd()
+}
+const put = (path: string, body?: unknown) => ask("PUT", path, body)
+const ok = async (path: string, body?: unknown) => expect(await put(path, body)).toMatch(/^200( true)?$/)
+// biome-ignore lint/suspicious/noExplicitAny: Consul's JSON
+const get = async (path: string): Promise<any> => (await fetch(`${f.url}/v1/${path}`)).json()
+const register = (body: object, query = "") => ok(`agent/service/register${query}`, body)
+const checkIds = async () => Object.keys(await get("agent/checks")).sort()
+const statuses = async (path: string) =>
+  (await get(path)).map(({ CheckID, Status }: Record<string, string>) => `${CheckID} ${Status}`)
+const storedKeys = () => f.store.range(REGISTRY_PREFIX).entries.map(({ key }) => key.split("/")[1])
+
+const TTL = { TTL: "1000h" }
+const PASSING = { ...TTL, Status: "passing" }
+
+describe("an instance", () => {
+  test("is one commit with its checks, which no node's catalog is sent", async () => {
+    const [revision, ofCatalog] = [f.store.revision, catalogRevision(f.store)]
+    await register({ name: "pg", id: "pg/p1", enable_tag_override: true, tags: ["b", "a"], Meta: null, check: TTL })
+    expect([f.store.revision, catalogRevision(f.store)]).toEqual([revision + 1, ofCatalog])
+    const defaults = { Address: "", Port: 0, Meta: {}, TaggedAddresses: {}, Weights: { Passing: 1, Warning: 1 } }
+    const service = { ID: "pg/p1", Service: "pg", Tags: ["b", "a"], EnableTagOverride: true, ...defaults }
+    expect(await get("agent/services")).toEqual({ "pg/p1": service })
+    expect(await get("agent/service/pg%2Fp1")).toEqual(service)
+    expect(await get("agent/checks")).toEqual({
+      "service:pg/p1": {
+        ...{ Node: "swarm-01", CheckID: "service:pg/p1", Name: "Service 'pg' check", Status: "critical", Notes: "" },
+        ...{ Output: "", ServiceID: "pg/p1", ServiceName: "pg", ServiceTags: ["b", "a"], Type: "ttl", Definition: {} },
+      },
+    })
+    expect(await get("health/service/PG")).toMatchObject([{ Service: service }])
+    await ok("agent/service/deregister/pg/p1")
+    await ok("agent/service/deregister/pg/p1")
+    expect([f.store.revision, storedKeys(), await get("agent/checks")]).toEqual([revision + 2, ["ledgers"], {}])
+  })
+
+  test("registered again: equal writes nothing, checks stay with their status unless they are replaced", async () => {
+    const web = { Name: "web", Checks: [TTL, { ...TTL, CheckID: "own" }], Check: {} }
+    await register(web)
+    await ok("agent/check/register", { Name: "apart", ServiceID: "web", ...TTL })
+    await ok("agent/check/pass/own")
+    const { revision } = f.store
+    const [before] = await get("catalog/service/web")
+    await register(web)
+    expect(f.store.revision).toBe(revision)
+    await register({ ...web, Port: 80, Checks: [{ TTL: "1h", CheckID: "own" }] })
+    expect(await statuses("health/checks/web")).toEqual(["apart critical", "own passing", "service:web:1 critical"])
+    expect(await get("catalog/service/web")).toMatchObject([{ CreateIndex: before.CreateIndex, ModifyIndex: revision + 1 }])
+    await register({ Name: "web", Check: { ...TTL, CheckID: "own" } }, "?replace-existing-checks=True")
+    expect(await checkIds()).toEqual(["own"])
+  })
+
+  test("raises the index of its own name only, and takes its checks to a new name", async () => {
+    const folders = ["web", "db"].flatMap((name) => [serviceInstancesFolder(name), serviceChecksFolder(name)])
+    const raisedBy = async (change: Promise<void>) => {
+      await change
+      return folders.map((folder) => Number(f.store.lastChange(folder) === f.store.revision)).join("")
+    }
+    expect(await raisedBy(register({ ID: "a", Name: "web", Check: TTL }))).toBe("1100")
+    expect(await raisedBy(ok("agent/check/pass/service:a"))).toBe("0100")
+    expect(await raisedBy(ok("agent/check/fail/service:a"))).toBe("0100")
+    expect(await raisedBy(register({ ID: "a", Name: "web", Port: 1 }))).toBe("1000")
+    expect(await raisedBy(register({ ID: "a", Name: "db" }))).toBe("1111")
+    expect(await raisedBy(ok("agent/service/deregister/a"))).toBe("0011")
+  })
+
+  test("concurrent requests are all stored, but for a refused one", async () => {
+    const stray = put("agent/check/register", { Name: "stray", ServiceID: "none", ...TTL })
+    await Promise.all(Array.from({ length: 60 }, (_, n) => register({ Name: `s${n}`, Check: TTL })))
+    expect(await stray).toBe('404 Unknown service ID "none"')
+    expect([(await checkIds()).length, (await get("health/state/critical")).length]).toEqual([60, 60])
+    expect(Object.keys(await get("agent/services?filter=Service==s7"))).toEqual(["s7"])
+    expect(Object.keys(await get("agent/checks?filter=ServiceName==s8"))).toEqual(["service:s8"])
+  })
+})
+
+test("a refusal names its reason and stores nothing", async () => {
+  const http = { HTTP: "http://127.0.0.1:1/", Interval: "1h" }
+  const refused: [object, string][] = [
+    [{ Name: "" }, "Missing service name"],
+    [{ Port: "80" }, "Port is not an integer"],
+    [{ Port: 65536 }, "Port is not an integer"],
+    [{ Tags: [1] }, "Tags is not a string"],
+    [{ Address: "[::]" }, "Invalid service address"],
+    [{ Meta: { "a.b": "" } }, "Invalid Meta key"],
+    [{ Meta: { "consul-x": "" } }, "reserved"],
+    [{ Weights: { Warning: 1 } }, "Passing"],
+    [{ ID: "consul" }, "reserved"],
+    [{ ID: "ovl:web" }, "reserved"],
+    [{ Kind: "connect-proxy" }, "Kind"],
+    [{ Proxy: { DestinationServiceName: "a" } }, "Proxy"],
+    [{ Connect: { SidecarService: {} } }, "Connect"],
+    [{ Namespace: "team" }, "Namespaces"],
+    [{ Check: { Notes: "x" } }, "exactly one of"],
+    [{ Check: { ...http, TCP: "a:1" } }, "exactly one of"],
+    [{ Check: { TTL: "5" } }, "TTL is not a duration"],
+    [{ Check: { ...TTL, Interval: "1s" } }, "TTL and Interval"],
+    [{ Check: { ...TTL, Status: "up" } }, "Invalid check status"],
+    [{ Check: { ...TTL, CheckID: "serfHealth" } }, "reserved"],
+    [{ Checks: Array(2).fill({ ...TTL, CheckID: "a" }) }, "same CheckID"],
+    [{ Checks: Array(129).fill(TTL) }, "more than 128"],
+    [{ Check: { TCP: "127.0.0.1:1" } }, "Interval is required"],
+    [{ Check: { TCP: "127.0.0.1", Interval: "1h" } }, "HOST:PORT"],
+    [{ Check: { ...http, HTTP: "file:///tmp/x" } }, "http or https"],
+    [{ Check: { ...http, Method: "GET /" } }, "Method"],
+    [{ Check: { ...http, Header: { A: ["x\r\nB: y"] } } }, "Header"],
+    ...["Args", "ScriptArgs", "Script", "DockerContainerID"].map((name): [object, string] => [
+      { Check: { ...TTL, [name]: ["true"] } },
+      "script checks are not supported",
+    ]),
+    ...["GRPC", "H2PING", "UDP", "OSService", "AliasNode", "AliasService", "TCPUseTLS"].map((name): [object, string] => [
+      { Check: { ...TTL, [name]: "x" } },
+      `${name} is not supported`,
+    ]),
+  ]
+  for (const [fields, why] of refused)
+    expect(await put("agent/service/register", { Name: "web", ...fields })).toMatch(new RegExp(`^400 .*${why}`))
+  expect(await put("agent/service/register", "{")).toStartWith("400 Request decode failed")
+  expect(await put("agent/service/register", { Name: "web", Tags: ["x".repeat(65_536)] })).toStartWith("413")
+  expect(await ask("GET", "agent/service/deregister/web")).toStartWith("405")
+  expect(await put("agent/service/deregister/ovl:web")).toStartWith("403")
+  expect(await put("agent/check/pass/service:ovl:web")).toStartWith("403")
+  await setVersion("0.2.0")
+  expect(await put("agent/service/register", { Name: "web" })).toStartWith("409 the service registry: needs version")
+  expect(await put("catalog/register", { Node: "db", Address: "10.0.0.9" })).toStartWith("409 the service registry")
+  expect(storedKeys()).toEqual([])
+})
+
+test("the zero values that Go's client sends are accepted", async () => {
+  const unused = { Kind: "", Proxy: { MeshGateway: {}, Expose: {} }, Connect: { Native: false }, Namespace: "default" }
+  await register({ Name: "web", ...unused, Check: null, Checks: [{ TTL: 3.6e12, Args: null, GRPC: "", Interval: "" }] })
+  await ok("catalog/register", { Node: "db", Address: "a", Service: { Service: "db", Weights: { Passing: 0 } } })
+  expect(await get("catalog/service/db")).toMatchObject([{ ServiceWeights: { Passing: 1, Warning: 1 } }])
+})
+
+test("only a new status of a TTL check is written, and the agent has the latest output", async () => {
+  await register({ Name: "web", Checks: [TTL, { TCP: "127.0.0.1:1", Interval: "168h" }] })
+  await ok("agent/check/warn/service:web:1?note=Vault+Sealed")
+  const { revision } = f.store
+  await ok("agent/check/update/service:web:1", { Status: "warning", Output: "é".repeat(3_000) })
+  expect(f.store.revision).toBe(revision)
+  expect((await get("agent/checks"))["service:web:1"].Output).toBe(`${"é".repeat(2_048)} ... (cut to 4096 bytes)`)
+  expect(await get("health/state/warning")).toMatchObject([{ Output: "Vault Sealed" }])
+  expect(await put("agent/check/update/service:web:1", { Status: "" })).toStartWith("400")
+  expect(await put("agent/check/pass/service:web:2")).toBe('400 check "service:web:2" is not a TTL check')
+  expect(await put("agent/check/pass/none")).toBe('404 Unknown check ID "none"')
+})
+
+test("maintenance and the checks of the node decide the health of an instance", async () => {
+  const health = () => ask("GET", "agent/health/service/name/WEB?format=text")
+  expect(await health()).toStartWith("404")
+  await register({ Name: "web" })
+  expect(await health()).toBe("200 passing")
+  await ok("agent/check/register", { Name: "disk", ...TTL, Status: "warning" })
+  expect(await ask("GET", "agent/health/service/id/web")).toStartWith('429 {"AggregatedStatus":"warning"')
+  for (const path of ["agent/maintenance", "agent/service/maintenance/web"]) {
+    await ok(`${path}?enable=true&reason=new+disk`)
+    expect(await health()).toBe("503 critical")
+    expect(await get("health/state/critical")).toMatchObject([{ Notes: "new disk", Type: "maintenance" }])
+    await ok(`${path}?enable=False`)
+    await ok(`${path}?enable=0`)
+    expect([await put(path), await put(`${path}?enable=yes`)].map((text) => text.slice(0, 3))).toEqual(["400", "400"])
+  }
+  expect(await put("agent/service/maintenance/none?enable=false")).toStartWith("404")
+  expect(await checkIds()).toEqual(["disk"])
+  expect(f.audit.lines.map(({ what, object }) => `${what} ${object}`)).toContain("registry register web")
+})
+
+describe("a session", () => {
+  async function lockWith(key: string, checks: object): Promise<string> {
+    const { ID } = JSON.parse((await put("session/create", checks)).slice(4))
+    await ok(`kv/${key}?acquire=${ID}`)
+    return ID
+  }
+
+  test("needs checks that exist and are not critical, and shows them", async () => {
+    await register({ Name: "web", Check: TTL })
+    expect(await put("session/create", { Checks: ["x"] })).toBe("500 Missing check 'x' registration")
+    const checks = { ServiceChecks: [{ ID: "service:web" }] }
+    expect(await put("session/create", checks)).toBe("500 Check 'service:web' is in critical state")
+    await ok("agent/check/warn/service:web")
+    const id = await lockWith("a", checks)
+    expect(await get(`session/info/${id}`)).toMatchObject([{ ...checks, NodeChecks: ["serfHealth"] }])
+  })
+
+  test.each([
+    "agent/check/fail/service:web",
+    "agent/check/deregister/service:web",
+    "agent/service/deregister/web",
+  ])("ends in the commit of %s, and starts its lock-delay", async (path) => {
+    for (const Name of ["web", "db"]) await register({ Name, Check: PASSING })
+    await lockWith("web", { NodeChecks: ["service:web"] })
+    const other = await lockWith("db", { NodeChecks: ["service:db"] })
+    await ok("agent/check/warn/service:web")
+    expect(f.store.sessions()).toHaveLength(2)
+    const { revision } = f.store
+    await ok(path)
+    expect([f.store.revision, f.store.sessions().map(({ id }) => id)]).toEqual([revision + 1, [other]])
+    expect(f.store.get("kv/web")).toMatchObject({ lease: null, modRevision: revision + 1 })
+    expect(await put(`kv/web?acquire=${other}`)).toBe("200 false")
+  })
+
+  test("is refused if its check fails just before it is committed", async () => {
+    await register({ Name: "web", Check: PASSING })
+    const create = f.store.createSession.bind(f.store)
+    f.store.createSession = (spec) => ok("agent/check/fail/service:web").then(() => create(spec))
+    expect(await put("session/create", { Checks: ["service:web"] })).toEndWith("is in critical state")
+    expect(f.store.sessions()).toEqual([])
+  })
+
+  test("of an external node ends with its check", async () => {
+    await ok("catalog/register", { Node: "Db", Address: "10.0.0.9", Check: { Name: "up", Status: "passing" } })
+    expect(await put("session/create", { Node: "db" })).toBe("500 Missing check 'serfHealth' registration")
+    await lockWith("a", { Node: "db", Checks: ["up"] })
+    await ok("catalog/deregister", { Node: "DB" })
+    expect(f.store.sessions()).toEqual([])
+  })
+})
+
+describe("an external node", () => {
+  const node = { Node: "Db", Address: "10.0.0.9", NodeMeta: { rack: "1" } }
+
+  test("is added to, updated and removed", async () => {
+    const Definition = { HTTP: "http://u:secret@db/", Interval: "1s", Header: { A: ["secret"] }, Body: "secret" }
+    const full = { ...node, Service: { Service: "pg" }, Checks: [{ Name: "up", ServiceID: "pg", Definition }] }
+    await ok("catalog/register", full)
+    const { revision } = f.store
+    await ok("catalog/register", full)
+    expect(f.store.revision).toBe(revision)
+    await ok("catalog/register", { Node: "db", SkipNodeUpdate: true, Check: { CheckID: "disk", Status: "passing" } })
+    const [{ Node, Checks }] = await get("health/service/pg")
+    expect(Node).toMatchObject({ Node: "Db", Address: "10.0.0.9", Meta: { rack: "1" }, ModifyIndex: revision })
+    expect(Checks.map(({ Definition }: { Definition: object }) => Definition)).toEqual([
+      {},
+      { HTTP: "http://u:xxxxx@db/", Interval: "1s" },
+    ])
+    expect(await get("agent/services")).toEqual({})
+    await ok("catalog/deregister", { Node: "db", ServiceID: "pg" })
+    expect(await statuses("health/node/db")).toEqual(["disk passing"])
+    await ok("catalog/deregister", { Node: "db", CheckID: "disk" })
+    for (const Node of ["db", "unknown"]) await ok("catalog/deregister", { Node })
+    expect(storedKeys()).toEqual([])
+  })
+
+  test("with more entries than one commit takes is removed whole", async () => {
+    const checks = (ID: string) => Array.from({ length: 100 }, (_, n) => ({ CheckID: `${ID}${n}`, ServiceID: ID }))
+    for (const ID of "abc") await ok("catalog/register", { ...node, Service: { ID, Service: "s" }, Checks: checks(ID) })
+    await ok("catalog/deregister", { Node: "db" })
+    expect(storedKeys()).toEqual([])
+  })
+
+  test("is refused with a member's name, or without name, address or the instance of a check", async () => {
+    for (const path of ["catalog/register", "catalog/deregister"])
+      expect(await put(path, { ...node, Node: "SWARM-01" })).toStartWith("400 node SWARM-01 is a member")
+    expect(await put("catalog/register", { Address: "a" })).toBe("400 Must provide node")
+    expect(await put("catalog/register", { Node: "a" })).toStartWith("400 Must provide address")
+    expect(await put("catalog/register", { ...node, Check: { Name: "a", ServiceID: "x" } })).toStartWith("404")
+    expect(await put("catalog/register", { ...node, Datacenter: "dc2" })).toBe("500 No path to datacenter")
+    expect(storedKeys()).toEqual([])
+  })
+})
