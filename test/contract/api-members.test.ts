@@ -42,7 +42,10 @@ onBothRoles("Consul's members", (kv) => {
     })
     const member = { Name: "swarm-01", Addr: "192.168.1.51", Port: 8300, Status: 1, ProtocolMax: 5, DelegateCur: 4 }
     expect(self.Member).toMatchObject({ ...member, Tags: { role: "consul", dc: "dc1" } })
-    expect(await json("/v1/agent/members")).toEqual([self.Member])
+    expect(self.Member.Tags.build).toBe("1.21.0:ovl-0.1.0")
+    expect(self.DebugConfig).toMatchObject({ ConnectEnabled: false, GRPCPort: -1, DNSPort: -1, DNSAddrs: [] })
+    const Tags = { ...self.Member.Tags, build: "0.1.0" }
+    expect(await json("/v1/agent/members")).toEqual([{ ...self.Member, Tags }])
   })
 
   test("/v1/agent/services, checks and metrics", async () => {
@@ -104,14 +107,9 @@ onBothRoles("Consul's members", (kv) => {
     await untilNoWaiters(kv.fixture)
   })
 
-  test("service registration is refused with an explanation", async () => {
-    const headers = { Authorization: `Bearer ${kv.fixture.tokens.server}` }
-    const put = await kv.ask("PUT", "/v1/agent/service/register", "{}", headers)
-    expect([put.status, await put.text()]).toEqual([
-      404,
-      "No such endpoint: there is no service registry, only the cluster's own members",
-    ])
-    expect((await kv.ask("PUT", "/v1/agent/service/register", "{}")).status).toBe(403)
+  test("paths that are left out are refused by name", async () => {
+    const path = "/v1/agent/connect/ca/roots"
+    expect(await kv.text("GET", path)).toBe(`404 No such endpoint: ${path} is not supported`)
   })
 
   test("/v1/operator", async () => {

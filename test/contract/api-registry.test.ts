@@ -73,7 +73,9 @@ describe("an instance", () => {
     expect(f.store.revision).toBe(revision)
     await register({ ...web, Port: 80, Checks: [{ TTL: "1h", CheckID: "own" }] })
     expect(await statuses("health/checks/web")).toEqual(["apart critical", "own passing", "service:web:1 critical"])
-    expect(await get("catalog/service/web")).toMatchObject([{ CreateIndex: before.CreateIndex, ModifyIndex: revision + 1 }])
+    expect(await get("catalog/service/web")).toMatchObject([
+      { CreateIndex: before.CreateIndex, ModifyIndex: revision + 1 },
+    ])
     await register({ Name: "web", Check: { ...TTL, CheckID: "own" } }, "?replace-existing-checks=True")
     expect(await checkIds()).toEqual(["own"])
   })
@@ -136,10 +138,9 @@ test("a refusal names its reason and stores nothing", async () => {
       { Check: { ...TTL, [name]: ["true"] } },
       "script checks are not supported",
     ]),
-    ...["GRPC", "H2PING", "UDP", "OSService", "AliasNode", "AliasService", "TCPUseTLS"].map((name): [object, string] => [
-      { Check: { ...TTL, [name]: "x" } },
-      `${name} is not supported`,
-    ]),
+    ...["GRPC", "H2PING", "UDP", "OSService", "AliasNode", "AliasService", "TCPUseTLS"].map(
+      (name): [object, string] => [{ Check: { ...TTL, [name]: "x" } }, `${name} is not supported`],
+    ),
   ]
   for (const [fields, why] of refused)
     expect(await put("agent/service/register", { Name: "web", ...fields })).toMatch(new RegExp(`^400 .*${why}`))
@@ -211,22 +212,21 @@ describe("a session", () => {
     expect(await get(`session/info/${id}`)).toMatchObject([{ ...checks, NodeChecks: ["serfHealth"] }])
   })
 
-  test.each([
-    "agent/check/fail/service:web",
-    "agent/check/deregister/service:web",
-    "agent/service/deregister/web",
-  ])("ends in the commit of %s, and starts its lock-delay", async (path) => {
-    for (const Name of ["web", "db"]) await register({ Name, Check: PASSING })
-    await lockWith("web", { NodeChecks: ["service:web"] })
-    const other = await lockWith("db", { NodeChecks: ["service:db"] })
-    await ok("agent/check/warn/service:web")
-    expect(f.store.sessions()).toHaveLength(2)
-    const { revision } = f.store
-    await ok(path)
-    expect([f.store.revision, f.store.sessions().map(({ id }) => id)]).toEqual([revision + 1, [other]])
-    expect(f.store.get("kv/web")).toMatchObject({ lease: null, modRevision: revision + 1 })
-    expect(await put(`kv/web?acquire=${other}`)).toBe("200 false")
-  })
+  test.each(["agent/check/fail/service:web", "agent/check/deregister/service:web", "agent/service/deregister/web"])(
+    "ends in the commit of %s, and starts its lock-delay",
+    async (path) => {
+      for (const Name of ["web", "db"]) await register({ Name, Check: PASSING })
+      await lockWith("web", { NodeChecks: ["service:web"] })
+      const other = await lockWith("db", { NodeChecks: ["service:db"] })
+      await ok("agent/check/warn/service:web")
+      expect(f.store.sessions()).toHaveLength(2)
+      const { revision } = f.store
+      await ok(path)
+      expect([f.store.revision, f.store.sessions().map(({ id }) => id)]).toEqual([revision + 1, [other]])
+      expect(f.store.get("kv/web")).toMatchObject({ lease: null, modRevision: revision + 1 })
+      expect(await put(`kv/web?acquire=${other}`)).toBe("200 false")
+    },
+  )
 
   test("is refused if its check fails just before it is committed", async () => {
     await register({ Name: "web", Check: PASSING })
