@@ -36,6 +36,7 @@ import { scaleHost } from "./scale/host.ts"
 import { scaleJoin } from "./scale/join.ts"
 import { scaleTraffic } from "./scale/traffic.ts"
 import { nat } from "./nat.ts"
+import { registry } from "./registry.ts"
 import { relay } from "./relay.ts"
 import { secure } from "./secure.ts"
 import { services } from "./services.ts"
@@ -61,6 +62,7 @@ const GROUPS: Record<string, Benchmark[]> = {
   "Many endpoints": [scaleHost, scaleTraffic, scaleJoin, peers, replicatedFollowers],
   "Ten times the usual size": growth,
   "The store": [kvPut, kvGet, kvLatency, kvWatchers, kvMillion, replicatedPut, replicatedGet],
+  "The service registry": [registry],
   "Servers that fail or join": [replicatedFailover, replicatedCalm, replicatedDark, replicatedCatchUp],
   "Capture, trace and the web page": [capture, trace, page],
 }
