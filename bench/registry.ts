@@ -112,7 +112,11 @@ async function largeRegistry({ node }: Measured, agent: ServerAddress): Promise<
     medianRow(`${size}: until ${grouped(LARGE.watchers)} watchers of one service have a failed check`, "ms", ofOne),
     medianRow(`${size}: until a watcher of all checks has it`, "ms", ofAll),
     { what: "delays of the event loop above 10 ms, in the two rows before", unit: "count", ovl: stalled },
-    { what: `${size}: log entries in ${IDLE_MS / 1_000} s without a change`, unit: "count", ovl: node.status().cluster.index - index },
+    {
+      what: `${size}: log entries in ${IDLE_MS / 1_000} s without a change`,
+      unit: "count",
+      ovl: node.status().cluster.index - index,
+    },
   ]
 }
 
