@@ -63,7 +63,7 @@ test("lists in variables are separated by commas, pairs by lines", () => {
 })
 
 test("help has no variable", () => {
-  expect(resolve([], { OVL_HELP: "nonsense" }).values).not.toHaveProperty("help")
+  expect(resolve([], { OVL_HELP: "nonsense" }).values.help).toBe(false)
 })
 
 test("errors name the source of a wrong value", () => {

@@ -35,12 +35,11 @@ export function resolveOptions(
 ): ResolvedOptions {
   const resolved: ResolvedOptions = { values: {}, origins: {}, given: {} }
   for (const [name, option] of Object.entries(table)) {
-    if (option.commandLineOnly) continue
     const variable = variableOf(name, option)
     const key = configKeyOf(command, name, option)
     const sources: [Origin, GivenTexts | undefined][] = [
       ["line", line.get(name)],
-      ["variable", fromVariable(variable, env[variable], option)],
+      ["variable", option.commandLineOnly ? undefined : fromVariable(variable, env[variable], option)],
       ["file", key === null ? undefined : configuration.get(key)],
     ]
     const [origin, input] = sources.find(([, texts]) => texts !== undefined) ?? (["default", undefined] as const)
