@@ -200,7 +200,7 @@ function addComponents(common: Common, agent: Agent): void {
     loopbackPorts: agent.loopbackPorts,
     dataplane: agent.dataplane,
     watch: repairsAreOff() ? null : agent.watch,
-    trackedConnections: trackedConnections(common, agent.dataplane.services),
+    trackedConnections: trackedConnections(common, agent.dataplane),
     names: agent.names,
     containerAliases: agent.containerAliases,
     containerLabels: agent.containerLabels,
@@ -367,7 +367,7 @@ function createAcknowledger({ nodeId, cluster, catalog, replica, clock }: Common
   return new Acknowledger({
     clock,
     pendingWork: () => (dataplane.isSettled ? null : dataplane.settled()),
-    isInSync: () => hasMembers() && dataplane.health().inSync,
+    isInSync: () => hasMembers() && dataplane.filters.isCurrent && dataplane.health().inSync,
     report: (revision) => cluster.reportProgrammed({ nodeId, revision }),
   })
 }

@@ -9,6 +9,7 @@ import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
 import type { Steps } from "../base/steps.ts"
 import type { BalancerState, ObservedBalancer, VirtualAddress } from "../model/balancer.ts"
 import type { LinkName, NamespacePath } from "../model/dataplane.ts"
+import type { FixedTable, RulesChange, RulesState } from "../model/filter.ts"
 import type {
   FirewallState,
   AntiSpoofPort,
@@ -31,7 +32,7 @@ import type {
   PathMtu,
 } from "../model/observed.ts"
 import type { Operation } from "../model/operation.ts"
-import type { Family } from "../model/addresses/ip.ts"
+import type { Family, Ip } from "../model/addresses/ip.ts"
 import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import type { WireguardImplementation } from "../model/tunnel/schemas.ts"
 import type { DeviceChange, LinkSettings, ObservedDevice } from "../model/tunnel/wireguard.ts"
@@ -137,8 +138,8 @@ export interface GuestDriver {
   remove(isMeant: (tap: string) => boolean): string[]
 }
 
-/** The present addresses of a network's services, by VIP; null while they are unknown. */
-export type CurrentAddresses = () => ReadonlyMap<string, VirtualAddress> | null
+/** The present addresses of a network's services, by VIP; null while they are unknown. `untracked`: all connections end. */
+export type CurrentAddresses = () => ReadonlyMap<string, VirtualAddress> | "untracked" | null
 
 /** Translates the addresses of services in a network's namespace. Errors: netns_not_found, service_rules_refused. */
 export interface BalancerDriver {
@@ -156,6 +157,22 @@ export interface BalancerDriver {
   change(ns: NamespacePath, before: BalancerState, after: BalancerState): void
   /** Deletes the tracked connections that lead to no member that may have them. Returns how many. */
   deleteStaleConnections(ns: NamespacePath, families: readonly (4 | 6)[], current: CurrentAddresses): Steps<number>
+}
+
+/** The tables that judge and record connections in a network's namespace. Errors: netns_not_found, rules_refused. */
+export interface FilterDriver {
+  /** As `BalancerDriver.difference`. The elements of its sets do not count. */
+  fixedDifference(ns: NamespacePath, table: FixedTable): string[] | null
+  /** Replaces the table in one transaction, or removes it. */
+  writeFixed(ns: NamespacePath, table: FixedTable, isWanted: boolean): void
+  /** As `BalancerDriver.difference`. */
+  difference(ns: NamespacePath, state: () => RulesState, isKnown: boolean): string[] | null
+  /** Replaces the rules in one transaction; null removes them. Each connection is judged again at its next packet. */
+  write(ns: NamespacePath, state: RulesState | null): void
+  /** One transaction. */
+  change(ns: NamespacePath, change: RulesChange): void
+  /** Deletes the tracked connections of the addresses for which `isGone` is true, except those of TCP. Returns how many. */
+  deleteFlows(ns: NamespacePath, families: readonly Family[], isGone: (address: Ip) => boolean): Steps<number>
 }
 
 /** Bytes that a packet has at an offset from its transport header. */
@@ -247,6 +264,7 @@ export interface Kernel {
   readonly tunnel: TunnelDriver
   readonly guests: GuestDriver
   readonly balancer: BalancerDriver
+  readonly filter: FilterDriver
   readonly diagnostics: Diagnostics
   readonly sockets: PacketSockets
   /** A network's hidden namespace with its links and rows; null if it does not exist. */

@@ -61,11 +61,14 @@ import {
 import { ingressRefusal } from "./ingress/probe.ts"
 import { ensureTransit } from "./ingress/transit.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
+import { NetworkTables } from "./network-tables.ts"
+import { linuxFilter } from "./filter/linux-filter.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
 import type {
   ApplyMode,
   BalancerDriver,
   BridgeScope,
+  FilterDriver,
   GuestDriver,
   HiddenNamespace,
   Inventory,
@@ -103,6 +106,7 @@ export class LinuxKernel implements Kernel {
     remove: removeGuests,
   }
   readonly balancer: BalancerDriver
+  readonly filter: FilterDriver
   readonly diagnostics = linuxDiagnostics
   readonly sockets = linuxSockets
   private readonly namespaces: NamespaceSockets
@@ -122,9 +126,11 @@ export class LinuxKernel implements Kernel {
   /** Uses the network namespace of this thread. Errors: `not_permitted` on the first change without root. */
   constructor(options: LinuxKernelOptions) {
     this.namespaces = new NamespaceSockets()
-    this.balancer = linuxBalancer(this.namespaces, (ns, write) =>
+    const tables = new NetworkTables(this.namespaces, (ns, write) =>
       this.watching ? this.watching.duringRulesChange(ns, write) : write(),
     )
+    this.balancer = linuxBalancer(tables)
+    this.filter = linuxFilter(tables)
     this.workloads = new WorkloadInterfaces(this.namespaces)
     this.saved = new SavedHostState(options.stateFile)
     this.firewall = new LinuxFirewall(this.namespaces.host, this.saved, () => this.watching?.rulesWritten())

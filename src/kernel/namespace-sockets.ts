@@ -19,8 +19,8 @@ const HELD_NAMESPACES_MAX = 64
 export class OpenNamespace {
   private opened: NetlinkSocket | undefined
   private netfilter: NetfilterSocket | undefined
-  /** The generation of nf_tables at the last `verifyRuleset`, moved on by each `commit`. */
-  private verified: number | null = null
+  /** By table: the generation of nf_tables at its last `verifyTable`, moved on by each `commit`. */
+  private readonly verified = new Map<string, number>()
 
   constructor(
     readonly fd: number,
@@ -37,29 +37,32 @@ export class OpenNamespace {
   /** As `NetfilterSocket.commit`. */
   commit(changes: readonly NftChange[], family?: number): void {
     this.netfilter ??= NetfilterSocket.open(this.fd)
-    const before = this.isRulesetVerified() ? this.verified : null
-    this.verified = null
+    const before = this.verified.size > 0 ? this.netfilter.generation() : null
     try {
       this.netfilter.commit(changes, family)
     } catch (error) {
       // Further answers may wait in it.
       this.netfilter.release()
       this.netfilter = undefined
+      this.verified.clear()
       throw error
     }
-    if (before !== null) this.verified = Math.min(before + 1, this.netfilter.generation() ?? 0)
+    if (before === null) return
+    const after = Math.min(before + 1, this.netfilter.generation() ?? 0)
+    for (const [table, generation] of this.verified) if (generation === before) this.verified.set(table, after)
   }
 
-  /** If `isRight` returns true, the rules count as verified until anything but `commit` changes them. */
-  verifyRuleset(isRight: (socket: NetfilterSocket) => boolean): void {
+  /** If `isRight` returns true, the table counts as verified until anything but `commit` changes the namespace's rules. */
+  verifyTable(table: string, isRight: (socket: NetfilterSocket) => boolean): void {
     this.netfilter ??= NetfilterSocket.open(this.fd)
     // Read first: a change during the comparison has a higher generation.
     const generation = this.netfilter.generation()
-    this.verified = isRight(this.netfilter) ? generation : null
+    this.verified.delete(table)
+    if (isRight(this.netfilter) && generation !== null) this.verified.set(table, generation)
   }
 
-  isRulesetVerified(): boolean {
-    return this.verified !== null && this.verified === this.netfilter?.generation()
+  isVerified(table: string): boolean {
+    return this.verified.has(table) && this.verified.get(table) === this.netfilter?.generation()
   }
 
   release(): void {

@@ -207,6 +207,7 @@ export interface NetworkState {
   vtep: string
   port: number
   mtu: number
+  isClosed?: true
   /** `isFiltered`: its frames pass the namespace's IP hooks. */
   bridge: { mac: string; addresses: string[]; isFiltered?: true }
   vxlan: { mac: string }

@@ -6,7 +6,7 @@
 /** `missing`: desired but not there; `foreign`: there but not desired; `differs`: there, but not as desired. */
 export const KERNEL_STATES = ["ok", "missing", "foreign", "differs"] as const
 
-/** As `ip` and `bridge` name them, in the order of the output. Only a network with services has the last three. */
+/** As `ip` and `bridge` name them, in the order of the output. The last three are for services, rules and flows. */
 export const KERNEL_OBJECTS = ["netns", "link", "addr", "fdb", "neigh", "route", "sysctl", "nft"] as const
 
 export interface KernelRow {

@@ -79,6 +79,7 @@ export const NEW_RULE = 6
 export const GET_RULE = 7
 export const DELETE_RULE = 8
 export const NEW_SET = 9
+export const DELETE_SET = 11
 export const NEW_ELEMENT = 12
 export const GET_ELEMENT = 13
 export const DELETE_ELEMENT = 14
@@ -86,7 +87,7 @@ export const GET_GENERATION = 16
 /** NFTA_GEN_ID. */
 const GENERATION_ID = 1
 
-const DELETIONS: ReadonlySet<number> = new Set([DELETE_TABLE, DELETE_CHAIN, DELETE_RULE, DELETE_ELEMENT])
+const DELETIONS: ReadonlySet<number> = new Set([DELETE_TABLE, DELETE_CHAIN, DELETE_RULE, DELETE_SET, DELETE_ELEMENT])
 /** NLM_F_NONREC: a deletion is refused (EBUSY) if the object is in use or not empty. */
 const NLM_F_NONREC = 0x100
 

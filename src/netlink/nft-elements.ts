@@ -11,7 +11,7 @@ import {
   number,
   text,
 } from "./nfnetlink.ts"
-import { hostOrder, LIST_ELEMENT } from "./nft-rules.ts"
+import { hostOrder, LIST_ELEMENT, NFT_JUMP } from "./nft-rules.ts"
 
 /** By the name of the set or map. */
 export type MapElements = Map<string, Map<string, string>>
@@ -23,7 +23,6 @@ const HEADER_BYTES = 4
 const NOTHING = Buffer.alloc(0)
 /** The list is one attribute, whose length has 16 bits. */
 const ELEMENTS_PER_CHANGE_MAX = 512
-const NFT_JUMP = -3
 
 /** A part of a concatenation is padded to four bytes. */
 export function keyPart(value: number, bytes: number): string {

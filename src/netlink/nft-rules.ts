@@ -19,8 +19,9 @@ export type Field =
   | { meta: "iifname" | "oifname" | "protocol" | "nfproto" | "l4proto" | "mark" }
   /** 0: as the connection's first packet, 1: a reply. A rule with it matches no packet without a tracked connection. */
   | { ct: "direction" }
-  /** The addresses are the destination of the connection's first packet, before NAT. */
-  | { ct: "state" | "status" | "daddr4" | "daddr6" }
+  | { ct: "state" | "status" | "mark" | "protocol" }
+  /** Of the connection's first packet, before NAT; with `isReply`, of its replies. */
+  | { ct: `${"saddr" | "daddr"}${4 | 6}` | "sport" | "dport"; isReply?: true }
   | { base: "link" | "network" | "transport"; offset: number; bytes: number }
 
 /** A base chain with the policy `accept`. */
@@ -40,6 +41,9 @@ export const PRIORITY_FILTER_BRIDGED = -200
 export const IP_PRIORITY = { raw: -300, dnat: -100, filter: 0, snat: 100 } as const
 export const NF_ACCEPT = 1
 export const NF_DROP = 0
+export const NFT_JUMP = -3
+export const NFT_GOTO = -4
+const NFT_PAYLOAD_L4CSUM_PSEUDOHDR = 1
 const NFT_NAT_SNAT = 0
 const NFT_NAT_DNAT = 1
 const NF_NAT_RANGE_PROTO_RANDOM_FULLY = 0x10
@@ -66,7 +70,8 @@ export const META_KEYS = {
 } as const
 const META_NFTRACE = 12
 /** enum nft_ct_keys. */
-const CT_KEYS = { state: 0, direction: 1, status: 2, daddr4: 20, daddr6: 22 } as const
+const CT_TUPLE_KEYS = { sport: 11, dport: 12, saddr4: 19, daddr4: 20, saddr6: 21, daddr6: 22 } as const
+const CT_KEYS = { state: 0, direction: 1, status: 2, mark: 3, protocol: 10, ...CT_TUPLE_KEYS } as const
 /** enum nft_reject_types and nft_reject_inet_code. */
 const REJECT = { tcpReset: 1, unreachable: 2, portUnreachable: 1 } as const
 /** enum nft_range_ops. */
@@ -190,8 +195,10 @@ export function updateSet(field: Field, set: string): Attribute[] {
   return [load(field, REGISTER_0), expression("dynset", update)]
 }
 
-export function verdict(code: number): Attribute[] {
-  return [expression("immediate", [number(1, 0), nested(2, [nested(2, [number(1, code)])])])]
+/** NFT_JUMP and NFT_GOTO need a chain. */
+export function verdict(code: number, chain?: string): Attribute[] {
+  const parts = [number(1, code), ...(chain === undefined ? [] : [text(2, chain)])]
+  return [expression("immediate", [number(1, REGISTER_VERDICT), nested(2, [nested(2, parts)])])]
 }
 
 export function masquerade(hasRandomPorts = false): Attribute[] {
@@ -227,6 +234,11 @@ export function setMark(mark: number): Attribute[] {
   return [immediate(REGISTER_0, hostOrder(mark)), storeMark()]
 }
 
+/** Does nothing to a packet without a tracked connection. */
+export function setConnectionMark(mark: number): Attribute[] {
+  return [immediate(REGISTER_0, hostOrder(mark)), expression("ct", [number(2, CT_KEYS.mark), number(4, REGISTER_0)])]
+}
+
 /** Sets the packet's mark to 0, 1, ... `count` - 1, and begins again. */
 export function markInTurn(count: number): Attribute[] {
   return [expression("numgen", [number(1, REGISTER_0), number(2, count), number(3, 0)]), storeMark()]
@@ -236,10 +248,16 @@ function storeMark(): Attribute {
   return expression("meta", [number(2, META_KEYS.mark), number(3, REGISTER_0)])
 }
 
-/** Corrects the checksum of the IPv4 header, but not those of TCP and UDP. */
-export function setIpv4Source(value: Field): Attribute[] {
-  const source = [number(2, PAYLOAD_BASES.network), number(3, 12), number(4, 4), number(5, REGISTER_0)]
-  return [load(value, REGISTER_0), expression("payload", [...source, number(6, 1), number(7, 10)])]
+/** `checksum`: the offset of the one in the field's header. `isInPseudoHeader`: corrects that of TCP or UDP too. */
+export function setPayload(
+  { base, offset, bytes }: Extract<Field, { base: unknown }>,
+  value: Field,
+  { checksum, isInPseudoHeader }: { checksum?: number; isInPseudoHeader?: true },
+): Attribute[] {
+  const place = [number(2, PAYLOAD_BASES[base]), number(3, offset), number(4, bytes), number(5, REGISTER_0)]
+  if (checksum !== undefined) place.push(number(6, 1), number(7, checksum))
+  if (isInPseudoHeader) place.push(number(8, NFT_PAYLOAD_L4CSUM_PSEUDOHDR))
+  return [load(value, REGISTER_0), expression("payload", place)]
 }
 
 export function notrack(): Attribute[] {
@@ -279,14 +297,14 @@ function compare(operator: number, value: Iterable<number>): Attribute {
 
 function widthOf(field: Field): number {
   if ("base" in field) return field.bytes
-  if ("ct" in field) return field.ct === "daddr6" ? 16 : 4
+  if ("ct" in field) return field.ct.endsWith("addr6") ? 16 : 4
   return field.meta === "iifname" || field.meta === "oifname" ? IFNAME_BYTES : 4
 }
 
 function load(field: Field, register: number): Attribute {
   if ("meta" in field) return expression("meta", [number(1, register), number(2, META_KEYS[field.meta])])
   if ("ct" in field) {
-    const direction = field.ct.startsWith("daddr") ? [bytes(3, Uint8Array.of(0))] : []
+    const direction = field.ct in CT_TUPLE_KEYS ? [bytes(3, Uint8Array.of("isReply" in field ? 1 : 0))] : []
     return expression("ct", [number(1, register), number(2, CT_KEYS[field.ct]), ...direction])
   }
   const { base, offset, bytes: length } = field

@@ -93,6 +93,7 @@ export function networkBase(
     ipv6: network.subnets.some(({ subnet }) => isIpv6Text(subnet)),
     multicast: network.multicast,
     ...(isWire(network) && { wire: true }),
+    ...(network.closed && { isClosed: true }),
   }
 }
 

@@ -18,7 +18,7 @@ import type { TrackedService } from "../model/services/tracker.ts"
 import { disableIpv6, enableIpv6, MULTICAST_PORT_FLAGS, setSysctl } from "./operations.ts"
 import { serviceMac } from "./service-networks.ts"
 
-export type ServiceNetwork = Pick<NetworkState, "networkId" | "netns" | "ipv6" | "multicast">
+export type ServiceNetwork = Pick<NetworkState, "networkId" | "netns" | "ipv6" | "multicast" | "isClosed">
 /** Null if the kernel has no such key. */
 type ReadSysctl = (key: string) => string | null
 
@@ -55,10 +55,12 @@ export function desiredObjects(
   read: ReadSysctl,
 ): ServiceObject[] {
   const sysctls = sysctlValues(state !== null, read).map(([key, value]) => sysctl(network, key, value))
-  if (state === null) return sysctls
+  const routes = familiesOf(network).map((family) => defaultRoute(network, family))
+  // The reset of a connection whose rule is gone needs a route too.
+  if (state === null) return network.isClosed ? [...sysctls, ...routes] : sysctls
   return [
     ...sysctls,
-    ...familiesOf(network).map((family) => defaultRoute(network, family)),
+    ...routes,
     ...(network.multicast ? responder(network, { master: BRIDGE_NAME, up: true, ipv6: network.ipv6 }) : []),
     ...neighbourRows(network, state),
   ]

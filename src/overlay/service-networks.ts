@@ -1,6 +1,7 @@
 /** What a network's links need because it has services. `desired-services.ts` has the objects of the services themselves. */
 import { macOfAddress } from "../model/addresses/mac.ts"
 import type { Catalog } from "../model/catalog.ts"
+import { recordsFlows } from "../model/network.ts"
 import type { ServiceRecord } from "../model/services/service.ts"
 
 export function hasServices(catalog: Catalog, networkId: string): boolean {
@@ -13,7 +14,8 @@ export function hasServices(catalog: Catalog, networkId: string): boolean {
  * makes every packet of the network slower.
  */
 export function needsBridgeFilter(catalog: Catalog, networkId: string): boolean {
-  return hasServices(catalog, networkId)
+  const network = catalog.networks.get(networkId)
+  return (network !== undefined && recordsFlows(network)) || hasServices(catalog, networkId)
 }
 
 /** That of an endpoint with these addresses, so that the neighbour entries of clients stay right when one gets them. */

@@ -6,7 +6,7 @@ import { until } from "./wait.ts"
 /** Arguments: its name, then the ports to serve. Each line of its input is an expression, whose value it prints. */
 const PROGRAM = `
 import errno, json, socket, sys, threading
-name, flows = sys.argv[1], []
+name, flows, limit = sys.argv[1], [], [5]
 def background(run, *args): threading.Thread(target=run, args=args, daemon=True).start()
 def answer(peer, size): return (name + " " + peer[0].removeprefix("::ffff:")).encode().ljust(size)
 def talk(stream, peer):
@@ -30,10 +30,12 @@ def attempt(step):
     except OSError as error: return errno.errorcode.get(error.errno, "timeout")
 def connect(address, port, protocol):
     flow = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM)
-    flow.settimeout(5)
+    flow.settimeout(limit[0])
     flow.connect((address, port))
     return flow
+def set_limit(seconds): limit[0] = seconds
 def talk_on(flow, size=1):
+    flow.settimeout(limit[0])
     flow.send(bytes(size))
     return flow.recv(65536).decode().strip()
 def ask_once(target, size):
@@ -85,6 +87,12 @@ export class ServicePeer {
     const ids: number[] = []
     for (const target of targets) ids.push(await this.#call<number>("keep", target))
     return async () => (await this.#call<string[]>("exchange", ids)).map((answer) => answer.split(" ")[0]!)
+  }
+
+  /** For calls that are expected to get no answer: they give up soon. */
+  async briefly<T>(calls: () => Promise<T>): Promise<T> {
+    await this.#call("set_limit", 0.2)
+    return calls().finally(() => this.#call("set_limit", 5))
   }
 
   async stop(): Promise<void> {

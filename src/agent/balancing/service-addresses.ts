@@ -20,10 +20,9 @@ import { hasServices, needsBridgeFilter } from "../../overlay/service-networks.t
 import type { AgentContext } from "../components.ts"
 import type { ProgrammedState } from "../dataplane/programmed-state.ts"
 import type { RepairTracker } from "../dataplane/repair-tracker.ts"
+import { tableRow } from "../dataplane/table-rows.ts"
 import { mayStrandConnections, NetworkServices } from "./network-services.ts"
 
-/** Chains and sets that the report of one repair names. */
-const DIFFERENCES_NAMED_MAX = 5
 const CONNECTIONS_STEP = "tracked connections of services"
 
 export interface ServiceAddressesOptions
@@ -60,12 +59,6 @@ export class ServiceAddresses {
     return this.#job.pending
   }
 
-  /** The networks of this node that have services. */
-  networks(): ServiceNetwork[] {
-    this.#forgetRemoved()
-    return Array.from(this.#networks.values(), ({ network }) => network)
-  }
-
   /** Call before an attach creates anything, and the result after it. Errors: bridge_filter_missing, service_rules_refused. */
   prepareAttach(endpoints: readonly EndpointRecord[]): () => void {
     const { catalog, kernel, programmed } = this.#o
@@ -74,7 +67,10 @@ export class ServiceAddresses {
     const created = ids.filter((id) => !programmed.networks.has(id))
     for (const id of created) this.#networks.delete(id)
     return () => {
-      for (const id of created) if (hasServices(catalog, id)) this.#repair(id, true)
+      for (const id of created) {
+        if (hasServices(catalog, id)) this.#repair(id, true)
+        else if (catalog.networks.get(id)?.closed) this.clear(id, true)
+      }
     }
   }
 
@@ -122,18 +118,20 @@ export class ServiceAddresses {
 
   /**
    * Removes the objects of a network that has no service. `isFiltered`: the bridge has the flags of br_netfilter, which
-   * are set first and cleared last, so that no other network has to be read.
+   * are set first and cleared last, so that no other network has to be read. A closed network gets its default routes.
    */
   clear(id: string, isFiltered: boolean): void {
     if (hasServices(this.#o.catalog, id) || this.#o.isAdditiveOnly()) return
-    if (!this.#networks.delete(id) && !isFiltered) return
+    const wasKnown = this.#networks.delete(id)
+    if (!wasKnown && !isFiltered) return
     const { kernel, catalog, nodeId } = this.#o
     const network = networkBase(catalog, nodeId, id)!
+    const hasTable = kernel.balancer.difference(network.netns, { addresses: [], members: [] }, false) !== null
     // The error keeps the flags on the bridge, for the next attempt.
-    kernel.balancer.write(network.netns, null)
+    if (hasTable) kernel.balancer.write(network.netns, null)
     kernel.apply(operationsOf(this.#compare(network, null)), "best-effort")
     this.#o.repairs.succeeded(stepOf(id))
-    this.#sweep(network)
+    if (wasKnown || hasTable || !needsBridgeFilter(catalog, id)) this.#sweep(network)
   }
 
   /** For `network inspect --kernel`. */
@@ -141,7 +139,7 @@ export class ServiceAddresses {
     if (!hasServices(this.#o.catalog, id)) return []
     const { network, services, isCurrent } = this.#networks.get(id) ?? this.#desired(id)
     const { state } = services
-    const table = tableRow(state, this.#o.kernel.balancer.difference(network.netns, state, isCurrent))
+    const table = balancerRow(state, this.#o.kernel.balancer.difference(network.netns, state, isCurrent))
     return [table, ...this.#compare(network, state).map(({ row }) => row)]
   }
 
@@ -163,7 +161,7 @@ export class ServiceAddresses {
     // Until this has succeeded, changes are left to the next attempt.
     this.#networks.delete(id)
     kernel.balancer.requireBridgeFilter()
-    const table = tableRow(state, kernel.balancer.difference(network.netns, state, balanced.isCurrent))
+    const table = balancerRow(state, kernel.balancer.difference(network.netns, state, balanced.isCurrent))
     const isWritten = table.state === "missing" || (table.state === "differs" && !isAdditiveOnly)
     // First, since it loads the module that has one of the sysctls.
     if (isWritten) kernel.balancer.write(network.netns, state)
@@ -201,8 +199,8 @@ export class ServiceAddresses {
     const { kernel, catalog, programmed, repairs, onFailed } = this.#o
     for (const [id, network] of [...this.#toSweep]) {
       this.#toSweep.delete(id)
-      const current = () =>
-        this.#networks.get(id)?.services.addresses ?? (hasServices(catalog, id) ? null : NO_ADDRESSES)
+      const without = () => (needsBridgeFilter(catalog, id) ? NO_ADDRESSES : "untracked")
+      const current = () => this.#networks.get(id)?.services.addresses ?? (hasServices(catalog, id) ? null : without())
       try {
         yield* kernel.balancer.deleteStaleConnections(network.netns, familiesOf(network), current)
         repairs.succeeded(CONNECTIONS_STEP)
@@ -227,13 +225,8 @@ function operationsOf(objects: readonly ComparedObject[]) {
 }
 
 /** `difference` is that of `BalancerDriver`. */
-function tableRow({ addresses }: BalancerState, difference: string[] | null): KernelRow {
-  const expected = `table ${BALANCER_TABLE} with ${addresses.length} service address${addresses.length === 1 ? "" : "es"}`
-  const row = { object: "nft", device: "lo", endpoint: null, expected } as const
-  if (difference === null) return { ...row, state: "missing", found: null }
-  if (difference.length === 0) return { ...row, state: "ok", found: expected }
-  const named = difference.slice(0, DIFFERENCES_NAMED_MAX).join(", ")
-  return { ...row, state: "differs", found: `table ${BALANCER_TABLE} with other contents in ${named}` }
+function balancerRow({ addresses: { length } }: BalancerState, difference: string[] | null): KernelRow {
+  return tableRow(BALANCER_TABLE, difference, `${length} service address${length === 1 ? "" : "es"}`)
 }
 
 function findingOf({ netns }: ServiceNetwork, { object, device, expected, found }: KernelRow) {

@@ -1,8 +1,9 @@
-/** Reports how full the table of tracked connections is in each network with services. */
+/** Reports how full the table of tracked connections is in each network with services, rules or flows. */
 import { tryOr } from "../../base/errors.ts"
+import { hiddenNamespace } from "../../model/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
+import { needsBridgeFilter } from "../../overlay/service-networks.ts"
 import type { AgentContext, Component } from "../components.ts"
-import type { ServiceAddresses } from "./service-addresses.ts"
 
 const WARNING_SHARE = 0.9
 /** The limit is the host's, and applies to each namespace by itself. */
@@ -11,13 +12,16 @@ const COUNT_KEY = "net.netfilter.nf_conntrack_count"
 
 export function trackedConnections(
   { kernel, catalog }: Pick<AgentContext, "kernel" | "catalog">,
-  services: Pick<ServiceAddresses, "networks">,
+  dataplane: { localNetworks(): Iterable<string> },
 ): Component {
   const usage = () =>
-    services.networks().map(({ networkId, netns }) => {
-      const read = (key: string) => Number(tryOr(null, () => kernel.diagnostics.sysctl(netns, key)))
-      return { network: catalog.nameOf("networks", networkId), count: read(COUNT_KEY), max: read(MAX_KEY) }
-    })
+    [...dataplane.localNetworks()]
+      .filter((id) => needsBridgeFilter(catalog, id))
+      .map((networkId) => {
+        const netns = hiddenNamespace(networkId)
+        const read = (key: string) => Number(tryOr(null, () => kernel.diagnostics.sysctl(netns, key)))
+        return { network: catalog.nameOf("networks", networkId), count: read(COUNT_KEY), max: read(MAX_KEY) }
+      })
   return {
     problems: () =>
       usage()
@@ -38,7 +42,7 @@ export function trackedConnections(
       }
       if (all.length === 0) return []
       return [
-        perNetwork("ovl_tracked_connections", "Tracked connections of a network with services on this node", "count"),
+        perNetwork("ovl_tracked_connections", "Tracked connections of a network on this node", "count"),
         perNetwork("ovl_tracked_connections_limit", "Tracked connections beyond which new ones are dropped", "max"),
       ]
     },

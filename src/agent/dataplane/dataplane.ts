@@ -42,6 +42,7 @@ import { type FirewallNeeds, HostFirewall } from "./host-firewall.ts"
 import { HostGuard } from "./host-guard.ts"
 import { EgressBridge, type EgressBridgeOptions } from "./egress-bridge.ts"
 import { keptValues } from "./kept-values.ts"
+import { NetworkFilters } from "./network-filters.ts"
 import { planAttach } from "./plan-attach.ts"
 import { EndpointPresence } from "./endpoint-presence.ts"
 import { ProgrammedState } from "./programmed-state.ts"
@@ -78,6 +79,7 @@ export class DataPlane {
   readonly presence: EndpointPresence
   readonly removals: Removals
   readonly services: ServiceAddresses
+  readonly filters: NetworkFilters
   readonly ingress: Ingress
   readonly #programmed: ProgrammedState
   readonly #repairs: RepairTracker
@@ -118,11 +120,13 @@ export class DataPlane {
       forwardsIpv6: () => this.ingress.hasIpv6,
     })
     this.#repairs = new RepairTracker(options)
-    this.services = new ServiceAddresses({
+    const ofTables = {
       ...{ ...options, programmed: this.#programmed, repairs: this.#repairs },
       isAdditiveOnly: () => this.#reconciler.additiveOnly,
       onFailed: () => this.#timer.retrySoon(),
-    })
+    }
+    this.services = new ServiceAddresses(ofTables)
+    this.filters = new NetworkFilters(ofTables)
     this.ingress = new Ingress({ ...options, repairs: this.#repairs, isCached: () => this.#reconciler.additiveOnly })
     this.#secure = new SecureSubnets({ ...options, presence: this.presence, repairs: this.#repairs })
     this.#antiSpoof = new AntiSpoofSync({ ...options, repairs: this.#repairs })
@@ -142,11 +146,12 @@ export class DataPlane {
   }
 
   #parts() {
-    const { presence, egress, services, ingress } = this
+    const { presence, egress, services, filters, ingress } = this
     return {
       presence,
       egress,
       services,
+      filters,
       ingress,
       programmed: this.#programmed,
       antiSpoof: this.#antiSpoof,
@@ -217,8 +222,8 @@ export class DataPlane {
     const view = this.presence.viewpoint((endpoint) => endpoint.networkId === networkId)
     const observed = kernel.observeNetwork(hiddenNamespace(networkId))
     const desired = desiredNetwork(catalog, view, networkId)
-    const ofServices = desired && observed ? this.services.rows(networkId) : []
-    const found = kernelView(desired, observed, catalog.endpointsOf(networkId), ofServices)
+    const more = desired && observed ? [...this.filters.rows(networkId), ...this.services.rows(networkId)] : []
+    const found = kernelView(desired, observed, catalog.endpointsOf(networkId), more)
     const kept = desired && observed ? keptValues(this.#o, desired.ports, observed.ports) : []
     return found && kept.length > 0 ? { ...found, kept } : found
   }
@@ -234,15 +239,16 @@ export class DataPlane {
     return this.#transitChange ?? this.#firewall.pendingWrite
   }
 
-  /** As `pendingRules`, after the removals that have begun; also waits until open connections follow the services. */
+  /** As `pendingRules`, after the removals that have begun; also waits until open connections follow services and members. */
   async settled(): Promise<void> {
     await this.removals.idle()
     await this.pendingRules
     await this.services.pending
+    await this.filters.released.pending
   }
 
   get isSettled(): boolean {
-    return !this.removals.isBusy && !this.pendingRules && !this.services.pending
+    return !this.removals.isBusy && !this.pendingRules && !this.services.pending && !this.filters.released.pending
   }
 
   /** As `pendingRules`; also waits until open connections follow the published ports that came or went. */
@@ -330,19 +336,20 @@ export class DataPlane {
   /** Call with each batch after the catalog has applied it. */
   applyBatch(batch: ChangeBatch, source: BatchSource = "cluster"): void {
     if (source === "disk") return this.#restoreFromCache()
+    // First: the steps below may start a reconcile, which relies on the rules having followed the batch.
+    const refiltered = this.filters.applyBatch(batch)
     if (batch.snapshot || batch.changes.some(({ type }) => type === "service"))
       this.#antiSpoof.followChecks(this.localNetworks())
     if (batch.snapshot && !this.#reconciler.additiveOnly) this.#followRemoteEndpoints()
     const needsReconcile = batch.snapshot || this.#programmed.needsReconcile(batch.changes)
     if (!needsReconcile) this.#applyChanges(batch)
-    this.#followServices()
+    this.#reconcileChanged([...refiltered, ...this.services.applyChanges()])
     if (needsReconcile) this.reconcile()
     else this.#updateIngress(batch)
   }
 
-  /** The first service of a network changes its bridge, ports and rules, and so does the last. */
-  #followServices(): void {
-    const namespaces = this.services.applyChanges()
+  /** The first and the last service of a network change its bridge, ports and rules, and so do closing and opening. */
+  #reconcileChanged(namespaces: readonly NamespacePath[]): void {
     if (namespaces.length === 0) return
     this.removals.finish()
     this.#repairs.unreported(() => this.#reconciler.checkNamespaces(new Set(namespaces), false, false))
@@ -475,9 +482,11 @@ export class DataPlane {
     if (endpoints.some(isHost)) this.#guard.write()
     const writeServices = this.services.prepareAttach(endpoints)
     const absent = () => this.presence.othersAbsent(endpoints)
-    const plan = planAttach({ ...this.#o, ...this.#parts(), endpoints, absent })
-    this.#antiSpoof.applyAttach(plan)
-    plan.recordProgrammed()
+    this.filters.beforeAttach(endpoints, () => {
+      const plan = planAttach({ ...this.#o, ...this.#parts(), endpoints, absent })
+      this.#antiSpoof.applyAttach(plan)
+      plan.recordProgrammed()
+    })
     writeServices()
     this.#secure.containNew(endpoints)
     this.presence.attached(endpoints)

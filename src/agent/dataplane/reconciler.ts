@@ -30,6 +30,7 @@ import { isEndpointInSync } from "./endpoint-check.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
 import type { HostFirewall } from "./host-firewall.ts"
 import type { HostGuard } from "./host-guard.ts"
+import type { NetworkFilters } from "./network-filters.ts"
 import type { Removals } from "./removals.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
@@ -51,6 +52,7 @@ export interface ReconcilerOptions extends Pick<AgentContext, "nodeId" | "catalo
   antiSpoof: AntiSpoofSync
   secure: SecureSubnets
   services: ServiceAddresses
+  filters: NetworkFilters
   removals: Removals
   /** Carries out the operations as one of `removals`. */
   remove: (operations: readonly Operation[]) => void
@@ -112,6 +114,7 @@ export class Reconciler {
     if (egress !== undefined) this.#reconcileEgress(egress, "all")
     this.#o.ingress.repairTransits()
     this.#o.programmed.recordNodes()
+    this.#o.filters.released.resume()
     this.#isUnfinished = false
     // A removal writes the rules at its end.
     if (!this.#o.removals.isBusy) this.#o.firewall.update()
@@ -233,12 +236,12 @@ export class Reconciler {
   #repairNetwork(id: string, view: NodeView, workloads: ObservedWorkloads): void {
     const { kernel, catalog, programmed: projection } = this.#o
     const desired = desiredNetwork(catalog, view, id)
-    if (desired === null) return
+    if (desired === null || !this.#o.filters.check(id)) return
     const { ports } = desired
     const observed = kernel.observeNetwork(hiddenNamespace(id))
     const isFiltered = observed?.bridge?.filtered !== undefined
     if (observed) this.#o.services.clear(id, isFiltered)
-    if (isFiltered && this.additiveOnly) keepServiceFlags(desired)
+    if (isFiltered && this.additiveOnly) keepFilterFlags(desired, observed.ports)
     const ends = this.#observeEnds(ports, observed?.ports, workloads)
     for (const [id, end] of ends) if (end === null) this.#keepDefaultRoutes(ports.get(id)!)
     const observedState = { network: observed, workloadInterfaces: endsOf(ports, ends) }
@@ -333,9 +336,10 @@ function bridgeIn(ns: NamespacePath): string {
   return ns === HOST_NAMESPACE ? EGRESS_BRIDGE_NAME : BRIDGE_NAME
 }
 
-/** The kernel may have services that are newer than the catalog. */
-function keepServiceFlags({ bridge, ports }: NetworkState): void {
+/** The kernel may have services, rules or flows that are newer than the catalog. */
+function keepFilterFlags({ bridge, ports }: NetworkState, observed: readonly ObservedPort[]): void {
   bridge.isFiltered = true
+  if (!observed.some(({ flags }) => flags?.hairpin)) return
   for (const port of ports.values()) port.flags = { ...port.flags, hairpin: true }
 }
 

@@ -15,6 +15,7 @@ import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import { type EndpointCheckOptions, isEndpointInSync } from "./endpoint-check.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
+import type { NetworkFilters } from "./network-filters.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 
 export const ENDPOINTS_PER_SCRUB = 8
@@ -141,6 +142,7 @@ export interface ScrubbedNode extends EndpointCheckOptions {
   ingress: Pick<Ingress, "transitIds">
   antiSpoof: AntiSpoofSync
   services: ServiceAddresses
+  filters: NetworkFilters
   repairs: RepairTracker
   /** Ids of the local endpoints whose records have changed. The next scrub compares them and empties the set. */
   changed: Set<string>
@@ -194,13 +196,13 @@ function namespacesMatch({ kernel, ingress, programmed: { networks } }: Scrubbed
   return found.length === networks.size && found.every(({ networkId }) => networkId !== null && networks.has(networkId))
 }
 
-function networkMatches(id: string, { kernel, catalog, nodeId, antiSpoof, services }: ScrubbedNode): boolean {
+function networkMatches(id: string, { kernel, catalog, nodeId, antiSpoof, services, filters }: ScrubbedNode): boolean {
   const desired = networkWithoutPorts(catalog, nodeId, id)
   if (desired === null || planNetwork(desired, kernel.observeNetwork(desired.netns, "without-ports")).length > 0)
     return false
   antiSpoof.recheck(desired.netns)
   services.check(id)
-  return true
+  return filters.check(id)
 }
 
 /** A changed record may also need other anti-spoofing rules, or have lost its egress port. */

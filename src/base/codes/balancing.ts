@@ -29,7 +29,8 @@ export const BALANCING_CODES = {
   },
   bridge_filter_missing: {
     kinds: ["failed"],
-    means: "The network has services, and this node cannot load the kernel module br_netfilter that they need.",
+    means:
+      "The network has services, is closed or records flows, and this node cannot load the kernel module br_netfilter.",
     causes:
       "A kernel without it, an upgraded kernel before the reboot, or a daemon in a container without the modules.",
     remedy: "Run `modprobe br_netfilter` on the host. `ovl doctor` checks it.",

@@ -34,6 +34,13 @@ export const RULE_CODES = {
     causes: "Rules take effect only in a closed network.",
     remedy: "`ovl network update NAME --closed`, when all rules are there.",
   },
+  rules_refused: {
+    kinds: ["failed", "unavailable"],
+    means:
+      "This node cannot write the tables of a network that is closed or records flows, so it attaches nothing there.",
+    causes: "A missing module (nft_ct, nft_reject_inet), or no server has answered since a crash of the daemon.",
+    remedy: "`ovl doctor` names what is missing. `ovl status` shows whether a server answers.",
+  },
   network_not_closable: {
     kinds: ["usage"],
     means: "A network whose endpoints may use any address cannot be closed.",

@@ -9,6 +9,7 @@ import { VXLAN_PORT } from "../../base/limits.ts"
 import { writeAntiSpoofTable } from "../../kernel/anti-spoof/table.ts"
 import { checkBridgeFilter } from "../../kernel/balancer/bridge-filter.ts"
 import { tryBalancer } from "../../kernel/balancer/linux-balancer.ts"
+import { tryFilter } from "../../kernel/filter/linux-filter.ts"
 import { hasIptables, restoreRules } from "../../kernel/firewall/iptables.ts"
 import { vniMatches } from "../../kernel/firewall/vxlan-filter.ts"
 import { tryIngress } from "../../kernel/ingress/probe.ts"
@@ -90,7 +91,7 @@ const NEEDED: readonly KernelOption[] = [
   },
   {
     name: "br_netfilter",
-    consequence: "no workload can be attached to a network with services",
+    consequence: "no workload can be attached to a network that has services, is closed or records flows",
     required: false,
     config: ["BRIDGE_NETFILTER"],
     attempt: checkBridgeFilter,
@@ -102,6 +103,14 @@ const NEEDED: readonly KernelOption[] = [
     required: false,
     config: ["NFT_NUMGEN"],
     attempt: tryBalancer,
+  },
+  {
+    name: "nf_tables for rules",
+    consequence:
+      "no workload can be attached to a closed network: it needs nft_ct, nft_reject_inet and connection marks",
+    required: false,
+    config: ["NF_CONNTRACK_MARK"],
+    attempt: tryFilter,
   },
   {
     name: "ports of services",

@@ -46,7 +46,11 @@ function modprobe(options: readonly string[]): string | null {
 }
 
 function missing(why: string): OvlError {
-  return new OvlError("bridge_filter_missing", `services need the kernel module br_netfilter: ${why}`, {
-    hint: "run `modprobe br_netfilter` on the host, or use a kernel with CONFIG_BRIDGE_NETFILTER",
-  })
+  return new OvlError(
+    "bridge_filter_missing",
+    `services, rules and flows need the kernel module br_netfilter: ${why}`,
+    {
+      hint: "run `modprobe br_netfilter` on the host, or use a kernel with CONFIG_BRIDGE_NETFILTER",
+    },
+  )
 }

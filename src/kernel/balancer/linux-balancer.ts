@@ -1,60 +1,28 @@
 /** The `BalancerDriver` of this machine. */
-import { OvlError } from "../../base/errors.ts"
-import { LinuxError } from "../../linux/errno.ts"
 import { BALANCER_TABLE, type BalancerState, type ObservedBalancer } from "../../model/balancer.ts"
 import { BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath, RESPONDER_NAME } from "../../model/dataplane.ts"
 import { link, neigh, type NetlinkSocket, route } from "../../netlink/index.ts"
-import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
-import { namespaceNotFound } from "../apply/errors.ts"
+import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { allConnections, deleteConnections, flushConnections } from "../firewall/conntrack.ts"
 import { replaceTable } from "../firewall/nft-table.ts"
 import { contentChanges, contentDifference, NO_CONTENTS } from "../firewall/table-contents.ts"
 import type { BalancerDriver } from "../kernel.ts"
-import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"
+import type { NetworkTables } from "../network-tables.ts"
 import { namesOf } from "../observe/links.ts"
 import { requireBridgeFilter } from "./bridge-filter.ts"
 import { baseTable, contentsOf } from "./rules.ts"
 import { staleServiceConnections } from "./stale-connections.ts"
 
-/** `unnoticed` runs a write whose notifications the watch must ignore. */
-export function linuxBalancer(
-  namespaces: NamespaceSockets,
-  unnoticed: (ns: NamespacePath, write: () => void) => void,
-): BalancerDriver {
-  const inside = <T>(ns: NamespacePath, use: (open: OpenNamespace) => T): T => {
-    const result = namespaces.with(ns, (open) => ({ value: use(open) }))
-    if (result === null) throw namespaceNotFound(ns)
-    return result.value
-  }
-  const write = (ns: NamespacePath, change: (open: OpenNamespace) => void) => {
-    try {
-      unnoticed(ns, () => inside(ns, change))
-    } catch (error) {
-      throw error instanceof LinuxError ? refusal(error) : error
-    }
-  }
+export function linuxBalancer(tables: NetworkTables): BalancerDriver {
+  const access = { name: BALANCER_TABLE, code: "service_rules_refused" } as const
   return {
     requireBridgeFilter,
-    observe: (ns) => inside(ns, ({ socket }) => readBalancer(socket)),
+    observe: (ns) => tables.inside(ns, ({ socket }) => readBalancer(socket)),
     difference: (ns, state, isKnown) =>
-      inside(ns, (open) => {
-        let difference: string[] | null = []
-        if (isKnown && open.isRulesetVerified()) return difference
-        open.verifyRuleset((socket) => {
-          difference = contentDifference(socket, baseTable(), contentsOf(state))
-          return difference?.length === 0
-        })
-        return difference
-      }),
-    write: (ns, state) =>
-      write(ns, (open) => {
-        writeTable(ns, state)
-        open.verifyRuleset(() => state !== null)
-      }),
-    change(ns, before, after) {
-      const changes = contentChanges(baseTable(), contentsOf(before), contentsOf(after))
-      if (changes.length > 0) write(ns, (open) => open.commit(changes, FAMILY_INET))
-    },
+      tables.difference(ns, access, isKnown, (socket) => contentDifference(socket, baseTable(), contentsOf(state))),
+    write: (ns, state) => tables.replace(ns, access, state !== null, () => writeTable(ns, state)),
+    change: (ns, before, after) =>
+      tables.commit(ns, access, contentChanges(baseTable(), contentsOf(before), contentsOf(after))),
     deleteStaleConnections: (ns, families, current) =>
       deleteConnections(allConnections(families), staleServiceConnections(current), ns),
   }
@@ -72,13 +40,6 @@ export function tryBalancer(): void {
 function writeTable(ns: NamespacePath, state: BalancerState | null): void {
   if (state === null) replaceTable(ns, { ...baseTable(), chains: [] })
   else replaceTable(ns, baseTable(), contentChanges(baseTable(), NO_CONTENTS, contentsOf(state)))
-}
-
-function refusal(cause: LinuxError): OvlError {
-  return new OvlError("service_rules_refused", `table ${BALANCER_TABLE}: ${cause.message}`, {
-    hint: "`ovl doctor` names missing kernel modules",
-    cause,
-  })
 }
 
 function readBalancer(socket: NetlinkSocket): ObservedBalancer {

@@ -11,7 +11,16 @@ import { jumpValue, keyPart, markPart } from "../../netlink/nft-elements.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import { PROTOCOL, uint16 } from "../../packets/fields.ts"
 import { addressHex } from "../firewall/conntrack.ts"
-import { ADDRESS_FIELDS, ctState, DESTINATION_PORT, dport, icmpType, l4proto, memberOf } from "../firewall/matches.ts"
+import {
+  ADDRESS_FIELDS,
+  CHECKSUM_OFFSETS,
+  ctState,
+  DESTINATION_PORT,
+  dport,
+  icmpType,
+  l4proto,
+  memberOf,
+} from "../firewall/matches.ts"
 import type { Chain, Table } from "../firewall/nft-table.ts"
 import { ACCEPT, type Action, REJECT_TCP, REJECT_UDP, type Rule, rule, setMark } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../firewall/table-contents.ts"
@@ -99,7 +108,8 @@ function hairpin(family: Family): Rule {
 function errorSource(): Rule {
   // The kernel gives an error the connection of the packet that has caused it.
   const vip = { ct: "daddr4" } as const
-  const action = { text: "ip saddr set ct original ip daddr", netlink: () => nft.setIpv4Source(vip) }
+  const netlink = () => nft.setPayload(ADDRESS_FIELDS.saddr[4], vip, { checksum: CHECKSUM_OFFSETS.ipv4 })
+  const action = { text: "ip saddr set ct original ip daddr", netlink }
   return rule([icmpType(4, ICMP_UNREACHABLE), memberOf("vips4", vip)], action)
 }
 

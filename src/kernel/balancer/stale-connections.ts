@@ -3,7 +3,7 @@ import { formatIp } from "../../model/addresses/ip.ts"
 import type { VirtualAddress } from "../../model/balancer.ts"
 import type { Health } from "../../model/services/service.ts"
 import { findPort } from "../../model/services/settings.ts"
-import { addressHex, type TrackedConnection } from "../firewall/conntrack.ts"
+import { addressHex, ipOfHex, type TrackedConnection } from "../firewall/conntrack.ts"
 import type { CurrentAddresses } from "../kernel.ts"
 
 /** Depends only on the present services, which may change while the connections are listed. */
@@ -12,11 +12,9 @@ export function staleServiceConnections(current: CurrentAddresses): (connection:
   const indexOf = ({ members }: VirtualAddress) => new Map(members.map(({ ip, health }) => [addressHex(ip), health]))
   return ({ protocol, originalAddress, originalPort, replyAddress, replyPort, isAnswered }) => {
     const addresses = current()
-    // Nothing tracks them any more.
-    if (addresses?.size === 0) return true
+    if (addresses === "untracked") return true
     if (!addresses || protocol === "other") return false
-    const family = originalAddress.length === 8 ? 4 : 6
-    const address = addresses.get(formatIp({ family, value: BigInt(`0x${originalAddress}`) }))
+    const address = addresses.get(formatIp(ipOfHex(originalAddress)))
     if (!address) return originalAddress !== replyAddress
     const port = findPort(address, { port: originalPort, protocol })
     const health = indexes.getOrInsertComputed(address, indexOf).get(replyAddress)

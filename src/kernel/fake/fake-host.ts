@@ -53,6 +53,9 @@ export interface FakeNamespace {
   unreachable: Set<string>
   /** The lines of the table of its services. */
   balancer?: Set<string>
+  /** The same for its rules. */
+  rules?: Set<string>
+  fixedTables?: Set<string>
 }
 
 const IPV6_SWITCH = /^net\.ipv6\.conf\.(.+)\.disable_ipv6$/

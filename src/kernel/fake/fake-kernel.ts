@@ -20,6 +20,7 @@ import { isVxlanRow, type Operation, undoOperation } from "../../model/operation
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
 import { FakeBalancer } from "./fake-balancer.ts"
+import { FakeFilter } from "./fake-filter.ts"
 import { fakeDiagnostics, fakeGuests, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import type { FakeLink } from "./fake-host.ts"
@@ -43,6 +44,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   readonly tunnel = fakeTunnel(this.host)
   readonly guests = fakeGuests(this.host)
   readonly balancer = new FakeBalancer(this.host)
+  readonly filter = new FakeFilter(this.host)
   readonly diagnostics = fakeDiagnostics(this.host)
   readonly sockets = fakeSockets(this.host)
   /** Path MTUs by VTEP. */

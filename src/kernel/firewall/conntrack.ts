@@ -4,7 +4,7 @@
  */
 import { slowCall, type Steps } from "../../base/steps.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
-import { familyOf, parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
+import { familyOf, type Ip, parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
 import {
@@ -204,6 +204,10 @@ export function addressHex(address: string): string {
   return ip === null ? "" : ip.value.toString(16).padStart(ip.family === 4 ? 8 : 32, "0")
 }
 
+export function ipOfHex(hex: string): Ip {
+  return { family: hex.length === 8 ? 4 : 6, value: BigInt(`0x${hex || 0}`) }
+}
+
 /**
  * Returns a predicate for connections that came in by a port of `changed` and do not lead where `published` says now.
  * `own` are this node's addresses: connections to other hosts are not affected.
@@ -242,11 +246,7 @@ export function untranslatedConnections(
 ): (connection: TrackedConnection) => boolean {
   const ours = new Set(own.map(addressHex))
   const ranges = subnets.map((subnet) => parseSubnet(subnet))
-  const isInside = (hex: string) => {
-    const family = hex.length === 8 ? 4 : 6
-    const ip = { family, value: BigInt(`0x${hex || 0}`) } as const
-    return ranges.some((subnet) => subnet.family === family && subnetContains(subnet, ip))
-  }
+  const isInside = (hex: string) => ranges.some((subnet) => subnetContains(subnet, ipOfHex(hex)))
   return ({ originalSource, originalAddress, replyDestination }) =>
     replyDestination === originalSource &&
     isInside(originalSource) &&

@@ -19,6 +19,8 @@ export const ADDRESS_FIELDS = {
   daddr: { 4: { base: "network", offset: 16, bytes: 4 }, 6: { base: "network", offset: 24, bytes: 16 } },
 } as const
 export const DESTINATION_PORT = { base: "transport", offset: 2, bytes: 2 } as const
+const SOURCE_PORT = { base: "transport", offset: 0, bytes: 2 } as const
+export const CHECKSUM_OFFSETS = { ipv4: 10, tcp: 16 } as const
 /** Behind the UDP header and VXLAN's flags (RFC 7348, section 5). */
 const VNI: Field = { base: "transport", offset: 12, bytes: 3 }
 const ICMP_TYPE: Field = { base: "transport", offset: 0, bytes: 1 }
@@ -107,17 +109,19 @@ function isProtocol(name: keyof typeof PROTOCOL, not = false) {
   return equals({ meta: "l4proto" }, [PROTOCOL[name]], not)
 }
 
-export function dport(protocol: "tcp" | "udp", first: number, last = first): Match {
+export const sport = (protocol: "tcp" | "udp", first: number, last = first) => port("sport", protocol, first, last)
+export const dport = (protocol: "tcp" | "udp", first: number, last = first) => port("dport", protocol, first, last)
+
+function port(which: "sport" | "dport", protocol: "tcp" | "udp", first: number, last: number): Match {
   const ports = (separator: string) => (first === last ? `${first}` : `${first}${separator}${last}`)
+  const field = which === "sport" ? SOURCE_PORT : DESTINATION_PORT
   return {
-    text: [`${protocol} dport`, ports("-")],
-    iptables: [`-p ${protocol} -m ${protocol}`, `--dport ${ports(":")}`],
+    text: [`${protocol} ${which}`, ports("-")],
+    iptables: [`-p ${protocol} -m ${protocol}`, `--${which} ${ports(":")}`],
     netlink: (not) => [
       ...isProtocol(protocol),
       // nft(8) prints a range of one port, but refuses to load it again.
-      ...(first === last
-        ? equals(DESTINATION_PORT, uint16(first), not)
-        : inRange(DESTINATION_PORT, uint16(first), uint16(last), not)),
+      ...(first === last ? equals(field, uint16(first), not) : inRange(field, uint16(first), uint16(last), not)),
     ],
   }
 }
@@ -189,7 +193,19 @@ export function ctState(...states: ["DNAT"] | Exclude<keyof typeof CT_BITS, "DNA
   }
 }
 
-export function ctMark(mark: number, mask: number): Match {
+export function metaMark(mark: number): Match {
+  return { text: ["meta mark", hex(mark)], netlink: (not) => equals({ meta: "mark" }, hostOrder(mark), not) }
+}
+
+/** Any of the bits. Like `ctMark`, it matches no packet without a tracked connection, even if it is negated. */
+export function ctMarkBits(bits: number): Match {
+  return { text: ["ct mark has", hex(bits)], netlink: (not) => hasBits({ ct: "mark" }, hostOrder(bits), not) }
+}
+
+/** With a mask for iptables, without one for nf_tables. */
+export function ctMark(mark: number, mask?: number): Match {
+  if (mask === undefined)
+    return { text: ["ct mark", hex(mark)], netlink: (not) => equals({ ct: "mark" }, hostOrder(mark), not) }
   return { text: [`ct mark & ${hex(mask)}`, hex(mark)], iptables: ["-m connmark", `--mark ${hex(mark)}/${hex(mask)}`] }
 }
 

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { daddr, dport, iif, IS_BRIDGED, network, not, saddr } from "./matches.ts"
-import { ACCEPT, dnat, DROP, jump, rule, toIptables, toNetlink, toText } from "./rule.ts"
+import { ACCEPT, dnat, DROP, RETURN, rule, toIptables, toNetlink, toText } from "./rule.ts"
 
 test("one rule has the forms of nft and iptables", () => {
   const one = rule(
@@ -25,6 +25,6 @@ test("the protocol is tested once, and only where the table sees several", () =>
 test("a part without a form for the back end is refused, never left out", () => {
   expect(() => toIptables(rule([network(4)], DROP))).toThrow("no iptables form")
   expect(() => toNetlink(rule([IS_BRIDGED], DROP), "inet")).toThrow("no nf_tables form")
-  expect(() => toNetlink(rule([], jump("OVL-USER")), "inet")).toThrow("no nf_tables form")
+  expect(() => toNetlink(rule([], RETURN), "inet")).toThrow("no nf_tables form")
   expect(() => toNetlink(rule([not(network(4))], DROP), "inet")).toThrow("cannot be negated")
 })

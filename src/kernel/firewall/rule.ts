@@ -95,12 +95,17 @@ export const MASQUERADE: Action = { text: "masquerade", iptables: "-j MASQUERADE
 export const MASQUERADE_RANDOM: Action = { text: "masquerade fully-random", netlink: () => nft.masquerade(true) }
 
 export function jump(chain: string): Action {
-  return { text: `jump ${chain}`, iptables: `-j ${chain}` }
+  return { text: `jump ${chain}`, iptables: `-j ${chain}`, netlink: () => nft.verdict(nft.NFT_JUMP, chain) }
 }
 
 /** Unlike after a jump, a RETURN in `chain` also leaves this chain. */
 export function goto(chain: string): Action {
-  return { text: `goto ${chain}`, iptables: `-g ${chain}` }
+  return { text: `goto ${chain}`, iptables: `-g ${chain}`, netlink: () => nft.verdict(nft.NFT_GOTO, chain) }
+}
+
+/** Several statements of one rule, for nf_tables. */
+export function sequence(...actions: Action[]): Action {
+  return { text: words(...actions.map(({ text }) => text)), netlink: () => actions.flatMap((each) => each.netlink!()) }
 }
 
 export function snat(address: string): Action {
@@ -134,7 +139,9 @@ export function setMark(mark: number): Action {
   return { text: `meta mark set ${mark}`, netlink: () => nft.setMark(mark) }
 }
 
-export function setConnectionMark(mark: number, mask: number): Action {
+/** With a mask for iptables, without one for nf_tables. */
+export function setConnectionMark(mark: number, mask?: number): Action {
+  if (mask === undefined) return { text: `ct mark set ${hex(mark)}`, netlink: () => nft.setConnectionMark(mark) }
   return {
     text: `ct mark set ${hex(mark)}/${hex(mask)}`,
     iptables: `-j CONNMARK --set-xmark ${hex(mark)}/${hex(mask)}`,

@@ -1,8 +1,9 @@
-/** The regular chains and the elements of a table of the family `inet`, which are changed by difference. */
+/** The chains, sets and elements of a table of the family `inet`, which are changed by difference. */
 import {
   DELETE_CHAIN,
   DELETE_ELEMENT,
   DELETE_RULE,
+  DELETE_SET,
   type NetfilterSocket,
   NEW_CHAIN,
   NEW_ELEMENT,
@@ -10,12 +11,15 @@ import {
   text,
 } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
+import { newSet, type SetKey } from "../../netlink/nft-rules.ts"
 import { ruleComments, ruleCreations, type Table, wantedComments } from "./nft-table.ts"
 import { type Rule, toText } from "./rule.ts"
 
 export interface Contents {
-  /** By name. */
+  /** By name, a chain after those that it jumps to. A base chain must have no rules in its `Table`. */
   chains: Map<string, Rule[]>
+  /** Beside those of the `Table`. One that is removed takes its elements with it. */
+  sets?: Map<string, SetKey>
   elements: MapElements
 }
 
@@ -31,17 +35,22 @@ export function contentChanges(table: Table, before: Contents, after: Contents):
   const textOf = (rules: readonly Rule[]) => rules.map(toText).join()
   const chainChange = (type: number, name: string) => ({ type, attributes: [text(1, table.name), text(3, name)] })
   const written = [...after.chains].flatMap(([name, rules]) => {
-    const former = before.chains.get(name)
+    const former = before.chains.get(name) ?? table.chains.find((each) => each.name === name)?.rules
     if (former && textOf(former) === textOf(rules)) return []
     const emptied = former ? { type: DELETE_RULE, attributes: [text(1, table.name), text(2, name)] } : null
     return [emptied ?? chainChange(NEW_CHAIN, name), ...ruleCreations(table, { name, rules })]
   })
   const unused = [...before.chains.keys()].filter((name) => !after.chains.has(name))
+  const setsOf = ({ sets = new Map() }: Contents, except: Contents) =>
+    [...sets].filter(([name]) => !except.sets?.has(name))
+  const firstId = Object.keys({ ...table.sets, ...table.maps }).length + 1
   return [
+    ...setsOf(after, before).map(([name, key], at) => newSet(table.name, name, key, firstId + at)),
     ...written,
     ...elementChanges(table, DELETE_ELEMENT, before.elements, after.elements),
     ...elementChanges(table, NEW_ELEMENT, after.elements, before.elements),
     ...unused.map((name) => chainChange(DELETE_CHAIN, name)),
+    ...setsOf(before, after).map(([name]) => ({ type: DELETE_SET, attributes: [text(1, table.name), text(2, name)] })),
   ]
 }
 
@@ -56,7 +65,7 @@ function elementChanges(table: Table, type: number, all: MapElements, except: Ma
 export function contentDifference(
   socket: NetfilterSocket,
   base: Table,
-  { chains, elements }: Contents,
+  { chains, sets, elements }: Contents,
 ): string[] | null {
   const found = ruleComments(socket, base)
   if (found.length === 0) return null
@@ -69,6 +78,8 @@ export function contentDifference(
   const isRight = (set: string) => Bun.deepEquals(readElements(socket, base.name, set), elements.get(set) ?? new Map())
   return [
     ...names.filter((name) => !Bun.deepEquals(expected.get(name), present.get(name))).map((name) => `chain ${name}`),
-    ...Object.keys({ ...base.sets, ...base.maps }).flatMap((set) => (isRight(set) ? [] : `@${set}`)),
+    ...[...Object.keys({ ...base.sets, ...base.maps }), ...(sets?.keys() ?? [])].flatMap((set) =>
+      isRight(set) ? [] : `@${set}`,
+    ),
   ]
 }

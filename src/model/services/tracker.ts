@@ -98,13 +98,14 @@ function isSame(a: TrackedService | undefined, b: TrackedService | undefined): b
   return a.service === b.service && a.members.length === b.members.length && a.members.every(hasMember)
 }
 
-function keyOf(select: string): string {
+/** The selector can select only endpoints whose `keysOf` have this key. */
+export function keyOf(select: string): string {
   const selector = parseSelector(select)
   if (selector.kind === "name") return selector.name
   return selector.kind === "label" ? select : ANY
 }
 
-function keysOf(endpoint: EndpointRecord): string[] {
+export function keysOf(endpoint: EndpointRecord): string[] {
   const labels = Object.entries(endpoint.labels ?? {}).map(([key, value]) => labelSelectorText(key, value))
   return [ANY, ...[endpoint.workload, ...aliasesOf(endpoint)].map(foldName), ...labels]
 }

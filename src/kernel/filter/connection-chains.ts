@@ -1,0 +1,146 @@
+/**
+ * The chains of a closed network that do not depend on its rules. They decide whether a packet is judged as a request or
+ * as a reply, and remember the verdict in the connection's mark. Pure.
+ *
+ * The mark is the table's epoch, an even number. A connection with another one is judged again, so a new epoch ends those
+ * that no rule allows any more. The lowest bit is set if the kernel has taken the server for the client, as it does when
+ * the first packet that it sees of a connection is the server's.
+ */
+import { PORT_MAX } from "../../base/limits.ts"
+import type { Family } from "../../model/addresses/ip.ts"
+import * as nft from "../../netlink/nft-rules.ts"
+import {
+  ADDRESS_FIELDS,
+  CHECKSUM_OFFSETS,
+  ctMark,
+  ctMarkBits,
+  ctState,
+  DESTINATION_PORT,
+  dport,
+  ICMP,
+  IS_REPLY,
+  icmpType,
+  l4proto,
+  metaMark,
+  network,
+  not,
+  sport,
+  TCP_ANSWER,
+} from "../firewall/matches.ts"
+import type { Table } from "../firewall/nft-table.ts"
+import {
+  ACCEPT,
+  DROP,
+  goto,
+  jump,
+  type Match,
+  REJECT_TCP,
+  type Rule,
+  rule,
+  sequence,
+  setConnectionMark,
+  setMark,
+} from "../firewall/rule.ts"
+import { ALLOWED_MARK, REFUSAL_PRIORITY, REFUSED_MARK } from "./marks.ts"
+
+/** The chains with the rules, and those that they go to for a packet that they allow. */
+export const DIRECTIONS = {
+  request: { rules: "requests", allowed: "request-allowed" },
+  reply: { rules: "replies", allowed: "reply-allowed" },
+} as const
+export type Direction = keyof typeof DIRECTIONS
+
+const SWAPPED = 1
+/** Linux, the BSDs and Windows give clients ports from here on. */
+const EPHEMERAL_PORT_MIN = 32_768
+
+const PASS = sequence(setMark(ALLOWED_MARK), ACCEPT)
+const AS_REQUEST = goto(DIRECTIONS.request.rules)
+const TRY_AS_REPLY = jump(DIRECTIONS.reply.rules)
+
+/** `forward` gets its rules from `epochChains`. */
+export function baseTable(): Table {
+  const chains = [
+    { name: "forward", hook: "forward", priority: nft.IP_PRIORITY.filter, rules: [] },
+    { name: "refuse", hook: "forward", priority: REFUSAL_PRIORITY, rules: refusals() },
+  ] as const
+  return { family: "inet", name: "ovl_rules", chains }
+}
+
+/** It drops as the gate does, so that either table closes the network. A connection that was allowed is reset. */
+function refusals(): Rule[] {
+  const hasEnded = [metaMark(REFUSED_MARK), not(ctMark(0)), TCP_ANSWER]
+  return [
+    rule([metaMark(ALLOWED_MARK)], ACCEPT),
+    ...([4, 6] as const).map((family) => restoreDestination(family, hasEnded)),
+    rule(hasEnded, REJECT_TCP),
+    rule([], DROP),
+  ]
+}
+
+/** The client of a service accepts a reset only from the service's address and port. */
+function restoreDestination(family: Family, matches: readonly Match[]): Rule {
+  const checksum = family === 4 ? CHECKSUM_OFFSETS.ipv4 : undefined
+  const netlink = () => [
+    ...nft.setPayload(ADDRESS_FIELDS.daddr[family], { ct: `daddr${family}` }, { checksum, isInPseudoHeader: true }),
+    ...nft.setPayload(DESTINATION_PORT, { ct: "dport" }, { checksum: CHECKSUM_OFFSETS.tcp }),
+  ]
+  return rule([network(family), ...matches, not(IS_REPLY)], { text: "restore the destination", netlink })
+}
+
+/** They jump to the chains with the rules. */
+export function directionChains(): [string, Rule[]][] {
+  const [low, high] = [
+    [0, EPHEMERAL_PORT_MIN - 1],
+    [EPHEMERAL_PORT_MIN, PORT_MAX],
+  ] as const
+  // An earlier flow in the other direction may have the same ports.
+  const fromServer = [rule([], TRY_AS_REPLY), rule([l4proto("udp")], AS_REQUEST)]
+  // No handshake was judged, so the ports tell which end is the client. Such a segment opens no connection.
+  const midstream = [
+    rule([sport("tcp", ...high), dport("tcp", ...low)], AS_REQUEST),
+    rule([], TRY_AS_REPLY),
+    rule([sport("tcp", ...low), dport("tcp", ...high)], ACCEPT),
+    rule([], AS_REQUEST),
+  ]
+  return [
+    ["from-server", fromServer],
+    ["midstream", midstream],
+  ]
+}
+
+/** The chains that hold the epoch. Their comments do not, so that tables of different epochs compare as equal. */
+export function epochChains(epoch: number): Record<"allowed" | "forward", [string, Rule[]][]> {
+  const remember = (isSwapped: Match) => [
+    rule([isSwapped], sequence(setConnectionMark(epoch + SWAPPED), PASS), "remember as swapped"),
+    rule([], sequence(setConnectionMark(epoch), PASS), "remember"),
+  ]
+  return {
+    allowed: [
+      [DIRECTIONS.request.allowed, remember(IS_REPLY)],
+      [DIRECTIONS.reply.allowed, remember(not(IS_REPLY))],
+    ],
+    forward: [["forward", forward(epoch)]],
+  }
+}
+
+function forward(epoch: number): Rule[] {
+  const isSwapped = ctMarkBits(SWAPPED)
+  return [
+    // Nearly all packets.
+    rule([ctMark(epoch)], PASS, "allowed in this epoch"),
+    rule([], setMark(REFUSED_MARK)),
+    // Before the next rule: a server must not open a connection to its client.
+    rule([not(TCP_ANSWER)], AS_REQUEST),
+    rule([ctMark(epoch + SWAPPED)], PASS, "allowed in this epoch, swapped"),
+    rule([icmpType(6, ICMP[6].neighbourSolicit)], PASS),
+    rule([icmpType(6, ICMP[6].neighbourAdvert)], PASS),
+    // A rule for ICMP would otherwise allow the connection that the error is about.
+    rule([ctState("RELATED")], ACCEPT),
+    rule([l4proto("tcp"), ctMark(0)], goto("midstream")),
+    rule([l4proto("tcp"), ctState("INVALID")], goto("midstream")),
+    rule([not(isSwapped), IS_REPLY], goto("from-server")),
+    rule([isSwapped, not(IS_REPLY)], goto("from-server")),
+    rule([], AS_REQUEST),
+  ]
+}
