@@ -47,6 +47,8 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   "rule add": async () => (await import("./commands/rule.ts")).ruleAdd,
   "rule ls": async () => (await import("./commands/rule.ts")).ruleLs,
   "rule rm": async () => (await import("./commands/rule.ts")).ruleRm,
+  apply: async () => (await import("./commands/apply.ts")).apply,
+  export: async () => (await import("./commands/apply.ts")).exportFile,
   "reservation ls": async () => (await import("./commands/reservation.ts")).reservationLs,
   run: async () => (await import("./commands/run.ts")).run,
   exec: async () => (await import("./commands/exec.ts")).exec,

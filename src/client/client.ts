@@ -1,4 +1,6 @@
 /** The client of ovl's API, with generic methods for the resources. Every command loads it, so it imports nothing large. */
+import type { ApplyRequest, ApplyView } from "../model/file/apply.ts"
+import type { ClusterFile } from "../model/file/schema.ts"
 import type { NetworkUpdate, NetworkView } from "../model/network.ts"
 import type { AttachSpec, ConnectSpec, EndpointView } from "../model/endpoint.ts"
 import type { Problem, StatusView, TokenCreated, TokenSpec } from "../model/node.ts"
@@ -94,6 +96,14 @@ export class Client {
   /** Resolves when no live node sends new connections to the member. */
   drainMember(service: string, request: { member: string; undo?: boolean }): Promise<ServiceView> {
     return this.#post(`/api/v1/services/${encode(service)}/drain`, request)
+  }
+
+  applyFile(request: ApplyRequest): Promise<ApplyView> {
+    return this.#post("/api/v1/apply", request, request.dryRun)
+  }
+
+  exportFile(): Promise<ClusterFile> {
+    return this.#get("/api/v1/export")
   }
 
   /** Resolves when the node's old key is out of use. */

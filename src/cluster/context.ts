@@ -9,6 +9,7 @@ import { CLUSTER_KEY } from "../model/keys.ts"
 import type { ServerReach } from "../model/raft.ts"
 import { read } from "./records.ts"
 import type { OptimisticTransactions } from "./transactions.ts"
+import type { Records } from "./draft.ts"
 
 export interface ClusterContext {
   store: Store
@@ -31,7 +32,7 @@ export interface ClusterRecord {
 }
 
 /** Errors: `no_cluster` (unavailable) when the store holds none yet. */
-export function clusterRecord(store: Store): ClusterRecord {
+export function clusterRecord(store: Records): ClusterRecord {
   const record = read<ClusterRecord>(store, CLUSTER_KEY)
   if (record) return record
   throw noCluster()

@@ -7,6 +7,7 @@ import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { Replication } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
+import { applyFile } from "./apply/apply.ts"
 import type { CatalogSubscription, Cluster, ClusterInfo, Interest } from "./cluster.ts"
 import { type ClusterContext, type ClusterRecord, clusterRecord } from "./context.ts"
 import { createEndpoints, removeEndpoints, updateEndpoints } from "./endpoints/endpoints.ts"
@@ -143,6 +144,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     ...storedCalls(context),
     ...registryCalls(context),
     removeService: (params) => removeService(context, params).finally(() => sweeper.sweepAfterLast()),
+    applyFile: (params) => applyFile(context, catalog, params).finally(() => sweeper.sweepAfterLast()),
     awaitChange: (params) => awaitChange(context, { catalog, convergence }, params),
     info: async () => clusterInfo(context, record, stream),
     awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker: requester = self }) => {

@@ -4,13 +4,13 @@ import { OvlError } from "../base/errors.ts"
 import { randomHex } from "../base/random.ts"
 import { notFound } from "../model/lookup.ts"
 import { type Plural, plurals, type RecordOf, recordKey, resourceOf } from "../model/resources.ts"
-import type { Store } from "../store/store.ts"
 import { type ClusterContext, timestamp } from "./context.ts"
 import { requireFeature } from "../model/features.ts"
 import { NODES_LOCK } from "./transactions.ts"
 import { nodeRecords } from "./nodes/node-records.ts"
 import { absent, deleteRecord, put, readVersioned, versionedRecord, writeRecord } from "./records.ts"
 import type { Answer, Params } from "./rpc/methods.ts"
+import type { Records } from "./draft.ts"
 
 /** Errors: nodes_too_old, record_exists, records_exhausted (conflict), params_invalid (usage). */
 export async function createRecord(
@@ -51,7 +51,7 @@ export async function removeRecord(
 }
 
 /** The number of records has a key of its own, so that checking the limit does not read them all. */
-export function changeCount(store: Store, plural: Plural, change: number) {
+export function changeCount(store: Records, plural: Plural, change: number) {
   const key = `ovl/counts/${plural}`
   const { value = 0, modRevision } = readVersioned<number>(store, key)
   return { value: value + change, compare: { key, modRevision }, operation: put(key, value + change) }

@@ -2,11 +2,19 @@
  * Reads and writes records in the store: JSON in UTF-8. Records were validated when they were written and are not
  * validated again: a node reads tens of thousands of them at its start.
  */
-import type { Entry, Operation, Store } from "../store/store.ts"
+import type { Entry, Operation } from "../store/store.ts"
 import { type Plural, recordKey, type RecordOf, recordsPrefix, resourceOf } from "../model/resources.ts"
+import type { Records } from "./draft.ts"
 
 /** Entries that are read from the store at once. */
 const STORE_PAGE_MAX_ENTRIES = 1_024
+
+/** What a new network or service has besides its settings. */
+export interface NewFields {
+  id: string
+  created: string
+  origin?: string
+}
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -20,7 +28,7 @@ export function decode<T>(entry: Pick<Entry, "value">): T {
 }
 
 /** The record at a key, or undefined. */
-export function read<T>(store: Store, key: string): T | undefined {
+export function read<T>(store: Records, key: string): T | undefined {
   const entry = store.get(key)
   return entry && decode<T>(entry)
 }
@@ -28,7 +36,7 @@ export function read<T>(store: Store, key: string): T | undefined {
 /**
  * A record and the revision to compare in a transaction that depends on it. `modRevision` 0: the record does not exist.
  */
-export function readVersioned<T>(store: Store, key: string): { value: T | undefined; modRevision: number } {
+export function readVersioned<T>(store: Records, key: string): { value: T | undefined; modRevision: number } {
   const entry = store.get(key)
   return { value: entry && decode<T>(entry), modRevision: entry?.modRevision ?? 0 }
 }
@@ -42,7 +50,7 @@ export function remove(key: string): Operation {
 }
 
 /** Reads all entries with a prefix, page by page. */
-export function* entriesWithPrefix(store: Store, prefix: string): Generator<Entry> {
+export function* entriesWithPrefix(store: Records, prefix: string): Generator<Entry> {
   let after: string | undefined
   for (;;) {
     const page = store.range(prefix, { after, limit: STORE_PAGE_MAX_ENTRIES })
@@ -52,26 +60,26 @@ export function* entriesWithPrefix(store: Store, prefix: string): Generator<Entr
   }
 }
 
-export function* allRecords<P extends Plural>(store: Store, plural: P): Generator<RecordOf<P>> {
+export function* allRecords<P extends Plural>(store: Records, plural: P): Generator<RecordOf<P>> {
   for (const entry of entriesWithPrefix(store, recordsPrefix(plural))) yield decode<RecordOf<P>>(entry)
 }
 
-export function readRecord<P extends Plural>(store: Store, plural: P, id: string): RecordOf<P> | undefined {
+export function readRecord<P extends Plural>(store: Records, plural: P, id: string): RecordOf<P> | undefined {
   return read(store, recordKey(plural, id))
 }
 
 /** As `readVersioned`. */
-export function versionedRecord<P extends Plural>(store: Store, plural: P, id: string) {
+export function versionedRecord<P extends Plural>(store: Records, plural: P, id: string) {
   return readVersioned<RecordOf<P>>(store, recordKey(plural, id))
 }
 
 /** The record that one of its `indexKeys` names. */
-export function recordByIndex<P extends Plural>(store: Store, plural: P, key: string): RecordOf<P> | undefined {
+export function recordByIndex<P extends Plural>(store: Records, plural: P, key: string): RecordOf<P> | undefined {
   return readRecord(store, plural, read<string>(store, key) ?? "")
 }
 
 /** The records that the index keys with this prefix name. */
-export function* recordsByIndex<P extends Plural>(store: Store, plural: P, prefix: string): Generator<RecordOf<P>> {
+export function* recordsByIndex<P extends Plural>(store: Records, plural: P, prefix: string): Generator<RecordOf<P>> {
   for (const entry of entriesWithPrefix(store, prefix)) yield readRecord(store, plural, decode<string>(entry))!
 }
 

@@ -36,6 +36,8 @@ export interface Decision<T> {
   result: T
 }
 
+type Decide<T> = () => Decision<T> | Promise<Decision<T>>
+
 export const NO_CHANGE: Decision<null> = { compare: [], operations: [], result: null }
 
 export class OptimisticTransactions {
@@ -55,7 +57,7 @@ export class OptimisticTransactions {
    * one waits. The answer's revision is that of the commit. Errors: what `decide` throws on the newest state;
    * `cluster_busy` (unavailable).
    */
-  run<T>(locks: string[], decide: () => Decision<T>): Promise<{ result: T; revision: number }> {
+  run<T>(locks: string[], decide: Decide<T>): Promise<{ result: T; revision: number }> {
     const deadline = this.#clock.monotonic() + LOCK_WAIT_MAX_MS
     return this.#withLocks(locks, () => {
       if (this.#clock.monotonic() > deadline) throw busy("earlier changes took too long")
@@ -73,7 +75,7 @@ export class OptimisticTransactions {
     return this.#withLocks([lock], task)
   }
 
-  async #commit<T>(decide: () => Decision<T>): Promise<{ result: T; revision: number }> {
+  async #commit<T>(decide: Decide<T>): Promise<{ result: T; revision: number }> {
     for (let tries = 0; tries < DECISION_ATTEMPTS_MAX; tries++) {
       const decision = await this.#decideOnCurrentState(decide)
       if (decision.operations.length === 0) return { result: decision.result, revision: catalogRevision(this.#store) }
@@ -84,10 +86,10 @@ export class OptimisticTransactions {
   }
 
   /** A refusal counts only on the newest state: a follower's store may be a moment behind. */
-  async #decideOnCurrentState<T>(decide: () => Decision<T>): Promise<Decision<T>> {
+  async #decideOnCurrentState<T>(decide: Decide<T>): Promise<Decision<T>> {
     const revision = this.#store.revision
     try {
-      return decide()
+      return await decide()
     } catch (refusal) {
       await this.#store.barrier()
       if (this.#store.revision === revision) throw refusal

@@ -54,9 +54,11 @@ async function observedOrSavedCluster(
   return savedCluster(before.topology)
 }
 
-function savedCluster({ networks, services, workloads, hosts }: Topology): ObservedCluster {
+function savedCluster({ networks, rules, services, workloads, hosts }: Topology): ObservedCluster {
   return {
     networks: networks.map((network) => network.name),
+    switches: networks,
+    rules: rules?.map((rule) => ({ ...rule, id: "ID" })),
     services: services?.map(asObserved),
     endpoints: workloads.flatMap(({ name, networks: on, host }) =>
       on.map((network, at) => ({ name: endpointName(name, network, at === 0), network, node: host })),

@@ -23,6 +23,8 @@ export const labStateSchema = z.strictObject({
   workloads: z.array(savedWorkloadSchema),
   /** By `<service>.<network>`. Left out if there are none, because an older release refuses the key. */
   services: z.array(z.strictObject({ name: z.string() })).optional(),
+  /** By `ruleName`; left out likewise. */
+  rules: z.array(z.strictObject({ name: z.string() })).optional(),
 })
 export type LabState = z.infer<typeof labStateSchema>
 
@@ -30,8 +32,11 @@ export function savedNodes({ hosts }: Topology): SavedNode[] {
   return hosts.map(({ name, address, role }) => ({ name, address, role }))
 }
 
+/** Without what changes in place, and without `secure: false`, which older releases left out. */
 export function savedNetworks({ networks }: Topology): LabState["networks"] {
-  return networks.map((network) => ({ name: network.name, asked: JSON.stringify(network) }))
+  return networks.map(({ closed, flows, ...network }) => {
+    return { name: network.name, asked: JSON.stringify({ ...network, secure: network.secure || undefined }) }
+  })
 }
 
 export function savedWorkloads({ workloads }: Topology): LabState["workloads"] {

@@ -3,7 +3,7 @@
  * `file/` produces it from a lab file and fills in all defaults.
  */
 import * as z from "zod"
-import { canonicalIp } from "../model/addresses/ip.ts"
+import { ruleRecordSchema } from "../model/rules/rule.ts"
 import { nameSchema, NAME_PATTERN } from "../model/names.ts"
 import { networkSpecSchema } from "../model/network.ts"
 import { type ServiceSpec, serviceSpecSchema } from "../model/services/service.ts"
@@ -109,6 +109,9 @@ export function routeWords({ dst, via, dev }: LabRoute): string[] {
   return [dst, "via", via, ...(dev === null ? [] : ["dev", dev])]
 }
 
+const labRuleSchema = ruleRecordSchema.pick({ from: true, to: true, ports: true }).extend({ network: nameSchema })
+export type LabRule = z.infer<typeof labRuleSchema>
+
 export const topologySchema = z.strictObject({
   name: labNameSchema,
   description: z.string(),
@@ -124,7 +127,8 @@ export const topologySchema = z.strictObject({
   /** All other faults of the file; left out if there are none. */
   faults: z.array(faultSchema).optional(),
   networks: z.array(networkSpecSchema),
-  /** Left out if there are none. */
+  /** This and the next are left out if there are none. */
+  rules: z.array(labRuleSchema).optional(),
   services: z.array(serviceSpecSchema).optional(),
   workloads: z.array(workloadSchema),
   expect: z.array(expectationSchema),
@@ -136,9 +140,9 @@ export function qualifiedName({ name, network }: Pick<ServiceSpec, "name" | "net
   return `${name}.${network}`
 }
 
-/** The addresses that a request or a view of a service has, as canonical text. */
-export function vipsOf({ vip, vip6 }: { vip?: string; vip6?: string | null }): string[] {
-  return [...new Set([vip, vip6].flatMap((each) => (each ? (canonicalIp(each) ?? each) : [])))]
+/** Equal for equal rules. */
+export function ruleName({ network, from, to, ports }: LabRule): string {
+  return JSON.stringify([network, from, to, ports])
 }
 
 /** The host whose daemon creates the cluster (`ovl serve`). */

@@ -19,7 +19,7 @@ import { LabPaths } from "./paths.ts"
 import { readCurrentState } from "./current-state.ts"
 import type { Progress } from "./progress.ts"
 import { type LabState, savedNetworks, savedNodes, savedWorkloads, mergeByName } from "./saved-state.ts"
-import { faultsOfFile, hostsWithLeader, type LabHost, qualifiedName, type Topology } from "./topology.ts"
+import { faultsOfFile, hostsWithLeader, type LabHost, qualifiedName, ruleName, type Topology } from "./topology.ts"
 import { applySteps, removeHost } from "./underlay/apply.ts"
 import { observeUnderlay } from "./underlay/observe.ts"
 import { planUnderlay } from "./underlay/plan.ts"
@@ -109,9 +109,14 @@ async function makeLab(
 function stateOf(topology: Topology, before: LabState | null): LabState {
   const own = (topology.services ?? []).map((each) => ({ name: qualifiedName(each) }))
   const services = mergeByName(own, before?.services ?? [])
+  const rules = mergeByName(
+    (topology.rules ?? []).map((each) => ({ name: ruleName(each) })),
+    before?.rules ?? [],
+  )
   return {
     topology,
     ...(services.length > 0 && { services }),
+    ...(rules.length > 0 && { rules }),
     nodes: mergeByName(before?.nodes ?? [], savedNodes(topology)),
     networks: mergeByName(savedNetworks(topology), before?.networks ?? []),
     workloads: mergeByName(savedWorkloads(topology), before?.workloads ?? []),

@@ -14,12 +14,16 @@ export function takeTurn(): Promise<void> {
   return lastTurn
 }
 
-/** The first slice runs before this returns. */
-export async function forEachInSlices<T>(items: Iterable<T>, visit: (item: T) => void): Promise<void> {
+/** The first slice runs before this returns. Give `itemsPerReading` 1 if one item may take a millisecond. */
+export async function forEachInSlices<T>(
+  items: Iterable<T>,
+  visit: (item: T) => void,
+  itemsPerReading = ITEMS_PER_READING,
+): Promise<void> {
   let [count, end] = [0, performance.now() + SLICE_MS]
   for (const item of items) {
     visit(item)
-    if (++count % ITEMS_PER_READING > 0 || performance.now() < end) continue
+    if (++count % itemsPerReading > 0 || performance.now() < end) continue
     await takeTurn()
     end = performance.now() + SLICE_MS
   }

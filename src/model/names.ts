@@ -12,3 +12,10 @@ export function endpointName(workload: string, network: string, first: boolean):
 }
 
 export const DEFAULT_TENANT = "default"
+
+/** The `name` of the file that created a network, rule or service. Any base name of a file is one. */
+export const originSchema = z
+  .string()
+  .min(1)
+  .max(255)
+  .refine((text) => !/\p{Cc}/u.test(text), "must not contain control characters")

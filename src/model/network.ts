@@ -66,6 +66,8 @@ export const networkRecordSchema = z.object({
   /** Flows are recorded also while the network is open. Read it with `recordsFlows`. */
   flows: z.literal(true).optional(),
   labels: labelsSchema,
+  /** The `name` of the file of `ovl apply` that created it. */
+  origin: z.string().optional(),
   created: z.string(),
   updated: z.string().optional(),
 })
@@ -129,6 +131,8 @@ export const networkViewSchema = z.object({
   /** Left out without `--router`. */
   routers: z.array(z.string()).optional(),
   labels: z.record(z.string(), z.string()),
+  /** The `name` of the file of `ovl apply` that created it. */
+  origin: z.string().optional(),
   created: z.string(),
   endpoints: z.array(endpointViewSchema),
   local: z.object({ netns: z.string(), bridge: z.string(), vxlan: z.string() }).nullable(),

@@ -131,6 +131,7 @@ export function networkView(catalog: Catalog, network: NetworkRecord, local: Net
     ...(network.noDhcp && { noDhcp: true }),
     ...(network.routers && { routers: network.routers }),
     labels: network.labels,
+    ...(network.origin && { origin: network.origin }),
     created: network.created,
     endpoints,
     local,

@@ -4,6 +4,7 @@
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { macOfIpv6 } from "../../src/model/addresses/mac.ts"
+import { applyContract } from "./cluster-apply.ts"
 import { inconsistencies } from "./cluster-consistency.ts"
 import { endpointSpec, type Harness, networkSpec, outcome } from "./cluster-harness.ts"
 import { nodesContract } from "./cluster-nodes.ts"
@@ -30,6 +31,7 @@ export function clusterContract(name: string, open: () => Promise<Harness>, { se
     tunnelsContract(() => h)
     takeoversContract(() => h)
     servicesContract(() => h)
+    applyContract(() => h)
     if (servers) serversContract(() => h)
     propertiesContract(() => h)
   })

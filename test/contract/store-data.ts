@@ -123,7 +123,7 @@ export function dataContract(at: StoreFixture): void {
         [{ operations: [put("a", "v", { flags: 2n ** 64n })] }, "store_invalid"],
         [{ operations: [], compare: [{ key: "a", modRevision: 0.5 }] }, "store_invalid"],
         [{ operations: [put("a", "v".repeat(STORE_VALUE_MAX_BYTES + 1))] }, "value_too_large"],
-        [{ operations: Array(5_000).fill(put("a")) }, "transaction_too_large"],
+        [{ operations: Array(16_385).fill(put("a")) }, "transaction_too_large"],
         [{ operations: [put("ok"), put("a", "v", { lease: "none" })] }, "lease_unknown"],
         [{ operations: [put("a", "v", { lease: "" })] }, "lease_invalid"],
       ]

@@ -57,6 +57,7 @@ const PAGES: Record<string, PageKind> = {
   "docs/guide/labs.md": "tutorial",
   "docs/guide/trace.md": "examples",
   "docs/guide/host-member.md": "examples",
+  "docs/guide/apply.md": "tutorial",
   "docs/guide/failures.md": "tutorial",
   "docs/guide/routing.md": "tutorial",
   "docs/guide/faults.md": "examples",

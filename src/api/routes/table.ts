@@ -1,4 +1,5 @@
 /** All routes of ovl's own API, in the order of the documentation. */
+import { applyRoutes } from "./apply.ts"
 import { backupRoutes } from "./backup.ts"
 import { diagnosticRoutes } from "./diagnostics.ts"
 import { endpointRoutes } from "./endpoints.ts"
@@ -22,6 +23,7 @@ export const ROUTES: Route[] = [
   ...endpointRoutes,
   ...serviceRoutes,
   ...ruleRoutes,
+  ...applyRoutes,
   ...nodeRoutes,
   ...reservationRoutes,
   ...tokenRoutes,

@@ -32,6 +32,38 @@ export const FILE_CODES = {
     causes: "It is a directory, or its permissions forbid it.",
     remedy: "Check the path and the permissions.",
   },
+  file_invalid: {
+    kinds: ["usage"],
+    means: "The file of `ovl apply` has errors; the message shows each with line and column.",
+    causes: "A misspelt key, a malformed value, or a name that is used twice.",
+    remedy: "Correct them; `ovl apply FILE --dry-run` checks the file without changes.",
+  },
+  apply_too_large: {
+    kinds: ["too_large"],
+    means: "The file of `ovl apply` does not fit into one transaction. Nothing was changed.",
+    causes: "More networks, rules and services than the limit in the message, or --prune would remove thousands.",
+    remedy: "Split it into files with different names.",
+  },
+  apply_not_pruned: {
+    kinds: [],
+    problem: "warning",
+    means: "Something that the file has created and no longer has is still in force. Such a rule still allows traffic.",
+    causes: "An entry was deleted, or a rule was edited, and `ovl apply` ran without --prune.",
+    remedy: "`ovl apply FILE --prune`.",
+  },
+  origin_missing: {
+    kinds: ["usage"],
+    means: "`ovl apply --prune` cannot tell which objects belong to its input.",
+    causes: "Standard input without the key `name`.",
+    remedy: "Add `name`, or give the path of the file.",
+  },
+  origin_conflict: {
+    kinds: ["conflict"],
+    means: "The file describes an existing object differently, and has not created it. Nothing was changed.",
+    causes: "A command, Docker, labels or a file of another name made the object; or the file was renamed.",
+    remedy:
+      "Write it as `ovl export` shows it, or change it where it was made. A renamed file needs its former `name`.",
+  },
   text_undecodable: {
     kinds: ["usage"],
     means: "A text file is neither UTF-8 nor UTF-16 with a byte order mark.",

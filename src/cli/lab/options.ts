@@ -31,7 +31,7 @@ const READ_ONLY = ["ls", "exec", "verify"]
 
 /**
  * Reads a lab's file; `-` is standard input, undefined the built-in lab. `name` overrides the name in the file.
- * Errors: LabFileError (usage), file_not_found, file_unreadable, input_too_large, text_undecodable.
+ * Errors: FileError (usage), file_not_found, file_unreadable, input_too_large, text_undecodable.
  */
 export async function labOfFile(
   context: Pick<Context, "io" | "warn">,

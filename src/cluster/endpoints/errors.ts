@@ -7,6 +7,7 @@ import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { ReservationRecord } from "../../model/reservation.ts"
 import type { Store } from "../../store/store.ts"
 import { hasFailed, nodeName } from "../nodes/nodes.ts"
+import type { Records } from "../draft.ts"
 
 export function addressOutsideSubnets(address: string, network: NetworkRecord): OvlError {
   if (isWire(network))
@@ -53,7 +54,7 @@ export function waysToTakeOver(held: readonly EndpointRecord[], networkId: strin
   return `node ${node} has failed: ${request}free its endpoint with \`ovl endpoint rm ${workload}\``
 }
 
-export function stoppedContainer(store: Store, { container, nodeId }: ReservationRecord): string {
+export function stoppedContainer(store: Records, { container, nodeId }: ReservationRecord): string {
   return `the stopped container ${container} of node ${nodeName(store, nodeId)}`
 }
 

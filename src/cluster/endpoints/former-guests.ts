@@ -8,10 +8,11 @@ import { isGuest } from "../../model/endpoint-kind.ts"
 import * as keys from "../../model/keys.ts"
 import { foldName } from "../../model/names.ts"
 import { isRouter } from "../../model/routes.ts"
-import type { Operation, Store } from "../../store/store.ts"
+import type { Operation } from "../../store/store.ts"
 import type { EndpointSpec } from "../cluster.ts"
 import { put, read, readRecord } from "../records.ts"
 import { reservationAt } from "./reservations.ts"
+import type { Records } from "../draft.ts"
 
 /** Of one network; the oldest are forgotten. As many as the released addresses that are reused last. */
 const FORMER_GUESTS_MAX = 256
@@ -25,7 +26,7 @@ interface FormerGuest {
 }
 
 /** For removed endpoints of one network. The caller compares the network's address cursor, which orders the writes. */
-export function rememberGuests(store: Store, networkId: string, removed: readonly EndpointRecord[]): Operation[] {
+export function rememberGuests(store: Records, networkId: string, removed: readonly EndpointRecord[]): Operation[] {
   const guests = removed.filter(isGuest).map(
     (each): FormerGuest => ({
       name: foldName(each.workload),
@@ -40,7 +41,7 @@ export function rememberGuests(store: Store, networkId: string, removed: readonl
 
 /** The request with the former values of what it leaves open. */
 export function withFormerGuest<Request extends { spec: EndpointSpec; addresses: string[]; mac: string | null }>(
-  store: Store,
+  store: Records,
   request: Request,
 ): Request {
   const { networkId, workload } = request.spec
@@ -61,6 +62,6 @@ export function withFormerGuest<Request extends { spec: EndpointSpec; addresses:
   }
 }
 
-function formerGuests(store: Store, networkId: string): FormerGuest[] {
+function formerGuests(store: Records, networkId: string): FormerGuest[] {
   return read<FormerGuest[]>(store, keys.formerGuestsKey(networkId)) ?? []
 }

@@ -7,12 +7,13 @@ import { bareIp } from "../../model/addresses/ip.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { addressPools, cursorOf, type NetworkCursor, poolFor, release, withCursor } from "../../model/addresses/ipam.ts"
 import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
-import type { Compare, Operation, Store } from "../../store/store.ts"
+import type { Compare, Operation } from "../../store/store.ts"
 import { deleteRecord, put, readRecord, readVersioned, remove } from "../records.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { rememberGuests } from "./former-guests.ts"
 import * as keys from "../../model/keys.ts"
 import { recordKey } from "../../model/resources.ts"
+import type { Records } from "../draft.ts"
 
 /** The reservation of a workload's name: its node and its endpoints. Deleted with the last endpoint. */
 export interface WorkloadName {
@@ -26,13 +27,13 @@ export interface Changes {
 }
 
 /** The record of an endpoint that an index names: every id in an index has one. */
-export function endpointRecord(store: Store, id: string): EndpointRecord {
+export function endpointRecord(store: Records, id: string): EndpointRecord {
   const endpoint = readRecord(store, "endpoints", id)
   assert(endpoint, `endpoint ${id} is in an index but has no record`)
   return endpoint
 }
 
-/** Of TRANSACTION_PARTS_MAX, ENDPOINTS_PER_CALL_MAX endpoints leave 1,280. Each port, range or guest takes one. */
+/** Of the 4,096 parts of a transaction that 0.2.0 takes, ENDPOINTS_PER_CALL_MAX endpoints leave 1,280. Each port, range or guest takes one. */
 const PORTS_PER_REMOVAL_MAX = 1_024
 
 /** The first of up to ENDPOINTS_PER_CALL_MAX endpoints that one transaction can remove; at least one. */
@@ -45,7 +46,7 @@ export function removableAtOnce(endpoints: EndpointRecord[]): EndpointRecord[] {
 }
 
 /** The endpoints must exist. Address cursors of `removedNetworks` are not updated: the caller deletes them. */
-export function removal(store: Store, endpoints: EndpointRecord[], removedNetworks: string[] = []): Changes {
+export function removal(store: Records, endpoints: EndpointRecord[], removedNetworks: string[] = []): Changes {
   const changes: Changes = { compare: [], operations: [] }
   for (const endpoint of endpoints) {
     changes.compare.push({ key: recordKey("endpoints", endpoint.id), exists: true })
@@ -62,7 +63,7 @@ export function removal(store: Store, endpoints: EndpointRecord[], removedNetwor
   return changes
 }
 
-function releaseAddresses(store: Store, networkId: string, endpoints: EndpointRecord[], changes: Changes): void {
+function releaseAddresses(store: Records, networkId: string, endpoints: EndpointRecord[], changes: Changes): void {
   const network = readRecord(store, "networks", networkId)
   const key = keys.addressCursorKey(networkId)
   const { value, modRevision } = readVersioned<NetworkCursor>(store, key)
@@ -78,7 +79,7 @@ function releaseAddresses(store: Store, networkId: string, endpoints: EndpointRe
   changes.operations.push(put(key, cursor), ...rememberGuests(store, networkId, endpoints))
 }
 
-function releaseName(store: Store, workload: string, endpoints: EndpointRecord[], changes: Changes): void {
+function releaseName(store: Records, workload: string, endpoints: EndpointRecord[], changes: Changes): void {
   const key = keys.workloadKey(DEFAULT_TENANT, workload)
   const { value, modRevision } = readVersioned<WorkloadName>(store, key)
   assert(value, `workload ${workload} has endpoints but no name record`)

@@ -24,6 +24,7 @@ import {
 } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, networkLock, RESERVATIONS_LOCK } from "../transactions.ts"
+import type { Records } from "../draft.ts"
 
 const LIST_PAGE_MAX = 1_024
 
@@ -97,7 +98,7 @@ function endpointsAt(store: Store, { networkId, addresses }: ReservationRecord) 
 }
 
 /** The reservation of a member that has this address. */
-export function reservationAt(store: Store, networkId: string, address: string): ReservationRecord | undefined {
+export function reservationAt(store: Records, networkId: string, address: string): ReservationRecord | undefined {
   const found = recordByIndex(store, "reservations", keys.reservedAddressKey(networkId, address))
   return found && isHolder(store, found.nodeId) ? found : undefined
 }
@@ -108,7 +109,7 @@ export function wasTakenFrom(store: Store, nodeId: string, networkId: string, ad
 }
 
 /** The reservations of members on a network. */
-export function reservationsOn(store: Store, networkId: string): ReservationRecord[] {
+export function reservationsOn(store: Records, networkId: string): ReservationRecord[] {
   return idsBelow(store, keys.networkReservationsPrefix(networkId))
     .flatMap((id) => readRecord(store, "reservations", id) ?? [])
     .filter(({ nodeId }) => isHolder(store, nodeId))
@@ -140,12 +141,12 @@ export async function removeReservations({ store, transactions }: ClusterContext
     })
 }
 
-function idsBelow(store: Store, prefix: string): string[] {
+function idsBelow(store: Records, prefix: string): string[] {
   return Array.from(entriesWithPrefix(store, prefix), (entry) => decode<string>(entry))
 }
 
 /** A node that was taken back to an older release can neither use nor give up its reservations. */
-function isHolder(store: Store, nodeId: string): boolean {
+function isHolder(store: Records, nodeId: string): boolean {
   const node = nodeRecords(store).get(nodeId)
   return node?.state === "member" && knowsFeature(node.version, "reservations")
 }

@@ -18,11 +18,11 @@ import { DOCKER_RECORD_FLAGS, dockerRecordValue } from "../../model/docker-recor
 import { DEFAULT_TENANT } from "../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import type { Operation, Store } from "../../store/store.ts"
+import type { Operation } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { type Decision, NETWORKS_LOCK, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
-import { absent, allRecords, put, readRecord, readVersioned, writeRecord } from "../records.ts"
+import { absent, allRecords, type NewFields, put, readRecord, readVersioned, writeRecord } from "../records.ts"
 import { networkNameTaken, networksExhausted, vnisExhausted, vniTaken } from "./errors.ts"
 import { requireTunnelFeature } from "../nodes/tunnels.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
@@ -30,6 +30,7 @@ import type { Params } from "../rpc/methods.ts"
 import { networkSettings } from "../../model/network-settings.ts"
 import { featureOfRecord } from "../../model/resources.ts"
 import { requireFeature } from "../../model/features.ts"
+import type { Records } from "../draft.ts"
 
 /** The allocation cursor for new networks: the last VNI and the number of the last default subnet. */
 export interface NetworksCursor {
@@ -50,15 +51,20 @@ export async function createNetwork(
   spec: NetworkSpec,
 ): Promise<{ network: NetworkRecord; revision: number }> {
   checkNetworkSpec(spec)
-  const id = randomHex(context.random, 64)
-  const created = timestamp(context.clock)
+  const fields = { id: randomHex(context.random, 64), created: timestamp(context.clock) }
   const decided = await context.transactions.run([NETWORKS_LOCK, NODES_LOCK], () =>
-    decideNetwork(context.store, spec, id, created),
+    decideNetwork(context.store, spec, fields),
   )
   return { network: decided.result, revision: decided.revision }
 }
 
-function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: string): Decision<NetworkRecord> {
+/** Call `checkNetworkSpec` first. `reservedVnis` are not chosen: later networks of the transaction ask for them. */
+export function decideNetwork(
+  store: Records,
+  spec: NetworkSpec,
+  { id, ...fields }: NewFields,
+  reservedVnis: ReadonlySet<number> = new Set(),
+): Decision<NetworkRecord> {
   const { kvPrefix, secureByDefault = false } = clusterRecord(store)
   const secure = spec.secure ?? secureByDefault
   if (secure) requireTunnelFeature(store, "--secure")
@@ -73,7 +79,7 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
   const { addresses, number } = chooseSubnets(store, spec, cursor, nodes)
   const settings = networkSettings(spec, addresses)
   checkEgressClash(settings, addresses.subnets, nodes)
-  const { vni, last } = chooseVni(store, spec, cursor, nodes)
+  const { vni, last } = chooseVni(store, spec, cursor, nodes, reservedVnis)
   const network: NetworkRecord = {
     id,
     name: spec.name,
@@ -81,7 +87,7 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
     vni,
     ...settings,
     secure,
-    created,
+    ...fields,
   }
   requireNetworkFeature(store, network)
   return {
@@ -96,7 +102,7 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
 }
 
 /** Call under NODES_LOCK, so that no older node joins meanwhile. Errors: `nodes_too_old` (conflict). */
-function requireNetworkFeature(store: Store, network: NetworkRecord): void {
+function requireNetworkFeature(store: Records, network: NetworkRecord): void {
   const use = featureOfRecord("networks", network)
   if (use) requireFeature({ nodes: nodeRecords(store) }, use.feature, use.what)
 }
@@ -116,7 +122,7 @@ export function networkOperations(kvPrefix: string, network: NetworkRecord): Ope
 
 /** The requested subnets, or the next one of the default pool that overlaps no network, VTEP or egress bridge. */
 function chooseSubnets(
-  store: Store,
+  store: Records,
   spec: NetworkSpec,
   cursor: NetworksCursor,
   nodes: NodeRecord[],
@@ -138,16 +144,17 @@ function chooseSubnets(
  * be reused right after its network was removed.
  */
 function chooseVni(
-  store: Store,
+  store: Records,
   spec: NetworkSpec,
   cursor: NetworksCursor,
   nodes: NodeRecord[],
+  reserved: ReadonlySet<number>,
 ): { vni: number; last: number | null } {
   const isTaken = (vni: number) =>
     store.get(keys.vniKey(vni)) !== undefined || (vni < VNI_FIRST && vni === transitVni(store))
   // Where another program's device has a VNI, the kernel refuses a second one.
   const used = new Set(nodes.flatMap((node) => (node.state === "member" ? (node.usedVnis ?? []) : [])))
-  const next = nextVni(cursor.vni, (vni) => used.has(vni) || isTaken(vni))
+  const next = nextVni(cursor.vni, (vni) => used.has(vni) || isTaken(vni) || (vni !== spec.vni && reserved.has(vni)))
   if (spec.vni !== undefined) {
     if (isTaken(spec.vni)) throw vniTaken(store, spec.vni)
     return { vni: spec.vni, last: spec.vni === next ? next : cursor.vni }
@@ -170,7 +177,7 @@ export async function restoreNetwork(
   return context.transactions.change([NETWORKS_LOCK, NODES_LOCK], () => decideRestoring(context.store, network))
 }
 
-function decideRestoring(store: Store, network: NetworkRecord): Decision<null> {
+function decideRestoring(store: Records, network: NetworkRecord): Decision<null> {
   if (readRecord(store, "networks", network.id)) return NO_CHANGE
   if (network.secure) requireTunnelFeature(store, `secure network ${network.name}`)
   requireNetworkFeature(store, network)

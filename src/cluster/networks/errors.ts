@@ -2,10 +2,10 @@ import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_MAX } from "../limits.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import type { Store } from "../../store/store.ts"
 import * as keys from "../../model/keys.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { recordByIndex } from "../records.ts"
+import type { Records } from "../draft.ts"
 
 export function networkNameTaken(name: string): OvlError {
   return new OvlError("network_name_taken", `network ${name}: the name is taken`, {
@@ -21,7 +21,7 @@ export function networksExhausted(): OvlError {
   })
 }
 
-export function vniTaken(store: Store, vni: number): OvlError {
+export function vniTaken(store: Records, vni: number): OvlError {
   const owner = recordByIndex(store, "networks", keys.vniKey(vni))
   return new OvlError(
     "vni_taken",
@@ -45,7 +45,7 @@ const NAMED_MAX = 3
 
 /** `more`: there are further endpoints than those given. */
 export function networkInUse(
-  store: Store,
+  store: Records,
   network: NetworkRecord,
   endpoints: EndpointRecord[],
   more: boolean,

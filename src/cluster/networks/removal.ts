@@ -1,7 +1,7 @@
 /** Removes a network's record, index entries and rules, and with `force` its endpoints and services. */
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
-import type { Compare, Operation, Store } from "../../store/store.ts"
+import type { Compare, Operation } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
 import { endpointRecord, removableAtOnce, removal } from "../endpoints/removal.ts"
 import { stoppedContainer } from "../endpoints/errors.ts"
@@ -16,6 +16,7 @@ import { serviceRemoval, someServicesOn } from "../services/services.ts"
 import { networkHasRules, networkHasService, networkInUse, networkReserved } from "./errors.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
+import type { Records } from "../draft.ts"
 
 /**
  * With `force`, as many endpoints as fit are removed in the same commit, and any others in earlier commits.
@@ -36,7 +37,11 @@ export async function removeNetwork(
   }
 }
 
-function decideRemoval(store: Store, { id, force, prune }: Params<"removeNetwork">): Decision<"removed" | "more"> {
+/** `more`: a part is removed, decide again. */
+export function decideRemoval(
+  store: Records,
+  { id, force, prune }: Params<"removeNetwork">,
+): Decision<"removed" | "more"> {
   const { value: network, modRevision } = versionedRecord(store, "networks", id)
   if (!network) throw notFound("network", id)
   // An endpoint has an address of each family that the network has. On a wire, each MAC has a key.
@@ -71,7 +76,7 @@ function decideRemoval(store: Store, { id, force, prune }: Params<"removeNetwork
 }
 
 /** The network itself. Its address cursor is compared, as creating an endpoint changes it. */
-function networkRemoval(store: Store, network: NetworkRecord): { compare: Compare[]; operations: Operation[] } {
+function networkRemoval(store: Records, network: NetworkRecord): { compare: Compare[]; operations: Operation[] } {
   const { kvPrefix } = clusterRecord(store)
   const addresses = readVersioned(store, keys.addressCursorKey(network.id))
   const networks = readVersioned<NetworksCursor>(store, keys.NETWORKS_CURSOR_KEY)

@@ -1,4 +1,6 @@
 /** Changes the settings of a network that its endpoints do not depend on. */
+import type { NetworkRecord } from "../../model/network.ts"
+import type { Records } from "../draft.ts"
 import { requireFeature } from "../../model/features.ts"
 import { notFound } from "../../model/lookup.ts"
 import { updatedNetwork } from "../../model/network-settings.ts"
@@ -7,26 +9,34 @@ import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { versionedRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
-import { NETWORKS_LOCK, NODES_LOCK } from "../transactions.ts"
+import { type Decision, NETWORKS_LOCK, NODES_LOCK } from "../transactions.ts"
 import { networkOperations } from "./creation.ts"
 import { checkLabels } from "./validate.ts"
 
 /** Errors: those of `updatedNetwork`; network_not_found, labels_invalid, nodes_too_old. */
 export async function updateNetwork(
   { store, transactions, clock }: ClusterContext,
-  { id, ...update }: Params<"updateNetwork">,
+  params: Params<"updateNetwork">,
 ): Promise<Answer<"updateNetwork">> {
   // Under the second lock no older node joins between the check and the commit.
-  const { result, revision } = await transactions.run([NETWORKS_LOCK, NODES_LOCK], () => {
-    requireFeature({ nodes: nodeRecords(store) }, "rules", "network update")
-    const { value: before, modRevision } = versionedRecord(store, "networks", id)
-    if (!before) throw notFound("network", id)
-    const changed = updatedNetwork(before, update)
-    if (Bun.deepEquals(changed, before)) return { compare: [], operations: [], result: before }
-    checkLabels(changed)
-    const network = { ...changed, updated: timestamp(clock) }
-    const operations = networkOperations(clusterRecord(store).kvPrefix, network)
-    return { compare: [{ key: recordKey("networks", id), modRevision }], operations, result: network }
-  })
+  const { result, revision } = await transactions.run([NETWORKS_LOCK, NODES_LOCK], () =>
+    decideNetworkUpdate(store, params, timestamp(clock)),
+  )
   return { network: result, revision }
+}
+
+export function decideNetworkUpdate(
+  store: Records,
+  { id, ...update }: Params<"updateNetwork">,
+  updated: string,
+): Decision<NetworkRecord> {
+  requireFeature({ nodes: nodeRecords(store) }, "rules", "network update")
+  const { value: before, modRevision } = versionedRecord(store, "networks", id)
+  if (!before) throw notFound("network", id)
+  const changed = updatedNetwork(before, update)
+  if (Bun.deepEquals(changed, before)) return { compare: [], operations: [], result: before }
+  checkLabels(changed)
+  const network = { ...changed, updated }
+  const operations = networkOperations(clusterRecord(store).kvPrefix, network)
+  return { compare: [{ key: recordKey("networks", id), modRevision }], operations, result: network }
 }

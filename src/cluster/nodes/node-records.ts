@@ -7,12 +7,14 @@ import type { Store, Watch, WatchBatch } from "../../store/store.ts"
 import { idOf } from "../../model/keys.ts"
 import { allRecords, decode } from "../records.ts"
 import { recordsPrefix } from "../../model/resources.ts"
+import { Draft, type Records } from "../draft.ts"
 
 const caches = new WeakMap<Store, NodeCache>()
 
 /** By id, exactly as a read of the store would return them now. Callers share the records and must not modify them. */
-export function nodeRecords(store: Store): ReadonlyMap<string, NodeRecord> {
-  return cacheOf(store).nodes
+export function nodeRecords(store: Records): ReadonlyMap<string, NodeRecord> {
+  // No draft changes a node.
+  return cacheOf(store instanceof Draft ? store.base : store).nodes
 }
 
 /** The servers that are members, in the order of their ids. */

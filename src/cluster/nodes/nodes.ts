@@ -13,6 +13,7 @@ import { notMember } from "./errors.ts"
 import { nodeRecords } from "./node-records.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
+import type { Records } from "../draft.ts"
 
 /** Whether the node joined and has neither left nor been removed. Its certificate does not show that. */
 export function isMember(store: Store, nodeId: string): boolean {
@@ -42,7 +43,7 @@ function checkMember(node: NodeRecord | undefined, id: string): NodeRecord {
 }
 
 /** The node's name, or its id where it has no record any more. */
-export function nodeName(store: Store, nodeId: string): string {
+export function nodeName(store: Records, nodeId: string): string {
   return nodeRecords(store).get(nodeId)?.name ?? nodeId
 }
 

@@ -15,13 +15,14 @@ import type { Params } from "../rpc/methods.ts"
 import { memberNode } from "./nodes.ts"
 import { nodeRecords } from "./node-records.ts"
 import { recordKey } from "../../model/resources.ts"
+import type { Records } from "../draft.ts"
 
-export function storedMembers(store: Store): NodeRecord[] {
+export function storedMembers(store: Records): NodeRecord[] {
   return [...nodeRecords(store).values()].filter(({ state }) => state === "member")
 }
 
 /** Call under NODES_LOCK, so that no older node joins meanwhile. Errors: `nodes_too_old` (conflict). */
-export function requireTunnelFeature(store: Store, what: string): void {
+export function requireTunnelFeature(store: Records, what: string): void {
   requireFeature({ nodes: new Map(storedMembers(store).map((node) => [node.id, node])) }, "tunnel", what)
 }
 

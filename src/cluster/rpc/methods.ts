@@ -3,6 +3,7 @@
  * whether it may be repeated. The `Cluster` interface, the client (`remote-cluster.ts`), the server's handler
  * (`peer-handler.ts`) and the forwarding to the leader (`leader-cluster.ts`) are derived from this table.
  */
+import { applyRequestSchema, applyViewSchema } from "../../model/file/apply.ts"
 import * as z from "zod"
 import { ENDPOINTS_PER_CALL_MAX, NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import { FIRST_CHECKS_WAIT_MS, MEMBER_CHANGE_WAIT_MS, NETWORKS_MAX, REPORTS_PER_CALL_MAX } from "../limits.ts"
@@ -31,6 +32,8 @@ const PROGRAMMED_WAIT_MAX_MS = 60_000
 
 /** The leader may wait this long for another instance of the node. */
 const ANNOUNCE_MAX_MS = 4_000
+/** The largest file takes seconds, and may wait for another one. */
+const APPLY_MAX_MS = 60_000
 
 const { idSchema: id, method, revisionSchema: revision, textSchema: text } = schemas
 const nothing = z.null()
@@ -208,6 +211,18 @@ export const METHODS = {
   }),
   /** Errors: rule_not_found. */
   removeRule: method({ params: z.strictObject({ id }), answer: revisionAnswer, decidedBy: "leader" }),
+  /** Needs the feature `rules`. The answer has the parameters of `awaitChange`. Errors: see `apply/apply.ts`. */
+  applyFile: method({
+    params: applyRequestSchema,
+    answer: applyViewSchema.extend({
+      networkIds: z.array(id).nullable(),
+      serviceIds: z.array(id),
+      stopsTraffic: z.boolean(),
+      revision,
+    }),
+    decidedBy: "leader",
+    durationMs: () => APPLY_MAX_MS,
+  }),
   /**
    * As `awaitProgrammed`, with the caller, or with null for all nodes; also waits briefly for the first checks of the
    * services' members. `failed` names the nodes that are not waited for. Needs the feature `services`.

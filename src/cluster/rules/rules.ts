@@ -7,14 +7,14 @@ import { notFound } from "../../model/lookup.ts"
 import { recordKey } from "../../model/resources.ts"
 import { RULE_ID_CHARS, type RuleRecord } from "../../model/rules/rule.ts"
 import { RULES_MAX, type RuleSettings, ruleSettings } from "../../model/rules/settings.ts"
-import type { Store } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { changeCount, recordsExhausted } from "../plain-records.ts"
 import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
-import { NODES_LOCK, RULES_LOCK } from "../transactions.ts"
+import { type Decision, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
+import type { Records } from "../draft.ts"
 
 /** Equal rules of a network have one id, so a network has each only once. */
 export function newRule(networkId: string, { from, to, ports }: RuleSettings, created: string): RuleRecord {
@@ -32,21 +32,23 @@ export async function addRule(
 ): Promise<Answer<"addRule">> {
   const rule = newRule(networkId, ruleSettings(request), timestamp(clock))
   // Under the first lock no older node joins between the check and the commit.
-  const { result, revision } = await transactions.run([NODES_LOCK, RULES_LOCK], () => {
-    requireFeature({ nodes: nodeRecords(store) }, "rules", "rule add")
-    const network = recordKey("networks", networkId)
-    if (!store.get(network)) throw notFound("network", networkId)
-    const present = readRecord(store, "rules", rule.id)
-    if (present) return { compare: [], operations: [], result: present }
-    const count = changeCount(store, "rules", 1)
-    if (count.value > RULES_MAX) throw recordsExhausted("rule", `${RULES_MAX} rules`)
-    return {
-      compare: [{ key: network, exists: true }, count.compare],
-      operations: [...writeRecord("rules", rule), count.operation],
-      result: rule,
-    }
-  })
+  const { result, revision } = await transactions.run([NODES_LOCK, RULES_LOCK], () => decideRule(store, rule))
   return { rule: result, revision }
+}
+
+export function decideRule(store: Records, rule: RuleRecord): Decision<RuleRecord> {
+  requireFeature({ nodes: nodeRecords(store) }, "rules", "rule add")
+  const network = recordKey("networks", rule.networkId)
+  if (!store.get(network)) throw notFound("network", rule.networkId)
+  const present = readRecord(store, "rules", rule.id)
+  if (present) return { compare: [], operations: [], result: present }
+  const count = changeCount(store, "rules", 1)
+  if (count.value > RULES_MAX) throw recordsExhausted("rule", `${RULES_MAX} rules`)
+  return {
+    compare: [{ key: network, exists: true }, count.compare],
+    operations: [...writeRecord("rules", rule), count.operation],
+    result: rule,
+  }
 }
 
 /** Errors: rule_not_found. */
@@ -62,13 +64,13 @@ export function removeRule(
 }
 
 /** Every change of a rule rewrites their count, so no other comparison is needed. */
-export function ruleRemoval(store: Store, rules: readonly RuleRecord[]): Changes {
+export function ruleRemoval(store: Records, rules: readonly RuleRecord[]): Changes {
   const count = changeCount(store, "rules", -rules.length)
   const operations = rules.flatMap((each) => deleteRecord("rules", each))
   return { compare: [count.compare], operations: rules.length > 0 ? [...operations, count.operation] : [] }
 }
 
 /** As many rules of a network as one transaction can remove. */
-export function someRulesOn(store: Store, networkId: string): RuleRecord[] {
+export function someRulesOn(store: Records, networkId: string): RuleRecord[] {
   return recordsByIndex(store, "rules", keys.networkRulesPrefix(networkId)).take(ENDPOINTS_PER_CALL_MAX).toArray()
 }

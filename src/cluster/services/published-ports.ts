@@ -6,17 +6,17 @@ import { isIpv6Only, mappingsOverlap, type PortMapping, portTaken } from "../../
 import { slotKey, slotOf } from "../../model/services/ingress.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { serviceInvalid } from "../../model/services/settings.ts"
-import type { Store } from "../../store/store.ts"
 import { vnisExhausted } from "../networks/errors.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { decode, entriesWithPrefix, readRecord, recordsByIndex } from "../records.ts"
+import type { Records } from "../draft.ts"
 
 /** Of all services. Every node has rules for each. */
 export const PUBLISHED_PORTS_MAX = 1_024
 
 /** Errors: service_invalid (usage), port_taken (conflict). */
-export function checkPublishable(store: Store, network: NetworkRecord, { id, name, publish }: ServiceRecord): void {
+export function checkPublishable(store: Records, network: NetworkRecord, { id, name, publish }: ServiceRecord): void {
   if (publish.length === 0) return
   if (network.internal)
     throw serviceInvalid(
@@ -35,19 +35,19 @@ export function checkPublishable(store: Store, network: NetworkRecord, { id, nam
 }
 
 /** `exceptId`: the service that asks. Errors: port_taken (conflict). */
-export function checkNotOfServices(store: Store, mappings: readonly PortMapping[], exceptId?: string): void {
+export function checkNotOfServices(store: Records, mappings: readonly PortMapping[], exceptId?: string): void {
   for (const { id, name, publish } of publishedServices(store)) {
     const mapping = id !== exceptId && mappings.find((each) => publish.some((other) => mappingsOverlap(each, other)))
     if (mapping) throw portTaken(mapping, `service ${name}`)
   }
 }
 
-function publishedServices(store: Store) {
+function publishedServices(store: Records) {
   return recordsByIndex(store, "services", keys.PUBLISHED_SERVICES_PREFIX)
 }
 
 /** Undefined while no service is published. */
-export function transitVni(store: Store): number | undefined {
+export function transitVni(store: Records): number | undefined {
   const [first] = publishedServices(store)
   return first?.transit?.vni
 }
@@ -56,7 +56,7 @@ export function transitVni(store: Store): number | undefined {
  * A slot is the host's port, unless the same port of another address has it. It stays while its port is published.
  * Errors: service_invalid (usage), vnis_exhausted (conflict).
  */
-export function chooseTransit(store: Store, { id, name, publish }: ServiceRecord): ServiceRecord["transit"] {
+export function chooseTransit(store: Records, { id, name, publish }: ServiceRecord): ServiceRecord["transit"] {
   if (publish.length === 0) return undefined
   const keysNow = new Set(publish.map(slotKey))
   const slots = new Map<string, number>()
@@ -79,7 +79,7 @@ export function chooseTransit(store: Store, { id, name, publish }: ServiceRecord
 }
 
 /** Below those that ovl gives to networks. */
-function freeVni(store: Store): number {
+function freeVni(store: Records): number {
   const foreign = new Set([...nodeRecords(store).values()].flatMap(({ usedVnis }) => usedVnis ?? []))
   for (let vni = VNI_FIRST - 1; vni > 0; vni--) if (!foreign.has(vni) && !store.get(keys.vniKey(vni))) return vni
   throw vnisExhausted()

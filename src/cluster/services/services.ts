@@ -10,13 +10,13 @@ import { isWire, type NetworkRecord } from "../../model/network.ts"
 import { recordKey } from "../../model/resources.ts"
 import type { ServiceRecord, ServiceUpdate } from "../../model/services/service.ts"
 import { changedSettings, newSettings, serviceInvalid, SERVICES_MAX } from "../../model/services/settings.ts"
-import type { Store } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { changeCount, recordsExhausted } from "../plain-records.ts"
 import {
   deleteRecord,
+  type NewFields,
   put,
   readRecord,
   readVersioned,
@@ -28,52 +28,72 @@ import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, networkLock, NODES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import { checkPublishable, chooseTransit } from "./published-ports.ts"
 import { chooseVips } from "./vips.ts"
+import type { Records } from "../draft.ts"
 
 /** Errors: those of `newSettings`, `chooseVips` and `checkPublishable`; network_not_found, service_name_taken, records_exhausted, nodes_too_old. */
 export async function createService(
   { store, transactions, random, clock }: ClusterContext,
-  { name, networkId, fromLabels, ...request }: Params<"createService">,
+  request: Params<"createService">,
 ): Promise<Answer<"createService">> {
-  checkName(name, "service")
-  const fields = { id: randomHex(random, 64), name, networkId, vips: [], ...newSettings(name, request) }
-  const service = { ...fields, ...(fromLabels && { fromLabels }), created: timestamp(clock) }
+  const service = newService(request, { id: randomHex(random, 64), created: timestamp(clock) })
   // Under the first lock no older node joins between the check and the commit.
-  const { result, revision } = await transactions.run([NODES_LOCK, SERVICES_LOCK, networkLock(networkId)], () => {
-    requireFeature({ nodes: nodeRecords(store) }, "services", "service create")
-    const key = keys.serviceNameKey(networkId, name)
-    if (store.get(key)) throw nameTaken(name, networkOf(store, service))
-    const count = changeCount(store, "services", 1)
-    if (count.value > SERVICES_MAX) throw recordsExhausted("service", `${SERVICES_MAX} services`)
-    const { compare, operations, result } = decideWrite(store, service, request)
-    return {
-      compare: [...compare, { key, exists: false }, count.compare],
-      operations: [...operations, count.operation],
-      result,
-    }
-  })
+  const { result, revision } = await transactions.run([NODES_LOCK, SERVICES_LOCK, networkLock(service.networkId)], () =>
+    decideService(store, service, request),
+  )
   return { service: result, revision }
+}
+
+/** Without its addresses. Errors: name_invalid, and those of `newSettings`. */
+export function newService(
+  { name, networkId, fromLabels, ...request }: Params<"createService">,
+  fields: NewFields,
+): ServiceRecord {
+  checkName(name, "service")
+  return { ...fields, name, networkId, vips: [], ...newSettings(name, request), ...(fromLabels && { fromLabels }) }
+}
+
+export function decideService(store: Records, service: ServiceRecord, request: ServiceUpdate): Decision<ServiceRecord> {
+  requireFeature({ nodes: nodeRecords(store) }, "services", "service create")
+  const key = keys.serviceNameKey(service.networkId, service.name)
+  if (store.get(key)) throw nameTaken(service.name, networkOf(store, service))
+  const count = changeCount(store, "services", 1)
+  if (count.value > SERVICES_MAX) throw recordsExhausted("service", `${SERVICES_MAX} services`)
+  const { compare, operations, result } = decideWrite(store, service, request)
+  return {
+    compare: [...compare, { key, exists: false }, count.compare],
+    operations: [...operations, count.operation],
+    result,
+  }
 }
 
 /** Errors: those of `changedSettings`, `chooseVips` and `checkPublishable`; service_not_found. */
 export async function updateService(
   { store, transactions, clock }: ClusterContext,
-  { id, ...request }: Params<"updateService">,
+  params: Params<"updateService">,
 ): Promise<Answer<"updateService">> {
   // Under the first lock no network takes the VNI of the transit.
-  const { result, revision } = await transactions.run([NODES_LOCK, ...locksOf(store, id)], () => {
-    const { value: before, modRevision } = versionedRecord(store, "services", id)
-    if (!before) throw notFound("service", id)
-    const service = { ...before, ...changedSettings(before.name, before, request), updated: timestamp(clock) }
-    const decision = decideWrite(store, service, request, before)
-    if (Bun.deepEquals({ ...decision.result, updated: before.updated }, before))
-      return { compare: [], operations: [], result: before }
-    return { ...decision, compare: [...decision.compare, { key: recordKey("services", id), modRevision }] }
-  })
+  const { result, revision } = await transactions.run([NODES_LOCK, ...locksOf(store, params.id)], () =>
+    decideServiceUpdate(store, params, timestamp(clock)),
+  )
   return { service: result, revision }
 }
 
+export function decideServiceUpdate(
+  store: Records,
+  { id, ...request }: Params<"updateService">,
+  updated: string,
+): Decision<ServiceRecord> {
+  const { value: before, modRevision } = versionedRecord(store, "services", id)
+  if (!before) throw notFound("service", id)
+  const service = { ...before, ...changedSettings(before.name, before, request), updated }
+  const decision = decideWrite(store, service, request, before)
+  if (Bun.deepEquals({ ...decision.result, updated: before.updated }, before))
+    return { compare: [], operations: [], result: before }
+  return { ...decision, compare: [...decision.compare, { key: recordKey("services", id), modRevision }] }
+}
+
 function decideWrite(
-  store: Store,
+  store: Records,
   wanted: ServiceRecord,
   request: ServiceUpdate,
   before?: ServiceRecord,
@@ -107,7 +127,7 @@ export function removeService(
 }
 
 /** The records of their members are left to `ServiceSweeper`. */
-export function serviceRemoval(store: Store, services: readonly ServiceRecord[]): Changes {
+export function serviceRemoval(store: Records, services: readonly ServiceRecord[]): Changes {
   const count = changeCount(store, "services", -services.length)
   const unchanged = ({ id }: ServiceRecord) => {
     const key = recordKey("services", id)
@@ -120,16 +140,16 @@ export function serviceRemoval(store: Store, services: readonly ServiceRecord[])
 }
 
 /** As many services of a network as one transaction can remove. */
-export function someServicesOn(store: Store, networkId: string): ServiceRecord[] {
+export function someServicesOn(store: Records, networkId: string): ServiceRecord[] {
   return recordsByIndex(store, "services", keys.serviceNamesPrefix(networkId)).take(ENDPOINTS_PER_CALL_MAX).toArray()
 }
 
-function locksOf(store: Store, id: string): string[] {
+function locksOf(store: Records, id: string): string[] {
   const service = readRecord(store, "services", id)
   return service ? [SERVICES_LOCK, networkLock(service.networkId)] : [SERVICES_LOCK]
 }
 
-function networkOf(store: Store, { networkId }: ServiceRecord): NetworkRecord {
+function networkOf(store: Records, { networkId }: ServiceRecord): NetworkRecord {
   const network = readRecord(store, "networks", networkId)
   if (!network) throw notFound("network", networkId)
   return network

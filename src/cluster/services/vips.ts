@@ -6,18 +6,18 @@ import * as keys from "../../model/keys.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isRouter } from "../../model/routes.ts"
 import type { ServiceRecord, ServiceUpdate } from "../../model/services/service.ts"
-import type { Store } from "../../store/store.ts"
 import { requestedAddresses } from "../endpoints/endpoints.ts"
 import { addressOutsideSubnets, addressTaken, stoppedContainer } from "../endpoints/errors.ts"
 import { reservationAt } from "../endpoints/reservations.ts"
 import { recordByIndex } from "../records.ts"
+import type { Records } from "../draft.ts"
 
 /**
  * One address of each family: the requested one, else the one that the service has, else the last free one.
  * Errors: address_invalid, address_taken, addresses_exhausted.
  */
 export function chooseVips(
-  store: Store,
+  store: Records,
   network: NetworkRecord,
   service: ServiceRecord,
   { vip, vip6 }: ServiceUpdate,
@@ -38,7 +38,7 @@ export function chooseVips(
     .map(([family, own]) => known.find((each) => familyOf(each) === family) ?? lastFree(store, network, family, own))
 }
 
-function lastFree(store: Store, network: NetworkRecord, family: Family, pools: readonly AddressPool[]): string {
+function lastFree(store: Records, network: NetworkRecord, family: Family, pools: readonly AddressPool[]): string {
   for (const { subnet, gateway } of pools)
     for (let value = lastHostIp(subnet); value >= firstHostIp(subnet); value--) {
       const address = formatIp({ family, value })
@@ -51,7 +51,7 @@ function lastFree(store: Store, network: NetworkRecord, family: Family, pools: r
   })
 }
 
-function holderOf(store: Store, network: NetworkRecord, address: string): string | undefined {
+function holderOf(store: Records, network: NetworkRecord, address: string): string | undefined {
   const service = recordByIndex(store, "services", keys.vipKey(network.id, address))
   if (service) return `service ${service.name}`
   const endpoint = recordByIndex(store, "endpoints", keys.addressKey(network.id, address))

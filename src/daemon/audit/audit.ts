@@ -44,6 +44,10 @@ function logSink(log: Log): AuditSink {
 const CHANGES: Partial<Record<MethodName, { what: string; object: (params: unknown) => string }>> = {
   createNetwork: { what: "network create", object: (params) => field(params, "name") },
   removeNetwork: { what: "network rm", object: (params) => field(params, "id") },
+  applyFile: {
+    what: "apply",
+    object: (params) => `${field(params, "name") || "-"}${field(params, "dryRun") === "true" ? " --dry-run" : ""}`,
+  },
   createEndpoints: { what: "endpoint create", object: (params) => each(params, (one) => field(one, "name")) },
   removeEndpoints: { what: "endpoint rm", object: (params) => each(params, String) },
   freeEndpoints: { what: "endpoint rm", object: (params) => each((params as { ids?: unknown } | null)?.ids, String) },

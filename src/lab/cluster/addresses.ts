@@ -2,20 +2,14 @@
  * Completes the addresses of a lab's workloads: those on further networks, of the second family, and in subnets that the
  * cluster chose. A workload keeps what it has had. Pure.
  */
+import { vipsOf } from "../../model/services/settings.ts"
 import * as z from "zod"
 import { canonicalIp, familyOf, formatIp, parseIp, subnetContains } from "../../model/addresses/ip.ts"
 import { type AddressPool, addressPools, nextFit } from "../../model/addresses/ipam.ts"
 import { validateSubnets } from "../../model/addresses/network-subnets.ts"
 import { endpointName } from "../../model/names.ts"
 import type { NetworkSpec } from "../../model/network.ts"
-import {
-  interfaceFields,
-  interfacesOf,
-  type LabInterface,
-  type LabWorkload,
-  type Topology,
-  vipsOf,
-} from "../topology.ts"
+import { interfaceFields, interfacesOf, type LabInterface, type LabWorkload, type Topology } from "../topology.ts"
 
 /** What a workload has, or had last, on a network. */
 export const usedAddressesSchema = z.object({

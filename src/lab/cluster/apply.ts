@@ -48,10 +48,7 @@ export async function applyCluster(
   }
   const networks = topology.networks.map((network) => network.name)
   await everyNodeSees(topology, clients, networks, networksOf)
-  for (const { spec } of stepsOfKind("service-update")) {
-    const { name, network, ...settings } = spec
-    await first.updateService(qualifiedName({ name, network }), settings)
-  }
+  for (const step of steps) await changeInPlace(first, step)
   progress("workloads")
   const runs = stepsOfKind("workload-run").map((step) => step.workload)
   // Hosts in parallel, the workloads of one host in the order of the file.
@@ -66,6 +63,16 @@ export async function applyCluster(
     ...(await client.list("endpoints")).filter((each) => each.state === "up").map(nameOf),
     ...(await endedWorkloads(topology, clients)).flatMap(endpointNames),
   ])
+}
+
+/** Ignores the other steps. */
+async function changeInPlace(client: Client, step: ClusterStep): Promise<void> {
+  if (step.do === "rule-add") await client.create("rules", step.rule)
+  if (step.do === "rule-remove") await client.remove("rules", step.id)
+  if (step.do === "network-update") await client.updateNetwork(step.name, { closed: step.closed, flows: step.flows })
+  if (step.do !== "service-update") return
+  const { name, network, ...settings } = step.spec
+  await client.updateService(qualifiedName({ name, network }), settings)
 }
 
 function endpointNames({ name, networks }: LabWorkload): string[] {

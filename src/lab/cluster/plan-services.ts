@@ -1,10 +1,11 @@
 /** Plans the changes of a lab's services. One that differs is updated in place, so its connections stay. Pure. */
+import { serviceDifferences } from "../../model/file/differences.ts"
 import { OvlError } from "../../base/errors.ts"
 import { mappingsOverlap, parsePortMapping } from "../../model/port-mapping.ts"
 import type { ServiceSpec } from "../../model/services/service.ts"
-import { newSettings, type ServiceSettings } from "../../model/services/settings.ts"
+import { newSettings, type ServiceSettings, vipsOf } from "../../model/services/settings.ts"
 import type { LabState } from "../saved-state.ts"
-import { interfacesOf, qualifiedName, type Topology, vipsOf } from "../topology.ts"
+import { interfacesOf, qualifiedName, type Topology } from "../topology.ts"
 import type { ClusterStep } from "./steps.ts"
 
 export interface ObservedService extends ServiceSettings {
@@ -36,7 +37,7 @@ export function planServices(
   const dropped = live.filter((each) => own.has(qualifiedName(each)) && isUnwanted(each))
   const removed = new Set([...doomed, ...dropped].map(qualifiedName))
   const kept = new Map(live.map((each) => [qualifiedName(each), each] as const).filter(([name]) => !removed.has(name)))
-  const differs = (spec: ServiceSpec) => !isAsWanted(asObserved(spec), kept.get(qualifiedName(spec))!)
+  const differs = (spec: ServiceSpec) => serviceDifferences(spec, kept.get(qualifiedName(spec))!).length > 0
   const { present = [], missing = [] } = Object.groupBy(services, (spec) =>
     kept.has(qualifiedName(spec)) ? "present" : "missing",
   )
@@ -63,14 +64,6 @@ function holdsWhatOthersGet(found: ObservedService, { services = [], workloads }
   return (
     found.vips.some((vip) => addresses.includes(vip)) ||
     found.publish.some((mapping) => ports.some((other) => mappingsOverlap(mapping, other)))
-  )
-}
-
-/** A service keeps an address that the file does not fix. */
-function isAsWanted(wanted: ObservedService, found: ObservedService): boolean {
-  const keys = ["ports", "select", "check", "intervalMs", "publish"] as const
-  return (
-    keys.every((key) => Bun.deepEquals(wanted[key], found[key])) && wanted.vips.every((vip) => found.vips.includes(vip))
   )
 }
 

@@ -8,12 +8,13 @@ import { endpointName } from "../../model/names.ts"
 import { type LabState, type SavedNode, savedNetworks, savedWorkloads } from "../saved-state.ts"
 import { firstServer, interfacesOf, type LabHost, type LabWorkload, type Topology } from "../topology.ts"
 import { assignAddresses, type UsedAddresses, usedAddresses } from "./addresses.ts"
+import { type ObservedRules, planRules } from "./plan-rules.ts"
 import { type ObservedService, planServices } from "./plan-services.ts"
 import { type ClusterStep, nodeOptions } from "./steps.ts"
 import { outerAddress, portOf } from "../sites/reach.ts"
 
 /** The cluster as its daemons report it. */
-export interface ObservedCluster {
+export interface ObservedCluster extends ObservedRules {
   networks: readonly string[]
   /** Those of `networks` that are not secure. */
   plainNetworks?: readonly string[]
@@ -102,7 +103,7 @@ function labDiffersError(lab: string, why: string, remedy?: string): OvlError {
 }
 
 /**
- * Steps for networks, services and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
+ * Steps for networks, rules, services and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
  * if a network that must be removed or replaced has endpoints that do not belong to the lab; name_taken (conflict) if
  * a new workload would replace a running one that was created by hand.
  */
@@ -129,6 +130,7 @@ export function planCluster(
     ...removals.map(({ name, host }): ClusterStep => ({ do: "workload-remove", name, host })),
     ...outdated.map((name): ClusterStep => ({ do: "network-remove", name })),
     ...networks.map((spec): ClusterStep => ({ do: "network-create", spec })),
+    ...planRules(before, wanted, live, outdated),
     ...services.updates,
     ...runs.map((workload): ClusterStep => ({ do: "workload-run", workload })),
     // After the workloads, so that no service is given an address that the file has for one of them.
@@ -165,9 +167,12 @@ function refuseForeignEndpoints(
   const verb = wanted.networks.some((each) => each.name === network) ? "changed" : "removed"
   const names = foreign.map((each) => each.name).join(", ")
   const why = `${names} ${foreign.length > 1 ? "are" : "is"} attached to it and not in the file`
+  const { name, node } = foreign[0]!
+  const workload = workloadsOn(live, node).find((each) => [each.name, `${each.name}.${network}`].includes(name))
+  const command = workload ? `rm --force ${workload.name}` : `detach ${name}`
   throw new OvlError("lab_network_in_use", `lab ${wanted.name}: network ${network} cannot be ${verb}: ${why}`, {
     kind: "conflict",
-    hint: `remove it: \`ovl lab exec --name ${wanted.name} ${foreign[0]!.node} -- ovl rm --force ${foreign[0]!.name}\``,
+    hint: `remove it: \`ovl lab exec --name ${wanted.name} ${node} -- ovl ${command}\``,
   })
 }
 

@@ -2,6 +2,8 @@
  * Steps that change the cluster of a lab: start and remove nodes, networks and workloads. Each corresponds to one `ovl`
  * command, which `--dry-run` prints.
  */
+import { ruleAddCommand } from "../../model/rules/settings.ts"
+import { vipsOf } from "../../model/services/settings.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { unreachable } from "../../base/assert.ts"
 import type { NetworkSpec } from "../../model/network.ts"
@@ -9,11 +11,11 @@ import type { ServiceSpec } from "../../model/services/service.ts"
 import {
   type LabHost,
   type LabRoute,
+  type LabRule,
   type LabWorkload,
   qualifiedName,
   routeWords,
   type Topology,
-  vipsOf,
 } from "../topology.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { addressFrom, portOf, serversToJoin } from "../sites/reach.ts"
@@ -24,6 +26,9 @@ export type ClusterStep =
   | { do: "node-remove"; name: string }
   | { do: "network-create"; spec: NetworkSpec }
   | { do: "network-remove"; name: string }
+  | { do: "network-update"; name: string; closed: boolean; flows: boolean }
+  | { do: "rule-add"; rule: LabRule }
+  | { do: "rule-remove"; id: string }
   | { do: "service-create"; spec: ServiceSpec }
   | { do: "service-update"; spec: ServiceSpec }
   | { do: "service-remove"; name: string }
@@ -80,25 +85,6 @@ export function renderClusterStep(topology: Topology, server: LabHost, step: Clu
       return on(step.host.name, nodeArguments(topology, step.host, step.server))
     case "node-remove":
       return on(step.name, ["leave"])
-    case "network-create":
-      return on(server.name, ["network", "create", ...networkWords(step.spec)])
-    case "network-remove":
-      return on(server.name, ["network", "rm", step.name])
-    case "service-create":
-      return on(server.name, [
-        "service",
-        "create",
-        step.spec.name,
-        "--network",
-        step.spec.network,
-        ...serviceWords(step.spec),
-      ])
-    case "service-update": {
-      const unpublish = step.spec.publish?.length ? [] : ["--unpublish"]
-      return on(server.name, ["service", "update", qualifiedName(step.spec), ...serviceWords(step.spec), ...unpublish])
-    }
-    case "service-remove":
-      return on(server.name, ["service", "rm", step.name])
     case "workload-run":
       return on(step.workload.host, ["run", "-d", ...workloadWords(step.workload)]) + furtherAddresses(step.workload)
     case "workload-exec":
@@ -111,6 +97,39 @@ export function renderClusterStep(topology: Topology, server: LabHost, step: Clu
       return inside(step.workload, ["sh", "-c", "pkill -CONT --ns $$ --nslist net"])
     case "workload-remove":
       return on(step.host, ["rm", "--force", step.name])
+    case "rule-add":
+      return `${on(server.name, [])}${ruleAddCommand(step.rule.network, step.rule).replace("ovl ", "")}`
+    default:
+      return on(server.name, objectWords(step))
+  }
+}
+
+function objectWords(
+  step: Extract<ClusterStep, { do: `${"network" | "service"}-${string}` | "rule-remove" }>,
+): string[] {
+  switch (step.do) {
+    case "network-create":
+      return ["network", "create", ...networkWords(step.spec)]
+    case "network-update":
+      return [
+        "network",
+        "update",
+        step.name,
+        step.closed ? "--closed" : "--open",
+        step.flows ? "--flows" : "--no-flows",
+      ]
+    case "network-remove":
+      return ["network", "rm", step.name]
+    case "rule-remove":
+      return ["rule", "rm", step.id]
+    case "service-create":
+      return ["service", "create", step.spec.name, "--network", step.spec.network, ...serviceWords(step.spec)]
+    case "service-update": {
+      const unpublish = step.spec.publish?.length ? [] : ["--unpublish"]
+      return ["service", "update", qualifiedName(step.spec), ...serviceWords(step.spec), ...unpublish]
+    }
+    case "service-remove":
+      return ["service", "rm", step.name]
     default:
       return unreachable(step)
   }
@@ -130,6 +149,8 @@ function networkWords(spec: NetworkSpec): string[] {
   if (spec.multicast) words.push("--multicast")
   if (spec.allowSpoof) words.push("--allow-spoof")
   if (spec.noDhcp) words.push("--no-dhcp")
+  if (spec.closed) words.push("--closed")
+  if (spec.flows) words.push("--flows")
   for (const [key, value] of Object.entries(spec.labels ?? {})) words.push("--label", `${key}=${value}`)
   return words
 }

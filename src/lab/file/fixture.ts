@@ -1,5 +1,5 @@
 /** Test support: a valid lab file and helpers to make it invalid. */
-import { LabFileError } from "./file-error.ts"
+import { FileError } from "../../model/file/file-error.ts"
 import { readLabFile } from "./read.ts"
 
 export const GOOD = `name: lab
@@ -24,7 +24,7 @@ export function mistakesOf(text: string): string[] {
     readLabFile("f", text)
     return []
   } catch (error) {
-    if (!(error instanceof LabFileError)) throw error
+    if (!(error instanceof FileError)) throw error
     return error.mistakes.map(({ line, column, what, why }) => `${line}:${column} ${what}: ${why}`)
   }
 }

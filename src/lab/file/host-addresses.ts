@@ -10,8 +10,8 @@ import {
   parseCidr,
   parseIpv4,
 } from "../../model/addresses/ipv4.ts"
-import { type MistakeReport, UniqueValues } from "./file-error.ts"
-import type { Path } from "./yaml-source.ts"
+import { type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
+import type { Path } from "../../model/file/yaml-source.ts"
 
 /** A /29 has addresses for five nodes and the gateway. */
 const PREFIX_MIN = 8

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join, resolve } from "node:path"
-import { REPORTED_MISTAKES_MAX } from "./file-error.ts"
+import { REPORTED_MISTAKES_MAX } from "../../model/file/file-error.ts"
 import { type Topology, topologySchema } from "../topology.ts"
 import { GOOD, mistakesOf, withLine } from "./fixture.ts"
 import { labJsonSchema } from "./schema.ts"
@@ -99,9 +99,9 @@ test("a long line is reduced to the part around the mistake", () => {
   )
 })
 
-test("exponentially growing aliases are rejected without being expanded", () => {
+test("exponentially growing aliases are rejected", () => {
   const levels = Array.from({ length: 20 }, (_, n) => `a${n + 1}: &a${n + 1} [${`*a${n},`.repeat(9)}*a${n}]\n`).join("")
-  expect(mistakesOf(`a0: &a0 lol\n${levels}`)[0]).toContain("aliases are not supported")
+  expect(mistakesOf(`a0: &a0 lol\n${levels}`)[0]).toContain("more than 100000 values")
 })
 
 test("scalars that are used as strings keep their source text", () => {
@@ -179,6 +179,7 @@ test("every sample is valid, refers to the schema, and has the name of its file"
     "sites",
     "three-hosts",
     "three-servers",
+    "three-tier",
   ])
   for (const file of samples) {
     const text = readFileSync(join(ROOT, "labs", file), "utf8")

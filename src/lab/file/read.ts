@@ -1,17 +1,19 @@
 /** Parses the text of a lab file into a complete topology, or throws an error that lists all mistakes. Pure. */
+import { tryOr } from "../../base/errors.ts"
+import { parsePortMapping } from "../../model/port-mapping.ts"
 import { checkName } from "../../model/names.ts"
 import { runsPrograms, type Topology } from "../topology.ts"
-import { checkShape } from "./check-shape.ts"
-import { LabFileError, MistakeReport, UniqueValues } from "./file-error.ts"
+import { type FileFormat, parseFile } from "../../model/file/parse.ts"
+import { resolveNetworks } from "../../model/file/resolve-networks.ts"
+import { LAB_FILE_MAX_BYTES, LAB_NETWORKS_MAX, LAB_NODES_MAX, LAB_SITES_MAX, LAB_WORKLOADS_MAX } from "../limits.ts"
+import { type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import { resolveFaults } from "./resolve-faults.ts"
-import { resolveServices, withService } from "./resolve-services.ts"
+import { withService } from "./resolve-services.ts"
 import { resolveUnderlay, unknownName } from "./resolve-underlay.ts"
 import { type ForeignAddress, resolveWorkloads } from "./resolve-workloads.ts"
-import type { LabFile } from "./schema.ts"
-import { type Path, YamlSource } from "./yaml-source.ts"
-import type { NetworkSpec } from "../../model/network.ts"
+import { type LabFile, labFileSchema } from "./schema.ts"
+import type { Path } from "../../model/file/yaml-source.ts"
 import { parseIp, bareIp } from "../../model/addresses/ip.ts"
-import { NONE, subnetRequest, validateSubnets } from "../../model/addresses/network-subnets.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import {
   EXPECTATION_FORMS,
@@ -20,10 +22,17 @@ import {
   PATH_KINDS,
   type ReachExpectation,
 } from "../expectation.ts"
-import { parseRouters } from "../../model/routes.ts"
 import text from "../../../labs/red-green.yaml" with { type: "text" }
 
 const DEFAULT_KV_PREFIX = "ovl"
+
+const LAB_FORMAT: FileFormat<LabFile> = {
+  schema: labFileSchema,
+  maxBytes: LAB_FILE_MAX_BYTES,
+  sections: { sites: LAB_SITES_MAX, nodes: LAB_NODES_MAX, networks: LAB_NETWORKS_MAX, workloads: LAB_WORKLOADS_MAX },
+  code: "lab_file_invalid",
+  hint: "correct the file; `ovl lab validate FILE` checks it without creating anything",
+}
 
 export interface ReadOptions {
   /** Replaces the name in the file. */
@@ -34,18 +43,13 @@ export interface ReadOptions {
   foreign?: readonly ForeignAddress[]
 }
 
-/** `path` is the file name for error messages. Errors: LabFileError (usage), name_invalid. */
+/** `path` is the file name for error messages. Errors: FileError (usage), name_invalid. */
 export function readLabFile(path: string, text: string, { name, known, foreign = [] }: ReadOptions = {}): Topology {
   // Before `known` uses the name in a path.
   if (name !== undefined) checkName(name, "lab")
-  const source = new YamlSource(text)
-  const mistakes = [...source.mistakes]
-  const file = mistakes.length === 0 ? checkShape(source, mistakes) : null
-  const report = new MistakeReport(source)
-  const before = file === null ? null : (known?.(name ?? file.name) ?? null)
-  const topology = file === null ? null : resolve(file, report, before, foreign)
-  mistakes.push(...report.mistakes)
-  if (mistakes.length > 0 || topology === null) throw new LabFileError(path, text, mistakes)
+  const topology = parseFile(LAB_FORMAT, path, text, (file, report) =>
+    resolve(file, report, known?.(name ?? file.name) ?? null, foreign),
+  )
   return name === undefined ? topology : { ...topology, name }
 }
 
@@ -58,10 +62,18 @@ function resolve(
   // Nodes, the outside host and workloads share one set of names: expectations refer to them by name only.
   const names = new UniqueValues()
   const underlay = resolveUnderlay(file, report, names, before)
-  const networks = resolveNetworks(file, report)
+  // A malformed port is reported with its workload.
+  const published = Object.entries(file.workloads ?? {}).flatMap(([owner, { ports = [] }]) =>
+    ports.flatMap((text) => tryOr([], () => ({ owner, mapping: parsePortMapping(text) }))),
+  )
+  const { networks, rules, services } = resolveNetworks(file, report, published)
   if (underlay === null) return null
-  const services = resolveServices(file, report)
-  const defined = { ...underlay, networks, ...(services.length > 0 && { services }) }
+  const defined = {
+    ...underlay,
+    networks,
+    ...(rules.length > 0 && { rules }),
+    ...(services.length > 0 && { services }),
+  }
   const members = { ...defined, workloads: resolveWorkloads(file, defined, report, names, before, foreign) }
   return {
     name: file.name,
@@ -70,64 +82,6 @@ function resolve(
     ...members,
     ...resolveFaults(file, members, report),
     expect: resolveExpectations(file, members, report),
-  }
-}
-
-type NetworkEntry = NonNullable<LabFile["networks"]>[string]
-
-/** Converts the networks of a lab file to the requests of `ovl network create`. */
-function resolveNetworks(file: LabFile, report: MistakeReport): NetworkSpec[] {
-  const names = new UniqueValues()
-  const vnis = new UniqueValues()
-  return Object.entries(file.networks ?? {}).map(([name, entry]) => {
-    const path = ["networks", name]
-    const other = names.claim(name, name)
-    if (other !== null) report.addForKey(path, `the name is used by ${other}: case is ignored`)
-    const owner = entry.vni === undefined ? null : vnis.claim(String(entry.vni), `network ${name}`)
-    if (owner !== null) report.add([...path, "vni"], `VNI ${entry.vni} is used by ${owner}`)
-    checkSwitches(path, entry, report)
-    const spec = specOf(name, entry, report)
-    const at = [...path, entry.subnet === undefined ? "ip-range" : "subnet"]
-    const subnets = report.validate(at, () => validateSubnets(spec)?.subnets ?? [])
-    if (subnets) report.validate([...path, "router"], () => parseRouters(spec.routers ?? [], subnets))
-    return spec
-  })
-}
-
-/** The values that `subnet: none` implies. */
-const WIRE_SWITCHES = { internal: true, multicast: true, "allow-spoof": true, dhcp: false, "no-dhcp": true } as const
-
-/** Reports switches that contradict another key. */
-function checkSwitches(path: Path, entry: NetworkEntry, report: MistakeReport): void {
-  if (entry.dhcp !== undefined && entry.dhcp === entry["no-dhcp"]) report.add([...path, "dhcp"], "contradicts no-dhcp")
-  if (![entry.subnet].flat().includes(NONE)) return
-  for (const [key, implied] of Object.entries(WIRE_SWITCHES))
-    if (entry[key as keyof NetworkEntry] === !implied) report.add([...path, key], `always ${implied} with subnet: none`)
-}
-
-/** Keys that the file does not have are left out: saved and new requests are compared as JSON. */
-function specOf(name: string, entry: NetworkEntry, report: MistakeReport): NetworkSpec {
-  const path = ["networks", name]
-  const requested = entry.subnet === undefined ? [] : [entry.subnet].flat()
-  const gateways = entry.gateway === undefined ? [] : [entry.gateway].flat()
-  const malformed = gateways.filter((gateway) => gateway !== NONE && parseIp(gateway) === null)
-  for (const gateway of malformed) report.add([...path, "gateway"], `${gateway}: not an IP address`)
-  const wellFormed = gateways.filter((gateway) => !malformed.includes(gateway))
-  const subnets =
-    report.validate([...path, "gateway"], () => subnetRequest(requested, wellFormed)) ?? subnetRequest(requested, [])
-  return {
-    name,
-    ...subnets,
-    ...(entry.router !== undefined && { routers: [entry.router].flat() }),
-    ...(entry["ip-range"] !== undefined && { ipRange: entry["ip-range"] }),
-    ...(entry.vni !== undefined && { vni: entry.vni }),
-    ...(entry.mtu !== undefined && { mtu: entry.mtu }),
-    ...(entry.internal && { internal: true }),
-    ...(entry.secure && { secure: true }),
-    ...(entry.multicast && { multicast: true }),
-    ...(entry["allow-spoof"] && { allowSpoof: true }),
-    ...((entry["no-dhcp"] || entry.dhcp === false) && { noDhcp: true }),
-    ...report.labels(path),
   }
 }
 

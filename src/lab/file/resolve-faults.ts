@@ -4,10 +4,10 @@ import { checkLimits, checkSharedNetwork, checkVisible, kindOfMembers } from "..
 import { checkJitter, parseValue, type ValueName } from "../faults/values.ts"
 import { sitesOfHosts } from "../sites/reach.ts"
 import type { Topology } from "../topology.ts"
-import { type MistakeReport, UniqueValues } from "./file-error.ts"
+import { type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import { unknownName } from "./resolve-underlay.ts"
 import type { LabFile } from "./schema.ts"
-import type { Path } from "./yaml-source.ts"
+import type { Path } from "../../model/file/yaml-source.ts"
 
 type LinkEntry = NonNullable<NonNullable<LabFile["underlay"]>["links"]>[number]
 type Members = Pick<Topology, "hosts" | "sites" | "outside" | "workloads">

@@ -4,10 +4,10 @@ import { containsAddress, formatCidr, parseIpv4 } from "../../model/addresses/ip
 import { obstacleTo } from "../sites/reach.ts"
 import { type LabSite, overlaps, parseTraffic, type Traffic, TRAFFIC_FORMS } from "../sites/site.ts"
 import type { LabHost, Topology } from "../topology.ts"
-import type { MistakeReport } from "./file-error.ts"
+import type { MistakeReport } from "../../model/file/file-error.ts"
 import { type AddressRequest, Segment } from "./host-addresses.ts"
 import type { LabFile } from "./schema.ts"
-import type { Path } from "./yaml-source.ts"
+import type { Path } from "../../model/file/yaml-source.ts"
 
 const DEFAULT_SUBNET = "192.168.1.0/24"
 /** As `public-address` of a node: the next free address of the underlay. */

@@ -5,9 +5,9 @@ import type { NetworkRecord } from "../../model/network.ts"
 import { isDefaultRoute, isWayOut, parseRoute, parseRoutes, routerRoutes } from "../../model/routes.ts"
 import { checkSysctl } from "../../model/sysctls.ts"
 import { interfacesOf, type LabRoute, type LabWorkload } from "../topology.ts"
-import { type MistakeReport, UniqueValues } from "./file-error.ts"
+import { type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import type { WorkloadEntry } from "./schema.ts"
-import type { Path } from "./yaml-source.ts"
+import type { Path } from "../../model/file/yaml-source.ts"
 
 /** Without subnets if the cluster chooses them. */
 export type FileNetwork = Pick<NetworkRecord, "subnets" | "routers" | "internal">

@@ -6,11 +6,11 @@ import { parseValue } from "../faults/values.ts"
 import { SWITCH_NAMESPACE } from "../paths.ts"
 import type { LabHost, Topology } from "../topology.ts"
 import { SWITCH_BRIDGE } from "../underlay/desired.ts"
-import type { MistakeReport, UniqueValues } from "./file-error.ts"
+import type { MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import { Segment } from "./host-addresses.ts"
 import { checkSites, publicAddressRequests, resolveSites, siteFieldsOf, siteSegments } from "./resolve-sites.ts"
 import type { LabFile } from "./schema.ts"
-import type { Path } from "./yaml-source.ts"
+import type { Path } from "../../model/file/yaml-source.ts"
 
 const DEFAULT_SUBNET = "192.168.1.0/24"
 /** With sites the underlay is the internet, and the private ranges are theirs. TEST-NET-2 of RFC 5737. */

@@ -2,6 +2,7 @@
  * Resolves the workloads of a lab file. Addresses on the first network are assigned here and not by the cluster, so that a
  * lab has the same addresses each time it is created. `cluster/addresses.ts` assigns the others.
  */
+import { vipsOf } from "../../model/services/settings.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import {
   canonicalIp,
@@ -32,14 +33,13 @@ import {
   type LabInterface,
   type LabWorkload,
   type Topology,
-  vipsOf,
 } from "../topology.ts"
-import { type MistakeReport, UniqueValues } from "./file-error.ts"
-import { pathOfService } from "./resolve-services.ts"
+import { type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
+import { pathOfService } from "../../model/file/resolve-networks.ts"
 import { commandOf, type FileNetwork, resolveStartup } from "./resolve-startup.ts"
 import { unknownName } from "./resolve-underlay.ts"
 import type { LabFile, WorkloadEntry } from "./schema.ts"
-import type { Path } from "./yaml-source.ts"
+import type { Path } from "../../model/file/yaml-source.ts"
 
 /** The addresses of a network. */
 interface AddressSpace {

@@ -11,31 +11,22 @@ import {
   PORT_MAPPINGS_PER_WORKLOAD_MAX,
   PORT_MAX,
   ROUTES_PER_WORKLOAD_MAX,
-  SUBNETS_PER_NETWORK_MAX,
-  VNI_MAX,
   VXLAN_OVERHEAD_V4_BYTES,
 } from "../../base/limits.ts"
-import { NAME_PATTERN, NAME_RULE } from "../../model/name-rule.ts"
-import { serviceEntrySchema } from "../../model/services/file-entry.ts"
+import { described, name, networkEntrySchema, scalar, text } from "../../model/file/schema.ts"
 import { SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 
 const EXPECTATIONS_MAX = 512
 const LINKS_MAX = 256
 const TRAFFIC_ENTRIES_MAX = 32
-const TEXT_MAX_CHARS = 4_096
 const COMMAND_MAX_WORDS = 128
 const EXEC_COMMANDS_MAX = 256
 /** Room for a configuration file in a here-document. One argument of a program holds 128 KiB. */
 const SCRIPT_MAX_CHARS = 32_000
 
-const described = <T extends z.ZodType>(schema: T, description: string): T => schema.meta({ description })
-
-const name = z.string().regex(NAME_PATTERN, NAME_RULE)
 /** Also the name of the node's interface on the switch. */
 const nodeName = name.max(IFNAME_MAX_CHARS)
 const siteName = name.max(IFNAME_MAX_CHARS - SITE_BRIDGE_PREFIX.length)
-const text = z.string().min(1).max(TEXT_MAX_CHARS)
-const scalar = z.union([z.string().max(TEXT_MAX_CHARS), z.number(), z.boolean()])
 const underlayMtu = z
   .int()
   .min(MTU_MIN_BYTES + VXLAN_OVERHEAD_V4_BYTES)
@@ -112,41 +103,6 @@ const nodeSchema = z.strictObject({
   link: described(state, "down: its cable is set down when the lab is up").optional(),
 })
 
-const networkSchema = z.strictObject({
-  subnet: described(
-    z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
-    "One subnet or several, IPv4 or IPv6; none for a wire without addresses; default: chosen by the cluster",
-  ).optional(),
-  gateway: described(
-    z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
-    "Gateway address, the same on every node, or none; default: the first address of its subnet",
-  ).optional(),
-  router: described(
-    z.union([text, z.array(text).min(1).max(2)]),
-    "Address of the workload that is the default route of the others; one for each family",
-  ).optional(),
-  "ip-range": described(text, "Part of a subnet from which addresses are assigned").optional(),
-  vni: described(
-    z.int().min(1).max(VNI_MAX),
-    "VXLAN network identifier; default: the next free one from 256",
-  ).optional(),
-  mtu: described(
-    z.int().min(MTU_MIN_BYTES).max(MTU_MAX_BYTES),
-    "MTU in bytes; default: that of the underlay minus 50",
-  ).optional(),
-  internal: described(z.boolean(), "No connection to the outside").optional(),
-  secure: described(z.boolean(), "Encrypt between nodes with WireGuard").optional(),
-  multicast: described(z.boolean(), "Forward multicast and broadcast between nodes").optional(),
-  "allow-spoof": described(z.boolean(), "Let endpoints send from other MAC and IP addresses than their own").optional(),
-  dhcp: described(z.boolean(), "Answer the DHCP requests of guests; default: true").optional(),
-  "no-dhcp": described(z.boolean(), "The opposite of dhcp, as on the command line").optional(),
-  labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),
-  services: described(
-    z.record(name, serviceEntrySchema),
-    "Its services, as `ovl service create` makes them",
-  ).optional(),
-})
-
 const interfaceSchema = z.strictObject({
   ip: described(text, "Address; default: the next free one").optional(),
   ip6: described(text, "IPv6 address, in addition to an IPv4 one").optional(),
@@ -195,7 +151,7 @@ const workloadSchema = z.strictObject({
 export const SECTIONS = {
   sites: siteSchema,
   nodes: nodeSchema,
-  networks: networkSchema,
+  networks: networkEntrySchema,
   workloads: workloadSchema,
 } as const
 
@@ -210,7 +166,7 @@ export const labFileSchema = z.strictObject({
   outside: described(outsideSchema, "A host that represents the internet").optional(),
   sites: described(z.record(siteName, siteSchema), "Private subnets, each behind a router with NAT").optional(),
   nodes: described(z.record(nodeName, nodeSchema), "The nodes: a daemon each, in its own namespaces"),
-  networks: described(z.record(name, networkSchema), "The networks of the cluster").optional(),
+  networks: described(z.record(name, networkEntrySchema), "The networks of the cluster").optional(),
   workloads: described(z.record(name, workloadSchema), "The workloads, as `ovl run -d` creates them").optional(),
   expect: described(
     z.array(text).max(EXPECTATIONS_MAX),
@@ -219,22 +175,6 @@ export const labFileSchema = z.strictObject({
 })
 export type LabFile = z.infer<typeof labFileSchema>
 export type WorkloadEntry = z.infer<typeof workloadSchema>
-
-/** Planned keys of a network; rejected with their own message. */
-export const NOT_AVAILABLE_KEYS = ["tenant"]
-
-/** The valid keys at this path, for suggestions; null if any key is valid. */
-export function keysAt(path: readonly (string | number)[]): string[] | null {
-  const [section, , ...rest] = path
-  if (section === undefined) return Object.keys(labFileSchema.shape)
-  if (section === "underlay" && path.length === 1) return Object.keys(underlaySchema.shape)
-  if (section === "underlay") return Object.keys((path[1] === "links" ? linkSchema : partitionSchema).shape)
-  if (section === "outside") return Object.keys(outsideSchema.shape)
-  if (section === "workloads" && rest[0] === "networks") return Object.keys(interfaceSchema.shape)
-  if (section === "networks" && rest[0] === "services") return Object.keys(serviceEntrySchema.shape)
-  const schema = SECTIONS[section as keyof typeof SECTIONS]
-  return schema && path.length === 2 && rest.length === 0 ? Object.keys(schema.shape) : null
-}
 
 // Generates `schemas/lab.schema.json`, with which editors complete and validate lab files.
 

@@ -6,7 +6,7 @@ import { GOOD, mistakesOf, withLine } from "./fixture.ts"
 const WRONG: [what: string, text: string, expected: string[]][] = [
   ["nothing", "", ["1:1 : the file is empty"]],
   ["only a comment", "# a lab\n", ["1:1 : the file is empty"]],
-  ["no mapping", "- a\n", ["1:1 : a lab file is a mapping of keys to values, not a list"]],
+  ["no mapping", "- a\n", ["1:1 : the file must be a mapping of keys to values, not a list"]],
   [
     "no YAML",
     "name: [a\n",
@@ -16,7 +16,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   ["a no-break space", "name:\u00a0lab\nnodes:\n  n1:\n", ["1:6 : a no-break space (U+00A0): write a plain space"]],
   ["nothing but a name", "name: lab\n", ["1:1 : nodes is missing"]],
   ["a key twice", withLine(4, "  n1:"), ["4:3 nodes.n1: the key is defined twice"]],
-  ["two documents", `${GOOD}---\n${GOOD}`, ["15:1 : a lab file must have a single YAML document"]],
+  ["two documents", `${GOOD}---\n${GOOD}`, ["15:1 : the file must have a single YAML document"]],
   [
     "an unknown key, nearly right",
     withLine(3, "  n1: { adress: 1.1.1.1 }"),
@@ -95,9 +95,9 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
     ["11:3 workloads.n2: the name n2 is used by node n2"],
   ],
   [
-    "an alias",
-    "name: &x lab\nkv-prefix: *x\nnodes: { n1: }\n",
-    ["2:12 kv-prefix: aliases are not supported: write the value itself"],
+    "an alias without an anchor",
+    "name: lab\nkv-prefix: *x\nnodes: { n1: }\n",
+    ["2:12 kv-prefix: no anchor &x precedes this alias"],
   ],
   ["a tag", "name: !!str lab\nnodes: { n1: }\n", ["1:13 name: the tag tag:yaml.org,2002:str is not supported"]],
   ["a key that is no word", "name: lab\n? [a]\n: b\nnodes: { n1: }\n", ["2:3 : a key must be a scalar"]],

@@ -1,4 +1,5 @@
 /** The lab that is verified: nodes, networks and workloads from the API, with the path of each network namespace. */
+import type { RuleView } from "../../model/rules/rule.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import { BRIDGE_NAME, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.ts"
@@ -7,7 +8,7 @@ import { endpointName } from "../../model/names.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { PathView, StatusView } from "../../model/node.ts"
 import type { ServiceView } from "../../model/services/service.ts"
-import { listServices } from "../cluster/observe.ts"
+import { listIfKnown } from "../cluster/observe.ts"
 import { type ObservedWorkload, observeWorkloads } from "../cluster/startup-state.ts"
 import { clientOf, pathInsideHost } from "../host/daemon.ts"
 import { hasFirewall, type Inside, readInside } from "../host/inside.ts"
@@ -59,6 +60,7 @@ export interface VerifiedHost {
   networks: NetworkView[]
   /** Endpoints of all nodes, as this node's API lists them. */
   endpoints: EndpointView[]
+  rules: RuleView[]
   services: ServiceView[]
   /** Translates a path inside the host to one for this process. */
   pathInside(path: string): string
@@ -127,7 +129,7 @@ function incomplete(why: string): OvlError {
   return new OvlError("lab_incomplete", `the lab is incomplete: ${why}`, { hint: "repair it with `ovl lab up`" })
 }
 
-type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints" | "services">
+type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints" | "rules" | "services">
 
 /**
  * Reads each node's view. A node that cannot reach a leader cannot list cluster objects, so those are taken from
@@ -164,27 +166,35 @@ async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedH
 }
 
 async function listClusterObjects(client: Client): Promise<ClusterObjects> {
-  const lists = [client.list("networks"), client.list("endpoints"), listServices(client)] as const
-  const [networks, endpoints, services] = await Promise.all(lists)
-  return { networks, endpoints, services }
+  const [networks, endpoints, rules, services] = await Promise.all([
+    client.list("networks"),
+    client.list("endpoints"),
+    listIfKnown(client, "rules"),
+    listIfKnown(client, "services"),
+  ])
+  return { networks, endpoints, rules, services }
 }
 
 /** Derives `local` of each network for `host` from its endpoints. */
-function asSeenFrom(host: string, { networks, endpoints, services }: ClusterObjects): ClusterObjects {
+function asSeenFrom(host: string, { networks, endpoints, ...rest }: ClusterObjects): ClusterObjects {
   const localTo = ({ id, name }: NetworkView): NetworkView["local"] => {
     const isHere = endpoints.some((each) => each.network === name && each.node === host)
     return isHere ? { netns: hiddenNamespace(id), bridge: BRIDGE_NAME, vxlan: VXLAN_NAME } : null
   }
-  return { endpoints, services, networks: networks.map((network) => ({ ...network, local: localTo(network) })) }
+  return { ...rest, endpoints, networks: networks.map((network) => ({ ...network, local: localTo(network) })) }
 }
 
-/** Other workloads on the network of `from` that are connected to it. */
+/** Other workloads on the network of `from` that are connected to it. None on a closed network: it has its own check. */
 export function networkPeers(context: VerifyContext, from: VerifiedWorkload): VerifiedWorkload[] {
-  return context.workloads.filter((to) => {
-    const inTouch =
-      areConnected(context.topology, from.host.name, to.host.name) && areConnected(context.topology, from.name, to.name)
-    return to !== from && to.network.id === from.network.id && inTouch
-  })
+  if (from.network.closed) return []
+  return context.workloads.filter(
+    (to) => to !== from && to.network.id === from.network.id && areInTouch(context, from, to),
+  )
+}
+
+/** Whether no fault is between the two. */
+export function areInTouch({ topology }: VerifyContext, from: VerifiedWorkload, to: VerifiedWorkload): boolean {
+  return areConnected(topology, from.host.name, to.host.name) && areConnected(topology, from.name, to.name)
 }
 
 export function pathTo({ paths }: StatusView, node: string): PathView | undefined {

@@ -13,6 +13,7 @@ import { egressChecks } from "./checks/egress.ts"
 import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
 import { loadSettledContext, pathChecks } from "./checks/paths.ts"
+import { checkRules } from "./checks/rules.ts"
 import { checkServices } from "./checks/services.ts"
 import { recordChecks } from "./checks/store.ts"
 import { wireChecks } from "./checks/wire.ts"
@@ -55,10 +56,12 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
     )
     const records = await run("health and store", () => runChecks(recordChecks(context)))
     const services = topology.services ? await run("services", () => checkServices(context)) : []
-    const checks = [...wire, ...kernel, ...records, ...services]
-    if (context.topology.expect.length === 0) return checks
-    // The expectations open their own, one for each address.
+    // The next checks open their own, one for each address.
     responders.dispose()
+    const isAnyClosed = [...topology.networks, ...context.hosts[0]!.networks].some(({ closed }) => closed)
+    const rules = isAnyClosed ? await run("rules", () => checkRules(context)) : []
+    const checks = [...wire, ...kernel, ...records, ...services, ...rules]
+    if (context.topology.expect.length === 0) return checks
     return [...checks, ...(await run("expectations of the file", () => checkExpectations(context)))]
   } catch (error) {
     progress.failed()

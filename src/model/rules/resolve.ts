@@ -1,8 +1,7 @@
 /** What a rule allows at present, as a function of the catalog. */
 import type { Subnet } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
-import type { EndpointRecord } from "../endpoint.ts"
-import { selectorOf, selects } from "../services/members.ts"
+import { type Selectable, selectorOf, selects } from "../services/members.ts"
 import { containsAny, parseSelector, type Selector } from "../services/selector.ts"
 import type { ServiceRecord } from "../services/service.ts"
 import type { RuleRecord } from "./rule.ts"
@@ -64,7 +63,7 @@ function targetsIn({ ports }: ServiceRecord): (range: RulePort) => RulePort[] {
 export interface ConnectionEnd {
   /** Canonical, without prefix length. */
   address: string
-  endpoint?: EndpointRecord | undefined
+  endpoint?: Selectable | undefined
 }
 
 /** For a service, `to` is the member and `port` the target. ICMP has no port. */

@@ -22,6 +22,8 @@ export const ruleRecordSchema = z.object({
   from: z.string(),
   to: z.string(),
   ports: z.array(z.string()),
+  /** The `name` of the file of `ovl apply` that created it. */
+  origin: z.string().optional(),
   created: z.string(),
 })
 export type RuleRecord = z.infer<typeof ruleRecordSchema>

@@ -30,8 +30,10 @@ export function selectorOf(catalog: Catalog, service: ServiceRecord): Selector {
   }
 }
 
+export type Selectable = Pick<EndpointRecord, "workload" | "aliases" | "moreAliases" | "labels" | "ip" | "ip6">
+
 /** Whether `selectEndpoints` returns this endpoint for its network. */
-export function selects(selector: Selector, endpoint: EndpointRecord): boolean {
+export function selects(selector: Selector, endpoint: Selectable): boolean {
   if (selector.kind === "any") return true
   if (selector.kind === "label") return endpoint.labels?.[selector.key] === selector.value
   if (selector.kind === "name")
@@ -91,7 +93,7 @@ export function whyNotReady({ netns, state, owner, unhealthy, starting }: Endpoi
 }
 
 export function serviceView(catalog: Catalog, service: ServiceRecord): ServiceView {
-  const { id, name, networkId, vips, ports, publish, select, intervalMs, fromLabels, created } = service
+  const { id, name, networkId, vips, ports, publish, select, intervalMs, fromLabels, origin, created } = service
   const [vip, vip6] = firstAndIpv6(vips)
   const members = membersOf(catalog, service).map(({ endpoint, health, output }) => {
     const [ip, ip6] = firstAndIpv6(addressesOf(endpoint).map(bareIp))
@@ -100,7 +102,7 @@ export function serviceView(catalog: Catalog, service: ServiceRecord): ServiceVi
   const network = catalog.nameOf("networks", networkId)
   const tenant = catalog.networks.get(networkId)?.tenant ?? DEFAULT_TENANT
   const settings = { ports, publish, select, check: checkText(service), intervalMs }
-  return { id, name, network, tenant, vip, vip6, ...settings, fromLabels, members, created }
+  return { id, name, network, tenant, vip, vip6, ...settings, fromLabels, origin, members, created }
 }
 
 function firstAndIpv6(addresses: readonly string[]): [string, string | null] {

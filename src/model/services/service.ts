@@ -55,6 +55,8 @@ export const serviceRecordSchema = z.object({
   transit: z.object({ vni: z.int(), slots: z.record(z.string(), z.int()) }).optional(),
   /** The labels of its members define the service, and it ends with the last of them. */
   fromLabels: z.literal(true).optional(),
+  /** The `name` of the file of `ovl apply` that created it. */
+  origin: z.string().optional(),
   created: z.string(),
   updated: z.string().optional(),
 })
@@ -114,6 +116,8 @@ export const serviceViewSchema = z.object({
   intervalMs: z.int(),
   /** Left out unless the labels of its members define the service. */
   fromLabels: z.boolean().optional(),
+  /** The `name` of the file of `ovl apply` that created it. */
+  origin: z.string().optional(),
   members: z.array(
     z.object({
       name: z.string(),

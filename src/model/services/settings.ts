@@ -1,6 +1,7 @@
 /** The settings of a service, as users write them and as they are stored. Without zod, so that the command line checks them too. */
 import { OvlError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
+import { canonicalIp } from "../addresses/ip.ts"
 import { formatPortMapping } from "../port-mapping-text.ts"
 import { mappingsOverlap, parsePortMapping } from "../port-mapping.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "../tunnel/addresses.ts"
@@ -85,6 +86,11 @@ export function findPort(
   { port, protocol }: Pick<ServicePort, "port" | "protocol">,
 ): ServicePort | undefined {
   return ports.find((each) => each.port === port && each.protocol === protocol)
+}
+
+/** The addresses that a request or a view of a service has, as canonical text. */
+export function vipsOf({ vip, vip6 }: { vip?: string; vip6?: string | null }): string[] {
+  return [...new Set([vip, vip6].flatMap((each) => (each ? (canonicalIp(each) ?? each) : [])))]
 }
 
 type Fault = [why: string, hint: string] | undefined

@@ -156,6 +156,7 @@ export class AppliedState {
 function fitsInMemory(command: Command, reader: StateReader): boolean {
   switch (command.type) {
     case "transaction":
+      if (command.operations.length > DELETE_SLICE_KEYS) return false
       for (const operation of command.operations) {
         if (operation.op === "deletePrefix" && !isFew(reader.entries(operation.prefix))) return false
         if (operation.op === "endSessions" && !holdFewKeys(reader, sessionIds(reader, operation.node))) return false

@@ -10,8 +10,9 @@ import { isByteString } from "../tables/keys.ts"
 import type { Compare, KvVerb, Operation, SessionSpec, SnapshotInfo, SnapshotScope, Transaction } from "../store.ts"
 import { onlyReads } from "./verbs.ts"
 
-/** Conditions and operations of a transaction, and the size of its keys and values. */
-const TRANSACTION_PARTS_MAX = 4_096
+/** Conditions and operations of a transaction, verbs or exceptions of a command, and the size of its keys and values. */
+const TRANSACTION_PARTS_MAX = 16_384
+const VERBS_MAX = 4_096
 const TRANSACTION_MAX_BYTES = 8_388_608
 /** Consul allows session TTLs from 10 s to 24 h; leases can be shorter. */
 const LEASE_TTL_MIN_MS = 100
@@ -87,8 +88,7 @@ export function checkReading(verbs: KvVerb[]): void {
 }
 
 function verbsBytes(verbs: KvVerb[]): number {
-  if (verbs.length > TRANSACTION_PARTS_MAX)
-    throw tooLarge("transaction_too_large", `more than ${TRANSACTION_PARTS_MAX} verbs`)
+  if (verbs.length > VERBS_MAX) throw tooLarge("transaction_too_large", `more than ${VERBS_MAX} verbs`)
   const bytes = verbs.reduce((sum, verb) => sum + verbBytes(verb), COMMAND_BYTES)
   if (bytes > TRANSACTION_MAX_BYTES)
     throw tooLarge("transaction_too_large", `${bytes} bytes of keys and values, ${TRANSACTION_MAX_BYTES} are allowed`)
@@ -182,8 +182,8 @@ function operationBytes(operation: Operation): number {
     return operation.checks.reduce((sum, id) => sum + id.length, operation.node.length)
   if (operation.op === "deletePrefix") {
     const prefixes = [operation.prefix, ...(operation.except ?? [])]
-    if (prefixes.length > TRANSACTION_PARTS_MAX)
-      throw tooLarge("transaction_too_large", `more than ${TRANSACTION_PARTS_MAX} exceptions to one deletion`)
+    if (prefixes.length > VERBS_MAX)
+      throw tooLarge("transaction_too_large", `more than ${VERBS_MAX} exceptions to one deletion`)
     for (const prefix of prefixes) checkPrefix(prefix)
     return prefixes.reduce((sum, prefix) => sum + prefix.length, 0)
   }

@@ -73,7 +73,7 @@ export class StateMachine extends StateReader {
     }
   }
 
-  /** Like `apply`, but yields after every DELETE_SLICE_KEYS deleted or restored keys. */
+  /** Like `apply`, but yields after every DELETE_SLICE_KEYS operations, or deleted or restored keys. */
   *steps(command: Command): Generator<void, AppliedCommand> {
     const revision = this.#begin(command)
     return this.#end(command, revision, yield* this.#run(command, revision))
@@ -168,7 +168,8 @@ export class StateMachine extends StateReader {
       if (operation.op === "put" && typeof operation.lease === "string" && !this.lease(operation.lease))
         return { type: "lease_unknown", lease: operation.lease }
     const changed: number[] = []
-    for (const operation of operations) changed.push(yield* this.#runOperation(operation, revision))
+    for (const operation of operations)
+      if (changed.push(yield* this.#runOperation(operation, revision)) % DELETE_SLICE_KEYS === 0) yield
     return { type: "done", changed }
   }
 

@@ -143,7 +143,11 @@ async function checkForgedVxlan(context: VerifyContext, findings: Findings): Pro
     { name: context.outside.name, netns: context.outside.netns, targets: context.workloads },
   ]
   const members = context.hosts.map((host) => {
-    return { name: host.name, netns: host.netns, targets: connectedRemoteWorkloads(context, host) }
+    return {
+      name: host.name,
+      netns: host.netns,
+      targets: connectedRemoteWorkloads(context, host).filter(({ network }) => !network.closed),
+    }
   })
   for (const { name, netns, targets } of [...forgers, ...members])
     await sendDatagrams(

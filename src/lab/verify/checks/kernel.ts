@@ -1,4 +1,5 @@
 /** Compares the devices, FDB and neighbour rows of each node with the API. */
+import { vipsOf } from "../../../model/services/settings.ts"
 import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
 import { macOfAddress } from "../../../model/addresses/mac.ts"
 import { BRIDGE_NAME, FLOOD_MAC, isDetour, VXLAN_NAME } from "../../../model/dataplane.ts"
@@ -6,7 +7,6 @@ import { addressesOf } from "../../../model/endpoint.ts"
 import { isWire, type NetworkView } from "../../../model/network.ts"
 import { vxlanPortOf } from "../../../model/tunnel/usage.ts"
 import { type Address, addr, fdb, link, NetlinkSocket, neigh } from "../../../netlink/index.ts"
-import { vipsOf } from "../../topology.ts"
 import type { Check, Findings } from "../check.ts"
 import { type VerifyContext, type VerifiedHost, vtepOn } from "../context.ts"
 

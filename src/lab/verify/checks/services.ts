@@ -1,14 +1,15 @@
 /** Checks services with real connections. Each carries a marker, and a capture at each member shows which one got it. */
 import { OvlError } from "../../../base/errors.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
-import { formatServicePort, type ServicePort } from "../../../model/services/settings.ts"
+import { formatServicePort, type ServicePort, vipsOf } from "../../../model/services/settings.ts"
 import type { ReachExpectation } from "../../expectation.ts"
 import { PROGRAM_START_MS, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
-import { areConnected, qualifiedName, vipsOf } from "../../topology.ts"
+import { areConnected, qualifiedName } from "../../topology.ts"
 import { CaptureSet, newMarkers } from "../capture.ts"
 import { type Findings, type LabCheck, runChecks } from "../check.ts"
-import type { VerifiedWorkload, VerifyContext } from "../context.ts"
+import { areInTouch, type VerifiedWorkload, type VerifyContext } from "../context.ts"
 import { askByUdp, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
+import { rulesOn } from "./rules.ts"
 
 const HEALTH_POLL_MS = 100
 /** A round has one connection for each member. Other clients may take turns in between, and frames may be lost. */
@@ -66,17 +67,34 @@ async function checkService(context: VerifyContext, service: ServiceView, findin
   if (passing.length === 0) return findings.fail(["no workload of the lab is a passing member", ...states].join(": "))
   for (const state of states) findings.pass(state)
   await checkPublished(context, service, passing, findings)
-  const clients = clientsOf(context, service, passing)
-  if (clients.length === 0) return findings.pass("not connected to: faults separate each client from a member")
-  const names = passing.map(({ name }) => name)
-  const ask = async (client: VerifiedWorkload, address: string, port: ServicePort) => {
-    const reached = new Set<string>()
-    for (let round = 0; round < ROUNDS_MAX && !names.every((name) => reached.has(name)); round++)
-      for (const name of await receivers(context, service, client.netns, { ...port, address })) reached.add(name)
-    findings.expectRows(`${client.name} to ${address} ${formatServicePort(port)}`, [...reached], names)
-  }
   for (const address of vipsOf(service))
-    for (const port of service.ports) await Promise.all(clients.map((client) => ask(client, address, port)))
+    for (const port of service.ports) {
+      const clients = clientsOf(context, service, passing, { ...port, address })
+      if (clients.length === 0) findings.fail(`${address} ${formatServicePort(port)}: no workload can call a member`)
+      await Promise.all(clients.map((client) => checkClient(context, service, client, { ...port, address }, findings)))
+    }
+}
+
+/** `uncertain` members may get a connection or not. */
+interface Client {
+  workload: VerifiedWorkload
+  expected: string[]
+  uncertain: string[]
+}
+
+async function checkClient(
+  context: VerifyContext,
+  service: ServiceView,
+  { workload, expected, uncertain }: Client,
+  port: ServicePort & Destination,
+  findings: Findings,
+): Promise<void> {
+  const reached = new Set<string>()
+  const timeoutMs = expected.length > 0 ? REPLY_TIMEOUT_MS : SILENCE_MS
+  for (let round = 0; round === 0 || (round < ROUNDS_MAX && !expected.every((name) => reached.has(name))); round++)
+    for (const name of await receivers(context, service, workload.netns, port, timeoutMs)) reached.add(name)
+  const certain = [...reached].filter((name) => !uncertain.includes(name))
+  findings.expectRows(`${workload.name} to ${port.address} ${formatServicePort(port)}`, certain, expected)
 }
 
 /** From the outside to each node that is connected to the members. */
@@ -101,14 +119,31 @@ async function checkPublished(
     }
 }
 
-/** Each node translates by itself, so one client of each: one that is no member, if there is a choice. */
-function clientsOf({ workloads, topology }: VerifyContext, service: ServiceView, members: VerifiedWorkload[]) {
-  const reaches = (from: VerifiedWorkload, to: VerifiedWorkload) =>
-    areConnected(topology, from.host.name, to.host.name) && areConnected(topology, from.name, to.name)
-  const candidates = workloads
-    .filter((each) => each.wanted.networks.includes(service.network) && members.every((to) => reaches(each, to)))
-    .sort((a, b) => Number(members.includes(b)) - Number(members.includes(a)))
-  return [...new Map(candidates.map((each) => [each.host, each])).values()]
+/**
+ * Each node translates by itself, so one client of each: one that reaches the most members, and is none itself if there
+ * is a choice. A member must not be reached without a rule, and need not be across a fault.
+ */
+function clientsOf(
+  context: VerifyContext,
+  { network }: ServiceView,
+  members: VerifiedWorkload[],
+  { address, protocol, target: port }: ServicePort & Destination,
+): Client[] {
+  const { isClosed, passes } = rulesOn(context, network)
+  const clientOf = (from: VerifiedWorkload): Client => {
+    const { uncertain = [], expected = [] } = Object.groupBy(members, (to) => {
+      if (!areInTouch(context, from, to) || (isClosed && to === from)) return "uncertain"
+      return passes({ from, to, address, protocol, port }) ? "expected" : "refused"
+    })
+    return { workload: from, expected: expected.map(({ name }) => name), uncertain: uncertain.map(({ name }) => name) }
+  }
+  const rank = ({ workload, expected }: Client) => 2 * expected.length + Number(!members.includes(workload))
+  const candidates = context.workloads
+    .filter(({ wanted }) => wanted.networks.includes(network))
+    .map(clientOf)
+    .filter(({ uncertain }) => uncertain.length < members.length)
+    .sort((a, b) => rank(a) - rank(b))
+  return [...new Map(candidates.map((each) => [each.workload.host, each])).values()]
 }
 
 /** The workloads that receive the data of one round of connections. */

@@ -1,31 +1,55 @@
-/** Validates a lab file against its schema and translates zod's issues to messages with a position. */
-import type { z } from "zod"
-import { LAB_NETWORKS_MAX, LAB_NODES_MAX, LAB_SITES_MAX, LAB_WORKLOADS_MAX } from "../limits.ts"
+/** Validates a file against its schema and translates zod's issues to messages with a position. */
+import * as z from "zod"
 import { nearest } from "../../base/nearest.ts"
-import { keysAt, type LabFile, labFileSchema, NOT_AVAILABLE_KEYS, SECTIONS } from "./schema.ts"
-import { type LabFileMistake, type Path, pathText, type YamlSource } from "./yaml-source.ts"
+import { FileError, type FileErrorKind, MistakeReport } from "./file-error.ts"
+import { type FileMistake, type Path, pathText, YamlSource } from "./yaml-source.ts"
 
 type Issue = z.core.$ZodIssue
 
-const SECTION_LIMITS: Record<keyof typeof SECTIONS, number> = {
-  sites: LAB_SITES_MAX,
-  nodes: LAB_NODES_MAX,
-  networks: LAB_NETWORKS_MAX,
-  workloads: LAB_WORKLOADS_MAX,
+export interface FileFormat<File> extends FileErrorKind {
+  schema: z.ZodType<File>
+  maxBytes: number
+  /** The keys that map names to entries, each with its most entries. */
+  sections: Record<string, number>
+}
+
+/** As in Compose, such keys of the top level are ignored. They hold anchors. */
+const EXTENSION_PREFIX = "x-"
+/** Planned keys of a network; rejected with their own message. */
+const NOT_AVAILABLE_KEYS = ["tenant"]
+/** Keys of a network that are left without a value when their last entry is deleted. */
+const COLLECTIONS = ["rules", "services", "labels"]
+
+/**
+ * `resolve` gets a file that matches the schema, and reports what else is wrong. `path` is the file's name for error
+ * messages. Errors: FileError (usage).
+ */
+export function parseFile<File, Result>(
+  format: FileFormat<File>,
+  path: string,
+  text: string,
+  resolve: (file: File, report: MistakeReport) => Result | null,
+): Result {
+  const source = new YamlSource(text, format.maxBytes)
+  const mistakes = [...source.mistakes]
+  const file = mistakes.length === 0 ? checkShape(format, source, mistakes) : null
+  const report = new MistakeReport(source)
+  const result = file === null ? null : resolve(file, report)
+  if (result !== null && report.mistakes.length === 0) return result
+  throw new FileError(path, text, [...mistakes, ...report.mistakes], format)
 }
 
 /** Returns null if the file is invalid; the reasons are added to `mistakes`. */
-export function checkShape(source: YamlSource, mistakes: LabFileMistake[]): LabFile | null {
+function checkShape<File>({ schema, sections }: FileFormat<File>, source: YamlSource, mistakes: FileMistake[]) {
   const { data } = source
   if (!isObject(data)) {
     const why =
-      data === null ? "the file is empty" : `a lab file is a mapping of keys to values, not ${describeType(data)}`
+      data === null ? "the file is empty" : `the file must be a mapping of keys to values, not ${describeType(data)}`
     mistakes.push({ ...source.place([]), what: "", why })
     return null
   }
-  const filled = normalizeEmptyEntries(data)
-  const before = mistakes.length
-  for (const [section, limit] of Object.entries(SECTION_LIMITS)) {
+  const filled = normalizeEmptyEntries(data, Object.keys(sections))
+  for (const [section, limit] of Object.entries(sections)) {
     const count = isObject(filled[section]) ? Object.keys(filled[section]).length : 0
     if (count <= limit) continue
     mistakes.push({
@@ -34,38 +58,42 @@ export function checkShape(source: YamlSource, mistakes: LabFileMistake[]): LabF
       why: `${count} ${section}, more than the limit of ${limit}`,
     })
   }
-  if (mistakes.length > before) return null
-  const result = labFileSchema.safeParse(filled)
+  if (mistakes.length > 0) return null
+  const result = schema.safeParse(filled)
   if (result.success) return result.data
-  const found = result.error.issues.flatMap((issue) => mistakesOf(issue, source, filled))
+  const found = result.error.issues.flatMap((issue) => mistakesOf(issue, { source, schema, data: filled }))
   mistakes.push(...found.filter((mistake) => !isMisspelt(mistake, found)))
   return null
 }
 
 /** A misspelt required key is reported as unknown, not as missing too. */
-function isMisspelt({ what, why }: LabFileMistake, found: readonly LabFileMistake[]): boolean {
+function isMisspelt({ what, why }: FileMistake, found: readonly FileMistake[]): boolean {
   const key = /^(\S+) is missing$/.exec(why)?.[1]
   if (key === undefined) return false
   return found.some((other) => other.what === what && other.why.endsWith(`: did you mean ${key}?`))
 }
 
 /** An entry without a value (`red:`) is an entry with all defaults. */
-function normalizeEmptyEntries(data: Record<string, unknown>): Record<string, unknown> {
-  const filled: Record<string, unknown> = { ...data }
-  for (const section of Object.keys(SECTIONS)) {
+function normalizeEmptyEntries(data: Record<string, unknown>, sections: string[]): Record<string, unknown> {
+  const without = (entry: Record<string, unknown>, isDropped: (key: string, value: unknown) => boolean) =>
+    Object.fromEntries(Object.entries(entry).filter(([key, value]) => !isDropped(key, value)))
+  const complete = (entry: unknown) =>
+    isObject(entry) ? without(entry, (key, value) => value === null && COLLECTIONS.includes(key)) : (entry ?? {})
+  const filled = without(data, (key, value) => value === null || key.startsWith(EXTENSION_PREFIX))
+  for (const section of sections) {
     const entries = filled[section]
     if (!isObject(entries)) continue
-    filled[section] = Object.fromEntries(Object.entries(entries).map(([name, value]) => [name, value ?? {}]))
+    filled[section] = Object.fromEntries(Object.entries(entries).map(([name, value]) => [name, complete(value)]))
   }
-  for (const [key, value] of Object.entries(filled)) if (value === null) delete filled[key]
   return filled
 }
 
-function mistakesOf(issue: Issue, source: YamlSource, data: unknown): LabFileMistake[] {
+function mistakesOf(issue: Issue, file: { source: YamlSource; schema: z.ZodType; data: unknown }): FileMistake[] {
+  const { source, schema, data } = file
   const path = issue.path as Path
   if (issue.code === "unrecognized_keys") {
     return issue.keys.map((key) => {
-      return { ...source.keyPlace([...path, key]), what: pathText(path), why: unknownKey(path, key) }
+      return { ...source.keyPlace([...path, key]), what: pathText(path), why: unknownKey(schema, path, key) }
     })
   }
   if (issue.code === "invalid_key") {
@@ -77,8 +105,7 @@ function mistakesOf(issue: Issue, source: YamlSource, data: unknown): LabFileMis
     const matching = issue.errors.find((each) =>
       each.every(({ path: inner, code }) => inner.length > 0 || code !== "invalid_type"),
     )
-    if (matching)
-      return matching.flatMap((each) => mistakesOf({ ...each, path: [...path, ...each.path] }, source, data))
+    if (matching) return matching.flatMap((each) => mistakesOf({ ...each, path: [...path, ...each.path] }, file))
   }
   const value = valueAt(data, path)
   if (value === undefined) {
@@ -89,11 +116,22 @@ function mistakesOf(issue: Issue, source: YamlSource, data: unknown): LabFileMis
   return [{ ...source.place(path), what: pathText(path), why: describeIssue(issue, value) }]
 }
 
-function unknownKey(path: Path, key: string): string {
+function unknownKey(schema: z.ZodType, path: Path, key: string): string {
   if (path[0] === "networks" && NOT_AVAILABLE_KEYS.includes(key)) return `${key}: not available in this version`
-  const known = keysAt(path) ?? []
+  const known = keysAt(schema, path)
   const suggestion = nearest(key, known)
   return `unknown key ${key}: ${suggestion ? `did you mean ${suggestion}?` : `known keys: ${known.join(", ")}`}`
+}
+
+/** The keys of the object that the schema has at this path. */
+function keysAt(schema: unknown, path: Path): string[] {
+  const [first, ...rest] = path
+  if (schema instanceof z.ZodOptional || schema instanceof z.ZodNullable) return keysAt(schema.unwrap(), path)
+  if (schema instanceof z.ZodUnion) return schema.options.flatMap((each) => keysAt(each, path))
+  if (schema instanceof z.ZodArray) return keysAt(schema.element, rest)
+  if (schema instanceof z.ZodRecord) return keysAt(schema.valueType, rest)
+  if (!(schema instanceof z.ZodObject)) return []
+  return first === undefined ? Object.keys(schema.shape) : keysAt(schema.shape[first], rest)
 }
 
 function describeIssue(issue: Issue, value: unknown): string {
@@ -160,7 +198,7 @@ function describeType(value: unknown): string {
   return { number: "a number", boolean: "a boolean", string: "a string" }[typeof value as string] ?? typeof value
 }
 
-/** Whether the value is a list of names, the form that other tools use where a lab file has a mapping. */
+/** Whether the value is a list of names, the form that other tools use where the file has a mapping. */
 function isNameList(value: unknown): value is string[] {
   return Array.isArray(value) && typeof value[0] === "string"
 }

@@ -1,18 +1,18 @@
 /**
- * The error for an invalid lab file. It lists several mistakes in the order of the file, each with line, column, the line
+ * The error for an invalid file. It lists several mistakes in the order of the file, each with line, column, the line
  * itself and a caret below the position.
  */
 import { OvlError } from "../../base/errors.ts"
 import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
-import { type Labels, labelsSchema } from "../../model/labels.ts"
+import { type Labels, labelsSchema } from "../labels.ts"
 import { excerpt, withoutControls } from "../../base/excerpt.ts"
-import { foldName } from "../../model/names.ts"
-import { type LabFileMistake, type Path, pathText, type YamlSource } from "./yaml-source.ts"
+import { foldName } from "../names.ts"
+import { type FileMistake, type Path, pathText, type YamlSource } from "./yaml-source.ts"
 
 /** Maximum number of mistakes listed in one error. */
 export const REPORTED_MISTAKES_MAX = 10
 
-export interface LabFileErrorBody {
+export interface FileErrorBody {
   error: {
     code: string
     message: string
@@ -21,12 +21,17 @@ export interface LabFileErrorBody {
   }
 }
 
-/** Exit status 2. The JSON form has the mistakes as a list. */
-export class LabFileError extends OvlError {
-  readonly file: string
-  readonly mistakes: readonly LabFileMistake[]
+export interface FileErrorKind {
+  code: "lab_file_invalid" | "file_invalid"
+  hint: string
+}
 
-  constructor(file: string, text: string, mistakes: readonly LabFileMistake[]) {
+/** Exit status 2. The JSON form has the mistakes as a list. */
+export class FileError extends OvlError {
+  readonly file: string
+  readonly mistakes: readonly FileMistake[]
+
+  constructor(file: string, text: string, mistakes: readonly FileMistake[], { code, hint }: FileErrorKind) {
     const sorted = [...mistakes].sort((a, b) => a.line - b.line || a.column - b.column)
     const reported = sorted.slice(0, REPORTED_MISTAKES_MAX).map((mistake) => {
       return { ...mistake, what: withoutControls(mistake.what), why: withoutControls(mistake.why) }
@@ -34,15 +39,12 @@ export class LabFileError extends OvlError {
     const parts = reported.map((mistake) => `${summary(file, mistake)}${excerpt(text, mistake)}`)
     const more = sorted.length - reported.length
     if (more > 0) parts.push(`and ${more} more`)
-    super("lab_file_invalid", parts.join("\n"), {
-      kind: "usage",
-      hint: "correct the file; `ovl lab validate FILE` checks it without creating anything",
-    })
+    super(code, parts.join("\n"), { kind: "usage", hint })
     this.file = file
     this.mistakes = reported
   }
 
-  override toJSON(): LabFileErrorBody {
+  override toJSON(): FileErrorBody {
     const { code, hint, file } = this
     const mistakes = this.mistakes.map(({ line, column, what, why }) => ({ file, line, column, what, why }))
     const first = mistakes[0]
@@ -51,14 +53,14 @@ export class LabFileError extends OvlError {
   }
 }
 
-function summary(file: string, { line, column, what, why }: LabFileMistake): string {
+function summary(file: string, { line, column, what, why }: FileMistake): string {
   return `${file}:${line}:${column}: ${what === "" ? "" : `${what}: `}${why}`
 }
 
 // Collects the mistakes that are found in a file that matches the schema: references, addresses, duplicates.
 
 export class MistakeReport {
-  readonly mistakes: LabFileMistake[] = []
+  readonly mistakes: FileMistake[] = []
   readonly #source: YamlSource
 
   constructor(source: YamlSource) {

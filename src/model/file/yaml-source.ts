@@ -1,8 +1,9 @@
 /**
- * Parses a lab file as YAML and keeps the position of every key and value for error messages. Aliases, tags and keys that
- * are not scalars are rejected.
+ * Parses a file as YAML or JSON and keeps the position of every key and value for error messages. Aliases and the merge
+ * key `<<` are resolved. Tags, and keys that are not scalars, are rejected.
  */
 import {
+  type Alias,
   type Document,
   isAlias,
   isMap,
@@ -11,21 +12,25 @@ import {
   LineCounter,
   type Node,
   type Pair,
-  parseDocument,
+  parseAllDocuments,
+  visit,
   type YAMLParseError,
 } from "yaml"
+import { tryOr } from "../../base/errors.ts"
 import { type TextPlace, unusualBlank } from "../../base/excerpt.ts"
-import { LAB_FILE_MAX_BYTES } from "../limits.ts"
 
 /** One validation error and its position. The field names are part of the `--json` output. */
-export interface LabFileMistake extends TextPlace {
+export interface FileMistake extends TextPlace {
   /** Path of the value, such as `nodes.swarm-01.address`; "" for the whole file. */
   what: string
   why: string
 }
 
-/** Nesting levels of a lab file. */
+/** Nesting levels of a file. */
 const MAX_DEPTH = 16
+/** With aliases, a few lines can stand for billions of values. */
+const VALUES_MAX = 100_000
+const MERGE_KEY = "<<"
 
 export type Path = readonly (string | number)[]
 
@@ -36,35 +41,54 @@ export class YamlSource {
   /** Plain values. Objects have no prototype, so that a key such as `toString` is only a key. */
   readonly data: unknown
   /** Syntax errors and unsupported constructs. */
-  readonly mistakes: LabFileMistake[] = []
+  readonly mistakes: FileMistake[] = []
   readonly #counter = new LineCounter()
   readonly #values = new Map<string, Node>()
   readonly #keys = new Map<string, Node>()
   readonly #keyOrder = new Map<string, string[]>()
+  readonly #anchored = new Map<Alias, Node | undefined>()
+  #valueCount = 0
 
-  constructor(text: string) {
-    this.data = this.#read(text)
+  constructor(text: string, maxBytes: number) {
+    const isTooLarge = Buffer.byteLength(text) > maxBytes
+    this.data = isTooLarge ? this.#mistake(null, [], `the file is larger than ${maxBytes} bytes`) : this.#read(text)
   }
 
   #read(text: string): unknown {
-    if (Buffer.byteLength(text) > LAB_FILE_MAX_BYTES) {
-      this.#mistake(null, [], `the file is larger than ${LAB_FILE_MAX_BYTES} bytes`)
-      return null
-    }
-    let document: Document.Parsed
-    try {
-      document = parseDocument(text, { lineCounter: this.#counter, version: "1.2", uniqueKeys: false })
-    } catch {
-      this.#mistake(null, [], TOO_DEEP)
-      return null
-    }
-    if (document.errors.length > 0) {
+    const options = { lineCounter: this.#counter, version: "1.2", uniqueKeys: false } as const
+    const documents = tryOr(null, () => parseAllDocuments(text, options))
+    if (documents === null) return this.#mistake(null, [], TOO_DEEP)
+    const errors = "empty" in documents ? documents.errors : documents.flatMap((each) => each.errors)
+    if (errors.length > 0) {
       const blank = unusualBlank(text)
       if (blank !== null) this.mistakes.push({ ...blank, what: "" })
-      else for (const error of document.errors) this.#syntaxError(text, error)
+      else for (const error of errors) this.#syntaxError(text, error)
       return null
     }
+    // A separator at the end of a file begins an empty document.
+    const [document, second] = documents.filter(({ contents }) => !isScalar(contents) || contents.value !== null)
+    if (second) return this.#mistake(second, [], "the file must have a single YAML document")
+    if (!document) return null
+    if (text.includes("*")) this.#findAnchors(document)
     return this.#value(document.contents, [])
+  }
+
+  /** In one pass: the library's `Alias.resolve` reads the whole document for each alias. */
+  #findAnchors(document: Document): void {
+    const latest = new Map<string, Node>()
+    visit(document, {
+      Alias: (_, alias) => void this.#anchored.set(alias, latest.get(alias.source)),
+      Value: (_, node) => void (node.anchor && latest.set(node.anchor, node)),
+    })
+  }
+
+  /** The node, or the one that it is an alias of. Null after a mistake. */
+  #resolve(node: Node, path: Path, depth: number): Node | null {
+    if (++this.#valueCount === VALUES_MAX) this.#mistake(null, [], `the file has more than ${VALUES_MAX} values`)
+    if (this.#valueCount >= VALUES_MAX) return null
+    if (depth > MAX_DEPTH) return this.#mistake(node, path, TOO_DEEP)
+    if (!isAlias(node)) return node
+    return this.#anchored.get(node) ?? this.#mistake(node, path, `no anchor &${node.source} precedes this alias`)
   }
 
   /** An unexpected end is reported by the parser on the next line: it is shown at the end of the text before it. */
@@ -77,15 +101,28 @@ export class YamlSource {
   }
 
   #value(node: unknown, path: Path): unknown {
-    if (node === null || node === undefined) return null
-    const own = node as Node
+    const own = node ? this.#resolve(node as Node, path, path.length) : null
+    if (own === null) return null
     this.#values.set(keyOf(path), own)
-    if (path.length > MAX_DEPTH) return this.#mistake(own, path, TOO_DEEP)
-    if (isAlias(own)) return this.#mistake(own, path, "aliases are not supported: write the value itself")
     if (own.tag !== undefined) return this.#mistake(own, path, `the tag ${own.tag} is not supported`)
     if (isSeq(own)) return own.items.map((item, at) => this.#value(item, [...path, at]))
-    if (isMap(own)) return this.#map(own.items as Pair[], path)
+    if (isMap(own)) return this.#map(this.#merged(own.items as Pair[], path, path.length), path)
     return isScalar(own) ? own.value : null
+  }
+
+  /** Replaces `<<` by the pairs of its mappings. Own keys win, then those of the earlier mapping. */
+  #merged(items: Pair[], path: Path, depth: number): Pair[] {
+    const isMerge = (pair: Pair) => nameOf(pair) === MERGE_KEY && !isScalar(pair.value ?? pair.key)
+    const pairs = items.filter((pair) => !isMerge(pair))
+    for (const { value } of items.filter(isMerge))
+      for (const each of isSeq(value) ? value.items : [value]) {
+        const other = this.#resolve(each as Node, path, depth + 1)
+        if (other && !isMap(other)) this.#mistake(each as Node, path, `${MERGE_KEY} takes a mapping, or a list of them`)
+        if (!isMap(other)) continue
+        const known = new Set(pairs.map(nameOf))
+        pairs.push(...this.#merged(other.items as Pair[], path, depth + 1).filter((pair) => !known.has(nameOf(pair))))
+      }
+    return pairs
   }
 
   #map(items: Pair[], path: Path): unknown {
@@ -93,8 +130,7 @@ export class YamlSource {
     const order: string[] = []
     this.#keyOrder.set(keyOf(path), order)
     for (const { key, value } of items) {
-      // The source text, not the value: YAML would convert the name 010 to the number 10.
-      const name = isScalar(key) ? (key.source ?? String(key.value)) : null
+      const name = nameOf({ key })
       if (name === null) {
         this.#mistake(key as Node, path, "a key must be a scalar")
         continue
@@ -114,12 +150,12 @@ export class YamlSource {
     return result
   }
 
-  #mistake(node: Node | null, path: Path, why: string): null {
+  #mistake(node: Pick<Node, "range"> | null, path: Path, why: string): null {
     this.mistakes.push({ ...this.#placeOf(node), what: pathText(path), why })
     return null
   }
 
-  #placeOf(node: Node | null | undefined): TextPlace {
+  #placeOf(node: Pick<Node, "range"> | null): TextPlace {
     const range = node?.range
     if (!range) return START
     const { line, col } = this.#counter.linePos(range[0])
@@ -132,7 +168,7 @@ export class YamlSource {
       const key = keyOf(path.slice(0, length))
       const value = this.#values.get(key)
       // A mapping or list is shown by its key, not underlined as a whole.
-      const isBlock = value && !isScalar(value) && !isAlias(value)
+      const isBlock = value && !isScalar(value)
       const node = isBlock || length < path.length || !value?.range ? (this.#keys.get(key) ?? value) : value
       if (node) return this.#placeOf(node)
     }
@@ -157,6 +193,11 @@ export class YamlSource {
   }
 }
 
+/** The source text, not the value: YAML would convert the name 010 to the number 10. */
+function nameOf({ key }: Pick<Pair, "key">): string | null {
+  return isScalar(key) ? (key.source ?? String(key.value)) : null
+}
+
 function keyOf(path: Path): string {
   return path.map((part) => `/${String(part).replaceAll("~", "~0").replaceAll("/", "~1")}`).join("")
 }
@@ -171,6 +212,5 @@ function bareMessage(message: string): string {
   const first = (message.split("\n")[0] ?? "").replace(/ at line \d+, column \d+:?$/, "").replace(/:$/, "")
   // The parser is recursive and reports a stack overflow for a deeply nested file.
   if (/call stack/.test(first)) return TOO_DEEP
-  if (first.startsWith("Source contains multiple documents")) return "a lab file must have a single YAML document"
   return first === "" ? "invalid YAML" : `invalid YAML: ${first.charAt(0).toLowerCase()}${first.slice(1)}`
 }

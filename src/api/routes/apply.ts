@@ -1,0 +1,81 @@
+/** `/api/v1/apply` and `/api/v1/export`: the networks, rules and services of the cluster as one file. */
+import { OvlError } from "../../base/errors.ts"
+import { requireFeature } from "../../model/features.ts"
+import {
+  type ApplyRequest,
+  applyRequestSchema,
+  type ApplyView,
+  applyViewSchema,
+  checkSize,
+  summaryOf,
+} from "../../model/file/apply.ts"
+import { fileOfCatalog } from "../../model/file/entries.ts"
+import { clusterFileSchema } from "../../model/file/schema.ts"
+import { parsePortMapping } from "../../model/port-mapping.ts"
+import { slotKey } from "../../model/services/ingress.ts"
+import { type Route, type RouteCall, route } from "../route.ts"
+import { settle, withProblems } from "./settle.ts"
+
+/** JSON may be longer than the YAML of a file. */
+const APPLY_BODY_MAX_BYTES = 4_194_304
+
+export const applyRoutes: Route[] = [
+  route({
+    method: "POST",
+    path: "/api/v1/apply",
+    operationId: "applyFile",
+    summary: "Create and change the networks, rules and services of a file in one transaction",
+    requirement: "full",
+    body: applyRequestSchema,
+    bodyMaxBytes: APPLY_BODY_MAX_BYTES,
+    answer: { status: 200, schema: applyViewSchema },
+    change: "apply",
+    object: ({ body, result }) => (body.dryRun ? null : auditText(body, result as ApplyView | null)),
+    async handle({ body, ...call }) {
+      checkSize(body)
+      // The leader checks too, but an older one does not know the call.
+      requireFeature(call.node.catalog, "rules", "apply")
+      checkOwnHost(call, body)
+      const { changes, foreign, problems = [], stopsTraffic, ...stored } = await call.node.cluster.applyFile(body)
+      if (body.dryRun) return withProblems({ changes, foreign }, problems)
+      const hint = "the file is applied, but what it forbids may still pass on those nodes; see `ovl status` there"
+      const lags = await settle(call, { what: "apply", ...stored, ifUnconfirmed: stopsTraffic ? hint : undefined })
+      return withProblems({ changes, foreign }, [...lags, ...problems])
+    },
+  }),
+  route({
+    method: "GET",
+    path: "/api/v1/export",
+    operationId: "exportFile",
+    summary: "All networks with their rules and services, as a file for apply",
+    requirement: "read",
+    answer: { status: 200, schema: clusterFileSchema },
+    async handle({ node }) {
+      if (await node.catchUp()) return fileOfCatalog(node.catalog)
+      const message = "export: no leader answers, so this node may lack recent changes"
+      throw new OvlError("no_leader", message, { kind: "unavailable", hint: "see `ovl status`, then try again" })
+    },
+  }),
+]
+
+/** As `network create` and `service create`. Errors: wireguard_missing, port_taken. */
+function checkOwnHost(
+  { node: { catalog }, tunnel, dataplane }: Omit<RouteCall<unknown, unknown>, "body">,
+  file: ApplyRequest,
+) {
+  const networks = Object.entries(file.networks ?? {})
+  if (networks.some(([name, { secure }]) => secure && !catalog.findNetwork(name)?.secure))
+    tunnel?.requireWireguard("secure")
+  const known = new Set(catalog.publishedServices.values().flatMap(({ publish }) => publish.map(slotKey)))
+  const texts = networks.flatMap(([, { services = {} }]) =>
+    Object.values(services).flatMap(({ publish = [] }) => publish),
+  )
+  dataplane.requireFreePorts(
+    texts.map((text) => parsePortMapping(`${text}`)).filter((each) => !known.has(slotKey(each))),
+  )
+}
+
+/** `shop --prune: 2 created, 1 removed`. The events name each object. */
+function auditText({ name = "-", prune }: ApplyRequest, result: ApplyView | null): string {
+  return `${name}${prune ? " --prune" : ""}${result ? `: ${summaryOf(result.changes)}` : ""}`
+}

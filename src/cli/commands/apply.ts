@@ -1,0 +1,78 @@
+/** `apply` and `export`. */
+import { parse } from "node:path"
+import { asOvlError } from "../../base/errors.ts"
+import { decodeTextFile } from "../../base/text-file.ts"
+import { defineCommand } from "../command.ts"
+import { readInput, sourceName } from "../io/read-input.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
+import { withProgress } from "../render/progress.ts"
+import { escapeLines, plural } from "../render/text.ts"
+
+/** Standard input, and what a shell makes of `<(command)`. Such a name says nothing about the content. */
+const NAMELESS = /^(-|\/dev\/stdin|\/dev\/fd\/\d+|\/proc\/\w+\/fd\/\d+)$/
+
+export const apply = defineCommand({
+  path: ["apply"],
+  task: "Networks",
+  summary: "Create and change the networks, rules and services of a file",
+  details:
+    "The file applies whole or not at all, and a second run changes nothing. What it creates records the file's `name`, by default its base name. Other objects are never changed: one that differs from the file is a conflict. docs/guide/apply.md has the format.",
+  examples: [
+    { what: "Show the difference, then apply it", line: "ovl apply shop.yaml --dry-run\n  ovl apply shop.yaml" },
+    { what: "Also remove what the file no longer has", line: "ovl apply shop.yaml --prune" },
+  ],
+  arguments: { file: { name: "FILE", description: "YAML or JSON, or - for standard input" } },
+  options: {
+    "dry-run": { kind: "flag", config: NO_CONFIG_KEY, description: "Print the difference, and change nothing" },
+    prune: {
+      kind: "flag",
+      commandLineOnly: true,
+      description: "Remove what a file of this name has created and no longer has",
+    },
+  },
+  async run(context) {
+    const [{ file: path }, { prune, "dry-run": dryRun }] = [context.arguments, context.options]
+    const { CLUSTER_FILE_MAX_BYTES, readClusterFile } = await import("../../model/file/cluster-file.ts")
+    const { changeText, checkPrunable, summaryOf } = await import("../../model/file/apply.ts")
+    const text = decodeTextFile(
+      sourceName(path),
+      readInput(context.io, path, CLUSTER_FILE_MAX_BYTES, "a file to apply"),
+    )
+    const { name = NAMELESS.test(path) ? undefined : parse(path).name, networks } = readClusterFile(
+      sourceName(path),
+      text,
+    )
+    const request = { name, networks, prune, dryRun }
+    checkPrunable(request)
+    const view = await withProgress(context, (await context.client()).applyFile(request), "applying the file")
+    context.writeResult(view, () => {
+      const foreign = view.foreign > 0 ? `; ${plural(view.foreign, "equal object")} of another origin` : ""
+      const summary = `${dryRun ? "dry run: " : ""}${summaryOf(view.changes)}${foreign}`
+      return `${escapeLines([...view.changes.map(changeText), summary].join("\n"))}\n`
+    })
+    if (!context.settings.json) context.warnOf(view.problems)
+  },
+})
+
+export const exportFile = defineCommand({
+  path: ["export"],
+  task: "Networks",
+  summary: "Print all networks, rules and services as a file for `ovl apply`",
+  details:
+    "YAML, or with --json JSON. It has the subnets, VNIs and addresses that the cluster chose, and no `name`. Services that labels define are left out.",
+  examples: [
+    { what: "For version control", line: "ovl export > cluster.yaml" },
+    { what: "From one cluster to another", line: "ovl export | ssh other ovl apply -" },
+  ],
+  async run(context) {
+    const file = await (await context.client()).exportFile()
+    const { fileText } = await import("../../model/file/cluster-file.ts")
+    const { checkSize } = await import("../../model/file/apply.ts")
+    context.writeResult(file, () => fileText(file))
+    try {
+      checkSize(file)
+    } catch (error) {
+      context.warnOf([asOvlError(error)])
+    }
+  },
+})

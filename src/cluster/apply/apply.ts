@@ -1,0 +1,86 @@
+/** Applies a file of networks, rules and services in one transaction. */
+import { asOvlError, OvlError } from "../../base/errors.ts"
+import { forEachInSlices } from "../../linux/slices.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { requireFeature } from "../../model/features.ts"
+import { type ApplyRequest, checkPrunable, checkSize } from "../../model/file/apply.ts"
+import { FilePlan, type Step } from "../../model/file/plan.ts"
+import * as keys from "../../model/keys.ts"
+import { transactionCommand } from "../../store/state/commands.ts"
+import type { Operation, Transaction } from "../../store/store.ts"
+import type { ClusterContext } from "../context.ts"
+import { Draft } from "../draft.ts"
+import { removeReservations } from "../endpoints/reservations.ts"
+import { changeCount } from "../plain-records.ts"
+import { readVersioned } from "../records.ts"
+import type { Answer } from "../rpc/methods.ts"
+import { type Decision, networkLock, NETWORKS_LOCK, NODES_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
+import { changeOf, concernedBy, keptWarning, warningsOf } from "./outcome.ts"
+import { stagesOf } from "./stages.ts"
+
+/**
+ * `current` returns all records, as the store has them. Errors: those of `FilePlan`, and of creating, changing and
+ * removing each object; apply_too_large, origin_missing, nodes_too_old.
+ */
+export async function applyFile(
+  context: ClusterContext,
+  current: () => Catalog,
+  request: ApplyRequest,
+): Promise<Answer<"applyFile">> {
+  checkSize(request)
+  checkPrunable(request)
+  // An answer without a commit must be about the newest state too.
+  await context.store.barrier()
+  // These spare attaches a conflict. The comparisons cover a network that is created meanwhile.
+  const networks = Object.keys(request.networks ?? {}).flatMap((name) => current().findNetwork(name) ?? [])
+  const locks = [
+    NETWORKS_LOCK,
+    NODES_LOCK,
+    SERVICES_LOCK,
+    RULES_LOCK,
+    ...new Set(networks.map(({ id }) => networkLock(id))),
+  ]
+  const { result: steps, revision } = await context.transactions.run(locks, () => decide(context, current(), request))
+  for (const { kind, action, found } of request.dryRun ? [] : steps)
+    if (kind === "network" && (action === "remove" || action === "replace"))
+      await removeReservations(context, keys.networkReservationsPrefix(found!.id))
+  const answer: Answer<"applyFile"> = { changes: [], foreign: 0, revision, ...concernedBy(current(), steps) }
+  await forEachInSlices(steps, (step) => {
+    if (step.action === "foreign") answer.foreign++
+    else if (step.action !== "none") answer.changes.push(changeOf(request, step, step.action))
+  })
+  const warnings = request.dryRun ? [] : await warningsOf(current(), steps)
+  return { ...answer, problems: [...keptWarning(answer.changes), ...warnings] }
+}
+
+/** In slices. Meanwhile the locks keep out other changes of this server, and the first comparisons those of another. */
+async function decide(context: ClusterContext, catalog: Catalog, request: ApplyRequest): Promise<Decision<Step[]>> {
+  const { store } = context
+  requireFeature(catalog, "rules", "apply")
+  const draft = new Draft(store)
+  const cursor = {
+    key: keys.NETWORKS_CURSOR_KEY,
+    modRevision: readVersioned(store, keys.NETWORKS_CURSOR_KEY).modRevision,
+  }
+  const counts = (["rules", "services"] as const).map((plural) => changeCount(store, plural, 0).compare)
+  draft.add({ compare: [cursor, ...counts], operations: [] })
+  const [steps, operations]: [Step[], Operation[]] = [[], []]
+  await forEachInSlices(new FilePlan(catalog, request).steps(), (step) => steps.push(step))
+  // The cost of one stage grows with the number of networks or published ports.
+  await forEachInSlices(stagesOf(context, draft, steps, request.name), (stage) => stage(), 1)
+  await forEachInSlices(draft.operations(), (operation) => operations.push(operation))
+  const transaction = { compare: draft.compare, operations }
+  checkFits(transaction)
+  return { ...transaction, ...(request.dryRun && { operations: [] }), result: steps }
+}
+
+/** A file within the limit may still remove too much. Errors: apply_too_large. */
+function checkFits(transaction: Transaction): void {
+  try {
+    transactionCommand(transaction, 0)
+  } catch (error) {
+    const message = `the changes do not fit into one transaction: ${asOvlError(error).message}`
+    const hint = "apply them in parts: keep some of what --prune would remove in the file, then leave it out"
+    throw new OvlError("apply_too_large", message, { kind: "too_large", hint })
+  }
+}

@@ -1,0 +1,68 @@
+/** What the answer to `ovl apply` says about its steps. */
+import { forEachInSlices } from "../../linux/slices.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { type FileChange, titleOf } from "../../model/file/apply.ts"
+import type { ClusterFile } from "../../model/file/schema.ts"
+import { differenceText, settingTexts } from "../../model/file/differences.ts"
+import type { Step } from "../../model/file/plan.ts"
+import type { Problem } from "../../model/node.ts"
+import { ruleWarnings } from "../../model/rules/view.ts"
+import { networkProblems, spoofWithoutMulticast } from "../../model/views.ts"
+import { newRule } from "../rules/rules.ts"
+
+/** Selectors without a match that one answer names. */
+const SELECTOR_WARNINGS_MAX = 10
+
+export function changeOf(
+  file: ClusterFile,
+  { kind, network, name, differences }: Step,
+  action: FileChange["action"],
+): FileChange {
+  const { rules, services = {}, ...settings } = file.networks?.[network] ?? {}
+  const entry = { network: settings, service: services[name], rule: {} }[kind]
+  const details = action === "create" ? settingTexts(entry!) : differences.map(differenceText)
+  return { action, kind, network, name, details }
+}
+
+/** Also for a dry run. */
+export function keptWarning(changes: readonly FileChange[]): Problem[] {
+  const kept = changes.filter(({ action }) => action === "keep")
+  if (kept.length === 0) return []
+  const first = kept.find(({ kind }) => kind === "rule") ?? kept[0]!
+  const message = `still in force, though no longer in the file: ${titleOf(first)}${kept.length > 1 ? `, and ${kept.length - 1} more` : ""}`
+  return [{ code: "apply_not_pruned", message, hint: "apply it with --prune", level: "warning" }]
+}
+
+/** What to wait for: the nodes of all networks of the file, so that a second run confirms the first. */
+export function concernedBy(catalog: Catalog, steps: readonly Step[]) {
+  const changed = steps.filter(({ action }) => !["none", "foreign", "keep"].includes(action))
+  const services = changed.filter((step) => step.kind === "service")
+  const idsOf = (network: string) => catalog.findNetwork(network)?.id ?? []
+  const isPublished = services.some(({ found, wanted }) => found?.publish.length || wanted?.publish?.length)
+  const isClosing = (step: Step) => step.kind === "network" && step.found && step.wanted?.closed
+  return {
+    networkIds: isPublished ? null : [...new Set(steps.map(({ network }) => network))].flatMap(idsOf),
+    serviceIds: services.flatMap(({ network, name }) => catalog.serviceNamed(`${idsOf(network)}`, name)?.id ?? []),
+    stopsTraffic: changed.some((step) => isClosing(step) || (step.kind !== "network" && step.found !== undefined)),
+  }
+}
+
+/** About new networks and rules. A network without endpoints is usual here, and no reason to doubt a selector. */
+export async function warningsOf(catalog: Catalog, steps: readonly Step[]): Promise<Problem[]> {
+  const [general, selectors]: [Problem[], Problem[]] = [[], []]
+  const withRules = new Set<string>()
+  const visit = (step: Step) => {
+    const network = catalog.findNetwork(step.network)
+    if (!network || (step.action !== "create" && step.action !== "replace")) return
+    if (step.kind === "network") general.push(...networkProblems(catalog, network), ...spoofWithoutMulticast(network))
+    const hasRoom = catalog.endpointCount(network.id) > 0 && selectors.length < SELECTOR_WARNINGS_MAX
+    if (step.kind !== "rule" || (withRules.has(network.id) && !hasRoom)) return
+    for (const warning of ruleWarnings(catalog, newRule(network.id, step.wanted!, ""))) {
+      if (warning.code !== "network_open" && hasRoom) selectors.push(warning)
+      if (warning.code === "network_open" && !withRules.has(network.id)) general.push(warning)
+    }
+    withRules.add(network.id)
+  }
+  await forEachInSlices(steps, visit, 1)
+  return [...general, ...selectors]
+}

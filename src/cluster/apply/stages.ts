@@ -1,0 +1,111 @@
+/** Carries out the steps of a file on a draft, with the decisions of the single commands. */
+import { OvlError } from "../../base/errors.ts"
+import { randomHex } from "../../base/random.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
+import { vipsOf } from "../../model/services/settings.ts"
+import { networkStays, type Step } from "../../model/file/plan.ts"
+import { titleOf } from "../../model/file/apply.ts"
+import * as keys from "../../model/keys.ts"
+import { DEFAULT_TENANT } from "../../model/names.ts"
+import { parsePortMapping } from "../../model/port-mapping.ts"
+import { slotKey } from "../../model/services/ingress.ts"
+import type { Transaction } from "../../store/store.ts"
+import { type ClusterContext, timestamp } from "../context.ts"
+import type { Draft } from "../draft.ts"
+import { decideNetwork } from "../networks/creation.ts"
+import { decideRemoval } from "../networks/removal.ts"
+import { decideNetworkUpdate } from "../networks/update.ts"
+import { checkNetworkSpec } from "../networks/validate.ts"
+import { read, writeRecord } from "../records.ts"
+import { decideRule, newRule, ruleRemoval } from "../rules/rules.ts"
+import { decideService, decideServiceUpdate, newService, serviceRemoval } from "../services/services.ts"
+
+type StepOf<Kind extends Step["kind"]> = Extract<Step, { kind: Kind }>
+
+/**
+ * Call each function before taking the next. Whatever is given up comes first, and then what the file fixes, so that
+ * the order of its entries decides no conflict.
+ */
+export function* stagesOf(
+  context: ClusterContext,
+  draft: Draft,
+  steps: Step[],
+  origin?: string,
+): Generator<() => void> {
+  const now = timestamp(context.clock)
+  const fields = () => ({ id: randomHex(context.random, 64), created: now, origin })
+  const idOf = (network: string) => read<string>(draft, keys.networkNameKey(DEFAULT_TENANT, network))!
+  const each = <Kind extends Step["kind"]>(
+    kind: Kind,
+    actions: Step["action"][],
+    decide: (step: StepOf<Kind>) => Transaction,
+  ) =>
+    steps
+      .filter((step): step is StepOf<Kind> => step.kind === kind && actions.includes(step.action))
+      .sort((a, b) => fixedAddresses(b) - fixedAddresses(a))
+      .map((step) => () => draft.add(naming(step, () => decide(step))))
+  const vnis = new Set(steps.flatMap((step) => (step.kind === "network" && step.wanted?.vni) || []))
+  yield* each("rule", ["remove", "replace"], ({ found }) => ruleRemoval(draft, [found!]))
+  yield* each("service", ["remove", "replace"], ({ found }) => serviceRemoval(draft, [found!]))
+  yield* each("service", ["update"], release)
+  yield* each("network", ["remove", "replace"], (step) => removeNetwork(draft, step))
+  yield* each("network", ["update"], ({ found, wanted }) => {
+    const { closed = false, flows = false, labels } = wanted!
+    return decideNetworkUpdate(
+      draft,
+      { id: found!.id, closed, flows, labels, removeLabels: Object.keys(found!.labels) },
+      now,
+    )
+  })
+  yield* each("network", ["create", "replace"], ({ wanted }) => {
+    checkNetworkSpec(wanted!)
+    return decideNetwork(draft, wanted!, fields(), vnis)
+  })
+  yield* each("service", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
+    if (action === "update") return decideServiceUpdate(draft, { ...wanted!, id: found!.id }, now)
+    return decideService(draft, newService({ ...wanted!, networkId: idOf(network) }, fields()), wanted!)
+  })
+  yield* each("rule", ["create", "replace"], ({ network, wanted }) =>
+    decideRule(draft, { ...newRule(idOf(network), wanted!, now), origin }),
+  )
+}
+
+function fixedAddresses(step: Step): number {
+  if (step.kind === "network") return step.wanted?.subnets ? 1 : 0
+  return step.kind === "service" ? Number(Boolean(step.wanted?.vip)) + Number(Boolean(step.wanted?.vip6)) : 0
+}
+
+/** Frees the addresses and published ports that a service loses, so that two services can exchange them. */
+function release({ found, wanted }: StepOf<"service">): Transaction {
+  const [requested, slots] = [vipsOf(wanted!), wanted!.publish!.map(parsePortMapping).map(slotKey)]
+  const vips = found!.vips.filter((vip) => requested.every((each) => each === vip || familyOf(each) !== familyOf(vip)))
+  const publish = found!.publish.filter((mapping) => slots.includes(slotKey(mapping)))
+  return { operations: writeRecord("services", { ...found!, vips, publish }, found) }
+}
+
+/** Errors: network_in_use (conflict), also for the address of a stopped container. */
+function removeNetwork(draft: Draft, step: StepOf<"network">): Transaction {
+  try {
+    for (;;) {
+      const decision = decideRemoval(draft, { id: step.found!.id, force: false, prune: { exceptNode: null } })
+      if (decision.result === "removed") return decision
+      draft.add(decision)
+    }
+  } catch (error) {
+    if (!(error instanceof OvlError) || error.code !== "network_in_use") throw error
+    const why = `that would disconnect workloads; ${error.message}`
+    throw networkStays(step, why, "remove or detach them first, or keep the network in the file as it was")
+  }
+}
+
+/** The errors of a single command need not name its object. */
+function naming<T>(step: Step, decide: () => T): T {
+  try {
+    return decide()
+  } catch (error) {
+    if (!(error instanceof OvlError) || error.message.startsWith(`network ${step.name}`)) throw error
+    const { code, kind, hint } = error
+    const why = error.message.replace(`${step.kind} ${step.name}: `, "")
+    throw OvlError.received({ code, kind, hint, message: `${titleOf(step)}: ${why}` })
+  }
+}

@@ -1,0 +1,37 @@
+/** Plans the changes of a lab's rules, and of the settings that a network changes in place. Pure. */
+import type { NetworkSpec } from "../../model/network.ts"
+import type { LabState } from "../saved-state.ts"
+import { type LabRule, ruleName, type Topology } from "../topology.ts"
+import type { ClusterStep } from "./steps.ts"
+
+export interface ObservedRules {
+  rules?: readonly (LabRule & { id: string })[]
+  switches?: readonly Pick<NetworkSpec, "name" | "closed" | "flows">[]
+}
+
+/**
+ * New rules come first, so that a connection which both versions of the file allow is never refused. `outdated`: the
+ * networks that are removed or replaced, with their rules.
+ */
+export function planRules(
+  before: LabState | null,
+  wanted: Topology,
+  live: ObservedRules,
+  outdated: readonly string[],
+): ClusterStep[] {
+  const present = (live.rules ?? []).filter(({ network }) => !outdated.includes(network))
+  const rules = new Map(wanted.rules?.map((rule) => [ruleName(rule), rule]))
+  const dropped = new Set(before?.rules?.map(({ name }) => name)).difference(rules)
+  const missing = new Set(rules.keys()).difference(new Set(present.map(ruleName)))
+  const changed = wanted.networks.filter(({ name, closed, flows }) => {
+    const found = outdated.includes(name) ? undefined : live.switches?.find((each) => each.name === name)
+    return found && (!found.closed !== !closed || !found.flows !== !flows)
+  })
+  return [
+    ...Array.from(missing, (name): ClusterStep => ({ do: "rule-add", rule: rules.get(name)! })),
+    ...changed.map(
+      ({ name, closed = false, flows = false }): ClusterStep => ({ do: "network-update", name, closed, flows }),
+    ),
+    ...present.filter((rule) => dropped.has(ruleName(rule))).map(({ id }): ClusterStep => ({ do: "rule-remove", id })),
+  ]
+}

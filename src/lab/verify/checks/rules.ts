@@ -1,0 +1,130 @@
+/** Checks closed networks with real packets: between each two workloads, what a rule allows must pass, and nothing else. */
+import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
+import { Catalog, changeOf } from "../../../model/catalog.ts"
+import { addressesOf } from "../../../model/endpoint.ts"
+import { allows, type ConnectionEnd, resolveRule } from "../../../model/rules/resolve.ts"
+import { describeRule, type RulePort } from "../../../model/rules/settings.ts"
+import { vipsOf } from "../../../model/services/settings.ts"
+import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
+import { runLimited } from "../../run-limited.ts"
+import { ruleName } from "../../topology.ts"
+import { newMarkers } from "../capture.ts"
+import { type Findings, type LabCheck, runChecks } from "../check.ts"
+import { areInTouch, type VerifiedWorkload, type VerifyContext } from "../context.ts"
+import { ping } from "../ping.ts"
+import { askByUdp, ECHO_PORT, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
+
+interface Port {
+  protocol: RulePort["protocol"]
+  port: number
+}
+
+interface Probe extends Port {
+  from: VerifiedWorkload
+  to: VerifiedWorkload
+  address: string
+}
+
+/** Tried besides the ports of the rules. */
+const USUAL_PORTS: Port[] = [
+  { protocol: "icmp", port: 0 },
+  { protocol: "tcp", port: ECHO_PORT },
+  { protocol: "udp", port: ECHO_PORT },
+]
+
+/** The rules that a network has now, also those that were added by hand. */
+export function rulesOn({ hosts, services }: VerifyContext, network: string) {
+  const [{ networks, rules: views }] = hosts as [VerifyContext["hosts"][number]]
+  const catalog = new Catalog()
+  const records = services.map((view) => ({ ...view, networkId: view.network, vips: vipsOf(view) }))
+  catalog.applyUnversioned(records.map((record) => changeOf("services", record.id, record)))
+  const rules = views
+    .filter((rule) => rule.network === network)
+    .map((rule) => resolveRule(catalog, { ...rule, networkId: network }))
+  const isClosed = networks.some(({ name, closed }) => name === network && closed)
+  const passes = ({ from, to, address, protocol, port }: Probe) => {
+    const end = (workload: VerifiedWorkload) => endOf(workload, network, familyOf(address))
+    return !isClosed || rules.some((rule) => allows(rule, { from: end(from), to: end(to), protocol, port }))
+  }
+  return { isClosed, rules, passes }
+}
+
+function addressesOn({ endpoints }: VerifiedWorkload, network: string): string[] {
+  const own = endpoints.filter((each) => each.network.name === network)
+  return [...new Set(own.flatMap(({ endpoint }) => addressesOf(endpoint).map(bareIp)))]
+}
+
+function endOf(workload: VerifiedWorkload, network: string, family: number): ConnectionEnd {
+  const { endpoint } = workload.endpoints.find((each) => each.network.name === network)!
+  const address = addressesOn(workload, network).find((each) => familyOf(each) === family)!
+  return { address, endpoint: { ...endpoint, ip6: endpoint.ip6 ?? undefined, workload: workload.name } }
+}
+
+/** One network after the other: a workload on two of them may need the same listener. */
+export async function checkRules(context: VerifyContext): Promise<LabCheck[]> {
+  const results: LabCheck[] = []
+  for (const { name, closed } of context.topology.networks) {
+    if (!closed && !rulesOn(context, name).isClosed) continue
+    const run = (findings: Findings) => checkNetwork(context, name, findings)
+    results.push(...(await runChecks([{ name: `${name}: is closed, and only what its rules allow passes`, run }])))
+  }
+  return results
+}
+
+async function checkNetwork(context: VerifyContext, network: string, findings: Findings): Promise<void> {
+  const { isClosed, rules, passes } = rulesOn(context, network)
+  if (!isClosed) return findings.fail("it is open; `ovl lab up` closes it")
+  const present = new Set(context.hosts[0]!.rules.map(ruleName))
+  for (const rule of context.topology.rules ?? [])
+    if (rule.network === network && !present.has(ruleName(rule)))
+      findings.fail(`the rule ${describeRule(rule)} is missing`)
+  const named = rules.flatMap(({ ports }) =>
+    ports.flatMap((each) => (each.protocol === "icmp" ? [] : { ...each, port: each.first })),
+  )
+  const ports = [
+    ...new Map(
+      [...USUAL_PORTS, ...named].map(({ protocol, port }) => [`${protocol} ${port}`, { protocol, port }]),
+    ).values(),
+  ]
+  const all = context.workloads.filter(({ wanted }) => wanted.networks.includes(network))
+  const members = all.filter(({ hasFirewall }) => !hasFirewall)
+  for (const { name } of all.filter(({ hasFirewall }) => hasFirewall))
+    findings.pass(`${name} has a firewall: not checked`)
+  const targets = members.flatMap((to) =>
+    addressesOn(to, network).flatMap((address) => ports.map((port) => ({ ...port, to, address }))),
+  )
+  using listeners = await openTestListeners(targets.flatMap(listenerFor))
+  // A program need not reply to a datagram.
+  const isMute = ({ to, protocol, port }: (typeof targets)[number]) =>
+    protocol === "udp" &&
+    listeners.leftToOwner.some((each) => each.name === to.name && each.protocol === protocol && each.port === port)
+  for (const { address, port } of targets.filter(isMute))
+    findings.pass(`${address} udp ${port} is a program's: not checked`)
+  const probes = targets
+    .filter((target) => !isMute(target))
+    .flatMap((target) =>
+      members
+        .filter((from) => from !== target.to && areInTouch(context, from, target.to))
+        .map((from) => ({ ...target, from })),
+    )
+  await runLimited(probes, PARALLEL_REQUESTS_MAX, async (probe) => {
+    const { from, to, address, protocol, port } = probe
+    const isAllowed = passes(probe)
+    const hasPassed = await send(probe, isAllowed ? REPLY_TIMEOUT_MS : SILENCE_MS)
+    const what = `${from.name} to ${to.name} (${address}) ${protocol}${port ? ` ${port}` : ""}`
+    if (hasPassed !== isAllowed)
+      findings.fail(`${what}: ${isAllowed ? "allowed, but no reply" : "passes without a rule"}`)
+  })
+  const allowed = probes.filter(passes).length
+  findings.pass(`${allowed} allowed connections pass, ${probes.length - allowed} others do not`)
+}
+
+function listenerFor({ to: { netns, name }, protocol, address, port }: Omit<Probe, "from">): TestListener[] {
+  return protocol === "icmp" ? [] : [{ netns, name, protocol, address, port }]
+}
+
+async function send({ from: { netns }, address, protocol, port }: Probe, timeoutMs: number): Promise<boolean> {
+  if (protocol === "icmp") return ping(netns, address, timeoutMs)
+  if (protocol === "tcp") return (await readGreeting(netns, address, port, timeoutMs)) !== null
+  return (await askByUdp(netns, address, newMarkers("rules")("probe"), timeoutMs, port)) !== null
+}

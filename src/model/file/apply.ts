@@ -1,0 +1,89 @@
+/** The request and the answer of `ovl apply`, and its limits. */
+import * as z from "zod"
+import { OvlError } from "../../base/errors.ts"
+import { problemSchema } from "../node.ts"
+import { type ClusterFile, clusterFileSchema } from "./schema.ts"
+
+const FILE_NETWORKS_MAX = 256
+/** Rules and services of all networks together. */
+const FILE_PARTS_MAX = 1_024
+
+/** The body of `POST /api/v1/apply`. Without `name`, what it creates has no origin and nothing is its own. */
+export const applyRequestSchema = clusterFileSchema.extend({
+  prune: z.boolean().optional(),
+  dryRun: z.boolean().optional(),
+})
+export type ApplyRequest = z.infer<typeof applyRequestSchema>
+
+const fileChangeSchema = z.object({
+  /** `keep`: the file has created it and no longer has it, and it stays for lack of `prune`. */
+  action: z.enum(["create", "update", "replace", "remove", "keep"]),
+  kind: z.enum(["network", "rule", "service"]),
+  network: z.string(),
+  /** Of a rule: `web to db on 5432/tcp`. */
+  name: z.string(),
+  /** The settings of a new object, or those that change. */
+  details: z.array(z.string()),
+})
+export type FileChange = z.infer<typeof fileChangeSchema>
+
+export const applyViewSchema = z.object({
+  changes: z.array(fileChangeSchema),
+  /** The number of objects that equal the file's and have another origin. */
+  foreign: z.int(),
+  /** Only if there are any. */
+  problems: z.array(problemSchema).optional(),
+})
+export type ApplyView = z.infer<typeof applyViewSchema>
+
+/** Errors: apply_too_large. */
+export function checkSize({ networks = {} }: ClusterFile): void {
+  const entries = Object.values(networks)
+  const parts = entries.reduce(
+    (sum, { rules = [], services = {} }) => sum + rules.length + Object.keys(services).length,
+    0,
+  )
+  if (entries.length <= FILE_NETWORKS_MAX && parts <= FILE_PARTS_MAX) return
+  const limit = `${FILE_NETWORKS_MAX} networks with ${FILE_PARTS_MAX} rules and services in all`
+  const why = `the file has ${entries.length} networks with ${parts} rules and services; the limit of one apply is ${limit}`
+  throw new OvlError("apply_too_large", why, { kind: "too_large", hint: "split it into files with different names" })
+}
+
+/** Errors: origin_missing (usage). */
+export function checkPrunable({ name, prune }: ApplyRequest): void {
+  if (!prune || name !== undefined) return
+  throw new OvlError("origin_missing", "--prune: the input has no name", {
+    kind: "usage",
+    hint: "add the top-level key `name`: only what a file of that name has created is removed",
+  })
+}
+
+const PARTICIPLES = {
+  create: "created",
+  update: "changed",
+  replace: "replaced",
+  remove: "removed",
+  keep: "not removed",
+}
+
+/** `2 created, 1 removed`. */
+export function summaryOf(changes: readonly FileChange[]): string {
+  const counts = Object.entries(PARTICIPLES).flatMap(([action, word]) => {
+    const count = changes.filter((each) => each.action === action).length
+    return count > 0 ? `${count} ${word}` : []
+  })
+  return counts.join(", ") || "no changes"
+}
+
+/** `network red`, `rule web to db in red`, `service web in red`. */
+export function titleOf({ kind, name, network }: Pick<FileChange, "kind" | "name" | "network">): string {
+  return `${kind} ${name}${kind === "network" ? "" : ` in ${network}`}`
+}
+
+const SIGNS = { create: "+", update: "~", replace: "-+", remove: "-", keep: "!" }
+
+/** A line of the difference. */
+export function changeText(change: FileChange): string {
+  const details = change.action === "keep" ? "no longer in the file, but still in force" : change.details.join(", ")
+  return `${SIGNS[change.action]} ${titleOf(change)}${details && ` (${details})`}`
+}

@@ -1,0 +1,67 @@
+import { expect, test } from "bun:test"
+import { fileText, readClusterFile } from "./cluster-file.ts"
+import { FileError } from "./file-error.ts"
+
+const read = (text: string) => readClusterFile("f", text)
+
+function mistakesOf(text: string): string[] {
+  try {
+    read(text)
+    return []
+  } catch (error) {
+    if (!(error instanceof FileError)) throw error
+    return error.mistakes.map(({ line, column, what, why }) => `${line}:${column} ${what}: ${why}`)
+  }
+}
+
+test("anchors, merge keys, extension keys, emptied lists and a last separator are read", () => {
+  const text = `---
+x-closed: &closed { closed: true, mtu: 1400, rules: &rules [{ from: a, to: b }] }
+x-small: &small { mtu: 1300, internal: true }
+networks:
+  red: { mtu: 1200, <<: *closed, labels: { version: 1.10 } }
+  green: { <<: [*small, *closed] }
+  blue:
+    rules: *rules
+    services:
+---
+`
+  const rules = [{ from: "a", to: "b" }]
+  expect(read(text).networks).toEqual({
+    red: { closed: true, mtu: 1200, rules, labels: { version: "1.10" } },
+    green: { closed: true, mtu: 1300, internal: true, rules },
+    blue: { rules },
+  })
+})
+
+test("a mapping that merges itself is refused", () => {
+  expect(mistakesOf("networks: &a { <<: *a }")).toEqual(["1:20 networks: nested deeper than 16 levels"])
+})
+
+test.each([
+  ["{ from: a, to: b, ports: 80 }", "networks.red.rules[0]: unknown key ports: did you mean port?"],
+  ["{ from: a, to: b, port: [] }", "networks.red.rules[0].port: must have at least 1 entries"],
+  ["{ from: a, to: b, port: }", "port: must be a single value or a list, not nothing"],
+  ["{ from: a }", "networks.red.rules[0]: to is missing"],
+  ["{ from: a, to: app=db }", 'networks.red.rules[0].to: selector "app=db": a label is written label:KEY=VALUE'],
+  ["{ from: a, to: b, port: 0 }", 'networks.red.rules[0].port: port "0": ports are from 1 to 65535'],
+])("the rule %s is a mistake", (rule, expected) => {
+  expect(mistakesOf(`networks: { red: { rules: [${rule}] } }`)).toEqual([expect.stringContaining(expected)])
+})
+
+test("a network that allows spoofing cannot be closed", () => {
+  expect(mistakesOf("networks:\n  red: { allow-spoof: true, closed: true }")).toEqual([
+    "2:37 networks.red.closed: network red: --closed and --allow-spoof exclude each other",
+  ])
+})
+
+test("a file at the limit is read, and one more network or rule is refused", () => {
+  const fileOf = (networks: number, rules: number) => {
+    const entries = Array.from({ length: networks }, (_, at) => [`n${at}`, {}])
+    const first = { rules: Array.from({ length: rules }, () => ({ from: "a", to: "b" })) }
+    return fileText({ networks: { ...Object.fromEntries(entries), n0: first } })
+  }
+  expect(Object.keys(read(fileOf(256, 1_024)).networks!)).toHaveLength(256)
+  expect(() => read(fileOf(257, 0))).toThrow("the limit of one apply is 256 networks with 1024 rules and services")
+  expect(() => read(fileOf(1, 1_025))).toThrow("1025 rules and services")
+})

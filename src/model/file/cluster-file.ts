@@ -1,0 +1,38 @@
+/** The text of the file of `ovl apply` and `ovl export`. */
+import { Document, isMap, visit } from "yaml"
+import { checkSize } from "./apply.ts"
+import { type FileFormat, parseFile } from "./parse.ts"
+import { resolveNetworks } from "./resolve-networks.ts"
+import { type ClusterFile, clusterFileSchema } from "./schema.ts"
+
+export const CLUSTER_FILE_MAX_BYTES = 2_097_152
+
+const FORMAT: FileFormat<ClusterFile> = {
+  schema: clusterFileSchema,
+  maxBytes: CLUSTER_FILE_MAX_BYTES,
+  sections: { networks: Number.POSITIVE_INFINITY },
+  code: "file_invalid",
+  hint: "nothing was changed; correct the file, and check it with `ovl apply FILE --dry-run`",
+}
+
+/** `path` is the file name for error messages. Errors: FileError (usage), apply_too_large. */
+export function readClusterFile(path: string, text: string): ClusterFile {
+  return parseFile(FORMAT, path, text, (file, report) => {
+    checkSize(file)
+    // A label such as `version: 1.10` has its text only there.
+    for (const { name, labels } of resolveNetworks(file, report, []).networks)
+      if (labels) file.networks![name]!.labels = labels
+    return file
+  })
+}
+
+/** YAML with one line for each rule, and for each list of values. */
+export function fileText(file: ClusterFile): string {
+  const document = new Document(file, { aliasDuplicateObjects: false })
+  visit(document, {
+    Seq(_, list) {
+      for (const each of list.items.some(isMap) ? list.items.filter(isMap) : [list]) each.flow = true
+    },
+  })
+  return document.toString({ lineWidth: 0, flowCollectionPadding: false, blockQuote: false })
+}

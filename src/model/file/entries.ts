@@ -1,0 +1,127 @@
+/** Converts the entries of a file to requests, and records to entries. */
+import { durationMs } from "../../base/duration.ts"
+import { NONE, subnetRequest } from "../addresses/network-subnets.ts"
+import type { Catalog } from "../catalog.ts"
+import { gatewaysOf, isWire, type NetworkRecord, type NetworkSpec } from "../network.ts"
+import { formatHostPorts, type PortMapping } from "../port-mapping-text.ts"
+import { describeRule, type RuleSettings, ruleSettings } from "../rules/settings.ts"
+import { formatSelector, parseSelector } from "../services/selector.ts"
+import type { ServiceSpec } from "../services/service.ts"
+import {
+  checkText,
+  formatServicePort,
+  newSettings,
+  serviceInvalid,
+  type ServiceSettings,
+} from "../services/settings.ts"
+import type { ClusterFile, NetworkEntry, RuleEntry, ServiceEntry } from "./schema.ts"
+
+/** Keys that the entry does not have are left out: labs compare requests as JSON. Errors: those of `subnetRequest`. */
+export function networkOfEntry(name: string, entry: NetworkEntry): NetworkSpec {
+  const labels = Object.entries(entry.labels ?? {}).map(([key, value]) => [key, String(value)])
+  return {
+    name,
+    ...subnetRequest([entry.subnet ?? []].flat(), [entry.gateway ?? []].flat()),
+    ...(entry.router !== undefined && { routers: [entry.router].flat() }),
+    ...(entry["ip-range"] !== undefined && { ipRange: entry["ip-range"] }),
+    ...(entry.vni !== undefined && { vni: entry.vni }),
+    ...(entry.mtu !== undefined && { mtu: entry.mtu }),
+    ...(entry.internal && { internal: true }),
+    ...(entry.secure !== undefined && { secure: entry.secure }),
+    ...(entry.multicast && { multicast: true }),
+    ...(entry["allow-spoof"] && { allowSpoof: true }),
+    ...((entry["no-dhcp"] || entry.dhcp === false) && { noDhcp: true }),
+    ...(entry.closed && { closed: true }),
+    ...(entry.flows && { flows: true }),
+    ...(labels.length > 0 && { labels: Object.fromEntries(labels) }),
+  }
+}
+
+/** Errors: those of `ruleSettings`. */
+export function ruleOfEntry({ from, to, port = [] }: RuleEntry): RuleSettings {
+  return ruleSettings({ from, to, ports: [port].flat() })
+}
+
+/** The request with all defaults, so that as an update it also resets what the entry lacks. Errors: those of `newSettings`. */
+export function serviceOfEntry(name: string, network: string, entry: ServiceEntry): ServiceSpec {
+  const intervalMs = entry.interval === undefined ? undefined : durationMs(`${entry.interval}`)
+  if (intervalMs === null)
+    throw serviceInvalid(`service ${name}`, `the interval ${entry.interval} is not a duration`, "write 500ms or 2s")
+  const publish = [entry.publish ?? []].flat().map(String)
+  const settings = newSettings(name, { ...entry, ports: [entry.port].flat(), intervalMs, publish })
+  const [vip, vip6] = [entry.vip ?? []].flat()
+  const addresses = { ...(vip && { vip }), ...(vip6 && { vip6 }) }
+  const ports = settings.ports.map(formatServicePort)
+  return { name, network, ...settings, ports, check: checkText(settings), publish, ...addresses }
+}
+
+/** The same objects give the same file. Services from labels are left out: their members define them. */
+export function fileOfCatalog(catalog: Catalog): ClusterFile {
+  const networks = sortedBy(catalog.networks.values(), ({ name }) => name).map((network) => {
+    const rules = sortedBy(catalog.rulesOf(network.id), describeRule).map(entryOfRule)
+    const services = sortedBy(catalog.servicesOf(network.id), ({ name }) => name)
+      .filter(({ fromLabels }) => !fromLabels)
+      .map((service) => [service.name, entryOfService(service)])
+    const parts = {
+      ...(rules.length > 0 && { rules }),
+      ...(services.length > 0 && { services: Object.fromEntries(services) }),
+    }
+    return [network.name, { ...entryOfNetwork(network), ...parts }]
+  })
+  return { networks: Object.fromEntries(networks) }
+}
+
+/** Without its rules and services. Keys with their default are undefined. */
+export function entryOfNetwork(network: Omit<NetworkRecord, "id" | "name" | "tenant" | "created">): NetworkEntry {
+  const labels = sortedBy(Object.entries(network.labels), ([key]) => key)
+  return {
+    subnet: oneOrList(network.subnets.map(({ subnet }) => subnet)) ?? NONE,
+    gateway: isWire(network) ? undefined : (oneOrList(gatewaysOf(network)) ?? NONE),
+    router: oneOrList(network.routers ?? []),
+    "ip-range": network.ipRange ?? undefined,
+    vni: network.vni,
+    mtu: network.mtu || undefined,
+    internal: network.internal || undefined,
+    secure: network.secure || undefined,
+    multicast: network.multicast || undefined,
+    "allow-spoof": network.allowSpoof || undefined,
+    "no-dhcp": network.noDhcp,
+    closed: network.closed,
+    flows: network.flows,
+    labels: labels.length > 0 ? Object.fromEntries(labels) : undefined,
+  }
+}
+
+export function entryOfRule({ from, to, ports }: RuleSettings): RuleEntry {
+  return { from, to, ...(ports.length > 0 && { port: oneOrList(ports.map(shortPort)) }) }
+}
+
+export function entryOfService(service: ServiceSettings & { vips: readonly string[] }): ServiceEntry {
+  const { ports, select, intervalMs, vips, publish } = service
+  return {
+    port: oneOrList(ports.map(formatServicePort).map(shortPort))!,
+    select: formatSelector(parseSelector(select)),
+    check: checkText(service),
+    interval: intervalMs % 1_000 === 0 ? `${intervalMs / 1_000}s` : `${intervalMs}ms`,
+    vip: oneOrList(vips),
+    publish: oneOrList(publish.map(publishText).map(shortPort)),
+  }
+}
+
+function publishText(mapping: PortMapping): string {
+  return `${mapping.address === null ? mapping.hostPort : formatHostPorts(mapping)}:${mapping.port}/${mapping.protocol}`
+}
+
+/** TCP is the default. */
+function shortPort(text: string): string | number {
+  const short = text.replace(/\/tcp$/, "")
+  return /^\d+$/.test(short) ? Number(short) : short
+}
+
+function oneOrList<T>(values: readonly T[]): T | T[] | undefined {
+  return values.length > 1 ? [...values] : values[0]
+}
+
+function sortedBy<T>(items: Iterable<T>, keyOf: (item: T) => string): T[] {
+  return [...items].sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))
+}

@@ -1,0 +1,113 @@
+/** Converts the networks of a file to the requests of `network create`, `rule add` and `service create`, and reports mistakes. */
+import { familyOf, parseIp } from "../addresses/ip.ts"
+import { NONE, validateSubnets, withDefaultSubnet } from "../addresses/network-subnets.ts"
+import { networkSettings } from "../network-settings.ts"
+import type { NetworkSpec } from "../network.ts"
+import { mappingsOverlap, parsePortMapping, type PortMapping } from "../port-mapping.ts"
+import { parseRouters } from "../routes.ts"
+import type { RuleSettings } from "../rules/settings.ts"
+import { parseSelector } from "../services/selector.ts"
+import type { ServiceSpec } from "../services/service.ts"
+import { networkOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
+import { type MistakeReport, UniqueValues } from "./file-error.ts"
+import type { ClusterFile, NetworkEntry } from "./schema.ts"
+import type { Path } from "./yaml-source.ts"
+
+interface PublishedPort {
+  owner: string
+  mapping: PortMapping
+}
+
+/** `published`: the ports that other parts of the file take on a node. */
+export function resolveNetworks(
+  file: Pick<ClusterFile, "networks">,
+  report: MistakeReport,
+  published: PublishedPort[],
+) {
+  const entries = Object.entries(file.networks ?? {})
+  const [names, vnis, taken] = [new UniqueValues(), new UniqueValues(), [...published]]
+  const networks = entries.map(([name, entry]) => {
+    const path = ["networks", name]
+    claimName(names, path, name, report)
+    const owner = entry.vni === undefined ? null : vnis.claim(String(entry.vni), `network ${name}`)
+    if (owner !== null) report.add([...path, "vni"], `VNI ${entry.vni} is used by ${owner}`)
+    checkSwitches(path, entry, report)
+    return resolveNetwork(name, entry, report)
+  })
+  const rules = entries.flatMap(([name, entry]) => resolveRules(name, entry, report))
+  return { networks, rules, services: entries.flatMap(([name, entry]) => resolveServices(name, entry, report, taken)) }
+}
+
+function claimName(names: UniqueValues, path: Path, name: string, report: MistakeReport): void {
+  const other = names.claim(name, name)
+  if (other !== null) report.addForKey(path, `the name is used by ${other}: case is ignored`)
+}
+
+/** The values that `subnet: none` implies. */
+const WIRE_SWITCHES = { internal: true, multicast: true, "allow-spoof": true, dhcp: false, "no-dhcp": true } as const
+
+/** Reports switches that contradict another key. */
+function checkSwitches(path: Path, entry: NetworkEntry, report: MistakeReport): void {
+  if (entry.dhcp !== undefined && entry.dhcp === entry["no-dhcp"]) report.add([...path, "dhcp"], "contradicts no-dhcp")
+  if (![entry.subnet].flat().includes(NONE)) return
+  for (const [key, implied] of Object.entries(WIRE_SWITCHES))
+    if (entry[key as keyof NetworkEntry] === !implied) report.add([...path, key], `always ${implied} with subnet: none`)
+}
+
+function resolveNetwork(name: string, { gateway = [], ...rest }: NetworkEntry, report: MistakeReport): NetworkSpec {
+  const path = ["networks", name]
+  const entry = { ...rest, ...report.labels(path) }
+  const malformed = [gateway].flat().filter((each) => each !== NONE && parseIp(each) === null)
+  for (const each of malformed) report.add([...path, "gateway"], `${each}: not an IP address`)
+  const wellFormed = [gateway].flat().filter((each) => !malformed.includes(each))
+  const spec =
+    report.validate([...path, "gateway"], () => networkOfEntry(name, { ...entry, gateway: wellFormed })) ??
+    networkOfEntry(name, entry)
+  const at = [...path, entry.subnet === undefined ? "ip-range" : "subnet"]
+  const subnets = report.validate(at, () => validateSubnets(spec)?.subnets ?? [])
+  if (subnets && report.validate([...path, "router"], () => parseRouters(spec.routers ?? [], subnets)))
+    report.validate([...path, "closed"], () => networkSettings(spec, validateSubnets(spec) ?? withDefaultSubnet(spec)))
+  return spec
+}
+
+function resolveRules(network: string, { rules = [] }: NetworkEntry, report: MistakeReport) {
+  return rules.flatMap((entry, at): (RuleSettings & { network: string })[] => {
+    const path = ["networks", network, "rules", at]
+    const ends = (["from", "to"] as const).map((end) =>
+      report.validate([...path, end], () => parseSelector(entry[end])),
+    )
+    const settings = ends.includes(null) ? null : report.validate([...path, "port"], () => ruleOfEntry(entry))
+    return settings ? [{ network, ...settings }] : []
+  })
+}
+
+export function pathOfService({ name, network }: Pick<ServiceSpec, "name" | "network">): Path {
+  return ["networks", network, "services", name]
+}
+
+/** Adds their published ports to `taken`. Their addresses are not checked. */
+function resolveServices(
+  network: string,
+  { services = {}, subnet, internal }: NetworkEntry,
+  report: MistakeReport,
+  taken: PublishedPort[],
+): ServiceSpec[] {
+  const names = new UniqueValues()
+  return Object.entries(services).flatMap(([name, entry]) => {
+    const path = pathOfService({ name, network })
+    claimName(names, path, name, report)
+    if ([subnet].flat().includes(NONE)) report.addForKey(path, "a service needs a network with a subnet")
+    const spec = report.validate(path, () => serviceOfEntry(name, network, entry))
+    if (spec === null) return []
+    if (spec.vip && spec.vip6 && familyOf(spec.vip) === familyOf(spec.vip6))
+      report.add([...path, "vip"], "a service has one address of each family")
+    for (const text of spec.publish ?? []) {
+      const mapping = parsePortMapping(text)
+      const owner = taken.find((each) => mappingsOverlap(each.mapping, mapping))?.owner
+      const why = internal ? "an internal network cannot publish ports" : owner && `already published by ${owner}`
+      if (why) report.add([...path, "publish"], `${text}: ${why}`)
+      taken.push({ owner: `service ${name}`, mapping })
+    }
+    return spec
+  })
+}

@@ -1,0 +1,88 @@
+/**
+ * Schema of the file of `ovl apply`. Lab files have the same networks. The keys are the options of the commands that
+ * create networks, rules and services.
+ */
+import * as z from "zod"
+import { MTU_MAX_BYTES, MTU_MIN_BYTES, SUBNETS_PER_NETWORK_MAX, VNI_MAX } from "../../base/limits.ts"
+import { NAME_PATTERN, NAME_RULE } from "../name-rule.ts"
+import { originSchema } from "../names.ts"
+
+const TEXT_MAX_CHARS = 4_096
+
+export const described = <T extends z.ZodType>(schema: T, description: string): T => schema.meta({ description })
+
+export const name = z.string().regex(NAME_PATTERN, NAME_RULE)
+export const text = z.string().min(1).max(TEXT_MAX_CHARS)
+export const scalar = z.union([z.string().max(TEXT_MAX_CHARS), z.number(), z.boolean()])
+
+/** A number where it is wrong, as in `interval: 2`, gets the message that has the right form. */
+const value = z.union([text, z.int()])
+const values = z.union([text, z.int(), z.array(value)])
+
+const serviceEntrySchema = z.strictObject({
+  port: values.describe("One port or a list, each PORT[:TARGET][/udp]"),
+  select: text.describe("Members: a name, label:KEY=VALUE, an address or CIDR, or any; default: its name").optional(),
+  check: text.describe("tcp, http:/PATH or none; default tcp, or none without a TCP port").optional(),
+  interval: value.describe("Time between checks; default 2s").optional(),
+  vip: z
+    .union([text, z.array(text).max(2)])
+    .describe("Its address, or one of each family; default: the last free one")
+    .optional(),
+  publish: values.describe("Ports of every node, each [ADDR:]HOSTPORT:PORT[/udp]").optional(),
+})
+export type ServiceEntry = z.infer<typeof serviceEntrySchema>
+
+const ruleEntrySchema = z.strictObject({
+  from: text.describe("A name or alias, a service, label:KEY=VALUE, an address or CIDR, or any"),
+  to: text.describe("The same for the other end"),
+  port: z
+    .union([text, z.int(), z.array(value).min(1)])
+    .describe("One port or a list, each N[-M][/tcp|udp] or icmp; default: everything")
+    .optional(),
+})
+export type RuleEntry = z.infer<typeof ruleEntrySchema>
+
+export const networkEntrySchema = z.strictObject({
+  subnet: described(
+    z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
+    "One subnet or several, IPv4 or IPv6; none for a wire without addresses; default: chosen by the cluster",
+  ).optional(),
+  gateway: described(
+    z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
+    "Gateway address, the same on every node, or none; default: the first address of its subnet",
+  ).optional(),
+  router: described(
+    z.union([text, z.array(text).min(1).max(2)]),
+    "Address of the workload that is the default route of the others; one for each family",
+  ).optional(),
+  "ip-range": described(text, "Part of a subnet from which addresses are assigned").optional(),
+  vni: described(
+    z.int().min(1).max(VNI_MAX),
+    "VXLAN network identifier; default: the next free one from 256",
+  ).optional(),
+  mtu: described(
+    z.int().min(MTU_MIN_BYTES).max(MTU_MAX_BYTES),
+    "MTU in bytes; default: that of the underlay minus 50",
+  ).optional(),
+  internal: described(z.boolean(), "No connection to the outside").optional(),
+  secure: described(z.boolean(), "Encrypt between nodes with WireGuard").optional(),
+  multicast: described(z.boolean(), "Forward multicast and broadcast between nodes").optional(),
+  "allow-spoof": described(z.boolean(), "Let endpoints send from other MAC and IP addresses than their own").optional(),
+  dhcp: described(z.boolean(), "Answer the DHCP requests of guests; default: true").optional(),
+  "no-dhcp": described(z.boolean(), "The opposite of dhcp, as on the command line").optional(),
+  closed: described(z.boolean(), "Pass only the connections between members that a rule allows").optional(),
+  flows: described(z.boolean(), "Record flows also while the network is open").optional(),
+  labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),
+  rules: described(z.array(ruleEntrySchema), "Its rules, as `ovl rule add` makes them").optional(),
+  services: described(
+    z.record(name, serviceEntrySchema),
+    "Its services, as `ovl service create` makes them",
+  ).optional(),
+})
+export type NetworkEntry = z.infer<typeof networkEntrySchema>
+
+export const clusterFileSchema = z.strictObject({
+  name: described(originSchema, "The origin of what the file creates; default: its base name").optional(),
+  networks: described(z.record(name, networkEntrySchema), "The networks, with their rules and services").optional(),
+})
+export type ClusterFile = z.infer<typeof clusterFileSchema>

@@ -1,0 +1,185 @@
+/** The contract of `Cluster`: files of networks, rules and services. */
+import { expect, test } from "bun:test"
+import { allRecords } from "../../src/cluster/records.ts"
+import { CatalogStream } from "../../src/cluster/stream/catalog-stream.ts"
+import { type ApplyRequest, changeText } from "../../src/model/file/apply.ts"
+import { fileText, readClusterFile } from "../../src/model/file/cluster-file.ts"
+import { fileOfCatalog } from "../../src/model/file/entries.ts"
+import type { NetworkEntry } from "../../src/model/file/schema.ts"
+import { endpointSpec, type Harness, networkSpec, outcome } from "./cluster-harness.ts"
+
+const WEB_TO_DB = { from: "web", to: "db", port: 5432 }
+const RED = { subnet: "10.1.0.0/24", closed: true, rules: [WEB_TO_DB], services: { web: { port: 80 } } }
+
+async function upgraded(harness: Harness) {
+  const { cluster, local, store, node, otherNode } = harness
+  for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version: "0.3.0" } })
+  const apply = async (networks: ApplyRequest["networks"], more: ApplyRequest = {}) =>
+    (await cluster.applyFile({ name: "shop", networks, ...more })).changes.map(changeText)
+  /** A dry run meets the same refusal, and neither writes. */
+  const refusal = async (networks: ApplyRequest["networks"], more: ApplyRequest = {}) => {
+    const { revision } = store
+    const [dry, real] = [
+      await outcome(apply(networks, { ...more, dryRun: true })),
+      await outcome(apply(networks, more)),
+    ]
+    expect([dry, store.revision]).toEqual([real, revision])
+    return real
+  }
+  const exported = () => fileOfCatalog(new CatalogStream(store).currentCatalog()).networks!
+  const idOf = (name: string) => allRecords(store, "networks").find((each) => each.name === name)!.id
+  return { ...harness, apply, refusal, exported, idOf }
+}
+
+export function applyContract(harness: () => Harness): void {
+  test("a file is one revision, a dry run and a second run none, and a refusal at its end leaves nothing", async () => {
+    const { store, apply, refusal } = await upgraded(harness())
+    const before = store.revision
+    const lines = [
+      "+ network red (subnet: 10.1.0.0/24, closed: true)",
+      "+ rule web to db on 5432/tcp in red",
+      "+ service web in red (port: 80)",
+    ]
+    expect([await apply({ red: RED }, { dryRun: true }), store.revision]).toEqual([lines, before])
+    expect(await refusal({ red: { ...RED, services: { web: { port: 80, vip: "10.2.0.2" } } } })).toStartWith(
+      "invalid address_invalid: service web in red: ",
+    )
+    expect([await apply({ red: RED }), store.revision]).toEqual([lines, before + 1])
+    const respelt = { ...RED, rules: [WEB_TO_DB, { from: "WEB", to: "db", port: ["5432/tcp"] }] }
+    expect([await apply({ red: respelt }, { prune: true }), store.revision]).toEqual([[], before + 1])
+    expect(await refusal({ red: RED, RED })).toContain("the file has it twice")
+  })
+
+  test("a file is refused while a node is older, and names it", async () => {
+    const { cluster } = harness()
+    expect(await outcome(cluster.applyFile({ networks: { red: {} } }))).toMatch(/nodes_too_old.*swarm-02 \(0\.1\.0\)/)
+  })
+
+  test("what a file drops stays and is reported until it is pruned, and only its own is pruned", async () => {
+    const { cluster, apply, refusal, exported, idOf } = await upgraded(harness())
+    await apply({ red: RED, green: {} })
+    await apply({ blue: {}, green: { rules: [WEB_TO_DB] } }, { name: "other" })
+    const edited = { red: { ...RED, flows: true, rules: [{ ...WEB_TO_DB, port: 5433 }], services: {} } }
+    await apply(edited)
+    const { changes, problems } = await cluster.applyFile({ name: "shop", networks: edited })
+    expect(changes.map(({ action, kind }) => `${action} ${kind}`)).toEqual([
+      "keep network",
+      "keep rule",
+      "keep service",
+    ])
+    expect(problems).toMatchObject([{ code: "apply_not_pruned", message: expect.stringContaining("5432/tcp") }])
+    expect(await refusal(edited, { prune: true })).toEndWith(
+      "network green cannot be removed: rule web to db on 5432/tcp in green belongs to the file other",
+    )
+    expect(await refusal(edited, { prune: true, name: undefined })).toContain("origin_missing")
+    await apply({ blue: {} }, { name: "other", prune: true })
+    await cluster.addRule({ networkId: idOf("red"), from: "a", to: "b" })
+    expect(await apply(edited, { prune: true })).toHaveLength(3)
+    expect(Object.keys(exported())).toEqual(["blue", "red"])
+    expect(exported().red).toMatchObject({ flows: true, rules: [{ from: "a" }, { port: 5433 }] })
+    expect(exported().red!.services).toBeUndefined()
+  })
+
+  test("an object of another origin is left if it is equal, and is a conflict otherwise", async () => {
+    const { cluster, store, apply, refusal, idOf } = await upgraded(harness())
+    const labels = { "ovl.created-by": "docker", "com.docker.compose.project": "p" }
+    await cluster.createNetwork(networkSpec("red", RED.subnet, { closed: true, labels }))
+    await cluster.addRule({ networkId: idOf("red"), from: "web", to: "db", ports: [5432] })
+    await cluster.createService({ networkId: idOf("red"), name: "web", ports: [80], fromLabels: true })
+    const { revision } = store
+    expect(await cluster.applyFile({ name: "shop", networks: { red: RED } })).toMatchObject({ changes: [], foreign: 3 })
+    expect([await apply({}, { prune: true }), store.revision]).toEqual([[], revision])
+    expect(await refusal({ red: { subnet: RED.subnet } })).toBe(
+      "conflict origin_conflict: network red was not created by a named file, and differs: closed: true -> false",
+    )
+    expect(await refusal({ red: { services: { web: { port: 81 } } } })).toEndWith(
+      "service web in red is defined by the labels of its members, and differs: port: 80 -> 81",
+    )
+    expect(await apply({ red: { rules: [{ from: "a", to: "b" }] } })).toEqual(["+ rule a to b in red"])
+    expect(await apply({}, { prune: true })).toEqual(["- rule a to b in red"])
+  })
+
+  test("a network is replaced or removed only while that disconnects nothing", async () => {
+    const { cluster, node, apply, refusal, exported, idOf } = await upgraded(harness())
+    await apply({ red: RED })
+    const moved = { red: { ...RED, subnet: "10.2.0.0/24" } }
+    const { endpoints } = await cluster.createEndpoints([endpointSpec(idOf("red"), node, "db")])
+    expect(await refusal(moved)).toMatch(/network_in_use: .*subnet: 10.1.0.0\/24 -> 10.2.0.0\/24.*disconnect.*db on/)
+    expect(await refusal({}, { prune: true })).toMatch(/network red cannot be removed: .*db on/)
+    expect(await apply({ red: { ...RED, closed: false, labels: { a: 1 } } })).toEqual([
+      '~ network red (closed: true -> false, labels: default -> {"a":"1"})',
+    ])
+    await cluster.removeEndpoints([endpoints[0]!.id])
+    const add = [{ id: "c".repeat(32), networkId: idOf("red"), container: "x", addresses: ["10.1.0.4"], fixed: true }]
+    await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
+    expect(await refusal(moved)).toContain("needs it")
+    await cluster.reserveAddresses({ nodeId: node, add: [], remove: [add[0]!.id], list: false })
+    expect(await refusal({ red: { ...moved.red, rules: [] } })).toContain("the file no longer has rule web to db")
+    await apply(moved)
+    expect(exported().red).toMatchObject({ rules: [WEB_TO_DB], services: { web: { vip: "10.2.0.254" } } })
+  })
+
+  test("the order of the entries decides no conflict, and services exchange addresses and ports", async () => {
+    const { apply, refusal, exported } = await upgraded(harness())
+    const [first, second] = [
+      { port: 80, vip: "10.0.1.254", publish: "8001:80" },
+      { port: 80, vip: "10.0.1.253", publish: "8002:80" },
+    ]
+    const file = (a: typeof first, b: typeof first) => ({
+      chosen: { vni: 256 },
+      fixed: { subnet: "10.0.1.0/24", services: { free: { port: 80 }, a, b } },
+    })
+    await apply(file(first, second))
+    expect(await refusal(file(first, first))).toContain("port_taken")
+    await apply(file(second, first))
+    expect(exported()).toMatchObject({
+      chosen: { subnet: "10.0.2.0/24", vni: 256 },
+      fixed: { vni: 257, services: { free: { vip: "10.0.1.252" }, a: second, b: first } },
+    })
+  })
+
+  test("concurrent files and commands each see the whole of the other", async () => {
+    const { cluster, apply, exported } = await upgraded(harness())
+    const version = (port: number) => ({
+      red: { ...RED, rules: [1, 2, 3].map((at) => ({ from: `w${at}`, to: "db", port })) },
+    })
+    const runs = await Promise.all([1, 2, 2].map((port) => apply(version(port), { prune: true })))
+    expect(runs.map(({ length }) => length)).toEqual([5, 6, 0])
+    expect(exported().red!.rules).toEqual(version(2).red.rules)
+    const racing = [apply({ a: {}, b: { vni: 900 } }, { name: "x" }), cluster.createNetwork({ name: "c", vni: 900 })]
+    expect((await Promise.all(racing.map(outcome))).filter((each) => each === "ok")).toHaveLength(1)
+    expect(["a b red", "c red"]).toContain(Object.keys(exported()).join(" "))
+  })
+
+  test("an export changes nothing in its cluster, and is made again by an empty one", async () => {
+    const { store, apply, exported } = await upgraded(harness())
+    const labels = { "<<": "1.10", "010": "null", "a b": "x\r\n y ", empty: "", "*": "#" }
+    const services = {
+      80: { port: ["80:81", "53/udp"], select: "label:a=b: c", publish: ["[::1]:80:80", "53:53/udp"] },
+    }
+    const networks: Record<string, NetworkEntry> = {
+      both: {
+        subnet: ["fd00::/64", "10.1.0.0/24"],
+        gateway: "10.1.0.9",
+        "ip-range": "10.1.0.128/25",
+        labels,
+        services,
+      },
+      routed: { subnet: "10.2.0.0/24", router: "10.2.0.1", mtu: 1300, multicast: true, dhcp: false, flows: true },
+      null: { gateway: "none", secure: true, rules: [{ from: "fd00::/64", to: "any", port: ["icmp", "1-9/udp"] }] },
+      link: { subnet: "10.3.0.0/31", "allow-spoof": true },
+      wire: { subnet: "none" },
+      constructor: RED,
+    }
+    await apply(networks)
+    const { revision } = store
+    const text = fileText({ networks: exported() })
+    const again = readClusterFile("f", text).networks
+    expect([await apply(networks), await apply(again), await apply(again, { name: undefined })]).toEqual([[], [], []])
+    expect(store.revision).toBe(revision)
+    await apply({}, { prune: true })
+    expect(exported()).toEqual({})
+    await apply(again)
+    expect([fileText({ networks: exported() }), exported().both!.labels]).toEqual([text, labels])
+  })
+}

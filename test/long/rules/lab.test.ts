@@ -1,0 +1,70 @@
+/** labs/three-tier.yaml: `lab up` applies edits of its rules, and `lab verify` expects what they say. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { readFileSync, writeFileSync } from "node:fs"
+import { resolve } from "node:path"
+import { done, LabCommands } from "../../netns/lab-commands.ts"
+import { TestHost } from "../../support/host.ts"
+import { describeAsRoot } from "../../support/needs.ts"
+
+setDefaultTimeout(180_000)
+
+const SAMPLE = readFileSync(resolve(import.meta.dir, "../../../labs/three-tier.yaml"), "utf8")
+const FILE = "/var/lib/lab.yaml"
+
+describeAsRoot("a lab with a closed network", () => {
+  let machine: LabCommands
+  beforeAll(async () => {
+    machine = new LabCommands(await TestHost.start("machine"))
+  })
+  afterAll(() => machine.host.close())
+
+  const up = (text: string, ...options: string[]) => {
+    writeFileSync(machine.host.file(FILE), text)
+    return machine.ovl("lab", "up", FILE, ...options)
+  }
+  const on = async (script: string) => expect(done(await machine.on("host-1", script))).toBe("done")
+
+  test("passes all checks, also in both families and with a rule that was added by hand", async () => {
+    expect(done(await up(SAMPLE.replace("10.65.10.0/24", '[10.65.10.0/24, "fd00:65::/64"]')))).toBe("done")
+    await on("ovl rule add shop --from db --to web --port icmp --port 53/udp")
+    expect(await machine.failures()).toEqual([])
+    expect(done(await up(SAMPLE))).toBe("done")
+    expect(await machine.failures()).toEqual([])
+  })
+
+  test("a missing rule and an open network fail, and `up` repairs both without replacing a workload", async () => {
+    await on("ovl rule rm $(ovl rule ls | awk '/5432/ { print $1 }')")
+    expect((await machine.failures()).join("\n")).toContain("the rule api to db on 5432/tcp is missing")
+    await on("ovl network update shop --open")
+    expect((await machine.failures()).join("\n")).toContain("it is open")
+    const steps = (await up(SAMPLE, "--dry-run")).stdout.split("\n").flatMap((line) => line.split(" -- ")[1] ?? [])
+    expect(steps).toEqual([
+      "ovl rule add shop --from api --to db --port 5432/tcp",
+      "ovl network update shop --closed --no-flows",
+    ])
+    expect(done(await up(SAMPLE))).toBe("done")
+    expect(await machine.failures()).toEqual([])
+  })
+
+  test("an edited rule replaces the former one", async () => {
+    const edited = SAMPLE.replace("port: 5432", "port: 5433").replace("api-1 reaches", "api-1 does not reach")
+    expect(done(await up(edited))).toBe("done")
+    expect(await machine.failures()).toEqual([])
+    expect((await up(edited, "--dry-run")).stdout).toBe("")
+  })
+
+  test("across a partition a service is checked with the members that a client can reach", async () => {
+    expect(done(await machine.ovl("lab", "partition", "web", "api-2"))).toBe("done")
+    expect((await machine.ovl("lab", "verify", "--json")).stdout).toContain("web to 10.65.10.254 80:8080/tcp: api-1;")
+    expect(done(await machine.ovl("lab", "partition", "web,db", "api-1", "api-2"))).toBe("done")
+    expect((await machine.failures()).join("\n")).toContain("no workload can call a member")
+  })
+
+  test("the hint for a host's endpoint on a network that has to go works", async () => {
+    await on("ovl attach --network shop --host")
+    const moved = SAMPLE.replace("10.65.10.0", "10.65.11.0")
+    const hint = /`ovl (.*)`/.exec((await up(moved)).stderr)![1]!
+    expect(done(await machine.ovl(...hint.split(" ")))).toBe("done")
+    expect(done(await up(moved, "--dry-run"))).toBe("done")
+  })
+})
