@@ -15,6 +15,7 @@ import { MEMBERSHIP_CHORES } from "./steps/membership.ts"
 import { MOVE_CHORES } from "./steps/moves.ts"
 import { NAMESPACE_CHORES } from "./steps/namespaces.ts"
 import { NETWORK_CHORES } from "./steps/networks.ts"
+import { REGISTRY_CHORES } from "./steps/registry.ts"
 import { SERVICE_CHORES } from "./steps/services.ts"
 import { TAKEOVER_CHORES } from "./steps/takeovers.ts"
 import { WORKLOAD_CHORES } from "./steps/workloads.ts"
@@ -27,6 +28,7 @@ export const CHORES: readonly Chore[] = [
   ...SERVICE_CHORES,
   ...HOST_MEMBER_CHORES,
   ...KEY_CHORES,
+  ...REGISTRY_CHORES,
   ...HOST_CHORES,
   ...MOVE_CHORES,
   ...TAKEOVER_CHORES,

@@ -163,6 +163,7 @@ export function endMembership(model: Model, host: Host): void {
   host.role = null
   host.formerLinks = {}
   model.hostMembers = model.hostMembers.filter((each) => each.host !== host.name)
+  model.registrations = model.registrations.filter((each) => each.host !== host.name)
   model.membersChangedAt = model.now
   const workloads = workloadsOn(model, host)
   for (const workload of workloads) workload.links = []

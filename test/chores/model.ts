@@ -144,9 +144,11 @@ export interface Model {
   services: Service[]
   hostMembers: HostMember[]
   keys: Record<string, string>
+  /** Instances in Consul's registry, with the status of their check. */
+  registrations: { host: string; name: string; status: string }[]
   fault: Fault | null
   membersChangedAt: number
-  backup: ({ savedAt: number } & Pick<Model, "networks" | "services" | "hostMembers" | "keys">) | null
+  backup: ({ savedAt: number } & Pick<Model, "networks" | "services" | "hostMembers" | "keys" | "registrations">) | null
   snapshot: Record<string, string> | null
   /** About the last step only. */
   last: {
@@ -176,6 +178,7 @@ export function emptyModel(): Model {
     services: [],
     hostMembers: [],
     keys: {},
+    registrations: [],
     fault: null,
     membersChangedAt: 0,
     backup: null,

@@ -35,7 +35,7 @@ async function expectToPass(name: string, plan: Step[]): Promise<void> {
 test(
   `${STEPS} steps of seed ${SEED} agree with the model`,
   async () => {
-    const plan = planSteps(SEED, STEPS, choresWithout(["docker", ...SLOW_STEPS]))
+    const plan = planSteps(SEED, STEPS, choresWithout(["docker", "-instance", "update-check", ...SLOW_STEPS]))
     // On a busy machine, several servers would hold elections that no step has caused: choose another seed.
     expect(plan.filter((step) => step.has("server"))).toEqual([])
     await expectToPass(`seed-${SEED}`, plan)

@@ -147,6 +147,17 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     expect(health).toBe("ok")
     const [problem] = problems.filter(({ code }) => code === "versions_differ")
     expect(problem?.message).toContain(`nodes run different versions: ${release}, `)
+    const agent = (path: string, ...args: string[]) =>
+      node.machine.run([
+        "curl",
+        "-s",
+        "--unix-socket",
+        "/run/ovl/ovl.sock",
+        ...args,
+        `http://localhost/v1/agent/${path}`,
+      ])
+    expect(agent("service/register", "-XPUT", "-d", '{"Name":"web"}')).toContain("on every node; older: old-")
+    expect(agent("services")).toBe("{}")
     const aliased = node.try("run -d --network shared --name other --alias further --json")
     if (release === "0.1.0") {
       expect(problem?.message).toMatch(/until old-1, old-3, old-4 are upgraded, not in use: .*workload aliases/)

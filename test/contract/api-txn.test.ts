@@ -60,7 +60,7 @@ onBothRoles("Consul transactions", (kv) => {
     expect(await errors(op("frobnicate", "k"))).toEqual(["0 unknown KV operation: frobnicate"])
     expect(await errors({}, op("get", ""))).toEqual(["0 unknown operation type"])
     expect(await errors({ Service: { Verb: "get" } })).toEqual([
-      "0 Service operations are not served: there is no service registry",
+      "0 Service operations are not served: use /v1/catalog/register",
     ])
     expect(await errors(op("get", "t/none", { Namespace: "team" }))).toEqual([
       "0 Namespaces are a Consul Enterprise feature",

@@ -134,6 +134,13 @@ test("many checks: bounded probes, shared commits, and a restart that resumes th
   )
 })
 
+test("an instance that is deregistered and registered at once is a new one", async () => {
+  await register("web", { TTL: "1h", Status: "passing" })
+  await Promise.all([register("first"), registry.deregisterService("web"), register("web", { TTL: "1h" })])
+  await pass(0)
+  expect(stored()).toEqual(["critical"])
+})
+
 test("without a leader updates go on, registrations fail, and the last status is stored later", async () => {
   await register("web", { TTL: "1h" })
   link = () => Promise.reject(noLeader("write"))

@@ -56,6 +56,7 @@ describeAsRoot("a cluster in one file", () => {
     c2.ovl("run -d --network red --name w2")
     s1.ovl(["kv", "put", "color", "before"])
     session = (await http(c1, "PUT", "/v1/session/create"))!
+    for (const node of [s1, c1]) await http(node, "PUT", "/v1/agent/service/register", '{"Name":"early"}')
     clusterId = s1.status().cluster.id
     ping = c2.machine.start("ip netns exec ovl-w2 ping -q -i 0.02 -W1 10.65.10.2")
   })
@@ -89,6 +90,8 @@ describeAsRoot("a cluster in one file", () => {
       c2.ovl("run -d --network blue --name later")
       c1.ovl("run -d --network blue --name latest")
       s1.ovl(["kv", "put", "color", "after"])
+      await http(c1, "PUT", "/v1/agent/service/deregister/early")
+      await http(c2, "PUT", "/v1/agent/service/register", '{"Name":"late"}')
       await s1.stop("SIGKILL")
       await s1.machine.close()
       s9 = await cluster.addNode("s9")
@@ -130,6 +133,16 @@ describeAsRoot("a cluster in one file", () => {
     ping.signal("SIGINT")
     expect((await ping.ended).stdout).toContain(" 0% packet loss")
     expect(c1.status().kernel.repairs + c2.status().kernel.repairs).toBe(0)
+  })
+
+  test("the server has the registrations of the backup, and the clients keep their own", async () => {
+    const nodesOf = (name: string) =>
+      JSON.parse(s9.machine.run(`curl -s --noproxy * 127.0.0.1:8500/v1/catalog/service/${name}`)).map(
+        ({ Node }: { Node: string }) => Node,
+      )
+    const listed = () => `early: ${nodesOf("early")}; late: ${nodesOf("late")}`
+    await until(() => listed() === "early: s1; late: c2", listed)
+    expect(Object.keys(JSON.parse((await http(s9, "GET", "/v1/agent/services"))!))).toEqual(["early"])
   })
 
   test("a server with a new disk and its old kernel keeps its own workloads", async () => {

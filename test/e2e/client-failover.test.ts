@@ -68,6 +68,11 @@ describeAsRoot("clients of three servers", () => {
 
   test("without a majority changes fail with exit 6, and a detach is reported when there is one again", async () => {
     const [first, second, third] = servers
+    const consul = (node: TestNode, path: string, ...args: string[]) =>
+      node.machine.run(["curl", "-s", "--noproxy", "*", ...args, `http://127.0.0.1:8500/v1/${path}`])
+    const Checks = [{ TTL: "1h" }, { HTTP: "http://0.0.0.0:8500/v1/catalog/datacenters", Interval: "1s" }]
+    expect(consul(c1, "agent/service/register", "-XPUT", "-d", JSON.stringify({ Name: "web", Checks }))).toBe("")
+    await until(() => consul(c2, "health/checks/web").includes("200 OK Output"), "the client's probe has passed")
     c1.ovl("kv put kept 1")
     await until(() => third!.try("kv get kept").stdout === "1", "the third server has the key")
     const staleRead = "curl -s --noproxy localhost http://localhost:8500/v1/kv/kept?raw&stale"
@@ -77,6 +82,8 @@ describeAsRoot("clients of three servers", () => {
     await until(() => c1.machine.try(staleRead).stdout === "1", "the last server answers a stale read", 20_000)
     expect(c1.try("network create blue").status).toBe(6)
     expect(c1.try("run -d --network red --name w9").status).toBe(6)
+    expect(consul(c1, "agent/check/pass/service:web:1", "-XPUT")).toBe("")
+    expect(consul(c1, "agent/health/service/id/web?format=text")).toBe("passing")
     c1.ovl("rm --force w1")
     expect(c1.machine.run("ip netns ls")).not.toContain("ovl-w1")
     await first!.resume()
@@ -86,5 +93,7 @@ describeAsRoot("clients of three servers", () => {
       20_000,
     )
     expect(third!.ovl("endpoint ls")).not.toContain("w9")
+    const statuses = () => consul(c2, "health/checks/web").match(/"passing"/g)?.length
+    await until(() => statuses() === 2, "the status that was set without a leader is stored")
   })
 })

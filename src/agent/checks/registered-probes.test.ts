@@ -1,5 +1,7 @@
 import { afterAll, expect, test } from "bun:test"
-import { readdirSync } from "node:fs"
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
 import { createServer, type Socket } from "node:net"
 import { selfSigned } from "../../../test/contract/api-certificate.ts"
 import type { HttpProbe } from "../../model/registry/records.ts"
@@ -18,7 +20,8 @@ async function answer(request: Request): Promise<Response> {
 
 const hostname = "127.0.0.1"
 const [web, other] = [0, 1].map(() => Bun.serve({ hostname, port: 0, fetch: answer })) as Bun.Server<never>[]
-const secure = Bun.serve({ hostname, port: 0, fetch: answer, tls: await selfSigned() })
+const tls = await selfSigned()
+const secure = Bun.serve({ hostname, port: 0, fetch: answer, tls })
 afterAll(() => Promise.all([web, other, secure].map((server) => server!.stop(true))))
 
 const DEFAULTS = { method: "GET", headers: {}, body: "", skipVerify: false, serverName: "", followsRedirects: true }
@@ -39,7 +42,9 @@ async function raw(onRequest: (socket: Socket, abort: () => void) => void): Prom
   await new Promise<void>((resolve) => server.listen(0, hostname, resolve))
   const { port } = server.address() as { port: number }
   // Closing waits until the probe has closed its connection.
-  return http(`http://${hostname}:${port}/`, {}, timeout.signal).finally(() => new Promise((done) => server.close(done)))
+  return http(`http://${hostname}:${port}/`, {}, timeout.signal).finally(
+    () => new Promise((done) => server.close(done)),
+  )
 }
 
 test("2xx passes, 429 warns, and any other status is critical", async () => {
@@ -79,6 +84,23 @@ test("nothing is sent to a server whose certificate is unknown, unless that is a
   expect([await http(secure.url.href), seen.length]).toEqual([expect.stringMatching(/^critical .*certificate/), 0])
   expect(await http(secure.url.href, { skipVerify: true })).toBe("passing 200 OK Output: fine")
   expect(await http(`https://${hostname}:${web!.port}/`, { skipVerify: true })).toStartWith("critical")
+})
+
+test("the host's authorities count, the certificate must have the name, and a proxy is not used", async () => {
+  const dir = mkdtempSync(join(tmpdir(), "ovl-probes-"))
+  writeFileSync(join(dir, "ca.pem"), tls.cert)
+  const targets = [{}, { serverName: "other.example" }, { url: `https://localhost:${secure.port}/` }]
+  const script = `
+    import { probeRegistered } from ${JSON.stringify(join(import.meta.dir, "registered-probes.ts"))}
+    for (const target of ${JSON.stringify(targets.map((each) => ({ ...DEFAULTS, url: secure.url.href, ...each })))})
+      console.log((await probeRegistered(target, new AbortController().signal)).output)`
+  const env = { SSL_CERT_FILE: join(dir, "ca.pem"), HTTPS_PROXY: other!.url.href, https_proxy: other!.url.href }
+  seen.length = 0
+  const output = await Bun.spawn([process.execPath, "-e", script], { env }).stdout.text()
+  rmSync(dir, { recursive: true })
+  const wrongName = expect.stringContaining("does not match")
+  expect(output.trim().split("\n")).toEqual([expect.stringContaining("200 OK"), wrongName, wrongName])
+  expect(seen).toHaveLength(1)
 })
 
 test("a response is read only as far as needed, whatever its framing", async () => {

@@ -115,6 +115,11 @@ export class EntriesWriter {
       const own = new Entries(draft)
       try {
         request.plan(own)
+        // In one commit, a removal and a new entry would be a change of the former one, which keeps its status.
+        if (own.restoresAnyOf(draft)) {
+          this.#waiting.unshift(request)
+          break
+        }
         draft.apply(own.change)
         requests.push(request)
       } catch (refusal) {

@@ -75,6 +75,12 @@ export class Entries implements EntriesReader {
     return [...unchanged, ...(this.#checkIds.get(serviceId) ?? [])]
   }
 
+  /** Whether this change has an entry that the other one removes. */
+  restoresAnyOf({ instances, checks }: Entries): boolean {
+    const hasInstance = this.instances.keys().some((id) => instances.get(id) === null)
+    return hasInstance || this.checks.keys().some((id) => checks.get(id) === null)
+  }
+
   /** Errors: `registration_not_found`. */
   requireInstance(id: string): ServiceDefinition {
     const service = this.instance(id)

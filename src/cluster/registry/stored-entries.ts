@@ -86,7 +86,11 @@ export class StoredEntries implements EntriesReader {
       operations.push(...this.#write("checks", id, spec && { id: entryId(nodeId, id), nodeId, serviceName, ...spec }))
       if (this.check(id) && (spec === null || spec.check.Status === "critical")) ended.push(id)
     }
-    if (ended.length > 0) operations.push({ op: "endSessions", node: name, checks: ended })
+    if (ended.length > 0) {
+      // An older server would stop at this operation.
+      requireFeature({ nodes: new Map(serverRecords(this.#store).map((each) => [each.id, each])) }, "registry", WHAT)
+      operations.push({ op: "endSessions", node: name, checks: ended })
+    }
     const key = ledgerKey(nodeId)
     operations.push(version === null ? remove(key) : put(key, { ...draft.counts, version } satisfies Ledger))
     return { compare: [{ key, modRevision: this.#modRevision }], operations, result: null }
@@ -96,8 +100,6 @@ export class StoredEntries implements EntriesReader {
     if (Math.max(instances, checks) > NODE_ENTRIES_MAX)
       throw new OvlError("registry_full", `node ${this.#owner.name}: too many entries`, { kind: "invalid" })
     if (instances > this.counts.instances || checks > this.counts.checks) requireRegistry(this.#store)
-    // An older server would stop at `endSessions`.
-    else requireFeature({ nodes: new Map(serverRecords(this.#store).map((each) => [each.id, each])) }, "registry", WHAT)
   }
 
   #record<P extends "instances" | "checks">(plural: P, id: string): RecordOf<P> | undefined {

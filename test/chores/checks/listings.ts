@@ -22,6 +22,7 @@ import {
 import { addressesOf } from "../reachability.ts"
 import { contains } from "../routing.ts"
 import { KEY_PREFIX } from "../steps/keys.ts"
+import { REGISTERED_NAMES } from "../steps/registry.ts"
 import { type Check, differences, type Problem } from "./check.ts"
 
 /** What the model expects and what the node lists, as lines of the same form. */
@@ -136,9 +137,18 @@ const keys: Listing = (node, model) => {
   ]
 }
 
+const registrations: Listing = (node, model) => [
+  model.registrations.map(({ host, name, status }) => line(host, name, status)),
+  REGISTERED_NAMES.flatMap((name) => {
+    const { status, body } = requestSync(node.machine.file("/run/ovl/ovl.sock"), "GET", `/v1/health/checks/${name}`)
+    if (status !== 200) throw new Error(`${node.name}: GET checks: ${status} ${body}`)
+    return (JSON.parse(body) as { Node: string; Status: string }[]).map(({ Node, Status }) => line(Node, name, Status))
+  }),
+]
+
 export const listings: Check = (site, model) => {
   const wanted: Record<string, Listing> = hasQuorum(model)
-    ? { networks, nodes, endpoints, reservations, workloads, keys }
+    ? { networks, nodes, endpoints, reservations, workloads, keys, registrations }
     : { workloads }
   return model.hosts.filter(isRunning).flatMap((host) =>
     Object.entries(wanted).flatMap(([name, listing]): Problem[] => {

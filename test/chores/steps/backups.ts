@@ -7,7 +7,6 @@ import { endDaemon, forget, startDaemon } from "../life-cycle.ts"
 import {
   allRun,
   type Host,
-  type HostMember,
   isContainer,
   isReady,
   type Model,
@@ -24,8 +23,8 @@ const saveBackup: Chore = {
   weight: 2,
   possible: ({ model, host }) => isReady(model, host),
   apply({ model }) {
-    const { services, hostMembers } = structuredClone(model)
-    model.backup = { savedAt: model.now, networks: [...model.networks], services, hostMembers, keys: { ...model.keys } }
+    const { services, hostMembers, keys, registrations } = structuredClone(model)
+    model.backup = { savedAt: model.now, networks: [...model.networks], services, hostMembers, keys, registrations }
   },
   // With a key, since a passphrase takes a second of processor time.
   async perform(site, { step }) {
@@ -65,13 +64,14 @@ const restoreBackup: Chore = {
     )
   },
   apply({ model, host }) {
-    const { networks, services, hostMembers, keys } = model.backup!
+    const { networks, services, hostMembers, keys, registrations } = model.backup!
     model.services = structuredClone(services)
     model.networks = [...networks, ...usedByOthers(model, host).filter(({ name }) => !named(networks, name))]
     model.keys = { ...keys }
     forget(model, workloadsOn(model, host))
-    const isOwn = (each: HostMember) => each.host === host.name
+    const isOwn = (each: { host: string }) => each.host === host.name
     model.hostMembers = [...model.hostMembers.filter((each) => !isOwn(each)), ...hostMembers.filter(isOwn)]
+    model.registrations = [...model.registrations.filter((each) => !isOwn(each)), ...registrations.filter(isOwn)]
     removeDocker(model, host)
     endDaemon(model, host, "off")
     startDaemon(model, host)

@@ -54,7 +54,7 @@ const join: Chore = {
   status: ({ model, host }) =>
     host.isOld &&
     (model.networks.some(isUnknownToOld) ||
-      model.services.length + model.hostMembers.length > 0 ||
+      model.services.length + model.hostMembers.length + model.registrations.length > 0 ||
       replacesVxlan(model))
       ? EXIT.conflict
       : EXIT.done,

@@ -19,7 +19,7 @@ export interface TxnLimits {
 
 export type Parsed = { verbs: KvVerb[] } | { errors: TxnError[] } | { refusal: Response }
 
-/** Operations on Consul's service registry, which are not supported. */
+/** Operations on Consul's service registry, which transactions do not support. */
 const OTHER_KINDS = ["Node", "Service", "Check", "Session"]
 const FIELDS = ["Verb", "Key", "Value", "Flags", "Index", "Session", "Namespace", "Partition"]
 const READING = new Set(["get", "get-or-empty", "get-tree", "check-session", "check-index", "check-not-exists"])
@@ -54,7 +54,7 @@ function parseOperation(operation: JsonObject, limits: TxnLimits): KvVerb | stri
   const kv = field(operation, "KV")
   if (kv === undefined) {
     const other = OTHER_KINDS.find((kind) => field(operation, kind) !== undefined)
-    return other ? `${other} operations are not served: there is no service registry` : "unknown operation type"
+    return other ? `${other} operations are not served: use /v1/catalog/register` : "unknown operation type"
   }
   if (!isObject(kv)) throw new SyntaxError("KV is not an object")
   checkFields(kv, FIELDS)
