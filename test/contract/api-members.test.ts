@@ -18,7 +18,8 @@ onBothRoles("Consul's members", (kv) => {
     while (!kv.fixture.node.catalog.alive.has(SELF)) await Bun.sleep(1)
     const self = (await json("/v1/agent/self")) as {
       Config: { Server: boolean }
-      Member: object
+      Member: { Tags: Record<string, string> }
+      DebugConfig: object
     }
     const isServer = self.Config.Server
     expect(self).toMatchObject({ DebugConfig: {}, Coord: null })

@@ -1,5 +1,6 @@
 /** A node's registrations over time and through failures: a manual clock, scripted probes, and a real cluster. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
+import { Readable } from "node:stream"
 import { Checker, type ProbeResult, REGISTRY_PROBES_RUNNING_MAX } from "../../src/agent/checks/checker.ts"
 import { WRITE_RETRY_MS } from "../../src/agent/registry/entries-writer.ts"
 import { LocalRegistry } from "../../src/agent/registry/local-registry.ts"
@@ -188,7 +189,7 @@ test("after a rollback of the store the node's entries are stored again; without
   const { revision } = f.store
   await afterSnapshot()
   expect(f.store.revision).toBe(revision)
-  await f.store.importSnapshot(ReadableStream.from(saved), scope)
+  await f.store.importSnapshot(Readable.from(saved), scope)
   expect(names()).toEqual(["kept", "removed"])
   await afterSnapshot()
   expect([names(), stored()]).toEqual([
@@ -210,4 +211,11 @@ test("a full node takes changes, but no further instance", () => {
   for (let n = 0; n < NODE_ENTRIES_MAX; n++) entries.putInstance({ ...service, ID: String(n) })
   entries.putInstance({ ...service, ID: "0", Port: 1 })
   expect(() => entries.putInstance(service)).toThrow("already has 10000 instances")
+})
+
+test("a link-local or multicast target is refused when its check is parsed", () => {
+  for (const target of [{ HTTP: "http://169.254.1.1/" }, { TCP: "[ff02::1]:80" }]) {
+    const fields = Fields.of(encode({ Name: "web", Check: { ...target, Interval: "1s" } }))
+    expect(() => parseEmbeddedChecks(fields, parseService(fields, "Name"))).toThrow("checks may not probe")
+  }
 })

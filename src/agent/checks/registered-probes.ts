@@ -7,6 +7,7 @@ import { Duplex } from "node:stream"
 import { connect as connectTls, createSecureContext, getCACertificates, type SecureContext } from "node:tls"
 import { messageOf } from "../../base/errors.ts"
 import { errnoText, isErrno, LinuxError } from "../../linux/errno.ts"
+import { takeTurn } from "../../linux/slices.ts"
 import { TcpClient } from "../../linux/tcp-client.ts"
 import { ipBytes, parseIp } from "../../model/addresses/ip.ts"
 import { type HttpProbe, OUTPUT_MAX_BYTES, type ProbeSettings } from "../../model/registry/records.ts"
@@ -99,9 +100,12 @@ async function followRedirects(probe: HttpProbe, signal: AbortSignal): Promise<H
 }
 
 async function exchange(url: URL, probe: HttpProbe, signal: AbortSignal): Promise<HttpResponse> {
+  const isTls = url.protocol === "https:"
+  if (isTls && !probe.skipVerify) trusted ??= readAuthorities()
+  const secureContext = isTls ? await trusted : undefined
   const client = await connect(hostOfUrl(url), portOf(url), signal)
   const plain = streamOf(client, signal)
-  const stream = url.protocol === "https:" ? withTls(plain, hostOfUrl(url), probe) : plain
+  const stream = isTls ? withTls(plain, hostOfUrl(url), probe, secureContext) : plain
   const { promise, resolve, reject } = Promise.withResolvers<HttpResponse>()
   let received = Buffer.alloc(0)
   const parse = (isEnded: boolean) => {
@@ -147,15 +151,23 @@ function streamOf(client: TcpClient, signal: AbortSignal): Duplex {
   return stream
 }
 
-/** The runtime's authorities and the host's. Reading them is too slow for each probe. */
-let trusted: SecureContext | undefined
+let trusted: Promise<SecureContext> | undefined
 
-function withTls(socket: Duplex, host: string, { serverName, skipVerify }: HttpProbe): Duplex {
-  if (!skipVerify) trusted ??= createSecureContext({ ca: [...getCACertificates(), ...getCACertificates("system")] })
+/** The runtime's authorities and the host's. Each step takes milliseconds. */
+async function readAuthorities(): Promise<SecureContext> {
+  const bundled = getCACertificates()
+  await takeTurn()
+  const ca = [...new Set([...bundled, ...getCACertificates("system")])]
+  await takeTurn()
+  return createSecureContext({ ca })
+}
+
+function withTls(socket: Duplex, host: string, probe: HttpProbe, secureContext?: SecureContext): Duplex {
+  const { serverName, skipVerify } = probe
   const name = serverName || host
   // RFC 6066, section 3: an address is not sent as the server's name.
   const servername = parseIp(name) ? undefined : name
-  return connectTls({ socket, host: name, servername, rejectUnauthorized: !skipVerify, secureContext: trusted })
+  return connectTls({ socket, host: name, servername, rejectUnauthorized: !skipVerify, secureContext })
 }
 
 function requestOf(url: URL, { method, headers, body }: HttpProbe): string {

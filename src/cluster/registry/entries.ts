@@ -11,7 +11,7 @@ import {
 } from "../../model/registry/records.ts"
 
 /** A change takes no further request beyond these. With the largest request it still fits into a transaction. */
-const CHANGE_FULL_ENTRIES = 128
+export const CHANGE_FULL_ENTRIES = 128
 const CHANGE_FULL_CHARS = 524_288
 
 /** Pairs of an ID and its new value; null removes the entry. */

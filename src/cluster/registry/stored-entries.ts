@@ -1,7 +1,7 @@
 /** The instances and checks of a node in the store, and the transaction that changes them. */
 import { OvlError } from "../../base/errors.ts"
-import { type Counts, Entries, type EntriesReader } from "./entries.ts"
-import { entryId, ledgerKey, nodeChecksFolder, serviceChecksFolder } from "../../model/registry/keys.ts"
+import { CHANGE_FULL_ENTRIES, type Counts, Entries, type EntriesReader } from "./entries.ts"
+import { entryId, instanceChecksPrefix, ledgerKey, nodeChecksFolder } from "../../model/registry/keys.ts"
 import { type CheckRecord, NODE_ENTRIES_MAX } from "../../model/registry/records.ts"
 import { type RecordOf, recordsPrefix, resourceOf } from "../../model/resources.ts"
 import { requireFeature } from "../../model/features.ts"
@@ -12,7 +12,6 @@ import {
   decode,
   deleteRecord,
   encode,
-  entriesWithPrefix,
   put,
   readRecord,
   readVersioned,
@@ -65,9 +64,8 @@ export class StoredEntries implements EntriesReader {
     const name = this.instance(serviceId)?.Service
     if (serviceId !== "" && name === undefined) return []
     const { id } = this.#owner
-    const prefix = name === undefined ? nodeChecksFolder(id) : serviceChecksFolder(name) + entryId(id, "")
-    const checks = [...recordsByIndex(this.#store, "checks", prefix)].map(({ check }) => check)
-    return checks.filter(({ ServiceID }) => ServiceID === serviceId).map(({ CheckID }) => CheckID)
+    const prefix = name === undefined ? nodeChecksFolder(id) : instanceChecksPrefix(name, id, serviceId)
+    return Array.from(recordsByIndex(this.#store, "checks", prefix), ({ check }) => check.CheckID)
   }
 
   /**
@@ -146,7 +144,8 @@ export async function removeAllEntries(
 /** The checks of the node go last: without them, its remaining instances could count as passing. */
 function removalOfSome(store: Store, owner: Owner, draft: Entries): Entries {
   for (const plural of ["instances", "checks"] as const) {
-    for (const entry of entriesWithPrefix(store, recordsPrefix(plural) + entryId(owner.id, ""))) {
+    const prefix = recordsPrefix(plural) + entryId(owner.id, "")
+    for (const entry of store.range(prefix, { limit: CHANGE_FULL_ENTRIES }).entries) {
       if (draft.isFull) return draft
       if (plural === "checks") draft.removeCheck(decode<CheckRecord>(entry).check.CheckID)
       else draft.removeInstance(decode<RecordOf<"instances">>(entry).service.ID)

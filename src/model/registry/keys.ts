@@ -24,8 +24,13 @@ export const nodeChecksFolder = (nodeId: string): string => `${NODE_CHECKS_PREFI
 
 export const instanceIndexKey = ({ id, service }: InstanceRecord): string =>
   serviceInstancesFolder(service.Service) + id
-export const checkIndexKey = ({ id, serviceName }: CheckRecord): string =>
-  (serviceName === "" ? NODE_CHECKS_PREFIX : serviceChecksFolder(serviceName)) + id
+/** The index keys of one instance's checks. It is no folder, because the store would keep a mark for each. */
+export const instanceChecksPrefix = (service: string, nodeId: string, serviceId: string): string =>
+  `${serviceChecksFolder(service)}${entryId(nodeId, serviceId)}:`
+export const checkIndexKey = ({ id, nodeId, serviceName, check }: CheckRecord): string =>
+  serviceName === ""
+    ? NODE_CHECKS_PREFIX + id
+    : instanceChecksPrefix(serviceName, nodeId, check.ServiceID) + segment(check.CheckID)
 
 /** A `Ledger`, which every change of the node's entries compares and writes. */
 export const ledgerKey = (nodeId: string): string => `${REGISTRY_PREFIX}ledgers/${nodeId}`

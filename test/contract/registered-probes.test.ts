@@ -3,9 +3,9 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { createServer, type Socket } from "node:net"
-import { selfSigned } from "../../../test/contract/api-certificate.ts"
-import type { HttpProbe } from "../../model/registry/records.ts"
-import { probeRegistered } from "./registered-probes.ts"
+import { selfSigned } from "./api-certificate.ts"
+import type { HttpProbe } from "../../src/model/registry/records.ts"
+import { probeRegistered } from "../../src/agent/checks/registered-probes.ts"
 
 const seen: { method: string; path: string; headers: Record<string, string>; body: string }[] = []
 
@@ -91,12 +91,12 @@ test("the host's authorities count, the certificate must have the name, and a pr
   writeFileSync(join(dir, "ca.pem"), tls.cert)
   const targets = [{}, { serverName: "other.example" }, { url: `https://localhost:${secure.port}/` }]
   const script = `
-    import { probeRegistered } from ${JSON.stringify(join(import.meta.dir, "registered-probes.ts"))}
+    import { probeRegistered } from ${JSON.stringify(join(import.meta.dir, "../../src/agent/checks/registered-probes.ts"))}
     for (const target of ${JSON.stringify(targets.map((each) => ({ ...DEFAULTS, url: secure.url.href, ...each })))})
       console.log((await probeRegistered(target, new AbortController().signal)).output)`
   const env = { SSL_CERT_FILE: join(dir, "ca.pem"), HTTPS_PROXY: other!.url.href, https_proxy: other!.url.href }
   seen.length = 0
-  const output = await Bun.spawn([process.execPath, "-e", script], { env }).stdout.text()
+  const output = await new Response(Bun.spawn([process.execPath, "-e", script], { env }).stdout).text()
   rmSync(dir, { recursive: true })
   const wrongName = expect.stringContaining("does not match")
   expect(output.trim().split("\n")).toEqual([expect.stringContaining("200 OK"), wrongName, wrongName])
