@@ -5,6 +5,7 @@ import type { Cluster } from "../cluster/cluster.ts"
 import type { Catalog } from "../model/catalog.ts"
 import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
 import type { AttachSpec, EndpointRecord } from "../model/endpoint.ts"
+import type { FlowQuery, FlowReport, Suggestion } from "../model/flows/flow.ts"
 import type { Role, StatusView } from "../model/node.ts"
 import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { ReplicationStatus } from "../store/replication.ts"
@@ -37,6 +38,11 @@ export interface Services {
   capturer: Pick<Capturer, "capture">
   /** Follows packets from a workload of any node, hop by hop. Errors: those of a ping, trace_busy (unavailable). */
   trace(request: TraceRequest): Promise<TraceView>
+  /** Of all nodes. Errors: network_not_found, flows_not_recorded (conflict). */
+  flows: {
+    report(query: FlowQuery): Promise<FlowReport>
+    suggest(query: FlowQuery): Promise<Suggestion>
+  }
   /** Removes this node from the cluster and its state from the kernel, then ends the daemon. */
   leave(): Promise<void>
 }

@@ -15,7 +15,7 @@ node rotate-key, ping, events, wait, graph, metrics, network prune, raft ls, raf
 network create, network ls, network inspect, network update, network rm, network connect, network disconnect, run, exec, ps, logs, stop, rm, attach, detach,
 endpoint ls, endpoint inspect, endpoint rm, reservation ls, version,
 service create, service ls, service inspect, service update, service drain, service rm,
-rule add, rule ls, rule rm, apply, export,
+rule add, rule ls, rule suggest, rule rm, apply, export, flows,
 kv get, kv put, kv del, kv ls, kv watch, kv export, kv import,
 snapshot save, snapshot restore, snapshot inspect, trace, capture, ui, backup save, backup inspect, lab up, lab ls, lab exec, lab verify, lab down,
 lab validate, lab link down, lab link up, lab link set, lab partition, lab heal`

@@ -12,6 +12,7 @@ import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../model/workload.ts"
 import { bodyChunks, type DaemonAddress, type HttpRequest, readBody, request, splitStream, streamBody } from "./http.ts"
 import type { EventView } from "../model/event.ts"
+import type { FlowReport, Suggestion } from "../model/flows/flow.ts"
 import { KvClient } from "./kv.ts"
 import type { KeyRotationView } from "../model/tunnel/schemas.ts"
 import type { Plural, SpecOf, ViewOf } from "../model/resources.ts"
@@ -104,6 +105,16 @@ export class Client {
 
   exportFile(): Promise<ClusterFile> {
     return this.#get("/api/v1/export")
+  }
+
+  /** What all nodes have recorded on a network. */
+  flows(network: string, query: { refused?: boolean; since?: string } = {}): Promise<FlowReport> {
+    return this.#get(`/api/v1/networks/${encode(network)}/flows${queryText(query)}`)
+  }
+
+  /** The rules that the network lacks for its allowed flows, and with `refused` for the others too. */
+  suggestRules(network: string, query: { refused?: boolean; since?: string } = {}): Promise<Suggestion> {
+    return this.#get(`/api/v1/networks/${encode(network)}/suggested-rules${queryText(query)}`)
   }
 
   /** Resolves when the node's old key is out of use. */

@@ -29,8 +29,10 @@ import { RestoredEndpoints } from "../agent/endpoints/restored-endpoints.ts"
 import { SecureContainers } from "../agent/endpoints/secure-containers.ts"
 import { TakenEndpoints } from "../agent/endpoints/taken-endpoints.ts"
 import { emitCatalogEvents, emitRepairEvents, EventBus } from "../agent/events/event-bus.ts"
+import { FlowRecorder } from "../agent/flows/flow-recorder.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
 import { CATALOG_CACHE_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
+import type { Services } from "../agent/services.ts"
 import type { Identity } from "../agent/host/identity.ts"
 import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
 import { Paths } from "../agent/reachability/paths.ts"
@@ -155,10 +157,12 @@ export function assembleAgent(options: AgentOptions, components = new Components
       if (catalog.revision > 0) agent.endpoints.withdrawVanished(false).catch(warn)
       agent.guests.check()
       agent.names.check()
+      agent.flowRecorder.networksChanged()
     },
     onRenamed: (id, before, after) => void agent.endpoints.recordRename(id, before, after),
     onAttached: () => {
       agent.names.networksChanged()
+      agent.flowRecorder.networksChanged()
       options.afterAttach?.()
     },
     askDaemons: (nodeIds) => agent.requests.answering(nodeIds),
@@ -201,6 +205,7 @@ function addComponents(common: Common, agent: Agent): void {
     dataplane: agent.dataplane,
     watch: repairsAreOff() ? null : agent.watch,
     trackedConnections: trackedConnections(common, agent.dataplane),
+    flowRecorder: agent.flowRecorder,
     names: agent.names,
     containerAliases: agent.containerAliases,
     containerLabels: agent.containerLabels,
@@ -357,7 +362,19 @@ function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: Kern
     const tracer = await import("../agent/trace/tracer.ts")
     return tracer.trace({ ...common, completeCatalog: () => replica.completeCatalog(null), requests }, request)
   }
-  return { prober, probes, paths, pinger, capturer, requests, trace }
+  return { prober, probes, paths, pinger, capturer, requests, trace, ...createFlowParts(common, dataplane) }
+}
+
+function createFlowParts(common: Common, dataplane: DataPlane) {
+  const flowRecorder = new FlowRecorder({ ...common, isLocal: (id) => dataplane.localNetwork(id) !== null })
+  common.requests.handle("flows", (request) => flowRecorder.answer(request))
+  const options = { ...common, completeCatalog: (ids: readonly string[]) => common.replica.completeCatalog(ids) }
+  const reports = () => import("../agent/flows/reports.ts")
+  const flows: Services["flows"] = {
+    report: async (query) => (await reports()).flowReport(options, query),
+    suggest: async (query) => (await reports()).suggestRules(options, query),
+  }
+  return { flowRecorder, flows }
 }
 
 function createAcknowledger({ nodeId, cluster, catalog, replica, clock }: Common, { dataplane }: KernelParts) {

@@ -130,7 +130,7 @@ function localMember({ identity, cluster, server, link }: Opened, agent: Agent):
 
 function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupScheduler | null): Services {
   const { agent, node, afterLeaving } = parts
-  const { connections, workloads, dataplane, tunnel, paths, events, probes, pinger, capturer } = agent
+  const { connections, workloads, dataplane, tunnel, paths, events, probes, pinger, capturer, flows } = agent
   const endpoints: Endpoints = {
     attach: (spec) => {
       if (spec.host || spec.expose?.length) return agent.hostMemberships.attach(spec)
@@ -151,7 +151,7 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
   const leave = () => leaveCluster(node, agent).then(afterLeaving)
   const trace: Services["trace"] = async (request) =>
     withFaults(await agent.trace(request), faultsOfOwnLab(), node.catalog)
-  const diagnostics = { health, events, paths, probes, pinger, capturer, trace }
+  const diagnostics = { health, events, paths, probes, pinger, capturer, trace, flows }
   return { node, endpoints, connections, workloads, dataplane, tunnel, ...diagnostics, leave }
 }
 

@@ -6,6 +6,7 @@ import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, writeFileSync }
 import { join } from "node:path"
 import {
   CATALOG_CACHE_FILE,
+  FLOWS_DIRECTORY,
   FORMER_ADDRESSES_FILE,
   TAKEN_ENDPOINTS_FILE,
   TUNNEL_KEY_FILE,
@@ -135,6 +136,7 @@ function removeNodeData(dataDir: string): void {
     WITHDRAWALS_FILE,
     UNREPORTED_FILE,
     FORMER_ADDRESSES_FILE,
+    FLOWS_DIRECTORY,
     TAKEN_ENDPOINTS_FILE,
     SAVED_WORKLOADS_DIRECTORY,
     CONTAINER_FILES_DIRECTORY,

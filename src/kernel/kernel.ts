@@ -19,6 +19,7 @@ import type {
   OwnVxlan,
   PublishedPort,
 } from "../model/firewall.ts"
+import type { KernelFlow, KernelFlows } from "../model/flows/flow.ts"
 import type { GuestState } from "../model/guest.ts"
 import type {
   HostFacts,
@@ -175,6 +176,16 @@ export interface FilterDriver {
   deleteFlows(ns: NamespacePath, families: readonly Family[], isGone: (address: Ip) => boolean): Steps<number>
 }
 
+/** The flows that the fixed table `flows` has recorded in a network's namespace. */
+export interface FlowDriver {
+  /** Null without the namespace or the table. Errors: rules_refused. */
+  read(ns: NamespacePath): KernelFlows | null
+  /** Deletes all of these elements, or none. Errors: netns_not_found, rules_refused. */
+  delete(ns: NamespacePath, flows: readonly KernelFlow[]): void
+  /** Called by `apply` before it deletes a namespace. Must not throw. */
+  beforeRemoval?: (ns: NamespacePath) => void
+}
+
 /** Bytes that a packet has at an offset from its transport header. */
 export interface TransportMark {
   offset: number
@@ -265,6 +276,7 @@ export interface Kernel {
   readonly guests: GuestDriver
   readonly balancer: BalancerDriver
   readonly filter: FilterDriver
+  readonly flows: FlowDriver
   readonly diagnostics: Diagnostics
   readonly sockets: PacketSockets
   /** A network's hidden namespace with its links and rows; null if it does not exist. */

@@ -63,12 +63,14 @@ import { ensureTransit } from "./ingress/transit.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
 import { NetworkTables } from "./network-tables.ts"
 import { linuxFilter } from "./filter/linux-filter.ts"
+import { linuxFlows } from "./flows/linux-flows.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
 import type {
   ApplyMode,
   BalancerDriver,
   BridgeScope,
   FilterDriver,
+  FlowDriver,
   GuestDriver,
   HiddenNamespace,
   Inventory,
@@ -107,6 +109,7 @@ export class LinuxKernel implements Kernel {
   }
   readonly balancer: BalancerDriver
   readonly filter: FilterDriver
+  readonly flows: FlowDriver
   readonly diagnostics = linuxDiagnostics
   readonly sockets = linuxSockets
   private readonly namespaces: NamespaceSockets
@@ -131,6 +134,7 @@ export class LinuxKernel implements Kernel {
     )
     this.balancer = linuxBalancer(tables)
     this.filter = linuxFilter(tables)
+    this.flows = linuxFlows(this.namespaces, tables)
     this.workloads = new WorkloadInterfaces(this.namespaces)
     this.saved = new SavedHostState(options.stateFile)
     this.firewall = new LinuxFirewall(this.namespaces.host, this.saved, () => this.watching?.rulesWritten())
@@ -226,6 +230,7 @@ export class LinuxKernel implements Kernel {
 
   apply(operations: readonly Operation[], mode: ApplyMode): void {
     if (operations.length === 0) return
+    for (const { op, ns } of operations) if (op === "netns-del") this.flows.beforeRemoval?.(ns)
     const run = () =>
       this.namespaces.keepOpenDuring(() =>
         new OperationRunner(this.namespaces, this.saved, mode, this.spare).run(operations),

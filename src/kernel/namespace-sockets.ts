@@ -52,6 +52,11 @@ export class OpenNamespace {
     for (const [table, generation] of this.verified) if (generation === before) this.verified.set(table, after)
   }
 
+  readRules<T>(read: (socket: NetfilterSocket) => T): T {
+    this.netfilter ??= NetfilterSocket.open(this.fd)
+    return read(this.netfilter)
+  }
+
   /** If `isRight` returns true, the table counts as verified until anything but `commit` changes the namespace's rules. */
   verifyTable(table: string, isRight: (socket: NetfilterSocket) => boolean): void {
     this.netfilter ??= NetfilterSocket.open(this.fd)

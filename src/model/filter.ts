@@ -1,17 +1,22 @@
 /** What judges and records the connections between a network's members in its namespace, as plain values. */
 import type { Family } from "./addresses/ip.ts"
-import type { NetworkRecord } from "./network.ts"
+import { type NetworkRecord, recordsFlows } from "./network.ts"
 import type { ResolvedRule } from "./rules/resolve.ts"
 
 /** As nft(8) names it. */
 export const RULES_TABLE = "inet ovl_rules"
 
 /** The tables whose rules are the same in every network, as nft(8) names them. They are written in this order. */
-export const FIXED_TABLE_NAMES = { gate: "bridge ovl_gate" } as const
+export const FIXED_TABLE_NAMES = {
+  gate: "bridge ovl_gate",
+  remoteFrames: "bridge ovl_flows",
+  flows: "inet ovl_flows",
+} as const
 export type FixedTable = keyof typeof FIXED_TABLE_NAMES
 
 export function fixedTablesOf(network: NetworkRecord): FixedTable[] {
-  return network.closed ? ["gate"] : []
+  const recording: FixedTable[] = recordsFlows(network) ? ["remoteFrames", "flows"] : []
+  return network.closed ? ["gate", ...recording] : recording
 }
 
 /** An address in the set of a selector. */

@@ -1,5 +1,6 @@
 /** Writes and reads the elements of nf_tables sets and maps. Keys and values are in hexadecimal; a set's value is empty. */
 import {
+  attributeList,
   attributesOf,
   bytes,
   FAMILY_INET,
@@ -17,7 +18,7 @@ import { hostOrder, LIST_ELEMENT, NFT_JUMP } from "./nft-rules.ts"
 export type MapElements = Map<string, Map<string, string>>
 
 /** NFTA_SET_ELEM_LIST_ELEMENTS, then the key and value of an element (include/uapi/linux/netfilter/nf_tables.h). */
-const ELEMENT = { list: 3, key: 1, value: 2 } as const
+const ELEMENT = { list: 3, key: 1, value: 2, expiration: 5, expression: 7 } as const
 /** `struct nlattr`: length, then type. */
 const HEADER_BYTES = 4
 const NOTHING = Buffer.alloc(0)
@@ -64,9 +65,29 @@ export function changeMapElements(
 /** Of a table of the family `inet`. Empty if the map does not exist. */
 export function readElements(socket: NetfilterSocket, table: string, map: string): Map<string, string> {
   const found = new Map<string, string>()
-  for (const message of socket.dump(GET_ELEMENT, [text(1, table), text(2, map)], FAMILY_INET))
-    addElements(attributesOf(message).get(ELEMENT.list) ?? NOTHING, found)
+  for (const list of dumpElements(socket, table, map)) addElements(list, found)
   return found
+}
+
+/** As `readElements`, but leaves the lists of elements to be decoded. */
+export function dumpElements(socket: NetfilterSocket, table: string, set: string): Buffer[] {
+  const messages = socket.dump(GET_ELEMENT, [text(1, table), text(2, set)], FAMILY_INET)
+  return messages.map((message) => attributesOf(message).get(ELEMENT.list) ?? NOTHING)
+}
+
+/** The elements of a set that rules update. Without a timeout or a counter, the number is 0. */
+export function* timedElements(
+  lists: readonly Buffer[],
+): Generator<{ key: Buffer; expiresInMs: number; packets: number }> {
+  const inner = (outer: Buffer | undefined, type: number) => outer && attributesOf(outer).get(type)
+  const numberOf = (value: Buffer | undefined) => Number(value?.readBigUInt64BE(0) ?? 0)
+  for (const list of lists)
+    for (const [, element] of attributeList(list)) {
+      const parts = attributesOf(element)
+      // NFTA_EXPR_DATA, then NFTA_COUNTER_PACKETS.
+      const packets = numberOf(inner(inner(parts.get(ELEMENT.expression), 2), 2))
+      yield { key: inner(parts.get(ELEMENT.key), 1)!, expiresInMs: numberOf(parts.get(ELEMENT.expiration)), packets }
+    }
 }
 
 /** Reads by offsets: a buffer and a map for each of thousands of elements would take milliseconds. */

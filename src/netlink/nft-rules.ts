@@ -16,7 +16,7 @@ import {
 
 /** What a rule reads of a packet. */
 export type Field =
-  | { meta: "iifname" | "oifname" | "protocol" | "nfproto" | "l4proto" | "mark" }
+  | { meta: "iifname" | "oifname" | "protocol" | "nfproto" | "l4proto" | "mark" | "priority" }
   /** 0: as the connection's first packet, 1: a reply. A rule with it matches no packet without a tracked connection. */
   | { ct: "direction" }
   | { ct: "state" | "status" | "mark" | "protocol" }
@@ -60,6 +60,7 @@ const NFT_SET_EVAL = 0x20
 /** enum nft_meta_keys and nft_payload_bases (include/uapi/linux/netfilter/nf_tables.h). */
 export const META_KEYS = {
   protocol: 1,
+  priority: 2,
   mark: 3,
   iif: 4,
   oif: 5,
@@ -189,10 +190,12 @@ export function isLocalAddress(which: "saddr" | "daddr", not: boolean): Attribut
   return [expression("fib", fib), compare(not ? COMPARE.notEqual : COMPARE.equal, [RTN_LOCAL, 0, 0, 0])]
 }
 
-/** Adds the field's value to a set of `newExpiringSet`, or restarts the timeout of that element. */
-export function updateSet(field: Field, set: string): Attribute[] {
+/** Adds the concatenated fields to a set of `newExpiringSet`, or restarts the timeout of that element. */
+export function updateSet(key: readonly Field[], set: string, hasCounter = false): Attribute[] {
   const update = [text(1, set), number(3, NFT_DYNSET_OP_UPDATE), number(4, REGISTER_0)]
-  return [load(field, REGISTER_0), expression("dynset", update)]
+  // Linux 5.10 does not give a counter in the set's definition to the elements that packets add.
+  if (hasCounter) update.push(nested(7, [text(1, "counter"), nested(2, [])]))
+  return [...loadKey(key), expression("dynset", update)]
 }
 
 /** NFT_JUMP and NFT_GOTO need a chain. */
@@ -237,6 +240,11 @@ export function setMark(mark: number): Attribute[] {
 /** Does nothing to a packet without a tracked connection. */
 export function setConnectionMark(mark: number): Attribute[] {
   return [immediate(REGISTER_0, hostOrder(mark)), expression("ct", [number(2, CT_KEYS.mark), number(4, REGISTER_0)])]
+}
+
+export function setPriority(priority: number): Attribute[] {
+  const store = expression("meta", [number(2, META_KEYS.priority), number(3, REGISTER_0)])
+  return [immediate(REGISTER_0, hostOrder(priority)), store]
 }
 
 /** Sets the packet's mark to 0, 1, ... `count` - 1, and begins again. */
@@ -328,6 +336,8 @@ const KEY_TYPES = {
   ipv4_addr: { id: 7, paddedBytes: 4 },
   ipv6_addr: { id: 8, paddedBytes: 16 },
   ether_addr: { id: 9, paddedBytes: 8 },
+  /** Only by itself. */
+  ether_type: { id: 10, paddedBytes: 2 },
   inet_proto: { id: 12, paddedBytes: 4 },
   inet_service: { id: 13, paddedBytes: 4 },
   mark: { id: 19, paddedBytes: 4 },
@@ -376,16 +386,24 @@ export function newMap(table: string, name: string, type: MapType, id: number): 
   }
 }
 
-/** TYPE_ETHERTYPE of nft. */
-const ETHERTYPE_TYPE = 10
 /** Expired elements match nothing, so freeing them can wait. The default is a second. */
 const GC_INTERVAL_MS = 600_000
 
-/** A set of `meta protocol` values that rules update, and whose elements expire after `timeoutMs`. */
-export function newExpiringSet(table: string, name: string, timeoutMs: number, id: number): NftChange {
+/** A set that rules update, and whose elements expire. */
+export interface ExpiringSet {
+  key: SetKey
+  timeoutMs: number
+  /** The most elements. */
+  size?: number
+  gcIntervalMs?: number
+}
+
+export function newExpiringSet(table: string, name: string, set: ExpiringSet, id: number): NftChange {
   const timeout = Buffer.alloc(8)
-  timeout.writeBigUInt64BE(BigInt(timeoutMs))
-  const key = [number(4, ETHERTYPE_TYPE), number(5, 2)]
-  const expiry = [number(3, NFT_SET_TIMEOUT | NFT_SET_EVAL), bytes(11, timeout), number(12, GC_INTERVAL_MS)]
+  timeout.writeBigUInt64BE(BigInt(set.timeoutMs))
+  const { type, length } = concatenation(set.key)
+  const key = [number(4, type), number(5, length), ...(set.size ? [nested(9, [number(1, set.size)])] : [])]
+  const interval = number(12, set.gcIntervalMs ?? GC_INTERVAL_MS)
+  const expiry = [number(3, NFT_SET_TIMEOUT | NFT_SET_EVAL), bytes(11, timeout), interval]
   return { type: NEW_SET, attributes: [text(1, table), text(2, name), ...key, number(10, id), ...expiry] }
 }

@@ -269,10 +269,18 @@ async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "no
       return listeners.size
     },
   }
+  const coverageOf = (reference: string) => {
+    const { name, created } = catalog.get("networks", reference)
+    return { network: name, since: created, complete: true, problems: [] }
+  }
   const services: Services = {
     node,
     paths: { views: () => [] },
     probes: { probe: async () => [] },
+    flows: {
+      report: async ({ network }) => ({ ...coverageOf(network), flows: [] }),
+      suggest: async ({ network }) => ({ ...coverageOf(network), rules: [] }),
+    },
     pinger: {
       ping: async (request, onLine = () => {}) => {
         const { sides } = pairOf(catalog, request)

@@ -56,6 +56,7 @@ const PAGES: Record<string, PageKind> = {
   "docs/guide/first-day.md": "tutorial",
   "docs/guide/labs.md": "tutorial",
   "docs/guide/trace.md": "examples",
+  "docs/guide/flows.md": "examples",
   "docs/guide/host-member.md": "examples",
   "docs/guide/apply.md": "tutorial",
   "docs/guide/failures.md": "tutorial",

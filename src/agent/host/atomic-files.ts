@@ -20,6 +20,8 @@ export const WITHDRAWALS_FILE = "withdrawn.json"
 export const UNREPORTED_FILE = "unreported.json"
 export const TAKEN_ENDPOINTS_FILE = "taken-over.json"
 export const FORMER_ADDRESSES_FILE = "addresses.json"
+/** In the data directory: a file for each network with recorded flows. */
+export const FLOWS_DIRECTORY = "flows"
 /** In the data directory: the private WireGuard keys. */
 export const TUNNEL_KEY_FILE = "wireguard.json"
 /** In the data directory, also after `ovl down --all`: the containers that were on a secure network. */

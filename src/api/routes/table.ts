@@ -4,6 +4,7 @@ import { backupRoutes } from "./backup.ts"
 import { diagnosticRoutes } from "./diagnostics.ts"
 import { endpointRoutes } from "./endpoints.ts"
 import { eventRoutes } from "./events.ts"
+import { flowRoutes } from "./flows.ts"
 import { metricsRoutes } from "./metrics.ts"
 import { networkRoutes } from "./networks.ts"
 import { nodeRoutes } from "./nodes.ts"
@@ -24,6 +25,7 @@ export const ROUTES: Route[] = [
   ...serviceRoutes,
   ...ruleRoutes,
   ...applyRoutes,
+  ...flowRoutes,
   ...nodeRoutes,
   ...reservationRoutes,
   ...tokenRoutes,

@@ -47,4 +47,38 @@ export const RULE_CODES = {
     causes: "--closed with --allow-spoof or --subnet none. Rules know members by their addresses.",
     remedy: "Create a network without these options.",
   },
+  flows_not_recorded: {
+    kinds: ["conflict"],
+    means: "The network records no flows.",
+    causes: "An open network records them only with --flows, since that slows its packets.",
+    remedy: "`ovl network update NAME --flows`, then let the workloads run.",
+  },
+  flows_incomplete: {
+    kinds: ["unavailable"],
+    means: "Flows may be missing from the answer.",
+    causes: "See `flows_node_silent` and `flows_lost`.",
+    remedy: "`ovl flows NET` shows those that are known, and what is missing.",
+  },
+  flows_node_silent: {
+    kinds: [],
+    problem: "error",
+    means:
+      "A node has not answered the request for its flows. It is a warning if the node has no endpoint on the network.",
+    causes: "The node's daemon is down, or no leader passes the request on.",
+    remedy: "Start the daemon. The node's kernel goes on recording meanwhile.",
+  },
+  flows_lost: {
+    kinds: [],
+    problem: "error",
+    means: "Some flows were not recorded, or not kept.",
+    causes: "A port scan has filled the node's record, or another program has removed the table that records.",
+    remedy: "With --since, ask only for the time after the loss.",
+  },
+  flows_without_rule: {
+    kinds: [],
+    problem: "warning",
+    means: "No rule allows just this flow, so none is suggested.",
+    causes: "Its protocol is not TCP, UDP or ICMP, its service was removed, or its address has got an owner since.",
+    remedy: "If the flow is needed, add a wider rule with `ovl rule add`.",
+  },
 } as const satisfies CodeTable

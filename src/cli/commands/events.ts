@@ -10,7 +10,7 @@ import { NO_CONFIG_KEY } from "../option.ts"
 import type { Style } from "../render/style.ts"
 import { escapeControls } from "../render/text.ts"
 import { nearest, usageError } from "../usage-error.ts"
-import { convert } from "../parse/convert.ts"
+import { SINCE, sinceOf } from "../since.ts"
 
 const TYPE_WIDTH = Math.max(...EVENT_TYPES.map((type) => type.length))
 /** Time between two attempts to reconnect to the daemon. */
@@ -30,12 +30,7 @@ export const events = defineCommand({
   ],
   options: {
     follow: { kind: "flag", short: "f", description: "Show new events until Ctrl-C" },
-    since: {
-      kind: "text",
-      value: "TIME",
-      config: NO_CONFIG_KEY,
-      description: "Start at a time: 10m (ago), or 2026-03-01T12:00:00Z",
-    },
+    since: SINCE,
     type: {
       kind: "list",
       value: "TYPE",
@@ -109,17 +104,4 @@ function checkType(type: string): void {
     `--type: "${type}" is not an event type`,
     suggestion ? `did you mean "${suggestion}"?` : `one of ${EVENT_TYPES.join(", ")}`,
   )
-}
-
-/** The value of --since as ISO 8601, or null. Errors: option_value_invalid. */
-function sinceOf(text: string | undefined, nowMs: number): string | null {
-  if (text === undefined) return null
-  if (/^\d{4}-\d\d-\d\d/.test(text)) {
-    const ms = Date.parse(text)
-    if (!Number.isNaN(ms)) return new Date(ms).toISOString()
-  } else if (/^\d+(\.\d+)?(ms|[smhdw])/.test(text)) {
-    const agoMs = convert({ kind: "duration", value: "TIME", description: "" }, { given: "--since", texts: [text] }, {})
-    return new Date(Math.max(0, nowMs - Number(agoMs))).toISOString()
-  }
-  throw usageError("option_value_invalid", `--since: "${text}" is not a time`, "write 10m, or 2026-03-01T12:00:00Z")
 }

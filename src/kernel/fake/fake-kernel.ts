@@ -45,6 +45,8 @@ export class FakeKernel extends FakeObserver implements Kernel {
   readonly guests = fakeGuests(this.host)
   readonly balancer = new FakeBalancer(this.host)
   readonly filter = new FakeFilter(this.host)
+  /** No packet passes a fake kernel. */
+  readonly flows: Kernel["flows"] = { read: () => ({ isNew: false, flows: [], overflowAgesMs: {} }), delete() {} }
   readonly diagnostics = fakeDiagnostics(this.host)
   readonly sockets = fakeSockets(this.host)
   /** Path MTUs by VTEP. */

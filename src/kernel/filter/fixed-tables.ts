@@ -3,12 +3,17 @@ import type { FixedTable } from "../../model/filter.ts"
 import { metaMark, network } from "../firewall/matches.ts"
 import type { Table } from "../firewall/nft-table.ts"
 import { ACCEPT, DROP, rule, sequence, setMark } from "../firewall/rule.ts"
+import { flowsTable, remoteFramesTable } from "../flows/tables.ts"
 import { ALLOWED_MARK } from "./marks.ts"
 
 /** After br_netfilter, which calls the IP hooks at -1. */
 const GATE_PRIORITY = 100
 
-export const FIXED_TABLES: Record<FixedTable, () => Table> = { gate }
+export const FIXED_TABLES: Record<FixedTable, () => Table> = {
+  gate,
+  remoteFrames: remoteFramesTable,
+  flows: flowsTable,
+}
 
 /** Drops what the rules have not marked, so the network is closed without their table, br_netfilter or the bridge's flags. */
 function gate(): Table {

@@ -19,7 +19,7 @@ export const DNS_TABLE = "ovl_dns"
 const SET = "lease"
 /** Constant within a table of one address family. */
 const KEY = { meta: "protocol" } as const
-const RENEW: Action = { text: `update @${SET}`, netlink: () => updateSet(KEY, SET) }
+const RENEW: Action = { text: `update @${SET}`, netlink: () => updateSet([KEY], SET) }
 export const WHILE_LEASED = memberOf(SET, KEY)
 
 /** "Port unreachable" (RFC 792, RFC 4443), and the offset of the destination port in the datagram that it quotes. */
@@ -44,7 +44,7 @@ export function leaseTable(family: Family, port: number, chains: readonly Chain[
   return {
     family: family === 4 ? "ip" : "ip6",
     name: DNS_TABLE,
-    expiringSets: { [SET]: LISTENER_LEASE_MS },
+    expiringSets: { [SET]: { key: ["ether_type"], timeoutMs: LISTENER_LEASE_MS } },
     // Before NAT, which rewrites the ports of queries and refusals.
     chains: [{ name: "listener", hook: "output", priority: IP_PRIORITY.raw, rules }, ...chains],
   }

@@ -32,8 +32,7 @@ export interface Table {
   chains: readonly Chain[]
   sets?: Readonly<Record<string, nft.SetKey>>
   maps?: Readonly<Record<string, nft.MapType>>
-  /** The timeout of their elements in milliseconds, by name. */
-  expiringSets?: Readonly<Record<string, number>>
+  expiringSets?: Readonly<Record<string, nft.ExpiringSet>>
 }
 
 /** The changes that create the table. An owned one ends with the socket that commits them (Linux 5.12). */
@@ -44,7 +43,7 @@ export function creationOf(table: Table, isOwned = false): NftChange[] {
     nft.newTable(name, isOwned),
     ...Object.entries(sets).map(([set, key]) => nft.newSet(name, set, key, ++id)),
     ...Object.entries(maps).map(([map, type]) => nft.newMap(name, map, type, ++id)),
-    ...Object.entries(expiringSets).map(([set, ms]) => nft.newExpiringSet(name, set, ms, ++id)),
+    ...Object.entries(expiringSets).map(([set, type]) => nft.newExpiringSet(name, set, type, ++id)),
     ...chains.flatMap((chain) => [nft.newChain(name, chain), ...ruleCreations(table, chain)]),
   ]
 }
@@ -60,7 +59,7 @@ export function replaceTable(ns: NamespacePath, table: Table, more: readonly Nft
 
 function replace(socket: NetfilterSocket, table: Table, more: readonly NftChange[] = []): void {
   // A deletion waits for the kernel's readers, so it is only sent if the table exists.
-  const deletion = exists(socket, table) ? [{ type: DELETE_TABLE, attributes: [text(1, table.name)] }] : []
+  const deletion = hasTable(socket, table) ? [{ type: DELETE_TABLE, attributes: [text(1, table.name)] }] : []
   socket.commit([...deletion, ...(table.chains.length > 0 ? creationOf(table) : []), ...more], FAMILIES[table.family])
 }
 
@@ -81,7 +80,7 @@ export function hasTables(ns: NamespacePath, tables: readonly Table[]): boolean 
 
 /** As `hasRules`. A table without chains must not exist. */
 export function isTableInstalled(socket: NetfilterSocket, table: Table): boolean {
-  return hasRules(socket, table) && exists(socket, table) === table.chains.length > 0
+  return hasRules(socket, table) && hasTable(socket, table) === table.chains.length > 0
 }
 
 /** Chain and comment of each rule, with a space between them. */
@@ -116,6 +115,6 @@ function commentOf(rule: Rule): string {
   return rule.comment ?? toText(rule)
 }
 
-function exists(socket: NetfilterSocket, { family, name }: Table): boolean {
+export function hasTable(socket: NetfilterSocket, { family, name }: Pick<Table, "family" | "name">): boolean {
   return socket.dump(GET_CHAIN, [], FAMILIES[family]).some((chain) => textOf(attributesOf(chain).get(1)) === name)
 }

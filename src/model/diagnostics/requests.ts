@@ -3,6 +3,7 @@ import * as z from "zod"
 import { CAPTURES_MAX, PING_PAIRS_MAX, PING_REQUESTS_PER_NODE_MAX } from "../../base/limits.ts"
 import { eventSchema } from "../event.ts"
 import type { Feature } from "../features.ts"
+import { flowsAnswerSchema, flowsRequestSchema } from "../flows/flow.ts"
 import { networkViewSchema } from "../network.ts"
 import { pathViewSchema, problemSchema } from "../node.ts"
 import { reservationRecordSchema } from "../reservation.ts"
@@ -84,6 +85,8 @@ export const REQUESTS = {
     params: reservationRecordSchema.pick({ id: true, networkId: true, addresses: true }),
     answer: z.boolean(),
   },
+  /** A page of the flows that the node has recorded on a network; null if it has recorded none there. */
+  flows: { since: "rules", atOnceMax: 32, params: flowsRequestSchema, answer: flowsAnswerSchema.nullable() },
   activity: {
     since: "capture",
     atOnceMax: 32,

@@ -32,7 +32,11 @@ export function judgeOf(catalog: Catalog, network: NetworkRecord): Judge | null 
 }
 
 /** By names where they work: a service with a workload's name may have other members, or other ports. */
-function narrowestRule(catalog: Catalog, networkId: string, ...[connection, service]: Parameters<Judge>): RuleSettings {
+export function narrowestRule(
+  catalog: Catalog,
+  networkId: string,
+  ...[connection, service]: Parameters<Judge>
+): RuleSettings {
   const { protocol, port } = connection
   const selectorsOf = ({ endpoint, address }: ConnectionEnd) =>
     endpoint && isNameSelector(endpoint.workload) ? [endpoint.workload, address] : [address]

@@ -4,6 +4,7 @@ import { useEffect, useLayoutEffect, useMemo, useState } from "hono/jsx/dom"
 import type { ClusterActivity } from "./activity.ts"
 import { hasToken, logOut as revokeToken, setToken } from "./api.ts"
 import { type Cluster, ClusterFollower, type Selection, type View } from "./cluster.ts"
+import { Flows } from "./flows.tsx"
 import { forgetDrafts } from "./form.tsx"
 import { Health, problemsOf } from "./health.tsx"
 import { Keys } from "./keys.tsx"
@@ -15,7 +16,15 @@ import { Command, ErrorNote, type Failure, Shell } from "./parts.tsx"
 import { Services } from "./services.tsx"
 import { type Ends, Trace } from "./trace.tsx"
 
-const TITLES = { map: "Map", trace: "Packet", manage: "Manage", keys: "Keys", health: "Health", lesson: "Lesson" }
+const TITLES = {
+  map: "Map",
+  trace: "Packet",
+  manage: "Manage",
+  keys: "Keys",
+  health: "Health",
+  lesson: "Lesson",
+  flows: "Flows",
+}
 type Screen = keyof typeof TITLES
 const SCREENS = Object.keys(TITLES) as Screen[]
 
@@ -81,6 +90,7 @@ function Page({ logOut }: { logOut(why: Failure | null): void }) {
             <Tokens />
           </div>
         )}
+        {screen === "flows" && <Flows networks={cluster.networks} />}
         {screen === "keys" && <Keys />}
         {screen === "health" && <Health view={view} />}
         {screen === "lesson" && <Lesson view={view} />}

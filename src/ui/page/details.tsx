@@ -157,6 +157,7 @@ function NetworkDetails({ view, network }: { view: View; network: NetworkView })
           ["MTU", String(network.mtu)],
           ["Endpoints", String(network.endpoints.length)],
           ["Internal", network.internal ? "yes" : "no"],
+          ["Closed", network.closed ? "yes: only what a rule allows passes" : "no"],
           ["Encrypted", network.secure ? "by WireGuard" : "no"],
           [
             "Labels",

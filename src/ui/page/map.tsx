@@ -80,12 +80,12 @@ export function Legend({
 }) {
   return (
     <div class="legend">
-      {networks.slice(0, LINES_MAX).map(({ id, name, subnets, vni, secure }) => (
+      {networks.slice(0, LINES_MAX).map(({ id, name, subnets, vni, secure, closed }) => (
         <span class="legend-entry" key={id} style={hueStyle(view.hues.get(name))}>
           <button type="button" class="network" {...selecting(view, { kind: "network", name })}>
             <i class="dot" />
             <b>{name}</b>
-            <small>{`${subnets[0]?.subnet ?? "no subnet"} · VNI ${vni}${secure ? " · encrypted" : ""}`}</small>
+            <small>{`${subnets[0]?.subnet ?? "no subnet"} · VNI ${vni}${secure ? " · encrypted" : ""}${closed ? " · closed" : ""}`}</small>
           </button>
           {onOnly && networks.length > 1 && (
             <button type="button" class="only" aria-label={`Show only ${name}`} onClick={() => onOnly(name)}>

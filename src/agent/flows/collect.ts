@@ -1,0 +1,166 @@
+/** Asks all nodes for the flows of a network, sums them, and finds what may be missing. */
+import { OvlError } from "../../base/errors.ts"
+import { forEachInSlices } from "../../linux/slices.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
+import {
+  type Coverage,
+  FLOW_RETENTION_MS,
+  type FlowQuery,
+  type FlowRow,
+  FLOWS_MAX,
+  type FlowsAnswer,
+  type FlowsRequest,
+  flowKey,
+  type Losses,
+  type SeenFlow,
+  type Traits,
+} from "../../model/flows/flow.ts"
+import { type NetworkRecord, recordsFlows } from "../../model/network.ts"
+import type { Problem } from "../../model/node.ts"
+import type { AgentContext } from "../components.ts"
+import type { NodeRequests } from "../requests/node-requests.ts"
+
+/** Of all nodes' answers to one request together. */
+const ROWS_PER_REQUEST_MAX = 2_048
+/** Beyond this number of flows, no further page is read. */
+const REPORT_FLOWS_MAX = 32_768
+const NODES_NAMED_MAX = 5
+
+export interface CollectOptions extends Pick<AgentContext, "catalog" | "clock"> {
+  requests: Pick<NodeRequests, "call">
+  completeCatalog: (networkIds: readonly string[]) => Promise<Catalog>
+}
+
+export interface Collected {
+  network: NetworkRecord
+  /** With the endpoints of the network. */
+  catalog: Catalog
+  flows: SeenFlow[]
+  removed: Traits[]
+  coverage: Coverage
+}
+
+/** Errors: network_not_found, flows_not_recorded (conflict), no_server (unavailable). */
+export async function collectFlows(options: CollectOptions, query: FlowQuery): Promise<Collected> {
+  const network = options.catalog.get("networks", query.network)
+  if (!recordsFlows(network))
+    throw new OvlError("flows_not_recorded", `network ${network.name}: records no flows`, {
+      kind: "conflict",
+      hint: `ovl network update ${network.name} --flows`,
+    })
+  const catalog = await options.completeCatalog([network.id])
+  const now = options.clock.now()
+  const since = Math.max(query.since ? Date.parse(query.since) : 0, now - FLOW_RETENTION_MS)
+  const collection = new Collection()
+  // A node without endpoints may have the flows of removed ones.
+  const members = [...catalog.nodes.values()].filter(({ state }) => state === "member").map(({ id }) => id)
+  const request = { networkId: network.id, verdict: query.verdict, withinMs: now - since }
+  for (let at = 0; at < members.length; at += REQUEST_NODES_MAX)
+    await collection.ask(options.requests, members.slice(at, at + REQUEST_NODES_MAX), request)
+  const problems = problemsOf(collection, catalog, network)
+  const coverage = {
+    network: network.name,
+    since: new Date(Math.max(since, collection.began ?? now)).toISOString(),
+    complete: problems.every(({ level }) => level !== "error"),
+    problems,
+  }
+  return {
+    network,
+    catalog,
+    flows: [...collection.flows.values()],
+    removed: [...collection.removed.values()],
+    coverage,
+  }
+}
+
+class Collection {
+  readonly flows = new Map<string, SeenFlow>()
+  readonly removed = new Map<string, Traits>()
+  /** By node id, as `failures`. */
+  readonly answers = new Map<string, Pick<FlowsAnswer, "began" | "isLate" | "losses">>()
+  readonly failures = new Map<string, string>()
+  isCut = false
+
+  /** A node that has recorded from its first endpoint on has missed nothing. Null if none has recorded. */
+  get began(): number | null {
+    const all = [...this.answers.values()]
+    if (all.length === 0) return null
+    const late = all.filter(({ isLate }) => isLate)
+    return Math.max(Math.min(...all.map(({ began }) => began)), ...late.map(({ began }) => began))
+  }
+
+  async ask(
+    requests: CollectOptions["requests"],
+    nodeIds: string[],
+    request: Omit<FlowsRequest, "rowsMax" | "cursors">,
+  ): Promise<void> {
+    let cursors: Record<string, number> = Object.fromEntries(nodeIds.map((id) => [id, 0]))
+    for (let ids = nodeIds; ids.length > 0; ids = Object.keys(cursors)) {
+      this.isCut = this.flows.size >= REPORT_FLOWS_MAX
+      if (this.isCut) return
+      const rowsMax = Math.ceil(ROWS_PER_REQUEST_MAX / ids.length)
+      const results = await requests.call(ids, "flows", { ...request, rowsMax, cursors })
+      cursors = {}
+      for (const [id, result] of results) {
+        if ("failure" in result) this.failures.set(id, result.failure)
+        else if (result.answer) {
+          const { rows, removed, next, ...rest } = result.answer
+          this.answers.set(id, rest)
+          for (const traits of removed) this.removed.set(traits.workload, traits)
+          await forEachInSlices(rows, (row) => this.#add(row))
+          if (next !== null) cursors[id] = next
+        }
+      }
+    }
+  }
+
+  #add({ family, ...row }: FlowRow): void {
+    const empty = () => ({ ...row, connections: 0, families: new Set<FlowRow["family"]>() })
+    const flow = this.flows.getOrInsertComputed(flowKey(row), empty)
+    flow.connections += row.connections
+    flow.last = Math.max(flow.last, row.last)
+    flow.families.add(family)
+  }
+}
+
+const LOSSES: Record<keyof Losses, string> = {
+  allowed: `had more than ${FLOWS_MAX} allowed flows`,
+  refused: `had more than ${FLOWS_MAX} refused flows`,
+  interrupted: "did not record",
+}
+
+function problemsOf({ answers, failures, isCut }: Collection, catalog: Catalog, { id }: NetworkRecord): Problem[] {
+  const problems: Problem[] = []
+  const nameOf = (nodeId: string) => catalog.nameOf("nodes", nodeId)
+  const withEndpoints = new Set(catalog.nodesOf(id))
+  const silent = Map.groupBy(failures, ([nodeId]) => withEndpoints.has(nodeId) || answers.has(nodeId))
+  for (const [isNeeded, nodes] of silent) {
+    const what = isNeeded
+      ? "the flows of its workloads are missing"
+      : "it has no endpoint now, but may have flows of removed ones"
+    const message = `no answer from ${listed(nodes.map(([nodeId, why]) => `${nameOf(nodeId)} (${why})`))}: ${what}`
+    problems.push({ code: "flows_node_silent", message, hint: "ovl node ls", level: isNeeded ? "error" : "warning" })
+  }
+  for (const [kind, what] of Object.entries(LOSSES) as [keyof Losses, string][]) {
+    const nodes = [...answers].filter(([, { losses }]) => losses[kind] !== undefined)
+    if (nodes.length === 0) continue
+    const last = Math.max(...nodes.map(([, { losses }]) => losses[kind]!))
+    const after = new Date(Math.ceil((last + 1) / 1_000) * 1_000).toISOString().replace(".000", "")
+    const message = `flows before ${after} may be missing: ${listed(nodes.map(([nodeId]) => nameOf(nodeId)))} ${what}`
+    problems.push({
+      code: "flows_lost",
+      message,
+      hint: `for the time after that, add --since ${after}`,
+      level: "error",
+    })
+  }
+  const message = `only the first ${REPORT_FLOWS_MAX} flows were read`
+  if (isCut) problems.push({ code: "flows_lost", message, hint: "choose a shorter time with --since", level: "error" })
+  return problems
+}
+
+function listed(nodes: readonly string[]): string {
+  const more = nodes.length > NODES_NAMED_MAX ? ` and ${nodes.length - NODES_NAMED_MAX} more` : ""
+  return `node${nodes.length > 1 ? "s" : ""} ${nodes.slice(0, NODES_NAMED_MAX).join(", ")}${more}`
+}

@@ -1,0 +1,234 @@
+/** Moves the flows of one network from the kernel into its history, and keeps that in a file. */
+import { mkdirSync, rmSync } from "node:fs"
+import { dirname } from "node:path"
+import { Timer } from "../../base/clock.ts"
+import { messageOf } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
+import { forEachInSlices, takeTurn } from "../../linux/slices.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
+import { hiddenNamespace, type NamespacePath } from "../../model/dataplane.ts"
+import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
+import {
+  FLOWS_MAX,
+  type KernelFlow,
+  type FlowsAnswer,
+  type FlowsRequest,
+  type KernelFlows,
+  traitsSchema,
+  VERDICTS,
+} from "../../model/flows/flow.ts"
+import { FlowHistory, savedHistorySchema } from "../../model/flows/history.ts"
+import type { ServiceRecord } from "../../model/services/service.ts"
+import type { AgentContext } from "../components.ts"
+import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+
+/** An element without a packet for this time leaves the kernel. */
+const IDLE_MS = 60_000
+/** So do all elements of a set with more than this, to make room. */
+const CROWDED_FLOWS = FLOWS_MAX * 0.75
+const DELETIONS_PER_TURN_MAX = 256
+/** Readings that wait to be counted. */
+const PENDING_MAX = 2
+/** From a change of the owners of addresses until the file has it. */
+const SAVE_DELAY_MS = 1_000
+
+export interface NetworkRecorderOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel" | "clock" | "log"> {
+  /** True while the network is in this node's kernel. */
+  isLocal: (networkId: string) => boolean
+}
+
+export class NetworkRecorder {
+  readonly netns: NamespacePath
+  readonly #o: NetworkRecorderOptions
+  readonly #id: string
+  readonly #path: string
+  readonly #history: FlowHistory
+  /** By id. The catalog no longer has an endpoint when it reports its removal. */
+  readonly #endpoints = new Map<string, EndpointRecord>()
+  readonly #saving: Timer
+  /** Workloads may have sent packets that no table has seen. */
+  #hasMissed: boolean
+  #isSaved = true
+  #counted: Promise<void> = Promise.resolve()
+  #pending = 0
+
+  /** A damaged file counts as missing: the recording then begins anew. */
+  constructor(options: NetworkRecorderOptions, networkId: string, path: string) {
+    this.#o = options
+    this.#id = networkId
+    this.#path = path
+    this.netns = hiddenNamespace(networkId)
+    this.#saving = new Timer(options.clock, () => this.#save())
+    const saved = parseJson(savedHistorySchema, readTextIfExists(path))
+    const history = new FlowHistory(saved ?? { began: options.clock.now(), isLate: false })
+    this.#history = history
+    const hasNamespace = options.kernel.identify(this.netns) !== null
+    // After a reboot, what the kernel had counted since the last reading is gone.
+    this.#hasMissed = hasNamespace !== history.isRecording
+    history.isRecording &&= hasNamespace
+  }
+
+  get isRecording(): boolean {
+    return this.#history.isRecording
+  }
+
+  get isUnused(): boolean {
+    return !this.isRecording && this.#history.isEmpty && this.#pending === 0
+  }
+
+  /** Compares the owners of all addresses with the catalog. */
+  followCatalog(): void {
+    const { catalog } = this.#o
+    const records = [...catalog.endpointsOf(this.#id), ...catalog.servicesOf(this.#id)]
+    const ids = new Set(records.map(({ id }) => id))
+    for (const id of [...this.#history.owners.present.keys()]) if (!ids.has(id)) this.removeOwner(id)
+    for (const record of records) this.setOwner(record)
+  }
+
+  setOwner(record: EndpointRecord | ServiceRecord): void {
+    const now = this.#o.clock.now()
+    const owner = { id: record.id, from: Math.min(Date.parse(record.created), now) }
+    const { owners, removed } = this.#history
+    if ("vips" in record) owners.set({ ...owner, party: `service ${record.name}`, addresses: record.vips }, now)
+    else {
+      const party = `workload ${record.workload}` as const
+      owners.set({ ...owner, party, addresses: addressesOf(record).map(bareIp) }, now)
+      removed.delete(party)
+      this.#endpoints.set(record.id, record)
+    }
+    this.#saveSoon()
+  }
+
+  /** False if the endpoint or service was not on this network. */
+  removeOwner(id: string): boolean {
+    const { owners, removed } = this.#history
+    if (!owners.present.has(id)) return false
+    owners.end(id, this.#o.clock.now())
+    const endpoint = this.#endpoints.get(id)
+    if (endpoint) removed.set(`workload ${endpoint.workload}`, traitsSchema.parse(endpoint))
+    this.#endpoints.delete(id)
+    this.#saveSoon()
+    return true
+  }
+
+  /** Reads the kernel before it returns, unless enough readings wait. Resolves when all are counted. Never rejects. */
+  read(): Promise<void> {
+    if (this.#pending < PENDING_MAX) this.#read()
+    return this.#counted
+  }
+
+  /** Call before the namespace is removed. */
+  readLast(): void {
+    this.#read()
+    this.#history.isRecording = false
+    this.#saveSoon()
+  }
+
+  #read(): void {
+    const { kernel, clock, isLocal, log } = this.#o
+    const [history, readAt] = [this.#history, clock.now()]
+    let reading: KernelFlows | null = null
+    try {
+      reading = kernel.flows.read(this.netns)
+    } catch (error) {
+      log.warn("cannot read flows", { netns: this.netns, why: messageOf(error) })
+    }
+    if (history.isRecording && (reading?.isNew ?? true)) history.lose("interrupted", readAt)
+    if (reading?.isNew ?? history.isRecording) this.#saveSoon()
+    if (reading === null) {
+      this.#hasMissed ||= isLocal(this.#id)
+      history.isRecording = false
+      if (this.#pending === 0) history.trim(readAt)
+      return
+    }
+    if (this.#hasMissed) Object.assign(history, { began: readAt, isLate: true })
+    this.#hasMissed = false
+    history.isRecording = true
+    this.#pending++
+    this.#counted = this.#counted
+      .then(() => this.#count(reading, readAt))
+      .catch((error) => log.debug("cannot delete idle flows", { netns: this.netns, why: messageOf(error) }))
+      .finally(() => this.#pending--)
+  }
+
+  async #count({ isNew, flows, overflowAgesMs }: KernelFlows, readAt: number): Promise<void> {
+    const history = this.#history
+    if (isNew) history.counters.clear()
+    for (const verdict of VERDICTS)
+      if (overflowAgesMs[verdict] !== undefined) history.lose(verdict, readAt - overflowAgesMs[verdict])
+    const sets = new Map<string, KernelFlow[]>()
+    await forEachInSlices(flows, (flow) => {
+      if (history.count(flow, readAt)) this.#isSaved = false
+      sets.getOrInsert(`${flow.verdict}${flow.family}`, []).push(flow)
+    })
+    await takeTurn()
+    history.trim(readAt)
+    // Only this reading can tell that the table is new.
+    if (isNew) this.#save()
+    const unwanted = (set: KernelFlow[]) =>
+      set.length > CROWDED_FLOWS ? set : set.filter(({ ageMs }) => ageMs > IDLE_MS)
+    await this.#delete([...sets.values()].flatMap(unwanted))
+  }
+
+  async #delete(flows: KernelFlow[]): Promise<void> {
+    if (flows.length === 0) return
+    await takeTurn()
+    // The file first, so that a daemon that is killed loses nothing.
+    this.#save()
+    while (flows.length > 0) {
+      await takeTurn()
+      // A later reading still has the counters of these elements.
+      if (this.#pending > 1 || !this.isRecording || this.#saving.isClosed) return
+      const part = flows.splice(0, DELETIONS_PER_TURN_MAX)
+      this.#o.kernel.flows.delete(this.netns, part)
+      for (const { key } of part) this.#history.counters.delete(key)
+      this.#saveSoon()
+    }
+  }
+
+  async answer(request: FlowsRequest): Promise<FlowsAnswer> {
+    const { nodeId, clock } = this.#o
+    const cursor = request.cursors[nodeId] ?? 0
+    if (cursor === 0) {
+      await this.#counted
+      await this.read()
+    }
+    const page = this.#history.page(request, cursor, clock.now())
+    const isFailing = this.#hasMissed && this.#o.isLocal(this.#id)
+    return isFailing ? { ...page, losses: { ...page.losses, interrupted: clock.now() } } : page
+  }
+
+  /** Reads the kernel, and writes the file if that has changed. */
+  async flush(): Promise<void> {
+    await this.read()
+    this.#save()
+  }
+
+  async close(): Promise<void> {
+    await this.flush()
+    this.#saving.close()
+  }
+
+  /** Removes the file, and writes none again. */
+  discard(): void {
+    this.#saving.close()
+    rmSync(this.#path, { force: true })
+  }
+
+  #saveSoon(): void {
+    this.#isSaved = false
+    this.#saving.setUnlessPending(SAVE_DELAY_MS)
+  }
+
+  /** Not synced: after a power cut the recording counts as begun anew in any case. */
+  #save(): void {
+    if (this.#isSaved || this.#saving.isClosed) return
+    try {
+      mkdirSync(dirname(this.#path), { recursive: true, mode: 0o700 })
+      writeFileAtomic(this.#path, JSON.stringify(this.#history.saved()), 0o600, { durable: false })
+      this.#isSaved = true
+    } catch (error) {
+      this.#o.log.warn("cannot save flows", { path: this.#path, why: messageOf(error) })
+    }
+  }
+}

@@ -1,0 +1,95 @@
+/** The flows of a network as the API shows them, and the rules that would allow them. */
+import { forEachInSlices } from "../../linux/slices.ts"
+import {
+  type FlowQuery,
+  type FlowReport,
+  type FlowView,
+  flowKey,
+  type SeenFlow,
+  type Suggestion,
+  splitParty,
+} from "../../model/flows/flow.ts"
+import { Parties } from "../../model/flows/parties.ts"
+import { joinRules, RuleFinder } from "../../model/flows/suggest.ts"
+import { flowPortText } from "../../model/flows/text.ts"
+import type { Problem } from "../../model/node.ts"
+import { sortedRules } from "../../model/rules/resolve.ts"
+import type { RuleSettings } from "../../model/rules/settings.ts"
+import { type CollectOptions, collectFlows } from "./collect.ts"
+
+const FLOWS_NAMED_MAX = 3
+
+/** Sorted by client, server and port. Errors: those of `collectFlows`. */
+export async function flowReport(options: CollectOptions, query: FlowQuery): Promise<FlowReport> {
+  const { network, catalog, flows, removed, coverage } = await collectFlows(options, query)
+  const parties = new Parties(catalog, network.id, removed)
+  const ruleOf = parties.judge(sortedRules(catalog.rulesOf(network.id)))
+  const views: FlowView[] = []
+  await forEachInSlices(flows, (flow) => {
+    const allowedBy = ruleOf(flow)?.id ?? null
+    const isMissing = flow.verdict === "refused" && allowedBy === null
+    views.push({ ...viewOf(flow), allowedBy, ...(isMissing && { missingRules: parties.narrowestRules(flow) }) })
+  })
+  const compare = (a: string, b: string) => Number(a > b) - Number(a < b)
+  views.sort(
+    (a, b) =>
+      compare(a.from, b.from) ||
+      compare(a.to, b.to) ||
+      compare(a.protocol, b.protocol) ||
+      (a.port ?? 0) - (b.port ?? 0) ||
+      compare(a.verdict, b.verdict),
+  )
+  return { ...coverage, flows: views }
+}
+
+function viewOf({ protocol, port, verdict, connections, last, ...ends }: SeenFlow): Omit<FlowView, "allowedBy"> {
+  const [[fromKind, from], [toKind, to]] = [splitParty(ends.from), splitParty(ends.to)]
+  // At least one was open.
+  const counts = { connections: Math.max(1, connections), last: new Date(last).toISOString() }
+  return { from, fromKind, to, toKind, protocol, port, verdict, ...counts }
+}
+
+/** The rules that the network lacks for these flows. Errors: those of `collectFlows`. */
+export async function suggestRules(options: CollectOptions, query: FlowQuery): Promise<Suggestion> {
+  const { network, catalog, flows, removed, coverage } = await collectFlows(options, query)
+  const parties = new Parties(catalog, network.id, removed)
+  const existing = [...catalog.rulesOf(network.id)]
+  const seen = await withoutVerdicts(flows)
+  const found: RuleSettings[] = []
+  // A rule for a service also allows the connections to its members' own addresses.
+  for (const isToService of [true, false]) {
+    const [finder, ruleOf] = [new RuleFinder(parties), parties.judge([...existing, ...joinRules(found)])]
+    const part = seen.filter(({ to }) => to.startsWith("service ") === isToService)
+    await forEachInSlices(part, (flow) => finder.add(flow, !ruleOf(flow)))
+    await forEachInSlices(finder.find(found), () => {})
+  }
+  const rules = joinRules(found)
+  const [ruleOf, left] = [parties.judge([...existing, ...rules]), [] as SeenFlow[]]
+  await forEachInSlices(seen, (flow) => ruleOf(flow) ?? left.push(flow))
+  return { ...coverage, problems: [...coverage.problems, ...(left.length > 0 ? [withoutRule(left)] : [])], rules }
+}
+
+/** A flow that was both allowed and refused, at different times, is one. */
+async function withoutVerdicts(flows: readonly SeenFlow[]): Promise<SeenFlow[]> {
+  const merged = new Map<string, SeenFlow>()
+  await forEachInSlices(flows, (flow) => {
+    const known = merged.getOrInsert(flowKey({ ...flow, verdict: "allowed" }), flow)
+    known.families = known.families.union(flow.families)
+  })
+  return [...merged.values()]
+}
+
+function withoutRule(flows: readonly SeenFlow[]): Problem {
+  const named = flows
+    .slice(0, FLOWS_NAMED_MAX)
+    .map(viewOf)
+    .map((flow) => `${flow.from} to ${flow.to} on ${flowPortText(flow)}`)
+  const more = flows.length > named.length ? `, and ${flows.length - named.length} more` : ""
+  const message = `left out, since a rule would allow more than was seen: ${named.join(", ")}${more}`
+  return {
+    code: "flows_without_rule",
+    message,
+    hint: "`ovl rule add` without --port allows every protocol",
+    level: "warning",
+  }
+}

@@ -1,0 +1,57 @@
+/** The flows of a network, which are collected from all nodes for each request, and the rules that would allow them. */
+import * as z from "zod"
+import { OvlError } from "../../base/errors.ts"
+import { flowReportSchema, flowViewSchema, suggestionSchema } from "../../model/flows/flow.ts"
+import { flagSchema, type Route, route } from "../route.ts"
+
+const read = { method: "GET", requirement: "read" } as const
+const query = z.strictObject({ refused: flagSchema, since: z.iso.datetime({ offset: true }).optional() })
+
+export const flowRoutes: Route[] = [
+  route({
+    ...read,
+    path: "/api/v1/flows",
+    operationId: "listFlows",
+    summary: "List the flows of a network, or with refused only those; fails if some may be missing",
+    query: query.extend({ network: z.string() }),
+    answer: { status: 200, schema: z.array(flowViewSchema) },
+    async handle({ flows, query: { refused, ...rest }, disableIdleTimeout }) {
+      disableIdleTimeout()
+      const report = await flows.report({ ...rest, verdict: refused ? "refused" : undefined })
+      const errors = report.problems.filter(({ level }) => level === "error")
+      if (errors.length === 0) return report.flows
+      throw new OvlError(
+        "flows_incomplete",
+        `network ${report.network}: ${errors.map(({ message }) => message).join("; ")}`,
+        {
+          kind: "unavailable",
+          hint: `GET /api/v1/networks/${report.network}/flows has those that are known`,
+        },
+      )
+    },
+  }),
+  route({
+    ...read,
+    path: "/api/v1/networks/:ref/flows",
+    operationId: "reportFlows",
+    summary: "Show the known flows of a network, or with refused only those, and what may be missing",
+    query,
+    answer: { status: 200, schema: flowReportSchema },
+    handle({ flows, params, query: { refused, since }, disableIdleTimeout }) {
+      disableIdleTimeout()
+      return flows.report({ network: params.ref!, since, verdict: refused ? "refused" : undefined })
+    },
+  }),
+  route({
+    ...read,
+    path: "/api/v1/networks/:ref/suggested-rules",
+    operationId: "suggestRules",
+    summary: "Show the rules that a network lacks for its allowed flows, and with refused for those too",
+    query,
+    answer: { status: 200, schema: suggestionSchema },
+    handle({ flows, params, query: { refused, since }, disableIdleTimeout }) {
+      disableIdleTimeout()
+      return flows.suggest({ network: params.ref!, since, verdict: refused ? undefined : "allowed" })
+    },
+  }),
+]

@@ -1,0 +1,148 @@
+/**
+ * The flows that one node has recorded on one network, by name. The kernel's counters are never reset, which would lose
+ * connections: each reading adds what they have gained since the one before.
+ */
+import * as z from "zod"
+import {
+  FLOW_RETENTION_MS,
+  type FlowRow,
+  FLOWS_MAX,
+  type FlowsAnswer,
+  type FlowsRequest,
+  flowKey,
+  flowRowSchema,
+  type KernelFlow,
+  type Losses,
+  lossesSchema,
+  type Party,
+  type Traits,
+  traitsSchema,
+  VERDICTS,
+} from "./flow.ts"
+import { AddressOwners, ownerSchema } from "./owners.ts"
+
+/** The kernel gives the time of a packet in jiffies, which last up to 10 ms. */
+const KERNEL_TIME_ERROR_MS = 20
+
+export const savedHistorySchema = z.object({
+  began: z.number(),
+  isLate: z.boolean(),
+  /** The kernel had the table, with the elements of `counters`. */
+  isRecording: z.boolean(),
+  losses: lossesSchema,
+  rows: z.array(flowRowSchema),
+  counters: z.array(z.tuple([z.string(), z.tuple([z.number(), z.number()])])),
+  owners: z.array(ownerSchema),
+  removed: z.array(traitsSchema),
+})
+export type SavedHistory = z.infer<typeof savedHistorySchema>
+
+export class FlowHistory {
+  began: number
+  isLate: boolean
+  isRecording: boolean
+  readonly losses: Losses
+  readonly owners: AddressOwners
+  /** By the key of the kernel's element: its counter and the time of its last packet, as last read. */
+  readonly counters: Map<string, [connections: number, last: number]>
+  readonly removed = new Map<Party, Traits>()
+  /** In the order of `serial`, by which answers are paged. */
+  readonly #rows = new Map<string, { row: FlowRow; serial: number }>()
+  #serial = 0
+
+  constructor(saved: Pick<SavedHistory, "began" | "isLate"> & Partial<SavedHistory>) {
+    this.began = saved.began
+    this.isLate = saved.isLate
+    this.isRecording = saved.isRecording ?? false
+    this.losses = saved.losses ?? {}
+    this.owners = new AddressOwners(saved.owners ?? [])
+    this.counters = new Map(saved.counters)
+    for (const traits of saved.removed ?? []) this.removed.set(`workload ${traits.workload}`, traits)
+    for (const row of saved.rows ?? []) this.#add(row)
+  }
+
+  get isEmpty(): boolean {
+    return this.#rows.size === 0
+  }
+
+  saved(): SavedHistory {
+    const { began, isLate, isRecording, losses } = this
+    const rows = Array.from(this.#rows.values(), ({ row }) => row)
+    const lists = { counters: [...this.counters], owners: [...this.owners.all], removed: [...this.removed.values()] }
+    return { began, isLate, isRecording, losses, rows, ...lists }
+  }
+
+  /** Takes an element that was read at `readAt`. False if it has had no packet since the last reading. */
+  count({ key, source, destination, ageMs, connections: counter, ...rest }: KernelFlow, readAt: number): boolean {
+    const last = readAt - ageMs
+    const [counted, before] = this.counters.get(key) ?? [0, 0]
+    if (counter === counted && last - before <= KERNEL_TIME_ERROR_MS) return false
+    this.counters.set(key, [counter, last])
+    const [from, to] = [this.owners.partyAt(source, last), this.owners.partyAt(destination, last)]
+    // A lower counter is that of a new element.
+    this.#add({ from, to, ...rest, connections: counter < counted ? counter : counter - counted, last })
+    return true
+  }
+
+  #add(row: FlowRow): void {
+    const key = `${flowKey(row)} ${row.family}`
+    const known = this.#rows.get(key)?.row
+    if (!known) return void this.#rows.set(key, { row, serial: ++this.#serial })
+    known.connections += row.connections
+    known.last = Math.max(known.last, row.last)
+  }
+
+  /** Keeps the history within its bounds. Call after all elements of the reading at `readAt` were counted. */
+  trim(readAt: number): void {
+    for (const [key, { row }] of this.#rows) if (row.last < readAt - FLOW_RETENTION_MS) this.#rows.delete(key)
+    for (const verdict of VERDICTS) this.#evict(verdict)
+    this.owners.forgetBefore(readAt)
+    if (this.removed.size === 0) return
+    const named = new Set(this.owners.all.map(({ party }) => party))
+    for (const { row } of this.#rows.values()) named.add(row.from).add(row.to)
+    for (const party of this.removed.keys()) if (!named.has(party)) this.removed.delete(party)
+  }
+
+  /** Each client keeps its newest flows first, so that a port scan displaces only the scanner's. */
+  #evict(verdict: FlowRow["verdict"]): void {
+    if (this.#rows.size <= FLOWS_MAX) return
+    const all = [...this.#rows].filter(([, { row }]) => row.verdict === verdict)
+    if (all.length <= FLOWS_MAX) return
+    const newer = new Map<Party, number>()
+    const ranked = all
+      .sort(([, a], [, b]) => b.row.last - a.row.last)
+      .map(([key, { row }]) => {
+        const rank = newer.get(row.from) ?? 0
+        newer.set(row.from, rank + 1)
+        return { key, rank, last: row.last }
+      })
+    for (const { key, last } of ranked.sort((a, b) => a.rank - b.rank).slice(FLOWS_MAX)) {
+      this.#rows.delete(key)
+      this.lose(verdict, last)
+    }
+  }
+
+  lose(what: keyof Losses, time: number): void {
+    this.losses[what] = Math.max(this.losses[what] ?? 0, time)
+  }
+
+  page({ verdict, withinMs, rowsMax }: FlowsRequest, cursor: number, now: number): FlowsAnswer {
+    const isWanted = (what: string, time: number) =>
+      time >= now - withinMs && [verdict ?? what, "interrupted"].includes(what)
+    const found = this.#rows
+      .values()
+      .filter(({ row, serial }) => serial > cursor && isWanted(row.verdict, row.last))
+      .take(rowsMax)
+      .toArray()
+    const rows = found.map(({ row }) => ({ ...row }))
+    const parties = new Set(rows.flatMap(({ from, to }) => [from, to]))
+    return {
+      began: this.began,
+      isLate: this.isLate,
+      losses: Object.fromEntries(Object.entries(this.losses).filter(([what, time]) => isWanted(what, time))),
+      rows,
+      removed: [...parties].flatMap((party) => this.removed.get(party) ?? []),
+      next: found.length < rowsMax ? null : found.at(-1)!.serial,
+    }
+  }
+}

@@ -1,0 +1,55 @@
+/** @jsxImportSource hono/jsx/dom */
+/** Clients on the left, servers with their ports on the right, and a line for each flow. */
+import type { FlowView } from "../../model/flows/flow.ts"
+import { flowPortText } from "../../model/flows/text.ts"
+import { compareNames } from "./map-model.ts"
+import { classes } from "./parts.tsx"
+
+const LINES_MAX = 40
+const ENDS_MAX = 12
+
+export function isStillRefused({ verdict, allowedBy }: FlowView): boolean {
+  return verdict === "refused" && allowedBy === null
+}
+
+const serverOf = (flow: FlowView) => `${flow.to} ${flowPortText(flow)}`
+
+/** Draws the first flows that fit. */
+export function FlowPicture({ flows }: { flows: FlowView[] }) {
+  const wanted = flows.filter((flow) => flow.verdict === "allowed" || isStillRefused(flow))
+  const ends = (nameOf: (flow: FlowView) => string) => new Set([...new Set(wanted.map(nameOf))].slice(0, ENDS_MAX))
+  const [first, firstServers] = [ends(({ from }) => from), ends(serverOf)]
+  const drawn = wanted.filter((flow) => first.has(flow.from) && firstServers.has(serverOf(flow))).slice(0, LINES_MAX)
+  if (drawn.length === 0) return null
+  const sorted = (nameOf: (flow: FlowView) => string) => [...new Set(drawn.map(nameOf))].sort(compareNames)
+  const [clients, servers] = [sorted(({ from }) => from), sorted(serverOf)]
+  const heightOf = (names: string[], name: string) => ((names.indexOf(name) + 0.5) / names.length) * 100
+  const column = (names: string[]) => (
+    <ul>
+      {names.map((name) => (
+        <li key={name} title={name}>
+          {name}
+        </li>
+      ))}
+    </ul>
+  )
+  return (
+    <div>
+      <div class="flow-picture" aria-hidden="true">
+        {column(clients)}
+        <div>
+          <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
+            {drawn.toReversed().map((flow) => {
+              const [start, end] = [heightOf(clients, flow.from), heightOf(servers, serverOf(flow))]
+              const path = `M0 ${start} C50 ${start} 50 ${end} 100 ${end}`
+              const key = `${flow.from} ${serverOf(flow)} ${flow.toKind} ${flow.verdict}`
+              return <path key={key} class={classes(isStillRefused(flow) && "refused")} d={path} />
+            })}
+          </svg>
+        </div>
+        {column(servers)}
+      </div>
+      {drawn.length < wanted.length && <p class="empty">{wanted.length - drawn.length} more are not drawn.</p>}
+    </div>
+  )
+}
