@@ -243,7 +243,7 @@ describeUnless(
     await button(/^again/).waitFor()
     await page.setViewportSize({ width: 390, height: 800 })
     await page.emulateMedia({ colorScheme: "dark" })
-    for (const [index, screen] of ["Map", "Packet", "Manage", "Keys", "Health", "Lesson"].entries()) {
+    for (const [index, screen] of ["Map", "Packet", "Manage", "Keys", "Health", "Lesson", "Flows"].entries()) {
       await page.keyboard.press(String(index + 1))
       await page.locator("a[aria-current]", { hasText: screen }).waitFor()
       if (screen === "Packet") await Promise.all([button("Ping").click(), see("hop 1 of")])

@@ -4,6 +4,7 @@ import { ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts
 import { flowsOf } from "../../support/flows.ts"
 import { inNetns } from "../../support/kernel-view.ts"
 import { describeAsRoot } from "../../support/needs.ts"
+import { reboot } from "../../support/reboot.ts"
 import { ServicePeer } from "../../support/service-peer.ts"
 import { until } from "../../support/wait.ts"
 
@@ -114,5 +115,23 @@ sys.stdin.readline()`
       "other db 5432/tcp refused 1",
       "web db 5432/tcp refused 1",
     ])
+  })
+
+  test("a broadcast counts once, and flows outlast a reboot, from which on the record is complete", async () => {
+    one.ovl("network create blue --subnet 10.65.20.0/24 --internal --multicast --flows")
+    one.ovl("run -d --name a --network blue")
+    one.ovl("run -d --name b --network blue")
+    two.ovl("run -d --name c --network blue")
+    one.try("exec a -- ping -b -c1 -W0.2 10.65.20.255")
+    const lines = ["a 10.65.20.255 icmp allowed 1"]
+    expect(flowsOf(two, "blue").lines).toEqual(lines)
+    await one.stop()
+    await reboot(one)
+    const before = Date.now()
+    await one.resume()
+    await until(() => one.try("run -d --name d --network blue").status === 0)
+    await until(() => flowsOf(two, "blue").complete)
+    const report = flowsOf(two, "blue")
+    expect([report.lines, Date.parse(report.since) > before]).toEqual([lines, true])
   })
 })
