@@ -1,11 +1,12 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls secure-test lab-sites-test absent-test services-test containers clean install-deps
+.PHONY: help lab test bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls secure-test lab-sites-test absent-test services-test registry-test containers clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
 INSTALL := sh scripts/install.sh
+INSTALL_CONDA_REGISTRY = [ -d .cache/conda-registry ] || micromamba create -q -y -p "$(CURDIR)/.cache/conda-registry" -c conda-forge consul=1.7.3 traefik prometheus nomad vault
 comma := ,
 
 define need-root
@@ -38,6 +39,7 @@ help:
 	@echo "make absent-test    test takeovers and key rotation beside failed nodes, over IPv6, NAT and reboots (root)"
 	@echo "make lab-sites-test take labs/sites.yaml through changes of NAT, firewalls, addresses and servers (root)"
 	@echo "make services-test  test services through rolling updates, with Docker, NAT and secure networks (root)"
+	@echo "make registry-test  run Consul's clients against ovl, and compare ovl with Consul (root, micromamba)"
 	@echo "make firewalls      run ovl beside iptables, native nf_tables rules, ufw, firewalld and dockerd (root)"
 	@echo "make containers     run Docker through boots, a current Compose and Podman, LXC and machinectl (root, micromamba)"
 	@echo "make clean          remove build products, labs and processes"
@@ -91,6 +93,15 @@ services-test:
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/test.ts test/long/services/
 
+# Debian 12 has no Consul, Traefik, Nomad or Vault, and its Prometheus is built without Consul's discovery.
+registry-test:
+	$(call need-root,hosts in namespaces of their own)
+	@$(INSTALL) test
+	@sh scripts/unpack-packages.sh .cache/registry patroni postgresql-15 python3-consul2
+	@$(INSTALL_CONDA_REGISTRY)
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/test.ts test/long/registry/
+
 firewalls:
 	$(call need-root,network namespaces and firewall rules)
 	@$(INSTALL) test
@@ -123,6 +134,7 @@ test:
 bench:
 	$(call need-root,network namespaces and links)
 	@$(INSTALL) test
+	@! command -v micromamba >/dev/null || $(INSTALL_CONDA_REGISTRY)
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/bench.ts $(ARGS)
 

@@ -165,7 +165,7 @@ function createApi({ options, agent, kernel, node, server, http, auditOutputs }:
   const optionWarnings = new OptionWarnings({ nodeId: node.id, catalog: node.catalog, dataDir, log, hasRuntime })
   const containers = { ...agent, kernel, node, optionWarnings, log }
   const pluginRoutes = [cniRoute(containers), podmanRoute(containers), ociRoute(containers), ...page]
-  const app = createApp(services, { log, consul, audit, pluginRoutes })
+  const app = createApp(services, { log, consul: { ...consul, dns: options.dns }, audit, pluginRoutes })
   server?.serve(answerForwarded.bind(null, app), audit)
   return { app, audit, labPage, optionWarnings }
 }

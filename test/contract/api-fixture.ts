@@ -72,12 +72,14 @@ export interface FixtureOptions {
   store?: Store
   consul?: Partial<ConsulSettings>
   audit?: AuditScope
+  /** The version of the node. Default: 0.1.0. */
+  version?: string
 }
 
 export async function openFixture(options: FixtureOptions = {}): Promise<Fixture> {
   const dir = mkdtempSync(join(tmpdir(), `ovl-api-${process.pid}-`))
   const store = options.store ?? openMemoryStore({ clock: systemClock })
-  const { node, services } = await makeNode(store, dir)
+  const { node, services } = await makeNode(store, dir, options.version ?? "0.1.0")
   const waiting = openWaits(store)
   const internalErrors: LogFields[] = []
   const log = {
@@ -191,9 +193,9 @@ function asClient(node: LocalMember, connection: PeerConnection): LocalMember {
   return Object.assign(Object.create(node) as LocalMember, client)
 }
 
-async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "node" | "services">> {
+async function makeNode(store: Store, runDir: string, version: string): Promise<Pick<Fixture, "node" | "services">> {
   const self = { id: SELF, name: "swarm-01", address: "192.168.1.51", peerAddress: "192.168.1.51:8300" }
-  const facts = { version: "0.1.0", underlayMtu: 1500, bootId: "boot" }
+  const facts = { version, underlayMtu: 1500, bootId: "boot" }
   const clock = systemClock
   await createClusterIfNew(store, { clock, random: systemRandom, kvPrefix: "swarm", self: { ...self, ...facts } })
   const log = { debug() {}, info() {}, warn() {}, error() {} }

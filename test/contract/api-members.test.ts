@@ -45,7 +45,7 @@ onBothRoles("Consul's members", (kv) => {
     expect(self.Member).toMatchObject({ ...member, Tags: { role: "consul", dc: "dc1" } })
     expect(self.Member.Tags.build).toBe("1.21.0:ovl-0.1.0")
     expect(self.DebugConfig).toMatchObject({ ConnectEnabled: false, GRPCPort: -1, DNSPort: -1, DNSAddrs: [] })
-    const Tags = { ...self.Member.Tags, build: "0.1.0" }
+    const Tags = { ...self.Member.Tags, segment: undefined, build: "0.1.0" }
     expect(await json("/v1/agent/members")).toEqual([{ ...self.Member, Tags }])
   })
 

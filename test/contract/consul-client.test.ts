@@ -1,9 +1,13 @@
 /**
  * The npm package `consul` (a client for Consul's API) against a server and against a client node, which forwards all
- * requests: keys, sessions, transactions, watches and status.
+ * requests: keys, sessions, transactions, watches, status and the service registry.
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test"
-import { type Fixture, openFixture } from "./api-fixture.ts"
+import { FEATURES } from "../../src/model/features.ts"
+import { aliveKey } from "../../src/model/keys.ts"
+import { putValue } from "../../src/cluster/records.ts"
+import { until } from "../support/wait.ts"
+import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
 import { untilNoWaiters, waitingFor } from "./api-kv.ts"
 
 // This client returns undefined where Consul answers `false`.
@@ -19,6 +23,7 @@ interface Item {
   Session?: string
 }
 type Options = Record<string, unknown>
+type Call = (options?: string | Options) => Promise<unknown>
 interface Watch {
   on(event: "change", listener: (data: Item | Item[] | undefined, response: { statusCode: number }) => void): void
   on(event: "error", listener: (error: Error) => void): void
@@ -41,9 +46,18 @@ interface Consul {
   }
   transaction: { create(operations: unknown[]): Promise<{ Results: { KV: Item }[]; Errors: null }> }
   status: { leader(): Promise<string>; peers(): Promise<string[]> }
-  agent: { self(): Promise<{ Config: { NodeName: string } }>; members(): Promise<{ Name: string }[]> }
-  catalog: { datacenters(): Promise<string[]>; node: { list(): Promise<{ Node: string }[]> } }
-  health: { state(name: string): Promise<{ CheckID: string }[]> }
+  agent: {
+    self(): Promise<{ Config: { NodeName: string } }>
+    members(): Promise<{ Name: string }[]>
+    service: Record<"register" | "deregister" | "maintenance" | "list", Call>
+    check: Record<"register" | "pass" | "fail" | "list", Call>
+  }
+  catalog: {
+    datacenters(): Promise<string[]>
+    node: { list(): Promise<{ Node: string }[]> }
+    service: Record<"list" | "nodes", Call>
+  }
+  health: { state(name: string): Promise<{ CheckID: string }[]>; service: Call }
   watch(options: { method: unknown; options: Options }): Watch
 }
 type ConsulClass = new (options: { host: string; port: string; defaults?: Options }) => Consul
@@ -54,7 +68,7 @@ describe.each(["server", "client"] as const)("the consul client on a %s", (role)
   let fixture: Fixture
   let consul: Consul
   beforeAll(async () => {
-    fixture = await openFixture({ role })
+    fixture = await openFixture({ role, version: FEATURES.registry })
     const { hostname, port } = new URL(fixture.url)
     // A token that is not required, as in the package's own tests.
     consul = new consulClass({ host: hostname, port, defaults: { token: "root" } })
@@ -202,5 +216,35 @@ describe.each(["server", "client"] as const)("the consul client on a %s", (role)
     expect(await consul.catalog.datacenters()).toEqual(["dc1"])
     expect((await consul.catalog.node.list()).map(({ Node }) => Node)).toEqual(["swarm-01"])
     expect((await consul.health.state("any")).map(({ CheckID }) => CheckID)).toEqual(["serfHealth"])
+  })
+
+  test("services and checks: registered, found, watched, in maintenance, deregistered", async () => {
+    const { agent, catalog, health } = consul
+    // The fixture's node sends no heartbeats.
+    await fixture.store.transact({ operations: [putValue(aliveKey(SELF), true)] })
+    await agent.service.register({ name: "web", id: "web/1", port: 80, tags: ["v1"], check: { ttl: "10m" } })
+    await agent.check.register({ name: "disk", serviceid: "web/1", ttl: "10m", status: "passing" })
+    expect(await agent.service.list()).toMatchObject({ "web/1": { Service: "web", Port: 80 } })
+    expect(await agent.check.list()).toMatchObject({ "service:web/1": { Status: "critical" }, disk: {} })
+    expect(await catalog.service.list()).toEqual({ consul: [], web: ["v1"] })
+    expect(await catalog.service.nodes({ service: "web", tag: "v1" })).toMatchObject([{ ServiceID: "web/1" }])
+    const watch = consul.watch({ method: health.service, options: { service: "web", passing: true } })
+    const seen: unknown[] = []
+    watch.on("error", (error) => void seen.push(error))
+    watch.on("change", (instances) => void seen.push((instances as unknown[]).length))
+    const changes = [
+      () => agent.check.pass("service:web/1"),
+      () => agent.service.maintenance({ id: "web/1", enable: true }),
+      () => agent.service.maintenance({ id: "web/1", enable: false }),
+      () => agent.service.deregister("web/1"),
+    ]
+    for (const [at, change] of changes.entries()) {
+      await until(() => seen.length > at)
+      await change()
+    }
+    await until(() => seen.length > changes.length)
+    watch.end()
+    expect(seen).toEqual([0, 1, 0, 1, 0])
+    expect(await agent.check.list()).toEqual({})
   })
 })

@@ -5,42 +5,17 @@ import { join } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/host.ts"
+import { prepareNomad, removeNomadCgroups } from "../support/nomad.ts"
 import { until } from "../support/wait.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 
 const PAGE = readFileSync(join(import.meta.dir, "../../docs/integrations/nomad.md"), "utf8")
 const [CLIENT, JOB] = [...PAGE.matchAll(/```hcl\n(.*?)```/gs)].map(([, text]) => text!)
 const TIMEOUT_MS = 180_000
-const CGROUP = `ovl-test-${crypto.randomUUID()}`
-/** Control groups outlive the machine, so Nomad sees one of this test as the root of each hierarchy. */
-const OWN_CGROUPS = `set -e
-for root in $(findmnt -nlo TARGET -t cgroup,cgroup2); do
-  mkdir $root/${CGROUP}
-  for file in cpuset.cpus cpuset.mems; do [ ! -e $root/$file ] || cat $root/$file >$root/${CGROUP}/$file; done
-  mount --bind $root/${CGROUP} $root
-done`
-/** The agent contacts nothing outside of its machine. */
-const AGENT = `data_dir = "/srv/nomad"
-disable_update_check = true
-server {
-  enabled = true
-  bootstrap_expect = 1
-}
-client {
-  enabled = true
-  cpu_total_compute = 1000
-  options {
-    "fingerprint.denylist" = "env_aws,env_gce,env_azure,env_digitalocean,consul,vault"
-    "driver.allowlist" = "raw_exec"
-  }
-}
-consul {
+const WITHOUT_CONSUL = `consul {
   auto_advertise = false
   server_auto_join = false
   client_auto_join = false
-}
-plugin "raw_exec" {
-  config { enabled = true }
 }`
 
 describeUnless(NOT_ROOT, notInstalled("nomad"))("a job of Nomad", () => {
@@ -52,16 +27,15 @@ describeUnless(NOT_ROOT, notInstalled("nomad"))("a job of Nomad", () => {
     one = cluster.node("n1")
     one.ovl("network create red")
     cluster.node("n2").ovl("run -d --network red --name peer")
-    one.machine.sh(OWN_CGROUPS)
-    one.machine.sh("for dir in /etc/cni /opt /srv; do mount -t tmpfs private $dir; done")
-    for (const [name, text] of Object.entries({ "agent.hcl": AGENT, "cni.hcl": CLIENT!, "index.html": "page" }))
+    prepareNomad(one.machine)
+    for (const [name, text] of Object.entries({ "cni.hcl": CLIENT + WITHOUT_CONSUL, "index.html": "page" }))
       writeFileSync(one.machine.file(`/srv/${name}`), text)
     one.ovl("install cni")
     await startAgent()
   }, TIMEOUT_MS)
   afterAll(async () => {
     await cluster.close()
-    Bun.spawnSync(["find", "/sys/fs/cgroup", "-depth", "-type", "d", "-path", `*/${CGROUP}*`, "-delete"])
+    removeNomadCgroups()
   })
 
   const owned = () => one.get<EndpointView[]>("endpoints").filter(({ owner }) => owner)

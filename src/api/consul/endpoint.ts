@@ -14,6 +14,8 @@ export interface ConsulSettings {
   /** Consul's `limits.kv_max_value_size`. */
   valueMaxBytes: number
   txnOperationsMax: number
+  /** The address of `--dns`. */
+  dns?: string
 }
 
 export const DEFAULT_SETTINGS: ConsulSettings = {

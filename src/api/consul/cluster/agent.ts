@@ -46,15 +46,22 @@ async function self(call: LocalCall): Promise<Response> {
   return consulJson(
     {
       Config: config,
-      // Nomad reads these, and the version in the tag `build`.
-      DebugConfig: { ConnectEnabled: false, GRPCPort: -1, GRPCTLSPort: -1, DNSPort: -1, DNSAddrs: [] },
+      // Nomad reads these, and the tags `segment` and `build`.
+      DebugConfig: { ConnectEnabled: false, GRPCPort: -1, GRPCTLSPort: -1, ...dnsConfig(call.settings.dns) },
       Coord: null,
-      Member: member ? { ...member, Tags: { ...member.Tags, build: `${CONSUL_VERSION}:ovl-${version}` } } : null,
+      Member: member
+        ? { ...member, Tags: { ...member.Tags, segment: "", build: `${CONSUL_VERSION}:ovl-${version}` } }
+        : null,
       Stats: await agentStats(call),
       Meta: {},
     },
     pretty,
   )
+}
+
+function dnsConfig(address: string | undefined) {
+  if (address === undefined) return { DNSPort: -1, DNSAddrs: [] }
+  return { DNSPort: Number(address.split(":").at(-1)), DNSAddrs: [`tcp://${address}`, `udp://${address}`] }
 }
 
 function metrics({ node, pretty, blocking }: LocalCall): Response {
