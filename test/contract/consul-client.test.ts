@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test"
 import { FEATURES } from "../../src/model/features.ts"
 import { aliveKey } from "../../src/model/keys.ts"
-import { putValue } from "../../src/cluster/records.ts"
+import { put } from "../../src/cluster/records.ts"
 import { until } from "../support/wait.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
 import { untilNoWaiters, waitingFor } from "./api-kv.ts"
@@ -221,7 +221,7 @@ describe.each(["server", "client"] as const)("the consul client on a %s", (role)
   test("services and checks: registered, found, watched, in maintenance, deregistered", async () => {
     const { agent, catalog, health } = consul
     // The fixture's node sends no heartbeats.
-    await fixture.store.transact({ operations: [putValue(aliveKey(SELF), true)] })
+    await fixture.store.transact({ operations: [put(aliveKey(SELF), true)] })
     await agent.service.register({ name: "web", id: "web/1", port: 80, tags: ["v1"], check: { ttl: "10m" } })
     await agent.check.register({ name: "disk", serviceid: "web/1", ttl: "10m", status: "passing" })
     expect(await agent.service.list()).toMatchObject({ "web/1": { Service: "web", Port: 80 } })

@@ -32,7 +32,7 @@ plugin "raw_exec" {
 /** Gives the machine its own control groups and directories, and writes /srv/agent.hcl. */
 export function prepareNomad(machine: TestHost): void {
   machine.sh(OWN_CGROUPS)
-  machine.sh("for dir in /etc/cni /opt /srv; do mount -t tmpfs private $dir; done")
+  machine.sh("for dir in /etc/cni /opt /srv /var/lib; do mount -t tmpfs private $dir; done")
   writeFileSync(machine.file("/srv/agent.hcl"), AGENT)
 }
 
