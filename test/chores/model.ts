@@ -115,6 +115,15 @@ export interface Service {
   drained: Record<string, number | null>
 }
 
+export interface Rule {
+  network: string
+  /** A name, an alias, a service, the network's IPv4 subnet, or `any`. */
+  from: string
+  to: string
+  /** `PORT/PROTOCOL`; null for everything. */
+  port: string | null
+}
+
 /** Of `attach --host`. A host has at most one. */
 export interface HostMember {
   host: string
@@ -135,6 +144,8 @@ export interface Fault {
   hasMetOld: boolean
 }
 
+type Saved = "networks" | "services" | "rules" | "closed" | "hostMembers" | "keys" | "registrations"
+
 export interface Model {
   /** The number of steps so far. */
   now: number
@@ -143,12 +154,17 @@ export interface Model {
   workloads: Workload[]
   services: Service[]
   hostMembers: HostMember[]
+  rules: Rule[]
+  /** The names of the closed networks. */
+  closed: string[]
+  /** The last step that changed what a network allows. */
+  rulesChangedAt: number
   keys: Record<string, string>
   /** Instances in Consul's registry, with the status of their check. */
   registrations: { host: string; name: string; status: string }[]
   fault: Fault | null
   membersChangedAt: number
-  backup: ({ savedAt: number } & Pick<Model, "networks" | "services" | "hostMembers" | "keys" | "registrations">) | null
+  backup: ({ savedAt: number } & Pick<Model, Saved>) | null
   snapshot: Record<string, string> | null
   /** About the last step only. */
   last: {
@@ -177,6 +193,9 @@ export function emptyModel(): Model {
     workloads: [],
     services: [],
     hostMembers: [],
+    rules: [],
+    closed: [],
+    rulesChangedAt: 0,
     keys: {},
     registrations: [],
     fault: null,
@@ -209,6 +228,9 @@ export const hasOpenEgress = (workload: Workload) => workload.exempt.includes("e
 export const sysctlsOf = (workload: Workload) => ({ ...workload.sysctls, ...workload.changedSysctls })
 export const hasOldMember = (model: Model) => members(model).some((host) => host.isOld)
 export const isUnknownToOld = (network: Network) => network.router !== null || !network.hasGateway
+/** The cluster has a record that `OLD_RELEASE` does not know. */
+export const keepsOldOut = ({ networks, services, rules, closed, hostMembers, registrations }: Model) =>
+  networks.some(isUnknownToOld) || [services, rules, closed, hostMembers, registrations].some(({ length }) => length > 0)
 export const linkTo = (workload: Workload, network: string | undefined) =>
   workload.links.find((link) => link.network.name === network)
 export const isOn = (workload: Workload, network: string) => linkTo(workload, network)?.hasEndpoint === true

@@ -1,4 +1,4 @@
-/** Where a packet or a query must end, by the model: docs/guide/isolation.md, docs/guide/encryption.md and docs/guide/names.md. */
+/** Where a packet or a query must end, by the model: docs/guide/isolation.md, docs/guide/encryption.md, docs/guide/rules.md and docs/guide/names.md. */
 import {
   endpointsOf,
   hostOf,
@@ -17,6 +17,7 @@ import {
 } from "./model.ts"
 import { mayBeCut } from "./paths.ts"
 import { contains, FORWARDING, isRouter, routesOf } from "./routing.ts"
+import { isAllowed } from "./rules.ts"
 
 export const addressesOf = (link: Link) => [link.ip, link.ip6].filter((address) => address !== null)
 
@@ -61,6 +62,9 @@ function endOf(model: Model, from: Workload, address: string, hops = 0): Receive
   if (!link || !nextHop || hops > HOPS_MAX || (hops > 0 && !link.network.allowsSpoof && !isRouter(link))) return null
   if (!direct && from.guarded.some((network) => contains(network, address))) return undefined
   const next = neighbourOf(model, from, link, nextHop)
+  const [network, isIpv6] = [link.network.name, address.includes(":")]
+  const passes = !next || isAllowed(model, { network, from, to: next, protocol: "udp", isIpv6 })
+  if (!passes || (!direct && model.closed.includes(network))) return passes === false && direct ? null : undefined
   if (!next || endpointsOf(next).some((each) => addressesOf(each).includes(address) && isUsable(each, address)))
     return next
   // Without the sysctl, a new namespace has the machine's value.

@@ -21,7 +21,7 @@ const NEW_BOOT_ID =
   "cat /proc/sys/kernel/random/uuid > /run/boot-id; mount --bind /run/boot-id /proc/sys/kernel/random/boot_id"
 
 /** A change is written within a second, if the machine is not busy. */
-const OLD_CATALOG_WAIT_MS = 2_500
+const CATALOG_WAIT_MS = 2_500
 const OLD_READY_MS = 3_000
 const OLD_RESUME_WAIT_MS = 5_000
 /** The last bytes of the addresses to which hosts move. */
@@ -36,6 +36,8 @@ export class Site {
   readonly #groups = new Map<string, HostGroup>()
   readonly #dockers = new Map<string, DockerHost>()
   readonly #powered = new Set<string>()
+  /** The time of the last `network rm`. */
+  #removedAt = 0
   #moves = 0
 
   private constructor(
@@ -98,7 +100,10 @@ export class Site {
   /** Runs the words of the step, and further ones. */
   run({ host, words }: Step, further: string[] = []): CommandResult {
     const node = this.node(host)
-    return words[0] === "ovl" ? node.try([...words.slice(1), ...further]) : node.machine.try([...words, ...further])
+    const result =
+      words[0] === "ovl" ? node.try([...words.slice(1), ...further]) : node.machine.try([...words, ...further])
+    if (words.join(" ").startsWith("ovl network rm")) this.#removedAt = Date.now()
+    return result
   }
 
   /** The old release is ready after 3 s also if it has not resumed its workloads, and then ends those that were run meanwhile. */
@@ -110,18 +115,22 @@ export class Site {
   }
 
   async stopDaemon(host: string, signal: NodeJS.Signals): Promise<void> {
-    await this.#awaitOldCatalog(host)
+    await this.#awaitCatalog(host)
     const ended = await this.node(host).stop(signal)
     if (ended !== null) this.#logs.set(host, `${this.#logs.get(host) ?? ""}${ended.stderr}--- exit ${ended.status}\n`)
   }
 
-  /** The old release restores workloads wrongly from a cached catalog that lacks the changes of the last second. */
-  async #awaitOldCatalog(host: string): Promise<void> {
+  /**
+   * A cached catalog may lack the changes of the last second. The old release then restores workloads wrongly. After a
+   * removal, this one may start a workload before it learns that its network is gone, which the model cannot foresee.
+   */
+  async #awaitCatalog(host: string): Promise<void> {
     const { program, daemon, dataDir } = this.node(host)
     const file = join(dataDir, "catalog.json")
-    if (program === this.programs.new || !daemon?.running || !existsSync(file)) return
+    const isNeeded = program !== this.programs.new || Date.now() < this.#removedAt + CATALOG_WAIT_MS
+    if (!isNeeded || !daemon?.running || !existsSync(file)) return
     const began = Date.now()
-    while (statSync(file).mtimeMs < began && Date.now() < began + OLD_CATALOG_WAIT_MS) await Bun.sleep(50)
+    while (statSync(file).mtimeMs < began && Date.now() < began + CATALOG_WAIT_MS) await Bun.sleep(50)
   }
 
   isPowered(host: string): boolean {
@@ -129,7 +138,7 @@ export class Site {
   }
 
   async powerOff(host: string): Promise<void> {
-    await this.#awaitOldCatalog(host)
+    await this.#awaitCatalog(host)
     await this.cluster.powerOff(this.node(host))
     await this.stopDaemon(host, "SIGKILL")
     this.#powered.delete(host)

@@ -15,6 +15,8 @@ const SEED = 174
 const STEPS = 27
 /** These wait for a lease to expire, for probes or for handshakes. */
 const SLOW_STEPS = ["take-over", "endpoint rm", "block-", "-path", "move-hosts", "rotate-key"]
+/** So short a walk seldom reaches rules and the registry: they have lists of their own. */
+const LISTED_STEPS = ["rule", "network update", "apply-", "-instance", "update-check"]
 const TIMEOUT_MS = 600_000
 
 const release = isRoot ? releasedProgram(OLD_RELEASE) : null
@@ -35,7 +37,7 @@ async function expectToPass(name: string, plan: Step[]): Promise<void> {
 test(
   `${STEPS} steps of seed ${SEED} agree with the model`,
   async () => {
-    const plan = planSteps(SEED, STEPS, choresWithout(["docker", "-instance", "update-check", ...SLOW_STEPS]))
+    const plan = planSteps(SEED, STEPS, choresWithout(["docker", ...LISTED_STEPS, ...SLOW_STEPS]))
     // On a busy machine, several servers would hold elections that no step has caused: choose another seed.
     expect(plan.filter((step) => step.has("server"))).toEqual([])
     await expectToPass(`seed-${SEED}`, plan)
@@ -74,6 +76,28 @@ test("a workload comes back with its interface names, and without its ports if i
       h1: ovl stop w1
       h1: ovl network create gold --subnet=10.65.3.0/24 --secure --internal
       h1: reboot`),
+  ))
+
+test("rules hold over a stopped daemon, a reboot, a file and a restore, for a service too", () =>
+  expectToPass(
+    "rules",
+    parseSteps(`
+      h1: ovl serve
+      h2: ovl join
+      h1: ovl network create red --subnet=10.65.1.0/24 --subnet=fd00:65:1::/64
+      h1: ovl run -d --name=w1 --network=red --alias=db --restart=always -- chores-service w1
+      h2: ovl run -d --name=w2 --network=red --restart=always -- chores-service w2
+      h2: ovl service create s1 --network=red --select=db --check=none --port=70:7,70:7/udp --vip=10.65.1.191
+      h2: ovl network update red --closed
+      h2: ovl rule add red --from=w2 --to=s1 --port=70/udp
+      h1: ovl backup save
+      h1: apply-rule red --from=10.65.1.0/24 --to=w2
+      h1: stop-daemon --kill
+      h1: start-daemon
+      h2: reboot
+      h1: apply-export
+      h2: remove-rule red --from=w2 --to=s1 --port=70/udp
+      h1: restore-backup`),
   ))
 
 testWithDocker(

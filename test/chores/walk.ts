@@ -10,6 +10,7 @@ import { listings } from "./checks/listings.ts"
 import { names } from "./checks/names.ts"
 import { packets } from "./checks/packets.ts"
 import { processes, terminations } from "./checks/processes.ts"
+import { rules } from "./checks/rules.ts"
 import { services } from "./checks/services.ts"
 import { wires } from "./checks/wires.ts"
 import { EXIT } from "./chore.ts"
@@ -29,6 +30,7 @@ const CHECKS: Check[] = [
   warnings,
   health,
   inside,
+  rules,
   packets,
   services,
   hostMembers,

@@ -2,6 +2,7 @@
 import type { EndpointView } from "../../../src/model/endpoint.ts"
 import { formatExposedPort } from "../../../src/model/host-member.ts"
 import { type HostMember, hasQuorum, isOn, isRunning, linkTo, liveWorkloads, type Model } from "../model.ts"
+import { isAllowed, type Member } from "../rules.ts"
 import { SERVICE_PORT } from "../service.ts"
 import type { Site } from "../site.ts"
 import { type Check, differences, type Problem } from "./check.ts"
@@ -23,9 +24,14 @@ function expectationsOf(model: Model, { host, network, ip, exposed }: HostMember
   return (["udp", "tcp"] as const).flatMap((protocol) => {
     const probe = { protocol, port: SERVICE_PORT }
     const receivers = exposed.includes(`${SERVICE_PORT}/${protocol}`) ? [host] : []
+    const self = { name: host, host }
+    const judged = (from: Member, to: Member, expectation: Expectation): Expectation[] => {
+      const passes = isAllowed(model, { network, from, to, protocol })
+      return passes === undefined ? [] : [passes ? expectation : { ...expectation, receivers: [] }]
+    }
     return peers.flatMap((peer) => [
-      { ...probe, from: host, address: linkTo(peer, network)!.ip!, receivers: [placeOf(peer)] },
-      { ...probe, from: placeOf(peer), address: ip, receivers },
+      ...judged(self, peer, { ...probe, from: host, address: linkTo(peer, network)!.ip!, receivers: [placeOf(peer)] }),
+      ...judged(peer, self, { ...probe, from: placeOf(peer), address: ip, receivers }),
     ])
   })
 }

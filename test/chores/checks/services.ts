@@ -15,7 +15,8 @@ import {
 import { type Probe, sendProbes } from "../probes.ts"
 import { hasEgress, hasEgressInterface } from "../routing.ts"
 import type { Site } from "../site.ts"
-import { selectedBy, VIP_PORT } from "../steps/services.ts"
+import { isAllowed, VIP_PORT } from "../rules.ts"
+import { selectedBy } from "../steps/services.ts"
 import { type Check, differences, namespaceOf, type Problem } from "./check.ts"
 
 const OUTSIDE = "outside"
@@ -46,7 +47,15 @@ function expectationsOf(site: Site, model: Model, service: Service): Expectation
   const both = (from: string, address: string, port: number) =>
     (["udp", "tcp"] as const).map((protocol) => ({ from, protocol, address, port, receivers: targets.map(placeOf) }))
   const clients = live.filter((each) => isOn(each, service.network) && isUsable(each))
-  const inside = clients.flatMap((from) => both(placeOf(from), service.vip, VIP_PORT))
+  const inside = clients.flatMap((from) =>
+    both(placeOf(from), service.vip, VIP_PORT).flatMap((each) => {
+      const { protocol } = each
+      const verdicts = targets.map((to) => isAllowed(model, { network: service.network, from, to, protocol }))
+      // Where only some members are allowed, the result depends on whose turn it is.
+      if (verdicts.every((verdict) => verdict === true)) return each
+      return verdicts.every((verdict) => verdict === false) ? { ...each, receivers: [] } : []
+    }),
+  )
   const haveEgress = targets.every((each) => hasEgress(each) && hasEgressInterface(each) && !hasOpenEgress(each))
   if (service.hostPort === null || !haveEgress) return inside
   return [...inside, ...members(model).flatMap(({ name }) => both(OUTSIDE, site.node(name).address, service.hostPort!))]

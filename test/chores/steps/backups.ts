@@ -23,8 +23,9 @@ const saveBackup: Chore = {
   weight: 2,
   possible: ({ model, host }) => isReady(model, host),
   apply({ model }) {
-    const { services, hostMembers, keys, registrations } = structuredClone(model)
-    model.backup = { savedAt: model.now, networks: [...model.networks], services, hostMembers, keys, registrations }
+    const { services, rules, closed, hostMembers, keys, registrations } = structuredClone(model)
+    const saved = { services, rules, closed, hostMembers, keys, registrations }
+    model.backup = { savedAt: model.now, networks: [...model.networks], ...saved }
   },
   // With a key, since a passphrase takes a second of processor time.
   async perform(site, { step }) {
@@ -64,9 +65,13 @@ const restoreBackup: Chore = {
     )
   },
   apply({ model, host }) {
-    const { networks, services, hostMembers, keys, registrations } = model.backup!
+    const { networks, services, rules, closed, hostMembers, keys, registrations } = model.backup!
     model.services = structuredClone(services)
     model.networks = [...networks, ...usedByOthers(model, host).filter(({ name }) => !named(networks, name))]
+    // A network that only the clients have returns as they had it, without its rules.
+    const isReported = (name: string) => !named(networks, name) && named(model.networks, name)
+    model.closed = [...closed, ...model.closed.filter(isReported)]
+    model.rules = [...rules]
     model.keys = { ...keys }
     forget(model, workloadsOn(model, host))
     const isOwn = (each: { host: string }) => each.host === host.name

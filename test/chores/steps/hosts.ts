@@ -11,7 +11,7 @@ import {
   hasQuorum,
   isReady,
   isRunning,
-  isUnknownToOld,
+  keepsOldOut,
   OLD_RELEASE,
   servers,
 } from "../model.ts"
@@ -123,7 +123,7 @@ const reboot: Chore = {
 const installOld: Chore = {
   command: `install-${OLD_RELEASE}`,
   weight: 1.5,
-  isFavoured: ({ networks }) => networks.some(isUnknownToOld),
+  isFavoured: keepsOldOut,
   possible: ({ host }) => !host.hasData && !host.isOld && host.role === null,
   apply({ host }) {
     host.isOld = true
@@ -134,8 +134,8 @@ const installOld: Chore = {
 /** On a host that could not join. */
 const installNew: Chore = {
   command: "install-new",
-  weight: 0.7,
-  possible: ({ model, host }) => !host.hasData && host.isOld && model.networks.some(isUnknownToOld),
+  weight: 2,
+  possible: ({ model, host }) => !host.hasData && host.isOld && keepsOldOut(model),
   apply({ host }) {
     host.isOld = false
   },

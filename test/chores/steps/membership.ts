@@ -9,7 +9,7 @@ import {
   isReady,
   isRemoved,
   isRunning,
-  isUnknownToOld,
+  keepsOldOut,
   type Model,
   members,
   named,
@@ -51,13 +51,7 @@ const join: Chore = {
     !(host.isOld && model.workloads.some(({ routes }) => Object.keys(routes).length > 0)) &&
     !(host.isOld && model.fault !== null && !hasOldMember(model) && !replacesVxlan(model)) &&
     (!step.has("server") || (servers(model).length < SERVERS_MAX && servers(model).every(isRunning))),
-  status: ({ model, host }) =>
-    host.isOld &&
-    (model.networks.some(isUnknownToOld) ||
-      model.services.length + model.hostMembers.length + model.registrations.length > 0 ||
-      replacesVxlan(model))
-      ? EXIT.conflict
-      : EXIT.done,
+  status: ({ model, host }) => (host.isOld && (keepsOldOut(model) || replacesVxlan(model)) ? EXIT.conflict : EXIT.done),
   apply: ({ model, host, step }) => admit(model, host, step.has("server") ? "server" : "client"),
   isAsynchronous: true,
   async perform(site, { model, host, step }) {

@@ -4,10 +4,10 @@
  */
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
 import { allRun, hasOldMember, isOn, isReady, type Model, named, type Service, type Workload } from "../model.ts"
+import { noteServiceChange, VIP_PORT } from "../rules.ts"
 import { SERVICE_PORT } from "../service.ts"
 import { ALIASES } from "./workloads.ts"
 
-export const VIP_PORT = 70
 /** By the name of the service: the last byte of its address, and its published port. */
 const NUMBERS: Record<string, [number, number]> = { s1: [191, 9001], s2: [192, 9002] }
 
@@ -50,6 +50,7 @@ const create: Chore = {
     const [network, select, vip] = [step.value("network")!, step.value("select")!, step.value("vip")!]
     const hostPort = step.value("publish") === null ? null : NUMBERS[name]![1]
     model.services.push({ name, network, select, vip, hostPort, drained: {} })
+    noteServiceChange(model)
   },
 }
 
@@ -64,6 +65,7 @@ const update: Chore = {
   apply(situation) {
     const service = serviceOf(situation)!
     service.select = situation.step.value("select")!
+    noteServiceChange(situation.model)
     // The drain of a former member ends a moment later.
     for (const name of Object.keys(service.drained)) service.drained[name] = null
   },
@@ -96,6 +98,7 @@ const remove: Chore = {
   possible: exists,
   apply({ model, operands: [name] }) {
     model.services = model.services.filter((each) => each.name !== name)
+    noteServiceChange(model)
   },
 }
 

@@ -1,0 +1,19 @@
+/** Every node lists the rules and the closed networks. The checks that send packets judge their effect. */
+import type { NetworkView } from "../../../src/model/network.ts"
+import type { RuleView } from "../../../src/model/rules/rule.ts"
+import { hasQuorum, isRunning } from "../model.ts"
+import { ruleLine } from "../steps/rules.ts"
+import { type Check, differences } from "./check.ts"
+
+export const rules: Check = (site, model) =>
+  model.hosts
+    .filter((host) => isRunning(host) && !host.isOld && hasQuorum(model))
+    .flatMap(({ name }) => {
+      const node = site.node(name)
+      const listed = node.get<RuleView[]>("rules").map((each) => ruleLine({ ...each, port: each.ports[0] ?? null }))
+      const closed = node.get<NetworkView[]>("networks").flatMap((each) => (each.closed ? each.name : []))
+      return [
+        ...differences("rules", name, model.rules.map(ruleLine), listed),
+        ...differences("closed networks", name, model.closed, closed),
+      ]
+    })

@@ -1,0 +1,78 @@
+/** The contract of `Cluster`: closed networks and their rules. */
+import { expect, test } from "bun:test"
+import { allRecords } from "../../src/cluster/records.ts"
+import { type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
+
+async function withNetwork(harness: Harness) {
+  const { cluster, local, store, node, otherNode } = harness
+  for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version: "0.3.0" } })
+  const id = (await local.createNetwork({ ...networkSpec("red"), labels: { a: "1", b: "2" } })).network.id
+  const add = async (to: string, networkId = id) => (await cluster.addRule({ networkId, from: "web", to })).rule
+  return { ...harness, id, add, stored: () => [...allRecords(store, "rules")] }
+}
+
+export function rulesContract(harness: () => Harness): void {
+  test("equal rules of a network are one, also when they are added at the same time", async () => {
+    const { cluster, add, stored } = await withNetwork(harness())
+    const green = (await cluster.createNetwork(networkSpec("green"))).network.id
+    const rules = await Promise.all([add("db"), add("DB"), add("db", green)])
+    expect([rules[0], stored().length]).toEqual([rules[1], 2])
+    await cluster.removeRule({ id: rules[0].id })
+    expect(await outcome(cluster.removeRule({ id: rules[0].id }))).toContain("rule_not_found")
+    expect(stored()).toEqual([rules[2]])
+  })
+
+  test("rules go with their network, and keep it from being pruned", async () => {
+    const { cluster, id, add, stored } = await withNetwork(harness())
+    await cluster.updateNetwork({ id, closed: true })
+    const prune = (exceptNode: string | null) =>
+      outcome(cluster.removeNetwork({ id, force: false, prune: { exceptNode } }))
+    expect(await prune(harness().node)).toContain("is closed or has rules")
+    await add("db")
+    expect(await prune(null)).toContain("is closed or has rules")
+    await cluster.removeNetwork({ id, force: false })
+    expect(stored()).toEqual([])
+    expect(await outcome(add("db"))).toContain("network_not_found")
+  })
+
+  test("an update of a network keeps what it does not name, and writes nothing twice", async () => {
+    const { cluster, id } = await withNetwork(harness())
+    const first = await cluster.updateNetwork({
+      id,
+      closed: true,
+      flows: true,
+      labels: { c: "3" },
+      removeLabels: ["a"],
+    })
+    expect(await cluster.updateNetwork({ id, closed: true })).toEqual(first)
+    const { network } = await cluster.updateNetwork({ id, closed: false })
+    expect([network.closed, network.flows, network.labels]).toEqual([undefined, true, { b: "2", c: "3" }])
+  })
+
+  test("a network whose endpoints may forge addresses cannot be closed", async () => {
+    const { cluster } = await withNetwork(harness())
+    const spec = { ...networkSpec("open"), allowSpoof: true }
+    expect(await outcome(cluster.createNetwork({ ...spec, closed: true }))).toContain("network_not_closable")
+    const { id } = (await cluster.createNetwork(spec)).network
+    expect(await outcome(cluster.updateNetwork({ id, closed: true }))).toContain("network_not_closable")
+  })
+
+  test("an older node and a closed network or a rule exclude each other", async () => {
+    const { cluster, local, id, add } = await withNetwork(harness())
+    const old = await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.2.0" })
+    const joinOld = () => outcome(local.join(old))
+    await cluster.updateNetwork({ id, closed: true })
+    expect(await joinOld()).toContain("network red with --closed")
+    await cluster.updateNetwork({ id, closed: false })
+    const rule = await add("db")
+    expect(await joinOld()).toContain("a rule")
+    await cluster.removeRule({ id: rule.id })
+    await joinOld()
+    const refused = [
+      add("db"),
+      cluster.updateNetwork({ id, closed: true }),
+      cluster.createNetwork({ name: "x", flows: true }),
+    ]
+    for (const text of await Promise.all(refused.map(outcome))) expect(text).toContain("old (0.2.0)")
+  })
+}
