@@ -3,10 +3,11 @@ import { silentLog } from "../../base/log.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import type { Change } from "../../model/catalog.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
+import { INGRESS_TARGETS_MAX } from "../../model/services/ingress.ts"
 import { memberId } from "../../model/services/service.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 import { serviceRecord } from "../../model/services/fixture.ts"
-import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { catalogOf, endpointRecord, manyEndpoints, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { nodeNumbers } from "../../overlay/ingress/transits.ts"
 import { RepairTracker } from "../dataplane/repair-tracker.ts"
 import { Ingress } from "./ingress.ts"
@@ -49,7 +50,7 @@ function publishing(port: number, { secure = false, refusal = null as string | n
     const id = memberId(service.id, endpointId)
     apply({ type: "member", id, value: { id, serviceId: service.id, endpointId, networkId: RED, nodeId, ...fields } })
   }
-  return { ingress, kernel, reports, apply, record, port: () => ingress.state!.ports[0]! }
+  return { ingress, catalog, service, kernel, reports, apply, record, port: () => ingress.state!.ports[0]! }
 }
 
 test("a drained member gets no connections of this node, but still those of nodes that lag", () => {
@@ -110,4 +111,13 @@ test("a kernel that refuses the rules gets none, and other nodes are told to lea
   kernel.ingressRefusal = () => null
   ingress.readHost(true)
   expect([ingress.state?.ports.length, ingress.problems()]).toEqual([1, []])
+})
+
+test("a service with more members than a port can choose among is a problem", () => {
+  const { ingress, catalog, apply, service } = publishing(8080)
+  const others = manyEndpoints(INGRESS_TARGETS_MAX - 1, RED, NODE_2, "10.66.0.1")
+  catalog.applyUnversioned(others.map((value) => ({ type: "endpoint", id: value.id, value })))
+  expect(ingress.problems()).toEqual([])
+  apply({ type: "service", id: service.id, value: { ...service } })
+  expect(ingress.problems()).toMatchObject([{ message: expect.stringContaining("only 16384 of its members") }])
 })

@@ -1,11 +1,12 @@
 /** The published ports of services on this node: computes their state, and keeps the transits in the kernel. */
+import type { ServiceRecord } from "../../model/services/service.ts"
 import { bareIp, type Family } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
-import { type IngressPort, type IngressState, type TransitLinks, transitNetwork } from "../../model/services/ingress.ts"
+import { INGRESS_TARGETS_MAX, type IngressPort, type IngressState, type TransitLinks, transitNetwork } from "../../model/services/ingress.ts"
 import { type Transit, transitOf } from "../../model/services/transit.ts"
 import type { TrackedService } from "../../model/services/tracker.ts"
 import { IPV6_MTU_MIN_BYTES, networkMtu } from "../../model/views.ts"
@@ -128,7 +129,9 @@ export class Ingress {
     const ofServices = services.flatMap((each) =>
       this.#parts.get(each.id) === null ? tunnelProblem(each.name) : this.listeners.problems(each),
     )
-    return [...refused, ...ofServices, ...this.#unreachable.problems]
+    const hasTooMany = ({ id }: ServiceRecord) =>
+      this.#parts.get(id)?.ports.some(({ nodes }) => nodes.length > INGRESS_TARGETS_MAX)
+    return [...refused, ...ofServices, ...services.filter(hasTooMany).map(limitProblem), ...this.#unreachable.problems]
   }
 
   #services(): TrackedService[] {
@@ -218,6 +221,11 @@ function kernelProblem(family: Family, why: string): Problem {
   const ports = family === 4 ? "ports" : "IPv6 ports"
   const message = `this node publishes no ${ports} of services, because its kernel refuses their rules: ${why}`
   return { code: "service_port_unsupported", message, hint: "see `ovl doctor`", level: "warning" }
+}
+
+function limitProblem({ name }: ServiceRecord): Problem {
+  const message = `service ${name}: only ${INGRESS_TARGETS_MAX} of its members get connections from its published ports`
+  return { code: "service_member_unreachable", message, hint: "split it into several services", level: "warning" }
 }
 
 function tunnelProblem(service: string): Problem {

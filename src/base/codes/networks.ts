@@ -16,8 +16,8 @@ export const NETWORK_CODES = {
   },
   network_in_use: {
     kinds: ["conflict"],
-    means: "The network still has endpoints or services.",
-    causes: "Workloads in the cluster use it; the message names some.",
+    means: "The network still has endpoints or services, or for a prune, rules.",
+    causes: "Workloads or services in the cluster use it; the message names some.",
     remedy: "Stop or detach them (`ovl endpoint ls --network NAME`). `ovl network rm --force` disconnects them.",
   },
   networks_exhausted: {

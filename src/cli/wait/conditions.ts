@@ -142,7 +142,8 @@ async function service(client: Client, name: string, wanted: string): Promise<Se
 
 async function member(client: Client, path: string, wanted: string): Promise<Seen> {
   const [of = "", name = ""] = path.split("/")
-  const { members = [], network } = (await client.get("services", of).catch(nullIfNotFound)) ?? {}
+  const { members, network } = (await client.get("services", of).catch(nullIfNotFound)) ?? {}
+  if (!members) return { met: wanted === "gone", now: `there is no service ${of}` }
   const names = [name, `${name}.${network}`].map((each) => each.toLowerCase())
   const found = members.find((each) => names.includes(each.name.toLowerCase()))
   if (!found) return { met: wanted === "gone", now: `service ${of} has no member ${name}` }

@@ -2,7 +2,7 @@
 import { LinuxError } from "../../linux/errno.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
-import type { IngressPort, IngressState } from "../../model/services/ingress.ts"
+import { INGRESS_TARGETS_MAX, type IngressPort, type IngressState } from "../../model/services/ingress.ts"
 import { FAMILY_INET, NetfilterSocket, type NftChange } from "../../netlink/nfnetlink.ts"
 import { jumpValue, keyPart, markPart } from "../../netlink/nft-elements.ts"
 import { deviceNameBytes, dnatInTurn } from "../../netlink/nft-rules.ts"
@@ -12,9 +12,6 @@ import { applyHostTable, isTableInstalled, replaceTable } from "../firewall/nft-
 import { DROP, type Rule, rule } from "../firewall/rule.ts"
 import { type Contents, contentChanges, contentDifference, NO_CONTENTS, setOf } from "../firewall/table-contents.ts"
 import { baseTable } from "./rules.ts"
-
-/** A key of the map `targets` has a bit each for the stage and the protocol, 16 for the slot, and the rest for the turn. */
-const TARGETS_MAX = 2 ** 14
 
 export class IngressTable {
   #written: { state: IngressState; contents: Contents } | null = null
@@ -102,8 +99,9 @@ interface Targets {
 /** Adds the targets to their map, and returns the rules that choose among them. */
 function inTurn(contents: Contents, { family, protocol, slot }: IngressPort, targets: Targets): Rule[] {
   const map = `targets${family}`
-  const offset = ((2 * targets.stage + (protocol === "udp" ? 1 : 0)) * 2 ** 16 + slot) * TARGETS_MAX
-  const addresses = targets.addresses.slice(0, TARGETS_MAX)
+  // A key has a bit each for the stage and the protocol, 16 for the slot, and the rest for the turn.
+  const offset = ((2 * targets.stage + (protocol === "udp" ? 1 : 0)) * 2 ** 16 + slot) * INGRESS_TARGETS_MAX
+  const addresses = targets.addresses.slice(0, INGRESS_TARGETS_MAX)
   for (const [turn, address] of addresses.entries())
     setOf(contents, map).set(markPart(offset + turn), addressHex(address) + keyPart(targets.port, 2))
   // A packet that has met a change of the targets may have a turn that is gone by now.

@@ -87,3 +87,6 @@ export interface IngressState {
   /** From the catalog on disk, which may lack members: no connection is ended. */
   isCached: boolean
 }
+
+/** The passing members among which a published port chooses. */
+export const INGRESS_TARGETS_MAX = 2 ** 14

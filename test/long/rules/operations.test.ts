@@ -85,12 +85,12 @@ describeAsRoot("rules in operation", () => {
   })
 
   test("a change names a node that hangs, and one that has failed", async () => {
-    process.kill(far.daemon!.pid, "SIGSTOP")
+    far.daemon!.signal("SIGSTOP")
     const added = server.try("rule add red --from client --to b")
     expect(added).toMatchObject({ status: 0, stderr: expect.stringMatching(/have not confirmed the change: far$/m) })
     const removed = server.try(`rule rm ${added.stdout.trim()}`)
     expect(removed).toMatchObject({ status: 0, stderr: expect.stringMatching(/failed nodes lack the change: far$/m) })
-    process.kill(far.daemon!.pid, "SIGCONT")
+    far.daemon!.signal("SIGCONT")
     await until(() => server.try("network update red --closed").stderr === "")
   })
 
