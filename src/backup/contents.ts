@@ -16,6 +16,7 @@ const COUNTED = {
   networks: recordsPrefix("networks"),
   endpoints: recordsPrefix("endpoints"),
   services: recordsPrefix("services"),
+  rules: recordsPrefix("rules"),
   nodes: recordsPrefix("nodes"),
   tokens: recordsPrefix("tokens"),
   keys: KV_PREFIX,
@@ -37,7 +38,7 @@ export interface BackupInfo extends Record<keyof typeof COUNTED, number> {
 
 /** Checks the whole content. Errors: `backup_invalid`, also for a snapshot without a cluster. */
 export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promise<BackupInfo> {
-  const counts = { networks: 0, endpoints: 0, services: 0, nodes: 0, tokens: 0, keys: 0 }
+  const counts = { networks: 0, endpoints: 0, services: 0, rules: 0, nodes: 0, tokens: 0, keys: 0 }
   const servers: NodeRecord[] = []
   let cluster: ClusterRecord | null = null
   const count = (entry: Entry) => {
@@ -56,7 +57,7 @@ export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promis
 
 /** JSON form of a backup's content. */
 export function backupDocument(info: BackupInfo): object {
-  const { cluster, revision, time, networks, endpoints, services, nodes, tokens, keys, sessions, bytes } = info
-  const counts = { networks, endpoints, services, nodes, tokens, keys, sessions, bytes }
+  const { cluster, revision, time, networks, endpoints, services, rules, nodes, tokens, keys, sessions, bytes } = info
+  const counts = { networks, endpoints, services, rules, nodes, tokens, keys, sessions, bytes }
   return { cluster: cluster.id, revision, time: new Date(time).toISOString(), ...counts }
 }

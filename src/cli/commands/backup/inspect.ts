@@ -47,7 +47,7 @@ export const backupInspect = defineCommand({
         ["revision", String(info.revision)],
         ["made", ago(new Date(info.time).toISOString())],
         ["servers", info.servers.map(({ name }) => name).join(", ")],
-        ...(["nodes", "networks", "endpoints", "services", "tokens", "keys", "sessions"] as const).map(
+        ...(["nodes", "networks", "endpoints", "services", "rules", "tokens", "keys", "sessions"] as const).map(
           (kind): [string, string] => [kind, String(info[kind])],
         ),
         ["sealed", `with a ${sealedWith}`],
