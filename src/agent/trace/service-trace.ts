@@ -133,8 +133,12 @@ function throughMember(trace: ServiceTrace, { to, port }: { to: string; port: nu
       direction: "back",
     })
   if (trace.refusal) {
-    const detail = `connections to other members are refused: ${trace.refusal[0]}`
-    rest.warnings.push({ node: source.node, code: "rule_missing", detail, hint: trace.refusal[1] })
+    const [detail, hint] = trace.refusal
+    const refused = hops.find(({ code }) => code === "rule_missing")
+    const others = { node: source.node, code: "rule_missing", detail: `for other members, ${detail}`, hint }
+    // A rule for the service also holds for its next members.
+    if (refused) Object.assign(refused, { detail, hint })
+    else rest.warnings.push(others)
   }
   if (member?.health === "passing") return { ...rest, hops }
   const detail = `the kernel has chosen ${chosen}, which is ${member?.health ?? "not selected"}`

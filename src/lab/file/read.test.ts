@@ -176,6 +176,7 @@ test("every sample is valid, refers to the schema, and has the name of its file"
     "same-subnet",
     "secure",
     "services",
+    "shop",
     "sites",
     "three-hosts",
     "three-servers",

@@ -56,7 +56,7 @@ describeAsRoot("rules in operation", () => {
     ["trace client fd00:65::20 --port 8080", "client to b on 8080/tcp"],
   ])("%s offers the missing rule, and then names it", (command, what) => {
     const refused = server.try(command)
-    expect(refused).toMatchObject({ status: 1, stderr: expect.stringContaining(`closed, and no rule allows ${what}`) })
+    expect([refused.status, refused.stderr]).toEqual([1, expect.stringContaining(`closed, and no rule allows ${what}`)])
     const id = followHint(refused.stderr)
     expect(server.ovl(command)).toContain(`rule ${id} allows ${what}`)
     removeAll()
