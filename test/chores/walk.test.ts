@@ -78,7 +78,7 @@ test("a workload comes back with its interface names, and without its ports if i
       h1: reboot`),
   ))
 
-test("rules hold over a stopped daemon, a reboot, a file and a restore, for a service too", () =>
+test("rules and a registration hold over a stopped daemon, a reboot, a file and a restore", () =>
   expectToPass(
     "rules",
     parseSteps(`
@@ -90,7 +90,9 @@ test("rules hold over a stopped daemon, a reboot, a file and a restore, for a se
       h2: ovl service create s1 --network=red --select=db --check=none --port=70:7,70:7/udp --vip=10.65.1.191
       h2: ovl network update red --closed
       h2: ovl rule add red --from=w2 --to=s1 --port=70/udp
+      h2: register-instance reg-a
       h1: ovl backup save
+      h2: update-check reg-a passing
       h1: apply-rule red --from=10.65.1.0/24 --to=w2
       h1: stop-daemon --kill
       h1: start-daemon

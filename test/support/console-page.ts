@@ -59,6 +59,7 @@ const PAGES: Record<string, PageKind> = {
   "docs/guide/flows.md": "examples",
   "docs/guide/host-member.md": "examples",
   "docs/guide/apply.md": "tutorial",
+  "docs/guide/close-a-network.md": "tutorial",
   "docs/guide/failures.md": "tutorial",
   "docs/guide/routing.md": "tutorial",
   "docs/guide/faults.md": "examples",
