@@ -230,7 +230,8 @@ export const hasOldMember = (model: Model) => members(model).some((host) => host
 export const isUnknownToOld = (network: Network) => network.router !== null || !network.hasGateway
 /** The cluster has a record that `OLD_RELEASE` does not know. */
 export const keepsOldOut = ({ networks, services, rules, closed, hostMembers, registrations }: Model) =>
-  networks.some(isUnknownToOld) || [services, rules, closed, hostMembers, registrations].some(({ length }) => length > 0)
+  networks.some(isUnknownToOld) ||
+  [services, rules, closed, hostMembers, registrations].some(({ length }) => length > 0)
 export const linkTo = (workload: Workload, network: string | undefined) =>
   workload.links.find((link) => link.network.name === network)
 export const isOn = (workload: Workload, network: string) => linkTo(workload, network)?.hasEndpoint === true

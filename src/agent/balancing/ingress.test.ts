@@ -7,7 +7,16 @@ import { INGRESS_TARGETS_MAX } from "../../model/services/ingress.ts"
 import { memberId } from "../../model/services/service.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 import { serviceRecord } from "../../model/services/fixture.ts"
-import { catalogOf, endpointRecord, manyEndpoints, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
+import {
+  catalogOf,
+  endpointRecord,
+  manyEndpoints,
+  NODE_1,
+  NODE_2,
+  networkRecord,
+  nodeRecord,
+  RED,
+} from "../../overlay/fixture.ts"
 import { nodeNumbers } from "../../overlay/ingress/transits.ts"
 import { RepairTracker } from "../dataplane/repair-tracker.ts"
 import { Ingress } from "./ingress.ts"

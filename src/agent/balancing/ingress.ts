@@ -6,7 +6,13 @@ import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../../mo
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
-import { INGRESS_TARGETS_MAX, type IngressPort, type IngressState, type TransitLinks, transitNetwork } from "../../model/services/ingress.ts"
+import {
+  INGRESS_TARGETS_MAX,
+  type IngressPort,
+  type IngressState,
+  type TransitLinks,
+  transitNetwork,
+} from "../../model/services/ingress.ts"
 import { type Transit, transitOf } from "../../model/services/transit.ts"
 import type { TrackedService } from "../../model/services/tracker.ts"
 import { IPV6_MTU_MIN_BYTES, networkMtu } from "../../model/views.ts"
