@@ -123,10 +123,10 @@ export const networkViewSchema = z.object({
   internal: z.boolean(),
   multicast: z.boolean(),
   allowSpoof: z.boolean(),
-  closed: z.boolean(),
+  /** This and the next two are left out unless true. */
+  closed: z.boolean().optional(),
   /** As `--flows`. A closed network records flows without it. */
-  flows: z.boolean(),
-  /** Left out unless true. */
+  flows: z.boolean().optional(),
   noDhcp: z.boolean().optional(),
   /** Left out without `--router`. */
   routers: z.array(z.string()).optional(),

@@ -36,8 +36,6 @@ export const RED: NetworkView = {
   internal: false,
   multicast: false,
   allowSpoof: false,
-  closed: false,
-  flows: false,
   labels: {},
   created: "2026-03-01T10:00:00Z",
   endpoints: [ENDPOINT],

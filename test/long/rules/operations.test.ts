@@ -44,6 +44,7 @@ describeAsRoot("rules in operation", () => {
     expect(server.ovl(`rule rm ${id.slice(0, 6)}`)).toBe(id.slice(0, 6))
     expect(server.try(`rule rm ${id}`).status).toBe(3)
     server.ovl("network update red --closed")
+    expect(far.ovl("network ls")).toMatch(/CLOSED\n.* yes$/)
     const events = far.ovl("events --type rule_added --type rule_removed --type network_updated")
     expect(events).toMatch(/allows cleint to pool on 8080\/tcp.*removed.*network red updated, closed/s)
   })

@@ -18,6 +18,8 @@ const COLUMNS: readonly Column<NetworkView>[] = [
   { title: "SECURE", text: (network) => (network.secure ? "yes" : "no") },
 ]
 
+const CLOSED: Column<NetworkView> = { title: "CLOSED", text: (network) => (network.closed ? "yes" : "no") }
+
 export const networkLs = listCommand(NETWORKS, {
   summary: "List the cluster's networks",
   details: "-q prints only the full ids.",
@@ -25,7 +27,7 @@ export const networkLs = listCommand(NETWORKS, {
     { what: "All networks", line: "ovl network ls" },
     { what: "Only the names, for a script", line: "ovl network ls --json | jq -r '.[].name'" },
   ],
-  columns: () => COLUMNS,
+  columns: (networks) => (networks.some(({ closed }) => closed) ? [...COLUMNS, CLOSED] : COLUMNS),
   word: ({ id }) => id,
 })
 
