@@ -99,7 +99,7 @@ describeAsRoot("apply", () => {
       stderr: expect.stringMatching(/failed nodes lack the change: client$/m),
     })
     client.daemon!.signal("SIGCONT")
-    await first.daemon!.waitForOutput("more --prune: 1 removed")
+    await until(() => first.daemon!.stderr.includes("more --prune: 1 removed"))
   })
 
   test("a backup keeps the origins", async () => {
