@@ -172,7 +172,9 @@ export function applyContract(harness: () => Harness): void {
       constructor: RED,
     }
     await apply(networks)
-    const { revision } = store
+    const records = () =>
+      [...allRecords(store, "networks")].map(({ id, created, ...settings }) => settings).sort((a, b) => a.vni - b.vni)
+    const [{ revision }, before] = [store, records()]
     const text = fileText({ networks: exported() })
     const again = readClusterFile("f", text).networks
     expect([await apply(networks), await apply(again), await apply(again, { name: undefined })]).toEqual([[], [], []])
@@ -180,6 +182,6 @@ export function applyContract(harness: () => Harness): void {
     await apply({}, { prune: true })
     expect(exported()).toEqual({})
     await apply(again)
-    expect([fileText({ networks: exported() }), exported().both!.labels]).toEqual([text, labels])
+    expect([fileText({ networks: exported() }), exported().both!.labels, records()]).toEqual([text, labels, before])
   })
 }

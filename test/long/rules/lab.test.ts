@@ -55,7 +55,7 @@ describeAsRoot("a lab with a closed network", () => {
 
   test("across a partition a service is checked with the members that a client can reach", async () => {
     expect(done(await machine.ovl("lab", "partition", "web", "api-2"))).toBe("done")
-    expect((await machine.ovl("lab", "verify", "--json")).stdout).toContain("web to 10.65.10.254 80:8080/tcp: api-1;")
+    expect((await machine.ovl("lab", "verify", "--json")).stdout).toMatch(/web to 10.65.10.254 80:8080\/tcp: api-1[;"]/)
     expect(done(await machine.ovl("lab", "partition", "web,db", "api-1", "api-2"))).toBe("done")
     expect((await machine.failures()).join("\n")).toContain("no workload can call a member")
   })
