@@ -1,6 +1,16 @@
 /** The daemon of each lab host: a real process, identified by pid and start time. */
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process"
-import { closeSync, existsSync, openSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs"
+import {
+  closeSync,
+  existsSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from "node:fs"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { POLL_MS, READY_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import { type Client, createClient } from "../../client/client.ts"
@@ -123,15 +133,18 @@ export function pathInsideHost(paths: LabPaths, host: string, path: string): str
 function hostRoot(lab: string, host: string, pid: number): string | null {
   const known = hostRoots.get(pid)
   if (known !== undefined) return known
-  const fd = tryOr(null, () => open(`/proc/${pid}/root`, O_PATH))
-  if (fd === null) return null
-  const root = `/proc/self/fd/${fd}`
-  if (readOrNull(`${root}${HOST_MARKER_FILE}`) !== hostMarker(lab, host)) {
+  // The main thread is in the machine's mount namespace while it repairs faults.
+  for (const thread of tryOr([], () => readdirSync(`/proc/${pid}/task`))) {
+    const fd = tryOr(null, () => open(`/proc/${pid}/task/${thread}/root`, O_PATH))
+    if (fd === null) continue
+    const root = `/proc/self/fd/${fd}`
+    if (readOrNull(`${root}${HOST_MARKER_FILE}`) === hostMarker(lab, host)) {
+      hostRoots.set(pid, root)
+      return root
+    }
     close(fd)
-    return null
   }
-  hostRoots.set(pid, root)
-  return root
+  return null
 }
 
 /** API client of the host's daemon. Errors: lab_node_down. */
