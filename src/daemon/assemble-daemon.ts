@@ -74,7 +74,7 @@ function addComponents(parts: Parts): Services {
   const { dataDir, log, docker = null, secureByDefault } = options
   const socket = socketPath(options.runDir)
   const plugins = { ...agent, node, kernel, log, usable: agent.replica.usable }
-  const followed = new FollowedContainers({ ...plugins, managers: containerManagers(docker) })
+  const followed = new FollowedContainers({ ...plugins, managers: containerManagers(docker, plugins.containerLabels) })
   const backups = backupScheduler(parts)
   const services = servicesOf(parts, followed, backups)
   const { app, audit, labPage, optionWarnings } = createApi(parts, services)

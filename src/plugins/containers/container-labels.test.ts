@@ -4,7 +4,7 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import { Catalog, type Change } from "../../model/catalog.ts"
 import type { Labels } from "../../model/labels.ts"
 import { serviceRecord } from "../../model/services/fixture.ts"
-import { endpointRecord, NODE_1, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { endpointRecord, GREEN, NODE_1, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { ContainerLabels } from "./container-labels.ts"
 
 const endpoint = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
@@ -112,4 +112,20 @@ test("only a new key waits for the containers, and for a limited time", async ()
   await labels.catchingUp
   for (const select of ["label:app=db", "label:ovl.service=web", "web"]) change(selecting(select))
   expect(labels.catchingUp).toBeNull()
+})
+
+test("a label that a rule of the network selects is stored, unless the image has given it", () => {
+  const { labels, change, fit } = world()
+  const ruleOn = (networkId: string): Change => {
+    const value = { id: networkId, networkId, from: "label:role=admin", to: "db", ports: [], created: "" }
+    return { type: "rule", id: value.id, value }
+  }
+  const admin = { role: "admin" }
+  change(selecting("label:role=web"), ruleOn(GREEN))
+  expect(fit(admin, "healthy", admin)).toEqual({ labels: admin })
+  let catchUps = 0
+  labels.onNewSelector(async () => catchUps++)
+  change(ruleOn(RED))
+  expect([catchUps, fit(admin), fit(admin, "healthy", admin)]).toEqual([1, { labels: admin }, {}])
+  expect(labels.problems()).toMatchObject([{ code: "labels_omitted" }])
 })

@@ -7,7 +7,7 @@ import type { EndpointRecord, LabelsAndHealth } from "../../model/endpoint.ts"
 import { FEATURES, nodesWithout } from "../../model/features.ts"
 import type { Labels } from "../../model/labels.ts"
 import type { Problem } from "../../model/node.ts"
-import { isServiceLabel, MEMBERSHIP_LABEL, withMembership } from "../../model/services/from-labels.ts"
+import { hasServiceLabels, isServiceLabel, MEMBERSHIP_LABEL, withMembership } from "../../model/services/from-labels.ts"
 import { parseSelector } from "../../model/services/selector.ts"
 import type { DockerContainer } from "../docker/docker-api.ts"
 
@@ -22,10 +22,11 @@ const COMPOSE_HASH = "com.docker.compose.config-hash"
 const LIMITS = `an endpoint stores at most ${LABELS_MAX} labels, with keys and values of ${LABEL_MAX_CHARS} characters`
 const TOO_OLD = `labels need version ${FEATURES.services} on every node: upgrade the older ones`
 const OF_IMAGE =
-  "labels ovl.service* count only if Docker has the container's image, and that lacks them or has other values"
+  "labels ovl.service*, and those that rules select, count only if Docker has the container's image, and that lacks them or has other values"
 
 export type LabelledContainer = Pick<DockerContainer, "Name" | "Config" | "State" | "imageLabels">
 
+type KeyTest = (key: string) => boolean
 type Omitted = { keys: string[]; hint: string }
 
 export class ContainerLabels {
@@ -33,8 +34,10 @@ export class ContainerLabels {
   readonly #listeners = new Set<() => Promise<unknown>>()
   /** By the id of the endpoint. */
   readonly #omitted = new Map<string, Omitted>()
-  /** The keys that selectors name. All values are stored, so a change of the selected value has no gap. */
+  /** The keys that services select. All values are stored, so a change of the selected value has no gap. */
   #selected = new Set<string>()
+  /** `<network id> <key>` for each key that a rule names. */
+  #ofRules = new Set<string>()
   #isSupported = false
   /** Set while running containers get the labels that a new selector names. Never rejects. */
   catchingUp: Promise<unknown> | null = null
@@ -59,11 +62,15 @@ export class ContainerLabels {
 
   #followSelectors(): void {
     const { catalog, clock } = this.#o
-    const before = this.#selected
-    const texts = new Set(Array.from(catalog.records("services").values(), ({ select }) => select))
-    for (const { from, to } of catalog.records("rules").values()) texts.add(from).add(to)
-    this.#selected = new Set([...texts].map(parseSelector).flatMap((each) => (each.kind === "label" ? each.key : [])))
-    if (this.#selected.values().every((key) => before.has(key) || isAlwaysStored(key))) return
+    const before = this.#selected.union(this.#ofRules)
+    const rules = [...catalog.records("rules").values()]
+    const texts = Array.from(catalog.records("services").values(), ({ select }) => select)
+    this.#selected = new Set(texts.flatMap(labelKeyOf))
+    this.#ofRules = new Set(
+      rules.flatMap(({ networkId, from, to }) => [from, to].flatMap(labelKeyOf).map((key) => `${networkId} ${key}`)),
+    )
+    const keys = this.#selected.union(this.#ofRules)
+    if (keys.values().every((key) => before.has(key) || isAlwaysStored(key))) return
     const calls = Promise.all(Array.from(this.#listeners, (catchUp) => catchUp()))
     const done = waitAtMost(clock, CATCH_UP_MAX_MS, calls).then(() => {
       if (this.catchingUp === done) this.catchingUp = null
@@ -71,22 +78,27 @@ export class ContainerLabels {
     this.catchingUp = done
   }
 
+  /** True if `fit` has to know which of a container's labels are those of its image. */
+  readonly needsImage = (labels: Labels): boolean =>
+    hasServiceLabels(labels) ||
+    this.#ofRules.values().some((each) => Object.hasOwn(labels, each.slice(each.indexOf(" ") + 1)))
+
   /** `given` are those of `--label`, which win. Without an id, the endpoint does not exist yet. Undefined beside an older node. */
   fit(
     { id, networkId, labels: stored }: Pick<EndpointRecord, "networkId" | "labels"> & { id?: string },
-    { Name, Config, State, imageLabels = {} }: LabelledContainer,
+    { Name, Config, State, imageLabels }: LabelledContainer,
     given: Labels = {},
   ): LabelsAndHealth | undefined {
     const all = Config?.Labels ?? {}
-    // Docker gives a container the labels of its image, whose author must not open ports or take names.
+    // Docker gives a container the labels of its image, whose author must not open ports, take names or gain access.
     const isOwn = (key: string) => (imageLabels ? imageLabels[key] !== all[key] : stored?.[key] === all[key])
-    const { kept, omitted } = this.#choose(all, isOwn)
+    const { kept, omitted } = this.#choose(all, isOwn, (key) => this.#ofRules.has(`${networkId} ${key}`))
     if (id && omitted.keys.length > 0) this.#omitted.set(id, omitted)
     else if (id) this.#omitted.delete(id)
     if (!this.#isSupported) return undefined
     const isOfCompose = all[COMPOSE_ONE_OFF] === "False" && imageLabels?.[COMPOSE_HASH] !== all[COMPOSE_HASH]
-    // Without the image, the name stays as it is.
-    const name = (imageLabels ? isOfCompose && all[COMPOSE_SERVICE] : stored?.[MEMBERSHIP_LABEL]) || Name
+    // If the image is gone, the name stays as it is.
+    const name = (imageLabels !== null ? isOfCompose && all[COMPOSE_SERVICE] : stored?.[MEMBERSHIP_LABEL]) || Name
     const labels = withMembership({ ...kept, ...given }, this.#o.catalog.nameOf("networks", networkId), name)
     return {
       ...(Object.keys(labels).length > 0 && { labels }),
@@ -96,11 +108,11 @@ export class ContainerLabels {
   }
 
   /** Those that decide about services and rules come first. */
-  #choose(all: Labels, isOwn: (key: string) => boolean): { kept: Labels; omitted: Omitted } {
+  #choose(all: Labels, isOwn: KeyTest, isOfRule: KeyTest): { kept: Labels; omitted: Omitted } {
     const keys = Object.keys(all).filter((key) => all[COMPOSE_ONE_OFF] !== "True" || !isServiceLabel(key))
     if (!this.#isSupported) return { kept: {}, omitted: { keys: keys.filter(isServiceLabel), hint: TOO_OLD } }
-    const inherited = keys.filter((key) => isServiceLabel(key) && !isOwn(key))
-    const decisive = keys.filter((key) => this.#selected.has(key) || isServiceLabel(key))
+    const inherited = keys.filter((key) => (isServiceLabel(key) || isOfRule(key)) && !isOwn(key))
+    const decisive = keys.filter((key) => this.#selected.has(key) || isServiceLabel(key) || isOfRule(key))
     const wanted = [...new Set([...inherited, ...decisive, ...keys.filter(isAlwaysStored)])]
     const fits = (key: string) => key !== "__proto__" && Math.max(key.length, all[key]!.length) <= LABEL_MAX_CHARS
     const stored = wanted.slice(inherited.length).filter(fits).slice(0, LABELS_MAX)
@@ -120,4 +132,9 @@ export class ContainerLabels {
 
 function isAlwaysStored(key: string): boolean {
   return key.startsWith("ovl.") || key.startsWith("traefik.")
+}
+
+function labelKeyOf(text: string): string[] {
+  const selector = text.startsWith("label:") ? parseSelector(text) : null
+  return selector?.kind === "label" ? [selector.key] : []
 }

@@ -6,7 +6,6 @@ import { asOvlError, messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { parseJson, parseJsonOrNull } from "../../base/json.ts"
 import { ActivatedSocket } from "../../linux/activated-socket.ts"
 import type { Labels } from "../../model/labels.ts"
-import { hasServiceLabels } from "../../model/services/from-labels.ts"
 
 export const DRIVER = "ovl"
 const CALL_TIMEOUT_MS = 10_000
@@ -84,7 +83,7 @@ const containerSchema = z.object({
   NetworkSettings: z.object({ SandboxKey: z.string(), Networks: attachmentsSchema }),
 })
 export type DockerContainer = z.infer<typeof containerSchema> & {
-  /** Only for a container with labels `ovl.service*`. Null: Docker does not show the image. */
+  /** Only where `needsImage` asks for them. Null: Docker does not show the image. */
   imageLabels?: Labels | null
 }
 
@@ -130,7 +129,11 @@ export class DockerApi {
   /** Ends the event stream when the socket's path has passed to Podman. */
   #engineLost = new AbortController()
 
-  constructor(socket: string) {
+  /** `needsImage`: whether `container` also reads the labels of the image of a container with these labels. */
+  constructor(
+    socket: string,
+    readonly needsImage: (labels: Labels) => boolean = () => false,
+  ) {
     this.#socket = socket
     this.#activation = new ActivatedSocket(socket)
   }
@@ -197,7 +200,7 @@ export class DockerApi {
     const found = containerSchema.parse(
       await this.#call("GET", `/containers/${encodeURIComponent(reference)}/json`, undefined, signal),
     )
-    if (!hasServiceLabels(found.Config?.Labels ?? undefined)) return found
+    if (!this.needsImage(found.Config?.Labels ?? {})) return found
     return { ...found, imageLabels: await this.#imageLabels(found.Image) }
   }
 

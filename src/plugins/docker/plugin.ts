@@ -39,7 +39,10 @@ export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
     log.warn("cannot save the state of Docker's driver", { why: messageOf(error) }),
   )
   state.socket = socket
-  return new EngineConnection({ ...options, api: new DockerApi(socket), state }, socket)
+  return new EngineConnection(
+    { ...options, api: new DockerApi(socket, options.containerLabels.needsImage), state },
+    socket,
+  )
 }
 
 /** Serves the driver and keeps the event stream open, unless the socket is Podman's. */

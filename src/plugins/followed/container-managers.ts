@@ -1,7 +1,7 @@
 /** Asks Docker, Podman, systemd-machined and LXC for the first process of a container. */
 import { existsSync } from "node:fs"
 import { messageOf, nullIfNotFound, OvlError } from "../../base/errors.ts"
-import type { LabelledContainer } from "../containers/container-labels.ts"
+import type { ContainerLabels, LabelledContainer } from "../containers/container-labels.ts"
 import { DockerApi, isPodmanError } from "../docker/docker-api.ts"
 
 const COMMAND_TIMEOUT_MS = 10_000
@@ -36,7 +36,10 @@ export interface ContainerManager {
   find: (reference: string) => Promise<FoundContainer | null>
 }
 
-export function containerManagers(dockerSocket: string | null): ContainerManager[] {
+export function containerManagers(
+  dockerSocket: string | null,
+  { needsImage }: Pick<ContainerLabels, "needsImage">,
+): ContainerManager[] {
   const podman = byCommand({
     program: "podman",
     command: ["podman", "container", "inspect", "--format", "Id={{.ID}}\nName={{.Name}}\nPID={{.State.Pid}}"],
@@ -53,11 +56,12 @@ export function containerManagers(dockerSocket: string | null): ContainerManager
     }),
     byCommand({ program: "lxc", command: ["lxc-info", "--state", "--pid", "--name"], unknown: /doesn't exist/ }),
   ]
-  return dockerSocket === null ? others : [docker(dockerSocket, podman), ...others]
+  return dockerSocket === null
+    ? others
+    : [docker(dockerSocket, new DockerApi(dockerSocket, needsImage), podman), ...others]
 }
 
-function docker(socket: string, podman: ContainerManager): ContainerManager {
-  const api = new DockerApi(socket)
+function docker(socket: string, api: DockerApi, podman: ContainerManager): ContainerManager {
   return {
     program: "docker",
     goneAfterMs: RECREATED_WITHIN_MS,

@@ -49,7 +49,8 @@ export class ContainerRecords {
   }
 
   /** Records the containers that differ from their records. Never rejects. */
-  catchUp(): Promise<unknown> {
+  async catchUp(): Promise<unknown> {
+    await this.#containers.addImageLabels()
     const outdated = [...this.#c.state.bindings.keys()].filter((each) => !this.isCurrent(each))
     return Promise.all(outdated.map((each) => this.record(each, this.#containers.containerOf(each)!.Name)))
   }

@@ -59,6 +59,13 @@ export class LocalContainers {
     return this.#retrying(() => this.#inspect(id))
   }
 
+  /** Inspects those again that need the labels of their images by now. Never rejects. */
+  addImageLabels(): Promise<unknown> {
+    const lacksThem = ({ container }: Entry) =>
+      container.imageLabels === undefined && this.#api.needsImage(container.Config?.Labels ?? {})
+    return Promise.all([...this.#entries.values()].filter(lacksThem).map(({ id }) => this.refresh(id)))
+  }
+
   /** In the order of look-ups; undefined until the container has been inspected. */
   attachmentsOf(sandbox: string): readonly Attachment[] | undefined {
     const [entry] = this.#bySandbox.get(sandbox)
