@@ -39,6 +39,7 @@ import { nat } from "./nat.ts"
 import { registry } from "./registry.ts"
 import { relay } from "./relay.ts"
 import { secure } from "./secure.ts"
+import { rules } from "./rules.ts"
 import { services } from "./services.ts"
 import { throughput } from "./throughput.ts"
 import { workloads } from "./workloads.ts"
@@ -57,6 +58,7 @@ const GROUPS: Record<string, Benchmark[]> = {
   "Connecting a workload": [firstPing, attach, workloads, runtimes, docker],
   Traffic: [throughput, ports, secure, nat, relay, dns],
   Services: [services],
+  Rules: [rules],
   "Start and memory": [daemon, lab],
   "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleTraffic, scaleJoin, peers, replicatedFollowers],

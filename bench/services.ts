@@ -21,9 +21,9 @@ function run(): Promise<Row[]> {
     const one = await pathOn(nodes, "one", 1)
     const many = await pathOn(nodes, "many", SERVICES)
     return [
-      ...(await compare("through a service's address", one, "a network without services", direct)),
-      ...(await compare("to a member through its service", one, "its own address", { ...one, to: MEMBER })),
-      ...(await compare(`through one of ${grouped(SERVICES)} services`, many, "the only service", one)),
+      ...(await comparePaths("through a service's address", one, "a network without services", direct)),
+      ...(await comparePaths("to a member through its service", one, "its own address", { ...one, to: MEMBER })),
+      ...(await comparePaths(`through one of ${grouped(SERVICES)} services`, many, "the only service", one)),
     ]
   })
 }
@@ -48,7 +48,13 @@ async function pathOn([first, second]: TestNode[], network: string, services: nu
   return { sender: from, receiver: into, to, port: ACCEPTING_PORT }
 }
 
-async function compare(what: string, path: ConnectionPath, name: string, reference: ConnectionPath): Promise<Row[]> {
+/** Three rows: bulk, round trips and new connections. `name` is that of the reference. */
+export async function comparePaths(
+  what: string,
+  path: ConnectionPath,
+  name: string,
+  reference: ConnectionPath,
+): Promise<Row[]> {
   using ours = new OpenConnection(path)
   using theirs = new OpenConnection(reference)
   const timeOf = (work: (connection: OpenConnection) => void) =>
