@@ -65,6 +65,7 @@ import type { Change, ChangeBatch } from "../model/catalog.ts"
 import type { TraceRequest } from "../model/diagnostics/trace.ts"
 import { nodesWithout } from "../model/features.ts"
 import { clusterUsesTunnel } from "../model/paths.ts"
+import { narrowsRules } from "../overlay/network-rules.ts"
 import { ServiceTracker } from "../model/services/tracker.ts"
 import type { EndpointRecord } from "../model/endpoint.ts"
 import { ContainerLabels } from "../plugins/containers/container-labels.ts"
@@ -395,7 +396,9 @@ function acknowledgeBatch(batch: ChangeBatch, { catalog, events }: Common, agent
   const mayHaveNewPaths = batch.opening || batch.changes.some(({ type }) => type === "service")
   const published = mayHaveNewPaths ? [...catalog.publishedNetworks()] : []
   const paths = published.length > 0 ? awaitPaths(agent, published) : null
-  acknowledger.applied(batch.revision, [containerLabels.catchingUp, paths])
+  // A host that boots without a server must not open a network again, or bring back a removed rule.
+  const saved = narrowsRules(batch, catalog, agent.dataplane.localNetworks()) ? agent.cache?.flush() : null
+  acknowledger.applied(batch.revision, [containerLabels.catchingUp, paths, saved ?? null])
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)
   if (batch.opening && withdrawals.size > 0) void withdrawals.send()

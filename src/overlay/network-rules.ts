@@ -157,6 +157,13 @@ export class NetworkRules {
   }
 }
 
+/** True if the batch may have closed one of the networks, or removed one of its rules. */
+export function narrowsRules({ changes }: ChangeBatch, catalog: Catalog, networkIds: Iterable<string>): boolean {
+  if (!changes.some(({ type, value }) => (type === "network" && value?.closed) || (type === "rule" && !value)))
+    return false
+  return [...networkIds].some((id) => catalog.networks.get(id)?.closed)
+}
+
 /** Returns the addresses that have entered the set, or left it. */
 function count({ text, selector, addresses }: SelectorSet, endpoint: EndpointRecord, step: 1 | -1): SelectedAddress[] {
   return (selects(selector, endpoint) ? ipsOf(endpoint) : []).flatMap((ip) => {

@@ -232,7 +232,7 @@ export const NETWORK_CODES = {
     kinds: ["failed"],
     problem: "warning",
     means:
-      "The table of tracked connections of a host, or of a network with services, is full or nearly so. New ones are then dropped.",
+      "The table of tracked connections of a host, or of a network with services, rules or flows, is full or nearly so. New ones are then dropped.",
     causes: "Many short connections, or a small limit.",
     remedy: "`sysctl -w net.netfilter.nf_conntrack_max=262144` raises the limit.",
   },

@@ -51,8 +51,9 @@ export const DIRECTIONS = {
 export type Direction = keyof typeof DIRECTIONS
 
 const SWAPPED = 1
-/** Linux, the BSDs and Windows give clients ports from here on. */
-const EPHEMERAL_PORT_MIN = 32_768
+/** The default ranges of Linux, macOS and Windows lie within. */
+const CLIENT_PORTS = [32_768, PORT_MAX] as const
+const LOW_PORTS = [0, CLIENT_PORTS[0] - 1] as const
 
 const PASS = sequence(setMark(ALLOWED_MARK), ACCEPT)
 const AS_REQUEST = goto(DIRECTIONS.request.rules)
@@ -90,17 +91,13 @@ function restoreDestination(family: Family, matches: readonly Match[]): Rule {
 
 /** They jump to the chains with the rules. */
 export function directionChains(): [string, Rule[]][] {
-  const [low, high] = [
-    [0, EPHEMERAL_PORT_MIN - 1],
-    [EPHEMERAL_PORT_MIN, PORT_MAX],
-  ] as const
   // An earlier flow in the other direction may have the same ports.
   const fromServer = [rule([], TRY_AS_REPLY), rule([l4proto("udp")], AS_REQUEST)]
   // No handshake was judged, so the ports tell which end is the client. Such a segment opens no connection.
   const midstream = [
-    rule([sport("tcp", ...high), dport("tcp", ...low)], AS_REQUEST),
+    rule([sport("tcp", ...CLIENT_PORTS), dport("tcp", ...LOW_PORTS)], AS_REQUEST),
     rule([], TRY_AS_REPLY),
-    rule([sport("tcp", ...low), dport("tcp", ...high)], ACCEPT),
+    rule([sport("tcp", ...LOW_PORTS), dport("tcp", ...CLIENT_PORTS)], ACCEPT),
     rule([], AS_REQUEST),
   ]
   return [
@@ -139,6 +136,8 @@ function forward(epoch: number): Rule[] {
     rule([ctState("RELATED")], ACCEPT),
     rule([l4proto("tcp"), ctMark(0)], goto("midstream")),
     rule([l4proto("tcp"), ctState("INVALID")], goto("midstream")),
+    // From before the closing. Both ends have sent, and the server's datagram may have been the first one tracked.
+    rule([sport("udp", ...LOW_PORTS), dport("udp", ...CLIENT_PORTS), ctMark(0), ctState("ESTABLISHED")], TRY_AS_REPLY),
     rule([not(isSwapped), IS_REPLY], goto("from-server")),
     rule([isSwapped, not(IS_REPLY)], goto("from-server")),
     rule([], AS_REQUEST),

@@ -1,0 +1,148 @@
+/** Closed networks in a kernel in memory. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
+import { silentLog } from "../../base/log.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
+import type { Catalog, Change } from "../../model/catalog.ts"
+import { hiddenNamespace } from "../../model/dataplane.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import { ServiceTracker } from "../../model/services/tracker.ts"
+import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
+import type { BatchSource } from "../components.ts"
+import { DataPlane } from "./dataplane.ts"
+
+const NS = hiddenNamespace(RED)
+const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { workload: "web" })
+const SECOND = endpointRecord(3, RED, NODE_1, "10.65.10.4/24", { workload: "web" })
+const REMOTE = endpointRecord(2, RED, NODE_2, "10.65.10.3/24", { workload: "db" })
+const RULE = { id: "0123456789abcdef", networkId: RED, from: "web", to: "db", ports: [], created: "" }
+
+let clock: ManualClock
+let kernel: FakeKernel
+let catalog: Catalog
+let dataplane: DataPlane
+
+beforeEach(() => {
+  clock = new ManualClock()
+  kernel = new FakeKernel()
+  for (const { netns } of [LOCAL, SECOND]) kernel.host.addNamespace(netns!)
+  const nodes = [nodeRecord(NODE_1, "192.168.1.51"), nodeRecord(NODE_2, "192.168.1.52")]
+  catalog = catalogOf({ nodes, networks: [networkRecord(RED, 256, { closed: true })], endpoints: [REMOTE] })
+  startDaemon()
+  dataplane.reconcile()
+  apply({ type: "rule", id: RULE.id, value: RULE })
+})
+afterEach(() => dataplane.close())
+
+function startDaemon(): void {
+  const callbacks = { onRepair() {}, onReconciled() {}, onRenamed() {}, onAttached() {} }
+  const serviceTracker = new ServiceTracker(catalog)
+  dataplane = new DataPlane({ kernel, catalog, serviceTracker, nodeId: NODE_1, clock, log: silentLog, ...callbacks })
+}
+
+function apply(change: Change, source: BatchSource = "cluster"): void {
+  const batch = { revision: catalog.revision + 1, snapshot: false, changes: [change] }
+  catalog.apply(batch)
+  dataplane.applyBatch(batch, source)
+}
+
+const network = (closed?: true): Change => ({ type: "network", id: RED, value: networkRecord(RED, 256, { closed }) })
+
+function attach(endpoint: EndpointRecord): Promise<void> {
+  dataplane.presence.beginAttach([endpoint])
+  apply({ type: "endpoint", id: endpoint.id, value: endpoint })
+  return dataplane.attach([endpoint])
+}
+
+const hasGate = () => kernel.host.namespaces.get(NS)?.fixedTables?.has("gate") ?? false
+const elements = () => [...(kernel.host.namespaces.get(NS)?.rules ?? [])].filter((line) => /^\w+ /.test(line)).sort()
+
+/** For each port that is created from now on: whether the gate exists before, and the elements. */
+function watchPorts(): [boolean, string[]][] {
+  const seen: [boolean, string[]][] = []
+  const original = kernel.apply.bind(kernel)
+  spyOn(kernel, "apply").mockImplementation((operations, mode) => {
+    if (operations.some(({ op }) => op === "veth-add")) seen.push([hasGate(), elements()])
+    original(operations, mode)
+  })
+  return seen
+}
+
+test("the gate and a member's elements exist before its port, also after a reboot", async () => {
+  const seen = watchPorts()
+  await attach(LOCAL)
+  const write = spyOn(kernel.filter, "write")
+  await attach(SECOND)
+  expect(write).not.toHaveBeenCalled()
+  kernel.apply([{ op: "netns-del", ns: NS }], "best-effort")
+  dataplane.reconcile()
+  const [first, both] = [
+    ["db 10.65.10.3", "web 10.65.10.2"],
+    ["db 10.65.10.3", "web 10.65.10.2", "web 10.65.10.4"],
+  ]
+  expect(seen).toEqual([first, both, both].map((each) => [true, each]))
+})
+
+test.each(["gate", "rules"] as const)(
+  "without the table of the %s an attach is refused, and leaves nothing",
+  async (table) => {
+    kernel.filter.refused.add(table)
+    await expect(attach(LOCAL)).rejects.toMatchObject({ code: "rules_refused" })
+    expect(kernel.host.namespaces.has(NS)).toBe(false)
+  },
+)
+
+test("a reconcile creates no port without the gate", () => {
+  kernel.filter.refused.add("gate")
+  const seen = watchPorts()
+  apply({ type: "endpoint", id: LOCAL.id, value: LOCAL })
+  dataplane.reconcile()
+  expect([seen, dataplane.health().inSync]).toEqual([[], false])
+})
+
+test("without br_netfilter, closing writes the gate, is not in sync and refuses attaches", async () => {
+  apply(network())
+  await attach(LOCAL)
+  kernel.balancer.hasBridgeFilter = false
+  apply(network(true))
+  expect([hasGate(), dataplane.health().inSync]).toEqual([true, false])
+  await expect(attach(SECOND)).rejects.toMatchObject({ code: "bridge_filter_missing" })
+})
+
+test("a change that the kernel refuses is not in sync until it is repaired", async () => {
+  await attach(LOCAL)
+  kernel.filter.refused.add("rules")
+  apply({ type: "rule", id: RULE.id, value: null })
+  expect([dataplane.health().inSync, elements().length]).toEqual([false, 2])
+  kernel.filter.refused.clear()
+  clock.advance(1_000)
+  expect([dataplane.health().inSync, elements()]).toEqual([true, []])
+})
+
+test("an address that passes to a member of the same name in one batch keeps its element, and loses its flows", async () => {
+  await attach(LOCAL)
+  const [change, deleteFlows] = [spyOn(kernel.filter, "change"), spyOn(kernel.filter, "deleteFlows")]
+  const successor = { ...REMOTE, id: "5".repeat(64) }
+  const changes: Change[] = [
+    { type: "endpoint", id: REMOTE.id, value: null },
+    { type: "endpoint", id: successor.id, value: successor },
+  ]
+  catalog.applyUnversioned(changes)
+  dataplane.applyBatch({ revision: catalog.revision, snapshot: false, changes })
+  expect([change.mock.calls.length, deleteFlows.mock.calls.length]).toEqual([0, 1])
+})
+
+test.each<[string, Change]>([
+  ["opens no network", network()],
+  ["brings back no rule", { type: "rule", id: "1".repeat(16), value: { ...RULE, id: "1".repeat(16), to: "web" } }],
+])("the catalog from the disk %s, and nothing is acknowledged before a server answers", async (_, older) => {
+  await attach(LOCAL)
+  const before = new Set(kernel.host.namespaceAt(NS).rules)
+  await dataplane.close()
+  startDaemon()
+  apply(older, "disk")
+  expect([hasGate(), kernel.host.namespaceAt(NS).rules, dataplane.filters.isCurrent]).toEqual([true, before, false])
+  dataplane.catalogSynced()
+  expect(kernel.host.namespaceAt(NS).rules).not.toEqual(before)
+  expect(dataplane.filters.isCurrent).toBe(true)
+})
