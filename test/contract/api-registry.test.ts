@@ -210,6 +210,8 @@ describe("a session", () => {
     await ok("agent/check/warn/service:web")
     const id = await lockWith("a", checks)
     expect(await get(`session/info/${id}`)).toMatchObject([{ ...checks, NodeChecks: ["serfHealth"] }])
+    const older = await lockWith("b", { Checks: ["service:web"] })
+    expect(await get(`session/info/${older}`)).toMatchObject([{ NodeChecks: ["serfHealth", "service:web"] }])
   })
 
   test.each(["agent/check/fail/service:web", "agent/check/deregister/service:web", "agent/service/deregister/web"])(

@@ -7,10 +7,10 @@ test("ovl explain CODE", async () => {
     status: 0,
     stderr: "",
     stdout: `network_in_use
-  The network still has endpoints or services.
+  The network still has endpoints or services, or for a prune, rules.
 
 Usual causes
-  Workloads in the cluster use it; the message names some.
+  Workloads or services in the cluster use it; the message names some.
 
 Remedy
   Stop or detach them (\`ovl endpoint ls --network NAME\`). \`ovl network rm

@@ -105,7 +105,7 @@ const saveSnapshot: Chore = {
 
 const restoreSnapshot: Chore = {
   command: "ovl snapshot restore",
-  weight: 1,
+  weight: 3,
   possible: ({ model, host }) => isReady(model, host) && model.snapshot !== null,
   apply({ model }) {
     model.keys = { ...model.snapshot }

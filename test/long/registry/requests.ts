@@ -274,7 +274,7 @@ const sessions = [
   ...differs(
     "session with `Checks` and no `NodeChecks`",
     '["serfHealth"]',
-    '"NodeChecks":["lock"]',
+    '"NodeChecks":["serfHealth","lock"]',
     "GET session/list",
   ),
   "PUT agent/check/fail/lock",

@@ -85,8 +85,10 @@ function checksOf(fields: JsonObject): { checks: string[]; serviceChecks: string
   const serviceChecks = field(fields, "ServiceChecks") ?? []
   if (!Array.isArray(serviceChecks)) throw new SyntaxError("ServiceChecks is not a list")
   const ofServices = serviceChecks.map((check) => (isObject(check) ? stringField(check, "ID") : ""))
-  const isDefault = field(fields, "Checks") === undefined && field(fields, "NodeChecks") === undefined
-  const checks = [...new Set([...(isDefault ? [SERF_HEALTH] : requested), ...ofServices])]
+  // As in Consul, only `NodeChecks` or an empty `Checks` takes `serfHealth` away.
+  const hasDefault =
+    field(fields, "NodeChecks") === undefined && (field(fields, "Checks") === undefined || requested.length > 0)
+  const checks = [...new Set([...(hasDefault ? [SERF_HEALTH] : []), ...requested, ...ofServices])]
   // Older servers do not know the field, and a session may have `serfHealth` beside them.
   return { checks, serviceChecks: [...new Set(ofServices)].filter((id) => id !== SERF_HEALTH) }
 }
