@@ -30,11 +30,11 @@ export function sessionSpec(call: ConsulCall): Fields | Response {
 function readSpec(call: ConsulCall, body: unknown): Fields | Response {
   if (body !== null && !isObject(body)) throw new SyntaxError("the body is not an object")
   const fields: JsonObject = body ?? {}
-  const { checks, serviceChecks } = checksOf(fields)
+  const node = nodeOf(call, stringField(fields, "Node"))
+  const { checks, serviceChecks } = checksOf(fields, node?.isMember ?? true)
   const lockDelayMs = lockDelay(field(fields, "LockDelay"))
   const ttl = stringField(fields, "TTL")
   const behavior = stringField(fields, "Behavior") || "release"
-  const node = nodeOf(call, stringField(fields, "Node"))
   if (node === null) return consulText(500, "Missing node registration")
   if (behavior !== "release" && behavior !== "delete") {
     return consulText(500, `Invalid Behavior setting '${behavior}'`)
@@ -80,14 +80,14 @@ function nodeOf({ node, store, askedNode }: ConsulCall, requested: string) {
 }
 
 /** The checks of the session: `Checks` of old clients, `NodeChecks` and `ServiceChecks` of newer ones. */
-function checksOf(fields: JsonObject): { checks: string[]; serviceChecks: string[] } {
+function checksOf(fields: JsonObject, isMember: boolean): { checks: string[]; serviceChecks: string[] } {
   const requested = [...strings(fields, "Checks"), ...strings(fields, "NodeChecks")]
   const serviceChecks = field(fields, "ServiceChecks") ?? []
   if (!Array.isArray(serviceChecks)) throw new SyntaxError("ServiceChecks is not a list")
   const ofServices = serviceChecks.map((check) => (isObject(check) ? stringField(check, "ID") : ""))
-  // As in Consul, only `NodeChecks` or an empty `Checks` takes `serfHealth` away.
-  const hasDefault =
-    field(fields, "NodeChecks") === undefined && (field(fields, "Checks") === undefined || requested.length > 0)
+  // As in Consul, only `NodeChecks` or an empty `Checks` takes `serfHealth` away. An external node has none.
+  const namesOthers = isMember && requested.length > 0
+  const hasDefault = field(fields, "NodeChecks") === undefined && (field(fields, "Checks") === undefined || namesOthers)
   const checks = [...new Set([...(hasDefault ? [SERF_HEALTH] : []), ...requested, ...ofServices])]
   // Older servers do not know the field, and a session may have `serfHealth` beside them.
   return { checks, serviceChecks: [...new Set(ofServices)].filter((id) => id !== SERF_HEALTH) }
