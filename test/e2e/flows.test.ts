@@ -39,9 +39,11 @@ describeAsRoot("flows", () => {
     await older()
     for (const address of DB) one.exec("web", `ping -c2 -i0.01 ${address}`)
     one.exec("web", "getent hosts db")
+    one.try("exec web -- ping -c1 -W0.05 10.65.10.99")
     const { lines, status, since } = flowsOf(two, "red")
     expect([status, ...lines]).toEqual([
       0,
+      "web api icmp allowed 1",
       "web api 80/tcp allowed 2",
       "web db icmp allowed 2",
       "web db 22/tcp allowed 1",
@@ -49,11 +51,12 @@ describeAsRoot("flows", () => {
       "web db 5432/udp allowed 6",
     ])
     expect(Date.parse(since)).toBeGreaterThan(before)
-    expect(one.get<unknown[]>("flows?network=red")).toHaveLength(5)
+    expect(one.get<unknown[]>("flows?network=red")).toHaveLength(6)
   })
 
   test("the suggested rules run in a shell; then other connections are refused, and each counts once", async () => {
-    const script = one.try("rule suggest red").stdout
+    const { stdout: script, stderr } = one.try("rule suggest red")
+    expect(stderr).not.toContain("warning")
     expect(script).toBe(
       "ovl rule add red --from web --to api --port 22/tcp --port 80/tcp --port 5432/tcp --port 5432/udp --port icmp\n",
     )

@@ -52,20 +52,23 @@ export class NetworkRecorder {
   #counted: Promise<void> = Promise.resolve()
   #pending = 0
 
-  /** A damaged file counts as missing: the recording then begins anew. */
   constructor(options: NetworkRecorderOptions, networkId: string, path: string) {
     this.#o = options
     this.#id = networkId
     this.#path = path
     this.netns = hiddenNamespace(networkId)
     this.#saving = new Timer(options.clock, () => this.#save())
-    const saved = parseJson(savedHistorySchema, readTextIfExists(path))
+    const text = readTextIfExists(path)
+    const saved = parseJson(savedHistorySchema, text)
     const history = new FlowHistory(saved ?? { began: options.clock.now(), isLate: false })
     this.#history = history
     const hasNamespace = options.kernel.identify(this.netns) !== null
-    // After a reboot, what the kernel had counted since the last reading is gone.
-    this.#hasMissed = hasNamespace !== history.isRecording
-    history.isRecording &&= hasNamespace
+    this.#hasMissed = hasNamespace && !history.isRecording
+    // A reboot takes what the kernel had counted since the last reading, and a power cut may damage the file.
+    if (saved ? saved.isRecording && !hasNamespace : text !== null) {
+      Object.assign(history, { began: options.clock.now(), isLate: true, isRecording: false })
+      this.#saveSoon()
+    }
   }
 
   get isRecording(): boolean {
@@ -73,7 +76,7 @@ export class NetworkRecorder {
   }
 
   get isUnused(): boolean {
-    return !this.isRecording && this.#history.isEmpty && this.#pending === 0
+    return !this.isRecording && this.#history.isEmptyAt(this.#o.clock.now()) && this.#pending === 0
   }
 
   /** Compares the owners of all addresses with the catalog. */

@@ -54,7 +54,7 @@ export async function suggestRules(options: CollectOptions, query: FlowQuery): P
   const { network, catalog, flows, removed, coverage } = await collectFlows(options, query)
   const parties = new Parties(catalog, network.id, removed)
   const existing = [...catalog.rulesOf(network.id)]
-  const seen = await withoutVerdicts(flows)
+  const seen = await withoutVerdicts(flows.values().filter((flow) => !parties.leadsNowhere(flow)))
   const found: RuleSettings[] = []
   // A rule for a service also allows the connections to its members' own addresses.
   for (const isToService of [true, false]) {
@@ -70,7 +70,7 @@ export async function suggestRules(options: CollectOptions, query: FlowQuery): P
 }
 
 /** A flow that was both allowed and refused, at different times, is one. */
-async function withoutVerdicts(flows: readonly SeenFlow[]): Promise<SeenFlow[]> {
+async function withoutVerdicts(flows: Iterable<SeenFlow>): Promise<SeenFlow[]> {
   const merged = new Map<string, SeenFlow>()
   await forEachInSlices(flows, (flow) => {
     const known = merged.getOrInsert(flowKey({ ...flow, verdict: "allowed" }), flow)
@@ -89,7 +89,7 @@ function withoutRule(flows: readonly SeenFlow[]): Problem {
   return {
     code: "flows_without_rule",
     message,
-    hint: "`ovl rule add` without --port allows every protocol",
+    hint: "for one that is needed, write a wider rule; `ovl rule add` without --port allows every protocol",
     level: "warning",
   }
 }

@@ -8,7 +8,7 @@ import type { BaseContext } from "../context.ts"
 import { untilInterrupted } from "../io/interrupt.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
-import { type Column, plural, relativeTime, table } from "../render/text.ts"
+import { type Column, escapeLines, plural, relativeTime, table } from "../render/text.ts"
 import { SINCE, sinceOf } from "../since.ts"
 import { usageError } from "../usage-error.ts"
 
@@ -60,7 +60,8 @@ function writeCoverage(context: BaseContext, { network, since, complete, problem
   if (context.settings.json) context.io.stderr(`${JSON.stringify({ network, since, complete, problems })}\n`)
   else {
     context.notice(`recorded since ${since} (${relativeTime(since, context.now())})`)
-    context.warnOf(problems)
+    // Also with --quiet: in a pipe, nothing else tells what the result lacks.
+    for (const { message, hint } of problems) context.io.stderr(escapeLines(`warning: ${message}\nhint: ${hint}\n`))
   }
   return complete ? 0 : DEGRADED
 }

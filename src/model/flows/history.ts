@@ -61,8 +61,10 @@ export class FlowHistory {
     for (const row of saved.rows ?? []) this.#add(row)
   }
 
-  get isEmpty(): boolean {
-    return this.#rows.size === 0
+  /** True if it has no flows, and need not tell that some may be missing. */
+  isEmptyAt(now: number): boolean {
+    const gaps = [...Object.values(this.losses), ...(this.isLate ? [this.began] : [])]
+    return this.#rows.size === 0 && gaps.every((time) => time < now - FLOW_RETENTION_MS)
   }
 
   saved(): SavedHistory {

@@ -133,6 +133,12 @@ export class Parties {
     return found
   }
 
+  /** True for a ping of a service, or a port that it does not have. No rule would let that reach a member. */
+  leadsNowhere(flow: SeenFlow): boolean {
+    const isToService = splitParty(flow.to)[0] === "service" && this.groupsOf(flow.to).length > 0
+    return isToService && !this.#translated(flow, 4).service
+  }
+
   /** The rule that `ovl trace` would name; two if it needs the addresses of both families. Empty if none can be told. */
   narrowestRules(flow: SeenFlow): RuleSettings[] {
     if (!flow.port && flow.protocol !== "icmp") return []

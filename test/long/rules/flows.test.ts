@@ -42,6 +42,7 @@ describeAsRoot("flows", () => {
           complete: false,
           problems: [{ code: "flows_node_silent" }],
         })
+        expect(two.try("rule suggest -q red")).toMatchObject({ status: 7, stderr: expect.stringContaining("node n1") })
         expect(() => two.get("flows?network=red")).toThrow("flows_incomplete")
       }
       await one.resume()

@@ -1,0 +1,35 @@
+import { afterAll, expect, test } from "bun:test"
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { silentLog } from "../../base/log.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
+import { Catalog } from "../../model/catalog.ts"
+import { FLOW_RETENTION_MS } from "../../model/flows/flow.ts"
+import { FlowHistory } from "../../model/flows/history.ts"
+import { NetworkRecorder } from "./network-recorder.ts"
+
+const NETWORK = "a".repeat(64)
+const directory = mkdtempSync(join(tmpdir(), "ovl-flows-"))
+afterAll(() => rmSync(directory, { recursive: true }))
+
+test.each([
+  ["a reboot", JSON.stringify(new FlowHistory({ began: 0, isLate: false, isRecording: true }).saved())],
+  ["a power cut that has emptied the file", ""],
+])("after %s, the record is complete only since then, also if no endpoint returns", async (_, saved) => {
+  const [clock, path] = [new ManualClock(), join(directory, "flows.json")]
+  const kernel = new FakeKernel()
+  kernel.flows.read = () => null
+  const options = { nodeId: "n", catalog: new Catalog(), kernel, clock, log: silentLog }
+  const start = () => new NetworkRecorder({ ...options, isLocal: () => false }, NETWORK, path)
+  writeFileSync(path, saved)
+  const began = clock.now()
+  await start().close()
+  clock.advance(1_000)
+  const recorder = start()
+  const answer = await recorder.answer({ networkId: NETWORK, withinMs: FLOW_RETENTION_MS, rowsMax: 1, cursors: {} })
+  expect([answer.isLate, answer.began, recorder.isUnused]).toEqual([true, began, false])
+  clock.advance(FLOW_RETENTION_MS)
+  expect(recorder.isUnused).toBe(true)
+})
