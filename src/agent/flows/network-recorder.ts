@@ -141,16 +141,20 @@ export class NetworkRecorder {
     if (reading === null) {
       this.#hasMissed ||= isLocal(this.#id)
       history.isRecording = false
-      if (this.#pending === 0) history.trim(readAt)
+      if (this.#pending === 0) this.#enqueue(() => forEachInSlices(history.trim(readAt), () => {}))
       return
     }
     if (this.#hasMissed) Object.assign(history, { began: readAt, isLate: true })
     this.#hasMissed = false
     history.isRecording = true
+    this.#enqueue(() => this.#count(reading, readAt))
+  }
+
+  #enqueue(work: () => Promise<void>): void {
     this.#pending++
     this.#counted = this.#counted
-      .then(() => this.#count(reading, readAt))
-      .catch((error) => log.debug("cannot delete idle flows", { netns: this.netns, why: messageOf(error) }))
+      .then(work)
+      .catch((error) => this.#o.log.debug("cannot delete idle flows", { netns: this.netns, why: messageOf(error) }))
       .finally(() => this.#pending--)
   }
 
@@ -164,8 +168,7 @@ export class NetworkRecorder {
       if (history.count(flow, readAt)) this.#isSaved = false
       sets.getOrInsert(`${flow.verdict}${flow.family}`, []).push(flow)
     })
-    await takeTurn()
-    history.trim(readAt)
+    await forEachInSlices(history.trim(readAt), () => {})
     // Only this reading can tell that the table is new.
     if (isNew) this.#save()
     const unwanted = (set: KernelFlow[]) =>

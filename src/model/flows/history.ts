@@ -18,6 +18,7 @@ import {
   type Traits,
   traitsSchema,
   VERDICTS,
+  type Verdict,
 } from "./flow.ts"
 import { AddressOwners, ownerSchema } from "./owners.ts"
 
@@ -37,6 +38,12 @@ export const savedHistorySchema = z.object({
 })
 export type SavedHistory = z.infer<typeof savedHistorySchema>
 
+interface Entry {
+  key: string
+  row: FlowRow
+  serial: number
+}
+
 export class FlowHistory {
   began: number
   isLate: boolean
@@ -47,7 +54,7 @@ export class FlowHistory {
   readonly counters: Map<string, [connections: number, last: number]>
   readonly removed = new Map<Party, Traits>()
   /** In the order of `serial`, by which answers are paged. */
-  readonly #rows = new Map<string, { row: FlowRow; serial: number }>()
+  readonly #rows = new Map<string, Entry>()
   #serial = 0
 
   constructor(saved: Pick<SavedHistory, "began" | "isLate"> & Partial<SavedHistory>) {
@@ -89,38 +96,44 @@ export class FlowHistory {
   #add(row: FlowRow): void {
     const key = `${flowKey(row)} ${row.family}`
     const known = this.#rows.get(key)?.row
-    if (!known) return void this.#rows.set(key, { row, serial: ++this.#serial })
+    if (!known) return void this.#rows.set(key, { key, row, serial: ++this.#serial })
     known.connections += row.connections
     known.last = Math.max(known.last, row.last)
   }
 
-  /** Keeps the history within its bounds. Call after all elements of the reading at `readAt` were counted. */
-  trim(readAt: number): void {
-    for (const [key, { row }] of this.#rows) if (row.last < readAt - FLOW_RETENTION_MS) this.#rows.delete(key)
-    for (const verdict of VERDICTS) this.#evict(verdict)
+  /**
+   * Keeps the history within its bounds, and yields after each small step. Call after all elements of the reading at
+   * `readAt` were counted, and count no others meanwhile.
+   */
+  *trim(readAt: number): Generator<void> {
+    const kept: Record<Verdict, Map<Party, Entry[]>> = { allowed: new Map(), refused: new Map() }
+    for (const entry of this.#rows.values()) {
+      const { verdict, from, last } = entry.row
+      if (last < readAt - FLOW_RETENTION_MS) this.#rows.delete(entry.key)
+      else kept[verdict].getOrInsert(from, []).push(entry)
+      yield
+    }
+    for (const verdict of VERDICTS) yield* this.#evict([...kept[verdict].values()])
     this.owners.forgetBefore(readAt)
     if (this.removed.size === 0) return
-    const named = new Set(this.owners.all.map(({ party }) => party))
-    for (const { row } of this.#rows.values()) named.add(row.from).add(row.to)
+    const named = new Set<Party>()
+    for (const { row } of this.#rows.values()) yield void named.add(row.from).add(row.to)
+    for (const { party } of this.owners.all) named.add(party)
     for (const party of this.removed.keys()) if (!named.has(party)) this.removed.delete(party)
   }
 
-  /** Each client keeps its newest flows first, so that a port scan displaces only the scanner's. */
-  #evict(verdict: FlowRow["verdict"]): void {
-    if (this.#rows.size <= FLOWS_MAX) return
-    const all = [...this.#rows].filter(([, { row }]) => row.verdict === verdict)
-    if (all.length <= FLOWS_MAX) return
-    const newer = new Map<Party, number>()
-    const ranked = all
-      .sort(([, a], [, b]) => b.row.last - a.row.last)
-      .map(([key, { row }]) => {
-        const rank = newer.get(row.from) ?? 0
-        newer.set(row.from, rank + 1)
-        return { key, rank, last: row.last }
-      })
-    for (const { key, last } of ranked.sort((a, b) => a.rank - b.rank).slice(FLOWS_MAX)) {
-      this.#rows.delete(key)
-      this.lose(verdict, last)
+  /** The clients with the most flows lose their oldest, so that a port scan displaces only the scanner's. */
+  *#evict(ofClients: Entry[][]): Generator<void> {
+    if (ofClients.reduce((sum, { length }) => sum + length, 0) <= FLOWS_MAX) return
+    let room = FLOWS_MAX
+    for (const [at, entries] of ofClients.sort((a, b) => a.length - b.length).entries()) {
+      const share = Math.floor(room / (ofClients.length - at))
+      room -= Math.min(share, entries.length)
+      if (entries.length <= share) continue
+      for (const { key, row } of entries.sort((a, b) => b.row.last - a.row.last).slice(share)) {
+        this.#rows.delete(key)
+        yield this.lose(row.verdict, row.last)
+      }
     }
   }
 
