@@ -91,12 +91,11 @@ export class NetworkRecorder {
   setOwner(record: EndpointRecord | ServiceRecord): void {
     const now = this.#o.clock.now()
     const owner = { id: record.id, from: Math.min(Date.parse(record.created), now) }
-    const { owners, removed } = this.#history
-    if ("vips" in record) owners.set({ ...owner, party: `service ${record.name}`, addresses: record.vips }, now)
+    const history = this.#history
+    if ("vips" in record) history.setOwner({ ...owner, party: `service ${record.name}`, addresses: record.vips }, now)
     else {
-      const party = `workload ${record.workload}` as const
-      owners.set({ ...owner, party, addresses: addressesOf(record).map(bareIp) }, now)
-      removed.delete(party)
+      const addresses = addressesOf(record).map(bareIp)
+      history.setOwner({ ...owner, party: `workload ${record.workload}`, addresses }, now)
       this.#endpoints.set(record.id, record)
     }
     this.#saveSoon()

@@ -23,3 +23,22 @@ test("beyond the bound, the clients with the most flows lose their oldest, in sm
   ])
   expect(history.losses).toEqual({ refused: now - 4_095 })
 })
+
+test("a renamed workload keeps its flows, as client and as server", () => {
+  const history = new FlowHistory({ began: 0, isLate: false })
+  const name = (workload: string) =>
+    history.setOwner({ id: "e", party: `workload ${workload}`, addresses: ["10.0.0.2"], from: 0 }, 0)
+  const count = (source: string, destination: string, connections: number) => {
+    const kind = { family: 4, protocol: "tcp", port: 80, verdict: "allowed" } as const
+    history.count({ key: source, source, destination, connections, ageMs: 0, ...kind }, 1_000)
+  }
+  name("old")
+  count("10.0.0.2", "10.0.0.3", 1)
+  count("10.0.0.3", "10.0.0.2", 1)
+  name("new")
+  count("10.0.0.2", "10.0.0.3", 2)
+  expect(history.saved().rows.map(({ from, to, connections }) => [from, to, connections])).toEqual([
+    ["workload new", "address 10.0.0.3", 2],
+    ["address 10.0.0.3", "workload new", 1],
+  ])
+})

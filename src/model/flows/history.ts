@@ -20,7 +20,7 @@ import {
   VERDICTS,
   type Verdict,
 } from "./flow.ts"
-import { AddressOwners, ownerSchema } from "./owners.ts"
+import { AddressOwners, type Owner, ownerSchema } from "./owners.ts"
 
 /** The kernel gives the time of a packet in jiffies, which last up to 10 ms. */
 const KERNEL_TIME_ERROR_MS = 20
@@ -91,6 +91,20 @@ export class FlowHistory {
     // A lower counter is that of a new element.
     this.#add({ from, to, ...rest, connections: counter < counted ? counter : counter - counted, last })
     return true
+  }
+
+  /** A workload takes its flows along to a new name. Docker also gives the first one only after the attach. */
+  setOwner(owner: Owner, now: number): void {
+    const before = this.owners.present.get(owner.id)?.party ?? owner.party
+    this.owners.set(owner, now)
+    this.removed.delete(owner.party)
+    if (before === owner.party) return
+    const renamed = (party: Party) => (party === before ? owner.party : party)
+    for (const { key, row } of this.#rows.values()) {
+      if (row.from !== before && row.to !== before) continue
+      this.#rows.delete(key)
+      this.#add({ ...row, from: renamed(row.from), to: renamed(row.to) })
+    }
   }
 
   #add(row: FlowRow): void {

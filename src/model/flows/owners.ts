@@ -30,7 +30,7 @@ export class AddressOwners {
     return this.#all
   }
 
-  /** An owner that keeps its addresses only gets the name, which Docker gives after the attach. */
+  /** An owner that keeps its addresses only gets the name. */
   set(owner: Owner, now: number): void {
     const known = this.present.get(owner.id)
     if (known?.addresses.join() === owner.addresses.join()) known.party = owner.party
