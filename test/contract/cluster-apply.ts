@@ -80,6 +80,15 @@ export function applyContract(harness: () => Harness): void {
     expect(exported().red!.services).toBeUndefined()
   })
 
+  test("a file that opens its network only by lacking the key gets a warning", async () => {
+    const { cluster, apply } = await upgraded(harness())
+    await apply({ red: { closed: true } })
+    const problemsOf = async (red: NetworkEntry) =>
+      (await cluster.applyFile({ name: "shop", networks: { red }, dryRun: true })).problems
+    expect(await problemsOf({ rules: [WEB_TO_DB] })).toMatchObject([{ code: "network_open" }])
+    expect([await problemsOf({ closed: false }), await problemsOf({ closed: true, flows: true })]).toEqual([[], []])
+  })
+
   test("an object of another origin is left if it is equal, and is a conflict otherwise", async () => {
     const { cluster, store, apply, refusal, idOf } = await upgraded(harness())
     const labels = { "ovl.created-by": "docker", "com.docker.compose.project": "p" }

@@ -30,8 +30,8 @@ export const RULE_CODES = {
   network_open: {
     kinds: [],
     problem: "warning",
-    means: "The rule is stored, but its network is open, so everything passes there.",
-    causes: "Rules take effect only in a closed network.",
+    means: "The network is open, so everything passes there, whatever its rules.",
+    causes: "Rules take effect only in a closed network. A file without `closed: true` opens its network.",
     remedy: "`ovl network update NAME --closed`, when all rules are there.",
   },
   rules_refused: {

@@ -15,7 +15,7 @@ import { changeCount } from "../plain-records.ts"
 import { readVersioned } from "../records.ts"
 import type { Answer } from "../rpc/methods.ts"
 import { type Decision, networkLock, NETWORKS_LOCK, NODES_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
-import { changeOf, concernedBy, keptWarning, warningsOf } from "./outcome.ts"
+import { changeOf, concernedBy, keptWarning, openedWarnings, warningsOf } from "./outcome.ts"
 import { stagesOf } from "./stages.ts"
 
 /**
@@ -50,7 +50,7 @@ export async function applyFile(
     else if (step.action !== "none") answer.changes.push(changeOf(request, step, step.action))
   })
   const warnings = request.dryRun ? [] : await warningsOf(current(), steps)
-  return { ...answer, problems: [...keptWarning(answer.changes), ...warnings] }
+  return { ...answer, problems: [...openedWarnings(request, steps), ...keptWarning(answer.changes), ...warnings] }
 }
 
 /** In slices. Meanwhile the locks keep out other changes of this server, and the first comparisons those of another. */

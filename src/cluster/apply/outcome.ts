@@ -33,6 +33,17 @@ export function keptWarning(changes: readonly FileChange[]): Problem[] {
   return [{ code: "apply_not_pruned", message, hint: "apply it with --prune", level: "warning" }]
 }
 
+/** Also for a dry run. A file of suggested rules does this if it is saved under the name of the network's own file. */
+export function openedWarnings(file: ClusterFile, steps: readonly Step[]): Problem[] {
+  return steps.flatMap((step) => {
+    const isChanged = step.action === "update" || step.action === "replace"
+    if (step.kind !== "network" || !isChanged || !step.found!.closed) return []
+    if (file.networks![step.name]!.closed !== undefined) return []
+    const message = `network ${step.name} was closed, and the file opens it: everything passes there`
+    return { code: "network_open", message, hint: "add `closed: true` to its entry, and apply again", level: "warning" }
+  })
+}
+
 /** What to wait for: the nodes of all networks of the file, so that a second run confirms the first. */
 export function concernedBy(catalog: Catalog, steps: readonly Step[]) {
   const changed = steps.filter(({ action }) => !["none", "foreign", "keep"].includes(action))
