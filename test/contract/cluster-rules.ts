@@ -1,6 +1,9 @@
 /** The contract of `Cluster`: closed networks and their rules. */
 import { expect, test } from "bun:test"
-import { allRecords } from "../../src/cluster/records.ts"
+import { changeCount } from "../../src/cluster/plain-records.ts"
+import { allRecords, writeRecord } from "../../src/cluster/records.ts"
+import { newRule } from "../../src/cluster/rules/rules.ts"
+import { NETWORK_RULES_MAX } from "../../src/model/rules/settings.ts"
 import { type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
 
 async function withNetwork(harness: Harness) {
@@ -33,6 +36,21 @@ export function rulesContract(harness: () => Harness): void {
     await cluster.removeNetwork({ id, force: false })
     expect(stored()).toEqual([])
     expect(await outcome(add("db"))).toContain("network_not_found")
+  })
+
+  test("a network with the most rules takes no more, and another network does", async () => {
+    const { cluster, store, id, add } = await withNetwork(harness())
+    const rules = Array.from({ length: NETWORK_RULES_MAX - 1 }, (_, at) =>
+      newRule(id, { from: "a", to: `w${at}`, ports: [] }, ""),
+    )
+    const count = changeCount(store, "rules", rules.length)
+    await store.transact({
+      compare: [],
+      operations: [...rules.flatMap((each) => writeRecord("rules", each)), count.operation],
+    })
+    await add("last")
+    expect(await outcome(add("more"))).toContain("a network with 2000 rules")
+    await add("more", (await cluster.createNetwork(networkSpec("green"))).network.id)
   })
 
   test("an update of a network keeps what it does not name, and writes nothing twice", async () => {

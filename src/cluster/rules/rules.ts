@@ -6,7 +6,7 @@ import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { recordKey } from "../../model/resources.ts"
 import { RULE_ID_CHARS, type RuleRecord } from "../../model/rules/rule.ts"
-import { RULES_MAX, type RuleSettings, ruleSettings } from "../../model/rules/settings.ts"
+import { NETWORK_RULES_MAX, RULES_MAX, type RuleSettings, ruleSettings } from "../../model/rules/settings.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
@@ -44,11 +44,18 @@ export function decideRule(store: Records, rule: RuleRecord): Decision<RuleRecor
   if (present) return { compare: [], operations: [], result: present }
   const count = changeCount(store, "rules", 1)
   if (count.value > RULES_MAX) throw recordsExhausted("rule", `${RULES_MAX} rules`)
+  if (count.value > NETWORK_RULES_MAX && isFull(store, rule.networkId))
+    throw recordsExhausted("rule", `a network with ${NETWORK_RULES_MAX} rules`)
   return {
     compare: [{ key: network, exists: true }, count.compare],
     operations: [...writeRecord("rules", rule), count.operation],
     result: rule,
   }
+}
+
+function isFull(store: Records, networkId: string): boolean {
+  const { entries } = store.range(keys.networkRulesPrefix(networkId), { limit: NETWORK_RULES_MAX })
+  return entries.length === NETWORK_RULES_MAX
 }
 
 /** Errors: rule_not_found. */
