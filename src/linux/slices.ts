@@ -6,6 +6,8 @@ export const SLICE_MS = 2
 /** Items between two readings of the clock. */
 const ITEMS_PER_READING = 16
 
+const SORTED_AT_ONCE_MAX = 1_024
+
 let lastTurn: Promise<void> = Promise.resolve()
 
 /** Resolves in a turn of the event loop that no other caller shares, so that many who wake together do not add up. */
@@ -27,4 +29,17 @@ export async function forEachInSlices<T>(
     await takeTurn()
     end = performance.now() + SLICE_MS
   }
+}
+
+/** May reorder `items`. A long list is sorted in halves, which `sort` then only has to merge. */
+export async function sortInSlices<T>(items: T[], compare: (a: T, b: T) => number): Promise<T[]> {
+  if (items.length <= SORTED_AT_ONCE_MAX) return items.sort(compare)
+  const sortedPart = async (start: number, end?: number) => {
+    await takeTurn()
+    return sortInSlices(items.slice(start, end), compare)
+  }
+  const half = items.length >> 1
+  const halves = (await sortedPart(0, half)).concat(await sortedPart(half))
+  await takeTurn()
+  return halves.sort(compare)
 }

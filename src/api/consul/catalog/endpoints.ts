@@ -1,5 +1,5 @@
 /** The reads of Consul's `/v1/catalog/` and `/v1/health/`. */
-import { forEachInSlices } from "../../../linux/slices.ts"
+import { forEachInSlices, sortInSlices } from "../../../linux/slices.ts"
 import { foldName } from "../../../model/names.ts"
 import { CHECK_STATUSES } from "../../../model/registry/records.ts"
 import { consulText } from "../../errors.ts"
@@ -10,7 +10,7 @@ import { SHAPES, type Shape } from "../filter/shapes.ts"
 import { consulJson } from "../respond.ts"
 import { answerRead } from "./answer.ts"
 import { type Criteria, criteriaOf } from "./criteria.ts"
-import { checksOf, flatJson, healthJson, type Instance, type ListedNode, sortBy } from "./formats.ts"
+import { checksOf, compareTexts, flatJson, healthJson, type Instance, type ListedNode, sortBy } from "./formats.ts"
 import type { Scope, Selection } from "./selection.ts"
 
 const STATES = ["any", ...CHECK_STATUSES, "unknown", "maintenance"]
@@ -186,10 +186,9 @@ function withNode({ json }: ListedNode, services: unknown): Map<string, unknown>
 
 /** Those of the nodes and of the instances, by node and ID. */
 async function checks(nodes: ListedNode[], instances: Promise<Instance[]>, isWanted: Criteria["hasMeta"]) {
-  const byNode = new Map(nodes.map((node) => [node, [...node.checks]]))
+  const all = nodes.filter(isWanted).flatMap((node) => node.checks)
   await forEachInSlices(await instances, (instance) => {
-    if (!byNode.has(instance.node)) byNode.set(instance.node, [])
-    byNode.get(instance.node)!.push(...checksOf(instance))
+    if (isWanted(instance.node)) all.push(...checksOf(instance))
   })
-  return [...byNode].flatMap(([node, all]) => (isWanted(node) ? sortBy(all, ({ CheckID }) => CheckID) : []))
+  return sortInSlices(all, (a, b) => compareTexts(a.Node, b.Node) || compareTexts(a.CheckID, b.CheckID))
 }

@@ -119,5 +119,9 @@ export function flatJson({ node: { json }, service }: Instance) {
 
 /** Sorts in place. */
 export function sortBy<T>(items: T[], keyOf: (item: T) => string): T[] {
-  return items.sort((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)))
+  return items.sort((a, b) => compareTexts(keyOf(a), keyOf(b)))
+}
+
+export function compareTexts(a: string, b: string): number {
+  return a === b ? 0 : a < b ? -1 : 1
 }

@@ -67,7 +67,10 @@ export class RegistryReplica {
 
   /** `owner` is the id of an instance's record, or `entryId(nodeId, "")` for the checks of a node. */
   checksOf(owner: string): Check[] {
-    return Array.from(this.#checksByOwner.get(owner), ({ check }) => check)
+    // Several times as fast as `Array.from`, and called for every instance of an answer.
+    const checks: Check[] = []
+    for (const { check } of this.#checksByOwner.get(owner)) checks.push(check)
+    return checks
   }
 
   async #load(store: Store): Promise<void> {

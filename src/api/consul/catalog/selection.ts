@@ -2,6 +2,7 @@
  * The part of the catalog that a query reads, and its index. The index comes from the store's marks of folders, which
  * cover removals too, so it never falls and is the same on every server.
  */
+import { sortInSlices } from "../../../linux/slices.ts"
 import { ALIVE_PREFIX, namedServicesPrefix } from "../../../model/keys.ts"
 import { foldName } from "../../../model/names.ts"
 import {
@@ -13,7 +14,7 @@ import {
 } from "../../../model/registry/keys.ts"
 import { recordsPrefix } from "../../../model/resources.ts"
 import { CONSUL_SERVICE, memberNamed, servers } from "../cluster/members.ts"
-import { consulService, type Instance, sortBy } from "./formats.ts"
+import { compareTexts, consulService, type Instance } from "./formats.ts"
 import type { OwnService } from "./own-services.ts"
 import type { CatalogReader, NodeState } from "./reader.ts"
 
@@ -70,16 +71,20 @@ export class Selection {
   async instances(): Promise<Instance[]> {
     const { registry, own } = this.#reader
     const nodes = this.#scope.of === "service" ? this.#nodesOfService() : this.nodes()
-    const byNode = new Map(nodes.map((node) => [node.id, { node, instances: [] as Instance[] }]))
+    const byId = new Map(nodes.map((node) => [node.id, node]))
+    const all: Instance[] = []
     const add = (nodeId: string, service: Instance["service"], checks: Instance["checks"]) => {
-      const group = byNode.get(nodeId)
-      group?.instances.push({ node: group.node, service, checks })
+      const node = byId.get(nodeId)
+      if (node) all.push({ node, service, checks })
     }
+    // Not in slices: an instance that is removed meanwhile would be listed without its checks.
     for (const each of this.#registered()) add(each.nodeId, each.service, registry.checksOf(each.id))
     for (const server of this.#servers()) add(server.id, consulService(server, this.#reader.node(server.id)!.json), [])
     for (const each of await own.instances(this.#own)) add(each.nodeId, each.service, each.checks)
-    const groups = sortBy([...byNode.values()], ({ node }) => node.json.Node)
-    return groups.flatMap(({ instances }) => sortBy(instances, ({ service }) => service.ID))
+    return sortInSlices(
+      all,
+      (a, b) => compareTexts(a.node.json.Node, b.node.json.Node) || compareTexts(a.service.ID, b.service.ID),
+    )
   }
 
   #registered() {
