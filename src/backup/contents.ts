@@ -20,9 +20,15 @@ const COUNTED = {
   nodes: recordsPrefix("nodes"),
   tokens: recordsPrefix("tokens"),
   keys: KV_PREFIX,
+  instances: recordsPrefix("instances"),
+  checks: recordsPrefix("checks"),
+  externalNodes: recordsPrefix("externals"),
 } as const
 
-export interface BackupInfo extends Record<keyof typeof COUNTED, number> {
+type Counts = Record<keyof typeof COUNTED, number>
+const KINDS = Object.keys(COUNTED) as (keyof Counts)[]
+
+export interface BackupInfo extends Counts {
   cluster: ClusterRecord
   /** Revision of the store, and the time in milliseconds since the epoch. */
   revision: number
@@ -38,13 +44,12 @@ export interface BackupInfo extends Record<keyof typeof COUNTED, number> {
 
 /** Checks the whole content. Errors: `backup_invalid`, also for a snapshot without a cluster. */
 export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promise<BackupInfo> {
-  const counts = { networks: 0, endpoints: 0, services: 0, rules: 0, nodes: 0, tokens: 0, keys: 0 }
+  const counts = Object.fromEntries(KINDS.map((kind) => [kind, 0])) as Counts
   const servers: NodeRecord[] = []
   let cluster: ClusterRecord | null = null
   const count = (entry: Entry) => {
     if (entry.key === CLUSTER_KEY) cluster = decode<ClusterRecord>(entry)
-    for (const [kind, prefix] of Object.entries(COUNTED))
-      if (entry.key.startsWith(prefix)) counts[kind as keyof typeof counts]++
+    for (const kind of KINDS) if (entry.key.startsWith(COUNTED[kind])) counts[kind]++
     if (!entry.key.startsWith(recordsPrefix("nodes"))) return
     const node = decode<NodeRecord>(entry)
     if (node.role === "server" && node.state === "member") servers.push(node)
@@ -57,7 +62,7 @@ export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promis
 
 /** JSON form of a backup's content. */
 export function backupDocument(info: BackupInfo): object {
-  const { cluster, revision, time, networks, endpoints, services, rules, nodes, tokens, keys, sessions, bytes } = info
-  const counts = { networks, endpoints, services, rules, nodes, tokens, keys, sessions, bytes }
-  return { cluster: cluster.id, revision, time: new Date(time).toISOString(), ...counts }
+  const { cluster, revision, time, sessions, bytes } = info
+  const counts = Object.fromEntries(KINDS.map((kind) => [kind, info[kind]]))
+  return { cluster: cluster.id, revision, time: new Date(time).toISOString(), ...counts, sessions, bytes }
 }

@@ -7,6 +7,7 @@ import { generateIdentity, identityToRecipient } from "age-encryption"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
 import { sealBackup } from "../../backup/encryption.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
+import { put } from "../../cluster/records.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import { ovl, ovlBytes } from "../testing.ts"
@@ -28,6 +29,8 @@ beforeAll(async () => {
   const self = { id: "a".repeat(64), name: "s1", address: "192.168.1.51", peerAddress: "192.168.1.51:8300", ...facts }
   const where = { clock: systemClock, random: systemRandom, kvPrefix: "ovl" }
   cluster = (await createClusterIfNew(store, { ...where, self })).cluster.id
+  const registered = ["instances/a", "instances/b", "checks/a"].map((id) => put(`registry/${id}`, {}))
+  await store.transact({ operations: registered })
   content = Buffer.concat(await Array.fromAsync(store.exportSnapshot(BACKUP_SCOPE).chunks))
   await store.close()
   const identity = await generateIdentity()
@@ -35,8 +38,8 @@ beforeAll(async () => {
   writeFileSync(key, `${identity}\n`)
   writeFileSync(empty, "")
   const pieces: Uint8Array[] = []
-  const put = async (piece: Uint8Array) => void pieces.push(piece)
-  await sealBackup(chunks(content), { seal: { recipients: [recipient] }, cluster, put })
+  const keep = async (piece: Uint8Array) => void pieces.push(piece)
+  await sealBackup(chunks(content), { seal: { recipients: [recipient] }, cluster, put: keep })
   writeFileSync(file, Buffer.concat(pieces))
 })
 
@@ -79,10 +82,11 @@ test("inspect shows what is readable without a key, and everything with it", asy
   const shown = async (...options: string[]) =>
     JSON.parse((await ovl(["backup", "inspect", file, "--json", ...options], world())).stdout)
   expect(await shown()).toEqual({
-    ...{ file, sealedWith: "key", size: expect.any(Number), cluster, revision: 1 },
+    ...{ file, sealedWith: "key", size: expect.any(Number), cluster, revision: 2 },
     time: expect.any(String),
   })
-  expect(await shown("--passphrase-file", key)).toMatchObject({ cluster, revision: 1, nodes: 1, networks: 0, keys: 0 })
+  expect(await shown("--passphrase-file", key)).toMatchObject({ cluster, revision: 2, nodes: 1, networks: 0, keys: 0 })
+  expect(await shown("--passphrase-file", key)).toMatchObject({ instances: 2, checks: 1, externalNodes: 0 })
   const snapshot = await ovl(["backup", "inspect", key])
   expect([snapshot.status, snapshot.stderr]).toEqual([2, expect.stringContaining("it is not a backup of ovl")])
   expect((await ovl(["backup", "inspect", join(dir, "none")])).status).toBe(3)

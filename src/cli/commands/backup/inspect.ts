@@ -50,6 +50,7 @@ export const backupInspect = defineCommand({
         ...(["nodes", "networks", "endpoints", "services", "rules", "tokens", "keys", "sessions"] as const).map(
           (kind): [string, string] => [kind, String(info[kind])],
         ),
+        ["registry", `instances: ${info.instances}, checks: ${info.checks}, external nodes: ${info.externalNodes}`],
         ["sealed", `with a ${sealedWith}`],
         ["checksum", context.style.good("right")],
       ]),
