@@ -33,7 +33,7 @@ import { FlowRecorder } from "../agent/flows/flow-recorder.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
 import { CATALOG_CACHE_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
 import type { Services } from "../agent/services.ts"
-import type { Identity } from "../agent/host/identity.ts"
+import { hasMark, type Identity } from "../agent/host/identity.ts"
 import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
 import { Paths } from "../agent/reachability/paths.ts"
 import { Capturer } from "../agent/capture/capturer.ts"
@@ -243,7 +243,8 @@ function addComponents(common: Common, agent: Agent): void {
 function createCheckParts(common: Common) {
   const checker = new Checker(common.clock)
   const guard = downgradeGuard({ ...common, hasRegistrations: (): boolean | undefined => registry.hasEntries })
-  const registry = new LocalRegistry({ ...common, checker, onStored: guard.registryChanged })
+  const mayHaveEntries = hasMark(common.identity, "records")
+  const registry = new LocalRegistry({ ...common, checker, mayHaveEntries, onStored: guard.registryChanged })
   return { checker, registry, downgradeGuard: guard }
 }
 

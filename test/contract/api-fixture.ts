@@ -262,7 +262,16 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     waitForRevision: waitFor,
     catchUp: async () => true,
     forwardRequest: () => Promise.reject(new Error("a server forwards nothing")),
-    registry: new LocalRegistry({ nodeId: SELF, cluster, catalog, checker, clock, random: systemRandom, log }),
+    registry: new LocalRegistry({
+      nodeId: SELF,
+      cluster,
+      catalog,
+      checker,
+      clock,
+      random: systemRandom,
+      log,
+      mayHaveEntries: true,
+    }),
     emit: (event) => {
       history.push(event)
       listeners.forEach((listener) => void listener(event))

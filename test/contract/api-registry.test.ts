@@ -3,7 +3,13 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { aliveKey } from "../../src/model/keys.ts"
 import { put as putValue, readRecord, writeRecord } from "../../src/cluster/records.ts"
 import { catalogRevision } from "../../src/cluster/transactions.ts"
-import { REGISTRY_PREFIX, serviceChecksFolder, serviceInstancesFolder } from "../../src/model/registry/keys.ts"
+import {
+  EXTERNALS_COUNT_KEY,
+  REGISTRY_PREFIX,
+  serviceChecksFolder,
+  serviceInstancesFolder,
+} from "../../src/model/registry/keys.ts"
+import { EXTERNAL_NODES_MAX } from "../../src/model/registry/records.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
 
 let f: Fixture
@@ -238,6 +244,30 @@ describe("a session", () => {
     expect(f.store.sessions()).toEqual([])
   })
 
+  test("starts its lock-delay also for a lock that is requested while its end is committed", async () => {
+    await register({ Name: "web", Check: PASSING })
+    await lockWith("web", { NodeChecks: ["service:web"] })
+    const other = await lockWith("other", {})
+    const ending = f.store.transact({ operations: [{ op: "endSessions", node: f.node.name, checks: ["service:web"] }] })
+    const locking = f.store.kv([{ verb: "lock", key: "kv/web", value: new Uint8Array(), flags: 0n, session: other }])
+    await Promise.all([ending, locking])
+    expect([f.store.sessions().length, f.store.get("kv/web")!.lease]).toEqual([1, null])
+  })
+
+  test("does not return with a snapshot if its check has failed or gone since", async () => {
+    const ids: string[] = []
+    for (const Name of ["kept", "failed", "gone"]) {
+      await register({ Name, Check: PASSING })
+      ids.push(await lockWith(Name, { NodeChecks: [`service:${Name}`] }))
+    }
+    const body = await (await fetch("http://ovl/v1/snapshot", { unix: f.socket })).bytes()
+    await ok("agent/check/fail/service:failed")
+    await ok("agent/service/deregister/gone")
+    expect((await fetch("http://ovl/v1/snapshot", { unix: f.socket, method: "PUT", body })).status).toBe(200)
+    expect(f.store.sessions().map(({ id }) => id)).toEqual([ids[0]!])
+    expect(f.store.get("kv/failed")).toMatchObject({ lease: null })
+  })
+
   test("of an external node ends with its check", async () => {
     await ok("catalog/register", { Node: "Db", Address: "10.0.0.9", Check: { Name: "up", Status: "passing" } })
     expect(await put("session/create", { Node: "db" })).toBe("500 Missing check 'serfHealth' registration")
@@ -270,6 +300,19 @@ describe("an external node", () => {
     await ok("catalog/deregister", { Node: "db", CheckID: "disk" })
     for (const Node of ["db", "unknown"]) await ok("catalog/deregister", { Node })
     expect(storedKeys()).toEqual([])
+  })
+
+  test("is refused beyond their bound, until one is removed", async () => {
+    await f.store.transact({ operations: [putValue(EXTERNALS_COUNT_KEY, EXTERNAL_NODES_MAX - 2)] })
+    const add = (Node: string) => put("catalog/register", { ...node, Node })
+    await ok("catalog/register", node)
+    const answers = await Promise.all([add("a"), add("b")])
+    expect(answers.sort()).toEqual(["200 true", "400 cannot register: the cluster already has 10000 external nodes"])
+    await ok("catalog/register", { ...node, Address: "10.0.0.10" })
+    await ok("catalog/deregister", { Node: "unknown" })
+    expect(await add("c")).toStartWith("400")
+    await ok("catalog/deregister", { Node: "db" })
+    expect(await add("c")).toBe("200 true")
   })
 
   test("with more entries than one commit takes is removed whole", async () => {

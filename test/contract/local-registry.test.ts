@@ -3,15 +3,15 @@ import { afterEach, beforeEach, expect, test } from "bun:test"
 import { Readable } from "node:stream"
 import { Checker, type ProbeResult, REGISTRY_PROBES_RUNNING_MAX } from "../../src/agent/checks/checker.ts"
 import { WRITE_RETRY_MS } from "../../src/agent/registry/entries-writer.ts"
-import { LocalRegistry } from "../../src/agent/registry/local-registry.ts"
+import { LocalRegistry, type LocalRegistryOptions } from "../../src/agent/registry/local-registry.ts"
 import { Fields } from "../../src/api/consul/registry/fields.ts"
 import { parseEmbeddedChecks } from "../../src/api/consul/registry/parse-check.ts"
 import { parseService } from "../../src/api/consul/registry/parse-service.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { ManualClock } from "../../src/base/manual-clock.ts"
-import type { Cluster } from "../../src/cluster/cluster.ts"
 import { allRecords, encode, readRecord, writeRecord } from "../../src/cluster/records.ts"
 import { Entries } from "../../src/cluster/registry/entries.ts"
+import type { Answer } from "../../src/cluster/rpc/methods.ts"
 import { systemRandom } from "../../src/linux/system-clock.ts"
 import { REGISTRY_PREFIX } from "../../src/model/registry/keys.ts"
 import { NODE_ENTRIES_MAX } from "../../src/model/registry/records.ts"
@@ -24,19 +24,28 @@ let registry: LocalRegistry
 /** Stands between the node and the cluster. */
 let link: <T>(call: () => Promise<T>) => Promise<T>
 let probe: () => Promise<ProbeResult>
+/** What a server answers without a leader; null if none is reached. */
+let unconfirmed: Answer<"listEntries"> | null
 let calls = 0
 
-function start(): void {
+function start(mayHaveEntries = true): void {
   const through = <T>(call: () => Promise<T>) => {
     calls++
     return link(call).finally(() => calls--)
   }
-  const cluster: Pick<Cluster, "listEntries" | "changeEntries"> = {
+  const cluster: LocalRegistryOptions["cluster"] = {
+    listStaleEntries: async () => unconfirmed ?? Promise.reject(noLeader("write")),
     listEntries: (params) => through(() => f.node.cluster.listEntries(params)),
     changeEntries: (params) => through(() => f.node.cluster.changeEntries(params)),
   }
   const context = { nodeId: SELF, catalog: f.node.catalog, clock, random: systemRandom, log: silentLog }
-  registry = new LocalRegistry({ ...context, cluster, checker: new Checker(clock), probe: () => probe() })
+  registry = new LocalRegistry({
+    ...context,
+    cluster,
+    mayHaveEntries,
+    checker: new Checker(clock),
+    probe: () => probe(),
+  })
   registry.catalogSynced()
 }
 
@@ -46,6 +55,7 @@ beforeEach(async () => {
   await f.node.waitForRevision((await f.store.transact({ operations })).revision)
   clock = new ManualClock()
   link = (call) => call()
+  unconfirmed = null
   start()
 })
 afterEach(() => f.close())
@@ -154,6 +164,37 @@ test("without a leader updates go on, registrations fail, and the last status is
   link = (call) => call()
   await pass(WRITE_RETRY_MS)
   expect([names(), stored(), registry.problems()]).toEqual([["web"], ["warning two"], []])
+})
+
+test("a start without a server lists nothing only if nothing was registered", async () => {
+  link = () => Promise.reject(noLeader("write"))
+  start(false)
+  expect((await registry.read()).instances()).toEqual([])
+  start(true)
+  await expect(registry.read()).rejects.toMatchObject({ code: "no_leader" })
+})
+
+test("a start without a leader runs the checks of a server's state, which the leader's then corrects", async () => {
+  for (const name of ["gone", "newer", "updated"]) await register(name, { TTL: "1h" })
+  unconfirmed = await f.node.cluster.listStaleEntries({ nodeId: SELF, after: null })
+  await registry.deregisterService("gone")
+  await register("added", { TTL: "1h" })
+  await registry.update("service:newer", "passing", "")
+  registry.close()
+  link = () => Promise.reject(noLeader("write"))
+  start()
+  const listed = async () => (await registry.read()).checks().map((each) => `${each.ServiceID} ${each.Status}`)
+  await registry.update("service:updated", "warning", "")
+  expect(await listed()).toEqual(["gone critical", "newer critical", "updated warning"])
+  await expect(register("db")).rejects.toMatchObject({ code: "no_leader" })
+  link = (call) => call()
+  await pass(WRITE_RETRY_MS)
+  expect(await listed()).toEqual(["newer passing", "updated warning", "added critical"])
+  expect([names(), stored()]).toEqual([
+    ["added", "newer", "updated"],
+    ["critical", "passing", "warning"],
+  ])
+  expect((await registry.read()).instance("gone")).toBeUndefined()
 })
 
 test("a change whose answer was lost is undone, and one that arrives late is refused", async () => {

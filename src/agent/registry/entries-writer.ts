@@ -2,6 +2,7 @@
  * This node's copy of its registered instances and checks, and the only writer of them. One call is under way at a
  * time; what is requested meanwhile shares the next. The copy is read from the store once. From then on it is the
  * authority: after a call with an unknown outcome, or a restored backup, the store is made equal to it.
+ * While no leader answers that read, the copy has a server's own state, and nothing is written.
  */
 import { sleep, Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
@@ -14,7 +15,7 @@ export const WRITE_RETRY_MS = 250
 const REQUESTS_WAITING_MAX = 4_096
 
 export interface EntriesWriterOptions extends Pick<AgentContext, "nodeId" | "clock" | "random" | "log"> {
-  cluster: Pick<Cluster, "listEntries" | "changeEntries">
+  cluster: Pick<Cluster, "listEntries" | "listStaleEntries" | "changeEntries">
   /** Adds what this node has decided by itself, until the draft is full. After a failure it is called again. */
   addPending(draft: Entries): void
   /** Called with each stored change, and with the stored entries at the start. */
@@ -28,14 +29,21 @@ interface Request extends PromiseWithResolvers<void> {
   plan: Plan
 }
 
+interface Stored {
+  pages: EntriesChange[]
+  version: string
+}
+
 export class EntriesWriter {
   readonly entries = new Entries()
   /** Of the last attempt; null after a success. */
   failure: OvlError | null = null
+  /** `entries` has what is stored, though perhaps only a server's own state. */
+  isReadable = false
   readonly #o: EntriesWriterOptions
   readonly #timer: Timer
   readonly #waiting: Request[] = []
-  /** Null until the entries are read. */
+  /** Null until the entries are read from the leader. */
   #version: string | null = null
   /** `lost`: a call may still arrive, and a new version must refuse it. `rollback`: the store may be older. */
   #doubt: "lost" | "rollback" | null = null
@@ -158,27 +166,38 @@ export class EntriesWriter {
   }
 
   async #load(): Promise<void> {
-    const { pages, version } = await this.#read().catch((error) => {
+    const { pages, version } = await this.#read().catch(async (error) => {
       // Older servers have no registry.
       if (asOvlError(error).code === "method_unknown") return { pages: [], version: "" }
+      const stale = this.isReadable ? null : await this.#read("listStaleEntries").catch(() => null)
+      if (stale) await this.#replaceCopy(stale.pages)
       throw error
     })
-    for (const page of pages) {
-      this.entries.apply(page)
-      this.#o.onChange(page)
-      if (pages.length > 1) await sleep(this.#o.clock, 0)
-    }
+    await this.#replaceCopy(pages)
     this.#version = version
     this.#o.onChange({ instances: [], checks: [] })
   }
 
-  async #read(): Promise<{ pages: EntriesChange[]; version: string }> {
+  async #replaceCopy(pages: EntriesChange[]): Promise<void> {
+    const removed = (plural: keyof EntriesChange) => {
+      const stored = new Set(pages.flatMap((page) => page[plural].map(([id]) => id)))
+      return [...this.entries[plural].keys()].filter((id) => !stored.has(id)).map((id): [string, null] => [id, null])
+    }
+    for (const change of [{ instances: removed("instances"), checks: removed("checks") }, ...pages]) {
+      this.entries.apply(change)
+      this.#o.onChange(change)
+      if (pages.length > 1) await sleep(this.#o.clock, 0)
+    }
+    this.isReadable = true
+  }
+
+  async #read(method: "listEntries" | "listStaleEntries" = "listEntries"): Promise<Stored> {
     const { cluster, nodeId } = this.#o
-    let { page, version, next } = await cluster.listEntries({ nodeId, after: null })
+    let { page, version, next } = await cluster[method]({ nodeId, after: null })
     const pages = [page]
     while (next !== null) {
-      const more = await cluster.listEntries({ nodeId, after: next })
-      if (more.version !== version) return this.#read()
+      const more = await cluster[method]({ nodeId, after: next })
+      if (more.version !== version) return this.#read(method)
       pages.push(more.page)
       next = more.next
     }

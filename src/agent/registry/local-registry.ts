@@ -31,6 +31,8 @@ export interface LocalRegistryOptions
     Omit<EntriesWriterOptions, "addPending" | "onChange">,
     Pick<RunningCheckOptions, "checker"> {
   probe?: RunningCheckOptions["probe"]
+  /** False if the node is known to have had none when its daemon stopped. Reads then need no server. */
+  mayHaveEntries: boolean
   /** Called when `hasEntries` may have changed. */
   onStored?(): void
 }
@@ -80,7 +82,7 @@ export class LocalRegistry implements Component {
   }
 
   async read(): Promise<Registered> {
-    const entries = await this.#loaded()
+    const entries = this.#o.mayHaveEntries ? await this.#loaded() : this.#writer.entries
     const latest = (id: string): CheckFields => {
       const { status, output } = this.#running.get(id)!
       return { ...entries.check(id)!.check, Status: status, Output: output }
@@ -160,8 +162,13 @@ export class LocalRegistry implements Component {
   }
 
   async #loaded(): Promise<Entries> {
-    if (!this.#writer.isLoaded) await this.#writer.write(() => {})
-    return this.#writer.entries
+    const writer = this.#writer
+    try {
+      if (!writer.isReadable) await writer.write(() => {})
+    } catch (error) {
+      if (!writer.isReadable) throw error
+    }
+    return writer.entries
   }
 
   #addPending(draft: Entries): void {
@@ -192,7 +199,7 @@ export class LocalRegistry implements Component {
       const before = this.#running.get(id)
       if (spec) {
         if (!before) this.#running.set(id, new RunningCheck(spec, this.#checkOptions))
-        this.#running.get(id)!.configure(spec.run)
+        this.#running.get(id)!.configure(spec)
       } else {
         if (before?.isOverdue) this.#o.log.info("check was critical for too long, deregistered", { check: id })
         before?.close()

@@ -27,6 +27,8 @@ export class RunningCheck {
   /** On the monotonic clock. */
   #renewedAt: number
   #statusSince: number
+  /** False while the status is the one that was read from the store. */
+  #hasResult = false
   /** Failures in a row, or other results in a row. */
   #streak = { isFailing: false, length: 0 }
 
@@ -45,7 +47,13 @@ export class RunningCheck {
   }
 
   /** Starts the check, or continues it with other settings. Equal probes keep their schedule. */
-  configure(run: CheckSpec["run"]): void {
+  configure({ check, run }: CheckSpec): void {
+    // It may have started from a server that was behind.
+    if (!this.#hasResult && check.Status !== this.status) {
+      this.status = check.Status
+      this.output = check.Output
+      this.#statusSince = this.#o.clock.monotonic()
+    }
     const before = this.#run
     this.#run = run
     if (run.ttlMs !== before.ttlMs) this.#renewedAt = this.#o.clock.monotonic()
@@ -88,6 +96,7 @@ export class RunningCheck {
   }
 
   #set(status: CheckStatus, output: string): void {
+    this.#hasResult = true
     this.output = cutOutput(output)
     if (status === this.status) return
     this.status = status

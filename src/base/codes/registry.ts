@@ -16,7 +16,7 @@ export const REGISTRY_CODES = {
   },
   registry_full: {
     kinds: ["invalid"],
-    means: "A node has 10,000 instances or checks, or an instance has 128 checks.",
+    means: "A node has 10,000 instances or checks, an instance 128 checks, or the cluster 10,000 external nodes.",
     causes: "A program registers with new IDs and does not deregister the former ones.",
     remedy: "Deregister what has ended, or set `DeregisterCriticalServiceAfter` in its check.",
   },

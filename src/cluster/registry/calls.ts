@@ -2,16 +2,16 @@
 import { OvlError } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
 import { nodeNameKey } from "../../model/keys.ts"
-import { Entries } from "./entries.ts"
-import { entryId, externalId } from "../../model/registry/keys.ts"
-import type { CheckRecord, InstanceRecord } from "../../model/registry/records.ts"
+import { Entries, registryFull } from "./entries.ts"
+import { entryId, EXTERNALS_COUNT_KEY, externalId } from "../../model/registry/keys.ts"
+import { type CheckRecord, EXTERNAL_NODES_MAX, type InstanceRecord } from "../../model/registry/records.ts"
 import { recordKey, recordsPrefix } from "../../model/resources.ts"
 import type { Compare, Store } from "../../store/store.ts"
 import type { Cluster } from "../cluster.ts"
 import type { ClusterContext } from "../context.ts"
 import { notMember } from "../nodes/errors.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
-import { decode, readRecord, recordByIndex, remove, writeRecord } from "../records.ts"
+import { decode, put, read, readRecord, recordByIndex, remove, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, NO_CHANGE } from "../transactions.ts"
 import type { REGISTRY_METHODS } from "./methods.ts"
@@ -19,6 +19,7 @@ import { type Owner, registryLock, removeAllEntries, requireRegistry, StoredEntr
 
 /** With the largest entries, a page has half the size of a frame. */
 const PAGE_MAX_ENTRIES = 100
+const EXTERNALS_COUNT_LOCK = "registry-externals"
 
 export function registryCalls(context: ClusterContext): Pick<Cluster, keyof typeof REGISTRY_METHODS> {
   const { store, transactions, random } = context
@@ -28,14 +29,23 @@ export function registryCalls(context: ClusterContext): Pick<Cluster, keyof type
       await store.barrier()
       return listEntries(store, params)
     },
+    listStaleEntries: async (params) => listEntries(store, params),
     changeEntries: (params) => change(params.nodeId, () => decideChange(store, params)),
-    registerExternal: (params) =>
-      change(externalId(params.node.Node), () => decideExternal(store, params, randomHex(random, 16))),
+    registerExternal: (params) => {
+      const id = externalId(params.node.Node)
+      const locks = [registryLock(id), ...(store.get(recordKey("externals", id)) ? [] : [EXTERNALS_COUNT_LOCK])]
+      return transactions.change(locks, () => decideExternal(store, params, randomHex(random, 16)))
+    },
     deregisterExternal: async ({ name, serviceId, checkId }) => {
       await store.barrier()
       const { owner } = externalNamed(store, name)
-      if (serviceId === "" && checkId === "")
-        return { revision: await removeAllEntries(context, owner, [remove(recordKey("externals", owner.id))]) }
+      if (serviceId === "" && checkId === "") {
+        const removeNode = (decision: Decision<unknown>) => {
+          decision.operations.push(remove(recordKey("externals", owner.id)))
+          countExternals(store, decision, -1)
+        }
+        return { revision: await removeAllEntries(context, owner, [EXTERNALS_COUNT_LOCK], removeNode) }
+      }
       return change(owner.id, () => {
         const stored = new StoredEntries(store, owner)
         const draft = new Entries(stored)
@@ -99,7 +109,17 @@ function decideExternal(store: Store, params: Params<"registerExternal">, versio
   const decision = stored.decide(draft, version)
   decision.compare.push(...compare)
   decision.operations.push(...writeRecord("externals", record))
+  if (!before) countExternals(store, decision, 1)
   return decision
+}
+
+/** Adds the change of the number of external nodes to the decision. Errors: `registry_full`. */
+function countExternals(store: Store, { compare, operations }: Decision<unknown>, added: 1 | -1): void {
+  const key = EXTERNALS_COUNT_KEY
+  const count = (read<number>(store, key) ?? 0) + added
+  if (count > EXTERNAL_NODES_MAX) throw registryFull("the cluster", `${EXTERNAL_NODES_MAX} external nodes`)
+  compare.push(unchanged(store, key))
+  operations.push(count > 0 ? put(key, count) : remove(key))
 }
 
 /** `compare` holds while no member takes the name. Errors: `registration_invalid` for a member's name. */

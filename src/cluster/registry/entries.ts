@@ -92,7 +92,8 @@ export class Entries implements EntriesReader {
   putInstance(service: ServiceDefinition): void {
     const before = this.instance(service.ID)
     if (Bun.deepEquals(before, service)) return
-    if (!before && this.counts.instances >= NODE_ENTRIES_MAX) throw full("the node", `${NODE_ENTRIES_MAX} instances`)
+    if (!before && this.counts.instances >= NODE_ENTRIES_MAX)
+      throw registryFull("the node", `${NODE_ENTRIES_MAX} instances`)
     // The store lists a check under the name of its service.
     if (before && before.Service !== service.Service)
       for (const id of this.checkIdsOf(service.ID)) this.#setCheck(id, this.check(id)!)
@@ -104,11 +105,11 @@ export class Entries implements EntriesReader {
     const { CheckID, ServiceID } = spec.check
     const before = this.check(CheckID)
     if (Bun.deepEquals(before, spec)) return
-    if (!before && this.counts.checks >= NODE_ENTRIES_MAX) throw full("the node", `${NODE_ENTRIES_MAX} checks`)
+    if (!before && this.counts.checks >= NODE_ENTRIES_MAX) throw registryFull("the node", `${NODE_ENTRIES_MAX} checks`)
     if (ServiceID !== "" && before?.check.ServiceID !== ServiceID) {
       this.requireInstance(ServiceID)
       if (this.checkIdsOf(ServiceID).length >= INSTANCE_CHECKS_MAX)
-        throw full(`service ${JSON.stringify(ServiceID)}`, `${INSTANCE_CHECKS_MAX} checks`)
+        throw registryFull(`service ${JSON.stringify(ServiceID)}`, `${INSTANCE_CHECKS_MAX} checks`)
     }
     this.#setCheck(CheckID, spec)
   }
@@ -156,6 +157,6 @@ export function notRegistered(what: "service" | "check", id: string): OvlError {
   return new OvlError("registration_not_found", `Unknown ${what} ID ${JSON.stringify(id)}`, { kind: "not_found" })
 }
 
-function full(what: string, limit: string): OvlError {
+export function registryFull(what: string, limit: string): OvlError {
   return new OvlError("registry_full", `cannot register: ${what} already has ${limit}`, { kind: "invalid" })
 }

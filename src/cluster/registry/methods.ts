@@ -8,15 +8,19 @@ const revisionAnswer = z.object({ revision: revisionSchema })
 /** Names the state of a member's entries. Empty before its first change. */
 const version = z.string().max(64)
 
+const listEntries = method({
+  params: z.strictObject({ nodeId: idSchema, after: z.string().nullable() }),
+  answer: z.object({ page: entriesChangeSchema, version, next: z.string().nullable() }),
+  decidedBy: "leader",
+  repeatable: true,
+  nodes: ({ nodeId }) => [nodeId],
+})
+
 export const REGISTRY_METHODS = {
   /** A page of a member's entries. `next` is the `after` of the next page. */
-  listEntries: method({
-    params: z.strictObject({ nodeId: idSchema, after: z.string().nullable() }),
-    answer: z.object({ page: entriesChangeSchema, version, next: z.string().nullable() }),
-    decidedBy: "leader",
-    repeatable: true,
-    nodes: ({ nodeId }) => [nodeId],
-  }),
+  listEntries,
+  /** The same from the asked server's own state, which needs no leader and may be behind. */
+  listStaleEntries: method({ ...listEntries, decidedBy: "any" }),
   /**
    * Takes a member's entries from the version `from` to `to`, in one commit; does nothing if they have `to` already.
    * Errors: registry_outdated, registry_full, nodes_too_old, not_member.

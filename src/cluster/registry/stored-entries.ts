@@ -122,20 +122,22 @@ export function requireRegistry(store: Store): void {
   requireFeature({ nodes: nodeRecords(store) }, "registry", WHAT)
 }
 
-/** Removes all entries of a node: in one commit, unless they are many. `last` is part of the final commit. */
+/** Removes all entries of a node: in one commit, unless they are many. `addLast` adds to the final commit. */
 export async function removeAllEntries(
   { store, transactions }: ClusterContext,
   owner: Owner,
-  last: Operation[] = [],
+  locks: string[] = [],
+  addLast?: (decision: Decision<unknown>) => void,
 ): Promise<number> {
   for (;;) {
-    const { result: isDone, revision } = await transactions.run([registryLock(owner.id)], () => {
+    const { result: isDone, revision } = await transactions.run([registryLock(owner.id), ...locks], () => {
       if (!store.get(ledgerKey(owner.id))) return { compare: [], operations: [], result: true }
       const stored = new StoredEntries(store, owner)
       const draft = removalOfSome(store, owner, new Entries(stored))
       const isLast = !draft.isFull
-      const { compare, operations } = stored.decide(draft, isLast ? null : stored.version)
-      return { compare, operations: [...operations, ...(isLast ? last : [])], result: isLast }
+      const decision = { ...stored.decide(draft, isLast ? null : stored.version), result: isLast }
+      if (isLast) addLast?.(decision)
+      return decision
     })
     if (isDone) return revision
   }

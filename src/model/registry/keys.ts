@@ -34,3 +34,5 @@ export const checkIndexKey = ({ id, nodeId, serviceName, check }: CheckRecord): 
 
 /** A `Ledger`, which every change of the node's entries compares and writes. */
 export const ledgerKey = (nodeId: string): string => `${REGISTRY_PREFIX}ledgers/${nodeId}`
+/** The number of external nodes; absent without one. */
+export const EXTERNALS_COUNT_KEY = `${REGISTRY_PREFIX}external-count`

@@ -8,6 +8,7 @@ import * as z from "zod"
 export const SERF_HEALTH = "serfHealth"
 /** Instances of one node, and its checks. */
 export const NODE_ENTRIES_MAX = 10_000
+export const EXTERNAL_NODES_MAX = 10_000
 /** They change in one transaction with their instance. */
 export const INSTANCE_CHECKS_MAX = 128
 
