@@ -112,3 +112,12 @@ test("a rule warns of selectors that match nothing", () => {
   ])
   expect(ruleWarnings(catalog, rules[0]!)[0]!.hint).toContain("web")
 })
+
+test("a rule between addresses of two families warns, and one for a client behind a router does not", () => {
+  const { catalog, rules } = world({ from: "10.65.10.2", to: "fe80::/10" }, { from: "198.51.100.0/24", to: "web" })
+  catalog.applyUnversioned([{ type: "network", id: RED, value: { ...network, routers: ["10.65.10.200"] } }])
+  expect(rules.map((rule) => ruleWarnings(catalog, rule).map(({ message }) => message))).toEqual([
+    ["rule r0: allows nothing, because one side is IPv4 and the other IPv6"],
+    [],
+  ])
+})

@@ -6,3 +6,6 @@ export const labelsSchema = z
   .record(z.string().min(1).max(LABEL_MAX_CHARS), z.string().max(LABEL_MAX_CHARS))
   .refine((labels) => Object.keys(labels).length <= LABELS_MAX, `at most ${LABELS_MAX} labels`)
 export type Labels = z.infer<typeof labelsSchema>
+
+/** Compose puts it on the networks that it creates, and refers to them by name. */
+export const COMPOSE_NETWORK_LABEL = "com.docker.compose.network"

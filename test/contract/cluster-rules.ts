@@ -67,6 +67,14 @@ export function rulesContract(harness: () => Harness): void {
     expect([network.closed, network.flows, network.labels]).toEqual([undefined, true, { b: "2", c: "3" }])
   })
 
+  test("the labels of a network of Compose stay those of its file", async () => {
+    const { cluster } = await withNetwork(harness())
+    const labels = { "com.docker.compose.network": "default", "ovl.created-by": "docker" }
+    const { id } = (await cluster.createNetwork({ ...networkSpec("shop"), labels })).network
+    expect(await outcome(cluster.updateNetwork({ id, labels: { team: "a" } }))).toContain("labels_invalid")
+    expect((await cluster.updateNetwork({ id, closed: true, labels })).network.closed).toBe(true)
+  })
+
   test("a network whose endpoints may forge addresses cannot be closed", async () => {
     const { cluster } = await withNetwork(harness())
     const spec = { ...networkSpec("open"), allowSpoof: true }

@@ -77,9 +77,9 @@ export const VALUE_CODES = {
   },
   labels_invalid: {
     kinds: ["usage"],
-    means: "There are too many labels, or one is too long.",
-    causes: "A long text in a label.",
-    remedy: "Keep long texts elsewhere, and their names in the label.",
+    means: "There are too many labels, one is too long, or they may not be changed.",
+    causes: "A long text in a label, or `network update --label` for a network that Compose has created.",
+    remedy: "Keep long texts elsewhere, and their names in the label. Change the labels of Compose in its file.",
   },
   driver_unknown: {
     kinds: ["usage"],

@@ -1,4 +1,6 @@
 /** Changes the settings of a network that its endpoints do not depend on. */
+import { OvlError } from "../../base/errors.ts"
+import { COMPOSE_NETWORK_LABEL } from "../../model/labels.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Records } from "../draft.ts"
 import { requireFeature } from "../../model/features.ts"
@@ -7,7 +9,7 @@ import { updatedNetwork } from "../../model/network-settings.ts"
 import { recordKey } from "../../model/resources.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
-import { versionedRecord } from "../records.ts"
+import { readRecord, versionedRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, NETWORKS_LOCK, NODES_LOCK } from "../transactions.ts"
 import { networkOperations } from "./creation.ts"
@@ -19,10 +21,21 @@ export async function updateNetwork(
   params: Params<"updateNetwork">,
 ): Promise<Answer<"updateNetwork">> {
   // Under the second lock no older node joins between the check and the commit.
-  const { result, revision } = await transactions.run([NETWORKS_LOCK, NODES_LOCK], () =>
-    decideNetworkUpdate(store, params, timestamp(clock)),
-  )
+  const { result, revision } = await transactions.run([NETWORKS_LOCK, NODES_LOCK], () => {
+    const decision = decideNetworkUpdate(store, params, timestamp(clock))
+    checkComposeLabels(readRecord(store, "networks", params.id)!, decision.result)
+    return decision
+  })
   return { network: result, revision }
+}
+
+/** After `compose down`, Compose creates the network again, and its containers are refused if the labels differ. */
+function checkComposeLabels({ name, labels }: NetworkRecord, changed: NetworkRecord): void {
+  if (labels[COMPOSE_NETWORK_LABEL] === undefined || Bun.deepEquals(labels, changed.labels)) return
+  throw new OvlError("labels_invalid", `network ${name}: its labels are those of a Compose file`, {
+    kind: "usage",
+    hint: "change them in that file",
+  })
 }
 
 export function decideNetworkUpdate(

@@ -8,6 +8,7 @@ import type { NetworkRecord } from "../network.ts"
 import type { Problem } from "../node.ts"
 import { selectEndpoints } from "../services/members.ts"
 import { parseSelector } from "../services/selector.ts"
+import { type ResolvedRule, resolveRule } from "./resolve.ts"
 import type { RuleRecord, RuleView } from "./rule.ts"
 
 export function ruleView(catalog: Catalog, { id, networkId, ...rest }: RuleRecord): RuleView {
@@ -26,16 +27,26 @@ export function ruleWarnings(catalog: Catalog, rule: RuleRecord): Problem[] {
     const hint = nameHint(text, namesOn(catalog, network), listing)
     return { code: "rule_selects_nothing", message, hint, level: "warning" }
   })
+  if (mixesFamilies(resolveRule(catalog, rule))) {
+    const message = `${what}: allows nothing, because one side is IPv4 and the other IPv6`
+    warnings.push({ code: "rule_selects_nothing", message, hint: `ovl rule rm ${rule.id}`, level: "warning" })
+  }
   if (network.closed) return warnings
   const message = `${what}: has no effect while network ${network.name} is open`
   const hint = `when all rules are there: ovl network update ${network.name} --closed`
   return [...warnings, { code: "network_open", message, hint, level: "warning" }]
 }
 
-function selectsNothing(catalog: Catalog, { id, subnets, multicast }: NetworkRecord, text: string): boolean {
+function mixesFamilies({ from, to }: ResolvedRule): boolean {
+  return from.kind === "addresses" && to.kind === "addresses" && from.subnet.family !== to.subnet.family
+}
+
+function selectsNothing(catalog: Catalog, { id, subnets, multicast, routers }: NetworkRecord, text: string): boolean {
   const selector = parseSelector(text)
   if (selector.kind === "any" || (selector.kind === "name" && catalog.serviceNamed(id, text))) return false
   if (selector.kind !== "addresses") return selectEndpoints(catalog, id, selector).length === 0
+  // Any address may be behind a router.
+  if (routers) return false
   const ranges = [...subnets.map(({ subnet }) => subnet), "fe80::/10", ...(multicast ? GROUPS : [])]
   return !ranges.some((range) => subnetsOverlap(parseSubnet(range), selector.subnet))
 }

@@ -129,3 +129,16 @@ test("a label that a rule of the network selects is stored, unless the image has
   expect([catchUps, fit(admin), fit(admin, "healthy", admin)]).toEqual([1, { labels: admin }, {}])
   expect(labels.problems()).toMatchObject([{ code: "labels_omitted" }])
 })
+
+test("a rule takes no member from a service that selects a label of the image", () => {
+  const { labels, change, fit } = world()
+  const value = { id: "r", networkId: RED, from: "any", to: "label:role=web", ports: [], created: "" }
+  const web = { role: "web" }
+  change({ type: "rule", id: value.id, value }, selecting("label:role=db"))
+  let catchUps = 0
+  labels.onNewSelector(async () => catchUps++)
+  change(selecting("label:role=web"))
+  expect([catchUps, fit(web, "healthy", web)]).toEqual([1, { labels: web }])
+  change(selecting("label:role=db"))
+  expect([catchUps, fit(web, "healthy", web)]).toEqual([2, {}])
+})

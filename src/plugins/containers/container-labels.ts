@@ -8,7 +8,7 @@ import { FEATURES, nodesWithout } from "../../model/features.ts"
 import type { Labels } from "../../model/labels.ts"
 import type { Problem } from "../../model/node.ts"
 import { hasServiceLabels, isServiceLabel, MEMBERSHIP_LABEL, withMembership } from "../../model/services/from-labels.ts"
-import { parseSelector } from "../../model/services/selector.ts"
+import { labelSelectorText, parseSelector } from "../../model/services/selector.ts"
 import type { DockerContainer } from "../docker/docker-api.ts"
 
 /** A new selector is acknowledged after this time, also if Docker or the leader has not answered. */
@@ -38,6 +38,8 @@ export class ContainerLabels {
   #selected = new Set<string>()
   /** `<network id> <key>` for each key that a rule names. */
   #ofRules = new Set<string>()
+  /** `<network id> <selector>` of the services that select such a key. They keep the members that have it from an image. */
+  #ofBoth = new Set<string>()
   #isSupported = false
   /** Set while running containers get the labels that a new selector names. Never rejects. */
   catchingUp: Promise<unknown> | null = null
@@ -62,15 +64,20 @@ export class ContainerLabels {
 
   #followSelectors(): void {
     const { catalog, clock } = this.#o
-    const before = this.#selected.union(this.#ofRules)
+    const [before, ofBoth] = [this.#selected.union(this.#ofRules), this.#ofBoth]
     const rules = [...catalog.records("rules").values()]
-    const texts = Array.from(catalog.records("services").values(), ({ select }) => select)
-    this.#selected = new Set(texts.flatMap(labelKeyOf))
+    const services = [...catalog.records("services").values()]
+    this.#selected = new Set(services.flatMap(({ select }) => labelKeyOf(select)))
     this.#ofRules = new Set(
       rules.flatMap(({ networkId, from, to }) => [from, to].flatMap(labelKeyOf).map((key) => `${networkId} ${key}`)),
     )
+    const shared = services.filter(({ networkId, select }) =>
+      labelKeyOf(select).some((key) => this.#ofRules.has(`${networkId} ${key}`)),
+    )
+    this.#ofBoth = new Set(shared.map(({ networkId, select }) => `${networkId} ${select}`))
     const keys = this.#selected.union(this.#ofRules)
-    if (keys.values().every((key) => before.has(key) || isAlwaysStored(key))) return
+    const hasNewKey = keys.values().some((key) => !before.has(key) && !isAlwaysStored(key))
+    if (!hasNewKey && this.#ofBoth.symmetricDifference(ofBoth).size === 0) return
     const calls = Promise.all(Array.from(this.#listeners, (catchUp) => catchUp()))
     const done = waitAtMost(clock, CATCH_UP_MAX_MS, calls).then(() => {
       if (this.catchingUp === done) this.catchingUp = null
@@ -92,7 +99,9 @@ export class ContainerLabels {
     const all = Config?.Labels ?? {}
     // Docker gives a container the labels of its image, whose author must not open ports, take names or gain access.
     const isOwn = (key: string) => (imageLabels ? imageLabels[key] !== all[key] : stored?.[key] === all[key])
-    const { kept, omitted } = this.#choose(all, isOwn, (key) => this.#ofRules.has(`${networkId} ${key}`))
+    const isOnlyOfRule = (key: string) =>
+      this.#ofRules.has(`${networkId} ${key}`) && !this.#ofBoth.has(`${networkId} ${labelSelectorText(key, all[key]!)}`)
+    const { kept, omitted } = this.#choose(all, isOwn, isOnlyOfRule)
     if (id && omitted.keys.length > 0) this.#omitted.set(id, omitted)
     else if (id) this.#omitted.delete(id)
     if (!this.#isSupported) return undefined

@@ -6,6 +6,7 @@
 import { usesReservations } from "../../../agent/reservations/reclaim.ts"
 import { asOvlError, messageOf, nullIfNotFound, OvlError } from "../../../base/errors.ts"
 import { nodesWithout } from "../../../model/features.ts"
+import { COMPOSE_NETWORK_LABEL } from "../../../model/labels.ts"
 import { hasGateway, type NetworkRecord } from "../../../model/network.ts"
 import type { Problem } from "../../../model/node.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
@@ -31,8 +32,6 @@ import { KeyedQueue } from "../../../base/keyed-queue.ts"
  */
 const PRINTED_ID_KEPT_MS = 15_000
 const PRINTED_ID = /^[0-9a-f]{64}$/
-/** Compose refers to its networks by name. */
-const COMPOSE_LABEL = "com.docker.compose.network"
 /** How long a network that Docker is creating is waited for, and the pause between two requests. */
 const SHOWN_TIMEOUT_MS = 2_000
 const SHOWN_PAUSE_MS = 2
@@ -266,7 +265,7 @@ export class NetworkMirror {
     const [record] = await Promise.all([adopted, Promise.race([nameIsFree.promise, removed])])
     // Compose compares its own labels, which may differ between its versions.
     const steps = [removed, this.#create({ ...record, labels: { ...record.labels, ...Labels } }, Name)]
-    if (Labels?.[COMPOSE_LABEL] === undefined) {
+    if (Labels?.[COMPOSE_NETWORK_LABEL] === undefined) {
       this.#printed.set(Id, performance.now() + PRINTED_ID_KEPT_MS)
       // Without labels, so that filters find the network once.
       steps.push(this.#create({ ...record, labels: {} }, Id))
@@ -283,7 +282,7 @@ export class NetworkMirror {
     // Docker also finds a network by the beginning of its id.
     const present = await this.#c.api.network(record.name).catch(() => null)
     if (present?.Name === record.name && present.Driver === DRIVER) return
-    if (record.labels[COMPOSE_LABEL] !== undefined && this.#recent.names.includes(record.name)) this.#hasDeferred = true
+    if (record.labels[COMPOSE_NETWORK_LABEL] !== undefined && this.#recent.names.includes(record.name)) this.#hasDeferred = true
     else await this.#create(record, record.name)
   }
 
