@@ -282,7 +282,8 @@ export class NetworkMirror {
     // Docker also finds a network by the beginning of its id.
     const present = await this.#c.api.network(record.name).catch(() => null)
     if (present?.Name === record.name && present.Driver === DRIVER) return
-    if (record.labels[COMPOSE_NETWORK_LABEL] !== undefined && this.#recent.names.includes(record.name)) this.#hasDeferred = true
+    if (record.labels[COMPOSE_NETWORK_LABEL] !== undefined && this.#recent.names.includes(record.name))
+      this.#hasDeferred = true
     else await this.#create(record, record.name)
   }
 
