@@ -69,13 +69,6 @@ describeAsRoot("a closed network", () => {
     expect(inRed("cat /proc/net/nf_conntrack")).toBe("")
   })
 
-  test("prune does not offer to remove a network that has rules", () => {
-    two.ovl("network create kept")
-    two.ovl("rule add kept --from web --to db")
-    expect(two.try("network prune").stderr).toContain("nothing to remove")
-    two.ovl("network rm kept")
-  })
-
   test("with random rules and members, every connection has the fate that a model gives it", async () => {
     const walk = new RuleWalk(cluster.nodes, seededRandom())
     await walk.run(8)

@@ -14,11 +14,13 @@ function setUp() {
       unused("busy"),
       unused("kept"),
       unused("served"),
+      unused("ruled"),
     ],
     "list reservations": async () => [
       { id: "1", network: "kept", node: "n", container: "c", addresses: [], fixed: false },
     ],
     "list services": async () => [{ name: "web", network: "served" }],
+    "list rules": async () => [{ id: "1", network: "ruled" }],
     "remove networks": async (id: string, options?: unknown) => {
       if (id === "id-busy") throw new OvlError("network_in_use", "it has endpoints now", { kind: "conflict" })
       removed.push([id, options])
@@ -95,6 +97,7 @@ test("nothing to remove: exit 0; an error does not stop the others", async () =>
     "list networks": async () => [RED],
     "list reservations": async () => [],
     "list services": async () => [],
+    "list rules": async () => [],
   }
   expect(await ovl(line("network prune"), { client: none })).toEqual({
     status: 0,
