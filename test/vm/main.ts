@@ -9,6 +9,7 @@ import { nspawn } from "./scenarios/nspawn.ts"
 import { powerCut, reboot } from "./scenarios/reboot.ts"
 import { restore } from "./scenarios/restore.ts"
 import { nat, secure } from "./scenarios/secure.ts"
+import { rules } from "./scenarios/rules.ts"
 import { services } from "./scenarios/services.ts"
 import { systemd } from "./scenarios/systemd.ts"
 import { certificate, clock, fullDisk, logRotation } from "./scenarios/time.ts"
@@ -18,7 +19,7 @@ import { oneOf, runHarness, UsageError } from "../support/harness.ts"
 
 const SCENARIOS = [
   ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, paths, clouds],
-  ...[services, nspawn, systemd, faults, clock, certificate, fullDisk, logRotation],
+  ...[services, rules, nspawn, systemd, faults, clock, certificate, fullDisk, logRotation],
 ]
 
 const NAMES = SCENARIOS.map(({ name }) => name)
