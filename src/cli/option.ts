@@ -54,6 +54,8 @@ export interface TextOption extends OptionCommon {
   /** A path such as `~/x`, `$HOME/x` or `off` is refused. Without it, such a path is relative and causes a warning. */
   strictPath?: boolean
   choices?: readonly string[]
+  /** A second value is refused, where users may expect both to count. Otherwise the last one wins. */
+  once?: boolean
 }
 
 /** A whole number, or a duration (`90s`, `24h`, `1h30m`), which becomes milliseconds. */

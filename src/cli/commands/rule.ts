@@ -8,6 +8,7 @@ import { listCommand, removeCommand } from "../resource-commands.ts"
 import { optionMissing } from "../usage-error.ts"
 
 const RULES = { plural: "rules", kind: "rule", task: "Networks" } as const
+const SELECTOR = { kind: "text", value: "SELECTOR", once: true, suggests: "endpoint" } as const
 const SELECTORS = "a workload's name or alias, a service, label:KEY=VALUE, an address or CIDR, or any"
 
 export const ruleAdd = defineCommand({
@@ -23,8 +24,8 @@ export const ruleAdd = defineCommand({
   ],
   arguments: { network: { name: "NET", description: "The network's name or id", format: "network" } },
   options: {
-    from: { kind: "text", value: "SELECTOR", description: `The clients: ${SELECTORS}`, suggests: "endpoint" },
-    to: { kind: "text", value: "SELECTOR", description: "The servers, in the same forms", suggests: "endpoint" },
+    from: { ...SELECTOR, description: `The clients: ${SELECTORS}` },
+    to: { ...SELECTOR, description: "The servers, in the same forms" },
     port: {
       kind: "list",
       value: "N[-M][/tcp|udp]",

@@ -23,6 +23,8 @@ export function convert(
     case "flag":
       return parseFlag(given, texts.at(-1)!)
     case "text":
+      if (option.once && texts.length > 1)
+        throw invalidValue(given, "takes only one value", "run the command once for each value")
       return parseText(option, given, texts.at(-1)!, warn)
     case "integer":
       return checkBounds(option, given, integer(given, texts.at(-1)!))
