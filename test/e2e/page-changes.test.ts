@@ -316,6 +316,32 @@ describeUnless(NOT_ROOT, notInstalled("chromium"))("changes on the page", () => 
     await screenshot(page, "command")
   })
 
+  test("a refused flow is red and is allowed after a confirmation; a rule is text, and can be removed", async () => {
+    const markup = "label:a=<img src=x onerror=alert(1)>"
+    node.ovl("network create shop --closed --internal")
+    for (const name of ["front", "base"]) node.ovl(`run -d --name ${name} --network shop`)
+    node.ovl(["rule", "add", "shop", "--from", markup, "--to", "base"])
+    node.ovl("rule add shop --from base --to front --port icmp")
+    node.exec("base", "ping -c1 front")
+    const ping = () => node.try("exec front -- ping -c1 -W0.2 base").status
+    expect(ping()).toBe(1)
+    await go("Flows")
+    await see("ovl rule add shop --from front --to base --port icmp")
+    expect([await page.locator("path.refused").count(), await page.locator("main img").count()]).toEqual([1, 0])
+    await screenshot(page, "flows")
+    await confirm("Allow", "front to base on icmp")
+    await see("refused, now allowed")
+    node.exec("front", "ping -c1 base")
+    await confirm("Remove", `${markup} to base`)
+    await see(/^ovl rule rm/)
+    expect(node.json<unknown[]>("rule ls shop")).toHaveLength(2)
+    expect(changes.map((each) => each.replace(/\w{16}$/, "ID"))).toEqual([
+      "POST /api/v1/rules",
+      "DELETE /api/v1/rules/ID",
+    ])
+  })
+
+  // The last test, since it logs out.
   test("typed text outlives another key, another screen, a reload and a new login, but not Log out", async () => {
     put("app/one", "1")
     put("app/two", "2")
@@ -340,30 +366,5 @@ describeUnless(NOT_ROOT, notInstalled("chromium"))("changes on the page", () => 
     expect(stored("app/one")).toBe("1 and more")
     await button("Log out").click()
     expect(await page.evaluate(() => Object.keys(sessionStorage))).toEqual([])
-  })
-
-  test("a refused flow is red and is allowed after a confirmation; a rule is text, and can be removed", async () => {
-    const markup = "label:a=<img src=x onerror=alert(1)>"
-    node.ovl("network create shop --closed --internal")
-    for (const name of ["front", "base"]) node.ovl(`run -d --name ${name} --network shop`)
-    node.ovl(["rule", "add", "shop", "--from", markup, "--to", "base"])
-    node.ovl("rule add shop --from base --to front --port icmp")
-    node.exec("base", "ping -c1 front")
-    const ping = () => node.try("exec front -- ping -c1 -W0.2 base").status
-    expect(ping()).toBe(1)
-    await go("Flows")
-    await see("ovl rule add shop --from front --to base --port icmp")
-    expect([await page.locator("path.refused").count(), await page.locator("main img").count()]).toEqual([1, 0])
-    await screenshot(page, "flows")
-    await confirm("Allow", "front to base on icmp")
-    await see("refused, now allowed")
-    node.exec("front", "ping -c1 base")
-    await confirm("Remove", `${markup} to base`)
-    await see(/^ovl rule rm/)
-    expect(node.json<unknown[]>("rule ls shop")).toHaveLength(2)
-    expect(changes.map((each) => each.replace(/\w{16}$/, "ID"))).toEqual([
-      "POST /api/v1/rules",
-      "DELETE /api/v1/rules/ID",
-    ])
   })
 })
