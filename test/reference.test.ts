@@ -16,7 +16,7 @@ test("every command, option, code and event has its place", () => {
   for (const command of COMMANDS) expect(all).toContain(`\n## ${invocationOf(command)}\n`)
   const options = COMMANDS.flatMap((command) => Object.entries(command.options))
   for (const [name, option] of options)
-    expect(pages.get("configuration.md")! + all).toContain(`\`${variableOf(name, option)}\``)
+    expect(all).toContain(option.commandLineOnly ? `\`--${name}` : `\`${variableOf(name, option)}\``)
   for (const code of allCodes()) expect(pages.get("errors.md")).toContain(`\n| \`${code}\` |`)
   for (const type of EVENT_TYPES) expect(pages.get("events.md")).toContain(`\n| \`${type}\` |`)
 })
