@@ -27,7 +27,9 @@ def attempt(name, address, port):
     if kind == SOCK_STREAM: return watch(sock, lambda sock: connected(sock, name), select.EPOLLOUT)
     number = (os.getpid() * 251 + sock.fileno()) % 0x7000
     sock.send(name.encode() if kind == SOCK_DGRAM else struct.pack("!BBHHH", 128 if is6 else 8, 0, 0xf7ff - number, number, 0))
-    is_answer = lambda data: kind == SOCK_DGRAM or data[0 if is6 else 20] == (129 if is6 else 0)
+    # Until it is connected, a raw socket also receives the replies to other attempts.
+    reply = (129 if is6 else 0, number)
+    is_answer = lambda data: kind == SOCK_DGRAM or struct.unpack_from("!B3xH", data, 0 if is6 else 20) == reply
     watch(sock, lambda sock: is_answer(sock.recv(999)) and passed.add(name))
 listeners = []
 for member in task["members"]:
