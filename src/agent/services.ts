@@ -27,7 +27,7 @@ export interface Services {
   endpoints: Endpoints
   connections: Pick<NetworkConnections, "connect" | "disconnect">
   workloads: Workloads
-  dataplane: Pick<DataPlane, "localNetwork" | "kernelView" | "requireFreePorts">
+  dataplane: Pick<DataPlane, "localNetwork" | "kernelView" | "requireFreePorts" | "closingPorts">
   /** Left out with a fake kernel. */
   tunnel?: Pick<TunnelManager, "view" | "requireWireguard">
   events: Events

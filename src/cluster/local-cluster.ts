@@ -144,7 +144,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     ...storedCalls(context),
     ...registryCalls(context),
     removeService: (params) => removeService(context, params).finally(() => sweeper.sweepAfterLast()),
-    applyFile: (params) => applyFile(context, catalog, params).finally(() => sweeper.sweepAfterLast()),
+    applyFile: (params) => applyFile(context, catalog, params).finally(() => params.dryRun || sweeper.sweepAfterLast()),
     awaitChange: (params) => awaitChange(context, { catalog, convergence }, params),
     info: async () => clusterInfo(context, record, stream),
     awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker: requester = self }) => {

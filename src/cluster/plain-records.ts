@@ -79,7 +79,7 @@ function recordExists(kind: string, name: string): OvlError {
   return new OvlError("record_exists", `${kind} ${name}: the name is taken`, { kind: "conflict", hint })
 }
 
-export function recordsExhausted(kind: string, limit: string): OvlError {
+export function recordsExhausted(kind: string, limit: string, owner = "the cluster"): OvlError {
   const hint = `remove some with ovl ${kind} rm`
-  return new OvlError("records_exhausted", `the cluster has ${limit}, which is the limit`, { kind: "conflict", hint })
+  return new OvlError("records_exhausted", `${owner} has ${limit}, which is the limit`, { kind: "conflict", hint })
 }

@@ -1,6 +1,7 @@
 /** ovl's own routes and the client: results and errors of each. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { appendFileSync, writeFileSync } from "node:fs"
+import { readRecord, writeRecord } from "../../src/cluster/records.ts"
 import { answer, refusal } from "./api-answers.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 import { until } from "../support/wait.ts"
@@ -40,6 +41,25 @@ describe("networks", () => {
     }
     await client.remove("networks", "red")
     expect(await client.list("networks")).toEqual([])
+  })
+
+  test("warn of a label that was not there, and of the rules that go with them", async () => {
+    const own = await openFixture()
+    try {
+      const { client } = own
+      for (const { id } of await client.list("nodes"))
+        await own.store.transact({
+          compare: [],
+          operations: writeRecord("nodes", { ...readRecord(own.store, "nodes", id)!, version: "0.3.0" }),
+        })
+      await client.create("networks", { name: "red", labels: { a: "1" } })
+      const { labels, problems } = await client.updateNetwork("red", { removeLabels: ["a", "b"] })
+      expect([labels, problems?.map(({ message }) => message)]).toEqual([{}, ["network red had no label b"]])
+      await client.create("rules", { network: "red", from: "a", to: "b" })
+      expect(await client.remove("networks", "red")).toMatchObject([{ message: "network red: 1 rule removed with it" }])
+    } finally {
+      await own.close()
+    }
   })
 
   test("in use are removed only with force", async () => {

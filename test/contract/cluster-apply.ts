@@ -50,6 +50,16 @@ export function applyContract(harness: () => Harness): void {
     expect(await refusal({ red: RED, RED })).toContain("the file has it twice")
   })
 
+  test("a second run needs the confirmation that the first one needed, from the same nodes", async () => {
+    const { cluster, apply } = await upgraded(harness())
+    const red = { ...RED, services: { web: { port: 80, publish: ["8080:80"] } } }
+    await apply({ red })
+    const tightened = { name: "shop", networks: { red: { ...red, rules: [] } }, prune: true }
+    expect((await cluster.applyFile(tightened)).stopsTraffic).toBe(true)
+    expect(await cluster.applyFile(tightened)).toMatchObject({ changes: [], stopsTraffic: true, networkIds: null })
+    expect((await cluster.applyFile({ name: "shop", networks: { red } })).stopsTraffic).toBe(false)
+  })
+
   test("a file is refused while a node is older, and names it", async () => {
     const { cluster } = harness()
     expect(await outcome(cluster.applyFile({ networks: { red: {} } }))).toMatch(/nodes_too_old.*swarm-02 \(0\.1\.0\)/)

@@ -49,7 +49,7 @@ export function rulesContract(harness: () => Harness): void {
       operations: [...rules.flatMap((each) => writeRecord("rules", each)), count.operation],
     })
     await add("last")
-    expect(await outcome(add("more"))).toContain("a network with 2000 rules")
+    expect(await outcome(add("more"))).toContain("network red has 2000 rules, which is the limit")
     await add("more", (await cluster.createNetwork(networkSpec("green"))).network.id)
   })
 

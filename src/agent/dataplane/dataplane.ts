@@ -256,6 +256,11 @@ export class DataPlane {
     return this.#firewall.settled()
   }
 
+  /** Runs a removal that waits for `portsSettled`. Errors: those of `remove`; port_not_closed. */
+  closingPorts(remove: () => Promise<void>): Promise<void> {
+    return this.#firewall.closingPorts(remove)
+  }
+
   /** Hidden and workload namespaces. Returns the same set while nothing changes. */
   watchedNamespaces(): ReadonlySet<NamespacePath> {
     const hidden = [...this.#programmed.networks.values()].map(({ netns }) => netns)

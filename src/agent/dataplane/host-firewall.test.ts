@@ -86,6 +86,24 @@ describe("while iptables runs in the background", () => {
     expect(writes.mock.calls.map(([{ vxlan }]) => vxlan?.members.length)).toEqual([1, 2])
   })
 
+  test("a removal fails if its port stays published, and a later one without ports does not", async () => {
+    iptables.resolve()
+    const endpoints = [record(1, "8080:80"), record(2), record(3, "8081:80"), record(4, "8082:80")]
+    for (const each of endpoints) await attach(each)
+    const remove = (at: number) =>
+      dataplane.closingPorts(() => {
+        change({ type: "endpoint", id: endpoints[at]!.id, value: null })
+        return dataplane.portsSettled()
+      })
+    await remove(2)
+    for (const write of ["changePublishedPorts", "applyFirewall"] as const)
+      spyOn(kernel, write).mockImplementation(() => {
+        throw new Error("no memory")
+      })
+    await expect(remove(0)).rejects.toThrow("still published: 0.0.0.0:8080->80/tcp: firewall: no memory")
+    await remove(1)
+  })
+
   test("an attach fails if its endpoint is removed meanwhile, and leaves no rules", async () => {
     const endpoint = record(1)
     const attached = attach(endpoint)

@@ -3,7 +3,7 @@
  * that does not touch the rules costs nothing; the rules themselves are only read when other programs may have changed
  * them. One job reads and writes them, in the background wherever iptables has to run.
  */
-import { asOvlError, type OvlError, tryOr } from "../../base/errors.ts"
+import { asOvlError, OvlError, tryOr } from "../../base/errors.ts"
 import { runBlocking, SerialJob, type Steps } from "../../base/steps.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { FirewallState, PublishedPort } from "../../model/firewall.ts"
@@ -117,6 +117,23 @@ export class HostFirewall {
   async settled(): Promise<void> {
     await this.#write
     await this.#stale.done
+  }
+
+  /** Runs a removal that waits for `settled`. Errors: those of `remove`; port_not_closed. */
+  async closingPorts(remove: () => Promise<void>): Promise<void> {
+    const before = this.#unclosedPorts()
+    await remove()
+    const { added } = portChanges(before, this.#unclosedPorts())
+    if (added.length === 0) return
+    const message = `still published: ${added.map(formatPortMapping).join(", ")}: ${this.#failure!.message}`
+    throw new OvlError("port_not_closed", message, {
+      hint: "the rest is done, and the daemon retries; see `ovl status`",
+    })
+  }
+
+  /** The ports that a failed write has left in the kernel. */
+  #unclosedPorts(): readonly PublishedPort[] {
+    return this.#failure ? portChanges(this.#published ?? NO_PORTS, this.#wantedPorts()).gone : NO_PORTS
   }
 
   /** Calls `create` when the rules cover `needs`, synchronously if they do. Errors: those of the write and of `create`. */

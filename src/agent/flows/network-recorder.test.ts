@@ -1,4 +1,4 @@
-import { afterAll, expect, test } from "bun:test"
+import { afterAll, expect, mock, test } from "bun:test"
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
@@ -32,4 +32,17 @@ test.each([
   expect([answer.isLate, answer.began, recorder.isUnused]).toEqual([true, began, false])
   clock.advance(FLOW_RETENTION_MS)
   expect(recorder.isUnused).toBe(true)
+})
+
+test("a reading that cannot be counted is a warning, and a gap in the record", async () => {
+  const [clock, kernel, log] = [new ManualClock(), new FakeKernel(), { ...silentLog, warn: mock() }]
+  const undecodable = Iterator.from([0]).map((): never => {
+    throw new Error("truncated element")
+  })
+  kernel.flows.read = () => ({ isNew: false, flows: undecodable, overflowAgesMs: {} })
+  const options = { nodeId: "n", catalog: new Catalog(), kernel, clock, log, isLocal: () => true }
+  const recorder = new NetworkRecorder(options, NETWORK, join(directory, "uncounted.json"))
+  const answer = await recorder.answer({ networkId: NETWORK, withinMs: FLOW_RETENTION_MS, rowsMax: 1, cursors: {} })
+  expect(log.warn.mock.calls).toMatchObject([["cannot count flows", { why: "truncated element" }]])
+  expect(answer.losses).toEqual({ interrupted: clock.now() })
 })

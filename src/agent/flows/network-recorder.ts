@@ -153,7 +153,11 @@ export class NetworkRecorder {
     this.#pending++
     this.#counted = this.#counted
       .then(work)
-      .catch((error) => this.#o.log.debug("cannot delete idle flows", { netns: this.netns, why: messageOf(error) }))
+      .catch((error) => {
+        this.#o.log.warn("cannot count flows", { netns: this.netns, why: messageOf(error) })
+        this.#history.lose("interrupted", this.#o.clock.now())
+        this.#saveSoon()
+      })
       .finally(() => this.#pending--)
   }
 
@@ -172,7 +176,10 @@ export class NetworkRecorder {
     if (isNew) this.#save()
     const unwanted = (set: KernelFlow[]) =>
       set.length > CROWDED_FLOWS ? set : set.filter(({ ageMs }) => ageMs > IDLE_MS)
-    await this.#delete([...sets.values()].flatMap(unwanted))
+    // They stay counted, and the next reading tries again.
+    await this.#delete([...sets.values()].flatMap(unwanted)).catch((error) =>
+      this.#o.log.debug("cannot delete idle flows", { netns: this.netns, why: messageOf(error) }),
+    )
   }
 
   async #delete(flows: KernelFlow[]): Promise<void> {

@@ -46,9 +46,7 @@ export const endpointRoutes: Route[] = [
     operationId: "detachEndpoint",
     summary: "Detach an endpoint of this node",
     change: "detach",
-    async handle({ endpoints, params }) {
-      await endpoints.detach(params.ref!)
-    },
+    handle: ({ dataplane, endpoints, params }) => dataplane.closingPorts(() => endpoints.detach(params.ref!)),
   }),
   route({
     method: "POST",

@@ -6,6 +6,7 @@ import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"
 import { nameSchema } from "../../model/names.ts"
 import { type NetworkRecord, networkUpdateSchema, type NetworkView } from "../../model/network.ts"
+import type { Problem } from "../../model/node.ts"
 import { endpointView, networkProblems, networkView, spoofWithoutMulticast } from "../../model/views.ts"
 import { type Route, route, flagSchema } from "../route.ts"
 import { requireFeature } from "../../model/features.ts"
@@ -71,11 +72,13 @@ export const networkRoutes: Route[] = [
       const { node, dataplane, params } = call
       // The leader checks too, but an older one does not know the call.
       requireFeature(node.catalog, "rules", "network update")
-      const { id, name } = node.catalog.get("networks", params.ref!)
+      const { id, name, labels } = node.catalog.get("networks", params.ref!)
       const { network, revision } = await node.cluster.updateNetwork({ id, ...body })
       const hint = "it may still be open between workloads there; see `ovl status` there, then repeat the command"
       const ifUnconfirmed = body.closed ? hint : undefined
       const problems = await settle(call, { what: `network ${name}`, revision, networkIds: [id], ifUnconfirmed })
+      const absent = (body.removeLabels ?? []).filter((key) => !Object.hasOwn(labels, key))
+      problems.push(...absent.map((key) => labelAbsent(name, key)))
       return withProblems(show(dataplane, await node.completeCatalog([id]), network), problems)
     },
   }),
@@ -83,13 +86,17 @@ export const networkRoutes: Route[] = [
     ...remove,
     summary: "Remove a network; with force, its endpoints too; with prune, only if no stopped container needs it",
     query: z.strictObject({ force: flagSchema, prune: flagSchema }),
+    answer: { status: 204, mayWarn: true },
     async handle({ node, params, query, waitFor }) {
+      const { id, name } = node.catalog.get("networks", params.ref!)
+      const rules = [...node.catalog.rulesOf(id)].length
       const { revision } = await node.cluster.removeNetwork({
-        id: node.catalog.get("networks", params.ref!).id,
+        id,
         force: query.force,
         ...(query.prune && usesReservations(node) && { prune: { exceptNode: null } }),
       })
       await waitFor(revision)
+      return rules > 0 ? [rulesRemoved(name, rules)] : []
     },
   }),
   route({
@@ -116,12 +123,21 @@ export const networkRoutes: Route[] = [
     answer: { status: 204 },
     change: "network disconnect",
     object: ({ params, body }) => `${body.workload}.${params.ref}`,
-    async handle({ connections, params, body }) {
-      await connections.disconnect(params.ref!, body.workload)
-    },
+    handle: ({ dataplane, connections, params, body }) =>
+      dataplane.closingPorts(() => connections.disconnect(params.ref!, body.workload)),
   }),
 ]
 
 function show(dataplane: Services["dataplane"], catalog: Catalog, network: NetworkRecord): NetworkView {
   return networkView(catalog, network, dataplane.localNetwork(network.id))
+}
+
+function labelAbsent(network: string, key: string): Problem {
+  const hint = `\`ovl network inspect ${network}\` shows its labels`
+  return { code: "label_absent", message: `network ${network} had no label ${key}`, hint, level: "warning" }
+}
+
+function rulesRemoved(network: string, count: number): Problem {
+  const message = `network ${network}: ${count} ${count === 1 ? "rule" : "rules"} removed with it`
+  return { code: "rules_removed", message, hint: "a new network of this name starts without rules", level: "warning" }
 }

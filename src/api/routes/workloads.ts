@@ -58,8 +58,8 @@ export const workloadRoutes: Route[] = [
     query: z.strictObject({ force: flagSchema }),
     answer: { status: 204 },
     change: "rm",
-    handle: ({ node, workloads, params, query }) =>
-      withNodeHint(node, params.name!, () => workloads.remove(params.name!, { force: query.force })),
+    handle: ({ node, dataplane, workloads, params, query }) =>
+      dataplane.closingPorts(() => withNodeHint(node, params.name!, () => workloads.remove(params.name!, query))),
   }),
   route({
     method: "POST",
@@ -70,8 +70,8 @@ export const workloadRoutes: Route[] = [
     body: stopSchema,
     answer: { status: 204 },
     change: "stop",
-    handle: ({ node, workloads, params, body }) =>
-      withNodeHint(node, params.name!, () => workloads.stop(params.name!, body)),
+    handle: ({ node, dataplane, workloads, params, body }) =>
+      dataplane.closingPorts(() => withNodeHint(node, params.name!, () => workloads.stop(params.name!, body))),
   }),
   route({
     method: "POST",

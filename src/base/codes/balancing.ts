@@ -87,8 +87,9 @@ export const BALANCING_CODES = {
     problem: "warning",
     means:
       "A member gets no connections from the published ports of its service. The service's address still reaches it.",
-    causes: "Its replies would not return through its host: it has no egress, or a default route by a router.",
-    remedy: "Give it a default route by its host, such as ovl's egress.",
+    causes:
+      "Its replies would not return through its host: it has no egress, or a default route by a router. Or the service has more than 16,384 members, the most that its ports reach.",
+    remedy: "Give it a default route by its host, such as ovl's egress. Split a service that is too large.",
   },
   service_unavailable: {
     kinds: [],

@@ -34,6 +34,20 @@ export const RULE_CODES = {
     causes: "Rules take effect only in a closed network. A file without `closed: true` opens its network.",
     remedy: "`ovl network update NAME --closed`, when all rules are there.",
   },
+  label_absent: {
+    kinds: [],
+    problem: "warning",
+    means: "A label that was to be removed did not exist. The other changes were made.",
+    causes: "A mistyped key, KEY=VALUE in place of KEY, or a repeated command.",
+    remedy: "`ovl network inspect NAME` shows the labels.",
+  },
+  rules_removed: {
+    kinds: [],
+    problem: "warning",
+    means: "The rules of a network were removed with it.",
+    causes: "`ovl network rm` of a network with rules.",
+    remedy: "Keep rules in a file for `ovl apply`; `ovl export` writes one.",
+  },
   rules_refused: {
     kinds: ["failed", "unavailable"],
     means:

@@ -112,6 +112,12 @@ export const WORKLOAD_CODES = {
     causes: "Many single ports in place of a range.",
     remedy: "Publish ranges: `-p 8000-8099:8000-8099` counts as one.",
   },
+  port_not_closed: {
+    kinds: ["failed"],
+    means: "The workload or endpoint has ended, but its published port is still in the kernel.",
+    causes: "The firewall rules could not be written; the message says why.",
+    remedy: "The daemon retries. `ovl status` shows the problem until it succeeds.",
+  },
   port_taken: {
     kinds: ["conflict"],
     means: "A port of the node is in use.",

@@ -37,7 +37,7 @@ export const flows = defineCommand({
     const client = await context.client()
     const read = () => client.flows(context.arguments.network, { refused, since })
     const report = await withProgress(context, read(), "asking the nodes")
-    if (follow) return untilInterrupted((signal) => followFlows(context, report, read, signal)).then(() => 0)
+    if (follow) return untilInterrupted((signal) => followFlows(context, report, read, signal))
     context.writeResult(report.flows, () => table(columnsOf(context), report.flows))
     return writeCoverage(context, report)
   },
@@ -66,22 +66,23 @@ function writeCoverage(context: BaseContext, { network, since, complete, problem
   return complete ? 0 : DEGRADED
 }
 
-/** Waits for a daemon that restarts. */
+/** Waits for a daemon that restarts. Resolves to the exit status of the last reading, which covers the earlier ones. */
 async function followFlows(
   context: BaseContext,
   first: FlowReport,
   read: () => Promise<FlowReport>,
   signal: AbortSignal,
-) {
+): Promise<number> {
   const show = changeWriter(context)
   show(first)
-  for (let [isLost, tookMs] = [false, 0]; ; ) {
+  for (let [last, isLost, tookMs] = [first, false, 0]; ; ) {
     // A large network is not read all the time.
     await context.sleep(Math.max(FOLLOW_PAUSE_MS, tookMs))
-    if (signal.aborted) return
+    if (signal.aborted) return last.complete && !isLost ? 0 : DEGRADED
     const start = context.now()
     try {
-      show(await read())
+      last = await read()
+      show(last)
       isLost = false
     } catch (thrown) {
       const error = asOvlError(thrown)

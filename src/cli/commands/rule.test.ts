@@ -1,4 +1,5 @@
-import { expect, test } from "bun:test"
+import { expect, mock, test } from "bun:test"
+import { OvlError } from "../../base/errors.ts"
 import { ovl } from "../testing.ts"
 import { line } from "./fixtures.ts"
 
@@ -11,4 +12,28 @@ test.each([
 ])("%s is refused without a daemon", async (words, why) => {
   const { status, stderr } = await ovl(line(words))
   expect([status, stderr]).toEqual([2, expect.stringContaining(why)])
+})
+
+test("the variables of other commands do not become part of a rule", async () => {
+  const create = mock(async (_spec: object) => ({ id: "1" }))
+  const world = { env: { OVL_PORT: "80", OVL_FROM: "any", OVL_TO: "any" }, client: { "create rules": create } }
+  expect((await ovl(line("rule add red"), world)).status).toBe(2)
+  await ovl(line("rule add red --from a --to b"), world)
+  expect(create.mock.calls).toEqual([[{ network: "red", from: "a", to: "b", ports: [] }]])
+})
+
+test.each([
+  ["complete", 0, [true, true]],
+  ["complete again", 0, [false, true]],
+  ["incomplete", 7, [true, false]],
+  ["not available", 7, [true, null]],
+])("flows -f ends when the record is %s: exit %d", async (_, status, answers) => {
+  const left = [...answers]
+  const flows = async () => {
+    const complete = left.shift()
+    if (left.length === 0) process.emit("SIGINT")
+    if (complete === null) throw new OvlError("no_daemon", "connection refused", { kind: "unavailable" })
+    return { network: "red", since: "2026-01-01T00:00:00Z", complete, problems: [], flows: [] }
+  }
+  expect((await ovl(line("flows red -f"), { client: { flows } })).status).toBe(status)
 })

@@ -8,7 +8,8 @@ import { listCommand, removeCommand } from "../resource-commands.ts"
 import { optionMissing } from "../usage-error.ts"
 
 const RULES = { plural: "rules", kind: "rule", task: "Networks" } as const
-const SELECTOR = { kind: "text", value: "SELECTOR", once: true, suggests: "endpoint" } as const
+/** A rule is what its command line says: a variable or the configuration file must not change whom it admits. */
+const SELECTOR = { kind: "text", value: "SELECTOR", once: true, suggests: "endpoint", commandLineOnly: true } as const
 const SELECTORS = "a workload's name or alias, a service, label:KEY=VALUE, an address or CIDR, or any"
 
 export const ruleAdd = defineCommand({
@@ -29,6 +30,7 @@ export const ruleAdd = defineCommand({
     port: {
       kind: "list",
       value: "N[-M][/tcp|udp]",
+      commandLineOnly: true,
       description: "A port, a range, or icmp; with a service in --to, the service's port (default: everything)",
     },
   },

@@ -54,6 +54,8 @@ test("all conditions, with the present state", async () => {
     ["member=web/A", "member A of service web is passing"],
     ["member=web/b:critical", "member b of service web is critical: refused"],
     ["member=web/c:gone", "service web has no member c"],
+    // A service from labels ends with its last member.
+    ["member=db/a:gone", "there is no service db"],
   ])
     expect([condition, await ovl(["wait", "--for", condition!], world)]).toEqual([
       condition!,

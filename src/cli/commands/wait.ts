@@ -16,7 +16,7 @@ export const wait = defineCommand({
   path: ["wait"],
   task: "Inspect and troubleshoot",
   summary: "Wait for a condition of nodes, networks, endpoints, workloads or services",
-  details: `Conditions: ${CONDITIONS.join(", ")}. The first state is the default. nodes=N requires at least N nodes alive. Workloads are those of this node. A service is passing if one of its members is. Several conditions must hold at the same time. Also waits for the daemon to start. For an exited workload, prints the exit status of its command. Exits 1 after the timeout, 6 if there is still no daemon.`,
+  details: `Conditions: ${CONDITIONS.join(", ")}. The first state is the default. gone also holds for a name that never existed, and for any member of such a service. nodes=N requires at least N nodes alive. Workloads are those of this node. A service is passing if one of its members is. Several conditions must hold at the same time. Also waits for the daemon to start. For an exited workload, prints the exit status of its command. Exits 1 after the timeout, 6 if there is still no daemon.`,
   examples: [
     { what: "Until the cluster is ready", line: "ovl wait --for leader --for nodes=3" },
     { what: "Until a job has ended", line: "ovl wait --for workload=job:exited --timeout 10m" },

@@ -1,13 +1,13 @@
 /** Handling of Ctrl-C: the normal end of commands such as `events -f`, and an explained interruption of others. */
 
 /** Runs `work` with an abort signal that fires on SIGINT and SIGTERM. */
-export async function untilInterrupted(work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+export async function untilInterrupted<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const stop = new AbortController()
   const end = () => stop.abort()
   const signals = ["SIGINT", "SIGTERM"] as const
   for (const signal of signals) process.on(signal, end)
   try {
-    await work(stop.signal)
+    return await work(stop.signal)
   } finally {
     for (const signal of signals) process.off(signal, end)
   }

@@ -49,12 +49,17 @@ export function concernedBy(catalog: Catalog, steps: readonly Step[]) {
   const changed = steps.filter(({ action }) => !["none", "foreign", "keep"].includes(action))
   const services = changed.filter((step) => step.kind === "service")
   const idsOf = (network: string) => catalog.findNetwork(network)?.id ?? []
-  const isPublished = services.some(({ found, wanted }) => found?.publish.length || wanted?.publish?.length)
+  // What the first run changed is unknown by now, so any part of the file may be unconfirmed.
+  const isRepeated = changed.length === 0
+  const isPublished = (isRepeated ? steps : changed).some(
+    (step) => step.kind === "service" && (step.found?.publish.length || step.wanted?.publish?.length),
+  )
   const isClosing = (step: Step) => step.kind === "network" && step.found && step.wanted?.closed
   return {
     networkIds: isPublished ? null : [...new Set(steps.map(({ network }) => network))].flatMap(idsOf),
     serviceIds: services.flatMap(({ network, name }) => catalog.serviceNamed(`${idsOf(network)}`, name)?.id ?? []),
-    stopsTraffic: changed.some((step) => isClosing(step) || (step.kind !== "network" && step.found !== undefined)),
+    stopsTraffic:
+      isRepeated || changed.some((step) => isClosing(step) || (step.kind !== "network" && step.found !== undefined)),
   }
 }
 

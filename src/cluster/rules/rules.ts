@@ -44,8 +44,10 @@ export function decideRule(store: Records, rule: RuleRecord): Decision<RuleRecor
   if (present) return { compare: [], operations: [], result: present }
   const count = changeCount(store, "rules", 1)
   if (count.value > RULES_MAX) throw recordsExhausted("rule", `${RULES_MAX} rules`)
-  if (count.value > NETWORK_RULES_MAX && isFull(store, rule.networkId))
-    throw recordsExhausted("rule", `a network with ${NETWORK_RULES_MAX} rules`)
+  if (count.value > NETWORK_RULES_MAX && isFull(store, rule.networkId)) {
+    const { name } = readRecord(store, "networks", rule.networkId)!
+    throw recordsExhausted("rule", `${NETWORK_RULES_MAX} rules`, `network ${name}`)
+  }
   return {
     compare: [{ key: network, exists: true }, count.compare],
     operations: [...writeRecord("rules", rule), count.operation],
