@@ -25,6 +25,9 @@ export const NETWORKS_CURSOR_KEY = "ovl/cursors/networks"
 /** The number of the tunnel address that was assigned last. */
 export const TUNNEL_CURSOR_KEY = "ovl/cursors/tunnel"
 
+/** Gets a new value whenever a tenant is created or removed. Writes that depend on the owner of a key compare it. */
+export const TENANTS_CHANGED_KEY = "ovl/tenants-changed"
+
 export const ALIVE_PREFIX = "ovl/alive/"
 
 export const networkNameKey = (tenant: string, name: string): string => `ovl/network-names/${tenant}/${foldName(name)}`
@@ -91,6 +94,10 @@ export function nodeLease(nodeId: string): string {
 export function kvKey(key: string): string {
   return `${KV_PREFIX}${key}`
 }
+
+/** Consul keys of tenants are in this folder. */
+export const TENANT_KEYS_FOLDER = "tenants/"
+export const tenantKeysPrefix = (tenant: string): string => `${TENANT_KEYS_FOLDER}${tenant}/`
 
 /** The store's key for Docker's record of a network. */
 export function dockerKey(kvPrefix: string, networkId: string): string {

@@ -21,11 +21,13 @@ export interface Entry {
   lease: string | null
 }
 
-/** A condition on a key or a lease. `modRevision` 0: the key does not exist. */
+/** A condition on a key, a lease or a prefix. `modRevision` 0: the key does not exist. */
 export type Compare =
   | { key: string; modRevision: number }
   | { key: string; exists: boolean }
   | { lease: string; exists: boolean }
+  /** Needs the feature `tenants` on all servers. */
+  | { prefix: string; isEmpty: boolean }
 
 export type Operation =
   /**
@@ -105,6 +107,8 @@ export interface SessionSpec {
   checks: string[]
   /** Those of `checks` that the client gave as `ServiceChecks`. Needs the feature `registry` on all servers. */
   serviceChecks?: string[]
+  /** The owner; not interpreted. Needs the feature `tenants` on all servers. */
+  tenant?: string
 }
 
 export interface Session extends SessionSpec {
@@ -121,7 +125,9 @@ export type KvVerb =
   | { verb: "set"; key: string; value: Uint8Array; flags: bigint }
   | { verb: "cas"; key: string; value: Uint8Array; flags: bigint; index: number }
   | { verb: "lock" | "unlock"; key: string; value: Uint8Array; flags: bigint; session: string }
-  | { verb: "delete" | "get" | "get-or-empty" | "get-tree" | "check-not-exists"; key: string }
+  | { verb: "delete" | "get" | "get-or-empty" | "check-not-exists"; key: string }
+  /** `except` as below; it needs the feature `tenants` on all servers. */
+  | { verb: "get-tree"; key: string; except?: string[] }
   | { verb: "delete-cas" | "check-index"; key: string; index: number }
   /** Deletes the keys that begin with `key`, except those that begin with one of `except`. */
   | { verb: "delete-tree"; key: string; except?: string[] }
@@ -192,18 +198,25 @@ export interface KeyNames {
   revision: number
 }
 
+export interface PageOptions {
+  after?: string
+  limit?: number
+  /** Keys outside it are skipped without being read. */
+  scope?: KeyScope
+}
+
 /** Read operations, of the present state (`Store`) or of one revision (`View`). */
 export interface StoreReads {
   /** The latest revision that reads show. It is committed and never goes back. */
   readonly revision: number
   get(key: string): Entry | undefined
   /** Returns at most `limit` entries with the prefix, in byte order, after the key `after`. */
-  range(prefix: string, options?: { after?: string; limit?: number }): Range
+  range(prefix: string, options?: PageOptions): Range
   /**
    * Returns keys with the prefix, each cut after the first `separator` that follows the prefix ("" cuts nothing). Keys
    * below a cut name are skipped without being read. `after`: a name that an earlier call returned.
    */
-  keys(prefix: string, separator: string, options?: { after?: string; limit?: number }): KeyNames
+  keys(prefix: string, separator: string, options?: PageOptions): KeyNames
   /**
    * The last revision that changed or deleted a key with the prefix; 0 if there was none. After TOMBSTONES_MAX later
    * deletions it may be higher than exact, but it never goes back.
@@ -212,6 +225,8 @@ export interface StoreReads {
   session(id: string): Session | undefined
   /** All, or those of a node without regard to case, in the order of their ids. Leases are not included. */
   sessions(node?: string): Session[]
+  /** Those with this `tenant`, or with none, in the order of their ids. */
+  sessionsOfTenant(tenant: string | undefined): Session[]
   /** The last revision that changed a session; 0 if there was none. */
   lastSessionChange(): number
   /** Like `kv`, for verbs that only read or check; needs no commit. Throws `store_invalid` for other verbs. */
@@ -226,14 +241,14 @@ export interface View extends StoreReads {
   close(): void
 }
 
-/**
- * The keys that a snapshot contains or a restore replaces: prefixes, except keys that begin with one of `except`.
- * Sessions are always included, leases never.
- */
-export interface SnapshotScope {
+/** The keys that begin with one of `areas`, but with none of `except`. */
+export interface KeyScope {
   areas: string[]
   except?: string[]
 }
+
+/** The keys that a snapshot contains or a restore replaces. Sessions are always included, leases never. */
+export type SnapshotScope = KeyScope
 
 export interface SnapshotExport {
   revision: number

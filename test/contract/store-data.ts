@@ -39,6 +39,22 @@ export function dataContract(at: StoreFixture): void {
       expect(at.store.lastChange("a")).toBe(1)
     })
 
+    test("get-tree skips its exceptions, also among the keys of its own transaction", async () => {
+      await at.act(put("a/1"), put("a/2/x"), put("a/3"))
+      const set = { verb: "set", key: "a/2/y", value: new Uint8Array(), flags: 0n } as const
+      const result = await at.store.kv([set, { verb: "get-tree", key: "a/", except: ["a/2/"] }])
+      expect(result.ok && result.results.map(({ entry }) => entry.key)).toEqual(["a/2/y", "a/1", "a/3"])
+    })
+
+    test("sessions are found by their tenant", async () => {
+      const spec = { name: "", node: "n", behavior: "release", lockDelayMs: 0, ttl: "", ttlMs: 0 } as const
+      await at.store.createSession({ ...spec, checks: [], id: "a" })
+      expect(at.store.sessionsOfTenant("t")).toEqual([])
+      await at.store.createSession({ ...spec, checks: [], id: "b", tenant: "t" })
+      const ids = (tenant?: string) => at.store.sessionsOfTenant(tenant).map(({ id }) => id)
+      expect([ids(), ids("t")]).toEqual([["a"], ["b"]])
+    })
+
     test("if a condition fails, nothing is done and the first failed one is reported", async () => {
       await at.act(put("a", "1"))
       await at.store.grantLease("l", 1_000)
@@ -47,6 +63,9 @@ export function dataContract(at: StoreFixture): void {
         [[{ key: "a", modRevision: 2 }], 0],
         [[{ key: "b", modRevision: 0 }], -1],
         [[{ key: "a", modRevision: 0 }], 0],
+        [[{ prefix: "a", isEmpty: true }], 0],
+        [[{ prefix: "a", isEmpty: false }], -1],
+        [[{ prefix: "a/", isEmpty: true }], -1],
         [
           [
             { key: "a", exists: true },

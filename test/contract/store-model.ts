@@ -57,6 +57,7 @@ export class StoreModel {
 
   #holds(condition: Compare): boolean {
     if ("lease" in condition) return this.leases.has(condition.lease) === condition.exists
+    if ("prefix" in condition) return (this.show(condition.prefix).length === 0) === condition.isEmpty
     const entry = this.entries.get(condition.key)
     if ("exists" in condition) return (entry !== undefined) === condition.exists
     return (entry ? entry.modRevision : 0) === condition.modRevision

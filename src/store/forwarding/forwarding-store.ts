@@ -47,6 +47,7 @@ const SERVED_LOCALLY = [
   "lastChange",
   "session",
   "sessions",
+  "sessionsOfTenant",
   "lastSessionChange",
   "read",
   "status",

@@ -63,6 +63,7 @@ const sessionSpec = byId.extend({
   ttlMs: z.number(),
   checks: z.array(z.string()),
   serviceChecks: z.array(z.string()).optional(),
+  tenant: z.string().optional(),
 })
 const restoreStart = z.strictObject({
   id: z.string().max(64),

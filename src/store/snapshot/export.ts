@@ -3,7 +3,6 @@ import { createHash } from "node:crypto"
 import { SNAPSHOT_CHUNK_BYTES } from "../limits.ts"
 import type { SnapshotScope } from "../store.ts"
 import type { StateReader } from "../state/state-reader.ts"
-import { entriesIn } from "./restore.ts"
 import { encodeEntryBody, encodeJson, encodeRow, MAGIC } from "./format.ts"
 import type { PinnedView } from "../state/views.ts"
 
@@ -46,7 +45,7 @@ function* rows(reader: StateReader, scope: SnapshotScope, time: number): Generat
     yield encodeRow("s", encodeJson(session))
   }
   let keys = 0
-  for (const entry of entriesIn(reader, scope)) {
+  for (const entry of reader.entries("", "", scope)) {
     keys++
     // Leases are not restored, so their keys are saved without them.
     const held = entry.lease !== null && sessions.has(entry.lease)

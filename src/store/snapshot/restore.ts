@@ -4,7 +4,6 @@
  * that it read before. In an area that never had a key, entries keep their revisions.
  */
 import { DELETE_SLICE_KEYS } from "../limits.ts"
-import { successor } from "../tables/keys.ts"
 import type { Entry, Session, SnapshotScope } from "../store.ts"
 import type { StateReader } from "../state/state-reader.ts"
 import { sameBytes } from "../state/verbs.ts"
@@ -32,28 +31,6 @@ export function inScope({ areas, except }: SnapshotScope, key: string): boolean 
   return areas.some((area) => key.startsWith(area)) && !except?.some((excluded) => key.startsWith(excluded))
 }
 
-/** The areas in byte order, without those inside another one. */
-function sortedAreas({ areas }: SnapshotScope): string[] {
-  const sorted = [...areas].sort()
-  return sorted.filter((area, i) => !sorted.slice(0, i).some((outer) => area.startsWith(outer)))
-}
-
-/** All entries of the scope in byte order. Exceptions are skipped by seeking. */
-export function* entriesIn(reader: StateReader, scope: SnapshotScope): Generator<Entry> {
-  for (const area of sortedAreas(scope)) {
-    let from: string | null = area
-    while (from?.startsWith(area)) {
-      let excluded: string | undefined
-      for (const entry of reader.entries(area, from)) {
-        excluded = scope.except?.find((kept) => entry.key.startsWith(kept))
-        if (excluded !== undefined) break
-        yield entry
-      }
-      from = excluded === undefined ? null : successor(excluded)
-    }
-  }
-}
-
 export function* restoreSteps(
   reader: StateReader,
   source: RestoreSource,
@@ -77,7 +54,7 @@ export function* restoreSteps(
     const createRevision = before?.createRevision ?? entry.createRevision
     return { ...entry, createRevision, modRevision: isFresh ? entry.modRevision : revision }
   }
-  for (const before of entriesIn(reader, source.scope)) {
+  for (const before of reader.entries("", "", source.scope)) {
     for (; next && next.key < before.key; next = nextIn(wanted, source.scope)) {
       actions.write(revised(next, undefined), undefined)
       if (isSlice(next)) yield

@@ -39,7 +39,10 @@ const VERBS = [
   "check-index",
   "delete-tree",
   "check-session",
+  // With `except`.
+  "get-tree",
 ] as const satisfies KvVerb["verb"][]
+const GET_TREE_EXCEPT = VERBS.lastIndexOf("get-tree")
 
 /** `bytes`: expected size. */
 export function encodeCommand(command: Command, bytes: number): Uint8Array {
@@ -133,6 +136,10 @@ function writeCompare(to: ByteWriter, compare: Compare): void {
     to.uint8(0)
     to.byteString(compare.lease)
     to.uint8(Number(compare.exists))
+  } else if ("prefix" in compare) {
+    to.uint8(3)
+    to.byteString(compare.prefix)
+    to.uint8(Number(compare.isEmpty))
   } else if ("exists" in compare) {
     to.uint8(1)
     to.byteString(compare.key)
@@ -149,6 +156,7 @@ function readCompare(from: ByteReader): Compare {
   if (form === 0) return { lease: from.byteString(), exists: from.uint8() === 1 }
   if (form === 1) return { key: from.byteString(), exists: from.uint8() === 1 }
   if (form === 2) return { key: from.byteString(), modRevision: from.number() }
+  if (form === 3) return { prefix: from.byteString(), isEmpty: from.uint8() === 1 }
   throw logTooNew()
 }
 
@@ -191,7 +199,8 @@ function readOperation(from: ByteReader): Operation {
 }
 
 function writeVerb(to: ByteWriter, verb: KvVerb): void {
-  to.uint8(VERBS.indexOf(verb.verb))
+  const hasExceptions = verb.verb === "get-tree" && verb.except !== undefined
+  to.uint8(hasExceptions ? GET_TREE_EXCEPT : VERBS.indexOf(verb.verb))
   to.byteString(verb.key)
   if ("value" in verb) {
     to.bytes(verb.value)
@@ -199,11 +208,12 @@ function writeVerb(to: ByteWriter, verb: KvVerb): void {
   }
   if ("index" in verb) to.number(verb.index)
   if ("session" in verb) to.text(verb.session)
-  if (verb.verb === "delete-tree") writeExcept(to, verb.except)
+  if (verb.verb === "delete-tree" || hasExceptions) writeExcept(to, verb.except)
 }
 
 function readVerb(from: ByteReader): KvVerb {
-  const verb = VERBS[from.uint8()]
+  const code = from.uint8()
+  const verb = VERBS[code]
   if (verb === undefined) throw logTooNew()
   const key = from.byteString()
   switch (verb) {
@@ -219,6 +229,8 @@ function readVerb(from: ByteReader): KvVerb {
       return { verb, key, index: from.number() }
     case "delete-tree":
       return { verb, key, ...readExcept(from) }
+    case "get-tree":
+      return code === GET_TREE_EXCEPT ? { verb, key, ...readExcept(from) } : { verb, key }
     case "check-session":
       return { verb, key, session: from.text() }
     default:

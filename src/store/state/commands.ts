@@ -133,6 +133,7 @@ export function openCommand(spec: SessionSpec, at: number): ValidatedCommand {
     )
   const delay = Math.min(Math.ceil(lockDelayMs), SESSION_LOCK_DELAY_MAX_MS)
   const session: SessionSpec = { id, name, node, behavior, lockDelayMs: delay, ttl, ttlMs, checks: [...checks] }
+  if (spec.tenant !== undefined) session.tenant = spec.tenant
   if (spec.serviceChecks) session.serviceChecks = spec.serviceChecks.filter((check) => checks.includes(check))
   const bytes = COMMAND_BYTES + id.length + texts.reduce((sum, text) => sum + text.length, 0)
   return { command: { type: "open", at, session }, bytes, needsSpace: true }
@@ -167,6 +168,7 @@ function deletionCommand(command: Command): ValidatedCommand {
 }
 
 function compareBytes(condition: Compare): number {
+  if ("prefix" in condition) return prefixesBytes([condition.prefix])
   if ("lease" in condition) {
     checkLease(condition.lease)
     return condition.lease.length
@@ -184,8 +186,7 @@ function operationBytes(operation: Operation): number {
     const prefixes = [operation.prefix, ...(operation.except ?? [])]
     if (prefixes.length > VERBS_MAX)
       throw tooLarge("transaction_too_large", `more than ${VERBS_MAX} exceptions to one deletion`)
-    for (const prefix of prefixes) checkPrefix(prefix)
-    return prefixes.reduce((sum, prefix) => sum + prefix.length, 0)
+    return prefixesBytes(prefixes)
   }
   checkKey(operation.key)
   if (operation.op === "delete") return operation.key.length
@@ -200,10 +201,15 @@ function operationBytes(operation: Operation): number {
 
 function verbBytes(verb: KvVerb): number {
   if (verb.verb === "delete-tree") return operationBytes({ op: "deletePrefix", prefix: verb.key, except: verb.except })
-  if (verb.verb === "get-tree") checkPrefix(verb.key)
-  else checkKey(verb.key)
+  if (verb.verb === "get-tree") return prefixesBytes([verb.key, ...(verb.except ?? [])])
+  checkKey(verb.key)
   if (!("value" in verb)) return verb.key.length
   return operationBytes({ op: "put", key: verb.key, value: verb.value, flags: verb.flags })
+}
+
+function prefixesBytes(prefixes: string[]): number {
+  for (const prefix of prefixes) checkPrefix(prefix)
+  return prefixes.reduce((sum, prefix) => sum + prefix.length, 0)
 }
 
 function checkKey(key: string): void {

@@ -1,6 +1,17 @@
 /** Implements the read operations of the store over a reader: of the present state, or of a pinned one. */
 import { checkReading } from "./commands.ts"
-import type { Entry, KeyNames, KvOptions, KvProblem, KvResult, KvVerb, Range, Session, StoreReads } from "../store.ts"
+import type {
+  Entry,
+  KeyNames,
+  KvOptions,
+  KvProblem,
+  KvResult,
+  KvVerb,
+  PageOptions,
+  Range,
+  Session,
+  StoreReads,
+} from "../store.ts"
 import { nameAfter, type StateReader } from "./state-reader.ts"
 import { evaluate, type Problem } from "./verbs.ts"
 
@@ -21,10 +32,10 @@ export abstract class StateQueries implements StoreReads {
     return this.reader.entry(key)
   }
 
-  range(prefix: string, { after, limit = Number.POSITIVE_INFINITY }: { after?: string; limit?: number } = {}): Range {
+  range(prefix: string, { after, limit = Number.POSITIVE_INFINITY, scope }: PageOptions = {}): Range {
     this.checkOpen()
     const entries: Entry[] = []
-    for (const entry of this.reader.entries(prefix, after === undefined ? prefix : `${after}\0`)) {
+    for (const entry of this.reader.entries(prefix, after === undefined ? prefix : `${after}\0`, scope)) {
       if (entries.length >= limit) return { entries, more: true, revision: this.revision }
       entries.push(entry)
     }
@@ -34,13 +45,13 @@ export abstract class StateQueries implements StoreReads {
   keys(
     prefix: string,
     separator: string,
-    { after, limit = Number.POSITIVE_INFINITY }: { after?: string; limit?: number } = {},
+    { after, limit = Number.POSITIVE_INFINITY, scope }: PageOptions = {},
   ): KeyNames {
     this.checkOpen()
     const names: string[] = []
     const from = after === undefined ? prefix : nameAfter(prefix, separator, after)
     if (from === null) return { names, more: false, revision: this.revision }
-    for (const name of this.reader.names(prefix, separator, from)) {
+    for (const name of this.reader.names(prefix, separator, from, scope)) {
       if (names.length >= limit) return { names, more: true, revision: this.revision }
       names.push(name)
     }
@@ -60,6 +71,11 @@ export abstract class StateQueries implements StoreReads {
   sessions(node?: string): Session[] {
     this.checkOpen()
     return node === undefined ? [...this.reader.sessions()] : this.reader.sessionsOf(node)
+  }
+
+  sessionsOfTenant(tenant: string | undefined): Session[] {
+    this.checkOpen()
+    return this.reader.sessionsOfTenant(tenant)
   }
 
   lastSessionChange(): number {

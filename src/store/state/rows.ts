@@ -107,7 +107,7 @@ const utf8Text = new TextDecoder()
 export function encodeSession(session: Session): Uint8Array {
   const { id, name, node, behavior, lockDelayMs, ttl, ttlMs, checks, createRevision, modRevision } = session
   const fields = { id, name, node, behavior, lockDelayMs, ttl, ttlMs, checks, createRevision, modRevision }
-  const text = utf8.encode(JSON.stringify({ ...fields, serviceChecks: session.serviceChecks }))
+  const text = utf8.encode(JSON.stringify({ ...fields, serviceChecks: session.serviceChecks, tenant: session.tenant }))
   const row = new Uint8Array(1 + text.length)
   row[0] = SESSION_VERSION
   row.set(text, 1)

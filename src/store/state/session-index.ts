@@ -1,32 +1,34 @@
-/** The ids of sessions by the name of their node, without regard to case. In memory only. */
+/** The ids of sessions by a name, such as that of their node, without regard to case. In memory only. */
 import { foldName } from "../../model/name-rule.ts"
 import type { Session } from "../store.ts"
 
 export class SessionIndex {
-  readonly #nodeOf = new Map<string, string>()
+  readonly #nameOfId = new Map<string, string>()
   readonly #idsOf = new Map<string, Set<string>>()
+  readonly #nameOf: (session: Session) => string
 
-  constructor(sessions: Iterable<Session>) {
+  constructor(sessions: Iterable<Session>, nameOf: (session: Session) => string) {
+    this.#nameOf = nameOf
     for (const session of sessions) this.set(session.id, session)
   }
 
   /** `session`: undefined if it has ended. */
   set(id: string, session: Session | undefined): void {
-    const before = this.#nodeOf.get(id)
+    const before = this.#nameOfId.get(id)
     if (before !== undefined) {
       const ids = this.#idsOf.get(before)!
       ids.delete(id)
       if (ids.size === 0) this.#idsOf.delete(before)
-      this.#nodeOf.delete(id)
+      this.#nameOfId.delete(id)
     }
     if (session === undefined) return
-    const node = foldName(session.node)
-    this.#nodeOf.set(id, node)
-    this.#idsOf.set(node, (this.#idsOf.get(node) ?? new Set<string>()).add(id))
+    const name = foldName(this.#nameOf(session))
+    this.#nameOfId.set(id, name)
+    this.#idsOf.set(name, (this.#idsOf.get(name) ?? new Set<string>()).add(id))
   }
 
   /** In byte order. */
-  idsOf(node: string): string[] {
-    return [...(this.#idsOf.get(foldName(node)) ?? [])].sort()
+  idsOf(name: string): string[] {
+    return [...(this.#idsOf.get(foldName(name)) ?? [])].sort()
   }
 }

@@ -51,11 +51,11 @@ export class StagedChanges {
     this.#prefixDeletions.push(deletion)
   }
 
-  /** Entries with the prefix, in byte order. */
-  *entries(prefix: string): Generator<Entry> {
-    const staged = [...this.#entries.keys()].filter((key) => key.startsWith(prefix)).sort()
+  /** Entries with the prefix and with none of `except`, in byte order. */
+  *entries(prefix: string, except: string[] = []): Generator<Entry> {
+    const staged = [...this.#entries.keys()].filter((key) => covers({ prefix, except }, key)).sort()
     let next = 0
-    for (const entry of this.#reader.entries(prefix)) {
+    for (const entry of this.#reader.entries(prefix, prefix, { areas: [prefix], except })) {
       while (next < staged.length && staged[next]! < entry.key) yield* present(this.#entries.get(staged[next++]!))
       if (staged[next] === entry.key) yield* present(this.#entries.get(staged[next++]!))
       else if (!this.#isDeleted(entry.key)) yield entry

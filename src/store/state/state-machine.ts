@@ -12,7 +12,7 @@ import type { Command } from "./commands.ts"
 import { LongKeyTable } from "../tables/long-keys.ts"
 import type { Compare, Entry, KvVerb, Operation, Session, SessionSpec, WatchEvent } from "../store.ts"
 import { HEADER_KEY, heldPrefix, StateReader, SESSIONS_KEY } from "./state-reader.ts"
-import { entriesIn, restoreSteps } from "../snapshot/restore.ts"
+import { restoreSteps } from "../snapshot/restore.ts"
 import { RestoreChunks } from "../snapshot/restore-chunks.ts"
 import { sourceOf, storedSnapshotProblem } from "../snapshot/check.ts"
 import type { Tables } from "../tables/tables.ts"
@@ -195,6 +195,7 @@ export class StateMachine extends StateReader {
 
   #isTrue(condition: Compare): boolean {
     if ("lease" in condition) return (this.lease(condition.lease) !== undefined) === condition.exists
+    if ("prefix" in condition) return (this.names(condition.prefix, "").next().done === true) === condition.isEmpty
     const entry = this.entry(condition.key)
     if ("exists" in condition) return (entry !== undefined) === condition.exists
     return (entry?.modRevision ?? 0) === condition.modRevision
@@ -258,7 +259,7 @@ export class StateMachine extends StateReader {
 
   *#removePrefix(prefix: string, except: string[], revision: number): Generator<void, number> {
     let count = 0
-    for (const entry of entriesIn(this, { areas: [prefix], except })) {
+    for (const entry of this.entries(prefix, prefix, { areas: [prefix], except })) {
       this.#remove(entry, revision)
       if (++count % DELETE_SLICE_KEYS === 0) yield
     }

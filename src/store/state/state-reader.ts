@@ -16,7 +16,8 @@ import {
 } from "./rows.ts"
 import { SessionIndex } from "./session-index.ts"
 import { LongKeyReadTable } from "../tables/long-keys.ts"
-import type { Entry, Session } from "../store.ts"
+import { laterKey, spansOf } from "./spans.ts"
+import type { Entry, KeyScope, Session } from "../store.ts"
 import type { ReadTables, Row } from "../tables/tables.ts"
 
 export const HEADER_KEY = "state"
@@ -46,8 +47,9 @@ export class StateReader {
   readonly #tombs: LongKeyReadTable
   readonly #held: LongKeyReadTable
   readonly #leases: LongKeyReadTable
-  /** Null until `sessionsOf` is called. */
-  #sessionIndex: SessionIndex | null = null
+  /** Each is null until it is first used. */
+  #sessionsByNode: SessionIndex | null = null
+  #sessionsByTenant: SessionIndex | null = null
   /** Results of `#lastBelow`, each valid while the folder around its prefix has this mark. */
   readonly #scanned = new Map<string, { mark: number; highest: number }>()
 
@@ -71,9 +73,9 @@ export class StateReader {
   }
 
   /** Entries with the prefix, in byte order, from `from` on. */
-  *entries(prefix: string, from = prefix, pageRows?: number): Generator<Entry> {
-    const start = from > prefix ? from : prefix
-    for (const row of this.#entries.rows(start, successor(prefix), pageRows)) yield decodeEntry(row.key, row.value)
+  *entries(prefix: string, from = prefix, scope?: KeyScope): Generator<Entry> {
+    for (const [start, end] of spansOf(prefix, from, scope))
+      for (const row of this.#entries.rows(start, end)) yield decodeEntry(row.key, row.value)
   }
 
   lease(id: string): LeaseRecord | undefined {
@@ -100,16 +102,23 @@ export class StateReader {
    * this reader must report later changes with `sessionChanged` or `tablesReplaced`.
    */
   sessionsOf(node: string): Session[] {
-    this.#sessionIndex ??= new SessionIndex(this.sessions())
-    return this.#sessionIndex.idsOf(node).flatMap((id) => this.session(id) ?? [])
+    this.#sessionsByNode ??= new SessionIndex(this.sessions(), (session) => session.node)
+    return this.#sessionsByNode.idsOf(node).flatMap((id) => this.session(id) ?? [])
+  }
+
+  /** Like `sessionsOf`. */
+  sessionsOfTenant(tenant = ""): Session[] {
+    this.#sessionsByTenant ??= new SessionIndex(this.sessions(), (session) => session.tenant ?? "")
+    return this.#sessionsByTenant.idsOf(tenant).flatMap((id) => this.session(id) ?? [])
   }
 
   sessionChanged(id: string): void {
-    this.#sessionIndex?.set(id, this.session(id))
+    for (const index of [this.#sessionsByNode, this.#sessionsByTenant]) index?.set(id, this.session(id))
   }
 
   tablesReplaced(): void {
-    this.#sessionIndex = null
+    this.#sessionsByNode = null
+    this.#sessionsByTenant = null
   }
 
   lastSessionChange(): number {
@@ -126,10 +135,19 @@ export class StateReader {
    * Keys with the prefix from `from` on, each cut after the first separator that follows the prefix. Most folders are
    * small, so a few keys of each are read before the rest is skipped.
    */
-  *names(prefix: string, separator: string, from = prefix): Generator<string> {
-    const end = successor(prefix)
-    let start: string | null = from > prefix ? from : prefix
-    while (start !== null) {
+  *names(prefix: string, separator: string, from = prefix, scope?: KeyScope): Generator<string> {
+    let last: string | undefined
+    for (const [start, end] of spansOf(prefix, from, scope)) {
+      // A folder can reach into several spans.
+      const next = last === undefined ? start : nameAfter(prefix, separator, last)
+      if (next === null) return
+      for (last of this.#namesBetween(prefix, separator, laterKey(next, start), end)) yield last
+    }
+  }
+
+  *#namesBetween(prefix: string, separator: string, from: string, end: string | null): Generator<string> {
+    let start: string | null = from
+    while (start !== null && (end === null || start < end)) {
       let folder = ""
       let within = 0
       for (const key of this.#entries.keys(start, end)) {

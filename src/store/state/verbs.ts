@@ -100,7 +100,7 @@ class Evaluation implements Evaluated {
         this.#read(before ?? emptyEntry(verb.key), index, fail)
         return
       case "get-tree":
-        for (const entry of this.staged.entries(verb.key)) if (!this.#read(entry, index, fail)) return
+        for (const entry of this.staged.entries(verb.key, verb.except)) if (!this.#read(entry, index, fail)) return
         return
       case "check-not-exists":
         return before ? fail("key_exists") : undefined
