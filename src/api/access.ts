@@ -3,30 +3,45 @@
  * local process and by web pages in a local browser: it requires a token for everything except what an unsecured Consul
  * allows, and refuses requests that a page of another site could have sent.
  */
-import { OvlError } from "../base/errors.ts"
+import type { LocalMember } from "../agent/services.ts"
+import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
-import { parseToken } from "../transport/tls/join-token.ts"
+import { DEFAULT_TENANT } from "../model/tenant.ts"
+import { isRestrictedToken, parseToken } from "../transport/tls/join-token.ts"
 import { type Listener, queryOf } from "./request-context.ts"
-import type { Grant } from "./token-watch.ts"
+import { checkToken, type Grant } from "./token-watch.ts"
 
 /** Longer than any token of ovl; longer ones are refused without a lookup. */
 const TOKEN_MAX_CHARS = 1_024
 
 /**
- * `open`: no token on a loopback listener. `read`: any valid token. `full`: a token of role server. `socket`: the Unix
- * socket only, whatever the token.
- * `public`: no token on any listener.
- * On a listener that is not loopback, `open` becomes `read` for reading requests and `full` for all others.
+ * What a route or a path of Consul's API requires of a caller over TCP.
+ * `public`: nothing. `open`: nothing on a loopback listener; elsewhere `read` for reading requests and `write` for others.
+ * `read`: any token, for its tenant. `write`: a token that writes, for its tenant. `readAll`: a token of all tenants.
+ * `full`: one that writes for all tenants. `socket`: the Unix socket only, whatever the token.
  */
-export type Requirement = "public" | "open" | "read" | "full" | "socket"
+export type Requirement = "public" | "open" | "read" | "write" | "readAll" | "full" | "socket"
+
+/** What an admitted request may reach. */
+export interface Caller {
+  /** Null: all. Without a token: `default`. */
+  tenants: readonly string[] | null
+  mayWrite: boolean
+  /** Unless null, answer through `TokenWatch.serve`. */
+  grant: Grant | null
+}
+
+const ADMINISTRATOR: Caller = { tenants: null, mayWrite: true, grant: null }
+/** As a Consul without ACLs allows. */
+const WITHOUT_TOKEN: Caller = { tenants: [DEFAULT_TENANT], mayWrite: true, grant: null }
 
 /** The parts of a request that `authorize` checks. */
 export interface AccessRequest {
   method: string
   target: string
   headers: Headers
-  /** Called with the id of a valid token, whatever its role. */
-  onToken?(tokenId: string): void
+  /** Called for a valid token, whatever it may do. `tenant` is undefined for one of all tenants. */
+  onToken?(tokenId: string, tenant: string | undefined): void
 }
 
 /**
@@ -61,38 +76,77 @@ export function refuseCrossSite(listener: Listener, headers: Headers): void {
 let acceptedHost = "localhost"
 
 /**
- * Checks the access to a request. Throws `socket_only` (forbidden), `token_missing` (unauthorized), `token_role`
- * (forbidden) for an insufficient role, and the errors of `checkToken`. A token that is not required is ignored, as in a
- * Consul without ACLs, and the result is null. Otherwise the caller must answer through `TokenWatch.serve`.
+ * Checks the access to a request. Errors: socket_only, token_role, forbidden (all forbidden), token_missing
+ * (unauthorized), and those of `checkToken`.
  */
 export async function authorize(
   listener: Listener,
   requirement: Requirement,
   asking: AccessRequest,
-  cluster: Pick<Cluster, "checkToken">,
-): Promise<Grant | null> {
-  if (requirement === "socket" && listener.kind !== "unix") throw socketOnly()
-  const needed = tokenNeeded(listener, requirement, asking.method)
-  if (needed === "none") return null
+  node: Pick<LocalMember, "cluster" | "catalog">,
+): Promise<Caller> {
+  if (listener.kind === "unix") return ADMINISTRATOR
+  if (requirement === "socket") throw socketOnly()
+  // The forwarding node has checked the token.
+  if (listener.kind === "peer") return admit({ ...ADMINISTRATOR, tenants: listener.tenants ?? null }, requirement)
+  if (requirement === "public") return WITHOUT_TOKEN
   const token = presentedToken(asking)
+  const isReading = ["GET", "HEAD", "OPTIONS"].includes(asking.method)
+  const needed = requirement !== "open" ? requirement : isReading ? "read" : "write"
+  const check = async () => admit(await callerWith(token, asking, node.cluster), needed)
+  if (requirement !== "open" || !listener.loopback || isRestrictedToken(token ?? "")) return check()
+  // Any other token that does not hold is ignored, as in a Consul without ACLs. A join token only adds tenants.
+  const mayAdd = token?.startsWith("ovl1.") && node.catalog.records("tenants").size > 0
+  return mayAdd ? check().catch(unlessUnavailable) : WITHOUT_TOKEN
+}
+
+/** A caller that would get less than its token allows must not take that for all. */
+function unlessUnavailable(error: unknown): Caller {
+  if (asOvlError(error).kind === "unavailable") throw error
+  return WITHOUT_TOKEN
+}
+
+async function callerWith(token: string | null, asking: AccessRequest, cluster: Cluster): Promise<Caller> {
   if (token === null) {
     throw new OvlError("token_missing", "not permitted: a token or the Unix socket is required", {
       kind: "unauthorized",
-      hint: "send `Authorization: Bearer TOKEN`; `ovl token create --role server` creates a token",
+      hint: "send `Authorization: Bearer TOKEN`; `ovl token create --access write` creates a token",
     })
   }
   if (token.length > TOKEN_MAX_CHARS) {
     throw new OvlError("token_malformed", "token refused: too long", { kind: "forbidden" })
   }
-  const { role, expires } = await cluster.checkToken({ token })
-  asking.onToken?.(parseToken(token).id)
-  if (needed === "server" && role !== "server") {
-    throw new OvlError("token_role", `not permitted: a token of role ${role} may only read`, {
+  const { role, expires, access, tenant } = await checkToken(cluster, token)
+  asking.onToken?.(parseToken(token).id, tenant)
+  const mayWrite = access === undefined ? role === "server" : access === "write"
+  return { tenants: tenant === undefined ? null : [tenant], mayWrite, grant: { token, expires } }
+}
+
+/** Whether the caller needs to write, and needs all tenants. */
+const NEEDS: Partial<Record<Requirement, { write?: true; all?: true }>> = {
+  public: {},
+  open: {},
+  read: {},
+  write: { write: true },
+  readAll: { all: true },
+  full: { write: true, all: true },
+}
+
+/** Refuses a requirement that is not in the table. Errors: token_role, forbidden (both forbidden). */
+export function admit(caller: Caller, requirement: Requirement, what = "this"): Caller {
+  const needs = NEEDS[requirement]
+  if (!needs) throw socketOnly()
+  if (needs.write && !caller.mayWrite) {
+    throw new OvlError("token_role", "not permitted: the token may only read", {
       kind: "forbidden",
-      hint: "`ovl token create --role server` creates one that may change everything",
+      hint: "`ovl token create --access write` creates one that may change things",
     })
   }
-  return { token, expires }
+  if (!needs.all || caller.tenants === null) return caller
+  throw new OvlError("forbidden", `not permitted: ${what} is for administrators, not for a tenant`, {
+    kind: "forbidden",
+    hint: "it needs a token of all tenants, or the socket of a node that is not limited",
+  })
 }
 
 function socketOnly(): OvlError {
@@ -100,14 +154,6 @@ function socketOnly(): OvlError {
     kind: "forbidden",
     hint: "run ovl on the node itself",
   })
-}
-
-function tokenNeeded(listener: Listener, requirement: Requirement, method: string): "none" | "any" | "server" {
-  // The forwarding node has already applied these rules.
-  if (listener.kind !== "tcp" || requirement === "public") return "none"
-  if (requirement !== "open") return requirement === "read" ? "any" : "server"
-  if (listener.loopback) return "none"
-  return method === "GET" || method === "HEAD" || method === "OPTIONS" ? "any" : "server"
 }
 
 /** In Consul's order: `?token=`, `X-Consul-Token`, `Authorization: Bearer`. Null without a token. */

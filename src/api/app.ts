@@ -7,7 +7,7 @@ import type { LocalMember, Services } from "../agent/services.ts"
 import type { Log } from "../base/log.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { type Audit, callerOf, outcomeOf, TokenIdentifier } from "./audit.ts"
-import { authorize, type Requirement, refuseCrossSite } from "./access.ts"
+import { type AccessRequest, authorize, type Caller, refuseCrossSite } from "./access.ts"
 import { type ConsulContext, type ConsulSettings, DEFAULT_SETTINGS } from "./consul/endpoint.ts"
 import { audited, consulChange } from "./consul/audit.ts"
 import { answerConsul } from "./consul/dispatch.ts"
@@ -15,10 +15,12 @@ import { answerSimpleKey } from "./consul/kv/fast-path.ts"
 import { BlockingQueries } from "./consul/blocking-queries.ts"
 import { type AppEnv, type Application, type Bindings, pathOf } from "./request-context.ts"
 import { errorAnswer, methodNotAllowed, pathUnknown } from "./errors.ts"
-import { type Grant, TokenWatch } from "./token-watch.ts"
+import { TokenWatch } from "./token-watch.ts"
 import { openApiRoute } from "./openapi.ts"
 import type { Route, AuditRecord } from "./route.ts"
 import { ROUTES } from "./routes/table.ts"
+
+type OnToken = AccessRequest["onToken"]
 
 export interface AppOptions {
   log: Log
@@ -70,14 +72,12 @@ function createHono(services: Services, tokenWatch: TokenWatch, log: Log, audit:
       const route = routes.find((one) => one.method === method)
       const params = req.param()
       const record: AuditRecord = { object: Object.values<string>(params)[0] ?? "" }
-      const answer = async (accepted?: (tokenId: string) => void) => {
-        const isForwarded = env.listener.kind === "peer" && route?.servedToClients
-        const { requirement } = route ?? routes[0]!
-        const grant = isForwarded ? null : await checkAccess(node, env, req.raw, requirement, accepted)
+      const answer = async (accepted?: OnToken) => {
+        const caller = await checkAccess(node, env, req.raw, route ?? { requirement: routes[0]!.requirement }, accepted)
         if (!route) return methodNotAllowed(method, pathOf(env.target), methodsOf(routes))
         const isChange = method !== "GET" && route.change !== undefined
-        return tokenWatch.serve(grant, req.raw, isChange, (request) =>
-          route.handle({ services, log, request, params, bindings: env, audit: record }),
+        return tokenWatch.serve(caller.grant, req.raw, isChange, (request) =>
+          route.handle({ services, log, request, params, caller, bindings: env, audit: record }),
         )
       }
       return audit && route?.change ? auditedRoute(audit, route.change, { node, env, record }, answer) : answer()
@@ -86,7 +86,7 @@ function createHono(services: Services, tokenWatch: TokenWatch, log: Log, audit:
   app.notFound(async ({ req, env }) => {
     // Authorise before answering 404.
     const path = pathOf(env.target)
-    await checkAccess(node, env, req.raw, path.startsWith("/api/") ? "read" : "open")
+    await checkAccess(node, env, req.raw, { requirement: path.startsWith("/api/") ? "read" : "open" })
     throw pathUnknown(req.raw.method, path)
   })
   app.onError((error) => errorAnswer(error, log))
@@ -98,20 +98,21 @@ async function auditedRoute(
   audit: Audit,
   what: string,
   { node, env, record }: { node: LocalMember; env: Bindings; record: AuditRecord },
-  answer: (accepted: (tokenId: string) => void) => Promise<Response>,
+  answer: (accepted: OnToken) => Promise<Response>,
 ): Promise<Response> {
   const caller = callerOf(env)
   try {
-    const response = await answer((tokenId) => {
+    const response = await answer((tokenId, tenant) => {
       caller.who = `token/${tokenId}`
+      record.tenant = tenant
     })
     const { object, revision = node.catalog.revision } = record
-    if (object !== null) audit.write(caller, { what, object }, { revision }, null)
+    if (object !== null) audit.write({ ...caller, tenant: record.tenant }, { what, object }, { revision }, null)
     return response
   } catch (error) {
     const { object } = record
     const { outcome, limitClass } = outcomeOf(error)
-    if (object !== null) audit.write(caller, { what, object }, outcome, limitClass)
+    if (object !== null) audit.write({ ...caller, tenant: record.tenant }, { what, object }, outcome, limitClass)
     throw error
   }
 }
@@ -121,13 +122,13 @@ async function checkAccess(
   node: LocalMember,
   { listener, target }: Bindings,
   request: Request,
-  requirement: Requirement,
-  accepted?: (tokenId: string) => void,
-): Promise<Grant | null> {
+  { requirement, servedToClients }: Pick<Route, "requirement" | "servedToClients">,
+  accepted?: OnToken,
+): Promise<Caller> {
   const { method, headers } = request
-  if (listener.kind === "peer") throw pathUnknown(method, pathOf(target))
+  if (listener.kind === "peer" && !servedToClients) throw pathUnknown(method, pathOf(target))
   refuseCrossSite(listener, headers)
-  return authorize(listener, requirement, { method, target, headers, onToken: accepted }, node.cluster)
+  return authorize(listener, requirement, { method, target, headers, onToken: accepted }, node)
 }
 
 function methodsOf(routes: Route[]): string[] {

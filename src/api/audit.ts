@@ -9,8 +9,10 @@ import { asOvlError } from "../base/errors.ts"
 import type { Bindings } from "./request-context.ts"
 import { createHash } from "node:crypto"
 import type { Cluster } from "../cluster/cluster.ts"
+import { DEFAULT_TENANT } from "../model/tenant.ts"
 import { parseToken } from "../transport/tls/join-token.ts"
 import { type AccessRequest, presentedToken } from "./access.ts"
+import { checkToken } from "./token-watch.ts"
 
 /**
  * Rate limits for changes of keys and sessions, and for refused requests: together below the 10,000 lines in 30 s at which
@@ -49,6 +51,8 @@ export type AuditLine = AuditedChange &
     from: string
     /** With `who` = `socket`: the user that is connected, if it is certain. */
     user?: string
+    /** The tenant of the object, else that of the token. Left out for `default`. */
+    tenant?: string
     /** The node that received the request. */
     node: string
   }
@@ -67,10 +71,11 @@ export interface AuditOptions {
 }
 
 /** The verified identity of the caller. */
-export interface Caller {
+export interface AuditedCaller {
   who: string
   from: string
   user?: string
+  tenant?: string | undefined
 }
 
 /**
@@ -103,14 +108,15 @@ export class Audit {
 
   /** `limitClass` is null for changes of the cluster, which are always recorded. */
   write(
-    caller: Caller,
+    caller: AuditedCaller,
     { what, object }: AuditedChange,
     outcome: AuditedOutcome,
     limitClass: RateLimitedClass | null,
   ): void {
     if (limitClass !== null && !this.#bounds[limitClass].allow()) return
-    const { who, from, user } = caller
-    const line = { who, from, node: this.#node, what, object: printable(object), ...outcome, ...(user && { user }) }
+    const { who, from, user, tenant = DEFAULT_TENANT } = caller
+    const optional = { ...(user && { user }), ...(tenant !== DEFAULT_TENANT && { tenant }) }
+    const line = { who, from, node: this.#node, what, object: printable(object), ...outcome, ...optional }
     for (const sink of this.#sinks) sink.write(line)
   }
 
@@ -162,7 +168,7 @@ class RateLimit {
 }
 
 /** The caller as identified by the listener, before a token is checked. */
-export function callerOf({ listener, remote, user }: Pick<Bindings, "listener" | "remote" | "user">): Caller {
+export function callerOf({ listener, remote, user }: Pick<Bindings, "listener" | "remote" | "user">): AuditedCaller {
   if (listener.kind === "unix") {
     const name = user?.()
     return { who: "socket", from: "local", ...(name === undefined ? {} : { user: name }) }
@@ -216,7 +222,7 @@ export class TokenIdentifier {
   async #check(token: string): Promise<string> {
     try {
       const { id } = parseToken(token)
-      await this.#cluster.checkToken({ token })
+      await checkToken(this.#cluster, token)
       return `token/${id}`
     } catch {
       return "nobody"

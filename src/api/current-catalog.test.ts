@@ -7,7 +7,7 @@ import { withCurrentCatalog } from "./current-catalog.ts"
 function lookUp(leaderRevision: number | null): Promise<string> {
   const catalog = new Catalog()
   const catchUp = async () => {
-    catalog.revision = leaderRevision ?? 0
+    catalog.apply({ revision: leaderRevision ?? 0, snapshot: false, changes: [] })
     return leaderRevision !== null
   }
   return withCurrentCatalog({ catalog, catchUp }, async () => {

@@ -52,7 +52,9 @@ const ACCESS = {
   public: "No token is required.",
   open: "Over TCP on a loopback address no token is required.",
   read: "Over TCP any valid token is required.",
-  full: "Over TCP a token of role server is required.",
+  write: "Over TCP a token that writes is required.",
+  readAll: "Over TCP a token of all tenants is required.",
+  full: "Over TCP a token that writes for all tenants is required.",
   socket: "Over the Unix socket only.",
 }
 
@@ -94,7 +96,7 @@ function describeRoute(row: Route): Json {
     summary: row.summary,
     description: ACCESS[row.requirement],
     tags: ["ovl"],
-    parameters: [...pathParameters(row.path), ...queryParameters(row.query)],
+    parameters: [...pathParameters(row.path), ...queryParameters(row.query), TENANT_PARAMETER],
     ...(row.body ? { requestBody: requestBody(row.body) } : {}),
     responses: {
       [status]: { description: status === 204 ? "Done" : "OK", ...(content ? { content } : {}) },
@@ -102,6 +104,13 @@ function describeRoute(row: Route): Json {
       default: jsonAnswer("Error", errorSchema),
     },
   }
+}
+
+const TENANT_PARAMETER = {
+  name: "tenant",
+  in: "query",
+  description: "The tenant that the request is about, or * for all. Default: the caller's only one, else default.",
+  schema: { type: "string" },
 }
 
 const warningsSchema = z.object({ problems: z.array(problemSchema) })

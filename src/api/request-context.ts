@@ -3,11 +3,11 @@
  * influence them otherwise.
  */
 
-/** `peer` is a request that the named node forwarded over mutual TLS. */
+/** `peer` is a request that the named node forwarded over mutual TLS; it reaches only `tenants`, if there are any. */
 export type Listener =
   | { kind: "unix" }
   | { kind: "tcp"; loopback: boolean; scheme: "http" | "https" }
-  | { kind: "peer"; node: string }
+  | { kind: "peer"; node: string; tenants?: readonly string[] | undefined }
 
 export interface Bindings {
   listener: Listener

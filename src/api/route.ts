@@ -5,11 +5,13 @@
 import * as z from "zod"
 import type { Services } from "../agent/services.ts"
 import type { Log } from "../base/log.ts"
-import type { Requirement } from "./access.ts"
+import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
+import type { Caller, Requirement } from "./access.ts"
 import { readJson, API_BODY_MAX_BYTES } from "./body.ts"
 import { withCurrentCatalog } from "./current-catalog.ts"
 import { type Bindings, queryOf } from "./request-context.ts"
 import { schemaError, unansweredChange } from "./errors.ts"
+import { chooseTenant, memberOf } from "./tenant-scope.ts"
 
 /** A boolean query parameter: `?force`, `?force=true`, `?force=false`; default false. */
 export const flagSchema = z
@@ -17,9 +19,15 @@ export const flagSchema = z
   .optional()
   .transform((text) => text === "" || text === "true" || text === "1")
 
-/** A request whose body and query match the route's schemas, with the services that a handler picks from. */
+/**
+ * A request whose body and query match the route's schemas, with the services that a handler picks from. The catalogs of
+ * `node` have only what belongs to `tenant`; the other services have everything, and must be given the tenant.
+ */
 export interface RouteCall<Body, Query> extends Services {
   log: Log
+  caller: Caller
+  /** A tenant's name, or ALL_TENANTS. */
+  tenant: string
   params: Record<string, string>
   body: Body
   query: Query
@@ -60,6 +68,7 @@ export interface RouteRequest {
   log: Log
   request: Request
   params: Record<string, string>
+  caller: Caller
   bindings: Bindings
   audit: AuditRecord
 }
@@ -69,6 +78,7 @@ export interface AuditRecord {
   /** Null when the request changes nothing. */
   object: string | null
   revision?: number
+  tenant?: string | undefined
 }
 
 interface Definition<Body extends z.ZodType, Query extends z.ZodObject>
@@ -77,6 +87,10 @@ interface Definition<Body extends z.ZodType, Query extends z.ZodObject>
   /** Default: API_BODY_MAX_BYTES. */
   bodyMaxBytes?: number
   query?: Query
+  /** Without a tenant in the request, it is about all tenants of the caller instead of `default`. */
+  spansTenants?: true
+  /** The tenant, if the body can name one. */
+  tenantIn?(body: z.infer<Body>): string | undefined
   /**
    * The changed object for the audit; default: the first path parameter. Called before the change with `result` null, and
    * after it. Returns null when the request changes nothing.
@@ -91,13 +105,15 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
   definition: Definition<Body, Query>,
 ): Route {
   const { body: bodySchema, query: querySchema, answer, method, bodyMaxBytes = API_BODY_MAX_BYTES } = definition
+  const unnamedTenant = definition.spansTenants ? ALL_TENANTS : DEFAULT_TENANT
   return {
     ...definition,
-    async handle({ services, log, request, params, bindings, audit: record }) {
+    async handle({ services, log, request, params, caller, bindings, audit: record }) {
       const nameIt = (result: unknown) => {
         if (definition.object) record.object = definition.object({ params, body, result })
       }
-      const query = checkQuery(queryOf(bindings.target), querySchema) as z.infer<Query>
+      const { tenant: inQuery, ...parameters } = parametersOf(bindings.target)
+      const query = checkQuery(parameters, querySchema) as z.infer<Query>
       const body = (bodySchema ? await checkBody(request, bodySchema, bodyMaxBytes) : undefined) as z.infer<Body>
       // Kernel changes and waiting for other nodes may exceed the idle timeout.
       if (method !== "GET") bindings.disableIdleTimeout()
@@ -108,8 +124,13 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
         return services.node.waitForRevision(revision)
       }
       nameIt(null)
-      const call = { ...services, log, params, body, query, signal, disableIdleTimeout, waitFor }
-      const result = await withCurrentCatalog(services.node, () => definition.handle(call)).catch((error) => {
+      const requested = definition.tenantIn?.(body) ?? inQuery ?? request.headers.get("x-ovl-tenant") ?? undefined
+      const call = { ...services, log, caller, params, body, query, signal, disableIdleTimeout, waitFor }
+      const result = await withCurrentCatalog(services.node, () => {
+        const tenant = chooseTenant(services.node, caller, requested, unnamedTenant)
+        if (tenant !== ALL_TENANTS) record.tenant = tenant
+        return definition.handle({ ...call, tenant, node: memberOf(services.node, tenant) })
+      }).catch((error) => {
         throw definition.change && !answer.type ? unansweredChange(error) : error
       })
       nameIt(result)
@@ -130,9 +151,12 @@ async function checkBody(request: Request, schema: z.ZodType, maxBytes: number):
 const NO_PARAMETERS = z.strictObject({})
 
 /** Every route accepts the parameter `token`, which the access rules have handled. */
-function checkQuery(raw: string, schema: z.ZodObject = NO_PARAMETERS): Record<string, unknown> {
-  const pairs = raw === "" ? [] : [...new URLSearchParams(raw)]
-  const parameters = Object.fromEntries(pairs.filter(([name]) => name !== "token"))
+function parametersOf(target: string): Record<string, string> {
+  const raw = queryOf(target)
+  return raw === "" ? {} : Object.fromEntries([...new URLSearchParams(raw)].filter(([name]) => name !== "token"))
+}
+
+function checkQuery(parameters: object, schema: z.ZodObject = NO_PARAMETERS): Record<string, unknown> {
   const parsed = schema.safeParse(parameters)
   if (!parsed.success) throw schemaError(parsed.error, "query", "query_invalid", "usage")
   return parsed.data

@@ -5,6 +5,7 @@
 import { type Clock, Timer } from "../base/clock.ts"
 import { asOvlError, type OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
+import { isRestrictedToken } from "../transport/tls/join-token.ts"
 
 const CHECK_INTERVAL_MS = 1_000
 /** How long requests stay open while no server can confirm their token. Outlasts the restart of a server. */
@@ -17,6 +18,11 @@ export interface Grant {
   token: string
   /** RFC 3339. Servers before 0.3.0 do not report it. */
   expires?: string
+}
+
+/** An older server refuses `knowsAccess`, so it is sent only where it is needed. */
+export function checkToken(cluster: Pick<Cluster, "checkToken">, token: string): ReturnType<Cluster["checkToken"]> {
+  return cluster.checkToken({ token, ...(isRestrictedToken(token) && { knowsAccess: true }) })
 }
 
 interface Watched extends Grant {
@@ -109,7 +115,7 @@ export class TokenWatch {
 
   /** Never rejects. Requests that wake up together share one check. */
   #check(watched: Watched): Promise<void> {
-    watched.checking ??= this.#cluster.checkToken({ token: watched.token }).then(
+    watched.checking ??= checkToken(this.#cluster, watched.token).then(
       () => {
         watched.checking = null
         watched.confirmedAt = this.#clock.monotonic()

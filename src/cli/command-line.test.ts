@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test"
+import type { Client } from "../client/client.ts"
 import { OvlError } from "../base/errors.ts"
 import { BrokenPipe } from "./io/io.ts"
 import { ovl } from "./testing.ts"
@@ -126,16 +127,27 @@ describe("invalid command lines", () => {
   })
 })
 
-test("planned options are errors, from every source", async () => {
-  for (const line of ["network create red --tenant blue"]) {
-    const outcome = await ovl(line.split(" "))
-    expect([line, outcome.status, outcome.stderr]).toEqual([
-      line,
-      1,
-      expect.stringMatching(/: not available in this version\n$/),
-    ])
+describe("--tenant", () => {
+  async function tenantOfCall(line: string, env = {}): Promise<string | undefined> {
+    let tenant: string | undefined
+    const daemon = { of: (name: string) => (tenant ??= name) && daemon, list: () => [] } as unknown as Client
+    expect((await ovl(line.split(" "), { daemon, env })).status).toBe(0)
+    return tenant
   }
-  expect((await ovl(["network", "create", "red"], { env: { OVL_TENANT: "blue" } })).status).toBe(1)
+
+  test("stands before or after the command, or in a variable", async () => {
+    expect(await tenantOfCall("network ls")).toBeUndefined()
+    expect(await tenantOfCall("--tenant acme network ls")).toBe("acme")
+    expect(await tenantOfCall("rule ls --tenant acme", { OVL_TENANT: "blue" })).toBe("acme")
+    expect(await tenantOfCall("service ls", { OVL_TENANT: "blue" })).toBe("blue")
+    expect(await tenantOfCall("network ls --all-tenants", { OVL_TENANT: "blue" })).toBe("*")
+  })
+
+  test("is refused by a command that would not keep to it, which ignores the variable", async () => {
+    const { status, stderr } = await ovl(["down", "--tenant", "acme"])
+    expect([status, stderr.split("\n")[0]]).toEqual([2, "ovl: down: --tenant does not apply"])
+    expect(await tenantOfCall("node ls", { OVL_TENANT: "blue" })).toBeUndefined()
+  })
 })
 
 test("--socket before and after the command, and the default from the run directory", async () => {

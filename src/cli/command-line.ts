@@ -19,6 +19,7 @@ import { findCommand } from "./find-command.ts"
 import { styleFor } from "./render/style.ts"
 import { errorText } from "./render/error.ts"
 import { positionalsBeforeCommand, type SplitLine, splitLine, optionTablesOf } from "./parse/split-line.ts"
+import { tenantOfCommand } from "./tenant-option.ts"
 
 const HELP = ["-h", "--help"]
 
@@ -69,7 +70,10 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   const own = resolveOptions(command.options, command, line.options, env, configuration, warn)
   const args = bindArguments(command, line, warn)
   await checkFormats(command, own, args)
-  const settings = settingsOf(globals.values as GlobalValues)
+  const settings = {
+    ...settingsOf(globals.values as GlobalValues),
+    tenant: tenantOfCommand(command.path, globals, own),
+  }
   const context = Object.assign(new BaseContext(runtime, settings, { ...globals.origins, ...own.origins }), {
     commandName: nameOf(command),
     options: own.values as Context["options"],

@@ -15,6 +15,7 @@ node rotate-key, ping, events, wait, graph, metrics, network prune, raft ls, raf
 network create, network ls, network inspect, network update, network rm, network connect, network disconnect, run, exec, ps, logs, stop, rm, attach, detach,
 endpoint ls, endpoint inspect, endpoint rm, reservation ls, version,
 service create, service ls, service inspect, service update, service drain, service rm,
+tenant create, tenant ls, tenant inspect, tenant update, tenant rm,
 rule add, rule ls, rule suggest, rule rm, apply, export, flows,
 kv get, kv put, kv del, kv ls, kv watch, kv export, kv import,
 snapshot save, snapshot restore, snapshot inspect, trace, capture, ui, backup save, backup inspect, lab up, lab ls, lab exec, lab verify, lab down,
@@ -104,7 +105,9 @@ test("no command's path is the beginning of another one", () => {
 
 test("short and long option names are unique within a command", () => {
   for (const command of COMMANDS) {
-    const all = [...Object.entries(command.options), ...Object.entries<Option>(GLOBAL_OPTIONS)]
+    // A command's own `tenant` replaces the global one.
+    const own = Object.entries(command.options).filter(([name]) => name !== "tenant")
+    const all = [...own, ...Object.entries<Option>(GLOBAL_OPTIONS)]
     const letters = all.flatMap(([, option]) => option.short ?? [])
     expect(new Set(letters).size, nameOf(command)).toBe(letters.length)
     expect(new Set(all.map(([name]) => name)).size, nameOf(command)).toBe(all.length)

@@ -6,6 +6,7 @@ import type { Io } from "./io/io.ts"
 import { type Style, styleFor } from "./render/style.ts"
 import { errorText } from "./render/error.ts"
 import { escapeLines } from "./render/text.ts"
+import { withTenant } from "./tenant-option.ts"
 
 /** The values of the global options. */
 export interface Settings {
@@ -13,6 +14,8 @@ export interface Settings {
   runDir: string
   /** Path of the configuration file, which may not exist. */
   config: string
+  /** The tenant of the command's requests, or `*`. Undefined: the daemon chooses. */
+  tenant?: string | undefined
   json: boolean
   quiet: boolean
   verbose: boolean
@@ -75,7 +78,8 @@ export class BaseContext {
 
   /** The client of the daemon at `--socket`, created on first use. */
   client(): Promise<Client> {
-    this.#client ??= this.#runtime.openClient(this.settings.socket)
+    const { socket, tenant } = this.settings
+    this.#client ??= this.#runtime.openClient(socket).then((client) => (tenant ? client.of(tenant) : client))
     return this.#client
   }
 
@@ -139,7 +143,7 @@ export class BaseContext {
 
   /** Writes a line to stderr, unless `--quiet` is given. */
   notice(text: string): void {
-    if (!this.settings.quiet) this.io.stderr(`${escapeLines(text)}\n`)
+    if (!this.settings.quiet) this.io.stderr(`${escapeLines(this.withTenant(text))}\n`)
   }
 
   /** A notice about input that is accepted, but probably not as it was meant. */
@@ -166,6 +170,12 @@ export class BaseContext {
   /** Writes an error to stderr. The command continues. */
   reportError(thrown: unknown): void {
     const { json, verbose } = this.settings
-    this.io.stderr(errorText(thrown, json, verbose, this.errorStyle))
+    this.io.stderr(this.withTenant(errorText(thrown, json, verbose, this.errorStyle)))
+  }
+
+  /** The text with `--tenant` in the commands that it suggests, if this command had it. */
+  withTenant(text: string): string {
+    const { tenant = "*" } = this.settings
+    return this.origins.tenant === "line" && tenant !== "*" ? withTenant(text, tenant) : text
   }
 }

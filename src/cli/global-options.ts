@@ -27,6 +27,13 @@ export const GLOBAL_OPTIONS = {
     default: DEFAULT_CONFIG,
     description: "Configuration file",
   },
+  tenant: {
+    kind: "text",
+    value: "NAME",
+    config: "tenant",
+    suggests: "tenant",
+    description: "Tenant of the networks, workloads and services (default: the caller's only one, else default)",
+  },
   json: { kind: "flag", config: "json", description: "Print JSON; errors as JSON on stderr" },
   quiet: {
     kind: "flag",

@@ -5,6 +5,11 @@ import { type Command, defineCommand, type Task } from "./command.ts"
 import { forEachName } from "./for-each-name.ts"
 import type { Argument, ArgumentTable, OptionTable } from "./option.ts"
 import { type Column, table } from "./render/text.ts"
+import { allTenantsOption, takesTenant } from "./tenant-option.ts"
+import { tenantOf } from "../model/name-rule.ts"
+
+/** The first column with `--all-tenants`. */
+export const TENANT_COLUMN: Column<unknown> = { title: "TENANT", text: (view) => tenantOf(view as { tenant?: string }) }
 
 export interface Noun<P extends Plural> {
   plural: P
@@ -27,13 +32,16 @@ interface Listing<View> extends Declaration {
 
 export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, listing: Listing<ViewOf<P>>): Command {
   const { columns, word, notes, options = {}, ...help } = listing
+  const path = [kind, "ls"]
   return defineCommand({
-    ...{ path: [kind, "ls"], aliases: [[kind, "list"]], task, ...help, options },
+    ...{ path, aliases: [[kind, "list"]], task, ...help },
+    options: { ...options, ...(takesTenant(path) && allTenantsOption(path)) },
     async run(context) {
-      const views = await (await context.client()).list(plural, { ...context.options, ...context.arguments } as Query)
+      const { "all-tenants": isOfAll, ...query } = { ...context.options, ...context.arguments } as Query
+      const views = await (await context.client()).list(plural, query)
       context.writeResult(views, () => {
         if (context.settings.quiet) return views.map((view) => `${word(view)}\n`).join("")
-        return table(columns(views, context.now()), views)
+        return table([...(isOfAll ? [TENANT_COLUMN] : []), ...columns(views, context.now())], views)
       })
       const { json, quiet } = context.settings
       for (const line of json || quiet ? [] : (notes?.(views) ?? [])) context.notice(line)

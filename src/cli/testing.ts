@@ -102,6 +102,7 @@ function scripted(methods: object): object {
   return new Proxy(methods, {
     get: (target, name) => {
       if (name === "then") return undefined
+      if (name === "of" && !("of" in target)) return () => scripted(target)
       const isGeneric = "kv" in target && GENERIC.some((each) => each === name)
       if (!isGeneric) return methodOf(target, String(name))
       return (plural: string, ...args: unknown[]) => methodOf(target, `${String(name)} ${plural}`)(...args)

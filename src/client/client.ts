@@ -17,6 +17,7 @@ import { KvClient } from "./kv.ts"
 import type { KeyRotationView } from "../model/tunnel/schemas.ts"
 import type { Plural, SpecOf, ViewOf } from "../model/resources.ts"
 import type { ServiceUpdate, ServiceView } from "../model/services/service.ts"
+import type { Quotas, TenantView } from "../model/tenant.ts"
 
 export type { DaemonAddress } from "./http.ts"
 
@@ -39,6 +40,11 @@ export class Client {
   constructor(address: DaemonAddress) {
     this.#address = address
     this.kv = new KvClient(address)
+  }
+
+  /** A client whose requests are about this tenant; with `*`, about all that the caller may see. */
+  of(tenant: string): Client {
+    return new Client({ ...this.#address, tenant })
   }
 
   /** `endpoints` takes the query `network`. */
@@ -88,6 +94,10 @@ export class Client {
 
   updateNetwork(reference: string, update: NetworkUpdate): Promise<NetworkView> {
     return this.#post(`/api/v1/networks/${encode(reference)}/update`, update)
+  }
+
+  updateTenant(name: string, quotas: Quotas): Promise<TenantView> {
+    return this.#post(`/api/v1/tenants/${encode(name)}/update`, quotas)
   }
 
   updateService(reference: string, update: ServiceUpdate): Promise<ServiceView> {

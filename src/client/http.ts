@@ -2,7 +2,10 @@
 import { type ErrorBody, OvlError } from "../base/errors.ts"
 
 /** The Unix socket, or a URL. Most requests over TCP require a token, and other hosts require TLS. */
-export type DaemonAddress = { socket: string } | { url: string; token?: string; ca?: string }
+export type DaemonAddress = ({ socket: string } | { url: string; token?: string; ca?: string }) & {
+  /** The tenant that requests are about, or `*`. */
+  tenant?: string
+}
 
 export interface HttpRequest {
   method: "GET" | "POST" | "PUT" | "DELETE"
@@ -68,6 +71,10 @@ function transmit(address: DaemonAddress, { method, target, body, bytes, signal 
     headers["Content-Type"] = "application/json"
     options.body = JSON.stringify(body)
   }
+  // An older daemon has only `default`: it ignores the header, and refuses the parameter.
+  const isNamed = address.tenant !== undefined && !["default", "*"].includes(address.tenant)
+  const query = isNamed ? `${target.includes("?") ? "&" : "?"}tenant=${encodeURIComponent(address.tenant!)}` : ""
+  if (address.tenant !== undefined && !isNamed) headers["X-Ovl-Tenant"] = address.tenant
   if (bytes !== undefined) options.body = bytes as BodyInit
   if ("socket" in address) options.unix = address.socket
   else {
@@ -75,7 +82,7 @@ function transmit(address: DaemonAddress, { method, target, body, bytes, signal 
     if (address.ca !== undefined) options.tls = { ca: address.ca }
   }
   const base = "socket" in address ? "http://localhost" : address.url.replace(/\/$/, "")
-  return fetch(base + target, options).catch((thrown) => {
+  return fetch(base + target + query, options).catch((thrown) => {
     throw signal?.aborted ? thrown : connectionError(address, thrown)
   })
 }

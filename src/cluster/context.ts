@@ -5,6 +5,7 @@ import type { Log } from "../base/log.ts"
 import type { Random } from "../base/random.ts"
 import type { Replication } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
+import type { Catalog } from "../model/catalog.ts"
 import { CLUSTER_KEY } from "../model/keys.ts"
 import type { ServerReach } from "../model/raft.ts"
 import { read } from "./records.ts"
@@ -18,6 +19,8 @@ export interface ClusterContext {
   log: Log
   transactions: OptimisticTransactions
   replication: Replication
+  /** All replicated records, exactly as the store has them. */
+  catalog(): Catalog
   reachOf?: (nodeId: string) => ServerReach
 }
 

@@ -26,7 +26,7 @@ import { featureUnknownTo, join, serverAddresses } from "./nodes/join.ts"
 import { isMember, nodeName, updateNode } from "./nodes/nodes.ts"
 import { removeNode } from "./nodes/removal.ts"
 import { SessionInvalidator } from "./nodes/session-invalidator.ts"
-import { createToken, listTokens, removeToken, validToken } from "./nodes/tokens.ts"
+import { checkApiToken, createToken, listTokens, removeToken } from "./nodes/tokens.ts"
 import { requestKeyRotation, setSecureByDefault, updateTunnel } from "./nodes/tunnels.ts"
 import { readRecord } from "./records.ts"
 import { registryCalls } from "./registry/calls.ts"
@@ -38,6 +38,7 @@ import { createService, removeService, updateService } from "./services/services
 import { ServiceSweeper } from "./services/sweeper.ts"
 import { CatalogStream } from "./stream/catalog-stream.ts"
 import { StreamPacer } from "./stream/stream-pacer.ts"
+import { createTenant, removeTenant, updateTenant } from "./tenants/tenants.ts"
 import { OptimisticTransactions } from "./transactions.ts"
 import { createRecord, removeRecord } from "./plain-records.ts"
 import type { FeatureUse } from "../model/features.ts"
@@ -113,9 +114,10 @@ export interface LocalCluster extends Cluster {
 /** Errors: `no_cluster` (unavailable) when the store holds none: see createClusterIfNew. */
 export function openCluster(options: OpenClusterOptions): LocalCluster {
   const { store, replication, clock, log, self } = options
-  const context: ClusterContext = { ...options, transactions: new OptimisticTransactions(store, clock) }
   const record = clusterRecord(store)
   const stream = new CatalogStream(store)
+  const catalog = () => stream.currentCatalog()
+  const context: ClusterContext = { ...options, catalog, transactions: new OptimisticTransactions(store, clock) }
   const convergence = new ConvergenceTracker(clock)
   const requests = new RequestRelay(clock)
   const unlisten = replication.onChange(() => {
@@ -123,7 +125,6 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   })
   const removed = new Set<string>()
   const sessions = new SessionInvalidator({ store, replication, clock, log })
-  const catalog = () => stream.currentCatalog()
   const sweeper = new ServiceSweeper(context, catalog)
   const subscription = stream.subscribe(
     0,
@@ -144,7 +145,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     ...storedCalls(context),
     ...registryCalls(context),
     removeService: (params) => removeService(context, params).finally(() => sweeper.sweepAfterLast()),
-    applyFile: (params) => applyFile(context, catalog, params).finally(() => params.dryRun || sweeper.sweepAfterLast()),
+    applyFile: (params) => applyFile(context, params).finally(() => params.dryRun || sweeper.sweepAfterLast()),
     awaitChange: (params) => awaitChange(context, { catalog, convergence }, params),
     info: async () => clusterInfo(context, record, stream),
     awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker: requester = self }) => {
@@ -235,10 +236,10 @@ function storedCalls(context: ClusterContext) {
     createToken: (spec) => createToken(context, spec),
     listTokens: async () => listTokens(context),
     removeToken: ({ id }) => removeToken(context, id),
-    checkToken: async ({ token }) => {
-      const { role, expires } = validToken(context, token).token
-      return { role, expires }
-    },
+    checkToken: async (params) => checkApiToken(context, params),
+    createTenant: (spec) => createTenant(context, spec),
+    updateTenant: (spec) => updateTenant(context, spec),
+    removeTenant: (params) => removeTenant(context, params),
     join: (request) => join(context, request),
   } satisfies Partial<LocalCluster>
 }

@@ -74,7 +74,7 @@ function paramsInvalid(message: string): OvlError {
   return new OvlError("params_invalid", message, { kind: "usage", hint })
 }
 
-function recordExists(kind: string, name: string): OvlError {
+export function recordExists(kind: string, name: string): OvlError {
   const hint = `names are unique without regard to case; choose another, or see ovl ${kind} ls`
   return new OvlError("record_exists", `${kind} ${name}: the name is taken`, { kind: "conflict", hint })
 }

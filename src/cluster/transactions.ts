@@ -20,6 +20,7 @@ export const SERVICES_LOCK = "services"
 export const RULES_LOCK = "rules"
 export const RECOVERY_LOCK = "recovery"
 export const networkLock = (networkId: string): string => `network/${networkId}`
+export const tenantLock = (name: string): string => `tenant/${name}`
 export const endpointLock = (endpointId: string): string => `endpoint/${endpointId}`
 export const livenessLock = (nodeId: string): string => `alive/${nodeId}`
 

@@ -7,7 +7,7 @@ import { aliasesOf } from "./aliases.ts"
 import type { EndpointRecord } from "./endpoint.ts"
 import { RecordIndex, NodeIndex } from "./endpoint-index.ts"
 import { findByIdPrefix, notFound } from "./lookup.ts"
-import { DEFAULT_TENANT, foldName } from "./names.ts"
+import { ALL_TENANTS, DEFAULT_TENANT, foldName, qualifiedName, tenantOf } from "./name-rule.ts"
 import type { NetworkRecord } from "./network.ts"
 import {
   featureOfRecord,
@@ -67,18 +67,30 @@ export interface StreamStart {
   networks: string[] | null
 }
 
+/** What the catalogs of the tenants have in common with the whole one. */
+interface Common {
+  revision: number
+  nodesVersion: number
+  nodes: Map<string, RecordOf<"nodes">>
+  alive: Set<string>
+}
+
 export class Catalog {
-  revision = 0
+  /** The tenant in which names are looked up. In the whole catalog, ids and lists cover all tenants. */
+  readonly tenant: string
+  readonly #common: Common
+  /** The catalogs that `of` has returned; null in one of those. */
+  readonly #ofTenant: Map<string, Catalog> | null
+  /** Whether it has ever had a record of another tenant than `default`. */
+  #hasTenants = false
   readonly #records = new Map(plurals().map((plural) => [plural, new Map<string, Identified>()]))
   readonly #ofNetwork = new Map(replicated("network").map((plural) => [plural, new RecordIndex<Located>()]))
   readonly networks = this.records("networks")
   readonly endpoints = this.records("endpoints")
-  readonly nodes = this.records("nodes")
-  readonly alive = new Set<string>()
+  readonly nodes: Common["nodes"]
+  readonly alive: Set<string>
   /** The services with published ports, by id. */
   readonly publishedServices = new Map<string, ServiceRecord>()
-  /** Changes whenever a node record does. */
-  nodesVersion = 0
   /** Changes whenever a node gets its first endpoint on a network or loses its last one, and with a published service. */
   presenceVersion = 0
   /** Changes whenever a network record does. */
@@ -97,12 +109,55 @@ export class Catalog {
   readonly #services = new RecordIndex<ServiceRecord>()
   readonly #rulesOfNetwork = new RecordIndex<RuleRecord>()
 
+  /** `part` is only for `of`. */
+  constructor(part?: { tenant: string; common: Common }) {
+    this.tenant = part?.tenant ?? DEFAULT_TENANT
+    this.#ofTenant = part ? null : new Map()
+    this.#common = part?.common ?? { revision: 0, nodesVersion: 0, nodes: new Map(), alive: new Set() }
+    this.nodes = this.#common.nodes
+    this.alive = this.#common.alive
+    this.#records.set("nodes", this.nodes)
+  }
+
+  get revision(): number {
+    return this.#common.revision
+  }
+
+  /** Changes whenever a node record does. */
+  get nodesVersion(): number {
+    return this.#common.nodesVersion
+  }
+
+  /**
+   * A catalog with all nodes and only the records of this tenant, which follows the changes of this one. Ask again for
+   * each use: until a tenant exists, that of `default` is the whole catalog. ALL_TENANTS: this catalog.
+   */
+  of(tenant: string): Catalog {
+    if (tenant === ALL_TENANTS || (tenant === this.tenant && !this.#hasTenants)) return this
+    assert(this.#ofTenant, `the catalog of tenant ${this.tenant} has no part for another`)
+    const known = this.#ofTenant.get(tenant)
+    if (known) return known
+    const part = new Catalog({ tenant, common: this.#common })
+    for (const [plural, records] of this.#records)
+      for (const record of records.values())
+        if (this.tenantOfRecord(plural, record) === tenant) part.#applyOne(changeOf(plural, record.id, record))
+    this.#ofTenant.set(tenant, part)
+    return part
+  }
+
+  /** Null for a record of the whole cluster. Undefined for one whose network is not in this catalog. */
+  tenantOfRecord(plural: Plural, record: Identified): string | null | undefined {
+    if (plural === "tenants") return nameOf(record)
+    if (plural === "networks" || plural === "endpoints") return tenantOf(record as { tenant?: string })
+    return "networkId" in record ? this.networks.get(record.networkId as string)?.tenant : null
+  }
+
   /** Ignores a batch at or below the present revision, unless it is a snapshot. */
   apply(batch: ChangeBatch): void {
     if (batch.snapshot) this.#clear()
     else if (batch.revision <= this.revision) return
     for (const change of batch.changes) this.#applyOne(change)
-    this.revision = batch.revision
+    this.#common.revision = batch.revision
   }
 
   /** Applies changes without a revision: endpoints that enter or leave the catalog as this node's interest changes. */
@@ -153,11 +208,15 @@ export class Catalog {
     return this.#endpointsOfNetwork.count(networkId)
   }
 
-  /** By id, by name without regard to case, or by an unambiguous id prefix of at least 4 digits. */
-  findNetwork(reference: string, tenant: string = DEFAULT_TENANT): NetworkRecord | undefined {
+  /**
+   * By id, by name without regard to case, or by an unambiguous id prefix of at least 4 digits. With `tenant`, only a
+   * network of that one; without, the whole catalog also finds `<network>.<tenant>`.
+   */
+  findNetwork(reference: string, tenant?: string): NetworkRecord | undefined {
+    if (tenant !== undefined) return this.of(tenant).findNetwork(reference)
     const byId = this.networks.get(reference)
     if (byId) return byId
-    const byName = this.#networkByName.get(`${tenant}/${foldName(reference)}`)
+    const byName = this.#networkByName.get(foldName(reference))
     if (byName) return this.networks.get(byName)
     return findByIdPrefix(this.networks.values(), reference)
   }
@@ -183,22 +242,23 @@ export class Catalog {
 
   /** All names, to suggest from when one was not found. */
   namesOf(plural: Plural): string[] {
-    return Array.from(this.records(plural).values(), nameOf)
+    const catalog = plural === "tenants" ? this : this.of(this.tenant)
+    return Array.from(catalog.records(plural).values(), nameOf)
   }
 
   /** The endpoints of a workload, on any node. */
-  endpointsOfWorkload(workload: string): Iterable<EndpointRecord> {
-    return this.#endpointsOfWorkload.get(foldName(workload))
+  endpointsOfWorkload(workload: string, tenant = this.tenant): Iterable<EndpointRecord> {
+    return this.#endpointsOfWorkload.get(nameIn(tenant, workload))
   }
 
   /** A workload of the same name on another node is another workload. */
-  endpointsOfWorkloadOn(nodeId: string, workload: string): EndpointRecord[] {
-    return [...this.endpointsOfWorkload(workload)].filter((each) => each.nodeId === nodeId)
+  endpointsOfWorkloadOn(nodeId: string, workload: string, tenant = this.tenant): EndpointRecord[] {
+    return [...this.endpointsOfWorkload(workload, tenant)].filter((each) => each.nodeId === nodeId)
   }
 
   /** The endpoints of workloads with this alias, on any node. */
-  endpointsOfAlias(alias: string): Iterable<EndpointRecord> {
-    return this.#endpointsOfAlias.get(foldName(alias))
+  endpointsOfAlias(alias: string, tenant = this.tenant): Iterable<EndpointRecord> {
+    return this.#endpointsOfAlias.get(nameIn(tenant, alias))
   }
 
   /** The endpoints that `label:KEY=VALUE` selects, on any network. */
@@ -241,7 +301,7 @@ export class Catalog {
   /** `<workload>.<network>`. Both parts may contain dots, so every split is tried. */
   #findQualified(reference: string): EndpointRecord | undefined {
     for (let dot = reference.indexOf("."); dot > 0; dot = reference.indexOf(".", dot + 1)) {
-      const network = this.#networkByName.get(`${DEFAULT_TENANT}/${foldName(reference.slice(dot + 1))}`)
+      const network = this.#networkByName.get(foldName(reference.slice(dot + 1)))
       if (network === undefined) continue
       for (const endpoint of this.endpointsOfWorkload(reference.slice(0, dot))) {
         if (endpoint.networkId === network) return endpoint
@@ -253,6 +313,8 @@ export class Catalog {
   /** By id, name, `<service>.<network>` or id prefix. Errors: service_ambiguous (usage). */
   #findService(reference: string): ServiceRecord | undefined {
     const services = this.records("services")
+    const own = this.of(this.tenant)
+    if (own !== this) return services.get(reference) ?? own.#findService(reference)
     const qualified = ({ name, networkId }: ServiceRecord) => `${name}.${this.nameOf("networks", networkId)}`
     const named = [...this.networks.keys()].flatMap((id) => this.serviceNamed(id, reference) ?? [])
     if (named.length > 1)
@@ -266,7 +328,8 @@ export class Catalog {
   }
 
   #clear(): void {
-    this.nodesVersion++
+    for (const part of this.#ofTenant?.values() ?? []) part.#clear()
+    this.#common.nodesVersion++
     this.networksVersion++
     for (const records of [...this.#records.values(), ...this.#ofNetwork.values()]) records.clear()
     this.alive.clear()
@@ -289,24 +352,39 @@ export class Catalog {
     if (type === "endpoint") this.#indexEndpoint(id, value)
     if (type === "service") this.#indexService(id, value)
     if (type === "rule") this.#indexRule(id, value)
-    if (type === "node") this.nodesVersion++
+    if (type === "node") this.#common.nodesVersion++
     const plural = pluralOf(type)
     assert(plural, `a server sent a change of the unknown kind ${type}`)
     const [records, ofNetwork] = [this.#records.get(plural)!, this.#ofNetwork.get(plural)]
     const before = records.get(id) as Located | undefined
+    this.#passOn(plural, change, (value as Identified | null) ?? before)
     if (before) ofNetwork?.remove(before.networkId, before)
     if (!value) return void records.delete(id)
     records.set(id, value)
     ofNetwork?.add((value as Located).networkId, value as Located)
   }
 
+  /** To the catalog of the record's tenant. */
+  #passOn(plural: Plural, change: Change, record: Identified | undefined): void {
+    if (!this.#ofTenant || !record) return
+    const tenant = this.tenantOfRecord(plural, record)
+    if (tenant && tenant !== DEFAULT_TENANT) this.#hasTenants = true
+    // The network of a removed record may have gone before it.
+    if (tenant === undefined && !change.value) for (const part of this.#ofTenant.values()) part.#applyOne(change)
+    if (!tenant) return
+    const part = this.#ofTenant.get(tenant)
+    if (part) part.#applyOne(change)
+    if (plural === "tenants" && !change.value) this.#ofTenant.delete(tenant)
+  }
+
   #indexNetwork(id: string, value: NetworkRecord | null): void {
     this.networksVersion++
+    const nameHere = (network: NetworkRecord) =>
+      foldName(network.tenant === this.tenant ? network.name : qualifiedName(network))
     const before = this.networks.get(id)
-    const name = before ? `${before.tenant}/${foldName(before.name)}` : ""
     // After a restore, a lost network may be kept for a while beside the cluster's one of its name.
-    if (this.#networkByName.get(name) === id) this.#networkByName.delete(name)
-    if (value) this.#networkByName.set(`${value.tenant}/${foldName(value.name)}`, id)
+    if (before && this.#networkByName.get(nameHere(before)) === id) this.#networkByName.delete(nameHere(before))
+    if (value) this.#networkByName.set(nameHere(value), id)
   }
 
   #indexService(id: string, value: ServiceRecord | null): void {
@@ -334,8 +412,8 @@ export class Catalog {
     this.#countNode(endpoint, change === "add" ? 1 : -1)
     this.#endpointsOfNode[change](endpoint.nodeId, endpoint)
     this.#nodeIndexes.get(endpoint.nodeId)?.update(change, endpoint)
-    this.#endpointsOfWorkload[change](foldName(endpoint.workload), endpoint)
-    for (const alias of aliasesOf(endpoint)) this.#endpointsOfAlias[change](foldName(alias), endpoint)
+    this.#endpointsOfWorkload[change](nameIn(tenantOf(endpoint), endpoint.workload), endpoint)
+    for (const alias of aliasesOf(endpoint)) this.#endpointsOfAlias[change](nameIn(tenantOf(endpoint), alias), endpoint)
     for (const [key, value] of Object.entries(endpoint.labels ?? {}))
       this.#endpointsOfLabel[change](labelSelectorText(key, value), endpoint)
   }
@@ -349,6 +427,10 @@ export class Catalog {
     if (counts.size > 0) this.#nodesOfNetwork.set(networkId, counts)
     else this.#nodesOfNetwork.delete(networkId)
   }
+}
+
+function nameIn(tenant: string, name: string): string {
+  return `${tenant}/${foldName(name)}`
 }
 
 /** A record without a name is known by its id. */

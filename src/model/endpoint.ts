@@ -75,6 +75,8 @@ export const endpointRecordSchema = z.object({
   id: z.string().length(64),
   networkId: z.string(),
   nodeId: z.string(),
+  /** That of its network; left out for `default`. */
+  tenant: z.string().optional(),
   /** The name that all endpoints of the workload share. */
   workload: nameSchema,
   /** The endpoint's own name: `<workload>` for the first, `<workload>.<network>` for the others. */
@@ -197,6 +199,8 @@ export const endpointViewSchema = z.object({
   id: z.string(),
   name: z.string(),
   network: z.string(),
+  /** Left out for `default`. */
+  tenant: z.string().optional(),
   node: z.string(),
   vtep: z.string(),
   /** On an IPv6-only network the same as `ip6`. Null on a network without subnets. */

@@ -51,6 +51,8 @@ export const FEATURES = {
   registry: "0.3.0",
   /** Closed networks, their rules and flows, and changes of a network. */
   rules: "0.3.0",
+  /** Tenants, tokens for the API alone, and limited nodes. */
+  tenants: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -5,7 +5,7 @@
  */
 import { assert } from "../base/assert.ts"
 import { OvlError } from "../base/errors.ts"
-import { foldName } from "./names.ts"
+import { DEFAULT_TENANT, foldName, qualifiedName } from "./name-rule.ts"
 import type { PortMapping } from "./port-mapping.ts"
 import { dockerRecordKey, dockerRecordsPrefix } from "./docker-record.ts"
 import type { NodeRecord } from "./node.ts"
@@ -30,7 +30,15 @@ export const TENANTS_CHANGED_KEY = "ovl/tenants-changed"
 
 export const ALIVE_PREFIX = "ovl/alive/"
 
-export const networkNameKey = (tenant: string, name: string): string => `ovl/network-names/${tenant}/${foldName(name)}`
+export const networkNamesPrefix = (tenant: string): string => `ovl/network-names/${tenant}/`
+export const networkNameKey = (tenant: string, name: string): string => networkNamesPrefix(tenant) + foldName(name)
+/** A tenant's network also takes its qualified name from `default`. */
+export function nameKeysOfNetwork(network: { tenant: string; name: string }): string[] {
+  const own = networkNameKey(network.tenant, network.name)
+  return network.tenant === DEFAULT_TENANT ? [own] : [own, networkNameKey(DEFAULT_TENANT, qualifiedName(network))]
+}
+/** Changes with every new endpoint of a tenant other than `default`. */
+export const lastEndpointKey = (tenant: string): string => `ovl/cursors/tenants/${tenant}`
 export const vniKey = (vni: number): string => `ovl/vnis/${vni}`
 export const addressCursorKey = (networkId: string): string => `ovl/cursors/addresses/${networkId}`
 export const addressesPrefix = (networkId: string): string => `ovl/addresses/${networkId}/`

@@ -8,6 +8,7 @@ const NOT_FOUND_CODES = [
   "node_not_found",
   "service_not_found",
   "rule_not_found",
+  "tenant_not_found",
 ] as const
 
 /** `known` are the names to suggest from. A kind without a code of its own has `record_not_found`. */

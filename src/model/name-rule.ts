@@ -22,6 +22,32 @@ export function checkName(name: string, what: string): string {
   })
 }
 
+export const DEFAULT_TENANT = "default"
+/** In place of a tenant's name: all that the caller may see. */
+export const ALL_TENANTS = "*"
+
+export const TENANT_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_-]{0,62}$/
+export const TENANT_RULE = `a tenant's name begins with a letter or digit and has letters, digits, '_', '-', at most ${NAME_MAX_CHARS}`
+
+/** Errors: `name_invalid` (usage). */
+export function checkTenantName(name: string): string {
+  if (TENANT_PATTERN.test(name)) return name
+  throw new OvlError("name_invalid", `tenant name ${JSON.stringify(name)}: malformed`, {
+    kind: "usage",
+    hint: TENANT_RULE,
+  })
+}
+
+/** Records and views of `default` may leave the field out. */
+export function tenantOf({ tenant }: { tenant?: string | undefined }): string {
+  return tenant ?? DEFAULT_TENANT
+}
+
+/** `red`, or `red.acme` for a tenant's: the name in container runtimes. No two networks of a cluster have the same. */
+export function qualifiedName(network: { name: string; tenant?: string | undefined }): string {
+  return tenantOf(network) === DEFAULT_TENANT ? network.name : `${network.name}.${network.tenant}`
+}
+
 /** The kernel's rule for interface names (net/core/dev.c, dev_valid_name). Errors: `ifname_invalid` (usage). */
 export function checkIfname(ifname: string): string {
   const malformed = /[\s/:]/.test(ifname) || ifname === "." || ifname === ".."

@@ -2,7 +2,7 @@
 import * as z from "zod"
 import { NAME_MAX_CHARS, NAME_PATTERN, NAME_RULE } from "./name-rule.ts"
 
-export { checkName, foldName, NAME_PATTERN } from "./name-rule.ts"
+export { checkName, DEFAULT_TENANT, foldName, NAME_PATTERN } from "./name-rule.ts"
 
 export const nameSchema = z.string().max(NAME_MAX_CHARS).regex(NAME_PATTERN, NAME_RULE)
 
@@ -10,8 +10,6 @@ export const nameSchema = z.string().max(NAME_MAX_CHARS).regex(NAME_PATTERN, NAM
 export function endpointName(workload: string, network: string, first: boolean): string {
   return first ? workload : `${workload}.${network}`
 }
-
-export const DEFAULT_TENANT = "default"
 
 /** The `name` of the file that created a network, rule or service. Any base name of a file is one. */
 export const originSchema = z

@@ -2,6 +2,7 @@
 import type { ErrorCode } from "../base/codes/codes.ts"
 import * as z from "zod"
 import { MTU_MIN_BYTES } from "../base/limits.ts"
+import { NAME_MAX_CHARS } from "./name-rule.ts"
 import { nameSchema } from "./names.ts"
 import { tunnelPathSchema, tunnelRecordSchema, tunnelViewSchema } from "./tunnel/schemas.ts"
 
@@ -70,6 +71,8 @@ export const nodeRecordSchema = z.object({
   paths: z.record(z.string(), pathFaultSchema).nullish(),
   /** Present while the node takes part in the WireGuard tunnel. */
   tunnel: tunnelRecordSchema.nullish(),
+  /** Present on a limited node: the tenants whose workloads it runs. Needs the feature `tenants`. */
+  tenants: z.array(z.string()).optional(),
   joined: z.string(),
   /** SHA-256 of the node's certificate request: a join that is repeated after a lost answer is recognised by it. */
   joinHash: z.string().nullish(),
@@ -158,10 +161,26 @@ export const statusViewSchema = z.object({
 })
 export type StatusView = z.infer<typeof statusViewSchema>
 
+/** Tenants of one limited node. */
+export const NODE_TENANTS_MAX = 64
+
+/** What makes a token other than one that joins an administrator. Needs the feature `tenants`. */
+const tokenLimitsSchema = z
+  .object({
+    /** Present on a token for the API, with which no node joins. */
+    access: z.enum(["read", "write"]),
+    /** With `access`. Left out: all tenants. */
+    tenant: z.string().max(NAME_MAX_CHARS),
+    /** Present on a token that only joins limited nodes, with these tenants. */
+    tenants: z.array(z.string().max(NAME_MAX_CHARS)).min(1).max(NODE_TENANTS_MAX),
+  })
+  .partial()
+
 export const tokenSpecSchema = z.strictObject({
   role: roleSchema.optional(),
   ttlMs: z.int().positive().optional(),
   uses: z.int().positive().nullable().optional(),
+  ...tokenLimitsSchema.shape,
 })
 export type TokenSpec = z.infer<typeof tokenSpecSchema>
 
@@ -169,10 +188,12 @@ export type TokenSpec = z.infer<typeof tokenSpecSchema>
 export const tokenRecordSchema = z.object({
   id: z.string(),
   hash: z.string(),
+  /** Means nothing with `access`. */
   role: roleSchema,
   expires: z.string(),
   usesLeft: z.int().nullable(),
   created: z.string(),
+  ...tokenLimitsSchema.shape,
 })
 export type TokenRecord = z.infer<typeof tokenRecordSchema>
 
@@ -181,5 +202,11 @@ export const tokenViewSchema = tokenRecordSchema.omit({ hash: true })
 export type TokenView = z.infer<typeof tokenViewSchema>
 
 /** `token create`. The token itself is never shown again. */
-export const tokenCreatedSchema = z.object({ id: z.string(), token: z.string(), role: roleSchema, expires: z.string() })
+export const tokenCreatedSchema = z.object({
+  id: z.string(),
+  token: z.string(),
+  role: roleSchema,
+  expires: z.string(),
+  ...tokenLimitsSchema.shape,
+})
 export type TokenCreated = z.infer<typeof tokenCreatedSchema>

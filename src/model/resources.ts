@@ -21,6 +21,7 @@ import { describeRule } from "./rules/settings.ts"
 import { featureOfNetwork } from "./network-settings.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceSpecSchema, serviceViewSchema } from "./services/service.ts"
 import { takenText, takeoverRecordSchema, takeoverViewSchema } from "./takeover.ts"
+import { tenantRecordSchema, tenantSpecSchema, tenantViewSchema } from "./tenant.ts"
 
 export interface Identified {
   id: string
@@ -47,8 +48,8 @@ export interface Resource<Stored extends Identified = Identified, View = unknown
    * that take part in its network `networkId`.
    */
   replicate: "none" | "all" | "network"
-  /** The token that reading and changing need over TCP: any (`read`) or one of role server (`full`). */
-  rights: Record<"read" | "write", "read" | "full">
+  /** What reading and changing require of a caller; see `Requirement` in `api/access.ts`. */
+  rights: { read: "read" | "readAll"; write: "write" | "full" }
   /** The event that every node reports for a change; `record` is null after a removal. */
   event?(id: string, record: Stored | null, nameOfNetwork: (id: string) => string): ResourceEvent
   /** Set by `plainResource`: the most records of a cluster. */
@@ -69,6 +70,8 @@ function resource<Stored extends Identified, View, Spec, const Kind extends stri
 }
 
 const USUAL_RIGHTS = { read: "read", write: "full" } as const
+/** A tenant manages its own records. */
+const TENANT_RIGHTS = { read: "read", write: "write" } as const
 
 /**
  * A resource that needs no allocation and has no dependents: a record is its spec with an id and a time, its name is
@@ -101,6 +104,16 @@ function registryResource<Stored extends Identified, const Kind extends string>(
 
 /** By plural, as in `ovl/networks/ID` and `/api/v1/networks`. A snapshot has the records in this order. */
 export const RESOURCES = {
+  tenants: resource({
+    kind: "tenant",
+    since: "tenants",
+    record: tenantRecordSchema,
+    view: tenantViewSchema,
+    spec: tenantSpecSchema,
+    indexKeys: () => [],
+    replicate: "all",
+    rights: USUAL_RIGHTS,
+  }),
   networks: resource({
     kind: "network",
     needs(network) {
@@ -110,9 +123,9 @@ export const RESOURCES = {
     record: networkRecordSchema,
     view: networkViewSchema,
     spec: networkSpecSchema,
-    indexKeys: ({ tenant, name, vni }) => [keys.networkNameKey(tenant, name), keys.vniKey(vni)],
+    indexKeys: (network) => [...keys.nameKeysOfNetwork(network), keys.vniKey(network.vni)],
     replicate: "all",
-    rights: USUAL_RIGHTS,
+    rights: TENANT_RIGHTS,
     event(id, network): ResourceEvent {
       if (!network) return { type: "network_removed", message: `network ${id.slice(0, 10)} removed`, fields: { id } }
       const { name, vni, closed, updated } = network
@@ -197,7 +210,7 @@ export const RESOURCES = {
       ...(publish.length > 0 ? [keys.PUBLISHED_SERVICES_PREFIX + id] : []),
     ],
     replicate: "all",
-    rights: USUAL_RIGHTS,
+    rights: TENANT_RIGHTS,
   }),
   // The API shows them as a part of their service.
   members: resource({
@@ -221,7 +234,7 @@ export const RESOURCES = {
     spec: ruleSpecSchema,
     indexKeys: ({ id, networkId }) => [keys.networkRulesPrefix(networkId) + id],
     replicate: "all",
-    rights: USUAL_RIGHTS,
+    rights: TENANT_RIGHTS,
     event(id, rule, nameOfNetwork): ResourceEvent {
       const what = `rule ${id}`
       if (!rule) return { type: "rule_removed", message: `${what} removed`, fields: { id } }
@@ -236,7 +249,7 @@ export const RESOURCES = {
     spec: tokenSpecSchema,
     indexKeys: () => [],
     replicate: "none",
-    rights: USUAL_RIGHTS,
+    rights: { read: "readAll", write: "full" },
   }),
 }
 

@@ -151,6 +151,7 @@ export function endpointView(catalog: Catalog, endpoint: EndpointRecord): Endpoi
     id: endpoint.id,
     name: endpoint.name,
     network: catalog.networks.get(endpoint.networkId)?.name ?? endpoint.networkId,
+    ...(endpoint.tenant && { tenant: endpoint.tenant }),
     node: node?.name ?? endpoint.nodeId,
     vtep: node?.address ?? "",
     ip: endpoint.ip,

@@ -104,7 +104,8 @@ test.each(TABLE)("loopback: %s %s", async (method, path, none, client, server) =
 test("no writing route is open, and no route under /api is open at all", () => {
   for (const { method, path, requirement } of ROUTES) {
     if (path.startsWith("/api/")) expect(requirement).not.toBe("open")
-    if (method !== "GET") expect([method, path, ["full", "socket"].includes(requirement)]).toEqual([method, path, true])
+    if (method !== "GET")
+      expect([method, path, ["write", "full", "socket"].includes(requirement)]).toEqual([method, path, true])
   }
 })
 

@@ -92,7 +92,7 @@ describe("networks", () => {
     const { client } = fixture
     await client.create("networks", { name: "taken" })
     expect(await refusal(client.create("networks", { name: "TAKEN" }))).toBe("409 network_name_taken")
-    expect(await refusal(client.create("networks", { name: "x", tenant: "blue" }))).toBe("500 not_available")
+    expect(await refusal(client.create("networks", { name: "x", tenant: "blue" }))).toBe("404 tenant_not_found")
     expect(await refusal(client.get("networks", "none"))).toBe("404 network_not_found")
     await expect(client.get("networks", "taekn")).rejects.toMatchObject({
       hint: "did you mean taken? ovl network ls shows all",

@@ -109,7 +109,7 @@ function networksContract(harness: () => Harness): void {
         /^invalid mtu_too_large: MTU 1451: node swarm-0\d has an underlay MTU of 1500, less 50 for VXLAN$/,
       ),
       driver: 'usage driver_unknown: driver "bridge": unknown',
-      tenant: "failed not_available: --tenant blue: not available in this version",
+      tenant: "not_found tenant_not_found: tenant blue: not found",
       IPv6: "usage subnet_invalid: subnet fe80:1::/64: overlaps fe80::/10, which has no host addresses",
       overlap: "conflict subnet_overlap: subnet 10.1.2.0/24: overlaps 10.1.0.0/16 of the same network",
       "too many": "usage subnets_too_many: 9 subnets: a network can have at most 8",

@@ -86,7 +86,7 @@ const REFUSED: readonly Case[] = [
   [4, "last_server", "leave"],
   // Planned commands and options.
   [2, "mtu_too_large", "network create blue --secure --mtu 1391"],
-  [1, "not_available", "network create blue --tenant acme"],
+  [3, "tenant_not_found", "network create blue --tenant acme"],
   [2, "subnet_invalid", "network create blue --subnet fd00::1/64"],
   [4, "subnet_overlap", "network create blue --subnet 10.1.0.0/24 --subnet 10.1.0.0/16"],
   [3, "key_not_found", "kv get x"],

@@ -1,5 +1,5 @@
 /** Audit of Consul's paths: which requests change something, and their audit lines, which never contain values. */
-import { type Caller, type Audit, type AuditedChange, type AuditedOutcome, callerOf } from "../audit.ts"
+import { type AuditedCaller, type Audit, type AuditedChange, type AuditedOutcome, callerOf } from "../audit.ts"
 import { type Bindings, pathOf, queryOf } from "../request-context.ts"
 import type { ConsulChange, ConsulMethod } from "./endpoint.ts"
 import { auditedObjects } from "./respond.ts"
@@ -36,7 +36,7 @@ export async function audited(
 ): Promise<Response> {
   // The client's address is available only until the response is sent.
   // Finding the user is too slow for frequent changes.
-  const caller: Caller = callerOf(change.everyday ? { ...bindings, user: undefined } : bindings)
+  const caller: AuditedCaller = callerOf(change.everyday ? { ...bindings, user: undefined } : bindings)
   const response = await answer((tokenId) => {
     caller.who = `token/${tokenId}`
   })

@@ -50,11 +50,11 @@ async function dispatch(
   if (!(endpoint.methods as string[]).includes(method)) {
     return consulText(405, `method ${method} not allowed`, { Allow: allow })
   }
-  const grant = await authorize(
+  const { grant } = await authorize(
     listener,
     requirementOf(endpoint, method),
     { method, target, headers, onToken: accepted },
-    context.node.cluster,
+    context.node,
   )
   const query = parseQuery(queryOf(target))
   if (query === null) return new Response(null, { status: 500 })

@@ -36,7 +36,8 @@ export const applyRoutes: Route[] = [
       // The leader checks too, but an older one does not know the call.
       requireFeature(call.node.catalog, "rules", "apply")
       checkOwnHost(call, body)
-      const { changes, foreign, problems = [], stopsTraffic, ...stored } = await call.node.cluster.applyFile(body)
+      const request = { ...body, tenant: call.node.catalog.tenant }
+      const { changes, foreign, problems = [], stopsTraffic, ...stored } = await call.node.cluster.applyFile(request)
       if (body.dryRun) return withProblems({ changes, foreign }, problems)
       const hint = "the file is applied, but what it forbids may still pass on those nodes; see `ovl status` there"
       const lags = await settle(call, { what: "apply", ...stored, ifUnconfirmed: stopsTraffic ? hint : undefined })

@@ -28,6 +28,7 @@ export const eventRoutes: Route[] = [
     summary:
       "Stream events as server-sent events whose data is an Event: networks and nodes of the whole cluster, everything else of this node. With since, remembered events come first; with follow=false, only those",
     requirement: "read",
+    spansTenants: true,
     query: eventQuerySchema,
     answer: { status: 200, type: "text/event-stream" },
     async handle({ events, query, signal, disableIdleTimeout }) {

@@ -13,6 +13,7 @@ export const metricsRoutes: Route[] = [
     operationId: "getMetrics",
     summary: "Metrics of this node and its view of the cluster, for Prometheus",
     requirement: "open",
+    spansTenants: true,
     answer: { status: 200, type: "text/plain; version=0.0.4" },
     async handle({ node, health }) {
       const text = (await measuresOf(node, health)).map(render).join("")

@@ -32,6 +32,7 @@ export const networkRoutes: Route[] = [
     ...create,
     summary: "Create a network; omitted fields get defaults",
     object: ({ body }) => body.name,
+    tenantIn: ({ tenant }) => tenant,
     async handle({ node, dataplane, tunnel, body, waitFor }) {
       // The leader checks the features too, but an older one would not name the nodes.
       const use = featureOfNetwork(networkSettings(body, validateSubnets(body) ?? withDefaultSubnet(body)))
@@ -40,7 +41,7 @@ export const networkRoutes: Route[] = [
         requireFeature(node.catalog, "tunnel", "--secure")
         tunnel?.requireWireguard("--secure")
       }
-      const { network, revision } = await node.cluster.createNetwork(body)
+      const { network, revision } = await node.cluster.createNetwork({ ...body, tenant: node.catalog.tenant })
       await waitFor(revision)
       const problems = [...networkProblems(node.catalog, network), ...spoofWithoutMulticast(network)]
       return withProblems(show(dataplane, node.catalog, network), problems)
@@ -62,7 +63,7 @@ export const networkRoutes: Route[] = [
     path: "/api/v1/networks/:ref/update",
     operationId: "updateNetwork",
     summary: "Close or open a network, record its flows, or change its labels; omitted fields keep their values",
-    requirement: "full",
+    requirement: "write",
     body: networkUpdateSchema,
     answer: get.answer,
     change: "network update",

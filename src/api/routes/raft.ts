@@ -16,7 +16,7 @@ export const raftRoutes: Route[] = [
     path: "/api/v1/raft",
     operationId: "getRaft",
     summary: "List the servers as their leader sees them; without a leader, as this server does",
-    requirement: "read",
+    requirement: "readAll",
     answer: { status: 200, schema: raftViewSchema },
     handle: ({ node }) => knownServers(node),
   }),

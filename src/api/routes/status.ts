@@ -9,6 +9,7 @@ export const statusRoutes: Route[] = [
     operationId: "getStatus",
     summary: "Health of this node, and facts about it and its cluster",
     requirement: "read",
+    spansTenants: true,
     answer: { status: 200, schema: statusViewSchema },
     handle: ({ health }) => health.status(),
   }),

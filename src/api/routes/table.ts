@@ -13,6 +13,7 @@ import { ruleRoutes } from "./rules.ts"
 import { serviceRoutes } from "./services.ts"
 import { statusRoutes } from "./status.ts"
 import { reservationRoutes } from "./reservations.ts"
+import { tenantRoutes } from "./tenants.ts"
 import { tokenRoutes } from "./tokens.ts"
 import { workloadRoutes } from "./workloads.ts"
 import type { Route } from "../route.ts"
@@ -20,6 +21,7 @@ import { plurals, resourceOf } from "../../model/resources.ts"
 import { plainRoutes } from "./resource.ts"
 
 export const ROUTES: Route[] = [
+  ...tenantRoutes,
   ...networkRoutes,
   ...endpointRoutes,
   ...serviceRoutes,

@@ -156,6 +156,36 @@ export const CLUSTER_CODES = {
     causes: "A misspelt name, or a removed object.",
     remedy: "The hint names the command that lists them.",
   },
+  tenant_not_found: {
+    kinds: ["not_found"],
+    means: "No tenant of this name exists for the caller.",
+    causes: "A wrong --tenant or OVL_TENANT, or a token of another tenant.",
+    remedy: "`ovl tenant ls` lists the tenants that the caller may use.",
+  },
+  tenant_in_use: {
+    kinds: ["conflict"],
+    means: "A tenant is only removed when it owns nothing.",
+    causes: "It has networks or keys, or a node is limited to it.",
+    remedy: "Remove what the message names, then repeat the command.",
+  },
+  tenant_is_default: {
+    kinds: ["conflict"],
+    means: "The tenant `default` always exists and has no quotas.",
+    causes: "`tenant rm default` or `tenant update default`.",
+    remedy: "Create a tenant for what needs quotas.",
+  },
+  tenant_keys_exist: {
+    kinds: ["conflict"],
+    means: "Keys below `tenants/NAME/` exist, and would become the new tenant's.",
+    causes: "A program uses that prefix for keys of its own.",
+    remedy: "Choose another name, or move the keys with `ovl kv export` and `ovl kv import`.",
+  },
+  quota_exceeded: {
+    kinds: ["conflict"],
+    means: "The tenant has as many networks or endpoints as its quota allows.",
+    causes: "--max-networks or --max-endpoints of the tenant.",
+    remedy: "`ovl tenant ls` shows quotas and use; `ovl tenant update` changes a quota.",
+  },
   record_exists: {
     kinds: ["conflict"],
     means: "An object of this kind has this name.",

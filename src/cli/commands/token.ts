@@ -1,5 +1,8 @@
 /** `token create`, `ls` and `rm`. */
 import { TOKEN_TTL_DEFAULT_MS } from "../../base/limits.ts"
+import { ALL_TENANTS, DEFAULT_TENANT } from "../../model/name-rule.ts"
+import type { TokenSpec, TokenView } from "../../model/node.ts"
+import { usageError } from "../usage-error.ts"
 import { defineCommand } from "../command.ts"
 import { relativeTime } from "../render/text.ts"
 import { listCommand, removeCommand } from "../resource-commands.ts"
@@ -12,11 +15,14 @@ const TOKEN_TTL_MAX_MS = 315_576_000_000
 export const tokenCreate = defineCommand({
   path: ["token", "create"],
   task: "Nodes",
-  summary: "Create a join token and print it",
-  details: "The token cannot be shown again, since the cluster stores only its hash.",
+  summary: "Create a token and print it",
+  details:
+    "It joins nodes, or with --access opens the API. It cannot be shown again, since the cluster stores only its hash.",
   examples: [
     { what: "Join a second host", line: 'ovl join 192.168.1.51 --token "$(ssh swarm-01 ovl token create)"' },
     { what: "For one node, within ten minutes", line: "ovl token create --ttl 10m --uses 1" },
+    { what: "For a team that manages its own networks", line: "ovl token create --access write --tenant acme" },
+    { what: "For a laptop that runs only their workloads", line: "ovl token create --limited --tenant acme" },
   ],
   options: {
     role: {
@@ -35,28 +41,59 @@ export const tokenCreate = defineCommand({
       description: "Period of validity",
     },
     uses: { kind: "integer", value: "N", min: 1, description: "Number of nodes that can join with it (default: any)" },
+    access: {
+      kind: "text",
+      value: "ACCESS",
+      choices: ["read", "write"],
+      variable: "OVL_TOKEN_CREATE_ACCESS",
+      description: "For the API only, to read or to write; no node joins with it",
+    },
+    limited: {
+      kind: "flag",
+      variable: "OVL_TOKEN_CREATE_LIMITED",
+      description: "For a join only; the node runs workloads of its tenants and is no administrator",
+    },
+    tenant: {
+      kind: "list",
+      value: "NAME",
+      format: "tenant",
+      variable: "OVL_TOKEN_CREATE_TENANT",
+      description: "With --access one tenant (default: all), with --limited one or more (default: default)",
+    },
   },
   async run(context) {
-    const { role, ttl, uses } = context.options
+    const { role, ttl, uses, access, limited, tenant } = context.options
+    if (tenant.length > 1 && !limited)
+      throw usageError("token_spec_invalid", "token create: several tenants need --limited", "give --tenant once")
     const client = await context.client()
     const created = await client.createToken({
       role: role === "server" ? "server" : "client",
       ttlMs: ttl,
       uses: uses ?? null,
+      access: access as TokenSpec["access"],
+      ...(limited ? { tenants: tenant.length > 0 ? tenant : [DEFAULT_TENANT] } : { tenant: tenant[0] }),
     })
+    if (access && tenant.length === 0 && context.io.env.OVL_TENANT)
+      context.warn("the token is for all tenants: OVL_TENANT does not apply here, only --tenant")
     context.writeResult(created, () => `${created.token}\n`)
   },
 })
 
+const TENANTS_COLUMN = {
+  title: "TENANTS",
+  text: ({ tenant, tenants }: TokenView) => tenant ?? tenants?.join(",") ?? ALL_TENANTS,
+}
+
 export const tokenLs = listCommand(TOKENS, {
-  summary: "List join tokens, without their secrets",
+  summary: "List tokens, without their secrets",
   examples: [
     { what: "All valid tokens", line: "ovl token ls" },
     { what: "Revoke all of them", line: "ovl token rm $(ovl token ls -q)" },
   ],
-  columns: (_, nowMs) => [
+  columns: (tokens, nowMs) => [
     { title: "ID", text: (token) => token.id },
-    { title: "ROLE", text: (token) => token.role },
+    { title: "ROLE", text: ({ role, access, tenants }) => (access ? `api ${access}` : tenants ? "limited" : role) },
+    ...(tokens.some(({ tenant, tenants }) => tenant ?? tenants) ? [TENANTS_COLUMN] : []),
     { title: "USES LEFT", text: (token) => (token.usesLeft === null ? "any" : String(token.usesLeft)) },
     { title: "EXPIRES", text: (token) => relativeTime(token.expires, nowMs) },
     { title: "CREATED", text: (token) => relativeTime(token.created, nowMs) },
@@ -65,7 +102,7 @@ export const tokenLs = listCommand(TOKENS, {
 })
 
 export const tokenRm = removeCommand(TOKENS, {
-  summary: "Revoke join tokens",
+  summary: "Revoke tokens",
   details: "Nodes that have already joined with them stay members.",
   examples: [
     { what: "One token", line: "ovl token rm 3f9c2a7e" },

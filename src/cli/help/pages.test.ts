@@ -70,20 +70,32 @@ test("the page of a command", async () => {
 
   # For one node, within ten minutes
   ovl token create --ttl 10m --uses 1
+  # For a team that manages its own networks
+  ovl token create --access write --tenant acme
+  # For a laptop that runs only their workloads
+  ovl token create --limited --tenant acme
 
 `
-  expect(before).toBe(`Create a join token and print it.
+  expect(before).toBe(`Create a token and print it.
 
 Usage: ovl token create [options]
 
-The token cannot be shown again, since the cluster stores only its hash.
+It joins nodes, or with --access opens the API. It cannot be shown again, since
+the cluster stores only its hash.
 
 Options:
-      --role ROLE      Role of the nodes that join with it: client or server
-                       [default client; OVL_ROLE]
-      --ttl DURATION   Period of validity [default 24h; OVL_TTL]
-      --uses N         Number of nodes that can join with it (default: any)
-                       [OVL_USES]
+      --role ROLE       Role of the nodes that join with it: client or server
+                        [default client; OVL_ROLE]
+      --ttl DURATION    Period of validity [default 24h; OVL_TTL]
+      --uses N          Number of nodes that can join with it (default: any)
+                        [OVL_USES]
+      --access ACCESS   For the API only, to read or to write; no node joins
+                        with it [OVL_TOKEN_CREATE_ACCESS]
+      --limited         For a join only; the node runs workloads of its tenants
+                        and is no administrator [OVL_TOKEN_CREATE_LIMITED]
+      --tenant NAME     With --access one tenant (default: all), with --limited
+                        one or more (default: default) [repeatable;
+                        OVL_TOKEN_CREATE_TENANT]
 
 ${examples}`)
   expect(after).toContain("--socket PATH")

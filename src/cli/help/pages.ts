@@ -15,6 +15,7 @@ const SHARED_LINES: readonly { words: readonly string[]; about: string }[] = [
   { words: ["leave", "down"], about: "Leave the cluster; remove ovl's state from this host" },
   { words: ["install", "uninstall"], about: "Install ovl as a systemd service; remove it again" },
   { words: ["apply", "export"], about: "Set networks, rules and services from a file; write it" },
+  { words: ["flows", "reservation"], about: "Who connects to whom; addresses of stopped containers" },
   { words: ["run", "exec"], about: "Run a command on networks; run another one beside it" },
   { words: ["ps", "logs"], about: "List the workloads of `ovl run`; show their output" },
   { words: ["stop", "rm"], about: "Stop workloads; remove them with their endpoints and logs" },

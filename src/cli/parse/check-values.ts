@@ -1,6 +1,6 @@
 /** Checks values before a request is sent, with the same functions as the daemon. */
 import { OvlError } from "../../base/errors.ts"
-import { checkIfname, checkName, NAME_RULE } from "../../model/name-rule.ts"
+import { checkIfname, checkName, checkTenantName, NAME_RULE } from "../../model/name-rule.ts"
 import { type ArgumentTable, type OptionTable, splitPair, type ValueFormat } from "../option.ts"
 
 /** A reference to an existing object: its name, an id or the beginning of one, or `<workload>.<network>`. */
@@ -14,6 +14,14 @@ function checkReference(text: string, what: string): void {
   })
 }
 
+function checkQuota(text: string): void {
+  if (/^(\d{1,9}|none)$/.test(text)) return
+  throw new OvlError("option_value_invalid", `${JSON.stringify(text)} is not a quota`, {
+    kind: "usage",
+    hint: "give a whole number, or none",
+  })
+}
+
 /**
  * Each parser is imported when a value needs it. Formats that are not listed are names: of something new, or a reference
  * to something that exists.
@@ -22,6 +30,8 @@ const CHECKS: Partial<Record<ValueFormat, (text: string) => unknown>> = {
   lab: (text) => checkName(text, "lab"),
   host: (text) => checkName(text, "host"),
   ifname: checkIfname,
+  "new tenant": checkTenantName,
+  quota: checkQuota,
   code: () => {},
   address: async (text) => (await import("./check-addresses.ts")).checkAddress(text),
   ipv6: async (text) => (await import("./check-addresses.ts")).checkIpv6(text),

@@ -6,6 +6,7 @@ import { requireFeature } from "../../model/features.ts"
 import { type ApplyRequest, checkPrunable, checkSize } from "../../model/file/apply.ts"
 import { FilePlan, type Step } from "../../model/file/plan.ts"
 import * as keys from "../../model/keys.ts"
+import { tenantOf } from "../../model/tenant.ts"
 import { transactionCommand } from "../../store/state/commands.ts"
 import type { Operation, Transaction } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
@@ -13,20 +14,17 @@ import { Draft } from "../draft.ts"
 import { removeReservations } from "../endpoints/reservations.ts"
 import { changeCount } from "../plain-records.ts"
 import { readVersioned } from "../records.ts"
-import type { Answer } from "../rpc/methods.ts"
+import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, networkLock, NETWORKS_LOCK, NODES_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import { changeOf, concernedBy, keptWarning, openedWarnings, warningsOf } from "./outcome.ts"
 import { stagesOf } from "./stages.ts"
 
 /**
- * `current` returns all records, as the store has them. Errors: those of `FilePlan`, and of creating, changing and
+ * Errors: those of `FilePlan`, and of creating, changing and
  * removing each object; apply_too_large, origin_missing, nodes_too_old.
  */
-export async function applyFile(
-  context: ClusterContext,
-  current: () => Catalog,
-  request: ApplyRequest,
-): Promise<Answer<"applyFile">> {
+export async function applyFile(context: ClusterContext, request: Params<"applyFile">): Promise<Answer<"applyFile">> {
+  const current = () => context.catalog().of(tenantOf(request))
   checkSize(request)
   checkPrunable(request)
   // An answer without a commit must be about the newest state too.
@@ -67,7 +65,11 @@ async function decide(context: ClusterContext, catalog: Catalog, request: ApplyR
   const [steps, operations]: [Step[], Operation[]] = [[], []]
   await forEachInSlices(new FilePlan(catalog, request).steps(), (step) => steps.push(step))
   // The cost of one stage grows with the number of networks or published ports.
-  await forEachInSlices(stagesOf(context, draft, steps, request.name), (stage) => stage(), 1)
+  await forEachInSlices(
+    stagesOf(context, draft, steps, { tenant: catalog.tenant, origin: request.name }),
+    (stage) => stage(),
+    1,
+  )
   await forEachInSlices(draft.operations(), (operation) => operations.push(operation))
   const transaction = { compare: draft.compare, operations }
   checkFits(transaction)

@@ -6,7 +6,6 @@ import { vipsOf } from "../../model/services/settings.ts"
 import { networkStays, type Step } from "../../model/file/plan.ts"
 import { titleOf } from "../../model/file/apply.ts"
 import * as keys from "../../model/keys.ts"
-import { DEFAULT_TENANT } from "../../model/names.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { slotKey } from "../../model/services/ingress.ts"
 import type { Transaction } from "../../store/store.ts"
@@ -30,11 +29,11 @@ export function* stagesOf(
   context: ClusterContext,
   draft: Draft,
   steps: Step[],
-  origin?: string,
+  { tenant, origin }: { tenant: string; origin: string | undefined },
 ): Generator<() => void> {
   const now = timestamp(context.clock)
   const fields = () => ({ id: randomHex(context.random, 64), created: now, origin })
-  const idOf = (network: string) => read<string>(draft, keys.networkNameKey(DEFAULT_TENANT, network))!
+  const idOf = (network: string) => read<string>(draft, keys.networkNameKey(tenant, network))!
   const each = <Kind extends Step["kind"]>(
     kind: Kind,
     actions: Step["action"][],
@@ -59,7 +58,7 @@ export function* stagesOf(
   })
   yield* each("network", ["create", "replace"], ({ wanted }) => {
     checkNetworkSpec(wanted!)
-    return decideNetwork(draft, wanted!, fields(), vnis)
+    return decideNetwork(draft, { ...wanted!, tenant }, fields(), vnis)
   })
   yield* each("service", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
     if (action === "update") return decideServiceUpdate(draft, { ...wanted!, id: found!.id }, now)

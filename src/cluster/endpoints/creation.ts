@@ -122,8 +122,7 @@ export class EndpointCreation {
       this.#compare.push({ key, modRevision: cursorRevision }, { key: recordKey("networks", network.id), exists: true })
       this.#operations.push(put(key, cursor))
     }
-    for (const [name, { record, modRevision }] of this.#names) {
-      const key = keys.workloadKey(DEFAULT_TENANT, name)
+    for (const [key, { record, modRevision }] of this.#names) {
       this.#compare.push({ key, modRevision })
       this.#operations.push(put(key, record))
     }
@@ -213,6 +212,7 @@ export class EndpointCreation {
       id,
       networkId: network.id,
       nodeId: spec.nodeId,
+      ...(network.tenant !== DEFAULT_TENANT && { tenant: network.tenant }),
       workload: spec.workload,
       name: spec.name,
       ip: chosen[0] ? withPrefix(chosen[0]) : null,
@@ -293,7 +293,7 @@ export class EndpointCreation {
         hint,
       })
     }
-    const reservation = this.#nameReservation(foldName(workload), endpoint.nodeId)
+    const reservation = this.#nameReservation(keys.workloadKey(network.tenant, workload), endpoint.nodeId)
     const others = reservation.record.endpointIds.map((id) => this.#endpointOf(reservation.created, id))
     if (
       reservation.record.nodeId !== endpoint.nodeId ||
@@ -307,7 +307,7 @@ export class EndpointCreation {
   }
 
   /** Published ports are unique on a node. The node itself checks for conflicts with other programs' sockets. */
-  #reservePorts({ id, nodeId, ports = [] }: EndpointRecord): void {
+  #reservePorts({ id, nodeId, tenant, ports = [] }: EndpointRecord): void {
     if (ports.length === 0) return
     checkNotOfServices(this.#store, ports)
     const prefix = keys.portsPrefix(nodeId)
@@ -319,7 +319,10 @@ export class EndpointCreation {
     for (const mapping of ports) {
       const other = taken.find((each) => mappingsOverlap(each.mapping, mapping))
       if (other)
-        throw portTaken(mapping, other.endpointId === id ? "the same endpoint" : this.#nameOf(other.endpointId))
+        throw portTaken(
+          mapping,
+          other.endpointId === id ? "the same endpoint" : this.#ownerOfPort(other.endpointId, tenant),
+        )
       taken.push({ mapping, endpointId: id })
       const key = keys.portKey(nodeId, mapping, id)
       this.#compare.push({ key, exists: false })
@@ -327,17 +330,22 @@ export class EndpointCreation {
     }
   }
 
-  #nameReservation(name: string, nodeId: string) {
-    const known = this.#names.get(name)
+  #nameReservation(key: string, nodeId: string) {
+    const known = this.#names.get(key)
     if (known) return known
-    const { value, modRevision } = this.#read<WorkloadName>(keys.workloadKey(DEFAULT_TENANT, name))
+    const { value, modRevision } = this.#read<WorkloadName>(key)
     const reservation = { record: value ?? { nodeId, endpointIds: [] }, modRevision, created: [] }
-    this.#names.set(name, reservation)
+    this.#names.set(key, reservation)
     return reservation
   }
 
   #endpointOf(created: EndpointRecord[], id: string): EndpointRecord {
     return created.find((endpoint) => endpoint.id === id) ?? endpointRecord(this.#store, id)
+  }
+
+  #ownerOfPort(endpointId: string, tenant: string | undefined): string {
+    const owner = readRecord(this.#store, "endpoints", endpointId)
+    return owner && owner.tenant !== tenant ? "a workload of another tenant" : this.#nameOf(endpointId)
   }
 
   #nameOf(endpointId: string): string {

@@ -16,7 +16,9 @@ import type { Compare, Operation, Store } from "../../store/store.ts"
 import { put, readRecord, versionedRecord, writeRecord } from "../records.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
-import { catalogRevision, type Decision, endpointLock, networkLock, NODES_LOCK } from "../transactions.ts"
+import { catalogRevision, type Decision, endpointLock, networkLock, NODES_LOCK, tenantLock } from "../transactions.ts"
+import { admitEndpoints } from "../tenants/quotas.ts"
+import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import type { EndpointSpec, EndpointUpdate } from "../cluster.ts"
 import { EndpointCreation, type EndpointRequest } from "./creation.ts"
 import { withFormerGuest } from "./former-guests.ts"
@@ -41,20 +43,30 @@ export async function createEndpoints(
   const { store } = context
   const taken = takenByRequests(store, requests)
   const locks = new Set([...specs.map((spec) => networkLock(spec.networkId)), ...(taken ? takeoverLocks(taken) : [])])
+  for (const networkId of new Set(specs.map((spec) => spec.networkId))) {
+    const tenant = context.catalog().networks.get(networkId)?.tenant ?? DEFAULT_TENANT
+    if (tenant !== DEFAULT_TENANT) locks.add(tenantLock(tenant))
+  }
   const hasHost = specs.some(isHost)
   // Under that lock no older node joins between the check and the commit.
   const decided = await context.transactions.run([...(hasHost ? locks.add(NODES_LOCK) : locks)], () => {
     if (hasHost) requireFeature({ nodes: nodeRecords(store) }, "services", "attach --host")
-    return decideCreation(store, requests, created)
+    return decideCreation(context, requests, created)
   })
   return { endpoints: decided.result, revision: decided.revision }
 }
 
 /** A takeover is part of the transaction, so a request that is refused takes nothing. */
-function decideCreation(store: Store, requests: EndpointRequest[], created: string): Decision<EndpointRecord[]> {
+function decideCreation(
+  context: ClusterContext,
+  requests: EndpointRequest[],
+  created: string,
+): Decision<EndpointRecord[]> {
+  const { store } = context
   const taken = takenByRequests(store, requests)
   const completed = requests.map((each) => withFormerGuest(store, withPredecessor(store, taken, each)))
-  return new EndpointCreation(store, created, taken ? takeover(store, taken, created) : undefined).decide(completed)
+  const creation = new EndpointCreation(store, created, taken ? takeover(store, taken, created) : undefined)
+  return admitEndpoints(context, creation.decide(completed), taken?.endpoints ?? [])
 }
 
 function checkCount(count: number): void {

@@ -6,7 +6,7 @@ import { assert } from "../../base/assert.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { addressPools, cursorOf, type NetworkCursor, poolFor, release, withCursor } from "../../model/addresses/ipam.ts"
-import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
+import { tenantOf } from "../../model/tenant.ts"
 import type { Compare, Operation } from "../../store/store.ts"
 import { deleteRecord, put, readRecord, readVersioned, remove } from "../records.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
@@ -58,8 +58,8 @@ export function removal(store: Records, endpoints: EndpointRecord[], removedNetw
   const byNetwork = Map.groupBy(endpoints, (endpoint) => endpoint.networkId)
   for (const id of removedNetworks) byNetwork.delete(id)
   for (const [networkId, group] of byNetwork) releaseAddresses(store, networkId, group, changes)
-  const byWorkload = Map.groupBy(endpoints, (endpoint) => foldName(endpoint.workload))
-  for (const [workload, group] of byWorkload) releaseName(store, workload, group, changes)
+  const byWorkload = Map.groupBy(endpoints, (endpoint) => keys.workloadKey(tenantOf(endpoint), endpoint.workload))
+  for (const [key, group] of byWorkload) releaseName(store, key, group, changes)
   return changes
 }
 
@@ -79,10 +79,9 @@ function releaseAddresses(store: Records, networkId: string, endpoints: Endpoint
   changes.operations.push(put(key, cursor), ...rememberGuests(store, networkId, endpoints))
 }
 
-function releaseName(store: Records, workload: string, endpoints: EndpointRecord[], changes: Changes): void {
-  const key = keys.workloadKey(DEFAULT_TENANT, workload)
+function releaseName(store: Records, key: string, endpoints: EndpointRecord[], changes: Changes): void {
   const { value, modRevision } = readVersioned<WorkloadName>(store, key)
-  assert(value, `workload ${workload} has endpoints but no name record`)
+  assert(value, `a workload has endpoints but no record ${key}`)
   const removed = new Set(endpoints.map((endpoint) => endpoint.id))
   const endpointIds = value.endpointIds.filter((id) => !removed.has(id))
   changes.compare.push({ key, modRevision })

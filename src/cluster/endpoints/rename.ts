@@ -11,7 +11,8 @@ import {
   withLabelsAndHealth,
 } from "../../model/endpoint.ts"
 import { checkName } from "../../model/name-rule.ts"
-import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
+import { endpointName, foldName } from "../../model/names.ts"
+import { tenantOf } from "../../model/tenant.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import * as keys from "../../model/keys.ts"
@@ -60,7 +61,7 @@ function decideRename(store: Store, names: EndpointNames): Decision<null> {
   const { id, workload } = names
   const { value: endpoint, modRevision } = versionedRecord(store, "endpoints", id)
   if (!endpoint) throw notFound("endpoint", id)
-  const reservation = reservationOf(store, workload)
+  const reservation = reservationOf(store, tenantOf(endpoint), workload)
   const others = reservation.record.endpointIds.filter((each) => each !== id).map((each) => endpointRecord(store, each))
   const foreign = others.find(({ nodeId, origin }) => nodeId !== endpoint.nodeId || origin !== endpoint.origin)
   if (foreign) throw nameTaken(workload, store, foreign.nodeId)
@@ -81,15 +82,15 @@ function decideRename(store: Store, names: EndpointNames): Decision<null> {
   if (isOfWorkload(endpoint, workload)) return decision
   const endpointIds = [...others.map((other) => other.id), id]
   decision.operations.push(put(reservation.key, { nodeId: endpoint.nodeId, endpointIds }))
-  const { key, record, modRevision: revision } = reservationOf(store, endpoint.workload)
+  const { key, record, modRevision: revision } = reservationOf(store, tenantOf(endpoint), endpoint.workload)
   const left = record.endpointIds.filter((each) => each !== id)
   decision.compare.push({ key, modRevision: revision })
   decision.operations.push(left.length === 0 ? remove(key) : put(key, { ...record, endpointIds: left }))
   return decision
 }
 
-function reservationOf(store: Store, workload: string) {
-  const key = keys.workloadKey(DEFAULT_TENANT, foldName(workload))
+function reservationOf(store: Store, tenant: string, workload: string) {
+  const key = keys.workloadKey(tenant, workload)
   const { value, modRevision } = readVersioned<WorkloadName>(store, key)
   return { key, record: value ?? { nodeId: "", endpointIds: [] }, modRevision }
 }

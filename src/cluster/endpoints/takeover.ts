@@ -8,7 +8,8 @@ import { isGuest } from "../../model/endpoint-kind.ts"
 import { requireFeature } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
-import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
+import { foldName } from "../../model/names.ts"
+import { tenantOf } from "../../model/tenant.ts"
 import type { ReservationRecord } from "../../model/reservation.ts"
 import { recordKey, recordsPrefix } from "../../model/resources.ts"
 import { isRouter } from "../../model/routes.ts"
@@ -47,7 +48,7 @@ export function takenByRequests(store: Store, requests: readonly EndpointRequest
       if (stopped && isAbsent(stopped) && foldName(stopped.container) === foldName(name))
         reservations.set(stopped.id, stopped)
       if (!endpoint || !isAbsent(endpoint) || !isOfWorkload(endpoint, name)) continue
-      for (const id of read<WorkloadName>(store, keys.workloadKey(DEFAULT_TENANT, name))!.endpointIds)
+      for (const id of read<WorkloadName>(store, keys.workloadKey(tenantOf(endpoint), name))!.endpointIds)
         endpoints.set(id, endpointRecord(store, id))
     }
   }

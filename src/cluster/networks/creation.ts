@@ -15,15 +15,26 @@ import { VNI_FIRST } from "../../base/limits.ts"
 import { transitVni } from "../services/published-ports.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec, nextVni } from "./validate.ts"
 import { DOCKER_RECORD_FLAGS, dockerRecordValue } from "../../model/docker-record.ts"
-import { DEFAULT_TENANT } from "../../model/names.ts"
+import { tenantOf } from "../../model/tenant.ts"
+import { admitNetwork } from "../tenants/quotas.ts"
+import { storedTenants } from "../tenants/tenants.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { Operation } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { type Decision, NETWORKS_LOCK, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
-import { absent, allRecords, type NewFields, put, readRecord, readVersioned, writeRecord } from "../records.ts"
-import { networkNameTaken, networksExhausted, vnisExhausted, vniTaken } from "./errors.ts"
+import {
+  absent,
+  allRecords,
+  type NewFields,
+  put,
+  readRecord,
+  readVersioned,
+  recordByIndex,
+  writeRecord,
+} from "../records.ts"
+import { networkNameTaken, networksExhausted, qualifiedNameTaken, vnisExhausted, vniTaken } from "./errors.ts"
 import { requireTunnelFeature } from "../nodes/tunnels.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import type { Params } from "../rpc/methods.ts"
@@ -68,7 +79,9 @@ export function decideNetwork(
   const { kvPrefix, secureByDefault = false } = clusterRecord(store)
   const secure = spec.secure ?? secureByDefault
   if (secure) requireTunnelFeature(store, "--secure")
-  if (store.get(keys.networkNameKey(DEFAULT_TENANT, spec.name))) throw networkNameTaken(spec.name)
+  const tenant = tenantOf(spec)
+  checkNameFree(store, { name: spec.name, tenant })
+  const admitted = admitNetwork(store, tenant)
   const { value: cursor = NEW_NETWORKS_CURSOR, modRevision } = readVersioned<NetworksCursor>(
     store,
     keys.NETWORKS_CURSOR_KEY,
@@ -83,7 +96,7 @@ export function decideNetwork(
   const network: NetworkRecord = {
     id,
     name: spec.name,
-    tenant: DEFAULT_TENANT,
+    tenant,
     vni,
     ...settings,
     secure,
@@ -91,7 +104,7 @@ export function decideNetwork(
   }
   requireNetworkFeature(store, network)
   return {
-    compare: [...absent("networks", network), { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
+    compare: [...absent("networks", network), ...admitted, { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
     operations: [
       ...networkOperations(kvPrefix, network),
       put(keys.addressCursorKey(id), NEW_CURSOR),
@@ -118,6 +131,14 @@ export function networkOperations(kvPrefix: string, network: NetworkRecord): Ope
       flags: DOCKER_RECORD_FLAGS,
     },
   ]
+}
+
+/** Errors: network_name_taken (conflict). */
+function checkNameFree(store: Records, network: Pick<NetworkRecord, "name" | "tenant">): void {
+  for (const key of keys.nameKeysOfNetwork(network)) {
+    const other = recordByIndex(store, "networks", key)
+    if (other) throw other.tenant === network.tenant ? networkNameTaken(network.name) : qualifiedNameTaken(network)
+  }
 }
 
 /** The requested subnets, or the next one of the default pool that overlaps no network, VTEP or egress bridge. */
@@ -156,7 +177,7 @@ function chooseVni(
   const used = new Set(nodes.flatMap((node) => (node.state === "member" ? (node.usedVnis ?? []) : [])))
   const next = nextVni(cursor.vni, (vni) => used.has(vni) || isTaken(vni) || (vni !== spec.vni && reserved.has(vni)))
   if (spec.vni !== undefined) {
-    if (isTaken(spec.vni)) throw vniTaken(store, spec.vni)
+    if (isTaken(spec.vni)) throw vniTaken(store, spec.vni, tenantOf(spec))
     return { vni: spec.vni, last: spec.vni === next ? next : cursor.vni }
   }
   if (next !== null) return { vni: next, last: next }
@@ -181,11 +202,13 @@ function decideRestoring(store: Records, network: NetworkRecord): Decision<null>
   if (readRecord(store, "networks", network.id)) return NO_CHANGE
   if (network.secure) requireTunnelFeature(store, `secure network ${network.name}`)
   requireNetworkFeature(store, network)
-  if (store.get(keys.networkNameKey(network.tenant, network.name))) throw networkNameTaken(network.name)
-  if (store.get(keys.vniKey(network.vni))) throw vniTaken(store, network.vni)
+  checkNameFree(store, network)
+  if (store.get(keys.vniKey(network.vni))) throw vniTaken(store, network.vni, network.tenant)
+  // No quota: the network is in use already.
+  const ofTenant = storedTenants(store, [network.tenant]).compare
   const { value = NEW_NETWORKS_CURSOR, modRevision } = readVersioned<NetworksCursor>(store, keys.NETWORKS_CURSOR_KEY)
   return {
-    compare: [...absent("networks", network), { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
+    compare: [...absent("networks", network), ...ofTenant, { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
     operations: [
       ...networkOperations(clusterRecord(store).kvPrefix, network),
       // Other nodes may have endpoints there that they have not reported yet.

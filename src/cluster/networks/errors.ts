@@ -3,6 +3,7 @@ import { NETWORKS_MAX } from "../limits.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import * as keys from "../../model/keys.ts"
+import { qualifiedName } from "../../model/tenant.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { recordByIndex } from "../records.ts"
 import type { Records } from "../draft.ts"
@@ -21,16 +22,22 @@ export function networksExhausted(): OvlError {
   })
 }
 
-export function vniTaken(store: Records, vni: number): OvlError {
+export function qualifiedNameTaken(network: Pick<NetworkRecord, "name" | "tenant">): OvlError {
+  const why = `container runtimes know another network as ${qualifiedName(network)}`
+  return new OvlError("network_name_taken", `network ${network.name}: ${why}`, {
+    kind: "conflict",
+    hint: "they name a tenant's network <network>.<tenant>; choose another name",
+  })
+}
+
+/** Names a network only of `tenant`. */
+export function vniTaken(store: Records, vni: number, tenant: string): OvlError {
   const owner = recordByIndex(store, "networks", keys.vniKey(vni))
-  return new OvlError(
-    "vni_taken",
-    `VNI ${vni}: in use by ${owner ? `network ${owner.name}` : "the ports of services"}`,
-    {
-      kind: "conflict",
-      hint: "leave --vni out to get the next free one",
-    },
-  )
+  const user = !owner ? "the ports of services" : owner.tenant === tenant ? `network ${owner.name}` : "another network"
+  return new OvlError("vni_taken", `VNI ${vni}: in use by ${user}`, {
+    kind: "conflict",
+    hint: "leave --vni out to get the next free one",
+  })
 }
 
 export function vnisExhausted(): OvlError {

@@ -1,9 +1,9 @@
 /** Checks a request for a network. What depends on other networks and nodes is passed in. */
-import { notAvailable, OvlError } from "../../base/errors.ts"
+import { OvlError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES, MTU_MIN_BYTES, VNI_FIRST, VNI_MAX } from "../../base/limits.ts"
 import { EGRESS_IPV6_POOL, validateSubnets } from "../../model/addresses/network-subnets.ts"
 import { formatSubnet, parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
-import { checkName, DEFAULT_TENANT } from "../../model/names.ts"
+import { checkName } from "../../model/names.ts"
 import { labelsSchema } from "../../model/labels.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
@@ -13,12 +13,12 @@ import { assert } from "../../base/assert.ts"
 import { nextFit } from "../../model/addresses/ipam.ts"
 
 /**
- * Validates what can be checked without the cluster's state. Errors: name_invalid, not_available, driver_unknown,
+ * Validates what can be checked without the cluster's state. Errors: name_invalid, driver_unknown,
  * vni_invalid, mtu_invalid, labels_invalid, subnet_invalid, gateway_invalid, ip_range_invalid.
  */
 export function checkNetworkSpec(spec: NetworkSpec): void {
   checkName(spec.name, "network")
-  checkAvailable(spec)
+  checkDriver(spec)
   if (spec.vni !== undefined) checkVni(spec.vni)
   if (spec.mtu !== undefined) checkMtu(spec.mtu)
   checkLabels(spec)
@@ -33,9 +33,8 @@ export function checkLabels({ name, labels = {} }: Pick<NetworkSpec, "name" | "l
   throw new OvlError("labels_invalid", `network ${name}: labels: ${why}`, { kind: "usage" })
 }
 
-/** Errors: `not_available` for options that this version lacks; `driver_unknown` (usage). */
-function checkAvailable(spec: NetworkSpec): void {
-  if (spec.tenant !== undefined && spec.tenant !== DEFAULT_TENANT) throw notAvailable(`--tenant ${spec.tenant}`)
+/** Errors: `driver_unknown` (usage). */
+function checkDriver(spec: NetworkSpec): void {
   if (spec.driver === undefined || spec.driver === "overlay") return
   throw new OvlError("driver_unknown", `driver ${JSON.stringify(spec.driver)}: unknown`, {
     kind: "usage",

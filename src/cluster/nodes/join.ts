@@ -23,7 +23,7 @@ import type { JoinAnswer, JoinRequest } from "../cluster.ts"
 import { type Claim, claimOfNewNode, mayBeBehindNat } from "./address-claims.ts"
 import { checkNodeAddress } from "./nodes.ts"
 import { withdrawEndpoints } from "./removal.ts"
-import { clusterAuthority, validToken } from "./tokens.ts"
+import { clusterAuthority, joinToken } from "./tokens.ts"
 import { checkKnowsTunnel, requireTunnelFeature, storedMembers } from "./tunnels.ts"
 import { nodeRecords, serverRecords } from "./node-records.ts"
 import { featureOfRecord, plurals, recordKey, resourceOf } from "../../model/resources.ts"
@@ -129,7 +129,7 @@ function peerAddressOf({ role, address, peerPort }: JoinRequest): string | null 
 }
 
 function checkToken(context: ClusterContext, request: JoinRequest) {
-  const valid = validToken(context, request.token)
+  const valid = joinToken(context, request.token)
   if (valid.token.role === request.role) return valid
   throw new OvlError("token_role", `token ${valid.token.id}: is for a ${valid.token.role}, not for a ${request.role}`, {
     kind: "forbidden",

@@ -1,5 +1,5 @@
 /**
- * Join tokens. The store has a hash of each secret, the role, the expiry and the remaining uses. Expired tokens are
+ * Tokens for joins and for the API. The store has a hash of each secret, the role, the expiry and the remaining uses. Expired tokens are
  * deleted when the next one is created.
  */
 import { OvlError } from "../../base/errors.ts"
@@ -23,6 +23,10 @@ import {
 import { type ClusterContext, noCluster, timestamp } from "../context.ts"
 import { type Decision, TOKENS_LOCK } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
+import { requireFeature } from "../../model/features.ts"
+import type { Answer, Params } from "../rpc/methods.ts"
+import { storedTenants } from "../tenants/tenants.ts"
+import { nodeRecords } from "./node-records.ts"
 import { recordsPrefix } from "../../model/resources.ts"
 
 /** Valid tokens of one cluster. */
@@ -47,17 +51,34 @@ export async function createToken(context: ClusterContext, spec: TokenSpec): Pro
     throw specInvalid("ttl", "must be above zero, and the expiry before the year 10000")
   if (uses !== null && !(Number.isInteger(uses) && uses > 0))
     throw specInvalid("uses", "must be a whole number above zero")
-  const created = makeToken(clusterAuthority(context.store).certPem, context.random)
-  const record: TokenRecord = {
-    id: created.id,
-    hash: created.hash,
-    role,
-    expires: new Date(expires).toISOString(),
-    usesLeft: uses,
-    created: timestamp(context.clock),
+  checkKind(spec)
+  const isRestricted = spec.access !== undefined || spec.tenants !== undefined
+  const { id, hash, token } = makeToken(clusterAuthority(context.store).certPem, context.random, isRestricted)
+  const record = { id, hash, role, expires: new Date(expires).toISOString(), usesLeft: uses }
+  const { result: limits } = await context.transactions.run([TOKENS_LOCK], () => {
+    const { compare, ...result } = isRestricted ? limitsOf(context.store, spec) : { compare: [] }
+    const decision = decideToken(context, { ...record, created: timestamp(context.clock), ...result })
+    return { ...decision, compare: [...decision.compare, ...compare], result }
+  })
+  return { id, token, role, expires: record.expires, ...limits }
+}
+
+/** Errors: token_spec_invalid (usage). */
+function checkKind({ role, uses, access, tenant, tenants }: TokenSpec): void {
+  const refuse = (why: string) => {
+    const hint = "for example: --access write --tenant acme, or --limited --tenant acme"
+    return new OvlError("token_spec_invalid", `token: ${why}`, { kind: "usage", hint })
   }
-  await context.transactions.run([TOKENS_LOCK], () => decideToken(context, record))
-  return { id: record.id, token: created.token, role, expires: record.expires }
+  if (access && (tenants || role === "server" || uses)) throw refuse("no node joins with a token for the API")
+  if (tenants && role === "server") throw refuse("a server is never limited")
+  if (tenant !== undefined && !access) throw refuse("a tenant needs --access or --limited")
+}
+
+/** With the names of the tenants as their records have them. Errors: nodes_too_old, tenant_not_found. */
+function limitsOf(store: Store, { access, tenant, tenants }: TokenSpec) {
+  requireFeature({ nodes: nodeRecords(store) }, "tenants", `token create ${access ? "--access" : "--limited"}`)
+  const { names, compare } = storedTenants(store, tenants ?? (tenant === undefined ? [] : [tenant]))
+  return { compare, ...(tenants ? { tenants: names } : { access, ...(tenant !== undefined && { tenant: names[0]! }) }) }
 }
 
 /** Used-up tokens whose records are kept until they expire, so that a further use is refused with the reason. */
@@ -105,14 +126,30 @@ export async function removeToken({ store, transactions }: ClusterContext, id: s
   })
 }
 
+/** Errors: those of `validToken`, token_role (forbidden). */
+export function checkApiToken(context: ClusterContext, params: Params<"checkToken">): Answer<"checkToken"> {
+  const { id, role, expires, access, tenant, tenants } = validToken(context, params.token).token
+  if (tenants) throw wrongKind(id, "only joins limited nodes", "create one for the API: ovl token create --access read")
+  if (access && !params.knowsAccess) throw wrongKind(id, "this node is too old for it", "upgrade this node")
+  return { role, expires, ...(access && { access }), ...(tenant && { tenant }) }
+}
+
+/** As `validToken`, for a join. Errors: also token_role (forbidden). */
+export function joinToken(context: ClusterContext, text: string): ReturnType<typeof validToken> {
+  const valid = validToken(context, text)
+  if (valid.token.access === undefined) return valid
+  throw wrongKind(valid.token.id, "is for the API, and no node joins with it", "create one: ovl token create")
+}
+
+function wrongKind(id: string, why: string, hint: string): OvlError {
+  return new OvlError("token_role", `token ${id}: ${why}`, { kind: "forbidden", hint })
+}
+
 /**
  * The record of a token, and the revision to compare when it is used.
  * Errors, all forbidden: token_malformed; token_unknown, also for a wrong secret; token_expired, also when used up.
  */
-export function validToken(
-  { store, clock }: ClusterContext,
-  text: string,
-): { token: TokenRecord; modRevision: number } {
+function validToken({ store, clock }: ClusterContext, text: string): { token: TokenRecord; modRevision: number } {
   const { id, secret } = parseToken(text)
   const { value: token, modRevision } = versionedRecord(store, "tokens", id)
   if (!token || !secretMatches(secret, token.hash)) {

@@ -15,11 +15,12 @@ import {
 } from "../../model/endpoint.ts"
 import { ruleRecordSchema, ruleSpecSchema } from "../../model/rules/rule.ts"
 import { networkRecordSchema, networkUpdateSchema } from "../../model/network.ts"
-import { roleSchema, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
+import { tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
 import { raftViewSchema } from "../../model/raft.ts"
 import { RESERVATIONS_PER_CALL_MAX, reservationRecordSchema } from "../../model/reservation.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceUpdateSchema } from "../../model/services/service.ts"
 import { SERVICES_MAX } from "../../model/services/settings.ts"
+import { tenantNameSchema, tenantRecordSchema, tenantSpecSchema } from "../../model/tenant.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
@@ -40,6 +41,7 @@ const nothing = z.null()
 const waitMs = z.number().min(0).max(PROGRAMMED_WAIT_MAX_MS)
 const revisionAnswer = z.object({ revision })
 const serviceAnswer = z.object({ service: serviceRecordSchema, revision })
+const tenantAnswer = z.object({ tenant: tenantRecordSchema, revision })
 const { result, unreachable } = memberRecordSchema.shape
 const memberReportSchema = z.strictObject({ serviceId: id, endpointId: id, result, unreachable })
 const memberChangeMs = () => MEMBER_CHANGE_WAIT_MS
@@ -49,7 +51,7 @@ export const METHODS = {
   info: method({ params: nothing, answer: schemas.clusterInfoSchema, decidedBy: "any", repeatable: true }),
   /**
    * Errors: name_invalid, network_name_taken, subnet_invalid, subnet_overlap, gateway_invalid, ip_range_invalid,
-   * vni_invalid, vni_taken, mtu_invalid, mtu_too_large, labels_invalid, driver_unknown, not_available.
+   * vni_invalid, vni_taken, mtu_invalid, mtu_too_large, labels_invalid, driver_unknown, tenant_not_found, quota_exceeded.
    */
   createNetwork: method({
     params: schemas.networkRequestSchema,
@@ -213,7 +215,7 @@ export const METHODS = {
   removeRule: method({ params: z.strictObject({ id }), answer: revisionAnswer, decidedBy: "leader" }),
   /** Needs the feature `rules`. The answer has the parameters of `awaitChange`. Errors: see `apply/apply.ts`. */
   applyFile: method({
-    params: applyRequestSchema,
+    params: applyRequestSchema.extend({ tenant: tenantNameSchema.optional() }),
     answer: applyViewSchema.extend({
       networkIds: z.array(id).nullable(),
       serviceIds: z.array(id),
@@ -382,16 +384,21 @@ export const METHODS = {
   }),
   /** Errors: record_not_found. */
   removeRecord: method({ params: z.strictObject({ resource: text, id }), answer: revisionAnswer, decidedBy: "leader" }),
+  /** This and the next two calls need the feature `tenants`. Errors: see `tenants/tenants.ts`. */
+  createTenant: method({ params: tenantSpecSchema, answer: tenantAnswer, decidedBy: "leader" }),
+  updateTenant: method({ params: tenantSpecSchema, answer: tenantAnswer, decidedBy: "leader", repeatable: true }),
+  removeTenant: method({ params: tenantSpecSchema.pick({ name: true }), answer: revisionAnswer, decidedBy: "leader" }),
   createToken: method({ params: schemas.tokenRequestSchema, answer: tokenCreatedSchema, decidedBy: "leader" }),
   listTokens: method({ params: nothing, answer: z.array(tokenViewSchema), decidedBy: "leader", repeatable: true }),
   /** Errors: token_unknown (not_found). */
   removeToken: method({ params: z.strictObject({ id }), answer: nothing, decidedBy: "leader" }),
   /**
-   * The role of a valid token, without using it up. Errors: token_malformed, token_unknown, token_expired (forbidden).
+   * What a valid token may do in the API, without using it up. A token with `access` is refused without `knowsAccess`:
+   * an older node would go by its role. Errors: token_malformed, token_unknown, token_expired, token_role (forbidden).
    */
   checkToken: method({
-    params: z.strictObject({ token: text }),
-    answer: z.object({ role: roleSchema, expires: z.string().optional() }),
+    params: z.strictObject({ token: text, knowsAccess: z.literal(true).optional() }),
+    answer: tokenViewSchema.pick({ role: true, access: true, tenant: true }).extend({ expires: z.string().optional() }),
     decidedBy: "leader",
     repeatable: true,
   }),

@@ -25,7 +25,7 @@ test("parses a token", () => {
 
 test("a malformed token is refused without repeating its secret", () => {
   const { token } = makeToken(ca, counting)
-  for (const text of ["", "ovl1", token.slice(0, -1), `${token}A`, token.replace("ovl1", "ovl2"), `x${token}`]) {
+  for (const text of ["", "ovl1", token.slice(0, -1), `${token}A`, token.replace("ovl1", "ovl3"), `x${token}`]) {
     const error = (() => {
       try {
         return parseToken(text)
@@ -44,4 +44,10 @@ test("a secret matches its own hash and no other", () => {
   expect(secretMatches("secreT", hashSecret("secret"))).toBe(false)
   expect(secretMatches("secret", "")).toBe(false)
   expect(secretMatches("secret", "not a hash at all")).toBe(false)
+})
+
+test("a restricted token is not valid with the beginning that older versions know", () => {
+  const { token, hash } = makeToken(ca, counting, true)
+  expect(secretMatches(parseToken(token).secret, hash)).toBe(true)
+  expect(secretMatches(parseToken(token.replace("ovl2", "ovl1")).secret, hash)).toBe(false)
 })

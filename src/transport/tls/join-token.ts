@@ -2,6 +2,8 @@
  * Join tokens: `ovl1.<authority>.<id>.<secret>`. `authority` is the SHA-256 of the authority's certificate in base64url,
  * by which a joining node verifies the cluster before it sends the token. `id` is the token's key in the store, which
  * keeps only a hash of `secret`. Secrets are long and random, so that a plain hash is sufficient.
+ * Tokens for the API and for limited nodes begin with `ovl2`, which is part of their hash: an older server, which would
+ * go by their role alone, accepts them in neither form.
  */
 import { createHash, timingSafeEqual } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
@@ -12,6 +14,7 @@ export interface Token {
   /** SHA-256 of the authority's certificate, 64 hexadecimal digits. */
   authority: string
   id: string
+  /** What is hashed. */
   secret: string
 }
 
@@ -22,18 +25,19 @@ export interface NewToken extends Token {
   hash: string
 }
 
-const VERSION = "ovl1"
 const ID_CHARS = 12
 const SECRET_BYTES = 24
-const PATTERN = /^ovl1\.([A-Za-z0-9_-]{43})\.([0-9a-f]{12})\.([A-Za-z0-9_-]{32})$/
+const PATTERN = /^ovl[12]\.([A-Za-z0-9_-]{43})\.([0-9a-f]{12})\.([A-Za-z0-9_-]{32})$/
 
 /** Creates a token for the cluster of this authority. */
-export function makeToken(caPem: string, random: Random): NewToken {
+export function makeToken(caPem: string, random: Random, isRestricted = false): NewToken {
   const authority = fingerprint(caPem)
   const id = randomHex(random, ID_CHARS)
   const secret = Buffer.from(random.bytes(SECRET_BYTES)).toString("base64url")
   const first = Buffer.from(authority, "hex").toString("base64url")
-  return { authority, id, secret, token: [VERSION, first, id, secret].join("."), hash: hashSecret(secret) }
+  const token = [isRestricted ? "ovl2" : "ovl1", first, id, secret].join(".")
+  const parts = parseToken(token)
+  return { ...parts, token, hash: hashSecret(parts.secret) }
 }
 
 /** Parses a token, ignoring surrounding white space. Throws `token_malformed`. */
@@ -42,10 +46,16 @@ export function parseToken(text: string): Token {
   if (authority === undefined || id === undefined || secret === undefined) {
     throw new OvlError("token_malformed", "token: not a complete join token", {
       kind: "forbidden",
-      hint: "copy the whole output of `ovl token create`; it begins with ovl1.",
+      hint: "copy the whole output of `ovl token create`; it begins with ovl1. or ovl2.",
     })
   }
-  return { authority: Buffer.from(authority, "base64url").toString("hex"), id, secret }
+  const hashed = isRestrictedToken(text) ? `ovl2.${secret}` : secret
+  return { authority: Buffer.from(authority, "base64url").toString("hex"), id, secret: hashed }
+}
+
+/** Whether the text begins like a token for the API or for limited nodes. */
+export function isRestrictedToken(text: string): boolean {
+  return text.trimStart().startsWith("ovl2.")
 }
 
 /** The stored hash of a secret: SHA-256, 64 hexadecimal digits. */

@@ -1,4 +1,3 @@
-import { notAvailable } from "../../../base/errors.ts"
 import { MTU_MAX_BYTES, MTU_MIN_BYTES, SUBNETS_PER_NETWORK_MAX, VNI_MAX } from "../../../base/limits.ts"
 import { subnetRequest, validateSubnets } from "../../../model/addresses/network-subnets.ts"
 import type { NetworkSpec } from "../../../model/network.ts"
@@ -80,7 +79,8 @@ export const networkCreate = defineCommand({
       default: "overlay",
       description: "Network driver",
     },
-    tenant: { kind: "text", value: "NAME", description: "Tenant; only default in this version" },
+    // Beside the global option, for its released key in the configuration file.
+    tenant: { kind: "text", value: "NAME", suggests: "tenant", description: "Tenant that owns the network" },
     secure: {
       kind: "flag",
       description: "Encrypt between nodes with WireGuard; --no-secure overrides --secure-by-default",
@@ -109,7 +109,6 @@ export const networkCreate = defineCommand({
   },
   async run(context) {
     const { options } = context
-    if (options.tenant !== undefined && options.tenant !== "default") throw notAvailable("network create --tenant")
     const spec: NetworkSpec = {
       name: context.arguments.name,
       ...subnetRequest(options.subnet, options.gateway),

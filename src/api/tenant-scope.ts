@@ -1,0 +1,34 @@
+/** The tenant that a request is about. Its handler gets a catalog in which no other tenant has anything. */
+import type { LocalMember } from "../agent/services.ts"
+import { notFound } from "../model/lookup.ts"
+import { foldName } from "../model/names.ts"
+import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
+import type { Caller } from "./access.ts"
+
+/**
+ * The tenant's name as its record has it, or ALL_TENANTS. Without `requested`: the only tenant of the caller or of this
+ * node, else `fallback`. Errors: tenant_not_found, also for a tenant that is not the caller's.
+ */
+export function chooseTenant(
+  { catalog, id }: Pick<LocalMember, "catalog" | "id">,
+  { tenants }: Pick<Caller, "tenants">,
+  requested: string | undefined,
+  fallback: string,
+): string {
+  const served = catalog.nodes.get(id)?.tenants
+  const unnamed = served?.length === 1 && fallback !== ALL_TENANTS ? served[0]! : fallback
+  const wanted = requested ?? tenants?.[0] ?? unnamed
+  if (wanted === ALL_TENANTS) return tenants?.[0] ?? ALL_TENANTS
+  const folded = foldName(wanted)
+  const name = folded === DEFAULT_TENANT ? DEFAULT_TENANT : catalog.records("tenants").get(folded)?.name
+  if (name !== undefined && (tenants?.includes(name) ?? true)) return name
+  throw notFound("tenant", wanted, tenants ?? catalog.namesOf("tenants"))
+}
+
+/** The node as the tenant sees it. */
+export function memberOf(node: LocalMember, tenant: string): LocalMember {
+  const completeCatalog: LocalMember["completeCatalog"] = async (ids) => (await node.completeCatalog(ids)).of(tenant)
+  // The catalog is not kept: before the first tenant is created, that of `default` is the whole one.
+  const own = { catalog: { get: () => node.catalog.of(tenant) }, completeCatalog: { value: completeCatalog } }
+  return Object.create(node, own) as LocalMember
+}

@@ -1,0 +1,42 @@
+/** A tenant owns networks with all that is on them, and the keys below `tenants/<name>/`. `default` has no record. */
+import * as z from "zod"
+import { TENANT_PATTERN, TENANT_RULE } from "./name-rule.ts"
+
+export { ALL_TENANTS, DEFAULT_TENANT, qualifiedName, tenantOf } from "./name-rule.ts"
+
+export const TENANTS_MAX = 1_000
+
+export const tenantNameSchema = z.string().regex(TENANT_PATTERN, TENANT_RULE)
+
+/** Null: no limit. */
+const quotaSchema = z.int().min(0).nullable()
+
+/** The body of `POST /api/v1/tenants/{ref}/update`. What is left out keeps its value. */
+export const quotasSchema = z.strictObject({ maxNetworks: quotaSchema, maxEndpoints: quotaSchema }).partial()
+export type Quotas = z.infer<typeof quotasSchema>
+
+export const tenantSpecSchema = quotasSchema.extend({ name: tenantNameSchema })
+export type TenantSpec = z.infer<typeof tenantSpecSchema>
+
+export const tenantRecordSchema = z.object({
+  /** The name in lower case. Other records refer to the tenant by `name`. */
+  id: z.string(),
+  name: z.string(),
+  maxNetworks: quotaSchema,
+  maxEndpoints: quotaSchema,
+  created: z.string(),
+})
+export type TenantRecord = z.infer<typeof tenantRecordSchema>
+
+export const tenantViewSchema = tenantRecordSchema.extend({
+  /** Null for `default`. */
+  created: z.string().nullable(),
+  networks: z.int(),
+  endpoints: z.int(),
+})
+export type TenantView = z.infer<typeof tenantViewSchema>
+
+/** Whether the node may run workloads of the tenant and receive its records. */
+export function mayServe(node: { tenants?: readonly string[] | null }, tenant: string): boolean {
+  return node.tenants?.includes(tenant) ?? true
+}
