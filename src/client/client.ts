@@ -271,8 +271,9 @@ export class Client {
   }
 
   /** The content of a backup of the whole cluster, in the clear: it must be sealed before it is stored. */
-  async backup({ signal }: { signal?: AbortSignal } = {}): Promise<AsyncGenerator<Uint8Array>> {
-    const response = await request(this.#address, { method: "GET", target: "/api/v1/backup", signal })
+  async backup({ signal, stale }: { signal?: AbortSignal; stale?: boolean } = {}): Promise<AsyncGenerator<Uint8Array>> {
+    const target = `/api/v1/backup${stale ? "?stale" : ""}`
+    const response = await request(this.#address, { method: "GET", target, signal })
     return bodyChunks(this.#address, response)
   }
 

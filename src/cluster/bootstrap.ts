@@ -15,6 +15,8 @@ export interface BootstrapOptions {
   clock: Clock
   random: Random
   kvPrefix: string
+  /** Of the cluster. Default: a new one. */
+  id?: string
   /** The first server. */
   self: Omit<NodeRecord, "role" | "voter" | "state" | "joined">
 }
@@ -34,7 +36,7 @@ export async function createClusterIfNew(store: Store, options: BootstrapOptions
   checkNodeAddress(self.address)
   const created = timestamp(clock)
   const cluster: ClusterRecord = {
-    id: randomHex(random, 32),
+    id: options.id ?? randomHex(random, 32),
     kvPrefix: checkKvPrefix(options.kvPrefix),
     recoveryEpoch: 0,
     created,

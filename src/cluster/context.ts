@@ -7,6 +7,7 @@ import type { Replication } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { CLUSTER_KEY } from "../model/keys.ts"
+import type { Problem } from "../model/node.ts"
 import type { ServerReach } from "../model/raft.ts"
 import { read } from "./records.ts"
 import type { OptimisticTransactions } from "./transactions.ts"
@@ -22,6 +23,8 @@ export interface ClusterContext {
   /** All replicated records, exactly as the store has them. */
   catalog(): Catalog
   reachOf?: (nodeId: string) => ServerReach
+  /** Left out: the store is embedded, and the servers form a Raft group. */
+  etcd?: { url: string; problems(): Problem[] }
 }
 
 export interface ClusterRecord {

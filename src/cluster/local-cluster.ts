@@ -57,6 +57,7 @@ export interface OpenClusterOptions {
   self: string
   /** How this server reaches another one. */
   reachOf?: ClusterContext["reachOf"]
+  etcd?: ClusterContext["etcd"]
 }
 
 /** A server's `Cluster`, plus the methods that its peer handler and listener need. */
@@ -254,7 +255,7 @@ function rememberRemoved(removed: Set<string>, { changes }: ChangeBatch): void {
 }
 
 function clusterInfo(
-  { store, replication }: ClusterContext,
+  { store, replication, etcd }: ClusterContext,
   record: ClusterRecord,
   stream: CatalogStream,
 ): ClusterInfo {
@@ -269,5 +270,6 @@ function clusterInfo(
     index: store.status().index,
     servers,
     endpoints: stream.currentCatalog().endpoints.size,
+    ...(etcd && { etcd: { url: etcd.url, problems: etcd.problems() } }),
   }
 }

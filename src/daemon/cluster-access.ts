@@ -49,9 +49,12 @@ export async function openMembership(startup: Startup, host: Host): Promise<Memb
   const announcement = new NodeAnnouncement({ nodeId: identity.nodeId, address, bootId: bootId(), random })
   const member = { identity, address, announcement }
   const bind = await inBothFamilies(host.bind, address, options.log)
-  if (!embedded) return { ...member, ...openClientAccess({ ...options, ...member, bind }, components), server: null }
+  if (identity.role === "client")
+    return { ...member, ...openClientAccess({ ...options, ...member, bind }, components), server: null }
 
   await requireOnlyInstance({ ...member, kernel: host.kernel, clock })
+  // After that check: a copy would revoke the lease of the original.
+  const opened = embedded ?? (await followEtcd(startup, identity))
   const dialer = openDialer({ ...options, identity })
   const { publicAddress, publicPort = bind.port } = options
   const ownAddresses = () => [
@@ -60,7 +63,7 @@ export async function openMembership(startup: Startup, host: Host): Promise<Memb
   ]
   const onFailure = () => startup.stop(STORE_FAILED_STATUS)
   const server = await openServer(
-    { ...options, identity, embedded, bind, dialer, ownAddresses, onFailure, stopped },
+    { ...options, identity, opened, bind, dialer, ownAddresses, onFailure, stopped },
     components,
   )
   await Promise.race([server.checkMembership(), stopped])
@@ -72,6 +75,14 @@ export async function openMembership(startup: Startup, host: Host): Promise<Memb
     server,
     link: null,
   }
+}
+
+async function followEtcd({ options, components, stopped }: Startup, identity: Identity) {
+  const { attachStore } = await import("../agent/host/etcd-store.ts")
+  const opened = await attachStore(identity.store!, { ...options, clock }, identity)
+  components.add({ localCopy: opened.store })
+  await Promise.race([opened.usable(), stopped])
+  return opened
 }
 
 /** Resumes the node's membership, joins a cluster or creates one. */

@@ -1,5 +1,6 @@
 /** The daemon's options, and what all steps of its start share. */
 import type { Components } from "../agent/components.ts"
+import type { StoreChoice } from "../agent/host/etcd-store.ts"
 import type { ConsulSettings } from "../api/consul/endpoint.ts"
 import type { Log } from "../base/log.ts"
 import type { AuditSettings } from "./audit/audit.ts"
@@ -36,6 +37,8 @@ export interface DaemonOptions {
   fallback?: boolean
   /** Left out: the cluster keeps its setting. */
   secureByDefault?: boolean
+  /** Left out: the store of the data directory, or the embedded one. */
+  store?: StoreChoice
   /** A backup to restore into the empty data directory first. */
   restore?: RestoreRequest | null
   /** Scheduled backups; null: none. */

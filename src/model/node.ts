@@ -138,6 +138,8 @@ export const statusViewSchema = z.object({
     index: z.int(),
     servers: z.int(),
     nodes: z.int(),
+    /** `embedded`, or the URL of etcd. Left out while no server answers. */
+    store: z.string().optional(),
   }),
   networks: z.int(),
   endpoints: z.int(),

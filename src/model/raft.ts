@@ -41,6 +41,8 @@ export const raftViewSchema = z.object({
   applied: z.int(),
   /** Sorted by name. */
   servers: z.array(raftServerViewSchema),
+  /** URL of the store, unless it is embedded. The servers then need no quorum: a `voter` is one that may lead. */
+  store: z.string().optional(),
 })
 export type RaftView = z.infer<typeof raftViewSchema>
 

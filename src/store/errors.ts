@@ -15,7 +15,7 @@ export function notLeader(action = WRITE): OvlError {
 export function noLeader(action: string, cause?: unknown): OvlError {
   return new OvlError("no_leader", `cannot ${action}: the servers have no leader`, {
     kind: "unavailable",
-    hint: "more than half of the servers must run and reach each other; `ovl raft ls` shows which are missing",
+    hint: "more than half of the servers, or of the members of etcd, must run and reach each other; `ovl status` shows more",
     cause,
   })
 }

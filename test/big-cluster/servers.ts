@@ -83,7 +83,10 @@ async function startServer(record: NodeRecord, parent: string, clusterId: string
     ownAddresses: () => [`${record.address}:${PEER_PORT}`],
   }
   const server = await host.run(() =>
-    openServer({ identity, embedded, bind, dataDir: dir, ...addresses, log, onFailure, stopped }, new Components(log)),
+    openServer(
+      { identity, opened: embedded, bind, dataDir: dir, ...addresses, log, onFailure, stopped },
+      new Components(log),
+    ),
   )
   const audit = new Audit({ scope: "all", node: record.name, clock, sinks: [] })
   server.serve(() => Promise.reject(new Error("HTTP is not simulated")), audit)

@@ -12,6 +12,7 @@ import { NODE_CERTIFICATE_DAYS, PEER_PORT } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import { checkName, foldName } from "../../model/names.ts"
+import { EMBEDDED, etcdUrl, requireSameStore, storeDiffers } from "../../model/store-url.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
 import { readRecord } from "../../cluster/records.ts"
 import type { JoinAnswer, JoinRequest } from "../../cluster/cluster.ts"
@@ -20,7 +21,8 @@ import { formatAddress } from "../../transport/address.ts"
 import { fingerprint } from "../../transport/tls/certificates.ts"
 import { parseToken } from "../../transport/tls/join-token.ts"
 import { requestJoin } from "../../transport/tls/request-join.ts"
-import { type Identity, loadIdentity, saveIdentity } from "./identity.ts"
+import type { StoreChoice } from "./etcd-store.ts"
+import { type Identity, loadIdentity, saveIdentity, withStore } from "./identity.ts"
 import { localAddresses } from "./host-facts.ts"
 
 export interface BootstrapOptions {
@@ -38,6 +40,7 @@ export interface BootstrapOptions {
   token: string | null
   /** Whether a new node is behind NAT; left out: the server detects it. */
   nat?: boolean
+  store?: StoreChoice
   version: string
   underlayMtu: number
   bootId: string
@@ -48,15 +51,18 @@ export interface BootstrapOptions {
 
 export interface BootstrapResult {
   identity: Identity
-  /** The opened store of a server. */
+  /** The opened store of a server, unless it is in etcd. */
   embedded: EmbeddedStore | null
 }
 
-/** Errors: identity_corrupt, name_differs, token_missing, and those of the store and of joining. */
+/** Errors: identity_corrupt, name_differs, store_differs, token_missing, and those of the store and of joining. */
 export async function bootstrap(options: BootstrapOptions): Promise<BootstrapResult> {
   const known = loadIdentity(options.dataDir)
   if (known) return resume(options, known)
-  return options.mode === "serve" ? createCluster(options) : joinCluster(options)
+  if (options.mode === "join") return joinCluster(options)
+  const name = checkName(options.name ?? options.defaultName(), "node")
+  const url = etcdUrl(options.store?.url)
+  return url === null ? createEmbedded(options, name) : createInEtcd(options, name, url)
 }
 
 async function resume(options: BootstrapOptions, identity: Identity): Promise<BootstrapResult> {
@@ -72,8 +78,41 @@ async function resume(options: BootstrapOptions, identity: Identity): Promise<Bo
   if (options.mode === "join" && options.token !== null) warnOfOtherCluster(options.token, identity, options.log)
   options.log.info("resuming", { node: identity.name, cluster: identity.clusterId })
   if (identity.role === "client") return { identity, embedded: null }
+  const url = options.store?.url ?? identity.store ?? EMBEDDED
+  requireSameStore(identity.store ?? EMBEDDED, url)
+  if (url !== EMBEDDED)
+    return { identity: url === identity.store ? identity : saveWithStore(options, identity, url), embedded: null }
   if (!existsSync(join(options.dataDir, "store"))) throw storeMissing(options.dataDir)
   return { identity, embedded: await openStore(options, identity.nodeId, true) }
+}
+
+async function createEmbedded(options: BootstrapOptions, name: string): Promise<BootstrapResult> {
+  const fresh = !existsSync(join(options.dataDir, "store"))
+  const embedded = await openStore(options, randomHex(options.random, 64), false)
+  try {
+    const identity = await createCluster(options, name, embedded)
+    saveIdentity(options.dataDir, identity)
+    return { identity, embedded }
+  } catch (error) {
+    await embedded.store.close()
+    // Delete a store that this start created and that has no node yet.
+    if (fresh) rmSync(join(options.dataDir, "store"), { recursive: true, force: true })
+    throw error
+  }
+}
+
+async function createInEtcd(options: BootstrapOptions, name: string, url: string): Promise<BootstrapResult> {
+  const { claimStore } = await import("./etcd-store.ts")
+  const ids = { clusterId: randomHex(options.random, 32), self: randomHex(options.random, 64) }
+  const opened = await claimStore(url, options, ids, "keep")
+  const identity = await createCluster(options, name, opened).finally(() => opened.store.close())
+  return { identity: saveWithStore(options, identity, url), embedded: null }
+}
+
+function saveWithStore({ dataDir }: BootstrapOptions, identity: Identity, url: string): Identity {
+  const saved = withStore(identity, url)
+  saveIdentity(dataDir, saved)
+  return saved
 }
 
 /**
@@ -81,48 +120,55 @@ async function resume(options: BootstrapOptions, identity: Identity): Promise<Bo
  * earlier start ended before saving the identity, this one continues: the store has the node's record, and the authority
  * signs a new key.
  */
-async function createCluster(options: BootstrapOptions): Promise<BootstrapResult> {
-  const name = checkName(options.name ?? options.defaultName(), "node")
+async function createCluster(
+  options: BootstrapOptions,
+  name: string,
+  { store, replication, clusterId: id }: Pick<EmbeddedStore, "store" | "replication"> & { clusterId?: string },
+): Promise<Identity> {
   const peerAddress = formatAddress({ host: options.address, port: options.peerPort })
-  const fresh = !existsSync(join(options.dataDir, "store"))
-  const embedded = await openStore(options, randomHex(options.random, 64), false)
-  const { store, replication } = embedded
+  const { cluster, authority } = await createClusterIfNew(store, {
+    clock: options.clock,
+    random: options.random,
+    kvPrefix: options.kvPrefix,
+    id,
+    self: {
+      id: replication.status().self,
+      name,
+      address: options.address,
+      peerAddress,
+      version: options.version,
+      underlayMtu: options.underlayMtu,
+      bootId: options.bootId,
+    },
+  })
+  const self = readRecord(store, "nodes", replication.status().self)
+  assert(self, "a cluster has its first server from its first commit on")
+  const { createKeyAndRequest, signRequest } = await import("../../transport/tls/certificates.ts")
+  const request = await createKeyAndRequest({ nodeId: self.id, name: self.name })
+  const subject = { nodeId: self.id, name: self.name, role: self.role, days: NODE_CERTIFICATE_DAYS }
+  const certPem = await signRequest(authority, request.csrPem, subject)
+  const { id: clusterId, recoveryEpoch, kvPrefix } = cluster
+  const admission = { node: self, clusterId, recoveryEpoch, kvPrefix, certPem, caPem: authority.certPem }
+  return identityOf(admission, request.keyPem, options.address, [peerAddress])
+}
+
+async function joinCluster(options: BootstrapOptions): Promise<BootstrapResult> {
+  const url = options.server ? etcdUrl(options.store?.url) : null
+  const identity = await requestIdentity(options, url)
+  if (url !== null) return { identity: saveWithStore(options, identity, url), embedded: null }
+  // Open the store first: a server with an identity but without a store would have lost its votes.
+  const embedded = options.server ? await openStore(options, identity.nodeId, true) : null
   try {
-    const { cluster, authority } = await createClusterIfNew(store, {
-      clock: options.clock,
-      random: options.random,
-      kvPrefix: options.kvPrefix,
-      self: {
-        id: replication.status().self,
-        name,
-        address: options.address,
-        peerAddress,
-        version: options.version,
-        underlayMtu: options.underlayMtu,
-        bootId: options.bootId,
-      },
-    })
-    const self = readRecord(store, "nodes", replication.status().self)
-    assert(self, "a cluster has its first server from its first commit on")
-    const { createKeyAndRequest, signRequest } = await import("../../transport/tls/certificates.ts")
-    const request = await createKeyAndRequest({ nodeId: self.id, name: self.name })
-    const subject = { nodeId: self.id, name: self.name, role: self.role, days: NODE_CERTIFICATE_DAYS }
-    const certPem = await signRequest(authority, request.csrPem, subject)
-    const { id: clusterId, recoveryEpoch, kvPrefix } = cluster
-    const admission = { node: self, clusterId, recoveryEpoch, kvPrefix, certPem, caPem: authority.certPem }
-    const identity = identityOf(admission, request.keyPem, options.address, [peerAddress])
     saveIdentity(options.dataDir, identity)
     return { identity, embedded }
   } catch (error) {
-    await store.close()
-    // Delete a store that this start created and that has no node yet.
-    if (fresh) rmSync(join(options.dataDir, "store"), { recursive: true, force: true })
+    await embedded?.store.close()
     throw error
   }
 }
 
-/** Sends the token and a certificate request to a server. */
-async function joinCluster(options: BootstrapOptions): Promise<BootstrapResult> {
+/** Sends the token and a certificate request to a server. `url` is that of a new server's store in etcd. */
+async function requestIdentity(options: BootstrapOptions, url: string | null): Promise<Identity> {
   if (options.token === null)
     throw new OvlError("token_missing", "cannot join: a token is required", {
       kind: "usage",
@@ -142,6 +188,7 @@ async function joinCluster(options: BootstrapOptions): Promise<BootstrapResult> 
     version: options.version,
     underlayMtu: options.underlayMtu,
     bootId: options.bootId,
+    ...(url !== null && { etcd: await (await import("./etcd-store.ts")).findCluster(url, options.store) }),
   }
   const answer = (await requestJoin({
     servers: options.servers.map(withPeerPort),
@@ -149,24 +196,17 @@ async function joinCluster(options: BootstrapOptions): Promise<BootstrapResult> 
     request: { ...request },
     clock: options.clock,
   })) as JoinAnswer
+  // Servers before version 0.3 ignore `etcd`.
+  if (url !== null && answer.store === undefined)
+    throw storeDiffers(
+      "cannot join as a server: the cluster's store is embedded",
+      `run \`ovl node rm ${name}\` on one of its nodes, then join without --store`,
+    )
   // A server of version 0.1 ignores the field. The node is a member by now, and reports it after their upgrade.
   if (options.nat && !answer.node.nat)
     options.log.error("--nat has no effect until all nodes have version 0.2.0", { code: "nodes_too_old" })
   const servers = [...new Set([...answer.servers, ...options.servers.map(withPeerPort)])]
-  const identity = identityOf(answer, key.keyPem, options.address, servers)
-  if (!options.server) {
-    saveIdentity(options.dataDir, identity)
-    return { identity, embedded: null }
-  }
-  // Open the store first: a server with an identity but without a store would have lost its votes.
-  const embedded = await openStore(options, identity.nodeId, true)
-  try {
-    saveIdentity(options.dataDir, identity)
-    return { identity, embedded }
-  } catch (error) {
-    await embedded.store.close()
-    throw error
-  }
+  return identityOf(answer, key.keyPem, options.address, servers)
 }
 
 function identityOf(answer: Omit<JoinAnswer, "servers">, keyPem: string, address: string, servers: string[]): Identity {

@@ -19,12 +19,14 @@ const MARKS = {
   tunnel: 1,
   /** A network, a node or a service needs a feature. Version 0.2 would program it wrongly, and damage it as the leader. */
   records: 2,
+  /** The store is in etcd. Version 0.2 would continue alone on this server's copy. */
+  etcd: 4,
 }
 type Mark = keyof typeof MARKS
 
 const identitySchema = z.object({
   /** 1, plus the `MARKS` that are set. */
-  format: z.literal([1, 2, 3, 4]),
+  format: z.literal([1, 2, 3, 4, 5, 6, 7, 8]),
   nodeId: z.string(),
   name: z.string(),
   role: roleSchema,
@@ -41,6 +43,8 @@ const identitySchema = z.object({
     )
     .optional(),
   joinAddresses: z.array(z.string()).optional(),
+  /** Of a server whose store is not embedded: its URL. */
+  store: z.string().optional(),
   certPem: z.string(),
   keyPem: z.string(),
   caPem: z.string(),
@@ -70,6 +74,11 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
   } catch (error) {
     throw dataDirError(dataDir, error)
   }
+}
+
+/** `url` is that of a store in etcd. */
+export function withStore(identity: Identity, url: string): Identity {
+  return { ...identity, format: (((identity.format - 1) | MARKS.etcd) + 1) as Identity["format"], store: url }
 }
 
 export function hasMark({ format }: Identity, mark: Mark): boolean {

@@ -131,3 +131,24 @@ describe("no leader", () => {
     ])
   })
 })
+
+describe("with the store in etcd", () => {
+  const store = "etcd://10.0.0.9:2379"
+  const codes = (text: string) => problemLines({ servers: { ...view(text), store } })
+
+  test("any number of servers is fine, and one is enough", () => {
+    expect([...codes("s1*"), ...codes("s1* s2")]).toEqual([])
+    expect(codes("s1* s2 s3!")[0]).toEndWith("the cluster tolerates the loss of 1 more")
+  })
+
+  test("the fault of etcd comes before the missing leader, and nothing suggests a recovery", () => {
+    const fault = { code: "no_server", message: "etcd", hint: "", level: "error" } as const
+    const etcd = { url: store, problems: [fault] }
+    const lines = problemLines({ info: { ...info, leader: null, etcd }, servers: { ...view("s1 s2"), store } })
+    expect(lines.slice(2)).toEqual([
+      `error no_leader: no leader: no server is known to hold the lease in ${store}`,
+      "hint: existing traffic continues; check etcd, and the servers' connections to it",
+    ])
+    expect(lines[0]).toBe("error no_server: etcd")
+  })
+})

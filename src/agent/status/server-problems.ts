@@ -9,20 +9,21 @@ type ServerFacts = Pick<StatusFacts, "info" | "servers" | "here" | "refusal" | "
 export function serverProblems(facts: ServerFacts): Problem[] {
   const failure = facts.here?.failure
   if (failure) return [{ code: failure.code, message: failure.message, hint: failure.hint, level: "error" }]
-  if (!facts.info?.leader) return [noLeader(facts)]
+  const etcd = facts.info?.etcd?.problems ?? []
+  return [...etcd, ...(facts.info?.leader ? memberProblems(facts) : [noLeader(facts)])]
+}
+
+function memberProblems(facts: ServerFacts): Problem[] {
   const lost = lostVoters(facts)
   const { servers } = facts
   if (!servers) return lost.map((voter) => ({ ...voterProblem(voter, null), level: "error" }))
   const voters = votersOf(servers)
+  const isEmbedded = servers.store === undefined
+  const spare = voters.length - lost.length - (isEmbedded ? majority(voters.length) : 1)
   return [
-    ...lost.map(
-      (voter): Problem => ({
-        ...voterProblem(voter, voters.length - lost.length - majority(voters.length)),
-        level: "error",
-      }),
-    ),
+    ...lost.map((voter): Problem => ({ ...voterProblem(voter, spare), level: "error" })),
     ...servers.servers.filter((server) => server.role === "learner" && lags(server)).map(learnerProblem),
-    ...countProblems(voters, servers),
+    ...(isEmbedded ? countProblems(voters, servers) : []),
   ]
 }
 
@@ -132,7 +133,7 @@ function countProblems(voters: readonly RaftServerView[], { servers }: RaftView)
 export const MEMBERSHIP_ENDED = new Set(["not_member", "wrong_recovery_epoch"])
 const REJOIN = "`ovl down --all` ends the workloads here and deletes this node's data; then `ovl join` with a new token"
 
-function noLeader({ refusal, here, servers, catalog }: ServerFacts): Problem {
+function noLeader({ refusal, here, servers, catalog, info }: ServerFacts): Problem {
   const level = "error"
   if (refusal?.kind === "forbidden")
     return {
@@ -142,6 +143,10 @@ function noLeader({ refusal, here, servers, catalog }: ServerFacts): Problem {
       level,
     }
   const code = "no_leader"
+  if (info?.etcd) {
+    const message = `no leader: no server is known to hold the lease in ${info.etcd.url}`
+    return { code, message, hint: "existing traffic continues; check etcd, and the servers' connections to it", level }
+  }
   if (!here || !servers) {
     const message = refusal?.message ?? "the cluster has no leader"
     return { code, message, hint: "existing traffic continues; start a server, or check the connection to it", level }

@@ -86,7 +86,7 @@ test("healthy: ok, no problems, the leader's name", () => {
   const status = statusView(facts())
   expect(status.health).toBe("ok")
   expect(status.problems).toEqual([])
-  expect(status.cluster).toEqual({ id: "c", leader: "s1", term: 1, index: 9, servers: 1, nodes: 2 })
+  expect(status.cluster).toEqual({ id: "c", leader: "s1", term: 1, index: 9, servers: 1, nodes: 2, store: "embedded" })
   expect(status.node).toMatchObject({ name: "c1", role: "client", leader: false, state: "alive" })
   // A client knows only some of the endpoints.
   expect(status.endpoints).toBe(4)

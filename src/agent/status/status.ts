@@ -2,6 +2,7 @@
 import { asOvlError } from "../../base/errors.ts"
 import type { Problem, StatusView } from "../../model/node.ts"
 import { networkUsesTunnel } from "../../model/paths.ts"
+import { EMBEDDED } from "../../model/store-url.ts"
 import { narrowestMember, nodeView, overlayMtu } from "../../model/views.ts"
 import { encryptionProblems, overlapProblems, versionProblems } from "./catalog-problems.ts"
 import type { StatusFacts } from "./status-facts.ts"
@@ -91,6 +92,7 @@ export function statusView(facts: StatusFacts): StatusView {
       index: info?.index ?? catalog.revision,
       servers: [...catalog.nodes.values()].filter((node) => node.role === "server" && node.state === "member").length,
       nodes: [...catalog.nodes.values()].filter((node) => node.state === "member").length,
+      ...(info && { store: info.etcd?.url ?? EMBEDDED }),
     },
     networks: catalog.networks.size,
     endpoints: info?.endpoints ?? catalog.endpoints.size,

@@ -2,12 +2,16 @@
  * `/api/v1/backup`: everything that a new server needs, as one stream of a single revision. It contains the private key
  * of the cluster's authority. The caller encrypts it, so that no passphrase is transmitted.
  */
+import * as z from "zod"
 import type { LocalMember } from "../../agent/services.ts"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
 import type { Store } from "../../store/store.ts"
 import { bodyOnDemand } from "../body.ts"
 import { forward } from "../forward.ts"
-import type { Route, RouteRequest } from "../route.ts"
+import { queryOf } from "../request-context.ts"
+import { flagSchema, type Route, type RouteRequest } from "../route.ts"
+
+const querySchema = z.object({ stale: flagSchema })
 
 export const backupRoutes: Route[] = [
   {
@@ -16,12 +20,14 @@ export const backupRoutes: Route[] = [
     operationId: "saveBackup",
     summary: "The whole cluster at one revision, with its private key: encrypt it before it is stored",
     requirement: "full",
+    query: querySchema,
     answer: { status: 200, type: "application/octet-stream" },
     change: "backup save",
     servedToClients: true,
     async handle({ services: { node }, request, bindings }) {
+      const query = querySchema.safeParse(Object.fromEntries(new URLSearchParams(queryOf(bindings.target))))
       bindings.disableIdleTimeout()
-      return node.store ? save(node.store) : askServer(node, { request, bindings })
+      return node.store ? save(node.store, query.data?.stale === true) : askServer(node, { request, bindings })
     },
   },
 ]
@@ -32,8 +38,8 @@ function askServer(node: LocalMember, { request, bindings }: Pick<RouteRequest, 
 }
 
 /** Errors: `no_leader` (unavailable), `store_busy` where too many backups are being read. */
-async function save(store: Store): Promise<Response> {
-  await store.barrier()
+async function save(store: Store, isStale: boolean): Promise<Response> {
+  if (!isStale) await store.barrier()
   const { chunks } = store.exportSnapshot(BACKUP_SCOPE)
   return new Response(bodyOnDemand(chunks), { headers: { "Content-Type": "application/octet-stream" } })
 }

@@ -3,6 +3,7 @@ import type { Health, LocalMember, LocalServer } from "../../agent/services.ts"
 import { counter, gauge, type Labels, type Measure } from "../../base/measures.ts"
 import { type PathView, pathViewSchema } from "../../model/node.ts"
 import type { RaftServerView, RaftView } from "../../model/raft.ts"
+import { EMBEDDED } from "../../model/store-url.ts"
 import { nodeView } from "../../model/views.ts"
 import { type Route, route } from "../route.ts"
 
@@ -23,11 +24,14 @@ export const metricsRoutes: Route[] = [
 ]
 
 async function measuresOf(node: LocalMember, source: Health): Promise<Measure[]> {
-  const { kernel, health, problems, paths = [] } = await source.status()
+  const { cluster, kernel, health, problems, paths = [] } = await source.status()
   const { catalog, server, store } = node
   const info = { version: node.version, node: node.name, role: node.role }
   return [
     gauge("ovl_info", "Version, name and role of this node; always 1", 1, info),
+    ...(cluster.store === undefined
+      ? []
+      : [gauge("ovl_store_info", STORE_HELP, 1, { kind: cluster.store === EMBEDDED ? EMBEDDED : "etcd" })]),
     gauge("ovl_healthy", "1 when `ovl status` reports ok", health === "ok" ? 1 : 0),
     byLabel("ovl_problems", "Problems in `ovl status`, by code", "code", tally(problems.map(({ code }) => code))),
     byLabel("ovl_paths", "Live nodes of shared networks, by the kind of path to them", "kind", pathsByKind(paths)),
@@ -67,6 +71,8 @@ function raftMeasures(status: ReturnType<LocalServer["status"]>): Measure[] {
     ...contact,
   ]
 }
+
+const STORE_HELP = "Kind of the cluster's store, embedded or etcd; always 1"
 
 const RECONCILE_HELP = "CPU time of the last reconcile or scrub"
 

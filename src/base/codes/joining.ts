@@ -8,6 +8,19 @@ export const JOINING_CODES = {
     causes: "--name was changed, or the directory was copied.",
     remedy: "Leave out --name, or use another --data-dir for a new node.",
   },
+  store_differs: {
+    kinds: ["conflict"],
+    means: "--store names another store than that of the data directory, or of the cluster to join.",
+    causes: "Another prefix or another etcd, or --store is missing at `ovl join --server`.",
+    remedy:
+      "Use the store in the message. To move a cluster to another one, use `ovl backup save FILE` and `ovl serve --restore FILE`.",
+  },
+  store_external: {
+    kinds: ["conflict"],
+    means: "The command applies to the embedded store only.",
+    causes: "`ovl raft recover` in a cluster whose store is in etcd.",
+    remedy: "Repair etcd; one server is enough to continue. `ovl raft rm NAME` removes the servers that are lost.",
+  },
   other_cluster: {
     kinds: ["conflict"],
     means: "The data directory belongs to a node of another cluster than the token. A warning: the node resumes.",

@@ -1,5 +1,6 @@
 import { isAbsolute, join, resolve } from "node:path"
 import { OvlError } from "../../base/errors.ts"
+import { EMBEDDED, requireSameStore } from "../../model/store-url.ts"
 import { defineCommand } from "../command.ts"
 import type { Context } from "../context.ts"
 import { ignoredOptions } from "../daemon/ignored-options.ts"
@@ -12,6 +13,7 @@ import {
   JOIN_OPTIONS,
   KV_PREFIX_OPTION,
 } from "../daemon/options.ts"
+import { PASSWORD_VARIABLE } from "../daemon/store-options.ts"
 import { type OptionTable, type OptionValues, NO_CONFIG_KEY } from "../option.ts"
 import { requireRoot } from "../preconditions.ts"
 import { fileLines, rootOf } from "../service/file-lines.ts"
@@ -150,6 +152,12 @@ async function installRequest(context: InstallContext): Promise<InstallOptions> 
 
 function checkOptions({ options, origins, sources }: InstallContext): void {
   checkDaemonOptions({ origins, sources }, options)
+  if (options["store-user"] !== undefined && options["store-password-file"] === undefined)
+    throw usageError(
+      "option_missing",
+      `install --store-user: --store-password-file is missing; the service does not get ${PASSWORD_VARIABLE}`,
+      "write the password into a file that only root can read",
+    )
   checkKvPrefix(options["kv-prefix"], sources)
   if (!isAbsolute(options.prefix))
     throw usageError(
@@ -175,6 +183,7 @@ async function warnAboutNewArguments(context: InstallContext, start: Start, data
   const mode = start.words[0] === "serve" ? "serve" : "join"
   const { loadIdentity } = await import("../../agent/host/identity.ts")
   const known = dataDir === null ? null : loadIdentity(dataDir)
+  if (known?.role === "server" && options.store !== undefined) requireSameStore(known.store ?? EMBEDDED, options.store)
   const node = known ?? { role: mode === "serve" || options.server ? "server" : "client" }
   for (const warning of ignoredOptions({ mode, options, origins }, node)) context.warn(warning)
   if (known === null && mode === "join" && origins["kv-prefix"] === "variable")

@@ -18,6 +18,7 @@ export const serve = defineCommand({
       what: "With a chosen underlay address and data directory",
       line: "ovl serve --advertise 192.168.1.51 --data-dir /srv/ovl",
     },
+    { what: "With the store in an existing etcd", line: "ovl serve --store etcd://10.0.0.1:2379,10.0.0.2:2379/ovl" },
     {
       what: "Restore a lost cluster from a file of `ovl backup save`",
       line: "ovl serve --restore cluster.age --passphrase-file passphrase",

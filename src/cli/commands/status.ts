@@ -2,6 +2,7 @@ import type { PathView, StatusView } from "../../model/node.ts"
 import { defineCommand, DEGRADED } from "../command.ts"
 import type { Style } from "../render/style.ts"
 import { relativeTime, plural, alignedFacts, escapeControls } from "../render/text.ts"
+import { etcdUrl } from "../../model/store-url.ts"
 import { explainedPath, pairText, pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 
@@ -41,6 +42,7 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
     ["node", `${node.name} (${roles}) at ${node.address}, ovl ${escapeControls(node.version)}`],
     ["cluster", `${cluster.id}: ${plural(cluster.nodes, "node")}, ${plural(cluster.servers, "server")}`],
     ["leader", `${cluster.leader ?? style.bad("none known")}, term ${cluster.term}, index ${cluster.index}`],
+    ...storeLines(cluster),
     ["networks", String(view.networks)],
     ["endpoints", String(view.endpoints)],
     ["kernel", `${inSync}, ${reconciled}, ${plural(kernel.repairs, "repair")}`],
@@ -53,6 +55,12 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
     lines.push(["backup", newest === null ? "none yet" : `saved ${relativeTime(newest, nowMs)}`])
   }
   return alignedFacts(lines)
+}
+
+/** The embedded store is the normal case. */
+function storeLines({ store }: StatusView["cluster"]): [string, string][] {
+  const url = etcdUrl(store)
+  return url === null ? [] : [["store", escapeControls(url)]]
 }
 
 /** `ovl node ls` has the paths to further nodes. */

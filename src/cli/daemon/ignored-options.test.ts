@@ -29,6 +29,8 @@ test.each([
   ["client", "join --nat --public-address 203.0.113.1", "--public-address"],
   ["client", "join --public-address 203.0.113.1:9300", "--public-address:PORT"],
   ["client", "join 10.0.0.9 --token x", "--token SERVER"],
+  ["client", "join --store etcd://a:1 --store-tls", "--store --store-tls"],
+  ["server", "serve --store embedded --store-compact 1h", "--store-compact"],
 ] as const)("on a %s, %s ignores: %s", async (role, words, expected) => {
   const texts = { nodeId: "", clusterId: "", address: "", certPem: "", keyPem: "", caPem: "" }
   saveIdentity(dir, {

@@ -5,9 +5,11 @@ import type { Identity } from "../../agent/host/identity.ts"
 import type { Context, Settings } from "../context.ts"
 import type { Origin } from "../option.ts"
 import { KV_VALUE_MAX_BYTES } from "../../base/limits.ts"
+import { etcdUrl } from "../../model/store-url.ts"
 import { isHostPort } from "../../transport/address.ts"
 import { BACKUP_OPTIONS } from "./backup-options.ts"
 import type { DaemonValues } from "./options.ts"
+import { STORE_OPTIONS } from "./store-options.ts"
 
 export interface GivenOptions {
   mode: "serve" | "join"
@@ -16,7 +18,7 @@ export interface GivenOptions {
 }
 
 /** What the node is, or will be. Only the role is known before its first start. */
-export type NodeFacts = Pick<Identity, "role"> & Partial<Pick<Identity, "name" | "kvPrefix" | "servers">>
+export type NodeFacts = Pick<Identity, "role"> & Partial<Pick<Identity, "name" | "kvPrefix" | "servers" | "store">>
 
 const CHANGE_ROLE = "to change the role, run `ovl leave` and join again"
 
@@ -39,6 +41,10 @@ export function ignoredOptions({ mode, options, origins }: GivenOptions, node: N
   for (const name of Object.keys(BACKUP_OPTIONS)) {
     if (isClient) ignored(name, "only servers save backups, and this node is a client")
     else if (options["backup-every"] === undefined) ignored(name, "no backups are scheduled without --backup-every")
+  }
+  for (const name of Object.keys(STORE_OPTIONS)) {
+    if (isClient) ignored(name, "only servers have a store, and this node is a client")
+    else if (name !== "store" && etcdUrl(options.store ?? node.store) === null) ignored(name, "the store is embedded")
   }
   if (!isClient) return warnings
   if (isHostPort(options["public-address"] ?? ""))

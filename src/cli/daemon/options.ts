@@ -13,6 +13,7 @@ import { DEFAULT_DATA_DIR } from "../global-options.ts"
 import type { OptionTable, OptionValues, Origin } from "../option.ts"
 import { addressAndPort, whyDoubtfulPath } from "../parse/convert.ts"
 import { BACKUP_OPTIONS, backupSchedule } from "./backup-options.ts"
+import { checkStoreOptions, STORE_OPTIONS } from "./store-options.ts"
 import { usageError } from "../usage-error.ts"
 
 const EGRESS_PREFIX_MIN = 8
@@ -148,6 +149,7 @@ export const DAEMON_OPTIONS = {
     description: "Also write these lines to a file, as JSON, for root only; rotated to FILE.1 to FILE.4; off for none",
   },
   ...BACKUP_OPTIONS,
+  ...STORE_OPTIONS,
 } as const satisfies OptionTable
 
 export type DaemonValues = OptionValues<typeof DAEMON_OPTIONS>
@@ -214,6 +216,7 @@ export function checkDaemonOptions(
   if (publicAddress !== undefined) parsePublicAddress(sources["public-address"] ?? "--public-address", publicAddress)
   checkDataDir(sources["data-dir"] ?? "--data-dir", options["data-dir"])
   backupSchedule(options)
+  checkStoreOptions(sources.store ?? "--store", options)
   const subnet = options["egress-subnet"]
   if (subnet !== undefined) checkEgressSubnet(sources["egress-subnet"] ?? "--egress-subnet", subnet)
 }

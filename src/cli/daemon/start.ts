@@ -9,6 +9,7 @@ import { requireRoot } from "../preconditions.ts"
 import type { TokenSource } from "./join-token.ts"
 import { ignoredOnHost, ignoredOptions } from "./ignored-options.ts"
 import { checkDaemonOptions, checkJoin, type DaemonValues, parsePublicAddress } from "./options.ts"
+import { storeChoice } from "./store-options.ts"
 import { fstatSync } from "node:fs"
 
 const STDERR = 2
@@ -40,7 +41,11 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     checkJoin({ servers: request.servers, hasToken: request.token !== null }, "join")
     if (request.token?.isText) await checkToken(request.token.read(context.io))
   }
-  if (options.nat) requireClient(loadIdentity(options["data-dir"])?.role ?? (request.server ? "server" : "client"))
+  const role = loadIdentity(options["data-dir"])?.role ?? (request.server ? "server" : "client")
+  if (options.nat) requireClient(role)
+  const store = storeChoice(context.io, options)
+  // A missing file is reported before anything is changed.
+  if (role === "server") store.credentials?.()
   const { ensureUnpackDirectory } = await import("./unpack-directory.ts")
   await ensureUnpackDirectory(context.settings.runDir, options["data-dir"])
   const { startDaemon } = await importDaemon()
@@ -65,6 +70,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     nat: givenFlag(context, options, "nat"),
     fallback: givenFlag(context, options, "fallback"),
     secureByDefault: givenFlag(context, options, "secure-by-default"),
+    store,
     restore: request.restore,
     backups: backupSchedule(options),
     token: (isFirstJoin ? request.token?.read(context.io) : request.token?.peek(context.io)) ?? null,

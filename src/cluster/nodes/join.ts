@@ -10,6 +10,7 @@ import { type FeatureUse, knowsAllFeatures, knowsFeature, nodesWithout, requireF
 import { isTranslated } from "../../model/tunnel/usage.ts"
 import { checkName } from "../../model/names.ts"
 import { type NodeRecord, raftIdOf } from "../../model/node.ts"
+import { EMBEDDED, parseStoreUrl, storeDiffers } from "../../model/store-url.ts"
 import type { Compare, Store } from "../../store/store.ts"
 import { formatAddress } from "../../transport/address.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
@@ -33,12 +34,14 @@ const MEMBER_ID_ATTEMPTS_MAX = 8
 
 /**
  * Errors: token_malformed, token_unknown, token_expired, token_role (all forbidden), name_invalid, name_taken,
- * address_invalid, address_taken, address_family, request_invalid (usage) for a server without its peer port.
+ * address_invalid, address_taken, address_family, store_differs, request_invalid (usage) for a server without its peer
+ * port.
  */
 export async function join(context: ClusterContext, request: JoinRequest): Promise<JoinAnswer> {
   const known = joinedBefore(context.store, request)
   if (known) return answer(context, known, await sign(context, request, known))
   checkToken(context, request)
+  if (request.role === "server") checkSameStore(context, request)
   checkName(request.name, "node")
   checkNodeAddress(request.address)
   const node = newNode(context, request)
@@ -75,7 +78,7 @@ function answer(context: ClusterContext, node: NodeRecord, certPem: string): Joi
   const { id: clusterId, kvPrefix, recoveryEpoch } = clusterRecord(context.store)
   // A new server must not try to reach the others through itself.
   const servers = serverAddresses(context.store).filter((address) => address !== node.peerAddress)
-  return { node, clusterId, recoveryEpoch, kvPrefix, certPem, caPem, servers }
+  return { node, clusterId, recoveryEpoch, kvPrefix, certPem, caPem, servers, store: context.etcd?.url }
 }
 
 function newNode(context: ClusterContext, request: JoinRequest): NodeRecord {
@@ -85,7 +88,7 @@ function newNode(context: ClusterContext, request: JoinRequest): NodeRecord {
     address: request.address,
     peerAddress: peerAddressOf(request),
     role: request.role,
-    voter: false,
+    voter: request.role === "server" && context.etcd !== undefined,
     state: "member",
     version: request.version,
     underlayMtu: request.underlayMtu,
@@ -135,6 +138,18 @@ function checkToken(context: ClusterContext, request: JoinRequest) {
     kind: "forbidden",
     hint: `create one: ovl token create --role ${request.role}`,
   })
+}
+
+/** Addresses are not compared: each server may reach etcd at other ones. Errors: `store_differs` (conflict). */
+function checkSameStore({ store, etcd }: ClusterContext, { etcd: found }: JoinRequest): void {
+  const isSame = etcd
+    ? found?.clusterId === clusterRecord(store).id && found.prefix === parseStoreUrl(etcd.url)?.prefix
+    : !found
+  if (isSame) return
+  throw storeDiffers(
+    `cannot join as a server: the cluster's store is ${etcd?.url ?? EMBEDDED}, and this node has another one`,
+    etcd ? `join with --store ${etcd.url}, which needs version 0.3.0; or join as a client` : "leave out --store",
+  )
 }
 
 /** Errors: name_taken, address_taken, address_family, nodes_too_old, nat_unsupported. */

@@ -18,7 +18,7 @@ import {
 import { networkSpecSchema } from "../../model/network.ts"
 import { ADDRESSES_MAX, OBSERVED_MAX } from "../../model/node-addresses.ts"
 import { LISTED_PATHS_MAX } from "../../model/paths.ts"
-import { nodeRecordSchema, pathFaultSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
+import { nodeRecordSchema, pathFaultSchema, problemSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
 import { portMappingSchema } from "../../model/port-mapping-schema.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
@@ -183,6 +183,8 @@ export const joinRequestSchema = z.object({
   localAddresses: z.array(textSchema).max(LOCAL_ADDRESSES_MAX).nullish(),
   /** Source address of the connection, set by the server that accepted it. */
   source: textSchema.nullish(),
+  /** For a server with `--store etcd://...`: its prefix, and the cluster that it has found there. */
+  etcd: z.object({ prefix: textSchema, clusterId: textSchema }).nullish(),
 })
 export type JoinRequest = z.infer<typeof joinRequestSchema>
 
@@ -195,6 +197,8 @@ export const joinAnswerSchema = z.object({
   caPem: z.string(),
   /** `ADDR:PORT` of every server. */
   servers: z.array(z.string()),
+  /** URL of the store, unless it is embedded. */
+  store: z.string().optional(),
 })
 export type JoinAnswer = z.infer<typeof joinAnswerSchema>
 
@@ -209,6 +213,8 @@ export const clusterInfoSchema = z.object({
   servers: z.array(z.string()),
   /** Number of endpoints in the cluster. A client's catalog holds only some of them. */
   endpoints: z.int(),
+  /** Unless the store is embedded: its URL and its faults, as the answering server has them. */
+  etcd: z.object({ url: z.string(), problems: z.array(problemSchema) }).optional(),
 })
 export type ClusterInfo = z.infer<typeof clusterInfoSchema>
 

@@ -17,12 +17,15 @@ export const MEMBER_CHANGE_RETRY_MS = 50
  * (conflict), not_leader, no_leader (unavailable).
  */
 export async function removeFromRaft(context: ClusterContext, nodeId: string): Promise<void> {
-  const { store, replication, clock } = context
+  const { store, replication, clock, etcd } = context
   const until = clock.monotonic() + MEMBER_CHANGE_WAIT_MS
   for (;;) {
     const status = requireLeader(context)
     if (!status.members.some((member) => member.nodeId === nodeId)) return
-    if (!survivesWithout(status, nodeId)) throw quorumWouldBeLost(status, nodeId, (id) => nodeName(store, id))
+    // With etcd there is no configuration: a server stops by itself when its record says that it has left.
+    if (etcd && nodeId !== status.self) return
+    if (etcd && status.members.length === 1) throw noOtherServerRuns(nodeName(store, nodeId))
+    if (!survivesWithout(status, nodeId) && !etcd) throw quorumWouldBeLost(status, nodeId, (id) => nodeName(store, id))
     if (nodeId === status.self) {
       await replication.transfer(null)
       throw notLeader("it transferred leadership to be removed")
@@ -38,14 +41,21 @@ export async function removeFromRaft(context: ClusterContext, nodeId: string): P
   }
 }
 
+export function noOtherServerRuns(name: string): OvlError {
+  return new OvlError("last_server", `cannot remove server ${name}: no other server runs`, {
+    kind: "conflict",
+    hint: "start another server first; `ovl raft ls` lists them",
+  })
+}
+
 /** Errors: `no_leader`, `not_leader` (unavailable), upon which forwarded calls are repeated at the leader. */
-export function requireLeader({ replication }: ClusterContext): ReplicationStatus {
+export function requireLeader({ replication, etcd }: ClusterContext): ReplicationStatus {
   const status = replication.status()
   if (status.role === "leader") return status
   if (status.leader !== null) throw notLeader("another server is the leader")
   throw new OvlError("no_leader", "cluster: there is no leader", {
     kind: "unavailable",
-    hint: "a majority of the voters must run; ovl raft ls shows which are missing",
+    hint: etcd ? "ovl status shows why" : "a majority of the voters must run; ovl raft ls shows which are missing",
   })
 }
 

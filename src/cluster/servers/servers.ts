@@ -9,7 +9,7 @@ import { notAServer } from "../nodes/errors.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { removeNode } from "../nodes/removal.ts"
 import type { Params } from "../rpc/methods.ts"
-import { removeFromRaft, requireLeader } from "./raft-removal.ts"
+import { noOtherServerRuns, removeFromRaft, requireLeader } from "./raft-removal.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -19,10 +19,19 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { ReplicationMember, ReplicationStatus } from "../../store/replication.ts"
 
 /** As `raft` of `Cluster`; on a follower, fields that only the leader knows are null. */
-export function localRaftView({ store, replication, reachOf }: ClusterContext): RaftView {
+export function localRaftView({ store, replication, reachOf, etcd }: ClusterContext): RaftView {
   const nodes = [...nodeRecords(store).values()]
-  const view = raftView(replication.status(), nodes, (id) => store.get(keys.aliveKey(id)) !== undefined)
+  const status = replication.status()
+  // With etcd, the members are the servers that run. The others are known by their records.
+  const runs = (id: string) => status.members.some(({ nodeId }) => nodeId === id)
+  const view = etcd
+    ? { ...raftView({ ...status, members: recordedMembers(status, nodes) }, nodes, runs), store: etcd.url }
+    : raftView(status, nodes, (id) => store.get(keys.aliveKey(id)) !== undefined)
   return { ...view, servers: view.servers.map((server) => ({ ...server, ...reachOf?.(server.id) })) }
+}
+
+function recordedMembers({ leader }: ReplicationStatus, nodes: readonly NodeRecord[]): ReplicationMember[] {
+  return nodes.flatMap(({ id, voter }) => (voter ? { nodeId: id, voter, leader: id === leader, progress: null } : []))
 }
 
 /** As `transferLeader` of `Cluster`; also `not_leader` (unavailable). */
@@ -30,19 +39,20 @@ export async function transferLeader(
   context: ClusterContext,
   { nodeId }: Params<"transferLeader">,
 ): Promise<{ leader: string }> {
-  const { store, replication, log } = context
+  const { store, replication, log, etcd } = context
   const { members, self } = requireLeader(context)
   if (nodeId === self) return { leader: self }
+  const candidate = etcd ? "running server" : "voter"
   if (nodeId !== null) {
     const name = nodeName(store, nodeId)
     if (!store.get(recordKey("nodes", nodeId))) throw notFound("node", nodeId)
     if (!members.some((member) => member.nodeId === nodeId && member.voter))
-      throw new OvlError("not_a_voter", `cannot transfer leadership to ${name}: it is not a voter`, {
+      throw new OvlError("not_a_voter", `cannot transfer leadership to ${name}: it is not a ${candidate}`, {
         kind: "conflict",
         hint: "ovl raft ls shows the voters",
       })
   } else if (!members.some(({ voter, leader }) => voter && !leader)) {
-    throw new OvlError("not_a_voter", "cannot transfer leadership: there is no other voter", {
+    throw new OvlError("not_a_voter", `cannot transfer leadership: there is no other ${candidate}`, {
       kind: "conflict",
       hint: "add one with ovl join --server",
     })
@@ -121,13 +131,20 @@ function waitingView(node: NodeRecord): RaftServerView {
   return { id, name, address: peerAddress ?? "", role: "learner", state: "waiting", ...unknown, version }
 }
 
-/** Errors: `quorum_would_be_lost` (conflict) unless a majority of the remaining voters is alive. */
-export function checkQuorumWithout({ servers }: RaftView, id: string): void {
+/**
+ * Errors: `quorum_would_be_lost` (conflict) unless a majority of the remaining voters is alive; with etcd, `last_server`
+ * (conflict) unless one is.
+ */
+export function checkQuorumWithout({ servers, store }: RaftView, id: string): void {
   const leaving = servers.find((server) => server.id === id)
   if (!leaving || leaving.role === "learner") return
   const others = servers.filter((server) => server.id !== id)
   const voters = others.filter(({ role }) => role !== "learner")
   const lost = voters.filter(({ state }) => state === "failed")
+  if (store !== undefined) {
+    if (voters.length > lost.length) return
+    throw noOtherServerRuns(leaving.name)
+  }
   if (isMajority(voters.length - lost.length, voters.length)) return
   const names = (group: RaftServerView[]) => group.map(({ name }) => name)
   throw quorumLostError(leaving.name, names(lost), names(others.filter(({ role }) => role === "learner")))

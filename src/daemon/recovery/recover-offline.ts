@@ -8,7 +8,7 @@ import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import type { RecoveryPreview } from "../../model/raft.ts"
 import { openCluster } from "../../cluster/local-cluster.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
-import { recoverAlone } from "./recover.ts"
+import { recoverAlone, requireEmbeddedStore } from "./recover.ts"
 
 export interface OfflineOptions {
   dataDir: string
@@ -17,7 +17,10 @@ export interface OfflineOptions {
   log?: Log
 }
 
-/** Errors: data_missing, store_missing (not_found), not_a_server, data_in_use (conflict), and those of the store. */
+/**
+ * Errors: data_missing, store_missing (not_found), not_a_server, store_external, data_in_use (conflict), and those of
+ * the store.
+ */
 export async function recoverOffline({ dataDir, confirm, log = silentLog }: OfflineOptions): Promise<RecoveryPreview> {
   const identity = loadIdentity(dataDir)
   if (!identity)
@@ -30,6 +33,7 @@ export async function recoverOffline({ dataDir, confirm, log = silentLog }: Offl
       kind: "conflict",
       hint: "use the data directory of a remaining server",
     })
+  requireEmbeddedStore(identity)
   const self = identity.nodeId
   if (!existsSync(join(dataDir, "store")))
     throw new OvlError("store_missing", `cannot recover: ${dataDir} holds no store`, {

@@ -69,6 +69,15 @@ export function isUnfinished({ identity, cluster }: Pick<RecoveryContext, "ident
   return identity.recoveryEpoch > cluster.recoveryPreview().recoveryEpoch
 }
 
+/** Errors: `store_external` (conflict) on a server whose store is in etcd. */
+export function requireEmbeddedStore({ store }: Identity): void {
+  if (store === undefined) return
+  throw new OvlError("store_external", `cannot recover: the store is ${store}, and the servers need no quorum`, {
+    kind: "conflict",
+    hint: "one server continues as soon as etcd works; `ovl raft rm NAME` removes those that are lost",
+  })
+}
+
 function quorumNotLost(self: boolean): OvlError {
   return new OvlError(
     "quorum_not_lost",

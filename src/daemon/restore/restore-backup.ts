@@ -6,6 +6,7 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { SECURE_CONTAINERS_FILE } from "../../agent/host/atomic-files.ts"
+import type { StoreChoice } from "../../agent/host/etcd-store.ts"
 import { type BackupInfo, inspectContents } from "../../backup/contents.ts"
 import type { Secret } from "../../backup/keys.ts"
 import { type Clock, waitAtMost } from "../../base/clock.ts"
@@ -15,6 +16,7 @@ import type { Random } from "../../base/random.ts"
 import { KV_PREFIX } from "../../model/keys.ts"
 import { foldName } from "../../model/names.ts"
 import type { NodeRecord } from "../../model/node.ts"
+import { etcdUrl } from "../../model/store-url.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
 import { withHigherRevision } from "../../store/snapshot/header.ts"
 import type { Store } from "../../store/store.ts"
@@ -35,6 +37,7 @@ export interface RestoreRequest {
 
 export interface RestoreOptions extends RestoreRequest, Pick<AdjustOptions, "kernel"> {
   dataDir: string
+  store?: StoreChoice
   /** Name of the server in the backup that this node continues as; null: see `chooseServer`. */
   name: string | null
   /** The host's name. */
@@ -78,7 +81,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
   rmSync(building, { recursive: true, force: true })
   mkdirSync(building, { mode: 0o700 })
   rmSync(join(dataDir, "store"), { recursive: true, force: true })
-  const { store } = await openEmbeddedStore({ ...options, dir: building, self: self.id, joined: false })
+  const { store } = await openEmptyStore({ ...options, dataDir: building }, info.cluster.id, self.id)
   try {
     await importContent(store, content(), { info, now: clock.now() })
     await adjustRestoredCluster(store, { ...options, self, now: clock.now() })
@@ -99,6 +102,17 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
     log.warn("the other servers must join again: ovl node rm NAME here, ovl down --all there, then ovl join --server", {
       servers: others.join(", "),
     })
+}
+
+/** In etcd, an earlier state of the same cluster is replaced. Errors: etcd_prefix_used, cluster_running (conflict). */
+async function openEmptyStore(options: RestoreOptions, clusterId: string, self: string): Promise<{ store: Store }> {
+  const url = etcdUrl(options.store?.url)
+  if (url === null) return openEmbeddedStore({ ...options, dir: options.dataDir, self, joined: false })
+  const { claimStore } = await import("../../agent/host/etcd-store.ts")
+  return claimStore(url, options, { clusterId, self }, "replace").catch((error) => {
+    rmSync(options.dataDir, { recursive: true })
+    throw error
+  })
 }
 
 /** Marks the restore as complete: the data directory now belongs to a node. */

@@ -12,13 +12,21 @@ import type { RaftView } from "../../model/raft.ts"
 import type { StoreCounters } from "../../store/replicated/driver-environment.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { RaftPeerState } from "../../transport/raft/raft-transport.ts"
-import { finishRecovery, isUnfinished, recoverAlone, type RecoveryContext } from "../recovery/recover.ts"
+import {
+  finishRecovery,
+  isUnfinished,
+  recoverAlone,
+  type RecoveryContext,
+  requireEmbeddedStore,
+} from "../recovery/recover.ts"
 
 export interface LocalServerOptions extends RecoveryContext {
   cluster: LocalCluster
   replication: Replication
   /** The other servers, as the transport reaches them. */
   peers(): RaftPeerState[]
+  /** Default: the refusal of a peer. */
+  refusal?: () => OvlError | null
   /** Metrics of the store, of replication and of the transport. */
   measures(): Measure[]
   replacedError(): OvlError | null
@@ -27,7 +35,7 @@ export interface LocalServerOptions extends RecoveryContext {
 
 /** Also completes an interrupted recovery in the background, until `close`. */
 export function openLocalServer(options: LocalServerOptions): LocalServer & { problems(): Problem[]; close(): void } {
-  const { cluster, replication, log } = options
+  const { identity, cluster, replication, log } = options
   const finish = () =>
     void finishRecovery(options).catch((error) => log.warn("cannot finish the recovery yet", { why: messageOf(error) }))
   const unlisten = replication.onChange(finish)
@@ -36,11 +44,15 @@ export function openLocalServer(options: LocalServerOptions): LocalServer & { pr
     status: () => replication.status(),
     view: () => viewOf(cluster.localRaftView(), options.peers()),
     storedCatalog: cluster.storedCatalog,
-    refusal: () => refusalOf(options.peers()),
+    refusal: options.refusal ?? (() => refusalOf(options.peers())),
     problems: () => [...storeProblems(options), ...options.peers().flatMap(problemsOf)],
     measures: () => options.measures(),
-    recoveryPreview: () => cluster.recoveryPreview(),
+    recoveryPreview: () => {
+      requireEmbeddedStore(identity)
+      return cluster.recoveryPreview()
+    },
     recover: async () => {
+      requireEmbeddedStore(identity)
       const refusal = refusalOf(options.peers())
       if (refusal && !isUnfinished(options)) throw supersededError(refusal)
       return recoverAlone(options)

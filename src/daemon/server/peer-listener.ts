@@ -26,7 +26,8 @@ import type { ServerMesh } from "./server-mesh.ts"
 
 /** Handlers of the listener. A starting server has only `raft`, by which it receives the store; the others follow. */
 export interface PeerHandlers {
-  raft: RaftInbound
+  /** Left out where the store is in etcd. */
+  raft?: RaftInbound
   store: StoreHandler | null
   cluster: LocalCluster | null
   answer: AnswerForwardedRequest | null
@@ -53,11 +54,12 @@ export function listenForPeers({
   mesh,
   log,
 }: PeerListenerOptions): Promise<AdoptingListener> {
+  const handler = handlerOf(handlers)
   return listenTls({
     ...bind,
     credentials: credentialsOf(identity),
     cluster: clusterIdentity(identity),
-    handler: mesh.serve(withLinks(withRaft(handlerOf(handlers), handlers.raft), handlers)),
+    handler: mesh.serve(withLinks(handlers.raft ? withRaft(handler, handlers.raft) : handler, handlers)),
     isMember: (nodeId, role) => isMember(handlers, nodeId, role),
     onDialled: (address) => observed.dialled(address, bind.port),
     clock: systemClock,

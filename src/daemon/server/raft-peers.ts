@@ -8,7 +8,6 @@ import type { ServerDirectory } from "../../agent/servers/server-directory.ts"
 import { Timer } from "../../base/clock.ts"
 import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { nodeRecords, serverRecords } from "../../cluster/nodes/node-records.ts"
 import { secureNetworkIn } from "../../cluster/nodes/tunnels.ts"
 import { callServer } from "../../cluster/rpc/remote-cluster.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
@@ -21,6 +20,7 @@ import type { Store } from "../../store/store.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { RaftTransport } from "../../transport/raft/open-raft-transport.ts"
 import { RAFT_PIECE_METHOD, type RaftPeer } from "../../transport/raft/raft-transport.ts"
+import { KnownServers } from "./known-servers.ts"
 import type { ServerMesh } from "./server-mesh.ts"
 
 /** Interval at which a new server requests the list of servers, until it has received the store. */
@@ -38,11 +38,8 @@ export class RaftPeers {
   readonly transport: RaftTransport
   readonly #options: RaftPeersOptions
   readonly #oldServers: OldServerFilter
-  readonly #unlisten: () => void
-  #cancelWait = () => {}
+  readonly #servers: KnownServers
   #discovered: ReadonlyMap<NodeId, RaftPeer> = new Map()
-  #servers: NodeRecord[] | null = null
-  #closed = false
 
   constructor(options: RaftPeersOptions) {
     const { identity, embedded, mesh, log } = options
@@ -73,14 +70,13 @@ export class RaftPeers {
       const { rows, next } = await this.transport.fetchPiece(from, request)
       return { bytes: rows, next }
     })
-    this.#unlisten = replication.onChange(() => this.#updatePeers())
-    this.#watchNodes()
+    this.#servers = new KnownServers({ ...options, ...embedded, onUpdate: (servers) => this.#setPeers(servers) })
   }
 
   /** Resolves when the store holds the cluster record, or when `stopped` resolves. */
   async start(stopped: Promise<unknown>): Promise<void> {
     const { store } = this.#options.embedded
-    this.#updatePeers()
+    this.#servers.update()
     if (store.get(CLUSTER_KEY)) return
     const stopDiscovery = this.#discoverServers()
     let isStopped = false
@@ -89,7 +85,7 @@ export class RaftPeers {
     })
     while (!isStopped && !store.get(CLUSTER_KEY)) await Promise.race([end, this.#changed(CLUSTER_KEY)])
     stopDiscovery()
-    this.#updatePeers()
+    this.#servers.update()
   }
 
   #changed(key: string): Promise<void> {
@@ -97,34 +93,12 @@ export class RaftPeers {
   }
 
   close(): void {
-    this.#closed = true
-    this.#cancelWait()
-    this.#unlisten()
+    this.#servers.close()
     this.#oldServers.close()
     this.transport.close()
   }
 
-  /** Updates the servers at each change of a node record. */
-  #watchNodes(): void {
-    if (this.#closed) return
-    const wait = this.#options.embedded.store.waitFor({ prefix: recordsPrefix("nodes") }, () => {
-      this.#updatePeers()
-      this.#watchNodes()
-    })
-    this.#cancelWait = () => wait.cancel()
-  }
-
-  #updatePeers(): void {
-    const { embedded, directory, mesh } = this.#options
-    const { store, replication } = embedded
-    const members = replication.status().members.flatMap(({ nodeId }) => nodeRecords(store).get(nodeId) ?? [])
-    // Joined servers are connected before they become Raft members, so that the first message need not wait.
-    const servers = [...new Set([...serverRecords(store), ...members])]
-    if (!Bun.deepEquals(servers, this.#servers)) {
-      this.#servers = servers
-      directory.update(servers, () => nodeRecords(store).values())
-      mesh.searchSoon()
-    }
+  #setPeers(servers: readonly NodeRecord[]): void {
     const peers = new Map(this.#discovered)
     for (const { id, peerAddress: address } of servers) if (address) peers.set(raftIdOf(id), { nodeId: id, address })
     this.transport.setPeers(peers)
@@ -143,7 +117,7 @@ export class RaftPeers {
           if (directory.candidates(id).length === 0) directory.tell(id, [address], id)
         const added = known.map(({ id, address }) => [raftIdOf(id), { nodeId: id, address }] as const)
         this.#discovered = new Map([...added, ...this.#discovered])
-        this.#updatePeers()
+        this.#servers.update()
       } catch (error) {
         log.debug("list of servers not received yet", { why: messageOf(error) })
       }

@@ -4,6 +4,7 @@
  */
 import type { AnswerForwardedRequest } from "../../agent/servers/http-forwarding.ts"
 import type { ServerDialer } from "../../agent/servers/server-dialer.ts"
+import type { AttachedStore } from "../../agent/host/etcd-store.ts"
 import type { Identity } from "../../agent/host/identity.ts"
 import type { LocalServer } from "../../agent/services.ts"
 import type { Components } from "../../agent/components.ts"
@@ -24,6 +25,7 @@ import type { Store } from "../../store/store.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { PeerListener } from "../../transport/peer.ts"
 import type { AdoptingListener } from "../../transport/session/connection-manager.ts"
+import { KnownServers } from "./known-servers.ts"
 import { checkMembership } from "./membership-check.ts"
 import { ObservedAddresses } from "./observed-addresses.ts"
 import { listenForPeers, type PeerHandlers } from "./peer-listener.ts"
@@ -37,7 +39,7 @@ const SERVER_HANDOVER_MS = 1_000
 
 export interface ServerOptions {
   identity: Identity
-  embedded: EmbeddedStore
+  opened: EmbeddedStore | AttachedStore
   bind: { host: string; port: number }
   dataDir: string
   dialer: ServerDialer
@@ -76,21 +78,23 @@ export interface Server {
  * address_not_local; `no_cluster` when it was stopped before.
  */
 export async function openServer(options: ServerOptions, components: Components): Promise<Server> {
-  const { identity, embedded, log, dataDir } = options
-  const { replication } = embedded
+  const { identity, opened, log, dataDir } = options
+  const { replication } = opened
+  const etcd = etcdOf(options)
   components.add({ storeWatch: { close: replication.onChange(() => endOnFailure(options)) } })
-  const { peers, handlers, listener, observed, mesh } = await joinRaft(options, components)
+  const { peers, handlers, listener, observed, mesh } = await connectServers(options, components)
   const { store, local, cluster } = openLeaderAccess(options, mesh, components)
   handlers.cluster = cluster
-  handlers.store = storeHandler({ local: embedded.store, isMember: (id) => cluster.isMember(id), clock })
+  handlers.store = storeHandler({ local: opened.store, isMember: (id) => cluster.isMember(id), clock })
   const localServer = openLocalServer({
     identity,
     dataDir,
     cluster: local,
     replication,
     peers,
-    measures: () => [...storeMetrics(embedded.counters(), dataDir), ...peerMetrics(peers())],
-    replacedError: () => embedded.replacedError(),
+    refusal: etcd?.refusal,
+    measures: () => [...storeMetrics(opened.counters(), dataDir), ...(etcd?.measures() ?? peerMetrics(peers()))],
+    replacedError: () => opened.replacedError(),
     onEpoch: () => cutOffOthers(listener, store, identity.nodeId),
     log,
   })
@@ -121,9 +125,13 @@ export async function openServer(options: ServerOptions, components: Components)
   }
 }
 
+function etcdOf({ opened }: ServerOptions): AttachedStore | undefined {
+  return "url" in opened ? opened : undefined
+}
+
 /** Listens for other nodes, with a handler for Raft only, and connects to the other servers. */
-async function joinRaft(options: ServerOptions, components: Components) {
-  const { identity, embedded, bind, dialer, log } = options
+async function connectServers(options: ServerOptions, components: Components) {
+  const { identity, opened, bind, dialer, log } = options
   const observed = new ObservedAddresses(clock)
   const { promise: listening, resolve: onListening } = Promise.withResolvers<AdoptingListener>()
   const mesh = new ServerMesh({
@@ -131,36 +139,42 @@ async function joinRaft(options: ServerOptions, components: Components) {
     self: identity,
     observed,
     adopt: (wire, peer) => void listening.then((each) => each.adopt(wire, peer)),
-    hasLeader: () => embedded.replication.status().leader !== null,
+    hasLeader: () => opened.replication.status().leader !== null,
     fallback: options.fallback ?? true,
     clock,
   })
   components.add({ mesh })
-  const raftPeers = new RaftPeers({ ...options, directory: dialer.directory, mesh })
-  components.add({ raftPeers: { close: () => raftPeers.close() } })
-  const { transport } = raftPeers
-  const handlers: PeerHandlers = { raft: transport.inbound, store: null, cluster: null, answer: null, audit: null }
+  const common = { directory: dialer.directory, mesh }
+  const raftPeers = "transport" in opened ? new RaftPeers({ ...options, ...common, embedded: opened }) : null
+  const knownServers = raftPeers ? null : new KnownServers({ ...opened, ...common })
+  components.add({ raftPeers: raftPeers && { close: () => raftPeers.close() }, knownServers })
+  const raft = raftPeers?.transport
+  const handlers: PeerHandlers = { raft: raft?.inbound, store: null, cluster: null, answer: null, audit: null }
   const listener = await listenForPeers({ bind, identity, handlers, observed, mesh, log })
   onListening(listener)
   components.add({ peerListener: listener })
-  await raftPeers.start(options.stopped)
-  return { peers: () => transport.peers(), handlers, listener, observed, mesh }
+  knownServers?.update()
+  await raftPeers?.start(options.stopped)
+  return { peers: () => raft?.peers() ?? [], handlers, listener, observed, mesh }
 }
 
 /** `store` and `cluster` forward to the leader; `local` decides on this server. */
 function openLeaderAccess(options: ServerOptions, mesh: ServerMesh, components: Components) {
-  const { identity, embedded, log } = options
-  const { replication } = embedded
+  const { identity, opened, log } = options
+  const { replication } = opened
+  const etcd = etcdOf(options)
   const common = { replication, clock, log }
   const leader = new LeaderConnection({ ...common, connect: mesh.connect })
   components.add({ leaderLink: leader })
-  const store = forwardingStore({ local: embedded.store, replication, leader, clock })
-  const local = openCluster({ ...common, store, random, self: identity.nodeId, reachOf: (id) => mesh.reachOf(id) })
+  const store = forwardingStore({ local: opened.store, replication, leader, clock })
+  const reachOf = (id: string) => mesh.reachOf(id)
+  const local = openCluster({ ...common, store, random, self: identity.nodeId, reachOf, etcd })
   const cluster = leaderCluster({ local, store, replication, leader, clock })
   components.add({ cluster })
+  if (etcd) return { store, local, cluster }
   const membershipController = new MembershipController({
     ...common,
-    store: embedded.store,
+    store: opened.store,
     removeNode: (params) => local.removeNode(params),
   })
   components.add({ membershipController })
@@ -176,8 +190,8 @@ async function handOver(replication: Replication, log: Log): Promise<void> {
   )
 }
 
-function endOnFailure({ embedded, log, onFailure }: ServerOptions): void {
-  const { failure } = embedded.replication.status()
+function endOnFailure({ opened, log, onFailure }: ServerOptions): void {
+  const { failure } = opened.replication.status()
   // A restart would continue with the other files, or start a new cluster without any. `status` reports it instead.
   if (failure === null || failure.code === "store_replaced") return
   const { message: why, hint } = failure

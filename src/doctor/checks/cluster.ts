@@ -5,6 +5,7 @@ import { jumboAdvice } from "../../agent/underlay/jumbo-frames.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import type { StatusView } from "../../model/node.ts"
+import { etcdUrl } from "../../model/store-url.ts"
 import { NARROW_REMEDY, pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
@@ -55,14 +56,15 @@ export const daemon: Check = {
         return [skipped("not running: the cluster and the paths to other nodes are not checked")]
       return [skipped(`not reachable: ${answers.message}`, answers.hint)]
     }
-    const { node, health, problems } = answers.status
+    const { node, cluster, health, problems } = answers.status
+    const store = etcdUrl(cluster.store) === null ? "" : `, store ${cluster.store}`
     const reported = problems.filter(({ code }) => !PATH_PROBLEMS.has(code))
     const findings = reported.map(({ code, message, hint, level }) =>
       (level === "error" ? failed : warning)(`${code}: ${message}`, hint),
     )
     if (findings.some(({ level }) => level === "failed")) return findings
     return [
-      ok(`${node.name} is ${health === "ok" ? "healthy" : "degraded"}${pid === null ? "" : `, pid ${pid}`}`),
+      ok(`${node.name} is ${health === "ok" ? "healthy" : "degraded"}${pid === null ? "" : `, pid ${pid}`}${store}`),
       ...findings,
     ]
   },

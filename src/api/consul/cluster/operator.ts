@@ -93,7 +93,8 @@ async function health(call: LocalCall): Promise<Response> {
   const isHealthy = ({ state, lastContactMs }: RaftServerView) =>
     state === "alive" && (lastContactMs ?? 0) <= MEMBER_LOST_MS
   const voters = view.servers.filter(isVoter)
-  const tolerance = voters.filter(isHealthy).length - (Math.floor(voters.length / 2) + 1)
+  const needed = view.store === undefined ? Math.floor(voters.length / 2) + 1 : 1
+  const tolerance = voters.filter(isHealthy).length - needed
   const rows = view.servers.map((server) => ({
     ID: server.id,
     Name: server.name,

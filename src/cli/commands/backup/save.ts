@@ -1,6 +1,7 @@
 import { PASSPHRASE_FILE_OPTION, readSeal, requireDistinctFiles } from "../../backup-secret.ts"
 import { defineCommand } from "../../command.ts"
 import type { Put } from "../../io/atomic-file.ts"
+import { NO_CONFIG_KEY } from "../../option.ts"
 import { requireFreeStdout } from "../../preconditions.ts"
 import { withProgress } from "../../render/progress.ts"
 import { plural } from "../../render/text.ts"
@@ -22,6 +23,12 @@ export const backupSave = defineCommand({
   options: {
     "passphrase-file": PASSPHRASE_FILE_OPTION,
     recipient: { kind: "list", value: "KEY", description: "Encrypt to this age public key" },
+    stale: {
+      kind: "flag",
+      variable: "OVL_BACKUP_SAVE_STALE",
+      config: NO_CONFIG_KEY,
+      description: "Save a server's own copy, which may lack the last changes; needs neither a leader nor etcd",
+    },
   },
   async run(context) {
     const { file } = context.arguments
@@ -34,7 +41,7 @@ export const backupSave = defineCommand({
     const { sealBackup } = await import("../../../backup/encryption.ts")
     const { writeAtomically } = await import("../../io/atomic-file.ts")
     const write = async (put: Put, signal?: AbortSignal) =>
-      sealBackup(await client.backup({ signal }), { seal, cluster: cluster.id, put })
+      sealBackup(await client.backup({ signal, stale: options.stale }), { seal, cluster: cluster.id, put })
     const saving = file === "-" ? write(async (bytes) => context.write(bytes)) : writeAtomically(file, write)
     const info = await withProgress(context, saving, "reading the store")
     const { backupDocument } = await import("../../../backup/contents.ts")

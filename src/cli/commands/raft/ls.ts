@@ -12,13 +12,19 @@ const COLUMNS: readonly Column<RaftServerView>[] = [
   { title: "CONTACT", text: (server) => formatContact(server.lastContactMs) },
 ]
 
+const ETCD_COLUMNS: readonly Column<RaftServerView>[] = [
+  ...COLUMNS.slice(0, 2),
+  { title: "ROLE", text: ({ role }) => (role === "leader" ? role : "follower") },
+  { title: "STATE", text: (server) => server.state },
+]
+
 export const raftLs = defineCommand({
   path: ["raft", "ls"],
   aliases: [["raft", "list"]],
   task: "Nodes",
   summary: "List the servers with their Raft role and replication progress",
   details:
-    "MATCH is the last log entry known to be on the server's disk, LAG the number of missing entries, CONTACT the time since its last reply to the leader; all three are unknown without a leader. A learner has no vote yet and is promoted automatically. `waiting`: joined, not yet a learner. `leaving`: being removed.",
+    "MATCH is the last log entry known to be on the server's disk, LAG the number of missing entries, CONTACT the time since its last reply to the leader; all three are unknown without a leader. A learner has no vote yet and is promoted automatically. `waiting`: joined, not yet a learner. `leaving`: being removed. With a store in etcd, a server is the leader or a follower, and alive while it has a lease there.",
   examples: [
     { what: "All servers", line: "ovl raft ls" },
     { what: "The leader's name", line: "ovl raft ls --json | jq -r .leader" },
@@ -27,8 +33,10 @@ export const raftLs = defineCommand({
     const view = await (await context.client()).raft()
     context.writeResult(view, () => {
       if (context.settings.quiet) return view.servers.map((server) => `${server.name}\n`).join("")
-      return table(COLUMNS, view.servers)
+      return table(view.store === undefined ? COLUMNS : ETCD_COLUMNS, view.servers)
     })
+    if (view.store !== undefined)
+      context.notice(`the store is ${view.store}: the leader holds a lease there, and the servers need no quorum`)
     if (view.leader === null) context.notice(`there is no leader; this is the view of ${view.source}`)
   },
 })

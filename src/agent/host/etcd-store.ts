@@ -1,0 +1,117 @@
+/** Opens the store of a server in etcd, for a new cluster or as a member. Imported only by servers that use etcd. */
+import { existsSync, readFileSync } from "node:fs"
+import { join } from "node:path"
+import type { Clock } from "../../base/clock.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
+import type { ClusterRecord } from "../../cluster/context.ts"
+import { read, readRecord } from "../../cluster/records.ts"
+import { CLUSTER_KEY } from "../../model/keys.ts"
+import { parseStoreUrl, storeDiffers } from "../../model/store-url.ts"
+import { type EtcdStore, openEtcdStore } from "../../store/etcd/open.ts"
+import { claimPrefix, inspectPrefix } from "../../store/etcd/prefix.ts"
+import type { EtcdSettings } from "../../store/etcd/settings.ts"
+import type { Store } from "../../store/store.ts"
+import { writeFileAtomic } from "./atomic-files.ts"
+import { ensurePrivateDir, type Identity } from "./identity.ts"
+
+/** The ids of a new cluster, saved before its prefix is claimed, so that an interrupted start can be repeated. */
+const CLAIM_FILE = "store/claim.json"
+
+export interface StoreChoice extends Pick<EtcdSettings, "credentials"> {
+  /** `--store`. Left out: that of the data directory, and the embedded one for a new server. */
+  url?: string
+  usesTls?: boolean
+  compactAfterMs?: number
+}
+
+export interface EtcdOptions {
+  dataDir: string
+  store?: StoreChoice
+  clock: Clock
+  log: Log
+}
+
+interface Claim {
+  clusterId: string
+  self: string
+}
+
+function settingsOf(url: string, { usesTls, credentials }: StoreChoice = {}): EtcdSettings {
+  const { addresses, prefix } = parseStoreUrl(url)!
+  return { endpoints: addresses.map((address) => `${usesTls ? "https" : "http"}://${address}`), prefix, credentials }
+}
+
+/**
+ * Claims the prefix, and opens the store as its leader. The ids of an earlier attempt replace `wanted`. Errors:
+ * store_differs, and those of `claimPrefix`.
+ */
+export async function claimStore(url: string, options: EtcdOptions, wanted: Claim, own: "keep" | "replace") {
+  const { dataDir: dir, clock, log } = options
+  const etcd = settingsOf(url, options.store)
+  const file = join(dir, CLAIM_FILE)
+  if (!existsSync(file) && existsSync(join(dir, "store")))
+    throw storeDiffers(`cannot use --store ${url}: ${dir} has another store`, "choose another --data-dir")
+  const claim = existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Claim) : wanted
+  // A start that is refused leaves the data directory empty.
+  if ([null, claim.clusterId].includes((await inspectPrefix(etcd)).clusterId)) {
+    ensurePrivateDir(join(dir, "store"))
+    writeFileAtomic(file, JSON.stringify(claim), 0o600)
+  }
+  await claimPrefix(etcd, claim.clusterId, own)
+  const opened = await openEtcdStore({ dir, clock, log, etcd, ...claim })
+  await opened.ready().catch((error) => opened.store.close().then(() => Promise.reject(error)))
+  return { ...opened, clusterId: claim.clusterId }
+}
+
+/** What a new server tells the cluster about its store. Errors: store_differs, and those of `inspectPrefix`. */
+export async function findCluster(url: string, choice?: StoreChoice): Promise<{ prefix: string; clusterId: string }> {
+  const etcd = settingsOf(url, choice)
+  const { clusterId } = await inspectPrefix(etcd)
+  if (clusterId !== null) return { prefix: etcd.prefix, clusterId }
+  throw storeDiffers(
+    `cannot join as a server: ${url} holds no cluster`,
+    "use the store that `ovl status` shows on a node of the cluster; if it shows none, leave out --store",
+  )
+}
+
+export interface AttachedStore extends EtcdStore {
+  url: string
+  /** Not null once the cluster continues without this server. */
+  refusal(): OvlError | null
+  /**
+   * As `ready`, but with a local copy it resolves also while etcd fails: the data plane is restored from that copy.
+   * Errors also: not_member, wrong_recovery_epoch (forbidden).
+   */
+  usable(): Promise<void>
+}
+
+/** Opens the local copy of a member, which may be missing, and follows etcd. */
+export async function attachStore(url: string, options: EtcdOptions, identity: Identity): Promise<AttachedStore> {
+  const { dataDir: dir, store: choice, clock, log } = options
+  const opened = await openEtcdStore({
+    ...{ dir, clock, log, etcd: settingsOf(url, choice), compactAfterMs: choice?.compactAfterMs },
+    clusterId: identity.clusterId,
+    self: identity.nodeId,
+    isMember: (store) => refusalOf(store, identity) === null,
+  })
+  const refusal = () => (opened.replication.status().role === "outsider" ? refusalOf(opened.store, identity) : null)
+  const usable = async () => {
+    const fault = await opened.ready().then(() => null, asOvlError)
+    const fatal = refusal() ?? (opened.store.get(CLUSTER_KEY) ? null : fault)
+    if (fatal) throw fatal
+    if (fault) log.error("cannot use etcd, starting on the local copy", { why: fault.message, hint: fault.hint })
+  }
+  return { ...opened, url, refusal, usable }
+}
+
+function refusalOf(store: Store, { nodeId, name, recoveryEpoch }: Identity): OvlError | null {
+  const cluster = read<ClusterRecord>(store, CLUSTER_KEY)
+  const isRestored = cluster?.recoveryEpoch !== recoveryEpoch
+  if (!cluster || (!isRestored && readRecord(store, "nodes", nodeId)?.voter)) return null
+  const why = isRestored ? "the cluster was restored without it" : "the store does not have it as a member"
+  return new OvlError(isRestored ? "wrong_recovery_epoch" : "not_member", `server ${name}: ${why}`, {
+    kind: "forbidden",
+    hint: "`ovl down --all` clears it, then `ovl join --server` with a new token",
+  })
+}
