@@ -150,7 +150,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     awaitChange: (params) => awaitChange(context, { catalog, convergence }, params),
     info: async () => clusterInfo(context, record, stream),
     awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker: requester = self }) => {
-      const lagging = await convergence.wait(networkIds, revision, timeoutMs, requester)
+      const lagging = await convergence.wait(networkIds, revision, timeoutMs, (id) => id === requester)
       return { lagging: lagging.map((nodeId) => nodeName(store, nodeId)) }
     },
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),

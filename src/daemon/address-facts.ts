@@ -30,8 +30,8 @@ export function changedAddressFacts(known: NodeRecord, sources: AddressSources):
   const seen = observed?.current(known.observed ?? [], (address) => own.has(address)) ?? []
   if (seen.join() !== (known.observed ?? []).join()) facts.observed = seen
   if (observed && publicPort !== undefined && publicPort !== known.publicPort) facts.publicPort = publicPort
-  const holds = ({ state, address, nat, displaced }: NodeRecord) =>
-    state === "member" && address === known.address && !nat && !displaced
+  const holds = ({ state, address, nat, displaced, tenants }: NodeRecord) =>
+    state === "member" && address === known.address && !nat && !displaced && !tenants
   if (known.displaced && !catalog.nodes.values().some(holds)) facts.displaced = false
   return facts
 }

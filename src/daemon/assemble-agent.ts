@@ -394,11 +394,12 @@ function createAcknowledger({ nodeId, cluster, catalog, replica, clock }: Common
 /** Reports a batch that all components have applied: to the leader, and as events. */
 function acknowledgeBatch(batch: ChangeBatch, { catalog, events }: Common, agent: Agent): void {
   const { acknowledger, withdrawals, containerLabels } = agent
-  const mayHaveNewPaths = batch.opening || batch.changes.some(({ type }) => type === "service")
-  const published = mayHaveNewPaths ? [...catalog.publishedNetworks()] : []
+  const changed = batch.changes.flatMap(({ type, value }) => (type === "service" && value?.publish.length ? value : []))
+  const published = batch.opening ? [...catalog.publishedNetworks()] : changed.map(({ networkId }) => networkId)
   const paths = published.length > 0 ? awaitPaths(agent, published) : null
-  // A host that boots without a server must not open a network again, or bring back a removed rule.
-  const saved = narrowsRules(batch, catalog, agent.dataplane.localNetworks()) ? agent.cache?.flush() : null
+  // A host that boots without a server must not open a network again, bring back a removed rule, or widen a node.
+  const narrows = agent.tunnel?.hasNewLimits || narrowsRules(batch, catalog, agent.dataplane.localNetworks())
+  const saved = narrows ? agent.cache?.flush() : null
   acknowledger.applied(batch.revision, [containerLabels.catchingUp, paths, saved ?? null])
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)

@@ -36,6 +36,7 @@ import type { Operation } from "../model/operation.ts"
 import type { Family, Ip } from "../model/addresses/ip.ts"
 import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import type { WireguardImplementation } from "../model/tunnel/schemas.ts"
+import type { TunnelSenders } from "../model/tunnel/senders.ts"
 import type { DeviceChange, LinkSettings, ObservedDevice } from "../model/tunnel/wireguard.ts"
 import type { NftTrace } from "../netlink/nft-trace.ts"
 
@@ -112,6 +113,11 @@ export interface TunnelDriver {
   implementation(): WireguardImplementation | null
   /** Call before `ensureDevice`. Returns the names of the objects that were missing or wrong. Errors: tunnel_failed. */
   contain(): string[]
+  /**
+   * Call before the devices get these peers, and with null, which removes the filter, after the last limited one is gone.
+   * `keepsPresent`: only writes a missing filter. Returns as `contain`. Errors: tunnel_failed.
+   */
+  filterSenders(senders: TunnelSenders | null, keepsPresent?: boolean): string[]
   /** Keeps packets for these subnets off a workload's default route. Idempotent; ignores a namespace that is gone. */
   containSubnets(ns: NamespacePath, subnets: readonly string[]): void
   /** Opens ovl's device of this name, and creates it if it is missing. Errors: wireguard_missing, tunnel_failed. */

@@ -81,6 +81,7 @@ import type {
 import { linuxSockets } from "./packet-sockets.ts"
 import { SavedHostState } from "./saved-host-state.ts"
 import { containSubnets, ensureContainment, removeTunnel } from "./tunnel/containment.ts"
+import { SenderFilter } from "./tunnel/sender-filter.ts"
 import { availableImplementation, ensureDevice, removeDevice } from "./tunnel/wireguard.ts"
 import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
 
@@ -92,9 +93,11 @@ export interface LinuxKernelOptions {
 }
 
 export class LinuxKernel implements Kernel {
+  readonly #senders = new SenderFilter()
   readonly tunnel: TunnelDriver = {
     implementation: availableImplementation,
     contain: ensureContainment,
+    filterSenders: (...args) => this.#senders.apply(...args),
     containSubnets,
     ensureDevice,
     removeDevice,

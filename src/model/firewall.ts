@@ -11,6 +11,8 @@ export const CHAIN_PREFIX = "OVL-"
 export const USER_CHAIN = "OVL-USER"
 /** The tunnel's table in nf_tables, of the family `inet`. */
 export const TUNNEL_TABLE = "ovl-wg"
+/** What limited nodes may send through the tunnel, also of the family `inet`. */
+export const SENDERS_TABLE = "ovl-limited"
 /** The guard of the host's own endpoints, also of the family `inet`. */
 export const MEMBER_TABLE = "ovl-host"
 

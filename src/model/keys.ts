@@ -87,9 +87,9 @@ export const portKey = (nodeId: string, mapping: PortMapping, endpointId: string
 
 export const nodeNameKey = (name: string): string => `ovl/node-names/${foldName(name)}`
 export const nodeAddressKey = (address: string): string => `ovl/node-addresses/${address.toLowerCase()}`
-/** Hosts behind different NATs may have the same address. */
-export const addressKeyOfNode = ({ id, address, nat, displaced }: NodeRecord): string =>
-  nodeAddressKey(nat || displaced ? `${address}%${id}` : address)
+/** Hosts behind different NATs may have the same address, and a limited node may report any. */
+export const addressKeyOfNode = ({ id, address, nat, displaced, tenants }: NodeRecord): string =>
+  nodeAddressKey(nat || displaced || tenants ? `${address}%${id}` : address)
 export const aliveKey = (nodeId: string): string => `${ALIVE_PREFIX}${nodeId}`
 
 const NODE_LEASE_PREFIX = "ovl-node-"

@@ -13,6 +13,7 @@ import type { NetworkRecord, NetworkView } from "./network.ts"
 import type { NodeRecord, NodeView, Problem } from "./node.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "./tunnel/addresses.ts"
 import { pathsAmong } from "./paths.ts"
+import { mayServe } from "./tenant.ts"
 import { isTransitId } from "./services/transit.ts"
 
 const VLAN_TAG_BYTES = 4
@@ -40,12 +41,12 @@ export function narrowestMember(nodes: Iterable<NodeRecord>): NodeRecord | undef
   return narrowest
 }
 
-type SizedNetwork = Pick<NetworkRecord, "id" | "mtu"> & Partial<Pick<NetworkRecord, "secure" | "subnets">>
+type SizedNetwork = Pick<NetworkRecord, "id" | "mtu"> & Partial<Pick<NetworkRecord, "secure" | "subnets" | "tenant">>
 
 /**
  * The MTU of a network's interfaces in bytes: the requested one, else what the underlay of every node with an endpoint on
  * the network, and the paths between them, can carry. `nodeId` is a node that is about to have one. A network without
- * endpoints has the smallest MTU of all members, as have all networks while a member does not know the feature
+ * endpoints has the smallest MTU of all members that may have one, as have all networks while a member does not know the feature
  * `mtu_by_network`.
  */
 export function networkMtu(catalog: Catalog, network: SizedNetwork, nodeId?: string): number {
@@ -78,22 +79,34 @@ function mtuLimits(catalog: Catalog, network: SizedNetwork, nodeId?: string): Mt
   return limits
 }
 
-function findMtuLimits(catalog: Catalog, { id, secure = false, subnets }: SizedNetwork, nodeId?: string) {
-  const { narrowest, isByNetwork } = underlayOf(catalog)
+function findMtuLimits(catalog: Catalog, { id, secure = false, subnets, tenant }: SizedNetwork, nodeId?: string) {
+  const { isByNetwork } = underlayOf(catalog)
   const present = isTransitId(id) ? catalog.nodes.keys() : catalog.nodesOf(id)
   const ids = isByNetwork ? new Set([...present, ...(nodeId === undefined ? [] : [nodeId])]) : []
-  const nodes = [...ids].map((each) => catalog.nodes.get(each)).filter((node) => node !== undefined)
-  const decisive = narrowestMember(nodes) ?? narrowest
-  const { usesTunnel, narrowest: narrowestPath } = pathsAmong(catalog, { secure }, nodes)
+  const nodes = [...ids].flatMap((each) => catalog.nodes.get(each) ?? []).filter((node) => countsFor(node, tenant))
+  const decisive = narrowestMember(nodes) ?? narrowestOf(catalog, tenant)
+  const { usesTunnel, narrowest: narrowestPath } = pathsAmong(catalog, { secure, tenant }, nodes)
   if (!decisive) return { widest: ETHERNET_MTU_BYTES - VXLAN_OVERHEAD_V4_BYTES, narrowestPath }
   // A VLAN tag comes on top of the MTU. VXLAN over IPv4 is fragmented then; over IPv6 the kernel drops it.
   const needsTagRoom = subnets?.length === 0 && !usesTunnel && isIpv6(decisive.address)
   return { widest: overlayMtu(decisive, usesTunnel) - (needsTagRoom ? VLAN_TAG_BYTES : 0), narrowestPath }
 }
 
+/** All tenants share a transit, which has none, so no limited node lowers its MTU. */
+function countsFor(node: NodeRecord, tenant: string | undefined): boolean {
+  return tenant === undefined ? !node.tenants : mayServe(node, tenant)
+}
+
+/** As `narrowestMember`, among the nodes that may have the tenant's networks. */
+export function narrowestOf(catalog: Catalog, tenant: string | undefined): NodeRecord | undefined {
+  const find = () => narrowestMember(catalog.nodes.values().filter((node) => countsFor(node, tenant)))
+  return underlayOf(catalog).narrowest.getOrInsertComputed(tenant, find)
+}
+
 interface Underlay {
   nodesVersion: number
-  narrowest: NodeRecord | undefined
+  /** By tenant, as far as it was asked for. */
+  narrowest: Map<string | undefined, NodeRecord | undefined>
   isByNetwork: boolean
 }
 
@@ -103,9 +116,8 @@ const underlays = new WeakMap<Catalog, Underlay>()
 function underlayOf(catalog: Catalog): Underlay {
   const known = underlays.get(catalog)
   if (known?.nodesVersion === catalog.nodesVersion) return known
-  const nodes = [...catalog.nodes.values()]
-  const isByNetwork = nodesWithout(nodes, "mtu_by_network").length === 0
-  const underlay = { nodesVersion: catalog.nodesVersion, narrowest: narrowestMember(nodes), isByNetwork }
+  const isByNetwork = nodesWithout(catalog.nodes.values(), "mtu_by_network").length === 0
+  const underlay = { nodesVersion: catalog.nodesVersion, narrowest: new Map(), isByNetwork }
   underlays.set(catalog, underlay)
   return underlay
 }
@@ -205,7 +217,9 @@ const NAMED_MAX = 3
  * for the cause of a fault.
  */
 export function networkProblems(catalog: Pick<Catalog, "nodes">, network: NetworkRecord): Problem[] {
-  const members = [...catalog.nodes.values()].filter(({ state }) => state === "member")
+  const members = [...catalog.nodes.values()].filter(
+    (node) => node.state === "member" && mayServe(node, network.tenant),
+  )
   return [...hostsInSubnet(members, network), ...vniInUse(members, network)]
 }
 

@@ -19,7 +19,7 @@ import type {
 import type { HostFacts } from "../model/observed.ts"
 import { subnetsOf } from "./desired-network.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
-import { clusterUsesTunnel, usesOnlyTunnel } from "../model/paths.ts"
+import { clusterUsesTunnel, isNeverPlain, usesOnlyTunnel } from "../model/paths.ts"
 import { checkOf } from "../model/services/settings.ts"
 import type { IngressState } from "../model/services/ingress.ts"
 import { vxlanPortOf } from "../model/tunnel/usage.ts"
@@ -74,7 +74,7 @@ export function formerOwners(catalog: Catalog, nodeId: string): FormerOwner[] {
     const [network, node] = [catalog.networks.get(networkId), catalog.nodes.get(owner)]
     if (!network || node?.state !== "member" || owner === nodeId) return []
     if (catalog.indexOfNode(nodeId).byNetwork.count(networkId) === 0) return []
-    const underlay = network.secure || node.nat || node.displaced ? [] : [node.address]
+    const underlay = network.secure || isNeverPlain(node) || node.displaced ? [] : [node.address]
     const sources = node.tunnel ? [...underlay, node.tunnel.address] : underlay
     const dropsAll = network.allowSpoof && catalog.indexOfNode(owner).byNetwork.count(networkId) === 0
     const frames = { port: vxlanPortOf(network), vni: network.vni, mac: dropsAll ? null : mac }

@@ -50,6 +50,8 @@ function tunnelContract(kernelOf: () => Kernel, noWireguard: Obstacle): void {
     const { tunnel } = kernelOf()
     expect(tunnel.contain()).not.toEqual([])
     expect(tunnel.contain()).toEqual([])
+    const senders = { unlimited: ["247.110.0.2"], limited: [] }
+    expect([tunnel.filterSenders(senders).length, tunnel.filterSenders(senders).length]).toEqual([1, 0])
     kernelOf().purge()
     expect(tunnel.remove()).toEqual([])
   })

@@ -1,6 +1,6 @@
 /** The published ports of services on this node: computes their state, and keeps the transits in the kernel. */
 import type { ServiceRecord } from "../../model/services/service.ts"
-import { bareIp, type Family } from "../../model/addresses/ip.ts"
+import type { Family } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
@@ -10,13 +10,21 @@ import {
   INGRESS_TARGETS_MAX,
   type IngressPort,
   type IngressState,
+  type LimitedEntry,
   type TransitLinks,
   transitNetwork,
+  transitOfNetwork,
 } from "../../model/services/ingress.ts"
-import { type Transit, transitOf } from "../../model/services/transit.ts"
+import { SECURE_TRANSIT, type Transit } from "../../model/services/transit.ts"
 import type { TrackedService } from "../../model/services/tracker.ts"
 import { IPV6_MTU_MIN_BYTES, networkMtu } from "../../model/views.ts"
-import { familiesOf, ingressPorts, type PortsView } from "../../overlay/ingress/ports.ts"
+import {
+  familiesOf,
+  ingressPorts,
+  interfaceAddresses,
+  limitedEntries,
+  type PortsView,
+} from "../../overlay/ingress/ports.ts"
 import { desiredTransit, nodeNumbers } from "../../overlay/ingress/transits.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import type { AgentContext } from "../components.ts"
@@ -52,6 +60,7 @@ export class Ingress {
   transits: readonly TransitLinks[] = []
   #numbers: ReadonlyMap<string, number> = new Map()
   #nodeAddresses: readonly string[] = []
+  #limited: readonly LimitedEntry[] = []
   /** By the id of each published service; null if this node cannot have its transit. */
   #parts = new Map<string, ServicePart | null>()
   #hostHasIpv6: boolean | null = null
@@ -147,17 +156,19 @@ export class Ingress {
 
   /** Computes everything. */
   #update(readsListeners: boolean): void {
-    const { catalog } = this.#o
+    const { catalog, nodeId } = this.#o
     const services = this.#services()
     const mappings = services.flatMap(({ service }) => service.publish)
     this.listeners.update(mappings, readsListeners)
     this.#numbers = nodeNumbers(catalog)
     const nodes = [...this.#numbers.keys()].map((id) => catalog.nodes.get(id)!)
-    const addresses = nodes.flatMap((node) => [node.address, ...(node.addresses ?? [])].map(bareIp))
+    const addresses = nodes.filter(({ id, tenants }) => !tenants || id === nodeId).flatMap(interfaceAddresses)
     this.#nodeAddresses = [...new Set(addresses)].sort()
     const groups = [...Map.groupBy(services, (each) => this.#transitOf(each))]
     const transits = groups.flatMap((group) => this.#linksOf(...group) ?? []).sort((a, b) => a.table - b.table)
     if (!Bun.deepEquals(transits, this.transits)) this.transits = transits
+    const transit = transits.find(({ secure }) => secure)
+    this.#limited = transit ? limitedEntries({ nodeId, catalog, transit, numbers: this.#numbers }) : []
     this.#parts = new Map()
     this.#followMembers(services, services)
   }
@@ -171,6 +182,7 @@ export class Ingress {
       transits: this.transits.map(({ network, ...each }) => each),
       ports: parts.flatMap(({ ports }) => ports),
       nodeAddresses: this.#nodeAddresses,
+      ...(this.#limited.length > 0 && { limited: this.#limited }),
       bridges: [...new Set([EGRESS_BRIDGE_NAME, ...parts.flatMap(({ bridges }) => [...bridges])])].sort(),
       isCached: this.#o.isCached(),
     }
@@ -201,7 +213,8 @@ export class Ingress {
   }
 
   #transitOf({ service }: TrackedService): Transit {
-    return transitOf(this.#o.catalog.networks.get(service.networkId) ?? { secure: true })
+    const network = this.#o.catalog.networks.get(service.networkId)
+    return network ? transitOfNetwork(this.#o.catalog, network) : SECURE_TRANSIT
   }
 
   #linksOf(transit: Transit, services: readonly TrackedService[]): TransitLinks | null {

@@ -6,7 +6,7 @@ import { Timer } from "../../base/clock.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { type ProbeFault, probeFaults, type ProbeView } from "../../model/diagnostics/probe.ts"
-import { mayBePlain } from "../../model/paths.ts"
+import { isSecureAmong, mayBePlain } from "../../model/paths.ts"
 import { sharedNetworks } from "../../model/services/ingress.ts"
 import { lowestMtu, unhinderedMtu } from "../../model/views.ts"
 import type { AgentContext } from "../components.ts"
@@ -221,8 +221,9 @@ function sharedByNode(catalog: Catalog, nodeId: string): Map<string, SharedNetwo
       if (id === nodeId || node?.state !== "member") continue
       const shared = peers.get(id) ?? { hasSecure: false, hasPlain: false }
       peers.set(id, shared)
-      shared[network.secure ? "hasSecure" : "hasPlain"] = true
-      if (network.secure || !mayBePlain(catalog, self, node)) continue
+      const isSecure = isSecureAmong(catalog, network, [self, node])
+      shared[isSecure ? "hasSecure" : "hasPlain"] = true
+      if (isSecure || !mayBePlain(catalog, self, node)) continue
       const { plain = { full, lowestMtu: lowest } } = shared
       shared.plain = { full: Math.max(full, plain.full), lowestMtu: Math.max(lowest, plain.lowestMtu) }
     }

@@ -42,6 +42,8 @@ export function pathView(facts: PairFacts): PathView {
 
 function whyNotPlain(facts: PairFacts): string | null {
   const { catalog, self, peer, faults } = facts
+  const limited = [self, peer].filter(({ tenants }) => tenants).map(({ name }) => name)
+  if (limited.length > 0) return `${limited.join(" and ")} ${limited.length > 1 ? "are" : "is"} limited`
   const behindNat = [self, peer].filter(({ nat }) => nat).map(({ name }) => name)
   if (behindNat.length > 0) return `${behindNat.join(" and ")} ${behindNat.length > 1 ? "are" : "is"} behind NAT`
   const displaced = [self, peer].find((node) => node.displaced)

@@ -20,6 +20,7 @@ import type {
 import { isAnswered, pingDurationMs, pingStatistics } from "../../model/diagnostics/ping-statistics.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { pathViewSchema } from "../../model/node.ts"
+import { isSecureAmong } from "../../model/paths.ts"
 import { judgeOf } from "../../model/rules/verdict.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { sendEchoRequests } from "./icmp-echo.ts"
@@ -91,7 +92,9 @@ export class Pinger {
       return view
     const wanted = { [nodeId]: { since: Number.MAX_SAFE_INTEGER, traffic: true } }
     const result = (await requests.call([nodeId], "activity", wanted, { timeoutMs: PATH_WAIT_MS })).get(nodeId)!
-    const isSecure = replica.catalog.networks.get(networkId)?.secure === true
+    const { catalog } = replica
+    const ends = [nodeId, to.node].flatMap((each) => catalog.find("nodes", each) ?? [])
+    const isSecure = isSecureAmong(catalog, catalog.networks.get(networkId) ?? { secure: false }, ends)
     const paths = ("answer" in result && result.answer.paths) || []
     const found = paths.find(({ node, secure }) => node === to.node && secure === isSecure)
     return found ? { ...view, path: pathViewSchema.parse(found) } : view

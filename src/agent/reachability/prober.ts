@@ -206,7 +206,8 @@ export class Prober {
     if (probe === null || this.#closed) return
     if (probe.cluster !== probeClusterTag(clusterId) || probe.to !== probeNodeTag(nodeId)) return
     const node = this.#member(probe.from)
-    if (!node || node.id === nodeId || (source !== node.address && source !== node.tunnel?.address)) return
+    if (!node || node.id === nodeId) return
+    if (source !== node.tunnel?.address && (source !== node.address || node.tenants)) return
     if (probe.kind === "answer") {
       this.#attempts.get(attemptKey(probe.round, probe.from))?.take(probe, clock.monotonic(), clock.now())
       return
@@ -234,6 +235,7 @@ export class Prober {
     const self = catalog.nodes.get(nodeId)
     if (!self) return "this node's record has not arrived yet"
     const probe = { ...what, cluster: clusterId, from: nodeId, to: node.id, time: clock.now() }
+    if ((self.tenants || node.tenants) && node.address !== node.tunnel?.address) return "one of the nodes is limited"
     const from = isInTunnelRange(node.address) && self.tunnel ? self.tunnel.address : self.address
     return this.#socket.send(from, node.address, encodeProbe(probe))
   }

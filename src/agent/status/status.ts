@@ -3,7 +3,7 @@ import { asOvlError } from "../../base/errors.ts"
 import type { Problem, StatusView } from "../../model/node.ts"
 import { networkUsesTunnel } from "../../model/paths.ts"
 import { EMBEDDED } from "../../model/store-url.ts"
-import { narrowestMember, nodeView, overlayMtu } from "../../model/views.ts"
+import { narrowestOf, nodeView, overlayMtu } from "../../model/views.ts"
 import { encryptionProblems, overlapProblems, versionProblems } from "./catalog-problems.ts"
 import type { StatusFacts } from "./status-facts.ts"
 import { serverProblems, isReportedAsServer } from "./server-problems.ts"
@@ -126,11 +126,10 @@ export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
 
 /** Networks whose MTU has become too large for the underlay. */
 function mtuProblems({ catalog }: StatusFacts): Problem[] {
-  const narrowest = narrowestMember(catalog.nodes.values())
-  if (!narrowest) return []
   return [...catalog.networks.values()].flatMap((network): Problem[] => {
     const { name, mtu, secure } = network
-    if (mtu === 0) return []
+    const narrowest = narrowestOf(catalog, network.tenant)
+    if (mtu === 0 || !narrowest) return []
     const fits = overlayMtu(narrowest, networkUsesTunnel(catalog, network))
     if (mtu <= fits) return []
     const [cause, remedy] =

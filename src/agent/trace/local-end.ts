@@ -17,6 +17,7 @@ import type { TraceEnd, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { isGuest, managedNamespace } from "../../model/endpoint-kind.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
+import { isSecureAmong } from "../../model/paths.ts"
 import type { PathView, Problem } from "../../model/node.ts"
 import type { ObservedNetwork, ObservedRoute } from "../../model/observed.ts"
 import { isRouter } from "../../model/routes.ts"
@@ -126,9 +127,10 @@ function localEnd(host: TraceHost, task: TraceTask, role: LocalEnd["role"]): Loc
   }
 }
 
-function nodePair({ paths, tunnel }: TraceHost, nodeId: string, { secure }: NetworkRecord): NodePair | null {
+function nodePair({ paths, tunnel }: TraceHost, nodeId: string, network: NetworkRecord): NodePair | null {
   const [facts] = paths.pairsWith([nodeId])
   if (!facts) return null
+  const secure = isSecureAmong(facts.catalog, network, [facts.self, facts.peer])
   const path = networkPath(facts, secure)
   const endpoint = tunnel?.view()?.peers.find(({ node }) => node === path.via)?.endpoint
   return {

@@ -4,7 +4,7 @@ import type { Diagnostics, RuleTrace, RuleVerdict, TransportMark } from "../../k
 import { familyOf, formatIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
-import { CHAIN_PREFIX, MEMBER_TABLE, TABLES, TUNNEL_TABLE, USER_CHAIN } from "../../model/firewall.ts"
+import { CHAIN_PREFIX, MEMBER_TABLE, SENDERS_TABLE, TABLES, TUNNEL_TABLE, USER_CHAIN } from "../../model/firewall.ts"
 import { isLinkEndpoint, isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { readPayloadMark } from "../../packets/trace-mark.ts"
 import { commandIn, type LocalEnd } from "./local-end.ts"
@@ -122,7 +122,8 @@ function acceptCommand({ family, table, chain }: RuleVerdict, packet: Packet): s
   const { protocol, from, to, port } = packet
   if (table === MEMBER_TABLE) return "ovl endpoint ls"
   // ovl's own guards of VXLAN and of the tunnel must not be opened.
-  if (table === TUNNEL_TABLE || (protocol === "udp" && chain.startsWith(CHAIN_PREFIX))) return "ovl doctor"
+  if ([TUNNEL_TABLE, SENDERS_TABLE].includes(table) || (protocol === "udp" && chain.startsWith(CHAIN_PREFIX)))
+    return "ovl doctor"
   const ip = packet.family === 4 ? "ip" : "ip6"
   if (family !== ip || !TABLES.some((name) => name === table)) {
     const what = port ? `${protocol} ${port}` : `meta l4proto ${protocol}`

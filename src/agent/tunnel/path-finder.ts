@@ -284,7 +284,8 @@ export class PathFinder {
 
   /** Translated ones first. A change starts the searches again. */
   #followOwnEndpoints(pairs: readonly Pair[], now: number): void {
-    const seen = this.#topology!.findsPaths ? pairs.map(({ paths }) => paths.chosen?.seen) : [this.#seenByRelay]
+    const witnesses = pairs.filter(({ peer }) => !peer.isLimited)
+    const seen = this.#topology!.findsPaths ? witnesses.map(({ paths }) => paths.chosen?.seen) : [this.#seenByRelay]
     const distinct = [...new Set(seen)].filter((each): each is string => each != null && isCandidate(each)).sort()
     const own = [
       ...distinct.filter((each) => this.#isTranslated(each)),

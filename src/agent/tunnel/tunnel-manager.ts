@@ -11,7 +11,7 @@ import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
-import { clusterUsesTunnel, prefersTunnel } from "../../model/paths.ts"
+import { clusterUsesTunnel, isNeverPlain, prefersTunnel } from "../../model/paths.ts"
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
 import type { AgentContext } from "../components.ts"
@@ -20,6 +20,7 @@ import { emitRepairEvents } from "../events/event-bus.ts"
 import { hasMark, type Identity, setMark } from "../host/identity.ts"
 import { type AskDaemons, Outages } from "./outages.ts"
 import { pathOf, type PeerStatus, peerMeasures, peerProblems, type TunnelPair, tunnelPair } from "./peer-status.ts"
+import { SenderSync } from "./sender-sync.ts"
 import type { TlsLinks } from "./tls-links.ts"
 import { Tunnel } from "./tunnel.ts"
 
@@ -49,6 +50,7 @@ export class TunnelManager {
   readonly #o: TunnelManagerOptions
   readonly #loop: PassLoop
   readonly #outages: Outages
+  readonly #senders: SenderSync
   #tunnel: Tunnel | null = null
   #isUsed = false
   #isSynced = false
@@ -65,10 +67,13 @@ export class TunnelManager {
   /** The cluster's answer to the last report, if it failed. */
   #refusal: OvlError | null = null
   #isReporting = false
+  /** Whether the last batch has changed which peers are limited, or what they may send. */
+  hasNewLimits = false
 
   constructor(options: TunnelManagerOptions) {
     this.#o = options
     this.#outages = new Outages(options.askDaemons, options.clock)
+    this.#senders = new SenderSync(options.kernel.tunnel, (objects) => this.#repaired(objects))
     this.#loop = new PassLoop(options.clock, () => this.#pass().catch((error) => this.#failed(error)))
   }
 
@@ -78,9 +83,13 @@ export class TunnelManager {
     this.#tunnel?.close()
   }
 
-  /** Call before the data plane applies the batch: containment must exist before the first secure VXLAN device. */
+  /**
+   * Call before the data plane applies the batch: containment must exist before the first secure VXLAN device.
+   * A node that the batch has narrowed is filtered when this returns.
+   */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { catalog, identity } = this.#o
+    this.hasNewLimits = false
     const isSamePresence = catalog.presenceVersion === this.#presenceVersion
     if (!snapshot && isSamePresence && changes.every(({ type }) => type === "endpoint")) return
     this.#presenceVersion = catalog.presenceVersion
@@ -88,9 +97,12 @@ export class TunnelManager {
       this.#isUsed = clusterUsesTunnel(catalog)
     const topology = this.#isUsed ? topologyOf(catalog, identity.nodeId) : null
     if (Bun.deepEquals(topology, this.#topology)) return
+    const isNodeChange = changes.some(({ type }) => type === "node")
+    this.hasNewLimits = isNodeChange && !Bun.deepEquals(topology?.senders?.limited, this.#topology?.senders?.limited)
     this.#topology = topology
     try {
       if (topology && !this.#isContained) this.#contain()
+      this.#filterSenders(false)
     } catch (error) {
       this.#failed(error)
     }
@@ -124,10 +136,12 @@ export class TunnelManager {
     const self = this.#topology?.self
     const isReady = () => this.#failure === null && this.#applied?.self.tunnel != null
     if (isReady()) return
-    const network = networkIds.map((id) => catalog.networks.get(id)).find((each) => each?.secure || self?.nat)
+    const needsTunnel = self !== undefined && isNeverPlain(self)
+    const network = networkIds.map((id) => catalog.networks.get(id)).find((each) => each?.secure || needsTunnel)
     const isWorthWaiting = self !== undefined && prefersTunnel(catalog, self) && this.hasWireguard()
     if (!network) return this.#runUntil(() => !isWorthWaiting || isReady() || this.#failure !== null, READY_WAIT_MS)
-    const what = `cannot join ${network.secure ? `secure network ${network.name}` : `${network.name} from behind NAT`}`
+    const from = self?.tenants ? "a limited node" : "behind NAT"
+    const what = `cannot join ${network.secure ? `secure network ${network.name}` : `${network.name} from ${from}`}`
     this.requireWireguard(what)
     await this.#loop.run()
     await this.#runUntil(() => isReady() || this.#failure !== null, READY_WAIT_MS)
@@ -184,7 +198,8 @@ export class TunnelManager {
     const isCutOff = (id: string) => this.#outages.isConfirmed(id)
     if (failure === null) return this.#applied ? peerProblems(this.#applied, this.#statuses(), isCutOff) : []
     const code = failure.code === "wireguard_missing" ? failure.code : "tunnel_failed"
-    const level = this.#topology.peers.some(({ mtu }) => mtu > 0) ? "error" : "warning"
+    const { self, peers } = this.#topology
+    const level = self.tenants || peers.some(({ mtu }) => mtu > 0) ? "error" : "warning"
     return [{ code, message: failure.message, hint: failure.hint || "ovl retries automatically", level }]
   }
 
@@ -193,23 +208,24 @@ export class TunnelManager {
   }
 
   async #pass(): Promise<number | null> {
-    const { clock, identity } = this.#o
+    const { clock } = this.#o
     const [topology, isSynced] = [this.#topology, this.#isSynced]
     if (topology === null) return isSynced && !this.#isUsed ? this.#remove() : null
     const recheck = clock.monotonic() >= this.#recheckAt
-    if (recheck) {
-      this.#recheckAt = clock.monotonic() + RECHECK_INTERVAL_MS
-      try {
+    try {
+      if (recheck) {
+        this.#recheckAt = clock.monotonic() + RECHECK_INTERVAL_MS
         this.#contain()
-      } catch (error) {
-        // A removed node's key must not stay in force meanwhile.
-        if (isSynced) await this.#tunnel?.syncPeers(topology)
-        throw error
       }
+      this.#filterSenders(recheck)
+    } catch (error) {
+      // A removed node's key must not stay in force meanwhile, nor that of a limited node without its filter.
+      const peers = topology.peers.filter(({ isLimited }) => !isLimited)
+      if (isSynced) await this.#openTunnel().syncPeers({ ...topology, peers })
+      throw error
     }
-    const callbacks = { onRepair: this.#repaired.bind(this), wake: () => void this.#loop.run() }
-    this.#tunnel ??= new Tunnel({ ...this.#o, ...callbacks, nodeId: identity.nodeId })
-    const facts = await this.#tunnel.pass(topology, { recheck, isSynced })
+    const tunnel = this.#openTunnel()
+    const facts = await tunnel.pass(topology, { recheck, isSynced })
     this.#applied = topology
     this.#failure = null
     this.#retryMs = RETRY_MIN_MS
@@ -219,7 +235,25 @@ export class TunnelManager {
     void this.#outages.update(down.map(({ peer }) => peer.id))
     // Do not report facts based on an outdated record: they could cancel a newly requested rotation.
     if (isSynced && Bun.deepEquals(topology.self, this.#topology?.self)) this.#report(facts)
-    return this.#tunnel.nextPassMs(topology)
+    return tunnel.nextPassMs(topology)
+  }
+
+  #openTunnel(): Tunnel {
+    this.#tunnel ??= new Tunnel({
+      ...this.#o,
+      nodeId: this.#o.identity.nodeId,
+      onRepair: (objects) => this.#repaired(objects),
+      onPeers: ({ senders }) => {
+        if (senders === null && this.#topology?.senders === null) this.#senders.remove()
+      },
+      wake: () => void this.#loop.run(),
+    })
+    return this.#tunnel
+  }
+
+  #filterSenders(recheck: boolean): void {
+    const senders = this.#topology?.senders
+    if (senders) this.#senders.ensure(senders, { recheck, isSynced: this.#isSynced })
   }
 
   #contain(): void {
@@ -242,6 +276,7 @@ export class TunnelManager {
     await removals.idle()
     if (this.#isUsed) return null
     this.#isContained = false
+    this.#senders.remove()
     kernel.tunnel.remove()
     if (isRecorded) this.#report(null)
     else setMark(dataDir, identity, "tunnel", false)

@@ -28,6 +28,8 @@ export interface TunnelOptions extends Pick<AgentContext, "nodeId" | "dataDir" |
   links: TlsLinks
   fallback: boolean
   onRepair: (objects: readonly string[]) => void
+  /** Called when the devices have no other peers than those of the topology. */
+  onPeers: (topology: Topology) => void
   /** Requests a pass. */
   wake: () => void
 }
@@ -107,6 +109,7 @@ export class Tunnel {
     const hasMoved = recheck && (topology.self.nat === true || topology.self.address !== this.#address)
     if (recheck) this.#address = topology.self.address
     if (isSynced || main.peers.size === 0) await main.syncPeers(privateKey, this.#desiredPeers(topology), hasMoved)
+    if (isSynced) this.#o.onPeers(topology)
     // After the peers: a port that another program holds must not keep a removed node's key in force.
     await this.#sockets.ensure(topology)
     this.#finder.probe()

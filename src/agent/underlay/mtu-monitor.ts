@@ -8,6 +8,7 @@ import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { NodeRecord, Problem } from "../../model/node.ts"
+import { isNeverPlain } from "../../model/paths.ts"
 import type { PathMtu } from "../../model/observed.ts"
 import { underlayMtu } from "../../overlay/egress-ipv4.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
@@ -84,7 +85,8 @@ export class MtuMonitor {
     if (self?.state !== "member") return
     const family = familyOf(self.address)
     const others = [...catalog.nodes.values()].filter(
-      (node) => node.id !== nodeId && node.state === "member" && !node.nat && familyOf(node.address) === family,
+      (node) =>
+        node.id !== nodeId && node.state === "member" && !isNeverPlain(node) && familyOf(node.address) === family,
     )
     this.#checkPaths(self, others)
     const mtu = this.#smallestMtu(self, others.length)

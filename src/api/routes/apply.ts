@@ -40,7 +40,13 @@ export const applyRoutes: Route[] = [
       const { changes, foreign, problems = [], stopsTraffic, ...stored } = await call.node.cluster.applyFile(request)
       if (body.dryRun) return withProblems({ changes, foreign }, problems)
       const hint = "the file is applied, but what it forbids may still pass on those nodes; see `ovl status` there"
-      const lags = await settle(call, { what: "apply", ...stored, ifUnconfirmed: stopsTraffic ? hint : undefined })
+      const { tenant } = request
+      const lags = await settle(call, {
+        what: "apply",
+        ...stored,
+        tenant,
+        ifUnconfirmed: stopsTraffic ? hint : undefined,
+      })
       return withProblems({ changes, foreign }, [...lags, ...problems])
     },
   }),

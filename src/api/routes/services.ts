@@ -117,7 +117,8 @@ async function show({ node }: Call, service: ServiceRecord, problems: Problem[] 
 function settleService(call: Call, versions: ServiceRecord[], revision: number, ifUnconfirmed?: string) {
   const { id, name, networkId } = versions[0]!
   const networkIds = versions.some(({ publish }) => publish.length > 0) ? null : [networkId]
-  return settle(call, { what: `service ${name}`, revision, networkIds, serviceIds: [id], ifUnconfirmed })
+  const { tenant } = call.node.catalog.networks.get(networkId) ?? {}
+  return settle(call, { what: `service ${name}`, revision, networkIds, tenant, serviceIds: [id], ifUnconfirmed })
 }
 
 /** Errors: service_not_found, service_from_labels (conflict). */

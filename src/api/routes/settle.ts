@@ -2,6 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
 import type { Problem } from "../../model/node.ts"
+import { hasLimitedNodes } from "../../model/paths.ts"
 import type { RouteCall } from "../route.ts"
 
 const CHANGE_WAIT_MS = 5_000
@@ -14,6 +15,8 @@ export interface StoredChange {
   revision: number
   /** The networks whose nodes are concerned. Null: all nodes. */
   networkIds: string[] | null
+  /** With all nodes: only those that may serve this tenant. */
+  tenant?: string | undefined
   /** Services whose members' first checks are waited for. */
   serviceIds?: string[]
   /** Set for a change that stops traffic, which fails unless all live nodes confirm it: the hint of that error. */
@@ -23,11 +26,12 @@ export interface StoredChange {
 /** Returns warnings that name the nodes without the change. Errors: nodes_lagging (unavailable). */
 export async function settle(
   { node, waitFor }: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
-  { what, revision, networkIds, serviceIds = [], ifUnconfirmed }: StoredChange,
+  { what, revision, networkIds, tenant, serviceIds = [], ifUnconfirmed }: StoredChange,
 ): Promise<Problem[]> {
   await waitFor(revision)
   const timeoutMs = ifUnconfirmed ? STOP_WAIT_MS : CHANGE_WAIT_MS
-  const { lagging, failed, ...seen } = await node.cluster.awaitChange({ networkIds, serviceIds, revision, timeoutMs })
+  const nodes = { networkIds, ...(hasLimitedNodes(node.catalog) && { tenant }) }
+  const { lagging, failed, ...seen } = await node.cluster.awaitChange({ ...nodes, serviceIds, revision, timeoutMs })
   await node.waitForRevision(seen.revision)
   const warning = (code: Problem["code"], nodes: string[], why: string, hint: string): Problem[] =>
     nodes.length === 0 ? [] : [{ code, message: `${what}: ${why}: ${nodes.join(", ")}`, hint, level: "warning" }]

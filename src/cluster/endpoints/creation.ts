@@ -25,7 +25,7 @@ import type { ReservationRecord } from "../../model/reservation.ts"
 import { isRouter, routeByItself } from "../../model/routes.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { decode, entriesWithPrefix, put, readRecord, readVersioned, recordByIndex, writeRecord } from "../records.ts"
-import { checkNotOfServices } from "../services/published-ports.ts"
+import { checkFreeOnNode } from "../services/published-ports.ts"
 import type { Decision } from "../transactions.ts"
 import {
   addressOutsideSubnets,
@@ -309,7 +309,7 @@ export class EndpointCreation {
   /** Published ports are unique on a node. The node itself checks for conflicts with other programs' sockets. */
   #reservePorts({ id, nodeId, tenant, ports = [] }: EndpointRecord): void {
     if (ports.length === 0) return
-    checkNotOfServices(this.#store, ports)
+    checkFreeOnNode(this.#store, ports, nodeId)
     const prefix = keys.portsPrefix(nodeId)
     const taken: { mapping: PortMapping; endpointId: string }[] = [...entriesWithPrefix(this.#store, prefix)].map(
       (entry) => {

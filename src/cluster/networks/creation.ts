@@ -20,6 +20,7 @@ import { admitNetwork } from "../tenants/quotas.ts"
 import { storedTenants } from "../tenants/tenants.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
+import { mayServe } from "../../model/tenant.ts"
 import type { Operation } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
@@ -87,7 +88,7 @@ export function decideNetwork(
     keys.NETWORKS_CURSOR_KEY,
   )
   if (cursor.count >= NETWORKS_MAX) throw networksExhausted()
-  const nodes = [...nodeRecords(store).values()]
+  const nodes = [...nodeRecords(store).values()].filter((node) => mayServe(node, tenant))
   checkMtuFits(spec.mtu, nodes, secure)
   const { addresses, number } = chooseSubnets(store, spec, cursor, nodes)
   const settings = networkSettings(spec, addresses)

@@ -110,3 +110,22 @@ test("beside an older node neither is possible", async () => {
     hint: expect.stringContaining("old (0.2.0)"),
   })
 })
+
+test("a limited node takes no address and no family, also when it is narrowed or widened", async () => {
+  const setTenants = (id: string, tenants: string[] | undefined) =>
+    commit(claimOfMember(store, recordOf(id), { ...recordOf(id), tenants }, false), recordOf(id))
+  await join("a", "10.0.0.1")
+  await join("b", "fd00::1", { role: "client", tenants: ["acme"] })
+  await join("c", "10.0.0.3")
+  expect([recordOf("b").mixedFamilies, recordOf("c").mixedFamilies]).toEqual([undefined, undefined])
+  await report("b", "10.0.0.1")
+  expect([holderOf("10.0.0.1"), recordOf("a").displaced, recordOf("b").address]).toEqual(["a", undefined, "10.0.0.1"])
+  await setTenants("b", undefined)
+  expect([holderOf("10.0.0.1"), recordOf("a").displaced, recordOf("b").displaced]).toEqual(["a", undefined, true])
+  await setTenants("b", ["acme"])
+  expect([recordOf("b").tenants, recordOf("b").displaced]).toEqual([["acme"], undefined])
+  await setTenants("c", ["acme"])
+  expect(holderOf("10.0.0.3")).toBeUndefined()
+  await setTenants("c", undefined)
+  expect(holderOf("10.0.0.3")).toBe("c")
+})

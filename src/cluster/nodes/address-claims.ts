@@ -1,6 +1,7 @@
 /**
  * Decides which node holds a VTEP address that several have reported, and whether the address families may be mixed.
- * Until every member knows the feature `paths`, both are refused.
+ * Until every member knows the feature `paths`, both are refused. A limited node has no part in either: no
+ * plain frame is sent to its address.
  */
 import { OvlError } from "../../base/errors.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
@@ -8,6 +9,7 @@ import { nodesWithout } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import { isPrivateAddress, outsideAddresses, unmapped } from "../../model/node-addresses.ts"
 import type { NodeRecord } from "../../model/node.ts"
+import { isNeverPlain } from "../../model/paths.ts"
 import { recordKey } from "../../model/resources.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { NODE_LEASE_TTL_MS } from "../limits.ts"
@@ -26,8 +28,11 @@ export interface Claim {
  * gets its address again if that is free. Errors: address_taken, address_family, nat_unsupported (conflict).
  */
 export function claimOfMember(store: Store, before: NodeRecord, reported: NodeRecord, wantsBack: boolean): Claim {
-  const node = withFamilyMark(store, reported, familyOf(reported.address) !== familyOf(before.address))
-  const hasMoved = node.address !== before.address || Boolean(node.nat) !== Boolean(before.nat)
+  const isWidened = before.tenants !== undefined && !reported.tenants
+  const node = withFamilyMark(store, reported, isWidened || familyOf(reported.address) !== familyOf(before.address))
+  if (isWidened && holderOf(store, node)) return { node: { ...node, displaced: true }, compare: [], operations: [] }
+  const claimOf = (each: NodeRecord) => [each.address, Boolean(each.nat), !each.tenants].join()
+  const hasMoved = claimOf(node) !== claimOf(before)
   if (!hasMoved && !(wantsBack && before.displaced && !holderOf(store, node)))
     return { node, compare: [], operations: [] }
   const { displaced: _, ...claiming } = node
@@ -52,6 +57,7 @@ export function mayBeBehindNat({ role, address }: Pick<NodeRecord, "role" | "add
 
 function take(store: Store, node: NodeRecord): Claim {
   if (node.nat && !mayBeBehindNat(node)) throw natUnsupported(node)
+  if (isNeverPlain(node)) return { node, compare: [], operations: [] }
   const holder = holderOf(store, node)
   if (!holder) return { node, compare: [{ key: keys.addressKeyOfNode(node), exists: false }], operations: [] }
   if (olderMember(store, node)) throw addressTaken(holder)
@@ -64,9 +70,9 @@ function take(store: Store, node: NodeRecord): Claim {
 }
 
 /** The other node to which plain frames for this node's address are sent. */
-function holderOf(store: Store, { id, address, nat }: NodeRecord): NodeRecord | undefined {
-  const holder = nat ? undefined : recordByIndex(store, "nodes", keys.nodeAddressKey(address))
-  return holder?.id === id ? undefined : holder
+function holderOf(store: Store, node: NodeRecord): NodeRecord | undefined {
+  const holder = isNeverPlain(node) ? undefined : recordByIndex(store, "nodes", keys.nodeAddressKey(node.address))
+  return holder?.id === node.id ? undefined : holder
 }
 
 /** A node that has just joined has not sent a heartbeat yet. */
@@ -100,8 +106,9 @@ function olderMember(store: Store, node: NodeRecord): NodeRecord | undefined {
 function withFamilyMark(store: Store, node: NodeRecord, isNewFamily: boolean): NodeRecord {
   if (!isNewFamily && !node.mixedFamilies) return node
   const { mixedFamilies: _, ...unmarked } = node
-  const other = otherMembers(store, node).find(({ address }) => familyOf(address) !== familyOf(node.address))
-  if (!other) return unmarked
+  const differs = ({ address, tenants }: NodeRecord) => !tenants && familyOf(address) !== familyOf(node.address)
+  const other = otherMembers(store, node).find(differs)
+  if (!other || node.tenants) return unmarked
   const older = isNewFamily ? olderMember(store, node) : undefined
   if (older) throw familiesDiffer(node, other, older)
   return { ...node, mixedFamilies: true }

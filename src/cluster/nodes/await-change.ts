@@ -2,6 +2,7 @@
 import { sleep } from "../../base/clock.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { membersOf, NOT_CHECKED } from "../../model/services/members.ts"
+import { mayServe } from "../../model/tenant.ts"
 import type { ClusterContext } from "../context.ts"
 import { FIRST_CHECKS_WAIT_MS } from "../limits.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
@@ -13,19 +14,21 @@ const FIRST_CHECKS_POLL_MS = 5
 export async function awaitChange(
   { clock, store }: ClusterContext,
   { catalog: current, convergence }: { catalog: () => Catalog; convergence: ConvergenceTracker },
-  { networkIds, serviceIds, revision, timeoutMs }: Params<"awaitChange">,
+  { networkIds, tenant, serviceIds, revision, timeoutMs }: Params<"awaitChange">,
 ): Promise<Answer<"awaitChange">> {
   if (store.revision < revision) await store.barrier()
-  let lagging = await convergence.wait(networkIds, revision, timeoutMs)
+  const isExempt = (id: string) => tenant !== undefined && !mayServe(current().nodes.get(id) ?? {}, tenant)
+  let lagging = await convergence.wait(networkIds, revision, timeoutMs, isExempt)
   const deadline = clock.monotonic() + FIRST_CHECKS_WAIT_MS
   while (serviceIds.some((id) => awaitsCheck(current(), id)) && clock.monotonic() < deadline)
     await sleep(clock, FIRST_CHECKS_POLL_MS)
   // The nodes have now stored what follows from the change: the labels that it selects, and the results of checks.
   const latest = current().revision
-  if (lagging.length === 0) lagging = await convergence.wait(networkIds, latest, timeoutMs)
+  if (lagging.length === 0) lagging = await convergence.wait(networkIds, latest, timeoutMs, isExempt)
   const catalog = current()
   const concerned = new Set(networkIds?.flatMap((id) => [...catalog.nodesOf(id)]) ?? catalog.nodes.keys())
-  const failed = [...concerned].filter((id) => !catalog.alive.has(id) && catalog.nodes.get(id)?.state === "member")
+  const hasFailed = (id: string) => !catalog.alive.has(id) && catalog.nodes.get(id)?.state === "member"
+  const failed = [...concerned].filter((id) => hasFailed(id) && !isExempt(id))
   const names = (ids: string[]) => ids.map((id) => catalog.nameOf("nodes", id)).sort()
   return { lagging: names(lagging), failed: names(failed), revision: latest }
 }

@@ -53,14 +53,18 @@ export class ConvergenceTracker {
   }
 
   /**
-   * Waits for all nodes that are alive, have one of the networks (null: all nodes) and are not `requester`. Resolves with the ids of those
+   * Waits for all nodes that are alive, have one of the networks (null: all nodes) and are not exempt. Resolves with the ids of those
    * that have not programmed `revision` within `timeoutMs`. Errors: `cluster_busy`.
    */
-  wait(networkIds: string[] | null, revision: number, timeoutMs: number, requester = ""): Promise<string[]> {
+  wait(
+    networkIds: string[] | null,
+    revision: number,
+    timeoutMs: number,
+    isExempt?: (nodeId: string) => boolean,
+  ): Promise<string[]> {
     const nodeIds = new Set(networkIds?.flatMap((id) => [...(this.#nodesOf.get(id)?.keys() ?? [])]) ?? this.#alive)
-    nodeIds.delete(requester)
     const waiter: Waiter = { revision, networkIds, missing: new Set(), settle: () => {} }
-    for (const nodeId of nodeIds) if (!this.#done(nodeId, waiter)) waiter.missing.add(nodeId)
+    for (const nodeId of nodeIds) if (!this.#done(nodeId, waiter) && !isExempt?.(nodeId)) waiter.missing.add(nodeId)
     if (waiter.missing.size === 0) return Promise.resolve([])
     if (this.#waiting >= DECISION_QUEUE_MAX_CALLS) return Promise.reject(tooManyWaiting())
     return new Promise((resolve) => {

@@ -54,7 +54,7 @@ export function checkMayJoinNetwork(node: NodeRecord, network: NetworkRecord): v
 function tunnelMissing(what: string, { name }: NodeRecord): OvlError {
   return new OvlError("tunnel_missing", `${what}: node ${name} has no WireGuard tunnel`, {
     kind: "conflict",
-    hint: "a node has one if it has WireGuard, and the cluster a secure network or a node behind NAT; see `ovl status` there",
+    hint: "a node has one if it has WireGuard, and the cluster a secure network, a node behind NAT or a limited one; see `ovl status` there",
   })
 }
 
@@ -114,7 +114,8 @@ export function requestKeyRotation(context: ClusterContext, { id }: Params<"requ
 /**
  * One live node at a time: a node's standby device changes its key when its own rotation begins, which would cost
  * packets of a peer that is using it. A failed node loses this one anyway. Its rotation stays in its record, the other
- * nodes keep their standby peer for it, and it continues when it returns.
+ * nodes keep their standby peer for it, and it continues when it returns. A limited node may never finish, so
+ * none waits for it.
  */
 function decideRotation(store: Store, id: string): Decision<null> {
   const { node, modRevision } = memberNode(store, id)
@@ -123,7 +124,9 @@ function decideRotation(store: Store, id: string): Decision<null> {
   if (!store.get(keys.aliveKey(id)))
     throw rotationRefused(`${what}: it does not respond`, `start its daemon, or remove it: ovl node rm ${node.name}`)
   if (node.tunnel.rotating) return NO_CHANGE
-  const busy = storedMembers(store).find((each) => each.tunnel?.rotating && store.get(keys.aliveKey(each.id)))
+  const busy = storedMembers(store).find(
+    (each) => each.tunnel?.rotating && !each.tenants && store.get(keys.aliveKey(each.id)),
+  )
   if (busy) throw rotationRefused(`${what}: node ${busy.name} is changing its key`, "try again in a moment")
   return replacing({ ...node, tunnel: { ...node.tunnel, rotating: true } }, modRevision)
 }

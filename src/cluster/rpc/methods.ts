@@ -232,6 +232,8 @@ export const METHODS = {
   awaitChange: method({
     params: z.strictObject({
       networkIds: z.array(id).max(NETWORKS_MAX).nullable(),
+      /** Leaves out the limited nodes of other tenants. Needs the feature `tenants`. */
+      tenant: z.string().optional(),
       serviceIds: z.array(id).max(SERVICES_MAX),
       revision,
       timeoutMs: waitMs,

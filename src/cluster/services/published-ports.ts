@@ -1,4 +1,7 @@
-/** A service's published port is on every node, so it excludes that port for other services and for all endpoints. */
+/**
+ * A service's published port is on every node, so it excludes that port for other services and for all endpoints. A
+ * limited node has only the ports of its tenants.
+ */
 import { PORT_MAX, VNI_FIRST } from "../../base/limits.ts"
 import * as keys from "../../model/keys.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -6,6 +9,7 @@ import { isIpv6Only, mappingsOverlap, type PortMapping, portTaken } from "../../
 import { slotKey, slotOf } from "../../model/services/ingress.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { serviceInvalid } from "../../model/services/settings.ts"
+import { mayServe } from "../../model/tenant.ts"
 import { vnisExhausted } from "../networks/errors.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { nodeName } from "../nodes/nodes.ts"
@@ -26,19 +30,30 @@ export function checkPublishable(store: Records, network: NetworkRecord, { id, n
     )
   if (publish.some(isIpv6Only) && !network.subnets.some(({ subnet }) => subnet.includes(":")))
     throw serviceInvalid(`service ${name}`, `network ${network.name} has no IPv6 subnet`, "publish on an IPv4 address")
-  checkNotOfServices(store, publish, id)
+  checkNotOfServices(store, publish, (service) => service.id !== id)
   for (const entry of entriesWithPrefix(store, keys.PORTS_PREFIX)) {
     const mapping = publish.find((each) => mappingsOverlap(each, decode<PortMapping>(entry)))
     const endpoint = mapping && readRecord(store, "endpoints", entry.key.slice(entry.key.lastIndexOf("/") + 1))
-    if (mapping && endpoint) throw portTaken(mapping, `${endpoint.name} on ${nodeName(store, endpoint.nodeId)}`)
+    if (mapping && endpoint && mayServe(nodeRecords(store).get(endpoint.nodeId) ?? {}, network.tenant))
+      throw portTaken(mapping, `${endpoint.name} on ${nodeName(store, endpoint.nodeId)}`)
   }
 }
 
-/** `exceptId`: the service that asks. Errors: port_taken (conflict). */
-export function checkNotOfServices(store: Records, mappings: readonly PortMapping[], exceptId?: string): void {
-  for (const { id, name, publish } of publishedServices(store)) {
-    const mapping = id !== exceptId && mappings.find((each) => publish.some((other) => mappingsOverlap(each, other)))
-    if (mapping) throw portTaken(mapping, `service ${name}`)
+/** For the ports of an endpoint. Errors: port_taken (conflict). */
+export function checkFreeOnNode(store: Records, mappings: readonly PortMapping[], nodeId: string): void {
+  const node = nodeRecords(store).get(nodeId) ?? {}
+  const tenantOf = ({ networkId }: ServiceRecord) => readRecord(store, "networks", networkId)?.tenant ?? ""
+  checkNotOfServices(store, mappings, (service) => mayServe(node, tenantOf(service)))
+}
+
+function checkNotOfServices(
+  store: Records,
+  mappings: readonly PortMapping[],
+  counts: (service: ServiceRecord) => boolean,
+) {
+  for (const service of publishedServices(store)) {
+    const mapping = mappings.find((each) => service.publish.some((other) => mappingsOverlap(each, other)))
+    if (mapping && counts(service)) throw portTaken(mapping, `service ${service.name}`)
   }
 }
 
@@ -78,9 +93,9 @@ export function chooseTransit(store: Records, { id, name, publish }: ServiceReco
   return { vni: transitVni(store) ?? freeVni(store), slots: Object.fromEntries(moved) }
 }
 
-/** Below those that ovl gives to networks. */
+/** Below those that ovl gives to networks. All tenants share it, so no limited node has a say. */
 function freeVni(store: Records): number {
-  const foreign = new Set([...nodeRecords(store).values()].flatMap(({ usedVnis }) => usedVnis ?? []))
+  const foreign = new Set([...nodeRecords(store).values()].flatMap((node) => (!node.tenants && node.usedVnis) || []))
   for (let vni = VNI_FIRST - 1; vni > 0; vni--) if (!foreign.has(vni) && !store.get(keys.vniKey(vni))) return vni
   throw vnisExhausted()
 }

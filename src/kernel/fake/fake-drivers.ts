@@ -9,6 +9,7 @@ import { bareIp, parseIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import { GUEST_DEVICE, GUEST_MARK, guestVethName, relayNamespace, tapTaken } from "../../model/guest.ts"
 import { STANDBY_DEVICE, TUNNEL_DEVICE, TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
+import type { TunnelSenders } from "../../model/tunnel/senders.ts"
 import { type DeviceChange, newObservedPeer, type ObservedDevice } from "../../model/tunnel/wireguard.ts"
 import type { Diagnostics, GuestDriver, PacketSockets, TunnelDriver, WireguardDevice } from "../kernel.ts"
 import type { FakeHost, FakeLink } from "./fake-host.ts"
@@ -25,9 +26,16 @@ export function fakeTunnel(host: FakeHost): TunnelDriver {
     isContained = wanted
     return changed
   }
+  let senders: TunnelSenders | null = null
+  const filterSenders: TunnelDriver["filterSenders"] = (wanted, keepsPresent) => {
+    if (Bun.deepEquals(wanted, senders) || (keepsPresent && wanted && senders)) return []
+    senders = wanted
+    return ["filter of senders"]
+  }
   return {
     implementation: () => "kernel",
     contain: () => setContained(true),
+    filterSenders,
     containSubnets(ns, subnets) {
       for (const subnet of subnets) host.namespaces.get(ns)?.unreachable.add(subnet)
     },
@@ -41,6 +49,7 @@ export function fakeTunnel(host: FakeHost): TunnelDriver {
     remove: () => [
       ...[STANDBY_DEVICE, TUNNEL_DEVICE].filter(removeDevice).map((name) => `link ${name}`),
       ...setContained(false),
+      ...filterSenders(null),
     ],
   }
 }

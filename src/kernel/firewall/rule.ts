@@ -3,7 +3,7 @@
  * `matches.ts` has the matches. Pure.
  */
 import { assert } from "../../base/assert.ts"
-import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { type Attribute, FAMILY_IPV4, FAMILY_IPV6 } from "../../netlink/nfnetlink.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import { uint16, ETHERTYPE } from "../../packets/fields.ts"
@@ -96,6 +96,11 @@ export const MASQUERADE_RANDOM: Action = { text: "masquerade fully-random", netl
 
 export function jump(chain: string): Action {
   return { text: `jump ${chain}`, iptables: `-j ${chain}`, netlink: () => nft.verdict(nft.NFT_JUMP, chain) }
+}
+
+/** To the chain that the verdict map has for the concatenated fields, if any. */
+export function jumpBy(map: string, family: Family, key: readonly nft.Field[]): Action {
+  return { text: `vmap @${map}`, netlink: () => nft.verdictByMap(key, map), network: family }
 }
 
 /** Unlike after a jump, a RETURN in `chain` also leaves this chain. */

@@ -1,10 +1,13 @@
 /** The chains, sets and elements of a table of the family `inet`, which are changed by difference. */
+import { LinuxError } from "../../linux/errno.ts"
+import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import {
   DELETE_CHAIN,
   DELETE_ELEMENT,
   DELETE_RULE,
   DELETE_SET,
-  type NetfilterSocket,
+  FAMILY_INET,
+  NetfilterSocket,
   NEW_CHAIN,
   NEW_ELEMENT,
   type NftChange,
@@ -12,7 +15,7 @@ import {
 } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
 import { newSet, type SetKey } from "../../netlink/nft-rules.ts"
-import { ruleComments, ruleCreations, type Table, wantedComments } from "./nft-table.ts"
+import { replaceTable, ruleComments, ruleCreations, type Table, wantedComments } from "./nft-table.ts"
 import { type Rule, toText } from "./rule.ts"
 
 export interface Contents {
@@ -82,4 +85,28 @@ export function contentDifference(
       isRight(set) ? [] : `@${set}`,
     ),
   ]
+}
+
+/**
+ * Writes a table of the host, and returns false if it was as wanted. `before` was last written to the same base table. A
+ * packet may miss both tables while one replaces the other, so only what differs from it is written. Throws `LinuxError`.
+ */
+export function ensureContents(table: Table, before: Contents | null, contents: Contents): boolean {
+  const changes = before ? contentChanges(table, before, contents) : []
+  if (changes.length > 0 && tryCommit(changes)) return true
+  const difference = NetfilterSocket.use(HOST_NAMESPACE, (socket) => contentDifference(socket, table, contents))
+  if (difference?.length === 0) return false
+  replaceTable(HOST_NAMESPACE, table, contentChanges(table, NO_CONTENTS, contents))
+  return true
+}
+
+/** False if the kernel refuses, as after another program has changed the table. */
+function tryCommit(changes: readonly NftChange[]): boolean {
+  try {
+    NetfilterSocket.use(HOST_NAMESPACE, (socket) => socket.commit(changes, FAMILY_INET))
+    return true
+  } catch (error) {
+    if (error instanceof LinuxError) return false
+    throw error
+  }
 }

@@ -1,6 +1,9 @@
-/** The base chains of the host's table `inet ovl-ingress`. They change only with the transits. Pure. */
+/**
+ * The base chains of the host's table `inet ovl-ingress`. They change only with the transits, and with the first
+ * and the last limited node on one. Pure.
+ */
 import type { Family } from "../../model/addresses/ip.ts"
-import type { TransitState } from "../../model/services/ingress.ts"
+import type { IngressState, TransitState } from "../../model/services/ingress.ts"
 import {
   gatewayAddress,
   PAIR_RANGES,
@@ -35,6 +38,7 @@ import {
   type Action,
   clampMss,
   DROP,
+  jumpBy,
   type Match,
   REJECT_TCP,
   REJECT_UDP,
@@ -53,7 +57,7 @@ const PORT = [{ meta: "l4proto" }, DESTINATION_PORT] as const
 const PRIORITIES = { mark: -140, dnat: -102, filter: -10, snat: 99, last: 150 }
 
 /** Without transits it has no chains. */
-export function baseTable(transits: readonly TransitState[]): Table {
+export function baseTable({ transits, limited }: Pick<IngressState, "transits" | "limited">): Table {
   const sets: Record<string, nft.SetKey> = { bridges: ["ifname"] }
   const maps: Record<string, nft.MapType> = {}
   const port = ["inet_proto", "inet_service"] as const
@@ -66,13 +70,20 @@ export function baseTable(transits: readonly TransitState[]): Table {
     maps[`address-entries${family}`] = { key: [address, ...port], value: ["verdict"] }
     maps[`slots${family}`] = { key: ["ifname", ...port], value: ["verdict"] }
     maps[`targets${family}`] = { key: ["mark"], value: [address, "inet_service"] }
+    if (!limited) continue
+    sets[`limited${family}`] = [address]
+    sets[`limited-slots${family}`] = [address, ...port]
+    sets[`limited-nodes${family}`] = [address, address]
   }
-  return { family: "inet", name: "ovl-ingress", sets, maps, chains: transits.length > 0 ? baseChains(transits) : [] }
+  const chains = transits.length > 0 ? baseChains(transits, limited !== undefined) : []
+  return { family: "inet", name: "ovl-ingress", sets, maps, chains }
 }
 
-function baseChains(transits: readonly TransitState[]): Chain[] {
+function baseChains(transits: readonly TransitState[], hasLimited: boolean): Chain[] {
   const each = (rulesOf: (transit: TransitState, family: Family) => Rule[]) =>
     transits.flatMap((transit) => transit.families.flatMap((family) => rulesOf(transit, family)))
+  const forLimited = (rulesOf: Parameters<typeof each>[0]) =>
+    each((transit, family) => (hasLimited && transit.secure ? rulesOf(transit, family) : []))
   const families = FAMILIES.filter((family) => transits.some((transit) => transit.families.includes(family)))
   const entries = [rule([not(TO_THIS_HOST)], ACCEPT), ...families.flatMap(entryRules)]
   const arrivals = [
@@ -81,14 +92,16 @@ function baseChains(transits: readonly TransitState[]): Chain[] {
   ]
   const { mark, dnat, filter, snat, last } = PRIORITIES
   const toNowhere = refusals([FROM_TRANSIT, TO_TRANSIT])
+  const admit = [...forLimited(limitedRules), ...each(admissions), ...STRANGERS]
+  const sources = [...each(sourceRules), ...forLimited(limitedSourceRules)]
   return [
-    { name: "admit", hook: "prerouting", priority: mark, rules: [...each(admissions), ...STRANGERS] },
+    { name: "admit", hook: "prerouting", priority: mark, rules: admit },
     { name: "errors", type: "route", hook: "output", priority: mark, rules: each(markReplies) },
     { name: "balance", type: "nat", hook: "prerouting", priority: dnat, rules: [...arrivals, ...entries] },
     { name: "balance-own", type: "nat", hook: "output", priority: dnat, rules: [ON_IPV6_LOOPBACK, ...entries] },
     { name: "no-node", hook: "input", priority: filter, rules: [ON_IPV6_LOOPBACK, ...families.flatMap(untranslated)] },
     { name: "no-member", hook: "forward", priority: filter, rules: toNowhere },
-    { name: "sources", type: "nat", hook: "postrouting", priority: snat, rules: each(sourceRules) },
+    { name: "sources", type: "nat", hook: "postrouting", priority: snat, rules: sources },
     { name: "contain", hook: "postrouting", priority: last, rules: [...each(mssRules), ...CONTAINMENT] },
   ]
 }
@@ -104,6 +117,27 @@ function admissions(transit: TransitState, family: Family): Rule[] {
     rule([from, saddr(pairs), IS_REPLY], ACCEPT),
     ...markReplies(transit, family),
   ]
+}
+
+/**
+ * The tunnel's filter has checked that a limited node's packets have its own pair as source or destination. It may ask for
+ * its tenants' slots only, and in the name of no client for which the reply would go elsewhere.
+ */
+function limitedRules(transit: TransitState, family: Family): Rule[] {
+  const [from, destination] = [iif(transit.device), ADDRESS_FIELDS.daddr[family]]
+  const request = [from, network(family), memberOf(`limited${family}`, destination)]
+  return [
+    rule([from, saddr(PAIR_RANGES[family]), daddr(PAIR_RANGES[family])], DROP),
+    rule([...request, FROM_THIS_HOST], DROP),
+    rule([...request, memberOf(`limited-slots${family}`, destination, ...PORT)], markFor(transit)),
+    rule([...request, not(ctState("RELATED"))], DROP),
+  ]
+}
+
+/** The addresses that a limited node reports count only for connections to that node. */
+function limitedSourceRules(transit: TransitState, family: Family): Rule[] {
+  const isOwn = memberOf(`limited-nodes${family}`, ADDRESS_FIELDS.saddr[family], ADDRESS_FIELDS.daddr[family])
+  return [rule([network(family), isOwn], snat(gatewayAddress(transit, family)))]
 }
 
 /** Those of members, and the host's own ICMP errors and resets. */
@@ -126,10 +160,6 @@ function entryRules(family: Family): Rule[] {
     rule([], jumpBy(`address-entries${family}`, family, [ADDRESS_FIELDS.daddr[family], ...PORT])),
     rule([], jumpBy(`entries${family}`, family, PORT)),
   ]
-}
-
-function jumpBy(map: string, family: Family, key: readonly nft.Field[]): Action {
-  return { text: `vmap @${map}`, netlink: () => nft.verdictByMap(key, map), network: family }
 }
 
 /** A packet of a published port that reaches the host's own stack has found no member. */

@@ -1,16 +1,20 @@
 /** Writes and compares the table `inet ovl-ingress`: the chains and elements of the ports. `rules.ts` has the rest. */
-import { LinuxError } from "../../linux/errno.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
-import { INGRESS_TARGETS_MAX, type IngressPort, type IngressState } from "../../model/services/ingress.ts"
-import { FAMILY_INET, NetfilterSocket, type NftChange } from "../../netlink/nfnetlink.ts"
+import {
+  INGRESS_TARGETS_MAX,
+  type IngressPort,
+  type IngressState,
+  type LimitedEntry,
+} from "../../model/services/ingress.ts"
+import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { jumpValue, keyPart, markPart } from "../../netlink/nft-elements.ts"
 import { deviceNameBytes, dnatInTurn } from "../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
 import { addressHex } from "../firewall/conntrack.ts"
-import { applyHostTable, isTableInstalled, replaceTable } from "../firewall/nft-table.ts"
+import { applyHostTable, isTableInstalled } from "../firewall/nft-table.ts"
 import { DROP, type Rule, rule } from "../firewall/rule.ts"
-import { type Contents, contentChanges, contentDifference, NO_CONTENTS, setOf } from "../firewall/table-contents.ts"
+import { type Contents, contentDifference, ensureContents, setOf } from "../firewall/table-contents.ts"
 import { baseTable } from "./rules.ts"
 
 export class IngressTable {
@@ -18,7 +22,7 @@ export class IngressTable {
 
   /** Undefined: the table must not exist. */
   matches(state: IngressState | undefined): boolean {
-    const table = baseTable(state?.transits ?? [])
+    const table = baseTable(state ?? { transits: [] })
     const compare = (socket: NetfilterSocket) =>
       state ? contentDifference(socket, table, this.#contentsOf(state))?.length === 0 : isTableInstalled(socket, table)
     return NetfilterSocket.useIfSupported(HOST_NAMESPACE, compare) ?? state === undefined
@@ -26,18 +30,14 @@ export class IngressTable {
 
   /** Returns false if the table was as wanted. Throws `LinuxError`. */
   apply(state: IngressState | undefined): boolean {
-    const [before, table] = [this.#written, baseTable(state?.transits ?? [])]
+    const [before, table] = [this.#written, baseTable(state ?? { transits: [] })]
     const contents = state && this.#contentsOf(state)
     this.#written = null
     if (!state || !contents) return applyHostTable(table) ?? false
-    // A packet may miss both tables while one replaces the other, so only what differs is written.
-    const isSameBase = before !== null && Bun.deepEquals(before.state.transits, state.transits)
-    const changes = isSameBase ? contentChanges(table, before.contents, contents) : []
-    const isChanged = changes.length > 0 && tryCommit(changes)
-    const differs = !isChanged && !this.matches(state)
-    if (differs) replaceTable(HOST_NAMESPACE, table, contentChanges(table, NO_CONTENTS, contents))
+    const isSameBase = before !== null && Bun.deepEquals(baseOf(before.state), baseOf(state))
+    const hasChanged = ensureContents(table, isSameBase ? before.contents : null, contents)
     this.#written = { state, contents }
-    return isChanged || differs
+    return hasChanged
   }
 
   #contentsOf(state: IngressState): Contents {
@@ -45,26 +45,28 @@ export class IngressTable {
   }
 }
 
-/** False if the kernel refuses, as after another program has changed the table. */
-function tryCommit(changes: readonly NftChange[]): boolean {
-  try {
-    NetfilterSocket.use(HOST_NAMESPACE, (socket) => socket.commit(changes, FAMILY_INET))
-    return true
-  } catch (error) {
-    if (error instanceof LinuxError) return false
-    throw error
-  }
+function baseOf({ transits, limited }: IngressState) {
+  return { transits, hasLimited: limited !== undefined }
 }
 
-function contentsOf({ ports, nodeAddresses, bridges }: IngressState): Contents {
+function contentsOf({ ports, nodeAddresses, bridges, limited = [] }: IngressState): Contents {
   const contents: Contents = { chains: new Map(), elements: new Map() }
   for (const address of nodeAddresses) setOf(contents, `nodes${familyOf(address)}`).set(addressHex(address), "")
   for (const device of bridges) setOf(contents, "bridges").set(deviceNameBytes(device).toHex(), "")
+  for (const entry of limited) addLimited(contents, entry)
   for (const port of ports) {
     if (port.isOpen) addEntry(contents, port)
     addSlot(contents, port)
   }
   return contents
+}
+
+function addLimited(contents: Contents, { pair, slots, addresses }: LimitedEntry): void {
+  const add = (set: string, key: string) => setOf(contents, `${set}${familyOf(pair)}`).set(key, "")
+  const hex = addressHex(pair)
+  add("limited", hex)
+  for (const { protocol, slot } of slots) add("limited-slots", hex + keyPart(PROTOCOL[protocol], 1) + keyPart(slot, 2))
+  for (const address of addresses) add("limited-nodes", addressHex(address) + hex)
 }
 
 /** The first stage: from a port of this node to a node. */

@@ -22,6 +22,7 @@ import { link, NetlinkSocket, route, rule as ipRule } from "../../netlink/index.
 import { daddr, dport, iif, l4proto, oif, saddr } from "../firewall/matches.ts"
 import { applyHostTable, type Chain, type Table } from "../firewall/nft-table.ts"
 import { ACCEPT, DROP, type Rule, rule } from "../firewall/rule.ts"
+import { SenderFilter } from "./sender-filter.ts"
 import { removeDeviceNow, setReturnRoute } from "./wireguard.ts"
 import { removeSocket } from "./wireguard-go.ts"
 
@@ -63,6 +64,7 @@ export function removeTunnel(): string[] {
   if (removed.length > 0 || hasRoute(host))
     for (const name of DEVICES) if (link.get(host, name) === null) removeSocket(name)
   if (applyHostTable({ ...filterTable(), chains: [] })) removed.push(NAMES.filter)
+  removed.push(...new SenderFilter().apply(null))
   if (ipRule.list(host, 4).some(isOwnRule)) {
     ipRule.del(host, RULE)
     removed.push(NAMES.rule)

@@ -7,6 +7,9 @@ import type { Family } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import type { NetworkState } from "../dataplane.ts"
 import type { NetworkRecord } from "../network.ts"
+import type { NodeRecord } from "../node.ts"
+import { admitsLimitedNodes } from "../paths.ts"
+import { mayServe } from "../tenant.ts"
 import { formatHostPorts, type PortMapping } from "../port-mapping-text.ts"
 import type { ServiceRecord } from "./service.ts"
 import { type Transit, transitOf } from "./transit.ts"
@@ -20,7 +23,19 @@ export function slotOf({ transit }: Pick<ServiceRecord, "transit">, mapping: Por
   return transit?.slots[slotKey(mapping)] ?? mapping.hostPort
 }
 
-export type SharedNetwork = Pick<NetworkRecord, "id" | "secure" | "mtu" | "subnets">
+export type SharedNetwork = Pick<NetworkRecord, "id" | "secure" | "mtu" | "subnets"> & { tenant?: string }
+
+export function transitOfNetwork(catalog: Catalog, network: NetworkRecord): Transit {
+  return transitOf({ secure: network.secure || admitsLimitedNodes(catalog, network) })
+}
+
+/** The published services whose ports the node has. */
+export function servicesOn(catalog: Catalog, node: NodeRecord): ServiceRecord[] {
+  return [...catalog.publishedServices.values()].filter(({ networkId }) => {
+    const network = catalog.networks.get(networkId)
+    return network !== undefined && mayServe(node, network.tenant)
+  })
+}
 
 /** For the functions that compute a network's MTU. */
 export function transitNetwork({ id, secure }: Transit): SharedNetwork {
@@ -29,15 +44,17 @@ export function transitNetwork({ id, secure }: Transit): SharedNetwork {
 
 /**
  * The networks on which a node exchanges frames, each with the nodes at their other end. On a transit these are the
- * nodes that may have members, and for such a node all.
+ * nodes that may have members, and for such a node all that have the ports.
  */
 export function* sharedNetworks(catalog: Catalog, nodeId: string): Generator<[SharedNetwork, Iterable<string>]> {
   const own = new Set(catalog.indexOfNode(nodeId).byNetwork.keys())
   const known = (ids: Iterable<string>) => [...ids].flatMap((id) => catalog.networks.get(id) ?? [])
   for (const network of known(own)) yield [network, catalog.nodesOf(network.id)]
-  for (const [transit, networks] of Map.groupBy(known(catalog.publishedNetworks()), transitOf)) {
-    const mayHaveMembers = networks.some(({ id }) => own.has(id))
-    const others = mayHaveMembers ? catalog.nodes.keys() : networks.flatMap(({ id }) => [...catalog.nodesOf(id)])
+  const byTransit = Map.groupBy(known(catalog.publishedNetworks()), (network) => transitOfNetwork(catalog, network))
+  for (const [transit, networks] of byTransit) {
+    const tenants = networks.filter(({ id }) => own.has(id)).map(({ tenant }) => tenant)
+    const entries = catalog.nodes.values().filter((node) => tenants.some((tenant) => mayServe(node, tenant)))
+    const others = [...entries.map(({ id }) => id), ...networks.flatMap(({ id }) => [...catalog.nodesOf(id)])]
     yield [transitNetwork(transit), new Set(others)]
   }
 }
@@ -76,12 +93,23 @@ export interface IngressPort extends Pick<PortMapping, "protocol" | "address" | 
   usable: readonly string[]
 }
 
+/** A limited node on the secure transit, in one family. */
+export interface LimitedEntry {
+  pair: string
+  /** Those of its tenants' ports. */
+  slots: readonly Pick<IngressPort, "protocol" | "slot">[]
+  /** Those that it has reported. */
+  addresses: readonly string[]
+}
+
 /** What the host's firewall needs for the ports of services. */
 export interface IngressState {
   transits: readonly TransitState[]
   ports: readonly IngressPort[]
-  /** Those of all nodes. */
+  /** Those of this node, and of all without a limit. */
   nodeAddresses: readonly string[]
+  /** Left out without any. */
+  limited?: readonly LimitedEntry[]
   /** The host's devices that lead to local members. */
   bridges: readonly string[]
   /** From the catalog on disk, which may lack members: no connection is ended. */

@@ -13,11 +13,17 @@ export interface Transit {
 
 export const TRANSIT_DEVICE_PREFIX = "ovl_ingress"
 const PLAIN: Transit = { id: "0000000001".padEnd(64, "0"), secure: false, device: "ovl_ingress", table: 4792 }
-const SECURE: Transit = { id: "0000000002".padEnd(64, "0"), secure: true, device: "ovl_ingress_wg", table: 4793 }
-export const TRANSITS: readonly Transit[] = [PLAIN, SECURE]
+/** It also carries the services of the tenants that have limited nodes. */
+export const SECURE_TRANSIT: Transit = {
+  id: "0000000002".padEnd(64, "0"),
+  secure: true,
+  device: "ovl_ingress_wg",
+  table: 4793,
+}
+export const TRANSITS: readonly Transit[] = [PLAIN, SECURE_TRANSIT]
 
 export function transitOf({ secure }: { secure: boolean }): Transit {
-  return secure ? SECURE : PLAIN
+  return secure ? SECURE_TRANSIT : PLAIN
 }
 
 export function isTransitId(id: string): boolean {

@@ -3,10 +3,13 @@ import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
+import type { NodeRecord } from "../../model/node.ts"
 import { ANY_IPV6, IPV6_LOOPBACK, type PortMapping } from "../../model/port-mapping.ts"
 import {
   type IngressPort,
   type IngressState,
+  type LimitedEntry,
+  servicesOn,
   slotOf,
   type TransitLinks,
   type TransitState,
@@ -50,6 +53,27 @@ export function ingressPorts({ service, members }: TrackedService, view: PortsVi
         usable: addressesOf(targets.filter(({ health }) => health !== "critical")),
       }
     })
+  })
+}
+
+export function interfaceAddresses({ address, addresses }: NodeRecord): string[] {
+  return [address, ...(addresses ?? [])].map(bareIp)
+}
+
+/** The other limited nodes that have published ports. `transit` is the secure one. */
+export function limitedEntries(view: Pick<PortsView, "nodeId" | "catalog" | "transit" | "numbers">): LimitedEntry[] {
+  const { nodeId, catalog, transit, numbers } = view
+  return [...numbers].flatMap(([id, number]) => {
+    const node = catalog.nodes.get(id)!
+    const services = node.tenants && id !== nodeId ? servicesOn(catalog, node) : []
+    const slots = services.flatMap((service) =>
+      service.publish.map((mapping) => ({ protocol: mapping.protocol, slot: slotOf(service, mapping) })),
+    )
+    return (slots.length > 0 ? transit.families : []).map((family) => ({
+      pair: pairAddress(transit, family, transit.number, number),
+      slots,
+      addresses: interfaceAddresses(node).filter((address) => familyOf(address) === family),
+    }))
   })
 }
 

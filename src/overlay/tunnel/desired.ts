@@ -98,7 +98,8 @@ function allowedIps(topology: Topology, peer: TunnelPeer, { verified, present }:
   // It stays until the address changes or is another peer's: its removal would drop packets of secure networks.
   const underlay = `${peer.address}/32`
   const isSource = peer.sendsFromAddress || (peer.findsPath && present?.allowedIps.includes(underlay))
-  if (isSource && !isInTunnelRange(underlay)) prefixes.push(underlay)
+  // A limited node may report the address of any other.
+  if (isSource && !peer.isLimited && !isInTunnelRange(underlay)) prefixes.push(underlay)
   // Relayed packets are not relayed again: two relays could pass them to each other for ever.
   if (peer.findsPath && isRelayed(verified ?? "")) return prefixes
   const slot = ownSlot(topology)

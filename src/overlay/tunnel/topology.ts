@@ -5,9 +5,11 @@ import type { NodeRecord } from "../../model/node.ts"
 import { candidateAddresses } from "../../model/node-addresses.ts"
 import { faultsBetween, findsPaths, isTunnelled, usesOnlyTunnel } from "../../model/paths.ts"
 import { sharedNetworks } from "../../model/services/ingress.ts"
-import { RELAYS_MAX, slotOf, TUNNEL_NUMBER_MAX, tunnelNumber } from "../../model/tunnel/addresses.ts"
+import { isInTunnelRange, RELAYS_MAX, slotOf, TUNNEL_NUMBER_MAX, tunnelNumber } from "../../model/tunnel/addresses.ts"
 import type { TunnelRecord } from "../../model/tunnel/schemas.ts"
+import type { TunnelSenders } from "../../model/tunnel/senders.ts"
 import { overlayMtu, unhinderedMtu } from "../../model/views.ts"
+import { tunnelSenders } from "./senders.ts"
 
 export interface TunnelPeer {
   id: string
@@ -22,6 +24,7 @@ export interface TunnelPeer {
   reachedAt: string | null
   nat: boolean
   isServer: boolean
+  isLimited: boolean
   alive: boolean
   tunnel: TunnelRecord
   /** Both ends probe all their paths. Otherwise the pair behaves as in version 0.2. */
@@ -51,6 +54,8 @@ export interface Topology {
   relays: Relay[]
   /** Names of the live nodes that need a tunnel to this one and have none. */
   unreachable: string[]
+  /** Null in a cluster without limited nodes. */
+  senders: TunnelSenders | null
 }
 
 /** Null unless the node is a member. */
@@ -69,7 +74,8 @@ export function topologyOf(catalog: Catalog, nodeId: string): Topology | null {
   const unreachable = members
     .filter(({ id, tunnel }) => !tunnel && mtus.has(id) && catalog.alive.has(id))
     .map(({ name }) => name)
-  return { self, peers, findsPaths: findsPaths(catalog), relays: relaysOf(catalog, members), unreachable }
+  const senders = tunnelSenders(catalog, nodeId, others)
+  return { self, peers, findsPaths: findsPaths(catalog), relays: relaysOf(catalog, members), unreachable, senders }
 }
 
 interface OwnFacts {
@@ -83,22 +89,24 @@ function peerOf(catalog: Catalog, own: OwnFacts, node: NodeRecord, sharedMtu: nu
   const { id, name, address } = node
   const tunnel = node.tunnel!
   const findsPath = findsPaths(catalog) && tunnel.probeKey !== undefined && self.tunnel?.probeKey !== undefined
-  const candidates = candidateAddresses(node).filter((each) => families.has(familyOf(each)))
+  const candidates = candidateAddresses(node).filter((each) => families.has(familyOf(each)) && !isInTunnelRange(each))
   const guess = (self.nat && node.publicAddress) || address
   const isServer = node.role === "server"
   const isLeg = (isServer && own.needsRelays) || (self.role === "server" && needsRelays(catalog, node))
   const faults = faultsBetween(catalog, self, node)
   const mtu = findsPath ? Math.min(sharedMtu, overlayMtu(self, true), overlayMtu(node, true)) : sharedMtu
-  const narrowest = Math.min(...faults.map(({ tunnelMtu }) => tunnelMtu ?? mtu))
+  const narrowest = Math.min(mtu, ...faults.map(({ tunnelMtu }) => tunnelMtu ?? mtu))
+  const isLimited = node.tenants != null
   const isDetoured = faults.some((fault) => fault.tunnel) || isTunnelled(catalog, { secure: false }, self, node)
   return {
-    ...{ id, name, address, candidates, isServer, tunnel, findsPath, mtu },
+    ...{ id, name, address, candidates, isServer, isLimited, tunnel, findsPath, mtu },
     interfaces: [address, ...(node.addresses ?? [])],
     reachedAt: candidates.includes(guess) ? guess : (candidates[0] ?? null),
     nat: node.nat === true,
     alive: catalog.alive.has(id),
     sendsFromAddress: isDetoured && familyOf(address) === 4 && !usesOnlyTunnel(catalog, node),
-    narrowMtu: narrowest < mtu ? narrowest : null,
+    // The MTU of a transit does not follow a limited node.
+    narrowMtu: narrowest < (isLimited ? sharedMtu : mtu) ? narrowest : null,
     active: mtu > 0 || (isLeg && candidates.length > 0),
   }
 }

@@ -119,7 +119,8 @@ export class FreeSubnets {
 
   #usedInCluster(): Subnet[] {
     const { networks, nodes } = this.#c.node.catalog
-    const ofNodes = [...nodes.values()].flatMap(({ address, egressSubnet }) => [address, egressSubnet || []].flat())
+    const unlimited = [...nodes.values()].filter(({ tenants }) => !tenants)
+    const ofNodes = unlimited.flatMap(({ address, egressSubnet }) => [address, egressSubnet || []].flat())
     return [...[...networks.values()].flatMap(subnetsOf), ...ofNodes].map(asSubnet)
   }
 }

@@ -1,0 +1,130 @@
+/**
+ * The table `inet ovl-limited`. It admits everything from the nodes without a limit, and from a limited one only the frames
+ * of its tenants. An address that it does not know yet, or any more, counts as a limited node without tenants.
+ */
+import { OvlError } from "../../base/errors.ts"
+import { VXLAN_PORT } from "../../base/limits.ts"
+import { LinuxError } from "../../linux/errno.ts"
+import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { PROBE_VNI } from "../../model/diagnostics/probe-packet.ts"
+import { SENDERS_TABLE } from "../../model/firewall.ts"
+import {
+  HELLO_PORT,
+  SECURE_VXLAN_PORT,
+  STANDBY_PORT,
+  TUNNEL_DEVICE,
+  TUNNEL_PORT,
+} from "../../model/tunnel/addresses.ts"
+import type { LimitedSender, TunnelSenders } from "../../model/tunnel/senders.ts"
+import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { jumpValue } from "../../netlink/nft-elements.ts"
+import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { ETHERTYPE, uint16 } from "../../packets/fields.ts"
+import { addressHex } from "../firewall/conntrack.ts"
+import {
+  ADDRESS_FIELDS,
+  dport,
+  ICMP,
+  icmpType,
+  iif,
+  l4proto,
+  memberOf,
+  network,
+  not,
+  payload,
+  vniRange,
+} from "../firewall/matches.ts"
+import { applyHostTable, ruleComments, type Table } from "../firewall/nft-table.ts"
+import { ACCEPT, DROP, jumpBy, type Rule, rule } from "../firewall/rule.ts"
+import { type Contents, ensureContents, setOf } from "../firewall/table-contents.ts"
+
+const NAME = `nf_tables inet ${SENDERS_TABLE}`
+/** Ahead of the table `inet ovl-wg`. */
+const PRIORITY = IP_PRIORITY.filter - 11
+/** From the start of the UDP header (RFC 7348, section 5). */
+const INNER = { etherType: 28, network: 30 }
+const SOURCE = ADDRESS_FIELDS.saddr[4]
+const WIREGUARD_PORTS = dport("udp", TUNNEL_PORT, STANDBY_PORT)
+
+const UNRESTRICTED = [
+  rule([not(iif({ prefix: TUNNEL_DEVICE }))], ACCEPT),
+  rule([network(4), memberOf("unlimited", SOURCE)], ACCEPT),
+]
+const INPUT = [
+  ...UNRESTRICTED,
+  ...[VXLAN_PORT, SECURE_VXLAN_PORT].map((port) => rule([dport("udp", port)], jumpBy("limited", 4, [SOURCE]))),
+  rule([dport("udp", VXLAN_PORT), vniRange(PROBE_VNI, PROBE_VNI)], ACCEPT),
+  // The relayed addresses are in neither set, since only WireGuard's own packets have them.
+  rule([WIREGUARD_PORTS], ACCEPT),
+  rule([dport("udp", HELLO_PORT)], ACCEPT),
+  rule([icmpType(4, ICMP[4].echoReply)], ACCEPT),
+  rule([], DROP),
+]
+/** A relay also guards the nodes whose daemon is down. Fragments after the first have no port, and pass. */
+const FORWARD = [...UNRESTRICTED, rule([not(l4proto("udp"))], DROP), rule([not(WIREGUARD_PORTS)], DROP)]
+
+const TABLE: Table = {
+  family: "inet",
+  name: SENDERS_TABLE,
+  sets: { unlimited: ["ipv4_addr"] },
+  maps: { limited: { key: ["ipv4_addr"], value: ["verdict"] } },
+  chains: [
+    { name: "input", hook: "input", priority: PRIORITY, rules: INPUT },
+    { name: "forward", hook: "forward", priority: PRIORITY, rules: FORWARD },
+  ],
+}
+
+export class SenderFilter {
+  #written: Contents | null = null
+
+  /** As `TunnelDriver.filterSenders`. */
+  apply(senders: TunnelSenders | null, keepsPresent = false): string[] {
+    const before = this.#written
+    this.#written = null
+    try {
+      if (senders === null) return applyHostTable({ ...TABLE, chains: [] }) ? [NAME] : []
+      if (keepsPresent && NetfilterSocket.use(HOST_NAMESPACE, (socket) => ruleComments(socket, TABLE).length > 0))
+        return []
+      const contents = contentsOf(senders)
+      const hasChanged = ensureContents(TABLE, before, contents)
+      this.#written = contents
+      return hasChanged ? [NAME] : []
+    } catch (cause) {
+      if (!(cause instanceof LinuxError)) throw cause
+      throw new OvlError("tunnel_failed", `cannot write ${NAME}: ${cause.message}`, {
+        hint: "no other program may own this table; limited nodes have no path to this one meanwhile",
+        cause,
+      })
+    }
+  }
+}
+
+function contentsOf({ unlimited, limited }: TunnelSenders): Contents {
+  const contents: Contents = { chains: new Map(), elements: new Map() }
+  for (const address of unlimited) setOf(contents, "unlimited").set(addressHex(address), "")
+  for (const sender of limited) {
+    const [chain, rules] = [`from-${sender.address}`, rulesOf(sender)]
+    if (rules.length === 0) continue
+    contents.chains.set(chain, rules)
+    setOf(contents, "limited").set(addressHex(sender.address), jumpValue(chain))
+  }
+  return contents
+}
+
+/** On the transit a node must use the address of its own pair, by which `inet ovl-ingress` knows it. */
+function rulesOf({ vnis, transit }: LimitedSender): Rule[] {
+  const ofNetworks = vnis.map((vni) => rule([vniRange(vni, vni)], ACCEPT))
+  if (transit === null) return ofNetworks
+  const ofTransit = transit.pairs.flatMap((pair) => {
+    const family = familyOf(pair)
+    const frames = [
+      vniRange(transit.vni, transit.vni),
+      payload("transport", INNER.etherType, uint16(ETHERTYPE[family])),
+    ]
+    return Object.values(ADDRESS_FIELDS).map((field) =>
+      rule([...frames, payload("transport", INNER.network + field[family].offset, ipBytes(pair))], ACCEPT),
+    )
+  })
+  return [...ofNetworks, ...ofTransit]
+}
