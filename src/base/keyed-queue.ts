@@ -13,6 +13,20 @@ export class KeyedQueue {
   }
 }
 
+/** Returns a function that runs `task`, one run at a time. Calls during a run share the next one. */
+export function coalesced<T>(task: () => Promise<T>): () => Promise<T> {
+  const queue = new KeyedQueue()
+  let next: Promise<T> | null = null
+  const start = () => {
+    next = null
+    return task()
+  }
+  return () => {
+    next ??= queue.run("", start)
+    return next
+  }
+}
+
 /** Callers with the same key share the task that is running. */
 export class SharedTasks<T> {
   readonly #running = new Map<string, Promise<T>>()

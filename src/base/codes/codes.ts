@@ -10,6 +10,7 @@ import { CLUSTER_CODES } from "./cluster.ts"
 import { COMMAND_LINE_CODES } from "./command-line.ts"
 import { CONTAINER_CODES } from "./containers.ts"
 import { DOCKER_CODES } from "./docker.ts"
+import { ETCD_CODES } from "./etcd.ts"
 import { FILE_CODES } from "./files.ts"
 import { HEALTH_CODES } from "./health.ts"
 import { JOINING_CODES } from "./joining.ts"
@@ -52,6 +53,7 @@ const SUBJECTS = [
   { title: "Daemon and cluster", codes: CLUSTER_CODES },
   { title: "Between nodes", codes: PEER_CODES },
   { title: "Keys, values and the store", codes: STORE_CODES },
+  { title: "The store on etcd", codes: ETCD_CODES },
   { title: "Consul's service registry", codes: REGISTRY_CODES },
   { title: "Backup", codes: BACKUP_CODES },
   { title: "API and listeners", codes: API_CODES },

@@ -1,10 +1,23 @@
 /** Opens the store of a server whose log is in etcd. Importing this file loads LMDB's native addon. */
-import { notAvailable } from "../../base/errors.ts"
 import type { Measure } from "../../base/measures.ts"
+import { systemClock } from "../../linux/system-clock.ts"
 import type { Problem } from "../../model/node.ts"
+import { StoreEngine } from "../engine.ts"
 import type { EmbeddedStore, StandaloneStoreOptions } from "../open.ts"
 import type { Store } from "../store.ts"
+import { openLmdbBackend } from "../tables/lmdb-backend.ts"
+import type { EtcdContext } from "./context.ts"
+import { EtcdConsensus } from "./etcd-consensus.ts"
+import { Gateway } from "./gateway.ts"
+import { Health } from "./health.ts"
+import { keysOf } from "./layout.ts"
+import { replicationOf } from "./replication.ts"
 import type { EtcdSettings } from "./settings.ts"
+
+/** After a leader is killed, the servers have none for this time. */
+const LEASE_SECONDS = 5
+/** Timeout of a request, as a share of the TTL: a renewal can miss two members. */
+const REQUEST_TIMEOUT_SHARE = 0.4
 
 export interface EtcdStoreOptions extends StandaloneStoreOptions {
   etcd: EtcdSettings
@@ -31,7 +44,43 @@ export interface EtcdStore extends Omit<EmbeddedStore, "transport"> {
   measures(): Measure[]
 }
 
-/** Opens the local copy, which may be missing, and starts to follow etcd. Throws like `openEmbeddedStore`. */
-export function openEtcdStore(_options: EtcdStoreOptions): Promise<EtcdStore> {
-  throw notAvailable("etcd")
+/** Opens the local copy, which may be missing, and starts to follow etcd. Rejects like `openEmbeddedStore`. */
+export async function openEtcdStore(options: EtcdStoreOptions): Promise<EtcdStore> {
+  const { dir, clock, log, etcd, clusterId, self, isMember, compactAfterMs, leaseSeconds, ...machine } = options
+  const leaseMs = 1_000 * (leaseSeconds ?? LEASE_SECONDS)
+  const context: EtcdContext = {
+    gateway: new Gateway(etcd, REQUEST_TIMEOUT_SHARE * leaseMs),
+    keys: keysOf(etcd.prefix),
+    clusterId,
+    self,
+    leaseMs,
+    // etcd's leases run in real time, whatever clock the engine has.
+    clock: systemClock,
+    log,
+    onRepaired: (damage) => health.repaired(damage),
+  }
+  const backend = openLmdbBackend(dir, log)
+  let consensus: EtcdConsensus
+  try {
+    consensus = new EtcdConsensus(context, { backend, machine, isMember: () => isMember?.(store) ?? true })
+  } catch (thrown) {
+    await backend.close()
+    throw thrown
+  }
+  const health: Health = new Health(context, consensus, compactAfterMs)
+  const store: Store = new StoreEngine({ backend, consensus, clock, log })
+  return {
+    store,
+    replication: replicationOf(consensus, self),
+    ready: consensus.poll,
+    problems: () => health.problems(),
+    measures: () => health.space.measures,
+    replacedError: () => backend.replacedError(),
+    counters: () => ({
+      ...consensus.counters,
+      ...consensus.copy.counters,
+      snapshotsSent: health.upkeep.snapshotsWritten,
+      logBytes: health.upkeep.logBytes,
+    }),
+  }
 }

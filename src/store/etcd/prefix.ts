@@ -1,6 +1,13 @@
 /** Which cluster a prefix of etcd belongs to. Needs no local store. */
-import { notAvailable } from "../../base/errors.ts"
+import { OvlError } from "../../base/errors.ts"
+import { randomHex } from "../../base/random.ts"
+import { systemRandom } from "../../linux/system-clock.ts"
+import { damaged, prefixUsed } from "./errors.ts"
+import { Gateway, put, remove, revisionIs } from "./gateway.ts"
+import { FORMAT, firstPosition, headValue, type Keys, keysOf, readOverview, sealed } from "./layout.ts"
 import type { EtcdSettings } from "./settings.ts"
+
+const REQUEST_TIMEOUT_MS = 5_000
 
 export interface PrefixInfo {
   /** etcd's own cluster id. */
@@ -10,8 +17,8 @@ export interface PrefixInfo {
 }
 
 /** Errors: etcd_unreachable, etcd_no_quorum, etcd_refused, etcd_damaged, log_too_new. */
-export function inspectPrefix(_settings: EtcdSettings): Promise<PrefixInfo> {
-  throw notAvailable("etcd")
+export function inspectPrefix(settings: EtcdSettings): Promise<PrefixInfo> {
+  return inspect(new Gateway(settings, REQUEST_TIMEOUT_MS), keysOf(settings.prefix))
 }
 
 /**
@@ -19,6 +26,33 @@ export function inspectPrefix(_settings: EtcdSettings): Promise<PrefixInfo> {
  * Errors: etcd_prefix_used (conflict: another cluster), cluster_running (conflict: `replace` while a server holds its
  * lease), etcd_full, and those of `inspectPrefix`.
  */
-export function claimPrefix(_settings: EtcdSettings, _clusterId: string, _own: "keep" | "replace"): Promise<void> {
-  throw notAvailable("etcd")
+export async function claimPrefix(settings: EtcdSettings, clusterId: string, own: "keep" | "replace"): Promise<void> {
+  const gateway = new Gateway(settings, REQUEST_TIMEOUT_MS)
+  const keys = keysOf(settings.prefix)
+  if (own === "replace") await emptyOwnPrefix(gateway, keys, clusterId)
+  const logId = randomHex(systemRandom, 16)
+  const owner = put(keys.owner, sealed({ format: FORMAT, clusterId, logId }))
+  if (await gateway.transact([revisionIs(keys.all)], [owner, put(keys.head, headValue(firstPosition(logId)))])) return
+  // Also after a success whose answer was lost.
+  const found = await inspect(gateway, keys)
+  if (found.clusterId !== clusterId) throw prefixUsed(keys.prefix, `cluster ${found.clusterId}`)
+}
+
+async function inspect(gateway: Gateway, keys: Keys): Promise<PrefixInfo> {
+  const { etcdId, found } = await gateway.range(keys.all, { limit: 1, keys_only: true })
+  if (found.length === 0) return { etcdId, clusterId: null }
+  const { owner } = await readOverview(gateway, keys)
+  if (!owner) throw damaged(keys.owner)
+  return { etcdId, clusterId: owner.clusterId }
+}
+
+async function emptyOwnPrefix(gateway: Gateway, keys: Keys, clusterId: string): Promise<void> {
+  const { owner, revisionOf } = await readOverview(gateway, keys)
+  if (owner?.clusterId !== clusterId) return
+  const isUnused = [revisionIs(keys.owner, revisionOf(keys.owner)), revisionIs(keys.servers)]
+  if (await gateway.transact(isUnused, [remove(keys.all)], 1)) return
+  throw new OvlError("cluster_running", `cannot restore: a server of this cluster uses prefix ${keys.prefix} in etcd`, {
+    kind: "conflict",
+    hint: "stop the daemons of all servers, and wait 5 s for the lease of one that was killed",
+  })
 }

@@ -4,14 +4,14 @@
  */
 import { assert } from "../../base/assert.ts"
 import type { Entry, EntryId } from "../../raft/types.ts"
-import { APPLY_MAX_BYTES, DELETE_SLICE_KEYS } from "../limits.ts"
+import { APPLY_MAX_BYTES, DELETE_SLICE_KEYS, MEMTABLE_MAX_ROWS } from "../limits.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { Command } from "../state/commands.ts"
 import { StateMachine, type StateMachineOptions } from "../state/state-machine.ts"
 import { Memtables } from "../tables/memtables.ts"
 import type { Tables } from "../tables/tables.ts"
 import { decodeCommand } from "../state/command-codec.ts"
-import type { WriteBatch, Members, RaftDisk } from "./raft-disk.ts"
+import type { DurableRaft, WriteBatch, Members, RaftDisk } from "./raft-disk.ts"
 import { decodeMemberChange, membersAfter } from "./member-changes.ts"
 import type { StateReader } from "../state/state-reader.ts"
 
@@ -22,10 +22,15 @@ export interface AppliedEntry {
 }
 
 type StateFlush = Pick<WriteBatch, "flush" | "applied" | "members">
+type AppliedDisk = Pick<RaftDisk, "tables" | "pin" | "entry"> & { load(): Omit<DurableRaft, "persistent"> }
+
+/** Unflushed log entries, and size of unflushed rows, that cause a flush. */
+const MEMTABLE_MAX_ENTRIES = 4_096
+const MEMTABLE_MAX_BYTES = 1_048_576
 
 export class AppliedState {
   readonly memtables: Memtables
-  readonly #disk: RaftDisk
+  readonly #disk: AppliedDisk
   readonly #options: StateMachineOptions
   /** Reused as long as nothing else writes to the tables. */
   #machine: StateMachine | null = null
@@ -39,7 +44,7 @@ export class AppliedState {
   /** The flush that is being written. A failed one is repeated unchanged. */
   #flush: StateFlush | null = null
 
-  constructor(disk: RaftDisk, options: StateMachineOptions) {
+  constructor(disk: AppliedDisk, options: StateMachineOptions) {
     const { applied, members } = disk.load()
     this.#disk = disk
     this.memtables = new Memtables(disk)
@@ -56,6 +61,13 @@ export class AppliedState {
   /** Whether applied changes are not on disk yet. */
   get hasUnflushed(): boolean {
     return this.applied.index > this.#flushedEntry.index || this.#flush !== null
+  }
+
+  /** Whether so much is only in memory that a flush should not wait. */
+  get hasMuchUnflushed(): boolean {
+    const { rows, bytes } = this.memtables
+    const entries = this.applied.index - this.#flushedEntry.index
+    return rows >= MEMTABLE_MAX_ROWS || bytes >= MEMTABLE_MAX_BYTES || entries >= MEMTABLE_MAX_ENTRIES
   }
 
   /** Whether a flush is being written, or failed and must be repeated. */

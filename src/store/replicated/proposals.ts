@@ -1,7 +1,6 @@
 /** Follows each proposal from the queue through the log to its result. */
 import { assert } from "../../base/assert.ts"
 import type { OvlError } from "../../base/errors.ts"
-import type { Raft } from "../../raft/raft.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
 import { outcomeUnknown, storeBusy } from "../errors.ts"
 import { type EntryResult, PendingProposals } from "./pending-proposals.ts"
@@ -18,6 +17,13 @@ interface QueuedProposal {
   readonly data: Uint8Array
   readonly growing: boolean
   readonly settle: (result: ProposalResult) => void
+}
+
+interface ProposalLog {
+  readonly term: number
+  readonly log: { lastIndex(): number }
+  /** Returns false if it cannot take the commands now. */
+  propose(commands: Uint8Array[]): boolean
 }
 
 export class ProposalTracker {
@@ -44,7 +50,7 @@ export class ProposalTracker {
   }
 
   /** Appends at most `count` proposals to the log. Returns their number. */
-  appendQueued(raft: Raft, count: number, tick: number): number {
+  appendQueued(raft: ProposalLog, count: number, tick: number): number {
     const batch = this.#take(count, RAFT_ROUND_MAX_BYTES)
     if (!raft.propose(batch.map(({ data }) => data))) {
       // A leader transfer is under way, or too much is uncommitted: tried again later.

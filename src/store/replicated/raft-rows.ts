@@ -23,6 +23,8 @@ const VERSION = 1
  * would lose those entries, refuse it with `log_too_new`.
  */
 const VERSION_WITH_CYCLE = 2
+/** Version of the numbers row of a server whose log is in etcd. The embedded store refuses it likewise. */
+const VERSION_ON_ETCD = 3
 /** The write-ahead file is not in use: data format 1. */
 export const NO_CYCLE = 0
 const CHECKSUM_BYTES = 4
@@ -95,6 +97,18 @@ export function decodeNumbers(row: Uint8Array): Numbers {
   return { persistent, applied, base, ...log, cycle: hasCycle ? from.uint48() : NO_CYCLE }
 }
 
+export function encodeEtcdNumbers(write: (to: ByteWriter) => void): Uint8Array {
+  const to = rowWriter(VERSION_ON_ETCD)
+  write(to)
+  return withChecksum(to, NUMBERS_CHECKSUM_SEED)
+}
+
+/** Null for the row of an embedded store. */
+export function readEtcdNumbers(row: Uint8Array): ByteReader | null {
+  if (row[CHECKSUM_BYTES]! < VERSION_ON_ETCD) return null
+  return verifyRow(row, NUMBERS_CHECKSUM_SEED, "the position in etcd's log", VERSION_ON_ETCD)
+}
+
 /** The empty lists and `autoLeave` never have another value, but servers of 0.2.0 and before need them. */
 interface MembersRow {
   confState: {
@@ -161,7 +175,7 @@ function verifyRow(row: Uint8Array, seed: number, what: string, version = VERSIO
   return from
 }
 
-function tooNew(what: string): OvlError {
+export function tooNew(what: string): OvlError {
   return new OvlError("log_too_new", `cannot read ${what}: a newer version of ovl wrote it`, {
     hint: "upgrade this server to the version of the others",
   })

@@ -9,17 +9,12 @@ import type { Members, RaftDisk, WriteBatch } from "./raft-disk.ts"
 import { membersOfText } from "./raft-rows.ts"
 import {
   MEMTABLE_FLUSH_TICKS,
-  MEMTABLE_MAX_ROWS,
   RAFT_COMPACT_SLICE_ENTRIES,
   RAFT_LOG_KEPT_BYTES,
   RAFT_LOG_KEPT_ENTRIES,
   RAFT_LOG_MAX_BYTES,
   RAFT_LOG_MAX_ENTRIES,
 } from "../limits.ts"
-
-/** Unflushed log entries, and size of unflushed rows, that cause a flush. */
-const MEMTABLE_MAX_ENTRIES = 4_096
-const MEMTABLE_MAX_BYTES = 1_048_576
 
 /** A batch that writes only what `fields` names. */
 export function writeBatch(fields: Partial<WriteBatch>): WriteBatch {
@@ -137,13 +132,8 @@ export class BatchPlanner {
    * while. Too many unflushed entries would delay a restart after a crash, and keep the log from being compacted.
    */
   #isFlushDue(tick: number): boolean {
-    const { memtables, hasUnflushed, applied, flushedEntry } = this.#state
-    if (!hasUnflushed) return false
-    const large =
-      memtables.rows >= MEMTABLE_MAX_ROWS ||
-      memtables.bytes >= MEMTABLE_MAX_BYTES ||
-      applied.index - flushedEntry.index >= MEMTABLE_MAX_ENTRIES
-    return large || this.isFlushWanted || tick - this.lastAppliedAt >= MEMTABLE_FLUSH_TICKS
+    if (!this.#state.hasUnflushed) return false
+    return this.#state.hasMuchUnflushed || this.isFlushWanted || tick - this.lastAppliedAt >= MEMTABLE_FLUSH_TICKS
   }
 
   /** Replaces state and log by the fetched state. */

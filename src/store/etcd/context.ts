@@ -1,0 +1,19 @@
+/** What the parts of the store on etcd share. */
+import type { Clock } from "../../base/clock.ts"
+import type { Log } from "../../base/log.ts"
+import type { Gateway } from "./gateway.ts"
+import type { Keys } from "./layout.ts"
+
+export interface EtcdContext {
+  gateway: Gateway
+  keys: Keys
+  clusterId: string
+  /** Node id of this server. */
+  self: string
+  /** TTL of its lease, from which the timeouts follow. */
+  leaseMs: number
+  clock: Clock
+  log: Log
+  /** A key that was missing or changed has been replaced. */
+  onRepaired(damage: string): void
+}

@@ -1,0 +1,195 @@
+/** A client of etcd's JSON gateway. Keys and values are base64 there, 64-bit numbers strings, and zeros omitted. */
+import { asOvlError, messageOf, type OvlError } from "../../base/errors.ts"
+import { parseJsonOrNull } from "../../base/json.ts"
+import { SharedTasks } from "../../base/keyed-queue.ts"
+import { allFailed, isOutage, requestFailed } from "./errors.ts"
+import type { EtcdCredentials, EtcdSettings } from "./settings.ts"
+
+/** etcd counts as slow when so many reads, or so many writes, in a row take this long. */
+const SLOW_REQUESTS = 3
+export const SLOW_REQUEST_MS = 200
+/** Length of an answer that an error message quotes. */
+const QUOTE_MAX_CHARS = 200
+/** Answers to a request that was not executed because its token is missing or outdated. */
+const NEEDS_LOGIN = /invalid auth token|user name is empty|revision of auth store is old/
+
+/** One key, or the keys from the first up to but not including the second. */
+export type KeyRange = string | readonly [string, string]
+
+export interface KeyValue {
+  key: string
+  value: Buffer
+  modRevision: string
+  /** Undefined for a key without a lease. */
+  lease: string | undefined
+}
+
+interface WireKeyValue {
+  key: string
+  value?: string
+  mod_revision: string
+  lease?: string
+}
+
+interface Answer {
+  header: { cluster_id: string; revision: string }
+  kvs?: WireKeyValue[]
+  succeeded?: boolean
+}
+
+const base64 = (data: string | Uint8Array): string => (typeof data === "string" ? Buffer.from(data) : data).toBase64()
+const wireRange = (keys: KeyRange) =>
+  typeof keys === "string" ? { key: base64(keys) } : { key: base64(keys[0]), range_end: base64(keys[1]) }
+
+// Compares and operations of a transaction. A missing key has revision 0 and lease 0, and equals no value.
+export const valueIs = (key: string, value: string) => ({ ...wireRange(key), target: "VALUE", value: base64(value) })
+export const revisionIs = (keys: KeyRange, mod_revision = "0") => ({ ...wireRange(keys), target: "MOD", mod_revision })
+export const leaseIs = (key: string, lease: string) => ({ ...wireRange(key), target: "LEASE", lease })
+export const not = (compare: object) => ({ ...compare, result: "NOT_EQUAL" })
+export const remove = (keys: KeyRange) => ({ request_delete_range: wireRange(keys) })
+export const put = (key: string, value: string | Uint8Array, lease?: string) => ({
+  request_put: { key: base64(key), value: base64(value), lease },
+})
+
+export class Gateway {
+  readonly #settings: EtcdSettings
+  readonly #timeoutMs: number
+  readonly #closed = new AbortController()
+  readonly #logins = new SharedTasks<void>()
+  /** By path, the number of slow requests in a row. */
+  readonly #slowRequests = new Map<string, number>()
+  #credentials: EtcdCredentials | null = null
+  #token: string | null = null
+  /** The member that is asked first. */
+  #current = 0
+
+  /** `timeoutMs` is for one request to one member. */
+  constructor(settings: EtcdSettings, timeoutMs: number) {
+    this.#settings = settings
+    this.#timeoutMs = timeoutMs
+  }
+
+  get isSlow(): boolean {
+    return [...this.#slowRequests.values()].some((count) => count >= SLOW_REQUESTS)
+  }
+
+  /** A linearizable read. */
+  async range(keys: KeyRange, options: { limit?: number; keys_only?: boolean } = {}) {
+    const { header, kvs = [] } = await this.call("kv/range", { ...wireRange(keys), ...options })
+    return { etcdId: header.cluster_id, revision: header.revision, found: kvs.map(fromWire) }
+  }
+
+  /** Resolves with whether all compares held. */
+  async transact(compare: object[], success: object[], attempts?: number): Promise<boolean> {
+    return (await this.call("kv/txn", { compare, success }, attempts)).succeeded === true
+  }
+
+  /**
+   * Asks one member after the other, so the request must be safe to repeat. Rejects with `etcd_unreachable` or
+   * `etcd_no_quorum`, and at once with `etcd_refused` or `etcd_full`.
+   */
+  call<T = Answer>(path: string, body: object, attempts?: number): Promise<T> {
+    return this.#failOver(attempts, async (url) => {
+      const startedAt = performance.now()
+      const text = await (await this.#post(url, path, body, this.#timeoutMs)).text()
+      const isSlow = performance.now() - startedAt >= SLOW_REQUEST_MS
+      if (path.startsWith("kv/")) this.#slowRequests.set(path, isSlow ? (this.#slowRequests.get(path) ?? 0) + 1 : 0)
+      return resultOf<T>(url, text)
+    })
+  }
+
+  /** The text of `/metrics`. Unlike the status call, it has the quota in every version, and needs no root user. */
+  metrics(): Promise<string> {
+    return this.#failOver(undefined, async (url) => (await this.#fetch(url, "metrics", null, this.#timeoutMs)).text())
+  }
+
+  /** Yields nothing once the watch exists, then the keys that are put. Throws after `lifetimeMs` at the latest. */
+  async *watch(keys: KeyRange, lifetimeMs: number): AsyncGenerator<KeyValue[]> {
+    const url = this.#settings.endpoints[this.#current]!
+    const request = { create_request: { ...wireRange(keys), filters: ["NODELETE"] } }
+    const { body } = await this.#post(url, "watch", request, lifetimeMs)
+    let rest = ""
+    for await (const chunk of body!) {
+      const lines = Buffer.from(chunk).toString("latin1").split("\n")
+      lines[0] = rest + lines[0]
+      rest = lines.pop()!
+      for (const line of lines) {
+        const { canceled, events = [] } = resultOf<{ canceled?: boolean; events?: { kv: WireKeyValue }[] }>(url, line)
+        if (canceled) return
+        yield events.map(({ kv }) => fromWire(kv))
+      }
+    }
+  }
+
+  /** Ends all requests. */
+  close(): void {
+    this.#closed.abort()
+  }
+
+  async #failOver<T>(attempts: number | undefined, ask: (url: string) => Promise<T>): Promise<T> {
+    const { endpoints } = this.#settings
+    const errors: OvlError[] = []
+    for (let at = this.#current; errors.length < (attempts ?? endpoints.length); at = (at + 1) % endpoints.length) {
+      try {
+        return await ask(endpoints[at]!)
+      } catch (thrown) {
+        const error = asOvlError(thrown)
+        errors.push(error.code === "internal" ? requestFailed(endpoints[at]!, 0, messageOf(thrown)) : error)
+        this.#credentials = null
+        if (this.#current === at) this.#current = (at + 1) % endpoints.length
+        if (!isOutage(errors.at(-1)!)) throw error
+      }
+    }
+    throw allFailed(errors)
+  }
+
+  async #post(url: string, path: string, body: object, timeoutMs: number): Promise<Response> {
+    const send = () => this.#fetch(url, `v3/${path}`, body, timeoutMs)
+    try {
+      return await send()
+    } catch (thrown) {
+      if (!NEEDS_LOGIN.test(messageOf(thrown))) throw thrown
+      this.#token = null
+      const { login } = this.#settings.credentials?.() ?? {}
+      if (!login) throw thrown
+      await this.#logins.run(url, async () => {
+        const answer = await this.#fetch(url, "v3/auth/authenticate", login, this.#timeoutMs)
+        this.#token = resultOf<{ token: string }>(url, await answer.text()).token
+      })
+      return send()
+    }
+  }
+
+  async #fetch(url: string, path: string, body: object | null, timeoutMs: number): Promise<Response> {
+    this.#credentials ??= this.#settings.credentials?.() ?? {}
+    const response = await fetch(`${url}/${path}`, {
+      ...(body && { method: "POST", body: JSON.stringify(body) }),
+      // With `hasleader`, a member without a leader says so instead of letting the request wait.
+      headers: { "Grpc-Metadata-hasleader": "true", ...(this.#token && { Authorization: this.#token }) },
+      tls: this.#credentials.tls,
+      proxy: false,
+      redirect: "error",
+      signal: AbortSignal.any([this.#closed.signal, AbortSignal.timeout(timeoutMs)]),
+    })
+    if (response.ok) return response
+    throw requestFailed(url, response.status, reasonIn(await response.text()))
+  }
+}
+
+/** The answer of a streaming call is in `result`; its error may come with status 200. */
+function resultOf<T>(url: string, text: string): T {
+  const json = parseJsonOrNull(text) as { result?: { header?: object }; header?: object } | null
+  const result = json?.result ?? json
+  if (!result?.header) throw requestFailed(url, 0, reasonIn(text))
+  return result as T
+}
+
+function reasonIn(text: string): string {
+  const json = parseJsonOrNull(text) as { message?: string; error?: { message?: string } } | null
+  return json?.message ?? json?.error?.message ?? text.trim().slice(0, QUOTE_MAX_CHARS)
+}
+
+function fromWire({ key, value = "", mod_revision, lease }: WireKeyValue): KeyValue {
+  const name = Buffer.from(key, "base64").toString()
+  return { key: name, value: Buffer.from(value, "base64"), modRevision: mod_revision, lease }
+}

@@ -1,0 +1,187 @@
+/** ovl's keys in etcd, and the formats of their values. docs/development/internals/etcd.md has the table. */
+import * as z from "zod"
+import { ByteReader, ByteWriter, getUint48, setUint48 } from "../../base/bytes.ts"
+import { parseJson } from "../../base/json.ts"
+import { tooNew } from "../replicated/raft-rows.ts"
+import type { Gateway, KeyValue } from "./gateway.ts"
+
+export const FORMAT = 1
+/** Size of the part of a batch in one record: far below etcd's 1.5 MiB, because records are read in pages. */
+const RECORD_PART_MAX_BYTES = 262_144
+
+export function keysOf(prefix: string) {
+  const root = `${prefix}/@`
+  const digits = (number: number) => String(number).padStart(16, "0")
+  const folder = (name: string) => [`${root}${name}/`, `${root}${name}0`] as const
+  return {
+    prefix,
+    all: [root, `${prefix}/A`] as const,
+    log: folder("log"),
+    record: (number: number) => `${root}log/${digits(number)}`,
+    meta: folder("meta"),
+    owner: `${root}meta/cluster`,
+    head: `${root}meta/head`,
+    servers: folder("meta/servers"),
+    server: (nodeId: string) => `${root}meta/servers/${nodeId}`,
+    snapshot: `${root}meta/snapshot`,
+    states: folder("state"),
+    state: (id: string) => folder(`state/${id}`),
+    chunk: (id: string, number: number) => `${root}state/${id}/${digits(number)}`,
+  }
+}
+export type Keys = ReturnType<typeof keysOf>
+
+/** A record of the log. `chain` is a hash of it and of all before it. */
+export interface RecordId {
+  record: number
+  chain: string
+}
+
+/** The end of a batch in the log. */
+const positionSchema = z.object({
+  /** Chosen when the prefix is claimed. */
+  logId: z.string(),
+  record: z.int(),
+  chain: z.string(),
+  /** The last entry, and the size of all records up to here. */
+  index: z.int(),
+  bytes: z.int(),
+  term: z.int(),
+  /** The server that was elected for the term, and its lease. */
+  leader: z.string(),
+  lease: z.string(),
+})
+export type Position = z.infer<typeof positionSchema>
+
+export function firstPosition(logId: string): Position {
+  return { logId, record: 0, chain: logId, index: 0, bytes: 0, term: 0, leader: "", lease: "" }
+}
+
+const ownerSchema = z.object({ format: z.int(), clusterId: z.string(), logId: z.string() })
+const snapshotSchema = z.object({ id: z.string(), chunks: z.int(), position: positionSchema })
+export type Snapshot = z.infer<typeof snapshotSchema>
+
+const HASH_CHARS = 16
+
+/** Detects damage, not forgery. */
+function hashOf(data: string | Uint8Array, seed = 0n): string {
+  return Bun.hash.xxHash64(data, seed).toString(16).padStart(HASH_CHARS, "0")
+}
+
+/** JSON with a hash in front, so that a change by hand shows. */
+export function sealed(value: object): string {
+  const json = JSON.stringify(value)
+  return `${hashOf(json)} ${json}`
+}
+
+function unsealed<T>(schema: z.ZodType<T>, found: KeyValue | undefined): T | null {
+  const text = found?.value.toString() ?? ""
+  const json = text.slice(HASH_CHARS + 1)
+  return text === `${hashOf(json)} ${json}` ? parseJson(schema, json) : null
+}
+
+const headSchema = z.object({ record: z.int(), chain: z.string() })
+export const headValue = ({ record, chain }: RecordId): string => sealed({ record, chain })
+
+/** The small keys at one revision. A value that is missing or damaged is null. Throws `log_too_new`. */
+export async function readOverview(gateway: Gateway, keys: Keys) {
+  const { etcdId, found } = await gateway.range(keys.meta)
+  const byKey = new Map(found.map((each) => [each.key, each]))
+  const owner = unsealed(ownerSchema, byKey.get(keys.owner))
+  if (owner && owner.format !== FORMAT) throw tooNew(`prefix ${keys.prefix} in etcd`)
+  const [folder] = keys.servers
+  const servers = found.flatMap(({ key, lease }) =>
+    lease && key.startsWith(folder) ? [[key.slice(folder.length), lease] as const] : [],
+  )
+  return {
+    etcdId,
+    owner,
+    head: unsealed(headSchema, byKey.get(keys.head)),
+    snapshot: unsealed(snapshotSchema, byKey.get(keys.snapshot)),
+    /** Leases by node id. */
+    servers: new Map(servers),
+    revisionOf: (key: string) => byKey.get(key)?.modRevision,
+  }
+}
+export type Overview = Awaited<ReturnType<typeof readOverview>>
+
+/** A chunk of a snapshot has a hash of itself and of its key in front. */
+export function encodeChunk(key: string, chunk: Uint8Array): Buffer {
+  return Buffer.concat([Buffer.from(hashOf(chunk, Bun.hash.xxHash64(key))), chunk])
+}
+
+/** Null for a damaged value. */
+export function decodeChunk(key: string, value: Buffer): Uint8Array | null {
+  const chunk = value.subarray(HASH_CHARS)
+  return value.equals(encodeChunk(key, chunk)) ? chunk : null
+}
+
+// A record: its chain, the chain before it, u48 number, u8 flags, and a part of a batch.
+const NUMBER_AT = 2 * HASH_CHARS
+const FLAGS_AT = NUMBER_AT + 6
+const [FIRST_PART, LAST_PART] = [1, 2]
+
+export interface LogRecord extends RecordId {
+  previous: string
+  isFirst: boolean
+  isLast: boolean
+  part: Uint8Array
+  value: Uint8Array
+}
+
+/** The records that hold a batch, to follow `after`. */
+export function* recordsOf(batch: Uint8Array, after: RecordId): Generator<LogRecord> {
+  for (let at = 0, before = after; at < batch.length; at += RECORD_PART_MAX_BYTES) {
+    const part = batch.subarray(at, at + RECORD_PART_MAX_BYTES)
+    const value = Buffer.allocUnsafe(FLAGS_AT + 1 + part.length)
+    value.write(before.chain, HASH_CHARS, "latin1")
+    setUint48(value, NUMBER_AT, before.record + 1)
+    value[FLAGS_AT] = (at === 0 ? FIRST_PART : 0) | (at + part.length === batch.length ? LAST_PART : 0)
+    value.set(part, FLAGS_AT + 1)
+    value.write(hashOf(value.subarray(HASH_CHARS)), 0, "latin1")
+    const record = decodeRecord(value)!
+    before = record
+    yield record
+  }
+}
+
+/** Null for a damaged value. */
+export function decodeRecord(value: Buffer): LogRecord | null {
+  const chain = value.toString("latin1", 0, HASH_CHARS)
+  if (value.length <= FLAGS_AT || chain !== hashOf(value.subarray(HASH_CHARS))) return null
+  return {
+    record: getUint48(value, NUMBER_AT),
+    chain,
+    previous: value.toString("latin1", HASH_CHARS, NUMBER_AT),
+    isFirst: (value[FLAGS_AT]! & FIRST_PART) !== 0,
+    isLast: (value[FLAGS_AT]! & LAST_PART) !== 0,
+    part: value.subarray(FLAGS_AT + 1),
+    value,
+  }
+}
+
+/** What is appended at once: commands, or the leader of the next term. */
+export interface Batch {
+  commands: Uint8Array[]
+  elected?: Pick<Position, "leader" | "lease">
+}
+
+const [COMMANDS, ELECTION] = [1, 2]
+
+export function encodeBatch({ commands, elected }: Batch): Uint8Array {
+  const to = new ByteWriter(256)
+  to.uint8(elected ? ELECTION : COMMANDS)
+  if (elected) for (const text of [elected.leader, elected.lease]) to.text(text)
+  else to.list(commands, (_, command) => to.bytes(command))
+  return to.done()
+}
+
+/** An election is one entry without a command, as in Raft. Throws `log_too_new`. */
+export function decodeBatch(bytes: Uint8Array): Batch {
+  const unknown = () => tooNew("a record in etcd")
+  const from = new ByteReader(bytes, unknown)
+  const kind = from.uint8()
+  if (kind === COMMANDS) return { commands: from.list(4, () => from.bytes()) }
+  if (kind === ELECTION) return { commands: [new Uint8Array()], elected: { leader: from.text(), lease: from.text() } }
+  throw unknown()
+}

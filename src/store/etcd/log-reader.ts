@@ -1,0 +1,193 @@
+/** Brings the local copy up to the end of the log in etcd, and refuses a log that does not continue it. */
+import { asOvlError, type OvlError } from "../../base/errors.ts"
+import { coalesced } from "../../base/keyed-queue.ts"
+import type { EtcdContext } from "./context.ts"
+import { damaged, prefixUsed, rewound } from "./errors.ts"
+import { put, revisionIs } from "./gateway.ts"
+import {
+  decodeBatch,
+  decodeRecord,
+  FORMAT,
+  firstPosition,
+  headValue,
+  type LogRecord,
+  type Overview,
+  type RecordId,
+  readOverview,
+  sealed,
+} from "./layout.ts"
+import type { LocalCopy } from "./local-copy.ts"
+import { readChunks, readRecords } from "./reads.ts"
+
+/** What etcd needs for a record besides its value, roughly. */
+const RECORD_OVERHEAD_BYTES = 256
+/** A watch is replaced after this time, because a broken one may just be silent. */
+const WATCH_LIFETIME_MS = 15_000
+
+export class LogReader {
+  /** The last record that was read. It is beyond the copy's position while a batch is incomplete. */
+  tip: RecordId
+  /** Of the last `sync` that succeeded, and its time. */
+  overview: Overview | null = null
+  syncedAt: number | null = null
+  /** The error of the last `sync`. */
+  fault: OvlError | null = null
+  isLoadingSnapshot = false
+  readonly #context: EtcdContext
+  readonly #copy: LocalCopy
+  readonly #onChange: () => void
+  #parts: Uint8Array[] = []
+  /** While set, the copy has changes that etcd lacks, and no snapshot may replace it. */
+  #rewind: OvlError | null = null
+  #isWatching = false
+  /** Resolves when reads show all that etcd had at the call. */
+  readonly sync = coalesced(() => this.#sync())
+
+  /** `onChange` is called after each `sync` and each election. */
+  constructor(context: EtcdContext, copy: LocalCopy, onChange: () => void) {
+    this.#context = context
+    this.#copy = copy
+    this.#onChange = onChange
+    this.tip = copy.position
+  }
+
+  /** Takes a record if it is the next one. A batch that was left incomplete is dropped when the next begins. */
+  accept(record: LogRecord): void {
+    if (record.previous !== this.tip.chain || this.isLoadingSnapshot) return
+    const parts = [...(record.isFirst ? [] : this.#parts), record.part]
+    if (record.isLast) this.#append(parts.length === 1 ? record.part : Buffer.concat(parts), record)
+    else this.tip = record
+    this.#parts = record.isLast ? [] : parts
+  }
+
+  /** Takes records as etcd sends them, while `isWanted`. Only saves time: `sync` finds whatever a watch misses. */
+  async watch(isWanted: () => boolean): Promise<void> {
+    if (this.#isWatching || !isWanted()) return
+    this.#isWatching = true
+    const { gateway, keys, log } = this.#context
+    try {
+      for await (const changed of gateway.watch([keys.log[0], keys.meta[1]], WATCH_LIFETIME_MS)) {
+        if (!isWanted()) break
+        let isComplete = changed.length > 0
+        for (const { key, value } of changed) {
+          const record = key < keys.log[1] ? decodeRecord(value) : null
+          if (record) this.accept(record)
+          isComplete &&= record ? record.record <= this.tip.record : key === keys.head
+        }
+        await (isComplete ? this.#copy.settled() : this.sync())
+      }
+    } catch (thrown) {
+      log.debug("watch of etcd ended", { why: asOvlError(thrown).message })
+    }
+    this.#isWatching = false
+  }
+
+  #append(bytes: Uint8Array, { record, chain }: RecordId): void {
+    const { commands, elected } = decodeBatch(bytes)
+    const before = this.#copy.position
+    this.tip = { record, chain }
+    const position = {
+      ...before,
+      ...this.tip,
+      ...(elected && { ...elected, term: before.term + 1 }),
+      index: before.index + commands.length,
+      bytes: before.bytes + bytes.length + RECORD_OVERHEAD_BYTES,
+    }
+    this.#copy.append(position, commands)
+    if (elected) this.#onChange()
+  }
+
+  async #sync(): Promise<void> {
+    try {
+      this.overview = await this.#follow()
+      this.syncedAt = this.#context.clock.monotonic()
+      this.fault = this.#rewind = null
+    } catch (thrown) {
+      this.fault = asOvlError(thrown, "cannot read from etcd")
+      if (this.fault.code === "etcd_rewound") this.#rewind = this.fault
+      throw this.fault
+    } finally {
+      this.#onChange()
+    }
+  }
+
+  async #follow(): Promise<Overview> {
+    const { gateway, keys } = this.#context
+    // Records that arrive during the read may be newer than its answer.
+    const known = this.tip
+    const overview = await readOverview(gateway, keys)
+    const { owner, head, snapshot } = overview
+    if (owner) this.#checkOwner(owner)
+    if (!owner || !head || !mayContinue(head, known)) return this.#repair(overview).then(() => this.#follow())
+    try {
+      await this.#catchUp(head.record, overview)
+    } catch (thrown) {
+      // The leader may have written a snapshot meanwhile, and deleted what it replaces.
+      if (!isDamage(thrown) || (await readOverview(gateway, keys)).snapshot?.id === snapshot?.id) throw thrown
+      return this.#follow()
+    }
+    return overview
+  }
+
+  #checkOwner({ clusterId, logId }: { clusterId: string; logId: string }): void {
+    const { prefix } = this.#context.keys
+    if (clusterId !== this.#context.clusterId) throw prefixUsed(prefix, `cluster ${clusterId}`)
+    if (this.#copy.position.logId === "") this.tip = this.#copy.position = firstPosition(logId)
+    if (this.#copy.position.logId !== logId) throw prefixUsed(prefix, "another restore of this cluster")
+  }
+
+  async #catchUp(last: number, { snapshot }: Overview): Promise<void> {
+    try {
+      return await this.#readUpTo(last)
+    } catch (thrown) {
+      if (!isDamage(thrown)) throw thrown
+      if (this.#rewind || !snapshot || snapshot.position.record <= this.tip.record) throw this.#rewind ?? thrown
+    }
+    const { position } = snapshot
+    this.#context.log.info("loading a snapshot from etcd", { from: this.#copy.position.index, to: position.index })
+    this.isLoadingSnapshot = true
+    try {
+      await this.#copy.install(position, readChunks(this.#context, snapshot))
+      this.tip = position
+    } finally {
+      this.isLoadingSnapshot = false
+    }
+    await this.#readUpTo(last)
+  }
+
+  async #readUpTo(last: number): Promise<void> {
+    for await (const record of readRecords(this.#context, this.tip, last)) {
+      this.accept(record)
+      await this.#copy.settled()
+    }
+    await this.#copy.settled()
+  }
+
+  /** Writes the owner and the head again, if the log in etcd has this server's last record and no gap after it. */
+  async #repair({ owner, head, revisionOf }: Overview): Promise<void> {
+    const { gateway, keys, clusterId } = this.#context
+    const damage = damaged(owner ? keys.head : keys.owner)
+    const known = this.tip
+    const [own] = (await gateway.range(keys.record(known.record))).found
+    if (!own || decodeRecord(own.value)?.chain !== known.chain) throw owner && head ? rewound(known.record) : damage
+    await this.#readUpTo(Number.POSITIVE_INFINITY).catch((thrown) => isDamage(thrown) || Promise.reject(thrown))
+    const { tip } = this
+    const unchanged = [keys.owner, keys.head].map((key) => revisionIs(key, revisionOf(key)))
+    const isLast = revisionIs([keys.record(tip.record + 1), keys.log[1]])
+    const ownerValue = sealed({ format: FORMAT, clusterId, logId: this.#copy.position.logId })
+    if (
+      !(await gateway.transact([...unchanged, isLast], [put(keys.owner, ownerValue), put(keys.head, headValue(tip))]))
+    )
+      throw damage
+    this.#context.onRepaired(damage.message)
+  }
+}
+
+/** Whether a log that ends at `head` can have the record `known`. If it is longer, the next record tells. */
+function mayContinue(head: RecordId, known: RecordId): boolean {
+  return known.record === 0 || head.record > known.record || head.chain === known.chain
+}
+
+function isDamage(thrown: unknown): boolean {
+  return asOvlError(thrown).code === "etcd_damaged"
+}

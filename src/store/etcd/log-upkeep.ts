@@ -1,0 +1,154 @@
+/**
+ * The leader's work on the keys in etcd: writes snapshots, deletes old records, and keeps reading all that a server with
+ * an empty store would need. If any of that is damaged, a new snapshot replaces it.
+ */
+import { asOvlError, type OvlError } from "../../base/errors.ts"
+import { randomHex } from "../../base/random.ts"
+import { takeTurn } from "../../linux/slices.ts"
+import { systemRandom } from "../../linux/system-clock.ts"
+import { leaderChanged } from "../errors.ts"
+import { exportStateChunkSteps, STATE_PIECE_MAX_BYTES, type StateChunk } from "../replicated/state-chunks.ts"
+import type { ReadTables } from "../tables/tables.ts"
+import type { EtcdContext } from "./context.ts"
+import { damaged, isOutage } from "./errors.ts"
+import { leaseIs, put, remove } from "./gateway.ts"
+import { encodeChunk, firstPosition, type Snapshot, sealed } from "./layout.ts"
+import type { LocalCopy } from "./local-copy.ts"
+import type { LogReader } from "./log-reader.ts"
+import { readChunks, readRecords } from "./reads.ts"
+
+/** A snapshot is due when the records since the last one are larger than this, and than that snapshot. */
+const SNAPSHOT_AFTER_BYTES = 4_194_304
+/** Read by one step of the check. */
+const CHECK_STEP_BYTES = 131_072
+const DELETE_SLICE_RECORDS = 1_000
+
+type Write = (...operations: object[]) => Promise<void>
+
+export class LogUpkeep {
+  snapshotsWritten = 0
+  /** Why etcd has refused the last step. */
+  refusal: OvlError | null = null
+  #check: AsyncGenerator<number> | null = null
+  /** Bytes that the check may still read in this step. */
+  #allowance = 0
+  #notBefore = 0
+  #hadSnapshot = false
+
+  constructor(
+    private readonly context: EtcdContext,
+    private readonly reader: LogReader,
+    private readonly copy: LocalCopy,
+  ) {}
+
+  /** Size of the records since the last snapshot. */
+  get logBytes(): number {
+    return this.copy.position.bytes - (this.reader.overview?.snapshot?.position.bytes ?? 0)
+  }
+
+  /** Call regularly. `lease`: that of this server as the leader; null on the others. */
+  async step(lease: string | null): Promise<void> {
+    const { clock, leaseMs, log } = this.context
+    if (lease === null) this.#check = this.refusal = null
+    if (lease === null || (this.refusal && clock.monotonic() < this.#notBefore)) return
+    const snapshot = this.reader.overview?.snapshot ?? null
+    this.#hadSnapshot ||= snapshot !== null
+    try {
+      const damage = await this.#checkSome(snapshot)
+      const isDue = this.logBytes > Math.max(SNAPSHOT_AFTER_BYTES, (snapshot?.chunks ?? 0) * STATE_PIECE_MAX_BYTES)
+      if (damage || isDue) await this.#replace(snapshot, lease)
+      if (damage) this.context.onRepaired(damage.message)
+      this.refusal = null
+    } catch (thrown) {
+      const error = asOvlError(thrown, "cannot write a snapshot to etcd")
+      log.debug("upkeep of etcd's log failed, will retry", { why: error.message })
+      this.#check = null
+      this.#notBefore = clock.monotonic() + leaseMs
+      if (!isOutage(error) && error.code !== "leader_changed") this.refusal = error
+    }
+  }
+
+  /** Returns the damage that it has found. Between two passes it pauses for the TTL of a lease. */
+  async #checkSome(snapshot: Snapshot | null): Promise<OvlError | null> {
+    const { clock, keys, leaseMs } = this.context
+    if (!snapshot && this.#hadSnapshot) return damaged(keys.snapshot)
+    if (clock.monotonic() < this.#notBefore) return null
+    const check = this.#check ?? this.#readAll(snapshot)
+    this.#check = check
+    try {
+      for (this.#allowance += CHECK_STEP_BYTES; this.#allowance > 0; ) {
+        const { done, value: bytes } = await check.next()
+        this.#allowance = done ? 0 : this.#allowance - bytes
+        if (!done) continue
+        this.#check = null
+        this.#notBefore = clock.monotonic() + leaseMs
+      }
+      return null
+    } catch (thrown) {
+      const error = asOvlError(thrown)
+      this.#allowance = 0
+      if (error.code !== "etcd_damaged") throw error
+      return error
+    }
+  }
+
+  async *#readAll(snapshot: Snapshot | null): AsyncGenerator<number> {
+    const { logId, record: last } = this.copy.position
+    if (snapshot) for await (const chunk of readChunks(this.context, snapshot)) yield chunk.length
+    const from = snapshot?.position ?? firstPosition(logId)
+    for await (const { value } of readRecords(this.context, from, last)) yield value.length
+  }
+
+  /** The records since the former snapshot stay, so that a server that lags a little needs none. */
+  async #replace(former: Snapshot | null, lease: string): Promise<void> {
+    const { gateway, keys, self, log } = this.context
+    const write: Write = async (...operations) => {
+      if (!(await gateway.transact([leaseIs(keys.server(self), lease)], operations))) throw leaderChanged()
+    }
+    const removeStatesExcept = (id: string) => {
+      const [from, to] = keys.state(id)
+      return [remove([keys.states[0], from]), remove([to, keys.states[1]])]
+    }
+    // etcd may have gone back to an older state, which this server must report instead of writing over it. And an
+    // attempt whose answer was lost may have replaced the snapshot.
+    await this.reader.sync()
+    if (this.reader.overview?.snapshot?.id !== former?.id) throw leaderChanged()
+    await write(...removeStatesExcept(former?.id ?? ""))
+    const snapshot = await this.#writeState(write)
+    await write(put(keys.snapshot, sealed(snapshot)), ...removeStatesExcept(snapshot.id))
+    this.#check = null
+    this.snapshotsWritten++
+    log.debug("snapshot written to etcd", { index: snapshot.position.index, chunks: snapshot.chunks })
+    await this.reader.sync()
+    const old = [keys.log[0], keys.record(former?.position.record ?? 0)] as const
+    for (;;) {
+      const last = (await gateway.range(old, { limit: DELETE_SLICE_RECORDS, keys_only: true })).found.at(-1)
+      if (!last) return
+      await write(remove([old[0], `${last.key}\0`]))
+    }
+  }
+
+  async #writeState(write: Write): Promise<Snapshot> {
+    while (!this.copy.isApplied) await this.copy.settled()
+    const snapshot = { id: randomHex(systemRandom, 16), chunks: 0, position: this.copy.position }
+    const { tables, release } = this.copy.state.memtables.pin()
+    try {
+      for (let cursor: string | null = ""; cursor !== null; snapshot.chunks++) {
+        const { bytes, next }: StateChunk = await exportChunk(tables, cursor)
+        const key = this.context.keys.chunk(snapshot.id, snapshot.chunks)
+        await write(put(key, encodeChunk(key, bytes)))
+        cursor = next
+      }
+      return snapshot
+    } finally {
+      release()
+    }
+  }
+}
+
+async function exportChunk(tables: ReadTables, cursor: string): Promise<StateChunk> {
+  for (const steps = exportStateChunkSteps(() => tables, cursor); ; await takeTurn()) {
+    const step = steps.next()
+    if (step.done) return step.value
+  }
+}

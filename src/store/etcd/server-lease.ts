@@ -1,0 +1,70 @@
+/** This server's lease in etcd, and the key that shows it to the others. A leader leads only as long as both exist. */
+import { Timer } from "../../base/clock.ts"
+import { messageOf } from "../../base/errors.ts"
+import type { EtcdContext } from "./context.ts"
+import { put } from "./gateway.ts"
+
+const RENEWALS_PER_TTL = 10
+
+export class ServerLease {
+  /** Null also from the time on at which etcd may have let it expire. */
+  id: string | null = null
+  readonly #context: EtcdContext
+  readonly #onLost: () => void
+  readonly #renewal: Timer
+  readonly #expiry: Timer
+
+  constructor(context: EtcdContext, onLost: () => void) {
+    this.#context = context
+    this.#onLost = onLost
+    this.#renewal = new Timer(context.clock, () => this.#renew())
+    this.#expiry = new Timer(context.clock, () => this.drop())
+    this.#renewal.repeat(context.leaseMs / RENEWALS_PER_TTL)
+  }
+
+  /** Takes a new lease. Revokes `earlier`, which this server's key has now, so that nobody waits for its expiry. */
+  async acquire(earlier: string | undefined): Promise<void> {
+    const { gateway, keys, self, leaseMs, clock } = this.#context
+    this.drop()
+    if (earlier) await this.#revoke(earlier)
+    const startedAt = clock.monotonic()
+    const { ID } = await gateway.call<{ ID: string }>("lease/grant", { TTL: leaseMs / 1_000 })
+    await gateway.transact([], [put(keys.server(self), "", ID)])
+    this.id = ID
+    this.#expiry.set(startedAt + leaseMs - clock.monotonic())
+  }
+
+  /** Stops to use and to renew the lease. */
+  drop(): void {
+    if (this.id === null) return
+    this.id = null
+    this.#expiry.cancel()
+    this.#onLost()
+  }
+
+  async close(): Promise<void> {
+    const { id } = this
+    this.#renewal.close()
+    this.drop()
+    if (id) await this.#revoke(id)
+  }
+
+  /** If this fails, the lease expires. */
+  async #revoke(id: string): Promise<void> {
+    const { gateway, log } = this.#context
+    await gateway
+      .call("lease/revoke", { ID: id })
+      .catch((why) => log.debug("lease not revoked", { why: messageOf(why) }))
+  }
+
+  async #renew(): Promise<void> {
+    const { gateway, leaseMs, clock } = this.#context
+    const { id } = this
+    if (id === null) return
+    const startedAt = clock.monotonic()
+    const answer = await gateway.call<{ TTL?: string }>("lease/keepalive", { ID: id }).catch(() => null)
+    if (answer === null || id !== this.id) return
+    if (Number(answer.TTL) > 0) this.#expiry.set(startedAt + leaseMs - clock.monotonic())
+    else this.drop()
+  }
+}
