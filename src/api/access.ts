@@ -46,13 +46,14 @@ export interface AccessRequest {
 
 /**
  * Refuses requests that a web page of another site could have sent through a local browser: a Host that is a name other
- * than `localhost` (DNS rebinding), or an Origin other than the listener's own. Errors: host_refused, origin_refused
- * (forbidden).
+ * than `localhost` (DNS rebinding), or an Origin other than the listener's own. Any Host is accepted where `authorize`
+ * insists on a valid token: over TLS, and with a token for the API. Errors: host_refused, origin_refused (forbidden).
  */
-export function refuseCrossSite(listener: Listener, headers: Headers): void {
+export function refuseCrossSite(listener: Listener, target: string, headers: Headers): void {
   if (listener.kind !== "tcp") return
   const host = headers.get("host") ?? ""
-  if (host !== acceptedHost && !isAddressOrLoopbackName(host)) {
+  if (host === acceptedHost || isAddressOrLoopbackName(host)) acceptedHost = host
+  else if (listener.scheme !== "https" && !isRestrictedToken(presentedToken({ target, headers }) ?? "")) {
     throw new OvlError(
       "host_refused",
       `request refused: Host ${JSON.stringify(host)} is neither an address nor localhost`,
@@ -62,7 +63,6 @@ export function refuseCrossSite(listener: Listener, headers: Headers): void {
       },
     )
   }
-  acceptedHost = host
   const origin = headers.get("origin")
   if (origin !== null && !isOwnOrigin(origin, listener.scheme, host)) {
     throw new OvlError("origin_refused", `request refused: Origin ${JSON.stringify(origin)} is not this host`, {
@@ -185,5 +185,5 @@ function isOwnOrigin(origin: string, scheme: string, host: string): boolean {
   if (!URL.canParse(origin)) return false
   const url = new URL(origin)
   // The URL parser removes a default port, so the Host is parsed the same way.
-  return url.protocol === `${scheme}:` && url.origin === origin && url.host === new URL(`${scheme}://${host}/`).host
+  return url.protocol === `${scheme}:` && url.origin === origin && url.host === URL.parse(`${scheme}://${host}/`)?.host
 }

@@ -127,7 +127,7 @@ async function checkAccess(
 ): Promise<Caller> {
   const { method, headers } = request
   if (listener.kind === "peer" && !servedToClients) throw pathUnknown(method, pathOf(target))
-  refuseCrossSite(listener, headers)
+  refuseCrossSite(listener, target, headers)
   return authorize(listener, requirement, { method, target, headers, onToken: accepted }, node)
 }
 

@@ -34,6 +34,12 @@ export interface TlsIdentity {
   key: string
 }
 
+export interface TcpOptions {
+  tls?: TlsIdentity
+  /** A loopback address has the access rules of any other. */
+  requiresToken?: boolean
+}
+
 /** Practically unlimited, because Bun would close the connection without a response: the application checks the size. */
 const SERVER_BODY_MAX_BYTES = 2 ** 40
 
@@ -72,7 +78,11 @@ export async function listenUnix(app: Application, path: string): Promise<ApiLis
  * Listens on a TCP address. An address that is not loopback requires TLS. Errors: port_in_use (conflict),
  * address_unavailable, tls_missing (usage).
  */
-export function listenTcp(app: Application, address: HttpAddress, tls?: TlsIdentity): ApiListener {
+export function listenTcp(
+  app: Application,
+  address: HttpAddress,
+  { tls, requiresToken }: TcpOptions = {},
+): ApiListener {
   const { hostname, port, loopback } = address
   if (!loopback && !tls) {
     throw new OvlError(
@@ -84,7 +94,7 @@ export function listenTcp(app: Application, address: HttpAddress, tls?: TlsIdent
       },
     )
   }
-  const listener: Listener = { kind: "tcp", loopback, scheme: tls ? "https" : "http" }
+  const listener: Listener = { kind: "tcp", loopback: loopback && !requiresToken, scheme: tls ? "https" : "http" }
   try {
     // With `development: false`, Bun sets SO_REUSEPORT by default: two daemons could share a port.
     const shared = { idleTimeout: API_IDLE_TIMEOUT_S, reusePort: false, ...serveOptions(app, listener) }

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test"
-import type { Client } from "../client/client.ts"
+import type { Client, DaemonAddress } from "../client/client.ts"
 import { OvlError } from "../base/errors.ts"
 import { BrokenPipe } from "./io/io.ts"
 import { ovl } from "./testing.ts"
@@ -170,8 +170,8 @@ test("--socket before and after the command, and the default from the run direct
       cwd: () => "/",
       isRoot: false,
     }
-    const openClient = (socket: string) => {
-      seen.push(socket)
+    const openClient = (address: DaemonAddress) => {
+      seen.push("socket" in address ? address.socket : address.url)
       return Promise.reject(new OvlError("no_daemon", "no daemon", { kind: "unavailable" }))
     }
     expect(

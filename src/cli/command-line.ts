@@ -8,6 +8,7 @@ import { invocationOf, type Command, nameOf } from "./command.ts"
 import type { GivenOption } from "./option.ts"
 import { configKeys, type Configuration, loadConfiguration } from "./parse/config-file.ts"
 import { BaseContext, type Context, type Settings, type Runtime } from "./context.ts"
+import { daemonAddress, isRemote } from "./daemon-address.ts"
 import { GLOBAL_OPTIONS, type GlobalValues, socketOf } from "./global-options.ts"
 
 import { BrokenPipe } from "./io/io.ts"
@@ -70,11 +71,9 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   const own = resolveOptions(command.options, command, line.options, env, configuration, warn)
   const args = bindArguments(command, line, warn)
   await checkFormats(command, own, args)
-  const settings = {
-    ...settingsOf(globals.values as GlobalValues),
-    tenant: tenantOfCommand(command.path, globals, own),
-  }
-  const context = Object.assign(new BaseContext(runtime, settings, { ...globals.origins, ...own.origins }), {
+  const settings = { ...settingsOf(globals), tenant: tenantOfCommand(command.path, globals, own) }
+  const address = () => daemonAddress(runtime.io, globals)
+  const context = Object.assign(new BaseContext(runtime, settings, { ...globals.origins, ...own.origins }, address), {
     commandName: nameOf(command),
     options: own.values as Context["options"],
     sources: { ...globals.given, ...own.given },
@@ -83,11 +82,12 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   })
   for (const message of warnings) context.warn(message)
   try {
+    if (settings.isRemote) (await import("./remote.ts")).refuseLocalCommand(context)
     return (await command.run(context)) ?? 0
   } catch (thrown) {
     if (thrown instanceof BrokenPipe) return 0
     const { isOwnDaemonMissing, labsUnknown, withLabHint } = await import("./lab/no-daemon-hint.ts")
-    const mayBeLabs = runtime.io.isRoot && isOwnDaemonMissing(thrown, settings.socket)
+    const mayBeLabs = runtime.io.isRoot && !settings.isRemote && isOwnDaemonMissing(thrown, settings.socket)
     const { withVersionHint } = await import("./version-hint.ts")
     context.reportError(
       mayBeLabs ? withLabHint(thrown, await runtime.labs().catch(labsUnknown)) : await withVersionHint(thrown, context),
@@ -96,9 +96,11 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   }
 }
 
-function settingsOf(globals: GlobalValues): Settings {
+function settingsOf(options: ResolvedOptions): Settings {
+  const globals = options.values as GlobalValues
   return {
     socket: socketOf(globals),
+    isRemote: isRemote(options),
     runDir: globals["run-dir"],
     config: globals.config,
     json: globals.json,

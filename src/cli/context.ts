@@ -1,5 +1,5 @@
 /** The context of a running command: its options and arguments, the daemon's client, and functions for output. */
-import type { Client } from "../client/client.ts"
+import type { Client, DaemonAddress } from "../client/client.ts"
 import type { LabView } from "../lab/list.ts"
 import type { ArgumentTable, ArgumentValues, GivenOption, OptionTable, OptionValues, Origin } from "./option.ts"
 import type { Io } from "./io/io.ts"
@@ -11,6 +11,8 @@ import { withTenant } from "./tenant-option.ts"
 /** The values of the global options. */
 export interface Settings {
   socket: string
+  /** `--api-url` applies: `socket` and `runDir` are not those of the daemon. */
+  isRemote: boolean
   runDir: string
   /** Path of the configuration file, which may not exist. */
   config: string
@@ -27,7 +29,7 @@ export interface Runtime {
   io: Io
   now(): number
   sleep(ms: number): Promise<void>
-  openClient(socket: string): Promise<Client>
+  openClient(address: DaemonAddress): Promise<Client>
   /** The running labs of this machine; requires root. Errors: lab_inside. */
   labs(): Promise<readonly LabView[]>
 }
@@ -64,9 +66,15 @@ export class BaseContext {
   readonly errorStyle: Style
   readonly io: Io
   readonly #runtime: Runtime
+  readonly #address: () => Promise<DaemonAddress>
   #client: Promise<Client> | undefined
 
-  constructor(runtime: Runtime, settings: Settings, origins: Readonly<Record<string, Origin>>) {
+  constructor(
+    runtime: Runtime,
+    settings: Settings,
+    origins: Readonly<Record<string, Origin>>,
+    address: () => Promise<DaemonAddress>,
+  ) {
     const { io } = runtime
     this.origins = origins
     this.settings = settings
@@ -74,12 +82,15 @@ export class BaseContext {
     this.errorStyle = styleFor(io.stderrIsTerminal, settings.noColor, io.env)
     this.io = io
     this.#runtime = runtime
+    this.#address = address
   }
 
-  /** The client of the daemon at `--socket`, created on first use. */
+  /** The client of the daemon at `--socket` or `--api-url`, created on first use. */
   client(): Promise<Client> {
-    const { socket, tenant } = this.settings
-    this.#client ??= this.#runtime.openClient(socket).then((client) => (tenant ? client.of(tenant) : client))
+    const { tenant } = this.settings
+    this.#client ??= this.#address()
+      .then(this.#runtime.openClient)
+      .then((client) => (tenant ? client.of(tenant) : client))
     return this.#client
   }
 

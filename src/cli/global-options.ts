@@ -20,6 +20,21 @@ export const GLOBAL_OPTIONS = {
     default: DEFAULT_RUN_DIR,
     description: "Directory for the socket and other files that a reboot may delete",
   },
+  "api-url": {
+    kind: "text",
+    value: "URL",
+    config: "api-url",
+    canBeOff: true,
+    description: "Use the server at https://ADDR:PORT in place of the socket; off for the socket",
+  },
+  "api-token": { kind: "text", value: "TOKEN", config: "api-token", secret: true, description: "Token for --api-url" },
+  "api-token-file": { kind: "text", value: "FILE", config: "api-token-file", description: "File with that token" },
+  "api-ca": {
+    kind: "text",
+    value: "FILE",
+    config: "api-ca",
+    description: "Authority to trust at --api-url, for a proxy (default: the one that the token names)",
+  },
   config: {
     kind: "text",
     value: "FILE",

@@ -121,6 +121,7 @@ export type ArgumentValues<A extends ArgumentTable> = { [K in keyof A]: Argument
 
 /** Where an option's value came from, highest precedence first. */
 export type Origin = "line" | "variable" | "file" | "default"
+export const PRECEDENCE: readonly (Origin | undefined)[] = ["line", "variable", "file", "default"]
 
 /** The texts of one option from one source, before conversion. */
 export interface GivenTexts {

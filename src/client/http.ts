@@ -2,10 +2,13 @@
 import { type ErrorBody, OvlError } from "../base/errors.ts"
 
 /** The Unix socket, or a URL. Most requests over TCP require a token, and other hosts require TLS. */
-export type DaemonAddress = ({ socket: string } | { url: string; token?: string; ca?: string }) & {
+export type DaemonAddress = ({ socket: string } | { url: string; token?: string; trust?: () => Promise<Trust> }) & {
   /** The tenant that requests are about, or `*`. */
   tenant?: string
 }
+
+/** The certificates to accept. Without `checkServerIdentity`, they must have the name of the URL's host. */
+type Trust = Pick<Bun.TLSOptions, "ca"> & Pick<NonNullable<BunFetchRequestInit["tls"]>, "checkServerIdentity">
 
 export interface HttpRequest {
   method: "GET" | "POST" | "PUT" | "DELETE"
@@ -21,7 +24,7 @@ export interface HttpRequest {
 }
 
 /** Bun's extensions of fetch. `timeout: false`: some requests take as long as the work does. */
-type BunFetchOptions = RequestInit & { unix?: string; timeout?: false; tls?: { ca: string } }
+type BunFetchOptions = RequestInit & { unix?: string; timeout?: false } & Pick<BunFetchRequestInit, "tls" | "proxy">
 
 /** Resolves to a successful response. Errors: those of the daemon and of `send`. */
 export async function request(address: DaemonAddress, httpRequest: HttpRequest): Promise<Response> {
@@ -62,7 +65,10 @@ function watched<T>(address: DaemonAddress, work: Promise<T>, isChange = false):
   })
 }
 
-function transmit(address: DaemonAddress, { method, target, body, bytes, signal }: HttpRequest): Promise<Response> {
+async function transmit(
+  address: DaemonAddress,
+  { method, target, body, bytes, signal }: HttpRequest,
+): Promise<Response> {
   const headers: Record<string, string> = {}
   const options: BunFetchOptions = { method, headers, signal, timeout: false }
   // When a reused connection breaks, Bun sends the request again: a change could be made twice, or look as if never sent.
@@ -79,7 +85,9 @@ function transmit(address: DaemonAddress, { method, target, body, bytes, signal 
   if ("socket" in address) options.unix = address.socket
   else {
     if (address.token !== undefined) headers.Authorization = `Bearer ${address.token}`
-    if (address.ca !== undefined) options.tls = { ca: address.ca }
+    // Neither HTTP_PROXY nor NODE_TLS_REJECT_UNAUTHORIZED may lead the token elsewhere.
+    options.proxy = false
+    options.tls = { ...(await address.trust?.()), rejectUnauthorized: true }
   }
   const base = "socket" in address ? "http://localhost" : address.url.replace(/\/$/, "")
   return fetch(base + target + query, options).catch((thrown) => {
@@ -177,7 +185,8 @@ const REASONS: Record<string, string> = {
 function connectionError(address: DaemonAddress, thrown: unknown): OvlError {
   const where = nameOf(address)
   const { code = "", message } = thrown as NodeJS.ErrnoException
-  if (code === "EACCES" || code === "EPERM") {
+  if (CERTIFICATE_ERROR.test(code)) return untrusted(where, thrown as NodeJS.ErrnoException)
+  if ("socket" in address && (code === "EACCES" || code === "EPERM")) {
     return new OvlError("socket_forbidden", `cannot use the daemon's socket at ${where}: permission denied`, {
       kind: "forbidden",
       hint: "become root, or a member of the group `ovl` if it exists",
@@ -192,6 +201,19 @@ function connectionError(address: DaemonAddress, thrown: unknown): OvlError {
         ? "start it with `ovl serve` or `ovl join`, or name its socket with --socket"
         : "start it with `ovl serve` or `ovl join`, or check the address",
     cause: thrown,
+  })
+}
+
+/** The codes of OpenSSL's X509_verify_cert(3), and of Node.js for a wrong host name. */
+const CERTIFICATE_ERROR = /CERT|^UNABLE_TO_|^INVALID_(PURPOSE|CA)$/
+
+function untrusted(where: string, cause: NodeJS.ErrnoException): OvlError {
+  const isClient = cause.code === "INVALID_PURPOSE"
+  const why = isClient ? "it is not a server of the cluster" : `its certificate is refused (${cause.code})`
+  return new OvlError("api_untrusted", `the token was not sent to ${where}: ${why}`, {
+    kind: "forbidden",
+    hint: isClient ? "use the address of a server" : "check the address, the clocks and --api-ca",
+    cause,
   })
 }
 

@@ -80,7 +80,8 @@ function addComponents(parts: Parts): Services {
   const { app, audit, labPage, optionWarnings } = createApi(parts, services)
   const observed = server?.observed ?? null
   const facts = new NodeFactsReporter({ ...options, ...parts, peerPort: parts.bind.port, observed, clock })
-  const tls = http?.loopback ? undefined : { cert: identity.certPem, key: identity.keyPem }
+  // The chain has the authority, which a remote command finds by the fingerprint in its token.
+  const tls = http?.loopback ? undefined : { cert: identity.certPem + identity.caPem, key: identity.keyPem }
   // A lab host shares the machine's files.
   const isLabHost = existsSync(HOST_MARKER_FILE)
   components.add({
@@ -101,7 +102,7 @@ function addComponents(parts: Parts): Services {
     egressSubnet: { start: () => warnAboutEgressSubnet(options, parts) },
     registryDns: parts.dns && listening(() => listenForRegistryNames(app, node.name, parts.dns!)),
     // The TCP listener first: once the socket accepts requests, the daemon is ready.
-    tcpListener: http && listening(() => listenTcp(app, http, tls)),
+    tcpListener: http && listening(() => listenTcp(app, http, { tls, requiresToken: options.httpRequiresToken })),
     socketListener: listening(() => listenUnix(app, socket)),
     backups,
   })

@@ -21,6 +21,8 @@ export interface DaemonOptions {
   http: string | null
   /** `ADDR:PORT` of the name server for `consul.`. */
   dns?: string
+  /** A loopback address of `http` is treated like any other. */
+  httpRequiresToken?: boolean
   bind: string
   kvPrefix: string
   servers: string[]

@@ -37,11 +37,9 @@ export class LabListener {
   }
 
   #listen([port = 0, ...others]: readonly number[]): ApiListener {
-    // Treated as not loopback, so that the machine's users need a token for the KV store too.
-    const listener = { kind: "tcp", loopback: false, scheme: "http" } as const
-    const guarded: Application = { fetch: (request, bindings) => this.app.fetch(request, { ...bindings, listener }) }
     try {
-      return listenTcp(guarded, { hostname: "127.0.0.1", port, loopback: true })
+      // The machine's users need a token for the KV store too.
+      return listenTcp(this.app, { hostname: "127.0.0.1", port, loopback: true }, { requiresToken: true })
     } catch (error) {
       if (port === 0 || asOvlError(error).code !== "port_in_use") throw error
       return this.#listen(others)

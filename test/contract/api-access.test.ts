@@ -246,7 +246,7 @@ test("a listener that is not loopback requires TLS, and a token for everything",
   const everywhere = parseHttpAddress("0.0.0.0:0")!
   expect(() => listenTcp(app, everywhere)).toThrow("only loopback addresses can be used without TLS")
   const tls = await selfSigned()
-  const listener = listenTcp(app, everywhere, tls)
+  const listener = listenTcp(app, everywhere, { tls })
   const url = listener.address.replace("0.0.0.0", "https://127.0.0.1")
   const { client, server } = fixture.tokens
   for (const [method, path, none, asClient, asServer] of [
@@ -261,7 +261,7 @@ test("a listener that is not loopback requires TLS, and a token for everything",
     const got = [undefined, client, server].map((token) => outcome(url, method, path, token, tls.cert))
     expect([path, ...(await Promise.all(got))]).toEqual([path, none, asClient, asServer])
   }
-  const status = await createClient({ url, token: server, ca: tls.cert }).status()
+  const status = await createClient({ url, token: server, trust: async () => ({ ca: tls.cert }) }).status()
   expect(status.health).toBe("ok")
   await listener.close()
 })

@@ -1,6 +1,7 @@
 /** Access rules of the HTTP API over TCP, tested with curl on the node itself. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { words } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 const RECORD = '{"mtu":0,"secure":false,"subnets":[{"SubnetIP":"10.65.10.0/24","GwIP":"10.65.10.1/24","Vni":256}]}'
@@ -244,5 +245,40 @@ describeAsRoot("the API over TCP", () => {
     expect(far("/v1/kv/far", ...bearer(client))).toBe("200")
     expect(far("/api/v1/networks", ...bearer(client))).toBe("200")
     expect(far("/api/v1/networks")).toBe("401")
+  })
+
+  test("a user without root or a daemon runs commands on a server, and on no client", async () => {
+    await one.launch(["serve", "--advertise", one.address, "--http", "0.0.0.0:8501"])
+    const token = one.ovl("token create --access write")
+    const user = words("setpriv --reuid 65534 --regid 65534 --clear-groups")
+    const far = (line: string, url = `https://${one.address}:8501`) =>
+      cluster.outside.try([...user, ...one.program, ...words(line)], {
+        env: { OVL_API_URL: url, OVL_API_TOKEN: token, HTTPS_PROXY: "http://127.0.0.1:9" },
+      })
+    for (const [line, output] of [
+      ["network create far", /^[0-9a-f]{64}$/m],
+      ["run -d --network far --name afar -- sh -c pwd", /^afar$/m],
+      ["logs -f afar", /^\/$/m],
+      ["capture home -w - --for 100ms", /^\n\r\r\n/],
+      ["kv get far", /^x$/m],
+      ["snapshot save -", /^ovlsnap1/],
+    ] as const) {
+      const { status, stdout, stderr } = far(line)
+      expect([line, status, stdout], stderr).toEqual([line, 0, expect.stringMatching(output)])
+    }
+    const atClient = far("status", `https://${two.address}:8501`)
+    expect(atClient).toMatchObject({ status: 5, stderr: expect.stringContaining("not a server") })
+    expect(far("status", `https://${one.address}:8502`).status).toBe(6)
+    const named = ["-k", "-H", "Host: ovl.example.org", ...bearer(server)]
+    expect(ask(one, "https://127.0.0.1:8501/api/v1/networks", ...named).status).toBe(200)
+  })
+
+  test("--http-auth required closes the loopback listener to callers without a token", async () => {
+    await one.launch(["serve", "--advertise", one.address, "--http-auth", "required"])
+    const paths = ["/v1/kv/far", "/v1/kv/?keys", "/v1/catalog/services", "/metrics", "/healthz"]
+    const statuses = (...options: string[]) => paths.map((path) => ask(one, path, ...options).status)
+    expect(statuses()).toEqual([403, 403, 403, 401, 401])
+    expect(statuses(...bearer("of-consul"))).toEqual([403, 403, 403, 403, 403])
+    expect(one.ovl(`--api-url http://localhost:8500 --api-token ${client} kv get far`)).toBe("x")
   })
 })

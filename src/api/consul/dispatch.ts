@@ -27,7 +27,7 @@ export async function answerConsul(
   accepted?: (tokenId: string) => void,
 ): Promise<Response> {
   try {
-    refuseCrossSite(bindings.listener, request.headers)
+    refuseCrossSite(bindings.listener, bindings.target, request.headers)
     return await dispatch(context, request, bindings, accepted)
   } catch (error) {
     return consulErrorAnswer(error, log)

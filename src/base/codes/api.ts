@@ -63,11 +63,17 @@ export const API_CODES = {
     causes: "The client closed the connection, or its Content-Length is wrong.",
     remedy: "Send it again.",
   },
+  api_untrusted: {
+    kinds: ["forbidden"],
+    means: "The certificate at --api-url is not trusted, so the token was not sent.",
+    causes: "The address of a client node, a wrong clock, or an --api-ca that has not signed it for this host name.",
+    remedy: "Use the address of a server of the token's cluster.",
+  },
   host_refused: {
     kinds: ["forbidden"],
     means: "The Host header is neither an address nor localhost.",
     causes: "A host name that resolves to this host. It is refused because a web page could use one (DNS rebinding).",
-    remedy: "Use the address, or the socket.",
+    remedy: "Use the address, the socket, TLS, or a token for the API.",
   },
   origin_refused: {
     kinds: ["forbidden"],

@@ -74,6 +74,12 @@ export const COMMAND_LINE_CODES = {
     causes: "A tenant other than `default`.",
     remedy: "Nothing was changed. `ovl --help` lists the planned commands.",
   },
+  command_local: {
+    kinds: ["usage"],
+    means: "The command cannot be used with --api-url.",
+    causes: "It enters a workload or acts on the host where it runs, and --api-url or OVL_API_URL is set.",
+    remedy: "Run it on the node. `--api-url off` overrides the variable and the configuration file.",
+  },
   not_root: {
     kinds: ["forbidden"],
     means: "The command requires root.",

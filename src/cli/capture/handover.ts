@@ -13,10 +13,11 @@ export class Handover {
   #stopListening = () => {}
 
   /**
-   * `open` is called when the capture program connects. If `runDir` is not writable or not the daemon's, the program
+   * `open` is called when the capture program connects. If `runDir` is null, not writable or not the daemon's, the program
    * never connects and the frames arrive in the HTTP response.
    */
-  constructor(runDir: string, open: () => number) {
+  constructor(runDir: string | null, open: () => number) {
+    if (runDir === null) return
     const path = handoverSocket(runDir, this.id)
     let received = ""
     const umask = process.umask(0o177)

@@ -32,8 +32,9 @@ export async function saveFrames(
 ): Promise<void> {
   const file = path === "-" ? null : new CaptureFile(path)
   const summary = new CaptureSummary(context, request)
-  const handover = new Handover(dirname(context.settings.socket), () => file?.descriptor() ?? STDOUT)
-  const offer = { id: handover.id, maxBytes: file && CAPTURE_FILE_MAX_BYTES }
+  const { socket, isRemote } = context.settings
+  const handover = new Handover(isRemote ? null : dirname(socket), () => file?.descriptor() ?? STDOUT)
+  const offer = isRemote ? undefined : { id: handover.id, maxBytes: file && CAPTURE_FILE_MAX_BYTES }
   let stoppedBy: string | null = null
   try {
     for await (const blocks of response(context, { ...request, handover: offer }, { summary, interrupt, handover })) {

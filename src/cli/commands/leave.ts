@@ -13,14 +13,15 @@ export const leave = defineCommand({
     { what: "Remove its data too", line: "ovl leave && ovl down --all" },
   ],
   async run(context) {
+    const { socket, isRemote } = context.settings
     const { socketBehind } = await import("../daemon/chosen-node.ts")
-    const runDir = dirname(socketBehind(context.settings.socket))
+    const runDir = isRemote ? null : dirname(socketBehind(socket))
     const client = await context.client()
     await withProgress(context, client.leave(), "leaving the cluster")
     const { awaitCleanUp } = await import("../daemon/await-cleanup.ts")
-    const cleaned = awaitCleanUp(runDir, (ms) => context.sleep(ms))
-    await withProgress(context, cleaned, "cleaning up")
+    const sleep = (ms: number) => context.sleep(ms)
+    if (runDir !== null) await withProgress(context, awaitCleanUp(runDir, sleep), "cleaning up")
     context.writeResult({ left: true }, () => "")
-    context.notice("this node has left its cluster")
+    context.notice(isRemote ? "the node has left its cluster, and is cleaning up" : "this node has left its cluster")
   },
 })

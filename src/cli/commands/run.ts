@@ -199,7 +199,7 @@ export const run = defineCommand({
   },
 })
 
-type RunContext = Pick<Context, "io" | "origins"> & {
+type RunContext = Pick<Context, "io" | "origins" | "settings"> & {
   options: OptionValues<typeof OPTIONS>
   arguments: { command: string[] }
 }
@@ -251,8 +251,9 @@ function checkNetworks(names: readonly string[]): void {
   }
 }
 
-function specOf({ options, io, arguments: { command } }: RunContext): RunSpec {
+function specOf({ options, io, settings, arguments: { command } }: RunContext): RunSpec {
   checkNetworks(options.network)
+  const cwd = settings.isRemote ? "/" : io.cwd()
   return {
     networks: options.network,
     name: options.name,
@@ -269,7 +270,7 @@ function specOf({ options, io, arguments: { command } }: RunContext): RunSpec {
     env: options.env,
     command,
     detach: options.detach,
-    cwd: io.cwd(),
+    cwd,
     restart: options.detach ? options.restart : undefined,
     limits: limitsOf({
       memoryBytes: options.memory === undefined ? undefined : parseMemory(options.memory),
@@ -277,17 +278,17 @@ function specOf({ options, io, arguments: { command } }: RunContext): RunSpec {
       pids: options["pids-limit"],
     }),
     user: options.user,
-    workdir: options.workdir === undefined ? undefined : resolve(io.cwd(), options.workdir),
+    workdir: options.workdir === undefined ? undefined : resolve(cwd, options.workdir),
   }
 }
 
-/** Passes the caller's PATH and the like to the command, if the daemon's version takes them. */
-async function runDetached(context: Pick<Context, "client" | "io" | "notice">, spec: RunSpec) {
+/** Passes the caller's PATH and the like to the command, if it runs on this host and the daemon's version takes them. */
+async function runDetached(context: Pick<Context, "client" | "io" | "notice" | "settings">, spec: RunSpec) {
   const client = await context.client()
   // The command runs as root, so another user's name and home do not apply.
   const { env, isRoot } = context.io
   const callerEnv = inheritedVariables(isRoot ? env : { ...env, HOME: undefined, USER: undefined, SHELL: undefined })
-  if (!spec.command?.length || Object.keys(callerEnv).length === 0) return client.run(spec)
+  if (context.settings.isRemote || !spec.command?.length || Object.keys(callerEnv).length === 0) return client.run(spec)
   try {
     return await client.run({ ...spec, callerEnv })
   } catch (error) {

@@ -3,7 +3,8 @@ import { COMMANDS } from "../all-commands.ts"
 import type { Client } from "../../client/client.ts"
 import { configKeys, loadConfiguration } from "../parse/config-file.ts"
 import type { Runtime } from "../context.ts"
-import { GLOBAL_OPTIONS, type GlobalValues, socketOf } from "../global-options.ts"
+import { daemonAddress } from "../daemon-address.ts"
+import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { resolveOptions } from "../parse/resolve-options.ts"
 import { isOption, takeOption } from "../parse/split-line.ts"
 import type { GivenOption } from "../option.ts"
@@ -22,14 +23,15 @@ export async function completionProgram(words: readonly string[], runtime: Runti
   return 0
 }
 
-/** The client for the socket chosen by the line, the environment or the configuration file. */
+/** The client for the daemon chosen by the line, the environment or the configuration file. */
 async function clientOf(words: readonly string[], runtime: Runtime): Promise<Client> {
   const { env } = runtime.io
   const globals = globalsIn(words.slice(0, -1))
   const { config } = resolveOptions({ config: GLOBAL_OPTIONS.config }, null, globals, env, new Map()).values
   const configuration = await loadConfiguration(config as string, async () => configKeys(COMMANDS))
-  const { values } = resolveOptions(GLOBAL_OPTIONS, null, globals, env, configuration)
-  return runtime.openClient(socketOf(values as GlobalValues))
+  const options = resolveOptions(GLOBAL_OPTIONS, null, globals, env, configuration)
+  // Standard input is the user's terminal.
+  return runtime.openClient(await daemonAddress({ ...runtime.io, readStdin: () => new Uint8Array() }, options))
 }
 
 async function clientOfLabHost({ host, lab }: LabHost): Promise<Client> {

@@ -4,12 +4,11 @@ import { basename, dirname, resolve } from "node:path"
 import { pidFile, recordedDataDir, runningDaemon, socketPath } from "../../agent/host/run-dir.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import type { Context } from "../context.ts"
-import type { Origin } from "../option.ts"
+import { PRECEDENCE } from "../option.ts"
 import { usageError } from "../usage-error.ts"
 
 /** The kernel's limit, see path_resolution(7). */
 const LINKS_MAX = 40
-const PRECEDENCE: readonly (Origin | undefined)[] = ["line", "variable", "file", "default"]
 
 /** Follows symbolic links to the socket, also when it is gone. */
 export function socketBehind(link: string): string {

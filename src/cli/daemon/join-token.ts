@@ -1,9 +1,9 @@
-/** The join token: given as text, in a file, or on standard input. */
+/** A token: given as text, in a file, or on standard input. */
 import { statSync } from "node:fs"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { decodeTextFile } from "../../base/text-file.ts"
 import type { Io } from "../io/io.ts"
-import type { Origin } from "../option.ts"
+import { type Origin, PRECEDENCE } from "../option.ts"
 import { usageError } from "../usage-error.ts"
 
 /** Limit for a file or standard input. */
@@ -18,20 +18,18 @@ export interface TokenSource {
   isText: boolean
 }
 
-/** Highest precedence first. */
-const PRECEDENCE: readonly (Origin | undefined)[] = ["line", "variable", "file"]
-
 /** Null where no token was given. Errors: token_twice where --token and --token-file come from the same source. */
 export function tokenSource(
   origins: Readonly<Record<string, Origin>>,
   token: string | undefined,
   file: string | undefined,
+  option: "token" | "api-token" = "token",
 ): TokenSource | null {
   const rank = (name: string) => PRECEDENCE.indexOf(origins[name])
   const both = token !== undefined && file !== undefined
-  if (both && rank("token") === rank("token-file"))
-    throw usageError("token_twice", "--token and --token-file: only one can be used", "leave one of them out")
-  if (file !== undefined && !(both && rank("token") < rank("token-file")))
+  if (both && rank(option) === rank(`${option}-file`))
+    throw usageError("token_twice", `--${option} and --${option}-file: only one can be used`, "leave one of them out")
+  if (file !== undefined && !(both && rank(option) < rank(`${option}-file`)))
     return { read: (io) => tokenOf(readTokenFile(io, file), file), peek: (io) => peekFile(io, file), isText: false }
   if (token === undefined) return null
   if (token !== "-") return { read: () => token, peek: () => token, isText: true }
@@ -55,7 +53,7 @@ function readTokenFile(io: Io, file: string): Uint8Array {
     const why = { ENOENT: "there is no such file", EACCES: "permission denied", EISDIR: "it is a directory" }[code]
     throw new OvlError("token_unreadable", `cannot read the token in ${file}: ${why ?? code}`, {
       kind: code === "ENOENT" ? "not_found" : "failed",
-      hint: "check the path given with --token-file",
+      hint: "check the path",
     })
   }
 }
@@ -63,9 +61,5 @@ function readTokenFile(io: Io, file: string): Uint8Array {
 function tokenOf(bytes: Uint8Array, source: string): string {
   const token = decodeTextFile(source, bytes).trim()
   if (token !== "") return token
-  throw usageError(
-    "token_missing",
-    `cannot join: ${source} has no token in it`,
-    "`ovl token create` on a server prints one",
-  )
+  throw usageError("token_missing", `${source} has no token in it`, "`ovl token create` on a server prints one")
 }

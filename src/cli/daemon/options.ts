@@ -61,6 +61,14 @@ export const DAEMON_OPTIONS = {
     canBeOff: true,
     description: "TCP address of the HTTP API, besides the socket; off for none",
   },
+  "http-auth": {
+    kind: "text",
+    value: "MODE",
+    config: "http-auth",
+    default: "optional",
+    choices: ["optional", "required"],
+    description: "Whether a loopback address of --http requires a token for everything, as other addresses do",
+  },
   dns: {
     kind: "text",
     value: "ADDR:PORT",

@@ -90,7 +90,7 @@ test("the token as text, from a file and from standard input", () => {
   expect(token({ token: "abc" }, { token: "line" })).toBe("abc")
   expect(token({ token: "-" }, { token: "variable" })).toBe("from-stdin")
   expect(token({ file: "f" }, { "token-file": "line" })).toBe("from-file")
-  expect(token({ file: "empty" }, { "token-file": "line" })).toBe("cannot join: empty has no token in it")
+  expect(token({ file: "empty" }, { "token-file": "line" })).toBe("empty has no token in it")
   expect(token({ file: "missing" }, { "token-file": "line" })).toBe(
     "cannot read the token in missing: there is no such file",
   )

@@ -7,5 +7,5 @@ export const systemRuntime: Runtime = {
   now: () => Date.now(),
   sleep: (ms) => Bun.sleep(ms),
   labs: async () => (await import("../../lab/list.ts")).listLabs(),
-  openClient: async (socket) => (await import("../../client/client.ts")).createClient({ socket }),
+  openClient: async (address) => (await import("../../client/client.ts")).createClient(address),
 }

@@ -98,7 +98,7 @@ const REFERRAL_TIMEOUT_MS = 1_000
 const CHAIN_MAX_CERTIFICATES = 4
 
 /** The certificate with the fingerprint `authority` in the server's chain, as PEM; or null. */
-function findAuthority(chain: DetailedPeerCertificate, authority: string): string | null {
+export function findAuthority(chain: DetailedPeerCertificate, authority: string): string | null {
   let certificate: DetailedPeerCertificate | undefined = chain
   for (let depth = 0; certificate?.raw && depth < CHAIN_MAX_CERTIFICATES; depth++) {
     if (createHash("sha256").update(certificate.raw).digest("hex") === authority) {

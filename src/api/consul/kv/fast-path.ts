@@ -37,7 +37,7 @@ export function answerSimpleKey(
   if ((method !== "GET" && method !== "PUT") || key.length > KV_KEY_MAX_BYTES || !PLAIN_KEY.test(key)) return null
   if (headers.has("x-consul-namespace") || headers.has("x-consul-partition")) return null
   try {
-    refuseCrossSite(listener, headers)
+    refuseCrossSite(listener, target, headers)
     if (method === "GET")
       return headers.has("cache-control") ? null : read(store, key).catch((error) => consulErrorAnswer(error, log))
     // Without Content-Length the body could exceed the limit.
