@@ -3,7 +3,7 @@ import type { OvlError } from "../base/errors.ts"
 import type { Measure } from "../base/measures.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Catalog } from "../model/catalog.ts"
-import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
+import type { TraceRequest, TraceScope, TraceView } from "../model/diagnostics/trace.ts"
 import type { AttachSpec, EndpointRecord } from "../model/endpoint.ts"
 import type { FlowQuery, FlowReport, Suggestion } from "../model/flows/flow.ts"
 import type { Role, StatusView } from "../model/node.ts"
@@ -37,11 +37,11 @@ export interface Services {
   pinger: Pick<Pinger, "ping" | "pingNetwork">
   capturer: Pick<Capturer, "capture">
   /** Follows packets from a workload of any node, hop by hop. Errors: those of a ping, trace_busy (unavailable). */
-  trace(request: TraceRequest): Promise<TraceView>
+  trace(request: TraceRequest, scope: TraceScope): Promise<TraceView>
   /** Of all nodes. Errors: network_not_found, flows_not_recorded (conflict). */
   flows: {
-    report(query: FlowQuery): Promise<FlowReport>
-    suggest(query: FlowQuery): Promise<Suggestion>
+    report(query: FlowQuery, tenant: string): Promise<FlowReport>
+    suggest(query: FlowQuery, tenant: string): Promise<Suggestion>
   }
   /** Removes this node from the cluster and its state from the kernel, then ends the daemon. */
   leave(): Promise<void>

@@ -1,12 +1,14 @@
 /**
- * Types of events, with the description for the reference pages. Every node reports those of networks, nodes, services,
- * rules and takeovers, and those of members on its own networks; endpoints, workloads, repairs and paths are reported
+ * Types of events, with the description for the reference pages. Every node reports those of tenants, networks, nodes,
+ * services, rules and takeovers, and those of members on its own networks; endpoints, workloads, repairs and paths are reported
  * by their own node.
  */
 export const EVENT_MEANINGS = {
   network_created: "A network was created",
   network_updated: "A network was closed or opened, or its other settings were changed",
   network_removed: "A network was removed",
+  tenant_changed: "A tenant was created, or its quotas were changed",
+  tenant_removed: "A tenant was removed",
   node_changed: "A node joined, or its address or role changed",
   node_removed: "A node left or was removed",
   node_alive: "A node responds again",

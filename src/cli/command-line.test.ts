@@ -130,7 +130,11 @@ describe("invalid command lines", () => {
 describe("--tenant", () => {
   async function tenantOfCall(line: string, env = {}): Promise<string | undefined> {
     let tenant: string | undefined
-    const daemon = { of: (name: string) => (tenant ??= name) && daemon, list: () => [] } as unknown as Client
+    const of = (name: string) => {
+      tenant = name
+      return daemon
+    }
+    const daemon: Client = { of, list: () => [] } as unknown as Client
     expect((await ovl(line.split(" "), { daemon, env })).status).toBe(0)
     return tenant
   }

@@ -6,7 +6,7 @@ import type { Io } from "./io/io.ts"
 import { type Style, styleFor } from "./render/style.ts"
 import { errorText } from "./render/error.ts"
 import { escapeLines } from "./render/text.ts"
-import { withTenant } from "./tenant-option.ts"
+import { withTenant } from "../model/tenant-hints.ts"
 
 /** The values of the global options. */
 export interface Settings {

@@ -5,7 +5,8 @@ import { type Command, defineCommand, type Task } from "./command.ts"
 import { forEachName } from "./for-each-name.ts"
 import type { Argument, ArgumentTable, OptionTable } from "./option.ts"
 import { type Column, table } from "./render/text.ts"
-import { allTenantsOption, takesTenant } from "./tenant-option.ts"
+import { allTenantsOption } from "./tenant-option.ts"
+import { takesTenant } from "../model/tenant-hints.ts"
 import { tenantOf } from "../model/name-rule.ts"
 
 /** The first column with `--all-tenants`. */

@@ -1,15 +1,8 @@
-/** The global option `--tenant`: which commands it applies to, and how their hints keep it. */
+/** The global option `--tenant`, and `--all-tenants` of the commands that list. */
 import { ALL_TENANTS, checkTenantName } from "../model/name-rule.ts"
+import { takesTenant } from "../model/tenant-hints.ts"
 import type { FlagOption, Origin } from "./option.ts"
 import { usageError } from "./usage-error.ts"
-
-/** The first words of the commands that name networks, workloads or services. */
-const WORDS =
-  "network|endpoint|service|rule|apply|export|flows|reservation|run|exec|ps|logs|stop|rm|attach|detach|ping|trace|capture|events|wait|graph|ui"
-
-export function takesTenant(path: readonly string[]): boolean {
-  return WORDS.split("|").includes(path[0]!)
-}
 
 /** For a command that lists. */
 export function allTenantsOption(path: readonly string[]): { "all-tenants": FlagOption } {
@@ -33,10 +26,4 @@ export function tenantOfCommand(
   if (globals.origins.tenant !== "line" || "tenant" in own.values) return undefined
   const hint = "it is for the commands about networks, workloads and services"
   throw usageError("unknown_option", `${path.join(" ")}: --tenant does not apply`, hint)
-}
-
-/** Without the option, a command of the text would act on another tenant's object of the same name. */
-export function withTenant(text: string, tenant: string): string {
-  const command = new RegExp(String.raw`\bovl (?=(${WORDS})\b(?![^\`;\n]*--(all-)?tenant))`, "g")
-  return text.replace(command, `ovl --tenant ${tenant} `)
 }

@@ -62,7 +62,6 @@ import type { Kernel } from "../kernel/kernel.ts"
 import { loopDelay } from "../linux/loop-delay.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import type { Change, ChangeBatch } from "../model/catalog.ts"
-import type { TraceRequest } from "../model/diagnostics/trace.ts"
 import { nodesWithout } from "../model/features.ts"
 import { clusterUsesTunnel } from "../model/paths.ts"
 import { narrowsRules } from "../overlay/network-rules.ts"
@@ -349,7 +348,7 @@ function createEndpointParts(
 
 /** Probes, pings, captures, traces, and the answers to other nodes' requests. */
 function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: KernelParts, { names }: EndpointParts) {
-  const { replica, requests, log } = common
+  const { requests, log } = common
   const prober = new Prober({ ...common, requests, openWire: (onPacket) => openProbeSocket(onPacket, log) })
   const paths = new Paths({ ...common, prober, tunnel })
   const probes = new ProbeCalls({ ...common, prober, paths })
@@ -360,21 +359,27 @@ function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: Kern
     ...[underlay, paths, names, tunnel].flatMap((part) => part?.problems() ?? []),
   ]
   handleQueries(requests, { ...common, dataplane, tunnel, paths, problems })
-  const trace = async (request: TraceRequest) => {
+  const trace: Services["trace"] = async (request, { tenant, hidesHosts }) => {
     const tracer = await import("../agent/trace/tracer.ts")
-    return tracer.trace({ ...common, completeCatalog: () => replica.completeCatalog(null), requests }, request)
+    return tracer.trace({ ...common, ...catalogsOf(common, tenant), requests, hidesHosts }, request)
   }
   return { prober, probes, paths, pinger, capturer, requests, trace, ...createFlowParts(common, dataplane) }
+}
+
+function catalogsOf({ catalog, replica }: Common, tenant: string) {
+  const completeCatalog = async (ids: readonly string[] | null = null) =>
+    (await replica.completeCatalog(ids)).of(tenant)
+  return { catalog: catalog.of(tenant), completeCatalog }
 }
 
 function createFlowParts(common: Common, dataplane: DataPlane) {
   const flowRecorder = new FlowRecorder({ ...common, isLocal: (id) => dataplane.localNetwork(id) !== null })
   common.requests.handle("flows", (request) => flowRecorder.answer(request))
-  const options = { ...common, completeCatalog: (ids: readonly string[]) => common.replica.completeCatalog(ids) }
+  const options = (tenant: string) => ({ ...common, ...catalogsOf(common, tenant) })
   const reports = () => import("../agent/flows/reports.ts")
   const flows: Services["flows"] = {
-    report: async (query) => (await reports()).flowReport(options, query),
-    suggest: async (query) => (await reports()).suggestRules(options, query),
+    report: async (query, tenant) => (await reports()).flowReport(options(tenant), query),
+    suggest: async (query, tenant) => (await reports()).suggestRules(options(tenant), query),
   }
   return { flowRecorder, flows }
 }

@@ -150,8 +150,8 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
   })
   const health = nodeHealth({ ...parts, sections })
   const leave = () => leaveCluster(node, agent).then(afterLeaving)
-  const trace: Services["trace"] = async (request) =>
-    withFaults(await agent.trace(request), faultsOfOwnLab(), node.catalog)
+  const trace: Services["trace"] = async (request, scope) =>
+    withFaults(await agent.trace(request, scope), faultsOfOwnLab(), node.catalog.of(scope.tenant))
   const diagnostics = { health, events, paths, probes, pinger, capturer, trace, flows }
   return { node, endpoints, connections, workloads, dataplane, tunnel, ...diagnostics, leave }
 }

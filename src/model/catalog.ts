@@ -83,6 +83,7 @@ export class Catalog {
   readonly #ofTenant: Map<string, Catalog> | null
   /** Whether it has ever had a record of another tenant than `default`. */
   #hasTenants = false
+  readonly #tenantOfChange = new WeakMap<Change, string>()
   readonly #records = new Map(plurals().map((plural) => [plural, new Map<string, Identified>()]))
   readonly #ofNetwork = new Map(replicated("network").map((plural) => [plural, new RecordIndex<Located>()]))
   readonly networks = this.records("networks")
@@ -150,6 +151,12 @@ export class Catalog {
     if (plural === "tenants") return nameOf(record)
     if (plural === "networks" || plural === "endpoints") return tenantOf(record as { tenant?: string })
     return "networkId" in record ? this.networks.get(record.networkId as string)?.tenant : null
+  }
+
+  /** The tenant of the record of a change that was applied, also of a removal. Undefined for nodes. */
+  tenantOfChange(change: Change): string | undefined {
+    if (change.type === "node" || change.type === "alive") return undefined
+    return this.#hasTenants ? this.#tenantOfChange.get(change) : DEFAULT_TENANT
   }
 
   /** Ignores a batch at or below the present revision, unless it is a snapshot. */
@@ -372,6 +379,7 @@ export class Catalog {
     // The network of a removed record may have gone before it.
     if (tenant === undefined && !change.value) for (const part of this.#ofTenant.values()) part.#applyOne(change)
     if (!tenant) return
+    if (this.#hasTenants) this.#tenantOfChange.set(change, tenant)
     const part = this.#ofTenant.get(tenant)
     if (part) part.#applyOne(change)
     if (plural === "tenants" && !change.value) this.#ofTenant.delete(tenant)

@@ -9,6 +9,8 @@ export const eventSchema = z.object({
   type: z.string(),
   /** A readable sentence. */
   message: z.string(),
+  /** Of the object that it is about. The API leaves `default` out. */
+  tenant: z.string().optional(),
   fields: z.record(z.string(), z.string()),
 })
 export type EventView = z.infer<typeof eventSchema>

@@ -43,6 +43,11 @@ export function tenantOf({ tenant }: { tenant?: string | undefined }): string {
   return tenant ?? DEFAULT_TENANT
 }
 
+/** To spread into a record, a view or the labels of a metric. */
+export function tenantField(tenant: string | undefined): { tenant?: string } {
+  return tenant === undefined || tenant === DEFAULT_TENANT ? {} : { tenant }
+}
+
 /** `red`, or `red.acme` for a tenant's: the name in container runtimes. No two networks of a cluster have the same. */
 export function qualifiedName(network: { name: string; tenant?: string | undefined }): string {
   return tenantOf(network) === DEFAULT_TENANT ? network.name : `${network.name}.${network.tenant}`

@@ -126,6 +126,7 @@ export const problemSchema = z.object({
   message: z.string(),
   hint: z.string(),
   level: z.enum(["error", "warning"]),
+  tenant: z.string().optional(),
 })
 export type Problem = z.infer<typeof problemSchema>
 

@@ -113,6 +113,11 @@ export const RESOURCES = {
     indexKeys: () => [],
     replicate: "all",
     rights: USUAL_RIGHTS,
+    event(id, tenant): ResourceEvent {
+      if (!tenant) return { type: "tenant_removed", message: `tenant ${id} removed`, fields: { id } }
+      const quotas = `${tenant.maxNetworks ?? "any number of"} networks, ${tenant.maxEndpoints ?? "any number of"} endpoints`
+      return { type: "tenant_changed", message: `tenant ${tenant.name} may have ${quotas}`, fields: { id } }
+    },
   }),
   networks: resource({
     kind: "network",

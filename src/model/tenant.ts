@@ -2,7 +2,7 @@
 import * as z from "zod"
 import { TENANT_PATTERN, TENANT_RULE } from "./name-rule.ts"
 
-export { ALL_TENANTS, DEFAULT_TENANT, qualifiedName, tenantOf } from "./name-rule.ts"
+export { ALL_TENANTS, DEFAULT_TENANT, qualifiedName, tenantField, tenantOf } from "./name-rule.ts"
 
 export const TENANTS_MAX = 1_000
 

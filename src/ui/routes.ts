@@ -4,8 +4,10 @@ import type { NodeRequests } from "../agent/requests/node-requests.ts"
 import type { LocalMember } from "../agent/services.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"
+import { shownEvent, shownProblems, type Viewer } from "../api/visibility.ts"
 import { OvlError } from "../base/errors.ts"
-import { REQUEST_NODES_MAX, REQUESTS } from "../model/diagnostics/requests.ts"
+import { type Activity, REQUEST_NODES_MAX, REQUESTS, type RequestResult } from "../model/diagnostics/requests.ts"
+import { mayServe, tenantOf } from "../model/tenant.ts"
 import { formatAddress } from "../transport/address.ts"
 import { faultViewText } from "../lab/faults/fault.ts"
 import { faultsOfOwnLab } from "../lab/faults/own-lab.ts"
@@ -58,10 +60,14 @@ export function pageRoutes(options: PageOptions): Route[] {
     route({
       method: "GET",
       path: "/ui/lab",
-      summary: "How commands reach a host and which faults are set, if this is a lab's page",
+      summary: "Whose page this is; in a lab, how commands reach a host and which faults are set",
       requirement: "read",
       answer: { status: 200 },
-      handle: async () => ({ labExec: lab.exec, faults: faultsOfOwnLab().map(faultViewText) }),
+      async handle({ caller, tenant }) {
+        const isAdministrator = caller.tenants === null
+        const faults = isAdministrator ? faultsOfOwnLab().map(faultViewText) : []
+        return { tenant, isAdministrator, labExec: lab.exec, faults }
+      },
     }),
     route({
       method: "GET",
@@ -188,9 +194,11 @@ function nodeRoutes(requests: Pick<NodeRequests, "call">): Route[] {
         error: `at most ${REQUEST_NODES_MAX} nodes`,
       }),
       answer: { status: 200 },
-      async handle({ body }) {
+      async handle({ body, ...call }) {
         const results = await requests.call(Object.keys(body), "activity", body, { timeoutMs: ACTIVITY_TIMEOUT_MS })
-        return Object.fromEntries([...results].map(([id, result]) => [id, shown(result)]))
+        const shownOf = (id: string, result: RequestResult<"activity">) =>
+          "failure" in result ? shown(result) : { answer: shownActivity(call, id, result.answer) }
+        return Object.fromEntries([...results].map(([id, result]) => [id, shownOf(id, result)]))
       },
     }),
     route({
@@ -237,6 +245,20 @@ export class Logins {
       kind: "forbidden",
       hint: "`ovl ui` prints a new address",
     })
+  }
+}
+
+/** A limited node speaks only for its tenants. */
+function shownActivity(viewer: Viewer, nodeId: string, activity: Activity): Activity {
+  const node = viewer.node.catalog.nodes.get(nodeId) ?? {}
+  const isOfNode = ({ tenant }: { tenant?: string | undefined }) => tenant === undefined || mayServe(node, tenant)
+  return {
+    ...activity,
+    traffic: activity.traffic.filter(
+      (row) => tenantOf(row) === viewer.node.catalog.tenant && mayServe(node, tenantOf(row)),
+    ),
+    events: activity.events.filter(isOfNode).flatMap((event) => shownEvent(viewer, event) ?? []),
+    problems: shownProblems(viewer, activity.problems.filter(isOfNode)),
   }
 }
 

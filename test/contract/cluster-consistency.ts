@@ -46,7 +46,10 @@ function expectNetwork(
   endpoints: EndpointRecord[],
   actual: Map<string, string>,
 ): void {
-  expected.set(`ovl/network-names/default/${network.name.toLowerCase()}`, JSON.stringify(network.id))
+  const [{ tenant }, name] = [network, network.name.toLowerCase()]
+  expected.set(`ovl/network-names/${tenant}/${name}`, JSON.stringify(network.id))
+  if (tenant !== "default")
+    expected.set(`ovl/network-names/default/${name}.${tenant.toLowerCase()}`, JSON.stringify(network.id))
   expected.set(`ovl/vnis/${network.vni}`, JSON.stringify(network.id))
   expected.set(`kv/swarm/docker/network/v1.0/overlay/network/${network.id}/`, text(dockerRecordValue(network)))
   const addresses = endpoints
@@ -88,8 +91,9 @@ function expectWorkloads(
   endpoints: EndpointRecord[],
   actual: Map<string, string>,
 ): void {
-  for (const [name, group] of Map.groupBy(endpoints, (endpoint) => endpoint.workload.toLowerCase())) {
-    const key = `ovl/endpoint-names/default/${name}`
+  const nameOf = ({ tenant = "default", workload }: EndpointRecord) => `${tenant}/${workload.toLowerCase()}`
+  for (const [name, group] of Map.groupBy(endpoints, nameOf)) {
+    const key = `ovl/endpoint-names/${name}`
     const listed = (JSON.parse(actual.get(key) ?? "{}").endpointIds ?? []) as string[]
     const ids = group.map((endpoint) => endpoint.id)
     const same = listed.length === ids.length && ids.every((id) => listed.includes(id))

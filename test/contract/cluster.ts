@@ -13,6 +13,7 @@ import { serversContract } from "./cluster-servers.ts"
 import { rulesContract } from "./cluster-rules.ts"
 import { servicesContract } from "./cluster-services.ts"
 import { takeoversContract } from "./cluster-takeovers.ts"
+import { tenantsContract } from "./cluster-tenants.ts"
 import { tunnelsContract } from "./cluster-tunnels.ts"
 
 /** `servers`: the implementation under test uses the harness's fake `Replication`. */
@@ -34,6 +35,7 @@ export function clusterContract(name: string, open: () => Promise<Harness>, { se
     servicesContract(() => h)
     applyContract(() => h)
     rulesContract(() => h)
+    tenantsContract(() => h)
     if (servers) serversContract(() => h)
     propertiesContract(() => h)
   })

@@ -1,10 +1,11 @@
 /** Events, metrics and status problems of services. A client reports members only on the networks that it follows. */
-import { gauge, type Measure } from "../../base/measures.ts"
+import type { Measure } from "../../base/measures.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
 import { type Member, NOT_CHECKED } from "../../model/services/members.ts"
 import { healthSchema, type ServiceRecord } from "../../model/services/service.ts"
 import type { ServiceChange, TrackedService } from "../../model/services/tracker.ts"
+import { tenantField } from "../../model/tenant.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 import type { AgentContext, BatchSource, Component } from "../components.ts"
 
@@ -40,6 +41,7 @@ export class ServiceReporter implements Component {
       `service_${verb}`,
       `service ${service.name} at ${fields.vip} on ${fields.network} ${verb}`,
       fields,
+      this.#tenantOf(service),
     )
   }
 
@@ -53,7 +55,8 @@ export class ServiceReporter implements Component {
       if (known(member) === null || earlier.get(endpoint.id) === health) continue
       const why = health === "critical" ? `: ${output}` : ""
       const message = `member ${endpoint.name} of service ${after.service.name} is ${health}${why}`
-      this.#o.events.emit(`member_${health}`, message, { ...this.#names(after.service), member: endpoint.name, output })
+      const fields = { ...this.#names(after.service), member: endpoint.name, output }
+      this.#o.events.emit(`member_${health}`, message, fields, this.#tenantOf(after.service))
     }
   }
 
@@ -71,6 +74,8 @@ export class ServiceReporter implements Component {
         message: others > 0 ? `${message}; the same holds for ${others} more` : message,
         hint: `ovl service inspect ${service.name}.${network}`,
         level: "warning",
+        // The number of the others counts those of all tenants.
+        ...(others <= 0 && { tenant: this.#tenantOf(service) }),
       }
     })
   }
@@ -79,18 +84,19 @@ export class ServiceReporter implements Component {
     const values = this.#followed().flatMap(({ service, members }) =>
       healthSchema.options.map((health) => {
         const count = members.filter((member) => member.health === health).length
-        return [{ ...this.#names(service), health }, count] as const
+        return [{ ...this.#names(service), ...tenantField(this.#tenantOf(service)), health }, count] as const
       }),
     )
-    return [
-      gauge("ovl_services", "Services in the cluster.", this.#o.serviceTracker.services.size),
-      { name: "ovl_service_members", type: "gauge", help: "Members of a service, by their health.", values },
-    ]
+    return [{ name: "ovl_service_members", type: "gauge", help: "Members of a service, by their health.", values }]
   }
 
   #followed(): TrackedService[] {
     const { serviceTracker, replica } = this.#o
     return [...serviceTracker.services.values()].filter(({ service }) => replica.covers(service.networkId))
+  }
+
+  #tenantOf({ networkId }: ServiceRecord): string | undefined {
+    return this.#o.catalog.networks.get(networkId)?.tenant
   }
 
   #names({ name, networkId }: ServiceRecord) {

@@ -3,6 +3,7 @@ import { tryOr } from "../../base/errors.ts"
 import { hiddenNamespace } from "../../model/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
 import { needsBridgeFilter } from "../../overlay/service-networks.ts"
+import { tenantField } from "../../model/tenant.ts"
 import type { AgentContext, Component } from "../components.ts"
 
 const WARNING_SHARE = 0.9
@@ -20,24 +21,26 @@ export function trackedConnections(
       .map((networkId) => {
         const netns = hiddenNamespace(networkId)
         const read = (key: string) => Number(tryOr(null, () => kernel.diagnostics.sysctl(netns, key)))
-        return { network: catalog.nameOf("networks", networkId), count: read(COUNT_KEY), max: read(MAX_KEY) }
+        const tenant = catalog.networks.get(networkId)?.tenant
+        return { network: catalog.nameOf("networks", networkId), tenant, count: read(COUNT_KEY), max: read(MAX_KEY) }
       })
   return {
     problems: () =>
       usage()
         .filter(({ count, max }) => max > 0 && count >= max * WARNING_SHARE)
         .map(
-          ({ network, count, max }): Problem => ({
+          ({ network, tenant, count, max }): Problem => ({
             code: "conntrack_full",
             message: `network ${network} tracks ${count} connections on this node; beyond ${max}, new ones are dropped`,
             hint: `sysctl -w ${MAX_KEY}=${max * 2}`,
             level: "warning",
+            tenant,
           }),
         ),
     measures() {
       const all = usage()
       const perNetwork = (name: string, help: string, field: "count" | "max") => {
-        const values = all.map((each) => [{ network: each.network }, each[field]] as const)
+        const values = all.map((each) => [{ network: each.network, ...tenantField(each.tenant) }, each[field]] as const)
         return { name, type: "gauge", help, values } as const
       }
       if (all.length === 0) return []

@@ -6,6 +6,7 @@ import type { CapturePart, CaptureRequest } from "../../model/diagnostics/captur
 import { handoverSocket } from "../../model/diagnostics/capture-handover.ts"
 import type { StreamChunk } from "../../model/diagnostics/requests.ts"
 import { hiddenNamespace, HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import { splitEndpoint } from "../../model/tunnel/wireguard.ts"
 import type { AgentContext } from "../components.ts"
 import type { EventBus } from "../events/event-bus.ts"
@@ -44,11 +45,11 @@ export class Capturer {
    * The frames as pcapng, until the request is fulfilled, `signal` is aborted or the stream cancelled. Errors:
    * capture_target_unknown, filter_invalid, capture_empty (conflict), capture_busy (unavailable).
    */
-  async capture(request: CaptureRequest, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
+  async capture(request: CaptureRequest, tenant: string, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
     const { replica, nodeId, runDir, requests } = this.#o
     const { handover } = request
     // A node that is cut off from the servers still captures its own frames.
-    const catalog = await replica.completeCatalog(null).catch(() => replica.catalog)
+    const catalog = (await replica.completeCatalog(null).catch(() => replica.catalog)).of(tenant)
     const parts = captureParts(catalog, request)
     const isEncrypted = request.outer && [...parts].some(([id, part]) => hasTunnelledFrames(catalog, id, part))
     const own = parts.get(nodeId)
@@ -125,9 +126,9 @@ export class Capturer {
     if (this.#running.size >= CAPTURES_MAX) throw tooManyCaptures()
     const process = this.#o.start(task)
     this.#running.add(process)
-    const unsubscribe = this.#o.events.subscribe(({ type, fields }) => {
+    const unsubscribe = this.#o.events.subscribe(({ type, fields, tenant = DEFAULT_TENANT }) => {
       const { catalog } = this.#o.replica
-      const endpoint = type === "endpoint_up" && catalog.findEndpoint(fields.endpoint ?? "")
+      const endpoint = type === "endpoint_up" && catalog.of(tenant).findEndpoint(fields.endpoint ?? "")
       const network = endpoint && catalog.networks.get(endpoint.networkId)
       if (network)
         void process.send({ namespace: hiddenNamespace(network.id), names: networkPoints(this.#here(), network) })

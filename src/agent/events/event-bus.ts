@@ -6,6 +6,7 @@ import type { Log } from "../../base/log.ts"
 import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
 import type { EventView } from "../../model/event.ts"
 import { pluralOf, resourceOf } from "../../model/resources.ts"
+import { tenantField } from "../../model/tenant.ts"
 import type { Repair } from "../dataplane/repair-tracker.ts"
 
 export class EventBus {
@@ -23,16 +24,17 @@ export class EventBus {
     this.#log = log
   }
 
-  /** `type` is a stable code, `message` a sentence. */
-  emit(type: EventType, message: string, fields: Record<string, string> = {}): void {
+  /** `type` is a stable code, `message` a sentence. Without `tenant`, only administrators see it. */
+  emit(type: EventType, message: string, fields: Record<string, string> = {}, tenant?: string): void {
     const event: EventView = {
       time: new Date(this.#clock.now()).toISOString(),
       node: this.#node,
       type,
       message,
+      ...(tenant && { tenant }),
       fields,
     }
-    this.#log.info(message, { event: type, ...fields })
+    this.#log.info(message, { event: type, ...fields, ...tenantField(tenant) })
     this.#history.push(event)
     if (this.#history.length > EVENT_HISTORY_MAX_EVENTS) this.#history.shift()
     for (const listener of this.#listeners) listener(event)
@@ -54,10 +56,11 @@ export function emitCatalogEvents(batch: ChangeBatch, catalog: Catalog, events: 
   for (const change of batch.changes) emitChange(change, catalog, events)
 }
 
-function emitChange({ type, id, value }: Change, catalog: Catalog, events: EventBus): void {
+function emitChange(change: Change, catalog: Catalog, events: EventBus): void {
+  const { type, id, value } = change
   if (type !== "alive") {
     const event = resourceOf(pluralOf(type)!).event?.(id, value, (each) => catalog.nameOf("networks", each))
-    if (event) events.emit(event.type, event.message, event.fields)
+    if (event) events.emit(event.type, event.message, event.fields, catalog.tenantOfChange(change))
     return
   }
   const node = catalog.nodes.get(id)

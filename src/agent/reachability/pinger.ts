@@ -21,6 +21,7 @@ import { isAnswered, pingDurationMs, pingStatistics } from "../../model/diagnost
 import { addressesOf } from "../../model/endpoint.ts"
 import { pathViewSchema } from "../../model/node.ts"
 import { isSecureAmong } from "../../model/paths.ts"
+import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import { judgeOf } from "../../model/rules/verdict.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { sendEchoRequests } from "./icmp-echo.ts"
@@ -65,8 +66,12 @@ export class Pinger {
    * Errors: those of `pairOf` and `refuseService`, before the first call of `onLine`. Later failures are in the view. Answers are passed on
    * one by one only if the source is on this node.
    */
-  async ping(request: PingRequest, onLine: (line: PingLine) => void = () => {}): Promise<PingView> {
-    const catalog = await this.#allEndpoints()
+  async ping(
+    request: PingRequest,
+    tenant = DEFAULT_TENANT,
+    onLine: (line: PingLine) => void = () => {},
+  ): Promise<PingView> {
+    const catalog = (await this.#allEndpoints()).of(tenant)
     refuseService(catalog, request)
     const pair = await routedPairOf({ catalog, requests: this.#o.requests }, request)
     onLine({ pair: pair.sides })
@@ -101,9 +106,9 @@ export class Pinger {
   }
 
   /** Errors: network_not_found, those of `pairsOf`. */
-  async pingNetwork(reference: string, request: PingNetworkRequest): Promise<PingNetworkView> {
-    const network = this.#o.replica.catalog.get("networks", reference)
-    const catalog = await this.#o.replica.completeCatalog([network.id])
+  async pingNetwork(reference: string, request: PingNetworkRequest, tenant = DEFAULT_TENANT): Promise<PingNetworkView> {
+    const network = this.#o.replica.catalog.of(tenant).get("networks", reference)
+    const catalog = (await this.#o.replica.completeCatalog([network.id])).of(network.tenant)
     const results = await this.#pingPairs(pairsOf(catalog, network.id, request.family ?? null), request)
     const pairs = withVerdicts(catalog, network.id, results)
     return { network: network.name, pairs, failed: pairs.filter((pair) => !isAnswered(pair)).length }

@@ -127,8 +127,8 @@ export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
 /** Networks whose MTU has become too large for the underlay. */
 function mtuProblems({ catalog }: StatusFacts): Problem[] {
   return [...catalog.networks.values()].flatMap((network): Problem[] => {
-    const { name, mtu, secure } = network
-    const narrowest = narrowestOf(catalog, network.tenant)
+    const { name, mtu, secure, tenant } = network
+    const narrowest = narrowestOf(catalog, tenant)
     if (mtu === 0 || !narrowest) return []
     const fits = overlayMtu(narrowest, networkUsesTunnel(catalog, network))
     if (mtu <= fits) return []
@@ -138,7 +138,13 @@ function mtuProblems({ catalog }: StatusFacts): Problem[] {
         : ["between some of its nodes it uses WireGuard, which carries", "larger packets are fragmented or refused:"]
     const message = `network ${name} has an MTU of ${mtu}, but ${cause} ${fits}`
     return [
-      { code: "network_too_wide", message, hint: `${remedy} create the network again without --mtu`, level: "warning" },
+      {
+        code: "network_too_wide",
+        message,
+        hint: `${remedy} create the network again without --mtu`,
+        level: "warning",
+        tenant,
+      },
     ]
   })
 }

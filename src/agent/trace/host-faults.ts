@@ -49,7 +49,9 @@ function overlayRouteFault(end: LocalEnd, netns: string, catalog: Catalog): Trac
   const taken = `the route of ${endpoint.workload} is ${route.text}`
   if (route.via !== null) return routeFault(`${taken}, but ${peerIp} is on the link ${ifname}`, hint)
   if (route.device !== ifname) {
-    const other = [...catalog.endpointsOfWorkload(endpoint.workload)].find((each) => each.ifname === route.device)
+    const other = [...catalog.endpointsOfWorkload(endpoint.workload, network.tenant)].find(
+      (each) => each.ifname === route.device,
+    )
     const into = other ? `into ${catalog.networks.get(other.networkId)?.name}, not into` : "away from"
     return routeFault(`${taken}, which leads ${into} ${network.name}`, hint)
   }

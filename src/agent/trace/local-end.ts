@@ -110,8 +110,8 @@ function localEnd(host: TraceHost, task: TraceTask, role: LocalEnd["role"]): Loc
     // Each tap device of a guest is an endpoint with a name and a relay of its own.
     exits:
       task.leg && isGuest(endpoint)
-        ? [endpoint, ...catalog.endpointsOfNode(nodeId).filter(isGuest).slice(0, GUEST_EXITS_MAX)]
-        : catalog.endpointsOfWorkloadOn(nodeId, endpoint.workload),
+        ? [endpoint, ...catalog.of(network.tenant).endpointsOfNode(nodeId).filter(isGuest).slice(0, GUEST_EXITS_MAX)]
+        : catalog.endpointsOfWorkloadOn(nodeId, endpoint.workload, network.tenant),
     ifname: isOverlay ? endpoint.ifname : (endpoint.egress?.ifname ?? endpoint.ifname),
     bridge: isOverlay
       ? { netns: hidden, name: BRIDGE_NAME, port: portName(endpoint, subnets).device }

@@ -21,6 +21,8 @@ export interface RunContext extends RouteContext {
   random: Random
   /** The first half of each run's token. It sets the packets' ports, so routers treat all runs as one flow. */
   flow: string
+  /** As in `TraceScope`. */
+  hidesHosts?: boolean
 }
 
 /** Only a loss that nothing explains adds a table to the hosts' firewalls, or sends more packets. */

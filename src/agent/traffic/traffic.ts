@@ -4,6 +4,7 @@ import { type InterfaceCounters, readInterfaceCounters } from "../../linux/inter
 import type { Catalog } from "../../model/catalog.ts"
 import { egressDevice, HOST_NAMESPACE, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { Traffic } from "../../model/diagnostics/requests.ts"
+import { tenantField } from "../../model/tenant.ts"
 import { portName } from "../../overlay/port-name.ts"
 
 /** Reads one file for each network, and one for the egress bridge. */
@@ -16,7 +17,7 @@ export function readTraffic(catalog: Catalog, nodeId: string): Traffic[] {
     if (!network) continue
     const devices = readInterfaceCounters(hiddenNamespace(networkId))
     const add = (endpoint: string | null, way: Traffic["way"], counters: InterfaceCounters | undefined) => {
-      if (counters) traffic.push({ network: network.name, endpoint, way, ...counters })
+      if (counters) traffic.push({ network: network.name, ...tenantField(network.tenant), endpoint, way, ...counters })
     }
     add(null, "overlay", devices.get(VXLAN_NAME))
     const subnets = network.subnets.map(({ subnet }) => subnet)
@@ -54,6 +55,6 @@ export function trafficMeasures(traffic: readonly Traffic[]): Measure[] {
   return measures
 }
 
-function labelsOf({ network, endpoint, way }: Traffic): Labels {
-  return endpoint === null ? { network } : { network, endpoint, way }
+function labelsOf({ network, tenant, endpoint, way }: Traffic): Labels {
+  return { network, ...tenantField(tenant), ...(endpoint !== null && { endpoint, way }) }
 }

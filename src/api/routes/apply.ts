@@ -11,9 +11,9 @@ import {
 } from "../../model/file/apply.ts"
 import { fileOfCatalog } from "../../model/file/entries.ts"
 import { clusterFileSchema } from "../../model/file/schema.ts"
-import { parsePortMapping } from "../../model/port-mapping.ts"
-import { slotKey } from "../../model/services/ingress.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
+import { admitVni } from "./networks.ts"
+import { checkNewPorts } from "./services.ts"
 import { settle, withProblems } from "./settle.ts"
 
 /** JSON may be longer than the YAML of a file. */
@@ -25,7 +25,7 @@ export const applyRoutes: Route[] = [
     path: "/api/v1/apply",
     operationId: "applyFile",
     summary: "Create and change the networks, rules and services of a file in one transaction",
-    requirement: "full",
+    requirement: "write",
     body: applyRequestSchema,
     bodyMaxBytes: APPLY_BODY_MAX_BYTES,
     answer: { status: 200, schema: applyViewSchema },
@@ -58,28 +58,25 @@ export const applyRoutes: Route[] = [
     requirement: "read",
     answer: { status: 200, schema: clusterFileSchema },
     async handle({ node }) {
-      if (await node.catchUp()) return fileOfCatalog(node.catalog)
+      if (await node.catchUp()) return fileOfCatalog(node.catalog.of(node.catalog.tenant))
       const message = "export: no leader answers, so this node may lack recent changes"
       throw new OvlError("no_leader", message, { kind: "unavailable", hint: "see `ovl status`, then try again" })
     },
   }),
 ]
 
-/** As `network create` and `service create`. Errors: wireguard_missing, port_taken. */
-function checkOwnHost(
-  { node: { catalog }, tunnel, dataplane }: Omit<RouteCall<unknown, unknown>, "body">,
-  file: ApplyRequest,
-) {
+/** As `network create` and `service create`. Errors: wireguard_missing, port_taken, forbidden. */
+function checkOwnHost(call: Omit<RouteCall<unknown, unknown>, "body">, file: ApplyRequest) {
+  const catalog = call.node.catalog.of(call.node.catalog.tenant)
   const networks = Object.entries(file.networks ?? {})
   if (networks.some(([name, { secure }]) => secure && !catalog.findNetwork(name)?.secure))
-    tunnel?.requireWireguard("secure")
-  const known = new Set(catalog.publishedServices.values().flatMap(({ publish }) => publish.map(slotKey)))
-  const texts = networks.flatMap(([, { services = {} }]) =>
+    call.tunnel?.requireWireguard("secure")
+  for (const [name, { vni }] of networks) if (vni !== catalog.findNetwork(name)?.vni) admitVni(call, vni)
+  const ports = networks.flatMap(([, { services = {} }]) =>
     Object.values(services).flatMap(({ publish = [] }) => publish),
   )
-  dataplane.requireFreePorts(
-    texts.map((text) => parsePortMapping(`${text}`)).filter((each) => !known.has(slotKey(each))),
-  )
+  const present = [...catalog.publishedServices.values()].flatMap(({ publish }) => publish)
+  checkNewPorts(call, ports.map(String), present)
 }
 
 /** `shop --prune: 2 created, 1 removed`. The events name each object. */

@@ -12,6 +12,7 @@ import {
   pingRequestSchema,
   pingViewSchema,
 } from "../../model/diagnostics/ping.ts"
+import { admit } from "../access.ts"
 import { flagSchema, type Route, route } from "../route.ts"
 import { probeRequestSchema, probeViewSchema } from "../../model/diagnostics/probe.ts"
 import { captureRequestSchema } from "../../model/diagnostics/capture.ts"
@@ -26,21 +27,22 @@ export const diagnosticRoutes: Route[] = [
     operationId: "ping",
     summary:
       "Ping from a workload of any node to another workload of the same network or to an address; with follow, JSON lines: the pair, each answer, and finally the whole result",
-    requirement: "full",
+    requirement: "write",
     query: z.strictObject({ follow: flagSchema }),
     body: pingRequestSchema,
     answer: { status: 200, schema: pingViewSchema },
-    handle: ({ pinger, body, query }) => (query.follow ? streamPing(pinger, body) : pinger.ping(body)),
+    handle: ({ pinger, tenant, body, query }) =>
+      query.follow ? streamPing(pinger, body, tenant) : pinger.ping(body, tenant),
   }),
   route({
     method: "POST",
     path: "/api/v1/networks/:ref/ping",
     operationId: "pingNetwork",
     summary: "Ping between all pairs of workloads of a network",
-    requirement: "full",
+    requirement: "write",
     body: pingNetworkRequestSchema,
     answer: { status: 200, schema: pingNetworkViewSchema },
-    handle: ({ pinger, params, body }) => pinger.pingNetwork(params.ref!, body),
+    handle: ({ pinger, tenant, params, body }) => pinger.pingNetwork(params.ref!, body, tenant),
   }),
   route({
     method: "POST",
@@ -58,29 +60,33 @@ export const diagnosticRoutes: Route[] = [
     path: "/api/v1/capture",
     operationId: "capture",
     summary: "Capture frames of networks, workloads and nodes as pcapng, until the client disconnects",
-    requirement: "full",
+    requirement: "write",
     body: captureRequestSchema,
     answer: { status: 200, type: PCAPNG },
     // Changes nothing, but shows what workloads say to each other.
     change: "capture",
     object: ({ body }) => body.targets.join(" "),
-    handle: async ({ capturer, body, signal }) =>
-      new Response(await capturer.capture(body, signal), { headers: { "Content-Type": PCAPNG } }),
+    async handle({ capturer, caller, tenant, body, signal }) {
+      // The tunnel has the packets of all tenants, and a VNI may pass to another tenant during a capture.
+      if (body.outer) admit(caller, "full", "a capture of the underlay")
+      if (body.handover) admit(caller, "full", "a handover of the capture")
+      return new Response(await capturer.capture(body, tenant, signal), { headers: { "Content-Type": PCAPNG } })
+    },
   }),
   route({
     method: "POST",
     path: "/api/v1/trace",
     operationId: "trace",
     summary: "Send packets from a workload of any node and report each hop, up to the first that is broken",
-    requirement: "full",
+    requirement: "write",
     body: traceRequestSchema,
     answer: { status: 200, schema: traceViewSchema },
-    handle: ({ trace, body }) => trace(body),
+    handle: ({ trace, caller, tenant, body }) => trace(body, { tenant, hidesHosts: caller.tenants !== null }),
   }),
 ]
 
 /** Rejects with an error before the first line; later errors abort the stream. */
-async function streamPing(pinger: Services["pinger"], request: PingRequest): Promise<Response> {
+async function streamPing(pinger: Services["pinger"], request: PingRequest, tenant: string): Promise<Response> {
   const encoder = new TextEncoder()
   const lines = new TransformStream<PingLine, Uint8Array>({
     transform: (line, controller) => controller.enqueue(encoder.encode(`${JSON.stringify(line)}\n`)),
@@ -89,7 +95,7 @@ async function streamPing(pinger: Services["pinger"], request: PingRequest): Pro
   // Writing fails after the client has disconnected; the ping ends by itself.
   const ignore = () => {}
   const started = Promise.withResolvers<void>()
-  const work = pinger.ping(request, (line) => {
+  const work = pinger.ping(request, tenant, (line) => {
     writer.write(line).catch(ignore)
     started.resolve()
   })

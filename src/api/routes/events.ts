@@ -6,6 +6,7 @@ import * as z from "zod"
 import type { Events } from "../../agent/services.ts"
 import type { EventView } from "../../model/event.ts"
 import { type Route, route } from "../route.ts"
+import { shownEvent, type Viewer } from "../visibility.ts"
 
 /** Queued events for one reader; beyond it the reader is disconnected. */
 const EVENT_QUEUE_MAX_EVENTS = 1_024
@@ -31,7 +32,9 @@ export const eventRoutes: Route[] = [
     spansTenants: true,
     query: eventQuerySchema,
     answer: { status: 200, type: "text/event-stream" },
-    async handle({ events, query, signal, disableIdleTimeout }) {
+    async handle(call) {
+      const { query, signal, disableIdleTimeout } = call
+      const events = eventsFor(call, call.events)
       const since = query.since === undefined ? undefined : Date.parse(query.since)
       if (query.follow) disableIdleTimeout()
       return new Response(query.follow ? eventStream(events, signal, since) : pastEventsText(events, since), {
@@ -40,6 +43,16 @@ export const eventRoutes: Route[] = [
     },
   }),
 ]
+
+function eventsFor(viewer: Viewer, all: Events): Events {
+  return {
+    subscribe: (onEvent, options) =>
+      all.subscribe((event) => {
+        const shown = shownEvent(viewer, event)
+        if (shown) onEvent(shown)
+      }, options),
+  }
+}
 
 function textOf(event: EventView): string {
   return `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`

@@ -15,9 +15,9 @@ export const flowRoutes: Route[] = [
     summary: "List the flows of a network, or with refused only those; fails if some may be missing",
     query: query.extend({ network: z.string() }),
     answer: { status: 200, schema: z.array(flowViewSchema) },
-    async handle({ flows, query: { refused, ...rest }, disableIdleTimeout }) {
+    async handle({ flows, tenant, query: { refused, ...rest }, disableIdleTimeout }) {
       disableIdleTimeout()
-      const report = await flows.report({ ...rest, verdict: refused ? "refused" : undefined })
+      const report = await flows.report({ ...rest, verdict: refused ? "refused" : undefined }, tenant)
       const errors = report.problems.filter(({ level }) => level === "error")
       if (errors.length === 0) return report.flows
       throw new OvlError(
@@ -37,9 +37,9 @@ export const flowRoutes: Route[] = [
     summary: "Show the known flows of a network, or with refused only those, and what may be missing",
     query,
     answer: { status: 200, schema: flowReportSchema },
-    handle({ flows, params, query: { refused, since }, disableIdleTimeout }) {
+    handle({ flows, tenant, params, query: { refused, since }, disableIdleTimeout }) {
       disableIdleTimeout()
-      return flows.report({ network: params.ref!, since, verdict: refused ? "refused" : undefined })
+      return flows.report({ network: params.ref!, since, verdict: refused ? "refused" : undefined }, tenant)
     },
   }),
   route({
@@ -49,9 +49,9 @@ export const flowRoutes: Route[] = [
     summary: "Show the rules that a network lacks for its allowed flows, and with refused for those too",
     query,
     answer: { status: 200, schema: suggestionSchema },
-    handle({ flows, params, query: { refused, since }, disableIdleTimeout }) {
+    handle({ flows, tenant, params, query: { refused, since }, disableIdleTimeout }) {
       disableIdleTimeout()
-      return flows.suggest({ network: params.ref!, since, verdict: refused ? undefined : "allowed" })
+      return flows.suggest({ network: params.ref!, since, verdict: refused ? undefined : "allowed" }, tenant)
     },
   }),
 ]

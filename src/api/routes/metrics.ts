@@ -6,6 +6,7 @@ import type { RaftServerView, RaftView } from "../../model/raft.ts"
 import { EMBEDDED } from "../../model/store-url.ts"
 import { nodeView } from "../../model/views.ts"
 import { type Route, route } from "../route.ts"
+import { maySeeValue, shownStatus, type Viewer } from "../visibility.ts"
 
 export const metricsRoutes: Route[] = [
   route({
@@ -16,17 +17,24 @@ export const metricsRoutes: Route[] = [
     requirement: "open",
     spansTenants: true,
     answer: { status: 200, type: "text/plain; version=0.0.4" },
-    async handle({ node, health }) {
-      const text = (await measuresOf(node, health)).map(render).join("")
+    async handle(call) {
+      const text = (await measuresOf(call, call.health)).map(render).join("")
       return new Response(text, { headers: { "Content-Type": "text/plain; version=0.0.4; charset=utf-8" } })
     },
   }),
 ]
 
-async function measuresOf(node: LocalMember, source: Health): Promise<Measure[]> {
-  const { cluster, kernel, health, problems, paths = [] } = await source.status()
+async function measuresOf(viewer: Viewer, source: Health): Promise<Measure[]> {
+  const { cluster, kernel, health, problems, paths = [] } = shownStatus(viewer, await source.status())
+  const { node } = viewer
   const { catalog, server, store } = node
   const info = { version: node.version, node: node.name, role: node.role }
+  const ofServer = server
+    ? [...raftMeasures(server.status()), ...memberMeasures(server.view()), ...server.measures()]
+    : []
+  const ofComponents = [...source.measures(), ...ofServer].map((measure) => {
+    return { ...measure, values: measure.values.filter(([labels]) => maySeeValue(viewer, labels)) }
+  })
   return [
     gauge("ovl_info", "Version, name and role of this node; always 1", 1, info),
     ...(cluster.store === undefined
@@ -50,8 +58,8 @@ async function measuresOf(node: LocalMember, source: Health): Promise<Measure[]>
     ...(kernel.reconcileCpuMs === null
       ? []
       : [seconds("ovl_kernel_reconcile_cpu_seconds", RECONCILE_HELP, kernel.reconcileCpuMs)]),
-    ...source.measures(),
-    ...(server ? [...raftMeasures(server.status()), ...memberMeasures(server.view()), ...server.measures()] : []),
+    gauge("ovl_services", "Services in the cluster.", catalog.records("services").size),
+    ...ofComponents,
   ].filter(({ values }) => values.length > 0)
 }
 

@@ -8,7 +8,8 @@ import { nameSchema } from "../../model/names.ts"
 import { type NetworkRecord, networkUpdateSchema, type NetworkView } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import { endpointView, networkProblems, networkView, spoofWithoutMulticast } from "../../model/views.ts"
-import { type Route, route, flagSchema } from "../route.ts"
+import { admit } from "../access.ts"
+import { type Route, type RouteCall, route, flagSchema } from "../route.ts"
 import { requireFeature } from "../../model/features.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
@@ -33,7 +34,8 @@ export const networkRoutes: Route[] = [
     summary: "Create a network; omitted fields get defaults",
     object: ({ body }) => body.name,
     tenantIn: ({ tenant }) => tenant,
-    async handle({ node, dataplane, tunnel, body, waitFor }) {
+    async handle({ node, caller, dataplane, tunnel, body, waitFor }) {
+      admitVni({ node, caller }, body.vni)
       // The leader checks the features too, but an older one would not name the nodes.
       const use = featureOfNetwork(networkSettings(body, validateSubnets(body) ?? withDefaultSubnet(body)))
       if (use) requireFeature(node.catalog, use.feature, `network ${body.name} with ${use.what}`)
@@ -128,6 +130,12 @@ export const networkRoutes: Route[] = [
       dataplane.closingPorts(() => connections.disconnect(params.ref!, body.workload)),
   }),
 ]
+
+/** The filter for ovl's VNIs would drop the other program's frames. Errors: forbidden. */
+export function admitVni({ node, caller }: Pick<RouteCall<unknown, unknown>, "node" | "caller">, vni?: number): void {
+  if (vni !== undefined && node.catalog.nodes.values().some(({ usedVnis }) => usedVnis?.includes(vni)))
+    admit(caller, "full", `VNI ${vni}, which another program uses,`)
+}
 
 function show(dataplane: Services["dataplane"], catalog: Catalog, network: NetworkRecord): NetworkView {
   return networkView(catalog, network, dataplane.localNetwork(network.id))

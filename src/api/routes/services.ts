@@ -7,19 +7,20 @@ import { isOfWorkload } from "../../model/endpoint.ts"
 import { requireFeature } from "../../model/features.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
-import { parsePortMapping } from "../../model/port-mapping.ts"
+import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
 import { slotKey } from "../../model/services/ingress.ts"
 import { listingView } from "../../model/services/listing.ts"
 import { membersOf, serviceView } from "../../model/services/members.ts"
 import { type ServiceRecord, serviceUpdateSchema, type ServiceView } from "../../model/services/service.ts"
+import { admit } from "../access.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
 
 const { list, create, get, remove } = standardRoutes("services")
-const change = { method: "POST", requirement: "full", answer: get.answer } as const
+const change = { method: "POST", requirement: "write", answer: get.answer } as const
 
-type Call = Pick<RouteCall<unknown, unknown>, "node" | "waitFor" | "dataplane" | "params">
+type Call = Pick<RouteCall<unknown, unknown>, "node" | "caller" | "waitFor" | "dataplane" | "params">
 
 export const serviceRoutes: Route[] = [
   route({
@@ -45,7 +46,7 @@ export const serviceRoutes: Route[] = [
       // The leader checks too, but an older one does not know the call.
       requireFeature(catalog, "services", "service create")
       const networkId = catalog.get("networks", network).id
-      requireFreePorts(call, request.publish)
+      checkNewPorts(call, request.publish)
       const { service, revision } = await cluster.createService({ ...request, networkId })
       return show(call, service, await settleService(call, [service], revision))
     },
@@ -68,7 +69,7 @@ export const serviceRoutes: Route[] = [
     change: "service update",
     async handle(call) {
       const before = userService(call)
-      requireFreePorts(call, call.body.publish, before)
+      checkNewPorts(call, call.body.publish, before.publish)
       const { service, revision } = await call.node.cluster.updateService({ id: before.id, ...call.body })
       return show(call, service, await settleService(call, [service, before], revision))
     },
@@ -103,10 +104,19 @@ export const serviceRoutes: Route[] = [
   }),
 ]
 
-/** Other nodes report such a conflict in their status. Errors: port_taken (conflict), port_mapping_invalid (usage). */
-function requireFreePorts({ dataplane }: Call, publish: readonly string[] = [], before?: ServiceRecord): void {
-  const known = new Set(before?.publish.map(slotKey))
-  dataplane.requireFreePorts(publish.map(parsePortMapping).filter((mapping) => !known.has(slotKey(mapping))))
+/**
+ * Checks the ports that are not among `present`. Other nodes report a conflict in their status. Errors: forbidden,
+ * port_taken (conflict), port_mapping_invalid (usage).
+ */
+export function checkNewPorts(
+  { caller, dataplane }: Pick<Call, "caller" | "dataplane">,
+  publish: readonly string[] = [],
+  present: readonly PortMapping[] = [],
+): void {
+  const known = new Set(present.map(slotKey))
+  const added = publish.map(parsePortMapping).filter((mapping) => !known.has(slotKey(mapping)))
+  if (added.length > 0) admit(caller, "full", "publishing a port")
+  dataplane.requireFreePorts(added)
 }
 
 async function show({ node }: Call, service: ServiceRecord, problems: Problem[] = []): Promise<ServiceView> {

@@ -92,8 +92,9 @@ async function followEvents(
   }
 }
 
-function eventLine({ time, node, type, message }: EventView, style: Style): string {
-  return `${style.dim(time)} ${node} ${style.bold(type.padEnd(TYPE_WIDTH))} ${escapeControls(message)}\n`
+function eventLine({ time, node, type, message, tenant }: EventView, style: Style): string {
+  const text = tenant === undefined || type.startsWith("tenant_") ? message : `tenant ${tenant}: ${message}`
+  return `${style.dim(time)} ${node} ${style.bold(type.padEnd(TYPE_WIDTH))} ${escapeControls(text)}\n`
 }
 
 function checkType(type: string): void {

@@ -70,8 +70,10 @@ test("the page of a command", async () => {
 
   # For one node, within ten minutes
   ovl token create --ttl 10m --uses 1
+
   # For a team that manages its own networks
   ovl token create --access write --tenant acme
+
   # For a laptop that runs only their workloads
   ovl token create --limited --tenant acme
 

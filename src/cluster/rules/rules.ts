@@ -7,6 +7,7 @@ import { notFound } from "../../model/lookup.ts"
 import { recordKey } from "../../model/resources.ts"
 import { RULE_ID_CHARS, type RuleRecord } from "../../model/rules/rule.ts"
 import { NETWORK_RULES_MAX, RULES_MAX, type RuleSettings, ruleSettings } from "../../model/rules/settings.ts"
+import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
@@ -15,6 +16,9 @@ import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../record
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
 import type { Records } from "../draft.ts"
+
+/** Of the rules of a tenant's network. Writing a larger table would hold up the daemons, which all tenants share. */
+const TENANT_RULE_PORTS_MAX = 256
 
 /** Equal rules of a network have one id, so a network has each only once. */
 export function newRule(networkId: string, { from, to, ports }: RuleSettings, created: string): RuleRecord {
@@ -38,21 +42,27 @@ export async function addRule(
 
 export function decideRule(store: Records, rule: RuleRecord): Decision<RuleRecord> {
   requireFeature({ nodes: nodeRecords(store) }, "rules", "rule add")
-  const network = recordKey("networks", rule.networkId)
-  if (!store.get(network)) throw notFound("network", rule.networkId)
+  const network = readRecord(store, "networks", rule.networkId)
+  if (!network) throw notFound("network", rule.networkId)
   const present = readRecord(store, "rules", rule.id)
   if (present) return { compare: [], operations: [], result: present }
   const count = changeCount(store, "rules", 1)
   if (count.value > RULES_MAX) throw recordsExhausted("rule", `${RULES_MAX} rules`)
-  if (count.value > NETWORK_RULES_MAX && isFull(store, rule.networkId)) {
-    const { name } = readRecord(store, "networks", rule.networkId)!
-    throw recordsExhausted("rule", `${NETWORK_RULES_MAX} rules`, `network ${name}`)
-  }
+  if (count.value > NETWORK_RULES_MAX && isFull(store, network.id))
+    throw recordsExhausted("rule", `${NETWORK_RULES_MAX} rules`, `network ${network.name}`)
+  if (network.tenant !== DEFAULT_TENANT && portsWith(store, rule) > TENANT_RULE_PORTS_MAX)
+    throw recordsExhausted("rule", `${TENANT_RULE_PORTS_MAX} ports and ranges in its rules`, `network ${network.name}`)
   return {
-    compare: [{ key: network, exists: true }, count.compare],
+    compare: [{ key: recordKey("networks", network.id), exists: true }, count.compare],
     operations: [...writeRecord("rules", rule), count.operation],
     result: rule,
   }
+}
+
+/** A rule without ports counts as one. */
+function portsWith(store: Records, rule: RuleRecord): number {
+  const rules = [...recordsByIndex(store, "rules", keys.networkRulesPrefix(rule.networkId)), rule]
+  return rules.reduce((sum, { ports }) => sum + (ports.length || 1), 0)
 }
 
 function isFull(store: Records, networkId: string): boolean {

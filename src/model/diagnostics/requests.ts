@@ -16,6 +16,8 @@ const idSchema = z.string().min(1).max(64)
 const countersSchema = z.object({ bytes: z.number(), packets: z.number(), drops: z.number() })
 const trafficSchema = z.object({
   network: z.string(),
+  /** Left out for `default`. */
+  tenant: z.string().optional(),
   /** Null: the network's VXLAN device, which has the traffic with other nodes. */
   endpoint: z.string().nullable(),
   way: z.enum(["overlay", "egress"]),

@@ -188,3 +188,11 @@ export const insideSchema = z.object({
   routed: z.array(z.object({ to: z.string(), from: z.string() })),
 })
 export type Inside = z.infer<typeof insideSchema>
+
+/** For whom a trace is made. */
+export interface TraceScope {
+  /** In which the names are looked up, or ALL_TENANTS. */
+  tenant: string
+  /** Leaves out what is wrong with the parts of a host that all tenants share. */
+  hidesHosts: boolean
+}

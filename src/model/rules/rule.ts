@@ -30,6 +30,8 @@ export type RuleRecord = z.infer<typeof ruleRecordSchema>
 
 export const ruleViewSchema = ruleRecordSchema.omit({ networkId: true }).extend({
   network: z.string(),
+  /** Left out for `default`. */
+  tenant: z.string().optional(),
   /** Only in the answer to a change, and only if there are any. */
   problems: z.array(problemSchema).optional(),
 })

@@ -8,11 +8,13 @@ import type { NetworkRecord } from "../network.ts"
 import type { Problem } from "../node.ts"
 import { selectEndpoints } from "../services/members.ts"
 import { parseSelector } from "../services/selector.ts"
+import { tenantField } from "../tenant.ts"
 import { type ResolvedRule, resolveRule } from "./resolve.ts"
 import type { RuleRecord, RuleView } from "./rule.ts"
 
 export function ruleView(catalog: Catalog, { id, networkId, ...rest }: RuleRecord): RuleView {
-  return { id, network: catalog.nameOf("networks", networkId), ...rest }
+  const tenant = catalog.networks.get(networkId)?.tenant
+  return { id, network: catalog.nameOf("networks", networkId), ...tenantField(tenant), ...rest }
 }
 
 /** The catalog must have the endpoints of the rule's network. */

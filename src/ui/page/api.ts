@@ -2,6 +2,8 @@
 const TOKEN_KEY = "ovl-token"
 /** Id of a token that the login created; missing for a token that the user entered. */
 const TOKEN_ID_KEY = "ovl-token-id"
+/** The tenant that the user has chosen. */
+const TENANT_KEY = "ovl-tenant"
 
 export class ApiError extends Error {
   constructor(
@@ -33,7 +35,15 @@ export function hasToken(): boolean {
   return sessionStorage.getItem(TOKEN_KEY) !== null
 }
 
+/** Loads the page again: what its screens hold belongs to one tenant. */
+export function chooseTenant(tenant: string | null): void {
+  if (tenant === null) sessionStorage.removeItem(TENANT_KEY)
+  else sessionStorage.setItem(TENANT_KEY, tenant)
+  location.reload()
+}
+
 export function setToken(token: string | null): void {
+  sessionStorage.removeItem(TENANT_KEY)
   if (token === null) sessionStorage.removeItem(TOKEN_KEY)
   else sessionStorage.setItem(TOKEN_KEY, token)
 }
@@ -63,6 +73,9 @@ export async function send(method: string, target: string, body?: unknown, signa
   const headers: Record<string, string> = {}
   const token = sessionStorage.getItem(TOKEN_KEY)
   if (token !== null) headers.Authorization = `Bearer ${token}`
+  const tenant = sessionStorage.getItem(TENANT_KEY)
+  // The list of tenants is about all of them.
+  if (tenant !== null && target !== "/api/v1/tenants") headers["X-Ovl-Tenant"] = tenant
   const isText = typeof body === "string"
   if (body !== undefined && !isText) headers["Content-Type"] = "application/json"
   const response = await fetch(target, { method, headers, body: isText ? body : JSON.stringify(body), signal }).catch(

@@ -1,8 +1,9 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The frame of the page: login, navigation, connection and health, and the chosen screen. */
 import { useEffect, useLayoutEffect, useMemo, useState } from "hono/jsx/dom"
+import { DEFAULT_TENANT } from "../../model/name-rule.ts"
 import type { ClusterActivity } from "./activity.ts"
-import { hasToken, logOut as revokeToken, setToken } from "./api.ts"
+import { chooseTenant, hasToken, logOut as revokeToken, setToken } from "./api.ts"
 import { type Cluster, ClusterFollower, type Selection, type View } from "./cluster.ts"
 import { Flows } from "./flows.tsx"
 import { forgetDrafts } from "./form.tsx"
@@ -77,7 +78,7 @@ function Page({ logOut }: { logOut(why: Failure | null): void }) {
     },
   }
   return (
-    <Shell.Provider value={{ labExec: cluster.labExec, own: cluster.status.node.name }}>
+    <Shell.Provider value={{ labExec: cluster.labExec, own: cluster.status.node.name, tenant: cluster.tenant }}>
       <TopBar view={view} screen={screen} connected={connected} logOut={() => logOut(null)} />
       <main class={connected ? "" : "stale"}>
         {screen === "map" && <ClusterMap view={view} />}
@@ -87,7 +88,7 @@ function Page({ logOut }: { logOut(why: Failure | null): void }) {
             <Networks cluster={cluster} refresh={follower.refresh} />
             <Workloads cluster={cluster} refresh={follower.refresh} />
             <Services cluster={cluster} refresh={follower.refresh} />
-            <Tokens />
+            {cluster.isAdministrator && <Tokens />}
           </div>
         )}
         {screen === "flows" && <Flows networks={cluster.networks} />}
@@ -125,6 +126,7 @@ function TopBar({
           </a>
         ))}
       </nav>
+      <TenantChoice cluster={view.cluster} />
       <span class={connected ? `connection ${health}` : "connection lost"} role="status">
         {connected ? health : "reconnecting"}
       </span>
@@ -132,6 +134,20 @@ function TopBar({
         Log out
       </button>
     </header>
+  )
+}
+
+/** Not shown where all belongs to `default`. */
+function TenantChoice({ cluster: { tenant, tenants } }: { cluster: Cluster }) {
+  if (tenants.every(({ name }) => name === DEFAULT_TENANT)) return null
+  return (
+    <select aria-label="Tenant" onChange={(event: Event) => chooseTenant((event.target as HTMLSelectElement).value)}>
+      {tenants.map(({ name }) => (
+        <option key={name} value={name} selected={name === tenant}>
+          {name}
+        </option>
+      ))}
+    </select>
   )
 }
 
@@ -174,7 +190,7 @@ function Login({ failure, logIn }: { failure: Failure | null; logIn(token: strin
       <Command line="ovl ui" />
       <ErrorNote failure={failure} />
       <form onSubmit={submit}>
-        <label for="token">Or use a token of role server</label>
+        <label for="token">Or use a token</label>
         <div class="row">
           <input
             id="token"

@@ -2,9 +2,10 @@
 import type { NetworkView } from "../../model/network.ts"
 import type { NodeView, StatusView } from "../../model/node.ts"
 import type { ServiceView } from "../../model/services/service.ts"
+import type { TenantView } from "../../model/tenant.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { ActivityTracker, type ClusterActivity } from "./activity.ts"
-import { ApiError, readEvents, request } from "./api.ts"
+import { ApiError, chooseTenant, readEvents, request } from "./api.ts"
 
 export interface Cluster {
   status: StatusView
@@ -14,6 +15,11 @@ export interface Cluster {
   services: ServiceView[]
   /** Of the page's own node. */
   workloads: WorkloadView[]
+  /** The tenant of the networks, services and workloads. */
+  tenant: string
+  /** Those that the user can choose. */
+  tenants: TenantView[]
+  isAdministrator: boolean
   /** In a lab, the words before a host's name in a command line. */
   labExec: string | null
   /** The faults that are set in a lab, as text. */
@@ -100,6 +106,7 @@ export class ClusterFollower {
     if (this.#ended.signal.aborted) return
     this.#isStale = true
     if (error instanceof ApiError && (error.status === 401 || error.status === 403)) this.listener.onLogin(error)
+    else if (error instanceof ApiError && error.code === "tenant_not_found") chooseTenant(null)
     else this.listener.onConnection(false)
   }
 }
@@ -107,20 +114,23 @@ export class ClusterFollower {
 /** Takes the networks and services of `known`, if there is one. */
 async function loadCluster(known: Cluster | null): Promise<Cluster> {
   const get = <Answer>(path: string) => request<Answer>("GET", `/api/v1/${path}`)
-  const [status, nodes, workloads, networks, services, { labExec, faults }] = await Promise.all([
-    get<StatusView>("status"),
-    get<NodeView[]>("nodes"),
-    get<WorkloadView[]>("workloads"),
-    known?.networks ?? get<NetworkView[]>("networks"),
-    known?.services ?? get<ServiceView[]>("services"),
-    known?.labExec === null ? known : request<Pick<Cluster, "labExec" | "faults">>("GET", "/ui/lab"),
-  ])
+  const [status, nodes, workloads, networks, services, tenants, { tenant, isAdministrator, labExec, faults }] =
+    await Promise.all([
+      get<StatusView>("status"),
+      get<NodeView[]>("nodes"),
+      get<WorkloadView[]>("workloads"),
+      known?.networks ?? get<NetworkView[]>("networks"),
+      known?.services ?? get<ServiceView[]>("services"),
+      known?.tenants ?? get<TenantView[]>("tenants"),
+      known?.labExec === null ? known : request<Cluster>("GET", "/ui/lab"),
+    ])
   return {
     status,
     nodes: nodes.filter(({ state }) => state !== "left"),
     networks,
     services,
     workloads,
+    ...{ tenant, tenants, isAdministrator },
     labExec,
     faults,
   }

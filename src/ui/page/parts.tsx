@@ -3,14 +3,23 @@
 import { createContext, useContext, useState } from "hono/jsx/dom"
 import type { Child } from "hono/jsx"
 import { shellWord } from "../../base/shell-word.ts"
+import { DEFAULT_TENANT } from "../../model/name-rule.ts"
+import { withTenant } from "../../model/tenant-hints.ts"
 import { ApiError } from "./api.ts"
 
-/** Where commands run: `own` is the page's host, `labExec` as in `Cluster`. */
-export const Shell = createContext<{ labExec: string | null; own: string }>({ labExec: null, own: "" })
+/** Where commands run: `own` is the page's host, `labExec` and `tenant` as in `Cluster`. */
+export const Shell = createContext({ labExec: null as string | null, own: "", tenant: DEFAULT_TENANT })
+
+/** The text with `--tenant` in its commands. */
+function useTenantIn(text: string): string {
+  const { tenant } = useContext(Shell)
+  return tenant === DEFAULT_TENANT ? text : withTenant(text, tenant)
+}
 
 /** A command line and a button that copies it. `host`: it must run there, not on any node; null: on no node. */
-export function Command({ line: plain, host }: { line: string; host?: string | null }) {
+export function Command({ line: given, host }: { line: string; host?: string | null }) {
   const { labExec, own } = useContext(Shell)
+  const plain = useTenantIn(given)
   const prefix = labExec === null || host === null ? "" : `${labExec} ${host ?? own} `
   const line = labExec !== null && plain.includes(" && ") ? `sh -c ${shellWord(plain)}` : plain
   const [copied, setCopied] = useState(false)
@@ -62,7 +71,13 @@ export function failureOf(error: unknown): Failure {
 
 /** Commands stand between backticks. */
 export function Hint({ text }: { text: string }) {
-  return <span>{text.split("`").map((part, i) => (i % 2 === 1 ? <code key={i}>{part}</code> : part))}</span>
+  return (
+    <span>
+      {useTenantIn(text)
+        .split("`")
+        .map((part, i) => (i % 2 === 1 ? <code key={i}>{part}</code> : part))}
+    </span>
+  )
 }
 
 export function ErrorNote({ failure }: { failure: Failure | null }) {

@@ -1,0 +1,15 @@
+/** The commands that `--tenant` applies to, and texts that suggest them. */
+
+/** The first words of the commands that name networks, workloads or services. */
+const WORDS =
+  "network|endpoint|service|rule|apply|export|flows|reservation|run|exec|ps|logs|stop|rm|attach|detach|ping|trace|capture|events|wait|graph"
+
+export function takesTenant(path: readonly string[]): boolean {
+  return WORDS.split("|").includes(path[0]!)
+}
+
+/** Without the option, a command of the text would act on another tenant's object of the same name. */
+export function withTenant(text: string, tenant: string): string {
+  const command = new RegExp(String.raw`\bovl (?=(${WORDS})(?![\w-])(?![^\`;\n]*--(all-)?tenant))`, "g")
+  return text.replace(command, `ovl --tenant ${tenant} `)
+}
