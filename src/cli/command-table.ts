@@ -86,6 +86,7 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   metrics: async () => (await import("./commands/metrics.ts")).metrics,
   "node ls": async () => (await import("./commands/node/resource.ts")).nodeLs,
   "node inspect": async () => (await import("./commands/node/resource.ts")).nodeInspect,
+  "node update": async () => (await import("./commands/node/update.ts")).nodeUpdate,
   "node rm": async () => (await import("./commands/node/resource.ts")).nodeRm,
   "node rotate-key": async () => (await import("./commands/node/rotate-key.ts")).nodeRotateKey,
   "raft ls": async () => (await import("./commands/raft/ls.ts")).raftLs,

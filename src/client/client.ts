@@ -3,7 +3,7 @@ import type { ApplyRequest, ApplyView } from "../model/file/apply.ts"
 import type { ClusterFile } from "../model/file/schema.ts"
 import type { NetworkUpdate, NetworkView } from "../model/network.ts"
 import type { AttachSpec, ConnectSpec, EndpointView } from "../model/endpoint.ts"
-import type { Problem, StatusView, TokenCreated, TokenSpec } from "../model/node.ts"
+import type { NodeUpdate, NodeUpdated, Problem, StatusView, TokenCreated, TokenSpec } from "../model/node.ts"
 import type { PingLine, PingNetworkView, PingNetworkOptions, PingView, PingOptions } from "../model/diagnostics/ping.ts"
 import type { CaptureOptions } from "../model/diagnostics/capture.ts"
 import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
@@ -125,6 +125,11 @@ export class Client {
   /** The rules that the network lacks for its allowed flows, and with `refused` for the others too. */
   suggestRules(network: string, query: { refused?: boolean; since?: string } = {}): Promise<Suggestion> {
     return this.#get(`/api/v1/networks/${encode(network)}/suggested-rules${queryText(query)}`)
+  }
+
+  /** Resolves when the live nodes have followed. */
+  updateNode(reference: string, update: NodeUpdate): Promise<NodeUpdated> {
+    return this.#post(`/api/v1/nodes/${encode(reference)}/update`, update)
   }
 
   /** Resolves when the node's old key is out of use. */

@@ -23,6 +23,9 @@ import { RequestRelay } from "./requests/adapter.ts"
 import { Heartbeats } from "./nodes/heartbeat.ts"
 import { admitInstance, NodeInstances } from "./nodes/instances.ts"
 import { featureUnknownTo, join, serverAddresses } from "./nodes/join.ts"
+import { setNodeAccess, usesTenants } from "./nodes/node-access.ts"
+import { scopeOfNode, type TenantScope } from "./nodes/tenant-scope.ts"
+import { withLimitedNodes } from "./requests/limited-requests.ts"
 import { isMember, nodeName, updateNode } from "./nodes/nodes.ts"
 import { removeNode } from "./nodes/removal.ts"
 import { SessionInvalidator } from "./nodes/session-invalidator.ts"
@@ -77,11 +80,15 @@ export interface LocalCluster extends Cluster {
   isSecureByDefault(): boolean
   /** What keeps a node of this version from following the catalog, as far as this server's store says. */
   featureUnknownTo(version: string): FeatureUse | undefined
+  /** Null for an administrator, as far as this server's store says. */
+  scopeOf(nodeId: string): TenantScope | null
+  /** Whether this server's store has a tenant or a limited member. */
+  usesTenants(): boolean
   /** The node of an endpoint; undefined where this server's store has no such endpoint. */
   nodeOfEndpoint(endpointId: string): string | undefined
   /**
-   * As `follow` of `Cluster`. `nodeId` is the subscriber, which always receives its own endpoints; default: this
-   * server.
+   * As `follow` of `Cluster`. `nodeId` is the subscriber, which always receives its own endpoints, and only the
+   * records of its tenants; default: this server.
    */
   follow(
     fromRevision: number,
@@ -137,6 +144,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     },
     (error) => log.error("the stream of catalog changes ended", { why: error.message }),
   )
+  const scopeOf = (nodeId: string) => scopeOfNode(context, nodeId)
   const cluster: LocalCluster = {
     record,
     isSecureByDefault: () => clusterRecord(store).secureByDefault ?? false,
@@ -155,9 +163,16 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     },
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),
     ...livenessCalls(context, requests),
-    ...requests.calls,
-    follow: (fromRevision, onBatch, onEnd, interest, nodeId = self) =>
-      stream.subscribe(fromRevision, onBatch, onEnd, interest ? { interest, nodeId } : null),
+    ...withLimitedNodes(requests.calls, { scopeOf, nameOf: (nodeId) => nodeName(store, nodeId) }),
+    follow: (fromRevision, onBatch, onEnd, interest, nodeId) =>
+      stream.subscribe(
+        fromRevision,
+        onBatch,
+        onEnd,
+        (nodeId ?? interest) ? { interest, nodeId: nodeId ?? self } : null,
+      ),
+    scopeOf,
+    usesTenants: () => usesTenants(store),
     storedCatalog: catalog,
     isMember: (nodeId) => isMember(store, nodeId),
     mayConnect: (nodeId) => {
@@ -221,6 +236,7 @@ function storedCalls(context: ClusterContext) {
     addRule: (params) => addRule(context, params),
     removeRule: (params) => removeRule(context, params),
     updateNode: (params) => updateNode(context, params),
+    setNodeAccess: (params) => setNodeAccess(context, params),
     updateTunnel: (params) => updateTunnel(context, params),
     requestKeyRotation: (params) => requestKeyRotation(context, params),
     setSecureByDefault: (params) => setSecureByDefault(context, params),

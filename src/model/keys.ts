@@ -90,6 +90,8 @@ export const nodeAddressKey = (address: string): string => `ovl/node-addresses/$
 /** Hosts behind different NATs may have the same address, and a limited node may report any. */
 export const addressKeyOfNode = ({ id, address, nat, displaced, tenants }: NodeRecord): string =>
   nodeAddressKey(nat || displaced || tenants ? `${address}%${id}` : address)
+/** Written whenever the access of a member changes. Its catalog of an earlier revision has other tenants. */
+export const nodeAccessKey = (nodeId: string): string => `ovl/node-access/${nodeId}`
 export const aliveKey = (nodeId: string): string => `${ALIVE_PREFIX}${nodeId}`
 
 const NODE_LEASE_PREFIX = "ovl-node-"

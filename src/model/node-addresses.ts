@@ -26,6 +26,7 @@ export function servesFamily(nodes: readonly NodeRecord[], selfId: string, famil
 
 /** What an older node would get wrong in this record. */
 export function featureOfNode(node: NodeRecord): FeatureUse | undefined {
+  if (node.state === "member" && node.tenants) return { feature: "tenants", what: `the limited node ${node.name}` }
   const what = node.state === "member" && newerUse(node)
   return what ? { feature: "paths", what } : undefined
 }

@@ -88,6 +88,9 @@ export const nodeViewSchema = z.object({
   leader: z.boolean(),
   state: z.enum(["alive", "failed", "left"]),
   version: z.string(),
+  /** Only for a limited node, as is `tenants`, which has those that the reader may see. */
+  access: z.literal("limited").optional(),
+  tenants: z.array(z.string()).optional(),
   /** Only for a node behind NAT. */
   nat: z.boolean().optional(),
   /** Only for a node whose address another one has reported later. */
@@ -166,6 +169,22 @@ export type StatusView = z.infer<typeof statusViewSchema>
 
 /** Tenants of one limited node. */
 export const NODE_TENANTS_MAX = 64
+
+/** The body of `POST /api/v1/nodes/{ref}/update`. `tenants` only with `limited`; left out: `default`. */
+export const nodeUpdateSchema = z
+  .strictObject({
+    access: z.enum(["admin", "limited"]),
+    tenants: z.array(z.string().max(NAME_MAX_CHARS)).min(1).max(NODE_TENANTS_MAX).optional(),
+  })
+  .refine(({ access, tenants }) => access === "limited" || !tenants, { error: "an administrator has all tenants" })
+export type NodeUpdate = z.infer<typeof nodeUpdateSchema>
+
+export const nodeUpdatedSchema = nodeViewSchema.extend({
+  /** Those of tenants that the node no longer serves. */
+  removedEndpoints: z.int(),
+  problems: z.array(problemSchema).optional(),
+})
+export type NodeUpdated = z.infer<typeof nodeUpdatedSchema>
 
 /** What makes a token other than one that joins an administrator. Needs the feature `tenants`. */
 const tokenLimitsSchema = z

@@ -40,3 +40,11 @@ export type TenantView = z.infer<typeof tenantViewSchema>
 export function mayServe(node: { tenants?: readonly string[] | null }, tenant: string): boolean {
   return node.tenants?.includes(tenant) ?? true
 }
+
+/** The node as a reader with these tenants sees it: without the names of other tenants. Null: a reader of all. */
+export function withTenantsAmong<Node extends { tenants?: string[] }>(
+  node: Node,
+  known: readonly string[] | null,
+): Node {
+  return node.tenants && known ? { ...node, tenants: node.tenants.filter((each) => known.includes(each)) } : node
+}

@@ -198,6 +198,7 @@ export function nodeView(catalog: Catalog, node: NodeRecord, leaderId: string | 
     leader: node.id === leaderId,
     state: nodeState(catalog, node),
     version: node.version,
+    ...(node.tenants && { access: "limited" as const, tenants: node.tenants }),
     ...(node.nat && { nat: true }),
     ...(node.displaced && { displaced: true }),
     ...(node.tunnel && { tunnel: { address: node.tunnel.address, publicKey: node.tunnel.publicKey } }),

@@ -82,9 +82,9 @@ export interface PeerHandler {
 export interface PeerConnection {
   /**
    * `address` is `host:port` as given to connect; `identity` is the verified server. The recovery epoch in `cluster` may
-   * be higher than expected; the caller must then expect that one from now on.
+   * be higher than expected; the caller must then expect that one from now on. `version`: as in `CallContext`.
    */
-  readonly remote: { address: string; identity: PeerIdentity; cluster: ClusterIdentity }
+  readonly remote: { address: string; identity: PeerIdentity; cluster: ClusterIdentity; version?: string }
   /**
    * Calls a method and waits for its answer. Rejects with the OvlError that the peer threw; with `peer_timeout` after
    * `timeoutMs` (default PEER_CALL_TIMEOUT_MS) or `peer_closed`, both of kind unavailable and without knowing whether the
@@ -151,7 +151,7 @@ export interface ListenOptions {
    */
   isMember?: (nodeId: string, role: Role) => boolean | "unknown"
   /** A member has connected, to this `HOST:PORT` as far as it says. The result is called when the connection closes. */
-  onDialled?: (address: string | undefined) => () => void
+  onDialled?: (address: string | undefined, peer: PeerIdentity) => () => void
   limits?: Partial<PeerLimits>
   clock?: Clock
   log?: Log

@@ -16,6 +16,7 @@ import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
 import type { PeerConnection } from "../../src/transport/peer.ts"
 import {
   endpointSpec,
+  joinRequest,
   type Harness,
   localHarness,
   PassingClock,
@@ -218,7 +219,12 @@ describe("a client's interest", () => {
 
   test("subscribers with the same networks share a batch, without each other's endpoints on other networks", async () => {
     const seen: ChangeBatch[][] = [[], [], []]
-    for (const [index, nodeId] of [server.otherNode, "d".repeat(64), "e".repeat(64)].entries())
+    const joined: string[] = []
+    for (const number of [3, 4]) {
+      const request = await joinRequest(server.local, { name: `swarm-0${number}`, address: `192.168.1.5${number}` })
+      joined.push((await server.local.join(request)).node.id)
+    }
+    for (const [index, nodeId] of [server.otherNode, ...joined].entries())
       server.local.follow(
         0,
         (batch) => void seen[index]!.push(batch),

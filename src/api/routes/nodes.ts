@@ -1,11 +1,13 @@
 /** `/api/v1/nodes`, and `/api/v1/leave`, which ends this node's membership. */
-import type { LocalMember, Services } from "../../agent/services.ts"
+import type { LocalMember } from "../../agent/services.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
-import type { NodeRecord, NodeView } from "../../model/node.ts"
+import { type NodeRecord, nodeUpdatedSchema, nodeUpdateSchema, type NodeView, type Problem } from "../../model/node.ts"
+import { DEFAULT_TENANT, withTenantsAmong } from "../../model/tenant.ts"
 import { nodeView } from "../../model/views.ts"
 import { reachableClusterInfo } from "../cluster-info.ts"
-import { type Route, route } from "../route.ts"
+import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
+import { settle, withProblems } from "./settle.ts"
 import { OvlError } from "../../base/errors.ts"
 import { requireFeature } from "../../model/features.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -52,22 +54,61 @@ async function rotatedKey(catalog: Catalog, { id, name, tunnel: before }: NodeRe
   })
 }
 
+const UNCONFIRMED_HINT =
+  "the change is stored, but these nodes may still work with the former access and have the records of other tenants; see `ovl status` there, then repeat the command"
+
+const updateRoute: Route = route({
+  method: "POST",
+  path: "/api/v1/nodes/:ref/update",
+  operationId: "updateNode",
+  summary: "Limit a client to tenants and remove its endpoints of other tenants, or make it an administrator",
+  requirement: "full",
+  body: nodeUpdateSchema,
+  answer: { status: 200, schema: nodeUpdatedSchema },
+  change: "node update",
+  object: ({ params, body }) => [params.ref, body.access, ...(body.tenants ?? [])].join(" "),
+  async handle({ body, ...call }) {
+    const { node, params } = call
+    // The leader checks too, but an older one does not know the call.
+    requireFeature(node.catalog, "tenants", "node update")
+    const { id, name } = node.catalog.get("nodes", params.ref!)
+    const tenants = body.access === "limited" ? (body.tenants ?? [DEFAULT_TENANT]) : null
+    // Once limited, it could not wait for the other nodes.
+    if (tenants && id === node.id && node.role === "client") throw nodeIsSelf(name, "limit")
+    const { revision, removedEndpoints } = await node.cluster.setNodeAccess({ id, tenants, by: node.id })
+    const ifUnconfirmed = tenants ? UNCONFIRMED_HINT : undefined
+    const problems = await settle(call, { what: `node ${name}`, revision, networkIds: null, ifUnconfirmed })
+    if (tenants && !node.catalog.alive.has(id)) problems.push(notErased(name))
+    const [view] = await nodeViews(call, [node.catalog.get("nodes", id)])
+    return withProblems({ ...view!, removedEndpoints }, problems)
+  },
+})
+
+function notErased(name: string): Problem {
+  return {
+    code: "records_not_erased",
+    message: `node ${name} is down: it still has the records and workloads of other tenants that it had`,
+    hint: "it erases them when its daemon reaches a server; if it never will, wipe its disk",
+    level: "warning",
+  }
+}
+
 const { list, get, remove } = standardRoutes("nodes")
 
 export const nodeRoutes: Route[] = [
   route({
     ...list,
     summary: "List all nodes by name",
-    async handle({ node, tunnel, paths }) {
-      const views = await nodeViews({ node, tunnel, paths }, node.catalog.nodes.values())
+    async handle({ node, tunnel, paths, caller }) {
+      const views = await nodeViews({ node, tunnel, paths, caller }, node.catalog.nodes.values())
       return views.sort((a, b) => (a.name < b.name ? -1 : 1))
     },
   }),
   route({
     ...get,
     summary: "Show a node by id or name",
-    async handle({ node, tunnel, paths, params }) {
-      return (await nodeViews({ node, tunnel, paths }, [node.catalog.get("nodes", params.ref!)]))[0]
+    async handle({ node, tunnel, paths, caller, params }) {
+      return (await nodeViews({ node, tunnel, paths, caller }, [node.catalog.get("nodes", params.ref!)]))[0]
     },
   }),
   route({
@@ -80,6 +121,7 @@ export const nodeRoutes: Route[] = [
       await waitFor(revision)
     },
   }),
+  updateRoute,
   keyRotationRoute,
   route({
     method: "POST",
@@ -97,7 +139,7 @@ export const nodeRoutes: Route[] = [
 
 /** With the paths from this node. */
 async function nodeViews(
-  { node, tunnel, paths }: Pick<Services, "node" | "tunnel" | "paths">,
+  { node, tunnel, paths, caller }: Pick<RouteCall<unknown, unknown>, "node" | "tunnel" | "paths" | "caller">,
   records: Iterable<NodeRecord>,
 ): Promise<NodeView[]> {
   const leader = await knownLeader(node)
@@ -105,7 +147,7 @@ async function nodeViews(
   const pairs = new Map(paths.views().map((path) => [path.node, path]))
   return [...records].map((record) => {
     const path = pairs.get(record.name)
-    const view = { ...nodeView(node.catalog, record, leader), ...(path && { path }) }
+    const view = { ...nodeView(node.catalog, withTenantsAmong(record, caller.tenants), leader), ...(path && { path }) }
     const peer = peers.get(record.name)
     return view.tunnel && peer
       ? { ...view, tunnel: { ...view.tunnel, path: peer.path, relay: peer.relay, tls: peer.tls } }

@@ -106,6 +106,25 @@ export const CLUSTER_CODES = {
     causes: "Recovery was started on a client.",
     remedy: "Use a remaining server, or its data directory.",
   },
+  node_limited: {
+    kinds: ["forbidden"],
+    means: "A limited node asked for more than running the workloads of its tenants.",
+    causes: "It joined with a token of `ovl token create --limited`, or `ovl node update` has narrowed it.",
+    remedy: "Run the command on a node that is not limited, or with `--api-url` and a token for the API.",
+  },
+  server_not_limited: {
+    kinds: ["conflict"],
+    means: "A server holds all records, and cannot be limited to tenants.",
+    causes: "`ovl node update --access limited` named a server.",
+    remedy: "Let it leave, and join it again as a client with a limited token.",
+  },
+  records_not_erased: {
+    kinds: [],
+    problem: "warning",
+    means: "A narrowed node has not confirmed that it has erased the records of other tenants.",
+    causes: "Its daemon is down, or does not reach a server.",
+    remedy: "Start its daemon, or wipe its data directory.",
+  },
   last_server: {
     kinds: ["conflict"],
     means: "The only server cannot leave while other nodes are members.",
@@ -200,6 +219,7 @@ export const CLUSTER_CODES = {
   },
   nodes_too_old: {
     kinds: ["conflict"],
+    problem: "error",
     means: "Some nodes run a version that does not support the request.",
     causes: "The cluster is being upgraded.",
     remedy: "Upgrade the nodes that the message names; `ovl node ls` shows the versions.",
@@ -213,7 +233,7 @@ export const CLUSTER_CODES = {
   node_is_self: {
     kinds: ["conflict"],
     means: "A node cannot do this to itself.",
-    causes: "`ovl node rm` was given the name of the local node.",
+    causes: "`ovl node rm` or `ovl node update --access limited` was given the name of the local node.",
     remedy: "Use `ovl leave`, or run the command on another node.",
   },
   not_member: {

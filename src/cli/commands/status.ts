@@ -1,5 +1,6 @@
 import type { PathView, StatusView } from "../../model/node.ts"
 import { defineCommand, DEGRADED } from "../command.ts"
+import { accessText } from "../render/node-access.ts"
 import type { Style } from "../render/style.ts"
 import { relativeTime, plural, alignedFacts, escapeControls } from "../render/text.ts"
 import { etcdUrl } from "../../model/store-url.ts"
@@ -40,6 +41,7 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
   const inSync = kernel.inSync ? "in sync" : style.bad("not in sync")
   lines.push(
     ["node", `${node.name} (${roles}) at ${node.address}, ovl ${escapeControls(node.version)}`],
+    ...(node.access ? [["access", accessText(node)] as [string, string]] : []),
     ["cluster", `${cluster.id}: ${plural(cluster.nodes, "node")}, ${plural(cluster.servers, "server")}`],
     ["leader", `${cluster.leader ?? style.bad("none known")}, term ${cluster.term}, index ${cluster.index}`],
     ...storeLines(cluster),

@@ -10,6 +10,7 @@ import { type EndpointRecord, withLabelsAndHealth } from "../../model/endpoint.t
 import { isHost } from "../../model/endpoint-kind.ts"
 import { requireFeature } from "../../model/features.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
+import { servesNetwork } from "../nodes/nodes.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
 import { checkIfname, checkName } from "../../model/name-rule.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
@@ -63,6 +64,9 @@ function decideCreation(
   created: string,
 ): Decision<EndpointRecord[]> {
   const { store } = context
+  // First, because the other errors name what is on the network.
+  for (const { spec } of requests)
+    if (!servesNetwork(store, spec.nodeId, spec.networkId)) throw notFound("network", spec.networkId)
   const taken = takenByRequests(store, requests)
   const completed = requests.map((each) => withFormerGuest(store, withPredecessor(store, taken, each)))
   const creation = new EndpointCreation(store, created, taken ? takeover(store, taken, created) : undefined)

@@ -11,7 +11,7 @@ import { recordKey, recordsPrefix } from "../../model/resources.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
-import { memberNode } from "../nodes/nodes.ts"
+import { memberNode, servesNetwork } from "../nodes/nodes.ts"
 import {
   decode,
   deleteRecord,
@@ -78,6 +78,7 @@ function isStored(store: Store, reservation: ReservationRecord): boolean {
 
 function mayReserve(store: Store, reservation: ReservationRecord): boolean {
   const { id, networkId, nodeId } = reservation
+  if (!servesNetwork(store, nodeId, networkId)) return false
   const reserved = [readRecord(store, "reservations", id) ?? [], withAddressesOf(store, reservation)].flat()
   const others = [...reserved.filter((each) => isHolder(store, each.nodeId)), ...endpointsAt(store, reservation)]
   const isOfOtherNode = others.some((each) => each.nodeId !== nodeId)

@@ -155,9 +155,14 @@ export function acknowledgeTakeovers(
   })
 }
 
-/** Call when the node is no longer a member: the source filter and the tunnel then drop all its frames. */
-export async function removeTakeovers(context: ClusterContext, nodeId: string): Promise<void> {
-  const ids = [...allRecords(context.store, "takeovers")].flatMap((each) => (each.nodeId === nodeId ? each.id : []))
+/** Call when the node is no longer a member, or no longer serves the networks: the other nodes then drop its frames. */
+export async function removeTakeovers(
+  context: ClusterContext,
+  nodeId: string,
+  isMeant: (takeover: TakeoverRecord) => boolean = () => true,
+): Promise<void> {
+  const own = [...allRecords(context.store, "takeovers")].filter((each) => each.nodeId === nodeId)
+  const ids = own.filter(isMeant).map(({ id }) => id)
   for (let start = 0; start < ids.length; start += ENDPOINTS_PER_CALL_MAX)
     await acknowledgeTakeovers(context, { nodeId, ids: ids.slice(start, start + ENDPOINTS_PER_CALL_MAX) })
 }

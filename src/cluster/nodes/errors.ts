@@ -7,10 +7,10 @@ export function notMember(name: string): OvlError {
   })
 }
 
-export function nodeIsSelf(name: string): OvlError {
-  return new OvlError("node_is_self", `cannot remove node ${name}: it is this node`, {
+export function nodeIsSelf(name: string, action: "remove" | "limit" = "remove"): OvlError {
+  return new OvlError("node_is_self", `cannot ${action} node ${name}: it is this node`, {
     kind: "conflict",
-    hint: "run `ovl leave`, or remove it from another node",
+    hint: action === "remove" ? "run `ovl leave`, or remove it from another node" : "run the command on another node",
   })
 }
 
@@ -18,5 +18,13 @@ export function notAServer(name: string): OvlError {
   return new OvlError("not_a_server", `cannot remove server ${name}: it is a client`, {
     kind: "conflict",
     hint: `to end its membership: ovl node rm ${name}`,
+  })
+}
+
+/** `what` completes the sentence "It may not". */
+export function limitedNode(name: string, what: string): OvlError {
+  return new OvlError("node_limited", `node ${name} is limited and may not ${what}`, {
+    kind: "forbidden",
+    hint: "do this on a node that is not limited; `ovl node ls` shows the access of each",
   })
 }

@@ -1,6 +1,6 @@
 /**
  * Joining, on the server: checks the token, the name and the address, signs the node's certificate, and in one commit
- * makes the node a member and counts the use of the token.
+ * makes the node a member and counts the use of the token. A limited token makes a limited node.
  */
 import { createHash } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
@@ -22,6 +22,7 @@ import { type Decision, NODES_LOCK } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
 import type { JoinAnswer, JoinRequest } from "../cluster.ts"
 import { type Claim, claimOfNewNode, mayBeBehindNat } from "./address-claims.ts"
+import { checkLimits } from "./node-access.ts"
 import { checkNodeAddress } from "./nodes.ts"
 import { withdrawEndpoints } from "./removal.ts"
 import { clusterAuthority, joinToken } from "./tokens.ts"
@@ -40,11 +41,11 @@ const MEMBER_ID_ATTEMPTS_MAX = 8
 export async function join(context: ClusterContext, request: JoinRequest): Promise<JoinAnswer> {
   const known = joinedBefore(context.store, request)
   if (known) return answer(context, known, await sign(context, request, known))
-  checkToken(context, request)
+  const { tenants } = checkToken(context, request).token
   if (request.role === "server") checkSameStore(context, request)
   checkName(request.name, "node")
   checkNodeAddress(request.address)
-  const node = newNode(context, request)
+  const node = { ...newNode(context, request), ...(tenants && { tenants }) }
   checkFree(context, request, node)
   const certPem = await sign(context, request, node)
   const former = formerNodeNamed(context.store, node.name)
@@ -154,6 +155,8 @@ function checkSameStore({ store, etcd }: ClusterContext, { etcd: found }: JoinRe
 
 /** Errors: name_taken, address_taken, address_family, nodes_too_old, nat_unsupported. */
 function checkFree({ store, clock }: ClusterContext, { source = null }: JoinRequest, node: NodeRecord): Claim {
+  // First, because the other refusals of an older version name networks.
+  const ofTenants = checkLimits(store, node)
   if (store.get(keys.nodeNameKey(node.name)) && !formerNodeNamed(store, node.name)) {
     throw new OvlError("name_taken", `node ${node.name}: the name is taken`, {
       kind: "conflict",
@@ -169,7 +172,8 @@ function checkFree({ store, clock }: ClusterContext, { source = null }: JoinRequ
   checkKnowsTunnel(store, node)
   checkKnowsRecords(store, node)
   if (node.nat) requireTunnelFeature(store, "--nat")
-  return claimOfNewNode(store, node, source, clock.now())
+  const claim = claimOfNewNode(store, node, source, clock.now())
+  return { ...claim, compare: [...claim.compare, ...ofTenants] }
 }
 
 const externalKey = ({ name }: NodeRecord): string => recordKey("externals", externalId(name))

@@ -17,6 +17,12 @@ export function nodeRecords(store: Records): ReadonlyMap<string, NodeRecord> {
   return cacheOf(store instanceof Draft ? store.base : store).nodes
 }
 
+/** Undefined for an administrator. A node without a record has no tenant: it may have been limited a moment ago. */
+export function tenantsOfNode(store: Store, nodeId: string): readonly string[] | undefined {
+  const node = nodeRecords(store).get(nodeId)
+  return node ? node.tenants : []
+}
+
 /** The servers that are members, in the order of their ids. */
 export function serverRecords(store: Store): NodeRecord[] {
   return [...cacheOf(store).servers.values()].sort((a, b) => (a.id < b.id ? -1 : 1))

@@ -6,7 +6,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import { type Decision, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
-import { versionedRecord, writeRecord } from "../records.ts"
+import { readRecord, versionedRecord, writeRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { claimOfMember } from "./address-claims.ts"
 import { notMember } from "./errors.ts"
@@ -40,6 +40,12 @@ function checkMember(node: NodeRecord | undefined, id: string): NodeRecord {
   if (!node) throw notFound("node", id)
   if (node.state !== "member") throw notMember(node.name)
   return node
+}
+
+/** False for a limited node unless the network exists and belongs to one of its tenants. */
+export function servesNetwork(store: Store, nodeId: string, networkId: string): boolean {
+  const tenants = nodeRecords(store).get(nodeId)?.tenants
+  return !tenants || tenants.includes(readRecord(store, "networks", networkId)?.tenant ?? "")
 }
 
 /** The node's name, or its id where it has no record any more. */

@@ -50,7 +50,7 @@ function decideLeaving(store: Store, id: string): Decision<NodeRecord> {
   const left: NodeRecord = { ...node, state: "left", voter: false, tunnel: undefined }
   return {
     compare: [{ key: recordKey("nodes", id), modRevision }],
-    operations: [...writeRecord("nodes", left, node), remove(keys.aliveKey(id))],
+    operations: [...writeRecord("nodes", left, node), remove(keys.aliveKey(id)), remove(keys.nodeAccessKey(id))],
     result: node,
   }
 }

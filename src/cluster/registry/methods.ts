@@ -9,6 +9,7 @@ const revisionAnswer = z.object({ revision: revisionSchema })
 const version = z.string().max(64)
 
 const listEntries = method({
+  requires: "tenant",
   params: z.strictObject({ nodeId: idSchema, after: z.string().nullable() }),
   answer: z.object({ page: entriesChangeSchema, version, next: z.string().nullable() }),
   decidedBy: "leader",
@@ -26,6 +27,7 @@ export const REGISTRY_METHODS = {
    * Errors: registry_outdated, registry_full, nodes_too_old, not_member.
    */
   changeEntries: method({
+    requires: "tenant",
     params: z.strictObject({ nodeId: idSchema, from: version, to: version, change: entriesChangeSchema }),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -34,6 +36,7 @@ export const REGISTRY_METHODS = {
   }),
   /** Errors: registration_invalid, registration_not_found, registry_full, nodes_too_old. */
   registerExternal: method({
+    requires: "tenant",
     params: z.strictObject({
       node: externalRecordSchema.shape.node,
       /** An existing node stays as it is. */
@@ -47,6 +50,7 @@ export const REGISTRY_METHODS = {
   }),
   /** Without an ID, removes the node with all its entries. Errors: registration_invalid. */
   deregisterExternal: method({
+    requires: "tenant",
     params: z.strictObject({ name: textSchema, serviceId: textSchema, checkId: textSchema }),
     answer: revisionAnswer,
     decidedBy: "leader",

@@ -6,7 +6,7 @@ import * as z from "zod"
 import { PING_PAIRS_MAX, PING_ROUND_MAX_MS, PROBE_PEERS_AT_ONCE_MAX, PROBE_ROUND_MS } from "../../base/limits.ts"
 import { capturePartSchema } from "../../model/diagnostics/capture.ts"
 import { pingTaskSchema } from "../../model/diagnostics/ping.ts"
-import { REQUEST_NODES_MAX, REQUESTS } from "../../model/diagnostics/requests.ts"
+import { probeAnswerSchema, REQUEST_NODES_MAX, REQUESTS, STREAMS } from "../../model/diagnostics/requests.ts"
 import { idSchema as id, method } from "../rpc/schemas.ts"
 
 /** The longest wait of a node for requests. */
@@ -21,7 +21,7 @@ const header = { asker: id, round }
 const upTo = (maxMs: number) => z.number().min(0).max(maxMs)
 const query = z.object({ ...header, name: z.string().max(64), params: z.unknown() })
 const chunk = z.object({ nodeId: id, data: z.string(), ended: z.boolean() })
-const probeReport = z.strictObject({ nodeId: id, ...header, ...REQUESTS.probe.answer.shape })
+const probeReport = z.strictObject({ nodeId: id, ...header, ...probeAnswerSchema.shape })
 const pingReport = z.strictObject({ nodeId: id, round, results: REQUESTS.ping.answer })
 const queryReport = z.object({ nodeId: id, round, answer: z.unknown(), failure: z.string().nullable() })
 
@@ -37,8 +37,10 @@ export const pendingRequestsSchema = z
   .transform((pending) => pending ?? { probes: [], pings: [], captures: [], queries: [] })
 export type PendingRequests = z.infer<typeof pendingRequestsSchema>
 
-const byRequester = { decidedBy: "leader", nodes: ({ asker }: { asker: string }) => [asker] } as const
-const byTarget = { decidedBy: "leader", nodes: ({ nodeId }: { nodeId: string }) => [nodeId] } as const
+// The leader restricts the requests from and to limited nodes: see `limited-requests.ts`.
+const ofMember = { requires: "member", decidedBy: "leader" } as const
+const byRequester = { ...ofMember, nodes: ({ asker }: { asker: string }) => [asker] } as const
+const byTarget = { ...ofMember, nodes: ({ nodeId }: { nodeId: string }) => [nodeId] } as const
 const startsRound = { ...byRequester, durationMs: ({ timeoutMs }: { timeoutMs: number }) => timeoutMs }
 const reports = { ...byTarget, answer: z.null(), repeatable: true }
 
@@ -86,6 +88,7 @@ export const REQUEST_METHODS = {
   /** Asks other nodes to capture frames. Errors: capture_busy (unavailable). */
   openCapture: method({
     ...byRequester,
+    requires: STREAMS.capture.requires,
     params: z.strictObject({
       ...header,
       parts: z.array(z.strictObject({ nodeId: id, part: capturePartSchema })).max(STREAM_NODES_MAX),
@@ -95,6 +98,7 @@ export const REQUEST_METHODS = {
   /** Frames that the other nodes have sent. `last` ends the capture. Errors: capture_lost (unavailable). */
   readCapture: method({
     ...byRequester,
+    requires: STREAMS.capture.requires,
     params: z.strictObject({ ...header, waitMs: upTo(STREAM_READ_WAIT_MS), last: z.boolean() }),
     answer: z.object({ chunks: z.array(chunk) }),
     durationMs: ({ waitMs }) => waitMs,

@@ -15,7 +15,7 @@ import {
 } from "../../model/endpoint.ts"
 import { ruleRecordSchema, ruleSpecSchema } from "../../model/rules/rule.ts"
 import { networkRecordSchema, networkUpdateSchema } from "../../model/network.ts"
-import { tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
+import { NODE_TENANTS_MAX, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
 import { raftViewSchema } from "../../model/raft.ts"
 import { RESERVATIONS_PER_CALL_MAX, reservationRecordSchema } from "../../model/reservation.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceUpdateSchema } from "../../model/services/service.ts"
@@ -48,12 +48,19 @@ const memberChangeMs = () => MEMBER_CHANGE_WAIT_MS
 
 /** All writes answer with the revision that made them: wait for a replica to reach it before reading there. */
 export const METHODS = {
-  info: method({ params: nothing, answer: schemas.clusterInfoSchema, decidedBy: "any", repeatable: true }),
+  info: method({
+    requires: "tenant",
+    params: nothing,
+    answer: schemas.clusterInfoSchema,
+    decidedBy: "any",
+    repeatable: true,
+  }),
   /**
    * Errors: name_invalid, network_name_taken, subnet_invalid, subnet_overlap, gateway_invalid, ip_range_invalid,
    * vni_invalid, vni_taken, mtu_invalid, mtu_too_large, labels_invalid, driver_unknown, tenant_not_found, quota_exceeded.
    */
   createNetwork: method({
+    requires: "admin",
     params: schemas.networkRequestSchema,
     answer: z.object({ network: networkRecordSchema, revision }),
     decidedBy: "leader",
@@ -63,6 +70,7 @@ export const METHODS = {
    * network_name_taken, vni_taken (conflict). Servers of version 0.1 do not know it.
    */
   restoreNetwork: method({
+    requires: "admin",
     params: z.strictObject({ network: networkRecordSchema }),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -70,6 +78,7 @@ export const METHODS = {
   }),
   /** Needs the feature `rules`. Errors: network_not_found, network_not_closable, labels_invalid, nodes_too_old. */
   updateNetwork: method({
+    requires: "admin",
     params: networkUpdateSchema.extend({ id }),
     answer: z.object({ network: networkRecordSchema, revision }),
     decidedBy: "leader",
@@ -77,6 +86,7 @@ export const METHODS = {
   }),
   /** Errors: network_not_found; network_in_use unless `force`, which removes its endpoints too. */
   removeNetwork: method({
+    requires: "admin",
     params: z.strictObject({
       id,
       force: z.boolean(),
@@ -87,10 +97,12 @@ export const METHODS = {
     decidedBy: "leader",
   }),
   /**
-   * One transaction for all endpoints of the call: all or none is created. Errors: network_not_found, name_taken,
-   * address_taken, address_invalid, addresses_exhausted, mac_taken, port_taken, too_many_endpoints.
+   * One transaction for all endpoints of the call: all or none is created. Errors: network_not_found, also for a tenant
+   * that the node does not serve; name_taken, address_taken, address_invalid, addresses_exhausted, mac_taken,
+   * port_taken, too_many_endpoints.
    */
   createEndpoints: method({
+    requires: "member",
     params: z.array(schemas.endpointSpecSchema),
     answer: z.object({ endpoints: z.array(endpointRecordSchema), revision }),
     decidedBy: "leader",
@@ -98,6 +110,7 @@ export const METHODS = {
   }),
   /** Errors: endpoint_not_found, mac_invalid, mac_taken, too_many_endpoints. */
   updateEndpoints: method({
+    requires: "tenant",
     params: z.array(schemas.endpointUpdateSchema),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -109,6 +122,7 @@ export const METHODS = {
    * node knows the feature `placed_endpoints`. Errors: endpoint_not_found, name_invalid, name_taken.
    */
   renameEndpoint: method({
+    requires: "tenant",
     params: z.strictObject({
       id,
       workload: text,
@@ -124,6 +138,7 @@ export const METHODS = {
   }),
   /** Idempotent: missing endpoints are ignored. */
   removeEndpoints: method({
+    requires: "tenant",
     params: z.array(id),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -135,6 +150,7 @@ export const METHODS = {
    * node_not_failed, nodes_too_old, takeovers_exhausted.
    */
   freeEndpoints: method({
+    requires: "tenant",
     params: z.strictObject({ ids: z.array(id).min(1).max(NETWORKS_PER_WORKLOAD_MAX), by: id }),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -142,6 +158,7 @@ export const METHODS = {
   }),
   /** The node no longer sends for these endpoints, which were taken from it. Idempotent. */
   acknowledgeTakeovers: method({
+    requires: "member",
     params: z.strictObject({ nodeId: id, ids: z.array(id).max(ENDPOINTS_PER_CALL_MAX) }),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -149,10 +166,12 @@ export const METHODS = {
     nodes: ({ nodeId }) => [nodeId],
   }),
   /**
-   * Changes the reservations of a node. `refused`: those of `add` whose network is gone or whose address another node
-   * has. With `list`, `stored` has the ids of all the node's. This and the next call need the feature `reservations`.
+   * Changes the reservations of a node. `refused`: those of `add` whose network is gone or of a tenant that the node
+   * does not serve, or whose address another node has. With `list`, `stored` has the ids of all the node's.
+   * This and the next call need the feature `reservations`.
    */
   reserveAddresses: method({
+    requires: "member",
     params: z.strictObject({
       nodeId: id,
       add: z.array(reservationRecordSchema.omit({ nodeId: true })).max(RESERVATIONS_PER_CALL_MAX),
@@ -166,6 +185,7 @@ export const METHODS = {
   }),
   /** The reservations of stopped containers, of one network or all, by id. `next` is the `after` of the next page. */
   listReservations: method({
+    requires: "tenant",
     params: z.strictObject({ networkId: id.nullable(), after: id.nullable() }),
     answer: z.object({ reservations: z.array(reservationRecordSchema), next: id.nullable() }),
     decidedBy: "leader",
@@ -176,21 +196,29 @@ export const METHODS = {
    * service_invalid, selector_invalid, address_invalid, address_taken, addresses_exhausted, port_taken, nodes_too_old.
    */
   createService: method({
+    requires: "tenant",
     params: serviceUpdateSchema.extend({ name: text, networkId: id, fromLabels: z.literal(true).optional() }),
     answer: serviceAnswer,
     decidedBy: "leader",
   }),
   /** Errors: service_not_found, and those of `createService`. */
   updateService: method({
+    requires: "tenant",
     params: serviceUpdateSchema.extend({ id }),
     answer: serviceAnswer,
     decidedBy: "leader",
     repeatable: true,
   }),
   /** Errors: service_not_found. */
-  removeService: method({ params: z.strictObject({ id }), answer: revisionAnswer, decidedBy: "leader" }),
+  removeService: method({
+    requires: "admin",
+    params: z.strictObject({ id }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+  }),
   /** What has changed about members, each member once; a field that is left out stays. Former members are ignored. */
   reportChecks: method({
+    requires: "tenant",
     params: z.array(memberReportSchema).max(ENDPOINTS_PER_CALL_MAX),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -199,6 +227,7 @@ export const METHODS = {
   }),
   /** Errors: service_not_found, endpoint_not_found. */
   drainMember: method({
+    requires: "admin",
     params: z.strictObject({ serviceId: id, endpointId: id, draining: z.boolean() }),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -206,15 +235,22 @@ export const METHODS = {
   }),
   /** Needs the feature `rules`. Errors: network_not_found, rule_invalid, selector_invalid, records_exhausted. */
   addRule: method({
+    requires: "admin",
     params: ruleSpecSchema.omit({ network: true }).extend({ networkId: id }),
     answer: z.object({ rule: ruleRecordSchema, revision }),
     decidedBy: "leader",
     repeatable: true,
   }),
   /** Errors: rule_not_found. */
-  removeRule: method({ params: z.strictObject({ id }), answer: revisionAnswer, decidedBy: "leader" }),
+  removeRule: method({
+    requires: "admin",
+    params: z.strictObject({ id }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+  }),
   /** Needs the feature `rules`. The answer has the parameters of `awaitChange`. Errors: see `apply/apply.ts`. */
   applyFile: method({
+    requires: "admin",
     params: applyRequestSchema.extend({ tenant: tenantNameSchema.optional() }),
     answer: applyViewSchema.extend({
       networkIds: z.array(id).nullable(),
@@ -230,6 +266,7 @@ export const METHODS = {
    * services' members. `failed` names the nodes that are not waited for. Needs the feature `services`.
    */
   awaitChange: method({
+    requires: "admin",
     params: z.strictObject({
       networkIds: z.array(id).max(NETWORKS_MAX).nullable(),
       /** Leaves out the limited nodes of other tenants. Needs the feature `tenants`. */
@@ -248,6 +285,7 @@ export const METHODS = {
    * names those that have not within `timeoutMs`.
    */
   awaitProgrammed: method({
+    requires: "tenant",
     params: z.strictObject({
       networkIds: z.array(id).max(NETWORKS_MAX),
       revision,
@@ -263,6 +301,7 @@ export const METHODS = {
   }),
   /** The node has programmed everything up to `revision` into its kernel. */
   reportProgrammed: method({
+    requires: "member",
     params: z.strictObject({ nodeId: id, revision }),
     answer: nothing,
     decidedBy: "any",
@@ -271,6 +310,7 @@ export const METHODS = {
   }),
   /** The reports that a server received, forwarded to the leader. */
   reportsProgrammed: method({
+    requires: "server",
     params: z.strictObject({ reports: z.array(z.tuple([id, revision])).max(REPORTS_PER_CALL_MAX) }),
     answer: nothing,
     decidedBy: "leader",
@@ -281,6 +321,7 @@ export const METHODS = {
    * on. Errors: node_not_found, not_member.
    */
   heartbeat: method({
+    requires: "member",
     params: z.strictObject({ nodeId: id }),
     answer: pendingRequestsSchema,
     decidedBy: "leader",
@@ -293,6 +334,7 @@ export const METHODS = {
    * node_not_found, not_member, node_running_elsewhere (conflict).
    */
   announceNode: method({
+    requires: "member",
     params: z.strictObject({
       nodeId: id,
       /** 32 hexadecimal digits, random for each start of the daemon. */
@@ -310,6 +352,7 @@ export const METHODS = {
   ...REGISTRY_METHODS,
   /** Errors: node_not_found, not_member (forbidden), address_taken, address_family. */
   updateNode: method({
+    requires: "tenant",
     params: z.strictObject({ id, facts: schemas.nodeFactsSchema }),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -317,10 +360,24 @@ export const METHODS = {
     nodes: (params) => [params.id],
   }),
   /**
+   * Limits a member to these tenants and removes what it has of others; with null, makes it an administrator. `by` is the
+   * node that asks. Needs the feature `tenants`. Errors: see `nodes/node-access.ts`.
+   */
+  setNodeAccess: method({
+    requires: "admin",
+    params: z.strictObject({ id, tenants: z.array(text).min(1).max(NODE_TENANTS_MAX).nullable(), by: id }),
+    answer: z.object({ removedEndpoints: z.int(), revision }),
+    decidedBy: "leader",
+    repeatable: true,
+    nodes: ({ by }) => [by],
+    durationMs: memberChangeMs,
+  }),
+  /**
    * Records the node's WireGuard keys, and the first time assigns its tunnel address; null removes both. This and the
    * next three calls belong to the feature `tunnel`. Errors: node_not_found, not_member, tunnel_key_taken.
    */
   updateTunnel: method({
+    requires: "member",
     params: z.strictObject({ id, facts: tunnelFactsSchema.nullable() }),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -328,9 +385,15 @@ export const METHODS = {
     nodes: (params) => [params.id],
   }),
   /** Asks a node to change its key. Errors: node_not_found, not_member, tunnel_missing, rotation_refused. */
-  requestKeyRotation: method({ params: z.strictObject({ id }), answer: revisionAnswer, decidedBy: "leader" }),
+  requestKeyRotation: method({
+    requires: "admin",
+    params: z.strictObject({ id }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+  }),
   /** A client may only switch it on. Errors: nodes_too_old. */
   setSecureByDefault: method({
+    requires: "admin",
     params: z.strictObject({ enabled: z.boolean() }),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -338,6 +401,7 @@ export const METHODS = {
   }),
   /** The source address of the caller's connection, as the server sees it; null without a connection. */
   sourceAddress: method({
+    requires: "member",
     params: nothing,
     answer: z.object({ address: z.string().nullable() }),
     decidedBy: "any",
@@ -349,6 +413,7 @@ export const METHODS = {
    * last_server, quorum_would_be_lost (conflict).
    */
   removeNode: method({
+    requires: "tenant",
     params: z.strictObject({ id, leave: z.boolean() }),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -356,12 +421,13 @@ export const METHODS = {
     durationMs: memberChangeMs,
   }),
   /** The servers, as their leader sees them. */
-  raft: method({ params: nothing, answer: raftViewSchema, decidedBy: "view", repeatable: true }),
+  raft: method({ requires: "member", params: nothing, answer: raftViewSchema, decidedBy: "view", repeatable: true }),
   /**
    * Transfers leadership to a voter; null: to the most up-to-date one. Answers with the new leader's id.
    * Errors: node_not_found, not_a_voter (conflict), transfer_failed (unavailable).
    */
   transferLeader: method({
+    requires: "admin",
     params: z.strictObject({ nodeId: id.nullable() }),
     answer: z.object({ leader: z.string() }),
     decidedBy: "leader",
@@ -373,6 +439,7 @@ export const METHODS = {
    * first).
    */
   removeServer: method({
+    requires: "admin",
     params: z.strictObject({ id }),
     answer: revisionAnswer,
     decidedBy: "leader",
@@ -380,25 +447,54 @@ export const METHODS = {
   }),
   /** For a `plainResource`, by its plural. Errors: nodes_too_old, record_exists, records_exhausted. */
   createRecord: method({
+    requires: "admin",
     params: z.strictObject({ resource: text, spec: z.unknown() }),
     answer: z.object({ record: z.looseObject({ id }), revision }),
     decidedBy: "leader",
   }),
   /** Errors: record_not_found. */
-  removeRecord: method({ params: z.strictObject({ resource: text, id }), answer: revisionAnswer, decidedBy: "leader" }),
+  removeRecord: method({
+    requires: "admin",
+    params: z.strictObject({ resource: text, id }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+  }),
   /** This and the next two calls need the feature `tenants`. Errors: see `tenants/tenants.ts`. */
-  createTenant: method({ params: tenantSpecSchema, answer: tenantAnswer, decidedBy: "leader" }),
-  updateTenant: method({ params: tenantSpecSchema, answer: tenantAnswer, decidedBy: "leader", repeatable: true }),
-  removeTenant: method({ params: tenantSpecSchema.pick({ name: true }), answer: revisionAnswer, decidedBy: "leader" }),
-  createToken: method({ params: schemas.tokenRequestSchema, answer: tokenCreatedSchema, decidedBy: "leader" }),
-  listTokens: method({ params: nothing, answer: z.array(tokenViewSchema), decidedBy: "leader", repeatable: true }),
+  createTenant: method({ requires: "admin", params: tenantSpecSchema, answer: tenantAnswer, decidedBy: "leader" }),
+  updateTenant: method({
+    requires: "admin",
+    params: tenantSpecSchema,
+    answer: tenantAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+  }),
+  removeTenant: method({
+    requires: "admin",
+    params: tenantSpecSchema.pick({ name: true }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+  }),
+  createToken: method({
+    requires: "admin",
+    params: schemas.tokenRequestSchema,
+    answer: tokenCreatedSchema,
+    decidedBy: "leader",
+  }),
+  listTokens: method({
+    requires: "admin",
+    params: nothing,
+    answer: z.array(tokenViewSchema),
+    decidedBy: "leader",
+    repeatable: true,
+  }),
   /** Errors: token_unknown (not_found). */
-  removeToken: method({ params: z.strictObject({ id }), answer: nothing, decidedBy: "leader" }),
+  removeToken: method({ requires: "admin", params: z.strictObject({ id }), answer: nothing, decidedBy: "leader" }),
   /**
    * What a valid token may do in the API, without using it up. A token with `access` is refused without `knowsAccess`:
    * an older node would go by its role. Errors: token_malformed, token_unknown, token_expired, token_role (forbidden).
    */
   checkToken: method({
+    requires: "tenant",
     params: z.strictObject({ token: text, knowsAccess: z.literal(true).optional() }),
     answer: tokenViewSchema.pick({ role: true, access: true, tenant: true }).extend({ expires: z.string().optional() }),
     decidedBy: "leader",
@@ -409,6 +505,7 @@ export const METHODS = {
    * Errors: token_*, name_taken (conflict), address_taken, address_family.
    */
   join: method({
+    requires: "nothing",
     params: schemas.joinRequestSchema,
     answer: schemas.joinAnswerSchema,
     decidedBy: "leader",

@@ -1,6 +1,6 @@
 /**
- * Serves the calls of other nodes. The certificate identifies the peer and the store says whether it is still a member;
- * nothing that the peer says about itself counts.
+ * Serves the calls of other nodes. The certificate identifies the peer, the store says whether it is still a member, and
+ * `access.ts` decides what it may call.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { type Change, featureOf } from "../../model/catalog.ts"
@@ -8,6 +8,7 @@ import { hostOf } from "../../transport/address.ts"
 import type { CallContext, PeerHandler, PeerIdentity, Publisher } from "../../transport/peer.ts"
 import type { LocalCluster } from "../local-cluster.ts"
 import { notMember } from "../nodes/errors.ts"
+import { runAuthorised } from "./access.ts"
 import { BatchSender } from "./batch-messages.ts"
 import { FOLLOW_METHOD, METHODS, type MethodName, methodNamed, type Params, wireName } from "./methods.ts"
 import { type FollowParams, followParamsSchema } from "./schemas.ts"
@@ -15,8 +16,8 @@ import { FEATURES, type FeatureUse, knowsFeature } from "../../model/features.ts
 import { Timer } from "../../base/clock.ts"
 
 /**
- * Errors besides those of the method: forbidden, not_member (forbidden), params_invalid (usage), method_unknown
- * (not_found), not_leader (unavailable).
+ * Errors besides those of the method: forbidden, node_limited, not_member (forbidden), params_invalid (usage),
+ * method_unknown (not_found), not_leader (unavailable).
  */
 export function clusterHandler(cluster: LocalCluster): PeerHandler {
   const outdated: OutdatedNodes = new Map()
@@ -34,12 +35,11 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
       const peer = await currentMember(cluster, context)
       const use = outdated.get(peer.nodeId)
       if (use && !knowsFeature(versionOf(context), use.feature)) throw nodeTooOld(peer, use)
-      if (name === "sourceAddress") return { address: sourceOf(context) }
-      const parsed = parseParams(name, params)
-      await authorise(cluster, name, parsed, peer)
+      const answer = runAuthorised(cluster, { name, params: parseParams(name, params), peer }, async (allowed) =>
+        name === "sourceAddress" ? { address: sourceOf(context) } : execute(target, name, allowed, peer),
+      )
       // A report acknowledges a batch; answering it with the next one would undo the pacing.
-      if (name === "reportProgrammed") return execute(target, name, parsed, peer)
-      return execute(target, name, parsed, peer).finally(() => cluster.pacer.flush(peer.nodeId))
+      return name === "reportProgrammed" ? answer : answer.finally(() => cluster.pacer.flush(peer.nodeId))
     },
     subscribe: (method, params, context, publisher) => {
       if (method !== FOLLOW_METHOD) throw unknownMethod(method)
@@ -55,7 +55,7 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
 }
 
 /** Releases before 0.3 do not send theirs. */
-function versionOf({ version }: CallContext): string {
+export function versionOf({ version }: Pick<CallContext, "version">): string {
   return version ?? "0.2.0"
 }
 
@@ -84,24 +84,6 @@ async function execute(cluster: LocalCluster, name: MethodName, params: AnyParam
   // The table ties the schema that checked the parameters to the method of the same name.
   const answer = await (cluster[name] as (params: AnyParams) => unknown)(params)
   return answer ?? null
-}
-
-/** Errors: `forbidden` where a client acts for another node. A server has checked the client whose call it forwards. */
-async function authorise(cluster: LocalCluster, name: MethodName, params: AnyParams, peer: PeerIdentity) {
-  if (peer.role === "server") return
-  const { nodes, endpoints } = METHODS[name] as {
-    nodes?: (params: AnyParams) => string[]
-    endpoints?: (params: AnyParams) => string[]
-  }
-  const ids = endpoints?.(params) ?? []
-  // An endpoint may have been created through another server a moment ago. One that does not exist belongs to no node.
-  if (ids.some((id) => cluster.nodeOfEndpoint(id) === undefined)) await cluster.barrier()
-  const owners = ids.map((id) => cluster.nodeOfEndpoint(id) ?? peer.nodeId)
-  if ([...(nodes?.(params) ?? []), ...owners].every((nodeId) => nodeId === peer.nodeId)) return
-  throw new OvlError("forbidden", `node ${peer.name}: may not call ${name} for another node`, {
-    kind: "forbidden",
-    hint: "run the command on that node",
-  })
 }
 
 type Follower = PeerIdentity & { version: string }
@@ -159,19 +141,14 @@ function publishChanges(
   publisher.onClose(() => subscription.close())
 }
 
-function nodeTooOld({ name }: PeerIdentity, { feature, what }: FeatureUse): OvlError {
+export function nodeTooOld({ name }: PeerIdentity, { feature, what }: FeatureUse): OvlError {
   const why = `the cluster has ${what}, which needs version ${FEATURES[feature]}`
   return new OvlError("nodes_too_old", `node ${name}: ${why}`, { kind: "conflict", hint: `upgrade ${name}` })
 }
 
 /** Errors: forbidden, not_member. */
 function member(cluster: LocalCluster, { peer }: CallContext): PeerIdentity {
-  if (!peer) {
-    throw new OvlError("forbidden", "call: only members of the cluster may make it", {
-      kind: "forbidden",
-      hint: "join the cluster first: ovl join",
-    })
-  }
+  if (!peer) throw certificateMissing()
   if (!cluster.isMember(peer.nodeId)) throw notMember(peer.name)
   return peer
 }
@@ -194,6 +171,13 @@ function parseParams<N extends MethodName>(name: N, params: unknown): Params<N> 
   throw paramsInvalid(wireName(name), issue && `${issue.path.join(".")}: ${issue.message}`)
 }
 
+export function certificateMissing(): OvlError {
+  return new OvlError("forbidden", "call: only members of the cluster may make it", {
+    kind: "forbidden",
+    hint: "join the cluster first: ovl join",
+  })
+}
+
 function defaultStaysSecure({ name }: PeerIdentity): OvlError {
   return new OvlError("forbidden", `node ${name}: a client may not switch --secure-by-default off`, {
     kind: "forbidden",
@@ -212,7 +196,7 @@ function paramsInvalid(method: string, why = "malformed"): OvlError {
   return new OvlError("params_invalid", `call ${method}: ${why}`, { kind: "usage", hint: SAME_VERSION })
 }
 
-function unknownMethod(method: string): OvlError {
+export function unknownMethod(method: string): OvlError {
   return new OvlError("method_unknown", `call ${method}: unknown method`, { kind: "not_found", hint: SAME_VERSION })
 }
 

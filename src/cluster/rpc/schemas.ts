@@ -23,8 +23,15 @@ import { portMappingSchema } from "../../model/port-mapping-schema.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
 
+/**
+ * Which peers may ask for something. `nothing`: also one without a certificate. `member`: every node. `tenant`: the same,
+ * but a limited node only as `LIMITED_CALLS` allows. `admin`: a node that is not limited. `server`: a server.
+ */
+export type Requirement = "nothing" | "member" | "tenant" | "admin" | "server"
+
 /** An entry of the table of calls. */
 export interface Method<P extends z.ZodType, A extends z.ZodType> {
+  requires: Requirement
   params: P
   answer: A
   /**
@@ -35,7 +42,7 @@ export interface Method<P extends z.ZodType, A extends z.ZodType> {
   decidedBy: "leader" | "any" | "view"
   /** The call may be repeated when its connection broke: a second execution has the same result. */
   repeatable?: boolean
-  /** The nodes that the call acts for. A client may only act for itself. Left out: every member may make the call. */
+  /** The nodes that the call acts for. A client may only act for itself. */
   nodes?: (params: z.output<P>) => string[]
   /** The endpoints that the call changes. A client may only change its own. */
   endpoints?: (params: z.output<P>) => string[]

@@ -7,9 +7,11 @@ import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { Catalog, type Change, changeOf, type ChangeBatch } from "../../model/catalog.ts"
 import type { Entry, Store, Watch, WatchBatch } from "../../store/store.ts"
 import type { CatalogSubscription, Interest } from "../cluster.ts"
-import { ALIVE_PREFIX, idOf, OVL_PREFIX } from "../../model/keys.ts"
+import { ALIVE_PREFIX, idOf, nodeAccessKey, OVL_PREFIX } from "../../model/keys.ts"
+import { tenantsOfNode } from "../nodes/node-records.ts"
 import { decode, entriesWithPrefix } from "../records.ts"
 import { InterestFilter, LocatedBatch, snapshotNetworks, snapshotOf } from "./interest-filter.ts"
+import { TenantFilter } from "./tenant-filter.ts"
 import { recordsPrefix, replicated } from "../../model/resources.ts"
 
 /** Snapshots that are kept for further subscribers until the next change. Each may be large. */
@@ -29,12 +31,18 @@ export interface SubscriptionScope {
   nodeId: string
 }
 
+/** The node that subscribes. Without `interest` it receives the endpoints of all networks that it may see. */
+export interface SubscribingNode {
+  nodeId: string
+  interest?: Interest
+}
+
 interface SubscriberOptions {
   fromRevision: number
   onBatch: (batch: ChangeBatch) => void
   onEnd: (error: OvlError) => void
-  /** Null: everything. */
-  scope: SubscriptionScope | null
+  /** Null: a part of this server, which receives everything. */
+  node: SubscribingNode | null
 }
 
 /**
@@ -63,9 +71,9 @@ export class CatalogStream {
     fromRevision: number,
     onBatch: (batch: ChangeBatch) => void,
     onEnd: (error: OvlError) => void,
-    scope: SubscriptionScope | null = null,
+    node: SubscribingNode | null = null,
   ): CatalogSubscription {
-    const subscriber = new Subscriber(this, { fromRevision, onBatch, onEnd, scope })
+    const subscriber = new Subscriber(this, { fromRevision, onBatch, onEnd, node })
     subscriber.start()
     return subscriber
   }
@@ -126,7 +134,10 @@ export class CatalogStream {
 class Subscriber implements CatalogSubscription {
   readonly #stream: CatalogStream
   readonly #options: SubscriberOptions
+  readonly #scope: SubscriptionScope | null
+  readonly #accessKey: string
   #filter: InterestFilter | null = null
+  #tenantFilter: TenantFilter | null = null
   #watch: Watch | null = null
   #lastRevision = 0
   #closed = false
@@ -134,6 +145,9 @@ class Subscriber implements CatalogSubscription {
   constructor(stream: CatalogStream, options: SubscriberOptions) {
     this.#stream = stream
     this.#options = options
+    const { nodeId = "", interest } = options.node ?? {}
+    this.#scope = interest ? { interest, nodeId } : null
+    this.#accessKey = nodeAccessKey(nodeId)
   }
 
   start(): void {
@@ -154,14 +168,30 @@ class Subscriber implements CatalogSubscription {
 
   #sendFirst(): void {
     if (this.#closed) return
-    const { fromRevision, scope } = this.#options
-    const isKnown = fromRevision > 0 && fromRevision <= this.#stream.store.revision
-    this.#begin(isKnown ? this.#stream.resumption(fromRevision, scope) : this.#stream.snapshot(scope))
+    const [{ fromRevision }, { store }] = [this.#options, this.#stream]
+    const isKnown = fromRevision > 0 && fromRevision <= store.revision
+    const hasSameAccess = (store.get(this.#accessKey)?.modRevision ?? 0) <= fromRevision
+    // The history does not say to which tenant a removed record belonged.
+    if (isKnown && hasSameAccess && !this.#tenants()) this.#begin(this.#stream.resumption(fromRevision, this.#scope))
+    else this.#beginWithSnapshot()
+  }
+
+  /** Undefined for a subscriber of all tenants. */
+  #tenants(): readonly string[] | undefined {
+    const { node } = this.#options
+    return node ? tenantsOfNode(this.#stream.store, node.nodeId) : undefined
+  }
+
+  #beginWithSnapshot(): void {
+    this.#watch?.close()
+    const tenants = this.#tenants()
+    this.#tenantFilter = tenants ? new TenantFilter(tenants) : null
+    this.#begin(this.#stream.snapshot(this.#scope))
   }
 
   /** Sends the first batch, then the changes after it. */
   #begin(first: ChangeBatch): void {
-    const { scope } = this.#options
+    const scope = this.#scope
     const head = first.opening?.head ?? first.revision
     if (scope) {
       const networks = first.opening?.networks ?? scope.interest.networks
@@ -185,18 +215,19 @@ class Subscriber implements CatalogSubscription {
 
   #send(batch: ChangeBatch): void {
     this.#lastRevision = batch.revision
-    this.#options.onBatch(batch)
+    this.#options.onBatch(this.#tenantFilter?.apply(batch) ?? batch)
   }
 
   #onChange(raw: WatchBatch): void {
     if (this.#closed) return
     const located = this.#stream.decode(raw)
+    if (raw.events.some(({ key, entry }) => entry && key === this.#accessKey)) return this.#beginWithSnapshot()
     this.#send(this.#filter ? located.filteredFor(this.#filter) : located.batch)
   }
 
   #onWatchEnd(error: OvlError): void {
     if (this.#closed) return
-    if (error.code === "compacted") this.#begin(this.#stream.snapshot(this.#options.scope))
+    if (error.code === "compacted") this.#beginWithSnapshot()
     else this.#options.onEnd(error)
   }
 

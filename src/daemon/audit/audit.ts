@@ -52,6 +52,7 @@ const CHANGES: Partial<Record<MethodName, { what: string; object: (params: unkno
   removeEndpoints: { what: "endpoint rm", object: (params) => each(params, String) },
   freeEndpoints: { what: "endpoint rm", object: (params) => each((params as { ids?: unknown } | null)?.ids, String) },
   removeNode: { what: "node rm", object: (params) => field(params, "id") },
+  setNodeAccess: { what: "node update", object: (params) => field(params, "id") },
   requestKeyRotation: { what: "node rotate-key", object: (params) => field(params, "id") },
   setSecureByDefault: { what: "secure-by-default set", object: (params) => field(params, "enabled") },
   removeServer: { what: "raft rm", object: (params) => field(params, "id") },

@@ -83,7 +83,7 @@ function storeProblems({ replication, replacedError }: LocalServerOptions): Prob
 }
 
 function problemsOf({ lastError }: RaftPeerState): Problem[] {
-  if (lastError?.code !== "node_cannot_encrypt") return []
+  if (lastError?.code !== "node_cannot_encrypt" && lastError?.code !== "nodes_too_old") return []
   return [{ code: lastError.code, message: lastError.message, hint: lastError.hint, level: "error" }]
 }
 

@@ -8,6 +8,7 @@ import {
 } from "../../agent/servers/http-forwarding.ts"
 import type { TlsLinkManager } from "../../agent/tunnel/tls-link-manager.ts"
 import type { Audit } from "../../api/audit.ts"
+import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import type { Role } from "../../model/node.ts"
@@ -15,13 +16,14 @@ import type { LocalCluster } from "../../cluster/local-cluster.ts"
 import { clusterHandler } from "../../cluster/rpc/peer-handler.ts"
 import type { StoreHandler } from "../../store/forwarding/handler.ts"
 import { LINK_METHOD, LINK_POST_KIND } from "../../transport/links/packet-link.ts"
-import type { CallContext, PeerHandler } from "../../transport/peer.ts"
+import type { CallContext, PeerHandler, PeerIdentity, Publisher } from "../../transport/peer.ts"
 import { type RaftInbound, withRaft } from "../../transport/raft/raft-transport.ts"
 import type { AdoptingListener } from "../../transport/session/connection-manager.ts"
 import { serverStarting } from "../../transport/session/session-errors.ts"
 import { listenTls } from "../../transport/tls/listen-tls.ts"
 import { auditPeerCalls } from "../audit/audit.ts"
 import type { ObservedAddresses } from "./observed-addresses.ts"
+import { withAccessCheck } from "./peer-access.ts"
 import type { ServerMesh } from "./server-mesh.ts"
 
 /** Handlers of the listener. A starting server has only `raft`, by which it receives the store; the others follow. */
@@ -54,14 +56,16 @@ export function listenForPeers({
   mesh,
   log,
 }: PeerListenerOptions): Promise<AdoptingListener> {
-  const handler = handlerOf(handlers)
+  const ofCluster = handlerOf(handlers)
+  const handler = mesh.serve(withLinks(handlers.raft ? withRaft(ofCluster, handlers.raft) : ofCluster, handlers))
   return listenTls({
     ...bind,
     credentials: credentialsOf(identity),
     cluster: clusterIdentity(identity),
-    handler: mesh.serve(withLinks(handlers.raft ? withRaft(handler, handlers.raft) : handler, handlers)),
+    handler: withAccessCheck(handler, () => handlers.cluster?.usesTenants() ?? false),
     isMember: (nodeId, role) => isMember(handlers, nodeId, role),
-    onDialled: (address) => observed.dialled(address, bind.port),
+    // All nodes try an observed address, so a limited node does not name one.
+    onDialled: (address, peer) => observed.dialled(isLimited(handlers, peer) ? undefined : address, bind.port),
     clock: systemClock,
     log,
   })
@@ -71,6 +75,10 @@ export function listenForPeers({
 export function isMember({ cluster }: Pick<PeerHandlers, "cluster">, nodeId: string, role: Role): boolean | "unknown" {
   if (cluster) return cluster.mayConnect(nodeId)
   return role === "server" ? true : "unknown"
+}
+
+function isLimited({ cluster }: PeerHandlers, { role, nodeId }: PeerIdentity): boolean {
+  return role === "client" && cluster?.scopeOf(nodeId) !== null
 }
 
 function handlerOf(handlers: PeerHandlers): PeerHandler {
@@ -120,7 +128,23 @@ export function withForwarding(cluster: LocalCluster, answer: AnswerForwardedReq
         : handler.call(method, params, context),
     subscribe: (method, params, context, publisher) =>
       method === FORWARD_METHOD && isMember(context)
-        ? forwarded.subscribe(params, context, publisher)
+        ? forwarded.subscribe(params, context, whileSameAccess(cluster, context.peer!, publisher))
         : handler.subscribe(method, params, context, publisher),
   }
+}
+
+/** A blocking query is authorised when it begins, and may be answered minutes later. */
+function whileSameAccess(cluster: LocalCluster, { nodeId, name }: PeerIdentity, publisher: Publisher): Publisher {
+  const access = () => cluster.scopeOf(nodeId)?.tenants.join()
+  const before = access()
+  return {
+    send: (message) => (access() === before ? publisher.send(message) : publisher.end(accessChanged(name))),
+    end: (error) => publisher.end(error),
+    onClose: (callback) => publisher.onClose(callback),
+  }
+}
+
+function accessChanged(name: string): OvlError {
+  const message = `node ${name}: its access has changed during the request`
+  return new OvlError("outcome_unknown", message, { kind: "unavailable", hint: "repeat it, if it only reads" })
 }

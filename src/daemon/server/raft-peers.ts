@@ -9,8 +9,11 @@ import { Timer } from "../../base/clock.ts"
 import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { secureNetworkIn } from "../../cluster/nodes/tunnels.ts"
+import { TENANTS_IN_USE, usesTenants } from "../../cluster/nodes/node-access.ts"
+import { nodeTooOld, versionOf } from "../../cluster/rpc/peer-handler.ts"
 import { callServer } from "../../cluster/rpc/remote-cluster.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
+import { knowsFeature } from "../../model/features.ts"
 import { CLUSTER_KEY } from "../../model/keys.ts"
 import { type NodeRecord, raftIdOf } from "../../model/node.ts"
 import { recordsPrefix } from "../../model/resources.ts"
@@ -144,7 +147,7 @@ const REJECTION_OF_0_1 = "the question for it makes no sense"
  * Keeps servers of version 0.1 out of Raft while the cluster has a secure network: as the leader, such a server would
  * accept endpoints that send it in plain. Each server sends its Raft messages on connections that it opens itself, so
  * without those the old server receives neither entries nor votes. Its node record does not help: it names the version
- * that ran last.
+ * that ran last. The same holds for version 0.2 while the cluster has tenants: it would send them to limited nodes.
  */
 class OldServerFilter {
   readonly #store: Store
@@ -156,8 +159,11 @@ class OldServerFilter {
     this.#store = store
   }
 
-  /** Takes a new Raft connection, and closes it on failure. Errors: node_cannot_encrypt, and those of a call. */
+  /** Takes a new Raft connection, and closes it on failure. Errors: node_cannot_encrypt, nodes_too_old, and those of a call. */
   async admit(connection: PeerConnection): Promise<PeerConnection> {
+    const { remote } = connection
+    if (!knowsFeature(versionOf(remote), "tenants") && usesTenants(this.#store))
+      throw closing(connection, nodeTooOld(remote.identity, TENANTS_IN_USE))
     const rejection = await connection.call(RAFT_PIECE_METHOD, {}).then(() => null, asOvlError)
     if (rejection?.kind === "unavailable") throw closing(connection, rejection)
     if (!rejection?.message.includes(REJECTION_OF_0_1)) return connection

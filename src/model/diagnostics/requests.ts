@@ -7,11 +7,21 @@ import { flowsAnswerSchema, flowsRequestSchema } from "../flows/flow.ts"
 import { networkViewSchema } from "../network.ts"
 import { pathViewSchema, problemSchema } from "../node.ts"
 import { reservationRecordSchema } from "../reservation.ts"
-import { capturePartSchema } from "./capture.ts"
+import { type CapturePart, capturePartSchema } from "./capture.ts"
 import { pingResultSchema, pingTaskSchema } from "./ping.ts"
-import { insideRequestSchema, insideSchema, traceEndSchema, traceTaskSchema, traceTokenSchema } from "./trace.ts"
+import {
+  insideRequestSchema,
+  insideSchema,
+  traceEndSchema,
+  type TraceTask,
+  traceTaskSchema,
+  traceTokenSchema,
+  withoutHostDetails,
+} from "./trace.ts"
 
 const idSchema = z.string().min(1).max(64)
+
+export const probeAnswerSchema = z.object({ small: z.boolean(), full: z.boolean() })
 
 const countersSchema = z.object({ bytes: z.number(), packets: z.number(), drops: z.number() })
 const trafficSchema = z.object({
@@ -52,51 +62,131 @@ export interface RequestRules {
   awaitsElection?: boolean
 }
 
+/** The records that a request names, by id. */
+export interface Subjects {
+  networks?: string[]
+  endpoints?: string[]
+  /** Endpoints in whose network namespace the node reads or sends beyond their own link. */
+  entered?: string[]
+}
+
+/** The leader enforces it: see `cluster/requests/limited-requests.ts`. */
+export interface RequestAccess<Params, Answer> {
+  /** `tenant`: a limited node may ask too, about the records of its tenants. */
+  requires: "tenant" | "admin"
+  params: z.ZodType<Params>
+  answer: z.ZodType<Answer>
+  /** A limited node is only asked about the records of its tenants. */
+  about(params: Params): Subjects
+  /** The answer for a limited node, where it has more than the subjects. */
+  redact?(answer: Answer): Answer
+}
+
+/** Ties the functions of a row to the types of its parameters and its answer. */
+function request<Params, Answer>(row: RequestRules & RequestAccess<Params, Answer>) {
+  return row
+}
+
+const noRecord = (): Subjects => ({})
+
+const traceRequest = {
+  requires: "tenant",
+  atOnceMax: 32,
+  params: traceTaskSchema,
+  answer: z.null(),
+  about: ({ sourceId, targetId, leg }: TraceTask): Subjects => ({
+    entered: [sourceId, targetId ?? sourceId, leg?.origin.id ?? sourceId],
+  }),
+} as const
+
 /** A request may be delivered twice. */
 export const REQUESTS = {
   /** The node sends probes to the requester, and answers which ones it has received from there. */
-  probe: {
+  probe: request({
+    requires: "tenant",
     since: null,
     atOnceMax: 32,
     awaitsElection: true,
     params: z.null(),
-    answer: z.object({ small: z.boolean(), full: z.boolean() }),
-  },
+    answer: probeAnswerSchema,
+    about: noRecord,
+  }),
   /** Echo requests from the node's endpoints; the tasks are by node id. */
-  ping: {
+  ping: request({
+    requires: "tenant",
     since: null,
     atOnceMax: PING_REQUESTS_PER_NODE_MAX,
     awaitsElection: true,
     params: z.record(idSchema, z.array(pingTaskSchema)),
     answer: z.array(pingResultSchema).max(PING_PAIRS_MAX),
-  },
+    about(byNode) {
+      const tasks = Object.values(byNode).flat()
+      const routed = tasks.filter(({ onLink }) => !onLink)
+      return { endpoints: tasks.map((each) => each.endpointId), entered: routed.map((each) => each.endpointId) }
+    },
+  }),
   /** Begins to watch for the packets of a trace. */
-  watchTrace: { since: "capture", atOnceMax: 32, params: traceTaskSchema, answer: z.null() },
+  watchTrace: request({ ...traceRequest, since: "capture" }),
   /** The same for a task with `leg`, which an older node would take for a whole trace. */
-  watchLeg: { since: "routed_traces", atOnceMax: 32, params: traceTaskSchema, answer: z.null() },
+  watchLeg: request({ ...traceRequest, since: "routed_traces" }),
   /** Addresses and routes inside the workloads of those endpoints that are on the node. */
-  inside: { since: "routed_traces", atOnceMax: 32, params: insideRequestSchema, answer: z.array(insideSchema) },
-  /** Ends the watch. The source's node first sends the packets and waits for their answers. */
-  finishTrace: { since: "capture", atOnceMax: 32, params: traceTokenSchema, answer: z.array(traceEndSchema) },
+  inside: request({
+    requires: "tenant",
+    since: "routed_traces",
+    atOnceMax: 32,
+    params: insideRequestSchema,
+    answer: z.array(insideSchema),
+    about: ({ endpointIds }) => ({ entered: endpointIds }),
+  }),
+  /** Ends the watch, whose token only its nodes have. The source's node first sends the packets and waits for their answers. */
+  finishTrace: request({
+    requires: "tenant",
+    since: "capture",
+    atOnceMax: 32,
+    params: traceTokenSchema,
+    answer: z.array(traceEndSchema),
+    about: noRecord,
+    redact: withoutHostDetails,
+  }),
   /** The kernel objects of the network with this id. */
-  kernel: { since: "capture", atOnceMax: 32, params: idSchema, answer: networkViewSchema.shape.kernel },
+  kernel: request({
+    requires: "tenant",
+    since: "capture",
+    atOnceMax: 32,
+    params: idSchema,
+    answer: networkViewSchema.shape.kernel,
+    about: (id) => ({ networks: [id] }),
+  }),
   /** The node gives up a reservation; false if its container has the addresses again. */
-  release: {
+  release: request({
+    requires: "tenant",
     since: "reservations",
     atOnceMax: 32,
     params: reservationRecordSchema.pick({ id: true, networkId: true, addresses: true }),
     answer: z.boolean(),
-  },
+    about: ({ networkId }) => ({ networks: [networkId] }),
+  }),
   /** A page of the flows that the node has recorded on a network; null if it has recorded none there. */
-  flows: { since: "rules", atOnceMax: 32, params: flowsRequestSchema, answer: flowsAnswerSchema.nullable() },
-  activity: {
+  flows: request({
+    requires: "tenant",
+    since: "rules",
+    atOnceMax: 32,
+    params: flowsRequestSchema,
+    answer: flowsAnswerSchema.nullable(),
+    about: ({ networkId }) => ({ networks: [networkId] }),
+  }),
+  /** A limited node only learns that the node's daemon answers. */
+  activity: request({
+    requires: "tenant",
     since: "capture",
     atOnceMax: 32,
     /** By node id. `since`: the time of the oldest event that is wanted, in milliseconds since the epoch. */
     params: z.record(idSchema, z.object({ since: z.number(), traffic: z.boolean() })),
     answer: activitySchema,
-  },
-} satisfies Record<string, RequestRules & { params: z.ZodType; answer: z.ZodType }>
+    about: noRecord,
+    redact: ({ readAtMs }) => ({ readAtMs, traffic: [], events: [], problems: [] }),
+  }),
+}
 export type RequestName = keyof typeof REQUESTS
 export type RequestParams<N extends RequestName> = z.infer<(typeof REQUESTS)[N]["params"]>
 export type RequestAnswer<N extends RequestName> = z.infer<(typeof REQUESTS)[N]["answer"]>
@@ -109,8 +199,17 @@ export const REQUEST_NODES_MAX = 64
 /** Requests that a node answers with a stream of bytes, until the requester ends it. */
 export const STREAMS = {
   /** Pcapng of the node's part; the parts are by node id. */
-  capture: { since: "capture", atOnceMax: CAPTURES_MAX, params: z.record(idSchema, capturePartSchema) },
-} satisfies Record<string, RequestRules & { params: z.ZodType }>
+  capture: {
+    requires: "admin",
+    since: "capture",
+    atOnceMax: CAPTURES_MAX,
+    params: z.record(idSchema, capturePartSchema),
+    about: (parts: Record<string, CapturePart>): Subjects => ({
+      networks: Object.values(parts).flatMap(({ networkIds }) => networkIds),
+      endpoints: Object.values(parts).flatMap(({ endpointIds }) => endpointIds),
+    }),
+  },
+} satisfies Record<string, RequestRules & Omit<RequestAccess<unknown, never>, "answer">>
 export type StreamName = keyof typeof STREAMS
 export type StreamParams<N extends StreamName> = z.infer<(typeof STREAMS)[N]["params"]>
 

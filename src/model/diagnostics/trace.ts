@@ -167,6 +167,19 @@ export const traceEndSchema = z.object({
 })
 export type TraceEnd = z.infer<typeof traceEndSchema>
 
+/** The firewall and the egress bridge of a host serve all its tenants, so their faults may name any workload. */
+export function withoutHostDetails(ends: TraceEnd[]): TraceEnd[] {
+  const shown = (fault: TraceFault): TraceFault =>
+    fault.place === "firewall" || (fault.place === "bridge" && fault.stops === "none")
+      ? {
+          ...fault,
+          detail: `a fault in the host's ${fault.place}`,
+          hint: "an administrator's `ovl trace` has the details",
+        }
+      : fault
+  return ends.map((end) => ({ ...end, faults: end.faults.map(shown) }))
+}
+
 /** Endpoints in one request for their inside, and destinations whose routes are looked up. */
 export const INSIDE_ENDPOINTS_MAX = 1_024
 export const INSIDE_ROUTES_MAX = 64

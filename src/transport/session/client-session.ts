@@ -151,6 +151,7 @@ class ClientSession implements PeerConnection {
     if (refusal !== null) return this.#channel.close(refusal)
     const { clusterId, recoveryEpoch } = greeting ?? {}
     this.remote.cluster = { clusterId: clusterId ?? "", recoveryEpoch: recoveryEpoch ?? 0 }
+    this.remote.version = greeting?.version
     this.#open = true
     this.#welcomed()
   }

@@ -118,7 +118,7 @@ export class ConnectionManager {
         known()
         connected = true
         this.#refusals.delete(peer.nodeId)
-        release = this.#listen.onDialled?.(dialled)
+        release = this.#listen.onDialled?.(dialled, peer)
         handler.connected?.(peer)
       },
       onClosed: (error) => {

@@ -4,6 +4,7 @@ import { pairText, pathText } from "../../../model/tunnel/usage.ts"
 import { defineCommand } from "../../command.ts"
 import { DRY_RUN_OPTION } from "../../ended-objects.ts"
 import { removeNodes } from "../../removed-nodes.ts"
+import { accessText } from "../../render/node-access.ts"
 import { type Column, escapeControls } from "../../render/text.ts"
 import { inspectCommand, listCommand, referenceTo } from "../../resource-commands.ts"
 
@@ -16,6 +17,9 @@ const COLUMNS: readonly Column<NodeView>[] = [
   { title: "STATE", text: (node) => node.state },
   { title: "VERSION", text: (node) => node.version },
 ]
+
+/** Shown as soon as a node is limited. */
+const ACCESS_COLUMN: Column<NodeView> = { title: "ACCESS", text: accessText }
 
 /** The path from this node. */
 const TUNNEL_COLUMN: Column<NodeView> = {
@@ -33,6 +37,7 @@ function columnsOf(nodes: readonly NodeView[]): Column<NodeView>[] {
   const hasDetour = nodes.some(({ path }) => path && path.kind !== "vxlan")
   return [
     ...COLUMNS,
+    ...(nodes.some(({ access }) => access) ? [ACCESS_COLUMN] : []),
     ...(hasDetour ? [PATH_COLUMN] : []),
     ...(nodes.some(({ tunnel }) => tunnel) ? [TUNNEL_COLUMN] : []),
   ]

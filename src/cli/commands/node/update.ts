@@ -1,0 +1,46 @@
+import { defineCommand } from "../../command.ts"
+import { withProgress } from "../../render/progress.ts"
+import { plural } from "../../render/text.ts"
+import { optionMissing, usageError } from "../../usage-error.ts"
+
+export const nodeUpdate = defineCommand({
+  path: ["node", "update"],
+  task: "Nodes",
+  summary: "Limit a node to tenants, or make it an administrator",
+  details:
+    "A limited node runs workloads of its tenants and nothing else. Its endpoints and reservations of other tenants are removed at once, and its daemon removes their workloads and erases their records. A node that does not cooperate keeps what it has read, and the tokens that it has created stay valid. A server cannot be limited.",
+  examples: [
+    { what: "Only for one tenant", line: "ovl node update swarm-02 --access limited --tenant acme" },
+    { what: "An administrator again", line: "ovl node update swarm-02 --access admin" },
+  ],
+  arguments: { name: { name: "NAME", description: "The node's name or id", format: "node" } },
+  options: {
+    access: {
+      kind: "text",
+      value: "ACCESS",
+      choices: ["admin", "limited"],
+      commandLineOnly: true,
+      description: "What the node may do (required)",
+    },
+    tenant: {
+      kind: "list",
+      value: "NAME",
+      format: "tenant",
+      commandLineOnly: true,
+      description: "With --access limited: all its tenants from now on (default: default)",
+    },
+  },
+  async run(context) {
+    const [{ name }, { access, tenant }] = [context.arguments, context.options]
+    if (access !== "admin" && access !== "limited")
+      throw optionMissing("node update", "--access", "give --access admin or --access limited")
+    if (access === "admin" && tenant.length > 0)
+      throw usageError("options_conflict", "node update: an administrator has all tenants", "leave --tenant out")
+    const update = (await context.client()).updateNode(name, { access, ...(tenant.length > 0 && { tenants: tenant }) })
+    const updated = await withProgress(context, update, "waiting for the nodes")
+    context.writeChanged(updated, updated.name)
+    if (access === "admin" || context.settings.json) return
+    context.notice(`removed ${plural(updated.removedEndpoints, "endpoint")} of other tenants`)
+    context.notice(`root on ${updated.name} may have copies of what it could read, and tokens: see \`ovl token ls\``)
+  },
+})

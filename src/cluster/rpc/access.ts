@@ -1,0 +1,56 @@
+/**
+ * Decides whether a peer may make a call. The certificate gives the peer's role and the store its tenants; nothing that
+ * the peer says about itself counts.
+ */
+import { OvlError } from "../../base/errors.ts"
+import type { PeerIdentity } from "../../transport/peer.ts"
+import type { LocalCluster } from "../local-cluster.ts"
+import { limitedNode } from "../nodes/errors.ts"
+import { type LimitedCall, LIMITED_CALLS } from "./limited-calls.ts"
+import { METHODS, type MethodName, type Params } from "./methods.ts"
+
+type AnyParams = Params<MethodName>
+
+/**
+ * Runs a call of a member as far as its row of `METHODS` allows. A server has checked the client whose call it forwards.
+ * Errors: forbidden, node_limited (forbidden), and those of the call.
+ */
+export async function runAuthorised(
+  cluster: LocalCluster,
+  { name, params, peer }: { name: MethodName; params: AnyParams; peer: PeerIdentity },
+  execute: (params: AnyParams) => Promise<unknown>,
+): Promise<unknown> {
+  const { requires, decidedBy } = METHODS[name]
+  if (peer.role === "server") return execute(params)
+  if (requires === "server") throw forbidden(peer, `only a server may call ${name}`)
+  // A follower may not have the node's new access yet.
+  if (requires === "admin" && !cluster.isLeader()) await cluster.barrier()
+  const call = async (allowed: AnyParams) => {
+    await checkActsForItself(cluster, name, allowed, peer)
+    return execute(allowed)
+  }
+  const scope = cluster.scopeOf(peer.nodeId)
+  if (scope === null || requires === "member") return call(params)
+  const limitedCall = requires === "tenant" && (LIMITED_CALLS[name] as LimitedCall<MethodName> | undefined)
+  if (!limitedCall) throw limitedNode(peer.name, `call ${name}`)
+  // A record that this server lacks would count as another tenant's. Tokens are also checked without a leader.
+  if (decidedBy === "leader" && name !== "checkToken") await cluster.barrier()
+  return limitedCall(params, { name: peer.name, scope }, call as never)
+}
+
+async function checkActsForItself(cluster: LocalCluster, name: MethodName, params: AnyParams, peer: PeerIdentity) {
+  const { nodes, endpoints } = METHODS[name] as {
+    nodes?: (params: AnyParams) => string[]
+    endpoints?: (params: AnyParams) => string[]
+  }
+  const ids = endpoints?.(params) ?? []
+  // An endpoint may have been created through another server a moment ago. One that does not exist belongs to no node.
+  if (ids.some((id) => cluster.nodeOfEndpoint(id) === undefined)) await cluster.barrier()
+  const owners = ids.map((id) => cluster.nodeOfEndpoint(id) ?? peer.nodeId)
+  if ([...(nodes?.(params) ?? []), ...owners].every((nodeId) => nodeId === peer.nodeId)) return
+  throw forbidden(peer, `may not call ${name} for another node`, "run the command on that node")
+}
+
+function forbidden({ name }: PeerIdentity, why: string, hint?: string): OvlError {
+  return new OvlError("forbidden", `node ${name}: ${why}`, { kind: "forbidden", hint })
+}

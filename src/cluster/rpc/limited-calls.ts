@@ -1,0 +1,112 @@
+/**
+ * How a limited node makes the calls that require `tenant`. A record of another tenant is treated as a missing one: the
+ * node gets the same answer or the same error.
+ */
+import { knowsFeature } from "../../model/features.ts"
+import { notFound } from "../../model/lookup.ts"
+import { DEFAULT_TENANT } from "../../model/names.ts"
+import type { ServiceRecord } from "../../model/services/service.ts"
+import { limitedNode } from "../nodes/errors.ts"
+import type { TenantScope } from "../nodes/tenant-scope.ts"
+import type { Answer, MethodName, Params } from "./methods.ts"
+
+interface LimitedNode {
+  name: string
+  scope: TenantScope
+}
+
+/** `call` makes the call as for any other client. */
+export type LimitedCall<N extends MethodName> = (
+  params: Params<N>,
+  node: LimitedNode,
+  call: (params: Params<N>) => Promise<Answer<N>>,
+) => Promise<Answer<N>>
+
+export const LIMITED_CALLS: { [N in MethodName]?: LimitedCall<N> } = {
+  info: async (params, { scope }, call) => ({ ...(await call(params)), endpoints: scope.countEndpoints() }),
+  updateEndpoints: (updates, { scope }, call) => {
+    for (const { id } of updates) requireEndpoint(scope, id)
+    return call(updates)
+  },
+  renameEndpoint: (params, { scope }, call) => {
+    requireEndpoint(scope, params.id)
+    return call(params)
+  },
+  freeEndpoints: (params, { scope }, call) => {
+    for (const id of params.ids) requireEndpoint(scope, id)
+    return call(params)
+  },
+  removeEndpoints: (ids, { scope }, call) => call(ids.filter((id) => scope.endpoint(id))),
+  reportChecks: (reports, { scope }, call) => call(reports.filter(({ endpointId }) => scope.endpoint(endpointId))),
+  awaitProgrammed: (params, { scope }, call) =>
+    call({ ...params, networkIds: params.networkIds.filter((id) => scope.hasNetwork(id)) }),
+  // `next` is the id of a reservation, so a page ends with one of the node's tenants.
+  listReservations: async (params, { scope }, call) => {
+    for (let { after } = params; ; ) {
+      const page = await call({ ...params, after })
+      const reservations = page.reservations.filter(({ networkId }) => scope.hasNetwork(networkId))
+      const last = reservations.at(-1)
+      if (last || page.next === null) return { reservations, next: page.next && last!.id }
+      after = page.next
+    }
+  },
+  createService: (params, node, call) => {
+    if (!node.scope.hasNetwork(params.networkId)) throw notFound("network", params.networkId)
+    requireOfWorkloads(node, params)
+    return call(params)
+  },
+  updateService: (params, node, call) => {
+    const service = node.scope.service(params.id)
+    if (!service) throw notFound("service", params.id)
+    requireOfWorkloads(node, service)
+    requireOfWorkloads(node, { ...service, ...params })
+    return call(params)
+  },
+  updateNode: (params, { name }, call) => {
+    const { version, peerAddress } = params.facts
+    // The other nodes would stop using the features that the version lacks.
+    if (version !== undefined && !knowsFeature(version, "tenants")) throw limitedNode(name, `run version ${version}`)
+    if (peerAddress) throw limitedNode(name, "have a server's address")
+    return call(params)
+  },
+  removeNode: (params, { name }, call) => {
+    if (!params.leave) throw limitedNode(name, "remove nodes")
+    return call(params)
+  },
+  checkToken: async (params, { name, scope }, call) => {
+    const answer = await call(params)
+    if (answer.tenant === undefined || scope.tenants.includes(answer.tenant)) return answer
+    throw limitedNode(name, "accept a token of another tenant")
+  },
+  listEntries: listOwnEntries,
+  listStaleEntries: listOwnEntries,
+  changeEntries: changeRegistry,
+  registerExternal: changeRegistry,
+  deregisterExternal: changeRegistry,
+}
+
+function requireEndpoint(scope: TenantScope, id: string): void {
+  if (!scope.endpoint(id)) throw notFound("endpoint", id)
+}
+
+/** A service from labels is a part of its workloads. A published port is open on every node. */
+function requireOfWorkloads(
+  { name }: LimitedNode,
+  { fromLabels, publish = [] }: Pick<ServiceRecord, "fromLabels"> & { publish?: readonly unknown[] },
+): void {
+  if (!fromLabels) throw limitedNode(name, "create or change a service, except by the labels of a workload")
+  if (publish.length > 0) throw limitedNode(name, "create or change a service with published ports")
+}
+
+// Consul's registry belongs to the tenant `default`.
+
+async function listOwnEntries(...[params, { scope }, call]: Parameters<LimitedCall<"listEntries">>) {
+  const answer = await call(params)
+  if (scope.tenants.includes(DEFAULT_TENANT)) return answer
+  return { page: { instances: [], checks: [] }, version: "", next: null }
+}
+
+function changeRegistry<P, A>(params: P, { name, scope }: LimitedNode, call: (params: P) => Promise<A>): Promise<A> {
+  if (!scope.tenants.includes(DEFAULT_TENANT)) throw limitedNode(name, "change the service registry")
+  return call(params)
+}

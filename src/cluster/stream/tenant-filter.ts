@@ -1,0 +1,49 @@
+/** Reduces the stream of a limited node to the nodes of the cluster and the records of its tenants. */
+import type { Change, ChangeBatch } from "../../model/catalog.ts"
+import { withTenantsAmong } from "../../model/tenant.ts"
+
+/** For one stream, from its snapshot on. Whatever it cannot attribute to one of the tenants is left out. */
+export class TenantFilter {
+  readonly #tenants: readonly string[]
+  /** Kind and id of the records that the node has. A removal says nothing else about its record. */
+  readonly #sent = new Set<string>()
+
+  constructor(tenants: readonly string[]) {
+    this.#tenants = tenants
+  }
+
+  apply({ opening, ...batch }: ChangeBatch): ChangeBatch {
+    // One transaction may create a network and its rules, in any order.
+    for (const change of batch.changes)
+      if (change.type === "network" && this.#isOwn(change)) this.#sent.add(keyOf(change))
+    const changes = batch.changes.flatMap((change) => this.#shown(change) ?? [])
+    if (!opening) return { ...batch, changes }
+    const networks = opening.networks?.filter((id) => this.#hasNetwork(id)) ?? null
+    return { ...batch, changes, opening: { ...opening, networks } }
+  }
+
+  #shown(change: Change): Change | null {
+    if (change.type === "alive") return change
+    if (change.type === "node")
+      return { ...change, value: change.value && withTenantsAmong(change.value, this.#tenants) }
+    if (change.value === null) return this.#sent.delete(keyOf(change)) ? change : null
+    if (!this.#isOwn(change)) return null
+    this.#sent.add(keyOf(change))
+    return change
+  }
+
+  #isOwn({ type, value }: Exclude<Change, { type: "alive" }>): boolean {
+    if (value === null) return false
+    if (type === "tenant") return this.#tenants.includes(value.name)
+    if (type === "network") return this.#tenants.includes(value.tenant)
+    return "networkId" in value && this.#hasNetwork(value.networkId)
+  }
+
+  #hasNetwork(id: string): boolean {
+    return this.#sent.has(keyOf({ type: "network", id }))
+  }
+}
+
+function keyOf({ type, id }: Pick<Change, "type" | "id">): string {
+  return `${type} ${id}`
+}
