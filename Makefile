@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls secure-test lab-sites-test absent-test services-test rules-test etcd-test registry-test containers clean install-deps
+.PHONY: help lab test bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls secure-test lab-sites-test absent-test services-test rules-test tenants-test etcd-test registry-test containers clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -40,6 +40,7 @@ help:
 	@echo "make lab-sites-test take labs/sites.yaml through changes of NAT, firewalls, addresses and servers (root)"
 	@echo "make services-test  test services through rolling updates, with Docker, NAT and secure networks (root)"
 	@echo "make rules-test     test closed networks, flows and apply with random rules, Docker, restores and at their limits (root)"
+	@echo "make tenants-test   test tenants and limited nodes with every kind of caller (root)"
 	@echo "make etcd-test      test the store on real etcd members, with their faults; OVL_TEST_ETCD names another etcd (root)"
 	@echo "make registry-test  run Consul's clients against ovl, and compare ovl with Consul (root, micromamba)"
 	@echo "make firewalls      run ovl beside iptables, native nf_tables rules, ufw, firewalld and dockerd (root)"
@@ -100,6 +101,12 @@ rules-test:
 	@$(INSTALL) test
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/test.ts test/long/rules/
+
+tenants-test:
+	$(call need-root,hosts in namespaces of their own)
+	@$(INSTALL) test
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/test.ts test/long/tenants/
 
 etcd-test:
 	$(call need-root,hosts in namespaces of their own)

@@ -6,7 +6,7 @@
 import type { LocalMember } from "../agent/services.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
-import { DEFAULT_TENANT } from "../model/tenant.ts"
+import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
 import { isRestrictedToken, parseToken } from "../transport/tls/join-token.ts"
 import { type Listener, queryOf } from "./request-context.ts"
 import { checkToken, type Grant } from "./token-watch.ts"
@@ -87,8 +87,7 @@ export async function authorize(
 ): Promise<Caller> {
   if (listener.kind === "unix") return ADMINISTRATOR
   if (requirement === "socket") throw socketOnly()
-  // The forwarding node has checked the token.
-  if (listener.kind === "peer") return admit({ ...ADMINISTRATOR, tenants: listener.tenants ?? null }, requirement)
+  if (listener.kind === "peer") return admit(forwardedCaller(listener.tenants, asking.headers, node), requirement)
   if (requirement === "public") return WITHOUT_TOKEN
   const token = presentedToken(asking)
   const isReading = ["GET", "HEAD", "OPTIONS"].includes(asking.method)
@@ -98,6 +97,36 @@ export async function authorize(
   // Any other token that does not hold is ignored, as in a Consul without ACLs. A join token only adds tenants.
   const mayAdd = token?.startsWith("ovl1.") && node.catalog.records("tenants").size > 0
   return mayAdd ? check().catch(unlessUnavailable) : WITHOUT_TOKEN
+}
+
+export function reaches({ tenants }: Pick<Caller, "tenants">, tenant: string): boolean {
+  return tenants?.includes(tenant) ?? true
+}
+
+/** Whether `authorize` admits any `open` request for `default`, whatever the servers say about its token. */
+export function isOpenForDefault(listener: Listener, asking: Presenting, node: Pick<LocalMember, "catalog">): boolean {
+  if (listener.kind === "peer") return reaches(forwardedCaller(listener.tenants, asking.headers, node), DEFAULT_TENANT)
+  return listener.kind === "unix" || (listener.loopback && !isRestrictedToken(presentedToken(asking) ?? ""))
+}
+
+/** No release forwards its caller's own `Authorization`, so the caller of an older node cannot forge this. */
+const FORWARDED_SCHEME = "Ovl-Tenants="
+
+/** The header with which a node tells the server its caller's tenants. */
+export function forwardedAuthorization({ tenants }: Caller): [string, string] {
+  return ["authorization", FORWARDED_SCHEME + (tenants?.join() ?? ALL_TENANTS)]
+}
+
+/** The forwarding node has checked the token. Its caller gets at most `limit`, and `default` if it names no tenants. */
+function forwardedCaller(
+  limit: readonly string[] | undefined,
+  headers: Headers,
+  { catalog }: Pick<LocalMember, "catalog">,
+): Caller {
+  const unnamed = catalog.records("tenants").size > 0 ? DEFAULT_TENANT : ALL_TENANTS
+  const named = headers.get("authorization")?.slice(FORWARDED_SCHEME.length) ?? unnamed
+  const tenants = named === ALL_TENANTS ? limit : named.split(",").filter((each) => limit?.includes(each) ?? true)
+  return { tenants: tenants ?? null, mayWrite: true, grant: null }
 }
 
 /** A caller that would get less than its token allows must not take that for all. */
@@ -156,9 +185,11 @@ function socketOnly(): OvlError {
   })
 }
 
+type Presenting = Pick<AccessRequest, "target" | "headers">
+
 /** In Consul's order: `?token=`, `X-Consul-Token`, `Authorization: Bearer`. Null without a token. */
-export function presentedToken(asking: Pick<AccessRequest, "target" | "headers">): string | null {
-  const inQuery = new URLSearchParams(queryOf(asking.target)).get("token")
+export function presentedToken(asking: Presenting): string | null {
+  const inQuery = asking.target.includes("?") && new URLSearchParams(queryOf(asking.target)).get("token")
   if (inQuery) return inQuery
   const inHeader = asking.headers.get("x-consul-token")
   if (inHeader) return inHeader

@@ -51,11 +51,11 @@ export function createApp(
       const isConsul = bindings.target.startsWith("/v1/")
       const change = isConsul && audit ? consulChange(request.method, bindings.target) : null
       if (audit && change && (audit.scope === "all" || !change.everyday)) {
-        const answer = async (accepted: (tokenId: string) => void) =>
+        const answer = async (accepted: OnToken) =>
           (await answerSimpleKey(context, log, request, bindings)) ??
           answerConsul(context, log, request, bindings, accepted)
         const identify = () => tokens.identify({ target: bindings.target, headers: request.headers })
-        return audited(audit, change, { bindings, identify, answer })
+        return audited(audit, change, { bindings, catalog: node.catalog, identify, answer })
       }
       return isConsul ? answerConsul(context, log, request, bindings) : hono.fetch(request, bindings)
     },

@@ -2,11 +2,12 @@
  * Forwards Consul requests from clients, which have no store, to a server. The server answers them with the same
  * application, through the listener kind `peer`.
  */
-import type { HttpRequestMessage, HttpResponseMessage } from "../agent/servers/http-forwarding.ts"
+import type { ForwardingNode, HttpRequestMessage, HttpResponseMessage } from "../agent/servers/http-forwarding.ts"
 import type { StaleRead } from "../agent/servers/monotonic-reads.ts"
 import type { LocalMember } from "../agent/services.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import { isUnanswered } from "../store/errors.ts"
+import { type Caller, forwardedAuthorization } from "./access.ts"
 import { unansweredChange } from "./errors.ts"
 import { type Application, queryOf } from "./request-context.ts"
 
@@ -24,10 +25,11 @@ const HOP_BY_HOP_HEADERS = new Set([
   "content-length",
   "date",
 ])
-/** Credentials are checked on this node and not forwarded; the server authorises the forwarding node. */
+/** Credentials are checked on this node and not forwarded; the server learns only the tenants of the caller. */
 const UNFORWARDED_HEADERS = new Set(["authorization", "x-consul-token", "cookie", "origin"])
 
 interface Forwarded {
+  caller: Caller
   method: string
   target: string
   headers: Headers
@@ -39,10 +41,10 @@ interface Forwarded {
 /** Errors, all unavailable: no_server; for a change also outcome_unknown. */
 export async function forward(
   node: LocalMember,
-  { method, target, headers, body, signal, stale }: Forwarded,
+  { caller, method, target, headers, body, signal, stale }: Forwarded,
 ): Promise<Response> {
   const passed = [...headers].filter(([name]) => !HOP_BY_HOP_HEADERS.has(name) && !UNFORWARDED_HEADERS.has(name))
-  const question = { method, target: withoutToken(target), headers: passed, body }
+  const question = { method, target: withoutToken(target), headers: [...passed, forwardedAuthorization(caller)], body }
   const answer = await node.forwardRequest(question, signal, stale ?? null).catch((error) => {
     throw method === "GET" ? asNoServer(error) : unansweredChange(error, "outcome_unknown")
   })
@@ -65,17 +67,17 @@ function withoutToken(target: string): string {
   return target.slice(0, target.length - query.length) + kept.join("&")
 }
 
-/** Answers a request on the server; `client` is the member that forwarded it. Only Consul's paths are allowed. */
+/** Answers a request on the server; `client` is the member that forwarded it, `tenants` are those of a limited one. */
 export async function answerForwarded(
   app: Application,
   { method, target, headers, body }: HttpRequestMessage,
-  { client, signal }: { client: string; signal: AbortSignal },
+  { client, tenants, signal }: ForwardingNode,
 ): Promise<HttpResponseMessage> {
   const withBody = method === "PUT" ? ownBytes(body) : undefined
   const passed = withBody ? [...headers, ["content-length", String(body.length)] as [string, string]] : headers
   const request = new Request("http://peer/", { method, headers: passed, body: withBody, signal })
   const bindings = {
-    listener: { kind: "peer", node: client } as const,
+    listener: { kind: "peer", node: client, tenants } as const,
     target,
     remote: () => client,
     disableIdleTimeout: () => {},

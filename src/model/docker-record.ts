@@ -14,9 +14,14 @@ export function dockerRecordsPrefix(kvPrefix: string): string {
   return `${kvPrefix}/docker/network/`
 }
 
+/** Has the records of all networks. */
+export function dockerNetworksFolder(kvPrefix: string): string {
+  return `${dockerRecordsPrefix(kvPrefix)}v1.0/overlay/network/`
+}
+
 /** The Consul key of a network's record. */
 export function dockerRecordKey(kvPrefix: string, networkId: string): string {
-  return `${dockerRecordsPrefix(kvPrefix)}v1.0/overlay/network/${networkId}/`
+  return `${dockerNetworksFolder(kvPrefix)}${networkId}/`
 }
 
 /** With Docker's order of fields. `mtu` is the requested one, or 0. */

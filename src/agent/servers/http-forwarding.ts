@@ -107,19 +107,28 @@ function pieces(connection: PeerConnection, id: string, first: Uint8Array, finis
   })
 }
 
+export interface ForwardingNode {
+  client: string
+  /** Undefined unless the node is limited. */
+  tenants?: readonly string[] | undefined
+  signal: AbortSignal
+}
+
 /** Answers a request; `client` is the name of the client node. `signal` is aborted when the caller has gone. */
 export type AnswerForwardedRequest = (
   question: HttpRequestMessage,
-  caller: { client: string; signal: AbortSignal },
+  caller: ForwardingNode,
 ) => Promise<HttpResponseMessage>
 
 /** The server's side. A node can only continue its own responses. */
 export class ForwardedRequestHandler {
   readonly #answer: AnswerForwardedRequest
+  readonly #tenantsOf: (nodeId: string) => ForwardingNode["tenants"]
   readonly #open = new Map<string, PieceReader>()
 
-  constructor(answer: AnswerForwardedRequest) {
+  constructor(answer: AnswerForwardedRequest, tenantsOf: (nodeId: string) => ForwardingNode["tenants"]) {
     this.#answer = answer
+    this.#tenantsOf = tenantsOf
   }
 
   /** Responses that are not read to the end. */
@@ -137,8 +146,8 @@ export class ForwardedRequestHandler {
       this.#open.delete(key)
     })
     const send = async () => {
-      const client = peer?.name ?? ""
-      const { status, headers, body } = await this.#answer(question, { client, signal: stop.signal })
+      const caller = { client: peer?.name ?? "", tenants: this.#tenantsOf(peer?.nodeId ?? ""), signal: stop.signal }
+      const { status, headers, body } = await this.#answer(question, caller)
       const reader = body instanceof Uint8Array ? null : new PieceReader(body)
       const piece = reader ? await reader.next() : { body: body as Uint8Array, more: false }
       if (stop.signal.aborted) return void reader?.cancel()

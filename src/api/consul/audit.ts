@@ -1,7 +1,12 @@
 /** Audit of Consul's paths: which requests change something, and their audit lines, which never contain values. */
+import type { Catalog } from "../../model/catalog.ts"
+import { tenantKeysPrefix } from "../../model/keys.ts"
+import { foldName } from "../../model/names.ts"
+import type { AccessRequest } from "../access.ts"
 import { type AuditedCaller, type Audit, type AuditedChange, type AuditedOutcome, callerOf } from "../audit.ts"
 import { type Bindings, pathOf, queryOf } from "../request-context.ts"
 import type { ConsulChange, ConsulMethod } from "./endpoint.ts"
+import { decodeKey } from "./kv/key.ts"
 import { auditedObjects } from "./respond.ts"
 import { findEndpoint } from "./table.ts"
 
@@ -32,13 +37,14 @@ function serverNamed(target: string): string {
 export async function audited(
   audit: Audit,
   change: AuditedConsulChange,
-  { bindings, identify, answer }: AuditedRequest,
+  { bindings, catalog, identify, answer }: AuditedRequest,
 ): Promise<Response> {
   // The client's address is available only until the response is sent.
   // Finding the user is too slow for frequent changes.
   const caller: AuditedCaller = callerOf(change.everyday ? { ...bindings, user: undefined } : bindings)
-  const response = await answer((tokenId) => {
+  const response = await answer((tokenId, tenant) => {
     caller.who = `token/${tokenId}`
+    caller.tenant = tenant
   })
   const { everyday } = change
   const refused = response.status === 401 || response.status === 403
@@ -47,6 +53,7 @@ export async function audited(
     if (caller.who === "nobody" && response.status < 500) caller.who = await identify()
     const outcome = await outcomeOf(response, everyday && queryOf(bindings.target) !== "")
     const object = auditedObjects.get(response) ?? change.object
+    caller.tenant ??= tenantOfKey(catalog, change)
     audit.write(caller, { ...change, object }, outcome, refused ? "refused" : everyday ? "everyday" : null)
   }
   return response
@@ -54,9 +61,18 @@ export async function audited(
 
 export interface AuditedRequest {
   bindings: Bindings
+  catalog: Catalog
   /** `token/<id>` for a valid token in the request, else `nobody`. */
   identify: () => Promise<string>
-  answer: (accepted: (tokenId: string) => void) => Promise<Response>
+  answer: (accepted: AccessRequest["onToken"]) => Promise<Response>
+}
+
+/** The tenant of the key in the path, if it has one. */
+function tenantOfKey(catalog: Catalog, { what, object }: AuditedChange): string | undefined {
+  const key = what.startsWith("kv ") && decodeKey(object)
+  if (typeof key !== "string") return undefined
+  const tenant = catalog.records("tenants").get(foldName(key.split("/")[1] ?? ""))
+  return tenant && key.startsWith(tenantKeysPrefix(tenant.name)) ? tenant.name : undefined
 }
 
 /** Only the response of a read-only transaction has freshness headers. */

@@ -4,7 +4,7 @@
  * readers than with one.
  */
 import { OvlError } from "../../base/errors.ts"
-import type { Store, Wait, WaitTarget } from "../../store/store.ts"
+import type { Store, Wait, WaitTarget, WatchEvent } from "../../store/store.ts"
 import type { ReadOptions } from "./read-options.ts"
 
 /** Waiting requests in total, and the size of the responses they share. */
@@ -20,9 +20,18 @@ interface WaitGroup {
   waiters: Set<() => void>
 }
 
+/** Some of the changes below a prefix after a revision. Where the store's history ends, any may have happened. */
+interface ChosenChanges {
+  prefix: string
+  after: number
+  /** Equal for targets whose `counts` are. */
+  name: string
+  counts(event: WatchEvent): boolean
+}
+
 export interface BlockingQuery {
   /** Of several, the first one that changes ends the wait. */
-  target: WaitTarget | WaitTarget[]
+  target: WaitTarget | WaitTarget[] | ChosenChanges
   options: ReadOptions
   /** The index of a response at this moment. */
   index: () => number
@@ -110,7 +119,8 @@ export class BlockingQueries {
     const wake = () => {
       for (const each of group.waiters) each()
     }
-    for (const each of [target].flat()) group.waits.push(store.waitFor(each, wake))
+    for (const each of [target].flat())
+      group.waits.push("counts" in each ? waitForChosen(store, each, wake) : store.waitFor(each, wake))
   }
 
   #leave(name: string, waiter: () => void): void {
@@ -119,4 +129,9 @@ export class BlockingQueries {
     for (const wait of group.waits) wait.cancel()
     this.#groups.delete(name)
   }
+}
+
+function waitForChosen(store: Store, { prefix, after, counts }: ChosenChanges, wake: () => void): Wait {
+  const watch = store.watch(prefix, after, ({ events }) => events.some(counts) && wake(), wake)
+  return { cancel: () => watch.close() }
 }

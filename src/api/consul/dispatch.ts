@@ -3,8 +3,9 @@
  * without a store forwards the request to a server.
  */
 import type { Log } from "../../base/log.ts"
+import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import type { Store } from "../../store/store.ts"
-import { authorize, refuseCrossSite, type Requirement } from "../access.ts"
+import { type AccessRequest, authorize, reaches, refuseCrossSite, type Requirement } from "../access.ts"
 import { declaredLength, readBody } from "../body.ts"
 import { type Bindings, pathOf, queryOf } from "../request-context.ts"
 import { consulErrorAnswer, consulText } from "../errors.ts"
@@ -24,7 +25,7 @@ export async function answerConsul(
   log: Log,
   request: Request,
   bindings: Bindings,
-  accepted?: (tokenId: string) => void,
+  accepted?: AccessRequest["onToken"],
 ): Promise<Response> {
   try {
     refuseCrossSite(bindings.listener, bindings.target, request.headers)
@@ -38,7 +39,7 @@ async function dispatch(
   context: ConsulContext,
   request: Request,
   bindings: Bindings,
-  accepted?: (tokenId: string) => void,
+  accepted?: AccessRequest["onToken"],
 ): Promise<Response> {
   const { listener, target } = bindings
   const path = pathOf(target)
@@ -50,12 +51,14 @@ async function dispatch(
   if (!(endpoint.methods as string[]).includes(method)) {
     return consulText(405, `method ${method} not allowed`, { Allow: allow })
   }
-  const { grant } = await authorize(
+  const caller = await authorize(
     listener,
     requirementOf(endpoint, method),
     { method, target, headers, onToken: accepted },
     context.node,
   )
+  if (endpoint.access === "registering" && !reaches(caller, DEFAULT_TENANT))
+    return consulText(403, "Permission denied: the service registry belongs to the tenant default")
   const query = parseQuery(queryOf(target))
   if (query === null) return new Response(null, { status: 500 })
   const refusal = refuseOtherScope(query, headers)
@@ -66,6 +69,7 @@ async function dispatch(
   const { node, settings, blocking } = context
   const call: Omit<Call, "request"> = {
     node,
+    caller,
     settings,
     blocking,
     store: node.store,
@@ -79,7 +83,7 @@ async function dispatch(
     askedNode: listener.kind === "peer" ? listener.node : node.name,
     disableIdleTimeout: () => bindings.disableIdleTimeout(),
   }
-  return context.tokenWatch.serve(grant, request, method !== "GET", (watched) =>
+  return context.tokenWatch.serve(caller.grant, request, method !== "GET", (watched) =>
     handle(endpoint, Object.assign(call, { request: watched }), target),
   )
 }
@@ -89,7 +93,7 @@ const NO_BODY = new Uint8Array()
 type Call = LocalCall & { store: Store | null }
 
 async function handle(endpoint: ConsulEndpoint, call: Call, target: string): Promise<Response> {
-  const { method, request, node, settings } = call
+  const { method, request, node, caller, settings } = call
   const forwarded = call.store === null && !endpoint.local
   if (method === "PUT" && (endpoint.bodyMaxBytes !== "streamed" || forwarded)) {
     const maxBytes = bodyMaxBytes(endpoint, settings.valueMaxBytes)
@@ -101,7 +105,8 @@ async function handle(endpoint: ConsulEndpoint, call: Call, target: string): Pro
   if (!forwarded) return endpoint.handle(call as ConsulCall)
   call.disableIdleTimeout()
   const stale = call.read.stale ? { index: Number(call.read.index) } : undefined
-  return forward(node, { method, target, headers: request.headers, body: call.body, signal: request.signal, stale })
+  const { headers, signal } = request
+  return forward(node, { caller, method, target, headers, body: call.body, signal, stale })
 }
 
 function bodyMaxBytes({ bodyMaxBytes: bound }: ConsulEndpoint, valueMaxBytes: number): number {
@@ -110,7 +115,7 @@ function bodyMaxBytes({ bodyMaxBytes: bound }: ConsulEndpoint, valueMaxBytes: nu
 }
 
 function requirementOf(endpoint: ConsulEndpoint, method: string): Requirement {
-  if (endpoint.access === "open") return "open"
+  if (endpoint.access === "open" || endpoint.access === "registering") return "open"
   return endpoint.access === "reading" && method === "GET" ? "open" : "full"
 }
 

@@ -1,6 +1,7 @@
 /** Types of Consul endpoints and their requests. `dispatch.ts` has checked method, query and access before a handler runs. */
 import type { LocalMember } from "../../agent/services.ts"
 import type { Store } from "../../store/store.ts"
+import type { Caller } from "../access.ts"
 import type { TokenWatch } from "../token-watch.ts"
 import type { ReadOptions } from "./read-options.ts"
 import type { BlockingQueries } from "./blocking-queries.ts"
@@ -35,6 +36,7 @@ export interface ConsulContext {
 /** A request that every node can answer. */
 export interface LocalCall extends Omit<ConsulContext, "tokenWatch"> {
   request: Request
+  caller: Caller
   method: string
   /** The rest of the path after the endpoint's prefix, still encoded: a key or a session id. */
   rest: string
@@ -72,10 +74,10 @@ interface Common {
   /** In the order of the Allow header. */
   methods: ConsulMethod[]
   /**
-   * Over TCP on a loopback address: `open` requires no token, `reading` requires none for GET, `closed` always requires a
-   * token of role server.
+   * `open`: the requirement of that name; the handler keeps to the caller's tenants. `registering`: the same, for callers
+   * that reach `default`. `closed`: `full`. `reading`: `open` for GET, else `full`.
    */
-  access: "open" | "reading" | "closed"
+  access: "open" | "registering" | "reading" | "closed"
   summary: string
   /** The methods that change something. */
   changes?: Partial<Record<ConsulMethod, ConsulChange>>

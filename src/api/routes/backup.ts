@@ -24,17 +24,20 @@ export const backupRoutes: Route[] = [
     answer: { status: 200, type: "application/octet-stream" },
     change: "backup save",
     servedToClients: true,
-    async handle({ services: { node }, request, bindings }) {
+    async handle({ services: { node }, request, bindings, caller }) {
       const query = querySchema.safeParse(Object.fromEntries(new URLSearchParams(queryOf(bindings.target))))
       bindings.disableIdleTimeout()
-      return node.store ? save(node.store, query.data?.stale === true) : askServer(node, { request, bindings })
+      return node.store ? save(node.store, query.data?.stale === true) : askServer(node, { request, bindings, caller })
     },
   },
 ]
 
-function askServer(node: LocalMember, { request, bindings }: Pick<RouteRequest, "request" | "bindings">) {
+function askServer(
+  node: LocalMember,
+  { request, bindings, caller }: Pick<RouteRequest, "request" | "bindings" | "caller">,
+) {
   const { headers, signal } = request
-  return forward(node, { method: "GET", target: bindings.target, headers, body: new Uint8Array(), signal })
+  return forward(node, { caller, method: "GET", target: bindings.target, headers, body: new Uint8Array(), signal })
 }
 
 /** Errors: `no_leader` (unavailable), `store_busy` where too many backups are being read. */

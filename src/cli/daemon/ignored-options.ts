@@ -60,7 +60,10 @@ export function ignoredOptions({ mode, options, origins }: GivenOptions, node: N
 
 /** The same for options that depend on the host or on each other. */
 export function ignoredOnHost(
-  { origins, settings }: Pick<Context, "origins"> & { settings: Pick<Settings, "socket" | "runDir" | "quiet" | "verbose"> },
+  {
+    origins,
+    settings,
+  }: Pick<Context, "origins"> & { settings: Pick<Settings, "socket" | "runDir" | "quiet" | "verbose"> },
   { docker }: Pick<DaemonValues, "docker">,
 ): string[] {
   const warnings: string[] = []

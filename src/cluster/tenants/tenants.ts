@@ -7,7 +7,7 @@ import { foldName } from "../../model/names.ts"
 import { recordKey } from "../../model/resources.ts"
 import { DEFAULT_TENANT, type TenantRecord, type TenantSpec, TENANTS_MAX } from "../../model/tenant.ts"
 import type { Compare, Store } from "../../store/store.ts"
-import { type ClusterContext, timestamp } from "../context.ts"
+import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import type { Records } from "../draft.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { changeCount, recordExists, recordsExhausted } from "../plain-records.ts"
@@ -53,7 +53,8 @@ export async function createTenant(
   const { revision } = await transactions.run([NODES_LOCK], () => {
     requireFeature({ nodes: nodeRecords(store) }, "tenants", "tenant create")
     if (tenant.id === DEFAULT_TENANT || store.get(recordKey("tenants", tenant.id))) throw recordExists("tenant", name)
-    if (hasKeys(store, name)) throw keysExist(name)
+    const hasRecords = keys.protectedPrefix(clusterRecord(store).kvPrefix).startsWith(keys.tenantKeysPrefix(name))
+    if (hasRecords || hasKeys(store, name)) throw keysExist(name)
     const count = changeCount(store, "tenants", 1)
     if (count.value > TENANTS_MAX) throw recordsExhausted("tenant", `${TENANTS_MAX} tenants`)
     const operations = [...writeRecord("tenants", tenant), count.operation, put(keys.TENANTS_CHANGED_KEY, `+${name}`)]
@@ -77,7 +78,7 @@ export async function updateTenant(
   return { tenant, revision }
 }
 
-/** Revokes the tokens that name it. Errors: tenant_not_found, tenant_is_default, tenant_in_use (conflict). */
+/** Revokes its tokens and ends its sessions. Errors: tenant_not_found, tenant_is_default, tenant_in_use (conflict). */
 export async function removeTenant(
   { store, transactions }: ClusterContext,
   { name }: Params<"removeTenant">,
@@ -86,7 +87,9 @@ export async function removeTenant(
   for (;;) {
     const locks = [NETWORKS_LOCK, NODES_LOCK, TOKENS_LOCK]
     const { result: isRemoved, revision } = await transactions.run(locks, () => decideRemoval(store, name))
-    if (isRemoved) return { revision }
+    if (!isRemoved) continue
+    for (const { id } of store.sessionsOfTenant(name)) await store.destroySession(id)
+    return { revision }
   }
 }
 

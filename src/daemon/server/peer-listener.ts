@@ -118,7 +118,7 @@ export function withLinks(handler: PeerHandler, handlers: Pick<PeerHandlers, "li
 /** Combines the cluster's calls with the HTTP requests that members forward to this server. */
 export function withForwarding(cluster: LocalCluster, answer: AnswerForwardedRequest): PeerHandler {
   const handler = clusterHandler(cluster)
-  const forwarded = new ForwardedRequestHandler(answer)
+  const forwarded = new ForwardedRequestHandler(answer, (nodeId) => cluster.scopeOf(nodeId)?.tenants)
   const isMember = ({ peer }: CallContext) => peer !== null && cluster.isMember(peer.nodeId)
   return {
     ...handler,

@@ -83,6 +83,15 @@ export async function inspectSnapshot(
   return check.finish()
 }
 
+/** Passes a snapshot on, each chunk after `onEntry` has received its keys. Throws `snapshot_invalid`. */
+export async function* checkedChunks(chunks: AsyncIterable<Uint8Array>, onEntry: (entry: Entry) => void) {
+  const check = new SnapshotCheck(onEntry)
+  for await (const piece of pieces(chunks)) {
+    check.push(piece)
+    yield piece
+  }
+}
+
 /** Splits the input into copies of limited size. The event loop gets a turn between them. */
 async function* pieces(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   for await (const chunk of chunks)

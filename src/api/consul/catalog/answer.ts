@@ -63,7 +63,7 @@ async function answerOf(call: ConsulCall, { scope, key, content }: CatalogRead, 
   for (;;) {
     const reader = await CatalogReader.of(node, store)
     const selection = new Selection(reader, scope, askedNode)
-    const query = `${selection.host} ${pretty} ${key}`
+    const query = `${scope.tenant} ${selection.host} ${pretty} ${key}`
     const known = reader.answers.get(query)
     if (known?.index === selection.index) return known
     if (known && known.revision >= revision && known.index > read.index) return known

@@ -8,6 +8,7 @@ import { decodeSegment } from "../decode.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
 import { SHAPES, type Shape } from "../filter/shapes.ts"
 import { consulJson } from "../respond.ts"
+import { tenantOfCall } from "../tenants.ts"
 import { answerRead } from "./answer.ts"
 import { type Criteria, criteriaOf } from "./criteria.ts"
 import { checksOf, compareTexts, flatJson, healthJson, type Instance, type ListedNode, sortBy } from "./formats.ts"
@@ -147,13 +148,14 @@ async function handle(call: ConsulCall, read: Read): Promise<Response> {
   const criteria = await criteriaOf(call, shape)
   if (criteria instanceof Response) return criteria
   const key = `${path}${foldName(name)} ${criteria.key}`
-  return answerRead(call, { scope: scopeOf(read, name), key, content: (each) => read.content(each, criteria, name) })
+  const scope = scopeOf(read, name, tenantOfCall(call))
+  return answerRead(call, { scope, key, content: (each) => read.content(each, criteria, name) })
 }
 
-function scopeOf({ path, rest, of }: Read, name: string): Scope {
-  const withChecks = path.startsWith("/v1/health/")
-  if (rest === "service name") return { of: "service", name, withChecks }
-  return rest === "node name" ? { of: "node", name, withChecks } : { of: of ?? "cluster", withChecks }
+function scopeOf({ path, rest, of }: Read, name: string, tenant: string): Scope {
+  const common = { tenant, withChecks: path.startsWith("/v1/health/") }
+  if (rest === "service name") return { of: "service", name, ...common }
+  return rest === "node name" ? { of: "node", name, ...common } : { of: of ?? "cluster", ...common }
 }
 
 /** The instances with the tags and the node's metadata, in a format. */

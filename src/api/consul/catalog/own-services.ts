@@ -53,16 +53,20 @@ export class OwnServices {
     }
   }
 
-  /** The services that the host can reach, or only those with a name. */
-  listed(host: NodeRecord, name?: string): OwnService[] {
-    const catalog = this.#catalog
+  /**
+   * The tenant's services, or only those with a name. Of `default` only those that the host can reach; the programs of
+   * another tenant run on its networks, and reach the members.
+   */
+  listed(host: NodeRecord, tenant: string, name?: string): OwnService[] {
+    const catalog = this.#catalog.of(tenant)
     const own = [...this.#hosts.values()].filter(({ nodeId }) => nodeId === host.id)
-    const listed = [...new Set([...own.map(({ networkId }) => networkId), ...catalog.publishedNetworks()])]
-      .filter((id) => catalog.networks.get(id)?.tenant === DEFAULT_TENANT)
+    const isDefault = tenant === DEFAULT_TENANT
+    const reached = new Set([...own.map(({ networkId }) => networkId), ...catalog.publishedNetworks()])
+    const listed = [...(isDefault ? reached : catalog.networks.keys())]
       .flatMap((id) => (name === undefined ? [...catalog.servicesOf(id)] : (catalog.serviceNamed(id, name) ?? [])))
       .flatMap(({ id }) => this.#tracker.services.get(id) ?? [])
       .map((tracked) => ({ tracked, listing: listingOf(tracked.service, own), host }))
-      .filter(({ listing }) => listing !== "none")
+      .flatMap((each) => (each.listing !== "none" ? each : isDefault ? [] : { ...each, listing: "members" as const }))
     const keyOf = ({ tracked, listing }: (typeof listed)[number]) => `${listing} ${foldName(tracked.service.name)}`
     const namesakes = Map.groupBy(listed, keyOf)
     return listed.map((each) => ({ ...each, hasNamesake: namesakes.get(keyOf(each))!.length > 1 }))

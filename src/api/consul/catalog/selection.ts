@@ -2,6 +2,7 @@
  * The part of the catalog that a query reads, and its index. The index comes from the store's marks of folders, which
  * cover removals too, so it never falls and is the same on every server.
  */
+import { decode } from "../../../cluster/records.ts"
 import { sortInSlices } from "../../../linux/slices.ts"
 import { ALIVE_PREFIX, namedServicesPrefix } from "../../../model/keys.ts"
 import { foldName } from "../../../model/names.ts"
@@ -12,13 +13,20 @@ import {
   serviceChecksFolder,
   serviceInstancesFolder,
 } from "../../../model/registry/keys.ts"
+import { SERF_HEALTH } from "../../../model/registry/records.ts"
 import { recordsPrefix } from "../../../model/resources.ts"
+import { DEFAULT_TENANT } from "../../../model/tenant.ts"
 import { CONSUL_SERVICE, memberNamed, servers } from "../cluster/members.ts"
+import { hasHadTenants } from "../tenants.ts"
 import { compareTexts, consulService, type Instance } from "./formats.ts"
 import type { OwnService } from "./own-services.ts"
 import type { CatalogReader, NodeState } from "./reader.ts"
 
-export type Scope = { withChecks: boolean } & ({ of: "nodes" | "cluster" } | { of: "service" | "node"; name: string })
+/** What is registered belongs to `default`. Another tenant has the members, the servers and its own services. */
+export type Scope = { tenant: string; withChecks: boolean } & (
+  | { of: "nodes" | "cluster" }
+  | { of: "service" | "node"; name: string }
+)
 
 const NODES = [recordsPrefix("nodes"), recordsPrefix("externals")]
 const NODE_CHECKS = [ALIVE_PREFIX, NODE_CHECKS_PREFIX]
@@ -49,7 +57,7 @@ export class Selection {
     this.#reader = reader
     this.#scope = scope
     this.node =
-      scope.of === "node" ? reader.node(memberNamed(catalog, scope.name)?.id ?? externalId(scope.name)) : undefined
+      scope.of === "node" ? this.#nodeOf(memberNamed(catalog, scope.name)?.id ?? externalId(scope.name)) : undefined
     const ownSources = this.#ownSources()
     this.#own = ownSources === OWN_SOURCES ? this.#ownServices(askedNode) : []
     this.host = this.#own.length > 0 ? askedNode : ""
@@ -64,7 +72,8 @@ export class Selection {
   /** By name. */
   nodes(): NodeState[] {
     if (this.#scope.of === "node") return this.node ? [this.node] : []
-    return this.#reader.nodes()
+    const all = this.#reader.nodes()
+    return this.#hasRegistry ? all : all.flatMap(({ id }) => this.#nodeOf(id) ?? [])
   }
 
   /** By the name of the node, then by ID. */
@@ -87,8 +96,20 @@ export class Selection {
     )
   }
 
+  get #hasRegistry(): boolean {
+    return this.#scope.tenant === DEFAULT_TENANT
+  }
+
+  #nodeOf(id: string): NodeState | undefined {
+    const node = this.#reader.node(id)
+    if (!node || this.#hasRegistry) return node
+    const checks = node.checks.filter(({ CheckID }) => CheckID === SERF_HEALTH)
+    return this.#reader.catalog.nodes.has(id) ? { ...node, checks, checksIndex: 0 } : undefined
+  }
+
   #registered() {
     const [scope, { registry }] = [this.#scope, this.#reader]
+    if (!this.#hasRegistry) return []
     if (scope.of === "service") return registry.byName.get(foldName(scope.name))
     return scope.of === "node" ? registry.byNode.get(this.node?.id ?? "") : registry.instances.values()
   }
@@ -103,6 +124,7 @@ export class Selection {
   #folders(): string[] {
     const scope = this.#scope
     const pick = (always: string[], ofChecks: string[]) => (scope.withChecks ? [...always, ...ofChecks] : always)
+    if (!this.#hasRegistry) return pick([recordsPrefix("nodes")], [ALIVE_PREFIX])
     const [instances, checks] = [recordsPrefix("instances"), recordsPrefix("checks")]
     if (scope.of === "cluster") return pick([...NODES, instances], [checks, ALIVE_PREFIX])
     if (scope.of === "service") {
@@ -117,7 +139,14 @@ export class Selection {
   #ownSources(): string[] {
     const [scope, { store, catalog }] = [this.#scope, this.#reader]
     if (scope.of === "nodes") return []
-    const folder = scope.of === "service" ? namedServicesPrefix(scope.name) : recordsPrefix("services")
+    const services = recordsPrefix("services")
+    const folder = scope.of === "service" ? namedServicesPrefix(scope.name) : services
+    if (hasHadTenants(store)) {
+      const own = catalog.of(scope.tenant).records("services")
+      const exists = () => store.range(folder).entries.some((entry) => own.has(decode<string>(entry)))
+      // The folder of a name would show whether another tenant has such a service.
+      return own.size > 0 && (folder === services || exists()) ? OWN_SOURCES : [services]
+    }
     const exists = catalog.records("services").size > 0 && store.keys(folder, "", { limit: 1 }).names.length > 0
     return exists ? OWN_SOURCES : [folder]
   }
@@ -125,7 +154,7 @@ export class Selection {
   #ownServices(askedNode: string): OwnService[] {
     const [scope, { own, catalog }] = [this.#scope, this.#reader]
     const host = memberNamed(catalog, askedNode)
-    const listed = host ? own.listed(host, scope.of === "service" ? scope.name : undefined) : []
+    const listed = host ? own.listed(host, scope.tenant, scope.of === "service" ? scope.name : undefined) : []
     const isOnNode = ({ tracked }: OwnService) => tracked.members.some((each) => each.endpoint.nodeId === this.node?.id)
     return scope.of === "node" ? listed.filter(isOnNode) : listed
   }
@@ -138,7 +167,7 @@ export class Selection {
   }
 
   #nodesOfService(): NodeState[] {
-    return [...this.#nodeIdsOfService()].flatMap((id) => this.#reader.node(id) ?? [])
+    return [...this.#nodeIdsOfService()].flatMap((id) => this.#nodeOf(id) ?? [])
   }
 
   /** The last change of the nodes that the scope shows. A node leaves it by a change of `#folders`, which is later. */
@@ -146,7 +175,7 @@ export class Selection {
     const { of, withChecks } = this.#scope
     let highest = 0
     for (const id of of === "service" ? this.#nodeIdsOfService() : this.node ? [this.node.id] : []) {
-      const node = this.#reader.node(id)
+      const node = this.#nodeOf(id)
       if (node) highest = Math.max(highest, node.json.ModifyIndex, withChecks ? node.checksIndex : 0)
       else highest = Math.max(highest, ...NODES.map((prefix) => this.#reader.store.lastChange(prefix)))
     }

@@ -3,6 +3,8 @@ import type { ConsulEndpoint, LocalCall } from "../endpoint.ts"
 import { CONSUL_VERSION, DATACENTER, memberJson, members, raftAddress } from "./members.ts"
 import { consulJson } from "../respond.ts"
 import { arch, availableParallelism, platform } from "node:os"
+import { DEFAULT_TENANT } from "../../../model/tenant.ts"
+import { reaches } from "../../access.ts"
 import { reachableClusterInfo } from "../../cluster-info.ts"
 
 const common = { local: true, methods: ["GET"] as "GET"[], access: "reading", bodyMaxBytes: 0 } as const
@@ -82,13 +84,13 @@ type Stats = Record<string, Record<string, string>>
  * `Stats` of Consul's `/v1/agent/self`, which `consul info` prints: sections of names and values, all of them strings.
  * Values without an equivalent in ovl are omitted.
  */
-async function agentStats({ node }: LocalCall): Promise<Stats> {
+async function agentStats({ node, caller }: LocalCall): Promise<Stats> {
   const { catalog, server, version } = node
   const info = await reachableClusterInfo(node)
   const leader = info?.leader ? catalog.nodes.get(info.leader) : undefined
   const all = members(catalog, { left: true })
   const current = members(catalog)
-  const { instances, checks, ttls } = node.registry.counts
+  const { instances = 0, checks = 0, ttls = 0 } = reaches(caller, DEFAULT_TENANT) ? node.registry.counts : {}
   return {
     agent: { check_monitors: "0", check_ttls: String(ttls), checks: String(checks), services: String(instances) },
     build: { prerelease: "", revision: `ovl-${version}`, version: CONSUL_VERSION },

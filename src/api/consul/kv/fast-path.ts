@@ -1,13 +1,13 @@
 /**
  * Fast path for the most frequent requests: GET and PUT of a single key without query and without percent-encoding, on a
- * node with a store. It uses the same functions and access rules as `dispatch.ts` and gives the same responses, but skips
- * the parsing. All other requests go through `dispatch.ts`.
+ * node with a store, if the key can only be one of `default`. It uses the same functions and access rules as
+ * `dispatch.ts` and gives the same responses, but skips the parsing. All other requests go through `dispatch.ts`.
  */
 import { KV_KEY_MAX_BYTES } from "../../../base/limits.ts"
 import type { Log } from "../../../base/log.ts"
-import { isProtectedKey } from "../../../model/keys.ts"
+import { isProtectedKey, TENANT_KEYS_FOLDER } from "../../../model/keys.ts"
 import type { Store } from "../../../store/store.ts"
-import { refuseCrossSite } from "../../access.ts"
+import { isOpenForDefault, refuseCrossSite } from "../../access.ts"
 import { declaredBody } from "../../body.ts"
 import type { Bindings } from "../../request-context.ts"
 import { consulErrorAnswer } from "../../errors.ts"
@@ -31,19 +31,20 @@ export function answerSimpleKey(
   { listener, target }: Bindings,
 ): Response | Promise<Response> | null {
   const { store } = node
-  if (store === null || !target.startsWith(KV_PATH) || (listener.kind === "tcp" && !listener.loopback)) return null
+  if (store === null || !target.startsWith(KV_PATH)) return null
   const key = target.slice(KV_PATH.length)
   const { method, headers } = request
   if ((method !== "GET" && method !== "PUT") || key.length > KV_KEY_MAX_BYTES || !PLAIN_KEY.test(key)) return null
   if (headers.has("x-consul-namespace") || headers.has("x-consul-partition")) return null
+  if (key.startsWith(TENANT_KEYS_FOLDER) || isProtectedKey(node.kvPrefix, key)) return null
+  if (!isOpenForDefault(listener, { target, headers }, node)) return null
   try {
     refuseCrossSite(listener, target, headers)
     if (method === "GET")
       return headers.has("cache-control") ? null : read(store, key).catch((error) => consulErrorAnswer(error, log))
     // Without Content-Length the body could exceed the limit.
     const length = headers.get("content-length")
-    if (length === null || !(Number(length) <= settings.valueMaxBytes) || isProtectedKey(node.kvPrefix, key))
-      return null
+    if (length === null || !(Number(length) <= settings.valueMaxBytes)) return null
     return write(store, key, request).catch((error) => consulErrorAnswer(error, log))
   } catch (error) {
     return consulErrorAnswer(error, log)

@@ -4,7 +4,7 @@
  * on the number of keys.
  */
 import { kvKey } from "../../../model/keys.ts"
-import type { StoreReads, Store, View } from "../../../store/store.ts"
+import type { KeyScope, StoreReads, Store, View } from "../../../store/store.ts"
 import { toLosslessText, toText } from "../decode.ts"
 import { indentJson } from "../json.ts"
 import { shownKey } from "./key.ts"
@@ -25,6 +25,8 @@ export interface Listing {
   /** Keys that are not UTF-8 stay distinct. */
   lossless: boolean
   pretty: boolean
+  /** Undefined: all keys with the prefix. */
+  scope: KeyScope | undefined
 }
 
 /** The whole listing as JSON, or null when it is longer than one piece and must be streamed. */
@@ -79,12 +81,19 @@ function* render(reads: StoreReads, what: Listing): Generator<string, void> {
   if (!isFirst) yield what.pretty ? `${piece}\n]` : `${piece}]`
 }
 
-function* names(reads: StoreReads, { prefix, separator, after, limit, lossless }: Listing): Generator<string, void> {
+function* names(
+  reads: StoreReads,
+  { prefix, separator, after, limit, lossless, scope }: Listing,
+): Generator<string, void> {
   const keyText = lossless ? toLosslessText : toText
   let last = after === undefined ? undefined : kvKey(after)
   let left = limit
   for (let more = true; more && left > 0; ) {
-    const page = reads.keys(kvKey(prefix), separator, { after: last, limit: Math.min(left, LISTING_PAGE_MAX_KEYS) })
+    const page = reads.keys(kvKey(prefix), separator, {
+      after: last,
+      limit: Math.min(left, LISTING_PAGE_MAX_KEYS),
+      scope,
+    })
     for (const name of page.names) yield JSON.stringify(keyText(shownKey(name)))
     last = page.names.at(-1)
     left -= page.names.length
@@ -92,13 +101,16 @@ function* names(reads: StoreReads, { prefix, separator, after, limit, lossless }
   }
 }
 
-function* entries(reads: StoreReads, { prefix, after, limit, pretty, lossless }: Listing): Generator<string, void> {
+function* entries(
+  reads: StoreReads,
+  { prefix, after, limit, pretty, lossless, scope }: Listing,
+): Generator<string, void> {
   let last = after === undefined ? undefined : kvKey(after)
   let left = limit
   // The first page is small; the next ones are sized by the average entry, because values vary from 0 to 512 KiB.
   let keys = 4
   for (let more = true; more && left > 0; ) {
-    const page = reads.range(kvKey(prefix), { after: last, limit: Math.min(left, keys) })
+    const page = reads.range(kvKey(prefix), { after: last, limit: Math.min(left, keys), scope })
     let bytes = 0
     for (const entry of page.entries) {
       const json = renderEntry(shownKey(entry.key), entry, lossless ? toLosslessText : toText)

@@ -1,6 +1,8 @@
 /** `GET /v1/kv/`: one key, or a listing of all keys below a prefix. */
-import { KV_PREFIX, kvKey } from "../../../model/keys.ts"
-import type { Entry, Store, WaitTarget } from "../../../store/store.ts"
+import { KV_PREFIX, kvKey, TENANT_KEYS_FOLDER } from "../../../model/keys.ts"
+import { DEFAULT_TENANT } from "../../../model/tenant.ts"
+import type { Entry, Store, WatchEvent } from "../../../store/store.ts"
+import { reaches } from "../../access.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall } from "../endpoint.ts"
 import { afterWaiting, beforeReading, type Freshness, freshness } from "../read-options.ts"
@@ -8,7 +10,9 @@ import { parseUint64 } from "../decode.ts"
 import { indentJson } from "../json.ts"
 import { type Listing, listing, listingResponse } from "./list.ts"
 import { entryHeaders, JSON_TYPE, readHeaders, renderEntry } from "../respond.ts"
-import type { SharedAnswer } from "../blocking-queries.ts"
+import type { BlockingQuery, SharedAnswer } from "../blocking-queries.ts"
+import { reachesKey, recordsFolder, scopeBelow } from "./owners.ts"
+import { keyForbidden } from "./verbs.ts"
 
 export function get(call: ConsulCall, key: string): Response | Promise<Response> {
   const { query } = call
@@ -16,29 +20,43 @@ export function get(call: ConsulCall, key: string): Response | Promise<Response>
   if (key === "" && !isListing) return consulText(400, "Missing key name")
   const wanted = isListing ? whatToList(query, key) : null
   if (wanted instanceof Response) return wanted
-  return answerRead(call, {
-    target: isListing ? { prefix: kvKey(key) } : { key: kvKey(key) },
-    index: () => (isListing ? indexBelow(call.store, key) : indexAt(call.store, key)),
-    answer: () => (wanted ? answerListing(call, wanted) : answerKey(call, key)),
-  })
+  return answerRead(call, key, wanted)
 }
 
-interface Read {
-  target: WaitTarget
-  index: () => number
-  answer: () => Response
-}
+type Wanted = Omit<Listing, "pretty" | "scope">
 
-async function answerRead(call: ConsulCall, what: Read): Promise<Response> {
+/** `wanted` is null for a single key. Owners are looked up again after each wait. Errors: forbidden. */
+async function answerRead(call: ConsulCall, key: string, wanted: Wanted | null): Promise<Response> {
   const { store, read, blocking, request, disableIdleTimeout } = call
   await beforeReading(call)
   if (read.index > 0n) {
+    refuseKeyOfTenant(call, key)
     disableIdleTimeout()
-    const { target, index } = what
-    await blocking.wait(store, { target, options: read, index, signal: request.signal })
+    await blocking.wait(store, { ...awaited(call, key, wanted !== null), options: read, signal: request.signal })
     await afterWaiting(call)
   }
-  return what.answer()
+  refuseKeyOfTenant(call, key)
+  return wanted ? answerListing(call, wanted) : answerKey(call, key)
+}
+
+/** A program that lacks its token must not take its keys for missing. For a tenant, those of others are missing. */
+function refuseKeyOfTenant(call: ConsulCall, key: string): void {
+  if (!key.startsWith(TENANT_KEYS_FOLDER) || !reaches(call.caller, DEFAULT_TENANT)) return
+  if (!reachesKey(call, kvKey(key))) throw keyForbidden(call, kvKey(key))
+}
+
+/** The store's marks cover all tenants. Where that matters, the changes since the caller's index are examined. */
+function awaited(call: ConsulCall, key: string, isListing: boolean): Pick<BlockingQuery, "target" | "index"> {
+  const { store, read, caller } = call
+  const prefix = kvKey(key)
+  if (!isListing && reachesKey(call, prefix)) return { target: { key: prefix }, index: () => indexAt(store, key) }
+  if (isListing && !scopeBelow(call, prefix)) return { target: { prefix }, index: () => indexBelow(store, key) }
+  const after = store.lastChange(KV_PREFIX) > read.index ? Number(read.index) : store.revision
+  // The tenant of a removed network is no longer known.
+  const counts = ({ key, entry }: WatchEvent) =>
+    reachesKey(call, key) || (!entry && key.startsWith(recordsFolder(call)))
+  const name = `${isListing} ${caller.tenants}`
+  return { target: { prefix, after, name, counts: (event) => isListing && counts(event) }, index: () => 0 }
 }
 
 /** The index of an existing key is its ModifyIndex, which libkv uses for check-and-set; otherwise that of the last change. */
@@ -54,6 +72,7 @@ function indexBelow(store: Store, prefix: string): number {
 function answerKey(call: ConsulCall, key: string): Response {
   const { store, query, pretty, read } = call
   const form: KeyForm = { raw: query.has("raw"), pretty, fresh: freshness(call) }
+  if (!reachesKey(call, kvKey(key))) return response(renderMissing(store, form.fresh))
   if (read.index === 0n) return response(renderKey(store, key, form))
   const name = `key ${JSON.stringify(form)} ${key}`
   return response(call.blocking.sharedAnswer(name, store.revision, () => renderKey(store, key, form))!)
@@ -72,11 +91,15 @@ export interface KeyForm {
 /** One key as JSON, its value alone for `?raw`, or 404. */
 export function renderKey(store: Store, key: string, { raw, pretty, fresh }: KeyForm): SharedAnswer {
   const entry = store.get(kvKey(key))
-  if (!entry) return { body: "", headers: readHeaders(store.lastChange(KV_PREFIX), fresh), status: 404 }
+  if (!entry) return renderMissing(store, fresh)
   if (raw) return renderRaw(entry, readHeaders(entry.modRevision, fresh))
   const headers = entryHeaders(entry.modRevision, fresh)
   const json = `[${renderEntry(key, entry)}]`
   return { body: pretty ? `${indentJson(json)}\n` : json, headers, status: 200 }
+}
+
+function renderMissing(store: Store, fresh: Freshness): SharedAnswer {
+  return { body: "", headers: readHeaders(store.lastChange(KV_PREFIX), fresh), status: 404 }
 }
 
 /** The headers prevent browsers from executing the value. */
@@ -86,7 +109,7 @@ function renderRaw(entry: Entry, headers: Record<string, string>): SharedAnswer 
   return { body, headers: { ...headers, "Content-Type": "text/plain", ...forbidding }, status: 200 }
 }
 
-function whatToList(query: Map<string, string>, prefix: string): Omit<Listing, "pretty"> | Response {
+function whatToList(query: Map<string, string>, prefix: string): Wanted | Response {
   const limit = parseUint64(query.get("limit") || "0")
   if ("problem" in limit) return consulText(400, "Invalid limit")
   return {
@@ -100,16 +123,18 @@ function whatToList(query: Map<string, string>, prefix: string): Omit<Listing, "
   }
 }
 
-function answerListing(call: ConsulCall, wanted: Omit<Listing, "pretty">): Response {
-  const { store, pretty, read, blocking } = call
-  const what: Listing = { ...wanted, pretty }
+function answerListing(call: ConsulCall, wanted: Wanted): Response {
+  const { store, pretty, read, blocking, caller } = call
+  const what: Listing = { ...wanted, pretty, scope: scopeBelow(call, kvKey(wanted.prefix)) }
   const fresh = freshness(call)
-  const headers = { "Content-Type": JSON_TYPE, ...readHeaders(indexBelow(store, what.prefix), fresh) }
+  // The index of the prefix would show whether other tenants have keys with it.
+  const index = indexBelow(store, what.scope ? "" : what.prefix)
+  const headers = { "Content-Type": JSON_TYPE, ...readHeaders(index, fresh) }
   const render = (): SharedAnswer | null => {
     const short = listing(store, what)
     return short === null ? null : { body: short, headers, status: 200 }
   }
-  const name = `list ${JSON.stringify([what, fresh])}`
+  const name = `list ${JSON.stringify([wanted, pretty, fresh, what.scope && caller.tenants])}`
   const short = read.index > 0n ? blocking.sharedAnswer(name, store.revision, render) : render()
   // Like Consul, 404 for an empty listing, except for names below the root; a page after the last one is `[]`.
   const isFirst = what.after === undefined

@@ -1,17 +1,15 @@
 /** `PUT` and `DELETE /v1/kv/`, each carried out by the corresponding transaction verb. */
-import { KV_PREFIX, kvKey, protectedPrefix } from "../../../model/keys.ts"
+import { kvKey } from "../../../model/keys.ts"
 import { isRefusal, type KvResult, type KvVerb, type Store } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall } from "../endpoint.ts"
 import { parseUint64, toText } from "../decode.ts"
 import { refuseProtected } from "./key.ts"
 import { consulJson } from "../respond.ts"
-
-/** Makes the store's error texts show keys without the `kv/` prefix. */
-export const KV_OPTIONS = { root: KV_PREFIX }
+import { KV_OPTIONS, writeVerbs } from "./verbs.ts"
 
 export async function put(call: ConsulCall, key: string): Promise<Response> {
-  const { node, query, store, pretty } = call
+  const { node, query, pretty } = call
   if (key === "") return consulText(400, "Missing key name")
   const conflict = refuseSeveralOf(query, ["cas", "acquire", "release"])
   if (conflict) return conflict
@@ -19,7 +17,7 @@ export async function put(call: ConsulCall, key: string): Promise<Response> {
   if ("problem" in flags) return consulText(500, flags.problem)
   const verb = putVerb(call, kvKey(key), flags.value)
   if (verb instanceof Response) return verb
-  return refuseProtected(node.kvPrefix, key) ?? answer(await store.kv([verb], KV_OPTIONS), pretty)
+  return refuseProtected(node.kvPrefix, key) ?? answer(await writeVerbs(call, [verb]), pretty)
 }
 
 function putVerb({ query, body }: ConsulCall, key: string, flags: bigint): KvVerb | Response {
@@ -34,7 +32,7 @@ function putVerb({ query, body }: ConsulCall, key: string, flags: bigint): KvVer
 }
 
 export async function remove(call: ConsulCall, key: string): Promise<Response> {
-  const { node, query, store, pretty } = call
+  const { node, query, pretty } = call
   const conflict = refuseSeveralOf(query, ["recurse", "cas"])
   if (conflict) return conflict
   if (key === "" && !query.has("recurse")) return consulText(400, "Missing key name")
@@ -43,12 +41,9 @@ export async function remove(call: ConsulCall, key: string): Promise<Response> {
   const refused = refuseProtected(node.kvPrefix, key)
   if (refused) return refused
   const at = kvKey(key)
-  if (query.has("recurse")) {
-    const except = [kvKey(protectedPrefix(node.kvPrefix))]
-    return answer(await store.kv([{ verb: "delete-tree", key: at, except }], KV_OPTIONS), pretty)
-  }
+  if (query.has("recurse")) return answer(await writeVerbs(call, [{ verb: "delete-tree", key: at }]), pretty)
   const verb: KvVerb = index === null ? { verb: "delete", key: at } : { verb: "delete-cas", key: at, index }
-  return answer(await store.kv([verb], KV_OPTIONS), pretty)
+  return answer(await writeVerbs(call, [verb]), pretty)
 }
 
 /** A PUT without parameters. */

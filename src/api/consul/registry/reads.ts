@@ -4,6 +4,8 @@ import { foldName } from "../../../model/names.ts"
 import { notRegistered } from "../../../cluster/registry/entries.ts"
 import { type CheckFields, checkJson, type ServiceDefinition, worstStatus } from "../../../model/registry/records.ts"
 import { forEachInSlices } from "../../../linux/slices.ts"
+import { DEFAULT_TENANT } from "../../../model/tenant.ts"
+import { reaches } from "../../access.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulEndpoint, LocalCall } from "../endpoint.ts"
 import { compileFilter } from "../filter/filter.ts"
@@ -12,6 +14,8 @@ import { consulJson, jsonText } from "../respond.ts"
 import { idOf } from "./writes.ts"
 
 const HEALTH_CODES = { passing: 200, warning: 429, critical: 503 }
+/** What is registered belongs to `default`. */
+const NOTHING: Registered = { instance: () => undefined, instances: () => [], checks: () => [] }
 
 function read(
   path: string,
@@ -23,7 +27,8 @@ function read(
     ...common,
     path: `/v1/agent/${path}`,
     summary,
-    handle: async (call) => handle(call, await call.node.registry.read()),
+    handle: async (call) =>
+      handle(call, reaches(call.caller, DEFAULT_TENANT) ? await call.node.registry.read() : NOTHING),
   }
 }
 

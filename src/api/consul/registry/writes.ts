@@ -30,7 +30,7 @@ function write(path: string, what: string, summary: string, handle: Handler): Co
   return {
     path: `/v1/${path}`,
     methods: ["PUT"],
-    access: "open",
+    access: "registering",
     local: true,
     summary,
     changes: { PUT: { what: `registry ${what}`, everyday: what !== "maintenance" } },

@@ -4,11 +4,14 @@ import { readRecord } from "../../../cluster/records.ts"
 import { foldName } from "../../../model/names.ts"
 import { entryId, externalId } from "../../../model/registry/keys.ts"
 import { SERF_HEALTH } from "../../../model/registry/records.ts"
+import { ALL_TENANTS, DEFAULT_TENANT } from "../../../model/tenant.ts"
 import type { SessionSpec } from "../../../store/store.ts"
+import { reaches } from "../../access.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall } from "../endpoint.ts"
 import { formatDuration, parseDuration } from "../decode.ts"
 import { field, isObject, JsonNumber, type JsonObject, parseJson, stringField } from "../json.ts"
+import { tenantOfCall } from "../tenants.ts"
 
 const LOCK_DELAY_DEFAULT_MS = 15_000
 /** A LockDelay without unit means seconds below this number, and nanoseconds from it on. */
@@ -42,7 +45,23 @@ function readSpec(call: ConsulCall, body: unknown): Fields | Response {
   const ttlMs = ttlOf(ttl, call.settings.sessionTtlMinMs)
   if (ttlMs instanceof Response) return ttlMs
   const spec: Fields = { name: stringField(fields, "Name"), node: node.name, behavior, lockDelayMs, ttl, ttlMs, checks }
-  return serviceChecks.length > 0 ? { ...spec, serviceChecks } : spec
+  const tenant = tenantOfSession(call, node.isMember && checks.every((check) => check === SERF_HEALTH))
+  if (tenant instanceof Response) return tenant
+  return { ...spec, ...(serviceChecks.length > 0 && { serviceChecks }), ...(tenant !== DEFAULT_TENANT && { tenant }) }
+}
+
+/**
+ * An administrator's session is of all tenants, once there are any. One that depends on the registry is of `default`,
+ * because every caller of that tenant can end it.
+ */
+function tenantOfSession(call: ConsulCall, isIndependent: boolean): string | Response {
+  const { caller, node, query } = call
+  const tenant = tenantOfCall(call)
+  if (tenant === "") return consulText(403, "Permission denied: this node does not serve the caller's tenant")
+  if (!isIndependent && tenant !== DEFAULT_TENANT)
+    return consulText(403, `Permission denied: a session of a tenant has no other check than ${SERF_HEALTH}`)
+  const isOfAll = isIndependent && caller.tenants === null && (query.get("tenant") || ALL_TENANTS) === ALL_TENANTS
+  return isOfAll && node.catalog.records("tenants").size > 0 ? ALL_TENANTS : tenant
 }
 
 /** The refusal of a session whose check is missing or critical in this server's store; null if there is none. */
@@ -71,11 +90,11 @@ function bareDelay({ text }: JsonNumber): number {
 }
 
 /** The member or external node, with its name as recorded in the cluster; null when there is none. */
-function nodeOf({ node, store, askedNode }: ConsulCall, requested: string) {
+function nodeOf({ node, store, caller, askedNode }: ConsulCall, requested: string) {
   const folded = foldName(requested === "" ? askedNode : requested)
   for (const { id, name, state } of node.catalog.nodes.values())
     if (state === "member" && foldName(name) === folded) return { id, name, isMember: true }
-  const external = readRecord(store, "externals", externalId(folded))
+  const external = reaches(caller, DEFAULT_TENANT) && readRecord(store, "externals", externalId(folded))
   return external ? { id: external.id, name: external.node.Node, isMember: false } : null
 }
 

@@ -1,12 +1,16 @@
 /** Consul's `/v1/session/`: sessions hold locks on keys, which are released or deleted when the session ends. */
 import { OvlError } from "../../../base/errors.ts"
+import { foldName } from "../../../model/names.ts"
 import { SERF_HEALTH } from "../../../model/registry/records.ts"
+import { DEFAULT_TENANT } from "../../../model/tenant.ts"
 import type { Session, WaitTarget } from "../../../store/store.ts"
+import { reaches } from "../../access.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
 import { decodeSegment } from "../decode.ts"
 import { afterWaiting, beforeReading, freshness } from "../read-options.ts"
 import { consulJson, readHeaders } from "../respond.ts"
+import { hasHadTenants, sessionOf } from "../tenants.ts"
 import { API_BODY_MAX_BYTES } from "../../body.ts"
 import { refuseChecks, sessionSpec } from "./create-request.ts"
 
@@ -41,7 +45,7 @@ export const sessionEndpoints: ConsulEndpoint[] = [
     path: "/v1/session/info/",
     methods: ["GET"],
     summary: "Show a session",
-    handle: (call) => withId(call, (id) => list(call, { session: id }, () => one(call.store.session(id)))),
+    handle: (call) => withId(call, (id) => list(call, { session: id }, () => one(sessionOf(call, id)))),
   },
   {
     ...common,
@@ -55,7 +59,7 @@ export const sessionEndpoints: ConsulEndpoint[] = [
     path: "/v1/session/list",
     methods: ["GET"],
     summary: "List all sessions",
-    handle: (call) => list(call, { sessions: true }, () => call.store.sessions()),
+    handle: (call) => list(call, { sessions: true }, () => sessionsOf(call)),
   },
 ]
 
@@ -80,19 +84,32 @@ async function create(call: ConsulCall): Promise<Response> {
   return lateRefusal ?? consulJson({ ID: id }, call.pretty)
 }
 
-async function destroy({ store, pretty }: ConsulCall, id: string): Promise<Response> {
-  await store.destroySession(id)
-  return consulJson(true, pretty)
+/** Whether other tenants have sessions that the caller must not see. */
+function isConfined({ store, caller }: ConsulCall): boolean {
+  return caller.tenants !== null && (hasHadTenants(store) || !reaches(caller, DEFAULT_TENANT))
 }
 
-async function renew({ store, pretty }: ConsulCall, id: string): Promise<Response> {
+/** Another tenant's session is treated as one that does not exist. */
+async function mayChange(call: ConsulCall, id: string): Promise<boolean> {
+  if (call.caller.tenants === null || sessionOf(call, id)) return true
+  await call.store.barrier()
+  return sessionOf(call, id) !== undefined
+}
+
+async function destroy(call: ConsulCall, id: string): Promise<Response> {
+  if (await mayChange(call, id)) await call.store.destroySession(id)
+  return consulJson(true, call.pretty)
+}
+
+async function renew(call: ConsulCall, id: string): Promise<Response> {
+  const { store, pretty } = call
+  // Clients recognise an expired session by this status.
+  const notFound = () => consulText(404, `Session id '${id}' not found`)
+  if (!(await mayChange(call, id))) return notFound()
   try {
     return consulJson([sessionJson(await store.renewSession(id))], pretty)
   } catch (error) {
-    // Clients recognise an expired session by this status.
-    if (error instanceof OvlError && error.kind === "not_found") {
-      return consulText(404, `Session id '${id}' not found`)
-    }
+    if (error instanceof OvlError && error.kind === "not_found") return notFound()
     throw error
   }
 }
@@ -101,19 +118,44 @@ function ofNode(call: ConsulCall): Response | Promise<Response> {
   const name = decodeSegment(call.rest)
   if (name === null) return consulText(400, "Invalid node name: malformed encoding")
   if (name === "") return consulText(400, "Missing node name")
-  return list(call, { sessions: true }, () => call.store.sessions(name))
+  return list(call, { sessions: true }, () => sessionsOf(call, name))
+}
+
+/** All of the caller's, or those of a node, in the order of their ids. */
+function sessionsOf(call: ConsulCall, node?: string): Session[] {
+  const { store, caller } = call
+  if (!isConfined(call)) return store.sessions(node)
+  return caller
+    .tenants!.flatMap((tenant) => store.sessionsOfTenant(tenant === DEFAULT_TENANT ? undefined : tenant))
+    .filter((session) => node === undefined || foldName(session.node) === foldName(node))
+    .sort((a, b) => (a.id < b.id ? -1 : 1))
 }
 
 async function list(call: ConsulCall, target: WaitTarget, sessions: () => Session[]): Promise<Response> {
-  const { store, read, blocking, request, pretty } = call
+  const { store, read, pretty } = call
   await beforeReading(call)
-  const index = () => store.lastSessionChange()
   if (read.index > 0n) {
     call.disableIdleTimeout()
-    await blocking.wait(store, { target, options: read, index, signal: request.signal })
+    await waitForChange(call, target, sessions)
     await afterWaiting(call)
   }
-  return consulJson(sessions().map(sessionJson), pretty, readHeaders(index(), freshness(call)))
+  return consulJson(sessions().map(sessionJson), pretty, readHeaders(store.lastSessionChange(), freshness(call)))
+}
+
+/** A change of another tenant's sessions does not end the wait. */
+async function waitForChange(call: ConsulCall, target: WaitTarget, sessions: () => Session[]): Promise<void> {
+  const { store, read, blocking } = call
+  const { signal } = call.request
+  const end = performance.now() + read.waitMs
+  const index = store.lastSessionChange()
+  const ids = () => String(sessions().map(({ id }) => id))
+  const before = isConfined(call) ? ids() : null
+  for (;;) {
+    const options = { ...read, waitMs: end - performance.now() }
+    const waiting = blocking.wait(store, { target, options, index: () => index, signal })
+    await waiting
+    if (!waiting || before === null || performance.now() >= end || ids() !== before) return
+  }
 }
 
 function one(session: Session | undefined): Session[] {

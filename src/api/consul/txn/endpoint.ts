@@ -6,7 +6,7 @@ import { beforeReading, freshness } from "../read-options.ts"
 import { toText } from "../decode.ts"
 import { parseJson } from "../json.ts"
 import { shownKey } from "../kv/key.ts"
-import { KV_OPTIONS } from "../kv/write.ts"
+import { readVerbs, writeVerbs } from "../kv/verbs.ts"
 import { freshnessHeaders, jsonText, renderEntry } from "../respond.ts"
 import { onlyReads, type Parsed, parseTxn, type TxnError } from "./parse.ts"
 
@@ -37,8 +37,9 @@ function parse({ body, node, settings }: ConsulCall): Parsed {
   }
 }
 
-async function write({ store, pretty }: ConsulCall, verbs: KvVerb[]): Promise<Response> {
-  const result = await store.kv(verbs, KV_OPTIONS)
+async function write(call: ConsulCall, verbs: KvVerb[]): Promise<Response> {
+  const { pretty } = call
+  const result = await writeVerbs(call, verbs)
   return result.ok
     ? jsonText(`{"Results":${results(result)},"Errors":null}`, pretty)
     : errorResponse(problems(result), pretty)
@@ -46,9 +47,9 @@ async function write({ store, pretty }: ConsulCall, verbs: KvVerb[]): Promise<Re
 
 /** A read-only transaction creates no log entry and has freshness headers. */
 async function read(call: ConsulCall, verbs: KvVerb[]): Promise<Response> {
-  const { store, pretty, read: options } = call
+  const { pretty, read: options } = call
   await beforeReading(call)
-  const result = store.read(verbs, KV_OPTIONS)
+  const result = readVerbs(call, verbs)
   const fresh = freshness(call)
   const headers = freshnessHeaders(fresh)
   if (!result.ok) return errorResponse(problems(result), pretty, headers)

@@ -1,5 +1,5 @@
 /** Parses the body of `PUT /v1/txn` to verbs of the store, by Consul's rules. */
-import { isProtectedKey, kvKey, protectedPrefix } from "../../../model/keys.ts"
+import { isProtectedKey, kvKey } from "../../../model/keys.ts"
 import type { KvVerb } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import { parseUint64, toByteString } from "../decode.ts"
@@ -67,18 +67,13 @@ function parseOperation(operation: JsonObject, limits: TxnLimits): KvVerb | stri
     return consulText(413, `Value for key ${JSON.stringify(keyText)} is too large ${size}`)
   }
   const key = toByteString(keyText).replace(/^\/+/, "")
-  const verb = makeVerb(stringField(kv, "Verb"), kv, { key: kvKey(key), value }, limits.kvPrefix)
+  const verb = makeVerb(stringField(kv, "Verb"), kv, { key: kvKey(key), value })
   const writes = typeof verb !== "string" && !READING.has(verb.verb)
   // Deleting a tree that contains the protected keys skips them; one inside them is refused like a single key.
   return (writes && isProtectedKey(limits.kvPrefix, key) && refuseProtected(limits.kvPrefix, key)) || verb
 }
 
-function makeVerb(
-  verb: string,
-  kv: JsonObject,
-  { key, value }: { key: string; value: Uint8Array },
-  kvPrefix: string,
-): KvVerb | string {
+function makeVerb(verb: string, kv: JsonObject, { key, value }: { key: string; value: Uint8Array }): KvVerb | string {
   const flags = uint64(kv, "Flags")
   // Indexes above 2^53 do not exist, so rounding them does no harm.
   const index = Number(uint64(kv, "Index"))
@@ -92,6 +87,7 @@ function makeVerb(
     case "unlock":
       return { verb, key, value, flags, session }
     case "delete":
+    case "delete-tree":
     case "get":
     case "get-or-empty":
     case "get-tree":
@@ -100,8 +96,6 @@ function makeVerb(
     case "delete-cas":
     case "check-index":
       return { verb, key, index }
-    case "delete-tree":
-      return { verb, key, except: [kvKey(protectedPrefix(kvPrefix))] }
     case "check-session":
       return { verb, key, session }
     default:

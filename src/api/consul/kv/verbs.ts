@@ -1,0 +1,114 @@
+/** Runs the verbs of a request within the caller's keys and sessions. Errors of both functions: forbidden. */
+import { OvlError } from "../../../base/errors.ts"
+import { KV_PREFIX, kvKey, protectedPrefix, TENANTS_CHANGED_KEY } from "../../../model/keys.ts"
+import { ALL_TENANTS, DEFAULT_TENANT, tenantOf } from "../../../model/tenant.ts"
+import { storeBusy } from "../../../store/errors.ts"
+import { refusedResult } from "../../../store/state/queries.ts"
+import type { KvResult, KvVerb } from "../../../store/store.ts"
+import { reaches } from "../../access.ts"
+import { toText } from "../decode.ts"
+import type { ConsulCall } from "../endpoint.ts"
+import { hasHadTenants, sessionOf } from "../tenants.ts"
+import { shownKey } from "./key.ts"
+import { ownerOf, reachesKey, scopeBelow, TENANTS_FOLDER } from "./owners.ts"
+
+/** Makes the store's error texts show keys without the `kv/` prefix. */
+export const KV_OPTIONS = { root: KV_PREFIX }
+/** Attempts of a write during which tenants are created or removed. */
+const WRITE_ATTEMPTS_MAX = 8
+
+/** The verbs for the store, and for each the index of the request's verb that it stands for. */
+interface Plan {
+  verbs: KvVerb[]
+  origins: number[]
+}
+
+export function readVerbs(call: ConsulCall, verbs: KvVerb[]): KvResult {
+  const plan = planOf(call, verbs)
+  return resultOf(call, plan, call.store.read(plan.verbs, KV_OPTIONS))
+}
+
+/** The commit itself confirms the owners of the keys: a tenant may be created while the write is on its way. */
+export async function writeVerbs(call: ConsulCall, verbs: KvVerb[]): Promise<KvResult> {
+  const { store } = call
+  // A follower may not have the tenant or the session yet.
+  if (verbs.some((verb) => lacksSession(call, verb) || refusalOf(call, verb))) await store.barrier()
+  for (let attempt = 0; attempt < WRITE_ATTEMPTS_MAX; attempt++) {
+    const plan = planOf(call, verbs)
+    const index = verbs.findIndex((verb) => lacksSession(call, verb))
+    if (index >= 0)
+      return refusedResult([{ index, code: "session_unknown", verb: verbs[index]! }], store.revision, KV_PREFIX)
+    const guard = verbs.some((verb) => dependsOnTenants(call, verb)) ? [tenantsUnchanged(call)] : []
+    const result = await store.kv([...plan.verbs, ...guard], KV_OPTIONS)
+    if (result.ok || result.problems.every(({ index }) => index < plan.verbs.length))
+      return resultOf(call, plan, result)
+    await store.barrier()
+  }
+  throw storeBusy("tenants keep being created or removed")
+}
+
+/** The error for a key that the caller does not reach. It is the same whether or not the key exists. */
+export function keyForbidden({ caller }: ConsulCall, key: string): OvlError {
+  const why = reaches(caller, DEFAULT_TENANT) ? "belongs to a tenant, and needs its token" : "is not the tenant's"
+  const message = `Permission denied: ${JSON.stringify(toText(shownKey(key)))} ${why}`
+  return new OvlError("forbidden", message, { kind: "forbidden" })
+}
+
+function planOf(call: ConsulCall, verbs: KvVerb[]): Plan {
+  const parts = verbs.map((verb) => {
+    const refusal = refusalOf(call, verb)
+    if (refusal) throw refusal
+    return isTree(verb) ? treesOf(call, verb) : [verb]
+  })
+  return { verbs: parts.flat(), origins: parts.flatMap((each, index) => each.map(() => index)) }
+}
+
+type Tree = KvVerb & { verb: "get-tree" | "delete-tree" }
+
+function isTree(verb: KvVerb): verb is Tree {
+  return verb.verb === "get-tree" || verb.verb === "delete-tree"
+}
+
+function refusalOf(call: ConsulCall, verb: KvVerb): OvlError | null {
+  if (isTree(verb) ? treesOf(call, verb).length === 0 : !reachesKey(call, verb.key)) return keyForbidden(call, verb.key)
+  const session = verb.verb === "lock" && hasHadTenants(call.store) ? sessionOf(call, verb.session) : undefined
+  // Whoever can end the session could release or delete the key.
+  if (!session || [ALL_TENANTS, ownerOf(call, verb.key)].includes(tenantOf(session))) return null
+  const message = `Permission denied: the session is of the tenant ${tenantOf(session)}, and locks only its keys`
+  return new OvlError("forbidden", message, { kind: "forbidden" })
+}
+
+/** The caller's parts of a tree. A deletion also skips the protected keys. */
+function treesOf(call: ConsulCall, { verb, key }: Tree): Tree[] {
+  // The store refuses it.
+  if (verb === "get-tree" && key === KV_PREFIX) return [{ verb, key }]
+  const { areas, except } = scopeBelow(call, key) ?? { areas: [key] }
+  if (verb === "get-tree") return areas.map((key) => ({ verb, key, ...(except?.length && { except }) }))
+  const kept = kvKey(protectedPrefix(call.node.kvPrefix))
+  const unprotected = (prefixes: string[] = []) => prefixes.filter((prefix) => !prefix.startsWith(kept))
+  return unprotected(areas).map((key) => ({ verb, key, except: [kept, ...unprotected(except)] }))
+}
+
+/** Without tenants, the store alone decides that. */
+function lacksSession(call: ConsulCall, verb: KvVerb): boolean {
+  return verb.verb === "lock" && verb.session !== "" && hasHadTenants(call.store) && !sessionOf(call, verb.session)
+}
+
+function dependsOnTenants({ caller }: ConsulCall, verb: KvVerb): boolean {
+  if (caller.tenants === null && verb.verb !== "lock") return false
+  return verb.key.startsWith(TENANTS_FOLDER) || (isTree(verb) && TENANTS_FOLDER.startsWith(verb.key))
+}
+
+function tenantsUnchanged({ store }: ConsulCall): KvVerb {
+  const key = TENANTS_CHANGED_KEY
+  const index = store.get(key)?.modRevision
+  return index === undefined ? { verb: "check-not-exists", key } : { verb: "check-index", key, index }
+}
+
+/** Drops the result of the guard, and the record of a tenant's network that was created just before the commit. */
+function resultOf(call: ConsulCall, { origins }: Plan, result: KvResult): KvResult {
+  const original = <T extends { index: number }>(each: T) => ({ ...each, index: origins[each.index]! })
+  if (!result.ok) return { ...result, problems: result.problems.map(original) }
+  const shown = result.results.filter(({ index, entry }) => index < origins.length && reachesKey(call, entry.key))
+  return { ...result, results: shown.map(original) }
+}
