@@ -98,17 +98,17 @@ export interface LocalServer {
 }
 
 export interface Endpoints {
-  /** Attaches a namespace, a container or a guest. */
+  /** Attaches a namespace, a container or a guest. The workload belongs to the network's tenant. */
   attach(spec: AttachSpec): Promise<EndpointRecord>
   /** By endpoint or workload name, or id; only endpoints of this node. */
-  detach(reference: string): Promise<void>
+  detach(reference: string, tenant: string): Promise<void>
   /** Waits briefly for the nodes of the endpoints' networks, and names those that lag in an event. Never rejects. */
   awaitOtherNodes(endpoints: EndpointRecord[], revision: number): Promise<void>
 }
 
 export type Workloads = Pick<
   WorkloadManager,
-  "list" | "run" | "started" | "ended" | "enter" | "stop" | "remove" | "logPath"
+  "list" | "run" | "started" | "ended" | "enter" | "stop" | "remove" | "log"
 >
 
 export type Events = Pick<EventBus, "subscribe">

@@ -96,7 +96,7 @@ describe("starting and removing a workload", () => {
     await h2.agent.workloads.run({ networks: ["red"], name: "w2", detach: true })
     expect(rows(h1)).toEqual(["fdb 02:42:0a:41:0a:03 dst 192.168.1.52", "neigh 10.65.10.3 02:42:0a:41:0a:03"])
     expect(rows(h2)).toEqual(["fdb 02:42:0a:41:0a:02 dst 192.168.1.51", "neigh 10.65.10.2 02:42:0a:41:0a:02"])
-    await h2.agent.workloads.remove("w2", { force: true })
+    await h2.agent.workloads.remove({ name: "w2" }, { force: true })
     expect(rows(h1)).toEqual([])
     expect(h2.kernel.inventory()).toEqual(new FakeKernel({ facts: UNDERLAY }).inventory())
   })
@@ -109,7 +109,7 @@ describe("starting and removing a workload", () => {
     const deletion = Promise.withResolvers<void>()
     h1.kernel.slowDeletion = deletion.promise
     h1.kernel.performed.length = 0
-    const removal = workloads.remove("w1", { force: true })
+    const removal = workloads.remove({ name: "w1" }, { force: true })
     while (!dataplane.removals.isBusy) await new Promise(setImmediate)
     const run = workloads.run({ networks: ["red"], name: "w2", detach: true })
     while (replica.catalog.endpoints.size === 0) await new Promise(setImmediate)
@@ -164,7 +164,7 @@ describe("starting and removing a workload", () => {
     await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
     await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
     await h2.agent.workloads.run({ networks: ["red"], name: "w2", detach: true })
-    await h1.agent.workloads.enter("w1")
+    await h1.agent.workloads.enter({ name: "w1" })
     const read = (name: string) => readFileSync(join(h1.runDir, "workloads/w1", name), "utf8").split("\n")
     expect(read("hosts").slice(2)).toEqual(["10.65.10.2\tw1 w1.red", ""])
     expect(read("resolv.conf")).toContain("nameserver 10.65.10.1")

@@ -317,7 +317,7 @@ function createEndpointParts(
   const taken: TakenEndpoints = new TakenEndpoints({
     ...{ ...common, ...offline, saveCatalog, records: endpoints.allocator.records },
     isInSync: () => dataplane.settled().then(() => dataplane.health().inSync),
-    hasWorkload: (name) => workloads.has(name),
+    hasWorkload: (workload) => workloads.has(workload),
   })
   const workloads = new WorkloadManager({
     ...{ ...common, endpoints, restoredEndpoints, taken, searchDomains, saveCatalog },

@@ -138,7 +138,7 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
       if (spec.tap !== undefined) return agent.guests.attach(spec.tap, spec)
       return spec.container === undefined ? agent.endpoints.attach(spec) : followed.attach(spec.container, spec)
     },
-    detach: (reference) => agent.endpoints.detach(reference),
+    detach: (reference, tenant) => agent.endpoints.detach(reference, tenant),
     awaitOtherNodes: (changed, revision) => agent.endpoints.allocator.records.awaitOtherNodes(changed, revision),
   }
   const sections = () => ({

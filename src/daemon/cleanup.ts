@@ -33,6 +33,7 @@ import { nullOnErrno } from "../linux/errno.ts"
 import { kill, pidAlive, SIGKILL, SIGTERM } from "../linux/process.ts"
 import { deleteNamespace, processesIn } from "../linux/namespaces.ts"
 import { systemClock } from "../linux/system-clock.ts"
+import { localName } from "../model/workload-name.ts"
 import { CONTAINER_FILES_DIRECTORY } from "../plugins/containers/names/container-files.ts"
 import { removeDnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import { NETWORKS_KEPT, removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
@@ -111,8 +112,8 @@ function removeKernelState(runDir: string, kernel: Kernel): string[] {
     killAll(record, [...processesIn(record.netns), ...processesInCgroups(record.cgroups)])
     for (let tries = 0; !removeCgroups(record.cgroups) && tries < CGROUP_TRIES_MAX; tries++) Bun.sleepSync(10)
     deleteNamespace(record.netns)
-    deleteRecord(runDir, record.name)
-    removed.push(`workload ${record.name}`)
+    deleteRecord(runDir, record)
+    removed.push(`workload ${localName(record)}`)
   }
   return [...removed, ...kernel.purge()]
 }

@@ -2,7 +2,7 @@
  * Decides how a query is answered: from the names of workloads, or by the host's resolvers. Queries for a workload's
  * name are never forwarded: a missing record type gets an empty answer.
  */
-import { foldName } from "../model/names.ts"
+import { namesOfNetwork } from "../model/network.ts"
 import {
   addressBytes,
   type DnsClient,
@@ -96,7 +96,7 @@ function answerQuestion(
   if (typeof found === "object") return { reply: replyTo(query, transport, RCODE.ok, records) }
   if (client.isHost) {
     const isOfNetwork =
-      found !== "elsewhere" || client.networks.some((each) => name?.endsWith(`.${foldName(each.name)}`))
+      found !== "elsewhere" || client.networks.flatMap(namesOfNetwork).some((each) => name?.endsWith(`.${each}`))
     // After a refusal, a resolver tries its next server.
     return { reply: replyTo(query, transport, isOfNetwork ? RCODE.nameError : RCODE.refused) }
   }

@@ -10,9 +10,10 @@ import { isGuest, isHost, kindOf } from "../model/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { nodesWithout } from "../model/features.ts"
 import { foldName } from "../model/names.ts"
-import { hasGateway, type NetworkRecord } from "../model/network.ts"
+import { hasGateway, namesOfNetwork, type NetworkRecord } from "../model/network.ts"
 import { membersOf } from "../model/services/members.ts"
 import type { ServiceRecord } from "../model/services/service.ts"
+import { localName, workloadOf } from "../model/workload-name.ts"
 import { RecentKeys } from "./recent-keys.ts"
 
 /** How long queries for an ended workload's name are not forwarded, and how many such names are kept. */
@@ -27,8 +28,9 @@ const TASKS_PREFIX = "tasks."
 
 /** The workload that sent a query: an endpoint of this node, found by its address on the network of the query. */
 export interface DnsClient {
+  /** Unique on this node. */
   workload: string
-  /** The network of the query first, then the workload's others that have a gateway. */
+  /** The network of the query first, then the workload's others that have a gateway. All are one tenant's. */
   networks: NetworkRecord[]
   /** The runtime of a container. */
   program?: string
@@ -92,13 +94,14 @@ export class WorkloadNames {
     const through = this.#catalog.networks.get(networkId)
     if (own?.nodeId !== this.#nodeId || !through) return null
     const networks = [through]
-    for (const { networkId: id, nodeId, netns } of this.#catalog.endpointsOfWorkload(own.workload)) {
+    for (const { networkId: id, nodeId, netns } of this.#catalog.endpointsOfWorkload(own.workload, own.tenant)) {
       const network = id === networkId ? undefined : this.#catalog.networks.get(id)
       // Each tap device of a guest has a namespace of its own.
       const isSame = nodeId === own.nodeId && (netns === own.netns || isGuest(own))
       if (network && hasGateway(network) && isSame) networks.push(network)
     }
-    return { workload: own.workload, networks, program: own.owner?.program, ...(isHost(own) && { isHost: true }) }
+    const workload = localName(workloadOf(own))
+    return { workload, networks, program: own.owner?.program, ...(isHost(own) && { isHost: true }) }
   }
 
   /**
@@ -112,7 +115,7 @@ export class WorkloadNames {
     if (typeof exact === "object") return exact
     let hasEnded = this.#hasEnded(name, client.networks)
     for (let dot = name.indexOf("."); dot > 0; dot = name.indexOf(".", dot + 1)) {
-      const network = client.networks.find((each) => foldName(each.name) === name.slice(dot + 1))
+      const network = client.networks.find((each) => namesOfNetwork(each).includes(name.slice(dot + 1)))
       if (!network) continue
       const qualified = this.exactAddresses([network], name.slice(0, dot), type)
       if (typeof qualified === "object") return qualified
@@ -178,8 +181,9 @@ export class WorkloadNames {
    * are left out where others have the name, and unhealthy ones where a healthy one has the alias.
    */
   #onNetworks(name: string, networks: readonly NetworkRecord[]): EndpointRecord[] {
-    const named = onNetworks(this.#catalog.endpointsOfWorkload(name), networks)
-    const aliased = onNetworks(this.#catalog.endpointsOfAlias(name), networks)
+    const tenant = networks[0]?.tenant
+    const named = onNetworks(this.#catalog.endpointsOfWorkload(name, tenant), networks)
+    const aliased = onNetworks(this.#catalog.endpointsOfAlias(name, tenant), networks)
     if (aliased.length === 0) return named
     const isAlive = ({ nodeId }: EndpointRecord) => this.#catalog.alive.has(nodeId)
     const isLocal = ({ nodeId }: EndpointRecord) => nodeId === this.#nodeId

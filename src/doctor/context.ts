@@ -20,6 +20,7 @@ const DAEMON_PROBE_TIMEOUT_MS = 60_000
 import type { HostFacts } from "../model/observed.ts"
 import { type BlockedByFirewalld, blockedByFirewalld, readFirewalld } from "./firewalld.ts"
 import { withTimeout } from "../linux/system-clock.ts"
+import { ALL_TENANTS } from "../model/tenant.ts"
 
 export interface DoctorContextOptions {
   isRoot: boolean
@@ -115,7 +116,7 @@ export class DoctorContext {
   }
 
   async #ask(): Promise<DaemonAnswers | OvlError> {
-    const { client } = this.options
+    const client = this.options.client.of(ALL_TENANTS)
     const probing = client.probe().catch((error) => asOvlError(error))
     try {
       const [status, networks, nodes, endpoints, services] = await answerWithin(

@@ -1,6 +1,7 @@
 /** The host itself as a member of networks: the names of its interfaces, and its open ports. Without zod, for the command line. */
 import { OvlError } from "../base/errors.ts"
 import { IFNAME_MAX_CHARS, PORT_MAX, VXLAN_PORT } from "../base/limits.ts"
+import { qualifiedName } from "./name-rule.ts"
 import { isTransitDevice } from "./services/transit.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "./tunnel/addresses.ts"
 
@@ -14,10 +15,11 @@ export interface ExposedPort {
   protocol: "tcp" | "udp"
 }
 
-/** `ovlh-red`. A network with a long name is named by the first digits of its id. */
-export function memberDevice({ name, id }: { name: string; id: string }): string {
+/** `ovlh-red`, `ovlh-red.acme`. A network with a long name is named by the first digits of its id. */
+export function memberDevice(network: { name: string; id: string; tenant: string }): string {
+  const name = qualifiedName(network)
   const room = IFNAME_MAX_CHARS - MEMBER_DEVICE_PREFIX.length
-  return MEMBER_DEVICE_PREFIX + (name.length <= room ? name : id.slice(0, room))
+  return MEMBER_DEVICE_PREFIX + (name.length <= room ? name : network.id.slice(0, room))
 }
 
 export function isMemberDevice(name: string | null | undefined): boolean {

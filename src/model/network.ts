@@ -4,10 +4,11 @@
  */
 import * as z from "zod"
 import { MTU_MAX_BYTES, MTU_MIN_BYTES, VNI_MAX } from "../base/limits.ts"
+import { qualifiedName } from "./tenant.ts"
 import { type EndpointView, endpointViewSchema } from "./endpoint.ts"
 import { KERNEL_OBJECTS, KERNEL_STATES, type KernelView } from "./kernel-view.ts"
 import { labelsSchema } from "./labels.ts"
-import { nameSchema } from "./names.ts"
+import { foldName, nameSchema } from "./names.ts"
 import { problemSchema } from "./node.ts"
 
 /** `gateway` is null in all subnets of a network or in none. */
@@ -144,3 +145,8 @@ export const networkViewSchema = z.object({
 export type NetworkView = z.infer<typeof networkViewSchema>
 
 export type { EndpointView }
+
+/** In lower case: its name in its tenant, and that in container runtimes. */
+export function namesOfNetwork(network: Pick<NetworkRecord, "name" | "tenant">): string[] {
+  return [network.name, qualifiedName(network)].map(foldName)
+}

@@ -22,7 +22,7 @@ export type ReservationRecord = z.infer<typeof reservationRecordSchema>
 
 export const reservationViewSchema = reservationRecordSchema
   .omit({ networkId: true, nodeId: true })
-  .extend({ network: z.string(), node: z.string() })
+  .extend({ network: z.string(), tenant: z.string().optional(), node: z.string() })
 export type ReservationView = z.infer<typeof reservationViewSchema>
 
 export function containerNameOf(name: string): string {

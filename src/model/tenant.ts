@@ -1,6 +1,7 @@
 /** A tenant owns networks with all that is on them, and the keys below `tenants/<name>/`. `default` has no record. */
 import * as z from "zod"
-import { TENANT_PATTERN, TENANT_RULE } from "./name-rule.ts"
+import { DEFAULT_TENANT, TENANT_PATTERN, TENANT_RULE } from "./name-rule.ts"
+import type { Problem } from "./node.ts"
 
 export { ALL_TENANTS, DEFAULT_TENANT, qualifiedName, tenantField, tenantOf } from "./name-rule.ts"
 
@@ -47,4 +48,14 @@ export function withTenantsAmong<Node extends { tenants?: string[] }>(
   known: readonly string[] | null,
 ): Node {
   return node.tenants && known ? { ...node, tenants: node.tenants.filter((each) => known.includes(each)) } : node
+}
+
+/** Marks a problem as one of a tenant's objects. Other tenants do not see it. */
+export function problemOfTenant(problem: Problem, tenant: string = DEFAULT_TENANT): Problem {
+  return { ...problem, tenant }
+}
+
+/** For a text that the command line does not print: `ovl rm web`, or `ovl --tenant acme rm web`. */
+export function commandIn(tenant: string | undefined, words: string): string {
+  return tenant === undefined || tenant === DEFAULT_TENANT ? `ovl ${words}` : `ovl --tenant ${tenant} ${words}`
 }

@@ -86,6 +86,8 @@ export type RunSpec = z.infer<typeof runSpecSchema>
 export const workloadViewSchema = z.object({
   id: z.string(),
   name: z.string(),
+  /** Left out for `default`. */
+  tenant: z.string().optional(),
   node: z.string(),
   pid: z.int().nullable(),
   command: z.array(z.string()),
@@ -122,6 +124,8 @@ export type WorkloadUser = z.infer<typeof workloadUserSchema>
 /** What `ovl run` in the foreground, `ovl exec` and the supervisor need to enter a workload's namespaces. */
 export const enterSpecSchema = z.object({
   name: z.string(),
+  /** Left out for `default`. */
+  tenant: z.string().optional(),
   /** Path of the network namespace. */
   netns: z.string(),
   hostname: z.string(),

@@ -51,6 +51,7 @@ function hasNameServer(catalog: Catalog, endpoint: EndpointRecord): boolean {
   const firsts = catalog
     .endpointsOfNode(endpoint.nodeId)
     .filter((each) => isGuest(each) && hasDefaultRoute(each) && each.networkId !== endpoint.networkId)
+    .filter(({ tenant }) => tenant === endpoint.tenant)
   return firsts.length === 0 || firsts.some((each) => isOfWorkload(each, endpoint.workload))
 }
 

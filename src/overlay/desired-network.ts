@@ -204,7 +204,7 @@ export function selfConfiguration(
   catalog: Catalog,
   endpoint: EndpointRecord,
 ): Pick<InterfaceState, "isSelfConfigured"> {
-  const own = [endpoint, ...catalog.endpointsOfWorkloadOn(endpoint.nodeId, endpoint.workload)]
+  const own = [endpoint, ...catalog.endpointsOfWorkloadOn(endpoint.nodeId, endpoint.workload, endpoint.tenant)]
   const allowsSpoof = own.some(({ networkId }) => catalog.networks.get(networkId)?.allowSpoof)
   return allowsSpoof && !isGuest(endpoint) ? { isSelfConfigured: true } : {}
 }

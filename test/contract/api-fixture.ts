@@ -36,6 +36,8 @@ import { createClusterIfNew } from "../../src/cluster/bootstrap.ts"
 import { type LocalCluster, openCluster } from "../../src/cluster/local-cluster.ts"
 import { notFound } from "../../src/model/lookup.ts"
 import { FakeReplication } from "../../src/cluster/servers/replication-fake.ts"
+import { ALL_TENANTS, DEFAULT_TENANT, tenantField, tenantOf } from "../../src/model/tenant.ts"
+import { localName, type WorkloadName, workloadKey } from "../../src/model/workload-name.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
 import type { Store, Wait } from "../../src/store/store.ts"
 import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
@@ -228,8 +230,8 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
   const workloads = new Map<string, WorkloadView>()
   const listeners = new Set<(event: EventView) => void>()
   const history: EventView[] = []
-  const workload = (name: string) => {
-    const found = workloads.get(name)
+  const workload = ({ name, tenant }: WorkloadName) => {
+    const found = workloads.get(workloadKey({ name, tenant }))
     if (found) return found
     throw new OvlError("workload_not_found", `workload ${name}: not found`, { kind: "not_found" })
   }
@@ -354,17 +356,15 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
         return endpoints[0]!
       },
       awaitOtherNodes: async () => {},
-      async detach(reference) {
-        const found = catalog.findEndpoint(reference)
+      async detach(reference, tenant) {
+        const found = catalog.of(tenant).findEndpoint(reference)
         if (!found) throw new OvlError("endpoint_not_found", `endpoint ${reference}: not found`, { kind: "not_found" })
         await waitFor((await cluster.removeEndpoints([found.id])).revision)
       },
     },
     connections: {
-      async connect(reference, { workload }) {
-        const network = catalog.findNetwork(reference)
-        if (!network) throw notFound("network", reference)
-        const first = [...catalog.endpointsOfWorkload(workload)][0]
+      async connect(network, { workload }) {
+        const first = [...catalog.endpointsOfWorkload(workload, network.tenant)][0]
         if (!first) throw new OvlError("workload_not_found", `no workload ${workload}`, { kind: "not_found" })
         const { nodeId, netns, netnsId, origin } = first
         const name = `${workload}.${network.name}`
@@ -374,18 +374,19 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
         await waitFor(revision)
         return endpoints[0]!
       },
-      async disconnect(reference, workload) {
-        const found = catalog.findEndpoint(`${workload}.${reference}`)
+      async disconnect({ name: reference, tenant }, workload) {
+        const found = catalog.of(tenant).findEndpoint(`${workload}.${reference}`)
         if (!found) throw new OvlError("not_connected", `${workload}: not on ${reference}`, { kind: "not_found" })
         await waitFor((await cluster.removeEndpoints([found.id])).revision)
       },
     },
     workloads: {
-      async run(spec: RunSpec) {
+      async run(spec: RunSpec, tenant?: string) {
         const name = spec.name ?? "unnamed"
         const view: WorkloadView = {
           id: OTHER,
           name,
+          ...tenantField(tenant),
           node: self.name,
           pid: null,
           command: spec.command ?? [],
@@ -395,8 +396,8 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
           ports: [],
           created: "2026-01-01T00:00:00.000Z",
         }
-        workloads.set(name, view)
-        writeFileSync(join(runDir, `${name}.log`), "first line\n")
+        workloads.set(workloadKey(view), view)
+        writeFileSync(join(runDir, `${localName(view)}.log`), "first line\n")
         return { workload: view, enter: enterSpec(name) }
       },
       started(name, pid) {
@@ -405,18 +406,22 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       async ended(name, exitCode) {
         Object.assign(workload(name), { status: "exited", exitCode, pid: null })
       },
-      list: () => [...workloads.values()],
+      list: (tenant = DEFAULT_TENANT) =>
+        [...workloads.values()].filter((each) => [ALL_TENANTS, tenantOf(each)].includes(tenant)),
       enter: async (name) => enterSpec(workload(name).name),
       async stop(name, { graceMs }) {
         Object.assign(workload(name), { status: "exited", exitCode: graceMs === 0 ? 137 : 143, pid: null })
       },
       async remove(name, { force }) {
         if (workload(name).status === "running" && !force) {
-          throw new OvlError("workload_running", `workload ${name}: it is running`, { kind: "conflict" })
+          throw new OvlError("workload_running", `workload ${name.name}: it is running`, { kind: "conflict" })
         }
-        workloads.delete(name)
+        workloads.delete(workloadKey(name))
       },
-      logPath: (name) => join(runDir, `${workload(name).name}.log`),
+      log(name) {
+        const view = workload(name)
+        return { path: join(runDir, `${localName(view)}.log`), isGrowing: () => view.status === "running" }
+      },
     },
     health: {
       async status() {

@@ -242,7 +242,7 @@ describe("without a server", () => {
     await makeNetworks(c1, "red")
     await c1.agent.workloads.run({ networks: ["red"], name: "w", detach: true })
     await f.shut(FIRST)
-    await c1.agent.workloads.remove("w", { force: true })
+    await c1.agent.workloads.remove({ name: "w" }, { force: true })
     expect(c1.agent.workloads.list()).toEqual([])
     expect(c1.kernel.listHiddenNamespaces()).toEqual([])
     await f.open(FIRST)

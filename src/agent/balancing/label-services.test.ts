@@ -8,7 +8,7 @@ const labelsOf = (settings: object) =>
   Object.fromEntries(Object.entries(settings).map(([key, value]) => [`ovl.service.${key}`, value]))
 
 function member(number: number, settings: object, overrides: Partial<EndpointRecord> = {}): EndpointRecord {
-  const labels = withMembership(labelsOf(settings), "red", "web")
+  const labels = withMembership(labelsOf(settings), { name: "red", tenant: "default" }, "web")
   const created = `2026-01-31T12:00:0${number}.000Z`
   return endpointRecord(number, RED, NODE_1, `10.65.10.${number + 1}/24`, { labels, created, ...overrides })
 }
@@ -32,7 +32,9 @@ test.each([
   [{ port: "80", network: "ront" }, undefined],
   [{}, undefined],
 ])("on the network shop_front, %j makes a member of %s", (settings, name) => {
-  expect(withMembership(labelsOf(settings), "shop_front", "Web")["ovl.service"]).toBe(name!)
+  expect(withMembership(labelsOf(settings), { name: "shop_front", tenant: "default" }, "Web")["ovl.service"]).toBe(
+    name!,
+  )
 })
 
 test("the newest member with settings defines the service; one of a failed node only if the service exists", () => {

@@ -16,6 +16,8 @@ import {
   MEMBERSHIP_LABEL,
   requestOfLabels,
 } from "../../model/services/from-labels.ts"
+import { problemOfTenant } from "../../model/tenant.ts"
+import { workloadKey, type WorkloadName, workloadOf } from "../../model/workload-name.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 import type { AgentContext } from "../components.ts"
 
@@ -60,13 +62,11 @@ export class LabelServices {
   }
 
   problems(): Problem[] {
-    const workloads = Map.groupBy(this.#labelled, ({ workload }) => workload)
-    const misplaced = [...workloads].filter(([, own]) => own.every(({ labels }) => !(MEMBERSHIP_LABEL in labels!)))
+    const workloads = Map.groupBy(this.#labelled, (each) => workloadKey(workloadOf(each)))
+    const misplaced = [...workloads.values()].filter((own) => own.every(({ labels }) => !(MEMBERSHIP_LABEL in labels!)))
     const hint = "name one of its networks of ovl, or leave the label out"
-    return [
-      ...this.#failures,
-      ...misplaced.map(([workload]) => notApplied(workload, "ovl.service.network names none of its networks", hint)),
-    ]
+    const why = "ovl.service.network names none of its networks"
+    return [...this.#failures, ...misplaced.map(([first]) => notApplied(workloadOf(first!), why, hint))]
   }
 
   close(): void {
@@ -93,7 +93,7 @@ export class LabelServices {
       const member = name === undefined ? undefined : definingMember(catalog, networkId, name)
       if (member?.nodeId !== nodeId || this.#timer.isClosed) continue
       const error = await this.#apply(name!, member).catch(asOvlError)
-      if (error) failures.push(notApplied(member.name, error.message, error.hint))
+      if (error) failures.push(notApplied(member, error.message, error.hint))
       if (error && error.kind !== "usage") this.#retry.setUnlessPending(PASS_RETRY_MS)
     }
     this.#failures = failures
@@ -115,9 +115,9 @@ export class LabelServices {
   }
 }
 
-function notApplied(workload: string, why: string, hint = "ovl keeps trying"): Problem {
-  const message = `the labels ovl.service.* of ${workload} are not applied: ${why}`
-  return { code: "service_labels_ignored", message, hint, level: "warning" }
+function notApplied({ name, tenant }: WorkloadName, why: string, hint = "ovl keeps trying"): Problem {
+  const message = `the labels ovl.service.* of ${name} are not applied: ${why}`
+  return problemOfTenant({ code: "service_labels_ignored", message, hint, level: "warning" }, tenant)
 }
 
 function madeByUser(service: string): OvlError {

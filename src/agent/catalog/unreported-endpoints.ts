@@ -15,9 +15,10 @@ import type { Change } from "../../model/catalog.ts"
 import { bareAddresses, type EndpointRecord, endpointRecordSchema, labelsAndHealthOf } from "../../model/endpoint.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import { NAME_MAX_CHARS } from "../../model/name-rule.ts"
-import { foldName } from "../../model/names.ts"
 import { networkRecordSchema } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
+import { problemOfTenant, tenantOf } from "../../model/tenant.ts"
+import { workloadKey, workloadOf } from "../../model/workload-name.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import type { AgentContext } from "../components.ts"
 import type { PendingRemovals } from "../endpoints/pending-removals.ts"
@@ -105,11 +106,13 @@ export class UnreportedEndpoints {
   }
 
   problems(): Problem[] {
-    const names = this.#own().map(({ name }) => name)
-    if (names.length === 0) return []
-    const listed = `${names.slice(0, 3).join(", ")}${names.length > 3 ? `, and ${names.length - 3} more` : ""}`
-    const message = `no server knows these endpoints as they are now, so other hosts may not reach them: ${listed}`
-    return [{ code: "endpoints_unreported", level: "warning", message, hint: "ovl reports them when a server answers" }]
+    return Array.from(Map.groupBy(this.#own(), tenantOf), ([tenant, endpoints]) => {
+      const names = endpoints.map(({ name }) => name)
+      const listed = `${names.slice(0, 3).join(", ")}${names.length > 3 ? `, and ${names.length - 3} more` : ""}`
+      const message = `no server knows these endpoints as they are now, so other hosts may not reach them: ${listed}`
+      const hint = "ovl reports them when a server answers"
+      return problemOfTenant({ code: "endpoints_unreported", level: "warning", message, hint }, tenant)
+    })
   }
 
   close(): void {
@@ -126,7 +129,7 @@ export class UnreportedEndpoints {
     // The former endpoint of a container that started again has its name and address.
     if (this.#isSynced) await this.#o.pendingRemovals.send()
     for (const endpoints of this.#isSynced
-      ? Map.groupBy(this.#own(), ({ workload }) => foldName(workload)).values()
+      ? Map.groupBy(this.#own(), (each) => workloadKey(workloadOf(each))).values()
       : []) {
       const error = await this.#o.contact.call(() => this.#report(endpoints)).then(() => null, asOvlError)
       if (this.#timer.isClosed) return

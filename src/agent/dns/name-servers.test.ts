@@ -146,6 +146,7 @@ test("reports a listener that fails for long, until it works", async () => {
       message: "network red: no DNS for its workloads on this node: cannot listen on 10.66.0.1: no such address",
       hint: "ovl retries automatically; the daemon's log has details",
       level: "error",
+      tenant: "default",
     },
   ])
   refuse = () => false

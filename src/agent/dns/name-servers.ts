@@ -18,6 +18,7 @@ import type { Problem } from "../../model/node.ts"
 import type { AgentContext } from "../components.ts"
 import type { AnswerQuery, OpenDnsListener } from "./dns-listener.ts"
 import { gatewaysOf } from "../../model/network.ts"
+import { problemOfTenant } from "../../model/tenant.ts"
 
 const LISTEN_RETRY_MS = 200
 /** After a start, queries wait this long for the cluster's catalog: the cached one may lack the newest names. */
@@ -81,15 +82,10 @@ export class NameServers {
     const now = this.#o.clock.monotonic()
     return [...this.#failures].flatMap(([id, { since, address, why }]) => {
       if (now - since < REPORT_FAILURE_AFTER_MS) return []
-      const name = this.#o.catalog.nameOf("networks", id)
-      return [
-        {
-          code: "names_not_served",
-          message: `network ${name}: no DNS for its workloads on this node: cannot listen on ${address}: ${why}`,
-          hint: "ovl retries automatically; the daemon's log has details",
-          level: "error",
-        },
-      ]
+      const { name = id, tenant } = this.#o.catalog.networks.get(id) ?? {}
+      const message = `network ${name}: no DNS for its workloads on this node: cannot listen on ${address}: ${why}`
+      const hint = "ovl retries automatically; the daemon's log has details"
+      return problemOfTenant({ code: "names_not_served", message, hint, level: "error" }, tenant)
     })
   }
 

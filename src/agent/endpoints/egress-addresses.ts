@@ -4,8 +4,8 @@ import { bareIp } from "../../model/addresses/ip.ts"
 import { endpointsOfKind } from "../../model/endpoint-kind.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../../model/addresses/ipv4.ts"
 import type { Egress, EndpointRecord } from "../../model/endpoint.ts"
-import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import { workloadKey, workloadOf } from "../../model/workload-name.ts"
 import { nextEgressAddress } from "../../overlay/egress-ipv4.ts"
 import { isIpv6Text } from "../../overlay/operations.ts"
 import { egressIpv6For, hasIpv6Subnet } from "../../overlay/egress-ipv6.ts"
@@ -124,11 +124,11 @@ export class EgressAddresses {
   #endpointsWithIpv6(endpoints: readonly EndpointRecord[]): Set<string> {
     const { kernel, replica } = this.#o
     const workloads = new Set<string>()
-    for (const { workload, networkId } of endpointsOfKind(this.#own(), "workload")) {
-      const network = replica.catalog.networks.get(networkId)
-      if (network && !network.internal && hasIpv6Subnet(network)) workloads.add(foldName(workload))
+    for (const endpoint of endpointsOfKind(this.#own(), "workload")) {
+      const network = replica.catalog.networks.get(endpoint.networkId)
+      if (network && !network.internal && hasIpv6Subnet(network)) workloads.add(workloadKey(workloadOf(endpoint)))
     }
-    const candidates = endpoints.filter(({ egress, workload }) => egress?.ip6 || workloads.has(foldName(workload)))
+    const candidates = endpoints.filter((each) => each.egress?.ip6 || workloads.has(workloadKey(workloadOf(each))))
     if (candidates.length === 0 || kernel.ipv6Facts().missing !== null) return new Set()
     return new Set(candidates.map(({ id }) => id))
   }

@@ -6,9 +6,9 @@ import { kindOf } from "../../model/endpoint-kind.ts"
 import { CONTAINER_EGRESS_IFNAME } from "../../model/dataplane.ts"
 import type { EndpointRecord, Route } from "../../model/endpoint.ts"
 import { hasDefaultRoute, isDefaultRoute, isWayOut, routerRoutes } from "../../model/routes.ts"
-import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
+import { type WorkloadName, workloadKey } from "../../model/workload-name.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { EgressAddresses } from "./egress-addresses.ts"
@@ -78,24 +78,24 @@ export class EgressMover {
   }
 
   /** Call when the endpoint has been removed. */
-  async passOn({ workload, networkId, egress, routes = [], ports = [] }: EndpointRecord): Promise<void> {
+  async passOn({ workload: name, tenant, networkId, egress, routes = [], ports = [] }: EndpointRecord): Promise<void> {
     const network = this.#catalog.networks.get(networkId)
     const wasRouted = routes.some(
       (route) => isDefaultRoute(route) && (!network || network.routers?.includes(route.via)),
     )
     if (egress || wasRouted)
-      await this.restore(workload, { ifname: egress?.ifname ?? CONTAINER_EGRESS_IFNAME, ports, areBound: true })
+      await this.restore({ name, tenant }, { ifname: egress?.ifname ?? CONTAINER_EGRESS_IFNAME, ports, areBound: true })
   }
 
   /**
    * Gives a workload the egress interface `ifname` and the ports that it lacks, or the default route of a `--router`.
    * `ifname` null: only an existing interface is used. Errors: port_taken, address_not_here, and those of the cluster.
    */
-  restore(workload: string, wanted: WantedEgress): Promise<void> {
-    return this.#queues.run(foldName(workload), () => this.#restore(workload, wanted))
+  restore(workload: WorkloadName, wanted: WantedEgress): Promise<void> {
+    return this.#queues.run(workloadKey(workload), () => this.#restore(workload, wanted))
   }
 
-  async #restore(workload: string, { ifname, ports, areBound, order }: WantedEgress): Promise<void> {
+  async #restore(workload: WorkloadName, { ifname, ports, areBound, order }: WantedEgress): Promise<void> {
     const own = this.#ownOf(workload).flatMap((each): Connection[] => {
       const network = this.#catalog.networks.get(each.networkId)
       return network ? [{ ...each, network }] : []
@@ -156,8 +156,8 @@ export class EgressMover {
     await this.#o.replica.waitForRevision(revision)
   }
 
-  #ownOf(workload: string): EndpointRecord[] {
-    return this.#catalog.endpointsOfWorkloadOn(this.#o.nodeId, workload)
+  #ownOf({ name, tenant }: WorkloadName): EndpointRecord[] {
+    return this.#catalog.endpointsOfWorkloadOn(this.#o.nodeId, name, tenant)
   }
 }
 

@@ -17,6 +17,7 @@ import { formatHostPorts } from "../../model/port-mapping-text.ts"
 import { nodesWithout, requireFeature } from "../../model/features.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { addressTaken } from "../../cluster/endpoints/errors.ts"
+import { tenantField } from "../../model/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import type { FormerAddress, FormerAddresses } from "../reservations/former-addresses.ts"
 import { reclaim, type ReclaimOptions } from "../reservations/reclaim.ts"
@@ -75,7 +76,7 @@ export class EndpointAllocator {
     if (!ipv6 && ports.some(isIpv6Only)) throw portsWithoutIpv6(workload, networks)
     const long = ports.find(({ count }) => count > SHORT_RANGE_MAX_PORTS)
     if (long) requireFeature(this.#o.replica.catalog, "long_port_ranges", `port range ${formatHostPorts(long)}`)
-    return this.ports.reserve(workload, ports, areBound)
+    return this.ports.reserve({ name: workload, tenant: networks[0]?.tenant }, ports, areBound)
   }
 
   /** Reclaims reserved addresses that are in the way. */
@@ -181,7 +182,9 @@ export class EndpointAllocator {
       const requested = [spec.ip, spec.ip6].map((each) => each && canonicalIp(each))
       const isMeant = (each: EndpointRecord) =>
         each.networkId === spec.networkId && addressesOf(each).some((address) => requested.includes(bareIp(address)))
-      const holder = [...catalog.endpointsOfWorkload(name)].find(isMeant)?.nodeId
+      const holder = [...catalog.endpointsOfWorkload(name, catalog.networks.get(spec.networkId)?.tenant)].find(
+        isMeant,
+      )?.nodeId
       if (holder && holder !== nodeId && !catalog.alive.has(holder))
         requireFeature(catalog, "takeovers", `taking over ${name}`)
       return spec
@@ -236,12 +239,13 @@ function lostToTakeover(name: string, { code, message, kind }: OvlError): OvlErr
 /** The record that the cluster would make of a request with all its addresses. */
 function recordOf(
   { ip, ip6, mac, takeOver: _, ...rest }: Identified,
-  { subnets }: NetworkRecord,
+  { subnets, tenant }: NetworkRecord,
   now: number,
 ): EndpointRecord {
   const withPrefix = (address: string) => `${address}/${subnetOfAddress(subnets, address)!.subnet.split("/")[1]}`
   return {
     ...rest,
+    ...tenantField(tenant),
     ip: withPrefix(ip!),
     ...(ip6 ? { ip6: withPrefix(ip6) } : {}),
     mac: mac === null ? macOfAddress(ip!) : parseMac(mac),

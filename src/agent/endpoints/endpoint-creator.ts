@@ -6,9 +6,9 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { randomHex } from "../../base/random.ts"
 import { familyOf, withoutPrefix } from "../../model/addresses/ip.ts"
-import { kindOf } from "../../model/endpoint-kind.ts"
+import { isHost, kindOf } from "../../model/endpoint-kind.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { type Bandwidth, CONTAINER_EGRESS_IFNAME, HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { type Bandwidth, CONTAINER_EGRESS_IFNAME, HOST_NAMESPACE, mark } from "../../model/dataplane.ts"
 import {
   addressesOf,
   type AttachSpec,
@@ -34,12 +34,14 @@ import type { ObservedWorkload } from "../../model/observed.ts"
 import { nodesWithout, requireFeature } from "../../model/features.ts"
 import { withMembership } from "../../model/services/from-labels.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
+import { ALL_TENANTS, tenantOf } from "../../model/tenant.ts"
 import {
   type AttachTarget,
   nextFreeIfname,
   requireFreeIfname,
   resolveNamespace,
   type TargetNamespace,
+  tenantDiffers,
 } from "./target-namespace.ts"
 import type { FormerAddress } from "../reservations/former-addresses.ts"
 import { EndpointAllocator, type EndpointOptions } from "./endpoint-allocator.ts"
@@ -99,6 +101,7 @@ export interface WorkloadInterface {
 
 export interface WorkloadEndpoints {
   workload: string
+  tenant?: string
   interfaces: WorkloadInterface[]
   netns: string
   egressIfname?: string | null
@@ -123,9 +126,9 @@ export class EndpointCreator {
     this.allocator = new EndpointAllocator(options)
   }
 
-  /** Errors: network_not_found, network_repeated. */
-  resolveNetworks(references: readonly string[]): NetworkRecord[] {
-    const networks = references.map((reference) => this.catalog.get("networks", reference))
+  /** Without `tenant`, names are those of container runtimes. Errors: network_not_found, network_repeated. */
+  resolveNetworks(references: readonly string[], tenant: string = ALL_TENANTS): NetworkRecord[] {
+    const networks = references.map((reference) => this.catalog.of(tenant).get("networks", reference))
     if (new Set(networks).size < networks.length)
       throw new OvlError("network_repeated", `cannot join ${references.join(", ")}: a network is named twice`, {
         kind: "invalid",
@@ -155,8 +158,8 @@ export class EndpointCreator {
   async #createForWorkload(request: WorkloadEndpoints, netnsId: string): Promise<void> {
     const { workload, netns } = request
     // The namespace may still have interfaces that are being deleted.
-    if (this.#ownOf(workload).length > 0) await this.options.dataplane.removals.idle()
-    const own = this.#ownOf(workload).filter((each) => each.netns === netns)
+    if (this.#ownOf(workload, request).length > 0) await this.options.dataplane.removals.idle()
+    const own = this.#ownOf(workload, request).filter((each) => each.netns === netns)
     const interfaces = request.interfaces.filter(({ network }) => !own.some((each) => each.networkId === network.id))
     if (interfaces.length === 0) return
     const networks = interfaces.map(({ network }) => network)
@@ -169,7 +172,7 @@ export class EndpointCreator {
       taken.push(wanted && !taken.includes(wanted) ? wanted : nextFreeIfname([...taken, ...named]))
       return taken.at(-1)!
     }
-    const isNameFree = own.every(({ name }) => foldName(name) !== foldName(workload))
+    const isNameFree = !hasPlainName(own, workload)
     const specs = interfaces.map(
       ({ network, ifname, ip, ip6, mac }, index): EndpointSpec => ({
         networkId: network.id,
@@ -242,11 +245,11 @@ export class EndpointCreator {
 
   /** Adds an interface to a workload of this node. Errors: those of `attach`. */
   async connect(target: AttachTarget, spec: Omit<ContainerAttach, "netns" | "pid" | "name">): Promise<EndpointRecord> {
-    const endpoint = await this.#attachIn(
-      resolveNamespace({ ...spec, netns: target.netns }, this.options.kernel),
-      target,
-      spec,
-    )
+    const namespace = resolveNamespace({ ...spec, netns: target.netns }, this.options.kernel)
+    // A path such as /proc/PID/ns/net may have passed to a namespace that is not the workload's.
+    if (target.endpoint && !this.options.dataplane.presence.hasNamespace(target.endpoint))
+      throw new OvlError("netns_not_found", `workload ${target.workload}: its namespace is gone`, { kind: "not_found" })
+    const endpoint = await this.#attachIn(namespace, target, spec)
     // A workload of `run` has IPv6 egress if any of its networks has IPv6.
     const hasIpv6 = addressesOf(endpoint).some((address) => familyOf(address) === 6)
     if (kindOf(endpoint) === "workload" && (hasIpv6 || endpoint.egress))
@@ -272,7 +275,7 @@ export class EndpointCreator {
       if (ports.length > 0 && spec.egress === false) throw portsWithEgressOff(workload)
       const seen = this.options.kernel.observeWorkload(namespace.path)
       if (!seen) throw new OvlError("netns_not_found", `no namespace ${namespace.path}`, { kind: "not_found" })
-      this.#requireNotConnected(workload, namespace.id, network)
+      const own = this.#requireJoinable(workload, namespace, network)
       const ifname =
         spec.ifname === undefined ? nextFreeIfname(seen.interfaces) : requireFreeIfname(spec.ifname, seen.interfaces)
       const routes = [...(spec.routes ?? []), ...routerRoutesOfAttach(network, spec, seen)]
@@ -287,7 +290,7 @@ export class EndpointCreator {
         ...requestedFields(network, spec.takeOver ?? workload, spec),
         nodeId: this.options.nodeId,
         workload,
-        name: spec.isFurther || this.#isNameInUse(workload, namespace.id) ? `${workload}.${network.name}` : workload,
+        name: spec.isFurther || hasPlainName(own, workload) ? `${workload}.${network.name}` : workload,
         ifname,
         netns: namespace.path,
         netnsId: namespace.id,
@@ -295,7 +298,7 @@ export class EndpointCreator {
         egress: null,
         ports,
         ...routesField(routes),
-        ...aliasesField(aliases.length > 0 ? aliases : this.#aliasesOf(workload, namespace.id)),
+        ...aliasesField(aliases.length > 0 ? aliases : inheritedAliases(own)),
         ...(spec.moreAliases ? { moreAliases: spec.moreAliases } : {}),
         ...this.labelsOfAttach(workload, network, spec),
         ...(owner ? { owner } : {}),
@@ -313,50 +316,62 @@ export class EndpointCreator {
     })
   }
 
-  #ownOf(workload: string): EndpointRecord[] {
-    return this.catalog.endpointsOfWorkloadOn(this.options.nodeId, workload)
+  #ownOf(workload: string, { tenant }: { tenant?: string }): EndpointRecord[] {
+    return this.catalog.endpointsOfWorkloadOn(this.options.nodeId, workload, tenant)
   }
 
-  #ownIn(workload: string, netnsId: string): EndpointRecord[] {
-    return this.#ownOf(workload).filter((each) => this.options.dataplane.presence.namespaceOf(each) === netnsId)
+  /** Whether the namespace is on a network of another tenant than this one's. It would join the two. */
+  hasOtherTenant(netns: string, { tenant }: NetworkRecord): boolean {
+    const { kernel, dataplane, nodeId } = this.options
+    const id = this.catalog.records("tenants").size === 0 ? null : kernel.identify(netns)
+    // Docker moves an interface into its container before the record has the namespace.
+    const isInside = (each: EndpointRecord) =>
+      each.netns === HOST_NAMESPACE && !isHost(each)
+        ? kernel.observeMarked(netns, mark(each.id), each.mac) !== null
+        : dataplane.presence.namespaceOf(each) === id && dataplane.presence.hasNamespace(each)
+    return (
+      id !== null && this.catalog.endpointsOfNode(nodeId).some((each) => tenantOf(each) !== tenant && isInside(each))
+    )
   }
 
   /**
    * A workload can be on a network once. The same name in another namespace is another workload, which the cluster
-   * rejects.
+   * rejects. Returns the workload's endpoints in the namespace.
    */
-  #requireNotConnected(workload: string, netnsId: string, network: NetworkRecord): void {
-    if (!this.#ownIn(workload, netnsId).some((each) => each.networkId === network.id)) return
+  #requireJoinable(workload: string, namespace: TargetNamespace, network: NetworkRecord): EndpointRecord[] {
+    const isInside = (each: EndpointRecord) => this.options.dataplane.presence.namespaceOf(each) === namespace.id
+    if (this.hasOtherTenant(namespace.path, network)) throw tenantDiffers(namespace.path, network)
+    const own = this.#ownOf(workload, network).filter(isInside)
+    if (!own.some((each) => each.networkId === network.id)) return own
     throw new OvlError("already_connected", `workload ${workload}: on network ${network.name} already`, {
       kind: "conflict",
       hint: "`ovl endpoint ls` lists the endpoints of each network",
     })
   }
 
-  /** True if another endpoint of the same workload already has the plain name. */
-  #isNameInUse(workload: string, netnsId: string): boolean {
-    const folded = foldName(workload)
-    return this.#ownIn(workload, netnsId).some((each) => foldName(each.name) === folded)
-  }
-
   /** A workload that comes back beside an older node starts without them, and gets them after the upgrade. */
   #labelsOfWorkload({ workload, labels }: WorkloadEndpoints, network: NetworkRecord): LabelsAndHealth {
     if (!labels || nodesWithout(this.catalog.nodes.values(), "services").length > 0) return {}
-    return { labels: withMembership(labels, network.name, workload) }
+    return { labels: withMembership(labels, network, workload) }
   }
 
   /** An additional endpoint also gets the labels of the workload's others. Errors: nodes_too_old. */
   labelsOfAttach(workload: string, network: NetworkRecord, spec: ContainerAttach): LabelsAndHealth {
-    const labels = { ...this.#ownOf(workload).find((each) => each.labels)?.labels, ...spec.labels }
+    const labels = { ...this.#ownOf(workload, network).find((each) => each.labels)?.labels, ...spec.labels }
     if (Object.keys(labels).length === 0) return labelsAndHealthOf({ ...spec, labels: undefined })
     requireFeature(this.catalog, "services", `labels of ${workload}`)
-    return labelsAndHealthOf({ ...spec, labels: withMembership(labels, network.name, workload) })
+    return labelsAndHealthOf({ ...spec, labels: withMembership(labels, network, workload) })
   }
+}
 
-  /** An additional endpoint inherits the aliases of the workload's other endpoints. */
-  #aliasesOf(workload: string, netnsId: string): string[] {
-    return this.#ownIn(workload, netnsId).find(({ aliases }) => aliases)?.aliases ?? []
-  }
+/** True if one of the workload's endpoints has its plain name. */
+function hasPlainName(own: readonly EndpointRecord[], workload: string): boolean {
+  return own.some(({ name }) => foldName(name) === foldName(workload))
+}
+
+/** An additional endpoint inherits the aliases of the workload's other endpoints. */
+function inheritedAliases(own: readonly EndpointRecord[]): string[] {
+  return own.find(({ aliases }) => aliases)?.aliases ?? []
 }
 
 /** Left out without aliases, because an older server rejects the field. */

@@ -13,6 +13,8 @@ import { type EndpointNames, withNames } from "../../cluster/endpoints/rename.ts
 import { EndpointCreator } from "./endpoint-creator.ts"
 import { EgressMover } from "./egress-mover.ts"
 import { notFound } from "../../model/lookup.ts"
+import { ALL_TENANTS, tenantOf } from "../../model/tenant.ts"
+import type { WorkloadName } from "../../model/workload-name.ts"
 
 export class EndpointManager extends EndpointCreator {
   readonly mover = new EgressMover(this.options, this.allocator.egress, this.allocator.ports)
@@ -66,7 +68,9 @@ export class EndpointManager extends EndpointCreator {
       names.id,
       () => cluster.renameEndpoint(names),
       (before) => {
-        const others = catalog.endpointsOfWorkloadOn(nodeId, names.workload).filter(({ id }) => id !== names.id)
+        const others = catalog
+          .endpointsOfWorkloadOn(nodeId, names.workload, before.tenant)
+          .filter(({ id }) => id !== names.id)
         const isFirst = !others.some(({ name }) => foldName(name) === foldName(names.workload))
         return withNames(
           before,
@@ -78,17 +82,17 @@ export class EndpointManager extends EndpointCreator {
   }
 
   /**
-   * Takes an endpoint or workload name, or an id; a workload's name detaches all its endpoints. Errors:
-   * endpoint_not_found, endpoint_elsewhere.
+   * Takes an endpoint or workload name, or an id; a workload's name detaches all its endpoints. An id needs no `tenant`.
+   * Errors: endpoint_not_found, endpoint_elsewhere.
    */
-  async detach(reference: string): Promise<void> {
-    const folded = foldName(reference)
-    const named = this.catalog.findEndpoint(reference)
-    const ofWorkload = [...this.catalog.endpoints.values()].filter((each) => foldName(each.workload) === folded)
+  async detach(reference: string, tenant: string = ALL_TENANTS): Promise<void> {
+    const catalog = this.catalog.of(tenant)
+    const named = catalog.findEndpoint(reference)
+    const ofWorkload = [...catalog.endpointsOfWorkload(reference)]
     const endpoints = ofWorkload.length > 0 && named?.id !== reference ? ofWorkload : named ? [named] : []
     const own = endpoints.filter((each) => each.nodeId === this.options.nodeId)
-    const remote = endpoints[0] ?? (await this.#findElsewhere(reference))
-    if (!remote) throw notFound("endpoint", reference, this.catalog.namesOf("endpoints"))
+    const remote = endpoints[0] ?? (await this.#findElsewhere(reference, tenant))
+    if (!remote) throw notFound("endpoint", reference, catalog.namesOf("endpoints"))
     if (own.length === 0) {
       const node = this.catalog.nameOf("nodes", remote.nodeId)
       throw new OvlError("endpoint_elsewhere", `cannot detach ${reference}: it is on node ${node}`, {
@@ -124,9 +128,11 @@ export class EndpointManager extends EndpointCreator {
   }
 
   /** Withdraws all endpoints of a workload of `run`; there may be none, and an attach may have its name by now. */
-  async withdrawWorkload(workload: string): Promise<void> {
+  async withdrawWorkload({ name, tenant }: WorkloadName): Promise<void> {
     await this.allocator.records.remove(
-      this.catalog.endpointsOfWorkloadOn(this.options.nodeId, workload).filter((each) => kindOf(each) === "workload"),
+      this.catalog
+        .endpointsOfWorkloadOn(this.options.nodeId, name, tenant)
+        .filter((each) => kindOf(each) === "workload"),
     )
   }
 
@@ -147,8 +153,13 @@ export class EndpointManager extends EndpointCreator {
     } finally {
       for (const { id } of gone) this.#withdrawing.delete(id)
     }
-    for (const { name } of gone)
-      events.emit("endpoint_freed", `endpoint ${name} freed: its namespace is gone`, { endpoint: name })
+    for (const { name, tenant } of gone)
+      events.emit(
+        "endpoint_freed",
+        `endpoint ${name} freed: its namespace is gone`,
+        { endpoint: name },
+        tenantOf({ tenant }),
+      )
   }
 
   /** Records that an interface was renamed. Never throws. */
@@ -162,7 +173,7 @@ export class EndpointManager extends EndpointCreator {
       const { revision } = await this.options.cluster.updateEndpoints([{ id, ...change }])
       await this.options.replica.waitForRevision(revision)
       const message = `interface ${before} of endpoint ${name} was renamed to ${after}`
-      this.options.events.emit("endpoint_renamed", message, { endpoint: name, before, after })
+      this.options.events.emit("endpoint_renamed", message, { endpoint: name, before, after }, tenantOf(endpoint))
     } catch (error) {
       // The next check of the interface reports it again.
       this.options.log.warn("cannot record an interface's new name, will retry", {
@@ -190,8 +201,8 @@ export class EndpointManager extends EndpointCreator {
   }
 
   /** A client does not know all endpoints of other nodes. Without a server, its own catalog is used. */
-  async #findElsewhere(reference: string): Promise<EndpointRecord | undefined> {
-    const catalog = await this.options.replica.completeCatalog(null).catch(() => null)
+  async #findElsewhere(reference: string, tenant: string): Promise<EndpointRecord | undefined> {
+    const catalog = (await this.options.replica.completeCatalog(null).catch(() => null))?.of(tenant)
     return catalog?.findEndpoint(reference) ?? [...(catalog?.endpointsOfWorkload(reference) ?? [])][0]
   }
 

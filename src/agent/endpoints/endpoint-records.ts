@@ -9,6 +9,7 @@ import { SharedTasks } from "../../base/keyed-queue.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
+import { tenantOf } from "../../model/tenant.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 import type { UnreportedEndpoints } from "../catalog/unreported-endpoints.ts"
 import type { AgentContext } from "../components.ts"
@@ -132,11 +133,9 @@ export class EndpointRecords {
     return endpoints.some(({ ports }) => ports?.length) ? this.#o.dataplane.portsSettled() : undefined
   }
 
-  #emitUp({ name, ip }: EndpointRecord): void {
-    this.#o.events.emit("endpoint_up", `endpoint ${name} is up${ip ? ` at ${ip}` : ""}`, {
-      endpoint: name,
-      ...(ip && { ip }),
-    })
+  #emitUp({ name, ip, tenant }: EndpointRecord): void {
+    const message = `endpoint ${name} is up${ip ? ` at ${ip}` : ""}`
+    this.#o.events.emit("endpoint_up", message, { endpoint: name, ...(ip && { ip }) }, tenantOf({ tenant }))
   }
 
   /**
@@ -185,7 +184,7 @@ export class EndpointRecords {
       const { lagging } = await this.#waits.run(`${revision} ${networkIds}`, () =>
         this.#o.cluster.awaitProgrammed({ networkIds, revision, timeoutMs: PROGRAMMED_WAIT_MS }),
       )
-      this.#reportLagging(endpoints[0]!.name, lagging)
+      this.#reportLagging(endpoints[0]!, lagging)
     } catch (error) {
       this.#o.log.warn("cannot check whether the other nodes have programmed the endpoint", {
         why: asOvlError(error).message,
@@ -212,10 +211,11 @@ export class EndpointRecords {
     this.#o.replica.removeEndpoints(ids)
   }
 
-  #reportLagging(endpoint: string, lagging: string[]): void {
+  #reportLagging({ name: endpoint, tenant }: EndpointRecord, lagging: string[]): void {
     if (lagging.length === 0) return
     const nodes = lagging.join(", ")
-    this.#o.events.emit("nodes_lagging", `endpoint ${endpoint} is not programmed yet on ${nodes}`, { endpoint, nodes })
+    const message = `endpoint ${endpoint} is not programmed yet on ${nodes}`
+    this.#o.events.emit("nodes_lagging", message, { endpoint, nodes }, tenantOf({ tenant }))
   }
 
   /** Removals at the same time share a call. */
@@ -226,8 +226,13 @@ export class EndpointRecords {
     const { revision } = this.#o.replica.catalog
     // Endpoints withdrawn without a server are only gone here, so there is nothing to wait for.
     if (!endpoints.some((each) => this.#o.pendingRemovals.has(each.id))) await this.awaitOtherNodes(endpoints, revision)
-    for (const { name, ip } of endpoints)
-      this.#o.events.emit("endpoint_gone", `endpoint ${name} removed`, { endpoint: name, ...(ip && { ip }) })
+    for (const { name, ip, tenant } of endpoints)
+      this.#o.events.emit(
+        "endpoint_gone",
+        `endpoint ${name} removed`,
+        { endpoint: name, ...(ip && { ip }) },
+        tenantOf({ tenant }),
+      )
   }
 
   /** Works without a server: the endpoints are removed here at once, and from the cluster later. */

@@ -9,6 +9,7 @@ import { memberDevice, parseExposedPorts } from "../../model/host-member.ts"
 import { endpointName } from "../../model/names.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
+import { problemOfTenant, tenantOf } from "../../model/tenant.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
 import { hostEndpoints } from "../../overlay/desired-rules.ts"
 import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
@@ -47,7 +48,8 @@ export class HostMemberships {
       const network = catalog.get("networks", spec.network)
       this.#requireJoinable(network)
       const workload = spec.name ?? catalog.nameOf("nodes", nodeId)
-      const isFirst = !hostEndpoints(catalog, nodeId).some(({ name }) => isOfWorkload({ workload: name }, workload))
+      const own = hostEndpoints(catalog, nodeId).filter((each) => tenantOf(each) === network.tenant)
+      const isFirst = !own.some(({ name }) => isOfWorkload({ workload: name }, workload))
       const names = { workload, name: endpointName(workload, network.name, isFirst), ifname: memberDevice(network) }
       const place = { nodeId, netns: HOST_NAMESPACE, netnsId: null, origin: "attach", egress: null, host } as const
       const chosen = {
@@ -66,7 +68,7 @@ export class HostMemberships {
       if (!overlap) return []
       const message = `${overlap}: the host reaches only one of the two`
       const hint = `remove that, or \`ovl network disconnect ${network.name} ${workload}\``
-      return { code: "host_subnet_overlap", message, hint, level: "warning" }
+      return problemOfTenant({ code: "host_subnet_overlap", message, hint, level: "warning" }, network.tenant)
     })
   }
 
@@ -96,7 +98,7 @@ export class HostMemberships {
 
   /** `ifname`: the host's interface on the network, if it has one. The kernel accepts an overlap, and one route wins. */
   #overlapOf(network: NetworkRecord, ifname: string | null): string | null {
-    const used = this.#usedPrefixes(network.id, ifname)
+    const used = this.#usedPrefixes(network, ifname)
     for (const { subnet } of network.subnets) {
       const own = parseSubnet(subnet)
       const found = used.find(({ prefix }) => subnetsOverlap(own, prefix))
@@ -105,7 +107,7 @@ export class HostMemberships {
     return null
   }
 
-  #usedPrefixes(networkId: string, ifname: string | null) {
+  #usedPrefixes({ id: networkId, tenant }: NetworkRecord, ifname: string | null) {
     const { catalog, nodeId, kernel } = this.#o
     const used = (text: string, what: string) => ({ prefix: prefixOf(text), what })
     const others = hostEndpoints(catalog, nodeId).filter((each) => each.networkId !== networkId)
@@ -115,11 +117,13 @@ export class HostMemberships {
     const routes = (seen?.destinations ?? []).filter(({ dst, isOwn }) => dst !== "default" && !(ifname && isOwn))
     const nodes = [...catalog.nodes.values()].filter(({ state, nat }) => state === "member" && !nat)
     return [
-      ...others.flatMap(({ networkId: id }) =>
-        subnetsOf(catalog, id).map((each) =>
-          used(each, `network ${catalog.nameOf("networks", id)}, which the host is on`),
-        ),
-      ),
+      ...others.flatMap((other) => {
+        const name =
+          tenantOf(other) === tenant
+            ? `network ${catalog.nameOf("networks", other.networkId)}`
+            : "another tenant's network"
+        return subnetsOf(catalog, other.networkId).map((each) => used(each, `${name}, which the host is on`))
+      }),
       ...addresses.map((address) => used(bareIp(address), `the host's address ${address}`)),
       ...routes.map(({ dst }) => used(dst, `the host's route to ${dst}`)),
       // The host may reach them by its default route.

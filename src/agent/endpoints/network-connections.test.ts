@@ -13,7 +13,6 @@ test("the workload's networks are updated even if its egress could not be moved"
     catalog: catalogOf({ nodes: [nodeRecord(NODE_1, "192.168.1.51")], networks: [red], endpoints: [own] }),
     nodeId: NODE_1,
     endpoints: {
-      resolveNetworks: () => [red],
       connect: () => Promise.reject(new Error("not asked for")),
       disconnect: () => Promise.reject(new OvlError("no_server", "no server answers", { kind: "unavailable" })),
     },
@@ -21,11 +20,11 @@ test("the workload's networks are updated even if its egress could not be moved"
       attachTarget: () => null,
       settingsOn: () => ({}),
       forgetLostNetwork: () => false,
-      updateNetworks: async (workload) => void calls.push(workload),
+      updateNetworks: async (workload) => void calls.push(workload.name),
     },
     secureContainers: { release: () => false },
   })
-  const outcome = await connections.disconnect(red.name, own.workload).catch((error: OvlError) => error.code)
+  const outcome = await connections.disconnect(red, own.workload).catch((error: OvlError) => error.code)
   expect(outcome).toBe("no_server")
   expect(calls).toEqual([own.workload])
 })

@@ -3,10 +3,11 @@
  * namespaces.
  */
 import { OvlError } from "../../base/errors.ts"
-import { type ConnectSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
+import type { ConnectSpec, EndpointRecord } from "../../model/endpoint.ts"
 import { isGuest, isHost } from "../../model/endpoint-kind.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isDefaultRoute } from "../../model/routes.ts"
+import type { WorkloadName } from "../../model/workload-name.ts"
 import type { AgentContext } from "../components.ts"
 import type { AttachTarget } from "./target-namespace.ts"
 import type { EndpointManager } from "./endpoint-manager.ts"
@@ -16,7 +17,7 @@ import type { TakenEndpoints } from "./taken-endpoints.ts"
 import type { WorkloadManager } from "../workload/workload-manager.ts"
 
 export interface NetworkConnectionsOptions extends Pick<AgentContext, "nodeId" | "catalog"> {
-  endpoints: Pick<EndpointManager, "resolveNetworks" | "connect" | "disconnect">
+  endpoints: Pick<EndpointManager, "connect" | "disconnect">
   workloads: Pick<WorkloadManager, "attachTarget" | "settingsOn" | "updateNetworks" | "forgetLostNetwork">
   hostMemberships: Pick<HostMemberships, "attach">
   secureContainers: Pick<SecureContainers, "release">
@@ -31,57 +32,57 @@ export class NetworkConnections {
   }
 
   /**
-   * Errors: network_not_found, workload_not_found, workload_exited, workload_elsewhere, already_connected (conflict),
-   * and those of an attach.
+   * The workload is one of the network's tenant. `admitHost` throws unless the caller may attach the host itself.
+   * Errors: workload_not_found, workload_exited, workload_elsewhere, already_connected (conflict), and those of an attach.
    */
-  async connect(reference: string, spec: ConnectSpec): Promise<EndpointRecord> {
-    const network = this.#o.endpoints.resolveNetworks([reference])[0]!
-    const { workload, ...options } = spec
+  async connect(network: NetworkRecord, spec: ConnectSpec, admitHost: () => void): Promise<EndpointRecord> {
+    const { workload: name, ...options } = spec
+    const workload = { name, tenant: network.tenant }
     const own = this.#endpointsOf(workload)
-    if (own.some(isGuest)) throw guestHasOneNetwork(workload, network)
-    if (own.some(isHost))
+    if (own.some(isGuest)) throw guestHasOneNetwork(name, network)
+    if (own.some(isHost)) {
+      admitHost()
       return this.#o.hostMemberships.attach({ ...options, network: network.id, name: own[0]!.workload, host: true })
+    }
     const target = this.#o.workloads.attachTarget(workload) ?? attachTargetOf(own)
     if (target === null) throw this.#notHere(workload)
-    const described = this.#o.workloads.settingsOn(target.workload, network)
+    const described = this.#o.workloads.settingsOn(workload, network)
     const endpoint = await this.#o.endpoints.connect(target, { ...described, ...options, network: network.id })
-    await this.#o.workloads.updateNetworks(target.workload, { ...options, networkId: network.id })
+    await this.#o.workloads.updateNetworks(workload, { ...options, networkId: network.id })
     return endpoint
   }
 
   /**
    * Also ends the tie of a disconnected workload or container to a secure network of that name, and the warning about
-   * an endpoint that was taken over. Errors: network_not_found, workload_not_found, not_connected (not_found),
-   * ports_published (conflict).
+   * an endpoint that was taken over. Errors: workload_not_found, not_connected (not_found), ports_published (conflict).
    */
-  async disconnect(reference: string, workload: string): Promise<void> {
-    const network = this.#o.endpoints.resolveNetworks([reference])[0]!
+  async disconnect(network: NetworkRecord, name: string): Promise<void> {
+    const workload = { name, tenant: network.tenant }
     const own = this.#endpointsOf(workload)
     const endpoint = own.find((each) => each.networkId === network.id)
     const { workloads, secureContainers } = this.#o
-    if (!endpoint && this.#o.taken.dismiss(workload, network.id)) return workloads.updateNetworks(workload)
+    if (!endpoint && this.#o.taken.dismiss(name, network.id)) return workloads.updateNetworks(workload)
     if (!endpoint && workloads.forgetLostNetwork(workload, network.name)) return
-    if (!endpoint && secureContainers.release(network.name, workload)) return
+    if (!endpoint && secureContainers.release(network, name)) return
     if (own.length === 0 && workloads.attachTarget(workload) === null) throw this.#notHere(workload)
-    if (!endpoint) throw notConnected(workload, network)
-    if (endpoint.ports?.length) throw portsPublished(workload, network)
+    if (!endpoint) throw notConnected(name, network)
+    if (endpoint.ports?.length) throw portsPublished(name, network)
     // A default route of `--route` is not passed on, also if it leads to the network's router.
-    const isOwnDefault = workloads.settingsOn(endpoint.workload, network).routes?.some(isDefaultRoute)
+    const isOwnDefault = workloads.settingsOn(workload, network).routes?.some(isDefaultRoute)
     try {
       await this.#o.endpoints.disconnect(isOwnDefault ? { ...endpoint, routes: [] } : endpoint)
     } finally {
       // The endpoint may be gone even if moving its egress failed.
-      await this.#o.workloads.updateNetworks(endpoint.workload)
+      await this.#o.workloads.updateNetworks(workload)
     }
   }
 
-  #endpointsOf(workload: string): EndpointRecord[] {
-    const { catalog, nodeId } = this.#o
-    return catalog.endpointsOfNode(nodeId).filter((each) => isOfWorkload(each, workload))
+  #endpointsOf({ name, tenant }: WorkloadName): EndpointRecord[] {
+    return this.#o.catalog.endpointsOfWorkloadOn(this.#o.nodeId, name, tenant)
   }
 
-  #notHere(workload: string): OvlError {
-    const remote = [...this.#o.catalog.endpointsOfWorkload(workload)][0]
+  #notHere({ name: workload, tenant }: WorkloadName): OvlError {
+    const [remote] = this.#o.catalog.endpointsOfWorkload(workload, tenant)
     if (remote) {
       const node = this.#o.catalog.nameOf("nodes", remote.nodeId)
       return new OvlError("workload_elsewhere", `workload ${workload}: it is on node ${node}`, {
@@ -98,7 +99,7 @@ export class NetworkConnections {
 
 function attachTargetOf(own: readonly EndpointRecord[]): AttachTarget | null {
   const first = own.find((each) => each.netns !== null)
-  return first ? { workload: first.workload, netns: first.netns!, origin: first.origin } : null
+  return first ? { workload: first.workload, netns: first.netns!, origin: first.origin, endpoint: first } : null
 }
 
 function guestHasOneNetwork(workload: string, network: NetworkRecord): OvlError {

@@ -25,25 +25,33 @@ test.each([
   ["127.0.0.1:8500:80", "a program of this host"],
   ["192.168.1.51:22:22", "a program of this host"],
 ])("%s is taken by %s", (text, owner) => {
-  expect(() => ports().reserve("db", [parsePortMapping(text)])).toThrow(`taken by ${owner}`)
+  expect(() => ports().reserve({ name: "db" }, [parsePortMapping(text)])).toThrow(`taken by ${owner}`)
 })
 
 test.each(["8080:80/udp", "8081:80", "192.168.1.51:8500:8500", "127.0.0.9:8500:80"])("%s is free", (text) => {
-  expect(() => ports().reserve("db", [parsePortMapping(text)])).not.toThrow()
+  expect(() => ports().reserve({ name: "db" }, [parsePortMapping(text)])).not.toThrow()
+})
+
+test("the workload of another tenant is not named", () => {
+  expect(() => ports().reserve({ name: "w1", tenant: "acme" }, [parsePortMapping("8080:80")])).toThrow(
+    "by another tenant",
+  )
 })
 
 test("rejects an address that is not this node's", () => {
-  expect(() => ports().reserve("db", [parsePortMapping("192.168.1.52:80:80")])).toThrow("not an address of this node")
+  expect(() => ports().reserve({ name: "db" }, [parsePortMapping("192.168.1.52:80:80")])).toThrow(
+    "not an address of this node",
+  )
 })
 
 test("a reserved port is taken until it is released; a refused call reserves nothing", () => {
   const all = ports()
   const wanted = () => [parsePortMapping("90:90")]
-  const { release } = all.reserve("a", wanted())
-  expect(() => all.reserve("b", [parsePortMapping("91:91"), ...wanted()])).toThrow("taken by workload a")
+  const { release } = all.reserve({ name: "a" }, wanted())
+  expect(() => all.reserve({ name: "b" }, [parsePortMapping("91:91"), ...wanted()])).toThrow("taken by workload a")
   release()
-  all.reserve("b", [parsePortMapping("91:91"), ...wanted()])
-  expect(() => all.reserve("c", [parsePortMapping("95:1"), parsePortMapping("95:2")])).toThrow(
+  all.reserve({ name: "b" }, [parsePortMapping("91:91"), ...wanted()])
+  expect(() => all.reserve({ name: "c" }, [parsePortMapping("95:1"), parsePortMapping("95:2")])).toThrow(
     "taken by another -p of the same call",
   )
 })

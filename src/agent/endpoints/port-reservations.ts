@@ -9,6 +9,8 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { HostFacts } from "../../model/observed.ts"
 import { ANY_IPV6, type HostPorts, mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
+import { tenantOf } from "../../model/tenant.ts"
+import { type WorkloadName, workloadOf } from "../../model/workload-name.ts"
 
 export interface PortReservationsOptions {
   /** This node's endpoints. */
@@ -20,7 +22,7 @@ export interface PortReservationsOptions {
 export class PortReservations {
   readonly #o: PortReservationsOptions
   /** Mappings of attaches in progress, and their workloads. */
-  readonly #reserved = new Map<PortMapping, string>()
+  readonly #reserved = new Map<PortMapping, WorkloadName>()
 
   constructor(options: PortReservationsOptions) {
     this.#o = options
@@ -30,12 +32,12 @@ export class PortReservations {
    * Reserves the ports for this workload until `release`. `areBound`: the caller itself listens on them. Errors: port_taken
    * (conflict), address_not_here.
    */
-  reserve(workload: string, mappings: readonly PortMapping[], areBound = false): { release: () => void } {
+  reserve(workload: WorkloadName, mappings: readonly PortMapping[], areBound = false): { release: () => void } {
     const release = () => {
       for (const mapping of mappings) this.#reserved.delete(mapping)
     }
     if (mappings.length === 0) return { release }
-    const taken = this.#taken(areBound ? [] : this.#o.listeners())
+    const taken = this.#taken(tenantOf(workload), areBound ? [] : this.#o.listeners())
     const addresses = mappings.some(({ address }) => address !== null) ? this.#o.addresses() : []
     const own = new Set(addresses.map(({ address }) => bareIp(address)))
     try {
@@ -55,11 +57,12 @@ export class PortReservations {
     return { release }
   }
 
-  #taken(listeners: readonly ListeningPort[]): { ports: HostPorts; owner: string }[] {
+  #taken(tenant: string, listeners: readonly ListeningPort[]): { ports: HostPorts; owner: string }[] {
     const taken: { ports: HostPorts; owner: string }[] = []
-    for (const { workload, ports } of this.#o.endpoints())
-      for (const mapping of ports ?? []) taken.push({ ports: mapping, owner: `workload ${workload}` })
-    for (const [mapping, workload] of this.#reserved) taken.push({ ports: mapping, owner: `workload ${workload}` })
+    const ownerOf = (other: WorkloadName) => (tenantOf(other) === tenant ? `workload ${other.name}` : "another tenant")
+    for (const endpoint of this.#o.endpoints())
+      for (const mapping of endpoint.ports ?? []) taken.push({ ports: mapping, owner: ownerOf(workloadOf(endpoint)) })
+    for (const [mapping, workload] of this.#reserved) taken.push({ ports: mapping, owner: ownerOf(workload) })
     for (const { protocol, address, port } of listeners)
       taken.push({ ports: { protocol, address, hostPort: port, count: 1 }, owner: "a program of this host" })
     return taken

@@ -19,7 +19,7 @@ async function callsAfter(...errors: OvlError[]): Promise<number> {
   }
   const fakes = { kernel: { identify: () => "new" }, cluster: { updateEndpoints } }
   const options = { ...fakes, catalog, clock, nodeId: "n", log: silentLog } as unknown as RestoredEndpointsOptions
-  await new RestoredEndpoints(options).record("web")
+  await new RestoredEndpoints(options).record({ name: "web" })
   for (let round = 0; round < 5; round++) {
     clock.advance(RECORD_RETRY_MS)
     for (let turn = 0; turn < 20; turn++) await Promise.resolve()

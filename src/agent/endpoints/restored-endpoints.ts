@@ -6,6 +6,7 @@ import { asOvlError } from "../../base/errors.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { nodesWithout } from "../../model/features.ts"
 import { rulesOf } from "../../model/endpoint-kind.ts"
+import { localName, type WorkloadName } from "../../model/workload-name.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 
@@ -29,9 +30,9 @@ export class RestoredEndpoints {
   }
 
   /** The endpoints that `run` or `attach --tap` made for the workload on this node. */
-  of(workload: string): EndpointRecord[] {
+  of({ name, tenant }: WorkloadName): EndpointRecord[] {
     const { catalog, nodeId } = this.#o
-    return catalog.endpointsOfWorkloadOn(nodeId, workload).filter((each) => rulesOf(each).onRestore === "rebind")
+    return catalog.endpointsOfWorkloadOn(nodeId, name, tenant).filter((each) => rulesOf(each).onRestore === "rebind")
   }
 
   /**
@@ -40,15 +41,15 @@ export class RestoredEndpoints {
    * With `networks`, endpoints on others are left out: they are those of an earlier workload of that name.
    */
   rebind(
-    workloads: readonly { name: string; netns: string; networks?: { id: string }[] }[],
+    workloads: readonly (WorkloadName & { netns: string; networks?: { id: string }[] })[],
     hasNewNamespace: boolean,
   ): void {
     const { kernel, catalog, dataplane } = this.#o
     let isChanged = hasNewNamespace
-    for (const { name, netns, networks } of workloads) {
+    for (const { name, tenant, netns, networks } of workloads) {
       const netnsId = kernel.identify(netns)
       if (netnsId === null) continue
-      for (const endpoint of this.of(name)) {
+      for (const endpoint of this.of({ name, tenant })) {
         if (endpoint.netns !== netns || dataplane.presence.hasNamespace(endpoint)) continue
         if (networks?.every(({ id }) => id !== endpoint.networkId)) continue
         dataplane.presence.rebind(endpoint.id, netnsId)
@@ -63,7 +64,7 @@ export class RestoredEndpoints {
    * Records the new namespaces in the cluster. Never throws, and repeats that until a server answers.
    * Servers of an older version cannot record them.
    */
-  async record(workload: string, isRetry = false): Promise<void> {
+  async record(workload: WorkloadName, isRetry = false): Promise<void> {
     const { kernel, catalog, cluster, clock, log } = this.#o
     if (nodesWithout(catalog.nodes.values(), "placed_endpoints").length > 0) return
     const updates = this.of(workload).flatMap(({ id, netns, netnsId }) => {
@@ -74,7 +75,8 @@ export class RestoredEndpoints {
     await cluster.updateEndpoints(updates).catch((error) => {
       const { kind, message: why } = asOvlError(error)
       if (kind === "unavailable") clock.after(RECORD_RETRY_MS, () => void this.record(workload, true))
-      if (kind !== "unavailable" || !isRetry) log.warn("cannot record the namespace of a workload", { workload, why })
+      if (kind !== "unavailable" || !isRetry)
+        log.warn("cannot record the namespace of a workload", { workload: localName(workload), why })
     })
   }
 }

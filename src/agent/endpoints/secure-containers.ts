@@ -14,6 +14,7 @@ import { attachmentOf } from "../../model/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
+import { commandIn, problemOfTenant, qualifiedName } from "../../model/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import { readTextIfExists, SECURE_CONTAINERS_FILE, writeFileAtomic } from "../host/atomic-files.ts"
 import { dataDirError } from "../host/identity.ts"
@@ -23,7 +24,7 @@ import { networkNotSecure, plainSuccessor, problemOf } from "./secure-successor.
 const MARKS_MAX = 4_096
 
 const markSchema = z.object({
-  /** The network's name. */
+  /** The network's name in runtimes. */
   network: z.string(),
   program: z.string(),
   id: z.string(),
@@ -63,18 +64,18 @@ export class SecureContainers {
    * secure network is on disk afterwards. Errors: network_not_secure (conflict), and those of the data directory.
    */
   admit(network: NetworkRecord, reference: string, owner: EndpointOwner, names: readonly string[]): void {
-    if (!network.secure) return this.#refuseMarked(reference, owner, names)
+    if (!network.secure) return this.#refuseMarked(network, reference, owner, names)
     this.#mark(network, owner, names[0]!)
     this.#write()
   }
 
-  #refuseMarked(reference: string, owner: EndpointOwner, names: readonly string[]): void {
+  #refuseMarked(network: NetworkRecord, reference: string, owner: EndpointOwner, names: readonly string[]): void {
     const mark = this.#marks.find((each) => isOn(each, reference) && isOf(each, owner, names))
     if (!mark) return
     this.#isUnsaved ||= !mark.refused
     mark.refused = true
     this.#save()
-    throw refusal(mark)
+    throw refusal(mark, network)
   }
 
   /** The marks of one runtime. */
@@ -83,8 +84,8 @@ export class SecureContainers {
   }
 
   /** Lets a container join a plain network of that name. False if it has no mark. */
-  release(network: string, workload: string): boolean {
-    return this.forget((each) => isOn(each, network) && foldName(each.workload) === foldName(workload))
+  release(network: NetworkRecord, workload: string): boolean {
+    return this.forget((each) => isOn(each, qualifiedName(network)) && foldName(each.workload) === foldName(workload))
   }
 
   /** False if no mark is meant. */
@@ -95,8 +96,10 @@ export class SecureContainers {
   }
 
   problems(): Problem[] {
-    const held = this.#marks.filter(({ refused, network }) => refused && plainSuccessor(this.#o.catalog, network))
-    return held.map((mark) => problemOf(refusal(mark)))
+    return this.#marks.flatMap((mark) => {
+      const successor = mark.refused && plainSuccessor(this.#o.catalog, mark.network)
+      return successor ? problemOfTenant(problemOf(refusal(mark, successor)), successor.tenant) : []
+    })
   }
 
   /** Guests and followed containers are tied to their endpoint, which ends with its network. */
@@ -105,14 +108,14 @@ export class SecureContainers {
     const network = this.#o.catalog.networks.get(endpoint.networkId)
     if (!network || attachment.kind !== "container" || !attachment.owner.id) return
     const { owner } = attachment
-    const isSame = (each: SecureMark) => isOn(each, network.name) && isOf(each, owner, [])
+    const isSame = (each: SecureMark) => isOn(each, qualifiedName(network)) && isOf(each, owner, [])
     if (!network.secure) this.#remove(isSame)
     else this.#mark(network, owner, this.#marks.find(isSame)?.workload ?? endpoint.workload)
   }
 
   #mark(network: NetworkRecord, owner: EndpointOwner, workload: string): void {
-    const isSame = (each: SecureMark) => isOn(each, network.name) && isOf(each, owner, [workload])
-    const mark = { network: network.name, program: owner.program, id: owner.id, workload, refused: false }
+    const isSame = (each: SecureMark) => isOn(each, qualifiedName(network)) && isOf(each, owner, [workload])
+    const mark = { network: qualifiedName(network), program: owner.program, id: owner.id, workload, refused: false }
     if (Bun.deepEquals(this.#marks.filter(isSame), [mark])) return
     this.#remove(isSame)
     this.#marks.push(mark)
@@ -160,6 +163,7 @@ function isOf(mark: SecureMark, { program, id }: EndpointOwner, names: readonly 
   return mark.id === id || names.some((name) => foldName(name) === foldName(mark.workload))
 }
 
-function refusal({ network, workload }: SecureMark): OvlError {
-  return networkNotSecure(`container ${workload}`, network, `ovl network disconnect ${network} ${workload}`)
+function refusal({ workload }: SecureMark, { name, tenant }: NetworkRecord): OvlError {
+  const accept = commandIn(tenant, `network disconnect ${name} ${workload}`)
+  return networkNotSecure(`container ${workload}`, name, accept)
 }

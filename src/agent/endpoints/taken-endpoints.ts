@@ -17,6 +17,8 @@ import type { ChangeBatch } from "../../model/catalog.ts"
 import { addressesOf, isOfWorkload } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
 import { TAKEOVERS_MAX, type TakeoverRecord, takenText, takeoverRecordSchema } from "../../model/takeover.ts"
+import { problemOfTenant } from "../../model/tenant.ts"
+import { workloadKey, type WorkloadName, workloadOf } from "../../model/workload-name.ts"
 import type { UnreportedEndpoints } from "../catalog/unreported-endpoints.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { readTextIfExists, TAKEN_ENDPOINTS_FILE, writeFileAtomic } from "../host/atomic-files.ts"
@@ -26,6 +28,8 @@ import type { EndpointRecords } from "./endpoint-records.ts"
 const ACKNOWLEDGE_RETRY_MS = 1_000
 
 const lossSchema = takeoverRecordSchema.extend({
+  /** Left out: `default`. */
+  tenant: z.string().optional(),
   containerId: z.string().optional(),
   isDismissed: z.boolean().optional(),
 })
@@ -42,7 +46,7 @@ export interface TakenEndpointsOptions
   /** Resolves when this node's copy of the catalog is on disk. */
   saveCatalog: () => Promise<void>
   /** True if `ovl run` has a workload of that name here. */
-  hasWorkload: (name: string) => boolean
+  hasWorkload: (workload: WorkloadName) => boolean
 }
 
 export class TakenEndpoints {
@@ -88,8 +92,8 @@ export class TakenEndpoints {
   }
 
   /** Call when a workload of `run` was removed, or a new one has its name. */
-  forget(workload: string): void {
-    this.#drop((each) => isOfWorkload(each, workload))
+  forget(workload: WorkloadName): void {
+    this.#drop((each) => workloadKey(workloadOf(each)) === workloadKey(workload))
   }
 
   catalogSynced(): void {
@@ -110,15 +114,11 @@ export class TakenEndpoints {
       const { workload, network, by, created } = loss
       const why = `node ${by} took its endpoint over at ${created}, while this node counted as failed`
       const disconnect = `\`ovl network disconnect ${network} ${workload}\``
-      const hint = this.#o.hasWorkload(workload)
+      const hint = this.#o.hasWorkload(workloadOf(loss))
         ? `remove it with \`ovl rm --force ${workload}\`, or keep it without the network: ${disconnect}`
         : `stop it here if it still runs; ${disconnect} ends this warning`
-      return {
-        code: "endpoint_taken_over",
-        level: "warning",
-        message: `${takenText(loss)} is disconnected: ${why}`,
-        hint,
-      }
+      const message = `${takenText(loss)} is disconnected: ${why}`
+      return problemOfTenant({ code: "endpoint_taken_over", level: "warning", message, hint }, loss.tenant)
     })
   }
 
@@ -136,24 +136,27 @@ export class TakenEndpoints {
   }
 
   #noteTakeovers(): void {
-    const { former, events } = this.#o
+    const { former, events, catalog } = this.#o
     const takeovers = this.#takeovers()
     for (const takeover of takeovers.filter(({ id }) => !this.#pending.has(id))) {
       const entries = former.all.filter((each) => hasAddressOf(takeover, each))
       for (const entry of entries) former.update(entry, { addresses: [], reservation: null })
       if (this.#losses.some(({ id }) => id === takeover.id)) continue
-      this.#losses = [...this.#losses, { ...takeover, containerId: entries[0]?.containerId }].slice(-TAKEOVERS_MAX)
+      const tenant = catalog.networks.get(takeover.networkId)?.tenant
+      const loss = { ...takeover, tenant, containerId: entries[0]?.containerId }
+      this.#losses = [...this.#losses, loss].slice(-TAKEOVERS_MAX)
       const { workload: endpoint, by } = takeover
-      events.emit("endpoint_lost", `endpoint ${takenText(takeover)} disconnected: ${by} took it over`, { endpoint, by })
+      const message = `endpoint ${takenText(takeover)} disconnected: ${by} took it over`
+      events.emit("endpoint_lost", message, { endpoint, by }, tenant)
     }
     this.#pending = new Set(takeovers.map(({ id }) => id))
     if (this.#pending.size > 0) this.#timer.set(0)
   }
 
-  #isConnectedAgain({ id, workload, networkId }: Loss): boolean {
+  #isConnectedAgain({ id, workload, tenant, networkId }: Loss): boolean {
     const { catalog, nodeId, unreported } = this.#o
     return catalog
-      .endpointsOfWorkloadOn(nodeId, workload)
+      .endpointsOfWorkloadOn(nodeId, workload, tenant)
       .some((each) => each.networkId === networkId && each.id !== id && !unreported.has(each.id))
   }
 

@@ -5,6 +5,8 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import { HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
 import { checkIfname } from "../../model/name-rule.ts"
+import type { NetworkRecord } from "../../model/network.ts"
+import { qualifiedName } from "../../model/tenant.ts"
 
 const INTERFACES_PER_NAMESPACE_MAX = 1_024
 
@@ -61,6 +63,14 @@ function notNamespace(spec: AttachSpec, path: string): OvlError {
   })
 }
 
+export function tenantDiffers(what: string, network: NetworkRecord): OvlError {
+  const message = `cannot attach ${what} to network ${qualifiedName(network)}: it is on a network of another tenant`
+  return new OvlError("tenant_differs", message, {
+    kind: "conflict",
+    hint: "a workload belongs to one tenant: take it off its networks first, or use another one",
+  })
+}
+
 /** Errors: ifname_invalid, ifname_taken (conflict). */
 export function requireFreeIfname(name: string, taken: readonly string[]): string {
   checkIfname(name)
@@ -85,4 +95,6 @@ export interface AttachTarget {
   workload: string
   netns: string
   origin: EndpointRecord["origin"]
+  /** Of an attached namespace: the endpoint that has the path. */
+  endpoint?: EndpointRecord
 }

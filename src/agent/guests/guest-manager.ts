@@ -11,6 +11,8 @@ import { type EndpointOfKind, endpointsOfKind, TAP_PROGRAM } from "../../model/e
 import { relayNamespace, tapTaken } from "../../model/guest.ts"
 import { checkTapName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/node.ts"
+import { problemOfTenant } from "../../model/tenant.ts"
+import { workloadOf } from "../../model/workload-name.ts"
 import { desiredGuest } from "../../overlay/desired-guest.ts"
 import type { AgentContext } from "../components.ts"
 import type { Removals } from "../dataplane/removals.ts"
@@ -34,6 +36,7 @@ export interface GuestManagerOptions extends GuestNamesOptions, Pick<AgentContex
 
 interface Guest {
   tap: string
+  tenant?: string
   listeners: GuestListeners | null
   failure: OvlError | null
 }
@@ -138,19 +141,9 @@ export class GuestManager {
   }
 
   problems(): Problem[] {
-    return [...this.#guests.values()].flatMap(({ tap, listeners, failure }): Problem[] => {
-      if (failure) return [{ code: failure.code, message: failure.message, hint: failure.hint, level: "error" }]
-      if (!listeners?.wrongMac) return []
-      const { wrongMac, state } = listeners
-      return [
-        {
-          code: "guest_mac_wrong",
-          message: `the guest on tap device ${tap} sends from MAC ${wrongMac}, not ${state.mac}: these frames are dropped`,
-          hint: `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}; further MACs need a network with --allow-spoof`,
-          level: "warning",
-        },
-      ]
-    })
+    return [...this.#guests.values()].flatMap((guest) =>
+      problemsOf(guest).map((each) => problemOfTenant(each, guest.tenant)),
+    )
   }
 
   /** Leaves the kernel as it is. */
@@ -189,17 +182,17 @@ export class GuestManager {
     try {
       const lost = endpoints.filter((each) => this.#hasLostRelay(each))
       restoredEndpoints.rebind(
-        lost.map(({ workload, tap }) => ({ name: workload, netns: this.#ensureRelay(tap) })),
+        lost.map((each) => ({ ...workloadOf(each), netns: this.#ensureRelay(each.tap) })),
         lost.length > 0,
       )
-      for (const { workload } of lost) void restoredEndpoints.record(workload)
+      for (const each of lost) void restoredEndpoints.record(workloadOf(each))
     } catch (error) {
       log.error("cannot restore the namespace of a tap device", { why: messageOf(error) })
     }
   }
 
   #ensure(endpoint: EndpointRecord, tap: string): Guest {
-    const guest = this.#guests.get(endpoint.id) ?? { tap, listeners: null, failure: null }
+    const guest = this.#guests.get(endpoint.id) ?? { tap, tenant: endpoint.tenant, listeners: null, failure: null }
     this.#guests.delete(endpoint.id)
     this.#guests.set(endpoint.id, guest)
     this.#scheduleCheck()
@@ -254,6 +247,15 @@ export class GuestManager {
       this.#o.log.error("cannot remove a tap device", { why: messageOf(error) })
     }
   }
+}
+
+function problemsOf({ tap, listeners, failure }: Guest): Problem[] {
+  if (failure) return [{ code: failure.code, message: failure.message, hint: failure.hint, level: "error" }]
+  if (!listeners?.wrongMac) return []
+  const { wrongMac, state } = listeners
+  const message = `the guest on tap device ${tap} sends from MAC ${wrongMac}, not ${state.mac}: these frames are dropped`
+  const hint = `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}; further MACs need a network with --allow-spoof`
+  return [{ code: "guest_mac_wrong", message, hint, level: "warning" }]
 }
 
 function checkSpec(tap: string, spec: AttachSpec): void {

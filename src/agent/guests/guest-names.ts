@@ -28,7 +28,8 @@ export async function attachByName(options: GuestNamesOptions, spec: NamedAttach
   } catch (error) {
     if (!isTaken(error)) throw error
     const catalog = await options.replica.completeCatalog(null).catch(() => options.catalog)
-    const held = [...catalog.endpointsOfWorkload(name)]
+    const network = options.catalog.get("networks", spec.network)
+    const held = [...catalog.endpointsOfWorkload(name, network.tenant)]
     const [holder] = held
     if (!holder || !isGuest(holder) || holder.nodeId === options.nodeId) throw error
     const node = catalog.nameOf("nodes", holder.nodeId)
@@ -37,15 +38,15 @@ export async function attachByName(options: GuestNamesOptions, spec: NamedAttach
     const successor = `${name}.${catalog.nameOf("nodes", options.nodeId)}`.slice(0, NAME_MAX_CHARS)
     return attachDevice(options, { ...spec, name: successor, aliases: [name] }).catch((refusal) => {
       if (!isTaken(refusal)) throw refusal
-      throw withHint(refusal, waysToTakeOver(held, catalog.get("networks", spec.network).id, node))
+      throw withHint(refusal, waysToTakeOver(held, network.id, node))
     })
   }
 }
 
 /** A device on another network than those of the same name is a further interface. One default route is enough. */
 function attachDevice({ catalog, nodeId, endpoints }: GuestNamesOptions, spec: NamedAttach): Promise<EndpointRecord> {
-  const { id } = catalog.get("networks", spec.network)
-  const others = catalog.endpointsOfWorkloadOn(nodeId, spec.name).filter(isGuest)
+  const { id, tenant } = catalog.get("networks", spec.network)
+  const others = catalog.endpointsOfWorkloadOn(nodeId, spec.name, tenant).filter(isGuest)
   if (others.some(({ networkId }) => networkId === id)) return endpoints.attach(spec)
   const isFurther = others.some(({ name }) => isOfWorkload({ workload: name }, spec.name))
   const egress = spec.egress ?? (others.some(hasDefaultRoute) && !spec.publish?.length ? false : undefined)

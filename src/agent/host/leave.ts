@@ -1,9 +1,9 @@
 /** `ovl leave`: ends this node's workloads and its membership. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { STOP_GRACE_MS } from "../../base/limits.ts"
 import { checkQuorumWithout } from "../../cluster/servers/servers.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
-import type { LocalMember, Workloads } from "../services.ts"
+import type { LocalMember } from "../services.ts"
+import type { WorkloadManager } from "../workload/workload-manager.ts"
 
 /**
  * Asks the cluster first, and removes nothing before it has agreed. Errors: last_server, quorum_would_be_lost
@@ -11,12 +11,14 @@ import type { LocalMember, Workloads } from "../services.ts"
  */
 export async function leaveCluster(
   node: LocalMember,
-  { workloads, endpoints }: { workloads: Workloads; endpoints: Pick<EndpointManager, "withdrawAll"> },
+  {
+    workloads,
+    endpoints,
+  }: { workloads: Pick<WorkloadManager, "removeAll">; endpoints: Pick<EndpointManager, "withdrawAll"> },
 ): Promise<void> {
   if (node.role === "server") await checkServerMayLeave(node)
   else await node.cluster.info()
-  await Promise.all(workloads.list().map(({ name }) => workloads.stop(name, { graceMs: STOP_GRACE_MS })))
-  for (const { name } of workloads.list()) await workloads.remove(name, { force: true })
+  await workloads.removeAll()
   await endpoints.withdrawAll()
   await node.cluster.removeNode({ id: node.id, leave: true }).catch(async (thrown) => {
     if (!(await wasRemoved(node, asOvlError(thrown)))) throw thrown

@@ -5,6 +5,7 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import { type Feature, FEATURES, nodesWithout } from "../../model/features.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
+import { problemOfTenant } from "../../model/tenant.ts"
 
 type NetworkSubnets = Pick<NetworkRecord, "id" | "name" | "subnets">
 
@@ -29,7 +30,8 @@ function problemsOf(namespaceEndpoints: readonly EndpointRecord[], catalog: Pick
   return known.flatMap((one, at) =>
     known.slice(at + 1).flatMap((two) => {
       const overlapText = describeOverlap(one, two)
-      return overlapText === null ? [] : [problem(namespaceEndpoints[0]!.workload, one, two, overlapText)]
+      const { workload, tenant } = namespaceEndpoints[0]!
+      return overlapText === null ? [] : problemOfTenant(problem(workload, one, two, overlapText), tenant)
     }),
   )
 }

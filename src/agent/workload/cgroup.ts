@@ -245,8 +245,8 @@ export interface Scope {
 /** Null where systemd does not run, or refuses. */
 async function startScope(workload: string, controllers: readonly string[], log: Log): Promise<Scope | null> {
   if (!existsSync(SYSTEMD_BOOTED) || Bun.which("systemd-run") === null) return null
-  // The scope of the workload's previous run may still be ending.
-  const unit = `ovl-${workload}-${crypto.getRandomValues(new Uint8Array(4)).toHex()}.scope`
+  // The scope of the workload's previous run may still be ending. An `@` would make it an instance, which no scope can be.
+  const unit = `ovl-${workload.replace("@", ":")}-${crypto.getRandomValues(new Uint8Array(4)).toHex()}.scope`
   const slice = sliceOfService(readFileSync("/proc/self/cgroup", "utf8")) ?? "system.slice"
   // With KillMode=process a shutdown ends the workload after the daemon, like those in the daemon's unit.
   const properties = [`Delegate=${controllers.join(" ")}`, "KillMode=process", "TasksMax=infinity"]

@@ -24,7 +24,7 @@ export function isAlive(record: WorkloadRecord): boolean {
 /** Updates the record from the supervisor's state file, the only place where restarts are reported. */
 export function refreshCommand(runDir: string, record: WorkloadRecord): void {
   if (record.supervisor === null || record.status === "exited") return
-  const state = readCommandState(runDir, record.name)
+  const state = readCommandState(runDir, record)
   if (state === null) return
   record.process = state.process
   record.restartCount = state.restartCount
@@ -46,7 +46,7 @@ export class CommandProcesses {
     const last = lastProcess(record)
     if (last === null || !isAlive(record)) return
     // The supervisor still reads the last output after it has written the exit file.
-    const hasEnded = () => readExit(this.#runDir, record.name) !== null || !isAlive(record)
+    const hasEnded = () => readExit(this.#runDir, record) !== null || !isAlive(record)
     // A supervisor passes the signal on, and does not start the command again.
     kill(last.pid, SIGTERM)
     // A stopped process gets SIGTERM only when it continues.
@@ -61,8 +61,8 @@ export class CommandProcesses {
 
   /** How the command ended; null if no supervisor has written it within EXIT_FILE_WAIT_MS. */
   async exit(record: WorkloadRecord): Promise<CommandExit | null> {
-    await this.#waitUntil(() => readExit(this.#runDir, record.name) !== null, EXIT_FILE_WAIT_MS)
-    return readExit(this.#runDir, record.name)
+    await this.#waitUntil(() => readExit(this.#runDir, record) !== null, EXIT_FILE_WAIT_MS)
+    return readExit(this.#runDir, record)
   }
 
   async #waitUntil(isTrue: () => boolean, ms: number): Promise<void> {

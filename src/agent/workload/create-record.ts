@@ -5,7 +5,7 @@ import { nodesWithout, requireFeature } from "../../model/features.ts"
 import { processStartTime } from "../../linux/process.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { CONTAINER_EGRESS_IFNAME, NETNS_DIRECTORY } from "../../model/dataplane.ts"
-import { foldName } from "../../model/names.ts"
+import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isDefaultRoute, isWayOut, parseRoutes, routerRoutes } from "../../model/routes.ts"
@@ -19,6 +19,7 @@ import type { WorkloadRecord } from "./record.ts"
 import { resolveUser } from "./workload-user.ts"
 import { OvlError } from "../../base/errors.ts"
 import { canonicalIp } from "../../model/addresses/ip.ts"
+import { localName, WORKLOAD_NETNS_PREFIX } from "../../model/workload-name.ts"
 
 export interface CreateRecordOptions extends Pick<AgentContext, "catalog" | "clock" | "random"> {
   endpoints: Pick<EndpointManager, "resolveNetworks">
@@ -30,15 +31,17 @@ export interface CreateRecordOptions extends Pick<AgentContext, "catalog" | "clo
  */
 export function createRecord(
   spec: RunSpec,
+  tenant: string,
   { endpoints, catalog, clock, random }: CreateRecordOptions,
 ): WorkloadRecord {
   const id = randomHex(random, 64)
   const name = spec.name ?? `w${id.slice(0, 8)}`
-  const networks = endpoints.resolveNetworks(spec.networks)
+  const networks = endpoints.resolveNetworks(spec.networks, tenant)
   const connections = connectionsOf(spec, networks, catalog)
   return {
     id,
     name,
+    ...(tenant !== DEFAULT_TENANT && { tenant, tenantCreated: catalog.get("tenants", tenant).created }),
     hostname: spec.hostname ?? name,
     command: spec.command ?? [],
     env: spec.env ?? [],
@@ -50,7 +53,7 @@ export function createRecord(
     ...connections,
     sysctls: spec.sysctls && sysctlsOf(spec.sysctls),
     ports: (spec.publish ?? []).map(parsePortMapping),
-    netns: join(NETNS_DIRECTORY, `ovl-${name}`),
+    netns: join(NETNS_DIRECTORY, WORKLOAD_NETNS_PREFIX + localName({ name, tenant })),
     status: "running",
     process: spec.pid === undefined ? null : identifyProcess(spec.pid),
     supervisor: null,

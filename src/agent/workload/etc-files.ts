@@ -27,12 +27,12 @@ export class EtcFiles {
     // The networks are not in the catalog yet, so the addresses are unknown too.
     if (resolvConf === null) return
     const texts = { hosts: hostsText(catalog, record), hostname: record.hostname, resolvConf }
-    writeEtcFiles(new WorkloadPaths(runDir, record.name), texts)
+    writeEtcFiles(new WorkloadPaths(runDir, record), texts)
   }
 
   /** As `write`, unless the workload has no files yet. */
   refresh(record: WorkloadRecord): void {
-    if (existsSync(new WorkloadPaths(this.#o.runDir, record.name).hosts)) this.write(record)
+    if (existsSync(new WorkloadPaths(this.#o.runDir, record).hosts)) this.write(record)
   }
 }
 
@@ -44,7 +44,7 @@ const LOCALHOST = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopba
 /** As in Debian, for a host without a permanent address. */
 const HOSTNAME_LOOPBACK = "127.0.1.1"
 
-type EtcWorkload = Pick<WorkloadRecord, "name" | "hostname" | "networks" | "netns"> &
+type EtcWorkload = Pick<WorkloadRecord, "name" | "tenant" | "hostname" | "networks" | "netns"> &
   Partial<Pick<WorkloadRecord, "aliases" | "addedHosts">>
 
 /** Localhost, and a line for each address of the workload: its names. The lines of `--add-host` follow. */
@@ -76,8 +76,12 @@ export function resolvConfText(catalog: Catalog, workload: EtcWorkload, search: 
   return endpoints.length === 0 ? null : workloadResolvConf(gateways, search)
 }
 
-function endpointOn(catalog: Catalog, { name, netns }: EtcWorkload, networkId: string): EndpointRecord | undefined {
-  for (const endpoint of catalog.endpointsOfWorkload(name))
+function endpointOn(
+  catalog: Catalog,
+  { name, tenant, netns }: EtcWorkload,
+  networkId: string,
+): EndpointRecord | undefined {
+  for (const endpoint of catalog.endpointsOfWorkload(name, tenant))
     if (endpoint.networkId === networkId && endpoint.netns === netns) return endpoint
   return undefined
 }

@@ -84,10 +84,10 @@ function stateOfHostFiles(): string {
 /** One process of each mount namespace in the running workloads. */
 function findMountNamespaces({ records, runDir }: EtcMountKeeperOptions): RestoreTask["restore"] {
   const byNetwork = new Map<string, EtcSources>()
-  for (const { name, netns, status } of records.values()) {
+  for (const { name, tenant, netns, status } of records.values()) {
     const namespace = status === "running" && statSync(netns, { throwIfNoEntry: false })
     if (!namespace) continue
-    const { hosts, hostnameFile, resolvConf } = new WorkloadPaths(runDir, name)
+    const { hosts, hostnameFile, resolvConf } = new WorkloadPaths(runDir, { name, tenant })
     byNetwork.set(`net:[${namespace.ino}]`, { hosts, hostnameFile, resolvConf })
   }
   if (byNetwork.size === 0) return []

@@ -8,6 +8,8 @@ import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import { hasDefaultRoute, isDefaultRoute, isRouter, routesOn } from "../../model/routes.ts"
+import { mayServe, tenantOf } from "../../model/tenant.ts"
+import type { AgentContext } from "../components.ts"
 import { networkNotSecure, plainSuccessor } from "../endpoints/secure-successor.ts"
 import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses, type WorkloadRecord } from "./record.ts"
 
@@ -128,13 +130,19 @@ export function lostSecureNetworks({ networks }: WorkloadRecord, catalog: Catalo
 
 /** Those of them whose name a plain network has now. */
 export function refusedNetworks(record: WorkloadRecord, catalog: Catalog): NetworkReference[] {
-  return lostSecureNetworks(record, catalog).filter(({ name }) => plainSuccessor(catalog, name))
+  return lostSecureNetworks(record, catalog).filter(({ name }) => plainSuccessor(catalog.of(tenantOf(record)), name))
 }
 
 /** The subnets that must stay off the default route. A reference of an older version borrows those of its successor. */
 export function lostSecureSubnets(record: WorkloadRecord, catalog: Catalog): string[] {
   return lostSecureNetworks(record, catalog).flatMap(
-    ({ name, subnets }) => subnets ?? catalog.findNetwork(name)?.subnets.map(({ subnet }) => subnet) ?? [],
+    ({ name, subnets }) =>
+      subnets ??
+      catalog
+        .of(tenantOf(record))
+        .findNetwork(name)
+        ?.subnets.map(({ subnet }) => subnet) ??
+      [],
   )
 }
 
@@ -172,4 +180,17 @@ function isOnEach({ networks }: WorkloadRecord, endpoints: readonly { networkId:
   return (
     networks.length === endpoints.length && networks.every(({ id }) => endpoints.some((each) => each.networkId === id))
   )
+}
+
+/** True if its tenant was removed, or is no longer one of this node's. It must not pass to a later tenant of that name. */
+export function hasLostTenant(
+  record: WorkloadRecord,
+  { catalog, nodeId }: Pick<AgentContext, "catalog" | "nodeId">,
+): boolean {
+  const { name, tenant, tenantCreated, netns } = record
+  if (!mayServe(catalog.nodes.get(nodeId) ?? {}, tenantOf(record))) return true
+  if (tenant === undefined || catalog.revision === 0) return false
+  if (catalog.records("tenants").get(foldName(tenant))?.created === tenantCreated) return false
+  // After a restore from an older backup, the node keeps the endpoints that the cluster has lost.
+  return !catalog.endpointsOfWorkloadOn(nodeId, name, tenant).some((each) => each.netns === netns)
 }

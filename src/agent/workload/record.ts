@@ -8,6 +8,7 @@
  *     <run-dir>/workloads/<name>/exit.json       written by the supervisor: the command's exit status
  *     <run-dir>/workloads/<name>.log             output of the command, bounded
  *
+ * `<name>` is the `localName`: `web@acme` for a tenant's workload.
  * Only logs end in `.log`: the folder of such a name ends in `.log+`, and no name has a `+`.
  */
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs"
@@ -16,6 +17,7 @@ import * as z from "zod"
 import { parseJson } from "../../base/json.ts"
 import { routesSchema } from "../../model/endpoint.ts"
 import { portMappingSchema } from "../../model/port-mapping-schema.ts"
+import { localName, type WorkloadName } from "../../model/workload-name.ts"
 import { limitsSchema, workloadUserSchema } from "../../model/workload.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
 
@@ -47,6 +49,9 @@ export type NetworkReference = z.infer<typeof networkReferenceSchema>
 export const recordSchema = z.object({
   id: z.string(),
   name: z.string(),
+  /** Both are left out for `default`. The time tells the tenant from a later one of its name. */
+  tenant: z.string().optional(),
+  tenantCreated: z.string().optional(),
   hostname: z.string(),
   command: z.array(z.string()),
   env: z.array(z.string()),
@@ -117,7 +122,8 @@ export class WorkloadPaths {
   readonly dir: string
   readonly #plain: string
 
-  constructor(runDir: string, name: string) {
+  constructor(runDir: string, workload: WorkloadName) {
+    const name = localName(workload)
     this.#plain = join(runDir, "workloads", name)
     this.dir = name.endsWith(".log") && !isDirectory(this.#plain) ? `${this.#plain}+` : this.#plain
   }
@@ -149,12 +155,12 @@ function isDirectory(path: string): boolean {
 }
 
 export function saveRecord(runDir: string, record: WorkloadRecord): void {
-  const paths = new WorkloadPaths(runDir, record.name)
+  const paths = new WorkloadPaths(runDir, record)
   mkdirSync(paths.dir, { recursive: true, mode: 0o700 })
   writeFileAtomic(paths.record, JSON.stringify(record), 0o600, { durable: false })
 }
 
-/** The workloads that have a folder below `runDir`. */
+/** The local names of the workloads that have a folder below `runDir`. */
 export function workloadNames(runDir: string): string[] {
   const root = join(runDir, "workloads")
   const folders = existsSync(root) ? readdirSync(root).filter((entry) => isDirectory(join(root, entry))) : []
@@ -165,31 +171,31 @@ export function workloadNames(runDir: string): string[] {
 export function loadRecords(runDir: string): WorkloadRecord[] {
   const records: WorkloadRecord[] = []
   for (const name of workloadNames(runDir)) {
-    const record = parseJson(recordSchema, readTextIfExists(new WorkloadPaths(runDir, name).record))
+    const record = parseJson(recordSchema, readTextIfExists(new WorkloadPaths(runDir, { name }).record))
     if (record) records.push(record)
-    else deleteRecord(runDir, name)
+    else deleteRecord(runDir, { name })
   }
   return records
 }
 
-export function deleteRecord(runDir: string, name: string): void {
-  const { dir, log } = new WorkloadPaths(runDir, name)
+export function deleteRecord(runDir: string, workload: WorkloadName): void {
+  const { dir, log } = new WorkloadPaths(runDir, workload)
   rmSync(dir, { recursive: true, force: true })
   rmSync(log, { force: true })
 }
 
 /** Written by the supervisor; null if there is none yet. */
-export function readExit(runDir: string, name: string): CommandExit | null {
-  return parseJson(exitSchema, readTextIfExists(new WorkloadPaths(runDir, name).exit))
+export function readExit(runDir: string, workload: WorkloadName): CommandExit | null {
+  return parseJson(exitSchema, readTextIfExists(new WorkloadPaths(runDir, workload).exit))
 }
 
-export function readCommandState(runDir: string, name: string): CommandState | null {
-  const { dir } = new WorkloadPaths(runDir, name)
+export function readCommandState(runDir: string, workload: WorkloadName): CommandState | null {
+  const { dir } = new WorkloadPaths(runDir, workload)
   return parseJson(commandStateSchema, readTextIfExists(join(dir, "command.json")))
 }
 
 /** Call before a supervisor starts: the files belong to an earlier one. */
-export function deleteCommandFiles(runDir: string, name: string): void {
-  const { dir } = new WorkloadPaths(runDir, name)
+export function deleteCommandFiles(runDir: string, workload: WorkloadName): void {
+  const { dir } = new WorkloadPaths(runDir, workload)
   for (const file of ["exit.json", "command.json"]) rmSync(join(dir, file), { force: true })
 }

@@ -41,7 +41,7 @@ test("only workloads with a policy are kept, readable by root only", () => {
   expect(readdirSync(join(dir, "workloads"))).toEqual(["web.json"])
   expect(statSync(join(dir, "workloads", "web.json")).mode & 0o777).toBe(0o600)
   expect(saved.load()).toEqual([{ end: null, record: workload("Web", "always") }])
-  saved.delete("WEB")
+  saved.delete({ name: "WEB" })
   expect(saved.load()).toEqual([])
 })
 
@@ -67,7 +67,13 @@ test("after a restart of the daemon, what runs is left alone; `always` starts ag
   const all = [workload("runs", "always"), workload("stopped", "always"), workload("off", "unless-stopped")]
   saved.save(all[0]!, null)
   for (const each of all.slice(1)) saved.save(each, "stopped")
-  const known = (name: string) =>
+  const known = ({ name }: { name: string }) =>
     ({ ...all.find((each) => each.name === name)!, status: name === "runs" ? "running" : "exited" }) as WorkloadRecord
   expect(restorable(saved.load(), known).map(({ name }) => name)).toEqual(["stopped"])
+})
+
+test("the same name has a file in each tenant", () => {
+  for (const tenant of [undefined, "acme", "globex"]) saved.save(workload("web", "always", { tenant }), null)
+  saved.delete({ name: "web", tenant: "globex" })
+  expect(readdirSync(join(dir, "workloads")).sort()).toEqual(["web.json", "web@acme.json"])
 })

@@ -1,6 +1,6 @@
 /**
- * Workloads with a restart policy, in the data directory: `<data-dir>/workloads/<name>.json`. The run directory does
- * not survive a reboot, and these workloads are restored after one.
+ * Workloads with a restart policy, in the data directory: `<data-dir>/workloads/<local name>.json`. The run
+ * directory does not survive a reboot, and these workloads are restored after one.
  */
 import { mkdirSync, readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
@@ -9,6 +9,7 @@ import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import type { Log } from "../../base/log.ts"
 import { foldName } from "../../model/names.ts"
+import { localName, type WorkloadName } from "../../model/workload-name.ts"
 import { isRestoredAtStart, parseRestartPolicy, type WorkloadEnd } from "../../model/workload-options.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
 import { dataDirError } from "../host/identity.ts"
@@ -43,14 +44,14 @@ export class SavedWorkloads {
     } catch (error) {
       if (end === null) throw error instanceof OvlError ? error : dataDirError(this.#dir, error)
       // The workload that fills the disk must be stoppable. Without its file it does not come back either.
-      this.#log.warn("cannot record the end of a workload", { workload: record.name, why: messageOf(error) })
-      if (record.restart !== "always") this.delete(record.name)
+      this.#log.warn("cannot record the end of a workload", { workload: localName(record), why: messageOf(error) })
+      if (record.restart !== "always") this.delete(record)
     }
   }
 
   #write(record: WorkloadRecord, end: WorkloadEnd | null): void {
     mkdirSync(this.#dir, { recursive: true, mode: 0o700 })
-    const path = this.#path(record.name)
+    const path = this.#path(record)
     const count = readdirSync(this.#dir).length
     if (count >= SAVED_WORKLOADS_MAX && readTextIfExists(path) === null)
       throw new OvlError(
@@ -64,8 +65,8 @@ export class SavedWorkloads {
     writeFileAtomic(path, `${JSON.stringify({ format: 1, end, record })}\n`, 0o600)
   }
 
-  delete(name: string): void {
-    rmSync(this.#path(name), { force: true })
+  delete(workload: WorkloadName): void {
+    rmSync(this.#path(workload), { force: true })
   }
 
   /** Unreadable files are left alone and logged. */
@@ -79,8 +80,8 @@ export class SavedWorkloads {
     })
   }
 
-  #path(name: string): string {
-    return join(this.#dir, `${foldName(name)}.json`)
+  #path(workload: WorkloadName): string {
+    return join(this.#dir, `${foldName(localName(workload))}.json`)
   }
 }
 
@@ -95,10 +96,10 @@ function namesIn(dir: string): string[] {
  */
 export function restorable(
   saved: readonly SavedWorkload[],
-  known: (name: string) => WorkloadRecord | undefined,
+  known: (workload: WorkloadName) => WorkloadRecord | undefined,
 ): WorkloadRecord[] {
   return saved.flatMap(({ record, end }): WorkloadRecord[] => {
-    const present = known(record.name)
+    const present = known(record)
     if (present?.status === "running") return []
     const isBack = isRestoredAtStart(parseRestartPolicy(record.restart), end)
     if (isBack) return [{ ...record, ...NOT_STARTED, status: "running", exitCode: null }]

@@ -36,7 +36,7 @@ export async function startSupervisor(
   enter: EnterSpec,
   { restored, spare }: { restored: boolean; spare: SpareSupervisor },
 ): Promise<Required<Pick<WorkloadRecord, "process" | "supervisor">>> {
-  const paths = new WorkloadPaths(runDir, record.name)
+  const paths = new WorkloadPaths(runDir, record)
   const task: SupervisorTask = {
     enter,
     command: record.command,
@@ -47,7 +47,7 @@ export async function startSupervisor(
     restartCount: record.restartCount,
     restored,
   }
-  deleteCommandFiles(runDir, record.name)
+  deleteCommandFiles(runDir, record)
   writeFileAtomic(`${paths.dir}/start.json`, JSON.stringify(task), 0o600)
   const env = record.callerEnv ?? {}
   const loggedBytes = statSync(paths.log, { throwIfNoEntry: false })?.size ?? 0

@@ -221,7 +221,8 @@ async function pump(fd: number, log: BoundedLog): Promise<void> {
 /** Best effort: without a daemon, its next start reads the exit file. */
 async function notifyDaemon(task: SupervisorTask, exitCode: number): Promise<void> {
   try {
-    const target = `/api/v1/workloads/${encodeURIComponent(task.enter.name)}/ended`
+    const { name, tenant } = task.enter
+    const target = `/api/v1/workloads/${encodeURIComponent(name)}/ended${tenant ? `?tenant=${tenant}` : ""}`
     await send({ socket: task.socket }, { method: "POST", target, body: { exitCode } })
   } catch {
     // The daemon's next start reads the exit file.

@@ -6,7 +6,8 @@ import { asOvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { processesIn, processesInSlices } from "../../linux/namespaces.ts"
 import { watchExit } from "../../linux/process.ts"
-import { foldName } from "../../model/names.ts"
+import { tenantOf } from "../../model/tenant.ts"
+import { localName, workloadKey } from "../../model/workload-name.ts"
 import type { AgentContext } from "../components.ts"
 import { TUNNEL_KEY_FILE } from "../host/atomic-files.ts"
 import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
@@ -46,7 +47,7 @@ export class WorkloadLifecycle {
   readonly networks: WorkloadNetworks
   readonly namespaces: WorkloadNamespaces
   readonly #options: WorkloadOptions
-  /** By folded name; shared with the `WorkloadManager`. */
+  /** By `workloadKey`; shared with the `WorkloadManager`. */
   readonly #records: Map<string, WorkloadRecord>
   readonly #saved: SavedWorkloads
   readonly #etcFiles: EtcFiles
@@ -66,7 +67,7 @@ export class WorkloadLifecycle {
   readonly #up = new WeakSet<WorkloadRecord>()
   readonly #processes: CommandProcesses
   readonly #spare: SpareSupervisor
-  /** Workloads that `stop` ends, by folded name. */
+  /** Workloads that `stop` ends, by `workloadKey`. */
   readonly #stopping = new Set<string>()
 
   constructor(options: WorkloadOptions, records: Map<string, WorkloadRecord>, etcFiles: EtcFiles) {
@@ -101,13 +102,13 @@ export class WorkloadLifecycle {
   }
 
   #isWanted(record: WorkloadRecord): boolean {
-    return this.#records.get(foldName(record.name)) === record && record.status === "running"
+    return this.#records.get(workloadKey(record)) === record && record.status === "running"
   }
 
   /** Registers and starts a new workload. A failed call leaves nothing behind. */
   async start(record: WorkloadRecord): Promise<void> {
-    const folded = foldName(record.name)
-    this.#records.set(folded, record)
+    const key = workloadKey(record)
+    this.#records.set(key, record)
     this.#createdHere.add(record)
     const settled = Promise.withResolvers<void>()
     this.#starting.set(record, settled.promise)
@@ -119,13 +120,13 @@ export class WorkloadLifecycle {
       await this.#bringUp(record, { restored: false })
     } catch (error) {
       record.status = "exited"
-      this.#records.delete(folded)
+      this.#records.delete(key)
       this.namespaces.delete(record)
       removeCgroups(record.cgroups)
-      this.#saved.delete(record.name)
-      deleteRecord(this.#options.runDir, record.name)
+      this.#saved.delete(record)
+      deleteRecord(this.#options.runDir, record)
       // A connect may have added an endpoint meanwhile.
-      await this.#options.endpoints.withdrawWorkload(record.name)
+      await this.#options.endpoints.withdrawWorkload(record)
       throw error
     } finally {
       this.#starting.delete(record)
@@ -133,7 +134,11 @@ export class WorkloadLifecycle {
     }
     this.namespaces.prepareNext()
     if (isSupervised(record)) this.#spare.prepareNext()
-    this.#options.events.emit("workload_started", `workload ${record.name} started`, { workload: record.name })
+    this.#emit("workload_started", record, "started")
+  }
+
+  #emit(type: "workload_started" | "workload_exited", { name, tenant }: WorkloadRecord, what: string): void {
+    this.#options.events.emit(type, `workload ${name} ${what}`, { workload: name }, tenantOf({ tenant }))
   }
 
   /** Waits for a start in progress, whose endpoints and process would otherwise outlive the workload. */
@@ -141,16 +146,16 @@ export class WorkloadLifecycle {
     await this.#starting.get(record)
     await this.whenLimited(record)
     if (record.status === "exited") return
-    const folded = foldName(record.name)
+    const key = workloadKey(record)
     // Save first, so that the workload is not restored after a power cut.
     this.#saved.save(record, "stopped")
-    this.#stopping.add(folded)
+    this.#stopping.add(key)
     this.#up.delete(record)
     try {
       await this.#processes.stop(record, options.graceMs)
-      await this.end(record, readExit(this.#options.runDir, record.name))
+      await this.end(record, readExit(this.#options.runDir, record))
     } finally {
-      this.#stopping.delete(folded)
+      this.#stopping.delete(key)
     }
   }
 
@@ -163,14 +168,14 @@ export class WorkloadLifecycle {
     let hasNewNamespace = false
     const saved = this.#saved.load()
     this.#markNetworks(saved)
-    for (const record of restorable(saved, (name) => this.#records.get(foldName(name)))) {
-      this.#records.set(foldName(record.name), record)
+    for (const record of restorable(saved, (each) => this.#records.get(workloadKey(each)))) {
+      this.#records.set(workloadKey(record), record)
       try {
         saveRecord(runDir, record)
         if (record.status === "running" && this.namespaces.ensure(record)) hasNewNamespace = true
       } catch (error) {
         log.warn("cannot restore the namespace of a workload", {
-          workload: record.name,
+          workload: localName(record),
           why: asOvlError(error).message,
         })
       }
@@ -184,9 +189,12 @@ export class WorkloadLifecycle {
     const hadTunnel = existsSync(join(dataDir, TUNNEL_KEY_FILE))
     const mark = (record: WorkloadRecord, save: () => void) => {
       try {
-        if (completeDescription(record, restoredEndpoints.of(record.name), catalog, hadTunnel)) save()
+        if (completeDescription(record, restoredEndpoints.of(record), catalog, hadTunnel)) save()
       } catch (error) {
-        log.warn("cannot save the networks of a workload", { workload: record.name, why: asOvlError(error).message })
+        log.warn("cannot save the networks of a workload", {
+          workload: localName(record),
+          why: asOvlError(error).message,
+        })
       }
     }
     for (const { record, end } of saved) mark(record, () => this.#saved.save(record, end))
@@ -262,9 +270,11 @@ export class WorkloadLifecycle {
   }
 
   #createCgroups(record: WorkloadRecord): Promise<void> {
-    const created = createCgroups(record, record.limits, this.#options.log).then((groups) => {
-      record.cgroups = groups
-    })
+    const created = createCgroups({ id: record.id, name: localName(record) }, record.limits, this.#options.log).then(
+      (groups) => {
+        record.cgroups = groups
+      },
+    )
     this.#limiting.set(record, created)
     return created
   }
@@ -289,7 +299,7 @@ export class WorkloadLifecycle {
     // Without a restart policy the workload ends with its command, also if the supervisor was killed.
     record.supervisor = record.restart === "no" ? null : supervisor
     // It may have been removed meanwhile.
-    if (this.#records.get(foldName(record.name)) === record) saveRecord(runDir, record)
+    if (this.#records.get(workloadKey(record)) === record) saveRecord(runDir, record)
   }
 
   /**
@@ -297,16 +307,15 @@ export class WorkloadLifecycle {
    * are retried with backoff until the workload is stopped or removed.
    */
   async #restore(record: WorkloadRecord, retryMs: number): Promise<void> {
-    const { events, log } = this.#options
+    const { log } = this.#options
     if (!this.#isWanted(record)) return
     try {
       await this.#bringUp(record, { restored: true })
-      if (record.process !== null)
-        events.emit("workload_started", `workload ${record.name} started again`, { workload: record.name })
+      if (record.process !== null) this.#emit("workload_started", record, "started again")
     } catch (error) {
       const { message } = asOvlError(error)
       if (record.reason !== message)
-        log.warn("cannot restore a workload, will retry", { workload: record.name, why: message })
+        log.warn("cannot restore a workload, will retry", { workload: localName(record), why: message })
       record.reason = message
       this.#restoreLater(record, retryMs)
     }
@@ -325,25 +334,25 @@ export class WorkloadLifecycle {
   }
 
   async end(record: WorkloadRecord, exit: CommandExit | null): Promise<void> {
-    const folded = foldName(record.name)
-    const inProgress = this.#ending.get(folded)
+    const key = workloadKey(record)
+    const inProgress = this.#ending.get(key)
     if (inProgress) return inProgress
     if (record.status === "exited") return
-    const ending = this.#endOnce(record, exit).finally(() => this.#ending.delete(folded))
-    this.#ending.set(folded, ending)
+    const ending = this.#endOnce(record, exit).finally(() => this.#ending.delete(key))
+    this.#ending.set(key, ending)
     return ending
   }
 
   async #endOnce(record: WorkloadRecord, exit: CommandExit | null): Promise<void> {
     this.#up.delete(record)
-    rememberAddresses(record, this.#options.restoredEndpoints.of(record.name))
+    rememberAddresses(record, this.#options.restoredEndpoints.of(record))
     // As in a container, background processes of the command end with it.
     killProcesses(processesInCgroups(record.cgroups))
     for await (const pids of processesInSlices(record.netns)) killProcesses(pids)
-    await this.#options.endpoints.withdrawWorkload(record.name)
+    await this.#options.endpoints.withdrawWorkload(record)
     this.namespaces.delete(record)
     // A connect or a restore may have added an endpoint meanwhile. Later ones fail, as the namespace is gone.
-    await this.#options.endpoints.withdrawWorkload(record.name)
+    await this.#options.endpoints.withdrawWorkload(record)
     await this.#removeCgroups(record)
     record.status = "exited"
     record.exitCode = exit?.exitCode ?? null
@@ -353,13 +362,11 @@ export class WorkloadLifecycle {
     if (record.foreground) this.forget(record)
     else {
       saveRecord(this.#options.runDir, record)
-      this.#saved.save(record, this.#stopping.has(foldName(record.name)) ? "stopped" : "exited")
+      this.#saved.save(record, this.#stopping.has(workloadKey(record)) ? "stopped" : "exited")
     }
     const statusText =
       exit === null ? "" : ` with status ${exit.exitCode}${exit.reason === "oom" ? ": out of memory" : ""}`
-    this.#options.events.emit("workload_exited", `workload ${record.name} ended${statusText}`, {
-      workload: record.name,
-    })
+    this.#emit("workload_exited", record, `ended${statusText}`)
   }
 
   /** Killed processes take a moment to leave their groups. */
@@ -371,10 +378,10 @@ export class WorkloadLifecycle {
 
   forget(record: WorkloadRecord): void {
     // The name and its files may belong to a newer workload by now.
-    if (this.#records.get(foldName(record.name)) !== record) return
-    this.#records.delete(foldName(record.name))
-    this.#saved.delete(record.name)
-    deleteRecord(this.#options.runDir, record.name)
+    if (this.#records.get(workloadKey(record)) !== record) return
+    this.#records.delete(workloadKey(record))
+    this.#saved.delete(record)
+    deleteRecord(this.#options.runDir, record)
   }
 
   /** Ends the workload when its process ends, also if another process is its parent. */
@@ -392,13 +399,13 @@ export class WorkloadLifecycle {
   /** Ends a workload whose process is gone. The supervisor or caller may report the same end. */
   async #endAfterExit(record: WorkloadRecord): Promise<void> {
     try {
-      const exit = record.foreground ? readExit(this.#options.runDir, record.name) : await this.#processes.exit(record)
-      if (exit === null && record.supervisor !== null && !this.#stopping.has(foldName(record.name)))
+      const exit = record.foreground ? readExit(this.#options.runDir, record) : await this.#processes.exit(record)
+      if (exit === null && record.supervisor !== null && !this.#stopping.has(workloadKey(record)))
         return this.#replaceSupervisor(record)
       await this.end(record, exit)
     } catch (error) {
       this.#options.log.warn("cannot end a workload, will retry", {
-        workload: record.name,
+        workload: localName(record),
         why: asOvlError(error).message,
       })
       this.#cancels.add(this.#options.clock.after(WORKLOAD_RETRY_MS, () => void this.#endAfterExit(record)))
@@ -409,7 +416,7 @@ export class WorkloadLifecycle {
   #replaceSupervisor(record: WorkloadRecord): void {
     if (record.status === "exited") return
     const { runDir, clock, log } = this.#options
-    log.warn("the supervisor of a workload was killed; starting its command again", { workload: record.name })
+    log.warn("the supervisor of a workload was killed; starting its command again", { workload: localName(record) })
     this.#up.delete(record)
     killAll(record, processesIn(record.netns))
     refreshCommand(runDir, record)

@@ -1,14 +1,17 @@
 /** Validates requests about the workloads of `ovl run` and finds them by name. `WorkloadLifecycle` starts and ends them. */
 import { messageOf, OvlError } from "../../base/errors.ts"
+import { STOP_GRACE_MS } from "../../base/limits.ts"
 import { nearest } from "../../base/nearest.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
-import type { ChangeBatch } from "../../model/catalog.ts"
+import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import { findByIdPrefix } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import { hasDefaultRoute, routesOn } from "../../model/routes.ts"
+import { ALL_TENANTS, DEFAULT_TENANT, problemOfTenant, tenantOf } from "../../model/tenant.ts"
+import { localName, type WorkloadName, workloadKey } from "../../model/workload-name.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workload.ts"
 import type { AttachTarget } from "../endpoints/target-namespace.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
@@ -17,6 +20,7 @@ import { EtcFiles } from "./etc-files.ts"
 import {
   type Connection,
   describeEndpoints,
+  hasLostTenant,
   hasOwnDefaultRoute,
   isNamed,
   lostSecureNetworks,
@@ -36,7 +40,7 @@ export class WorkloadManager {
 
   constructor(options: WorkloadOptions) {
     this.#options = options
-    for (const record of loadRecords(options.runDir)) this.#records.set(foldName(record.name), record)
+    for (const record of loadRecords(options.runDir)) this.#records.set(workloadKey(record), record)
     this.#etcFiles = new EtcFiles(options)
     this.lifecycle = new WorkloadLifecycle(options, this.#records, this.#etcFiles)
   }
@@ -50,35 +54,41 @@ export class WorkloadManager {
     const hasLost = changes.some(({ type, value }) => type === "takeover" && value?.node === this.#options.nodeName)
     if (snapshot || hasLost || changes.some(({ type }) => type === "network")) this.lifecycle.networksChanged()
     if (snapshot || hasLost || changes.some(({ type, value }) => type === "network" && !value)) this.#refreshEtcFiles()
+    const mayEndTenant = ({ type, id }: Change) =>
+      type === "tenant" || type === "network" || id === this.#options.nodeId
+    if (snapshot || changes.some(mayEndTenant)) void this.#removeOfLostTenants()
   }
 
-  list(): WorkloadView[] {
-    return [...this.#records.values()].map((record) => workloadView(record, this.#options))
+  /** `tenant` may be ALL_TENANTS. */
+  list(tenant = DEFAULT_TENANT): WorkloadView[] {
+    return this.#recordsOf(tenant).map((record) => workloadView(record, this.#options))
   }
 
   /** Errors: name_taken (conflict), and those of creating endpoints. A failed call leaves nothing behind. */
-  async run(spec: RunSpec): Promise<{ workload: WorkloadView; enter: EnterSpec; problems?: Problem[] }> {
+  async run(
+    spec: RunSpec,
+    tenant = DEFAULT_TENANT,
+  ): Promise<{ workload: WorkloadView; enter: EnterSpec; problems?: Problem[] }> {
     if (!spec.detach && !spec.command?.length)
       throw new OvlError("command_missing", "cannot run: a command is required unless -d is given", {
         kind: "usage",
         hint: "add `-- CMD...`, or -d for a workload without a command",
       })
-    const record = createRecord(spec, this.#options)
-    const folded = foldName(record.name)
-    if (this.#records.has(folded) || this.lifecycle.namespaces.has(record))
+    const record = createRecord(spec, tenant, this.#options)
+    if (this.#records.has(workloadKey(record)) || this.lifecycle.namespaces.has(record))
       throw new OvlError("name_taken", `cannot run ${record.name}: this node has a workload of that name`, {
         kind: "conflict",
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
     await this.lifecycle.start(record)
-    this.#options.taken.forget(record.name)
+    this.#options.taken.forget(record)
     const problems = unforwardedRoutes(record, this.#options.catalog)
     const enter = enterSpec(record, this.#options.runDir)
     return { workload: workloadView(record, this.#options), enter, ...(problems.length > 0 && { problems }) }
   }
 
-  async enter(name: string): Promise<EnterSpec> {
-    const record = this.#find(name)
+  async enter(workload: WorkloadName): Promise<EnterSpec> {
+    const record = this.#find(workload)
     await this.lifecycle.whenLimited(record)
     if (record.status === "exited")
       throw new OvlError("workload_exited", `cannot enter ${record.name}: it has exited`, { kind: "conflict" })
@@ -87,49 +97,55 @@ export class WorkloadManager {
   }
 
   /** Reports the pid of a foreground command. */
-  started(name: string, pid: number): void {
-    const record = this.#find(name)
+  started(workload: WorkloadName, pid: number): void {
+    const record = this.#find(workload)
     record.process = identifyProcess(pid) ?? record.process
     saveRecord(this.#options.runDir, record)
     this.lifecycle.watch(record)
   }
 
   /** Call when the command has ended: ends the workload. */
-  async ended(name: string, exitCode: number): Promise<void> {
-    const record = this.#records.get(foldName(name))
-    if (record)
-      await this.lifecycle.end(record, readExit(this.#options.runDir, record.name) ?? { exitCode, reason: null })
+  async ended(workload: WorkloadName, exitCode: number): Promise<void> {
+    const record = this.#get(workload)
+    if (record) await this.lifecycle.end(record, readExit(this.#options.runDir, record) ?? { exitCode, reason: null })
   }
 
   /**
    * Sends SIGTERM, then SIGKILL after the grace period, and ends the workload. Its restart policy no longer applies.
    */
-  async stop(name: string, options: { graceMs: number }): Promise<void> {
-    await this.lifecycle.stop(this.#find(name), options)
+  async stop(workload: WorkloadName, options: { graceMs: number }): Promise<void> {
+    await this.lifecycle.stop(this.#find(workload), options)
   }
 
   /** Errors: workload_not_found, workload_running (conflict) unless `force`. */
-  async remove(name: string, options: { force: boolean }): Promise<void> {
-    const record = this.#find(name)
-    if (record.status === "running") {
-      if (!options.force)
-        throw new OvlError("workload_running", `cannot remove ${record.name}: it is running`, {
-          kind: "conflict",
-          hint: `stop it with \`ovl stop ${record.name}\`, or use --force`,
-        })
-      await this.stop(name, { graceMs: 0 })
-    }
-    this.lifecycle.forget(record)
-    this.#options.taken.forget(record.name)
+  async remove(workload: WorkloadName, options: { force: boolean }): Promise<void> {
+    const record = this.#find(workload)
+    if (record.status === "running" && !options.force)
+      throw new OvlError("workload_running", `cannot remove ${record.name}: it is running`, {
+        kind: "conflict",
+        hint: `stop it with \`ovl stop ${record.name}\`, or use --force`,
+      })
+    await this.#discard(record, 0)
   }
 
-  has(name: string): boolean {
-    return this.#records.has(foldName(name))
+  /** Stops and removes the workloads of all tenants. */
+  async removeAll(): Promise<void> {
+    await Promise.all(Array.from(this.#records.values(), (record) => this.#discard(record)))
+  }
+
+  async #discard(record: WorkloadRecord, graceMs = STOP_GRACE_MS): Promise<void> {
+    await this.lifecycle.stop(record, { graceMs })
+    this.lifecycle.forget(record)
+    this.#options.taken.forget(record)
+  }
+
+  has(workload: WorkloadName): boolean {
+    return this.#get(workload) !== undefined
   }
 
   /** Null if `run` created no workload of that name. Errors: workload_exited. */
-  attachTarget(name: string): AttachTarget | null {
-    const record = this.#records.get(foldName(name))
+  attachTarget(workload: WorkloadName): AttachTarget | null {
+    const record = this.#get(workload)
     if (!record) return null
     if (record.status === "exited")
       throw new OvlError("workload_exited", `workload ${record.name}: it has exited`, { kind: "conflict" })
@@ -140,13 +156,12 @@ export class WorkloadManager {
    * What an explicit connect takes from the workload's description: its aliases, labels and routes, no second default route,
    * and on the successor of a secure network the requested addresses that the network has.
    */
-  settingsOn(name: string, network: NetworkRecord): Partial<ContainerAttach> {
-    const record = this.#records.get(foldName(name))
+  settingsOn(workload: WorkloadName, network: NetworkRecord): Partial<ContainerAttach> {
+    const record = this.#get(workload)
     if (!record) return {}
     const lost = lostSecureNetworks(record, this.#options.catalog).find((each) => isNamed(each, network.name))
     // The kernel may lack the route: its network is missing, or a router has deleted it.
-    const hasDefault =
-      hasOwnDefaultRoute(record) || this.#options.restoredEndpoints.of(record.name).some(hasDefaultRoute)
+    const hasDefault = hasOwnDefaultRoute(record) || this.#options.restoredEndpoints.of(record).some(hasDefaultRoute)
     const routes = routesOn(network, [network], record.routes ?? [])
     const described = { aliases: record.aliases, labels: record.labels, routes, ...(hasDefault && { egress: false }) }
     if (!lost) return described
@@ -156,11 +171,11 @@ export class WorkloadManager {
   }
 
   /** Call when the workload was connected to a network or disconnected from one. Ports that it had lost are published. */
-  async updateNetworks(name: string, connection?: Connection): Promise<void> {
-    const record = this.#records.get(foldName(name))
+  async updateNetworks(workload: WorkloadName, connection?: Connection): Promise<void> {
+    const record = this.#get(workload)
     if (!record || record.status === "exited") return
     const { catalog, restoredEndpoints } = this.#options
-    describeEndpoints(record, restoredEndpoints.of(record.name), catalog, connection)
+    describeEndpoints(record, restoredEndpoints.of(record), catalog, connection)
     this.lifecycle.save(record)
     this.#etcFiles.refresh(record)
     await this.lifecycle.networks.repair(record)
@@ -168,8 +183,8 @@ export class WorkloadManager {
   }
 
   /** Takes a secure network that no longer exists out of the workload's description. False if it has no such one. */
-  forgetLostNetwork(name: string, network: string): boolean {
-    const record = this.#records.get(foldName(name))
+  forgetLostNetwork(workload: WorkloadName, network: string): boolean {
+    const record = this.#get(workload)
     if (record?.status !== "running") return false
     const lost = lostSecureNetworks(record, this.#options.catalog).find((each) => isNamed(each, network))
     if (!lost) return false
@@ -187,15 +202,31 @@ export class WorkloadManager {
     const running = [...this.#records.values()].filter(({ status }) => status === "running")
     const { networks, namespaces } = this.lifecycle
     const { catalog } = this.#options
-    return running.flatMap((each) => [
-      ...networks.problems(each),
-      ...namespaces.problems(each),
-      ...unforwardedRoutes(each, catalog),
-    ])
+    return running.flatMap((each) =>
+      [...networks.problems(each), ...namespaces.problems(each), ...unforwardedRoutes(each, catalog)].map((problem) =>
+        problemOfTenant(problem, each.tenant),
+      ),
+    )
   }
 
-  logPath(name: string): string {
-    return new WorkloadPaths(this.#options.runDir, this.#find(name).name).log
+  log(workload: WorkloadName): { path: string; isGrowing: () => boolean } {
+    const record = this.#find(workload)
+    return { path: new WorkloadPaths(this.#options.runDir, record).log, isGrowing: () => record.status === "running" }
+  }
+
+  /** The servers do not know a workload without endpoints, so they remove its tenant. Never rejects. */
+  async #removeOfLostTenants(): Promise<void> {
+    const { log } = this.#options
+    const lost = () => [...this.#records.values()].filter((record) => hasLostTenant(record, this.#options))
+    if (lost().length === 0 || !(await this.lifecycle.networks.catchUp())) return
+    const discard = (record: WorkloadRecord) => {
+      const workload = localName(record)
+      log.warn("removing a workload: its tenant was removed, or is not this node's any more", { workload })
+      return this.#discard(record).catch((error) =>
+        log.error("cannot remove a workload", { workload, why: messageOf(error) }),
+      )
+    }
+    await Promise.all(lost().map(discard))
   }
 
   /** Call when a network was removed, and after a start: an older version may have written the files differently. */
@@ -207,13 +238,24 @@ export class WorkloadManager {
     }
   }
 
-  #find(name: string): WorkloadRecord {
-    const folded = foldName(name)
-    const record = this.#records.get(folded) ?? findByIdPrefix(this.#records.values(), folded)
+  #recordsOf(tenant: string): WorkloadRecord[] {
+    const isOwn = (record: WorkloadRecord) => tenantOf(record) === tenant && !hasLostTenant(record, this.#options)
+    return [...this.#records.values()].filter((record) => tenant === ALL_TENANTS || isOwn(record))
+  }
+
+  #get(workload: WorkloadName): WorkloadRecord | undefined {
+    const record = this.#records.get(workloadKey(workload))
+    return record && !hasLostTenant(record, this.#options) ? record : undefined
+  }
+
+  /** The name may be an id, or its beginning. */
+  #find(workload: WorkloadName): WorkloadRecord {
+    const { name } = workload
+    const record = this.#get(workload) ?? findByIdPrefix(this.#recordsOf(tenantOf(workload)), foldName(name))
     if (record) return record
     const suggestion = nearest(
       name,
-      [...this.#records.values()].map((each) => each.name),
+      this.#recordsOf(tenantOf(workload)).map((each) => each.name),
     )
     throw new OvlError("workload_not_found", `no workload ${name} on this node`, {
       kind: "not_found",

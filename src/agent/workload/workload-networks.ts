@@ -4,10 +4,12 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { requireFeature } from "../../model/features.ts"
 import type { Labels } from "../../model/labels.ts"
+import { notFound } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
 import { withMembership } from "../../model/services/from-labels.ts"
 import type { Problem } from "../../model/node.ts"
 import { isWayOut, routerRoutes } from "../../model/routes.ts"
+import { tenantOf } from "../../model/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
@@ -15,6 +17,7 @@ import { problemOf } from "../endpoints/secure-successor.ts"
 import type { TakenEndpoints } from "../endpoints/taken-endpoints.ts"
 import {
   defaultRouteOrder,
+  hasLostTenant,
   lostSecureSubnets,
   movedTo,
   refusalOf,
@@ -30,7 +33,8 @@ const FIRST_CATALOG_WAIT_MS = 3_000
 const REPAIR_RETRY_MS = 5_000
 const CATCH_UP_RETRY_MS = 250
 
-export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "cluster" | "clock" | "runDir"> {
+export interface WorkloadNetworksOptions
+  extends Pick<AgentContext, "nodeId" | "catalog" | "cluster" | "clock" | "runDir"> {
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints
   taken: Pick<TakenEndpoints, "has" | "forget">
@@ -87,9 +91,9 @@ export class WorkloadNetworks {
       this.#setAwaited(record, record.networks)
       this.repairWhenCurrent(record)
       this.#contain(record)
-      if (restoredEndpoints.of(record.name).length === 0) await this.#awaitCatalog()
+      if (restoredEndpoints.of(record).length === 0) await this.#awaitCatalog()
       restoredEndpoints.rebind([record], false)
-      if (restoredEndpoints.of(record.name).length > 0) return void restoredEndpoints.record(record.name)
+      if (restoredEndpoints.of(record).length > 0) return void restoredEndpoints.record(record)
     }
     const refused = refusedNetworks(record, catalog)
     if (refused[0] && refused.length === record.networks.length) throw refusalOf(record, refused[0])
@@ -98,7 +102,9 @@ export class WorkloadNetworks {
 
   /** For a workload that may wait for a network. */
   repairWhenCurrent(record: WorkloadRecord): void {
-    this.#catchingUp ??= this.#catchUp()
+    this.#catchingUp ??= this.catchUp().then((isCurrent) => {
+      this.#isCurrent = isCurrent
+    })
     if (!this.#isCurrent) void this.#catchingUp.then(() => this.repair(record))
   }
 
@@ -128,11 +134,11 @@ export class WorkloadNetworks {
       step.catch((error) => void failures.push(`${what}: ${asOvlError(error).message}`))
     if (record.awaited?.length) await attempt("waits for a network", this.#joinMissing(record))
     if (record.labels) await attempt("lacks its labels", this.#restoreLabels(record, record.labels))
-    const { name, egressIfname, ports } = record
+    const { egressIfname, ports } = record
     const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
     await attempt(
       lacks,
-      endpoints.mover.restore(name, { ifname: egressIfname ?? null, ports, order: defaultRouteOrder(record) }),
+      endpoints.mover.restore(record, { ifname: egressIfname ?? null, ports, order: defaultRouteOrder(record) }),
     )
     if (this.#hooks.isUp(record)) this.#hooks.retrySysctls(record)
     if (failures.length > 0 && !this.#isClosed)
@@ -146,12 +152,12 @@ export class WorkloadNetworks {
   }
 
   /** Endpoints that were created beside an older node have none. */
-  async #restoreLabels({ name }: WorkloadRecord, labels: Labels): Promise<void> {
+  async #restoreLabels(record: WorkloadRecord, labels: Labels): Promise<void> {
     const { catalog, cluster, restoredEndpoints } = this.#o
-    const bare = restoredEndpoints.of(name).filter((each) => !each.labels)
+    const bare = restoredEndpoints.of(record).filter((each) => !each.labels)
     if (bare.length === 0) return
     requireFeature(catalog, "services", "--label")
-    const labelsOn = (networkId: string) => withMembership(labels, catalog.nameOf("networks", networkId), name)
+    const labelsOn = (networkId: string) => withMembership(labels, catalog.networks.get(networkId), record.name)
     await cluster.updateEndpoints(
       bare.map(({ id, networkId }) => ({ id, labelsAndHealth: { labels: labelsOn(networkId) } })),
     )
@@ -182,7 +188,7 @@ export class WorkloadNetworks {
 
   /** The networks without an endpoint, except secure ones whose name a plain network has, and those of a takeover. */
   #missing(record: WorkloadRecord): NetworkReference[] {
-    const joined = new Set(this.#o.restoredEndpoints.of(record.name).map(({ networkId }) => networkId))
+    const joined = new Set(this.#o.restoredEndpoints.of(record).map(({ networkId }) => networkId))
     const refused = refusedNetworks(record, this.#o.catalog)
     const wasTaken = ({ id }: NetworkReference) => hasComeBack(record) && this.#o.taken.has(record.name, id)
     return record.networks.filter((each) => !joined.has(each.id) && !refused.includes(each) && !wasTaken(each))
@@ -191,11 +197,12 @@ export class WorkloadNetworks {
   /** A network that was removed is looked up by name, because it may have been created again with another id. */
   async #create(record: WorkloadRecord, references: readonly NetworkReference[]): Promise<void> {
     const { catalog, endpoints } = this.#o
+    if (hasLostTenant(record, this.#o)) throw notFound("tenant", tenantOf(record))
     this.#contain(record)
     // The catalog or the description may have changed while an earlier network was joined.
     const missing = this.#missing(record).filter((each) => references.includes(each))
     const interfaces = missing.map((each) => ({
-      network: catalog.networks.get(each.id) ?? endpoints.resolveNetworks([each.name])[0]!,
+      network: catalog.networks.get(each.id) ?? endpoints.resolveNetworks([each.name], tenantOf(record))[0]!,
       ifname: each.ifname,
       egress: each.egress,
       ...requestedOn(record, each),
@@ -231,11 +238,12 @@ export class WorkloadNetworks {
     if (lost.length > 0) this.#o.kernel.tunnel.containSubnets(record.netns, lost)
   }
 
-  async #catchUp(): Promise<void> {
+  /** Waits until the catalog has caught up with the leader. False if the daemon stops first. */
+  async catchUp(): Promise<boolean> {
     const { synced, catchUp, clock } = this.#o
     await synced
     while (!this.#isClosed && !(await catchUp())) await sleep(clock, CATCH_UP_RETRY_MS)
-    this.#isCurrent = !this.#isClosed
+    return !this.#isClosed
   }
 
   async #awaitCatalog(): Promise<void> {

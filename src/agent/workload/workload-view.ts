@@ -21,6 +21,7 @@ export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog
   return {
     id: record.id,
     name: record.name,
+    tenant: record.tenant,
     node: nodeName,
     pid: record.process?.pid ?? null,
     command: record.command,
@@ -41,20 +42,21 @@ export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog
 }
 
 /** True if the workload runs and no endpoint publishes its ports. */
-export function lostPorts({ name, netns, status, ports }: WorkloadRecord, catalog: Catalog): boolean {
+export function lostPorts({ name, tenant, netns, status, ports }: WorkloadRecord, catalog: Catalog): boolean {
   if (status !== "running" || ports.length === 0 || catalog.revision === 0) return false
-  return ![...catalog.endpointsOfWorkload(name)].some((each) => each.netns === netns && each.ports?.length)
+  return ![...catalog.endpointsOfWorkload(name, tenant)].some((each) => each.netns === netns && each.ports?.length)
 }
 
 /** The namespaces, files and settings with which a process enters the workload. */
 export function enterSpec(record: WorkloadRecord, runDir: string): EnterSpec {
-  const paths = new WorkloadPaths(runDir, record.name)
+  const paths = new WorkloadPaths(runDir, record)
   refreshCommand(runDir, record)
   // A process that has not entered the namespace yet cannot be joined.
   const pid = record.process?.pid
   const live = pid !== undefined && isAlive(record) && isProcessIn(pid, record.netns) ? pid : null
   return {
     name: record.name,
+    tenant: record.tenant,
     netns: record.netns,
     hostname: record.hostname,
     hosts: paths.hosts,

@@ -9,7 +9,7 @@ let dir: string
 let paths: WorkloadPaths
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "ovl-etc-"))
-  paths = new WorkloadPaths(dir, "web")
+  paths = new WorkloadPaths(dir, { name: "web" })
   mkdirSync(paths.dir, { recursive: true })
 })
 afterEach(() => rmSync(dir, { recursive: true }))

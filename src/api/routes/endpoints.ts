@@ -26,11 +26,14 @@ export const endpointRoutes: Route[] = [
     operationId: "attachEndpoint",
     summary:
       "Attach a network namespace of this node, given by its path or by the pid of a process in it, or the host itself",
+    // A namespace, a tap device and a published port are the host's.
+    requirement: "full",
     body: attachSpecSchema,
     change: "attach",
     object: ({ body, result }) => (result as EndpointView | null)?.name ?? body.name ?? "",
     async handle({ node, endpoints, body }) {
-      return endpointView(node.catalog, await endpoints.attach(body))
+      const network = node.catalog.get("networks", body.network).id
+      return endpointView(node.catalog, await endpoints.attach({ ...body, network }))
     },
   }),
   route({
@@ -45,15 +48,17 @@ export const endpointRoutes: Route[] = [
     ...remove,
     operationId: "detachEndpoint",
     summary: "Detach an endpoint of this node",
+    requirement: "write",
     change: "detach",
-    handle: ({ dataplane, endpoints, params }) => dataplane.closingPorts(() => endpoints.detach(params.ref!)),
+    handle: ({ dataplane, endpoints, params, tenant }) =>
+      dataplane.closingPorts(() => endpoints.detach(params.ref!, tenant)),
   }),
   route({
     method: "POST",
     path: "/api/v1/endpoints/:ref/free",
     operationId: "freeEndpoint",
     summary: "Take an endpoint from a failed node; a workload's name stands for all its endpoints",
-    requirement: "full",
+    requirement: "write",
     query: z.strictObject({ network: z.string().optional() }),
     answer: { status: 204 },
     change: "endpoint rm",

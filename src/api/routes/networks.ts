@@ -107,13 +107,15 @@ export const networkRoutes: Route[] = [
     path: "/api/v1/networks/:ref/connect",
     operationId: "connectWorkload",
     summary: "Connect a running workload of this node to an additional network",
-    requirement: "full",
+    requirement: "write",
     body: connectSpecSchema,
     answer: { status: 201, schema: endpointViewSchema },
     change: "network connect",
     object: ({ params, body }) => `${body.workload}.${params.ref}`,
-    async handle({ node, connections, params, body }) {
-      return endpointView(node.catalog, await connections.connect(params.ref!, body))
+    async handle({ node, connections, caller, params, body }) {
+      const network = node.catalog.get("networks", params.ref!)
+      const admitHost = () => admit(caller, "full", "connecting the host")
+      return endpointView(node.catalog, await connections.connect(network, body, admitHost))
     },
   }),
   route({
@@ -121,13 +123,13 @@ export const networkRoutes: Route[] = [
     path: "/api/v1/networks/:ref/disconnect",
     operationId: "disconnectWorkload",
     summary: "Disconnect a running workload of this node from a network",
-    requirement: "full",
+    requirement: "write",
     body: z.strictObject({ workload: nameSchema }),
     answer: { status: 204 },
     change: "network disconnect",
     object: ({ params, body }) => `${body.workload}.${params.ref}`,
-    handle: ({ dataplane, connections, params, body }) =>
-      dataplane.closingPorts(() => connections.disconnect(params.ref!, body.workload)),
+    handle: ({ node, dataplane, connections, params, body }) =>
+      dataplane.closingPorts(() => connections.disconnect(node.catalog.get("networks", params.ref!), body.workload)),
   }),
 ]
 

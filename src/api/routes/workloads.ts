@@ -1,10 +1,10 @@
 /** `/api/v1/workloads`: the workloads of this node, for `ovl run`, `exec`, `ps`, `logs`, `stop` and `rm`. */
-import { basename } from "node:path"
 import { problemSchema } from "../../model/node.ts"
 import * as z from "zod"
 import type { LocalMember } from "../../agent/services.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"
+import type { WorkloadName } from "../../model/workload-name.ts"
 import { enterSpecSchema, runSpecSchema, type WorkloadView, workloadViewSchema } from "../../model/workload.ts"
 import { logStream } from "../log-stream.ts"
 import { type Route, route, flagSchema } from "../route.ts"
@@ -35,7 +35,7 @@ export const workloadRoutes: Route[] = [
     summary: "List this node's workloads",
     requirement: "read",
     answer: { status: 200, schema: z.array(workloadViewSchema) },
-    handle: async ({ workloads }) => workloads.list(),
+    handle: async ({ workloads, tenant }) => workloads.list(tenant),
   }),
   route({
     method: "POST",
@@ -47,31 +47,31 @@ export const workloadRoutes: Route[] = [
     answer: { status: 201, schema: runAnswerSchema },
     change: "run",
     object: ({ body, result }) => (result as { workload: WorkloadView } | null)?.workload.name ?? body.name ?? "",
-    handle: ({ workloads, body }) => workloads.run(body),
+    handle: ({ node, workloads, body }) => workloads.run(body, node.catalog.tenant),
   }),
   route({
     method: "DELETE",
     path: "/api/v1/workloads/:name",
     operationId: "removeWorkload",
     summary: "Remove a workload; with force, even if it is running",
-    requirement: "full",
+    requirement: "write",
     query: z.strictObject({ force: flagSchema }),
     answer: { status: 204 },
     change: "rm",
     handle: ({ node, dataplane, workloads, params, query }) =>
-      dataplane.closingPorts(() => withNodeHint(node, params.name!, () => workloads.remove(params.name!, query))),
+      dataplane.closingPorts(() => withNodeHint(node, params, (workload) => workloads.remove(workload, query))),
   }),
   route({
     method: "POST",
     path: "/api/v1/workloads/:name/stop",
     operationId: "stopWorkload",
     summary: "Stop a workload: SIGTERM, and SIGKILL after graceMs milliseconds",
-    requirement: "full",
+    requirement: "write",
     body: stopSchema,
     answer: { status: 204 },
     change: "stop",
     handle: ({ node, dataplane, workloads, params, body }) =>
-      dataplane.closingPorts(() => withNodeHint(node, params.name!, () => workloads.stop(params.name!, body))),
+      dataplane.closingPorts(() => withNodeHint(node, params, (workload) => workloads.stop(workload, body))),
   }),
   route({
     method: "POST",
@@ -82,7 +82,7 @@ export const workloadRoutes: Route[] = [
     body: startedSchema,
     answer: { status: 204 },
     change: "workload started",
-    handle: async ({ workloads, params, body }) => workloads.started(params.name!, body.pid),
+    handle: async ({ node, workloads, params, body }) => workloads.started(workloadIn(node, params), body.pid),
   }),
   route({
     method: "POST",
@@ -93,7 +93,7 @@ export const workloadRoutes: Route[] = [
     body: endedSchema,
     answer: { status: 204 },
     change: "workload ended",
-    handle: ({ workloads, params, body }) => workloads.ended(params.name!, body.exitCode),
+    handle: ({ node, workloads, params, body }) => workloads.ended(workloadIn(node, params), body.exitCode),
   }),
   route({
     method: "GET",
@@ -103,32 +103,40 @@ export const workloadRoutes: Route[] = [
     // The environment may contain secrets, so a reading token is not enough.
     requirement: "full",
     answer: { status: 200, schema: enterSpecSchema },
-    handle: ({ node, workloads, params }) => withNodeHint(node, params.name!, () => workloads.enter(params.name!)),
+    handle: ({ node, workloads, params }) => withNodeHint(node, params, (workload) => workloads.enter(workload)),
   }),
   route({
     method: "GET",
     path: "/api/v1/workloads/:name/logs",
     operationId: "getWorkloadLogs",
     summary: "Output of a workload, or its last `tail` lines; with follow, also further output until the workload ends",
-    requirement: "full",
+    requirement: "write",
     query: z.strictObject({ follow: flagSchema, tail: tailSchema }),
     answer: { status: 200, type: "text/plain" },
     async handle({ node, workloads, params, query, disableIdleTimeout, signal }) {
-      const path = await withNodeHint(node, params.name!, async () => workloads.logPath(params.name!))
+      const { path, isGrowing } = await withNodeHint(node, params, async (workload) => workloads.log(workload))
       disableIdleTimeout()
-      // The parameter may be an id.
-      const name = basename(path, ".log")
-      const running = () => workloads.list().some((w) => w.name === name && w.status === "running")
-      const body = logStream(path, { tail: query.tail, more: () => query.follow && running(), signal })
+      const body = logStream(path, { tail: query.tail, more: () => query.follow && isGrowing(), signal })
       return new Response(body, { headers: { "Content-Type": "text/plain; charset=utf-8" } })
     },
   }),
 ]
 
+type Params = Record<string, string>
+
+function workloadIn(node: LocalMember, params: Params): WorkloadName {
+  return { name: params.name!, tenant: node.catalog.tenant }
+}
+
 /** When the workload runs on another node, the error names that node, if it can be found out. */
-async function withNodeHint<T>(node: LocalMember, name: string, work: () => Promise<T>): Promise<T> {
+async function withNodeHint<T>(
+  node: LocalMember,
+  params: Params,
+  work: (workload: WorkloadName) => Promise<T>,
+): Promise<T> {
+  const name = params.name!
   try {
-    return await work()
+    return await work(workloadIn(node, params))
   } catch (error) {
     if (!(error instanceof OvlError) || error.code !== "workload_not_found") throw error
     const catalog = await node.completeCatalog(null).catch(() => node.catalog)

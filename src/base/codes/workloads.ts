@@ -94,6 +94,12 @@ export const WORKLOAD_CODES = {
     causes: "A second `ovl network connect`, or `ovl attach` with the same name.",
     remedy: "Nothing to do; `ovl endpoint ls` lists all endpoints.",
   },
+  tenant_differs: {
+    kinds: ["conflict"],
+    means: "The namespace or container is on a network of another tenant.",
+    causes: "An attach, or a runtime's connect, that would join the networks of two tenants.",
+    remedy: "Take it off its networks first, or use another namespace.",
+  },
   not_connected: {
     kinds: ["not_found"],
     means: "The workload is not on this network.",

@@ -3,6 +3,7 @@ import { DATA_DIR_OPTION } from "../daemon/options.ts"
 import { announceEnd, DRY_RUN_OPTION } from "../ended-objects.ts"
 import { requireRoot } from "../preconditions.ts"
 import { progressOf } from "../render/progress.ts"
+import { localName } from "../../model/workload-name.ts"
 
 export const down = defineCommand({
   path: ["down"],
@@ -48,7 +49,7 @@ async function workloadsToRestore(dataDir: string): Promise<string[]> {
   const { restorable } = await import("../../agent/workload/saved-workloads.ts")
   const { silentLog } = await import("../../base/log.ts")
   const restored = restorable(new SavedWorkloads(dataDir, silentLog).load(), () => undefined)
-  return restored.flatMap(({ name, status }) => (status === "running" ? [name] : [])).sort()
+  return restored.flatMap((record) => (record.status === "running" ? localName(record) : [])).sort()
 }
 
 /** The daemon and the workloads on this run directory, whether or not the daemon runs. Changes nothing. */

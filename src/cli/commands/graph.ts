@@ -1,6 +1,9 @@
 import type { NetworkView } from "../../model/network.ts"
 import { defineCommand } from "../command.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
+import { qualifiedName } from "../../model/name-rule.ts"
+import { localName } from "../../model/workload-name.ts"
+import { allTenantsOption } from "../tenant-option.ts"
 
 export const graph = defineCommand({
   path: ["graph"],
@@ -26,6 +29,7 @@ export const graph = defineCommand({
       format: "network",
       description: "Only this network and its workloads",
     },
+    ...allTenantsOption(["graph"]),
   },
   async run(context) {
     const { format, network } = context.options
@@ -34,7 +38,8 @@ export const graph = defineCommand({
     const one = network === undefined ? null : await client.get("networks", network)
     const [all, nodes] = await Promise.all([client.list("networks"), client.list("nodes")])
     const { graphOf } = await import("../render/graph.ts")
-    const drawn = graphOf(withNetwork(all, one), nodes, one?.name)
+    const named = (view: NetworkView) => (context.options["all-tenants"] ? withQualifiedNames(view) : view)
+    const drawn = graphOf(withNetwork(all, one).map(named), nodes, one ? named(one).name : undefined)
     const columns = context.io.stdoutIsTerminal ? context.io.stdoutColumns : Infinity
     const { asciiGraph } = await import("../render/graph.ts")
     const { dotGraph } = await import("../render/graph.ts")
@@ -49,4 +54,16 @@ export const graph = defineCommand({
 /** Adds a network that was created between the two requests. */
 function withNetwork(all: readonly NetworkView[], one: NetworkView | null): readonly NetworkView[] {
   return one === null || all.some(({ id }) => id === one.id) ? all : [...all, one]
+}
+
+/** `red.acme` and `web@acme`, so that the objects of different tenants stay apart. */
+function withQualifiedNames(view: NetworkView): NetworkView {
+  const name = qualifiedName(view)
+  const endpoints = view.endpoints.map((each) => {
+    const suffix = `.${view.name}`
+    const isFurther = each.name.endsWith(suffix)
+    const workload = localName({ ...each, name: isFurther ? each.name.slice(0, -suffix.length) : each.name })
+    return { ...each, name: isFurther ? `${workload}.${name}` : workload, network: name }
+  })
+  return { ...view, name, endpoints }
 }

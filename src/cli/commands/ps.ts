@@ -2,6 +2,8 @@ import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { defineCommand } from "../command.ts"
 import { relativeTime, shortId, table } from "../render/text.ts"
+import { TENANT_COLUMN } from "../resource-commands.ts"
+import { allTenantsOption } from "../tenant-option.ts"
 
 export const ps = defineCommand({
   path: ["ps"],
@@ -13,19 +15,21 @@ export const ps = defineCommand({
   ],
   options: {
     all: { kind: "flag", short: "a", commandLineOnly: true, hidden: true, description: "No effect: all are listed" },
+    ...allTenantsOption(["ps"]),
   },
   async run(context) {
     const workloads = await (await context.client()).workloads()
     context.writeResult(workloads, () => {
       if (context.settings.quiet) return workloads.map((workload) => `${workload.name}\n`).join("")
-      return workloadTable(workloads, context.now())
+      return workloadTable(workloads, context.now(), context.options["all-tenants"])
     })
   },
 })
 
-function workloadTable(workloads: readonly WorkloadView[], nowMs: number): string {
-  return table(
+function workloadTable(workloads: readonly WorkloadView[], nowMs: number, isOfAll: boolean): string {
+  return table<WorkloadView>(
     [
+      ...(isOfAll ? [TENANT_COLUMN] : []),
       { title: "WORKLOAD ID", text: (workload) => shortId(workload.id) },
       { title: "NAME", text: (workload) => workload.name },
       { title: "NETWORKS", text: (workload) => workload.networks.join(",") },

@@ -1,6 +1,7 @@
 /** The internal command that the shells' completion scripts call: takes the words of the line, prints candidates. */
 import { COMMANDS } from "../all-commands.ts"
 import type { Client } from "../../client/client.ts"
+import { tenantOf } from "../../model/name-rule.ts"
 import { configKeys, loadConfiguration } from "../parse/config-file.ts"
 import type { Runtime } from "../context.ts"
 import { daemonAddress } from "../daemon-address.ts"
@@ -14,7 +15,8 @@ import { complete, type LabHost } from "./complete.ts"
 /** Resolves to exit status 0. */
 export async function completionProgram(words: readonly string[], runtime: Runtime): Promise<number> {
   const sources = (labHost: LabHost | null): LiveSources => ({
-    client: () => (labHost === null ? clientOf(words, runtime) : clientOfLabHost(labHost)),
+    client: () =>
+      labHost === null ? clientOf(words, runtime) : clientOfLabHost(labHost, words.slice(words.indexOf("--") + 1, -1)),
     sleep: runtime.sleep,
     labs: labsHere,
   })
@@ -23,7 +25,7 @@ export async function completionProgram(words: readonly string[], runtime: Runti
   return 0
 }
 
-/** The client for the daemon chosen by the line, the environment or the configuration file. */
+/** The client for the daemon and the tenant chosen by the line, the environment or the configuration file. */
 async function clientOf(words: readonly string[], runtime: Runtime): Promise<Client> {
   const { env } = runtime.io
   const globals = globalsIn(words.slice(0, -1))
@@ -31,14 +33,16 @@ async function clientOf(words: readonly string[], runtime: Runtime): Promise<Cli
   const configuration = await loadConfiguration(config as string, async () => configKeys(COMMANDS))
   const options = resolveOptions(GLOBAL_OPTIONS, null, globals, env, configuration)
   // Standard input is the user's terminal.
-  return runtime.openClient(await daemonAddress({ ...runtime.io, readStdin: () => new Uint8Array() }, options))
+  const address = await daemonAddress({ ...runtime.io, readStdin: () => new Uint8Array() }, options)
+  return runtime.openClient({ ...address, tenant: options.values.tenant as string | undefined })
 }
 
-async function clientOfLabHost({ host, lab }: LabHost): Promise<Client> {
+async function clientOfLabHost({ host, lab }: LabHost, words: readonly string[]): Promise<Client> {
   const { clientOf: daemonOf } = await import("../../lab/host/daemon.ts")
   const { resolveLabName } = await import("../../lab/list.ts")
   const { LabPaths } = await import("../../lab/paths.ts")
-  return daemonOf(new LabPaths(resolveLabName(lab)), host)
+  const { values } = resolveOptions({ tenant: GLOBAL_OPTIONS.tenant }, null, globalsIn(words), {}, new Map())
+  return daemonOf(new LabPaths(resolveLabName(lab)), host).of(tenantOf(values))
 }
 
 /** The global options in the line. Ignores everything else. */

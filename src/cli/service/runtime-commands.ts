@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
+import { ALL_TENANTS } from "../../model/name-rule.ts"
 import type { ChangedFile } from "../../plugins/containers/network-files.ts"
 import { needsCni, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
 import type { Context } from "../context.ts"
@@ -61,10 +62,13 @@ function report(context: RuntimeContext, files: ChangedFile[], dryRun: boolean):
 
 async function networksOrNull(context: RuntimeContext) {
   const client = await context.client()
-  return client.list("networks").catch((error) => {
-    if (error instanceof OvlError && error.code === "no_daemon") return null
-    throw error
-  })
+  return client
+    .of(ALL_TENANTS)
+    .list("networks")
+    .catch((error) => {
+      if (error instanceof OvlError && error.code === "no_daemon") return null
+      throw error
+    })
 }
 
 /** The installed program, so that the link survives an upgrade; otherwise the running one. */

@@ -6,6 +6,7 @@ import { ADDRESS_BITS, formatSubnet, parseIp, type Subnet, subnetsOverlap } from
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { HostFacts } from "../../model/observed.ts"
+import { qualifiedName } from "../../model/tenant.ts"
 import { CATCH_ALL_PREFIX_MAX, chooseEgressAddress } from "../../overlay/egress-ipv4.ts"
 import { type Check, failed, type Finding, ok, warning } from "../check.ts"
 
@@ -52,14 +53,14 @@ export function networkClashes(facts: Pick<HostFacts, "routes">, networks: reado
     const subnet = device === EGRESS_BRIDGE_NAME ? null : subnetOf(dst)
     return subnet ? [{ subnet, device }] : []
   })
-  return networks.flatMap(({ name, subnets, internal }) =>
+  return networks.flatMap(({ name, tenant, subnets, internal }) =>
     subnets.flatMap(({ subnet }) => {
       const own = subnetOf(subnet)
       const clash = internal ? undefined : hosts.find((host) => own !== null && subnetsOverlap(own, host.subnet))
       if (clash === undefined) return []
       return [
         warning(
-          `network ${name} (${subnet}) overlaps this host's route ${formatSubnet(clash.subnet)} dev ${clash.device}`,
+          `network ${qualifiedName({ name, tenant })} (${subnet}) overlaps this host's route ${formatSubnet(clash.subnet)} dev ${clash.device}`,
           "its workloads cannot reach the destinations of that route: create the network with another --subnet",
           "routes: networks",
         ),

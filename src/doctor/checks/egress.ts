@@ -12,6 +12,8 @@ import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { EndpointView } from "../../model/endpoint.ts"
 import { USER_CHAIN } from "../../model/firewall.ts"
 import type { HostFacts } from "../../model/observed.ts"
+import { qualifiedName } from "../../model/tenant.ts"
+import { localName } from "../../model/workload-name.ts"
 import { type Check, type Finding, failed, ok, warning } from "../check.ts"
 import type { DaemonAnswers, DoctorContext } from "../context.ts"
 
@@ -38,7 +40,7 @@ export const egress: Check = {
     // Nothing to test without a workload or a destination.
     if (!workload || !to || !device) return []
     const left = await sendTestPacket(workload, to, device)
-    const words = `a packet from ${workload.name} to ${to}`
+    const words = `a packet from ${localName(workload)} to ${to}`
     if (left === "translated") return [ok(`${words} leaves through ${device} with this host's address`)]
     if (left === "bare")
       return [
@@ -74,8 +76,10 @@ export function destination(
   { routes }: Pick<HostFacts, "routes">,
   { netns }: Pick<EndpointView, "netns">,
 ): string | undefined {
-  const names = endpoints.filter((each) => each.netns === netns).map((each) => each.network)
-  const own = networks.filter(({ name }) => names.includes(name)).flatMap(({ subnets }) => subnets)
+  const names = endpoints
+    .filter((each) => each.netns === netns)
+    .map(({ network, tenant }) => qualifiedName({ name: network, tenant }))
+  const own = networks.filter((each) => names.includes(qualifiedName(each))).flatMap(({ subnets }) => subnets)
   const others = nodes
     .filter(
       ({ id, state, address, nat }) => id !== status.node.id && !nat && state === "alive" && familyOf(address) === 4,

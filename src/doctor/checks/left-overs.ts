@@ -5,6 +5,7 @@ import { loadRecords } from "../../agent/workload/record.ts"
 import { OvlError } from "../../base/errors.ts"
 import { removeHostState } from "../../daemon/cleanup.ts"
 import { processesIn } from "../../linux/namespaces.ts"
+import { localName } from "../../model/workload-name.ts"
 import { type Check, type Finding, ok, warning } from "../check.ts"
 import type { DoctorContext } from "../context.ts"
 
@@ -47,7 +48,7 @@ function leftOversOf({ kernel, options }: DoctorContext): string[] {
 function runningWorkloads(runDir: string): string[] {
   return loadRecords(runDir)
     .filter(({ netns }) => processesIn(netns).length > 0)
-    .map(({ name }) => name)
+    .map(localName)
 }
 
 /**

@@ -11,6 +11,7 @@ import { CHAIN_PREFIX, USER_CHAIN } from "../../model/firewall.ts"
 import { isIpv6Only, type PortMapping } from "../../model/port-mapping.ts"
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
 import { pairAddress, transitOf } from "../../model/services/transit.ts"
+import { localName } from "../../model/workload-name.ts"
 import { type Check, type Finding, failed, ok, skipped, warning } from "../check.ts"
 import type { DaemonAnswers } from "../context.ts"
 import { outputOf } from "../host-programs.ts"
@@ -65,9 +66,14 @@ export const publishedPorts: Check = {
 }
 
 function portsOfWorkloads({ endpoints, status }: DaemonAnswers) {
-  return endpoints.flatMap(({ node, name, egress, ports }) =>
+  return endpoints.flatMap(({ node, name, tenant, egress, ports }) =>
     node === status.node.name && egress
-      ? ports.map((mapping) => ({ name, mapping, out: EGRESS_BRIDGE_NAME, to: bareIp(egress.ip) }))
+      ? ports.map((mapping) => ({
+          name: localName({ name, tenant }),
+          mapping,
+          out: EGRESS_BRIDGE_NAME,
+          to: bareIp(egress.ip),
+        }))
       : [],
   )
 }
@@ -79,7 +85,11 @@ function portsOfServices({ services, networks }: DaemonAnswers) {
       networks.find((each) => each.name === network && each.tenant === tenant) ?? { secure: false },
     )
     const way = { out: transit.device, to: pairAddress(transit, 4, 0, 0) }
-    return publish.map((each) => ({ name: `service ${name}`, mapping: { ...each, port: each.hostPort }, ...way }))
+    return publish.map((each) => ({
+      name: `service ${localName({ name, tenant })}`,
+      mapping: { ...each, port: each.hostPort },
+      ...way,
+    }))
   })
 }
 

@@ -9,7 +9,7 @@ import type { Catalog } from "../catalog.ts"
 import type { EndpointRecord } from "../endpoint.ts"
 import type { Labels } from "../labels.ts"
 import { checkName, foldName } from "../name-rule.ts"
-import type { NetworkRecord } from "../network.ts"
+import { namesOfNetwork, type NetworkRecord } from "../network.ts"
 import { labelSelectorText } from "./selector.ts"
 import type { ServiceRecord, ServiceUpdate } from "./service.ts"
 import { CHECK_INTERVAL_DEFAULT_MS, checkText, newSettings, serviceInvalid } from "./settings.ts"
@@ -29,11 +29,16 @@ export function hasServiceLabels(labels: Labels | undefined): boolean {
 }
 
 /** The labels of a workload's endpoint on this network. Compose's network `front` is called `<project>_front`. */
-export function withMembership(labels: Labels, network: string, defaultName: string): Labels {
+export function withMembership(
+  labels: Labels,
+  network: Pick<NetworkRecord, "name" | "tenant"> | undefined,
+  defaultName: string,
+): Labels {
   if (!hasServiceLabels(labels)) return labels
   const { [MEMBERSHIP_LABEL]: former, ...others } = labels
   const chosen = listOf(labels, "network").map(foldName)
-  const isChosen = chosen.length === 0 || chosen.some((each) => `_${foldName(network)}`.endsWith(`_${each}`))
+  const names = network ? namesOfNetwork(network) : []
+  const isChosen = chosen.length === 0 || chosen.some((each) => names.some((own) => `_${own}`.endsWith(`_${each}`)))
   const name = labels[`${PREFIX}name`] ?? former ?? defaultName
   return isChosen ? { ...others, [MEMBERSHIP_LABEL]: foldName(name) } : others
 }
@@ -81,9 +86,9 @@ export function requestOfLabels(catalog: Catalog, member: EndpointRecord): Servi
  * A workload on several networks has a service on each. The first by name that is not internal gets the published ports,
  * and an address goes to the network that has it. What no network can take goes to all, which refuse it.
  */
-function shareOfNetwork(catalog: Catalog, { nodeId, workload, networkId, labels = {} }: EndpointRecord) {
+function shareOfNetwork(catalog: Catalog, { nodeId, workload, tenant, networkId, labels = {} }: EndpointRecord) {
   const networks = catalog
-    .endpointsOfWorkloadOn(nodeId, workload)
+    .endpointsOfWorkloadOn(nodeId, workload, tenant)
     .filter((each) => each.labels?.[MEMBERSHIP_LABEL] === labels[MEMBERSHIP_LABEL])
     .flatMap((each) => catalog.networks.get(each.networkId) ?? [])
     .sort((a, b) => (a.name < b.name ? -1 : 1))

@@ -45,10 +45,14 @@ export function selects(selector: Selector, endpoint: Selectable): boolean {
 export function selectEndpoints(catalog: Catalog, networkId: string, selector: Selector): EndpointRecord[] {
   if (selector.kind === "any" || selector.kind === "addresses")
     return [...catalog.endpointsOf(networkId)].filter((each) => selects(selector, each))
+  const tenant = catalog.networks.get(networkId)?.tenant
   const found =
     selector.kind === "label"
       ? catalog.endpointsOfLabel(labelSelectorText(selector.key, selector.value))
-      : new Set([...catalog.endpointsOfWorkload(selector.name), ...catalog.endpointsOfAlias(selector.name)])
+      : new Set([
+          ...catalog.endpointsOfWorkload(selector.name, tenant),
+          ...catalog.endpointsOfAlias(selector.name, tenant),
+        ])
   return [...found].filter((each) => each.networkId === networkId)
 }
 

@@ -9,6 +9,7 @@ import type { Labels } from "../../model/labels.ts"
 import type { Problem } from "../../model/node.ts"
 import { hasServiceLabels, isServiceLabel, MEMBERSHIP_LABEL, withMembership } from "../../model/services/from-labels.ts"
 import { labelSelectorText, parseSelector } from "../../model/services/selector.ts"
+import { problemOfTenant } from "../../model/tenant.ts"
 import type { DockerContainer } from "../docker/docker-api.ts"
 
 /** A new selector is acknowledged after this time, also if Docker or the leader has not answered. */
@@ -108,7 +109,7 @@ export class ContainerLabels {
     const isOfCompose = all[COMPOSE_ONE_OFF] === "False" && imageLabels?.[COMPOSE_HASH] !== all[COMPOSE_HASH]
     // If the image is gone, the name stays as it is.
     const name = (imageLabels !== null ? isOfCompose && all[COMPOSE_SERVICE] : stored?.[MEMBERSHIP_LABEL]) || Name
-    const labels = withMembership({ ...kept, ...given }, this.#o.catalog.nameOf("networks", networkId), name)
+    const labels = withMembership({ ...kept, ...given }, this.#o.catalog.networks.get(networkId), name)
     return {
       ...(Object.keys(labels).length > 0 && { labels }),
       ...(State.Health?.Status === "starting" && { starting: true }),
@@ -132,9 +133,10 @@ export class ContainerLabels {
 
   problems(): Problem[] {
     return [...this.#omitted].map(([id, { keys, hint }]) => {
-      const [name, first] = [this.#o.catalog.endpoints.get(id)?.name, JSON.stringify(keys[0]!.slice(0, 100))]
+      const { name, tenant } = this.#o.catalog.endpoints.get(id) ?? {}
+      const first = JSON.stringify(keys[0]!.slice(0, 100))
       const message = `endpoint ${name}: ${keys.length} of its container's labels are not stored, such as ${first}`
-      return { code: "labels_omitted", message, hint, level: "warning" }
+      return problemOfTenant({ code: "labels_omitted", message, hint, level: "warning" }, tenant)
     })
   }
 }

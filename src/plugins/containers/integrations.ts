@@ -8,6 +8,7 @@ import type { DescribedNetwork, NetworkFiles } from "./network-files.ts"
 import { ignoredOptions, optionProblem } from "./options/option-checks.ts"
 import { DNS_ADD } from "./options/option-table.ts"
 import { parseJson, parseJsonOrNull } from "../../base/json.ts"
+import { qualifiedName } from "../../model/name-rule.ts"
 
 /** Runtimes take the first file of the directory for their default network: the host's own files must sort before. */
 const PREFIX = "99-ovl-"
@@ -19,7 +20,8 @@ export const CNI_FILES: NetworkFiles = {
   link: "/opt/cni/bin/ovl",
   directory: "/etc/cni/net.d",
   nameOf: (network) => `${PREFIX}${network}.conflist`,
-  textOf({ name }, socket) {
+  textOf(network, socket) {
+    const name = qualifiedName(network)
     const capabilities = { ips: true, mac: true, portMappings: true, dns: true, aliases: true, bandwidth: true }
     const plugin = { type: "ovl", network: name, ...(socket === undefined ? {} : { socket }), capabilities }
     // Runtimes that do not know `cniVersions` are too old for 1.1.0.
@@ -32,10 +34,10 @@ export const CNI_FILES: NetworkFiles = {
 const DRIVER = "ovl"
 
 /** The address management of Podman is off: it would give out the same addresses on each host. */
-export function podmanNetwork({ id, name, subnets, internal, labels, created }: DescribedNetwork) {
+export function podmanNetwork({ id, name, tenant, subnets, internal, labels, created }: DescribedNetwork) {
   const routes = routesOf({ labels })
   return {
-    name,
+    name: qualifiedName({ name, tenant }),
     id,
     driver: DRIVER,
     created,
@@ -67,7 +69,8 @@ export const PODMAN_FILES: NetworkFiles = {
     const file = { ...podmanNetwork(network), options, network_dns_servers: addedNameServers(present) }
     return `${JSON.stringify(file, null, 2)}\n`
   },
-  problemsOf({ name }, text) {
+  problemsOf(network, text) {
+    const name = qualifiedName(network)
     const servers = addedNameServers(text)?.join(",")
     return (servers ? ignoredOptions("podmanNetwork", { [DNS_ADD]: servers }, {}) : []).map((ignored) => ({
       ...optionProblem(`network ${name}`, ignored),

@@ -13,10 +13,14 @@ import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import { DEFAULT_SOCKET } from "./plugin-program.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
+import { problemOfTenant, qualifiedName } from "../../model/tenant.ts"
 
 const FILE_MODE = 0o644
 
-export type DescribedNetwork = Pick<NetworkRecord, "id" | "name" | "subnets" | "internal" | "labels" | "created">
+export type DescribedNetwork = Pick<
+  NetworkRecord,
+  "id" | "name" | "tenant" | "subnets" | "internal" | "labels" | "created"
+>
 
 export interface NetworkFiles {
   runtime: "cni" | "podman"
@@ -62,7 +66,7 @@ export function syncNetworkFiles(
   const present = new Map(namesIn(directory).map((name) => [name, readFileSync(join(directory, name), "utf8")]))
   const wanted = new Map(
     [...networks].map((network) => {
-      const name = files.nameOf(network.name)
+      const name = files.nameOf(qualifiedName(network))
       return [name, files.textOf(network, other, present.get(name))]
     }),
   )
@@ -84,8 +88,8 @@ export function fileProblems(files: NetworkFiles, networks: Iterable<DescribedNe
   const { problemsOf } = files
   if (!problemsOf) return []
   return [...networks].flatMap((network) => {
-    const path = join(root, files.directory, files.nameOf(network.name))
-    return problemsOf(network, readTextIfExists(path) ?? "")
+    const path = join(root, files.directory, files.nameOf(qualifiedName(network)))
+    return problemsOf(network, readTextIfExists(path) ?? "").map((each) => problemOfTenant(each, network.tenant))
   })
 }
 

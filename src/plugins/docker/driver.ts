@@ -5,6 +5,7 @@ import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import type { HostFacts } from "../../model/observed.ts"
+import { problemOfTenant, qualifiedName } from "../../model/tenant.ts"
 import type { DockerEvent, DockerNetwork, ListedContainer } from "./docker-api.ts"
 import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import { GWBRIDGE, type PluginContext, PROGRAM } from "./host.ts"
@@ -202,8 +203,13 @@ function disconnectedContainers(
     if (attachment && (attachment.NetworkID === "" || state.networks.get(attachment.NetworkID) === successor.id))
       return []
     const steps = attachment ? ["disconnect", "connect"] : ["connect"]
-    const accept = steps.map((step) => `docker network ${step} ${successor.name} ${id.slice(0, 12)}`).join(" && ")
-    return problemOf(networkNotSecure(`container ${workload}`, successor.name, accept))
+    const accept = steps
+      .map((step) => `docker network ${step} ${qualifiedName(successor)} ${id.slice(0, 12)}`)
+      .join(" && ")
+    return problemOfTenant(
+      problemOf(networkNotSecure(`container ${workload}`, successor.name, accept)),
+      successor.tenant,
+    )
   })
 }
 
@@ -214,10 +220,9 @@ function gwbridgeOverlaps(networks: Iterable<NetworkRecord>, { routes }: HostFac
   const overlaps = ({ subnet }: { subnet: string }) => subnetsOverlap(parseSubnet(subnet), parseSubnet(route.dst))
   return [...networks]
     .filter(({ internal, subnets }) => !internal && subnets.some(overlaps))
-    .map(({ name }) => ({
-      code: "docker_gwbridge_overlap",
-      message: `network ${name} overlaps ${GWBRIDGE} (${route.dst}): Docker's containers on this host cannot use it`,
-      hint: `create ${name} again with another --subnet`,
-      level: "warning",
-    }))
+    .map(({ name, tenant }) => {
+      const message = `network ${name} overlaps ${GWBRIDGE} (${route.dst}): Docker's containers on this host cannot use it`
+      const hint = `create ${name} again with another --subnet`
+      return problemOfTenant({ code: "docker_gwbridge_overlap", message, hint, level: "warning" }, tenant)
+    })
 }

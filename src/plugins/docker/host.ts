@@ -18,7 +18,7 @@ export interface PluginHost {
   node: Pick<LocalMember, "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision" | "catchUp">
   endpoints: Pick<
     EndpointManager,
-    "createPlaced" | "recordPlacement" | "recordReturn" | "rename" | "detach" | "allocator"
+    "createPlaced" | "recordPlacement" | "recordReturn" | "rename" | "detach" | "allocator" | "hasOtherTenant"
   >
   former: FormerAddresses
   contact: Pick<LeaderContact, "isUp" | "isOutage">

@@ -5,7 +5,7 @@
  */
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
-import { nextFreeIfname, resolveNamespace } from "../../agent/endpoints/target-namespace.ts"
+import { nextFreeIfname, resolveNamespace, tenantDiffers } from "../../agent/endpoints/target-namespace.ts"
 import type { LocalMember } from "../../agent/services.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
@@ -32,7 +32,7 @@ const ASK_PAUSE_MAX_MS = 5_000
 
 export interface FollowedContainersOptions {
   node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision">
-  endpoints: Pick<EndpointManager, "attach" | "detach">
+  endpoints: Pick<EndpointManager, "attach" | "detach" | "hasOtherTenant">
   dataplane: Pick<DataPlane, "presence" | "reconcile" | "deferredReconcile">
   kernel: Pick<Kernel, "identify" | "observeWorkload">
   containerLabels: Pick<ContainerLabels, "fit" | "onNewSelector">
@@ -207,11 +207,13 @@ export class FollowedContainers {
       .some((other) => other.networkId === networkId && other.owner?.containerId === found.id)
   }
 
-  async #moveInto({ id, networkId, ifname, workload }: EndpointRecord, pid: number): Promise<void> {
+  async #moveInto({ id, networkId, ifname, workload, tenant }: EndpointRecord, pid: number): Promise<void> {
     const { kernel, node } = this.#o
     const namespace = resolveNamespace({ network: networkId, pid }, kernel)
+    const network = node.catalog.get("networks", networkId)
+    if (this.#o.endpoints.hasOtherTenant(namespace.path, network)) throw tenantDiffers(workload, network)
     const taken = kernel.observeWorkload(namespace.path)?.interfaces ?? []
-    const workloadIfnames = [...node.catalog.endpointsOfWorkload(workload)].map((each) => each.ifname)
+    const workloadIfnames = [...node.catalog.endpointsOfWorkload(workload, tenant)].map((each) => each.ifname)
     const free = taken.includes(ifname) ? nextFreeIfname([...taken, ...workloadIfnames]) : ifname
     await this.#update({ id, netns: namespace.path, netnsId: namespace.id, ifname: free, state: "up" })
   }

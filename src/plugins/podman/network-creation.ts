@@ -15,6 +15,7 @@ import {
 } from "../../model/addresses/ip.ts"
 import { chooseGateway } from "../../model/addresses/network-subnets.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
+import { commandIn, qualifiedName } from "../../model/tenant.ts"
 import type { ContainerHost } from "../containers/container-attachments.ts"
 import { podmanNetwork } from "../containers/integrations.ts"
 import { checkEncryption, specOfOptions } from "../containers/network-options.ts"
@@ -26,6 +27,7 @@ import {
   OPTION_LABELS,
   optionsInLabels,
 } from "../containers/options/option-checks.ts"
+import { splitNetworkName } from "../containers/runtime-names.ts"
 import { routeSchema, routeText, type StaticRoute } from "./routes.ts"
 
 const textsSchema = z.record(z.string(), z.string()).nullish()
@@ -60,11 +62,11 @@ export async function createNetwork({ node }: Pick<ContainerHost, "node">, wante
   const spec = specOf(wanted)
   if (!node.catalog.findNetwork(wanted.name)) await node.catchUp()
   let network = node.catalog.findNetwork(wanted.name)
-  if (network?.name === wanted.name) {
+  if (network && qualifiedName(network) === wanted.name) {
     checkEncryption(wanted.options ?? {}, network)
     checkFits(spec, network)
   } else {
-    const created = await node.cluster.createNetwork(spec)
+    const created = await node.cluster.createNetwork({ ...spec, ...splitNetworkName(node.catalog, spec.name) })
     await node.waitForRevision(created.revision)
     network = created.network
   }
@@ -90,9 +92,9 @@ function checkFits(spec: NetworkSpec, network: NetworkRecord): void {
       "-o": (["mtu", "vni", "multicast", "allowSpoof"] as const).every(fits),
     }).find(([, isSame]) => !isSame) ?? []
   if (option === undefined) return
-  throw new OvlError("network_name_taken", `network ${network.name}: exists in the cluster and differs in ${option}`, {
+  throw new OvlError("network_name_taken", `network ${spec.name}: exists in the cluster and differs in ${option}`, {
     kind: "conflict",
-    hint: `remove it first: ovl network rm ${network.name}`,
+    hint: `remove it first: ${commandIn(network.tenant, `network rm ${network.name}`)}`,
   })
 }
 

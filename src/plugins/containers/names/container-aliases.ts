@@ -6,6 +6,7 @@ import { CONTAINER_ALIASES_MAX, DOMAIN_NAME_MAX_CHARS } from "../../../model/end
 import { FEATURES, nodesWithout } from "../../../model/features.ts"
 import { NAME_MAX_CHARS } from "../../../model/name-rule.ts"
 import type { Problem } from "../../../model/node.ts"
+import { problemOfTenant } from "../../../model/tenant.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../../model/workload.ts"
 import { ContainerFiles } from "./container-files.ts"
 
@@ -57,7 +58,8 @@ export class ContainerAliases {
       const endpoint = this.#catalog.endpoints.get(id)
       if (!endpoint) return []
       const message = `endpoint ${endpoint.name}: ovl does not resolve ${count} of its aliases, such as ${JSON.stringify(first)}`
-      return { code: "aliases_omitted", message, hint: hadOldNodes ? OLD_LIMITS : LIMITS, level: "warning" }
+      const hint = hadOldNodes ? OLD_LIMITS : LIMITS
+      return problemOfTenant({ code: "aliases_omitted", message, hint, level: "warning" }, endpoint.tenant)
     })
   }
 

@@ -2,6 +2,7 @@
 import { OvlError } from "../../../base/errors.ts"
 import type { NetworkRecord } from "../../../model/network.ts"
 import type { Problem } from "../../../model/node.ts"
+import { problemOfTenant } from "../../../model/tenant.ts"
 import { type NetworkSettings, OPTION_TABLE, type OptionRow } from "./option-table.ts"
 
 /** Values by the names of the table. The value of a flag is empty. */
@@ -93,5 +94,5 @@ export function networkOptionProblems(runtime: "docker" | "podman", network: Net
   const prefixes = runtime === "docker" ? [OPTION_LABELS.driver, OPTION_LABELS.docker] : [OPTION_LABELS.podman]
   return prefixes
     .flatMap((prefix) => ignoredOptions(`${runtime}Network`, optionsInLabels(prefix, network.labels), network))
-    .map((ignored) => optionProblem(`network ${network.name}`, ignored))
+    .map((ignored) => problemOfTenant(optionProblem(`network ${network.name}`, ignored), network.tenant))
 }

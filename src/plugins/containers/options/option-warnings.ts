@@ -9,6 +9,7 @@ import { readTextIfExists, writeFileAtomic } from "../../../agent/host/atomic-fi
 import { messageOf } from "../../../base/errors.ts"
 import { parseJson } from "../../../base/json.ts"
 import type { Problem } from "../../../model/node.ts"
+import { problemOfTenant } from "../../../model/tenant.ts"
 import { type IgnoredOption, networkOptionProblems, optionProblem } from "./option-checks.ts"
 
 /** In the data directory. */
@@ -62,8 +63,10 @@ export class OptionWarnings {
       const networks = [...catalog.networks.values()].filter(({ id }) => isHere || used.has(id))
       return networks.flatMap((network) => networkOptionProblems(runtime, network))
     })
-    const ofContainers = own.flatMap(({ id, name }) =>
-      (this.#byEndpoint.get(id) ?? []).map((ignored) => optionProblem(`container ${name}`, ignored)),
+    const ofContainers = own.flatMap(({ id, name, tenant }) =>
+      (this.#byEndpoint.get(id) ?? []).map((ignored) =>
+        problemOfTenant(optionProblem(`container ${name}`, ignored), tenant),
+      ),
     )
     return [...ofNetworks, ...ofContainers]
   }

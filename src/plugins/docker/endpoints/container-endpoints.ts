@@ -3,6 +3,7 @@
  * it calls Leave, deletes the endpoint and releases the address. After a crash any of these calls may be missing.
  */
 import type { PlacedEndpoint } from "../../../agent/endpoints/endpoint-creator.ts"
+import { tenantDiffers } from "../../../agent/endpoints/target-namespace.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../../base/errors.ts"
 import { bareIp, canonicalIp, type Family } from "../../../model/addresses/ip.ts"
 import { kindOf } from "../../../model/endpoint-kind.ts"
@@ -104,7 +105,7 @@ export class ContainerEndpoints {
     return endpoint
   }
 
-  /** Errors: endpoint_not_found. */
+  /** Errors: endpoint_not_found, tenant_differs. */
   join(dockerEndpoint: string, sandbox: string): EndpointRecord {
     const endpoint = this.#endpointOf(dockerEndpoint)
     if (!endpoint)
@@ -112,9 +113,20 @@ export class ContainerEndpoints {
         kind: "not_found",
         hint: "start the container again",
       })
+    this.#requireOneTenant(endpoint, sandbox)
     this.#setSandbox(dockerEndpoint, sandbox)
     void this.records.record(dockerEndpoint, null)
     return endpoint
+  }
+
+  /** The namespace of a container that starts does not exist yet. One that runs may have endpoints of `ovl attach`. */
+  #requireOneTenant({ networkId, tenant }: EndpointRecord, sandbox: string): void {
+    const network = this.#c.node.catalog.get("networks", networkId)
+    if (
+      this.inSandbox(sandbox).some((each) => each.tenant !== tenant) ||
+      this.#c.endpoints.hasOtherTenant(sandbox, network)
+    )
+      throw tenantDiffers("the container", network)
   }
 
   inSandbox(sandbox: string): EndpointRecord[] {

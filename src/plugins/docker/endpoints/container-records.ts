@@ -119,10 +119,11 @@ export class ContainerRecords {
   }
 
   /** The cluster would merge two workloads of one node that have the same name. */
-  #isTaken(workload: string, { sandbox }: Binding): boolean {
+  #isTaken(workload: string, { id: own, sandbox }: Binding): boolean {
     const { node, state } = this.#c
     const isOwn = (id: string) => state.bindings.values().some((each) => each.id === id && each.sandbox === sandbox)
-    return [...node.catalog.endpointsOfWorkload(workload)].some(({ id }) => !isOwn(id))
+    const tenant = node.catalog.endpoints.get(own)?.tenant
+    return [...node.catalog.endpointsOfWorkload(workload, tenant)].some(({ id }) => !isOwn(id))
   }
 }
 

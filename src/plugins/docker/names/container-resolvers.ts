@@ -10,6 +10,7 @@ import { tryOr } from "../../../base/errors.ts"
 import { lastAddress, type Query } from "../../../dns/message.ts"
 import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
 import type { Problem } from "../../../model/node.ts"
+import { qualifiedName } from "../../../model/tenant.ts"
 import { ContainerListeners, type ContainerQuery, LISTENER_HINT } from "../../containers/names/container-listeners.ts"
 import type { PluginContext } from "../host.ts"
 import { LocalContainers } from "./local-containers.ts"
@@ -102,9 +103,9 @@ export class ContainerResolvers {
     const added = dockerNetworks.flatMap((dockerNetwork) => {
       const record = this.#recordOf(dockerNetwork)
       if (!record || current.some((each) => each.dockerNetwork === dockerNetwork)) return []
-      const { name: network, internal, subnets } = record
+      const { internal, subnets } = record
       const gateways = new Set(subnets.map(({ subnet }) => subnet.includes(":"))).size
-      return { dockerNetwork, network, internal, gateways, priority: 0, links: new Map() }
+      return { dockerNetwork, network: qualifiedName(record), internal, gateways, priority: 0, links: new Map() }
     })
     return added.length === 0 ? current : inLookupOrder([...current, ...added])
   }

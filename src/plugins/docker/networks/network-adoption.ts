@@ -22,6 +22,8 @@ import { checkSameSettings } from "./network-differences.ts"
 import { NETWORK_OPTION, requireGateway, specOf } from "./network-spec.ts"
 import { notFound } from "../../../model/lookup.ts"
 import { validateSubnets } from "../../../model/addresses/network-subnets.ts"
+import { qualifiedName } from "../../../model/tenant.ts"
+import { splitNetworkName } from "../../containers/runtime-names.ts"
 
 const NETWORK_ID = /^[0-9a-f]{64}$/
 
@@ -92,13 +94,15 @@ export class NetworkAdoption {
     if (secure) this.#c.tunnel?.requireWireguard("-o encrypted")
     checkMtuFits(mtu, catalog.nodes.values(), secure)
     const owner = catalog.networks.values().find((each) => each.vni === vni)
-    if (owner) throw new OvlError("vni_taken", `VNI ${vni}: in use by network ${owner.name}`, { kind: "conflict" })
+    if (owner)
+      throw new OvlError("vni_taken", `VNI ${vni}: in use by network ${qualifiedName(owner)}`, { kind: "conflict" })
   }
 
   /** Checks what `check` could not see: name and labels. Errors: name_invalid, labels_invalid, network_name_taken. */
   checkShown(network: DockerNetwork): void {
-    checkNetworkSpec(specOf(network, this.chosenFor(network.Id)))
-    const other = this.#c.node.catalog.findNetwork(network.Name)?.name ?? network.Name
+    const { catalog } = this.#c.node
+    checkNetworkSpec({ ...specOf(network, this.chosenFor(network.Id)), ...splitNetworkName(catalog, network.Name) })
+    const other = qualifiedName(catalog.findNetwork(network.Name) ?? { name: network.Name })
     if (other !== network.Name && foldName(other) === foldName(network.Name)) throw networkNameTaken(network.Name)
   }
 
@@ -132,7 +136,11 @@ export class NetworkAdoption {
     // Read now: a replacement removes Docker's network meanwhile.
     const chosen = this.chosenFor(network.Id)
     try {
-      const spec = { ...this.#specOf(network), name, ...(wasSecure && { secure: true }) }
+      const spec = {
+        ...this.#specOf(network),
+        ...splitNetworkName(node.catalog, name),
+        ...(wasSecure && { secure: true }),
+      }
       const created = await node.cluster.createNetwork(spec)
       await node.waitForRevision(created.revision)
       return created.network
@@ -140,7 +148,7 @@ export class NetworkAdoption {
       if (asOvlError(error).code !== "network_name_taken") throw error
       // Another host has created it at the same time, or has kept it from being removed.
       const existing = (await node.completeCatalog(null)).findNetwork(name)
-      if (existing?.name !== name) throw error
+      if (!existing || qualifiedName(existing) !== name) throw error
       if (wasSecure && !existing.secure)
         throw networkNotSecure(`Docker's network ${network.Name}`, name, `docker network rm ${network.Name}`)
       // A network that names another one by the option stands for it, whatever its own settings are.

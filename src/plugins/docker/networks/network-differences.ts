@@ -3,6 +3,7 @@ import { OvlError } from "../../../base/errors.ts"
 import { type Family, familyOf } from "../../../model/addresses/ip.ts"
 import { validateSubnets } from "../../../model/addresses/network-subnets.ts"
 import type { NetworkRecord } from "../../../model/network.ts"
+import { commandIn } from "../../../model/tenant.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
 import type { DockerNetwork } from "../docker-api.ts"
 import { creationOf, isCreatedByDocker, specOf } from "./network-spec.ts"
@@ -21,11 +22,15 @@ export function checkSameSettings(network: DockerNetwork, chosen: readonly strin
     .filter((name) => wanted[name] !== existing[name])
     .map((name) => `${name} is ${existing[name] ?? "not set"} there, ${wanted[name] ?? "not set"} here`)
   if (differences.length === 0) return
-  const { name } = record
-  throw new OvlError("docker_network_conflict", `network ${name} exists in the cluster: ${differences.join("; ")}`, {
-    kind: "conflict",
-    hint: `undo the change, or remove the containers of \`ovl network inspect ${name}\` and run \`ovl network rm ${name}\``,
-  })
+  const [inspect, remove] = ["inspect", "rm"].map((verb) => commandIn(record.tenant, `network ${verb} ${record.name}`))
+  throw new OvlError(
+    "docker_network_conflict",
+    `network ${network.Name} exists in the cluster: ${differences.join("; ")}`,
+    {
+      kind: "conflict",
+      hint: `undo the change, or remove the containers of \`${inspect}\` and run \`${remove}\``,
+    },
+  )
 }
 
 function wantedSettings(network: DockerNetwork, chosen: readonly string[], record: NetworkRecord): Settings {

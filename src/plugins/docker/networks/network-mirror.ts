@@ -1,6 +1,6 @@
 /**
- * Keeps Docker's networks equal to the cluster's: each one with a gateway is a Docker network of the same name, with
- * ovl's IPAM. A network that a user created with Docker's own IPAM, which knows one host only, is replaced by such a
+ * Keeps Docker's networks equal to the cluster's: each one with a gateway is a Docker network of its qualified name,
+ * with ovl's IPAM. A network that a user created with Docker's own IPAM, which knows one host only, is replaced by such a
  * one.
  */
 import { usesReservations } from "../../../agent/reservations/reclaim.ts"
@@ -25,6 +25,8 @@ import {
 import { disconnectAll } from "./network-removal.ts"
 import { RecentRemovals } from "./recent-removals.ts"
 import { KeyedQueue } from "../../../base/keyed-queue.ts"
+import { problemOfTenant, qualifiedName } from "../../../model/tenant.ts"
+import { tenantInName } from "../../containers/runtime-names.ts"
 
 /**
  * `docker network create` has printed the id of the replaced network. A network with that id as its name keeps it
@@ -71,12 +73,13 @@ export class NetworkMirror {
   }
 
   problems(): Problem[] {
-    return [...this.#failures].map(([name, { message, hint }]) => ({
-      code: "docker_network_differs",
-      message: `network ${name} differs between Docker and ovl: ${message}`,
-      hint: hint ?? "compare `docker network ls` with `ovl network ls`; ovl tries again by itself",
-      level: "warning",
-    }))
+    return [...this.#failures].map(([name, failure]) => {
+      const message = `network ${name} differs between Docker and ovl: ${failure.message}`
+      const hint = failure.hint ?? "compare `docker network ls` with `ovl network ls`; ovl tries again by itself"
+      const { catalog } = this.#c.node
+      const tenant = catalog.findNetwork(name)?.tenant ?? tenantInName(catalog, name)
+      return problemOfTenant({ code: "docker_network_differs", message, hint, level: "warning" }, tenant)
+    })
   }
 
   /** The id of the cluster's network. Errors: docker_network_unknown, and those of a network's creation. */
@@ -86,7 +89,8 @@ export class NetworkMirror {
     const record = node.catalog.networks.get(id)
     // Docker's own IPAM takes the container's address from a subnet that it chose.
     const hasOwnIpam = !state.pools.values().some((each) => each === dockerId)
-    if (record && hasOwnIpam && !hasSubnets(record, this.adoption.chosenFor(dockerId))) throw beingReplaced(record.name)
+    if (record && hasOwnIpam && !hasSubnets(record, this.adoption.chosenFor(dockerId)))
+      throw beingReplaced(qualifiedName(record))
     return id
   }
 
@@ -165,7 +169,8 @@ export class NetworkMirror {
     if (!network) return
     if (isCreatedByDocker(network)) await this.#removeFromCluster(network)
     // Docker also removes networks while it starts, and serves its API only afterwards. A comparison reports a failure.
-    if (api.hasEventStream) await this.#turns.run(network.name, () => this.#createIfMissing(network.id)).catch(() => {})
+    if (api.hasEventStream)
+      await this.#turns.run(qualifiedName(network), () => this.#createIfMissing(network.id)).catch(() => {})
   }
 
   async #removeFromCluster(network: NetworkRecord): Promise<void> {
@@ -177,7 +182,7 @@ export class NetworkMirror {
       const removal = node.cluster.removeNetwork({ id: network.id, force: false, ...prune })
       const applied = removal.then(({ revision }) => node.waitForRevision(revision))
       // A comparison must not create it again meanwhile.
-      void this.#turns.run(network.name, () => applied).catch(() => {})
+      void this.#turns.run(qualifiedName(network), () => applied).catch(() => {})
       await applied
     } catch (error) {
       log.info("a network removed in Docker stays in the cluster", { network: network.name, why: messageOf(error) })
@@ -194,7 +199,7 @@ export class NetworkMirror {
     for (const [id, end] of this.#printed) if (end < performance.now()) this.#printed.delete(id)
     for (const network of networks) await this.#compareOne(network, containers).catch(note(network.Name))
     const names = new Set(networks.map(({ Name }) => Name))
-    for (const { id, name } of [...node.catalog.networks.values()])
+    for (const [id, name] of Array.from(node.catalog.networks, ([id, each]) => [id, qualifiedName(each)] as const))
       if (!names.has(name)) await this.#turns.run(name, () => this.#createIfMissing(id)).catch(note(name))
     for (const [network, { message }] of failures)
       if (this.#failures.get(network)?.message !== message)
@@ -279,19 +284,20 @@ export class NetworkMirror {
     // In a mixed-version cluster containers cannot use the networks, and a downgraded node cannot remove them.
     if (!record || nodesWithout(nodes.values(), "placed_endpoints").length > 0) return
     if (!hasGateway(record)) return this.#leaveOut(record)
+    const name = qualifiedName(record)
     // Docker also finds a network by the beginning of its id.
-    const present = await this.#c.api.network(record.name).catch(() => null)
-    if (present?.Name === record.name && present.Driver === DRIVER) return
-    if (record.labels[COMPOSE_NETWORK_LABEL] !== undefined && this.#recent.names.includes(record.name))
+    const present = await this.#c.api.network(name).catch(() => null)
+    if (present?.Name === name && present.Driver === DRIVER) return
+    if (record.labels[COMPOSE_NETWORK_LABEL] !== undefined && this.#recent.names.includes(name))
       this.#hasDeferred = true
-    else await this.#create(record, record.name)
+    else await this.#create(record, name)
   }
 
   #leaveOut(record: NetworkRecord): void {
     if (this.#leftOut.has(record)) return
     this.#leftOut.add(record)
     const hint = "connect containers with `ovl attach --network NETWORK --container NAME`"
-    this.#c.log.info("a network without a gateway is not created in Docker", { network: record.name, hint })
+    this.#c.log.info("a network without a gateway is not created in Docker", { network: qualifiedName(record), hint })
   }
 
   async #create(record: NetworkRecord, Name: string): Promise<void> {

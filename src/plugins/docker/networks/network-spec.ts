@@ -6,6 +6,7 @@ import { OPTION_LABELS } from "../../containers/options/option-checks.ts"
 import { DRIVER, type DockerNetwork, type NetworkCreation } from "../docker-api.ts"
 import { ignoredFlagLabels } from "../options/network-flags.ts"
 import { OvlError } from "../../../base/errors.ts"
+import { qualifiedName } from "../../../model/tenant.ts"
 
 /** The IPAM option by which a Docker network names its network of ovl. */
 export const NETWORK_OPTION = "ovl.network"
@@ -31,7 +32,7 @@ export function creationOf(network: NetworkRecord): NetworkCreation {
   const isOwn = (label: string) =>
     label === CREATED_BY_LABEL || Object.values(OPTION_LABELS).some((prefix) => label.startsWith(prefix))
   return {
-    Name: network.name,
+    Name: qualifiedName(network),
     Internal: network.internal,
     EnableIPv4: subnets.some(({ subnet }) => familyOf(subnet) === 4),
     EnableIPv6: subnets.some(({ subnet }) => familyOf(subnet) === 6),

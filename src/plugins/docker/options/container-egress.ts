@@ -10,6 +10,7 @@ import { HOST_NAMESPACE, mark } from "../../../model/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
 import type { Problem } from "../../../model/node.ts"
 import { routerRoutes } from "../../../model/routes.ts"
+import { problemOfTenant } from "../../../model/tenant.ts"
 import { hasIpv6Subnet } from "../../../overlay/egress-ipv6.ts"
 import { GWBRIDGE, type PluginContext } from "../host.ts"
 
@@ -56,9 +57,10 @@ export class ContainerEgress {
   }
 
   problems(): Problem[] {
-    return [...Map.groupBy(this.#failures, ([, why]) => why)].map(([why, failures]) => {
-      const names = failures.flatMap(([sandbox]) => this.#candidates(sandbox)[0]?.workload ?? [])
-      return noIpv6Egress(names, why)
+    const failures = Array.from(this.#failures, ([sandbox, why]) => ({ ...this.#candidates(sandbox)[0], why }))
+    return Array.from(Map.groupBy(failures, ({ tenant, why }) => `${tenant} ${why}`).values(), (same) => {
+      const names = same.flatMap(({ workload }) => workload ?? [])
+      return problemOfTenant(noIpv6Egress(names, same[0]!.why), same[0]!.tenant)
     })
   }
 

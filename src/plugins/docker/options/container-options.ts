@@ -16,6 +16,7 @@ import { type GivenOptions, ignoredOptions, optionProblem } from "../../containe
 import { INTERFACE_NAME_OPTION } from "../../containers/options/option-table.ts"
 import type { PluginContext } from "../host.ts"
 import { gatewaysOf } from "../../../model/network.ts"
+import { problemOfTenant } from "../../../model/tenant.ts"
 
 /** An endpoint gets the id of its container shortly after the container's start. */
 const JOINING_POLL_MS = 50
@@ -68,7 +69,9 @@ export class ContainerOptions {
       if (ipv6 && [...catalog.nodesOf(endpoint.networkId)].length > 1)
         given["--link-local-ip of IPv6 across hosts"] = ipv6
       const ignored = ignoredOptions("dockerContainer", given, catalog.networks.get(endpoint.networkId) ?? {})
-      return ignored.map((each) => optionProblem(`container ${endpoint.workload}`, each))
+      return ignored.map((each) =>
+        problemOfTenant(optionProblem(`container ${endpoint.workload}`, each), endpoint.tenant),
+      )
     })
   }
 
