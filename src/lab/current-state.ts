@@ -8,6 +8,7 @@ import { asObserved } from "./cluster/plan-services.ts"
 import { clientOf, daemonPid } from "./host/daemon.ts"
 import { LabPaths } from "./paths.ts"
 import type { LabState } from "./saved-state.ts"
+import { endpointNameOf } from "./tenants.ts"
 import type { Topology } from "./topology.ts"
 import { observeUnderlay } from "./underlay/observe.ts"
 import { NO_UNDERLAY, type ObservedUnderlay } from "./underlay/plan.ts"
@@ -54,14 +55,15 @@ async function observedOrSavedCluster(
   return savedCluster(before.topology)
 }
 
-function savedCluster({ networks, rules, services, workloads, hosts }: Topology): ObservedCluster {
+function savedCluster({ tenants, networks, rules, services, workloads, hosts }: Topology): ObservedCluster {
   return {
+    tenants,
     networks: networks.map((network) => network.name),
     switches: networks,
     rules: rules?.map((rule) => ({ ...rule, id: "ID" })),
     services: services?.map(asObserved),
-    endpoints: workloads.flatMap(({ name, networks: on, host }) =>
-      on.map((network, at) => ({ name: endpointName(name, network, at === 0), network, node: host })),
+    endpoints: workloads.flatMap(({ name, tenant, networks: on, host }) =>
+      on.map((network, at) => ({ name: endpointNameOf({ name, tenant }, network, at === 0), network, node: host })),
     ),
     workloads: new Map(
       hosts.map(({ name: host }) => [

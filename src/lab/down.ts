@@ -1,5 +1,6 @@
 /** `ovl lab down`: removes a lab completely, including one that is only partly created. */
 import { isMountPoint } from "../linux/mounts.ts"
+import { workloadsInLab } from "./cluster/observe.ts"
 import { runOnHost, stopDaemon, clientOf } from "./host/daemon.ts"
 import { HOST_NAMESPACES } from "./host/enter.ts"
 import { listHosts, unmountNamespaceDir } from "./host/namespaces.ts"
@@ -18,7 +19,7 @@ import { LIST_TIMEOUT_MS } from "./limits.ts"
 export async function workloadsOfLab(lab: string): Promise<string[]> {
   const paths = new LabPaths(lab)
   const timeout = Bun.sleep(LIST_TIMEOUT_MS).then(() => [])
-  const ask = async (host: string) => clientOf(paths, host).workloads()
+  const ask = async (host: string) => workloadsInLab(clientOf(paths, host))
   const listed = await Promise.all(listHosts(paths).map((host) => Promise.race([ask(host).catch(() => []), timeout])))
   // A lab whose `up` was interrupted may have no topology yet.
   const inFile = paths.loadTopology()?.workloads ?? []

@@ -7,9 +7,11 @@ import { ruleRecordSchema } from "../model/rules/rule.ts"
 import { nameSchema, NAME_PATTERN } from "../model/names.ts"
 import { networkSpecSchema } from "../model/network.ts"
 import { type ServiceSpec, serviceSpecSchema } from "../model/services/service.ts"
+import { commandIn, tenantRecordSchema } from "../model/tenant.ts"
 import { expectationSchema } from "./expectation.ts"
 import { directionsOf, type Fault, faultSchema, newFault, obstructsCluster, SWITCH_NAME } from "./faults/fault.ts"
 import { siteSchema, trafficSchema } from "./sites/site.ts"
+import { ownName } from "./tenants.ts"
 
 const labNameSchema = z.string().regex(NAME_PATTERN)
 
@@ -62,6 +64,8 @@ export type LabRoute = z.infer<typeof routeSchema>
  */
 const workloadSchema = z.strictObject({
   name: nameSchema,
+  /** Left out for `default`. Its name, and those of its networks, end in it. */
+  tenant: z.string().optional(),
   host: nameSchema,
   /** The first becomes eth0. */
   networks: z.array(nameSchema).min(1),
@@ -112,6 +116,9 @@ export function routeWords({ dst, via, dev }: LabRoute): string[] {
 const labRuleSchema = ruleRecordSchema.pick({ from: true, to: true, ports: true }).extend({ network: nameSchema })
 export type LabRule = z.infer<typeof labRuleSchema>
 
+const labTenantSchema = tenantRecordSchema.pick({ name: true, maxNetworks: true, maxEndpoints: true })
+export type LabTenant = z.infer<typeof labTenantSchema>
+
 export const topologySchema = z.strictObject({
   name: labNameSchema,
   description: z.string(),
@@ -127,7 +134,8 @@ export const topologySchema = z.strictObject({
   /** All other faults of the file; left out if there are none. */
   faults: z.array(faultSchema).optional(),
   networks: z.array(networkSpecSchema),
-  /** This and the next are left out if there are none. */
+  /** This and the next two are left out if there are none. */
+  tenants: z.array(labTenantSchema).optional(),
   rules: z.array(labRuleSchema).optional(),
   services: z.array(serviceSpecSchema).optional(),
   workloads: z.array(workloadSchema),
@@ -193,7 +201,8 @@ export function suggestedCommands(topology: Topology): string[] {
     (each) => each.networks[0] === source?.networks[0] && each.host !== source?.host,
   )
   const lines = [`ovl lab verify${name}`]
-  if (source && target) lines.push(inside(source.host, `ovl exec ${source.name} ping -c1 ${target.name}`))
+  if (source && target)
+    lines.push(inside(source.host, commandIn(source.tenant, `exec ${ownName(source)} ping -c1 ${ownName(target)}`)))
   if (last) {
     lines.push(
       inside(last.name, `curl -s '${records}'`),

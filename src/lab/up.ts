@@ -113,8 +113,10 @@ function stateOf(topology: Topology, before: LabState | null): LabState {
     (topology.rules ?? []).map((each) => ({ name: ruleName(each) })),
     before?.rules ?? [],
   )
+  const tenants = mergeByName(topology.tenants ?? [], before?.tenants ?? []).map(({ name }) => ({ name }))
   return {
     topology,
+    ...(tenants.length > 0 && { tenants }),
     ...(services.length > 0 && { services }),
     ...(rules.length > 0 && { rules }),
     nodes: mergeByName(before?.nodes ?? [], savedNodes(topology)),

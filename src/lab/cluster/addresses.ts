@@ -7,8 +7,8 @@ import * as z from "zod"
 import { canonicalIp, familyOf, formatIp, parseIp, subnetContains } from "../../model/addresses/ip.ts"
 import { type AddressPool, addressPools, nextFit } from "../../model/addresses/ipam.ts"
 import { validateSubnets } from "../../model/addresses/network-subnets.ts"
-import { endpointName } from "../../model/names.ts"
 import type { NetworkSpec } from "../../model/network.ts"
+import { endpointNameOf, tenantIn } from "../tenants.ts"
 import { interfaceFields, interfacesOf, type LabInterface, type LabWorkload, type Topology } from "../topology.ts"
 
 /** What a workload has, or had last, on a network. */
@@ -23,12 +23,13 @@ type Endpoints = readonly { name: string; network: string; addresses?: readonly 
 
 /** Those of the endpoints, and the `remembered` ones of the topology's workloads that have no endpoint now. */
 export function usedAddresses(
-  { workloads }: Topology,
+  { workloads, tenants }: Topology,
   endpoints: Endpoints,
   remembered: readonly UsedAddresses[] = [],
 ): UsedAddresses[] {
   const live = endpoints.flatMap(({ name, network, addresses }) => {
-    const own = workloads.find((each) => name === endpointName(each.name, network, false))
+    const tenant = tenantIn(network, tenants)
+    const own = workloads.find((each) => each.tenant === tenant && name === endpointNameOf(each, network, false))
     return addresses ? [{ workload: own?.name ?? name, network, addresses }] : []
   })
   const isAway = ({ workload, network }: UsedAddresses) =>

@@ -2,17 +2,24 @@
 import { OvlError } from "../../base/errors.ts"
 import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
 import type { Client } from "../../client/client.ts"
-import { endpointName } from "../../model/names.ts"
+import { qualifiedName, tenantOf } from "../../model/tenant.ts"
 import type { Progress } from "../progress.ts"
-import { interfacesOf, type LabWorkload, qualifiedName, runsPrograms, type Topology } from "../topology.ts"
+import {
+  interfacesOf,
+  type LabWorkload,
+  qualifiedName as serviceName,
+  runsPrograms,
+  type Topology,
+} from "../topology.ts"
 import { runLimited } from "../run-limited.ts"
-import type { Clients } from "./observe.ts"
+import { type Clients, listInLab, workloadsInLab } from "./observe.ts"
 import { STARTS_AT_ONCE_MAX, answerOrWhy, waitUntilReady } from "./start-nodes.ts"
-import { type ClusterStep, processOf, routesAtStart } from "./steps.ts"
+import { type ClusterStep, localized, processOf, routesAtStart } from "./steps.ts"
 import { rmSync } from "node:fs"
 import { clientOf, findDaemon, stopDaemon, waitForExit } from "../host/daemon.ts"
 import { killProcesses } from "../host/processes.ts"
 import type { LabPaths } from "../paths.ts"
+import { endpointNameOf } from "../tenants.ts"
 import { removeHost } from "../underlay/apply.ts"
 
 const RETRY_DELAY_MS = 500
@@ -24,45 +31,55 @@ export async function applyCluster(
   clients: Clients,
   server: string,
   topology: Topology,
-  steps: readonly ClusterStep[],
+  planned: readonly ClusterStep[],
   progress: Progress,
 ): Promise<void> {
+  const steps = planned.map(localized)
   const stepsOfKind = <Kind extends ClusterStep["do"]>(kind: Kind) =>
     steps.filter((step): step is StepOf<Kind> => step.do === kind)
-  const first = clients.get(server)!
-  const networksOf = async (client: Client) => (await client.list("networks")).map(nameOf)
+  const clientFor = (step: ClusterStep, host = server) => clients.get(host)!.of(tenantOf(step))
+  const networksOf = async (client: Client) => (await listInLab(client, "networks")).map(nameOf)
   // A node whose link was blocked until now needs a moment to reconnect.
   await everyNodeSees(topology, clients, [], networksOf)
-  for (const { name } of stepsOfKind("service-remove")) await first.remove("services", name)
-  for (const { name, host } of stepsOfKind("workload-remove")) {
-    progress(`removing workload ${name}`)
-    await clients.get(host)!.removeWorkload(name, { force: true })
+  for (const step of steps) await changeTenant(clients.get(server)!, step)
+  for (const step of stepsOfKind("service-remove")) await clientFor(step).remove("services", step.name)
+  for (const step of stepsOfKind("workload-remove")) {
+    progress(`removing workload ${qualifiedName(step)}`)
+    await clientFor(step, step.host).removeWorkload(step.name, { force: true })
   }
-  for (const { name } of stepsOfKind("network-remove")) {
-    progress(`removing network ${name}`)
-    await removeNetwork(first, name)
+  for (const step of stepsOfKind("network-remove")) {
+    progress(`removing network ${qualifiedName(step)}`)
+    await removeNetwork(clientFor(step), step.name)
   }
-  for (const { spec } of stepsOfKind("network-create")) {
-    progress(`network ${spec.name}`)
-    await first.create("networks", spec)
+  for (const { name } of stepsOfKind("tenant-remove")) await clients.get(server)!.remove("tenants", name)
+  for (const step of stepsOfKind("network-create")) {
+    progress(`network ${qualifiedName({ ...step.spec, tenant: step.tenant })}`)
+    await clientFor(step).create("networks", step.spec)
   }
-  const networks = topology.networks.map((network) => network.name)
-  await everyNodeSees(topology, clients, networks, networksOf)
-  for (const step of steps) await changeInPlace(first, step)
+  await everyNodeSees(topology, clients, topology.networks.map(nameOf), networksOf)
+  for (const step of steps) await changeInPlace(clientFor(step), step)
   progress("workloads")
-  const runs = stepsOfKind("workload-run").map((step) => step.workload)
+  const runs = stepsOfKind("workload-run")
   // Hosts in parallel, the workloads of one host in the order of the file.
-  await runLimited([...clients], STARTS_AT_ONCE_MAX, async ([host, client]) => {
-    for (const workload of runs) if (workload.host === host) await run(client, workload)
+  await runLimited([...clients.keys()], STARTS_AT_ONCE_MAX, async (host) => {
+    for (const step of runs) if (step.workload.host === host) await run(clientFor(step, host), step.workload)
   })
-  for (const { spec } of stepsOfKind("service-create")) {
-    progress(`service ${spec.name}`)
-    await first.create("services", spec)
+  for (const step of stepsOfKind("service-create")) {
+    progress(`service ${step.spec.name}`)
+    await clientFor(step).create("services", step.spec)
   }
   await everyNodeSees(topology, clients, topology.workloads.flatMap(endpointNames), async (client) => [
-    ...(await client.list("endpoints")).filter((each) => each.state === "up").map(nameOf),
+    ...(await listInLab(client, "endpoints")).filter((each) => each.state === "up").map(nameOf),
     ...(await endedWorkloads(topology, clients)).flatMap(endpointNames),
   ])
+}
+
+/** Ignores the other steps. */
+async function changeTenant(client: Client, step: ClusterStep): Promise<void> {
+  if (step.do === "tenant-create") await client.create("tenants", step.quotas)
+  if (step.do !== "tenant-update") return
+  const { name, ...quotas } = step.quotas
+  await client.updateTenant(name, quotas)
 }
 
 /** Ignores the other steps. */
@@ -72,17 +89,17 @@ async function changeInPlace(client: Client, step: ClusterStep): Promise<void> {
   if (step.do === "network-update") await client.updateNetwork(step.name, { closed: step.closed, flows: step.flows })
   if (step.do !== "service-update") return
   const { name, network, ...settings } = step.spec
-  await client.updateService(qualifiedName({ name, network }), settings)
+  await client.updateService(serviceName({ name, network }), settings)
 }
 
-function endpointNames({ name, networks }: LabWorkload): string[] {
-  return networks.map((network, at) => endpointName(name, network, at === 0))
+function endpointNames(workload: LabWorkload): string[] {
+  return workload.networks.map((network, at) => endpointNameOf(workload, network, at === 0))
 }
 
 /** Their endpoints will not appear. */
 async function endedWorkloads({ workloads }: Topology, clients: Clients): Promise<LabWorkload[]> {
   const hosts = new Set(workloads.filter(runsPrograms).map(({ host }) => host))
-  const views = await Promise.all([...hosts].map((host) => clients.get(host)!.workloads()))
+  const views = await Promise.all([...hosts].map((host) => workloadsInLab(clients.get(host)!)))
   const ended = views.flat().filter(({ status }) => status === "exited")
   return workloads.filter(({ name, host }) => ended.some((view) => view.name === name && view.node === host))
 }

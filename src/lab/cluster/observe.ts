@@ -5,6 +5,8 @@ import type { Client } from "../../client/client.ts"
 import type { ObservedCluster } from "./plan.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import type { ViewOf } from "../../model/resources.ts"
+import { ALL_TENANTS, qualifiedName } from "../../model/tenant.ts"
+import type { WorkloadView } from "../../model/workload.ts"
 
 /** API clients by host name. */
 export type Clients = ReadonlyMap<string, Client>
@@ -12,22 +14,25 @@ export type Clients = ReadonlyMap<string, Client>
 /** `server`: the node that is asked for networks and endpoints. */
 export async function observeCluster(clients: Clients, server: string): Promise<ObservedCluster> {
   const client = clients.get(server)!
-  const [networks, endpoints, rules, services, workloads] = await Promise.all([
-    client.list("networks"),
-    client.list("endpoints"),
-    listIfKnown(client, "rules"),
-    listIfKnown(client, "services"),
-    Promise.all([...clients].map(async ([host, each]) => [host, await each.workloads()] as const)),
+  const [tenants, networks, endpoints, rules, services, workloads] = await Promise.all([
+    client.list("tenants").catch(nullIfNotFound),
+    listInLab(client, "networks"),
+    listInLab(client, "endpoints"),
+    listInLab(client, "rules"),
+    listInLab(client, "services"),
+    Promise.all([...clients].map(async ([host, each]) => [host, await workloadsInLab(each)] as const)),
   ])
   return {
+    tenants: tenants ?? [],
     networks: networks.map((network) => network.name),
     plainNetworks: networks.filter(({ secure }) => !secure).map((network) => network.name),
     switches: networks,
     rules,
     services: services.map((service) => ({ ...service, vips: vipsOf(service) })),
-    endpoints: endpoints.map(({ name, network, node, ip, ip6 }) => {
+    endpoints: endpoints.map(({ name, tenant, network, node, ip, ip6 }) => {
       return {
         name,
+        tenant,
         network,
         node,
         addresses: [ip, ip6].flatMap((each) => (each === null ? [] : [bareIp(each)])),
@@ -36,13 +41,34 @@ export async function observeCluster(clients: Clients, server: string): Promise<
     workloads: new Map(
       workloads.map(([host, all]) => [
         host,
-        all.map(({ name, status }) => ({ name, isRunning: status === "running" })),
+        all.map(({ name, tenant, status }) => ({ name, tenant, isRunning: status === "running" })),
       ]),
     ),
   }
 }
 
-/** The daemon may be of a release without them. */
-export async function listIfKnown<P extends "rules" | "services">(client: Client, plural: P): Promise<ViewOf<P>[]> {
-  return (await client.list(plural).catch(nullIfNotFound)) ?? []
+type Listed = "networks" | "endpoints" | "rules" | "services"
+
+/** The view with the names of the lab for all that it refers to. A service has its name within its network. */
+const IN_LAB: { [P in Listed]: (view: ViewOf<P>) => ViewOf<P> } = {
+  networks: (view) => ({ ...view, name: qualifiedName(view), endpoints: view.endpoints.map(IN_LAB.endpoints) }),
+  endpoints: (view) => ({ ...view, name: qualifiedName(view), network: networkOf(view) }),
+  rules: (view) => ({ ...view, network: networkOf(view) }),
+  services: (view) => {
+    const members = view.members.map((each) => ({ ...each, name: qualifiedName({ ...each, tenant: view.tenant }) }))
+    return { ...view, network: networkOf(view), members }
+  },
+}
+
+function networkOf({ network, tenant }: { network: string; tenant?: string }): string {
+  return qualifiedName({ name: network, tenant })
+}
+
+/** Those of all tenants. The daemon may be of a release without rules and services. */
+export async function listInLab<P extends Listed>(client: Client, plural: P): Promise<ViewOf<P>[]> {
+  return ((await client.of(ALL_TENANTS).list(plural).catch(nullIfNotFound)) ?? []).map(IN_LAB[plural])
+}
+
+export async function workloadsInLab(client: Client): Promise<WorkloadView[]> {
+  return (await client.of(ALL_TENANTS).workloads()).map((view) => ({ ...view, name: qualifiedName(view) }))
 }

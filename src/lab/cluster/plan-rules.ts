@@ -5,7 +5,7 @@ import { type LabRule, ruleName, type Topology } from "../topology.ts"
 import type { ClusterStep } from "./steps.ts"
 
 export interface ObservedRules {
-  rules?: readonly (LabRule & { id: string })[]
+  rules?: readonly (LabRule & { id: string; tenant?: string })[]
   switches?: readonly Pick<NetworkSpec, "name" | "closed" | "flows">[]
 }
 
@@ -32,6 +32,8 @@ export function planRules(
     ...changed.map(
       ({ name, closed = false, flows = false }): ClusterStep => ({ do: "network-update", name, closed, flows }),
     ),
-    ...present.filter((rule) => dropped.has(ruleName(rule))).map(({ id }): ClusterStep => ({ do: "rule-remove", id })),
+    ...present
+      .filter((rule) => dropped.has(ruleName(rule)))
+      .map(({ id, tenant }): ClusterStep => ({ do: "rule-remove", id, tenant })),
   ]
 }

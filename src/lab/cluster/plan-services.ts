@@ -4,12 +4,15 @@ import { OvlError } from "../../base/errors.ts"
 import { mappingsOverlap, parsePortMapping } from "../../model/port-mapping.ts"
 import type { ServiceSpec } from "../../model/services/service.ts"
 import { newSettings, type ServiceSettings, vipsOf } from "../../model/services/settings.ts"
+import { commandIn } from "../../model/tenant.ts"
 import type { LabState } from "../saved-state.ts"
+import { ownName } from "../tenants.ts"
 import { interfacesOf, qualifiedName, type Topology } from "../topology.ts"
 import type { ClusterStep } from "./steps.ts"
 
 export interface ObservedService extends ServiceSettings {
   name: string
+  tenant?: string
   network: string
   vips: readonly string[]
   /** It ends with its members. */
@@ -69,12 +72,14 @@ function holdsWhatOthersGet(found: ObservedService, { services = [], workloads }
 
 function foreignService(lab: string, host: string, service: ObservedService): OvlError {
   const why = `its service ${service.name} is not in the file`
+  const { tenant } = service
+  const command = commandIn(tenant, `service rm ${ownName({ name: qualifiedName(service), tenant })}`)
   return new OvlError(
     "lab_network_in_use",
     `lab ${lab}: network ${service.network} cannot be changed or removed: ${why}`,
     {
       kind: "conflict",
-      hint: `remove it: \`ovl lab exec --name ${lab} ${host} -- ovl service rm ${qualifiedName(service)}\``,
+      hint: `remove it: \`ovl lab exec --name ${lab} ${host} -- ${command}\``,
     },
   )
 }

@@ -246,3 +246,25 @@ test("a plain network that has taken the name of a secure one is replaced before
   expect(steps(["red"])).toEqual([])
   expect(steps(["red", "blue"]).join("\n")).toMatch(/network rm blue\n.*network create blue .*--secure\n.*--name c /)
 })
+
+test("the commands for a tenant's objects name the tenant, and the objects as it knows them", () => {
+  const wanted = readLabFile(
+    "f",
+    `${FILE.replaceAll(/\b(red|blue|a|b|c)\b/g, "$1.acme")}tenants: { acme: { max-networks: 2 } }`,
+  )
+  const lines = planCluster(null, wanted, EMPTY_CLUSTER, []).map((step) =>
+    renderClusterStep(wanted, firstServer(wanted), step),
+  )
+  expect([lines[0], lines[1], lines[3]].map((line) => line!.split(" -- ")[1])).toEqual([
+    "ovl tenant create acme --max-networks 2",
+    "ovl --tenant acme network create red --subnet 10.65.10.0/24",
+    "ovl --tenant acme run -d --network red --name a --ip 10.65.10.2",
+  ])
+})
+
+test("no name passes to another tenant, and no workload joins another tenant's network", () => {
+  const file = FILE.replaceAll(/\b(red|blue|a|b|c)\b/g, "$1.acme")
+  const after = readLabFile("f", `${file}tenants: { acme: }`)
+  expect(() => planNodes(stateOf(readLabFile("f", file)), after)).toThrow("red.acme would pass to another tenant")
+  expect(() => readLabFile("f", `${file.replace("a.acme", "a")}tenants: { acme: }`)).toThrow("another tenant's")
+})

@@ -4,26 +4,37 @@
  * then the plan is refused.
  */
 import { OvlError } from "../../base/errors.ts"
-import { endpointName } from "../../model/names.ts"
+import { commandIn } from "../../model/tenant.ts"
+import type { WorkloadName } from "../../model/workload-name.ts"
 import { type LabState, type SavedNode, savedNetworks, savedWorkloads } from "../saved-state.ts"
-import { firstServer, interfacesOf, type LabHost, type LabWorkload, type Topology } from "../topology.ts"
+import {
+  firstServer,
+  interfacesOf,
+  type LabHost,
+  type LabTenant,
+  type LabWorkload,
+  type Topology,
+} from "../topology.ts"
 import { assignAddresses, type UsedAddresses, usedAddresses } from "./addresses.ts"
 import { type ObservedRules, planRules } from "./plan-rules.ts"
 import { type ObservedService, planServices } from "./plan-services.ts"
+import { nameChangingTenant, planTenants, withTenantOf } from "./plan-tenants.ts"
 import { type ClusterStep, nodeOptions } from "./steps.ts"
 import { outerAddress, portOf } from "../sites/reach.ts"
+import { endpointNameOf, ownName } from "../tenants.ts"
 
 /** The cluster as its daemons report it. */
 export interface ObservedCluster extends ObservedRules {
+  tenants?: readonly LabTenant[]
   networks: readonly string[]
   /** Those of `networks` that are not secure. */
   plainNetworks?: readonly string[]
-  endpoints: readonly { name: string; network: string; node: string; addresses?: readonly string[] }[]
+  endpoints: readonly (WorkloadName & { network: string; node: string; addresses?: readonly string[] })[]
   services?: readonly ObservedService[]
   /** Addresses that workloads of the lab have had, also those without an endpoint now. */
   remembered?: readonly UsedAddresses[]
   /** By host; only hosts whose daemon answers. */
-  workloads: ReadonlyMap<string, readonly { name: string; isRunning: boolean }[]>
+  workloads: ReadonlyMap<string, readonly (WorkloadName & { isRunning: boolean })[]>
 }
 
 export const EMPTY_CLUSTER: ObservedCluster = { networks: [], endpoints: [], workloads: new Map() }
@@ -43,6 +54,8 @@ export interface NodePlan {
 export function planNodes(before: LabState | null, wanted: Topology): NodePlan {
   if (before === null) return { removed: [], kept: wanted.hosts, restarted: [], server: firstServer(wanted) }
   refuseOtherCluster(before.topology, wanted)
+  const moved = nameChangingTenant(before, wanted)
+  if (moved) throw labDiffersError(wanted.name, `${moved} would pass to another tenant`)
   // In a lab with sites, a node moves to another address while it runs.
   const isSame = (own: SavedNode) =>
     wanted.hosts.some(
@@ -103,7 +116,7 @@ function labDiffersError(lab: string, why: string, remedy?: string): OvlError {
 }
 
 /**
- * Steps for networks, rules, services and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
+ * Steps for tenants, networks, rules, services and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
  * if a network that must be removed or replaced has endpoints that do not belong to the lab; name_taken (conflict) if
  * a new workload would replace a running one that was created by hand.
  */
@@ -125,7 +138,7 @@ export function planCluster(
     return removed.has(name) || leaving.has(host) || !workloadsOn(live, host).some((each) => each.name === name)
   })
   const services = planServices(before, { ...wanted, workloads: complete }, live.services ?? [], outdated)
-  return [
+  const steps = [
     ...services.removals,
     ...removals.map(({ name, host }): ClusterStep => ({ do: "workload-remove", name, host })),
     ...outdated.map((name): ClusterStep => ({ do: "network-remove", name })),
@@ -136,6 +149,9 @@ export function planCluster(
     // After the workloads, so that no service is given an address that the file has for one of them.
     ...services.creations,
   ]
+  const tenants = planTenants(before, wanted, live.tenants)
+  const known = [...(before?.tenants ?? []), ...(wanted.tenants ?? [])]
+  return [...tenants.changes, ...steps.map((step) => withTenantOf(step, known)), ...tenants.removals]
 }
 
 function workloadsOn(live: ObservedCluster, host: string) {
@@ -159,20 +175,22 @@ function refuseForeignEndpoints(
   live: ObservedCluster,
 ): void {
   const earlier = (before?.workloads ?? []).map((each) => JSON.parse(each.asked) as LabWorkload)
-  const own = [...earlier, ...wanted.workloads].flatMap(({ name, networks }) =>
-    networks.map((each, at) => endpointName(name, each, at === 0)),
+  const own = [...earlier, ...wanted.workloads].flatMap((workload) =>
+    workload.networks.map((each, at) => endpointNameOf(workload, each, at === 0)),
   )
   const foreign = live.endpoints.filter((each) => each.network === network && !own.includes(each.name))
   if (foreign.length === 0) return
   const verb = wanted.networks.some((each) => each.name === network) ? "changed" : "removed"
   const names = foreign.map((each) => each.name).join(", ")
   const why = `${names} ${foreign.length > 1 ? "are" : "is"} attached to it and not in the file`
-  const { name, node } = foreign[0]!
-  const workload = workloadsOn(live, node).find((each) => [each.name, `${each.name}.${network}`].includes(name))
-  const command = workload ? `rm --force ${workload.name}` : `detach ${name}`
+  const { name, tenant, node } = foreign[0]!
+  const workload = workloadsOn(live, node).find(
+    (each) => each.tenant === tenant && [each.name, endpointNameOf(each, network, false)].includes(name),
+  )
+  const command = workload ? `rm --force ${ownName(workload)}` : `detach ${ownName({ name, tenant })}`
   throw new OvlError("lab_network_in_use", `lab ${wanted.name}: network ${network} cannot be ${verb}: ${why}`, {
     kind: "conflict",
-    hint: `remove it: \`ovl lab exec --name ${wanted.name} ${node} -- ovl ${command}\``,
+    hint: `remove it: \`ovl lab exec --name ${wanted.name} ${node} -- ${commandIn(tenant, command)}\``,
   })
 }
 
@@ -194,7 +212,7 @@ function workloadRemovals(
   const removals: { name: string; host: string }[] = []
   for (const [host, workloads] of live.workloads) {
     if (leaving.has(host)) continue
-    for (const { name, isRunning } of workloads) {
+    for (const { name, tenant, isRunning } of workloads) {
       if (!managed.has(name)) continue
       const own = owned.get(name)
       const workload = complete.find((each) => each.name === name && each.host === host)
@@ -205,18 +223,23 @@ function workloadRemovals(
         isAttached(workload, host, live) &&
         !workload.networks.some((network) => outdated.includes(network))
       if (isRight) continue
-      if (own === undefined && isRunning) throw nameTaken(wanted.name, name, host)
+      if (own === undefined && isRunning) throw nameTaken(wanted.name, { name, tenant }, host)
       removals.push({ name, host })
     }
   }
   return removals
 }
 
-function nameTaken(lab: string, workload: string, host: string): OvlError {
-  return new OvlError("name_taken", `lab ${lab}: a workload ${workload} that was created by hand runs on ${host}`, {
-    kind: "conflict",
-    hint: `choose another name in the file, or remove it: \`ovl lab exec --name ${lab} ${host} -- ovl rm --force ${workload}\``,
-  })
+function nameTaken(lab: string, workload: WorkloadName, host: string): OvlError {
+  const command = commandIn(workload.tenant, `rm --force ${ownName(workload)}`)
+  return new OvlError(
+    "name_taken",
+    `lab ${lab}: a workload ${workload.name} that was created by hand runs on ${host}`,
+    {
+      kind: "conflict",
+      hint: `choose another name in the file, or remove it: \`ovl lab exec --name ${lab} ${host} -- ${command}\``,
+    },
+  )
 }
 
 /**
@@ -225,7 +248,7 @@ function nameTaken(lab: string, workload: string, host: string): OvlError {
  */
 function isAttached(workload: LabWorkload, host: string, live: ObservedCluster): boolean {
   return interfacesOf(workload).every(({ network, address, address6 }, at) => {
-    const name = endpointName(workload.name, network, at === 0)
+    const name = endpointNameOf(workload, network, at === 0)
     const endpoint = live.endpoints.find((each) => each.name === name && each.network === network && each.node === host)
     return (
       endpoint && [address, address6].every((each) => each === null || (endpoint.addresses?.includes(each) ?? true))

@@ -9,12 +9,14 @@ import { sysctlPath } from "../../kernel/sysctl.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { NO_NAMESPACE, withNamespace } from "../../linux/namespaces.ts"
 import { familyOf, parseIp, subnetContains, subnetOfInterface } from "../../model/addresses/ip.ts"
-import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { tenantOf } from "../../model/tenant.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { clientOf, pathInsideHost } from "../host/daemon.ts"
 import { type Inside, readInside } from "../host/inside.ts"
 import type { LabPaths } from "../paths.ts"
+import { namespaceOf, ownName } from "../tenants.ts"
 import type { LabRoute, LabWorkload } from "../topology.ts"
+import { workloadsInLab } from "./observe.ts"
 import { HOLD_SCRIPT, type StartupStep } from "./steps.ts"
 
 /** Lines of a failed command's output in a message. */
@@ -39,9 +41,9 @@ export async function observeWorkloads(
 ): Promise<ObservedWorkload[]> {
   const ofHost = async (host: string) => {
     const client = clientOf(paths, host)
-    return (await client.workloads()).flatMap((view) => {
+    return (await workloadsInLab(client)).flatMap((view) => {
       const workload = workloads.find((each) => each.name === view.name && each.host === host)
-      const netns = pathInsideHost(paths, host, `${NETNS_DIRECTORY}/ovl-${view.name}`)
+      const netns = pathInsideHost(paths, host, namespaceOf(view))
       return workload ? [{ workload, view, client, netns, execFile: join(paths.execDir, view.id) }] : []
     })
   }
@@ -125,7 +127,7 @@ export function commandText(command: readonly string[]): string {
 
 /** The last lines of the workload's log, fit for a terminal. */
 export async function lastLines({ client, view }: ObservedWorkload, more = 0): Promise<string[]> {
-  const chunks = await Array.fromAsync(client.logs(view.name, { tail: SHOWN_LINES_MAX + more }))
+  const chunks = await Array.fromAsync(client.of(tenantOf(view)).logs(ownName(view), { tail: SHOWN_LINES_MAX + more }))
   const lines = Buffer.concat(chunks).toString().split("\n")
   return lines.filter((line) => line !== "").map((line) => withoutControls(line.slice(-SHOWN_LINE_MAX_CHARS)))
 }

@@ -9,12 +9,14 @@ import { writeSysctl } from "../../kernel/sysctl.ts"
 import { isErrno } from "../../linux/errno.ts"
 import { isStopped, kill, pidAlive, processStartTime, SIGCONT, SIGKILL } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
+import { commandIn, tenantOf } from "../../model/tenant.ts"
 import { link, NetlinkSocket, route } from "../../netlink/index.ts"
 import { spawnOnHost } from "../host/daemon.ts"
 import { COMMAND_WATCH_MS, EXEC_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import type { LabPaths } from "../paths.ts"
 import type { Progress } from "../progress.ts"
 import { runLimited } from "../run-limited.ts"
+import { ownName } from "../tenants.ts"
 import { type LabRoute, routeWords, type Topology } from "../topology.ts"
 import { waitUntil } from "../wait-until.ts"
 import {
@@ -101,7 +103,8 @@ async function runExec(
   const record = open.adopt(openSync(execFile, "a", 0o600), closeSync)
   const header = `${EXEC_LOG_PREFIX}[${at}] ${commandText(command)}`
   writeSync(log, `${header}\n`)
-  const argv = ["sh", "-c", RECORD_SUCCESS, "sh", ...selfCommand(["exec", workload.name, "--", ...command])]
+  const exec = ["exec", "--tenant", tenantOf(workload), ownName(workload), "--", ...command]
+  const argv = ["sh", "-c", RECORD_SUCCESS, "sh", ...selfCommand(exec)]
   const child = spawnOnHost(paths, workload.host, argv, { stdio: ["ignore", log, log, record] })
   const pid = child.pid!
   appendFileSync(record, `started ${pid} ${processStartTime(pid)}\n`)
@@ -164,9 +167,10 @@ function errorOf({ lab }: LabPaths, code: "lab_exec_failed" | "lab_command_faile
   const sorted = failures.toSorted((a, b) => a.view.name.localeCompare(b.view.name))
   const parts = sorted.slice(0, SHOWN_FAILURES_MAX).map(({ view, text }) => `workload ${view.name}: ${text}`)
   if (sorted.length > parts.length) parts.push(`and ${sorted.length - parts.length} more`)
-  const { name, host } = sorted[0]!.workload
-  const ovl = `ovl lab exec --name ${lab} ${host} -- ovl`
-  const again = `correct it and run \`ovl lab up\` again; \`${ovl} logs ${name}\` has all output`
-  const hint = code === "lab_exec_failed" ? `${again}; after \`${ovl} rm --force ${name}\`, exec starts over` : again
+  const { workload } = sorted[0]!
+  const ovl = (verb: string) =>
+    `ovl lab exec --name ${lab} ${workload.host} -- ${commandIn(workload.tenant, `${verb} ${ownName(workload)}`)}`
+  const again = `correct it and run \`ovl lab up\` again; \`${ovl("logs")}\` has all output`
+  const hint = code === "lab_exec_failed" ? `${again}; after \`${ovl("rm --force")}\`, exec starts over` : again
   return new OvlError(code, `lab ${lab}: ${parts.join("\n")}`, { hint })
 }

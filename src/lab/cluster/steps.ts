@@ -12,18 +12,27 @@ import {
   type LabHost,
   type LabRoute,
   type LabRule,
+  type LabTenant,
   type LabWorkload,
   qualifiedName,
   routeWords,
   type Topology,
 } from "../topology.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
+import { commandIn } from "../../model/tenant.ts"
 import { addressFrom, portOf, serversToJoin } from "../sites/reach.ts"
+import { ownName } from "../tenants.ts"
 
-export type ClusterStep =
+/** `tenant`: that of its object, whose names end in it. Left out for `default`. */
+export type ClusterStep = Action & { tenant?: string }
+
+type Action =
   | { do: "node-serve"; host: LabHost }
   | { do: "node-join"; host: LabHost; server: LabHost }
   | { do: "node-remove"; name: string }
+  | { do: "tenant-create"; quotas: LabTenant }
+  | { do: "tenant-update"; quotas: LabTenant }
+  | { do: "tenant-remove"; name: string }
   | { do: "network-create"; spec: NetworkSpec }
   | { do: "network-remove"; name: string }
   | { do: "network-update"; name: string; closed: boolean; flows: boolean }
@@ -73,10 +82,28 @@ export function nodeOptions({ sites }: Topology, { name, address, port, publicAd
   ]
 }
 
+/** The step with the names that its tenant knows. */
+export function localized(step: ClusterStep): ClusterStep {
+  const tenant = "workload" in step ? step.workload.tenant : step.tenant
+  const own = (name: string) => ownName({ name, tenant })
+  if (tenant === undefined) return step
+  if ("workload" in step) {
+    const { name, networks, furtherInterfaces: further } = step.workload
+    const furtherInterfaces = further?.map((each) => ({ ...each, network: own(each.network) }))
+    const workload = { ...step.workload, name: own(name), networks: networks.map(own), furtherInterfaces }
+    return { ...step, tenant, workload }
+  }
+  if ("rule" in step) return { ...step, rule: { ...step.rule, network: own(step.rule.network) } }
+  if (step.do === "network-create") return { ...step, spec: { ...step.spec, name: own(step.spec.name) } }
+  if ("spec" in step) return { ...step, spec: { ...step.spec, network: own(step.spec.network) } }
+  return "name" in step ? { ...step, name: own(step.name) } : step
+}
+
 /** `server`: the node on which the commands for networks run. */
-export function renderClusterStep(topology: Topology, server: LabHost, step: ClusterStep): string {
+export function renderClusterStep(topology: Topology, server: LabHost, planned: ClusterStep): string {
+  const step = localized(planned)
   const on = (host: string, words: readonly string[]) =>
-    `ovl lab exec --name ${topology.name} ${host} -- ovl ${words.map(shellWord).join(" ")}`
+    `ovl lab exec --name ${topology.name} ${host} -- ${commandIn(step.tenant, words.map(shellWord).join(" "))}`
   const inside = ({ name, host }: LabWorkload, words: readonly string[]) => on(host, ["exec", name, ...words])
   switch (step.do) {
     case "node-serve":
@@ -105,9 +132,14 @@ export function renderClusterStep(topology: Topology, server: LabHost, step: Clu
 }
 
 function objectWords(
-  step: Extract<ClusterStep, { do: `${"network" | "service"}-${string}` | "rule-remove" }>,
+  step: Extract<ClusterStep, { do: `${"tenant" | "network" | "service"}-${string}` | "rule-remove" }>,
 ): string[] {
   switch (step.do) {
+    case "tenant-create":
+    case "tenant-update":
+      return [...step.do.split("-"), ...quotaWords(step.quotas, step.do === "tenant-update")]
+    case "tenant-remove":
+      return ["tenant", "rm", step.name]
     case "network-create":
       return ["network", "create", ...networkWords(step.spec)]
     case "network-update":
@@ -133,6 +165,11 @@ function objectWords(
     default:
       return unreachable(step)
   }
+}
+
+function quotaWords({ name, maxNetworks, maxEndpoints }: LabTenant, isUpdate: boolean): string[] {
+  const quotas = Object.entries({ "--max-networks": maxNetworks, "--max-endpoints": maxEndpoints })
+  return [name, ...quotas.flatMap(([option, max]) => (max === null && !isUpdate ? [] : [option, `${max ?? "none"}`]))]
 }
 
 function networkWords(spec: NetworkSpec): string[] {

@@ -11,12 +11,11 @@ import { wantedTables } from "../../kernel/firewall/rules.ts"
 import { type Family, familyOf, subnetContains, parseIp, parseSubnet, bareIp } from "../../model/addresses/ip.ts"
 import { Catalog } from "../../model/catalog.ts"
 import { parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
-import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { type FirewallState, portsOfFamily } from "../../model/firewall.ts"
 import { addressPools, allocate, type NetworkCursor, NEW_CURSOR } from "../../model/addresses/ipam.ts"
 import { macOfAddress, macOfName } from "../../model/addresses/mac.ts"
-import { DEFAULT_TENANT, endpointName } from "../../model/names.ts"
+import { DEFAULT_TENANT } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { HostFacts } from "../../model/observed.ts"
@@ -37,6 +36,7 @@ import { interfacesOf, type LabHost, type Topology } from "../topology.ts"
 import { HOST_LINK } from "../underlay/desired.ts"
 import { tunnelAddress } from "../../model/tunnel/addresses.ts"
 import { networkSettings } from "../../model/network-settings.ts"
+import { endpointNameOf, namespaceOf, ownName } from "../tenants.ts"
 
 const EGRESS_BRIDGE_ADDRESS = "172.18.0.1/16"
 const CREATED = "1970-01-01T00:00:00Z"
@@ -140,12 +140,16 @@ function endpointRecords(topology: Topology, networks: NetworkRecord[]): Endpoin
         networkId: network.id,
         nodeId: idOf("node", `${topology.name} ${workload.host}`),
         workload: workload.name,
-        name: endpointName(workload.name, network.name, at === 0),
+        name: endpointNameOf(workload, network.name, at === 0),
         ip: ip === undefined ? null : `${ip}/${prefixOf(network, ip)}`,
         ip6: ip6 === undefined ? null : `${ip6}/${prefixOf(network, ip6)}`,
-        mac: mac ?? (ip === undefined ? macOfName(workload.name, network.name) : macOfAddress(ip)),
+        mac:
+          mac ??
+          (ip === undefined
+            ? macOfName(ownName(workload), ownName({ ...workload, name: network.name }))
+            : macOfAddress(ip)),
         ifname: `eth${at}`,
-        netns: `${NETNS_DIRECTORY}/ovl-${workload.name}`,
+        netns: namespaceOf(workload),
         netnsId: null,
         origin: "run",
         egress:

@@ -7,15 +7,13 @@ import { close } from "../../linux/libc.ts"
 import { isMountPoint } from "../../linux/mounts.ts"
 import { isNamespace, listNamespaces, tryOpenNamespace } from "../../linux/namespaces.ts"
 import { isHiddenName, markedId, NETNS_DIRECTORY, VXLAN_NAME } from "../../model/dataplane.ts"
+import { WORKLOAD_NETNS_PREFIX } from "../../model/workload-name.ts"
 import { type Link, link, NetlinkSocket } from "../../netlink/index.ts"
 import { withHost } from "../host/enter.ts"
 import { listHosts } from "../host/namespaces.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { ROUTER_PORT_PREFIX, SITE_BRIDGE_PREFIX, type SiteOfHost } from "../sites/site.ts"
 import type { Memberships } from "./members.ts"
-
-/** The namespace of a workload has this prefix before the workload's name. */
-const WORKLOAD_PREFIX = "ovl-"
 
 /** The switch, or the bridge of a network on one host. */
 export interface Bridge {
@@ -59,7 +57,7 @@ export class LabBridges {
   constructor(paths: LabPaths) {
     const hosts = listHosts(paths).filter((host) => isMountPoint(paths.namespaceFile(host, "mnt")))
     const namespaces = hosts.flatMap((host) => this.#open(paths, host))
-    const workloads = namespaces.filter(({ name }) => name.startsWith(WORKLOAD_PREFIX))
+    const workloads = namespaces.filter(({ name }) => name.startsWith(WORKLOAD_NETNS_PREFIX))
     const interfaces = new Map(workloads.flatMap(interfacesOf))
     this.switch = switchOf(paths)
     this.overlays = namespaces.filter(({ name }) => isHiddenName(name)).map((each) => overlayOf(each, interfaces))
@@ -119,7 +117,7 @@ type WorkloadInterface = Pick<Port, "member" | "mac">
 
 /** By endpoint id, which is in the alias of both ends of a veth pair. An egress interface has the id too. */
 function interfacesOf({ name, netns }: Namespace): [string, WorkloadInterface][] {
-  const member = name.slice(WORKLOAD_PREFIX.length)
+  const member = name.slice(WORKLOAD_NETNS_PREFIX.length).replace("@", ".")
   return linksOf(netns).flatMap(({ alias, mac, link: peer }) => {
     const id = markedId(alias)
     return id === null ? [] : [[`${id} ${peer}`, { member, mac }]]

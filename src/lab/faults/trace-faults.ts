@@ -2,6 +2,7 @@
 import type { Catalog } from "../../model/catalog.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { TraceView } from "../../model/diagnostics/trace.ts"
+import { qualifiedName } from "../../model/tenant.ts"
 import { dropsAll, type Fault, type FaultView, faultViewText, separates, unpluggedHost } from "./fault.ts"
 
 /** What a trace reports for a loss whose cause it has not found. */
@@ -14,7 +15,7 @@ const TOLERATED_DELAY_MS = 250
 /** The hops between two workloads, or from a workload to an address. */
 type Leg = Pick<TraceView, "from" | "to" | "hops">
 
-/** A warning for each fault on the path. One that explains a loss replaces the diagnosis. */
+/** A warning for each fault on the path. One that explains a loss replaces the diagnosis. `catalog` is that of the trace's tenant. */
 export function withFaults(view: TraceView, faults: readonly FaultView[], catalog: Catalog): TraceView {
   const last = view.hops.at(-1)
   if (faults.length === 0 || last === undefined) return view
@@ -52,7 +53,9 @@ function legsOf({ from, to, hops }: TraceView): Leg[] {
 function liesOn(fault: Fault, { from, to, hops }: Leg, catalog: Catalog): boolean {
   const [source, target] = [from, to].map((name) => catalog.findEndpoint(name))
   const isEgress = hops.some(({ at }) => at === EGRESS_BRIDGE_NAME)
-  if (fault.of === "workloads") return !isEgress && separates(fault, source?.workload ?? from, target?.workload ?? to)
+  const inLab = (name: string) => qualifiedName({ name, tenant: catalog.tenant })
+  if (fault.of === "workloads")
+    return !isEgress && separates(fault, inLab(source?.workload ?? from), inLab(target?.workload ?? to))
   const nodes = [...catalog.nodes.values()]
   const here = hops[0]!.node
   const named = nodes.find(({ id, address }) => id === target?.nodeId || address === to)?.name

@@ -1,8 +1,8 @@
 /** Parses the text of a lab file into a complete topology, or throws an error that lists all mistakes. Pure. */
 import { tryOr } from "../../base/errors.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
-import { checkName } from "../../model/names.ts"
-import { runsPrograms, type Topology } from "../topology.ts"
+import { checkName, DEFAULT_TENANT } from "../../model/names.ts"
+import { type LabTenant, runsPrograms, type Topology } from "../topology.ts"
 import { type FileFormat, parseFile } from "../../model/file/parse.ts"
 import { resolveNetworks } from "../../model/file/resolve-networks.ts"
 import { LAB_FILE_MAX_BYTES, LAB_NETWORKS_MAX, LAB_NODES_MAX, LAB_SITES_MAX, LAB_WORKLOADS_MAX } from "../limits.ts"
@@ -29,7 +29,13 @@ const DEFAULT_KV_PREFIX = "ovl"
 const LAB_FORMAT: FileFormat<LabFile> = {
   schema: labFileSchema,
   maxBytes: LAB_FILE_MAX_BYTES,
-  sections: { sites: LAB_SITES_MAX, nodes: LAB_NODES_MAX, networks: LAB_NETWORKS_MAX, workloads: LAB_WORKLOADS_MAX },
+  sections: {
+    sites: LAB_SITES_MAX,
+    nodes: LAB_NODES_MAX,
+    tenants: LAB_NETWORKS_MAX,
+    networks: LAB_NETWORKS_MAX,
+    workloads: LAB_WORKLOADS_MAX,
+  },
   code: "lab_file_invalid",
   hint: "correct the file; `ovl lab validate FILE` checks it without creating anything",
 }
@@ -67,10 +73,12 @@ function resolve(
     ports.flatMap((text) => tryOr([], () => ({ owner, mapping: parsePortMapping(text) }))),
   )
   const { networks, rules, services } = resolveNetworks(file, report, published)
+  const tenants = resolveTenants(file, report)
   if (underlay === null) return null
   const defined = {
     ...underlay,
     networks,
+    ...(tenants.length > 0 && { tenants }),
     ...(rules.length > 0 && { rules }),
     ...(services.length > 0 && { services }),
   }
@@ -83,6 +91,16 @@ function resolve(
     ...resolveFaults(file, members, report),
     expect: resolveExpectations(file, members, report),
   }
+}
+
+function resolveTenants({ tenants = {} }: LabFile, report: MistakeReport): LabTenant[] {
+  const names = new UniqueValues()
+  names.claim(DEFAULT_TENANT, "the tenant that always exists")
+  return Object.entries(tenants).map(([name, entry]) => {
+    const other = names.claim(name, name)
+    if (other !== null) report.addForKey(["tenants", name], `the name is used by ${other}`)
+    return { name, maxNetworks: entry["max-networks"] ?? null, maxEndpoints: entry["max-endpoints"] ?? null }
+  })
 }
 
 type Members = Pick<Topology, "hosts" | "sites" | "outside" | "networks" | "services" | "workloads">

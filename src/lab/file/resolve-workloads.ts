@@ -40,6 +40,7 @@ import { commandOf, type FileNetwork, resolveStartup } from "./resolve-startup.t
 import { unknownName } from "./resolve-underlay.ts"
 import type { LabFile, WorkloadEntry } from "./schema.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
+import { tenantIn } from "../tenants.ts"
 
 /** The addresses of a network. */
 interface AddressSpace {
@@ -61,7 +62,7 @@ export interface ForeignAddress {
 
 export function resolveWorkloads(
   file: LabFile,
-  { hosts, networks, services = [] }: Pick<Topology, "hosts" | "networks" | "services">,
+  { hosts, tenants, networks, services = [] }: Pick<Topology, "hosts" | "tenants" | "networks" | "services">,
   report: MistakeReport,
   names: UniqueValues,
   before: Topology | null,
@@ -69,7 +70,7 @@ export function resolveWorkloads(
 ): LabWorkload[] {
   const spaces = new Map(networks.map((spec) => [spec.name, addressSpaceOf(spec)]))
   const workloads = Object.entries(file.workloads ?? {}).map(([name, entry]) => {
-    return resolveWorkload(name, entry, hosts, spaces, report, names)
+    return withTenant(resolveWorkload(name, entry, hosts, spaces, report, names), tenants, report)
   })
   for (const service of services)
     for (const vip of vipsOf(service))
@@ -95,6 +96,14 @@ export function resolveWorkloads(
   }
   for (const workload of workloads) assignAddress(workload, spaces.get(workload.networks[0] ?? ""), report)
   return workloads
+}
+
+function withTenant(workload: LabWorkload, tenants: Topology["tenants"], report: MistakeReport): LabWorkload {
+  const tenant = tenantIn(workload.name, tenants)
+  const foreign = workload.networks.find((network) => tenantIn(network, tenants) !== tenant)
+  if (foreign !== undefined)
+    report.addForKey(["workloads", workload.name], `network ${foreign} is another tenant's: name both <name>.<tenant>`)
+  return tenant === undefined ? workload : { ...workload, tenant }
 }
 
 function addressSpaceOf(spec: NetworkSpec): AddressSpace {

@@ -14,6 +14,7 @@ import {
   VXLAN_OVERHEAD_V4_BYTES,
 } from "../../base/limits.ts"
 import { described, name, networkEntrySchema, scalar, text } from "../../model/file/schema.ts"
+import { tenantNameSchema } from "../../model/tenant.ts"
 import { SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 
 const EXPECTATIONS_MAX = 512
@@ -103,6 +104,11 @@ const nodeSchema = z.strictObject({
   link: described(state, "down: its cable is set down when the lab is up").optional(),
 })
 
+const tenantSchema = z.strictObject({
+  "max-networks": described(z.int().min(0), "Most networks that it may have; default: no limit").optional(),
+  "max-endpoints": described(z.int().min(0), "Most endpoints that it may have; default: no limit").optional(),
+})
+
 const interfaceSchema = z.strictObject({
   ip: described(text, "Address; default: the next free one").optional(),
   ip6: described(text, "IPv6 address, in addition to an IPv4 one").optional(),
@@ -151,6 +157,7 @@ const workloadSchema = z.strictObject({
 export const SECTIONS = {
   sites: siteSchema,
   nodes: nodeSchema,
+  tenants: tenantSchema,
   networks: networkEntrySchema,
   workloads: workloadSchema,
 } as const
@@ -166,6 +173,10 @@ export const labFileSchema = z.strictObject({
   outside: described(outsideSchema, "A host that represents the internet").optional(),
   sites: described(z.record(siteName, siteSchema), "Private subnets, each behind a router with NAT").optional(),
   nodes: described(z.record(nodeName, nodeSchema), "The nodes: a daemon each, in its own namespaces"),
+  tenants: described(
+    z.record(tenantNameSchema, tenantSchema),
+    "Tenants. A network or workload named <name>.<tenant> is <name> of that tenant",
+  ).optional(),
   networks: described(z.record(name, networkEntrySchema), "The networks of the cluster").optional(),
   workloads: described(z.record(name, workloadSchema), "The workloads, as `ovl run -d` creates them").optional(),
   expect: described(

@@ -26,13 +26,15 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
     "an unknown key",
     withLine(1, "name: lab\nzebra: 1"),
     [
-      "2:1 : unknown key zebra: known keys: name, description, kv-prefix, underlay, outside, sites, nodes, networks, workloads, expect",
+      "2:1 : unknown key zebra: known keys: name, description, kv-prefix, underlay, outside, sites, nodes, tenants, networks, workloads, expect",
     ],
   ],
   [
-    "what is not built",
+    "a tenant as a key",
     withLine(6, "  red: { subnet: 10.65.10.0/24, tenant: blue }"),
-    ["6:33 networks.red: tenant: not available in this version"],
+    [
+      "6:33 networks.red: unknown key tenant: `ovl apply` takes --tenant, and a lab file names the network <name>.<tenant>",
+    ],
   ],
   ["a number for a text", withLine(1, "name: 5"), ["1:7 name: must be a string, not a number: put it in quotes"]],
   [

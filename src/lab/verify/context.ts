@@ -4,11 +4,10 @@ import { OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import { BRIDGE_NAME, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { Egress, EndpointView } from "../../model/endpoint.ts"
-import { endpointName } from "../../model/names.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { PathView, StatusView } from "../../model/node.ts"
 import type { ServiceView } from "../../model/services/service.ts"
-import { listIfKnown } from "../cluster/observe.ts"
+import { listInLab } from "../cluster/observe.ts"
 import { type ObservedWorkload, observeWorkloads } from "../cluster/startup-state.ts"
 import { clientOf, pathInsideHost } from "../host/daemon.ts"
 import { hasFirewall, type Inside, readInside } from "../host/inside.ts"
@@ -18,6 +17,7 @@ import { bareIp, parseIp, subnetContains, subnetOfInterface } from "../../model/
 import type { Route } from "../../netlink/index.ts"
 import { mayLeave, siteOf } from "../sites/reach.ts"
 import { onePort } from "../sites/site.ts"
+import { endpointNameOf } from "../tenants.ts"
 import { ECHO_PORT } from "./test-listeners.ts"
 
 export interface VerifiedWorkload {
@@ -99,7 +99,7 @@ function workloadOf(wanted: LabWorkload, hosts: VerifiedHost[]): VerifiedWorkloa
   const { name, host: hostName, networks } = wanted
   const host = hosts.find((each) => each.name === hostName)
   const endpoints = networks.map((networkName, at) => {
-    const own = endpointName(name, networkName, at === 0)
+    const own = endpointNameOf(wanted, networkName, at === 0)
     const network = host?.networks.find((each) => each.name === networkName)
     const endpoint = host?.endpoints.find((each) => each.name === own)
     if (!network || !endpoint) throw incomplete(`endpoint ${own} is missing`)
@@ -167,10 +167,10 @@ async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedH
 
 async function listClusterObjects(client: Client): Promise<ClusterObjects> {
   const [networks, endpoints, rules, services] = await Promise.all([
-    client.list("networks"),
-    client.list("endpoints"),
-    listIfKnown(client, "rules"),
-    listIfKnown(client, "services"),
+    listInLab(client, "networks"),
+    listInLab(client, "endpoints"),
+    listInLab(client, "rules"),
+    listInLab(client, "services"),
   ])
   return { networks, endpoints, rules, services }
 }

@@ -15,8 +15,7 @@ export interface FileFormat<File> extends FileErrorKind {
 
 /** As in Compose, such keys of the top level are ignored. They hold anchors. */
 const EXTENSION_PREFIX = "x-"
-/** Planned keys of a network; rejected with their own message. */
-const NOT_AVAILABLE_KEYS = ["tenant"]
+const NO_TENANT_KEY = "unknown key tenant: `ovl apply` takes --tenant, and a lab file names the network <name>.<tenant>"
 /** Keys of a network that are left without a value when their last entry is deleted. */
 const COLLECTIONS = ["rules", "services", "labels"]
 
@@ -117,7 +116,7 @@ function mistakesOf(issue: Issue, file: { source: YamlSource; schema: z.ZodType;
 }
 
 function unknownKey(schema: z.ZodType, path: Path, key: string): string {
-  if (path[0] === "networks" && NOT_AVAILABLE_KEYS.includes(key)) return `${key}: not available in this version`
+  if (path[0] === "networks" && key === "tenant") return NO_TENANT_KEY
   const known = keysAt(schema, path)
   const suggestion = nearest(key, known)
   return `unknown key ${key}: ${suggestion ? `did you mean ${suggestion}?` : `known keys: ${known.join(", ")}`}`

@@ -7,6 +7,7 @@ import { describeRule, type RulePort } from "../../../model/rules/settings.ts"
 import { vipsOf } from "../../../model/services/settings.ts"
 import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
+import { ownName } from "../../tenants.ts"
 import { ruleName } from "../../topology.ts"
 import { newMarkers } from "../capture.ts"
 import { type Findings, type LabCheck, runChecks } from "../check.ts"
@@ -57,7 +58,7 @@ function addressesOn({ endpoints }: VerifiedWorkload, network: string): string[]
 function endOf(workload: VerifiedWorkload, network: string, family: number): ConnectionEnd {
   const { endpoint } = workload.endpoints.find((each) => each.network.name === network)!
   const address = addressesOn(workload, network).find((each) => familyOf(each) === family)!
-  return { address, endpoint: { ...endpoint, ip6: endpoint.ip6 ?? undefined, workload: workload.name } }
+  return { address, endpoint: { ...endpoint, ip6: endpoint.ip6 ?? undefined, workload: ownName(workload.wanted) } }
 }
 
 /** One network after the other: a workload on two of them may need the same listener. */

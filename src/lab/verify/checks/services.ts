@@ -2,6 +2,7 @@
 import { OvlError } from "../../../base/errors.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
 import { formatServicePort, type ServicePort, vipsOf } from "../../../model/services/settings.ts"
+import { listInLab } from "../../cluster/observe.ts"
 import type { ReachExpectation } from "../../expectation.ts"
 import { PROGRAM_START_MS, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
 import { areConnected, qualifiedName } from "../../topology.ts"
@@ -24,7 +25,7 @@ export async function checkServices(context: VerifyContext): Promise<LabCheck[]>
   const until = Date.now() + PROGRAM_START_MS
   const isStarting = ({ members, intervalMs }: ServiceView) =>
     members.some(({ health }) => health === "critical") && Date.now() < until + Math.min(intervalMs, PROGRAM_START_MS)
-  for (; context.services.some(isStarting); context.services = await client.list("services"))
+  for (; context.services.some(isStarting); context.services = await listInLab(client, "services"))
     await Bun.sleep(HEALTH_POLL_MS)
   using _listeners = await openTestListeners(context.services.flatMap((each) => memberListeners(context, each)))
   return await runChecks(

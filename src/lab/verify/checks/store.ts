@@ -8,6 +8,7 @@ import { OvlError } from "../../../base/errors.ts"
 import { REPLY_TIMEOUT_MS } from "../../limits.ts"
 import { withNamespace } from "../../../linux/namespaces.ts"
 import { bareIp } from "../../../model/addresses/ip.ts"
+import { DEFAULT_TENANT } from "../../../model/tenant.ts"
 
 /** Default port of `--http`. */
 const HTTP_PORT = 8500
@@ -81,14 +82,16 @@ async function records(context: VerifyContext, host: VerifiedHost, findings: Fin
   const { kvPrefix } = context.topology
   const keyOf = (id: string) => dockerRecordKey(kvPrefix, id)
   const prefix = dockerRecordsPrefix(kvPrefix)
+  // A caller without a token must not see those of tenants.
+  const networks = host.networks.filter(({ tenant }) => tenant === DEFAULT_TENANT)
   const all = await entries(host, `/v1/kv/${prefix}?recurse`)
   findings.expectRows(
     "keys",
     all.map((entry) => entry.key),
-    host.networks.map((network) => keyOf(network.id)),
+    networks.map((network) => keyOf(network.id)),
   )
   const wanted = new Set(context.topology.networks.map((network) => network.name))
-  for (const network of host.networks.filter((each) => wanted.has(each.name))) {
+  for (const network of networks.filter((each) => wanted.has(each.name))) {
     const [entry] = await entries(host, `/v1/kv/${keyOf(network.id)}`)
     const subnets = network.subnets.map(({ subnet, gateway }) => ({
       SubnetIP: subnet,
@@ -105,6 +108,7 @@ async function records(context: VerifyContext, host: VerifiedHost, findings: Fin
 
 async function entries(host: VerifiedHost, target: string): Promise<Entry[]> {
   const answer = await httpGet(host.netns, HTTP_PORT, target)
+  if (answer.status === 404) return []
   if (answer.status !== 200) throw new Error(`GET ${target}: ${answer.status} ${answer.body.slice(0, 200)}`)
   const exact = answer.body.replace(/"Flags":\s*(\d+)/g, '"Flags":"$1"')
   const parsed = JSON.parse(exact) as { Key: string; Flags: string; Value: string | null }[]
