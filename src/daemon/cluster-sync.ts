@@ -77,6 +77,7 @@ async function resume(agent: Agent): Promise<void> {
   agent.workloads.lifecycle.restoreNamespaces()
   await agent.endpoints.withdrawVanished(true)
   await agent.workloads.lifecycle.resume()
+  void agent.workloads.removeOfLostTenants()
 }
 
 /** The cluster may know endpoints that the cached catalog did not have. */

@@ -17,6 +17,7 @@ import {
 } from "../../model/services/ingress.ts"
 import { SECURE_TRANSIT, type Transit } from "../../model/services/transit.ts"
 import type { TrackedService } from "../../model/services/tracker.ts"
+import { problemOfTenant } from "../../model/tenant.ts"
 import { IPV6_MTU_MIN_BYTES, networkMtu } from "../../model/views.ts"
 import {
   familiesOf,
@@ -141,12 +142,16 @@ export class Ingress {
     if (services.length === 0) return []
     const refused = [...this.#refusals].flatMap(([family, why]) => (why === null ? [] : kernelProblem(family, why)))
     if (this.#refusals.get(4)) return refused
-    const ofServices = services.flatMap((each) =>
-      this.#parts.get(each.id) === null ? tunnelProblem(each.name) : this.listeners.problems(each),
-    )
-    const hasTooMany = ({ id }: ServiceRecord) =>
-      this.#parts.get(id)?.ports.some(({ nodes }) => nodes.length > INGRESS_TARGETS_MAX)
-    return [...refused, ...ofServices, ...services.filter(hasTooMany).map(limitProblem), ...this.#unreachable.problems]
+    const ofServices = services.flatMap((each) => {
+      const part = this.#parts.get(each.id)
+      const hasTooMany = part?.ports.some(({ nodes }) => nodes.length > INGRESS_TARGETS_MAX)
+      const problems = part === null ? [tunnelProblem(each.name)] : this.listeners.problems(each)
+      const tenant = this.#o.catalog.networks.get(each.networkId)?.tenant
+      return [...problems, ...(hasTooMany ? [limitProblem(each)] : [])].map((problem) =>
+        problemOfTenant(problem, tenant),
+      )
+    })
+    return [...refused, ...ofServices, ...this.#unreachable.problems]
   }
 
   #services(): TrackedService[] {

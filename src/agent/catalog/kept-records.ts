@@ -5,6 +5,7 @@
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import type { TenantRecord } from "../../model/tenant.ts"
 
 export interface KeptRecordsOptions {
   nodeId: string
@@ -17,6 +18,8 @@ export interface KeptRecordsOptions {
 export class KeptRecords {
   readonly endpoints = new Map<string, EndpointRecord>()
   readonly networks = new Map<string, NetworkRecord>()
+  /** Those of kept networks. */
+  readonly tenants = new Map<string, TenantRecord>()
   readonly #o: KeptRecordsOptions
   /** The cluster's versions of this node's kept endpoints. */
   readonly #stored = new Map<string, EndpointRecord>()
@@ -33,7 +36,7 @@ export class KeptRecords {
 
   /** The batch as this node applies it. */
   complete(batch: ChangeBatch): ChangeBatch {
-    if (this.endpoints.size + this.networks.size + this.#hidden.size === 0) return batch
+    if (this.endpoints.size + this.networks.size + this.tenants.size + this.#hidden.size === 0) return batch
     const listed = new Set(batch.changes.map(({ id }) => id))
     if (batch.snapshot) for (const id of this.#hidden.keys()) if (!listed.has(id)) this.#hidden.delete(id)
     const changes = batch.changes.flatMap((change) => this.#accept(change, batch.snapshot))
@@ -41,10 +44,17 @@ export class KeptRecords {
     this.#forget(
       [...this.endpoints.values()].filter(({ networkId }) => !listed.has(networkId) && !this.networks.has(networkId)),
     )
+    const tenants = [...this.tenants.values()].map((value): Change => ({ type: "tenant", id: value.id, value }))
     const networks = [...this.networks.values()].map((value): Change => ({ type: "network", id: value.id, value }))
     return {
       ...batch,
-      changes: [...networks, ...changes, ...[...this.endpoints.values()].map(presenceOf), ...this.#reveal()],
+      changes: [
+        ...tenants,
+        ...networks,
+        ...changes,
+        ...[...this.endpoints.values()].map(presenceOf),
+        ...this.#reveal(),
+      ],
     }
   }
 
@@ -55,13 +65,18 @@ export class KeptRecords {
     this.#o.amend([...(stored ? [presenceOf(stored)] : []), ...this.#reveal()])
   }
 
-  /** Takes kept endpoints out of the catalog, and the kept networks that no other one is on. */
+  /** Takes kept endpoints out of the catalog, and the kept networks and tenants that have no other one. */
   drop(endpoints: readonly Pick<EndpointRecord, "id">[]): void {
     const changes = [...this.#forget(endpoints), ...this.#reveal()]
     const used = new Set([...this.endpoints.values()].map(({ networkId }) => networkId))
     for (const id of [...this.networks.keys()].filter((each) => !used.has(each))) {
       this.networks.delete(id)
       changes.push({ type: "network", id, value: null })
+    }
+    for (const { id, name } of this.tenants.values()) {
+      if (this.networks.values().some(({ tenant }) => tenant === name)) continue
+      this.tenants.delete(id)
+      changes.push({ type: "tenant", id, value: null })
     }
     this.#o.amend(changes)
   }
@@ -73,6 +88,7 @@ export class KeptRecords {
 
   /** The changes that a change of the cluster makes in this node's catalog. */
   #accept(change: Change, isSnapshot: boolean): Change[] {
+    if (change.type === "tenant") this.tenants.delete(change.id)
     if (change.type === "network") {
       this.networks.delete(change.id)
       const removed = change.value

@@ -6,6 +6,7 @@
  */
 import { Timer } from "../../base/clock.ts"
 import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
+import { foldName } from "../../model/names.ts"
 import type { AgentContext } from "../components.ts"
 import type { KeptRecords } from "./kept-records.ts"
 import type { UnreportedEndpoints } from "./unreported-endpoints.ts"
@@ -42,6 +43,8 @@ export class LostRecords {
       if (known.has(endpoint.id) || !awaited.has(endpoint.nodeId) || !network) continue
       kept.endpoints.set(endpoint.id, endpoint)
       if (!known.has(network.id)) kept.networks.set(network.id, network)
+      const tenant = before.records("tenants").get(foldName(network.tenant))
+      if (tenant && !known.has(tenant.id)) kept.tenants.set(tenant.id, tenant)
     }
     const removed = snapshot.changes.flatMap((change) =>
       change.type === "endpoint" &&

@@ -15,9 +15,10 @@ import type { Change } from "../../model/catalog.ts"
 import { bareAddresses, type EndpointRecord, endpointRecordSchema, labelsAndHealthOf } from "../../model/endpoint.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import { NAME_MAX_CHARS } from "../../model/name-rule.ts"
+import { foldName } from "../../model/names.ts"
 import { networkRecordSchema } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
-import { problemOfTenant, tenantOf } from "../../model/tenant.ts"
+import { problemOfTenant, tenantOf, tenantRecordSchema } from "../../model/tenant.ts"
 import { workloadKey, workloadOf } from "../../model/workload-name.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import type { AgentContext } from "../components.ts"
@@ -38,6 +39,7 @@ const fileSchema = z.object({
   clusterId: z.string(),
   endpoints: z.array(endpointRecordSchema),
   networks: z.array(networkRecordSchema),
+  tenants: z.array(tenantRecordSchema).optional(),
 })
 
 export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterId" | "dataDir" | "clock" | "log"> {
@@ -69,6 +71,7 @@ export class UnreportedEndpoints {
     if (file?.clusterId !== options.clusterId) return
     for (const each of file.endpoints) options.kept.endpoints.set(each.id, each)
     for (const each of file.networks) options.kept.networks.set(each.id, each)
+    for (const each of file.tenants ?? []) options.kept.tenants.set(each.id, each)
   }
 
   has(id: string): boolean {
@@ -148,7 +151,7 @@ export class UnreportedEndpoints {
     const takesOver = this.#takenForMs(endpoints[0]!) >= TAKE_OVER_AFTER_MS && knowsTakeovers()
     for (const id of new Set(endpoints.map(({ networkId }) => networkId))) {
       const network = kept.networks.get(id)
-      if (network) await cluster.restoreNetwork({ network })
+      if (network) await cluster.restoreNetwork({ network, tenant: kept.tenants.get(foldName(network.tenant)) })
     }
     for (const endpoint of endpoints) {
       // One that was withdrawn meanwhile would stay in the cluster.
@@ -210,7 +213,8 @@ export class UnreportedEndpoints {
     const { clusterId, kept } = this.#o
     if (endpoints.length === 0) return rmSync(this.#path, { force: true })
     const networks = [...kept.networks.values()].filter(({ id }) => endpoints.some(({ networkId }) => networkId === id))
-    writeFileAtomic(this.#path, JSON.stringify({ clusterId, endpoints, networks }), 0o600)
+    const tenants = [...kept.tenants.values()]
+    writeFileAtomic(this.#path, JSON.stringify({ clusterId, endpoints, networks, tenants }), 0o600)
   }
 }
 

@@ -17,7 +17,8 @@ import { formatHostPorts } from "../../model/port-mapping-text.ts"
 import { nodesWithout, requireFeature } from "../../model/features.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { addressTaken } from "../../cluster/endpoints/errors.ts"
-import { tenantField } from "../../model/tenant.ts"
+import { withTenant } from "../../model/tenant-hints.ts"
+import { DEFAULT_TENANT, tenantField, tenantOf } from "../../model/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import type { FormerAddress, FormerAddresses } from "../reservations/former-addresses.ts"
 import { reclaim, type ReclaimOptions } from "../reservations/reclaim.ts"
@@ -107,7 +108,21 @@ export class EndpointAllocator {
    * Creates the endpoint of a container, with its `former` addresses if it asks for no others and they are free. Needs
    * no server for addresses that this node holds.
    */
-  async createForContainer(
+  createForContainer(
+    spec: EndpointSpec,
+    egress: EgressRequest,
+    options: { former?: FormerAddress; needsServer?: boolean },
+  ): Promise<EndpointRecord> {
+    return this.#createForContainer(spec, egress, options).catch((error) => {
+      // The runtime prints the hint, and knows no tenant.
+      const tenant = tenantOf(this.#o.catalog.networks.get(spec.networkId) ?? {})
+      if (tenant === DEFAULT_TENANT || !(error instanceof OvlError)) throw error
+      const { code, message, kind, hint } = error
+      throw OvlError.received({ code, message, kind, hint: withTenant(hint, tenant) })
+    })
+  }
+
+  async #createForContainer(
     spec: EndpointSpec,
     egress: EgressRequest,
     options: { former?: FormerAddress; needsServer?: boolean },
@@ -115,7 +130,7 @@ export class EndpointAllocator {
     const { takeOver, ...withoutTakeover } = spec
     // A restart policy must not take the endpoint back from a replacement whose host is just booting too.
     if (takeOver !== undefined && this.#o.wasTaken(spec))
-      return this.createForContainer(withoutTakeover, egress, options).catch((error) => {
+      return this.#createForContainer(withoutTakeover, egress, options).catch((error) => {
         throw asOvlError(error).code === "address_taken" ? lostToTakeover(takeOver, asOvlError(error)) : error
       })
     const { former, needsServer = false } = options

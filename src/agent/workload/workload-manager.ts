@@ -56,7 +56,7 @@ export class WorkloadManager {
     if (snapshot || hasLost || changes.some(({ type, value }) => type === "network" && !value)) this.#refreshEtcFiles()
     const mayEndTenant = ({ type, id }: Change) =>
       type === "tenant" || type === "network" || id === this.#options.nodeId
-    if (snapshot || changes.some(mayEndTenant)) void this.#removeOfLostTenants()
+    if (snapshot || changes.some(mayEndTenant)) void this.removeOfLostTenants()
   }
 
   /** `tenant` may be ALL_TENANTS. */
@@ -214,8 +214,11 @@ export class WorkloadManager {
     return { path: new WorkloadPaths(this.#options.runDir, record).log, isGrowing: () => record.status === "running" }
   }
 
-  /** The servers do not know a workload without endpoints, so they remove its tenant. Never rejects. */
-  async #removeOfLostTenants(): Promise<void> {
+  /**
+   * The servers do not know a workload without endpoints, so they remove its tenant. Also call it when the saved
+   * workloads were loaded. Never rejects.
+   */
+  async removeOfLostTenants(): Promise<void> {
     const { log } = this.#options
     const lost = () => [...this.#records.values()].filter((record) => hasLostTenant(record, this.#options))
     if (lost().length === 0 || !(await this.lifecycle.networks.catchUp())) return

@@ -90,6 +90,8 @@ export const workloadRoutes: Route[] = [
     operationId: "reportWorkloadEnded",
     summary: "Report the exit status of a foreground `ovl run`",
     requirement: "full",
+    // A supervisor names no tenant for `default`. On a limited node, that would mean the node's only one.
+    spansTenants: true,
     body: endedSchema,
     answer: { status: 204 },
     change: "workload ended",

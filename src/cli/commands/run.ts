@@ -1,6 +1,7 @@
 import { resolve } from "node:path"
 import { asOvlError } from "../../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX, PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
+import { tenantOf } from "../../model/name-rule.ts"
 import {
   inheritedVariables,
   PIDS_MAX,
@@ -190,10 +191,13 @@ export const run = defineCommand({
         context.notice(`run: ${workload.name} was killed: out of memory`)
     } finally {
       // If the daemon does not answer, it notices the end by itself; the exit status stays the command's.
-      await client.workloadEnded(workload.name, exitStatus).catch((error: unknown) => {
-        // `ovl down` stops the daemon before the command.
-        if (asOvlError(error).code !== "no_daemon") context.reportError(error)
-      })
+      await client
+        .of(tenantOf(workload))
+        .workloadEnded(workload.name, exitStatus)
+        .catch((error: unknown) => {
+          // `ovl down` stops the daemon before the command.
+          if (asOvlError(error).code !== "no_daemon") context.reportError(error)
+        })
     }
     return exitStatus
   },

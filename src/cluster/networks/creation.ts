@@ -17,7 +17,7 @@ import { checkEgressClash, checkMtuFits, checkNetworkSpec, nextVni } from "./val
 import { DOCKER_RECORD_FLAGS, dockerRecordValue } from "../../model/docker-record.ts"
 import { tenantOf } from "../../model/tenant.ts"
 import { admitNetwork } from "../tenants/quotas.ts"
-import { storedTenants } from "../tenants/tenants.ts"
+import { restoreTenant, storedTenants } from "../tenants/tenants.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { mayServe } from "../../model/tenant.ts"
@@ -191,11 +191,12 @@ function chooseVni(
 /** Errors: network_name_taken, vni_taken (conflict), and those of checkNetworkSpec. */
 export async function restoreNetwork(
   context: ClusterContext,
-  { network }: Params<"restoreNetwork">,
+  { network, tenant }: Params<"restoreNetwork">,
 ): Promise<{ revision: number }> {
   const { name, vni, mtu, ipRange, labels } = network
   const subnets = network.subnets.map(({ subnet, gateway }) => ({ subnet, gateway: gateway ?? NONE }))
   checkNetworkSpec({ name, vni, mtu: mtu || undefined, subnets, ipRange: ipRange ?? undefined, labels })
+  if (tenant) await restoreTenant(context, tenant)
   return context.transactions.change([NETWORKS_LOCK, NODES_LOCK], () => decideRestoring(context.store, network))
 }
 

@@ -71,7 +71,8 @@ export const METHODS = {
    */
   restoreNetwork: method({
     requires: "admin",
-    params: z.strictObject({ network: networkRecordSchema }),
+    /** `tenant`: the network's, if the cluster has lost it too. */
+    params: z.strictObject({ network: networkRecordSchema, tenant: tenantRecordSchema.optional() }),
     answer: revisionAnswer,
     decidedBy: "leader",
     repeatable: true,

@@ -1,5 +1,5 @@
 /** Creates, changes and removes tenants. */
-import { OvlError } from "../../base/errors.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import { requireFeature } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -47,8 +47,9 @@ export function storedTenants(store: Records, names: readonly string[]): { names
 export async function createTenant(
   { store, transactions, clock }: ClusterContext,
   { name, maxNetworks = null, maxEndpoints = null }: TenantSpec,
+  created = timestamp(clock),
 ): Promise<Answer<"createTenant">> {
-  const tenant = { id: foldName(name), name, maxNetworks, maxEndpoints, created: timestamp(clock) }
+  const tenant = { id: foldName(name), name, maxNetworks, maxEndpoints, created }
   // Under this lock no older node joins between the check and the commit.
   const { revision } = await transactions.run([NODES_LOCK], () => {
     requireFeature({ nodes: nodeRecords(store) }, "tenants", "tenant create")
@@ -61,6 +62,13 @@ export async function createTenant(
     return { compare: [...absent("tenants", tenant), count.compare, withoutKeys(name)], operations, result: null }
   })
   return { tenant, revision }
+}
+
+/** Creates a tenant again that a restore has lost, unless another node was faster. Errors: those of `createTenant`. */
+export async function restoreTenant(context: ClusterContext, tenant: TenantRecord): Promise<void> {
+  await createTenant(context, tenant, tenant.created).catch((error) => {
+    if (asOvlError(error).code !== "record_exists") throw error
+  })
 }
 
 /** A quota below what the tenant has removes nothing. Errors: tenant_not_found, tenant_is_default (conflict). */

@@ -1,7 +1,8 @@
 /** Three tenants with the same names and subnets on the same nodes: each command and each recovery keeps them apart. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
-import { readdirSync } from "node:fs"
+import { readdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { CATALOG_CACHE_FILE } from "../../../src/agent/host/atomic-files.ts"
 import type { EndpointView } from "../../../src/model/endpoint.ts"
 import type { ServiceView } from "../../../src/model/services/service.ts"
 import type { WorkloadView } from "../../../src/model/workload.ts"
@@ -123,7 +124,7 @@ describeAsRoot("workloads of tenants", () => {
     one.ovl("service rm --tenant acme front")
     one.ovl("network update --tenant acme red --closed")
     expect(inside("acme", "ping -c1 -W1 db").status).toBe(1)
-    one.ovl("rule add --tenant acme red --from web --to db")
+    one.ovl("rule add --tenant acme red --from web --to store")
     expect(inside("acme", "ping -c1 -W5 db").status).toBe(0)
     const ports = { acme: 81, globex: 82 }
     for (const [tenant, port] of Object.entries(ports))
@@ -201,7 +202,14 @@ describeAsRoot("workloads of tenants", () => {
   test("a takeover, and the removal of a tenant while the node is down, concern only that tenant", async () => {
     await two.stop("SIGKILL")
     await untilFailed(one, two)
-    one.ovl("endpoint rm --tenant acme web")
+    const ips = [one.get<EndpointView>("endpoints/web?tenant=acme").ip]
+    one.machine.run("ip netns add c1")
+    const { stdout } = one.machine.try([...one.program], {
+      env: { CNI_COMMAND: "ADD", CNI_CONTAINERID: "c1", CNI_IFNAME: "eth0", CNI_NETNS: "/run/netns/c1", CNI_PATH: "/" },
+      input: JSON.stringify({ cniVersion: "1.0.0", name: "red.acme", type: "ovl", runtimeConfig: { ips } }),
+    })
+    // The runtime's hint frees the endpoint of acme.
+    one.ovl(/`ovl (.*?)`/.exec(stdout)![1]!)
     one.ovl("rm --force --tenant globex db")
     one.ovl("network rm --force --tenant globex red green")
     one.ovl("tenant rm globex")
@@ -218,11 +226,47 @@ describeAsRoot("workloads of tenants", () => {
     expect([losses(), workloads("*")]).toEqual([[], []])
   })
 
+  test("a reboot does not bring back a workload of a removed tenant, also without a cached catalog", async () => {
+    runWeb("globex")
+    await reboot(two)
+    rmSync(join(two.dataDir, CATALOG_CACHE_FILE))
+    one.ovl("network rm --force --tenant globex red")
+    one.ovl("tenant rm globex")
+    await two.resume()
+    await until(() => readdirSync(join(two.dataDir, "workloads")).length === 0, "its description is gone")
+  })
+
+  test("a tenant that is newer than the restored backup comes back with its workloads", async () => {
+    const [backup, passphrase] = ["backup", "passphrase"].map((name) => join(cluster.scratch, name))
+    writeFileSync(passphrase!, "a passphrase of the test")
+    one.ovl(`backup save ${backup} --passphrase-file ${passphrase}`)
+    one.ovl("tenant create late --max-endpoints 7")
+    one.ovl("network create --tenant late red")
+    runWeb("late")
+    const [tenant, { pid }] = [one.get<object>("tenants/late"), web("late")!]
+    await one.stop("SIGKILL")
+    rmSync(one.dataDir, { recursive: true })
+    await one.launch(["serve", "--restore", backup!, "--passphrase-file", passphrase!, "--advertise", one.address])
+    await until(() => one.try("endpoint inspect --tenant late web").status === 0, "the endpoint is reported")
+    expect([one.get<object>("tenants/late"), web("late")?.pid]).toEqual([tenant, pid])
+    two.ovl("rm --force --tenant late web")
+  })
+
+  test("a node that is narrowed removes the other tenants' workloads, and not their namesakes", async () => {
+    for (const tenant of ["default", "acme"]) if (!web(tenant)) runWeb(tenant)
+    const { pid } = web("acme")!
+    one.ovl("node update n2 --access limited --tenant acme")
+    await until(() => two.machine.run("ls /run/ovl/workloads") === "web@acme\nweb@acme.log\n", "the others are gone")
+    expect(two.try("run --network red --name job -- false").status).toBe(1)
+    expect(workloads("*")).toMatchObject([{ name: "web", tenant: "acme", status: "running", pid }])
+    two.ovl("rm --force web")
+  })
+
   test("leave ends the workloads of all tenants", () => {
     runWeb("acme")
     const { pid } = web("acme")!
     two.ovl("leave")
     expect(two.machine.try(`kill -0 ${pid}`).status).not.toBe(0)
-    expect(one.get<EndpointView[]>("endpoints?tenant=*").map(({ node }) => node)).toEqual(["n1", "n1"])
+    expect(one.get<EndpointView[]>("endpoints?tenant=*").filter(({ node }) => node === "n2")).toEqual([])
   })
 })
