@@ -30,6 +30,8 @@ const TEXT_FILE_MAX_BYTES = 1_000_000
 async function tool(script: string, ...args: string[]): Promise<string> {
   const child = Bun.spawn([process.execPath, join(ROOT, "node_modules", script), ...args], {
     cwd: ROOT,
+    // The type checker is a Go program, which spends a sixth of its time collecting garbage by default.
+    env: { GOGC: "400", ...process.env },
     stdin: "ignore",
     stdout: "pipe",
     stderr: "pipe",

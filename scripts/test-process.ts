@@ -30,6 +30,8 @@ export interface TestProcess {
   pattern?: string
   /** Shows every test, not only the failed ones. */
   verbose: boolean
+  /** Further variables. */
+  env?: Record<string, string>
 }
 
 export interface TestRun extends Tally {
@@ -129,6 +131,7 @@ async function spawnTests(options: TestProcess, temporary: string, report: strin
       cwd: options.root,
       env: {
         ...process.env,
+        ...options.env,
         TMPDIR: temporary,
         PATH: [process.env.PATH, "/usr/local/sbin", "/usr/sbin", "/sbin"].join(delimiter),
       },

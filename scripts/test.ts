@@ -2,8 +2,9 @@
  * `make test`: the checks, the unit tests, then everything that spans modules or needs a kernel. The last line is
  * `N passed, N failed, N skipped`, where each check counts as a test.
  *
- * Unit tests share one process. A file below `test/` has one of its own, so that several run at a time. As root, each
- * process is in a sandbox. A file with a line `// Runs alone: REASON` has the machine to itself: it measures load.
+ * Unit tests share one process. So do those of the API, which load the same modules. Any other file below `test/` has
+ * one of its own, so that several run at a time. As root, each process is in a sandbox.
+ * A file with a line `// Runs alone: REASON` has the machine to itself: it measures load.
  * Every test runs once.
  *
  *   bun scripts/test.ts [TEXT...] [-t PATTERN]      only files whose path contains one of the texts, only tests whose
@@ -18,6 +19,7 @@ import { join } from "node:path"
 import { parseArgs } from "node:util"
 import { RELEASES, releasedProgram } from "../test/compat/released.ts"
 import { ROOT } from "./compile.ts"
+import { SHARED_MACHINE } from "../test/support/environment.ts"
 import { inParallel } from "../test/support/in-parallel.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
 
@@ -28,11 +30,12 @@ const JOBS_MAX = 6
 const JOBS = Number(process.env.OVL_TEST_JOBS ?? Math.min(availableParallelism() * 3, JOBS_MAX))
 /** Files that take minutes and run only when they are named, as by `make dist-test`. */
 const LONG = "test/long/"
+const API = "test/contract/api-"
 const RUNS_ALONE = /^\/\/ Runs alone: \S/m
 /** The longest first, so that no processor waits for the last one. */
 const ORDER = [
   ...["test/chaos/", "test/powercut/", "test/compat/", "test/e2e/", "test/chores/", "test/sim/", "test/packages"],
-  ...["test/netns/", "test/contract/store", "test/contract/"],
+  ...["test/netns/lab", "test/netns/", "test/contract/kernel-linux", "test/contract/store", "test/contract/"],
 ]
 
 const isRoot = process.getuid?.() === 0
@@ -46,6 +49,10 @@ function testFiles(below: string, wanted: readonly string[]): string[] {
 
 function sourceOf(file: string): string {
   return readFileSync(join(ROOT, file), "utf8")
+}
+
+function runsAlone(file: string): boolean {
+  return RUNS_ALONE.test(sourceOf(file))
 }
 
 function rank(path: string): number {
@@ -68,6 +75,7 @@ async function run(title: string, files: string[], showOutput: boolean, pattern:
     root: ROOT,
     files,
     pattern,
+    env: files.some((file) => file.startsWith(LONG) || runsAlone(file)) ? {} : SHARED_MACHINE,
     verbose: showOutput || files.length === 1,
     testTimeoutMs: TEST_TIMEOUT_MS,
     processTimeoutMs: PROCESS_TIMEOUT_MS,
@@ -89,7 +97,6 @@ async function main(): Promise<Tally> {
   const isWhole = wanted.length === 0 && values.pattern === undefined
   const unit = [...testFiles("src", wanted), ...testFiles("bench", wanted)]
   const spanning = testFiles("test", wanted).sort((a, b) => rank(a) - rank(b))
-  const runsAlone = (file: string) => RUNS_ALONE.test(sourceOf(file))
   // Prepared here: they may need a package registry, which cannot be reached from the sandbox.
   if (isRoot && spanning.some((file) => /releasedProgram|requireRelease/.test(sourceOf(file))))
     for (const release of RELEASES) releasedProgram(release)
@@ -97,7 +104,9 @@ async function main(): Promise<Tally> {
   const task = (title: string, files: string[]) => async () =>
     addTally(total, await run(title, files, !isWhole, values.pattern))
 
-  const shared = spanning.filter((file) => !runsAlone(file)).map((file) => task(file, [file]))
+  const api = spanning.filter((file) => file.startsWith(API))
+  const shared = spanning.filter((file) => !runsAlone(file) && !api.includes(file)).map((file) => task(file, [file]))
+  if (api.length > 0) shared.unshift(task(`${API}*, ${api.length} files`, api))
   if (unit.length > 0) shared.unshift(task(`unit tests, ${unit.length} files`, unit))
   if (isWhole) shared.unshift(async () => addTally(total, await checks()))
   await inParallel(shared, JOBS)

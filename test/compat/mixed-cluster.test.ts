@@ -40,7 +40,7 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     await joinServer(servers[1], servers[0])
     await allVote(servers.slice(0, 2))
     // Each build takes the whole state from the other one.
-    await lead(servers[1])
+    await transferTo(servers[1])
     await joinServer(servers[2], servers[1])
     await allVote(servers)
     await Promise.all(clients.map((client, at) => client.join(servers[at]!)))
@@ -49,13 +49,21 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     clients[1].ovl("run -d --network shared --name b")
     ping = clients[0].machine.start("ip netns exec ovl-a ping -i 0.1 10.65.10.3")
     load = new Load([...servers, ...clients], "load")
+    load.setPace("trickle")
   }, 300_000)
   afterAll(() => cluster.close())
 
-  const lead = async (server: TestNode) => {
+  const transferTo = async (server: TestNode) => {
     server.ovl(`raft transfer ${server.name}`)
     await until(() => server.status().cluster.leader === server.name, `${server.name} leads`)
   }
+
+  const underFullLoad = async (change: () => Promise<void>) => {
+    load.setPace("full")
+    await change()
+    load.setPace("trickle")
+  }
+  const lead = (server: TestNode) => underFullLoad(() => transferTo(server))
 
   /** Waits until all nodes report the same records and keys, and returns them. */
   const allAgree = async () => {
@@ -169,10 +177,12 @@ function mixedCluster(release: Release, before: readonly string[]): void {
   const replace = async (program: readonly string[], order: readonly TestNode[]) => {
     const expected = await allAgree()
     for (const node of order.filter((each) => each.program !== program)) {
-      await node.stop()
-      node.program = program
-      await node.resume()
-      await leaderOf(servers)
+      await underFullLoad(async () => {
+        await node.stop()
+        node.program = program
+        await node.resume()
+        await leaderOf(servers)
+      })
       await until(
         () => node.status().health === "ok",
         () => `${node.name} is healthy: ${node.ovl("status")}`,

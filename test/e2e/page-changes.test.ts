@@ -6,7 +6,7 @@ import { screenshot, startBrowser, type TestBrowser } from "../support/browser.t
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 
-describeUnless(NOT_ROOT, notInstalled("chromium"))("changes on the page", () => {
+describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on the page", () => {
   let cluster: TestCluster
   let node: TestNode
   let browser: TestBrowser
@@ -332,6 +332,8 @@ describeUnless(NOT_ROOT, notInstalled("chromium"))("changes on the page", () => 
     await confirm("Allow", "front to base on icmp")
     await see("refused, now allowed")
     node.exec("front", "ping -c1 base")
+    // The row of this flow moves the buttons below it, which would then ask again.
+    await page.getByRole("region", { name: "Flows" }).getByText("allowed", { exact: true }).nth(1).waitFor()
     await confirm("Remove", `${markup} to base`)
     await see(/^ovl rule rm/)
     expect(node.json<unknown[]>("rule ls shop")).toHaveLength(2)

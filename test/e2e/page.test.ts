@@ -16,7 +16,7 @@ setDefaultTimeout(TIMEOUT_MS)
 
 describeUnless(
   NOT_ROOT,
-  notInstalled("chromium"),
+  notInstalled("chromium-headless-shell"),
   notInstalled("nft"),
 )("the page of a lab", () => {
   let machine: TestHost

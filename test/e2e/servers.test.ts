@@ -100,6 +100,7 @@ describeAsRoot("three servers", () => {
     await leader.stop("SIGKILL")
     await leaderOf(rest)
     client.ovl(["kv", "put", "after", "the leader died"])
+    load.setPace("trickle")
     const { term } = raftOf(rest[0]!)
     const lost = () => rest[0]!.status().problems.find(({ code }) => code === "voter_lost")
     await until(
@@ -112,6 +113,7 @@ describeAsRoot("three servers", () => {
     expect(lost()!.hint).toContain(`ovl raft rm ${leader.name}`)
     expect(rest[1]!.try("status").status).toBe(7)
     expect(raftOf(rest[1]!).servers.find(({ name }) => name === leader.name)!.state).toBe("failed")
+    load.setPace("full")
     await leader.resume()
     await allVote(servers)
     expect((await load.stop()).acknowledged.length).toBeGreaterThan(0)

@@ -4,6 +4,7 @@
  */
 import { beforeAll, describe, expect, test } from "bun:test"
 import { join } from "node:path"
+import { compile } from "../../scripts/compile.ts"
 import { hostsOfGroup, scratchDirectory, type TestHost } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import type { HostRun } from "./crash-host.ts"
@@ -40,12 +41,12 @@ interface Outcome {
 }
 
 let host: TestHost
-/** crash-host.ts as one file, which starts in half the time. */
+/** crash-host.ts as byte code, which starts in a fraction of the time. */
 let program: string
 
 /** Null where it was killed. */
 function runHost(hostRun: HostRun): Outcome | null {
-  const { status, stdout, stderr } = host.try([process.execPath, program, JSON.stringify(hostRun)])
+  const { status, stdout, stderr } = host.try([program, JSON.stringify(hostRun)])
   if (status === KILLED) return null
   if (status !== 0) throw new Error(stderr)
   return JSON.parse(stdout) as Outcome
@@ -67,8 +68,8 @@ describeAsRoot("on the real kernel", () => {
   const startHost = hostsOfGroup()
 
   beforeAll(async () => {
-    const entrypoints = [join(import.meta.dir, "crash-host.ts")]
-    program = (await Bun.build({ entrypoints, target: "bun", outdir: scratchDirectory().path })).outputs[0]!.path
+    program = join(scratchDirectory().path, "crash-host")
+    await compile({ entry: join(import.meta.dir, "crash-host.ts"), outfile: program })
     host = await startHost("crashing")
     host.connect("up0", host, "up1")
     host.run("ip addr add 192.168.1.51/24 dev up0")

@@ -164,11 +164,18 @@ describeAsRoot("the first packet", () => {
 
   test("endpoints that come and go do not disturb a long ping (pain 7)", async () => {
     const [one, two] = cluster.nodes as [TestNode, TestNode, TestNode]
-    const running = one.machine.start(`ip netns exec ovl-keeper_n1 ping -i 0.05 -c 200 -q ${address(two, "keeper_n2")}`)
+    const running = one.machine.start(`ip netns exec ovl-keeper_n1 ping -D -i 0.01 ${address(two, "keeper_n2")}`)
+    const answered = () => [...running.stdout.matchAll(/icmp_seq=(\d+) ttl/g)].map(([, sequence]) => Number(sequence))
+    await running.waitForOutput("bytes from")
     for (let round = 0; round < 10; round++) {
       two.ovl(`run -d --network red --name churn${round}`)
       two.ovl(`rm --force churn${round}`)
     }
-    expect((await running.ended).stdout).toContain("200 packets transmitted, 200 received, 0% packet loss")
+    const end = Date.now()
+    const lastAnswer = () => Number([...running.stdout.matchAll(/^\[([\d.]+)\] \d+ bytes/gm)].at(-1)![1]) * 1_000
+    await until(() => answered().length >= 200 && lastAnswer() > end + 100, "the ping outlasts the changes")
+    running.signal("SIGINT")
+    await running.ended
+    expect(answered()).toEqual(answered().map((_, at) => at + 1))
   })
 })

@@ -22,6 +22,7 @@ const SAMPLES = [
   "three-hosts",
   "three-servers",
 ]
+const USED_AGAIN = ["partition", "three-hosts", "three-servers"]
 /** Labs created in parallel; each has two to four daemons. */
 const AT_ONCE = 3
 
@@ -132,17 +133,6 @@ describeAsRoot("the samples", () => {
     expect([several.status, several.stderr]).toEqual([2, expect.stringContaining("several labs are up: jumbo,")])
   })
 
-  for (const lab of SAMPLES) test(`${lab} passes all checks`, async () => expect(await failures(lab)).toEqual([]))
-
-  test("--dry-run of an unchanged lab has no steps", async () => {
-    const again = await machine.ovl("lab", "up", fileOf("three-hosts"), "--dry-run")
-    expect([again.status, again.stdout, again.stderr]).toEqual([
-      0,
-      "",
-      "lab three-hosts matches its file: nothing to do\n",
-    ])
-  })
-
   test("the rules, rows and addresses of the preview are those that the daemons created", async () => {
     for (const lab of ["published-ports", "same-subnet", "multicast"]) {
       const predicted = previewKernelCommands(readLabFile(lab, readFileSync(fileOf(lab), "utf8")))
@@ -153,6 +143,22 @@ describeAsRoot("the samples", () => {
         lines.flatMap(asReality).map(tidy).sort(),
       ])
     }
+  })
+
+  // Each is removed as early as possible, so the later ones also show that a removal leaves other labs unchanged.
+  for (const lab of SAMPLES)
+    test(`${lab} passes all checks`, async () => {
+      expect(await failures(lab)).toEqual([])
+      if (!USED_AGAIN.includes(lab)) expect(done(await machine.ovl("lab", "down", "--name", lab))).toBe("done")
+    })
+
+  test("--dry-run of an unchanged lab has no steps", async () => {
+    const again = await machine.ovl("lab", "up", fileOf("three-hosts"), "--dry-run")
+    expect([again.status, again.stdout, again.stderr]).toEqual([
+      0,
+      "",
+      "lab three-hosts matches its file: nothing to do\n",
+    ])
   })
 
   test("verify detects that a link was restored and blocked again", async () => {
@@ -222,9 +228,7 @@ describeAsRoot("the samples", () => {
     expect((await link("left", "left")).status).toBe(2)
   })
 
-  test("removing one lab leaves the others unchanged; --all removes them without a trace", async () => {
-    expect(done(await machine.ovl("lab", "down", "--name", "multicast"))).toBe("done")
-    expect(await failures("jumbo")).toEqual([])
+  test("--all removes the labs without a trace", async () => {
     expect(done(await machine.ovl("lab", "down", "--all"))).toBe("done")
     expect(await machine.inventory()).toEqual(before)
   })

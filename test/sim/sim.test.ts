@@ -6,7 +6,6 @@ import { expect, test } from "bun:test"
 import { EventQueue } from "./event-queue.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
 import { SituationCounts } from "./coverage.ts"
-import { inParallel } from "../support/in-parallel.ts"
 import { PLAIN, runWorker } from "./worker-process.ts"
 import type { SimulationResult } from "./simulation.ts"
 import { MUTANTS } from "./mutants.ts"
@@ -16,7 +15,6 @@ import type { WorkerOutput, WorkerTask } from "./worker.ts"
 
 /** So many meet every situation. */
 const SIMULATIONS = 300
-const JOBS = 2
 
 function endOf(line: WorkerOutput): SimulationResult {
   if ("stale" in line) throw new Error(line.stale)
@@ -39,11 +37,7 @@ test(`${SIMULATIONS} simulations keep all invariants`, async () => {
     if (failure !== null) failed.push(`bun scripts/sim.ts --seed ${seed}: ${failure.text}`)
     return true
   }
-  const workers = Array.from({ length: JOBS }, (_, job) => () => {
-    const work = { ...PLAIN, first: 1 + job, step: JOBS, count: Math.ceil((SIMULATIONS - job) / JOBS) }
-    return runWorker(work, (line) => record(endOf(line)))
-  })
-  await inParallel(workers, JOBS)
+  await runWorker({ ...PLAIN, count: SIMULATIONS }, (line) => record(endOf(line)))
   expect([count, failed]).toEqual([SIMULATIONS, []])
   expect(tally.neverMet()).toEqual([])
 }, 600_000)

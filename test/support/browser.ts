@@ -4,8 +4,8 @@ import { join } from "node:path"
 import { chromium, type Page } from "playwright-core"
 import { type TestHost, scratchDirectory } from "./host.ts"
 
-/** Path of Chromium, or null where it is not installed (`scripts/install.sh test`). */
-export const CHROMIUM = Bun.which("chromium")
+/** Path of Chromium without its user interface, or null where it is not installed (`scripts/install.sh test`). */
+export const CHROMIUM = Bun.which("chromium-headless-shell")
 
 /** Prevents requests of the browser itself. */
 const QUIET = [

@@ -12,3 +12,20 @@ export const FORGET_RUN =
 
 /** Set in the test runner's sandbox. */
 export const SANDBOX_VARIABLE = "TEST_SANDBOX"
+
+/**
+ * Settings of the runtimes for processes that share the processors. Most of them live for seconds, so optimising their code
+ * costs more than it gains, and helper threads only wait for a processor. The daemons of labs, files that run alone, long
+ * tests and the harnesses keep the settings of a real host.
+ */
+export const SHARED_MACHINE: Record<string, string> = {
+  BUN_JSC_useFTLJIT: "0",
+  BUN_JSC_thresholdForOptimizeAfterWarmUp: "20000",
+  BUN_JSC_thresholdForOptimizeAfterLongWarmUp: "20000",
+  BUN_JSC_thresholdForOptimizeSoon: "20000",
+  BUN_JSC_useConcurrentGC: "0",
+  BUN_JSC_numberOfGCMarkers: "1",
+  BUN_JSC_useWarmUpMarkedBlocks: "0",
+  GOMAXPROCS: "1",
+  GOGC: "800",
+}

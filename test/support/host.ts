@@ -9,7 +9,7 @@ import { join } from "node:path"
 import { close } from "../../src/linux/libc.ts"
 import { openNamespace, withNamespace } from "../../src/linux/namespaces.ts"
 import { NetlinkSocket } from "../../src/netlink/socket.ts"
-import { FORGET_RUN } from "./environment.ts"
+import { FORGET_RUN, SHARED_MACHINE } from "./environment.ts"
 import { until, WAIT_TIMEOUT_MS } from "./wait.ts"
 
 /** Exit status and output of a program. */
@@ -174,6 +174,7 @@ export class TestHost {
     HOME: "/root",
     LANG: "C.UTF-8",
     TERM: "xterm",
+    ...Object.fromEntries(Object.entries(SHARED_MACHINE).filter(([name, value]) => process.env[name] === value)),
   }
 
   private constructor(name: string, holder: Bun.Subprocess<"pipe", "pipe", "inherit">) {

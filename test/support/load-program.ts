@@ -1,19 +1,24 @@
 /**
  * `bun load-program.ts PREFIX SOCKET...`: writes keys through the daemons' sockets in turn until its standard input ends, then
  * prints the acknowledged ones. It is a process of its own because tests run commands synchronously, which would look like a
- * pause of the cluster.
+ * pause of the cluster. A number on its standard input is the new pause between two writes, in milliseconds.
  */
 import type { LoadResult } from "./servers.ts"
 
+
 const REQUEST_TIMEOUT_MS = 5_000
-const PAUSE_MS = 5
 
 const [prefix, ...sockets] = process.argv.slice(2)
 let stopped = false
 process.stdin.on("end", () => {
   stopped = true
 })
-process.stdin.resume()
+let pauseMs = 0
+let wake = () => {}
+process.stdin.on("data", (text) => {
+  pauseMs = Number(`${text}`.trim().split("\n").at(-1))
+  wake()
+})
 
 async function put(unix: string, key: string, value: string): Promise<boolean> {
   try {
@@ -33,6 +38,9 @@ for (let n = 0; !stopped; n++) {
   } else {
     result.failed++
   }
-  await Bun.sleep(PAUSE_MS)
+  await new Promise<void>((resolve) => {
+    wake = resolve
+    setTimeout(resolve, pauseMs)
+  })
 }
 process.stdout.write(JSON.stringify(result))

@@ -9,6 +9,7 @@ import type { CommandResult } from "./host.ts"
 const SETTLE_TIMEOUT_MS = 30_000
 /** Longer than the time that any node waits for a leader. */
 const REQUEST_TIMEOUT_MS = 5_000
+const LOAD_PAUSE_MS = { full: 5, trickle: 200 }
 const LOAD_PROGRAM = join(import.meta.dir, "load-program.ts")
 
 /** The first server starts a cluster, the others join it. Resolves when all of them vote. */
@@ -153,6 +154,13 @@ export class Load {
       stdout: "pipe",
       stderr: "inherit",
     })
+    this.setPace("full")
+  }
+
+  /** The full pace takes half a processor, so a long test keeps it for the moments in which a write could be lost. */
+  setPace(pace: keyof typeof LOAD_PAUSE_MS): void {
+    this.#program.stdin.write(`${LOAD_PAUSE_MS[pace]}\n`)
+    void this.#program.stdin.flush()
   }
 
   /** Resolves when the node has `count` more of the keys. */
