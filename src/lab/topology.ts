@@ -4,6 +4,7 @@
  */
 import * as z from "zod"
 import { ruleRecordSchema } from "../model/rules/rule.ts"
+import { ruleKey } from "../model/rules/settings.ts"
 import { nameSchema, NAME_PATTERN } from "../model/names.ts"
 import { networkSpecSchema } from "../model/network.ts"
 import { type ServiceSpec, serviceSpecSchema } from "../model/services/service.ts"
@@ -149,8 +150,8 @@ export function qualifiedName({ name, network }: Pick<ServiceSpec, "name" | "net
 }
 
 /** Equal for equal rules. */
-export function ruleName({ network, from, to, ports }: LabRule): string {
-  return JSON.stringify([network, from, to, ports])
+export function ruleName(rule: LabRule): string {
+  return ruleKey(rule.network, rule)
 }
 
 /** The host whose daemon creates the cluster (`ovl serve`). */

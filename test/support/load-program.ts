@@ -5,7 +5,6 @@
  */
 import type { LoadResult } from "./servers.ts"
 
-
 const REQUEST_TIMEOUT_MS = 5_000
 
 const [prefix, ...sockets] = process.argv.slice(2)

@@ -1,4 +1,5 @@
 /** The flows of a network as the API shows them, and the rules that would allow them. */
+import { compareTexts } from "../../base/sort.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import {
   type FlowQuery,
@@ -30,14 +31,13 @@ export async function flowReport(options: CollectOptions, query: FlowQuery): Pro
     const isMissing = flow.verdict === "refused" && allowedBy === null
     views.push({ ...viewOf(flow), allowedBy, ...(isMissing && { missingRules: parties.narrowestRules(flow) }) })
   })
-  const compare = (a: string, b: string) => Number(a > b) - Number(a < b)
   views.sort(
     (a, b) =>
-      compare(a.from, b.from) ||
-      compare(a.to, b.to) ||
-      compare(a.protocol, b.protocol) ||
+      compareTexts(a.from, b.from) ||
+      compareTexts(a.to, b.to) ||
+      compareTexts(a.protocol, b.protocol) ||
       (a.port ?? 0) - (b.port ?? 0) ||
-      compare(a.verdict, b.verdict),
+      compareTexts(a.verdict, b.verdict),
   )
   return { ...coverage, flows: views }
 }

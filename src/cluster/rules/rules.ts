@@ -6,7 +6,7 @@ import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { recordKey } from "../../model/resources.ts"
 import { RULE_ID_CHARS, type RuleRecord } from "../../model/rules/rule.ts"
-import { NETWORK_RULES_MAX, RULES_MAX, type RuleSettings, ruleSettings } from "../../model/rules/settings.ts"
+import { NETWORK_RULES_MAX, RULES_MAX, ruleKey, type RuleSettings, ruleSettings } from "../../model/rules/settings.ts"
 import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
@@ -22,10 +22,7 @@ const TENANT_RULE_PORTS_MAX = 256
 
 /** Equal rules of a network have one id, so a network has each only once. */
 export function newRule(networkId: string, { from, to, ports }: RuleSettings, created: string): RuleRecord {
-  const id = createHash("sha256")
-    .update(JSON.stringify([networkId, from, to, ports]))
-    .digest("hex")
-    .slice(0, RULE_ID_CHARS)
+  const id = createHash("sha256").update(ruleKey(networkId, { from, to, ports })).digest("hex").slice(0, RULE_ID_CHARS)
   return { id, networkId, from, to, ports, created }
 }
 

@@ -6,10 +6,11 @@
  * that no rule allows any more. The lowest bit is set if the kernel has taken the server for the client, as it does when
  * the first packet that it sees of a connection is the server's.
  */
-import { PORT_MAX } from "../../base/limits.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import {
+  CLIENT_PORTS,
+  LOW_PORTS,
   ADDRESS_FIELDS,
   CHECKSUM_OFFSETS,
   ctMark,
@@ -51,9 +52,6 @@ export const DIRECTIONS = {
 export type Direction = keyof typeof DIRECTIONS
 
 const SWAPPED = 1
-/** The default ranges of Linux, macOS and Windows lie within. */
-const CLIENT_PORTS = [32_768, PORT_MAX] as const
-const LOW_PORTS = [0, CLIENT_PORTS[0] - 1] as const
 
 const PASS = sequence(setMark(ALLOWED_MARK), ACCEPT)
 const AS_REQUEST = goto(DIRECTIONS.request.rules)

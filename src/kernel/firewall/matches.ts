@@ -1,4 +1,5 @@
 /** The matches of firewall rules, named as in nft(8). A new match is one more function here. Pure. */
+import { PORT_MAX } from "../../base/limits.ts"
 import { assert } from "../../base/assert.ts"
 import { type Family, familyOf, formatIp, ipBytes, lastAddress, parseSubnet } from "../../model/addresses/ip.ts"
 import {
@@ -225,3 +226,7 @@ export const FROM_THIS_HOST: Match = {
   netlink: (not) => isLocalAddress("saddr", not),
 }
 export const IS_BRIDGED: Match = { text: ["physdev", "bridged"], iptables: ["-m physdev", "--physdev-is-bridged"] }
+
+/** The default ranges of clients' ports in Linux, macOS and Windows lie within. */
+export const CLIENT_PORTS = [32_768, PORT_MAX] as const
+export const LOW_PORTS = [0, CLIENT_PORTS[0] - 1] as const

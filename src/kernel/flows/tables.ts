@@ -5,13 +5,24 @@
  * Each packet of a client renews an element of `seen`, so that a connection is found however long ago it began. The first
  * packet also counts in `opened`: an element's counter would count every update, whichever rule makes it.
  */
-import { PORT_MAX } from "../../base/limits.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import { VXLAN_NAME } from "../../model/dataplane.ts"
 import { FLOW_RETENTION_MS, FLOWS_MAX, VERDICTS, type Verdict } from "../../model/flows/flow.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import { REFUSED_MARK } from "../filter/marks.ts"
-import { dport, IS_REPLY, iif, memberOf, metaMark, network, not, sport, TCP_ANSWER } from "../firewall/matches.ts"
+import {
+  CLIENT_PORTS,
+  LOW_PORTS,
+  dport,
+  IS_REPLY,
+  iif,
+  memberOf,
+  metaMark,
+  network,
+  not,
+  sport,
+  TCP_ANSWER,
+} from "../firewall/matches.ts"
 import type { Chain, Table } from "../firewall/nft-table.ts"
 import { ACCEPT, type Action, type Match, type Rule, rule, sequence } from "../firewall/rule.ts"
 
@@ -52,9 +63,9 @@ const IS_FIRST: Match = {
 }
 /**
  * Conntrack takes the sender of the first packet that it sees for the client, also in a connection that is older than
- * the recording. Linux, the BSDs and Windows give clients ports from 32768 on.
+ * the recording.
  */
-const IS_FROM_SERVER = [sport("tcp", 0, 32_767), dport("tcp", 32_768, PORT_MAX), TCP_ANSWER]
+const IS_FROM_SERVER = [sport("tcp", ...LOW_PORTS), dport("tcp", ...CLIENT_PORTS), TCP_ANSWER]
 
 function flowKey(family: Family, direction: { isReply?: true } = {}): nft.Field[] {
   const tuple = (ct: `${"saddr" | "daddr"}${Family}` | "dport") => ({ ct, ...direction })

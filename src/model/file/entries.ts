@@ -1,4 +1,5 @@
 /** Converts the entries of a file to requests, and records to entries. */
+import { sortedBy } from "../../base/sort.ts"
 import { durationMs } from "../../base/duration.ts"
 import { NONE, subnetRequest } from "../addresses/network-subnets.ts"
 import type { Catalog } from "../catalog.ts"
@@ -120,8 +121,4 @@ function shortPort(text: string): string | number {
 
 function oneOrList<T>(values: readonly T[]): T | T[] | undefined {
   return values.length > 1 ? [...values] : values[0]
-}
-
-function sortedBy<T>(items: Iterable<T>, keyOf: (item: T) => string): T[] {
-  return [...items].sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))
 }

@@ -4,7 +4,7 @@ import type { Catalog } from "../catalog.ts"
 import { foldName } from "../names.ts"
 import type { NetworkRecord, NetworkSpec } from "../network.ts"
 import type { RuleRecord } from "../rules/rule.ts"
-import { describeRule, type RuleSettings } from "../rules/settings.ts"
+import { describeRule, ruleKey, type RuleSettings } from "../rules/settings.ts"
 import type { ServiceRecord, ServiceSpec } from "../services/service.ts"
 import { type ApplyRequest, type FileChange, titleOf } from "./apply.ts"
 import { type Difference, differenceText, networkDifferences, serviceDifferences } from "./differences.ts"
@@ -97,7 +97,7 @@ export class FilePlan {
     { rules = [], services = {} }: NetworkEntry,
     home?: NetworkRecord,
   ): Generator<AnyMatch> {
-    const keyOf = ({ from, to, ports }: RuleSettings) => JSON.stringify([from, to, ports])
+    const keyOf = (rule: RuleSettings) => ruleKey(network, rule)
     const present = new Map(Array.from(this.#catalog.rulesOf(home?.id ?? ""), (rule) => [keyOf(rule), rule]))
     const seen = new Set<string>()
     for (const wanted of rules.values().map(ruleOfEntry)) {

@@ -4,7 +4,7 @@
  * method, after which rules that others have made needless are dropped.
  */
 import { familyOf, parseIp } from "../addresses/ip.ts"
-import { formatRulePort, parseRulePort, type RulePort, RULE_PORTS_MAX, type RuleSettings } from "../rules/settings.ts"
+import { formatRulePort, mergePorts, parseRulePort, RULE_PORTS_MAX, type RuleSettings } from "../rules/settings.ts"
 import { findPort } from "../services/settings.ts"
 import { type SeenFlow, splitParty } from "./flow.ts"
 import type { Group, Parties } from "./parties.ts"
@@ -124,19 +124,9 @@ export function joinRules(rules: readonly RuleSettings[]): RuleSettings[] {
   const byPair = Map.groupBy(rules, ({ from, to }) => `${from}\n${to}`)
   return [...byPair.keys()].sort().flatMap((pair) => {
     const same = byPair.get(pair)!
-    const ports = asRanges(same.flatMap((rule) => rule.ports.map(parseRulePort))).map(formatRulePort)
+    const all = same.flatMap((rule) => rule.ports.map(parseRulePort))
+    const ports = mergePorts(all, { joinsAdjacent: true }).map(formatRulePort)
     const parts = Map.groupBy(ports, (_, at) => Math.floor(at / RULE_PORTS_MAX))
     return Array.from(parts.values(), (part) => ({ ...same[0]!, ports: part }))
   })
-}
-
-function asRanges(ports: readonly RulePort[]): RulePort[] {
-  const single = ports.filter((each) => each.protocol !== "icmp")
-  const ranges: typeof single = []
-  for (const port of single.sort((a, b) => a.protocol.localeCompare(b.protocol) || a.first - b.first)) {
-    const before = ranges.at(-1)
-    if (before?.protocol === port.protocol && port.first <= before.last + 1) before.last = port.last
-    else ranges.push(port)
-  }
-  return single.length < ports.length ? [...ranges, { protocol: "icmp" }] : ranges
 }

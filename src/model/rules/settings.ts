@@ -47,17 +47,22 @@ export function formatRulePort(port: RulePort): string {
   return `${port.first}${port.last > port.first ? `-${port.last}` : ""}/${port.protocol}`
 }
 
-/** TCP, UDP and ICMP in this order, each ascending, with overlapping ranges joined. */
-export function mergePorts(ports: readonly RulePort[]): RulePort[] {
+/** TCP, UDP and ICMP in this order, each ascending, with overlapping ranges joined, and with `joinsAdjacent` also 80 and 81. */
+export function mergePorts(ports: readonly RulePort[], { joinsAdjacent = false } = {}): RulePort[] {
   const ranges = ports.filter((each) => each.protocol !== "icmp")
   const merged: typeof ranges = []
   for (const range of ranges.sort((a, b) => a.protocol.localeCompare(b.protocol) || a.first - b.first)) {
     const before = merged.at(-1)
-    if (before?.protocol === range.protocol && range.first <= before.last)
+    if (before?.protocol === range.protocol && range.first <= before.last + Number(joinsAdjacent))
       before.last = Math.max(before.last, range.last)
     else merged.push({ ...range })
   }
   return ranges.length < ports.length ? [...merged, { protocol: "icmp" }] : merged
+}
+
+/** Equal for equal rules of a network. A rule's id is derived from it, so its form must not change. */
+export function ruleKey(network: string, { from, to, ports }: RuleSettings): string {
+  return JSON.stringify([network, from, to, ports])
 }
 
 /** For messages: `web to db on 5432/tcp`. */

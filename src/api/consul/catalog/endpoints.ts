@@ -1,4 +1,5 @@
 /** The reads of Consul's `/v1/catalog/` and `/v1/health/`. */
+import { compareTexts, sortedBy } from "../../../base/sort.ts"
 import { forEachInSlices, sortInSlices } from "../../../linux/slices.ts"
 import { foldName } from "../../../model/names.ts"
 import { CHECK_STATUSES } from "../../../model/registry/records.ts"
@@ -11,7 +12,7 @@ import { consulJson } from "../respond.ts"
 import { tenantOfCall } from "../tenants.ts"
 import { answerRead } from "./answer.ts"
 import { type Criteria, criteriaOf } from "./criteria.ts"
-import { checksOf, compareTexts, flatJson, healthJson, type Instance, type ListedNode, sortBy } from "./formats.ts"
+import { checksOf, flatJson, healthJson, type Instance, type ListedNode } from "./formats.ts"
 import type { Scope, Selection } from "./selection.ts"
 
 const STATES = ["any", ...CHECK_STATUSES, "unknown", "maintenance"]
@@ -175,7 +176,7 @@ async function tagsByService(selection: Selection, criteria: Criteria): Promise<
     for (const tag of ServiceTags) union.add(tag)
     tags.set(ServiceName, union)
   })
-  return new Map(sortBy([...tags], ([name]) => name).map(([name, union]) => [name, [...union]]))
+  return new Map(sortedBy(tags, ([name]) => name).map(([name, union]) => [name, [...union]]))
 }
 
 async function servicesOf(selection: Selection, { filter }: Criteria) {

@@ -1,4 +1,5 @@
 /** The JSON of `/v1/catalog/` and `/v1/health/`, and what a member of the cluster has there without registering it. */
+import { sortedBy } from "../../../base/sort.ts"
 import type { NodeRecord } from "../../../model/node.ts"
 import {
   type CheckFields,
@@ -83,7 +84,7 @@ export function checksOf({ node, service, checks }: Instance): CheckJson[] {
 
 /** By their IDs. */
 export function checksJson({ Node }: NodeJson, checks: readonly Check[], service?: ServiceJson): CheckJson[] {
-  return sortBy([...checks], ({ CheckID }) => CheckID).map((check) => checkJson(Node, check, service))
+  return sortedBy(checks, ({ CheckID }) => CheckID).map((check) => checkJson(Node, check, service))
 }
 
 /** An element of `health/service/NAME`. */
@@ -115,13 +116,4 @@ export function flatJson({ node: { json }, service }: Instance) {
     CreateIndex: service.CreateIndex,
     ModifyIndex: service.ModifyIndex,
   }
-}
-
-/** Sorts in place. */
-export function sortBy<T>(items: T[], keyOf: (item: T) => string): T[] {
-  return items.sort((a, b) => compareTexts(keyOf(a), keyOf(b)))
-}
-
-export function compareTexts(a: string, b: string): number {
-  return a === b ? 0 : a < b ? -1 : 1
 }

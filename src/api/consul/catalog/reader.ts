@@ -2,6 +2,7 @@
  * The nodes and instances of a server's catalog: the cluster's members, what is registered, and ovl's own services. It is
  * built at the first read, and then follows the store in the same turn of the event loop.
  */
+import { sortedBy } from "../../../base/sort.ts"
 import type { LocalMember } from "../../../agent/services.ts"
 import type { CatalogSubscription } from "../../../cluster/cluster.ts"
 import type { Catalog, ChangeBatch } from "../../../model/catalog.ts"
@@ -18,7 +19,6 @@ import {
   memberNodeJson,
   type NodeJson,
   serfCheck,
-  sortBy,
 } from "./formats.ts"
 import { OwnServices } from "./own-services.ts"
 import { RegistryReplica } from "./registry-replica.ts"
@@ -73,7 +73,7 @@ export class CatalogReader {
   /** By name. */
   nodes(): NodeState[] {
     const ids = [...this.catalog.nodes.keys(), ...this.registry.externals.keys()]
-    return sortBy(
+    return sortedBy(
       ids.flatMap((id) => this.node(id) ?? []),
       ({ json }) => json.Node,
     )

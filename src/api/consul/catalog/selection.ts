@@ -2,6 +2,7 @@
  * The part of the catalog that a query reads, and its index. The index comes from the store's marks of folders, which
  * cover removals too, so it never falls and is the same on every server.
  */
+import { compareTexts } from "../../../base/sort.ts"
 import { decode } from "../../../cluster/records.ts"
 import { sortInSlices } from "../../../linux/slices.ts"
 import { ALIVE_PREFIX, namedServicesPrefix } from "../../../model/keys.ts"
@@ -18,7 +19,7 @@ import { recordsPrefix } from "../../../model/resources.ts"
 import { DEFAULT_TENANT } from "../../../model/tenant.ts"
 import { CONSUL_SERVICE, memberNamed, servers } from "../cluster/members.ts"
 import { hasHadTenants } from "../tenants.ts"
-import { compareTexts, consulService, type Instance } from "./formats.ts"
+import { consulService, type Instance } from "./formats.ts"
 import type { OwnService } from "./own-services.ts"
 import type { CatalogReader, NodeState } from "./reader.ts"
 

@@ -1,4 +1,5 @@
 /** One comparison of a filter: its selector, operator and value must fit the shape of the elements. */
+import { parseBoolean } from "../decode.ts"
 import { filterInvalid, type Match } from "./parse.ts"
 import type { Shape } from "./shapes.ts"
 
@@ -96,6 +97,7 @@ function testOf(match: Match, shape: Shape): Test {
 function typedValue({ selector, value }: Match, type: "string" | "number" | "boolean"): unknown {
   if (type === "string") return value
   if (type === "number" && /^[+-]?\d{1,18}$/.test(value)) return Number(value)
-  if (type === "boolean" && /^(1|t|true|0|f|false)$/i.test(value)) return /^[1t]/i.test(value)
+  const flag = type === "boolean" ? parseBoolean(value) : null
+  if (flag !== null) return flag
   throw filterInvalid(`${selector.join(".")} is a ${type}, and ${JSON.stringify(value)} is not`)
 }

@@ -8,6 +8,7 @@ import { ALL_TENANTS, DEFAULT_TENANT } from "../../../model/tenant.ts"
 import type { SessionSpec } from "../../../store/store.ts"
 import { reaches } from "../../access.ts"
 import { consulText } from "../../errors.ts"
+import { memberNamed } from "../cluster/members.ts"
 import type { ConsulCall } from "../endpoint.ts"
 import { formatDuration, parseDuration } from "../decode.ts"
 import { field, isObject, JsonNumber, type JsonObject, parseJson, stringField } from "../json.ts"
@@ -92,8 +93,8 @@ function bareDelay({ text }: JsonNumber): number {
 /** The member or external node, with its name as recorded in the cluster; null when there is none. */
 function nodeOf({ node, store, caller, askedNode }: ConsulCall, requested: string) {
   const folded = foldName(requested === "" ? askedNode : requested)
-  for (const { id, name, state } of node.catalog.nodes.values())
-    if (state === "member" && foldName(name) === folded) return { id, name, isMember: true }
+  const member = memberNamed(node.catalog, folded)
+  if (member) return { id: member.id, name: member.name, isMember: true }
   const external = reaches(caller, DEFAULT_TENANT) && readRecord(store, "externals", externalId(folded))
   return external ? { id: external.id, name: external.node.Node, isMember: false } : null
 }
