@@ -30,6 +30,7 @@ import { replicatedFailover } from "./replicated/failover.ts"
 import { replicatedFollowers } from "./replicated/followers.ts"
 import { replicatedGet } from "./replicated/get.ts"
 import { replicatedPut } from "./replicated/put.ts"
+import { storeOnEtcd } from "./replicated/on-etcd.ts"
 import { describeHost, type Section, textTable, writeDocs } from "./report.ts"
 import { runtimes } from "./runtimes.ts"
 import { scaleHost } from "./scale/host.ts"
@@ -63,7 +64,7 @@ const GROUPS: Record<string, Benchmark[]> = {
   "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleTraffic, scaleJoin, peers, replicatedFollowers],
   "Ten times the usual size": growth,
-  "The store": [kvPut, kvGet, kvLatency, kvWatchers, kvMillion, replicatedPut, replicatedGet],
+  "The store": [kvPut, kvGet, kvLatency, kvWatchers, kvMillion, replicatedPut, replicatedGet, storeOnEtcd],
   "The service registry": [registry],
   "Servers that fail or join": [replicatedFailover, replicatedCalm, replicatedDark, replicatedCatchUp],
   "Capture, trace and the web page": [capture, trace, page],

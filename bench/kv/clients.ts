@@ -1,4 +1,4 @@
-/** Equivalent requests to ovl, by Consul's HTTP API, and to etcd, by gRPC. */
+/** Equivalent requests to ovl, by Consul's HTTP API, and to etcd, by gRPC or its JSON gateway. */
 import type { TestHost } from "../../test/support/host.ts"
 import { HttpConnection } from "../../test/support/http-connection.ts"
 import { GrpcConnection } from "./grpc-connection.ts"
@@ -35,6 +35,15 @@ export function ovlPuts(machine: TestHost, next = newEntries()): Connect {
 
 export function etcdPuts(machine: TestHost, next = newEntries()): Connect {
   return overGrpc(machine, "Put", (grpc) => grpc.call(protobuf(next())))
+}
+
+export function etcdJsonPuts({ netns }: TestHost, next = newEntries()): Connect {
+  return async () => {
+    const http = new HttpConnection({ namespace: netns, port: ETCD_PORT })
+    await http.ask("GET", "/version")
+    const body = ([key, value]: Entry) => `{"key":"${btoa(key)}","value":"${btoa(value)}"}`
+    return { request: () => http.ask("POST", "/v3/kv/put", body(next())), close: () => http.close() }
+  }
 }
 
 /** Writes the key first. Reads are linearizable, as etcd's are by default. */

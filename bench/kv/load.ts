@@ -18,6 +18,8 @@ const SETTLE_MS = 150
 export interface Stores {
   ovl: Connect
   etcd: Connect
+  /** Of `etcd`. Default: gRPC. */
+  protocol?: string
 }
 
 /** Requests per second of CONNECTIONS clients. */
@@ -37,24 +39,24 @@ export async function requestRate(connect: Connect, seconds: number): Promise<nu
   }
 }
 
-export async function rateRow({ long }: Context, what: string, { ovl, etcd }: Stores): Promise<Row> {
+export async function rateRow({ long }: Context, what: string, { ovl, etcd, protocol }: Stores): Promise<Row> {
   const side = (connect: Connect) => () => Bun.sleep(SETTLE_MS).then(() => requestRate(connect, RATE_SECONDS))
   const pairs = await inTurn(long ? RATE_ROUNDS.long : RATE_ROUNDS.short, side(ovl), side(etcd))
   const title = `${what}, ${VALUE_BYTES} bytes, ${CONNECTIONS} connections for ${RATE_SECONDS} s`
-  return pairedRow(title, "/s", etcdName(), pairs)
+  return pairedRow(title, "/s", etcdName(protocol), pairs)
 }
 
 /** The time of a request of a single client. */
-export async function latencyRow({ long }: Context, what: string, { ovl, etcd }: Stores): Promise<Row> {
+export async function latencyRow({ long }: Context, what: string, { ovl, etcd, protocol }: Stores): Promise<Row> {
   const side = (connect: Connect) => async () => {
     await Bun.sleep(SETTLE_MS)
     const { request, close } = await connect()
     return median(await timeEach(REQUESTS_PER_ROUND, request).finally(close))
   }
   const pairs = await inTurn(long ? LATENCY_ROUNDS.long : LATENCY_ROUNDS.short, side(ovl), side(etcd))
-  return pairedRow(`${what}, ${VALUE_BYTES} bytes, in runs of ${REQUESTS_PER_ROUND}`, "ms", etcdName(), pairs)
+  return pairedRow(`${what}, ${VALUE_BYTES} bytes, in runs of ${REQUESTS_PER_ROUND}`, "ms", etcdName(protocol), pairs)
 }
 
-function etcdName(): string {
-  return `${versioned("etcd")} by gRPC`
+function etcdName(protocol = "gRPC"): string {
+  return `${versioned("etcd")} by ${protocol}`
 }

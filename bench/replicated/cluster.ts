@@ -2,7 +2,7 @@
 import { statfsSync } from "node:fs"
 import { loadavg } from "node:os"
 import { EtcdCluster } from "../../test/chaos/etcd-cluster.ts"
-import { OvlCluster, type OvlMember } from "../../test/chaos/ovl-cluster.ts"
+import { OvlCluster, type OvlClusterOptions, type OvlMember } from "../../test/chaos/ovl-cluster.ts"
 import type { MachineMember } from "../../test/chaos/machine-member.ts"
 import type { Context, Row } from "../benchmark.ts"
 
@@ -13,12 +13,12 @@ const TMPFS_MAGIC = 0x01021994
 /** Runs `use` on new servers. Prints the load average before. */
 export async function withServers(
   context: Context,
-  options: { clients: number },
+  options: Partial<OvlClusterOptions> & { clients: number },
   use: (ovl: OvlCluster) => Promise<Row[]>,
 ): Promise<Row[]> {
   const [load = 0] = loadavg()
   context.say(`bench:   load average ${load.toFixed(2)} before it`)
-  const ovl = await OvlCluster.start({ servers: SERVERS, clients: options.clients })
+  const ovl = await OvlCluster.start({ servers: SERVERS, ...options })
   try {
     const { scratch } = ovl.machines
     if (statfsSync(scratch).type === TMPFS_MAGIC)

@@ -37,6 +37,8 @@ export interface Member extends HttpNode {
 export interface ClusterUnderTest {
   readonly api: StoreApi
   readonly members: readonly Member[]
+  /** Members of an external store. Faults hit them too, except `replace` and `flood`. */
+  readonly storeMembers?: readonly Member[]
   readonly httpNodes: readonly HttpNode[]
   /** The leader according to the members that answer, or null. */
   leader(): Promise<Member | null>

@@ -6,7 +6,7 @@
 import { expect, test } from "bun:test"
 import { EtcdCluster } from "./etcd-cluster.ts"
 import { OvlCluster } from "./ovl-cluster.ts"
-import { FAULTS, type FaultKind, planFaults } from "./fault-plan.ts"
+import { FAULTS, type FaultKind, planFaults, type Round } from "./fault-plan.ts"
 import { saveRun } from "./saved-runs.ts"
 import { runChaos } from "./run.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
@@ -19,21 +19,24 @@ const CLIENTS = 12
 
 interface Short {
   seed: number
-  faultsMs: number
-  kinds: readonly FaultKind[]
+  rounds: readonly Round[]
+  clients?: number
+}
+
+function planned(seed: number, faultsMs: number, kinds: readonly FaultKind[]): Short {
+  return { seed, rounds: planFaults(new SeededRandom(seed).fork("plan"), MEMBERS, faultsMs, kinds) }
 }
 
 /** Throws with the violations, and the path of the history and logs. */
 async function runFaults(
   cluster: ClusterUnderTest,
   streams: StreamFollowers | null,
-  { seed, faultsMs, kinds }: Short,
+  { seed, rounds, clients = CLIENTS }: Short,
 ): Promise<void> {
-  const rounds = planFaults(new SeededRandom(seed).fork("plan"), MEMBERS, faultsMs, kinds)
   const logged: string[] = []
   const log = (line: string) => void logged.push(line)
   const consul = cluster.api.name === "consul"
-  const result = await runChaos({ cluster, seed, rounds, clients: CLIENTS, consul, streams, say: log })
+  const result = await runChaos({ cluster, seed, rounds, clients, consul, streams, say: log })
   expect(result.recorder.counts.ok).toBeGreaterThan(100)
   if (result.violations.length === 0) return
   const kept = saveRun({ seed, result, logs: cluster.logs(), plan: logged })
@@ -44,7 +47,7 @@ describeAsRoot("three members", () => {
   test("of etcd pass", async () => {
     const cluster = await EtcdCluster.start(MEMBERS)
     try {
-      await runFaults(cluster, null, { seed: 4, faultsMs: 5_000, kinds: ["kill", "pause", "cut", "split"] })
+      await runFaults(cluster, null, planned(4, 5_000, ["kill", "pause", "cut", "split"]))
     } finally {
       await cluster.close()
     }
@@ -54,11 +57,22 @@ describeAsRoot("three members", () => {
     const cluster = await OvlCluster.start({ servers: MEMBERS, clients: 1 })
     const seed = 26
     try {
-      await runFaults(cluster, new StreamFollowers(cluster, new SeededRandom(seed)), {
-        seed,
-        faultsMs: 12_000,
-        kinds: FAULTS,
-      })
+      await runFaults(cluster, new StreamFollowers(cluster, new SeededRandom(seed)), planned(seed, 12_000, FAULTS))
+    } finally {
+      await cluster.close()
+    }
+  })
+
+  test("of etcd under two servers keep all guarantees", async () => {
+    const cluster = await OvlCluster.start({ servers: 2, clients: 0, etcd: MEMBERS })
+    // Members 0 and 1 are the servers. Random faults would mostly wait for leases to expire.
+    const rounds: Round[] = [
+      { faults: [{ kind: "transfer", target: 1 }], holdMs: 0, restMs: 100 },
+      { faults: [{ kind: "kill", targets: ["leader", 2] }], holdMs: 300, restMs: 0 },
+      { faults: [{ kind: "pause", targets: [3] }], holdMs: 500, restMs: 0 },
+    ]
+    try {
+      await runFaults(cluster, null, { seed: 1, rounds, clients: 4 })
     } finally {
       await cluster.close()
     }

@@ -1,6 +1,9 @@
-/** A cluster of etcd members (Debian package etcd-server): a correct store, to test the harness and its judges. */
+/**
+ * A cluster of etcd members (Debian package etcd-server): the store of ovl servers, or alone a correct store to test the
+ * harness and its judges.
+ */
 import { join } from "node:path"
-import { TestCluster } from "../support/cluster.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { etcdApi } from "./etcd-api.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import { MachineMember } from "./machine-member.ts"
@@ -44,10 +47,11 @@ export class EtcdCluster implements ClusterUnderTest {
   readonly members: EtcdMember[]
   readonly #machines: TestCluster
 
-  private constructor(machines: TestCluster) {
+  /** Closing it closes all of `machines`. */
+  constructor(machines: TestCluster, nodes: readonly TestNode[] = machines.nodes) {
     this.#machines = machines
-    const initial = machines.nodes.map(({ name, address }) => `${name}=http://${address}:${PEER_PORT}`).join(",")
-    this.members = machines.nodes.map(({ machine, name, address }) => {
+    const initial = nodes.map(({ name, address }) => `${name}=http://${address}:${PEER_PORT}`).join(",")
+    this.members = nodes.map(({ machine, name, address }) => {
       const data = join(machines.scratch, name, "etcd")
       const httpAddress = { namespace: machine.netns, port: CLIENT_PORT }
       return new EtcdMember({
@@ -63,13 +67,22 @@ export class EtcdCluster implements ClusterUnderTest {
     const nodes = Array.from({ length: members }, (_, index) => `etcd-${index + 1}`)
     const cluster = new EtcdCluster(await TestCluster.start({ nodes, start: false }))
     try {
-      await Promise.all(cluster.members.map((member) => member.start()))
-      await cluster.settled()
+      await cluster.startMembers()
       return cluster
     } catch (error) {
       await cluster.close()
       throw error
     }
+  }
+
+  async startMembers(): Promise<void> {
+    await Promise.all(this.members.map((member) => member.start()))
+    await this.settled()
+  }
+
+  /** For `--store`. */
+  get url(): string {
+    return `etcd://${this.members.map(({ address }) => `${address}:${CLIENT_PORT}`).join(",")}`
   }
 
   get httpNodes(): Member[] {
@@ -126,10 +139,20 @@ export class EtcdCluster implements ClusterUnderTest {
 
 function etcdCommand(member: { name: string; address: string; data: string; initial: string }): string[] {
   const { name, address, data, initial } = member
-  const [client, peer] = [`http://127.0.0.1:${CLIENT_PORT}`, `http://${address}:${PEER_PORT}`]
+  const [client, peer] = [`http://${address}:${CLIENT_PORT}`, `http://${address}:${PEER_PORT}`]
   return [
-    ...["etcd", "--name", name, "--data-dir", data, "--logger", "zap", "--log-level", "warn"],
-    ...["--listen-client-urls", client, "--advertise-client-urls", client],
+    ...[
+      process.env.OVL_TEST_ETCD ?? "etcd",
+      "--name",
+      name,
+      "--data-dir",
+      data,
+      "--logger",
+      "zap",
+      "--log-level",
+      "warn",
+    ],
+    ...["--listen-client-urls", `http://0.0.0.0:${CLIENT_PORT}`, "--advertise-client-urls", client],
     ...["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer],
     ...["--initial-cluster", initial, "--initial-cluster-state", "new"],
   ]

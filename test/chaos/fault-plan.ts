@@ -57,12 +57,16 @@ const REST_MAX_MS = 1_500
 const LEADER_SHARE = 0.5
 const DIRECTIONS: Direction[] = ["in", "out", "both"]
 
+/** With it, about half of the faults outlast a server's lease in etcd, and the other server takes over. */
+export const ETCD_HOLD_FACTOR = 2.5
+
 /** Rounds with a total duration of about `totalMs`. */
 export function planFaults(
   random: SeededRandom,
   members: number,
   totalMs: number,
   kinds: readonly FaultKind[],
+  holdFactor = 1,
 ): Round[] {
   const weights = Object.fromEntries(kinds.map((kind) => [kind, WEIGHTS[kind]])) as Partial<Record<FaultKind, number>>
   const rounds: Round[] = []
@@ -70,7 +74,7 @@ export function planFaults(
     const first = planFault(random, random.weighted(weights), members)
     const round = {
       faults: [first, ...planSecond(random, first, weights, members)],
-      holdMs: random.whole(HOLD_MIN_MS, HOLD_MAX_MS),
+      holdMs: Math.round(holdFactor * random.whole(HOLD_MIN_MS, HOLD_MAX_MS)),
       restMs: random.whole(REST_MIN_MS, REST_MAX_MS),
     }
     rounds.push(round)

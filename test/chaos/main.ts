@@ -1,7 +1,7 @@
 /** `make chaos`: applies faults to a cluster of real processes and checks its guarantees (docs/development/chaos.md). */
 import { EtcdCluster } from "./etcd-cluster.ts"
 import { OvlCluster } from "./ovl-cluster.ts"
-import { FAULTS, type FaultKind, planFaults, roundText } from "./fault-plan.ts"
+import { ETCD_HOLD_FACTOR, FAULTS, type FaultKind, planFaults, roundText } from "./fault-plan.ts"
 import { saveRun } from "./saved-runs.ts"
 import { runChaos } from "./run.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
@@ -22,35 +22,40 @@ import {
   type Values,
 } from "../support/harness.ts"
 
+const ETCD_MEMBERS = 3
+
 const OPTIONS = {
   seed: seed("seed of the fault plan"),
   runs: count("number of runs, with this seed and the next ones", 1, 1),
-  servers: count("number of servers: 1, 3 or 5", 3, 1),
+  servers: count("number of servers (3; with --etcd 2)", null, 1),
   "client-nodes": count("client nodes that clients use too", 1),
   clients: count("clients of the key-value store", 18),
   seconds: count("approximate duration of the fault plan", 60),
   faults: someOf(FAULTS, "only these, instead of all that the store supports"),
   store: text("NAME", "ovl, or etcd to test the harness (ovl)"),
+  etcd: flag(`the servers keep the store in ${ETCD_MEMBERS} members of etcd, which the faults hit too`),
   mixed: flag(`every second server runs ovl ${LAST_RELEASE}, and both versions must lead`),
   keep: text("DIR", "save history and logs there, also of a run that passed"),
   plan: flag("only print the plan"),
 }
 
-type Settings = Values<typeof OPTIONS> & { store: "ovl" | "etcd"; faults: FaultKind[] }
+type Settings = Values<typeof OPTIONS> & { store: "ovl" | "etcd"; servers: number; faults: FaultKind[] }
 
 function faultsFor(store: "ovl" | "etcd", servers: number): FaultKind[] {
   if (servers === 1) return ["kill", "pause"]
   return FAULTS.filter((fault) => store === "ovl" || (fault !== "replace" && fault !== "flood"))
 }
 
-function planOf({ servers, seconds, faults }: Settings, seed: number) {
-  return planFaults(new SeededRandom(seed).fork("plan"), servers, seconds * 1000, faults)
+function planOf({ servers, seconds, faults, etcd }: Settings, seed: number) {
+  const [members, holdFactor] = etcd ? [servers + ETCD_MEMBERS, ETCD_HOLD_FACTOR] : [servers, 1]
+  return planFaults(new SeededRandom(seed).fork("plan"), members, seconds * 1000, faults, holdFactor)
 }
 
 function repetition(settings: Settings, seed: number): string {
   const names = ["store", "servers", "client-nodes", "clients", "seconds", "faults"] as const
   const options = names.map((name) => `--${name} ${settings[name]}`)
-  return [`bun scripts/chaos.ts --seed ${seed}`, ...options, ...(settings.mixed ? ["--mixed"] : [])].join(" ")
+  const flags = (["mixed", "etcd"] as const).flatMap((name) => (settings[name] ? `--${name}` : []))
+  return [`bun scripts/chaos.ts --seed ${seed}`, ...options, ...flags].join(" ")
 }
 
 /** Shows that kills have exercised the write-ahead file. */
@@ -63,10 +68,14 @@ function recoveriesText(logs: Map<string, string>): string {
 /** Whether the run passed. */
 async function run(settings: Settings, seed: number): Promise<boolean> {
   const print = (line: string) => console.log(`chaos: seed ${seed}: ${line}`)
-  print(`${settings.servers} members of ${settings.store}: starting`)
+  print(
+    `${settings.servers} members of ${settings.store}${settings.etcd ? ` on ${ETCD_MEMBERS} of etcd` : ""}: starting`,
+  )
   const { servers, "client-nodes": clientNodes } = settings
   const released = settings.mixed ? requireRelease(LAST_RELEASE) : undefined
-  const ovl = settings.store === "ovl" ? await OvlCluster.start({ servers, clients: clientNodes, released }) : null
+  const etcd = settings.etcd ? ETCD_MEMBERS : 0
+  const ovl =
+    settings.store === "ovl" ? await OvlCluster.start({ servers, clients: clientNodes, released, etcd }) : null
   const cluster = ovl ?? (await EtcdCluster.start(servers))
   try {
     const streams = ovl !== null && clientNodes > 0 ? new StreamFollowers(ovl, new SeededRandom(seed)) : null
@@ -74,7 +83,7 @@ async function run(settings: Settings, seed: number): Promise<boolean> {
     const { clients } = settings
     const result = await runChaos({ cluster, seed, rounds, clients, consul: ovl !== null, streams, say: print })
     print(result.summary)
-    if (ovl !== null) print(recoveriesText(ovl.logs()))
+    if (ovl?.etcd === null) print(recoveriesText(ovl.logs()))
     for (const [note, count] of result.recorder.notes) print(`  ${count} x ${note}`)
     for (const violation of result.violations) print(`VIOLATION: ${violation}`)
     const passed = result.violations.length === 0
@@ -92,9 +101,12 @@ async function run(settings: Settings, seed: number): Promise<boolean> {
 
 async function main(values: Values<typeof OPTIONS>): Promise<boolean> {
   const store = oneOf(["ovl", "etcd"], values.store ?? "ovl", "--store")
-  if (values.mixed && (store !== "ovl" || values.servers < 2))
+  const servers = values.servers ?? (values.etcd ? 2 : 3)
+  if (values.etcd && (store !== "ovl" || values.mixed || servers < 2))
+    throw new UsageError("--etcd requires --store ovl and at least 2 servers, and excludes --mixed")
+  if (values.mixed && (store !== "ovl" || servers < 2))
     throw new UsageError("--mixed requires --store ovl and at least 2 servers")
-  const settings = { ...values, store, faults: values.faults ?? faultsFor(store, values.servers) }
+  const settings = { ...values, store, servers, faults: values.faults ?? faultsFor(store, servers) }
   if (settings.plan) {
     for (const round of planOf(settings, settings.seed)) console.log(roundText(round))
     return true

@@ -78,7 +78,8 @@ async function applyFault(
   holdMs: number,
   leader: Member | null,
 ): Promise<void> {
-  const { members } = cluster
+  const isForServers = fault.kind === "replace" || fault.kind === "flood"
+  const members = [...cluster.members, ...(isForServers ? [] : (cluster.storeMembers ?? []))]
   const resolve = (target: Target): Member =>
     target === "leader" ? (leader ?? members[0]!) : members[target % members.length]!
   const during = async (

@@ -1,7 +1,9 @@
 /** A cluster of real ovl daemons: servers and client nodes, each on a machine of its own on one switch. */
 import { rmSync } from "node:fs"
+import { join } from "node:path"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { consulApi } from "./consul-api.ts"
+import { EtcdCluster } from "./etcd-cluster.ts"
 import { eventually } from "../support/wait.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import { MachineMember } from "./machine-member.ts"
@@ -23,6 +25,8 @@ export interface OvlClusterOptions {
   clients: number
   /** The executable of a release, which every second server runs. These are named `released-N`. */
   released?: string
+  /** Members of an etcd on the same switch, in which the servers keep the store. Default: none. */
+  etcd?: number
 }
 
 interface NodeRow {
@@ -71,18 +75,24 @@ export class OvlCluster implements ClusterUnderTest {
   readonly machines: TestCluster
   readonly members: OvlMember[] = []
   readonly clients: OvlMember[] = []
+  readonly etcd: EtcdCluster | null
+  #replacements = 0
 
   private constructor(machines: TestCluster) {
+    const ofEtcd = machines.nodes.filter(({ name }) => name.startsWith("etcd-"))
     this.machines = machines
+    this.etcd = ofEtcd.length > 0 ? new EtcdCluster(machines, ofEtcd) : null
   }
 
-  static async start({ servers, clients, released }: OvlClusterOptions): Promise<OvlCluster> {
+  static async start({ servers, clients, released, etcd = 0 }: OvlClusterOptions): Promise<OvlCluster> {
     const releaseOf = (index: number) => (index % 2 === 1 ? released : undefined)
     const serverNames = Array.from({ length: servers }, (_, i) => `${releaseOf(i) ? "released" : "server"}-${i + 1}`)
     const names = [...serverNames, ...Array.from({ length: clients }, (_, i) => `client-${i + 1}`)]
-    const cluster = new OvlCluster(await TestCluster.start({ nodes: names, start: false }))
+    const etcdNames = Array.from({ length: etcd }, (_, i) => `etcd-${i + 1}`)
+    const cluster = new OvlCluster(await TestCluster.start({ nodes: [...names, ...etcdNames], start: false }))
     try {
-      const nodes = cluster.machines.nodes
+      const nodes = cluster.machines.nodes.slice(0, names.length)
+      await cluster.etcd?.startMembers()
       for (const [i, node] of nodes.slice(0, servers).entries()) await cluster.addServer(node, releaseOf(i))
       for (const node of nodes.slice(servers)) await cluster.#addClient(node)
       await cluster.settled()
@@ -96,6 +106,10 @@ export class OvlCluster implements ClusterUnderTest {
 
   get httpNodes(): OvlMember[] {
     return [...this.members, ...this.clients]
+  }
+
+  get storeMembers(): readonly Member[] {
+    return this.etcd?.members ?? []
   }
 
   /** Adds a server; it may not vote yet when this resolves. */
@@ -116,9 +130,10 @@ export class OvlCluster implements ClusterUnderTest {
   /** Starts a server without data: the first one of the cluster, or a further one. */
   async #startEmpty(member: OvlMember): Promise<void> {
     const contact = this.members.find((other) => other !== member && other.running)
-    if (contact === undefined) return this.#launch(member, ["serve"])
+    const store = this.etcd ? ["--store", this.etcd.url] : []
+    if (contact === undefined) return this.#launch(member, ["serve", ...store])
     const token = await contact.ovl("token", "create", "--role", "server")
-    return this.#launch(member, ["join", this.#servers(member), "--server", "--token", token])
+    return this.#launch(member, ["join", this.#servers(member), "--server", "--token", token, ...store])
   }
 
   /** Server addresses for `join`. */
@@ -153,16 +168,22 @@ export class OvlCluster implements ClusterUnderTest {
   }
 
   async transfer(to: Member): Promise<void> {
+    if (this.etcd?.members.some((member) => member === to)) return this.etcd.transfer(to)
     const contact = this.members.find((member) => member.running && member !== to) ?? this.members[0]!
     await contact.ovl("raft", "transfer", to.name)
   }
 
   /**
    * Kills and removes the member, then adds a new node with its name and address and an empty disk. Repeated until it
-   * succeeds, as a failed step may have been carried out.
+   * succeeds, as a failed step may have been carried out. With etcd, every second time it only loses its store.
    */
   async replace(member: Member): Promise<void> {
     const old = this.members.find((one) => one === member)!
+    if (this.etcd && this.#replacements++ % 2 === 0) {
+      await old.kill()
+      rmSync(join(old.node.dataDir, "store"), { recursive: true, force: true })
+      return old.start()
+    }
     await eventually(
       `${old.name} is replaced`,
       async () => {
@@ -191,6 +212,7 @@ export class OvlCluster implements ClusterUnderTest {
   }
 
   async settled(): Promise<void> {
+    await this.etcd?.settled()
     await eventually(
       "all members vote and agree on a leader",
       async () => {
@@ -227,7 +249,9 @@ export class OvlCluster implements ClusterUnderTest {
   }
 
   logs(): Map<string, string> {
-    return new Map([...this.members, ...this.clients].map((member) => [member.name, member.log]))
+    return new Map(
+      [...this.members, ...this.clients, ...(this.etcd?.members ?? [])].map((member) => [member.name, member.log]),
+    )
   }
 
   async close(): Promise<void> {
@@ -235,7 +259,7 @@ export class OvlCluster implements ClusterUnderTest {
       status.close()
       control.close()
     }
-    await this.machines.close()
+    await (this.etcd ?? this.machines).close()
   }
 }
 

@@ -5,6 +5,7 @@ import { messageOf } from "../../src/base/errors.ts"
 import { choresWithout, simulate } from "./chore-table.ts"
 import { mayUseControlGroups } from "./control-groups.ts"
 import { LoopDelays } from "./loop-delays.ts"
+import { OLD_RELEASE, STORE } from "./model.ts"
 import { planSteps } from "./plan.ts"
 import { programsOf } from "./programs.ts"
 import { describeFailure, listOf, saveFailure, shorten } from "./report.ts"
@@ -29,6 +30,7 @@ const OPTIONS = {
   steps: count("steps of each walk", 100, 1),
   program: text("PATH", "the program under test (dist/ovl)"),
   without: text("A,B", "leave out the steps whose command contains one of these texts"),
+  etcd: flag("the servers keep the store in etcd; no host runs an older release"),
   replay: text("FILE", "perform this list of steps instead; - is standard input"),
   "shrink-seconds": count("time for shortening the list after a failure", 600),
   plan: flag("only print the steps"),
@@ -38,9 +40,9 @@ const OPTIONS = {
 type Settings = Values<typeof OPTIONS>
 
 /** The name and the steps of each walk. */
-function plansOf({ seed, seeds, steps, without, replay }: Settings): [string, Step[]][] {
+function plansOf({ seed, seeds, steps, without, replay, etcd }: Settings): [string, Step[]][] {
   try {
-    const chores = choresWithout(without?.split(",") ?? [])
+    const chores = choresWithout([...(without?.split(",") ?? []), ...(etcd ? [`install-${OLD_RELEASE}`] : [])])
     if (replay !== undefined) return [["replay", readSteps(replay)]]
     return Array.from({ length: seeds }, (_, at) => [`seed ${seed + at}`, planSteps(seed + at, steps, chores)])
   } catch (error) {
@@ -84,11 +86,12 @@ async function run(settings: Settings, name: string, plan: Step[]): Promise<bool
   const shortest = await shorten({ steps, failure }, programs, shrinkSeconds)
   print(`${shortest.steps.length} steps lead to it; ${shortest.note}:\n${listOf(shortest.steps).trimEnd()}`)
   const options = `--replay ${saveFailure(`${folder}/shortest`, shortest)}/steps${program ? ` --program ${program}` : ""}`
-  print(`to repeat it: make chores ARGS='${options}'`)
+  print(`to repeat it: make chores ARGS='${options}${settings.etcd ? " --etcd" : ""}'`)
   return false
 }
 
 async function main(values: Settings): Promise<boolean> {
+  STORE.isEtcd = values.etcd
   const plans = plansOf(values)
   const program = values.program && resolve(values.program)
   if (program !== undefined && Bun.which(program) === null)

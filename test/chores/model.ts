@@ -245,8 +245,11 @@ export function networksUsedBy(model: Model, host: Host): Network[] {
   )
 }
 
+/** For all walks of this process; set before the first one is planned. */
+export const STORE = { isEtcd: false }
+
 export function hasQuorum(model: Model): boolean {
-  return servers(model).filter(isRunning).length > servers(model).length / 2
+  return servers(model).filter(isRunning).length > (STORE.isEtcd ? 0 : servers(model).length / 2)
 }
 
 /** Whether this host takes changes to the cluster. */

@@ -1,11 +1,14 @@
 /** The real hosts of a walk, and what can be done to them. */
 import { existsSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
-import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { OUTSIDE, OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../support/cluster.ts"
 import { DockerHost } from "../support/docker-host.ts"
+import { TestEtcd } from "../support/etcd.ts"
 import { inventory } from "../support/inventory.ts"
 import type { CommandResult } from "../support/host.ts"
+import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { HostGroup, mayUseControlGroups } from "./control-groups.ts"
+import { STORE } from "./model.ts"
 import { installService, journalOf, runningServices } from "./service.ts"
 import type { Step } from "./step.ts"
 
@@ -39,6 +42,7 @@ export class Site {
   /** The time of the last `network rm`. */
   #removedAt = 0
   #moves = 0
+  #etcd: TestEtcd | null = null
 
   private constructor(
     readonly cluster: TestCluster,
@@ -51,6 +55,7 @@ export class Site {
     try {
       // Answers of the outside must come from the address that was asked.
       site.cluster.outside.run(`ip route change 192.168.1.0/24 dev eth0 src ${OUTSIDE}`)
+      if (STORE.isEtcd) await site.#startEtcd()
       for (const host of hosts) {
         site.install(host, "new")
         installService(site.#directory(host))
@@ -61,6 +66,17 @@ export class Site {
       await site.close()
       throw error
     }
+  }
+
+  async #startEtcd(): Promise<void> {
+    this.#etcd = await TestEtcd.start({ members: [{ host: this.cluster.outside, address: OUTSIDE_UNDERLAY }] })
+    for (const { machine } of this.cluster.nodes) machine.env.OVL_STORE = `etcd://${OUTSIDE_UNDERLAY}:2379`
+  }
+
+  /** Call while no server runs. A restore is refused until their leases have expired. */
+  async leasesExpired(): Promise<void> {
+    const isFree = async () => (await this.#etcd?.ctl("lease list"))?.startsWith("found 0") ?? true
+    await eventually("the leases in etcd expire", isFree, WAIT_TIMEOUT_MS)
   }
 
   node(host: string): TestNode {
@@ -189,6 +205,7 @@ export class Site {
   }
 
   async close(): Promise<void> {
+    await this.#etcd?.close()
     await this.cluster.close()
     for (const group of this.#groups.values()) group.remove()
     for (const docker of this.#dockers.values()) docker.discard()

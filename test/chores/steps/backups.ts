@@ -85,6 +85,7 @@ const restoreBackup: Chore = {
   async perform(site, { host }) {
     const node = site.node(host.name)
     await site.powerOff(host.name)
+    await site.leasesExpired()
     site.removeDocker(host.name)
     rmSync(node.dataDir, { recursive: true })
     mkdirSync(node.dataDir, { mode: 0o700 })
