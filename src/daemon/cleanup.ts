@@ -43,6 +43,19 @@ const DAEMON_STOP_TIMEOUT_MS = 5_000
 /** Killed processes take a moment to leave their control groups. */
 const CGROUP_TRIES_MAX = 100
 
+/** Entries of the data directory about this host and its workloads, as opposed to the node's identity and the cluster. */
+export const HOST_FILES = [
+  TUNNEL_KEY_FILE,
+  "tmp",
+  WITHDRAWALS_FILE,
+  UNREPORTED_FILE,
+  FORMER_ADDRESSES_FILE,
+  FLOWS_DIRECTORY,
+  TAKEN_ENDPOINTS_FILE,
+  SAVED_WORKLOADS_DIRECTORY,
+  CONTAINER_FILES_DIRECTORY,
+]
+
 export interface CleanUpOptions {
   runDir: string
   dataDir: string
@@ -128,20 +141,7 @@ function removeRunFiles(runDir: string): void {
 
 /** Removes ovl's own files only; a directory with other files is kept. */
 function removeNodeData(dataDir: string): void {
-  const own = [
-    "node.json",
-    TUNNEL_KEY_FILE,
-    "store",
-    "tmp",
-    CATALOG_CACHE_FILE,
-    WITHDRAWALS_FILE,
-    UNREPORTED_FILE,
-    FORMER_ADDRESSES_FILE,
-    FLOWS_DIRECTORY,
-    TAKEN_ENDPOINTS_FILE,
-    SAVED_WORKLOADS_DIRECTORY,
-    CONTAINER_FILES_DIRECTORY,
-  ]
+  const own = ["node.json", "store", CATALOG_CACHE_FILE, ...HOST_FILES]
   for (const name of own) rmSync(join(dataDir, name), { recursive: true, force: true })
   // An interrupted write leaves its temporary file, which may hold a private key.
   removeEntries(dataDir, (name) => own.includes(name.replace(/\.(\d+\.new|next)$/, "")))

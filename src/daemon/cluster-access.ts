@@ -19,6 +19,7 @@ import { type HostPort, withPort } from "../transport/address.ts"
 import { fingerprint } from "../transport/tls/certificates.ts"
 import { type Host, inBothFamilies, warnAboutHost } from "./prepare-host.ts"
 import { finishRestore, restoreBackup } from "./restore/restore-backup.ts"
+import { removeUnpluggedEndpoints } from "./restore/restored-cluster.ts"
 import { openServer, type Server } from "./server/server.ts"
 import type { Startup } from "./startup.ts"
 
@@ -42,7 +43,7 @@ export interface Membership {
 /** Starts the server part of the node, or connects a client to a server. */
 export async function openMembership(startup: Startup, host: Host): Promise<Membership> {
   const { options, components, stopped } = startup
-  const { identity, embedded, address } = await becomeMember(startup, host)
+  const { identity, embedded, address, isNew } = await becomeMember(startup, host)
   components.add({ store: embedded?.store })
   // Logged after `bootstrap`, so that a refused start prints its own error only.
   warnAboutHost(options, host)
@@ -67,6 +68,8 @@ export async function openMembership(startup: Startup, host: Host): Promise<Memb
     components,
   )
   await Promise.race([server.checkMembership(), stopped])
+  // A server that has joined again after a restore has the endpoints of the backup.
+  if (isNew && options.mode === "join") await removeUnpluggedEndpoints(server.store, identity.nodeId, host.kernel)
   return {
     ...member,
     cluster: server.cluster,
@@ -95,7 +98,7 @@ async function becomeMember({ options, stopped }: Startup, { kernel, bind }: Hos
   const facts = { peerPort: bind.port, version: VERSION, underlayMtu: mtu, bootId: bootId() }
   const membership = await bootstrap({ ...common, ...facts, defaultName: defaultNodeName })
   if (restore) finishRestore(dataDir)
-  return { ...membership, address }
+  return { ...membership, address, isNew: known === null }
 }
 
 export interface ClientAccessOptions {

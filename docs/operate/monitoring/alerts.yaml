@@ -15,13 +15,20 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The server at {{ $labels.instance }} has no leader"
-          description: Nothing can be changed without a majority of the servers. See ovl raft ls.
+          description: Nothing can be changed without a majority of the servers, or of the members of etcd. See ovl status.
       - alert: OvlStoreFailed
         expr: ovl_raft_failed == 1
         labels: { severity: critical }
         annotations:
           summary: "The store at {{ $labels.instance }} has stopped after a failed write"
           description: Check the disk of its data directory. See ovl status.
+      - alert: OvlEtcdFillsUp
+        expr: ovl_problems{code=~"etcd_not_compacted|etcd_space_low"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The etcd of {{ $labels.instance }} will reach its quota: {{ $labels.code }}"
+          description: It then refuses every change. ovl status has its size and the remedy.
       - alert: OvlDegraded
         expr: ovl_healthy == 0
         for: 5m

@@ -188,6 +188,7 @@ async function requestIdentity(options: BootstrapOptions, url: string | null): P
     version: options.version,
     underlayMtu: options.underlayMtu,
     bootId: options.bootId,
+    hasNoStore: options.server && !existsSync(join(options.dataDir, "store")),
     ...(url !== null && { etcd: await (await import("./etcd-store.ts")).findCluster(url, options.store) }),
   }
   const answer = (await requestJoin({

@@ -1,5 +1,6 @@
 /** The options that choose a server's store and log in to etcd, shared by the commands that start or install a node. */
 import type { StoreChoice } from "../../agent/host/etcd-store.ts"
+import { tryOr } from "../../base/errors.ts"
 import { decodeTextFile } from "../../base/text-file.ts"
 import { EMBEDDED, parseStoreUrl } from "../../model/store-url.ts"
 import { isHostPort } from "../../transport/address.ts"
@@ -70,7 +71,7 @@ export function checkStoreOptions(source: string, options: StoreValues): void {
       throw usageError("option_missing", `--${name}: --${other} is missing`, "give both, or neither")
 }
 
-/** `credentials` reads the files at each call. Its errors: option_missing, and those of `readInput`. */
+/** `credentials` reads the files at each call. Its errors: option_missing, option_value_invalid, and those of `readInput`. */
 export function storeChoice(io: Io, options: StoreValues): StoreChoice {
   const read = (file: string | undefined, what: string) =>
     file && decodeTextFile(file, readInput(io, file, CREDENTIALS_FILE_MAX_BYTES, what))
@@ -85,9 +86,22 @@ export function storeChoice(io: Io, options: StoreValues): StoreChoice {
     url: options.store,
     usesTls: options["store-tls"] || ca !== undefined || cert !== undefined,
     credentials: () => ({
-      tls: { ca: read(ca, "authority"), cert: read(cert, "certificate"), key: read(key, "private key") },
+      tls: checkPem({ ca: read(ca, "authority"), cert: read(cert, "certificate"), key: read(key, "private key") }),
       login: name === undefined ? undefined : { name, password: password() },
     }),
     compactAfterMs: options["store-compact"],
   }
+}
+
+/** A connection would fail without saying why. */
+function checkPem(tls: { ca?: string; cert?: string; key?: string }): typeof tls {
+  const { ca, cert, key = "" } = tls
+  const crypto = () => process.getBuiltinModule("node:crypto")
+  const parse = (text: string) => new (crypto().X509Certificate)(text)
+  const invalid = (message: string) =>
+    usageError("option_value_invalid", message, "name unencrypted files in PEM format")
+  if (ca !== undefined && !tryOr(null, () => parse(ca))) throw invalid("--store-ca: the file has no certificate")
+  if (cert !== undefined && !tryOr(false, () => parse(cert).checkPrivateKey(crypto().createPrivateKey(key))))
+    throw invalid("--store-cert and --store-key: the files are not a certificate and its private key")
+  return tls
 }

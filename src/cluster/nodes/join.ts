@@ -9,12 +9,12 @@ import { randomHex } from "../../base/random.ts"
 import { type FeatureUse, knowsAllFeatures, knowsFeature, nodesWithout, requireFeature } from "../../model/features.ts"
 import { isTranslated } from "../../model/tunnel/usage.ts"
 import { checkName } from "../../model/names.ts"
-import { type NodeRecord, raftIdOf } from "../../model/node.ts"
+import { type NodeRecord, raftIdOf, type TokenRecord } from "../../model/node.ts"
 import { EMBEDDED, parseStoreUrl, storeDiffers } from "../../model/store-url.ts"
-import type { Compare, Store } from "../../store/store.ts"
+import type { Compare, Operation, Store } from "../../store/store.ts"
 import { formatAddress } from "../../transport/address.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
-import { allRecords, recordByIndex, remove, writeRecord } from "../records.ts"
+import { allRecords, put, recordByIndex, remove, versionedRecord, writeRecord } from "../records.ts"
 import { externalId } from "../../model/registry/keys.ts"
 import { removeAllEntries } from "../registry/stored-entries.ts"
 import { clusterRecord, type ClusterContext, timestamp } from "../context.ts"
@@ -24,6 +24,7 @@ import type { JoinAnswer, JoinRequest } from "../cluster.ts"
 import { type Claim, claimOfNewNode, mayBeBehindNat } from "./address-claims.ts"
 import { checkLimits } from "./node-access.ts"
 import { checkNodeAddress } from "./nodes.ts"
+import { readmitted } from "./readmission.ts"
 import { withdrawEndpoints } from "./removal.ts"
 import { clusterAuthority, joinToken } from "./tokens.ts"
 import { checkKnowsTunnel, requireTunnelFeature, storedMembers } from "./tunnels.ts"
@@ -46,6 +47,8 @@ export async function join(context: ClusterContext, request: JoinRequest): Promi
   checkName(request.name, "node")
   checkNodeAddress(request.address)
   const node = { ...newNode(context, request), ...(tenants && { tenants }) }
+  const returning = readmitted(context.store, request, node)
+  if (returning) return readmit(context, request, returning)
   checkFree(context, request, node)
   const certPem = await sign(context, request, node)
   const former = formerNodeNamed(context.store, node.name)
@@ -53,6 +56,24 @@ export async function join(context: ClusterContext, request: JoinRequest): Promi
   await context.transactions.run([NODES_LOCK], () => decideJoin(context, request, node))
   context.log.info("node joined", { node: node.name, address: node.address })
   return answer(context, nodeRecords(context.store).get(node.id) ?? node, certPem)
+}
+
+async function readmit(context: ClusterContext, request: JoinRequest, returning: NodeRecord) {
+  const { store, transactions, log } = context
+  const { id, name } = returning
+  const { result: node } = await transactions.run([NODES_LOCK], () => {
+    const { token, modRevision } = checkToken(context, request)
+    const result = readmitted(store, request, returning)
+    if (result?.id !== id) throw nameTaken(name)
+    checkKnowsRecords(store, result)
+    const compare = [
+      { key: recordKey("tokens", token.id), modRevision },
+      { key: recordKey("nodes", id), modRevision: versionedRecord(store, "nodes", id).modRevision },
+    ]
+    return { compare, operations: [put(recordKey("nodes", id), result), ...countUse(token)], result }
+  })
+  log.info("server joined again after a restore", { node: name })
+  return answer(context, node, await sign(context, request, node))
 }
 
 /**
@@ -157,12 +178,7 @@ function checkSameStore({ store, etcd }: ClusterContext, { etcd: found }: JoinRe
 function checkFree({ store, clock }: ClusterContext, { source = null }: JoinRequest, node: NodeRecord): Claim {
   // First, because the other refusals of an older version name networks.
   const ofTenants = checkLimits(store, node)
-  if (store.get(keys.nodeNameKey(node.name)) && !formerNodeNamed(store, node.name)) {
-    throw new OvlError("name_taken", `node ${node.name}: the name is taken`, {
-      kind: "conflict",
-      hint: `choose another with --name; if that node no longer exists, remove it first: ovl node rm ${node.name}`,
-    })
-  }
+  if (store.get(keys.nodeNameKey(node.name)) && !formerNodeNamed(store, node.name)) throw nameTaken(node.name)
   if (store.get(externalKey(node))) {
     throw new OvlError("name_taken", `node ${node.name}: an external node of Consul's catalog has the name`, {
       kind: "conflict",
@@ -174,6 +190,13 @@ function checkFree({ store, clock }: ClusterContext, { source = null }: JoinRequ
   if (node.nat) requireTunnelFeature(store, "--nat")
   const claim = claimOfNewNode(store, node, source, clock.now())
   return { ...claim, compare: [...claim.compare, ...ofTenants] }
+}
+
+function nameTaken(name: string): OvlError {
+  return new OvlError("name_taken", `node ${name}: the name is taken`, {
+    kind: "conflict",
+    hint: `choose another with --name; if that node no longer exists, remove it first: ovl node rm ${name}`,
+  })
 }
 
 const externalKey = ({ name }: NodeRecord): string => recordKey("externals", externalId(name))
@@ -217,9 +240,12 @@ function decideJoin(context: ClusterContext, request: JoinRequest, node: NodeRec
   ]
   const operations = [...claim.operations, ...writeRecord("nodes", claim.node)]
   if (former) operations.push(remove(recordKey("nodes", former.id)))
-  // The record of a used-up token is kept, so that a further use is refused with the reason.
-  if (token.usesLeft !== null) operations.push(...writeRecord("tokens", { ...token, usesLeft: token.usesLeft - 1 }))
-  return { compare, operations, result: null }
+  return { compare, operations: [...operations, ...countUse(token)], result: null }
+}
+
+/** The record of a used-up token is kept, so that a further use is refused with the reason. */
+function countUse(token: TokenRecord): Operation[] {
+  return token.usesLeft === null ? [] : writeRecord("tokens", { ...token, usesLeft: token.usesLeft - 1 })
 }
 
 /** `ADDR:PORT` of every server that is a member, voters first: a new learner's store may still be empty. */

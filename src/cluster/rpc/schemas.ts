@@ -190,6 +190,8 @@ export const joinRequestSchema = z.object({
   localAddresses: z.array(textSchema).max(LOCAL_ADDRESSES_MAX).nullish(),
   /** Source address of the connection, set by the server that accepted it. */
   source: textSchema.nullish(),
+  /** For a server: its data directory has no store, so it may continue as one that a restore has left behind. */
+  hasNoStore: z.boolean().nullish(),
   /** For a server with `--store etcd://...`: its prefix, and the cluster that it has found there. */
   etcd: z.object({ prefix: textSchema, clusterId: textSchema }).nullish(),
 })

@@ -17,16 +17,22 @@ import { KV_PREFIX } from "../../model/keys.ts"
 import { foldName } from "../../model/names.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { etcdUrl } from "../../model/store-url.ts"
+import { IGNORED_OPTIONS_FILE } from "../../plugins/containers/options/option-warnings.ts"
+import { DOCKER_STATE_FILE } from "../../plugins/docker/saved-state.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
 import { withHigherRevision } from "../../store/snapshot/header.ts"
 import type { Store } from "../../store/store.ts"
 import { parseAddress } from "../../transport/address.ts"
+import { HOST_FILES } from "../cleanup.ts"
 import { type AdjustOptions, adjustRestoredCluster } from "./restored-cluster.ts"
 
 /** The store while it is built. It exists until the node has its identity. */
 const UNFINISHED = "restore.part"
-/** Entries that an empty data directory may have: a file system's own, unpacked libraries, and the host's marks. */
-const IGNORED = new Set(["lost+found", "tmp", SECURE_CONTAINERS_FILE])
+/**
+ * Entries that an empty data directory may have: a file system's own, and what a node knows of its host. So a server that
+ * moves to another store keeps its workloads' restart policies.
+ */
+const IGNORED = new Set(["lost+found", ...HOST_FILES, SECURE_CONTAINERS_FILE, DOCKER_STATE_FILE, IGNORED_OPTIONS_FILE])
 /** Estimate of the revisions that the lost cluster made after the backup: a minimum, and a rate per millisecond. */
 const REVISIONS_AHEAD_MIN = 1_000_000
 
@@ -99,9 +105,12 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
   })
   const others = info.servers.filter(({ id }) => id !== self.id).map(({ name }) => name)
   if (others.length > 0)
-    log.warn("the other servers must join again: ovl node rm NAME here, ovl down --all there, then ovl join --server", {
-      servers: others.join(", "),
-    })
+    log.warn(
+      "the other servers must join again: delete node.json and store in their data directories, then ovl join --server",
+      {
+        servers: others.join(", "),
+      },
+    )
 }
 
 /** In etcd, an earlier state of the same cluster is replaced. Errors: etcd_prefix_used, cluster_running (conflict). */

@@ -11,6 +11,7 @@ import {
   KV_PREFIX,
   NETWORKS_CURSOR_KEY,
   nodeAddressKey,
+  nodeEndpointsPrefix,
   nodeLease,
 } from "../../model/keys.ts"
 import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
@@ -45,7 +46,7 @@ export interface AdjustOptions {
 
 export async function adjustRestoredCluster(store: Store, options: AdjustOptions): Promise<void> {
   const { self, address, now } = options
-  await removeUnpluggedEndpoints(store, options)
+  await removeUnpluggedEndpoints(store, self.id, options.kernel)
   const operations: Operation[] = [
     remove(`${KV_PREFIX}restore`),
     put(CLUSTER_KEY, withNewEpoch(clusterRecord(store), now)),
@@ -75,12 +76,17 @@ export async function adjustRestoredCluster(store: Store, options: AdjustOptions
  * This node's endpoints on plain networks stay only if the kernel still has their ports. The workload of any other may
  * have moved to a secure network since the backup, and the daemon would connect it to the plain one again.
  */
-async function removeUnpluggedEndpoints(store: Store, { self, kernel }: AdjustOptions): Promise<void> {
+export async function removeUnpluggedEndpoints(
+  store: Store,
+  self: string,
+  kernel: AdjustOptions["kernel"],
+): Promise<void> {
+  if (store.range(nodeEndpointsPrefix(self), { limit: 1 }).entries.length === 0) return
   const networks = [...allRecords(store, "networks")]
   const plain = new Set(networks.flatMap(({ id, secure }) => (secure ? [] : id)))
   for (const endpoint of [...allRecords(store, "endpoints")]) {
     const { id, nodeId, networkId } = endpoint
-    if (nodeId !== self.id || !plain.has(networkId)) continue
+    if (nodeId !== self || !plain.has(networkId)) continue
     if (!kernel.observeMarked(hiddenNamespace(networkId), mark(id), hostVethMac(id)))
       await store.transact(removal(store, [endpoint]))
   }

@@ -13,7 +13,7 @@ import { problemOfTenant } from "../../../model/tenant.ts"
 import { type IgnoredOption, networkOptionProblems, optionProblem } from "./option-checks.ts"
 
 /** In the data directory. */
-const FILE = "ignored-options.json"
+export const IGNORED_OPTIONS_FILE = "ignored-options.json"
 const OPTIONS_PER_ENDPOINT_MAX = 32
 
 /** By endpoint id. */
@@ -31,7 +31,7 @@ export class OptionWarnings {
 
   constructor(options: OptionWarningsOptions) {
     this.#o = options
-    this.#path = join(options.dataDir, FILE)
+    this.#path = join(options.dataDir, IGNORED_OPTIONS_FILE)
     this.#byEndpoint = new Map(Object.entries(parseJson(fileSchema, readTextIfExists(this.#path)) ?? {}))
   }
 

@@ -1,0 +1,67 @@
+/** Servers whose store is in etcd. test/long/etcd has the faults, the logins and the moves between stores. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { existsSync, rmSync } from "node:fs"
+import { join } from "node:path"
+import { releasedProgram } from "../compat/released.ts"
+import type { TestNode } from "../support/cluster.ts"
+import { NO_ETCD } from "../support/etcd.ts"
+import {
+  ETCD_ADDRESS,
+  type EtcdSite,
+  healthy,
+  joinWords,
+  refusal,
+  reports,
+  startEtcdSite,
+  storeAt,
+} from "../support/etcd-servers.ts"
+import { describeUnless, isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
+import { http, raftOf } from "../support/servers.ts"
+
+const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
+const STORE = storeAt("/ovl/a")
+
+describeUnless(NOT_ROOT, NO_ETCD)("two servers on etcd", () => {
+  let site: EtcdSite
+  let s1: TestNode
+  let s2: TestNode
+
+  beforeAll(async () => {
+    site = await startEtcdSite(["s1", "s2"])
+    ;[s1, s2] = site.cluster.nodes as [TestNode, TestNode]
+    await s1.serve({ extra: STORE })
+  })
+  afterAll(() => site[Symbol.asyncDispose]())
+
+  test("a new data directory can only join, and only with the cluster's store", async () => {
+    expect(refusal(s2.try(["serve", ...STORE, "--json"]))).toBe("4 etcd_prefix_used")
+    const words = joinWords(s2, s1)
+    expect(refusal(s2.try([...words, "--json"]))).toBe("4 store_differs")
+    expect(existsSync(join(s2.dataDir, "store"))).toBe(false)
+    await s2.launch([...words, ...STORE])
+    s2.ovl("kv put colour red")
+    await healthy(s1)
+    expect(s1.status()).toMatchObject({ problems: [], cluster: { servers: 2, store: STORE[1] } })
+  })
+
+  test("one server continues alone, and the other returns with an empty store", async () => {
+    await s1.stop()
+    s2.ovl("kv put colour green")
+    await reports(s2, "voter_lost")
+    expect(raftOf(s2).servers.map(({ role, state }) => `${role} ${state}`)).toEqual(["voter failed", "leader alive"])
+    rmSync(join(s1.dataDir, "store"), { recursive: true })
+    await s1.resume()
+    expect(await http(s1, "GET", "/v1/kv/colour?stale&raw")).toBe("green")
+  })
+
+  test("the data directory refuses another store", async () => {
+    await s1.stop()
+    for (const url of ["embedded", `etcd://${ETCD_ADDRESS}/ovl/b`])
+      expect(refusal(s1.try(`serve --store ${url} --json`))).toBe("4 store_differs")
+  })
+
+  testUnless("missing" in released ? released.missing : null)("version 0.2.0 refuses the data directory", () => {
+    const program = "path" in released ? released.path : ""
+    expect(refusal(s1.machine.try([program, "serve", "--json"]))).toBe("1 identity_corrupt")
+  })
+})
