@@ -20,7 +20,6 @@ const CLIENTS = 12
 interface Short {
   seed: number
   rounds: readonly Round[]
-  clients?: number
 }
 
 function planned(seed: number, faultsMs: number, kinds: readonly FaultKind[]): Short {
@@ -31,12 +30,12 @@ function planned(seed: number, faultsMs: number, kinds: readonly FaultKind[]): S
 async function runFaults(
   cluster: ClusterUnderTest,
   streams: StreamFollowers | null,
-  { seed, rounds, clients = CLIENTS }: Short,
+  { seed, rounds }: Short,
 ): Promise<void> {
   const logged: string[] = []
   const log = (line: string) => void logged.push(line)
   const consul = cluster.api.name === "consul"
-  const result = await runChaos({ cluster, seed, rounds, clients, consul, streams, say: log })
+  const result = await runChaos({ cluster, seed, rounds, clients: CLIENTS, consul, streams, say: log })
   expect(result.recorder.counts.ok).toBeGreaterThan(100)
   if (result.violations.length === 0) return
   const kept = saveRun({ seed, result, logs: cluster.logs(), plan: logged })
@@ -72,7 +71,7 @@ describeAsRoot("three members", () => {
       { faults: [{ kind: "pause", targets: [3] }], holdMs: 500, restMs: 0 },
     ]
     try {
-      await runFaults(cluster, null, { seed: 1, rounds, clients: 4 })
+      await runFaults(cluster, null, { seed: 1, rounds })
     } finally {
       await cluster.close()
     }

@@ -8,12 +8,15 @@ import { type NemesisCounts, runNemesis } from "./nemesis.ts"
 import type { Round } from "./fault-plan.ts"
 import { HistoryRecorder } from "./recorder.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
+import { until } from "../support/wait.ts"
 import type { StreamFollowers } from "./stream-followers.ts"
 import type { ClusterUnderTest } from "./cluster-under-test.ts"
 import { BlockingQueries } from "./blocking-queries.ts"
 
 /** Without faults, at the beginning and at the end. */
 const CALM_MS = 1_000
+/** For each client, on average. */
+const ANSWERS_AFTER_FAULTS = 10
 const LOCKERS = 4
 const LEASES = 2
 
@@ -51,7 +54,7 @@ export async function runChaos(options: RunOptions): Promise<RunResult> {
   await options.streams?.start()
   await Bun.sleep(CALM_MS)
   const nemesis = await runNemesis({ cluster, rounds: options.rounds, say })
-  const violations = await settle(cluster)
+  const violations = await settle(cluster, recorder, options.clients)
   if (violations.length === 0) await Bun.sleep(CALM_MS)
   await clients.stop()
   const held = (await locks?.stop()) ?? []
@@ -72,10 +75,12 @@ export async function runChaos(options: RunOptions): Promise<RunResult> {
   }
 }
 
-/** The cluster must recover by itself after the last fault. */
-async function settle(cluster: ClusterUnderTest): Promise<string[]> {
+/** The cluster must recover by itself after the last fault, and answer the clients again. */
+async function settle(cluster: ClusterUnderTest, recorder: HistoryRecorder, clients: number): Promise<string[]> {
   try {
     await cluster.settled()
+    const wanted = recorder.counts.ok + clients * ANSWERS_AFTER_FAULTS
+    await until(() => recorder.counts.ok >= wanted, "the clients are answered again")
     return []
   } catch (error) {
     return [`after the faults: ${(error as Error).message}`]
