@@ -2,7 +2,7 @@
 import type { CodeTable } from "./row.ts"
 
 const RESTORE =
-  "Run `ovl backup save FILE` on the server with the highest index, stop all servers, and restore with `ovl serve --restore FILE` into an empty data directory; the other servers join again."
+  "Run `ovl backup save --stale FILE` on the server with the highest index, stop all servers, and restore with `ovl serve --restore FILE` into an empty data directory; the other servers join again."
 
 export const ETCD_CODES = {
   etcd_unreachable: {
@@ -53,7 +53,7 @@ export const ETCD_CODES = {
     problem: "warning",
     means: "etcd uses a quarter of its quota, and its history was never compacted, or not for two hours.",
     causes: "By default etcd keeps every revision, until it is full.",
-    remedy: "Start etcd with `--auto-compaction-retention=1h`.",
+    remedy: "Start etcd with `--auto-compaction-retention=1h`, or give ovl's servers `--store-compact 1h`.",
   },
   etcd_behind: {
     kinds: [],

@@ -2,12 +2,12 @@
 import { OvlError } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
 
-const RESTORE = "`ovl backup save FILE` on the server with the highest index, then `ovl serve --restore FILE`"
+const RESTORE = "`ovl backup save --stale FILE` on the server with the highest index, then `ovl serve --restore FILE`"
 
 /** Hints for what etcd or its HTTP server answers. */
 const REFUSALS: [answer: RegExp, hint: string][] = [
   [/CommonName/, "with authentication, etcd's JSON gateway needs a client certificate without a common name"],
-  [/user name is empty|authentication failed/, "etcd needs a valid user and password"],
+  [/user name is empty|authentication failed/, "check --store-user and --store-password-file"],
   [/permission denied/, "the role of etcd's user needs `readwrite` on the prefix"],
   [/request is too large|larger than max/, "ovl needs an etcd with `--max-request-bytes` of 1 MiB or more"],
 ]

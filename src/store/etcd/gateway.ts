@@ -8,6 +8,7 @@ import type { EtcdCredentials, EtcdSettings } from "./settings.ts"
 /** etcd counts as slow when so many reads, or so many writes, in a row take this long. */
 const SLOW_REQUESTS = 3
 export const SLOW_REQUEST_MS = 200
+const TIMED = new Set(["kv/range", "kv/txn"])
 /** Length of an answer that an error message quotes. */
 const QUOTE_MAX_CHARS = 200
 /** Answers to a request that was not executed because its token is missing or outdated. */
@@ -91,10 +92,12 @@ export class Gateway {
   call<T = Answer>(path: string, body: object, attempts?: number): Promise<T> {
     return this.#failOver(attempts, async (url) => {
       const startedAt = performance.now()
-      const text = await (await this.#post(url, path, body, this.#timeoutMs)).text()
-      const isSlow = performance.now() - startedAt >= SLOW_REQUEST_MS
-      if (path.startsWith("kv/")) this.#slowRequests.set(path, isSlow ? (this.#slowRequests.get(path) ?? 0) + 1 : 0)
-      return resultOf<T>(url, text)
+      try {
+        return resultOf<T>(url, await (await this.#post(url, path, body, this.#timeoutMs)).text())
+      } finally {
+        const isSlow = performance.now() - startedAt >= SLOW_REQUEST_MS
+        if (TIMED.has(path)) this.#slowRequests.set(path, isSlow ? (this.#slowRequests.get(path) ?? 0) + 1 : 0)
+      }
     })
   }
 
@@ -137,6 +140,7 @@ export class Gateway {
         errors.push(error.code === "internal" ? requestFailed(endpoints[at]!, 0, messageOf(thrown)) : error)
         this.#credentials = null
         if (this.#current === at) this.#current = (at + 1) % endpoints.length
+        if (error.code === "etcd_refused") this.#token = null
         if (!isOutage(errors.at(-1)!)) throw error
       }
     }

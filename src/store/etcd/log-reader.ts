@@ -1,9 +1,10 @@
 /** Brings the local copy up to the end of the log in etcd, and refuses a log that does not continue it. */
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { coalesced } from "../../base/keyed-queue.ts"
+import { forEachInSlices } from "../../linux/slices.ts"
 import type { EtcdContext } from "./context.ts"
 import { damaged, prefixUsed, rewound } from "./errors.ts"
-import { put, revisionIs } from "./gateway.ts"
+import { type KeyValue, put, revisionIs } from "./gateway.ts"
 import {
   decodeBatch,
   decodeRecord,
@@ -69,11 +70,12 @@ export class LogReader {
       for await (const changed of gateway.watch([keys.log[0], keys.meta[1]], WATCH_LIFETIME_MS)) {
         if (!isWanted()) break
         let isComplete = changed.length > 0
-        for (const { key, value } of changed) {
+        const take = ({ key, value }: KeyValue) => {
           const record = key < keys.log[1] ? decodeRecord(value) : null
           if (record) this.accept(record)
           isComplete &&= record ? record.record <= this.tip.record : key === keys.head
         }
+        await forEachInSlices(changed, take, 1)
         await (isComplete ? this.#copy.settled() : this.sync())
       }
     } catch (thrown) {

@@ -45,6 +45,7 @@ export class ServerLease {
   async close(): Promise<void> {
     const { id } = this
     this.#renewal.close()
+    this.#expiry.close()
     this.drop()
     if (id) await this.#revoke(id)
   }

@@ -48,10 +48,11 @@ export class SpaceMonitor {
     const { gateway, keys, clock } = this.context
     if (this.compactAfterMs === undefined || !isLeader) return []
     if (this.#next && clock.monotonic() - this.#next.at < this.compactAfterMs) return []
+    // The revision is refused if another user has compacted further, or etcd was restored.
     if (this.#next)
       await gateway
         .call("kv/compaction", { revision: this.#next.revision })
-        .catch((thrown) => messageOf(thrown).includes("has been compacted") || Promise.reject(thrown))
+        .catch((thrown) => messageOf(thrown).includes("required revision") || Promise.reject(thrown))
     this.#next = { revision: (await gateway.range(keys.head)).revision, at: clock.monotonic() }
     return []
   }
@@ -71,7 +72,7 @@ export class SpaceMonitor {
     const use = `etcd uses ${Math.round(100 * share)} % of its quota of ${Math.round(quota / 2 ** 20)} MiB`
     const problems: Problem[] = []
     if (this.#isOverdue(metric("debugging_mvcc_compact_revision")) && share >= UNCOMPACTED_SHARE) {
-      const hint = "start etcd with `--auto-compaction-retention=1h`"
+      const hint = "start etcd with `--auto-compaction-retention=1h`, or ovl's servers with `--store-compact 1h`"
       problems.push(warning("etcd_not_compacted", `${use}, and its history is not compacted`, hint))
     }
     if (share >= LOW_SPACE_SHARE)

@@ -8,6 +8,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { Entry, EntryId, NodeId, PersistentState } from "../../raft/types.ts"
 import { dataCorrupt } from "../tables/backend.ts"
 import { counterKey } from "../tables/keys.ts"
+import { dataForeign } from "../tables/lmdb-file-check.ts"
 import type { Members } from "./raft-disk.ts"
 
 export const NUMBERS_KEY = "numbers"
@@ -23,8 +24,8 @@ const VERSION = 1
  * would lose those entries, refuse it with `log_too_new`.
  */
 const VERSION_WITH_CYCLE = 2
-/** Version of the numbers row of a server whose log is in etcd. The embedded store refuses it likewise. */
-const VERSION_ON_ETCD = 3
+/** Version of the numbers row of a server whose log is in etcd. Version 0.2 and earlier refuse it likewise. */
+const VERSION_ON_ETCD = 128
 /** The write-ahead file is not in use: data format 1. */
 export const NO_CYCLE = 0
 const CHECKSUM_BYTES = 4
@@ -88,6 +89,7 @@ export function encodeNumbers({ persistent, applied, base, lastIndex, logBytes, 
 }
 
 export function decodeNumbers(row: Uint8Array): Numbers {
+  if (readEtcdNumbers(row)) throw dataForeign("the data directory has a copy of a store in etcd, not an embedded store")
   const hasCycle = row[CHECKSUM_BYTES] === VERSION_WITH_CYCLE
   const from = verifyRow(row, NUMBERS_CHECKSUM_SEED, "the state of the log", hasCycle ? VERSION_WITH_CYCLE : VERSION)
   const persistent = { term: from.uint48(), votedFor: from.uint48(), commitIndex: from.uint48() }
@@ -105,7 +107,7 @@ export function encodeEtcdNumbers(write: (to: ByteWriter) => void): Uint8Array {
 
 /** Null for the row of an embedded store. */
 export function readEtcdNumbers(row: Uint8Array): ByteReader | null {
-  if (row[CHECKSUM_BYTES]! < VERSION_ON_ETCD) return null
+  if (row[CHECKSUM_BYTES] !== VERSION_ON_ETCD) return null
   return verifyRow(row, NUMBERS_CHECKSUM_SEED, "the position in etcd's log", VERSION_ON_ETCD)
 }
 

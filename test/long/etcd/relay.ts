@@ -1,0 +1,40 @@
+/** Stands between a server and one member of etcd, to delay, cut or lose its requests. */
+
+export type Fate = "pass" | "hang" | "refuse" | "lose answer"
+
+export class Relay {
+  /** Decides about each request. */
+  fate: (path: string, body: string) => Fate | Promise<Fate> = () => "pass"
+  readonly #server: Bun.Server<undefined>
+
+  constructor(target: string) {
+    const pass = async (request: Request): Promise<Response> => {
+      const { pathname } = new URL(request.url)
+      const body = await request.text()
+      const fate = await this.fate(pathname, body)
+      if (fate === "hang") await new Promise((resolve) => request.signal.addEventListener("abort", resolve))
+      if (fate === "hang" || fate === "refuse") return new Response("cut", { status: 502 })
+      const answer = await fetch(target + pathname, { method: request.method, body: body || undefined, proxy: false })
+      return fate === "pass"
+        ? new Response(answer.body, { status: answer.status })
+        : new Response("lost", { status: 502 })
+    }
+    const error = () => new Response("failed", { status: 502 })
+    this.#server = Bun.serve({ hostname: "127.0.0.1", port: 0, idleTimeout: 0, fetch: pass, error })
+  }
+
+  get url(): string {
+    return `http://127.0.0.1:${this.#server.port}`
+  }
+
+  [Symbol.dispose](): void {
+    void this.#server.stop(true)
+  }
+}
+
+/** Whether a request appends a record. */
+export function isAppend(path: string, body: string): boolean {
+  if (path !== "/v3/kv/txn") return false
+  const { success } = JSON.parse(body) as { success: { request_put?: { key: string } }[] }
+  return atob(success[0]?.request_put?.key ?? "").includes("/@log/")
+}

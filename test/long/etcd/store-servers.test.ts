@@ -1,0 +1,311 @@
+/** `make etcd-test`: servers that stop, are cut off or lose answers, and keys that are changed by hand. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { cpSync } from "node:fs"
+import type { EtcdStore } from "../../../src/store/etcd/open.ts"
+import { claimPrefix } from "../../../src/store/etcd/prefix.ts"
+import { codesOf, EtcdServers, expectSameState, hasProblems, write } from "../../contract/store-etcd.ts"
+import { codeOf, prefix, put } from "../../contract/store-fixture.ts"
+import { NO_ETCD, TestEtcd } from "../../support/etcd.ts"
+import { describeUnless } from "../../support/needs.ts"
+import { until } from "../../support/wait.ts"
+import { isAppend, Relay } from "./relay.ts"
+
+const leaseSeconds = 5
+const leads = (server: EtcdStore) => until(() => server.store.status().leader, "it leads")
+const largeValue = (i: number) => `${i}`.padEnd(500_000, "x")
+
+describeUnless(NO_ETCD)("servers on etcd", () => {
+  let etcd: TestEtcd
+  beforeAll(async () => {
+    etcd = await TestEtcd.start()
+  })
+  afterAll(() => etcd.close())
+
+  const through = (servers: EtcdServers, ...relays: Relay[]) => ({
+    etcd: { ...servers.etcd, endpoints: relays.map(({ url }) => url) },
+  })
+  const keysIn = async (folder: string) =>
+    (await etcd.ctl(`get --keys-only --prefix ${folder}`)).split("\n").filter(Boolean)
+
+  /** Overwrites a few keys until the leader has written so many snapshots. */
+  async function fill(leader: EtcdStore, snapshots: number): Promise<void> {
+    for (let round = 1; round <= snapshots; round++) {
+      for (let i = 0; i < 9; i++) await write(leader, `large/${i % 3}`, largeValue(10 * round + i))
+      await until(() => leader.counters().snapshotsSent >= round && leader.counters().logBytes < 2 ** 22, "a snapshot")
+    }
+  }
+
+  test("commands that wait share a transaction, and a cluster at rest writes nothing", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", { ...through(servers, relay), leaseSeconds })
+    await write(a, "first")
+    const seen = { appends: 0, checks: 0 }
+    relay.fate = (path, body) => {
+      seen.appends += Number(isAppend(path, body))
+      seen.checks += Number(path === "/metrics")
+      return "pass"
+    }
+    await Promise.all(Array.from({ length: 200 }, (_, i) => write(a, `k${i}`)))
+    expect(seen.appends).toBe(1)
+    const revision = async () => JSON.parse(await etcd.ctl("get -w json none")).header.revision as number
+    const [before, checks] = [await revision(), seen.checks]
+    await until(() => seen.checks > checks, "a check of the space")
+    expect(await revision()).toBe(before)
+  })
+
+  test("a follower gets changes by its watch, and by reading if the watch hangs", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a")
+    relay.fate = (path) => (path === "/v3/watch" ? "hang" : "pass")
+    const blind = await servers.start("blind", through(servers, relay))
+    expect(await blind.store.reached((await write(a, "one")).revision, 20_000)).toBe(true)
+
+    using second = new Relay(etcd.endpoints[0]!)
+    const b = await servers.start("b", through(servers, second))
+    await b.store.reached((await write(a, "two")).revision, 20_000)
+    await b.store.barrier()
+    second.fate = (path) => (path === "/v3/kv/range" ? "refuse" : "pass")
+    await hasProblems(b, ["etcd_unreachable"])
+    expect(await b.store.reached((await write(a, "three")).revision, 10_000)).toBe(true)
+  })
+
+  test("a write whose answer is lost is done once", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", through(servers, relay))
+    let appends = 0
+    relay.fate = (path, body) => (isAppend(path, body) && appends++ % 2 === 0 ? "lose answer" : "pass")
+    for (let i = 1; i <= 10; i++) {
+      const operations = [put(`k${i}`, largeValue(i))]
+      const result = await a.store.transact({ compare: [{ key: `k${i}`, modRevision: 0 }], operations })
+      expect(result).toMatchObject({ succeeded: true, revision: i })
+    }
+    await expectSameState(a, await servers.start("b"))
+    expect(a.store.status().term).toBe(1)
+  })
+
+  test("the delayed write of a former leader is refused", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", through(servers, relay))
+    await write(a, "before")
+    const { promise: released, resolve: release } = Promise.withResolvers<"pass">()
+    relay.fate = () => released
+    const late = codeOf(write(a, "late"))
+    await etcd.ctl(`del ${servers.prefix}/@meta/servers/a`)
+    const b = await servers.start("b")
+    expect([a.store.status().leader, b.store.status().leader]).toEqual([true, true])
+    release("pass")
+    expect(await late).toBe("leader_changed")
+    await expectSameState(a, b)
+    expect([a.store.get("late"), a.store.status().leader, a.store.status().term]).toEqual([undefined, false, 2])
+  })
+
+  test("a leader without its lease writes nothing, even before another is elected", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", through(servers, relay))
+    await write(a, "before")
+    const { promise: released, resolve: release } = Promise.withResolvers<"pass">()
+    relay.fate = async (path, body) => {
+      if (!isAppend(path, body)) return released
+      await etcd.ctl(`del ${servers.prefix}/@meta/servers/a`)
+      setTimeout(release, 500, "pass")
+      relay.fate = () => released.then(() => "pass" as const)
+      return "pass"
+    }
+    expect(await codeOf(write(a, "late"))).toBe("leader_changed")
+    await until(() => a.store.status().term === 2, "it is elected again")
+    expect(a.store.get("late")).toBeUndefined()
+  })
+
+  test("a leader that is cut off within a large command steps down, and no part of the command is applied", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", { ...through(servers, relay), leaseSeconds })
+    const b = await servers.start("b")
+    await write(a, "before")
+    let appends = 0
+    relay.fate = (path, body) => {
+      appends += Number(isAppend(path, body))
+      return appends > 3 ? "hang" : "pass"
+    }
+    const operations = Array.from({ length: 16 }, (_, i) => put(`large/${i}`, largeValue(i)))
+    expect(await codeOf(a.store.transact({ operations }))).toBe("outcome_unknown")
+    expect([a.store.status().leader, await codeOf(a.store.barrier())]).toEqual([false, "no_leader"])
+    await hasProblems(a, ["etcd_unreachable"])
+    await leads(b)
+    await write(b, "after")
+    relay.fate = () => "pass"
+    await hasProblems(a, [])
+    await expectSameState(a, b, await servers.start("c"))
+    expect(a.store.range("").entries.map(({ key }) => key)).toEqual(["after", "before"])
+    expect((await b.store.transact({ operations })).succeeded).toBe(true)
+    await expectSameState(a, b)
+  })
+
+  test("a server that returns after a crash leads at once, and has what its disk lacked", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const crashed = await servers.start("a", through(servers, relay))
+    await write(crashed, "flushed")
+    await until(() => crashed.counters().commits > 0, "a flush")
+    cpSync(servers.dirOf("a"), servers.dirOf("copy"), { recursive: true })
+    await write(crashed, "not flushed")
+    relay.fate = () => "refuse"
+    await crashed.store.close()
+    const leases = await etcd.ctl("lease list")
+    const a = await servers.start("a", { dir: servers.dirOf("copy") })
+    expect(a.store.status()).toMatchObject({ leader: true, term: 2 })
+    expect(a.store.range("").entries.length).toBe(2)
+    expect(await etcd.ctl("lease list")).not.toContain(leases.trim().split("\n").at(-1)!)
+  })
+
+  test("a server resumes within a batch that has commands on very many keys", async () => {
+    await using servers = new EtcdServers(etcd)
+    const a = await servers.start("a")
+    const many = (folder: string) => Array.from({ length: 3_000 }, (_, i) => put(`${folder}/${i}`))
+    const stop = a.store.watch(
+      "",
+      0,
+      ({ revision }) => revision === 1 && cpSync(servers.dirOf("a"), servers.dirOf("b"), { recursive: true }),
+      () => {},
+    )
+    const batch = [many("x"), [put("between")], many("y"), [prefix("x/")], [put("last")]]
+    await Promise.all(batch.map((operations) => a.store.transact({ operations })))
+    stop.close()
+    const b = await servers.open("b")
+    expect(b.store.revision).toBeWithin(1, 5)
+    await b.ready()
+    await expectSameState(a, b)
+    expect(b.store.revision).toBe(5)
+  })
+
+  test("a transfer to a server that is gone fails, and the lead returns", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", { leaseSeconds })
+    expect(await codeOf(a.replication.transfer(null))).toBe("transfer_failed")
+    await servers.start("b", { ...through(servers, relay), leaseSeconds })
+    relay.fate = () => "refuse"
+    // Its watch still tells it of the election, but it cannot write.
+    expect(await codeOf(a.replication.transfer("b"))).toBe("transfer_failed")
+    await leads(a)
+    await write(a, "k")
+  })
+
+  test("a server that is no member gives up its lease", async () => {
+    await using servers = new EtcdServers(etcd)
+    const a = await servers.start("a", { isMember: (store) => !store.get("removed") })
+    const b = await servers.start("b")
+    await write(a, "removed")
+    await leads(b)
+    expect(a.replication.status()).toMatchObject({ role: "outsider", leader: null })
+    expect(await keysIn(`${servers.prefix}/@meta/servers/`)).toEqual([`${servers.prefix}/@meta/servers/b`])
+    await a.ready()
+  })
+
+  test("snapshots bound the keys in etcd, and serve a server that was away and one with an empty store", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a")
+    await write(a, "deleted")
+    await (await servers.start("away")).store.close()
+    await a.store.transact({ operations: [prefix("deleted")] })
+    await fill(a, 3)
+    await write(a, "after")
+    await etcd.ctl(`compact ${JSON.parse(await etcd.ctl("get -w json none")).header.revision}`)
+    const { promise: released, resolve: release } = Promise.withResolvers<"pass">()
+    relay.fate = (path, body) =>
+      path === "/v3/kv/range" && atob(JSON.parse(body).key).includes("@state/") ? released : "pass"
+    const away = await servers.open("away", through(servers, relay))
+    await hasProblems(away, ["etcd_behind"])
+    expect(away.store.get("deleted")).toBeDefined()
+    release("pass")
+    await away.ready()
+    await expectSameState(a, away, await servers.start("empty"))
+    expect(away.counters().snapshotsInstalled).toBe(1)
+    expect((await keysIn(`${servers.prefix}/@log/`)).length).toBeLessThan(25)
+    const states = (await keysIn(`${servers.prefix}/@state/`)).map((key) => key.split("/").at(-2))
+    expect(new Set(states).size).toBe(1)
+  })
+
+  for (const verb of ["del", "put"])
+    test(`each kind of key is repaired after \`etcdctl ${verb}\``, async () => {
+      await using servers = new EtcdServers(etcd)
+      const log = { repairs: [] as string[] }
+      const warn = (_: string, fields?: { damage?: string }) => fields?.damage && log.repairs.push(fields.damage)
+      const a = await servers.start("a", { leaseSeconds, log: { debug() {}, info() {}, error() {}, warn } as never })
+      for (const folder of ["log/", "state/", "meta/snapshot", "meta/head", "meta/cluster", "log/"]) {
+        await leads(a)
+        await write(a, folder)
+        const key = (await keysIn(`${servers.prefix}/@${folder}`)).at(-1)!
+        await etcd.ctl(verb === "del" ? [verb, key] : [verb, key, "by hand"])
+        await until(() => log.repairs.some((damage) => damage.includes(key)), `${key} is repaired`)
+        const fresh = await servers.start("fresh")
+        await expectSameState(a, fresh)
+        await fresh.store.close()
+        servers.wipe("fresh")
+      }
+      await hasProblems(a, ["etcd_repaired"])
+    })
+
+  test("a server does not skip a record that is missing, and does not lead without it", async () => {
+    await using servers = new EtcdServers(etcd)
+    const a = await servers.start("a")
+    for (const key of ["one", "two"]) await write(a, key)
+    await a.store.close()
+    const key = (await keysIn(`${servers.prefix}/@log/`)).at(-2)!
+    await etcd.ctl(["del", key])
+    const b = await servers.open("b")
+    expect(await codeOf(b.ready())).toBe("etcd_damaged")
+    expect([b.problems()[0]?.message, b.store.revision]).toEqual([expect.stringContaining(key), 0])
+    expect(await codeOf(write(b, "k"))).toBe("not_leader")
+    const back = await servers.start("a")
+    await hasProblems(b, [])
+    await expectSameState(back, b)
+  })
+
+  test("a server keeps its copy and writes nothing when its prefix is emptied, or used anew", async () => {
+    await using servers = new EtcdServers(etcd)
+    const a = await servers.start("a")
+    await write(a, "kept")
+    expect(await codeOf(claimPrefix(servers.etcd, servers.clusterId, "replace"))).toBe("cluster_running")
+    expect(await codeOf(claimPrefix(servers.etcd, "other", "replace"))).toBe("etcd_prefix_used")
+    await etcd.ctl(`del --prefix ${servers.prefix}/`)
+    await hasProblems(a, ["etcd_damaged"])
+    expect([await codeOf(write(a, "k")), await keysIn(`${servers.prefix}/`)]).toEqual(["not_leader", []])
+    await write(await servers.start("b"), "new")
+    await hasProblems(a, ["etcd_prefix_used"])
+    expect(a.store.range("").entries.map(({ key }) => key)).toEqual(["kept"])
+  })
+
+  test("a restore replaces the cluster's own keys, and none of a cluster below its prefix", async () => {
+    await using outer = new EtcdServers(etcd)
+    await using inner = new EtcdServers(etcd, `${outer.prefix}/log`, "cluster-2")
+    const [a, b] = [await outer.start("a"), await inner.start("b")]
+    for (const server of [a, b]) await write(server, server.name)
+    await a.store.close()
+    await claimPrefix(outer.etcd, outer.clusterId, "replace")
+    expect((await outer.start("restored")).store.revision).toBe(0)
+    expect(await codeOf((await outer.open("a")).ready())).toBe("etcd_prefix_used")
+    await expectSameState(b, await inner.start("c"))
+    expect([b.store.revision, codesOf(b).includes("etcd_repaired")]).toEqual([1, false])
+  })
+
+  test("a slow etcd is reported, and an address that hangs is left", async () => {
+    await using servers = new EtcdServers(etcd)
+    using first = new Relay(etcd.endpoints[0]!)
+    using second = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", { ...through(servers, first, second), leaseSeconds: 10 })
+    first.fate = (path) => (path === "/v3/kv/txn" ? Bun.sleep(250).then(() => "pass" as const) : "pass")
+    for (const key of ["1", "2", "3"]) await write(a, key)
+    expect(codesOf(a)).toEqual(["etcd_slow"])
+    first.fate = () => "hang"
+    await write(a, "4")
+    await until(() => codesOf(a).length === 0, "no problem is left")
+    expect(a.store.status().term).toBe(1)
+  })
+})
