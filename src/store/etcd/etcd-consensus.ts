@@ -65,7 +65,7 @@ export class EtcdConsensus implements Consensus {
       onInstalled: () => this.#installed(),
       onFailure: (error) => this.#failed(error),
     })
-    const reader = new LogReader(context, copy, () => this.#report())
+    const reader = new LogReader(context, copy, () => this.#stepDownAfter(this.reader.fault))
     const lease = new ServerLease(context, () => this.#report())
     const writer = new LogWriter(context, reader, lease)
     this.copy = copy
@@ -168,14 +168,18 @@ export class EtcdConsensus implements Consensus {
       this.fault = null
     } catch (thrown) {
       this.fault = asOvlError(thrown)
-      // The leader outlasts a short outage. After any other fault, another server may do better.
-      if (!isOutage(this.fault)) this.#lease.drop()
       throw this.fault
     } finally {
       if (this.fault?.code !== before?.code && !this.#isClosed) this.#logFault()
-      this.#report()
+      this.#stepDownAfter(this.fault)
     }
     void this.reader.watch(() => !this.election.isLeader && !this.isOutsider)
+  }
+
+  /** The leader outlasts a short outage. After any other fault, another server may do better. */
+  #stepDownAfter(fault: OvlError | null): void {
+    if (fault && !isOutage(fault)) this.#lease.drop()
+    this.#report()
   }
 
   #logFault(): void {
