@@ -79,11 +79,11 @@ function portsOfWorkloads({ endpoints, status }: DaemonAnswers) {
 }
 
 /** As far as the transit, which a connection to a local member crosses too. */
-function portsOfServices({ services, networks }: DaemonAnswers) {
+function portsOfServices({ services, networks, nodes }: DaemonAnswers) {
   return services.flatMap(({ name, network, tenant, publish }) => {
-    const transit = transitOf(
-      networks.find((each) => each.name === network && each.tenant === tenant) ?? { secure: false },
-    )
+    const isSecure = networks.some((each) => each.name === network && each.tenant === tenant && each.secure)
+    const hasLimited = nodes.some((node) => node.state !== "left" && node.tenants?.includes(tenant))
+    const transit = transitOf({ secure: isSecure || hasLimited })
     const way = { out: transit.device, to: pairAddress(transit, 4, 0, 0) }
     return publish.map((each) => ({
       name: `service ${localName({ name, tenant })}`,
