@@ -1,9 +1,9 @@
-/** `/api/v1/tenants`. A tenant's token sees only its own. */
+/** `/api/v1/tenants`. A tenant's token sees only its own, and a limited node only those that it serves. */
 import type { Catalog } from "../../model/catalog.ts"
 import { requireFeature } from "../../model/features.ts"
 import { notFound } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
-import { ALL_TENANTS, DEFAULT_TENANT, quotasSchema, type TenantView } from "../../model/tenant.ts"
+import { ALL_TENANTS, DEFAULT_TENANT, mayServe, quotasSchema, type TenantView } from "../../model/tenant.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 
@@ -74,7 +74,8 @@ async function tenantView(call: Call, reference: string): Promise<TenantView> {
 async function tenantViews({ node, tenant }: Call): Promise<TenantView[]> {
   const catalog = await node.completeCatalog(null)
   const byDefault = { id: DEFAULT_TENANT, name: DEFAULT_TENANT, maxNetworks: null, maxEndpoints: null, created: null }
-  const hasDefault = tenant === ALL_TENANTS || tenant === DEFAULT_TENANT
+  const isAsked = tenant === ALL_TENANTS || tenant === DEFAULT_TENANT
+  const hasDefault = isAsked && mayServe(catalog.nodes.get(node.id) ?? {}, DEFAULT_TENANT)
   const records = [...catalog.records("tenants").values(), ...(hasDefault ? [byDefault] : [])]
   const usage = usageByTenant(catalog)
   const views = records.map((record) => ({ ...record, ...(usage.get(record.name) ?? { networks: 0, endpoints: 0 }) }))
