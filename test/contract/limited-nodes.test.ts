@@ -86,6 +86,13 @@ describe("the listener", () => {
     expect(await codeOf(() => call(world, "client", "createToken", {}))).toBe("node_limited")
   })
 
+  test("a server catches up before it takes a record for another tenant's", async () => {
+    await using world = await openWorld(base)
+    const spec = endpointSpec(world.own.network.id, world.ids.limited, "new", { id: "e".repeat(64) })
+    spyOn(world.local, "barrier").mockImplementationOnce(async () => void (await world.local.createEndpoints([spec])))
+    expect(await codeOf(() => call(world, "limited", "updateEndpoints", [{ id: spec.id! }]))).toBe("ok")
+  })
+
   test("a forwarded request is not answered after the node's access has changed", async () => {
     const blocked = Promise.withResolvers<void>()
     const response = { status: 200, headers: [], body: Buffer.from("zebra") }
@@ -180,6 +187,7 @@ describe("the stream", () => {
       if (!isOpen) stream = follow(world, "client", stream.catalog)
       await turn()
       expect(contents(stream.catalog)).toEqual(contents(world.local.storedCatalog().of(tenant)))
+      expect(stream.batches[0]!.snapshot).toBe(true)
       if (tenant === "acme") expect(world.leaks(stream.batches)).toEqual([])
     }
   })
@@ -354,14 +362,15 @@ describe("the access of a node", () => {
     const { local, store, ids, foreign, own } = world
     expect((await call(world, "limited", "info", null)).endpoints).toBe(6)
     const template = readRecord(store, "reservations", foreign.reservation)!
-    const many = Array.from({ length: 1_100 }, (_, at) => ({
+    // More than a page of them before and after the node's own.
+    const many = Array.from({ length: 2_200 }, (_, at) => ({
       ...template,
-      id: String(at).padStart(32, "0"),
+      id: String(at).padStart(32, at % 2 === 0 ? "0" : "9"),
       addresses: [],
     }))
     await store.transact({ operations: many.map((each) => put(recordKey("reservations", each.id), each)) })
     const page = await call(world, "limited", "listReservations", { networkId: null, after: null })
-    expect([page.reservations.map(({ id }) => id), page.next]).toEqual([[own.reservation], null])
+    expect([page.reservations.map(({ id }) => id), page.next]).toEqual([[own.reservation], own.reservation])
     await local.changeEntries({ nodeId: ids.limited, from: "", to: "1", change: { instances: [], checks: [] } })
     for (const name of ["listEntries", "listStaleEntries"] as const)
       expect((await call(world, "limited", name, { nodeId: ids.limited, after: null })).version).toBe("")

@@ -1,5 +1,5 @@
 /** Every call of `METHODS` by every kind of peer, about its own and another tenant's records, for itself and for another node. */
-import { beforeAll, describe, expect, test } from "bun:test"
+import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { OvlError } from "../../src/base/errors.ts"
 import { VERSION } from "../../src/base/version.ts"
 import { entriesWithPrefix } from "../../src/cluster/records.ts"
@@ -201,8 +201,11 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
 }
 
 let base: Seed
+let foreignAtStart: string[]
 beforeAll(async () => {
   base = await seed()
+  unused = await openWorld(base)
+  foreignAtStart = foreignEntries(unused)
 })
 
 function givenOf(objects: Objects, actor: Exclude<NodeName, "foreign">): Given {
@@ -216,10 +219,14 @@ function foreignEntries({ store, leaks }: World): string[] {
   return texts.filter((text) => leaks(text).length > 0)
 }
 
-/** Makes the call in a cluster of its own. `text` is the answer or the error, with `ID` for each id of the parameters. */
+/** A cluster in which all calls so far were refused. */
+let unused: World | null = null
+afterAll(() => unused?.[Symbol.asyncDispose]())
+
+/** Makes the call in an unchanged cluster. `text` is the answer or the error, with `ID` for each id of the parameters. */
 async function attempt(name: MethodName, params: unknown, caller: NodeName | null) {
-  await using world = await openWorld(base)
-  const [revision, before] = [world.store.revision, caller === "limited" ? foreignEntries(world) : null]
+  const world = unused ?? (await openWorld(base))
+  const { revision } = world.store
   let result: { code: string; shown: unknown } | undefined
   world.handler.call(wireName(name), params, world.contextOf(caller)).then(
     (answer) => (result = { code: "ok", shown: answer }),
@@ -232,8 +239,11 @@ async function attempt(name: MethodName, params: unknown, caller: NodeName | nul
   }
   const known = JSON.stringify(params).match(/\b[0-9a-f]{8,64}\b/g) ?? []
   const text = known.reduce((each, id) => each.replaceAll(id, "ID"), JSON.stringify(result.shown))
-  const changedForeign = before !== null && !Bun.deepEquals(before, foreignEntries(world))
-  return { code: result.code, text, leaks: world.leaks(text), changed: world.store.revision > revision, changedForeign }
+  const changed = world.store.revision > revision
+  const changedForeign = changed && caller === "limited" && !Bun.deepEquals(foreignEntries(world), foreignAtStart)
+  unused = changed || result.code === "ok" ? null : world
+  if (!unused) await world[Symbol.asyncDispose]()
+  return { code: result.code, text, leaks: world.leaks(text), changed, changedForeign }
 }
 
 const rows = (Object.keys(METHODS) as MethodName[]).map(

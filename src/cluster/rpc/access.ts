@@ -13,6 +13,7 @@ type AnyParams = Params<MethodName>
 
 /**
  * Runs a call of a member as far as its row of `METHODS` allows. A server has checked the client whose call it forwards.
+ * The listener has refused a client's call that requires `server`.
  * Errors: forbidden, node_limited (forbidden), and those of the call.
  */
 export async function runAuthorised(
@@ -22,7 +23,6 @@ export async function runAuthorised(
 ): Promise<unknown> {
   const { requires, decidedBy } = METHODS[name]
   if (peer.role === "server") return execute(params)
-  if (requires === "server") throw forbidden(peer, `only a server may call ${name}`)
   // A follower may not have the node's new access yet.
   if (requires === "admin" && !cluster.isLeader()) await cluster.barrier()
   const call = async (allowed: AnyParams) => {
@@ -48,9 +48,8 @@ async function checkActsForItself(cluster: LocalCluster, name: MethodName, param
   if (ids.some((id) => cluster.nodeOfEndpoint(id) === undefined)) await cluster.barrier()
   const owners = ids.map((id) => cluster.nodeOfEndpoint(id) ?? peer.nodeId)
   if ([...(nodes?.(params) ?? []), ...owners].every((nodeId) => nodeId === peer.nodeId)) return
-  throw forbidden(peer, `may not call ${name} for another node`, "run the command on that node")
-}
-
-function forbidden({ name }: PeerIdentity, why: string, hint?: string): OvlError {
-  return new OvlError("forbidden", `node ${name}: ${why}`, { kind: "forbidden", hint })
+  throw new OvlError("forbidden", `node ${peer.name}: may not call ${name} for another node`, {
+    kind: "forbidden",
+    hint: "run the command on that node",
+  })
 }
