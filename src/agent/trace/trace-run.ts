@@ -1,7 +1,7 @@
 /** One run of a trace or of a leg: the nodes begin to watch, the source's node sends, all report. */
 import { OvlError } from "../../base/errors.ts"
 import { type Random, randomHex } from "../../base/random.ts"
-import { TRACE_SIZES_MAX, type TraceEnd, type TraceTask } from "../../model/diagnostics/trace.ts"
+import { TRACE_SIZES_MAX, type TraceEnd, type TraceTask, withoutHostDetails } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { RouteContext } from "../reachability/workload-routes.ts"
 import { REQUEST_TIMEOUT_MS } from "../requests/node-requests.ts"
@@ -48,7 +48,7 @@ function sizesBetween(small: number, large: number): number[] {
 
 /** Errors: trace_silent if the node of the plan's source, or of the leg's origin, takes no part. */
 export async function run(
-  { catalog, requests, random, flow }: RunContext,
+  { catalog, requests, random, flow, hidesHosts }: RunContext,
   plan: TracePlan,
   options: Pick<TraceTask, "waitMs" | "withRules">,
 ): Promise<TraceFacts> {
@@ -65,7 +65,7 @@ export async function run(
     const finish = () => requests.call([id], "finishTrace", token, { timeoutMs: REQUEST_TIMEOUT_MS + task.waitMs })
     const result = "failure" in watching ? watching : (await finish()).get(id)!
     if ("failure" in result) failures.set(id, result.failure)
-    else ends.push(...result.answer)
+    else ends.push(...(hidesHosts ? withoutHostDetails(result.answer) : result.answer))
   }
   const nodeOf = ({ nodeId }: EndpointRecord) => catalog.nameOf("nodes", nodeId)
   const silenceOf = (endpoint: EndpointRecord) => ({
