@@ -17,6 +17,7 @@ import { Acknowledger } from "../agent/catalog/acknowledger.ts"
 import { CatalogCache } from "../agent/catalog/catalog-cache.ts"
 import { CatalogReplica, type CatalogReplicaOptions } from "../agent/catalog/catalog-replica.ts"
 import { catchUp } from "../agent/catalog/catch-up.ts"
+import { ForeignRecords } from "../agent/catalog/foreign-records.ts"
 import { KeptRecords } from "../agent/catalog/kept-records.ts"
 import { UnreportedEndpoints } from "../agent/catalog/unreported-endpoints.ts"
 import { LostRecords, type LostRecordsOptions } from "../agent/catalog/lost-records.ts"
@@ -216,6 +217,7 @@ function addComponents(common: Common, agent: Agent): void {
     hostMemberships: agent.hostMemberships,
     taken: agent.taken,
     workloads: agent.workloads,
+    foreignRecords: agent.foreignRecords,
     ...createMemberParts(common, agent),
     registry: agent.registry,
     underlay: agent.underlay,
@@ -332,6 +334,8 @@ function createEndpointParts(
     searchDomains,
     removals: dataplane.removals,
   })
+  const workloadsRemoved = () => workloads.lostTenantsRemoved
+  const foreignRecords = new ForeignRecords({ ...common, unreported, taken, saveCatalog, workloadsRemoved })
   const secureContainers = new SecureContainers(common)
   const hostMemberships = new HostMemberships({ ...common, endpoints, removals: dataplane.removals })
   const attached = {
@@ -343,7 +347,7 @@ function createEndpointParts(
   }
   const connections = new NetworkConnections({ ...common, ...attached, endpoints, taken })
   const containerNames = { containerAliases: new ContainerAliases(common), dnsRedirects: new DnsRedirects(common) }
-  return { endpoints, former, reservations, taken, names, connections, ...containerNames, ...attached }
+  return { endpoints, former, reservations, taken, foreignRecords, names, connections, ...containerNames, ...attached }
 }
 
 /** Probes, pings, captures, traces, and the answers to other nodes' requests. */
@@ -398,14 +402,14 @@ function createAcknowledger({ nodeId, cluster, catalog, replica, clock }: Common
 
 /** Reports a batch that all components have applied: to the leader, and as events. */
 function acknowledgeBatch(batch: ChangeBatch, { catalog, events }: Common, agent: Agent): void {
-  const { acknowledger, withdrawals, containerLabels } = agent
+  const { acknowledger, withdrawals, containerLabels, foreignRecords } = agent
   const changed = batch.changes.flatMap(({ type, value }) => (type === "service" && value?.publish.length ? value : []))
   const published = batch.opening ? [...catalog.publishedNetworks()] : changed.map(({ networkId }) => networkId)
   const paths = published.length > 0 ? awaitPaths(agent, published) : null
   // A host that boots without a server must not open a network again, bring back a removed rule, or widen a node.
   const narrows = agent.tunnel?.hasNewLimits || narrowsRules(batch, catalog, agent.dataplane.localNetworks())
   const saved = narrows ? agent.cache?.flush() : null
-  acknowledger.applied(batch.revision, [containerLabels.catchingUp, paths, saved ?? null])
+  acknowledger.applied(batch.revision, [containerLabels.catchingUp, paths, saved ?? null, foreignRecords.erasing])
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)
   if (batch.opening && withdrawals.size > 0) void withdrawals.send()

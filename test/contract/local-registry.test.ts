@@ -260,3 +260,15 @@ test("a link-local or multicast target is refused when its check is parsed", () 
     expect(() => parseEmbeddedChecks(fields, parseService(fields, "Name"))).toThrow("checks may not probe")
   }
 })
+
+test("a node that loses the tenant default drops its entries instead of storing them again", async () => {
+  await register("web", { TTL: "10s" })
+  const before = readRecord(f.store, "nodes", SELF)!
+  await f.store.transact({ operations: [{ op: "deletePrefix", prefix: REGISTRY_PREFIX }] })
+  const operations = writeRecord("nodes", { ...before, tenants: ["acme"] }, before)
+  const { revision } = await f.store.transact({ operations })
+  await f.node.waitForRevision(revision)
+  registry.applyBatch({ revision, snapshot: true, changes: [] })
+  await pass(0)
+  expect([registry.hasEntries, f.store.range(REGISTRY_PREFIX, { limit: 1 }).entries]).toEqual([false, []])
+})

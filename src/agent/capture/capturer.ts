@@ -4,6 +4,7 @@ import { CAPTURES_MAX } from "../../base/limits.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { CapturePart, CaptureRequest } from "../../model/diagnostics/capture.ts"
 import { handoverSocket } from "../../model/diagnostics/capture-handover.ts"
+import { limitedNode } from "../../cluster/nodes/errors.ts"
 import type { StreamChunk } from "../../model/diagnostics/requests.ts"
 import { hiddenNamespace, HOST_NAMESPACE } from "../../model/dataplane.ts"
 import { DEFAULT_TENANT } from "../../model/tenant.ts"
@@ -43,7 +44,7 @@ export class Capturer {
 
   /**
    * The frames as pcapng, until the request is fulfilled, `signal` is aborted or the stream cancelled. Errors:
-   * capture_target_unknown, filter_invalid, capture_empty (conflict), capture_busy (unavailable).
+   * capture_target_unknown, filter_invalid, capture_empty (conflict), capture_busy (unavailable), node_limited.
    */
   async capture(request: CaptureRequest, tenant: string, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
     const { replica, nodeId, runDir, requests } = this.#o
@@ -57,6 +58,8 @@ export class Capturer {
     const { absent, reader } = await requests.stream([...parts.keys()], "capture", Object.fromEntries(parts))
     const comments = [...absent].map(([id, why]) => `node ${this.#nameOf(id)} is not captured: ${why}`)
     const sources = own ? captureSources(this.#here(), own) : []
+    if (!own && parts.size > 0 && catalog.nodes.get(nodeId)?.tenants)
+      throw limitedNode(this.#nameOf(nodeId), "capture on other nodes")
     if (sources.length === 0 && !reader) throw nothingToCapture(request, comments)
     const process = this.#start({
       node: this.#nameOf(nodeId),

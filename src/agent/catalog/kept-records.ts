@@ -5,7 +5,7 @@
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import type { TenantRecord } from "../../model/tenant.ts"
+import { mayServe, type TenantRecord } from "../../model/tenant.ts"
 
 export interface KeptRecordsOptions {
   nodeId: string
@@ -41,6 +41,7 @@ export class KeptRecords {
     if (batch.snapshot) for (const id of this.#hidden.keys()) if (!listed.has(id)) this.#hidden.delete(id)
     const changes = batch.changes.flatMap((change) => this.#accept(change, batch.snapshot))
     if (!batch.snapshot) return { ...batch, changes: [...changes, ...this.#reveal()] }
+    this.#forgetForeignTenants(batch)
     this.#forget(
       [...this.endpoints.values()].filter(({ networkId }) => !listed.has(networkId) && !this.networks.has(networkId)),
     )
@@ -79,6 +80,14 @@ export class KeptRecords {
       changes.push({ type: "tenant", id, value: null })
     }
     this.#o.amend(changes)
+  }
+
+  /** The snapshot of a limited node lacks them because they are not its own, not because the cluster has lost them. */
+  #forgetForeignTenants({ changes }: ChangeBatch): void {
+    const self = changes.find(({ id }) => id === this.#o.nodeId)
+    if (self?.type !== "node" || !self.value) return
+    for (const { id, tenant } of this.networks.values()) if (!mayServe(self.value, tenant)) this.networks.delete(id)
+    for (const { id, name } of this.tenants.values()) if (!mayServe(self.value, name)) this.tenants.delete(id)
   }
 
   #forget(endpoints: readonly Pick<EndpointRecord, "id">[]): Change[] {

@@ -1,6 +1,6 @@
 /** A client whose cluster continues from an older state. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { mkdtempSync, rmSync } from "node:fs"
+import { mkdtempSync, readdirSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
@@ -209,4 +209,30 @@ test("an address that stays taken goes to the endpoint of the older state", asyn
   await pass(0)
   await pass(LOST_RECORDS_KEPT_MS)
   expect(endpoints()).toBe("former,old,removed")
+})
+
+const limitedTo = (...tenants: string[]): Change => ({
+  type: "node",
+  id: "c1",
+  value: { ...nodeRecord("c1", "10.0.0.1"), id: "c1", tenants },
+})
+
+test("a node that is limited in the snapshot neither keeps nor reports the records of other tenants", async () => {
+  kept.tenants.set("zebra", { id: "zebra", name: "zebra", created: "" })
+  const batch: ChangeBatch = { revision: 1_000_005, snapshot: true, changes: [limitedTo("acme"), NODES[1]!] }
+  lost.begin(catalog, batch)
+  catalog.apply(kept.complete(batch))
+  await pass(0)
+  expect([endpoints(), catalog.networks.size, reported, readdirSync(dataDir)]).toEqual(["", 0, [], []])
+  expect(catalog.records("tenants").size).toBe(0)
+})
+
+test("a limited node waits for another node to restore its network", async () => {
+  refusal = new OvlError("node_limited", "limited", { kind: "forbidden" })
+  restore()
+  await pass(0)
+  refusal = null
+  arrive(network("blue"))
+  await pass(1_000)
+  expect(reported).toEqual(["network blue", "late 10.0.1.2"])
 })

@@ -92,12 +92,12 @@ export class UnreportedEndpoints {
     const known = ids.filter((id) => this.has(id))
     if (known.length === 0) return
     this.#o.kept.drop(known.map((id) => ({ id })))
-    this.#save()
+    this.save()
   }
 
   /** Call when endpoints were added to the kept records. */
   keptMore(): void {
-    this.#save()
+    this.save()
     this.#timer.set(0)
   }
 
@@ -105,7 +105,7 @@ export class UnreportedEndpoints {
   catalogSynced(): void {
     this.#isSynced = true
     if (this.#own().length > 0) this.#timer.set(0)
-    else this.#save()
+    else this.save()
   }
 
   problems(): Problem[] {
@@ -140,10 +140,10 @@ export class UnreportedEndpoints {
       const unchanged = endpoints.filter((each) => this.#o.kept.endpoints.get(each.id) === each)
       if (error === null) for (const { id } of unchanged) this.#o.kept.settle(id)
       else if (unchanged.length === endpoints.length) this.#refused(endpoints, error)
-      this.#save()
+      this.save()
     }
     if (this.#own().length > 0) this.#timer.setUnlessPending(REPORT_RETRY_MS)
-    else this.#save()
+    else this.save()
   }
 
   async #report(endpoints: EndpointRecord[]): Promise<void> {
@@ -186,7 +186,9 @@ export class UnreportedEndpoints {
       return this.#o.amend(endpoints.map(({ id }) => presenceOf(kept.endpoints.get(id)!)))
     }
     if (!this.#takenSince.has(first)) this.#takenSince.set(first, clock.monotonic())
-    if (TAKEN_CODES.includes(code) && this.#takenForMs(first) < TAKEN_RETRIED_MS) return
+    // A limited node may not restore its network, but another node of that network may be about to.
+    const mayPass = TAKEN_CODES.includes(code) || code === "node_limited"
+    if (mayPass && this.#takenForMs(first) < TAKEN_RETRIED_MS) return
     log.error("endpoints removed: the cluster refused them", {
       endpoints: endpoints.map(({ name }) => name).join(", "),
       why,
@@ -201,7 +203,8 @@ export class UnreportedEndpoints {
     return now - (this.#takenSince.get(endpoint) ?? now)
   }
 
-  #save(): void {
+  /** A failure is logged. */
+  save(): void {
     try {
       this.#write(this.#own())
     } catch (error) {

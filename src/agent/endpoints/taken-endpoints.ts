@@ -96,6 +96,10 @@ export class TakenEndpoints {
     this.#drop((each) => workloadKey(workloadOf(each)) === workloadKey(workload))
   }
 
+  forgetRemovedNetworks(): void {
+    this.#drop(({ networkId }) => !this.#o.catalog.networks.has(networkId))
+  }
+
   catalogSynced(): void {
     this.#isSynced = true
     if (this.#pending.size > 0) this.#timer.set(0)

@@ -12,7 +12,7 @@ import type { Repair } from "../dataplane/repair-tracker.ts"
 export class EventBus {
   readonly #listeners = new Set<(event: EventView) => void>()
   /** The latest events, oldest first. */
-  readonly #history: EventView[] = []
+  #history: EventView[] = []
   readonly #clock: Clock
   readonly #log: Log
   readonly #node: string
@@ -38,6 +38,11 @@ export class EventBus {
     this.#history.push(event)
     if (this.#history.length > EVENT_HISTORY_MAX_EVENTS) this.#history.shift()
     for (const listener of this.#listeners) listener(event)
+  }
+
+  /** Removes remembered events. The log keeps its lines. */
+  forget(isMeant: (event: EventView) => boolean): void {
+    this.#history = this.#history.filter((event) => !isMeant(event))
   }
 
   /**

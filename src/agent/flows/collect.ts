@@ -18,6 +18,7 @@ import {
 } from "../../model/flows/flow.ts"
 import { type NetworkRecord, recordsFlows } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
+import { mayServe } from "../../model/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 
@@ -54,7 +55,9 @@ export async function collectFlows(options: CollectOptions, query: FlowQuery): P
   const since = Math.max(query.since ? Date.parse(query.since) : 0, now - FLOW_RETENTION_MS)
   const collection = new Collection()
   // A node without endpoints may have the flows of removed ones.
-  const members = [...catalog.nodes.values()].filter(({ state }) => state === "member").map(({ id }) => id)
+  const members = [...catalog.nodes.values()]
+    .filter((node) => node.state === "member" && mayServe(node, network.tenant))
+    .map(({ id }) => id)
   const request = { networkId: network.id, verdict: query.verdict, withinMs: now - since }
   for (let at = 0; at < members.length; at += REQUEST_NODES_MAX)
     await collection.ask(options.requests, members.slice(at, at + REQUEST_NODES_MAX), request)

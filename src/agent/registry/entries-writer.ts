@@ -81,6 +81,13 @@ export class EntriesWriter {
     this.wake()
   }
 
+  /** Replaces the copy by the stored entries. */
+  reload(): void {
+    this.#version = null
+    this.#doubt = null
+    this.wake()
+  }
+
   close(): void {
     this.#timer.close()
   }

@@ -19,6 +19,7 @@ import {
   type CheckStatus,
   type ServiceDefinition,
 } from "../../model/registry/records.ts"
+import { DEFAULT_TENANT, mayServe } from "../../model/tenant.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { EntriesWriter, type EntriesWriterOptions } from "./entries-writer.ts"
 import { RunningCheck, type RunningCheckOptions } from "./running-check.ts"
@@ -135,7 +136,10 @@ export class LocalRegistry implements Component {
   }
 
   applyBatch({ snapshot }: ChangeBatch): void {
-    if (snapshot && this.#writer.isLoaded) this.#writer.verify()
+    if (!snapshot || !this.#writer.isLoaded) return
+    // The registry belongs to that tenant: narrowing has removed this node's entries.
+    if (mayServe(this.#o.catalog.nodes.get(this.#o.nodeId) ?? {}, DEFAULT_TENANT)) this.#writer.verify()
+    else this.#writer.reload()
   }
 
   problems(): Problem[] {

@@ -34,6 +34,8 @@ import { enterSpec, workloadView } from "./workload-view.ts"
 
 export class WorkloadManager {
   readonly lifecycle: WorkloadLifecycle
+  /** The latest removal of workloads whose tenant this node no longer has. */
+  lostTenantsRemoved: Promise<void> = Promise.resolve()
   readonly #options: WorkloadOptions
   readonly #records = new Map<string, WorkloadRecord>()
   readonly #etcFiles: EtcFiles
@@ -56,7 +58,7 @@ export class WorkloadManager {
     if (snapshot || hasLost || changes.some(({ type, value }) => type === "network" && !value)) this.#refreshEtcFiles()
     const mayEndTenant = ({ type, id }: Change) =>
       type === "tenant" || type === "network" || id === this.#options.nodeId
-    if (snapshot || changes.some(mayEndTenant)) void this.removeOfLostTenants()
+    if (snapshot || changes.some(mayEndTenant)) this.lostTenantsRemoved = this.removeOfLostTenants()
   }
 
   /** `tenant` may be ALL_TENANTS. */

@@ -1,0 +1,311 @@
+/** Limited nodes as daemons. Every name of the second tenant has the word `zebra`, which is searched for on their disks. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { writeFileSync } from "node:fs"
+import { join } from "node:path"
+import type { NetworkView } from "../../../src/model/network.ts"
+import type { NodeUpdated } from "../../../src/model/node.ts"
+import { releasedProgram } from "../../compat/released.ts"
+import { ovlCommand, TestCluster, type TestNode, withCluster } from "../../support/cluster.ts"
+import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
+import { allVote, joinServer, succeeds } from "../../support/servers.ts"
+import { until } from "../../support/wait.ts"
+
+setDefaultTimeout(180_000)
+
+/** A damaged firewall stays so until it was traced. */
+const NO_REPAIRS = { env: { OVL_REPAIRS: "off" } }
+const API = "http://127.0.0.1:8500"
+
+/** Lists of Consul's API, which a client forwards to a server. */
+const READS = ["kv/?recurse", "kv/?keys", "session/list", "catalog/services", "catalog/nodes", "health/state/any"].map(
+  (path) => `/v1/${path}`,
+)
+
+/** A request on the node's socket, which allows everything that the node may do. */
+function http({ machine }: TestNode, method: string, path: string, body?: string) {
+  const options = ["-s", "--unix-socket", "/run/ovl/ovl.sock", "-w", "%{http_code}", "-X", method]
+  const output = machine.run(["curl", ...options, ...(body === undefined ? [] : ["-d", body]), API + path])
+  return { status: Number(output.slice(-3)), body: output.slice(0, -3) }
+}
+
+function joinLimited(node: TestNode, server: TestNode, tenant: string): Promise<void> {
+  const token = server.ovl(`token create --limited --tenant ${tenant}`)
+  return node.launch(["join", server.address, "--token", token, "--name", node.name, "--advertise", node.address])
+}
+
+describeAsRoot("a node that is limited to one of two tenants", () => {
+  let cluster: TestCluster
+  let server: TestNode
+  let laptop: TestNode
+  let client: TestNode
+  /** The word, and the id and subnet of the second tenant's network. */
+  let markers: string[]
+
+  /** The files of the node's data and run directories that have a marker in their path or their content. */
+  const markedFiles = ({ machine, dataDir }: TestNode) => {
+    const [patterns, places] = [markers.map((each) => `-e ${each}`).join(" "), `${dataDir} /run/ovl /run/netns`]
+    return machine.sh(`grep -rlsF -D skip ${patterns} ${places}; find ${places} | grep -F ${patterns}; true`).trim()
+  }
+  const marked = (text: string) => markers.filter((each) => text.includes(each))
+  const shown = (node: TestNode) =>
+    ["status", "node ls", "tenant ls", "network ls --all-tenants", "endpoint ls --all-tenants", "ps --all-tenants"]
+      .concat("service ls --all-tenants", "node inspect server", "raft ls")
+      .map((line) => node.try(`${line} --json`).stdout)
+      .concat(node.ovl("events --since 1h"), node.ovl("metrics"))
+      .concat(READS.flatMap((path) => http(node, "GET", path).body))
+      .join()
+  const reaches = (node: TestNode, from: string, to: string) =>
+    until(() => node.try(`ping --tenant acme ${from} ${to} --count 1`).status === 0, `${from} reaches ${to}`)
+
+  /** A daemon saves its flows when it stops. */
+  async function recordFlow(): Promise<void> {
+    client.ovl("exec --tenant zebra zebra-job ping -c1 zebra-db")
+    await until(() => client.ovl("flows zebra-net --tenant zebra").includes("zebra-job"), "the flow is recorded")
+    await client.stop()
+    await client.resume()
+    await succeeds(client, "flows zebra-net --tenant zebra")
+    for (const file of ["catalog.json", "flows/", "ovl-zebra-job"]) expect(markedFiles(client)).toContain(file)
+  }
+
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["server", "laptop", "client"], start: false })
+    ;[server, laptop, client] = cluster.nodes as [TestNode, TestNode, TestNode]
+    await server.serve(NO_REPAIRS)
+    await client.join(server)
+    for (const tenant of ["acme", "zebra"]) server.ovl(`tenant create ${tenant}`)
+    server.ovl("network create red --tenant acme --subnet 10.1.0.0/24 --flows")
+    server.ovl("network create zebra-net --tenant zebra --subnet 10.77.0.0/24 --flows")
+    markers = ["zebra", "10.77.0.", server.json<NetworkView[]>("network inspect zebra-net --tenant zebra")[0]!.id.slice(0, 10)]
+    await joinLimited(laptop, server, "acme")
+    server.ovl("run -d --tenant acme --network red --name db")
+    server.ovl("run -d --tenant zebra --network zebra-net --name zebra-db")
+    for (const key of ["tenants/acme/color", "tenants/zebra/color", "zebra-of-default"]) server.ovl(`kv put ${key} red`)
+    http(server, "PUT", "/v1/session/create?tenant=zebra", '{"Name": "zebra-session"}')
+  })
+  afterAll(() => cluster?.close())
+
+  test(
+    "runs its tenant's workloads, with ping, trace and flows, and receives nothing of the other",
+    async () => {
+      laptop.ovl("run -d --network red --name web --restart always")
+      await reaches(laptop, "db", "web")
+      expect(laptop.ovl("trace web db")).toContain("server")
+      expect(laptop.get<{ complete: boolean }>("networks/red/flows").complete).toBe(true)
+      expect(laptop.ovl("status")).toMatch(/^access +limited: acme$/m)
+      expect(server.ovl("node ls")).toMatch(/^laptop .* limited: acme/m)
+
+      server.ovl("run -d --tenant zebra --network zebra-net --name zebra-web")
+      server.ovl("service create zebra-front --tenant zebra --network zebra-net --port 80 --check none -p 8080:80")
+      server.ovl("rule add zebra-net --tenant zebra --from zebra-web --to zebra-db")
+      server.ovl("ping --tenant zebra zebra-web zebra-db --count 1")
+      expect(server.get<{ problems: unknown[] }>("networks/zebra-net/flows?tenant=zebra").problems).toEqual([])
+      expect([marked(shown(server)), marked(shown(laptop)), markedFiles(laptop)]).toEqual([markers, [], ""])
+      server.ovl("service rm zebra-front --tenant zebra")
+      server.ovl("rm --force --tenant zebra zebra-web")
+      expect(marked(shown(laptop))).toEqual([])
+      const { stderr } = (await laptop.stop())!
+      expect([marked(stderr), markedFiles(laptop)]).toEqual([[], ""])
+      await laptop.resume()
+      await reaches(laptop, "web", "db")
+    },
+  )
+
+  test("administers nothing", () => {
+    const passphrase = join(cluster.scratch, "passphrase")
+    writeFileSync(passphrase, "correct horse battery staple\n", { mode: 0o600 })
+    for (const line of [
+      "token create",
+      "token ls",
+      "tenant create mine",
+      "node update laptop --access admin",
+      "node update client --access limited",
+      "node rm client",
+      "node rotate-key client",
+      "raft transfer",
+      "tenant update acme --max-networks 9",
+      "service create front --network red --port 80",
+      "network create blue",
+      "network rm red --force",
+      "capture db --count 1",
+      `backup save ${cluster.scratch}/stolen --passphrase-file ${passphrase}`,
+      `snapshot save ${cluster.scratch}/stolen`,
+    ])
+      expect([line, laptop.try(line).status]).toEqual([line, 5])
+    expect(laptop.try("run -d --network zebra-net.zebra --name spy").status).toBe(3)
+  })
+
+  test("reaches only its tenant's keys and sessions by Consul's API, also with an administrator's token", () => {
+    expect(JSON.parse(http(laptop, "GET", "/v1/kv/?keys").body)).toEqual(["tenants/acme/color"])
+    expect(http(laptop, "PUT", "/v1/kv/tenants/acme/size", "1").status).toBe(200)
+    const [session] = JSON.parse(http(server, "GET", "/v1/session/list").body) as { ID: string }[]
+    const token = server.ovl("token create --access write")
+    const requests = [
+      ["GET", "kv/tenants/zebra/color", 404],
+      ["PUT", "kv/tenants/zebra/color", 403, "blue"],
+      ["DELETE", "kv/zebra-of-default", 403],
+      ["PUT", "txn", 403, '[{"KV": {"Verb": "get", "Key": "tenants/zebra/color"}}]'],
+      ["GET", "snapshot", 403],
+      ["PUT", "snapshot", 403, "none"],
+      ["GET", "operator/raft/configuration", 403],
+      ["PUT", "catalog/register", 403, '{"Node": "outside", "Address": "192.0.2.1"}'],
+      ["PUT", "agent/service/register", 403, '{"Name": "web"}'],
+    ] as const
+    for (const [method, path, status, body] of requests) {
+      const options = ["-s", "-o", "/dev/null", "-w", "%{http_code}", "-X", method, ...(body ? ["-d", body] : [])]
+      const byToken = laptop.machine.run(["curl", ...options, `${API}/v1/${path}?token=${token}`])
+      const onSocket = http(laptop, method, `/v1/${path}`, body).status
+      expect([method, path, onSocket, Number(byToken)]).toEqual([method, path, status, status])
+    }
+    http(laptop, "PUT", `/v1/session/destroy/${session!.ID}`)
+    http(laptop, "DELETE", "/v1/kv/?recurse")
+    expect(JSON.parse(http(server, "GET", "/v1/kv/?keys").body)).toEqual(["tenants/zebra/color", "zebra-of-default"])
+    expect(http(server, "GET", "/v1/session/list").body).toContain("zebra-session")
+    expect(laptop.try(`--api-url ${API} --api-token ${token} token create`).status).toBe(5)
+  })
+
+  test("a server is not limited, and none joins with a limited token", async () => {
+    const { status, stderr } = client.try("node update server --access limited --tenant acme")
+    expect([status, stderr]).toEqual([4, expect.stringContaining("cannot be limited")])
+    expect(server.try("token create --limited --role server").status).toBe(2)
+    const late = await cluster.addNode("late")
+    const token = server.ovl("token create --limited --tenant acme")
+    expect(late.try(`join ${server.address} --server --token ${token} --advertise ${late.address}`).status).toBe(5)
+  })
+
+  test("the trace of a tenant's token or of a limited node lacks the details of another host's firewall", () => {
+    server.ovl("run -d --tenant zebra --network zebra-net --name zebra-shop -p 8099:80")
+    const rules = server.machine.run("iptables-save -t nat")
+    server.machine.sh("iptables-save -t nat | grep -v 8099 | iptables-restore")
+    const token = server.ovl("token create --access write --tenant acme")
+    const traced = (node: TestNode, options: string) => node.try(`${options} trace web db --json`).stdout
+    expect(traced(server, "--tenant acme")).toContain("8099")
+    for (const text of [traced(server, `--api-url ${API} --api-token ${token}`), traced(laptop, "--tenant acme")])
+      expect([text.includes("8099"), text.includes("a fault in the host's firewall")]).toEqual([false, true])
+    server.machine.run("iptables-restore", { input: `${rules}\n` })
+    server.ovl("rm --force --tenant zebra zebra-shop")
+  })
+
+  test(
+    "narrowing erases the other tenant from a running node before it returns, and widening brings it back",
+    async () => {
+      client.ovl("run -d --tenant acme --network red --name kept")
+      client.ovl("run -d --tenant zebra --network zebra-net --name zebra-job --restart always -- sleep 1000")
+      await recordFlow()
+      expect(marked(shown(client))).toEqual(markers)
+      const updated = server.json<NodeUpdated>("node update client --access limited --tenant acme")
+      expect([updated.tenants, updated.removedEndpoints, updated.problems]).toEqual([["acme"], 1, undefined])
+      expect([markedFiles(client), marked(shown(client))]).toEqual(["", []])
+      await reaches(client, "kept", "db")
+
+      server.ovl("node update client --access admin")
+      client.ovl("run -d --tenant zebra --network zebra-net --name zebra-job --restart always -- sleep 1000")
+      client.ovl("token create")
+    },
+  )
+
+  test(
+    "a node that is down keeps the records until it returns, and the command says so",
+    async () => {
+      await recordFlow()
+      await client.stop()
+      const { status, stderr } = server.try("node update client --access limited --tenant acme")
+      expect([status, stderr]).toEqual([0, expect.stringContaining("client is down: it still has the records")])
+      expect(markedFiles(client)).toContain("catalog.json")
+      await client.resume()
+      await until(() => markedFiles(client) === "", "the records are erased")
+      expect(server.ovl("endpoint ls --tenant zebra")).not.toContain("zebra-job")
+    },
+  )
+
+  test(
+    "it is still limited in a restored cluster, and reports its later workload again",
+    async () => {
+      const options = `${cluster.scratch}/backup --passphrase-file ${cluster.scratch}/passphrase`
+      server.ovl(`backup save ${options}`, { timeoutMs: 60_000 })
+      laptop.ovl("run -d --network red --name late")
+      await server.stop()
+      server.ovl("down --all")
+      await server.serve({ extra: `--restore ${options}`.split(" ") })
+      await succeeds(server, "endpoint inspect late --tenant acme")
+      await reaches(laptop, "late", "kept")
+      expect(laptop.try("token create").status).toBe(5)
+      expect([markedFiles(laptop), markedFiles(client)]).toEqual(["", ""])
+    },
+  )
+})
+
+const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
+const before = "path" in released ? [released.path] : []
+
+testUnless("missing" in released ? released.missing : null)(
+  "while a node is limited, one of 0.2 neither joins nor returns, as a client or as a server",
+  () =>
+    withCluster({ nodes: ["s1", "s2", "s3", "client", "laptop", "late"], start: false }, async ({ nodes }) => {
+      const [s1, s2, s3, client, laptop, late] = nodes as [TestNode, TestNode, TestNode, TestNode, TestNode, TestNode]
+      await s1.serve()
+      for (const node of [s2, s3]) await joinServer(node, s1)
+      await allVote([s1, s2, s3])
+      await client.join(s1)
+      // Stopped before, nothing marks their data directories.
+      for (const node of [s3, client]) await node.stop()
+      laptop.program = before
+      await expect(joinLimited(laptop, s1, "default")).rejects.toThrow("token")
+      laptop.program = ovlCommand()
+      await joinLimited(laptop, s1, "default")
+
+      for (const node of [s3, client, late]) node.program = before
+      await expect(late.join(s1)).rejects.toThrow("limited node laptop: needs version 0.3.0")
+      await client.resume()
+      expect(client.try("token create").stderr).toContain("a tenant or a limited node, which needs version 0.3.0")
+      await s3.resume()
+      await until(() => s1.status().problems.some(({ code }) => code === "nodes_too_old"), "the server is kept out")
+      s1.ovl("kv put color green")
+      expect(s3.try("kv get color").status).not.toBe(0)
+      expect(s3.nodes().map(({ name }) => name)).not.toContain("laptop")
+
+      await laptop.stop()
+      laptop.program = before
+      await expect(laptop.resume()).rejects.toThrow("node.json")
+      s1.ovl("node rm laptop")
+      for (const node of [s3, client]) await succeeds(node, "kv get color")
+    }),
+)
+
+testUnless("missing" in released ? released.missing : null)(
+  "beside a node of 0.2 tenants are refused, and beside a tenant such a node is",
+  () =>
+    withCluster({ nodes: ["server", "client", "former", "late"], start: false }, async ({ nodes }) => {
+      const [server, client, former, late] = nodes as [TestNode, TestNode, TestNode, TestNode]
+      former.program = late.program = before
+      await server.serve()
+      for (const node of [client, former]) await node.join(server)
+      for (const line of [
+        "tenant create acme",
+        "token create --limited",
+        "token create --access read",
+        "token create --access write --tenant default",
+        "node update client --access limited",
+      ]) {
+        const { status, stderr } = client.try(line)
+        expect([line, status, stderr]).toEqual([line, 4, expect.stringContaining("former")])
+      }
+
+      former.program = ovlCommand()
+      await former.resume()
+      await succeeds(server, "token create --access read")
+      await former.stop()
+      server.ovl("tenant create acme")
+      await expect(late.join(server)).rejects.toThrow("tenant acme: needs version 0.3.0")
+      for (const options of ["--limited --tenant acme", "--access write"]) {
+        const token = server.ovl(`token create ${options}`)
+        const { status, stderr } = late.try(`join ${server.address} --token ${token} --advertise ${late.address}`)
+        expect([status === 0, stderr]).toEqual([false, expect.stringContaining("token")])
+      }
+      former.program = before
+      await former.resume()
+      expect(former.try("kv put color red").status).not.toBe(0)
+      expect(former.try("token create").stderr).toContain("a tenant or a limited node, which needs version 0.3.0")
+      server.ovl("tenant rm acme")
+      await succeeds(former, "kv put color red")
+    }),
+)
