@@ -218,7 +218,7 @@ const limitedTo = (...tenants: string[]): Change => ({
 })
 
 test("a node that is limited in the snapshot neither keeps nor reports the records of other tenants", async () => {
-  kept.tenants.set("zebra", { id: "zebra", name: "zebra", created: "" })
+  kept.tenants.set("zebra", { id: "zebra", name: "zebra", maxNetworks: null, maxEndpoints: null, created: "" })
   const batch: ChangeBatch = { revision: 1_000_005, snapshot: true, changes: [limitedTo("acme"), NODES[1]!] }
   lost.begin(catalog, batch)
   catalog.apply(kept.complete(batch))

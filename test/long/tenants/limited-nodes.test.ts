@@ -2,10 +2,13 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
+import type { TraceView } from "../../../src/model/diagnostics/trace.ts"
 import type { NetworkView } from "../../../src/model/network.ts"
 import type { NodeUpdated } from "../../../src/model/node.ts"
 import { releasedProgram } from "../../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode, withCluster } from "../../support/cluster.ts"
+import { whyNoDocker } from "../../support/docker-host.ts"
+import { startDockerLab } from "../../support/docker-lab.ts"
 import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { allVote, joinServer, succeeds } from "../../support/servers.ts"
 import { until } from "../../support/wait.ts"
@@ -75,7 +78,11 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     for (const tenant of ["acme", "zebra"]) server.ovl(`tenant create ${tenant}`)
     server.ovl("network create red --tenant acme --subnet 10.1.0.0/24 --flows")
     server.ovl("network create zebra-net --tenant zebra --subnet 10.77.0.0/24 --flows")
-    markers = ["zebra", "10.77.0.", server.json<NetworkView[]>("network inspect zebra-net --tenant zebra")[0]!.id.slice(0, 10)]
+    markers = [
+      "zebra",
+      "10.77.0.",
+      server.json<NetworkView[]>("network inspect zebra-net --tenant zebra")[0]!.id.slice(0, 10),
+    ]
     await joinLimited(laptop, server, "acme")
     server.ovl("run -d --tenant acme --network red --name db")
     server.ovl("run -d --tenant zebra --network zebra-net --name zebra-db")
@@ -84,31 +91,28 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
   })
   afterAll(() => cluster?.close())
 
-  test(
-    "runs its tenant's workloads, with ping, trace and flows, and receives nothing of the other",
-    async () => {
-      laptop.ovl("run -d --network red --name web --restart always")
-      await reaches(laptop, "db", "web")
-      expect(laptop.ovl("trace web db")).toContain("server")
-      expect(laptop.get<{ complete: boolean }>("networks/red/flows").complete).toBe(true)
-      expect(laptop.ovl("status")).toMatch(/^access +limited: acme$/m)
-      expect(server.ovl("node ls")).toMatch(/^laptop .* limited: acme/m)
+  test("runs its tenant's workloads, with ping, trace and flows, and receives nothing of the other", async () => {
+    laptop.ovl("run -d --network red --name web --restart always")
+    await reaches(laptop, "db", "web")
+    expect(laptop.ovl("trace web db")).toContain("server")
+    expect(laptop.get<{ complete: boolean }>("networks/red/flows").complete).toBe(true)
+    expect(laptop.ovl("status")).toMatch(/^access +limited: acme$/m)
+    expect(server.ovl("node ls")).toMatch(/^laptop .* limited: acme/m)
 
-      server.ovl("run -d --tenant zebra --network zebra-net --name zebra-web")
-      server.ovl("service create zebra-front --tenant zebra --network zebra-net --port 80 --check none -p 8080:80")
-      server.ovl("rule add zebra-net --tenant zebra --from zebra-web --to zebra-db")
-      server.ovl("ping --tenant zebra zebra-web zebra-db --count 1")
-      expect(server.get<{ problems: unknown[] }>("networks/zebra-net/flows?tenant=zebra").problems).toEqual([])
-      expect([marked(shown(server)), marked(shown(laptop)), markedFiles(laptop)]).toEqual([markers, [], ""])
-      server.ovl("service rm zebra-front --tenant zebra")
-      server.ovl("rm --force --tenant zebra zebra-web")
-      expect(marked(shown(laptop))).toEqual([])
-      const { stderr } = (await laptop.stop())!
-      expect([marked(stderr), markedFiles(laptop)]).toEqual([[], ""])
-      await laptop.resume()
-      await reaches(laptop, "web", "db")
-    },
-  )
+    server.ovl("run -d --tenant zebra --network zebra-net --name zebra-web")
+    server.ovl("service create zebra-front --tenant zebra --network zebra-net --port 80 --check none -p 8080:80")
+    server.ovl("rule add zebra-net --tenant zebra --from zebra-web --to zebra-db")
+    server.ovl("ping --tenant zebra zebra-web zebra-db --count 1")
+    expect(server.get<{ problems: unknown[] }>("networks/zebra-net/flows?tenant=zebra").problems).toEqual([])
+    expect([marked(shown(server)), marked(shown(laptop)), markedFiles(laptop)]).toEqual([markers, [], ""])
+    server.ovl("service rm zebra-front --tenant zebra")
+    server.ovl("rm --force --tenant zebra zebra-web")
+    expect(marked(shown(laptop))).toEqual([])
+    const { stderr } = (await laptop.stop())!
+    expect([marked(stderr), markedFiles(laptop)]).toEqual([[], ""])
+    await laptop.resume()
+    await reaches(laptop, "web", "db")
+  })
 
   test("administers nothing", () => {
     const passphrase = join(cluster.scratch, "passphrase")
@@ -135,7 +139,9 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
   })
 
   test("reaches only its tenant's keys and sessions by Consul's API, also with an administrator's token", () => {
-    expect(JSON.parse(http(laptop, "GET", "/v1/kv/?keys").body)).toEqual(["tenants/acme/color"])
+    const keysOn = (node: TestNode) =>
+      (JSON.parse(http(node, "GET", "/v1/kv/?keys").body) as string[]).filter((key) => !key.startsWith("ovl/docker/"))
+    expect(keysOn(laptop)).toEqual(["tenants/acme/color"])
     expect(http(laptop, "PUT", "/v1/kv/tenants/acme/size", "1").status).toBe(200)
     const [session] = JSON.parse(http(server, "GET", "/v1/session/list").body) as { ID: string }[]
     const token = server.ovl("token create --access write")
@@ -158,7 +164,7 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     }
     http(laptop, "PUT", `/v1/session/destroy/${session!.ID}`)
     http(laptop, "DELETE", "/v1/kv/?recurse")
-    expect(JSON.parse(http(server, "GET", "/v1/kv/?keys").body)).toEqual(["tenants/zebra/color", "zebra-of-default"])
+    expect(keysOn(server)).toEqual(["tenants/zebra/color", "zebra-of-default"])
     expect(http(server, "GET", "/v1/session/list").body).toContain("zebra-session")
     expect(laptop.try(`--api-url ${API} --api-token ${token} token create`).status).toBe(5)
   })
@@ -172,66 +178,87 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     expect(late.try(`join ${server.address} --server --token ${token} --advertise ${late.address}`).status).toBe(5)
   })
 
-  test("the trace of a tenant's token or of a limited node lacks the details of another host's firewall", () => {
-    server.ovl("run -d --tenant zebra --network zebra-net --name zebra-shop -p 8099:80")
-    const rules = server.machine.run("iptables-save -t nat")
-    server.machine.sh("iptables-save -t nat | grep -v 8099 | iptables-restore")
+  test("the trace of a tenant's token or of a limited node lacks the details of another host's firewall", async () => {
+    server.machine.run("iptables -D FORWARD 1")
     const token = server.ovl("token create --access write --tenant acme")
-    const traced = (node: TestNode, options: string) => node.try(`${options} trace web db --json`).stdout
-    expect(traced(server, "--tenant acme")).toContain("8099")
-    for (const text of [traced(server, `--api-url ${API} --api-token ${token}`), traced(laptop, "--tenant acme")])
-      expect([text.includes("8099"), text.includes("a fault in the host's firewall")]).toEqual([false, true])
-    server.machine.run("iptables-restore", { input: `${rules}\n` })
-    server.ovl("rm --force --tenant zebra zebra-shop")
+    const warnings = (node: TestNode, options: string) =>
+      node.json<TraceView>(`${options} trace web db`).warnings.map(({ detail }) => detail)
+    expect(warnings(server, "--tenant acme")).toEqual([expect.stringContaining("FORWARD")])
+    expect(warnings(server, `--api-url ${API} --api-token ${token}`)).toEqual(["a fault in the host's firewall"])
+    expect(warnings(laptop, "--tenant acme")).toEqual(["a fault in the host's firewall"])
+    await server.stop()
+    await server.serve()
+    for (const node of [laptop, client]) await succeeds(node, "kv put tenants/acme/color red")
   })
 
-  test(
-    "narrowing erases the other tenant from a running node before it returns, and widening brings it back",
-    async () => {
-      client.ovl("run -d --tenant acme --network red --name kept")
-      client.ovl("run -d --tenant zebra --network zebra-net --name zebra-job --restart always -- sleep 1000")
-      await recordFlow()
-      expect(marked(shown(client))).toEqual(markers)
-      const updated = server.json<NodeUpdated>("node update client --access limited --tenant acme")
-      expect([updated.tenants, updated.removedEndpoints, updated.problems]).toEqual([["acme"], 1, undefined])
-      expect([markedFiles(client), marked(shown(client))]).toEqual(["", []])
-      await reaches(client, "kept", "db")
+  test("narrowing erases the other tenant from a running node before it returns, and widening brings it back", async () => {
+    client.ovl("run -d --tenant acme --network red --name kept")
+    client.ovl("run -d --tenant zebra --network zebra-net --name zebra-job --restart always -- sleep 1000")
+    await recordFlow()
+    expect(marked(shown(client))).toEqual(markers)
+    const updated = server.json<NodeUpdated>("node update client --access limited --tenant acme")
+    expect([updated.tenants, updated.removedEndpoints, updated.problems]).toEqual([["acme"], 1, undefined])
+    expect([markedFiles(client), marked(shown(client))]).toEqual(["", []])
+    await reaches(client, "kept", "db")
 
-      server.ovl("node update client --access admin")
-      client.ovl("run -d --tenant zebra --network zebra-net --name zebra-job --restart always -- sleep 1000")
-      client.ovl("token create")
-    },
-  )
+    server.ovl("node update client --access admin")
+    client.ovl("run -d --tenant zebra --network zebra-net --name zebra-job --restart always -- sleep 1000")
+    client.ovl("token create")
+  })
 
-  test(
-    "a node that is down keeps the records until it returns, and the command says so",
-    async () => {
-      await recordFlow()
-      await client.stop()
-      const { status, stderr } = server.try("node update client --access limited --tenant acme")
-      expect([status, stderr]).toEqual([0, expect.stringContaining("client is down: it still has the records")])
-      expect(markedFiles(client)).toContain("catalog.json")
-      await client.resume()
-      await until(() => markedFiles(client) === "", "the records are erased")
-      expect(server.ovl("endpoint ls --tenant zebra")).not.toContain("zebra-job")
-    },
-  )
+  test("a node that is down keeps the records until it returns, and the command says so", async () => {
+    await recordFlow()
+    await client.stop()
+    const { status, stderr } = server.try("node update client --access limited --tenant acme")
+    expect([status, stderr]).toEqual([0, expect.stringContaining("client is down: it still has the records")])
+    expect(markedFiles(client)).toContain("catalog.json")
+    await client.resume()
+    await until(() => markedFiles(client) === "", "the records are erased")
+    expect(server.ovl("endpoint ls --tenant zebra")).not.toContain("zebra-job")
+  })
 
-  test(
-    "it is still limited in a restored cluster, and reports its later workload again",
-    async () => {
-      const options = `${cluster.scratch}/backup --passphrase-file ${cluster.scratch}/passphrase`
-      server.ovl(`backup save ${options}`, { timeoutMs: 60_000 })
-      laptop.ovl("run -d --network red --name late")
-      await server.stop()
-      server.ovl("down --all")
-      await server.serve({ extra: `--restore ${options}`.split(" ") })
-      await succeeds(server, "endpoint inspect late --tenant acme")
-      await reaches(laptop, "late", "kept")
-      expect(laptop.try("token create").status).toBe(5)
-      expect([markedFiles(laptop), markedFiles(client)]).toEqual(["", ""])
-    },
-  )
+  test("it is still limited in a restored cluster, and reports its later workload again", async () => {
+    const options = `${cluster.scratch}/backup --passphrase-file ${cluster.scratch}/passphrase`
+    server.ovl(`backup save ${options}`, { timeoutMs: 60_000 })
+    laptop.ovl("run -d --network red --name late")
+    await server.stop()
+    server.ovl("down --all")
+    await server.serve({ extra: `--restore ${options}`.split(" ") })
+    await succeeds(server, "endpoint inspect late --tenant acme")
+    await reaches(laptop, "late", "kept")
+    expect(laptop.try("token create").status).toBe(5)
+    expect([markedFiles(laptop), markedFiles(client)]).toEqual(["", ""])
+  })
+})
+
+testUnless(whyNoDocker())("narrowing cuts off another tenant's containers, and leaves them to Docker", async () => {
+  const { one, two, close } = await startDockerLab()
+  try {
+    one.node.ovl("tenant create zebra")
+    for (const [at, name] of ["zebra-used", "zebra-idle"].entries()) {
+      one.node.ovl(`network create ${name} --tenant zebra --subnet 10.77.${at}.0/24 --secure`)
+      await two.hasNetwork(`${name}.zebra`)
+    }
+    one.node.ovl("run -d --tenant zebra --network zebra-used --name zebra-db --ip 10.77.0.9")
+    for (const name of ["zebra-web", "zebra-stopped"]) two.run(name, "--network zebra-used.zebra")
+    await until(() => two.pings("zebra-web", "10.77.0.9"), "the container reaches its network")
+    two.docker("stop -t0 zebra-stopped")
+    await until(() => one.node.get<unknown[]>("reservations?tenant=zebra").length > 0, "its address is reserved")
+
+    one.node.ovl("node update n2 --access limited")
+    expect(two.pings("zebra-web", "10.77.0.9")).toBe(false)
+    expect(one.node.get<unknown[]>("reservations?tenant=zebra")).toEqual([])
+    expect(two.succeeds("start zebra-stopped")).toBe(false)
+    await until(() => !two.networks().includes("zebra-idle.zebra"), "Docker's unused network is removed")
+    const { machine, dataDir } = two.node
+    const files = () => machine.sh(`cd ${dataDir}; grep -rlsF -e zebra -e 10.77. . | sort; true`).trim()
+    console.log("NOW", files(), two.networks(), JSON.stringify(two.node.status().problems), machine.sh(`cd ${dataDir}; find . -type f; cat docker.json`))
+    two.docker("rm -f zebra-web zebra-stopped")
+    await until(() => !two.networks().includes("zebra-used.zebra"), "Docker's other network is removed")
+    console.log("LATER", files(), JSON.stringify(two.node.status().problems))
+  } finally {
+    await close()
+  }
 })
 
 const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
@@ -295,7 +322,7 @@ testUnless("missing" in released ? released.missing : null)(
       await succeeds(server, "token create --access read")
       await former.stop()
       server.ovl("tenant create acme")
-      await expect(late.join(server)).rejects.toThrow("tenant acme: needs version 0.3.0")
+      await expect(late.join(server)).rejects.toThrow("the cluster has a tenant: needs version 0.3.0")
       for (const options of ["--limited --tenant acme", "--access write"]) {
         const token = server.ovl(`token create ${options}`)
         const { status, stderr } = late.try(`join ${server.address} --token ${token} --advertise ${late.address}`)
