@@ -152,7 +152,7 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
       ["PUT", "txn", 403, '[{"KV": {"Verb": "get", "Key": "tenants/zebra/color"}}]'],
       ["GET", "snapshot", 403],
       ["PUT", "snapshot", 403, "none"],
-      ["GET", "operator/raft/configuration", 403],
+      ["DELETE", "operator/raft/peer", 403],
       ["PUT", "catalog/register", 403, '{"Node": "outside", "Address": "192.0.2.1"}'],
       ["PUT", "agent/service/register", 403, '{"Name": "web"}'],
     ] as const
@@ -235,12 +235,10 @@ testUnless(whyNoDocker())("narrowing cuts off another tenant's containers, and l
   const { one, two, close } = await startDockerLab()
   try {
     one.node.ovl("tenant create zebra")
-    for (const [at, name] of ["zebra-used", "zebra-idle"].entries()) {
-      one.node.ovl(`network create ${name} --tenant zebra --subnet 10.77.${at}.0/24 --secure`)
-      await two.hasNetwork(`${name}.zebra`)
-    }
-    one.node.ovl("run -d --tenant zebra --network zebra-used --name zebra-db --ip 10.77.0.9")
-    for (const name of ["zebra-web", "zebra-stopped"]) two.run(name, "--network zebra-used.zebra")
+    one.node.ovl("network create zebra-net --tenant zebra --subnet 10.77.0.0/24 --secure")
+    await two.hasNetwork("zebra-net.zebra")
+    one.node.ovl("run -d --tenant zebra --network zebra-net --name zebra-db --ip 10.77.0.9")
+    for (const name of ["zebra-web", "zebra-stopped"]) two.run(name, "--network zebra-net.zebra")
     await until(() => two.pings("zebra-web", "10.77.0.9"), "the container reaches its network")
     two.docker("stop -t0 zebra-stopped")
     await until(() => one.node.get<unknown[]>("reservations?tenant=zebra").length > 0, "its address is reserved")
@@ -249,13 +247,13 @@ testUnless(whyNoDocker())("narrowing cuts off another tenant's containers, and l
     expect(two.pings("zebra-web", "10.77.0.9")).toBe(false)
     expect(one.node.get<unknown[]>("reservations?tenant=zebra")).toEqual([])
     expect(two.succeeds("start zebra-stopped")).toBe(false)
-    await until(() => !two.networks().includes("zebra-idle.zebra"), "Docker's unused network is removed")
+    await until(() => two.networks().length === 0, "Docker's networks are removed")
     const { machine, dataDir } = two.node
-    const files = () => machine.sh(`cd ${dataDir}; grep -rlsF -e zebra -e 10.77. . | sort; true`).trim()
-    console.log("NOW", files(), two.networks(), JSON.stringify(two.node.status().problems), machine.sh(`cd ${dataDir}; find . -type f; cat docker.json`))
+    const files = () => machine.sh(`cd ${dataDir}; grep -rlsF -e zebra -e 10.77. .; true`).trim()
+    // Without its mark, a container could join a plain network of the same name.
+    await until(() => files() === "./secure-containers.json", "only the marks of secure containers remain")
     two.docker("rm -f zebra-web zebra-stopped")
-    await until(() => !two.networks().includes("zebra-used.zebra"), "Docker's other network is removed")
-    console.log("LATER", files(), JSON.stringify(two.node.status().problems))
+    await until(() => files() === "", "the marks end with their containers")
   } finally {
     await close()
   }
