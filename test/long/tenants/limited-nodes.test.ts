@@ -152,7 +152,7 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
       ["PUT", "txn", 403, '[{"KV": {"Verb": "get", "Key": "tenants/zebra/color"}}]'],
       ["GET", "snapshot", 403],
       ["PUT", "snapshot", 403, "none"],
-      ["DELETE", "operator/raft/peer", 403],
+      ["POST", "operator/raft/transfer-leader", 403],
       ["PUT", "catalog/register", 403, '{"Node": "outside", "Address": "192.0.2.1"}'],
       ["PUT", "agent/service/register", 403, '{"Name": "web"}'],
     ] as const
