@@ -102,11 +102,6 @@ export function nullIfNotFound(error: unknown): null {
   return null
 }
 
-/** For planned features, which must not be ignored silently. */
-export function notAvailable(what: string): OvlError {
-  return new OvlError("not_available", `${what}: not available in this version`)
-}
-
 /** For errors of `node:fs`. An exceeded quota counts too. */
 export function isDiskFull(thrown: unknown): boolean {
   return thrown instanceof Error && "code" in thrown && (thrown.code === "ENOSPC" || thrown.code === "EDQUOT")

@@ -64,6 +64,7 @@ const PAGES: Record<string, PageKind> = {
   "docs/guide/faults.md": "examples",
   "docs/guide/sites.md": "tutorial",
   "docs/guide/apply.md": "tutorial",
+  "docs/guide/tenants.md": "tutorial",
   "docs/operate/troubleshooting.md": "examples",
   "docs/operate/install.md": "examples",
   "docs/operate/configuration.md": "examples",

@@ -70,9 +70,9 @@ export const COMMAND_LINE_CODES = {
   },
   not_available: {
     kinds: ["failed"],
-    means: "The feature is planned, but this version does not have it.",
-    causes: "A tenant other than `default`.",
-    remedy: "Nothing was changed. `ovl --help` lists the planned commands.",
+    means: "This program or daemon does not have what was asked for.",
+    causes: "A part of Consul's API that ovl lacks, or a feature of a later version.",
+    remedy: "Nothing was changed. `ovl version` shows the versions in the cluster.",
   },
   command_local: {
     kinds: ["usage"],

@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test"
-import { seededRandom } from "../../test/support/seed.ts"
-import { endpointRecord, networkRecord, nodeRecord } from "../overlay/fixture.ts"
-import { Catalog, type Change, changeOf } from "./catalog.ts"
-import type { Identified, Plural } from "./resources.ts"
-import { serviceRecord } from "./services/fixture.ts"
-import { withTenant } from "./tenant-hints.ts"
-import { tenantField } from "./tenant.ts"
+import { seededRandom } from "../support/seed.ts"
+import { endpointRecord, networkRecord, nodeRecord } from "../../src/overlay/fixture.ts"
+import { Catalog, type Change, changeOf } from "../../src/model/catalog.ts"
+import type { Identified, Plural } from "../../src/model/resources.ts"
+import { serviceRecord } from "../../src/model/services/fixture.ts"
+import { withTenant } from "../../src/model/tenant-hints.ts"
+import { tenantField } from "../../src/model/tenant.ts"
 
 const TENANTS = ["default", "acme", "blue"]
 const PLURALS = ["networks", "endpoints", "services"] as const
