@@ -234,6 +234,42 @@ describeUnless(
     }
   })
 
+  test("an administrator chooses a tenant; a tenant's token sees its own on every screen", async () => {
+    on(1, "ovl tenant create acme")
+    on(1, "ovl network create red --tenant acme --flows")
+    on(2, "ovl run -d --tenant acme --network red --name anvil")
+    await go("Map")
+    await page.getByLabel("Tenant").selectOption("acme")
+    await button(/^anvil/).click()
+    await see("ovl --tenant acme endpoint inspect anvil")
+    expect(await page.locator("body").textContent()).not.toMatch(/namespace_0|green/)
+
+    const tenant = await browser.open()
+    const answers: Promise<string>[] = []
+    tenant.on("requestfinished", (request) => {
+      if (request.resourceType() !== "fetch") return
+      answers.push(request.response().then(async (each) => `${each!.status()} ${each!.url()} ${await each!.text()}`))
+    })
+    await tenant.goto("http://127.0.0.1:8520/ui/#map")
+    await tenant.getByLabel("Token").fill(on(1, "ovl token create --access write --tenant acme"))
+    await tenant.keyboard.press("Enter")
+    await tenant.getByRole("button", { name: /^anvil/ }).waitFor()
+    expect(await tenant.getByLabel("Tenant").locator("option").allTextContents()).toEqual(["acme"])
+    for (const screen of ["Packet", "Manage", "Keys", "Health", "Flows", "Map"]) {
+      await tenant.getByRole("navigation").getByRole("link", { name: screen }).click()
+      await tenant.locator("a[aria-current]", { hasText: screen }).waitFor()
+      expect(await tenant.getByRole("button", { name: /^(Run|Create a token)$/ }).count()).toBe(0)
+    }
+    const answered = await Promise.all(answers)
+    expect(answered.filter((each) => /^40[13]|namespace_0|green/.test(each))).toEqual([])
+    expect(answered.join()).toContain("anvil")
+    await tenant.close()
+
+    on(1, "ovl network rm --force red --tenant acme")
+    on(1, "ovl tenant rm acme")
+    await button(/^namespace_04/).waitFor()
+  })
+
   test("reconnects after a restart of the daemon, and each screen fits a phone", async () => {
     await go("Map")
     on(1, "sh -c 'kill -9 $(cat /run/ovl/ovl.pid)'")

@@ -147,16 +147,23 @@ export function Workloads({ cluster, refresh }: { cluster: Cluster; refresh(): v
   return (
     <section class="panel" aria-label="Workloads">
       <h2>Workloads on {cluster.status.node.name}</h2>
-      <form class="fields" onSubmit={(event: Event) => void submit(event)}>
-        <Field label="On network" value={spec.network} onValue={set("network")} suggests={networks} required />
-        <Field label="Workload name" value={spec.name} onValue={set("name")} placeholder="chosen by ovl" />
-        <Field label="Published ports" value={spec.publish} onValue={set("publish")} placeholder="8080:80, 53:53/udp" />
-        <TextArea label="Shell command" rows={1} value={spec.command} onValue={set("command")} placeholder="none" />
-        <button type="submit" class="primary" disabled={action.busy}>
-          Run
-        </button>
-      </form>
-      <Command line={last ?? runLine(spec)} host={cluster.status.node.name} />
+      {cluster.isAdministrator && (
+        <form class="fields" onSubmit={(event: Event) => void submit(event)}>
+          <Field label="On network" value={spec.network} onValue={set("network")} suggests={networks} required />
+          <Field label="Workload name" value={spec.name} onValue={set("name")} placeholder="chosen by ovl" />
+          <Field
+            label="Published ports"
+            value={spec.publish}
+            onValue={set("publish")}
+            placeholder="8080:80, 53:53/udp"
+          />
+          <TextArea label="Shell command" rows={1} value={spec.command} onValue={set("command")} placeholder="none" />
+          <button type="submit" class="primary" disabled={action.busy}>
+            Run
+          </button>
+        </form>
+      )}
+      {cluster.isAdministrator && <Command line={last ?? runLine(spec)} host={cluster.status.node.name} />}
       <ErrorNote failure={action.failure} />
       <RemovableRows noun="workloads" items={cluster.workloads} cells={workloadCells} action={action} remove={remove} />
     </section>
