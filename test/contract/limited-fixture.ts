@@ -21,6 +21,8 @@ import { endpointSpec, joinRequest, newCluster, PassingClock, SERVER_ID } from "
 /** `other` and `failed` are administrators, as is `client`. `foreign` is limited to `zebra`. */
 export const NODES = ["server", "client", "limited", "other", "failed", "foreign"] as const
 export type NodeName = (typeof NODES)[number]
+/** `removed` has a client's certificate and no record; null has no certificate. */
+export type Caller = NodeName | "removed" | null
 
 /** The records of one tenant, by id. */
 export interface Objects {
@@ -119,7 +121,7 @@ export interface World extends Seed {
   clock: PassingClock
   /** As a server's listener has it, without Raft and the tunnel. */
   handler: PeerHandler
-  contextOf(node: NodeName | null): CallContext
+  contextOf(node: Caller): CallContext
   /** The markers in a value. */
   leaks(value: unknown): string[]
   [Symbol.asyncDispose](): Promise<void>
@@ -138,7 +140,7 @@ export async function openWorld(from: Seed, answer = noAnswer): Promise<World> {
     ...{ ...from, store, local, clock },
     handler: withAccessCheck(withForwarding(local, answer), local.usesTenants),
     contextOf: (name) => ({
-      peer: name && { nodeId: from.ids[name], name, role: name === "server" ? "server" : "client" },
+      peer: name && { nodeId: name === "removed" ? "d".repeat(32) : from.ids[name], name, role: name === "server" ? "server" : "client" },
       version: VERSION,
     }),
     leaks: (value) => from.markers.filter((marker) => JSON.stringify(value ?? null).includes(marker)),

@@ -1,7 +1,7 @@
 /** Limited nodes at a server: the listener, the stream, requests between nodes, joining, and changes of the access. */
 import { beforeAll, describe, expect, spyOn, test } from "bun:test"
 import { FORWARD_METHOD } from "../../src/agent/servers/http-forwarding.ts"
-import { asOvlError } from "../../src/base/errors.ts"
+import { asOvlError, OvlError } from "../../src/base/errors.ts"
 import { VERSION } from "../../src/base/version.ts"
 import type { Interest } from "../../src/cluster/cluster.ts"
 import { allRecords, put, readRecord } from "../../src/cluster/records.ts"
@@ -93,6 +93,23 @@ describe("the listener", () => {
     expect(await codeOf(() => call(world, "limited", "updateEndpoints", [{ id: spec.id! }]))).toBe("ok")
   })
 
+  test("only a server switches the default to plain networks", async () => {
+    await using world = await openWorld(base)
+    await world.local.setSecureByDefault({ enabled: true })
+    const switchOff = (node: NodeName) => codeOf(() => call(world, node, "setSecureByDefault", { enabled: false }))
+    expect([await switchOff("client"), await switchOff("server")]).toEqual(["forbidden", "ok"])
+  })
+
+  test("a forwarded request has the tenants of its node, and a node without a record has none", async () => {
+    const tenants: unknown[] = []
+    await using world = await openWorld(base, (_, node) => new Promise(() => tenants.push(node.tenants)))
+    const publisher: Publisher = { send() {}, end() {}, onClose() {} }
+    for (const node of ["client", "limited"] as const)
+      world.handler.subscribe(FORWARD_METHOD, { id: "1", question: {} }, world.contextOf(node), publisher)
+    expect(tenants).toEqual([undefined, ["acme"]])
+    expect(world.local.scopeOf(world.contextOf("removed").peer!.nodeId)?.tenants).toEqual([])
+  })
+
   test("a forwarded request is not answered after the node's access has changed", async () => {
     const blocked = Promise.withResolvers<void>()
     const response = { status: 200, headers: [], body: Buffer.from("zebra") }
@@ -172,6 +189,19 @@ describe("the stream", () => {
     close()
     for (const objects of [world.foreign, world.own]) await churn(world, objects)
     const { batches } = follow(world, "limited", catalog)
+    await turn()
+    expect(world.leaks(batches)).toEqual([])
+    expect(contents(catalog)).toEqual(contents(world.local.storedCatalog().of("acme")))
+  })
+
+  test("follows a change of the access that its server has received in a snapshot of the store", async () => {
+    await using world = await openWorld(base)
+    const watch = spyOn(world.store, "watch").mockReturnValueOnce({ close() {} })
+    const { catalog, batches } = follow(world, "client")
+    const onEnd = watch.mock.calls[0]![3]
+    await setAccess(world, "client", ["acme"])
+    batches.length = 0
+    onEnd(new OvlError("compacted", "the history is gone"))
     await turn()
     expect(world.leaks(batches)).toEqual([])
     expect(contents(catalog)).toEqual(contents(world.local.storedCatalog().of("acme")))
@@ -262,6 +292,19 @@ describe("requests between nodes", () => {
       expect(await ask("client", "limited", name, {})).toMatchObject({ wasAsked: false })
       expect(await ask("limited", "other", name, {})).toMatchObject({ code: "node_limited", wasAsked: false })
     }
+  })
+
+  test("a limited node pings on the link of its tenants' endpoints only, and makes no request of administrators", async () => {
+    const from = (endpointId: string) => ask("limited", "other", "ping", { a: [{ ...ping, onLink: true, endpointId }] })
+    expect(await from(base.own.host)).toMatchObject({ code: "ok", wasAsked: true })
+    expect(await from(base.foreign.endpoints.other)).toMatchObject({ code: "endpoint_not_found", wasAsked: false })
+    REQUESTS.probe.requires = "admin"
+    const outcome = await ask("limited", "other", "probe", null).finally(() => (REQUESTS.probe.requires = "tenant"))
+    expect(outcome).toMatchObject({ code: "node_limited", wasAsked: false })
+  })
+
+  test("an answer that cannot be reduced is withheld", async () => {
+    expect((await ask("limited", "other", "activity", {}, { problems: "zebra" })).report?.answer).toBeNull()
   })
 
   test("answers about a whole host are reduced", async () => {

@@ -6,7 +6,7 @@ import { entriesWithPrefix } from "../../src/cluster/records.ts"
 import { LIMITED_CALLS } from "../../src/cluster/rpc/limited-calls.ts"
 import { METHODS, type MethodName, type Params, wireName } from "../../src/cluster/rpc/methods.ts"
 import { endpointSpec } from "./cluster-harness.ts"
-import { type NodeName, type Objects, openWorld, type Seed, seed, type World } from "./limited-fixture.ts"
+import { type Caller, type NodeName, type Objects, openWorld, type Seed, seed, type World } from "./limited-fixture.ts"
 
 /** The records that a call is about, and the node that it acts for with its endpoint there. */
 interface Given extends Objects {
@@ -224,7 +224,7 @@ let unused: World | null = null
 afterAll(() => unused?.[Symbol.asyncDispose]())
 
 /** Makes the call in an unchanged cluster. `text` is the answer or the error, with `ID` for each id of the parameters. */
-async function attempt(name: MethodName, params: unknown, caller: NodeName | null) {
+async function attempt(name: MethodName, params: unknown, caller: Caller) {
   const world = unused ?? (await openWorld(base))
   const { revision } = world.store
   let result: { code: string; shown: unknown } | undefined
@@ -252,12 +252,14 @@ const rows = (Object.keys(METHODS) as MethodName[]).map(
 
 describe.each(rows)("%s", (name, cases) => {
   test.each(cases)("case %#", async ({ params, limited, admin = "ok" }) => {
-    const call = (caller: NodeName | null, objects: Objects, actor = caller ?? "client") =>
+    const call = (caller: Caller, objects: Objects, actor = caller ?? "client") =>
       attempt(name, params(givenOf(objects, actor as "client")), caller)
     const { own, foreign, missing } = base
 
     const withoutCertificate = { code: name === "join" ? admin : "forbidden", changed: false, leaks: [] }
     expect(await call(null, own)).toMatchObject(withoutCertificate)
+    const ofRemoved = name === "join" ? admin : METHODS[name].requires === "server" ? "server_only" : "not_member"
+    expect(await call("removed", own, "client")).toMatchObject({ code: ofRemoved, changed: false, leaks: [] })
     expect((await call("server", foreign)).code).toBe(admin)
     expect((await call("client", foreign)).code).toBe(limited[0] === "server_only" ? "server_only" : admin)
 
