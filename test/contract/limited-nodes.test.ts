@@ -196,6 +196,8 @@ describe("the stream", () => {
 
   test("follows a change of the access that its server has received in a snapshot of the store", async () => {
     await using world = await openWorld(base)
+    // The server's caches open their watches at the first subscription.
+    follow(world, "other").close()
     const watch = spyOn(world.store, "watch").mockReturnValueOnce({ close() {} })
     const { catalog, batches } = follow(world, "client")
     const onEnd = watch.mock.calls[0]![3]
@@ -203,7 +205,7 @@ describe("the stream", () => {
     batches.length = 0
     onEnd(new OvlError("compacted", "the history is gone"))
     await turn()
-    expect(world.leaks(batches)).toEqual([])
+    expect([batches[0]?.snapshot, world.leaks(batches)]).toEqual([true, []])
     expect(contents(catalog)).toEqual(contents(world.local.storedCatalog().of("acme")))
   })
 

@@ -315,7 +315,6 @@ export const METHODS = {
     params: z.strictObject({ reports: z.array(z.tuple([id, revision])).max(REPORTS_PER_CALL_MAX) }),
     answer: nothing,
     decidedBy: "leader",
-    nodes: ({ reports }) => reports.map(([nodeId]) => nodeId),
   }),
   /**
    * Keeps the node alive for NODE_LEASE_TTL_MS. The answer has the requests of other nodes that it has not reported

@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { TraceView } from "../../../src/model/diagnostics/trace.ts"
 import type { NetworkView } from "../../../src/model/network.ts"
-import type { NodeUpdated } from "../../../src/model/node.ts"
+import type { NodeUpdated, NodeView } from "../../../src/model/node.ts"
 import { releasedProgram } from "../../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode, withCluster } from "../../support/cluster.ts"
 import { whyNoDocker } from "../../support/docker-host.ts"
@@ -167,6 +167,35 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     expect(keysOn(server)).toEqual(["tenants/zebra/color", "zebra-of-default"])
     expect(http(server, "GET", "/v1/session/list").body).toContain("zebra-session")
     expect(laptop.try(`--api-url ${API} --api-token ${token} token create`).status).toBe(5)
+  })
+
+  test("the address at which it reaches a server is not passed on, unlike an administrator's", async () => {
+    const joinVia = async (name: string, address: string, options: string) => {
+      const node = await cluster.addNode(name)
+      node.machine.run(`iptables -t nat -A OUTPUT -d ${address} -j DNAT --to-destination ${server.address}`)
+      const token = server.ovl(`token create ${options}`)
+      await node.launch(["join", address, "--token", token, "--name", name, "--advertise", node.address])
+      return node
+    }
+    const nodes = [
+      await joinVia("guest", "192.168.1.201", "--limited"),
+      await joinVia("staff", "192.168.1.202", "--uses 1"),
+    ]
+    const records = () => client.machine.run(`cat ${client.dataDir}/catalog.json`)
+    await until(() => records().includes("192.168.1.202"), "the address is recorded")
+    expect(records()).not.toContain("192.168.1.201")
+    for (const node of nodes) node.ovl("leave")
+  })
+
+  test("a tenant's token does not see the other tenant among those of a node", () => {
+    server.ovl("node update client --access limited --tenant acme --tenant zebra")
+    const asTenant = `--api-url ${API} --api-token ${server.ovl("token create --access read --tenant acme")}`
+    const tenantsOfClient = (node: TestNode, options: string) =>
+      node.json<NodeView[]>(`${options}node ls`).find(({ name }) => name === "client")!.tenants
+    expect(tenantsOfClient(server, "")).toEqual(["acme", "zebra"])
+    expect([tenantsOfClient(server, `${asTenant} `), tenantsOfClient(laptop, "")]).toEqual([["acme"], ["acme"]])
+    server.ovl("node update client --access admin")
+    expect(client.try("node update client --access limited").stderr).toContain("another node")
   })
 
   test("a server is not limited, and none joins with a limited token", async () => {
