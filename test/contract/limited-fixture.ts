@@ -140,7 +140,11 @@ export async function openWorld(from: Seed, answer = noAnswer): Promise<World> {
     ...{ ...from, store, local, clock },
     handler: withAccessCheck(withForwarding(local, answer), local.usesTenants),
     contextOf: (name) => ({
-      peer: name && { nodeId: name === "removed" ? "d".repeat(32) : from.ids[name], name, role: name === "server" ? "server" : "client" },
+      peer: name && {
+        nodeId: name === "removed" ? "d".repeat(32) : from.ids[name],
+        name,
+        role: name === "server" ? "server" : "client",
+      },
       version: VERSION,
     }),
     leaks: (value) => from.markers.filter((marker) => JSON.stringify(value ?? null).includes(marker)),
