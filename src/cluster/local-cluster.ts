@@ -34,7 +34,7 @@ import { requestKeyRotation, setSecureByDefault, updateTunnel } from "./nodes/tu
 import { readRecord } from "./records.ts"
 import { registryCalls } from "./registry/calls.ts"
 import { completeRecovery, recoveryPreview } from "./servers/recovery.ts"
-import { localRaftView, removeServer, transferLeader } from "./servers/servers.ts"
+import { currentRaftView, localRaftView, removeServer, transferLeader } from "./servers/servers.ts"
 import { addRule, removeRule } from "./rules/rules.ts"
 import { drainMember, reportChecks } from "./services/members.ts"
 import { createService, removeService, updateService } from "./services/services.ts"
@@ -242,7 +242,7 @@ function storedCalls(context: ClusterContext) {
     setSecureByDefault: (params) => setSecureByDefault(context, params),
     sourceAddress: async () => ({ address: null }),
     removeNode: (params) => removeNode(context, params),
-    raft: async () => localRaftView(context),
+    raft: () => currentRaftView(context),
     transferLeader: (params) => transferLeader(context, params),
     removeServer: (params) => removeServer(context, params),
     localRaftView: () => localRaftView(context),

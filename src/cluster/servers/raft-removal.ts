@@ -1,5 +1,5 @@
 /** Takes a server out of the Raft configuration. */
-import { sleep } from "../../base/clock.ts"
+import { sleep, waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { MEMBER_CHANGE_WAIT_MS } from "../limits.ts"
 import type { ReplicationStatus } from "../../store/replication.ts"
@@ -9,6 +9,8 @@ import { quorumWouldBeLost, survivesWithout } from "./membership-plan.ts"
 
 /** Time between two attempts while another configuration change is pending. */
 export const MEMBER_CHANGE_RETRY_MS = 50
+/** Bounded, so that `status` answers while etcd does not. */
+const LEASES_WAIT_MS = 1_000
 
 /**
  * Call before the server's membership ends: committing the removal may need its acknowledgement, which is refused from
@@ -19,6 +21,7 @@ export const MEMBER_CHANGE_RETRY_MS = 50
 export async function removeFromRaft(context: ClusterContext, nodeId: string): Promise<void> {
   const { store, replication, clock, etcd } = context
   const until = clock.monotonic() + MEMBER_CHANGE_WAIT_MS
+  await readServerLeases(context)
   for (;;) {
     const status = requireLeader(context)
     if (!status.members.some((member) => member.nodeId === nodeId)) return
@@ -39,6 +42,11 @@ export async function removeFromRaft(context: ClusterContext, nodeId: string): P
     }
     await sleep(clock, MEMBER_CHANGE_RETRY_MS)
   }
+}
+
+/** A leader on etcd learns only at intervals which servers run. One that has just handed over would count as lost. */
+export async function readServerLeases({ store, clock, etcd }: ClusterContext): Promise<void> {
+  if (etcd) await waitAtMost(clock, LEASES_WAIT_MS, store.barrier()).catch(() => {})
 }
 
 export function noOtherServerRuns(name: string): OvlError {

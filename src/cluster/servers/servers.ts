@@ -9,7 +9,7 @@ import { notAServer } from "../nodes/errors.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { removeNode } from "../nodes/removal.ts"
 import type { Params } from "../rpc/methods.ts"
-import { noOtherServerRuns, removeFromRaft, requireLeader } from "./raft-removal.ts"
+import { noOtherServerRuns, readServerLeases, removeFromRaft, requireLeader } from "./raft-removal.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -30,6 +30,12 @@ export function localRaftView({ store, replication, reachOf, etcd }: ClusterCont
   return { ...view, servers: view.servers.map((server) => ({ ...server, ...reachOf?.(server.id) })) }
 }
 
+/** As `raft` of `Cluster`. */
+export async function currentRaftView(context: ClusterContext): Promise<RaftView> {
+  await readServerLeases(context)
+  return localRaftView(context)
+}
+
 function recordedMembers({ leader }: ReplicationStatus, nodes: readonly NodeRecord[]): ReplicationMember[] {
   return nodes.flatMap(({ id, voter }) => (voter ? { nodeId: id, voter, leader: id === leader, progress: null } : []))
 }
@@ -40,6 +46,7 @@ export async function transferLeader(
   { nodeId }: Params<"transferLeader">,
 ): Promise<{ leader: string }> {
   const { store, replication, log, etcd } = context
+  await readServerLeases(context)
   const { members, self } = requireLeader(context)
   if (nodeId === self) return { leader: self }
   const candidate = etcd ? "running server" : "voter"

@@ -91,7 +91,7 @@ describeUnless(NOT_ROOT, NO_ETCD)("faults of etcd", () => {
     await etcd.ctl("alarm disarm")
   })
 
-  fault("--store-compact compacts it", async () => {
+  fault("with --store-compact, ovl compacts it", async () => {
     await s1.stop()
     const before = await revision()
     await s1.resume({ extra: ["--store-compact", "10s"] })

@@ -110,9 +110,10 @@ describeUnless(
 
   test("leadership is transferred to a running server only", async () => {
     expect(s2.ovl("raft transfer s3")).toBe("s3")
+    expect(raftOf(s3).servers.map(({ state }) => state)).toEqual(["alive", "alive", "alive"])
     await s2.stop()
-    await reports(s3, "voter_lost")
     expect(refusal(s3.try("raft transfer s2 --json"))).toBe("4 not_a_voter")
+    expect(problemsOf(s3)).toContain("voter_lost")
     expect(refusal(s2.try("raft recover --json"))).toBe("4 store_external")
   })
 
