@@ -88,7 +88,7 @@ describeUnless(
     const { id } = other.status().cluster
     await other.stop("SIGKILL")
     rmSync(join(other.dataDir, "node.json"))
-    expect(refusal(other.try("serve --json"))).toBe("1 log_too_new")
+    expect(refusal(other.try("serve --json"))).toBe("4 data_foreign")
     await other.serve({ extra: storeAt("/ovl/again") })
     expect(other.status().cluster).toMatchObject({ id, nodes: 1 })
     await wipe(other)
@@ -111,8 +111,8 @@ describeUnless(
   test("leadership is transferred to a running server only", async () => {
     expect(s2.ovl("raft transfer s3")).toBe("s3")
     expect(raftOf(s3).servers.map(({ state }) => state)).toEqual(["alive", "alive", "alive"])
-    await s2.stop()
-    expect(refusal(s3.try("raft transfer s2 --json"))).toBe("4 not_a_voter")
+    const stopped = await s2.stop()
+    expect(refusal(s3.try("raft transfer s2 --json")), stopped?.stderr).toBe("4 not_a_voter")
     expect(problemsOf(s3)).toContain("voter_lost")
     expect(refusal(s2.try("raft recover --json"))).toBe("4 store_external")
   })

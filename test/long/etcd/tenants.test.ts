@@ -1,0 +1,66 @@
+/** Tenants, their tokens and a limited node, with the store in etcd. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { rmSync } from "node:fs"
+import { join } from "node:path"
+import type { TestNode } from "../../support/cluster.ts"
+import { NO_ETCD } from "../../support/etcd.ts"
+import { type EtcdSite, healthy, joinWords, refusal, startEtcdSite, storeAt } from "../../support/etcd-servers.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../../support/needs.ts"
+import { succeeds } from "../../support/servers.ts"
+
+const STORE = storeAt("/ovl")
+
+describeUnless(
+  NOT_ROOT,
+  NO_ETCD,
+  notInstalled("wireguard-go"),
+)("tenants on etcd", () => {
+  let site: EtcdSite
+  let s1: TestNode
+  let s2: TestNode
+  let laptop: TestNode
+
+  const expectLimited = async () => {
+    await succeeds(laptop, "exec --tenant acme web ping -c1 -W1 db")
+    expect(laptop.ovl("tenant ls -q")).toBe("acme")
+    expect(refusal(laptop.try("token create --json"))).toBe("5 node_limited")
+  }
+
+  beforeAll(async () => {
+    site = await startEtcdSite(["s1", "s2", "laptop"])
+    ;[s1, s2, laptop] = site.cluster.nodes as [TestNode, TestNode, TestNode]
+    await s1.serve({ extra: STORE })
+    await s2.launch(joinWords(s2, s1, STORE))
+    for (const tenant of ["acme", "globex"]) {
+      s2.ovl(`tenant create ${tenant}`)
+      s2.ovl(`network create --tenant ${tenant} red --subnet 10.0.0.0/24`)
+      s2.ovl(`run -d --tenant ${tenant} --network red --name db`)
+    }
+  })
+  afterAll(() => site[Symbol.asyncDispose]())
+
+  test("a limited node joins through a follower, and has its tenant only", async () => {
+    const token = s2.ovl("token create --limited --tenant acme")
+    await laptop.launch(["join", s2.address, "--token", token, "--name", laptop.name, "--advertise", laptop.address])
+    laptop.ovl("run -d --tenant acme --network red --name web")
+    await expectLimited()
+    expect(refusal(s1.try("tenant rm globex --json"))).toStartWith("4 ")
+  })
+
+  test("it stays limited under a server that has loaded its store from etcd", async () => {
+    await s2.stop()
+    rmSync(join(s2.dataDir, "store"), { recursive: true })
+    await s2.resume()
+    await s1.stop()
+    await succeeds(laptop, "run -d --tenant acme --network red --name second")
+    await expectLimited()
+    await s1.resume()
+    await healthy(s1, s2, laptop)
+  })
+
+  test("it is moved to another tenant", async () => {
+    s2.ovl("node update laptop --access limited --tenant globex")
+    expect(laptop.ovl("tenant ls -q")).toBe("globex")
+    expect(s1.ovl("endpoint ls --tenant acme -q").split("\n")).toHaveLength(1)
+  })
+})
