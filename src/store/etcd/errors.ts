@@ -43,10 +43,10 @@ export function allFailed(errors: OvlError[]): OvlError {
   return OvlError.received({ code, kind, hint, message: errors.map(({ message }) => message).join("; ") })
 }
 
-export function damaged(key: string): OvlError {
+export function damaged(key: string, remedy = RESTORE): OvlError {
   return new OvlError("etcd_damaged", `key ${key} in etcd is missing or was changed`, {
     kind: "unavailable",
-    hint: `a running leader repairs single keys; otherwise ${RESTORE}`,
+    hint: `a running leader repairs single keys; otherwise ${remedy}`,
   })
 }
 

@@ -173,7 +173,7 @@ export class EtcdConsensus implements Consensus {
       if (this.fault?.code !== before?.code && !this.#isClosed) this.#logFault()
       this.#stepDownAfter(this.fault)
     }
-    void this.reader.watch(() => !this.election.isLeader && !this.isOutsider)
+    void this.reader.watch(() => !this.election.isLeader && !this.isOutsider && !this.#isClosed)
   }
 
   /** The leader outlasts a short outage. After any other fault, another server may do better. */

@@ -11,8 +11,8 @@ export const SLOW_REQUEST_MS = 200
 const TIMED = new Set(["kv/range", "kv/txn"])
 /** Length of an answer that an error message quotes. */
 const QUOTE_MAX_CHARS = 200
-/** Answers to a request that was not executed because its token is missing or outdated. */
-const NEEDS_LOGIN = /invalid auth token|user name is empty|revision of auth store is old/
+/** Answers to a request that was not executed because its token is missing or outdated, in etcd 3.4 to 3.6. */
+const NEEDS_LOGIN = /invalid auth token|user name is empty|revision (of auth store|in header) is old/
 
 /** One key, or the keys from the first up to but not including the second. */
 export type KeyRange = string | readonly [string, string]

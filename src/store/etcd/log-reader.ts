@@ -1,5 +1,5 @@
 /** Brings the local copy up to the end of the log in etcd, and refuses a log that does not continue it. */
-import { asOvlError, type OvlError } from "../../base/errors.ts"
+import { asOvlError, messageOf, type OvlError } from "../../base/errors.ts"
 import { coalesced } from "../../base/keyed-queue.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { EtcdContext } from "./context.ts"
@@ -22,8 +22,8 @@ import { readChunks, readRecords } from "./reads.ts"
 
 /** What etcd needs for a record besides its value, roughly. */
 const RECORD_OVERHEAD_BYTES = 256
-/** A watch is replaced after this time, because a broken one may just be silent. */
-const WATCH_LIFETIME_MS = 15_000
+/** A watch is replaced after so many TTLs of a lease, because a broken one may just be silent. */
+const WATCH_LIFETIME_TTLS = 3
 
 export class LogReader {
   /** The last record that was read. It is beyond the copy's position while a batch is incomplete. */
@@ -63,25 +63,34 @@ export class LogReader {
 
   /** Takes records as etcd sends them, while `isWanted`. Only saves time: `sync` finds whatever a watch misses. */
   async watch(isWanted: () => boolean): Promise<void> {
-    if (this.#isWatching || !isWanted()) return
+    if (this.#isWatching) return
     this.#isWatching = true
-    const { gateway, keys, log } = this.#context
-    try {
-      for await (const changed of gateway.watch([keys.log[0], keys.meta[1]], WATCH_LIFETIME_MS)) {
-        if (!isWanted()) break
-        let isComplete = changed.length > 0
-        const take = ({ key, value }: KeyValue) => {
-          const record = key < keys.log[1] ? decodeRecord(value) : null
-          if (record) this.accept(record)
-          isComplete &&= record ? record.record <= this.tip.record : key === keys.head
-        }
-        await forEachInSlices(changed, take, 1)
-        await (isComplete ? this.#copy.settled() : this.sync())
-      }
-    } catch (thrown) {
-      log.debug("watch of etcd ended", { why: asOvlError(thrown).message })
+    const { clock, leaseMs, log } = this.#context
+    const lifetimeMs = WATCH_LIFETIME_TTLS * leaseMs
+    while (isWanted()) {
+      const startedAt = clock.monotonic()
+      await this.#watchFor(lifetimeMs, isWanted).catch((why) =>
+        log.debug("watch of etcd ended", { why: messageOf(why) }),
+      )
+      // One that has failed early is tried again at the next call.
+      if (clock.monotonic() - startedAt < leaseMs) break
     }
     this.#isWatching = false
+  }
+
+  async #watchFor(lifetimeMs: number, isWanted: () => boolean): Promise<void> {
+    const { gateway, keys } = this.#context
+    for await (const changed of gateway.watch([keys.log[0], keys.meta[1]], lifetimeMs)) {
+      if (!isWanted()) break
+      let isComplete = changed.length > 0
+      const take = ({ key, value }: KeyValue) => {
+        const record = key < keys.log[1] ? decodeRecord(value) : null
+        if (record) this.accept(record)
+        isComplete &&= record ? record.record <= this.tip.record : key === keys.head
+      }
+      await forEachInSlices(changed, take, 1)
+      await (isComplete ? this.#copy.settled() : this.sync())
+    }
   }
 
   #append(bytes: Uint8Array, { record, chain }: RecordId): void {
@@ -113,14 +122,18 @@ export class LogReader {
     }
   }
 
-  async #follow(): Promise<Overview> {
+  /** `damage`: what this server has just tried to repair. Another one may have been faster. */
+  async #follow(damage?: OvlError): Promise<Overview> {
     const { gateway, keys } = this.#context
     // Records that arrive during the read may be newer than its answer.
     const known = this.tip
     const overview = await readOverview(gateway, keys)
     const { owner, head, snapshot } = overview
     if (owner) this.#checkOwner(owner)
-    if (!owner || !head || !mayContinue(head, known)) return this.#repair(overview).then(() => this.#follow())
+    if (!owner || !head || !mayContinue(head, known)) {
+      if (damage) throw damage
+      return this.#follow(await this.#repair(overview))
+    }
     try {
       await this.#catchUp(head.record, overview)
     } catch (thrown) {
@@ -165,8 +178,11 @@ export class LogReader {
     await this.#copy.settled()
   }
 
-  /** Writes the owner and the head again, if the log in etcd has this server's last record and no gap after it. */
-  async #repair({ owner, head, revisionOf }: Overview): Promise<void> {
+  /**
+   * Writes the owner and the head again, if the log in etcd has this server's last record and no gap after it. Returns
+   * what was damaged.
+   */
+  async #repair({ owner, head, revisionOf }: Overview): Promise<OvlError> {
     const { gateway, keys, clusterId } = this.#context
     const damage = damaged(owner ? keys.head : keys.owner)
     const known = this.tip
@@ -177,11 +193,9 @@ export class LogReader {
     const unchanged = [keys.owner, keys.head].map((key) => revisionIs(key, revisionOf(key)))
     const isLast = revisionIs([keys.record(tip.record + 1), keys.log[1]])
     const ownerValue = sealed({ format: FORMAT, clusterId, logId: this.#copy.position.logId })
-    if (
-      !(await gateway.transact([...unchanged, isLast], [put(keys.owner, ownerValue), put(keys.head, headValue(tip))]))
-    )
-      throw damage
-    this.#context.onRepaired(damage.message)
+    const puts = [put(keys.owner, ownerValue), put(keys.head, headValue(tip))]
+    if (await gateway.transact([...unchanged, isLast], puts)) this.#context.onRepaired(damage.message)
+    return damage
   }
 }
 

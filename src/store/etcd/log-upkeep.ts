@@ -11,7 +11,7 @@ import { exportStateChunkSteps, STATE_PIECE_MAX_BYTES, type StateChunk } from ".
 import type { ReadTables } from "../tables/tables.ts"
 import type { EtcdContext } from "./context.ts"
 import { damaged, isOutage } from "./errors.ts"
-import { leaseIs, put, remove } from "./gateway.ts"
+import { leaseIs, not, put, remove, revisionIs } from "./gateway.ts"
 import { encodeChunk, firstPosition, type Snapshot, sealed } from "./layout.ts"
 import type { LocalCopy } from "./local-copy.ts"
 import type { LogReader } from "./log-reader.ts"
@@ -23,7 +23,7 @@ const SNAPSHOT_AFTER_BYTES = 4_194_304
 const CHECK_STEP_BYTES = 131_072
 const DELETE_SLICE_RECORDS = 1_000
 
-type Write = (...operations: object[]) => Promise<void>
+type Write = (operations: object[], ...compare: object[]) => Promise<void>
 
 export class LogUpkeep {
   snapshotsWritten = 0
@@ -102,8 +102,8 @@ export class LogUpkeep {
   /** The records since the former snapshot stay, so that a server that lags a little needs none. */
   async #replace(former: Snapshot | null, lease: string): Promise<void> {
     const { gateway, keys, self, log } = this.context
-    const write: Write = async (...operations) => {
-      if (!(await gateway.transact([leaseIs(keys.server(self), lease)], operations))) throw leaderChanged()
+    const write: Write = async (operations, ...compare) => {
+      if (!(await gateway.transact([leaseIs(keys.server(self), lease), ...compare], operations))) throw leaderChanged()
     }
     const removeStatesExcept = (id: string) => {
       const [from, to] = keys.state(id)
@@ -112,10 +112,13 @@ export class LogUpkeep {
     // etcd may have gone back to an older state, which this server must report instead of writing over it. And an
     // attempt whose answer was lost may have replaced the snapshot.
     await this.reader.sync()
-    if (this.reader.overview?.snapshot?.id !== former?.id) throw leaderChanged()
-    await write(...removeStatesExcept(former?.id ?? ""))
+    const { snapshot: current, revisionOf } = this.reader.overview!
+    if (current?.id !== former?.id) throw leaderChanged()
+    // A request that was repeated may arrive once more at any time. With these compares it cannot damage a snapshot.
+    await write(removeStatesExcept(former?.id ?? ""), revisionIs(keys.snapshot, revisionOf(keys.snapshot)))
     const snapshot = await this.#writeState(write)
-    await write(put(keys.snapshot, sealed(snapshot)), ...removeStatesExcept(snapshot.id))
+    const isComplete = not(revisionIs(keys.chunk(snapshot.id, 0)))
+    await write([put(keys.snapshot, sealed(snapshot)), ...removeStatesExcept(snapshot.id)], isComplete)
     this.#check = null
     this.snapshotsWritten++
     log.debug("snapshot written to etcd", { index: snapshot.position.index, chunks: snapshot.chunks })
@@ -124,7 +127,7 @@ export class LogUpkeep {
     for (;;) {
       const last = (await gateway.range(old, { limit: DELETE_SLICE_RECORDS, keys_only: true })).found.at(-1)
       if (!last) return
-      await write(remove([old[0], `${last.key}\0`]))
+      await write([remove([old[0], `${last.key}\0`])])
     }
   }
 
@@ -136,7 +139,7 @@ export class LogUpkeep {
       for (let cursor: string | null = ""; cursor !== null; snapshot.chunks++) {
         const { bytes, next }: StateChunk = await exportChunk(tables, cursor)
         const key = this.context.keys.chunk(snapshot.id, snapshot.chunks)
-        await write(put(key, encodeChunk(key, bytes)))
+        await write([put(key, encodeChunk(key, bytes))])
         cursor = next
       }
       return snapshot

@@ -66,10 +66,10 @@ export class LogWriter {
         this.refusal = null
         return this.reader.accept(record)
       }
-      if (answer === false) return this.#verify(record, leaderChanged())
+      if (answer === false) return this.#verify(record, leaderChanged(), mayArrive)
       if (!isOutage(answer)) {
         this.refusal = answer
-        if (!mayArrive) return this.#verify(record, answer)
+        if (!mayArrive) return this.#verify(record, answer, mayArrive)
       }
       if (this.lease.id === null || clock.monotonic() > deadline) throw this.#giveUp(answer)
       await sleep(clock, RETRY_MS)
@@ -80,9 +80,12 @@ export class LogWriter {
    * Reads whether a refused record is in the log: from an earlier attempt, or because etcd executes the transaction that
    * exceeds its quota and then reports the error (`quotaApplierV3`).
    */
-  async #verify(record: LogRecord, refusal: OvlError): Promise<void> {
+  async #verify(record: LogRecord, refusal: OvlError, mayArrive: boolean): Promise<void> {
     await this.reader.sync().catch((thrown) => Promise.reject(this.#giveUp(thrown)))
-    if (this.reader.tip.chain !== record.chain) throw refusal
+    const { chain } = this.reader.tip
+    // An earlier attempt can succeed as long as its place is free, such as after a repair of the head.
+    if (mayArrive && chain === record.previous) throw this.#giveUp(refusal)
+    if (chain !== record.chain) throw refusal
   }
 
   #giveUp(cause: unknown): OvlError {

@@ -42,7 +42,7 @@ async function inspect(gateway: Gateway, keys: Keys): Promise<PrefixInfo> {
   const { etcdId, found } = await gateway.range(keys.all, { limit: 1, keys_only: true })
   if (found.length === 0) return { etcdId, clusterId: null }
   const { owner } = await readOverview(gateway, keys)
-  if (!owner) throw damaged(keys.owner)
+  if (!owner) throw damaged(keys.owner, `restore to another prefix, or after \`etcdctl del --prefix ${keys.all[0]}\``)
   return { etcdId, clusterId: owner.clusterId }
 }
 

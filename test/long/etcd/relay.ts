@@ -5,9 +5,11 @@ export type Fate = "pass" | "hang" | "refuse" | "lose answer"
 export class Relay {
   /** Decides about each request. */
   fate: (path: string, body: string) => Fate | Promise<Fate> = () => "pass"
+  /** Called when etcd has answered a request. */
+  onAnswer: (path: string, body: string) => void = () => {}
   readonly #server: Bun.Server<undefined>
 
-  constructor(target: string) {
+  constructor(readonly target: string) {
     const pass = async (request: Request): Promise<Response> => {
       const { pathname } = new URL(request.url)
       const body = await request.text()
@@ -15,6 +17,7 @@ export class Relay {
       if (fate === "hang") await new Promise((resolve) => request.signal.addEventListener("abort", resolve))
       if (fate === "hang" || fate === "refuse") return new Response("cut", { status: 502 })
       const answer = await fetch(target + pathname, { method: request.method, body: body || undefined, proxy: false })
+      this.onAnswer(pathname, body)
       return fate === "pass"
         ? new Response(answer.body, { status: answer.status })
         : new Response("lost", { status: 502 })
@@ -25,6 +28,12 @@ export class Relay {
 
   get url(): string {
     return `http://127.0.0.1:${this.#server.port}`
+  }
+
+  /** Sends a copy of an earlier transaction to etcd, like a member that was stalled with it. */
+  async deliverLate(body: string): Promise<void> {
+    const answer = await fetch(`${this.target}/v3/kv/txn`, { method: "POST", body, proxy: false })
+    if (!answer.ok) throw new Error(await answer.text())
   }
 
   [Symbol.dispose](): void {

@@ -172,6 +172,18 @@ describeUnless(NO_ETCD)("the store on an etcd that", () => {
     await write(a, "again")
   })
 
+  test("issues JSON web tokens is still used after a change of its roles", async () => {
+    // Any file is a key for HMAC.
+    const flags = [`--auth-token=jwt,sign-method=HS256,ttl=1h,priv-key=${import.meta.path}`]
+    await using etcd = await TestEtcd.start({ auth: true, flags })
+    await using servers = new EtcdServers(etcd)
+    const a = await servers.start("a")
+    await etcd.ctl("role add unrelated")
+    await a.store.barrier()
+    await write(a, "k")
+    expect(a.store.status().term).toBe(1)
+  })
+
   test("refuses a server says why", async () => {
     await using etcd = await TestEtcd.start({ tls: "mutual", auth: true })
     const { tls, login } = etcd.settings("").credentials!()

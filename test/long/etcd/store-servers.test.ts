@@ -17,7 +17,8 @@ const largeValue = (i: number) => `${i}`.padEnd(500_000, "x")
 describeUnless(NO_ETCD)("servers on etcd", () => {
   let etcd: TestEtcd
   beforeAll(async () => {
-    etcd = await TestEtcd.start()
+    // Less than etcd's defaults, which are 1.5 MiB and 128.
+    etcd = await TestEtcd.start({ flags: ["--max-request-bytes=1048576", "--max-txn-ops=8"] })
   })
   afterAll(() => etcd.close())
 
@@ -71,6 +72,42 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     expect(await b.store.reached((await write(a, "three")).revision, 10_000)).toBe(true)
   })
 
+  test("a watch that has reached its age is replaced without waiting for the next read", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    await servers.start("a")
+    let watches = 0
+    relay.fate = (path) => {
+      watches += Number(path === "/v3/watch")
+      return path === "/v3/watch" ? "hang" : watches > 0 ? "refuse" : "pass"
+    }
+    await servers.start("b", { ...through(servers, relay), leaseSeconds })
+    await until(() => watches > 1, "a second watch", 60_000)
+  })
+
+  test("a write that may still arrive is not reported as refused", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", through(servers, relay))
+    await write(a, "before")
+    const { promise: released, resolve: release } = Promise.withResolvers<"pass">()
+    let delayed = ""
+    relay.fate = async (path, body) => {
+      if (!isAppend(path, body)) return released
+      if (delayed) return "pass"
+      delayed = body
+      await etcd.ctl(`del ${servers.prefix}/@meta/head`)
+      return "refuse"
+    }
+    // The second attempt finds no head. When that is repaired, the first one fits again.
+    relay.onAnswer = (path, body) => isAppend(path, body) && release("pass")
+    expect(await codeOf(write(a, "late"))).toBe("outcome_unknown")
+    await relay.deliverLate(delayed)
+    await until(() => a.store.status().term === 2 && a.store.status().leader, "it leads in a new term")
+    await write(a, "after")
+    await expectSameState(a, await servers.start("b"))
+  })
+
   test("a write whose answer is lost is done once", async () => {
     await using servers = new EtcdServers(etcd)
     using relay = new Relay(etcd.endpoints[0]!)
@@ -111,11 +148,11 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     const { promise: released, resolve: release } = Promise.withResolvers<"pass">()
     relay.fate = async (path, body) => {
       if (!isAppend(path, body)) return released
+      relay.fate = () => released
       await etcd.ctl(`del ${servers.prefix}/@meta/servers/a`)
-      setTimeout(release, 500, "pass")
-      relay.fate = () => released.then(() => "pass" as const)
       return "pass"
     }
+    relay.onAnswer = (path, body) => isAppend(path, body) && release("pass")
     expect(await codeOf(write(a, "late"))).toBe("leader_changed")
     await until(() => a.store.status().term === 2, "it is elected again")
     expect(a.store.get("late")).toBeUndefined()
@@ -232,6 +269,40 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     expect(new Set(states).size).toBe(1)
   })
 
+  test("a deletion of old chunks that arrives late spares the next snapshot", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", through(servers, relay))
+    const deletions: string[] = []
+    relay.fate = async (_, body): Promise<"pass"> => {
+      // The second transaction that deletes is the one that switches to the new snapshot.
+      if (body.includes("request_delete_range") && deletions.push(body) === 2) await relay.deliverLate(deletions[0]!)
+      return "pass"
+    }
+    await fill(a, 1)
+    await relay.deliverLate(deletions[0]!)
+    const snapshot = await etcd.ctl(`get --print-value-only ${servers.prefix}/@meta/snapshot`)
+    expect(snapshot).toContain(`"chunks":${(await keysIn(`${servers.prefix}/@state/`)).length},`)
+  })
+
+  test("a leader stays if another server is faster to repair the head", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", through(servers, relay))
+    await write(a, "k")
+    await (await servers.start("b")).store.close()
+    relay.fate = async (path): Promise<"pass"> => {
+      if (path !== "/v3/kv/txn") return "pass"
+      relay.fate = () => "pass"
+      await (await servers.open("b")).ready()
+      return "pass"
+    }
+    await etcd.ctl(`del ${servers.prefix}/@meta/head`)
+    await a.store.barrier()
+    await write(a, "after")
+    expect(a.store.status().term).toBe(1)
+  })
+
   for (const verb of ["del", "put"])
     test(`each kind of key is repaired after \`etcdctl ${verb}\``, async () => {
       await using servers = new EtcdServers(etcd)
@@ -293,6 +364,17 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     expect(await codeOf((await outer.open("a")).ready())).toBe("etcd_prefix_used")
     await expectSameState(b, await inner.start("c"))
     expect([b.store.revision, codesOf(b).includes("etcd_repaired")]).toEqual([1, false])
+  })
+
+  test("a restore does not delete keys whose cluster is unknown, and its hint works", async () => {
+    await using servers = new EtcdServers(etcd)
+    await (await servers.start("a")).store.close()
+    await etcd.ctl(`del ${servers.prefix}/@meta/cluster`)
+    const restore = () => claimPrefix(servers.etcd, servers.clusterId, "replace")
+    const { code, hint } = await restore().catch((error) => error)
+    expect(code).toBe("etcd_damaged")
+    await etcd.ctl(/`etcdctl (.*?)`/.exec(hint)![1]!)
+    await restore()
   })
 
   test("a slow etcd is reported, and an address that hangs is left", async () => {
