@@ -1,6 +1,7 @@
 /** Stands between a server and one member of etcd, to delay, cut or lose its requests. */
 
-export type Fate = "pass" | "hang" | "refuse" | "lose answer"
+/** `exceed quota`: as etcd does, the request is executed and then answered with an error. */
+export type Fate = "pass" | "hang" | "refuse" | "lose answer" | "exceed quota"
 
 export class Relay {
   /** Decides about each request. */
@@ -18,6 +19,8 @@ export class Relay {
       if (fate === "hang" || fate === "refuse") return new Response("cut", { status: 502 })
       const answer = await fetch(target + pathname, { method: request.method, body: body || undefined, proxy: false })
       this.onAnswer(pathname, body)
+      if (fate === "exceed quota")
+        return Response.json({ code: 8, message: "etcdserver: mvcc: database space exceeded" }, { status: 429 })
       return fate === "pass"
         ? new Response(answer.body, { status: answer.status })
         : new Response("lost", { status: 502 })

@@ -123,6 +123,15 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     expect(a.store.status().term).toBe(1)
   })
 
+  test("the write that exceeds the quota is reported as done", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a", through(servers, relay))
+    await write(a, "before")
+    relay.fate = (path, body) => (isAppend(path, body) ? "exceed quota" : "pass")
+    expect(await write(a, "last")).toMatchObject({ succeeded: true, revision: 2 })
+  })
+
   test("the delayed write of a former leader is refused", async () => {
     await using servers = new EtcdServers(etcd)
     using relay = new Relay(etcd.endpoints[0]!)
