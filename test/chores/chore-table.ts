@@ -19,7 +19,9 @@ import { REGISTRY_CHORES } from "./steps/registry.ts"
 import { RULE_CHORES } from "./steps/rules.ts"
 import { SERVICE_CHORES } from "./steps/services.ts"
 import { TAKEOVER_CHORES } from "./steps/takeovers.ts"
+import { TENANT_CHORES } from "./steps/tenants.ts"
 import { WORKLOAD_CHORES } from "./steps/workloads.ts"
+import { fitsTenants } from "./tenancy.ts"
 
 export const CHORES: readonly Chore[] = [
   ...NETWORK_CHORES,
@@ -35,6 +37,7 @@ export const CHORES: readonly Chore[] = [
   ...MOVE_CHORES,
   ...TAKEOVER_CHORES,
   ...MEMBERSHIP_CHORES,
+  ...TENANT_CHORES,
   ...BACKUP_CHORES,
   ...FAULT_CHORES,
   ...LISTING_CHORES,
@@ -63,7 +66,8 @@ export function situationOf(model: Model, step: Step): Situation {
 }
 
 export function isPossible(model: Model, step: Step): boolean {
-  return choreOf(step).possible(situationOf(model, step))
+  const [chore, situation] = [choreOf(step), situationOf(model, step)]
+  return fitsTenants(model, situation.host, step, chore.command) && chore.possible(situation)
 }
 
 export function statusOf(model: Model, step: Step): number {

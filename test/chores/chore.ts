@@ -5,7 +5,16 @@ import type { Host, Model } from "./model.ts"
 import type { Site } from "./site.ts"
 import type { Step } from "./step.ts"
 
-export const EXIT = { done: 0, failed: 1, invalid: 2, notFound: 3, conflict: 4, unavailable: 6, degraded: 7 } as const
+export const EXIT = {
+  done: 0,
+  failed: 1,
+  invalid: 2,
+  notFound: 3,
+  conflict: 4,
+  forbidden: 5,
+  unavailable: 6,
+  degraded: 7,
+} as const
 
 /** A step, and the model before it. */
 export interface Situation {

@@ -13,6 +13,8 @@ export interface Host {
   state: "running" | "stopped" | "down" | "off"
   /** Null unless the cluster lists it. */
   role: "server" | "client" | null
+  /** Null unless it is a limited member. */
+  tenants: string[] | null
   hasData: boolean
   /** Runs `OLD_RELEASE`. */
   isOld: boolean
@@ -144,12 +146,16 @@ export interface Fault {
   hasMetOld: boolean
 }
 
-type Saved = "networks" | "services" | "rules" | "closed" | "hostMembers" | "keys" | "registrations"
+type Saved = "networks" | "services" | "rules" | "closed" | "hostMembers" | "keys" | "registrations" | "tokens"
 
 export interface Model {
   /** The number of steps so far. */
   now: number
   hosts: Host[]
+  /** Without `default`. */
+  tenants: string[]
+  /** For the API, each with the step that created it. */
+  tokens: { name: string; tenant: string; createdAt: number }[]
   networks: Network[]
   workloads: Workload[]
   services: Service[]
@@ -163,6 +169,7 @@ export interface Model {
   /** Instances in Consul's registry, with the status of their check. */
   registrations: { host: string; name: string; status: string }[]
   fault: Fault | null
+  /** The last step that changed the members, their access, or the tenants. */
   membersChangedAt: number
   backup: ({ savedAt: number } & Pick<Model, Saved>) | null
   snapshot: Record<string, string> | null
@@ -182,6 +189,7 @@ export function emptyModel(): Model {
       name,
       state: "down",
       role: null,
+      tenants: null,
       hasData: false,
       isOld: false,
       stoppedAt: 0,
@@ -189,6 +197,8 @@ export function emptyModel(): Model {
       hasDocker: false,
       formerLinks: {},
     })),
+    tenants: [],
+    tokens: [],
     networks: [],
     workloads: [],
     services: [],
@@ -229,9 +239,9 @@ export const sysctlsOf = (workload: Workload) => ({ ...workload.sysctls, ...work
 export const hasOldMember = (model: Model) => members(model).some((host) => host.isOld)
 export const isUnknownToOld = (network: Network) => network.router !== null || !network.hasGateway
 /** The cluster has a record that `OLD_RELEASE` does not know. */
-export const keepsOldOut = ({ networks, services, rules, closed, hostMembers, registrations }: Model) =>
+export const keepsOldOut = ({ networks, services, rules, closed, hostMembers, registrations, tenants }: Model) =>
   networks.some(isUnknownToOld) ||
-  [services, rules, closed, hostMembers, registrations].some(({ length }) => length > 0)
+  [services, rules, closed, hostMembers, registrations, tenants].some(({ length }) => length > 0)
 export const linkTo = (workload: Workload, network: string | undefined) =>
   workload.links.find((link) => link.network.name === network)
 export const isOn = (workload: Workload, network: string) => linkTo(workload, network)?.hasEndpoint === true

@@ -18,7 +18,8 @@ export const PATH_WARNINGS = Object.values(WARNINGS).flat()
 
 function isBetween({ fault }: Model, one: Host, other: Host): boolean {
   const leads = (from: Host, to: Host) => fault?.host === from.name && (fault.other ?? to.name) === to.name
-  return one !== other && (leads(one, other) || leads(other, one))
+  const isInTunnel = fault?.kind === "vxlan" && (one.tenants ?? other.tenants) !== null
+  return one !== other && !isInTunnel && (leads(one, other) || leads(other, one))
 }
 
 /** Secure networks do not use the port of plain VXLAN. */

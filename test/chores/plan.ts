@@ -4,6 +4,7 @@ import { type Chore, EXIT } from "./chore.ts"
 import { advance, CHORES, isPossible, simulate, statusOf } from "./chore-table.ts"
 import { HOSTS, hasQuorum, type Model, OLD_RELEASE } from "./model.ts"
 import { Step } from "./step.ts"
+import { TENANTS } from "./tenancy.ts"
 
 const DRAWS_PER_HOST = 3
 const FAVOUR_FACTOR = 5
@@ -23,13 +24,17 @@ export function planSteps(seed: number, count: number, chores: readonly Chore[] 
   return steps.slice(0, count)
 }
 
-/** Three nodes, of which one or all are servers. The fourth host joins later. */
+/** Three nodes, of which one or all are servers. Without the old release, also two tenants and a limited node. */
 function opening(random: SeededRandom, chores: readonly Chore[]): Step[] {
   const install = `install-${OLD_RELEASE}`
   const old = random.sample(HOSTS.slice(0, 3), random.pick([0, 0, 1, 2]))
   const join = random.happens(0.4) ? "ovl join --server" : "ovl join"
   const installs = chores.some(({ command }) => command === install) ? old.map((host) => `${host}: ${install}`) : []
-  return [...installs, "h1: ovl serve", `h2: ${join}`, `h3: ${join}`].map((line) => new Step(line))
+  const hasTenants = installs.length === 0 && chores.some(({ command }) => command === "join-limited")
+  const tenants = [...TENANTS.map((name) => `h1: ovl tenant create ${name}`), `h4: join-limited --tenant=${TENANTS[0]}`]
+  return [...installs, "h1: ovl serve", `h2: ${join}`, `h3: ${join}`, ...(hasTenants ? tenants : [])].map(
+    (line) => new Step(line),
+  )
 }
 
 function nextStep(random: SeededRandom, model: Model, chores: readonly Chore[]): Step | null {

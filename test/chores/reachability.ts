@@ -18,6 +18,7 @@ import {
 import { mayBeCut } from "./paths.ts"
 import { contains, FORWARDING, isRouter, routesOf } from "./routing.ts"
 import { isAllowed } from "./rules.ts"
+import { bareName } from "./tenancy.ts"
 
 export const addressesOf = (link: Link) => [link.ip, link.ip6].filter((address) => address !== null)
 
@@ -87,6 +88,11 @@ export function isSecret(from: Workload, address: string): boolean {
   return links.length > 0 && links.every((link) => link.network.secure)
 }
 
+/** Whether a packet goes straight from one workload to the other, and one of them is on a limited node. */
+export function isOfLimitedNode(model: Model, from: Workload, to: Workload, address: string): boolean {
+  return directLink(from, address) !== undefined && [from, to].some((each) => hostOf(model, each).tenants !== null)
+}
+
 /** The order in which a container of Docker searches its networks: docs/integrations/container-names.md. */
 function searchOrder(one: Network, other: Network): number {
   const rank = ({ internal, subnet6 }: Network) => (internal ? 2 : 0) + (subnet6 === null ? 1 : 0)
@@ -95,10 +101,10 @@ function searchOrder(one: Network, other: Network): number {
 
 /** The addresses that `from` must get for a name or an alias, and further ones that it may get. */
 export function answersTo(model: Model, from: Workload, name: string): { must: string[]; may: string[] } {
-  const holders = model.workloads.filter((each) => each.name === name || each.alias === name)
+  const holders = model.workloads.filter((each) => bareName(each.name) === name || each.alias === name)
   // Workloads of failed nodes are left out where others have the alias.
   const isCertain = (each: Workload) =>
-    (each.name === name || isRunning(hostOf(model, each))) && !(each.isUnreported && each.host !== from.host)
+    (bareName(each.name) === name || isRunning(hostOf(model, each))) && !(each.isUnreported && each.host !== from.host)
   const addressesOn = (networks: Network[], workloads: Workload[]) =>
     workloads
       .flatMap(endpointsOf)

@@ -1,6 +1,7 @@
 /** The real hosts of a walk, and what can be done to them. */
 import { existsSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
+import type { TokenCreated } from "../../src/model/node.ts"
 import { OUTSIDE, OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../support/cluster.ts"
 import { DockerHost } from "../support/docker-host.ts"
 import { TestEtcd } from "../support/etcd.ts"
@@ -11,6 +12,7 @@ import { HostGroup, mayUseControlGroups } from "./control-groups.ts"
 import { STORE } from "./model.ts"
 import { installService, journalOf, runningServices } from "./service.ts"
 import type { Step } from "./step.ts"
+import { argumentsOf } from "./tenancy.ts"
 
 export interface Programs {
   /** The program under test. */
@@ -34,6 +36,8 @@ const OWN_ADDRESSES = /(192\.168\.1\.|02:00:00:00:00:|fe80::ff:fe00:)[\da-f]{2,}
 
 export class Site {
   readonly hasLimits = mayUseControlGroups()
+  /** By the step that created each, also after its removal. */
+  readonly tokens = new Map<number, TokenCreated>()
   /** The output of daemons that have ended. */
   readonly #logs = new Map<string, string>()
   readonly #groups = new Map<string, HostGroup>()
@@ -117,7 +121,9 @@ export class Site {
   run({ host, words }: Step, further: string[] = []): CommandResult {
     const node = this.node(host)
     const result =
-      words[0] === "ovl" ? node.try([...words.slice(1), ...further]) : node.machine.try([...words, ...further])
+      words[0] === "ovl"
+        ? node.try([...argumentsOf(words.slice(1)), ...further])
+        : node.machine.try([...words, ...further])
     if (words.join(" ").startsWith("ovl network rm")) this.#removedAt = Date.now()
     return result
   }

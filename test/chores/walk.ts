@@ -12,6 +12,7 @@ import { packets } from "./checks/packets.ts"
 import { processes, terminations } from "./checks/processes.ts"
 import { rules } from "./checks/rules.ts"
 import { services } from "./checks/services.ts"
+import { tenants } from "./checks/tenants.ts"
 import { wires } from "./checks/wires.ts"
 import { EXIT } from "./chore.ts"
 import { advance, choreOf, isPossible, situationOf, statusOf } from "./chore-table.ts"
@@ -24,6 +25,7 @@ import type { Step } from "./step.ts"
 const CHECKS: Check[] = [
   terminations,
   listings,
+  tenants,
   docker,
   processes,
   leader,

@@ -36,7 +36,7 @@ function networkProblems(model: Model, host: Host, listed: DockerNetwork[]): Pro
   return differences(
     "Docker's networks",
     host.name,
-    networks.map((each) => line(each.name, [each.subnet, each.subnet6], each.internal)),
+    networks.map((each) => line(each.name.replace("@", "."), [each.subnet, each.subnet6], each.internal)),
     listed.map((each) => line(each.Name, each.IPAM.Config?.map(({ Subnet }) => Subnet) ?? [], each.Internal)),
   )
 }

@@ -12,7 +12,7 @@ function listings(site: Site, model: Model): Problem[] {
   const expected = model.hostMembers.map(({ host, network, ip, exposed }) => `${host} ${network} ${ip}/24 ${exposed}`)
   const line = ({ name, network, ip, host }: EndpointView) =>
     host ? `${name} ${network} ${ip} ${host.expose.map(formatExposedPort)}` : []
-  const hosts = model.hosts.filter((host) => isRunning(host) && hasQuorum(model))
+  const hosts = model.hosts.filter((host) => isRunning(host) && host.tenants === null && hasQuorum(model))
   return hosts.flatMap(({ name }) =>
     differences("host members", name, expected, site.node(name).get<EndpointView[]>("endpoints").flatMap(line)),
   )

@@ -24,6 +24,7 @@ import { contains } from "../routing.ts"
 import { KEY_PREFIX } from "../steps/keys.ts"
 import { REGISTERED_NAMES } from "../steps/registry.ts"
 import { type Check, differences, type Problem } from "./check.ts"
+import { listOfAll, nameIn, serves } from "../tenancy.ts"
 
 /** What the model expects and what the node lists, as lines of the same form. */
 type Listing = (node: TestNode, model: Model, host: Host) => [expected: string[], found: string[]]
@@ -35,40 +36,50 @@ type Traits = Pick<Network, "secure" | "internal" | "hasGateway" | "allowsSpoof"
 const traits = ({ secure, internal, hasGateway, allowsSpoof, router }: Traits) =>
   line(secure && "secure", internal && "internal", !hasGateway && "no-gateway", allowsSpoof && "allow-spoof", router)
 
-const networks: Listing = (node, model) => [
-  model.networks.map((each) => line(each.name, each.subnet, each.subnet6, traits(each))),
-  node.get<NetworkView[]>("networks").map((each) => {
+const networks: Listing = (node, model, host) => [
+  model.networks
+    .filter(({ name }) => serves(host, name))
+    .map((each) => line(each.name, each.subnet, each.subnet6, traits(each))),
+  node.get<NetworkView[]>(listOfAll(model, "networks")).map((each) => {
     const hasGateway = each.subnets.some(({ gateway }) => gateway !== null)
     const found = { ...each, hasGateway, allowsSpoof: each.allowSpoof, router: each.routers?.join() ?? null }
-    return line(each.name, ...each.subnets.map(({ subnet }) => subnet), traits(found))
+    return line(nameIn(each.tenant, each.name), ...each.subnets.map(({ subnet }) => subnet), traits(found))
   }),
 ]
 
 /** A node without a daemon is `alive` until its lease ends; the walk does not wait for that. */
-const nodes: Listing = (node, model) => {
+const nodes: Listing = (node, model, host) => {
+  const limits = (tenants?: string[] | null) =>
+    tenants && `limited to [${tenants.filter((each) => host.tenants?.includes(each) ?? true).sort()}]`
   const runs = (name: string) => named(model.hosts, name)?.state === "running"
   const listed = node.nodes().filter(({ state }) => state !== "left")
   return [
-    members(model).map(({ name, role }) => line(name, role, role === "server" && "voter", runs(name) && "alive")),
-    listed.map(({ name, role, voter, state }) => line(name, role, voter && "voter", runs(name) && state)),
+    members(model).map(({ name, role, tenants }) =>
+      line(name, role, role === "server" && "voter", runs(name) && "alive", limits(tenants)),
+    ),
+    listed.map(({ name, role, voter, state, tenants }) =>
+      line(name, role, voter && "voter", runs(name) && state, limits(tenants)),
+    ),
   ]
 }
 
 const withoutLength = (address: string | null) => address?.split("/")[0] ?? null
 
 /** Also records in the model the addresses and interface names that ovl has chosen. */
-const endpoints: Listing = (node, model) => {
-  const ofWorkloads = node.get<EndpointView[]>("endpoints").filter(({ host }) => !host)
+const endpoints: Listing = (node, model, host) => {
+  const ofWorkloads = node.get<EndpointView[]>(listOfAll(model, "endpoints")).filter(({ host }) => !host)
   const listed = ofWorkloads.map((each) => ({
     ...each,
-    workload: each.name.split(".")[0],
+    workload: nameIn(each.tenant, each.name.split(".")[0]!),
+    network: nameIn(each.tenant, each.network),
     // Docker numbers the interfaces at each start.
     ifname: each.owner?.program === "docker" ? null : each.ifname,
     ip: withoutLength(each.ip),
     ip6: withoutLength(each.ip6),
   }))
   const runs = (name: string) => named(model.hosts, name)?.state === "running"
-  const expected = model.workloads.flatMap((workload) =>
+  const known = model.workloads.filter(({ name }) => serves(host, name))
+  const expected = known.flatMap((workload) =>
     endpointsOf(workload).map((link) => {
       const { name, subnet, subnet6 } = link.network
       const onNetwork = listed.filter((each) => each.network === name)
@@ -119,11 +130,14 @@ const reservations: Listing = (node, model) => {
 
 const workloads: Listing = (node, model, host) => {
   const commands = workloadsOn(model, host).filter((each) => each.kind === "command")
-  const mayRun = ({ name, status }: WorkloadView) => status === "running" && named(commands, name)?.mayRun
+  const nameOf = ({ tenant, name }: WorkloadView) => nameIn(tenant, name)
+  const mayRun = (each: WorkloadView) => each.status === "running" && named(commands, nameOf(each))?.mayRun
   const stateOf = (each: WorkloadView) => (each.restarting || mayRun(each) ? "waiting" : each.status)
   return [
     commands.map((each) => line(each.name, each.state, each.policy)),
-    node.get<WorkloadView[]>("workloads").map((each) => line(each.name, stateOf(each), each.restart)),
+    node
+      .get<WorkloadView[]>(listOfAll(model, "workloads"))
+      .map((each) => line(nameOf(each), stateOf(each), each.restart)),
   ]
 }
 
@@ -147,11 +161,12 @@ const registrations: Listing = (node, model) => [
 ]
 
 export const listings: Check = (site, model) => {
-  const wanted: Record<string, Listing> = hasQuorum(model)
-    ? { networks, nodes, endpoints, reservations, workloads, keys, registrations }
-    : { workloads }
+  const wantedOf = ({ tenants }: Host): Record<string, Listing> => {
+    if (!hasQuorum(model)) return { workloads }
+    return { networks, nodes, endpoints, workloads, ...(tenants === null && { reservations, keys, registrations }) }
+  }
   return model.hosts.filter(isRunning).flatMap((host) =>
-    Object.entries(wanted).flatMap(([name, listing]): Problem[] => {
+    Object.entries(wantedOf(host)).flatMap(([name, listing]): Problem[] => {
       const found = differences(`list of ${name}`, host.name, ...listing(site.node(host.name), model, host))
       return found.map((problem) => ({ ...problem, isFinal: model.last.doneOn === host.name }))
     }),

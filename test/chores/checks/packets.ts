@@ -12,16 +12,16 @@ import {
   isRunning,
   liveWorkloads,
   type Model,
-  named,
   type Workload,
 } from "../model.ts"
 import { type Outcome, type Probe, PUBLIC, sendProbes, Tap } from "../probes.ts"
-import { addressesOf, isSecret, receiverOf } from "../reachability.ts"
+import { addressesOf, isOfLimitedNode, isSecret, receiverOf } from "../reachability.ts"
 import { hasEgress, hasEgressInterface } from "../routing.ts"
 import { SERVICE_PORT } from "../service.ts"
 import type { Site } from "../site.ts"
 import { HOST_PORTS } from "../steps/workloads.ts"
 import { type Check, namespaceOf, type Problem } from "./check.ts"
+import { bareName, listOfAll, nameIn } from "../tenancy.ts"
 
 interface Expectation extends Omit<Probe, "isAwaited"> {
   kind: string
@@ -48,7 +48,8 @@ function overlay(model: Model, from: Workload): Expectation[] {
     .map((address) => {
       const to = receiverOf(model, from, address)
       const kind = to === null ? "isolation" : "overlay"
-      return { ...udp(from, address), kind, receiver: to && placeOf(to), isSecret: isSecret(from, address), isLarge }
+      const isHidden = isSecret(from, address) || (!!to && isOfLimitedNode(model, from, to, address))
+      return { ...udp(from, address), kind, receiver: to && placeOf(to), isSecret: isHidden, isLarge }
     })
 }
 
@@ -73,8 +74,9 @@ function portReceiver(site: Site, model: Model, owner: Workload | undefined): st
   if (!owner.mayLackPort) return placeOf(owner)
   if (!isRunning(hostOf(model, owner))) return undefined
   const node = site.node(owner.host)
-  const isListed = named(node.get<WorkloadView[]>("workloads"), owner.name)?.ports.length !== 0
-  const warns = node.status().problems.some(({ message }) => message.includes(owner.name))
+  const listed = node.get<WorkloadView[]>(listOfAll(model, "workloads"))
+  const isListed = listed.find(({ tenant, name }) => nameIn(tenant, name) === owner.name)?.ports.length !== 0
+  const warns = node.status().problems.some(({ message }) => message.includes(bareName(owner.name)))
   return isListed && !warns ? placeOf(owner) : undefined
 }
 

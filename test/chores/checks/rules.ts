@@ -7,7 +7,7 @@ import { type Check, differences } from "./check.ts"
 
 export const rules: Check = (site, model) =>
   model.hosts
-    .filter((host) => isRunning(host) && !host.isOld && hasQuorum(model))
+    .filter((host) => isRunning(host) && !host.isOld && host.tenants === null && hasQuorum(model))
     .flatMap(({ name }) => {
       const node = site.node(name)
       const listed = node.get<RuleView[]>("rules").map((each) => ruleLine({ ...each, port: each.ports[0] ?? null }))

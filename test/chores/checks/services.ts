@@ -18,6 +18,7 @@ import type { Site } from "../site.ts"
 import { isAllowed, VIP_PORT } from "../rules.ts"
 import { selectedBy } from "../steps/services.ts"
 import { type Check, differences, namespaceOf, type Problem } from "./check.ts"
+import { listOfAll, nameIn, serves } from "../tenancy.ts"
 
 const OUTSIDE = "outside"
 export const placeOf = ({ name, host }: Workload) => `${name}@${host}`
@@ -58,15 +59,23 @@ function expectationsOf(site: Site, model: Model, service: Service): Expectation
   )
   const haveEgress = targets.every((each) => hasEgress(each) && hasEgressInterface(each) && !hasOpenEgress(each))
   if (service.hostPort === null || !haveEgress) return inside
-  return [...inside, ...members(model).flatMap(({ name }) => both(OUTSIDE, site.node(name).address, service.hostPort!))]
+  const published = members(model).flatMap((host) =>
+    both(OUTSIDE, site.node(host.name).address, service.hostPort!).map((each) =>
+      serves(host, service.name) ? each : { ...each, receivers: [] },
+    ),
+  )
+  return [...inside, ...published]
 }
 
 function listings(site: Site, model: Model): Problem[] {
-  const line = ({ name, network, select, vip }: Service | ServiceView) => `${name} ${network} ${select} ${vip}`
+  const line = ({ name, network, select, vip, tenant }: (Service | ServiceView) & { tenant?: string }) =>
+    `${nameIn(tenant, name)} ${nameIn(tenant, network)} ${select} ${vip}`
   const hosts = model.hosts.filter((host) => isRunning(host) && !host.isOld && hasQuorum(model))
-  return hosts.flatMap(({ name }) =>
-    differences("services", name, model.services.map(line), site.node(name).get<ServiceView[]>("services").map(line)),
-  )
+  return hosts.flatMap((host) => {
+    const expected = model.services.filter(({ name }) => serves(host, name))
+    const listed = site.node(host.name).get<ServiceView[]>(listOfAll(model, "services"))
+    return differences("services", host.name, expected.map(line), listed.map(line))
+  })
 }
 
 export const services: Check = async (site, model) => {

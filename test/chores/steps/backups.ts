@@ -23,8 +23,8 @@ const saveBackup: Chore = {
   weight: 2,
   possible: ({ model, host }) => isReady(model, host),
   apply({ model }) {
-    const { services, rules, closed, hostMembers, keys, registrations } = structuredClone(model)
-    const saved = { services, rules, closed, hostMembers, keys, registrations }
+    const { services, rules, closed, hostMembers, keys, registrations, tokens } = structuredClone(model)
+    const saved = { services, rules, closed, hostMembers, keys, registrations, tokens }
     model.backup = { savedAt: model.now, networks: [...model.networks], ...saved }
   },
   // With a key, since a passphrase takes a second of processor time.
@@ -55,7 +55,9 @@ const restoreBackup: Chore = {
     const links = model.workloads
       .filter((each) => isContainer(each) && each.host !== host.name)
       .flatMap((each) => each.links)
+    const limited = model.hosts.filter(({ tenants }) => tenants !== null)
     return (
+      limited.flatMap((each) => networksUsedBy(model, each)).every(({ name }) => named(backup.networks, name)) &&
       links.every((link) => link.wasRemoved || kept.some((network) => isLinkTo(link, network))) &&
       !backup.networks.some((network) => lacksRequestedAddress(model, network)) &&
       host.role === "server" &&
@@ -65,7 +67,7 @@ const restoreBackup: Chore = {
     )
   },
   apply({ model, host }) {
-    const { networks, services, rules, closed, hostMembers, keys, registrations } = model.backup!
+    const { networks, services, rules, closed, hostMembers, keys, registrations, tokens } = model.backup!
     model.services = structuredClone(services)
     model.networks = [...networks, ...usedByOthers(model, host).filter(({ name }) => !named(networks, name))]
     // A network that only the clients have returns as they had it, without its rules.
@@ -73,6 +75,7 @@ const restoreBackup: Chore = {
     model.closed = [...closed, ...model.closed.filter(isReported)]
     model.rules = [...rules]
     model.keys = { ...keys }
+    model.tokens = [...tokens]
     forget(model, workloadsOn(model, host))
     const isOwn = (each: { host: string }) => each.host === host.name
     model.hostMembers = [...model.hostMembers.filter((each) => !isOwn(each)), ...hostMembers.filter(isOwn)]

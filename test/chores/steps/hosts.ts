@@ -16,6 +16,9 @@ import {
   servers,
 } from "../model.ts"
 
+/** Later steps hurry the upgrade, after which the walk has tenants. */
+const STEPS_WITH_OLD = 40
+
 const isReadyHost = ({ model, host }: Situation) => isReady(model, host)
 /** At a boot, the old release may give its egress bridge the subnet of `docker_gwbridge`. */
 const canLosePower = ({ model, host }: Situation) =>
@@ -145,6 +148,7 @@ const installNew: Chore = {
 const upgrade: Chore = {
   command: "upgrade",
   weight: 1.5,
+  isFavoured: ({ now }) => now > STEPS_WITH_OLD,
   possible: ({ model, host }) => host.isOld && isReady(model, host) && servers(model).every(isRunning),
   apply(situation) {
     restart.apply!(situation)

@@ -2,6 +2,7 @@
 import type { Chore, Situation } from "../chore.ts"
 import { endpointsOf, hasOpenEgress, isReady, linkTo, named, type Workload, workloadsOn } from "../model.ts"
 import { allowsSpoofing, FORWARDING, routesOf } from "../routing.ts"
+import { argumentsOf } from "../tenancy.ts"
 
 export const TTL = "net.ipv4.ip_default_ttl"
 
@@ -45,7 +46,7 @@ const changeInterface: Chore = {
   async perform(site, situation) {
     const { workload, ip } = changeOf(situation)!
     const script = ip.map((words) => `ip ${words}`).join(" && ")
-    return site.node(workload.host).try(["exec", workload.name, "sh", "-c", script])
+    return site.node(workload.host).try([...argumentsOf(["exec", workload.name]), "sh", "-c", script])
   },
 }
 

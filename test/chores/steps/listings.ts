@@ -2,13 +2,14 @@
 import { type Chore, EXIT, type Situation } from "../chore.ts"
 import { isReady, isRunning, members, workloadsOn } from "../model.ts"
 import { healthOf } from "../paths.ts"
+import { DEFAULT, tenantOf } from "../tenancy.ts"
 
 function listing(command: string, items: (situation: Situation) => { name: string }[]): Chore {
   return {
     command: `ovl ${command} --json`,
     weight: 0.7,
     possible: ({ model, host }) => isReady(model, host),
-    lists: (situation) => items(situation).map((each) => each.name),
+    lists: (situation) => items(situation).flatMap(({ name }) => (tenantOf(name) === DEFAULT ? name : [])),
   }
 }
 

@@ -16,6 +16,7 @@ import {
   servers,
 } from "../model.ts"
 import { replacesVxlan } from "../paths.ts"
+import { drawTenants, namesTenants } from "./tenants.ts"
 
 const SERVERS_MAX = 3
 
@@ -56,15 +57,32 @@ const join: Chore = {
   isAsynchronous: true,
   async perform(site, { model, host, step }) {
     const server = site.node(servers(model).find(isRunning)!.name)
-    const token = server.ovl(`token create --role ${step.has("server") ? "server" : "client"}`)
+    const role = step.has("server") ? ["--server"] : []
+    const limits = step.value("tenant") === null ? [] : ["--limited", ...step.words.slice(1)]
+    const token = server.ovl(["token", "create", "--role", role.length > 0 ? "server" : "client", ...limits])
     const node = site.node(host.name)
-    const words = [...step.words.slice(1), server.address, "--token", token, "--advertise", node.address]
+    const words = ["join", ...role, server.address, "--token", token, "--advertise", node.address]
     try {
       await node.launch(words)
     } catch (error) {
       if (node.daemon?.running) throw error
     }
     return node.daemon?.running ? undefined : node.daemon?.ended
+  },
+}
+
+/** `ovl join` with a token of `ovl token create --limited`. */
+const joinLimited: Chore = {
+  ...join,
+  command: "join-limited",
+  weight: 3,
+  isFavoured: (model) => !members(model).some(({ tenants }) => tenants !== null),
+  draw: drawTenants,
+  optional: [],
+  possible: (situation) => !situation.host.isOld && namesTenants(situation) && join.possible(situation),
+  apply({ model, host, step }) {
+    admit(model, host, "client")
+    host.tenants = step.values("tenant")
   },
 }
 
@@ -114,7 +132,7 @@ const rotateKeys: Chore = {
     isReady(model, host) &&
     allRun(model) &&
     !hasOldMember(model) &&
-    (replacesVxlan(model) || model.networks.some(({ secure }) => secure)),
+    (replacesVxlan(model) || model.networks.some(({ secure }) => secure) || model.hosts.some(({ tenants }) => tenants)),
 }
 
-export const MEMBERSHIP_CHORES = [serve, join, leave, removeNode, wipe, rotateKeys]
+export const MEMBERSHIP_CHORES = [serve, join, joinLimited, leave, removeNode, wipe, rotateKeys]

@@ -22,6 +22,7 @@ import {
   workloadsOn,
 } from "../model.ts"
 import { FORWARDING } from "../routing.ts"
+import { bareName, DEFAULT, nameIn } from "../tenancy.ts"
 
 /** Red and green have the same addresses. */
 const SUBNET_NUMBERS: Record<string, number> = { red: 1, green: 1, blue: 2, gold: 3 }
@@ -29,11 +30,11 @@ const NAMES = Object.keys(SUBNET_NUMBERS)
 
 /** An address far above those that ovl chooses. */
 export function drawAddress(random: SeededRandom, network: string | undefined): string {
-  return `10.65.${SUBNET_NUMBERS[network ?? ""]}.${random.whole(200, 250)}`
+  return `10.65.${SUBNET_NUMBERS[bareName(network ?? "")]}.${random.whole(200, 250)}`
 }
 
 /** The address of `--router`, and of every router of `--route`. */
-export const routerAddress = (network: string | undefined) => `10.65.${SUBNET_NUMBERS[network ?? ""]}.253`
+export const routerAddress = (network: string | undefined) => `10.65.${SUBNET_NUMBERS[bareName(network ?? "")]}.253`
 
 /** Whether a workload with these routes can have the address on that network. No route may lead to itself. */
 export function mayRequest(model: Model, network: Network, ip: string | null, routes: Workload["routes"]): boolean {
@@ -61,12 +62,17 @@ export function drawNetwork(random: SeededRandom): Words {
   ]
 }
 
-function drawSegment(random: SeededRandom): Words {
-  const [name, subnet, subnet6, secure, internal] = drawNetwork(random)
+function inAnyTenant(random: SeededRandom, { tenants }: Model, name: string): string {
+  return tenants.length === 0 ? name : nameIn(random.pick([DEFAULT, ...tenants]), name)
+}
+
+function drawSegment(random: SeededRandom, model: Model): Words {
+  const [bare, subnet, subnet6, secure, internal] = drawNetwork(random)
+  const name = inAnyTenant(random, model, bare as string)
   if (random.happens(0.15)) return [name, "--subnet=none", secure]
   return [
     ...[name, subnet, subnet6, secure, random.happens(0.15) ? "--gateway=none" : internal],
-    random.happens(0.5) && `--router=${routerAddress(name as string)}`,
+    random.happens(0.5) && `--router=${routerAddress(name)}`,
     random.happens(0.35) && "--allow-spoof",
   ]
 }
@@ -100,8 +106,9 @@ export function addNetwork(situation: Situation): void {
 const create: Chore = {
   command: "ovl network create",
   weight: 9,
-  isFavoured: ({ networks, workloads }) =>
-    networks.length < 2 || workloads.some(({ links }) => links.some(({ network }) => !named(networks, network.name))),
+  isFavoured: ({ networks, workloads, tenants }) =>
+    networks.length < 2 + tenants.length ||
+    workloads.some(({ links }) => links.some(({ network }) => !named(networks, network.name))),
   draw: drawSegment,
   optional: ["secure", "internal", "gateway", "router", "allow-spoof"],
   possible(situation) {
@@ -133,7 +140,7 @@ const remove: Chore = {
   command: "ovl network rm",
   weight: 3,
   isFavoured: (model) => model.workloads.some((each) => each.policy !== "no" && !isRunning(hostOf(model, each))),
-  draw: (random) => [random.pick(NAMES), random.happens(0.7) && "--force"],
+  draw: (random, model) => [inAnyTenant(random, model, random.pick(NAMES)), random.happens(0.7) && "--force"],
   possible: ({ model, host, operands: [name] }) =>
     isReady(model, host) && !model.workloads.some((each) => linkTo(each, name) && !canLoseNetwork(model, each)),
   status({ model, step, operands: [name = ""] }) {
@@ -202,7 +209,7 @@ const connect: Chore = {
       network,
       anyName(random, workloadsOn(model, host)),
       random.happens(0.4) && `--ip=${drawAddress(random, network)}`,
-      random.happens(0.4) && `--ifname=to-${network}`,
+      random.happens(0.4) && `--ifname=to-${bareName(network ?? "")}`,
     ]
   },
   optional: ["ip", "ifname"],

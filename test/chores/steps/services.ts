@@ -7,9 +7,13 @@ import { allRun, hasOldMember, isOn, isReady, type Model, named, type Service, t
 import { noteServiceChange, VIP_PORT } from "../rules.ts"
 import { SERVICE_PORT } from "../service.ts"
 import { ALIASES } from "./workloads.ts"
+import { bareName, nameIn, TENANTS, tenantOf } from "../tenancy.ts"
 
 /** By the name of the service: the last byte of its address, and its published port. */
 const NUMBERS: Record<string, [number, number]> = { s1: [191, 9001], s2: [192, 9002] }
+
+/** The cluster has each port once. */
+const hostPortOf = (name: string) => NUMBERS[bareName(name)]![1] + 10 * (TENANTS.indexOf(tenantOf(name)) + 1)
 
 /** Also those of hosts that are down. */
 export function selectedBy(model: Model, { network, select }: Service): Workload[] {
@@ -23,13 +27,14 @@ const create: Chore = {
   weight: 3,
   isFavoured: (model) => model.services.length === 0 && !hasOldMember(model) && hasAlias(model),
   draw(random, model) {
-    const name = random.pick(Object.keys(NUMBERS))
-    const [byte, hostPort] = NUMBERS[name]!
+    const bare = random.pick(Object.keys(NUMBERS))
     const member = random.sample(
       model.workloads.filter(({ alias }) => alias !== null),
       1,
     )[0]
     const network = member?.links[0]?.network ?? random.sample(model.networks, 1)[0]
+    const name = nameIn(tenantOf(network?.name ?? ""), bare)
+    const [byte, hostPort] = [NUMBERS[bare]![0], hostPortOf(name)]
     const publish = `--publish=${hostPort}:${VIP_PORT},${hostPort}:${VIP_PORT}/udp`
     return [
       ...[name, `--network=${network?.name}`, `--select=${member?.alias ?? random.pick(ALIASES)}`, "--check=none"],
@@ -48,7 +53,7 @@ const create: Chore = {
   status: ({ model }) => (hasOldMember(model) ? EXIT.conflict : EXIT.done),
   apply({ model, step, operands: [name = ""] }) {
     const [network, select, vip] = [step.value("network")!, step.value("select")!, step.value("vip")!]
-    const hostPort = step.value("publish") === null ? null : NUMBERS[name]![1]
+    const hostPort = step.value("publish") === null ? null : hostPortOf(name)
     model.services.push({ name, network, select, vip, hostPort, drained: {} })
     noteServiceChange(model)
   },

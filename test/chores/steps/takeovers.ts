@@ -15,6 +15,7 @@ import {
 } from "../model.ts"
 import { SERVICE } from "../service.ts"
 import type { Site } from "../site.ts"
+import { argumentsOf } from "../tenancy.ts"
 
 /** Commands of members without a daemon that have all their endpoints. */
 function stranded(model: Model): Workload[] {
@@ -76,9 +77,8 @@ const replace: Chore = {
     await awaitFailure(site, situation)
     const { name, links } = victimOf(situation)!
     const { network, ip } = links[0]!
-    return site
-      .node(situation.host.name)
-      .try(`run -d --name=${name} --network=${network.name} --ip=${ip} -- ${SERVICE} ${name}`)
+    const line = `run -d --name=${name} --network=${network.name} --ip=${ip} -- ${SERVICE} ${name}`
+    return site.node(situation.host.name).try(argumentsOf(line.split(" ")))
   },
 }
 

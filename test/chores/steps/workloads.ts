@@ -18,6 +18,7 @@ import { ALL_SUBNETS, contains, FORWARDING, hasEgress } from "../routing.ts"
 import { SERVICE, SERVICE_PORT } from "../service.ts"
 import { TTL } from "./inside.ts"
 import { drawAddress, lacksRouter, mayRequest, overlap, routerAddress } from "./networks.ts"
+import { nameIn, serves, tenantOf } from "../tenancy.ts"
 
 export const WORKLOAD_NAMES = ["w1", "w2", "w3", "w4", "w5", "w6", "w7"]
 export const ALIASES = ["db", "web"]
@@ -81,10 +82,13 @@ function refusalsOf(situation: Situation): number[] {
 const run: Chore = {
   command: "ovl run -d",
   weight: 14,
-  isFavoured: (model) => liveWorkloads(model).length < 3,
-  draw(random, model) {
-    const name = random.pick(WORKLOAD_NAMES)
-    const networks = random.sample(model.networks, random.pick([1, 1, 2]))
+  isFavoured: (model) => liveWorkloads(model).length < 3 + model.tenants.length,
+  draw(random, model, host) {
+    const bare = random.pick(WORKLOAD_NAMES)
+    const usable = model.networks.filter(({ name }) => serves(host, name))
+    const drawn = random.sample(usable, random.pick([1, 1, 2]))
+    const tenant = tenantOf(drawn[0]?.name ?? "")
+    const [name, networks] = [nameIn(tenant, bare), drawn.filter((each) => tenantOf(each.name) === tenant)]
     const ports = `${random.pick(HOST_PORTS)}:${SERVICE_PORT}`
     return [
       `--name=${name}`,

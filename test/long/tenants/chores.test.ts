@@ -1,0 +1,50 @@
+/** The steps of `make chores` that concern tenants, as a fixed list. */
+import { expect } from "bun:test"
+import { programsOf } from "../../chores/programs.ts"
+import { describeFailure } from "../../chores/report.ts"
+import { parseSteps } from "../../chores/step.ts"
+import { walk } from "../../chores/walk.ts"
+import { NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
+
+const TIMEOUT_MS = 900_000
+const PLAN = parseSteps(`
+  h1: ovl serve
+  h2: ovl join
+  h1: ovl tenant create acme
+  h2: ovl tenant create beta
+  h3: join-limited --tenant=acme
+  h3: ovl tenant create beta
+  h1: ovl network create red@acme --subnet=10.65.1.0/24 --subnet=fd00:65:1::/64
+  h1: ovl network create red@beta --subnet=10.65.1.0/24
+  h2: create-token t1 --access=read --tenant=acme
+  h2: create-token t2 --access=write --tenant=beta
+  h2: ovl run -d --name=w1@acme --network=red@acme --restart=always -- chores-service w1@acme
+  h2: ovl run -d --name=w1@beta --network=red@beta --restart=always --alias=db -- chores-service w1@beta
+  h3: ovl run -d --name=w2@acme --network=red@acme --restart=always --alias=db -- chores-service w2@acme
+  h1: ovl service create s1@acme --network=red@acme --select=db --check=none --port=70:7,70:7/udp --vip=10.65.1.191 --publish=9011:70,9011:70/udp
+  h1: ovl service create s1@beta --network=red@beta --select=db --check=none --port=70:7,70:7/udp --vip=10.65.1.191 --publish=9021:70,9021:70/udp
+  h3: reboot
+  h2: restart-daemon --kill
+  h1: ovl node update h3 --access=limited --tenant=acme --tenant=beta
+  h3: ovl run -d --name=w2@beta --network=red@beta --restart=always -- chores-service w2@beta
+  h1: ovl backup save
+  h1: remove-token t1
+  h1: restore-backup
+  h1: ovl node update h2 --access=limited --tenant=acme
+  h2: reboot
+  h1: ovl node update h3 --access=admin
+  h3: ovl tenant rm beta
+  h3: ovl network rm red@beta --force
+  h3: ovl tenant rm beta
+  h3: restart-daemon
+  h2: ovl leave`)
+
+testUnless(NOT_ROOT, notInstalled("curl"))(
+  "two tenants with the same names hold over narrowing, widening, restarts, reboots and a restore",
+  async () => {
+    const { steps, failure } = await walk(PLAN, { programs: programsOf() })
+    if (failure !== null) throw new Error(describeFailure({ steps, failure }))
+    expect(steps).toHaveLength(PLAN.length)
+  },
+  TIMEOUT_MS,
+)
