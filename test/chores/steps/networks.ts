@@ -197,6 +197,10 @@ function secondSide(model: Model): [string, string] | null {
   return router && network && !linkTo(router, network.name) ? [router.name, network.name] : null
 }
 
+/** The workload that has taken over the name. */
+const successorOf = (model: Model, { name, host }: Workload) =>
+  model.workloads.find((each) => each.name === name && each.host !== host && endpointsOf(each).length > 0)
+
 const connect: Chore = {
   command: "ovl network connect",
   weight: 8,
@@ -216,6 +220,8 @@ const connect: Chore = {
   possible(situation) {
     const { network, workload } = operandsOf(situation) ?? {}
     if (!network || !workload) return false
+    const successor = successorOf(situation.model, workload)
+    if (successor && !isRunning(hostOf(situation.model, successor))) return false
     if (!mayRequest(situation.model, network, situation.step.value("ip"), workload.routes)) return false
     // The old release does not describe a workload by its connections: it may come back without its egress or refuse the
     // next connect, and the first one after the loss of all networks has no aliases.
@@ -225,7 +231,7 @@ const connect: Chore = {
   },
   status(situation) {
     const { network, workload } = operandsOf(situation)!
-    return isOn(workload, network.name) ? EXIT.conflict : EXIT.done
+    return isOn(workload, network.name) || successorOf(situation.model, workload) ? EXIT.conflict : EXIT.done
   },
   apply(situation) {
     const { model, step } = situation
