@@ -163,6 +163,7 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("a limited node", (
       "ECONNREFUSED",
     ])
     expect(hub.machine.run("ip link show ovl_ingress_wg")).toContain("mtu 1390")
+    expect(laptop.try("doctor").stdout).toMatch(/published ports .*no rule found that closes one/)
   })
 
   test("reaches no other tenant's port by the transit that they share", async () => {
