@@ -1,13 +1,15 @@
-/** The steps of `make chores` that concern tenants, as a fixed list. */
+/** The steps of `make chores` that concern tenants, as fixed lists. */
 import { expect } from "bun:test"
+import { OLD_RELEASE } from "../../chores/model.ts"
 import { programsOf } from "../../chores/programs.ts"
 import { describeFailure } from "../../chores/report.ts"
-import { parseSteps } from "../../chores/step.ts"
+import { parseSteps, type Step } from "../../chores/step.ts"
 import { walk } from "../../chores/walk.ts"
-import { NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
+import { releasedProgram } from "../../compat/released.ts"
+import { isRoot, NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
 
 const TIMEOUT_MS = 900_000
-const PLAN = parseSteps(`
+const LIFE = parseSteps(`
   h1: ovl serve
   h2: ovl join
   h1: ovl tenant create acme
@@ -38,13 +40,47 @@ const PLAN = parseSteps(`
   h3: ovl tenant rm beta
   h3: restart-daemon
   h2: ovl leave`)
+const UPGRADE = parseSteps(`
+  h1: install-${OLD_RELEASE}
+  h2: install-${OLD_RELEASE}
+  h3: install-${OLD_RELEASE}
+  h1: ovl serve
+  h2: ovl join
+  h1: ovl network create red --subnet=10.65.1.0/24
+  h1: ovl run -d --name=w1 --network=red --restart=always -- chores-service w1
+  h2: ovl run -d --name=w2 --network=red --restart=always -- chores-service w2
+  h1: upgrade
+  h1: ovl tenant create acme
+  h2: upgrade
+  h1: ovl tenant create acme
+  h3: ovl join
+  h3: install-new
+  h3: join-limited --tenant=acme
+  h1: ovl network create red@acme --subnet=10.65.1.0/24
+  h2: ovl run -d --name=w2@acme --network=red@acme --restart=always -- chores-service w2@acme
+  h3: ovl run -d --name=w1@acme --network=red@acme --restart=always -- chores-service w1@acme
+  h1: ovl node update h2 --access=limited --tenant=acme
+  h2: reboot
+  h1: ovl node rotate-key
+  h1: ovl node update h2 --access=admin
+  h2: ovl run -d --name=w2 --network=red -- chores-service w2`)
+
+const release = isRoot ? releasedProgram(OLD_RELEASE) : null
+
+async function expectToPass(plan: Step[]): Promise<void> {
+  const { steps, failure } = await walk(plan, { programs: programsOf() })
+  if (failure !== null) throw new Error(describeFailure({ steps, failure }))
+  expect(steps).toEqual(plan)
+}
 
 testUnless(NOT_ROOT, notInstalled("curl"))(
   "two tenants with the same names hold over narrowing, widening, restarts, reboots and a restore",
-  async () => {
-    const { steps, failure } = await walk(PLAN, { programs: programsOf() })
-    if (failure !== null) throw new Error(describeFailure({ steps, failure }))
-    expect(steps).toHaveLength(PLAN.length)
-  },
+  () => expectToPass(LIFE),
+  TIMEOUT_MS,
+)
+
+testUnless(NOT_ROOT, release !== null && "missing" in release ? release.missing : null)(
+  "an upgraded cluster gets a tenant after its last old node, keeps old nodes out, and narrows an upgraded one",
+  () => expectToPass(UPGRADE),
   TIMEOUT_MS,
 )
