@@ -9,6 +9,8 @@ const RENEWALS_PER_TTL = 10
 export class ServerLease {
   /** Null also from the time on at which etcd may have let it expire. */
   id: string | null = null
+  /** The last lease that etcd has granted. It may hold the key while `id` is null. */
+  #granted: string | null = null
   readonly #context: EtcdContext
   readonly #onLost: () => void
   readonly #renewal: Timer
@@ -29,6 +31,8 @@ export class ServerLease {
     if (earlier) await this.#revoke(earlier)
     const startedAt = clock.monotonic()
     const { ID } = await gateway.call<{ ID: string }>("lease/grant", { TTL: leaseMs / 1_000 })
+    if (this.#renewal.isClosed) return
+    this.#granted = ID
     await gateway.transact([], [put(keys.server(self), "", ID)])
     this.id = ID
     this.#expiry.set(startedAt + leaseMs - clock.monotonic())
@@ -43,7 +47,8 @@ export class ServerLease {
   }
 
   async close(): Promise<void> {
-    const { id } = this
+    const id = this.#granted
+    this.#granted = null
     this.#renewal.close()
     this.#expiry.close()
     this.drop()

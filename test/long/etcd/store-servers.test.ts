@@ -7,7 +7,7 @@ import { codesOf, EtcdServers, expectSameState, hasProblems, write } from "../..
 import { codeOf, prefix, put } from "../../contract/store-fixture.ts"
 import { NO_ETCD, TestEtcd } from "../../support/etcd.ts"
 import { describeUnless } from "../../support/needs.ts"
-import { until } from "../../support/wait.ts"
+import { eventually, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 import { isAppend, Relay } from "./relay.ts"
 
 const leaseSeconds = 5
@@ -240,6 +240,23 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     expect(await codeOf(a.replication.transfer("b"))).toBe("transfer_failed")
     await leads(a)
     await write(a, "k")
+  })
+
+  test("a server that stops while it takes a lease leaves no key", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    await servers.start("a")
+    const { promise: registered, resolve } = Promise.withResolvers<void>()
+    relay.fate = async (path, body) => {
+      if (path !== "/v3/kv/txn") return "pass"
+      await relay.deliverLate(body).then(resolve)
+      return "hang"
+    }
+    const b = await servers.open("b", through(servers, relay))
+    await registered
+    await b.store.close()
+    const isGone = async () => !(await keysIn(`${servers.prefix}/@meta/servers/`)).some((key) => key.endsWith("/b"))
+    await eventually("its key is gone", isGone, WAIT_TIMEOUT_MS)
   })
 
   test("a server that is no member gives up its lease", async () => {
