@@ -145,8 +145,10 @@ export class TestEtcd {
 
   /** Waits until these members answer linearizable reads. */
   async healthy(members = this.members): Promise<void> {
+    // Short timeouts notice a start soon; a busy machine needs longer ones for TLS and the login.
+    let attempt = 0
     const answers = (member: EtcdMember) =>
-      this.ctl("get --command-timeout=1s --dial-timeout=200ms /none", member).then(
+      this.ctl(`get --command-timeout=${++attempt}s --dial-timeout=${200 * attempt}ms /none`, member).then(
         () => true,
         () => false,
       )
