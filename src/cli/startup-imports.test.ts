@@ -36,11 +36,14 @@ test("static imports of main.ts", () => {
   ])
 })
 
+/** For the global option `--tenant`. They import nothing else of the model. */
+const LIGHT_MODEL = ["model/name-rule.ts", "model/tenant-hints.ts"]
+
 test.each(["cli/command-line.ts", "cli/io/system-runtime.ts", "client/client.ts"])(
   "%s loads nothing heavy",
   (entry) => {
     expect(existsSync(join(SOURCE, entry))).toBe(true)
-    const loaded = namesOf(loadedWith(join(SOURCE, entry)))
+    const loaded = namesOf(loadedWith(join(SOURCE, entry))).filter((name) => !LIGHT_MODEL.includes(name))
     const packages = loaded.filter((name) => !name.endsWith(".ts") && !name.startsWith("node:"))
     expect(packages).toEqual([])
     const floors = new Set(loaded.filter((name) => name.includes("/")).map((name) => name.split("/")[0]))

@@ -78,7 +78,7 @@ test.each([
 test("ps -a is accepted, as with docker, and more ports than possible are explained", async () => {
   const client = { workloads: () => [WORKLOAD] }
   expect((await ovl(line("ps -aq"), { client })).stdout).toBe("web\n")
-  expect((await ovl(line("ps --help"))).stdout).toContain("Usage: ovl ps\n")
+  expect((await ovl(line("ps --help"))).stdout).not.toMatch(/-a,|--all /)
   const ports = Array.from({ length: 65 }, (_, at) => ["-p", `${8_000 + at}:80`]).flat()
   expect(await ovl(["run", "-d", "--network", "red", ...ports])).toEqual({
     status: 2,
