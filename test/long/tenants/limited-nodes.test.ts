@@ -173,6 +173,8 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     const joinVia = async (name: string, address: string, options: string) => {
       const node = await cluster.addNode(name)
       node.machine.run(`iptables -t nat -A OUTPUT -d ${address} -j DNAT --to-destination ${server.address}`)
+      // Only the address of an open connection is recorded, and after its join the node knows the server's own.
+      node.machine.run("iptables -A OUTPUT -p tcp --dport 8300 -m conntrack ! --ctstate DNAT -j REJECT")
       const token = server.ovl(`token create ${options}`)
       await node.launch(["join", address, "--token", token, "--name", name, "--advertise", node.address])
       return node
