@@ -12,6 +12,7 @@ import { pageRoutes } from "../../src/ui/routes.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { HttpConnection } from "../support/http-connection.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { until } from "../support/wait.ts"
 
 /** In the name of everything that `acme` must not see. */
 const MARKER = "zebra"
@@ -179,6 +180,10 @@ describeAsRoot("the routes, for two tenants", () => {
   beforeAll(async () => {
     cluster = await TestCluster.start({ nodes: ["n1"] })
     node = cluster.node("n1")
+    // A daemon reports the VNIs of other programs when it starts, and then only once a minute.
+    await node.stop()
+    node.machine.run("ip link add other type vxlan id 77 dstport 4789")
+    await node.resume()
     nodeId = node.status().node.id
     connection = new HttpConnection({ namespace: node.machine.netns, port: 8500 })
     for (const name of ["acme", MARKER]) await create("tenants", { name })
@@ -293,6 +298,38 @@ describeAsRoot("the routes, for two tenants", () => {
       expect([route, (await send(caller, route, `${ownRequest}?tenant=${MARKER}`, own)).status]).toEqual([route, 404])
     }
     expect(await others()).toEqual(before)
+  })
+
+  test("a tenant's token connects no host, and takes no VNI of another program", async () => {
+    node.ovl("network create office --tenant acme --subnet 10.70.0.0/24")
+    node.ovl("attach --tenant acme --network office --host --name desk")
+    const refused = [
+      await ask("acme write", "POST", "/api/v1/networks/more/connect", { workload: "desk" }),
+      await ask("acme write", "POST", "/api/v1/networks", { name: "x", vni: 77 }),
+      await ask("acme write", "POST", "/api/v1/apply", { networks: { x: { vni: 77 } } }),
+    ]
+    expect(refused.map(({ status }) => status)).toEqual([403, 403, 403])
+  })
+
+  test("status and the page's activity have no problem, count or traffic of another tenant", async () => {
+    node.ovl(`attach --tenant ${MARKER} --network ${MARKER}net --host`)
+    node.machine.run("ip address add 10.65.11.200/32 dev lo")
+    await until(() => node.try("status").stdout.includes(`${MARKER}net`), "the overlap is a problem")
+    const status = (await ask("acme read", "GET", "/api/v1/status")).body
+    const [networks, endpoints] = ["network", "endpoint"].map(
+      (each) => node.json<unknown[]>(`${each} ls --tenant acme`).length,
+    )
+    expect(JSON.parse(status)).toMatchObject({ networks, endpoints })
+    const activity = (await ask("acme read", "POST", "/ui/activity", { [nodeId]: { since: 0, traffic: true } })).body
+    expect(status + activity).not.toContain(MARKER)
+  })
+
+  test("a tenant gets no event of a former one of its name", async () => {
+    const changes = ["tenant create old", `network create ${MARKER} --tenant old`, `network rm ${MARKER} --tenant old`]
+    for (const change of [...changes, "tenant rm old", "tenant create old"]) node.ovl(change)
+    const events = (query: string) => ask("nobody", "GET", `/api/v1/events?follow=false&tenant=old&token=${query}`)
+    expect((await events(tokens["all read"])).body).toContain(MARKER)
+    expect((await events(node.ovl("token create --access read --tenant old").trim())).body).not.toContain(MARKER)
   })
 
   test("events and the audit name the tenant, and the audit the token", async () => {
