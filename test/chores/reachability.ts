@@ -40,13 +40,17 @@ const holdersOf = (model: Model, address: string) =>
 /** Null for none; undefined if that is open. */
 type Receiver = Workload | null | undefined
 
+/** A node without a daemon still delivers to a workload that has lost its endpoints since: docs/operate/failed-nodes.md. */
+const missesTakeover = (model: Model, from: Workload) =>
+  model.workloads.some((each) => each.links.length === 0 && !isCurrentOn(hostOf(model, from), each))
+
 function neighbourOf(model: Model, from: Workload, { network }: Link, address: string): Receiver {
   const holders = holdersOf(model, address)
   if (!areCurrent(model, [from, ...holders])) return undefined
   const to = holders.find(
     (each) => isOn(each, network.name) && addressesOf(linkTo(each, network.name)!).includes(address),
   )
-  if (to === undefined) return null
+  if (to === undefined) return missesTakeover(model, from) ? undefined : null
   return isPathOpen(model, from, to, network) || !isUsable(linkTo(to, network.name)!, address) ? undefined : to
 }
 
