@@ -144,6 +144,8 @@ export class Gateway {
         if (!isOutage(errors.at(-1)!)) throw error
       }
     }
+    // A token names an index of etcd's log, and a request waits for that index: after a restore of etcd, forever.
+    this.#token = null
     throw allFailed(errors)
   }
 
