@@ -8,6 +8,10 @@ import type { Gateway, KeyValue } from "./gateway.ts"
 export const FORMAT = 1
 /** Size of the part of a batch in one record: far below etcd's 1.5 MiB, because records are read in pages. */
 const RECORD_PART_MAX_BYTES = 262_144
+/** A record takes one number for each so many bytes, and has the last of them. So a range of numbers bounds a read. */
+export const BYTES_PER_NUMBER = 8_192
+/** Terms that a position remembers. */
+const FORMER_TERMS_MAX = 32
 
 export function keysOf(prefix: string) {
   const root = `${prefix}/@`
@@ -50,11 +54,30 @@ const positionSchema = z.object({
   /** The server that was elected for the term, and its lease. */
   leader: z.string(),
   lease: z.string(),
+  /** The lease and the last record of the terms before, the latest first. */
+  formerTerms: z.array(z.tuple([z.string(), z.int()])),
 })
 export type Position = z.infer<typeof positionSchema>
+type Elected = Pick<Position, "leader" | "lease">
 
 export function firstPosition(logId: string): Position {
-  return { logId, record: 0, chain: logId, index: 0, bytes: 0, term: 0, leader: "", lease: "" }
+  return { logId, record: 0, chain: logId, index: 0, bytes: 0, term: 0, leader: "", lease: "", formerTerms: [] }
+}
+
+/** What an election changes. */
+export function nextTerm({ term, lease, record, formerTerms }: Position, elected: Elected): Partial<Position> {
+  const ended: [string, number] = [lease, record]
+  return { ...elected, term: term + 1, formerTerms: [ended, ...formerTerms].slice(0, FORMER_TERMS_MAX) }
+}
+
+/**
+ * Whether the log up to `later` may contain `own`; true also if that is too many terms ago. A leader does not continue its
+ * term on an etcd that has lost records, so equal leases mean equal records.
+ */
+export function mayDescend(later: Position, own: Position): boolean {
+  if (later.term < own.term) return false
+  const term = [[later.lease, later.record] as const, ...later.formerTerms][later.term - own.term]
+  return !term || (term[0] === own.lease && term[1] >= own.record)
 }
 
 const ownerSchema = z.object({ format: z.int(), clusterId: z.string(), logId: z.string() })
@@ -122,12 +145,14 @@ const FLAGS_AT = NUMBER_AT + 6
 const [FIRST_PART, LAST_PART] = [1, 2]
 
 export interface LogRecord extends RecordId {
-  previous: string
+  previous: RecordId
   isFirst: boolean
   isLast: boolean
   part: Uint8Array
   value: Uint8Array
 }
+
+const numbersOf = (part: Uint8Array): number => Math.ceil(part.length / BYTES_PER_NUMBER)
 
 /** The records that hold a batch, to follow `after`. */
 export function* recordsOf(batch: Uint8Array, after: RecordId): Generator<LogRecord> {
@@ -135,7 +160,7 @@ export function* recordsOf(batch: Uint8Array, after: RecordId): Generator<LogRec
     const part = batch.subarray(at, at + RECORD_PART_MAX_BYTES)
     const value = Buffer.allocUnsafe(FLAGS_AT + 1 + part.length)
     value.write(before.chain, HASH_CHARS, "latin1")
-    setUint48(value, NUMBER_AT, before.record + 1)
+    setUint48(value, NUMBER_AT, before.record + numbersOf(part))
     value[FLAGS_AT] = (at === 0 ? FIRST_PART : 0) | (at + part.length === batch.length ? LAST_PART : 0)
     value.set(part, FLAGS_AT + 1)
     value.write(hashOf(value.subarray(HASH_CHARS)), 0, "latin1")
@@ -149,13 +174,15 @@ export function* recordsOf(batch: Uint8Array, after: RecordId): Generator<LogRec
 export function decodeRecord(value: Buffer): LogRecord | null {
   const chain = value.toString("latin1", 0, HASH_CHARS)
   if (value.length <= FLAGS_AT || chain !== hashOf(value.subarray(HASH_CHARS))) return null
+  const record = getUint48(value, NUMBER_AT)
+  const part = value.subarray(FLAGS_AT + 1)
   return {
-    record: getUint48(value, NUMBER_AT),
+    record,
     chain,
-    previous: value.toString("latin1", HASH_CHARS, NUMBER_AT),
+    previous: { record: record - numbersOf(part), chain: value.toString("latin1", HASH_CHARS, NUMBER_AT) },
     isFirst: (value[FLAGS_AT]! & FIRST_PART) !== 0,
     isLast: (value[FLAGS_AT]! & LAST_PART) !== 0,
-    part: value.subarray(FLAGS_AT + 1),
+    part,
     value,
   }
 }
@@ -163,7 +190,7 @@ export function decodeRecord(value: Buffer): LogRecord | null {
 /** What is appended at once: commands, or the leader of the next term. */
 export interface Batch {
   commands: Uint8Array[]
-  elected?: Pick<Position, "leader" | "lease">
+  elected?: Elected
 }
 
 const [COMMANDS, ELECTION] = [1, 2]

@@ -12,6 +12,8 @@ import {
   firstPosition,
   headValue,
   type LogRecord,
+  mayDescend,
+  nextTerm,
   type Overview,
   type RecordId,
   readOverview,
@@ -54,7 +56,7 @@ export class LogReader {
 
   /** Takes a record if it is the next one. A batch that was left incomplete is dropped when the next begins. */
   accept(record: LogRecord): void {
-    if (record.previous !== this.tip.chain || this.isLoadingSnapshot) return
+    if (record.previous.chain !== this.tip.chain || this.isLoadingSnapshot) return
     const parts = [...(record.isFirst ? [] : this.#parts), record.part]
     if (record.isLast) this.#append(parts.length === 1 ? record.part : Buffer.concat(parts), record)
     else this.tip = record
@@ -100,7 +102,7 @@ export class LogReader {
     const position = {
       ...before,
       ...this.tip,
-      ...(elected && { ...elected, term: before.term + 1 }),
+      ...(elected && nextTerm(before, elected)),
       index: before.index + commands.length,
       bytes: before.bytes + bytes.length + RECORD_OVERHEAD_BYTES,
     }
@@ -159,6 +161,7 @@ export class LogReader {
       if (this.#rewind || !snapshot || snapshot.position.record <= this.tip.record) throw this.#rewind ?? thrown
     }
     const { position } = snapshot
+    if (!mayDescend(position, this.#copy.position)) throw rewound(this.#copy.position.record)
     this.#context.log.info("loading a snapshot from etcd", { from: this.#copy.position.index, to: position.index })
     this.isLoadingSnapshot = true
     try {

@@ -40,7 +40,7 @@ export class LogWriter {
     if (this.lease.id === null) throw leaderChanged()
     const guards = [leaseIs(keys.server(self), this.lease.id), ...compare]
     for (const record of recordsOf(encodeBatch(batch), this.reader.tip)) {
-      const isNext = valueIs(keys.head, headValue({ record: record.record - 1, chain: record.previous }))
+      const isNext = valueIs(keys.head, headValue(record.previous))
       const puts = [put(keys.record(record.record), record.value), put(keys.head, headValue(record))]
       await this.#write(record, [isNext, ...guards], [...puts, ...operations])
     }
@@ -84,7 +84,7 @@ export class LogWriter {
     await this.reader.sync().catch((thrown) => Promise.reject(this.#giveUp(thrown)))
     const { chain } = this.reader.tip
     // An earlier attempt can succeed as long as its place is free, such as after a repair of the head.
-    if (mayArrive && chain === record.previous) throw this.#giveUp(refusal)
+    if (mayArrive && chain === record.previous.chain) throw this.#giveUp(refusal)
     if (chain !== record.chain) throw refusal
   }
 

@@ -2,30 +2,26 @@
 import { takeTurn } from "../../linux/slices.ts"
 import type { EtcdContext } from "./context.ts"
 import { damaged, rewound } from "./errors.ts"
-import { decodeChunk, decodeRecord, type LogRecord, type RecordId, type Snapshot } from "./layout.ts"
+import { BYTES_PER_NUMBER, decodeChunk, decodeRecord, type RecordId, type Snapshot } from "./layout.ts"
 
-/** Records of one read. After a page above PAGE_MAX_BYTES the next one is small again. */
-const PAGE_MIN_RECORDS = 4
-const PAGE_MAX_RECORDS = 64
-const PAGE_MAX_BYTES = 524_288
+/** One read returns at most 512 KiB, and the rest of a record that began before. */
+const PAGE_NUMBERS = 524_288 / BYTES_PER_NUMBER
 
 /** The records behind `after`, up to number `last`. Throws `etcd_damaged` and `etcd_rewound`. */
 export async function* readRecords({ gateway, keys }: EtcdContext, after: RecordId, last: number) {
-  for (let before = after, size = PAGE_MIN_RECORDS; before.record < last; ) {
+  for (let before = after; before.record < last; ) {
     const first = before.record + 1
-    const count = Math.min(size, last - before.record)
-    const { found } = await gateway.range([keys.record(first), keys.record(first + count)])
-    const values = new Map(found.map(({ key, value }) => [key, value]))
-    for (let number = first; number < first + count; number++) {
-      const record: LogRecord | null = decodeRecord(values.get(keys.record(number)) ?? Buffer.alloc(0))
-      if (record?.record !== number) throw damaged(keys.record(number))
-      if (record.previous !== before.chain) throw rewound(before.record)
+    const { found } = await gateway.range([keys.record(first), keys.record(Math.min(first + PAGE_NUMBERS, last + 1))])
+    for (const { key, value } of found) {
+      const record = decodeRecord(value)
+      if (!record || key !== keys.record(record.record)) continue
+      if (record.previous.record > before.record) throw damaged(keys.record(record.previous.record))
+      if (record.previous.chain !== before.chain) throw rewound(before.record)
+      if (before.record >= first) await takeTurn()
       before = record
-      if (number > first) await takeTurn()
       yield record
     }
-    const bytes = found.reduce((sum, { value }) => sum + value.length, 0)
-    size = bytes > PAGE_MAX_BYTES ? PAGE_MIN_RECORDS : Math.min(2 * size, PAGE_MAX_RECORDS)
+    if (before.record < first) throw damaged(keys.record(first))
   }
 }
 

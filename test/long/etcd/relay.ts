@@ -8,6 +8,8 @@ export class Relay {
   fate: (path: string, body: string) => Fate | Promise<Fate> = () => "pass"
   /** Called when etcd has answered a request. */
   onAnswer: (path: string, body: string) => void = () => {}
+  /** Size of the longest answer to a read. */
+  longestRead = 0
   readonly #server: Bun.Server<undefined>
 
   constructor(readonly target: string) {
@@ -18,6 +20,8 @@ export class Relay {
       if (fate === "hang") await new Promise((resolve) => request.signal.addEventListener("abort", resolve))
       if (fate === "hang" || fate === "refuse") return new Response("cut", { status: 502 })
       const answer = await fetch(target + pathname, { method: request.method, body: body || undefined, proxy: false })
+      if (pathname === "/v3/kv/range")
+        this.longestRead = Math.max(this.longestRead, (await answer.clone().bytes()).length)
       this.onAnswer(pathname, body)
       if (fate === "exceed quota")
         return Response.json({ code: 8, message: "etcdserver: mvcc: database space exceeded" }, { status: 429 })

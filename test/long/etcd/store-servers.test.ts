@@ -295,6 +295,31 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     expect(new Set(states).size).toBe(1)
   })
 
+  test("a snapshot of a later term serves the servers that stopped within an earlier one and at its end", async () => {
+    await using servers = new EtcdServers(etcd)
+    const a = await servers.start("a")
+    await (await servers.start("away")).store.close()
+    await write(a, "k")
+    await a.store.close()
+    const b = await servers.start("b")
+    await fill(b, 2)
+    const oldest = async () => (await keysIn(`${servers.prefix}/@log/`))[0]!
+    await eventually("records are deleted", async () => Number((await oldest()).slice(-16)) > 10, WAIT_TIMEOUT_MS)
+    const returned = [await servers.start("away"), await servers.start("a")]
+    await expectSameState(b, ...returned)
+    expect(returned.map((server) => server.counters().snapshotsInstalled)).toEqual([1, 1])
+  })
+
+  test("large records after many small ones are read in pages of about 1 MiB at most", async () => {
+    await using servers = new EtcdServers(etcd)
+    using relay = new Relay(etcd.endpoints[0]!)
+    const a = await servers.start("a")
+    for (let i = 0; i < 60; i++) await write(a, "small")
+    for (let i = 0; i < 7; i++) await write(a, "large", largeValue(i))
+    await expectSameState(a, await servers.start("b", through(servers, relay)))
+    expect(relay.longestRead).toBeWithin(2 ** 18, 1.1 * 2 ** 20)
+  })
+
   test("a deletion of old chunks that arrives late spares the next snapshot", async () => {
     await using servers = new EtcdServers(etcd)
     using relay = new Relay(etcd.endpoints[0]!)
