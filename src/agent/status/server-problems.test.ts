@@ -141,6 +141,10 @@ describe("with the store in etcd", () => {
     expect(codes("s1* s2 s3!")[0]).toEndWith("the cluster tolerates the loss of 1 more")
   })
 
+  test("a server without a lease is not said to be down", () => {
+    expect(codes("s1* s2!").join()).toMatch(/s2 .* has no lease in etcd.*see `ovl status` there/)
+  })
+
   test("the fault of etcd comes before the missing leader, and nothing suggests a recovery", () => {
     const fault = { code: "no_server", message: "etcd", hint: "", level: "error" } as const
     const etcd = { url: store, problems: [fault] }

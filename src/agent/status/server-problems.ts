@@ -21,7 +21,7 @@ function memberProblems(facts: ServerFacts): Problem[] {
   const isEmbedded = servers.store === undefined
   const spare = voters.length - lost.length - (isEmbedded ? majority(voters.length) : 1)
   return [
-    ...lost.map((voter): Problem => ({ ...voterProblem(voter, spare), level: "error" })),
+    ...lost.map((voter): Problem => ({ ...voterProblem(voter, spare, servers.store), level: "error" })),
     ...servers.servers.filter((server) => server.role === "learner" && lags(server)).map(learnerProblem),
     ...(isEmbedded ? countProblems(voters, servers) : []),
   ]
@@ -70,8 +70,13 @@ const majority = (voters: number) => Math.floor(voters / 2) + 1
 function voterProblem(
   { name, address, silentMs, unreachable }: LostVoter,
   spare: number | null,
+  etcdUrl?: string,
 ): Omit<Problem, "level"> {
-  const since = silentMs === null ? "does not respond" : `has not responded for ${duration(silentMs)}`
+  const silence = silentMs === null ? "does not respond" : `has not responded for ${duration(silentMs)}`
+  // A server that runs may be unable to use etcd, or refuse to: then it may have changes that no other has.
+  const [since, remedy] = etcdUrl
+    ? ["has no lease in etcd", "start its daemon, or see `ovl status` there"]
+    : [silence, "start its daemon"]
   const left =
     spare === null
       ? ""
@@ -81,7 +86,7 @@ function voterProblem(
   return {
     code: "voter_lost",
     message: `server ${name} (${address}) ${since}${left}${tried([unreachable])}`,
-    hint: `start its daemon; if it is permanently lost, \`ovl raft rm ${name}\` and add another with \`ovl join --server\``,
+    hint: `${remedy}; if it is permanently lost, \`ovl raft rm ${name}\` and add another with \`ovl join --server\``,
   }
 }
 

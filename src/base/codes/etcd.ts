@@ -2,7 +2,7 @@
 import type { CodeTable } from "./row.ts"
 
 const RESTORE =
-  "Run `ovl backup save --stale FILE` on the server with the highest index, stop all servers, and restore with `ovl serve --restore FILE` into an empty data directory; the other servers join again."
+  "Run `ovl backup save --stale FILE` on the server with the highest index, stop all servers, and move `node.json` and `store` out of their data directories. Run `ovl serve --restore FILE --store URL` on that server, and `ovl join --server --store URL` on the others."
 
 export const ETCD_CODES = {
   etcd_unreachable: {

@@ -2,7 +2,10 @@
 import { OvlError } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
 
-const RESTORE = "`ovl backup save --stale FILE` on the server with the highest index, then `ovl serve --restore FILE`"
+const RESTORE =
+  "`ovl backup save --stale FILE` on the server with the highest index; stop all servers, and move `node.json` and `store` out of their data directories; then `ovl serve --restore FILE --store URL` on that one, and `ovl join --server --store URL` on the others"
+export const FREE_SPACE =
+  "`etcdctl compact REVISION` with the revision from `etcdctl endpoint status -w fields`, `etcdctl defrag --cluster`"
 
 /** Hints for what etcd or its HTTP server answers. */
 const REFUSALS: [answer: RegExp, hint: string][] = [
@@ -12,11 +15,20 @@ const REFUSALS: [answer: RegExp, hint: string][] = [
   [/request is too large|larger than max/, "ovl needs an etcd with `--max-request-bytes` of 1 MiB or more"],
 ]
 
+/** Hints for a connection that fails. */
+const CONNECTION_FAULTS: [message: RegExp, hint: string][] = [
+  [/^etcd at http:.*ECONNRESET/, "an etcd with TLS needs --store-ca or --store-tls, at every start"],
+  [/handshake failed/, "etcd may demand a certificate (--store-cert), refuse this one, or have no TLS"],
+  [/certificate/i, "--store-ca must be the authority of etcd's certificate, and that must be valid for this address"],
+]
+/** The runtime's advice to programmers. */
+const RUNTIME_ADVICE = /\. (For more information, pass|Is the computer able|Does the server speak).*/
+
 /** `why`: the answer of the member at `url`, or the reason for its absence, when `status` is 0. */
 export function requestFailed(url: string, status: number, why: string): OvlError {
-  const message = `etcd at ${url}: ${why}`
+  const message = `etcd at ${url}: ${why.replace(RUNTIME_ADVICE, "")}`
   if (why.includes("database space exceeded")) {
-    const hint = "`etcdctl compact REVISION`, `etcdctl defrag --cluster`, then `etcdctl alarm disarm`"
+    const hint = `${FREE_SPACE}, then \`etcdctl alarm disarm\``
     return new OvlError("etcd_full", message, { kind: "unavailable", hint })
   }
   if (why.includes("no leader")) {
@@ -28,7 +40,9 @@ export function requestFailed(url: string, status: number, why: string): OvlErro
     return new OvlError("etcd_refused", message, {
       hint: refusal ?? "the address must be a client URL of etcd with its JSON gateway on (`--enable-grpc-gateway`)",
     })
-  const hint = "run `etcdctl endpoint health` on this host, with the same addresses and certificates"
+  const hint =
+    CONNECTION_FAULTS.find(([fault]) => fault.test(message))?.[1] ??
+    "run `etcdctl endpoint health` on this host, with the same addresses and certificates"
   return new OvlError("etcd_unreachable", message, { kind: "unavailable", hint })
 }
 

@@ -3,7 +3,7 @@ import { messageOf } from "../../base/errors.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
 import type { Problem } from "../../model/node.ts"
 import type { EtcdContext } from "./context.ts"
-import { warning } from "./errors.ts"
+import { FREE_SPACE, warning } from "./errors.ts"
 
 /** Shares of the quota from which a missing compaction, and the size itself, are reported. */
 const UNCOMPACTED_SHARE = 0.25
@@ -75,8 +75,7 @@ export class SpaceMonitor {
       const hint = "start etcd with `--auto-compaction-retention=1h`, or ovl's servers with `--store-compact 1h`"
       problems.push(warning("etcd_not_compacted", `${use}, and its history is not compacted`, hint))
     }
-    if (share >= LOW_SPACE_SHARE)
-      problems.push(warning("etcd_space_low", use, "`etcdctl compact REVISION`, then `etcdctl defrag --cluster`"))
+    if (share >= LOW_SPACE_SHARE) problems.push(warning("etcd_space_low", use, FREE_SPACE))
     return problems
   }
 

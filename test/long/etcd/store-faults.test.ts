@@ -131,11 +131,17 @@ describeUnless(NO_ETCD)("the store on an etcd that", () => {
   })
 
   test("was restored from an older backup is not followed, also after it has grown again", async () => {
-    await using etcd = await TestEtcd.start()
+    await using etcd = await TestEtcd.start({ auth: true })
     await using servers = new EtcdServers(etcd)
     const a = await servers.start("a", { leaseSeconds })
     await write(a, "old")
     await etcd.ctl(`snapshot save ${etcd.dir}/backup`)
+    // A token has the index of its login in etcd's log, which begins anew at a restore.
+    for (let i = 0; i < 200; i++) await write(a, "old")
+    await etcd.members[0]!.kill()
+    etcd.members[0]!.start()
+    await etcd.healthy()
+    await until(() => a.store.status().leader, "it leads")
     await write(a, "lost")
     const stopped = await servers.start("stopped")
     await stopped.store.close()
@@ -145,13 +151,18 @@ describeUnless(NO_ETCD)("the store on an etcd that", () => {
 
     const empty = await servers.start("empty")
     await until(() => empty.store.status().leader, "the server with an empty store leads")
-    for (let i = 0; i < 10; i++) await write(empty, "other", `${i}`)
-    expect(await codeOf((await servers.open("stopped")).ready())).toBe("etcd_rewound")
+    for (let i = 0; i < 250; i++) await write(empty, "other", `${i}`)
+    const early = await servers.open("stopped")
+    expect(await codeOf(early.ready())).toBe("etcd_rewound")
+    await early.store.close()
     const hasFirstRecords = async () =>
-      (await etcd.ctl(`get --keys-only ${servers.prefix}/@log/${"10".padStart(16, "0")}`)) !== ""
+      (await etcd.ctl(`get --keys-only ${servers.prefix}/@log/${"250".padStart(16, "0")}`)) !== ""
     for (let i = 0; await hasFirstRecords(); i++) await write(empty, "other", value(i).repeat(5))
-    expect(await codeOf(a.ready())).toBe("etcd_rewound")
-    expect(a.store.range("").entries.map(({ key }) => key)).toEqual(["lost", "old"])
+    // Only a snapshot is left to compare with.
+    for (const server of [a, await servers.open("stopped")]) {
+      expect(await codeOf(server.ready())).toBe("etcd_rewound")
+      expect(server.store.range("").entries.map(({ key }) => key)).toEqual(["lost", "old"])
+    }
   })
 
   test("demands a login renews its token, and takes a new password without a restart", async () => {
@@ -188,8 +199,8 @@ describeUnless(NO_ETCD)("the store on an etcd that", () => {
     await using etcd = await TestEtcd.start({ tls: "mutual", auth: true })
     const { tls, login } = etcd.settings("").credentials!()
     const [cert, key] = ["pem", "key"].map((ending) => readFileSync(`${etcd.dir}/named.${ending}`, "utf8"))
-    const answer = (credentials: EtcdCredentials, prefix = "/ovl") =>
-      inspectPrefix({ endpoints: etcd.endpoints, prefix, credentials: () => credentials }).then(
+    const answer = (credentials: EtcdCredentials, prefix = "/ovl", endpoints = etcd.endpoints) =>
+      inspectPrefix({ endpoints, prefix, credentials: () => credentials }).then(
         () => "ok",
         ({ code, message, hint }) => `${code}: ${message}; ${hint}`,
       )
@@ -198,7 +209,9 @@ describeUnless(NO_ETCD)("the store on an etcd that", () => {
     expect(await answer({ tls, login: { name: "ovl", password: "wrong" } })).toMatch(/^etcd_refused: .*invalid user/)
     expect(await answer({ tls, login }, "/other")).toMatch(/^etcd_refused: .*`readwrite`/)
     expect(await answer({ tls: { ...tls, cert, key }, login })).toMatch(/^etcd_refused: .*without a common name/)
-    expect(await answer({ tls: { ca: tls!.ca }, login })).toMatch(/^etcd_unreachable: /)
-    expect(await answer({ tls: { ...tls, ca: undefined }, login })).toMatch(/^etcd_unreachable: .*certificate/)
+    expect(await answer({ tls: { ca: tls!.ca }, login })).toMatch(/^etcd_unreachable: .*--store-cert/)
+    expect(await answer({ tls: { ...tls, ca: undefined }, login })).toMatch(/^etcd_unreachable: .*--store-ca/)
+    const plain = etcd.endpoints.map((url) => url.replace("https", "http"))
+    expect(await answer({ login }, "/ovl", plain)).toMatch(/^etcd_unreachable: (?!.*fetch).*--store-ca/)
   })
 })
