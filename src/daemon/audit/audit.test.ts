@@ -2,13 +2,17 @@ import { expect, test } from "bun:test"
 import { Audit, type AuditLine } from "../../api/audit.ts"
 import { OvlError } from "../../base/errors.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
+import { METHODS, type MethodName, wireName } from "../../cluster/rpc/methods.ts"
+import { Catalog } from "../../model/catalog.ts"
 import type { PeerHandler, PeerIdentity } from "../../transport/peer.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
 import { auditPeerCalls } from "./audit.ts"
 
 const TOKEN = `ovl1.${"A".repeat(43)}.0123456789ab.${"s".repeat(32)}`
 
-test("a server audits changes of other nodes by certificate name, and joins without the secret", async () => {
+const peer: PeerIdentity = { nodeId: "b".repeat(64), name: "swarm-02", role: "client" }
+
+function audited(catalog = new Catalog()) {
   const lines: AuditLine[] = []
   const sink = { write: (line: AuditLine) => void lines.push(line), omitted() {} }
   const audit = new Audit({ scope: "changes", node: "swarm-01", clock: new ManualClock(), sinks: [sink] })
@@ -20,8 +24,11 @@ test("a server audits changes of other nodes by certificate name, and joins with
     },
     subscribe() {},
   }
-  const { call } = auditPeerCalls(handler, audit)
-  const peer: PeerIdentity = { nodeId: "b".repeat(64), name: "swarm-02", role: "client" }
+  return { lines, call: auditPeerCalls(handler, audit, () => catalog).call }
+}
+
+test("a server audits changes of other nodes by certificate name, and joins without the secret", async () => {
+  const { lines, call } = audited()
   await call("cluster/createNetwork", { name: "red", who: "root" }, { peer })
   await call("cluster/createEndpoints", [{ name: "a" }, { name: "b" }, 5], { peer })
   await call("cluster/heartbeat", { nodeId: peer.nodeId }, { peer })
@@ -40,4 +47,31 @@ test("a server audits changes of other nodes by certificate name, and joins with
     ["nobody", "unknown", "join", "taken", "internal"],
   ])
   expect(JSON.stringify(lines)).not.toContain("sssss")
+})
+
+test("a server audits every change that needs an administrator", async () => {
+  const unaudited: string[] = []
+  for (const name of Object.keys(METHODS) as MethodName[]) {
+    const { lines, call } = audited()
+    await call(wireName(name), null, { peer }).catch(() => {})
+    if (METHODS[name].requires === "admin" && lines.length === 0) unaudited.push(name)
+  }
+  // They read, follow a restore, or serve no resource yet.
+  expect(unaudited.join(" ")).toBe(
+    "restoreNetwork awaitChange openCapture readCapture createRecord removeRecord listTokens",
+  )
+})
+
+test("a server's line names the tenants that a call is about", async () => {
+  const catalog = new Catalog()
+  catalog.records("tenants").set("acme", { name: "Acme" } as never)
+  catalog.networks.set("red", { tenant: "Acme" } as never).set("green", { tenant: "default" } as never)
+  catalog.endpoints.set("web", { networkId: "red" } as never).set("db", { networkId: "green" } as never)
+  const { lines, call } = audited(catalog)
+  await call("cluster/createEndpoints", [{ id: "new", networkId: "red" }], { peer })
+  await call("cluster/removeEndpoints", ["web", "db", "gone"], { peer })
+  await call("cluster/freeEndpoints", { ids: ["web"] }, { peer })
+  await call("cluster/removeNetwork", { id: "green" }, { peer })
+  for (const tenant of ["acme", "no\ntenant"]) await call("cluster/createNetwork", { tenant }, { peer })
+  expect(lines.map(({ tenant }) => tenant)).toEqual(["Acme", "Acme,default", "Acme", undefined, "Acme", undefined])
 })

@@ -6,6 +6,8 @@ import type { Component } from "../../agent/components.ts"
 import { type Audit, type AuditScope, type AuditSink, outcomeOf } from "../../api/audit.ts"
 import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { foldName } from "../../model/names.ts"
 import type { Role } from "../../model/node.ts"
 import { takenText } from "../../model/takeover.ts"
 import type { PeerHandler } from "../../transport/peer.ts"
@@ -40,30 +42,49 @@ function logSink(log: Log): AuditSink {
   }
 }
 
+interface Change {
+  what: string
+  object: (params: unknown) => string
+}
+
+function change(what: string, objectField = "id"): Change {
+  return { what, object: (params) => field(params, objectField) }
+}
+
 /** Calls between nodes that change the cluster, with their audit name and the changed object. */
-const CHANGES: Partial<Record<MethodName, { what: string; object: (params: unknown) => string }>> = {
-  createNetwork: { what: "network create", object: (params) => field(params, "name") },
-  removeNetwork: { what: "network rm", object: (params) => field(params, "id") },
+const CHANGES: Partial<Record<MethodName, Change>> = {
+  createTenant: change("tenant create", "name"),
+  updateTenant: change("tenant update", "name"),
+  removeTenant: change("tenant rm", "name"),
+  createNetwork: change("network create", "name"),
+  updateNetwork: change("network update"),
+  removeNetwork: change("network rm"),
+  createService: change("service create", "name"),
+  updateService: change("service update"),
+  drainMember: change("service drain", "endpointId"),
+  removeService: change("service rm"),
+  addRule: change("rule add", "networkId"),
+  removeRule: change("rule rm"),
   applyFile: {
     what: "apply",
     object: (params) => `${field(params, "name") || "-"}${field(params, "dryRun") === "true" ? " --dry-run" : ""}`,
   },
   createEndpoints: { what: "endpoint create", object: (params) => each(params, (one) => field(one, "name")) },
   removeEndpoints: { what: "endpoint rm", object: (params) => each(params, String) },
-  freeEndpoints: { what: "endpoint rm", object: (params) => each((params as { ids?: unknown } | null)?.ids, String) },
-  removeNode: { what: "node rm", object: (params) => field(params, "id") },
-  setNodeAccess: { what: "node update", object: (params) => field(params, "id") },
-  requestKeyRotation: { what: "node rotate-key", object: (params) => field(params, "id") },
-  setSecureByDefault: { what: "secure-by-default set", object: (params) => field(params, "enabled") },
-  removeServer: { what: "raft rm", object: (params) => field(params, "id") },
-  transferLeader: { what: "raft transfer", object: (params) => field(params, "nodeId") },
+  freeEndpoints: { what: "endpoint rm", object: (params) => each(idsOf(params), String) },
+  removeNode: change("node rm"),
+  setNodeAccess: change("node update"),
+  requestKeyRotation: change("node rotate-key"),
+  setSecureByDefault: change("secure-by-default set", "enabled"),
+  removeServer: change("raft rm"),
+  transferLeader: change("raft transfer", "nodeId"),
   createToken: { what: "token create", object: () => "" },
-  removeToken: { what: "token rm", object: (params) => field(params, "id") },
-  join: { what: "join", object: (params) => field(params, "name") },
+  removeToken: change("token rm"),
+  join: change("join", "name"),
 }
 
 /** Wraps a handler so that each call that changes the cluster is audited, including `join`. */
-export function auditPeerCalls(handler: PeerHandler, audit: Audit): PeerHandler {
+export function auditPeerCalls(handler: PeerHandler, audit: Audit, catalog: () => Catalog): PeerHandler {
   return {
     ...handler,
     async call(method, params, context) {
@@ -72,7 +93,10 @@ export function auditPeerCalls(handler: PeerHandler, audit: Audit): PeerHandler 
       if (!change) return handler.call(method, params, context)
       const object = change.object(params)
       const peer = context.peer?.name
-      const caller = peer === undefined ? { who: "nobody", from: "unknown" } : { who: `node/${peer}`, from: peer }
+      const caller =
+        peer === undefined
+          ? { who: "nobody", from: "unknown" }
+          : { who: `node/${peer}`, from: peer, tenant: tenantsNamed(catalog(), params) }
       try {
         const answer = await handler.call(method, params, context)
         // The join succeeded, so the token is valid.
@@ -101,6 +125,23 @@ export function auditTakeovers(audit: Audit, self: { name: string; role: Role })
       }
     },
   }
+}
+
+/** The tenants that a call names, or whose records it names, joined by commas. Call it before these are removed. */
+function tenantsNamed(catalog: Catalog, params: unknown): string | undefined {
+  const tenants = catalog.records("tenants")
+  if (tenants.size === 0) return undefined
+  const named = [idsOf(params) ?? params].flat().flatMap((one) => {
+    const id = typeof one === "string" ? one : field(one, "networkId") || field(one, "serviceId") || field(one, "id")
+    const record = catalog.endpoints.get(id) ?? catalog.records("services").get(id) ?? catalog.records("rules").get(id)
+    const network = catalog.networks.get(record?.networkId ?? id)
+    return network?.tenant ?? tenants.get(foldName(field(one, "tenant")))?.name ?? []
+  })
+  return [...new Set(named)].join() || undefined
+}
+
+function idsOf(params: unknown): unknown {
+  return (params as { ids?: unknown } | null)?.ids
 }
 
 /** The parameters are not validated yet. */

@@ -86,7 +86,7 @@ function handlerOf(handlers: PeerHandlers): PeerHandler {
   const ready = (): PeerHandler => {
     const { cluster, answer, audit } = handlers
     if (cluster === null || answer === null || audit === null) throw serverStarting()
-    handler ??= auditPeerCalls(withForwarding(cluster, answer), audit)
+    handler ??= auditPeerCalls(withForwarding(cluster, answer), audit, () => cluster.storedCatalog())
     return handler
   }
   return {
