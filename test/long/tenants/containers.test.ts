@@ -91,6 +91,14 @@ describeUnless(whyNoDocker(), NO_CONDA)("tenants in Docker", () => {
     expect([reserved("default"), reserved("globex")]).toEqual([[], []])
   })
 
+  test("a network beyond the quota stays in Docker, and refuses containers with the reason", async () => {
+    one.node.ovl("tenant create full --max-networks 0")
+    one.docker("network create -d ovl more.full")
+    await until(() => one.node.status().problems.some(({ message }) => message.includes("quota of networks is 0")))
+    expect(one.refusal("run --rm --network more.full busybox true")).toContain("quota of networks is 0")
+    one.docker("network rm more.full")
+  })
+
   test("Docker and Compose create and remove a tenant's network", async () => {
     one.docker("network create -d ovl blue.acme")
     one.docker("network create -d ovl --ipam-driver ovl blue.nobody")

@@ -256,8 +256,10 @@ export class NetworkMirror {
     if (state.removed.has(Id)) return
     if (Object.keys(Containers ?? {}).length > 0) throw stillUnmanaged(Name)
     this.adoption.checkShown(network)
-    // Docker's network stays if the cluster refuses it: the name must not pass to a network with other settings.
-    if (specOfOptions(network.Options ?? {}).secure || this.#c.node.catalog.findNetwork(Name))
+    // Docker's network stays if the cluster refuses it: the name must not pass to a network with other settings, and
+    // the user learns of a tenant's quota only by the refusal of a container.
+    const { catalog } = this.#c.node
+    if (specOfOptions(network.Options ?? {}).secure || catalog.findNetwork(Name) || tenantInName(catalog, Name))
       await this.adoption.networkOf(network)
     const recreation = recreationOf(network, this.adoption.chosenFor(Id))
     const nameIsFree = Promise.withResolvers<void>()
