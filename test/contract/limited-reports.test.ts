@@ -66,3 +66,13 @@ test("a change of another tenant's ports does not wait for it", async () => {
   expect(await awaited("acme")).toContain("limited")
   expect(await awaited("zebra")).not.toContain("limited")
 })
+
+test("its endpoints do not pass the quota as being in use already, as those of other nodes do", async () => {
+  await using world = await openWorld(base)
+  const { local, own, ids } = world
+  await local.updateTenant({ name: "acme", maxEndpoints: 0 })
+  const report = (nodeId: string) =>
+    local.createEndpoints([endpointSpec(own.network.id, nodeId, "new", { inUse: true })])
+  expect(await outcome(report(ids.limited))).toContain("quota_exceeded")
+  await report(ids.client)
+})

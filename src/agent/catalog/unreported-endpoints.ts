@@ -186,8 +186,8 @@ export class UnreportedEndpoints {
       return this.#o.amend(endpoints.map(({ id }) => presenceOf(kept.endpoints.get(id)!)))
     }
     if (!this.#takenSince.has(first)) this.#takenSince.set(first, clock.monotonic())
-    // A limited node may not restore its network, but another node of that network may be about to.
-    const mayPass = TAKEN_CODES.includes(code) || code === "node_limited"
+    // A limited node may not restore its network or pass its quota, but another node may be about to help.
+    const mayPass = [...TAKEN_CODES, "node_limited", "quota_exceeded"].includes(code)
     if (mayPass && this.#takenForMs(first) < TAKEN_RETRIED_MS) return
     log.error("endpoints removed: the cluster refused them", {
       endpoints: endpoints.map(({ name }) => name).join(", "),
@@ -236,5 +236,6 @@ function withFreeName(endpoint: EndpointRecord, suffix: string): EndpointRecord 
 /** The request that creates the same endpoint. */
 function specOf(endpoint: EndpointRecord): EndpointSpec {
   const fields = Object.entries(endpoint).filter(([field]) => field in endpointSpecSchema.shape)
-  return { ...(Object.fromEntries(fields) as EndpointSpec), ...bareAddresses(endpoint) }
+  const spec = { ...(Object.fromEntries(fields) as EndpointSpec), ...bareAddresses(endpoint) }
+  return endpoint.tenant === undefined ? spec : { ...spec, inUse: true }
 }

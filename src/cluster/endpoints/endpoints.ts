@@ -9,7 +9,7 @@ import { canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import { type EndpointRecord, withLabelsAndHealth } from "../../model/endpoint.ts"
 import { isHost } from "../../model/endpoint-kind.ts"
 import { requireFeature } from "../../model/features.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
+import { nodeRecords, tenantsOfNode } from "../nodes/node-records.ts"
 import { servesNetwork } from "../nodes/nodes.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
 import { checkIfname, checkName } from "../../model/name-rule.ts"
@@ -70,7 +70,9 @@ function decideCreation(
   const taken = takenByRequests(store, requests)
   const completed = requests.map((each) => withFormerGuest(store, withPredecessor(store, taken, each)))
   const creation = new EndpointCreation(store, created, taken ? takeover(store, taken, created) : undefined)
-  return admitEndpoints(context, creation.decide(completed), taken?.endpoints ?? [])
+  const decision = creation.decide(completed)
+  const areInUse = requests.every(({ spec }) => spec.inUse && !tenantsOfNode(store, spec.nodeId))
+  return admitEndpoints(context, decision, areInUse ? decision.result : (taken?.endpoints ?? []))
 }
 
 function checkCount(count: number): void {

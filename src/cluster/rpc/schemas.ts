@@ -118,6 +118,8 @@ export const endpointSpecSchema = z.strictObject({
    * endpoints. Needs the feature `takeovers`.
    */
   takeOver: textSchema.optional(),
+  /** It works on the node already, so no quota refuses it, unless the node is limited. Needs the feature `tenants`. */
+  inUse: z.literal(true).optional(),
 })
 export type EndpointSpec = z.infer<typeof endpointSpecSchema>
 

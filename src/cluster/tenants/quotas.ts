@@ -23,8 +23,8 @@ export function admitNetwork(store: Records, name: string): Compare[] {
 }
 
 /**
- * The decision with a key that every creation of the tenant changes, so that no two count the same room. `replaced`
- * are endpoints that it removes. Errors: quota_exceeded (conflict).
+ * The decision with a key that every creation of the tenant changes, so that no two count the same room. Each endpoint of
+ * `replaced` makes room for one of its tenant. Errors: quota_exceeded (conflict).
  */
 export function admitEndpoints(
   { store, catalog }: ClusterContext,

@@ -236,13 +236,16 @@ describeAsRoot("workloads of tenants", () => {
     await until(() => readdirSync(join(two.dataDir, "workloads")).length === 0, "its description is gone")
   })
 
-  test("a tenant that is newer than the restored backup comes back with its workloads", async () => {
+  test("a tenant that is newer than the restored backup comes back with its workloads, whatever its quota", async () => {
     const [backup, passphrase] = ["backup", "passphrase"].map((name) => join(cluster.scratch, name))
     writeFileSync(passphrase!, "a passphrase of the test")
     one.ovl(`backup save ${backup} --passphrase-file ${passphrase}`)
     one.ovl("tenant create late --max-endpoints 7")
     one.ovl("network create --tenant late red")
     runWeb("late")
+    // As if the backup had a lower quota, or endpoints that were removed later.
+    one.ovl("tenant update late --max-endpoints 0")
+    await until(() => two.get<{ maxEndpoints: number }>("tenants/late").maxEndpoints === 0)
     const [tenant, { pid }] = [one.get<object>("tenants/late"), web("late")!]
     await one.stop("SIGKILL")
     rmSync(one.dataDir, { recursive: true })
