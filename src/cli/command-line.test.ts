@@ -152,6 +152,15 @@ describe("--tenant", () => {
     expect([status, stderr.split("\n")[0]]).toEqual([2, "ovl: down: --tenant does not apply"])
     expect(await tenantOfCall("node ls", { OVL_TENANT: "blue" })).toBeUndefined()
   })
+
+  test("token create says that the variable does not restrict the token", async () => {
+    const daemon = { createToken: () => ({ token: "t" }) } as unknown as Client
+    const warningOf = async (options: string) =>
+      (await ovl(`token create ${options}`.split(" "), { daemon, env: { OVL_TENANT: "blue" } })).stderr
+    expect(await warningOf("--access write")).toContain("for all tenants: only --tenant applies, not OVL_TENANT")
+    expect(await warningOf("--limited")).toContain("for the tenant default")
+    expect([await warningOf("--limited --tenant acme"), await warningOf("--uses 1")]).toEqual(["", ""])
+  })
 })
 
 test("--socket before and after the command, and the default from the run directory", async () => {

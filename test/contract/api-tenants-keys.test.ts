@@ -50,6 +50,10 @@ test("without its token, a tenant's key is refused, not missing; other folders b
   expect((await get(`${token.slice(0, -4)}AAAA`, `kv/${ofDefault.key}`)).status).toBe(403)
 })
 
+test("a tenant that writes elsewhere is told its folder", async () => {
+  expect((await put(token, "kv/tenants/ACME/a")).text).toEndWith(`its keys are below ${acme.folder}`)
+})
+
 test("only a valid token for the API allows a foreign Host", async () => {
   const status = async (as: string, query = "") =>
     (await world.send(as, { target: `/v1/kv/${query}` }, { Host: "ovl.example.org" })).status

@@ -269,6 +269,7 @@ describeAsRoot("the API over TCP", () => {
     const atClient = far("status", `https://${two.address}:8501`)
     expect(atClient).toMatchObject({ status: 5, stderr: expect.stringContaining("not a server") })
     expect(far("status", `https://${one.address}:8502`).status).toBe(6)
+    expect(far("status", `https://${one.address}:8300`).stderr).not.toContain("fetch()")
     const named = ["-k", "-H", "Host: ovl.example.org", ...bearer(server)]
     expect(ask(one, "https://127.0.0.1:8501/api/v1/networks", ...named).status).toBe(200)
   })

@@ -73,8 +73,12 @@ export const tokenCreate = defineCommand({
       access: access as TokenSpec["access"],
       ...(limited ? { tenants: tenant.length > 0 ? tenant : [DEFAULT_TENANT] } : { tenant: tenant[0] }),
     })
-    if (access && tenant.length === 0 && context.io.env.OVL_TENANT)
-      context.warn("the token is for all tenants: OVL_TENANT does not apply here, only --tenant")
+    // Without the command's own option, this is the source of the global one.
+    const ignored = tenant.length === 0 && context.sources.tenant
+    if (ignored && (access || limited))
+      context.warn(
+        `the token is for ${limited ? "the tenant default" : "all tenants"}: only --tenant applies, not ${ignored}`,
+      )
     context.writeResult(created, () => `${created.token}\n`)
   },
 })

@@ -1,6 +1,6 @@
 /** Runs the verbs of a request within the caller's keys and sessions. Errors of both functions: forbidden. */
 import { OvlError } from "../../../base/errors.ts"
-import { KV_PREFIX, kvKey, protectedPrefix, TENANTS_CHANGED_KEY } from "../../../model/keys.ts"
+import { KV_PREFIX, kvKey, protectedPrefix, tenantKeysPrefix, TENANTS_CHANGED_KEY } from "../../../model/keys.ts"
 import { ALL_TENANTS, DEFAULT_TENANT, tenantOf } from "../../../model/tenant.ts"
 import { storeBusy } from "../../../store/errors.ts"
 import { refusedResult } from "../../../store/state/queries.ts"
@@ -49,7 +49,8 @@ export async function writeVerbs(call: ConsulCall, verbs: KvVerb[]): Promise<KvR
 
 /** The error for a key that the caller does not reach. It is the same whether or not the key exists. */
 export function keyForbidden({ caller }: ConsulCall, key: string): OvlError {
-  const why = reaches(caller, DEFAULT_TENANT) ? "belongs to a tenant, and needs its token" : "is not the tenant's"
+  const own = caller.tenants?.length ? `: its keys are below ${caller.tenants.map(tenantKeysPrefix).join(", ")}` : ""
+  const why = reaches(caller, DEFAULT_TENANT) ? "belongs to a tenant, and needs its token" : `is not the tenant's${own}`
   const message = `Permission denied: ${JSON.stringify(toText(shownKey(key)))} ${why}`
   return new OvlError("forbidden", message, { kind: "forbidden" })
 }
