@@ -147,6 +147,11 @@ describe("--tenant", () => {
     expect(await tenantOfCall("network ls --all-tenants", { OVL_TENANT: "blue" })).toBe("*")
   })
 
+  test("is refused beside --all-tenants, and wins over its variable", async () => {
+    expect((await ovl("network ls --all-tenants --tenant acme".split(" "))).stderr).toContain("cannot be combined")
+    expect(await tenantOfCall("network ls --tenant acme", { OVL_NETWORK_LS_ALL_TENANTS: "true" })).toBe("acme")
+  })
+
   test("is refused by a command that would not keep to it, which ignores the variable", async () => {
     const { status, stderr } = await ovl(["down", "--tenant", "acme"])
     expect([status, stderr.split("\n")[0]]).toEqual([2, "ovl: down: --tenant does not apply"])

@@ -1,7 +1,8 @@
 /** The global option `--tenant`, and `--all-tenants` of the commands that list. */
 import { ALL_TENANTS, checkTenantName } from "../model/name-rule.ts"
 import { takesTenant } from "../model/tenant-hints.ts"
-import type { FlagOption, Origin } from "./option.ts"
+import type { FlagOption } from "./option.ts"
+import type { ResolvedOptions } from "./parse/resolve-options.ts"
 import { usageError } from "./usage-error.ts"
 
 /** For a command that lists. */
@@ -12,16 +13,19 @@ export function allTenantsOption(path: readonly string[]): { "all-tenants": Flag
 
 /**
  * The tenant of the command's requests, or `*`. An option `tenant` of the command's own wins. A variable and the
- * configuration file also serve other commands. Errors: unknown_option, name_invalid.
+ * configuration file also serve other commands. Errors: unknown_option, options_conflict, name_invalid.
  */
 export function tenantOfCommand(
   path: readonly string[],
-  globals: { values: Record<string, unknown>; origins: Record<string, Origin> },
-  own: { values: Record<string, unknown> },
+  globals: ResolvedOptions,
+  own: ResolvedOptions,
 ): string | undefined {
   if (takesTenant(path)) {
     const tenant = (own.values.tenant ?? globals.values.tenant) as string | undefined
-    return own.values["all-tenants"] ? ALL_TENANTS : tenant === undefined ? undefined : checkTenantName(tenant)
+    if (own.values["all-tenants"] && globals.origins.tenant !== "line") return ALL_TENANTS
+    if (own.values["all-tenants"] && own.origins["all-tenants"] === "line")
+      throw usageError("options_conflict", "--all-tenants cannot be combined with --tenant", "leave one of them out")
+    return tenant === undefined ? undefined : checkTenantName(tenant)
   }
   if (globals.origins.tenant !== "line" || "tenant" in own.values) return undefined
   const hint = "it is for the commands about networks, workloads and services"
