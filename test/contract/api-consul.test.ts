@@ -21,6 +21,10 @@ onBothRoles("Consul's paths", (kv) => {
     expect(await kv.text("PUT", "/v1/kv/pretty?pretty=1", "y")).toBe("200 true\n")
   })
 
+  test("a cluster without tenants ignores ?tenant", async () => {
+    expect(await kv.text("GET", "/v1/catalog/nodes?tenant=foo")).toBe(await kv.text("GET", "/v1/catalog/nodes"))
+  })
+
   test("errors have no line end", async () => {
     expect((await kv.ask("GET", "/v1/kv/")).headers.get("content-type")).toBe("text/plain; charset=utf-8")
   })

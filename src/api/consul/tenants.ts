@@ -16,7 +16,8 @@ export function hasHadTenants(store: StoreReads): boolean {
  * Empty for a caller without any. Errors: tenant_not_found.
  */
 export function tenantOfCall({ node, caller, query }: LocalCall): string {
-  const requested = query.get("tenant")
+  // Without tenants it is ignored, like every parameter that Consul does not know.
+  const requested = node.catalog.records("tenants").size > 0 && query.get("tenant")
   if (requested && requested !== ALL_TENANTS) return chooseTenant(node, caller, requested, DEFAULT_TENANT)
   return reaches(caller, DEFAULT_TENANT) ? DEFAULT_TENANT : (caller.tenants?.[0] ?? "")
 }
