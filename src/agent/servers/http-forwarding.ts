@@ -97,7 +97,10 @@ function pieces(connection: PeerConnection, id: string, first: Uint8Array, finis
         next = null
         return
       }
-      const { body, more } = (await connection.call(FORWARD_MORE_METHOD, { id })) as Piece
+      const { body, more } = (await connection.call(FORWARD_MORE_METHOD, { id }).catch((error) => {
+        finish()
+        throw error
+      })) as Piece
       if (body.length > 0) stream.enqueue(body)
       if (more) return
       finish()
@@ -120,11 +123,11 @@ export type AnswerForwardedRequest = (
   caller: ForwardingNode,
 ) => Promise<HttpResponseMessage>
 
-/** The server's side. A node can only continue its own responses. */
+/** The server's side. A node can only continue its own responses, and only while it has the access that they were made for. */
 export class ForwardedRequestHandler {
   readonly #answer: AnswerForwardedRequest
   readonly #tenantsOf: (nodeId: string) => ForwardingNode["tenants"]
-  readonly #open = new Map<string, PieceReader>()
+  readonly #open = new Map<string, { reader: PieceReader; checkAccess(): void }>()
 
   constructor(answer: AnswerForwardedRequest, tenantsOf: (nodeId: string) => ForwardingNode["tenants"]) {
     this.#answer = answer
@@ -142,16 +145,22 @@ export class ForwardedRequestHandler {
     const stop = new AbortController()
     publisher.onClose(() => {
       stop.abort()
-      void this.#open.get(key)?.cancel()
+      void this.#open.get(key)?.reader.cancel()
       this.#open.delete(key)
     })
+    const tenants = () => this.#tenantsOf(peer?.nodeId ?? "")
+    const caller = { client: peer?.name ?? "", tenants: tenants(), signal: stop.signal }
+    // A blocking query is answered minutes after it was authorised, and a long response is read at the caller's pace.
+    const checkAccess = () => {
+      if (!Bun.deepEquals(tenants(), caller.tenants)) throw accessChanged(caller.client)
+    }
     const send = async () => {
-      const caller = { client: peer?.name ?? "", tenants: this.#tenantsOf(peer?.nodeId ?? ""), signal: stop.signal }
       const { status, headers, body } = await this.#answer(question, caller)
       const reader = body instanceof Uint8Array ? null : new PieceReader(body)
       const piece = reader ? await reader.next() : { body: body as Uint8Array, more: false }
       if (stop.signal.aborted) return void reader?.cancel()
-      if (reader && piece.more) this.#open.set(key, reader)
+      if (reader && piece.more) this.#open.set(key, { reader, checkAccess })
+      checkAccess()
       const head: Head = { status, headers, ...piece }
       publisher.send(head)
     }
@@ -159,9 +168,11 @@ export class ForwardedRequestHandler {
   }
 
   async more(params: unknown, { peer }: CallContext): Promise<Piece> {
-    const reader = this.#open.get(`${peer?.nodeId}/${(params as ForwardParams).id}`)
-    if (!reader) throw new OvlError("answer_gone", "cannot continue a response: it does not exist or is complete")
-    return reader.next()
+    const open = this.#open.get(`${peer?.nodeId}/${(params as ForwardParams).id}`)
+    if (!open) throw new OvlError("answer_gone", "cannot continue a response: it does not exist or is complete")
+    const piece = await open.reader.next()
+    open.checkAccess()
+    return piece
   }
 }
 
@@ -197,6 +208,11 @@ function timedOut(connection: PeerConnection, { method, target }: HttpRequestMes
     kind: "unavailable",
     hint: "it may still be carried out; check before repeating it",
   })
+}
+
+function accessChanged(name: string): OvlError {
+  const message = `node ${name}: its access has changed during the request`
+  return new OvlError("outcome_unknown", message, { kind: "unavailable", hint: "repeat it, if it only reads" })
 }
 
 function endedEarly(): OvlError {

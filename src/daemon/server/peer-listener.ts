@@ -8,7 +8,6 @@ import {
 } from "../../agent/servers/http-forwarding.ts"
 import type { TlsLinkManager } from "../../agent/tunnel/tls-link-manager.ts"
 import type { Audit } from "../../api/audit.ts"
-import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import type { Role } from "../../model/node.ts"
@@ -16,7 +15,7 @@ import type { LocalCluster } from "../../cluster/local-cluster.ts"
 import { clusterHandler } from "../../cluster/rpc/peer-handler.ts"
 import type { StoreHandler } from "../../store/forwarding/handler.ts"
 import { LINK_METHOD, LINK_POST_KIND } from "../../transport/links/packet-link.ts"
-import type { CallContext, PeerHandler, PeerIdentity, Publisher } from "../../transport/peer.ts"
+import type { CallContext, PeerHandler, PeerIdentity } from "../../transport/peer.ts"
 import { type RaftInbound, withRaft } from "../../transport/raft/raft-transport.ts"
 import type { AdoptingListener } from "../../transport/session/connection-manager.ts"
 import { serverStarting } from "../../transport/session/session-errors.ts"
@@ -128,23 +127,7 @@ export function withForwarding(cluster: LocalCluster, answer: AnswerForwardedReq
         : handler.call(method, params, context),
     subscribe: (method, params, context, publisher) =>
       method === FORWARD_METHOD && isMember(context)
-        ? forwarded.subscribe(params, context, whileSameAccess(cluster, context.peer!, publisher))
+        ? forwarded.subscribe(params, context, publisher)
         : handler.subscribe(method, params, context, publisher),
   }
-}
-
-/** A blocking query is authorised when it begins, and may be answered minutes later. */
-function whileSameAccess(cluster: LocalCluster, { nodeId, name }: PeerIdentity, publisher: Publisher): Publisher {
-  const access = () => cluster.scopeOf(nodeId)?.tenants.join()
-  const before = access()
-  return {
-    send: (message) => (access() === before ? publisher.send(message) : publisher.end(accessChanged(name))),
-    end: (error) => publisher.end(error),
-    onClose: (callback) => publisher.onClose(callback),
-  }
-}
-
-function accessChanged(name: string): OvlError {
-  const message = `node ${name}: its access has changed during the request`
-  return new OvlError("outcome_unknown", message, { kind: "unavailable", hint: "repeat it, if it only reads" })
 }
