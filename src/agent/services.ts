@@ -16,6 +16,7 @@ import type { NetworkConnections } from "./endpoints/network-connections.ts"
 import type { EventBus } from "./events/event-bus.ts"
 import type { Paths } from "./reachability/paths.ts"
 import type { Pinger } from "./reachability/pinger.ts"
+import type { NodeRequests } from "./requests/node-requests.ts"
 import type { ProbeCalls } from "./reachability/probe-calls.ts"
 import type { LocalRegistry } from "./registry/local-registry.ts"
 import type { ForwardRequest } from "./servers/monotonic-reads.ts"
@@ -36,6 +37,7 @@ export interface Services {
   probes: Pick<ProbeCalls, "probe">
   pinger: Pick<Pinger, "ping" | "pingNetwork">
   capturer: Pick<Capturer, "capture">
+  requests: Pick<NodeRequests, "call">
   /** Follows packets from a workload of any node, hop by hop. Errors: those of a ping, trace_busy (unavailable). */
   trace(request: TraceRequest, scope: TraceScope): Promise<TraceView>
   /** Of all nodes. Errors: network_not_found, flows_not_recorded (conflict). */

@@ -217,7 +217,7 @@ function addComponents(common: Common, agent: Agent): void {
     hostMemberships: agent.hostMemberships,
     taken: agent.taken,
     workloads: agent.workloads,
-    foreignRecords: agent.foreignRecords,
+    foreignRecords: createForeignRecords(common, agent),
     ...createMemberParts(common, agent),
     registry: agent.registry,
     underlay: agent.underlay,
@@ -238,6 +238,18 @@ function addComponents(common: Common, agent: Agent): void {
     acknowledger: agent.acknowledger,
     replica: { close: () => replica.close() },
   })
+}
+
+function createForeignRecords(common: Common, agent: Agent): ForeignRecords {
+  const erasers = [
+    agent.workloads.removeOfLostTenants,
+    () => agent.cache?.save(),
+    () => agent.unreported.save(),
+    ...[agent.taken, agent.reservations, agent.flowRecorder].map((part) => () => part.forgetRemovedNetworks()),
+  ]
+  const records = new ForeignRecords({ ...common, synced: agent.synced, erasers })
+  common.requests.handle("erase", records.erase)
+  return records
 }
 
 /** The checker, and Consul's registry on this node, whose entries an older version would not check. */
@@ -334,8 +346,6 @@ function createEndpointParts(
     searchDomains,
     removals: dataplane.removals,
   })
-  const workloadsRemoved = () => workloads.lostTenantsRemoved
-  const foreignRecords = new ForeignRecords({ ...common, unreported, taken, saveCatalog, workloadsRemoved })
   const secureContainers = new SecureContainers(common)
   const hostMemberships = new HostMemberships({ ...common, endpoints, removals: dataplane.removals })
   const attached = {
@@ -347,7 +357,7 @@ function createEndpointParts(
   }
   const connections = new NetworkConnections({ ...common, ...attached, endpoints, taken })
   const containerNames = { containerAliases: new ContainerAliases(common), dnsRedirects: new DnsRedirects(common) }
-  return { endpoints, former, reservations, taken, foreignRecords, names, connections, ...containerNames, ...attached }
+  return { endpoints, former, reservations, taken, names, connections, ...containerNames, ...attached }
 }
 
 /** Probes, pings, captures, traces, and the answers to other nodes' requests. */
@@ -402,14 +412,14 @@ function createAcknowledger({ nodeId, cluster, catalog, replica, clock }: Common
 
 /** Reports a batch that all components have applied: to the leader, and as events. */
 function acknowledgeBatch(batch: ChangeBatch, { catalog, events }: Common, agent: Agent): void {
-  const { acknowledger, withdrawals, containerLabels, foreignRecords } = agent
+  const { acknowledger, withdrawals, containerLabels } = agent
   const changed = batch.changes.flatMap(({ type, value }) => (type === "service" && value?.publish.length ? value : []))
   const published = batch.opening ? [...catalog.publishedNetworks()] : changed.map(({ networkId }) => networkId)
   const paths = published.length > 0 ? awaitPaths(agent, published) : null
   // A host that boots without a server must not open a network again, bring back a removed rule, or widen a node.
   const narrows = agent.tunnel?.hasNewLimits || narrowsRules(batch, catalog, agent.dataplane.localNetworks())
   const saved = narrows ? agent.cache?.flush() : null
-  acknowledger.applied(batch.revision, [containerLabels.catchingUp, paths, saved ?? null, foreignRecords.erasing])
+  acknowledger.applied(batch.revision, [containerLabels.catchingUp, paths, saved ?? null])
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)
   if (batch.opening && withdrawals.size > 0) void withdrawals.send()

@@ -152,7 +152,7 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
   const leave = () => leaveCluster(node, agent).then(afterLeaving)
   const trace: Services["trace"] = async (request, scope) =>
     withFaults(await agent.trace(request, scope), faultsOfOwnLab(), node.catalog.of(scope.tenant))
-  const diagnostics = { health, events, paths, probes, pinger, capturer, trace, flows }
+  const diagnostics = { health, events, paths, probes, pinger, capturer, trace, flows, requests: agent.requests }
   return { node, endpoints, connections, workloads, dataplane, tunnel, ...diagnostics, leave }
 }
 

@@ -77,7 +77,7 @@ async function resume(agent: Agent): Promise<void> {
   agent.workloads.lifecycle.restoreNamespaces()
   await agent.endpoints.withdrawVanished(true)
   await agent.workloads.lifecycle.resume()
-  void agent.workloads.removeOfLostTenants()
+  agent.workloads.tenantsChanged()
 }
 
 /** The cluster may know endpoints that the cached catalog did not have. */

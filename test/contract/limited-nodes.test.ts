@@ -1,6 +1,6 @@
 /** Limited nodes at a server: the listener, the stream, requests between nodes, joining, and changes of the access. */
 import { beforeAll, describe, expect, spyOn, test } from "bun:test"
-import { FORWARD_METHOD } from "../../src/agent/servers/http-forwarding.ts"
+import { FORWARD_METHOD, FORWARD_MORE_METHOD } from "../../src/agent/servers/http-forwarding.ts"
 import { asOvlError, OvlError } from "../../src/base/errors.ts"
 import { VERSION } from "../../src/base/version.ts"
 import type { Interest } from "../../src/cluster/cluster.ts"
@@ -129,6 +129,19 @@ describe("the listener", () => {
     blocked.resolve()
     expect(await Promise.all(outcomes)).toEqual(["outcome_unknown", "sent"])
   })
+
+  test("a long response is not continued after the node's access has changed", async () => {
+    const endless = () => new ReadableStream<Uint8Array>({ pull: (body) => body.enqueue(new Uint8Array(1_048_576)) })
+    await using world = await openWorld(base, async () => ({ status: 200, headers: [], body: endless() }))
+    const context = world.contextOf("client")
+    await new Promise((send) =>
+      world.handler.subscribe(FORWARD_METHOD, { id: "1", question: {} }, context, { send, end() {}, onClose() {} }),
+    )
+    const more = () => codeOf(() => world.handler.call(FORWARD_MORE_METHOD, { id: "1" }, context))
+    expect(await more()).toBe("ok")
+    await setAccess(world, "client", ["acme"])
+    expect(await more()).toBe("outcome_unknown")
+  })
 })
 
 describe("the stream", () => {
@@ -255,6 +268,7 @@ describe("requests between nodes", () => {
     release: [(networkId) => ({ id: "f".repeat(32), networkId, addresses: [] })],
     flows: [(networkId) => ({ networkId, withinMs: 1, rowsMax: 1, cursors: {} })],
     activity: [() => ({})],
+    erase: [() => null],
   }
   const rows = (Object.keys(REQUESTS) as RequestName[]).flatMap((name) =>
     CASES[name].map((each) => [name, each] as const),
@@ -275,7 +289,8 @@ describe("requests between nodes", () => {
   test.each(rows)("%s from and to a limited node is only about its tenants", async (name, paramsOf) => {
     const [own, foreign] = [base.own, base.foreign].map((each) => paramsOf(each.network.id, each.endpoints.other))
     const asked = { code: "ok", wasAsked: true }
-    expect(await ask("limited", "other", name, own)).toMatchObject(asked)
+    const ofLimited = name === "erase" ? { code: "node_limited", wasAsked: false } : asked
+    expect(await ask("limited", "other", name, own)).toMatchObject(ofLimited)
     expect(await ask("client", "limited", name, own)).toMatchObject(asked)
     expect(await ask("client", "other", name, foreign)).toMatchObject(asked)
     if (Bun.deepEquals(own, foreign)) return
@@ -296,13 +311,10 @@ describe("requests between nodes", () => {
     }
   })
 
-  test("a limited node pings on the link of its tenants' endpoints only, and makes no request of administrators", async () => {
+  test("a limited node pings on the link of its tenants' endpoints only", async () => {
     const from = (endpointId: string) => ask("limited", "other", "ping", { a: [{ ...ping, onLink: true, endpointId }] })
     expect(await from(base.own.host)).toMatchObject({ code: "ok", wasAsked: true })
     expect(await from(base.foreign.endpoints.other)).toMatchObject({ code: "endpoint_not_found", wasAsked: false })
-    REQUESTS.probe.requires = "admin"
-    const outcome = await ask("limited", "other", "probe", null).finally(() => (REQUESTS.probe.requires = "tenant"))
-    expect(outcome).toMatchObject({ code: "node_limited", wasAsked: false })
   })
 
   test("an answer that cannot be reduced is withheld", async () => {

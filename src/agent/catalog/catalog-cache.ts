@@ -42,7 +42,8 @@ export class CatalogCache {
   #writing: Promise<void> | null = null
   /** The catalog has changed since the last write. */
   #stale = false
-  #warned = false
+  /** Of the last write. */
+  #failure: unknown = null
 
   /** `read` returns the catalog to write. */
   constructor(options: CatalogCacheOptions, read: () => CatalogSnapshot | null) {
@@ -80,6 +81,12 @@ export class CatalogCache {
     await this.#writing
   }
 
+  /** As `flush`, but rejects with the system's error. */
+  async save(): Promise<void> {
+    await this.flush()
+    if (this.#failure !== null) throw this.#failure
+  }
+
   /** Writes pending changes synchronously. Resolves when a write in progress has ended too; none follows. */
   async close(): Promise<void> {
     this.#timer.close()
@@ -109,7 +116,7 @@ export class CatalogCache {
       const tookMs = this.#options.clock.monotonic() - start
       this.#pauseMs = Math.max(CATALOG_CACHE_PAUSE_MS, tookMs * CATALOG_CACHE_PAUSE_FACTOR)
       if (text !== null) await this.#replace(text)
-      this.#warned = false
+      this.#failure = null
     } catch (error) {
       this.#stale = true
       this.#logFailure(error)
@@ -153,8 +160,8 @@ export class CatalogCache {
   }
 
   #logFailure(error: unknown): void {
-    if (!this.#warned) this.#options.log.warn("cannot write the catalog cache", { why: asOvlError(error).message })
-    this.#warned = true
+    if (this.#failure === null) this.#options.log.warn("cannot write the catalog cache", { why: asOvlError(error).message })
+    this.#failure = error
   }
 }
 

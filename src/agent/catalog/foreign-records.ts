@@ -1,54 +1,73 @@
 /**
- * Erases what a narrowed node has of other tenants beside its catalog. Flows, reserved addresses and the networks of
- * container runtimes end with their networks anyway.
+ * Erases what a narrowed node has of other tenants, and tries again until that has succeeded. The networks of container
+ * runtimes end with their records anyway.
  */
+import { Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
+import { coalesced } from "../../base/keyed-queue.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
-import type { TakenEndpoints } from "../endpoints/taken-endpoints.ts"
+import type { Problem } from "../../model/node.ts"
 import type { AgentContext, Component } from "../components.ts"
-import type { UnreportedEndpoints } from "./unreported-endpoints.ts"
 
-export interface ForeignRecordsOptions extends Pick<AgentContext, "nodeId" | "catalog" | "events" | "log"> {
-  unreported: Pick<UnreportedEndpoints, "save">
-  taken: Pick<TakenEndpoints, "forgetRemovedNetworks">
-  /** Resolves when this node's copy of the catalog is on disk. */
-  saveCatalog: () => Promise<void>
-  /** Resolves when the workloads of other tenants are removed. */
-  workloadsRemoved: () => Promise<void>
+const RETRY_MS = 10_000
+
+export interface ForeignRecordsOptions extends Pick<AgentContext, "nodeId" | "catalog" | "events" | "clock" | "log"> {
+  /** Until then the catalog may lack networks of the node's own tenants. */
+  synced: Promise<void>
+  /** Each removes from one place what the catalog no longer has, or throws. */
+  erasers: readonly (() => void | Promise<void>)[]
 }
 
 export class ForeignRecords implements Component {
-  /** The node acknowledges no revision until this has resolved. Never rejects. */
-  erasing: Promise<void> | null = null
+  /** Resolves with the reason if something is left, else with null. */
+  readonly erase = coalesced(() => this.#erase())
   readonly #o: ForeignRecordsOptions
+  readonly #retry: Timer
   /** At the last snapshot. Undefined at the start too, since the last daemon may not have finished. */
   #tenants: string[] | undefined
+  #failure: string | null = null
 
   constructor(options: ForeignRecordsOptions) {
     this.#o = options
+    this.#retry = new Timer(options.clock, () => void this.erase())
   }
 
   /** A change of the access comes as a snapshot. */
   applyBatch({ snapshot }: ChangeBatch): void {
     if (!snapshot) return
-    const { catalog, nodeId, log } = this.#o
-    const [before, tenants] = [this.#tenants, catalog.nodes.get(nodeId)?.tenants]
+    const [before, tenants] = [this.#tenants, this.#ownTenants()]
     this.#tenants = tenants
-    if (!tenants || before?.every((each) => tenants.includes(each))) return
-    const erasing = this.#erase(tenants)
-      .catch((error) => log.error("cannot erase the records of other tenants", { why: messageOf(error) }))
-      .finally(() => {
-        if (this.erasing === erasing) this.erasing = null
-      })
-    this.erasing = erasing
+    if (tenants && !before?.every((each) => tenants.includes(each))) void this.erase()
   }
 
-  async #erase(tenants: readonly string[]): Promise<void> {
-    const { unreported, taken, events, saveCatalog, workloadsRemoved } = this.#o
-    unreported.save()
-    taken.forgetRemovedNetworks()
-    await Promise.all([saveCatalog(), workloadsRemoved()])
+  problems(): Problem[] {
+    if (this.#failure === null) return []
+    const message = `this node may still have records or workloads of other tenants: ${this.#failure}`
+    const hint = "repair the disk of the data directory; the daemon tries again by itself"
+    return [{ code: "records_not_erased", level: "warning", message, hint }]
+  }
+
+  close(): void {
+    this.#retry.close()
+  }
+
+  #ownTenants(): string[] | undefined {
+    return this.#o.catalog.nodes.get(this.#o.nodeId)?.tenants
+  }
+
+  async #erase(): Promise<string | null> {
+    const { synced, erasers, events, log } = this.#o
+    await synced
+    if (this.#retry.isClosed) return "its daemon is stopping"
+    const results = this.#ownTenants() ? await Promise.allSettled(erasers.map(async (erase) => erase())) : []
+    const tenants = this.#ownTenants()
     // A repair names the kernel objects of any tenant.
-    events.forget(({ type, tenant }) => (tenant === undefined ? type === "repaired" : !tenants.includes(tenant)))
+    if (tenants) events.forget(({ type, tenant }) => (tenant ? !tenants.includes(tenant) : type === "repaired"))
+    const failed = results.find((each) => each.status === "rejected")
+    const why = failed ? messageOf(failed.reason) : null
+    if (why !== null && this.#failure === null) log.error("cannot erase the records of other tenants", { why })
+    if (why !== null) this.#retry.set(RETRY_MS)
+    this.#failure = why
+    return why
   }
 }

@@ -81,7 +81,7 @@ export class UnreportedEndpoints {
   /** Adds or changes an endpoint here; the cluster follows. Throws the system's error, and then nothing has changed. */
   put(endpoint: EndpointRecord): void {
     const { kept, amend } = this.#o
-    this.#write([...this.#own().filter(({ id }) => id !== endpoint.id), endpoint])
+    this.save([...this.#own().filter(({ id }) => id !== endpoint.id), endpoint])
     kept.endpoints.set(endpoint.id, endpoint)
     amend([presenceOf(endpoint)])
     this.#timer.setUnlessPending(0)
@@ -92,12 +92,12 @@ export class UnreportedEndpoints {
     const known = ids.filter((id) => this.has(id))
     if (known.length === 0) return
     this.#o.kept.drop(known.map((id) => ({ id })))
-    this.save()
+    this.#trySave()
   }
 
   /** Call when endpoints were added to the kept records. */
   keptMore(): void {
-    this.save()
+    this.#trySave()
     this.#timer.set(0)
   }
 
@@ -105,7 +105,7 @@ export class UnreportedEndpoints {
   catalogSynced(): void {
     this.#isSynced = true
     if (this.#own().length > 0) this.#timer.set(0)
-    else this.save()
+    else this.#trySave()
   }
 
   problems(): Problem[] {
@@ -140,10 +140,10 @@ export class UnreportedEndpoints {
       const unchanged = endpoints.filter((each) => this.#o.kept.endpoints.get(each.id) === each)
       if (error === null) for (const { id } of unchanged) this.#o.kept.settle(id)
       else if (unchanged.length === endpoints.length) this.#refused(endpoints, error)
-      this.save()
+      this.#trySave()
     }
     if (this.#own().length > 0) this.#timer.setUnlessPending(REPORT_RETRY_MS)
-    else this.save()
+    else this.#trySave()
   }
 
   async #report(endpoints: EndpointRecord[]): Promise<void> {
@@ -203,16 +203,16 @@ export class UnreportedEndpoints {
     return now - (this.#takenSince.get(endpoint) ?? now)
   }
 
-  /** A failure is logged. */
-  save(): void {
+  #trySave(): void {
     try {
-      this.#write(this.#own())
+      this.save()
     } catch (error) {
       this.#o.log.warn("cannot save the unreported endpoints", { why: messageOf(error) })
     }
   }
 
-  #write(endpoints: EndpointRecord[]): void {
+  /** Throws the system's error. */
+  save(endpoints = this.#own()): void {
     const { clusterId, kept } = this.#o
     if (endpoints.length === 0) return rmSync(this.#path, { force: true })
     const networks = [...kept.networks.values()].filter(({ id }) => endpoints.some(({ networkId }) => networkId === id))

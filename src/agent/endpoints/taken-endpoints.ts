@@ -96,8 +96,10 @@ export class TakenEndpoints {
     this.#drop((each) => workloadKey(workloadOf(each)) === workloadKey(workload))
   }
 
+  /** Throws the system's error. */
   forgetRemovedNetworks(): void {
-    this.#drop(({ networkId }) => !this.#o.catalog.networks.has(networkId))
+    this.#losses = this.#losses.filter(({ networkId }) => this.#o.catalog.networks.has(networkId))
+    this.#save()
   }
 
   catalogSynced(): void {

@@ -2,6 +2,7 @@
 import { existsSync, readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { Timer } from "../../base/clock.ts"
+import { messageOf } from "../../base/errors.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { FlowsAnswer, FlowsRequest } from "../../model/flows/flow.ts"
 import { recordsFlows } from "../../model/network.ts"
@@ -79,6 +80,11 @@ export class FlowRecorder implements Component {
     return null
   }
 
+  /** Throws the system's error. */
+  forgetRemovedNetworks(): void {
+    for (const id of [...this.#recorders.keys()]) if (!this.#o.catalog.networks.has(id)) this.#discard(id)
+  }
+
   async close(): Promise<void> {
     this.#timer.close()
     await Promise.all(Array.from(this.#recorders.values(), (recorder) => recorder.close()))
@@ -87,7 +93,7 @@ export class FlowRecorder implements Component {
   #follow(id: string): void {
     const network = this.#o.catalog.networks.get(id)
     if (!network || !recordsFlows(network)) {
-      if (this.#isSynced) this.#discard(id)
+      if (this.#isSynced) this.#tryDiscard(id)
     } else if (!this.#recorders.has(id) && this.#hasEndpoint(id)) this.#add(id).followCatalog()
   }
 
@@ -102,6 +108,15 @@ export class FlowRecorder implements Component {
     return recorder
   }
 
+  /** An error would keep a batch from the components that follow this one. */
+  #tryDiscard(id: string): void {
+    try {
+      this.#discard(id)
+    } catch (error) {
+      this.#o.log.warn("cannot remove recorded flows", { why: messageOf(error) })
+    }
+  }
+
   #discard(id: string): void {
     this.#recorders.get(id)?.discard()
     this.#recorders.delete(id)
@@ -110,7 +125,7 @@ export class FlowRecorder implements Component {
   async #readAll(): Promise<void> {
     for (const [id, recorder] of [...this.#recorders]) {
       await recorder.flush()
-      if (this.#isSynced && recorder.isUnused && !this.#hasEndpoint(id)) this.#discard(id)
+      if (this.#isSynced && recorder.isUnused && !this.#hasEndpoint(id)) this.#tryDiscard(id)
     }
     if (this.#recorders.size > 0) this.#timer.set(READ_INTERVAL_MS)
   }

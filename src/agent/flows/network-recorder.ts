@@ -223,8 +223,8 @@ export class NetworkRecorder {
 
   /** Removes the file, and writes none again. */
   discard(): void {
-    this.#saving.close()
     rmSync(this.#path, { force: true })
+    this.#saving.close()
   }
 
   #saveSoon(): void {

@@ -103,6 +103,13 @@ export class Reservations {
     return true
   }
 
+  /** Throws the system's error. */
+  forgetRemovedNetworks(): void {
+    const { catalog, former } = this.#o
+    former.forget(({ networkId }) => !catalog.networks.has(networkId))
+    former.save()
+  }
+
   close(): void {
     this.#timer.close()
   }

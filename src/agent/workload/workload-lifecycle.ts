@@ -379,9 +379,10 @@ export class WorkloadLifecycle {
   forget(record: WorkloadRecord): void {
     // The name and its files may belong to a newer workload by now.
     if (this.#records.get(workloadKey(record)) !== record) return
-    this.#records.delete(workloadKey(record))
     this.#saved.delete(record)
     deleteRecord(this.#options.runDir, record)
+    // Last, so that a removal that has failed can be repeated.
+    this.#records.delete(workloadKey(record))
   }
 
   /** Ends the workload when its process ends, also if another process is its parent. */

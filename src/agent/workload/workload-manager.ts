@@ -1,5 +1,6 @@
 /** Validates requests about the workloads of `ovl run` and finds them by name. `WorkloadLifecycle` starts and ends them. */
 import { messageOf, OvlError } from "../../base/errors.ts"
+import { coalesced } from "../../base/keyed-queue.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
 import { nearest } from "../../base/nearest.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
@@ -34,8 +35,8 @@ import { enterSpec, workloadView } from "./workload-view.ts"
 
 export class WorkloadManager {
   readonly lifecycle: WorkloadLifecycle
-  /** The latest removal of workloads whose tenant this node no longer has. */
-  lostTenantsRemoved: Promise<void> = Promise.resolve()
+  /** The servers do not know a workload without endpoints, so they remove its tenant. Rejects with the first failure. */
+  readonly removeOfLostTenants = coalesced(() => this.#removeOfLostTenants())
   readonly #options: WorkloadOptions
   readonly #records = new Map<string, WorkloadRecord>()
   readonly #etcFiles: EtcFiles
@@ -58,7 +59,7 @@ export class WorkloadManager {
     if (snapshot || hasLost || changes.some(({ type, value }) => type === "network" && !value)) this.#refreshEtcFiles()
     const mayEndTenant = ({ type, id }: Change) =>
       type === "tenant" || type === "network" || id === this.#options.nodeId
-    if (snapshot || changes.some(mayEndTenant)) this.lostTenantsRemoved = this.removeOfLostTenants()
+    if (snapshot || changes.some(mayEndTenant)) this.tenantsChanged()
   }
 
   /** `tenant` may be ALL_TENANTS. */
@@ -216,22 +217,22 @@ export class WorkloadManager {
     return { path: new WorkloadPaths(this.#options.runDir, record).log, isGrowing: () => record.status === "running" }
   }
 
-  /**
-   * The servers do not know a workload without endpoints, so they remove its tenant. Also call it when the saved
-   * workloads were loaded. Never rejects.
-   */
-  async removeOfLostTenants(): Promise<void> {
+  /** Also call it when the saved workloads were loaded. */
+  tenantsChanged(): void {
     const { log } = this.#options
+    this.removeOfLostTenants().catch((error) => log.error("cannot remove a workload", { why: messageOf(error) }))
+  }
+
+  async #removeOfLostTenants(): Promise<void> {
     const lost = () => [...this.#records.values()].filter((record) => hasLostTenant(record, this.#options))
     if (lost().length === 0 || !(await this.lifecycle.networks.catchUp())) return
     const discard = (record: WorkloadRecord) => {
-      const workload = localName(record)
-      log.warn("removing a workload: its tenant was removed, or is not this node's any more", { workload })
-      return this.#discard(record).catch((error) =>
-        log.error("cannot remove a workload", { workload, why: messageOf(error) }),
-      )
+      const message = "removing a workload: its tenant was removed, or is not this node's any more"
+      this.#options.log.warn(message, { workload: localName(record) })
+      return this.#discard(record)
     }
-    await Promise.all(lost().map(discard))
+    for (const result of await Promise.allSettled(lost().map(discard)))
+      if (result.status === "rejected") throw result.reason
   }
 
   /** Call when a network was removed, and after a start: an older version may have written the files differently. */

@@ -9,6 +9,7 @@ import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
 import { OvlError } from "../../base/errors.ts"
+import { STOP_GRACE_MS } from "../../base/limits.ts"
 import { requireFeature } from "../../model/features.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { keyRotationViewSchema } from "../../model/tunnel/schemas.ts"
@@ -17,6 +18,8 @@ import { notFound } from "../../model/lookup.ts"
 /** Longer than a rotation in which both steps time out. */
 const ROTATION_WAIT_MS = 40_000
 const POLL_MS = 50
+/** A workload may ignore SIGTERM. */
+const ERASE_WAIT_MS = STOP_GRACE_MS + 8_000
 
 /** `/api/v1/nodes/:ref/rotate-key`. */
 const keyRotationRoute: Route = route({
@@ -78,19 +81,29 @@ const updateRoute: Route = route({
     const { revision, removedEndpoints } = await node.cluster.setNodeAccess({ id, tenants, by: node.id })
     const ifUnconfirmed = tenants ? UNCONFIRMED_HINT : undefined
     const problems = await settle(call, { what: `node ${name}`, revision, networkIds: null, ifUnconfirmed })
-    if (tenants && !node.catalog.alive.has(id)) problems.push(notErased(name))
+    if (tenants) problems.push(...(await awaitErasure(call, id, name)))
     const [view] = await nodeViews(call, [node.catalog.get("nodes", id)])
     return withProblems({ ...view!, removedEndpoints }, problems)
   },
 })
 
-function notErased(name: string): Problem {
-  return {
-    code: "records_not_erased",
-    message: `node ${name} is down: it still has the records and workloads of other tenants that it had`,
-    hint: "it erases them when its daemon reaches a server; if it never will, wipe its disk",
-    level: "warning",
-  }
+/** Returns a warning if the node is down. Errors: records_not_erased (unavailable). */
+async function awaitErasure(
+  { node, requests }: Pick<RouteCall<unknown, unknown>, "node" | "requests">,
+  id: string,
+  name: string,
+): Promise<Problem[]> {
+  const result = (await requests.call([id], "erase", null, { timeoutMs: ERASE_WAIT_MS })).get(id)!
+  const why = "answer" in result ? result.answer : result.failure
+  if (why === null) return []
+  if (node.catalog.alive.has(id))
+    throw new OvlError("records_not_erased", `node ${name}: has not erased the records of other tenants: ${why}`, {
+      kind: "unavailable",
+      hint: `the change is stored; see \`ovl status\` on ${name}, then repeat the command`,
+    })
+  const message = `node ${name} is down: it still has the records and workloads of other tenants that it had`
+  const hint = "it erases them when its daemon reaches a server; if it never will, wipe its disk"
+  return [{ code: "records_not_erased", message, hint, level: "warning" }]
 }
 
 const { list, get, remove } = standardRoutes("nodes")

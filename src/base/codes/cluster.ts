@@ -119,11 +119,11 @@ export const CLUSTER_CODES = {
     remedy: "Let it leave, and join it again as a client with a limited token.",
   },
   records_not_erased: {
-    kinds: [],
+    kinds: ["unavailable"],
     problem: "warning",
     means: "A narrowed node has not confirmed that it has erased the records of other tenants.",
-    causes: "Its daemon is down, or does not reach a server.",
-    remedy: "Start its daemon, or wipe its data directory.",
+    causes: "Its daemon is down, does not reach a server, or cannot write to its data directory.",
+    remedy: "Start its daemon or repair its disk, then repeat `ovl node update`. Or wipe its data directory.",
   },
   last_server: {
     kinds: ["conflict"],

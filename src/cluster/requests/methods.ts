@@ -14,7 +14,8 @@ export const REQUESTS_WAIT_MS = 60_000
 /** The longest wait of one reading call. */
 export const STREAM_READ_WAIT_MS = 1_000
 const STREAM_NODES_MAX = 1_024
-const QUERY_TIMEOUT_MAX_MS = 10_000
+/** Version 0.2 accepts 10 s. */
+const QUERY_TIMEOUT_MAX_MS = 20_000
 
 const round = z.string().regex(/^[0-9a-f]{16}$/)
 const header = { asker: id, round }

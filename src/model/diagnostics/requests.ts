@@ -175,6 +175,15 @@ export const REQUESTS = {
     answer: flowsAnswerSchema.nullable(),
     about: ({ networkId }) => ({ networks: [networkId] }),
   }),
+  /** A limited node erases what it has of other tenants. The answer is why something is left, or null. */
+  erase: request({
+    requires: "admin",
+    since: "tenants",
+    atOnceMax: 32,
+    params: z.null(),
+    answer: z.string().nullable(),
+    about: noRecord,
+  }),
   /** A limited node only learns that the node's daemon answers. */
   activity: request({
     requires: "tenant",

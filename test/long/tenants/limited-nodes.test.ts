@@ -237,6 +237,24 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     client.ovl("token create")
   })
 
+  test("a node that cannot erase says so, and erases when it can", async () => {
+    const { machine, dataDir } = client
+    const narrow = () => server.try("node update client --access limited --tenant acme", { timeoutMs: 60_000 })
+    const warns = () => client.status().problems.some(({ code }) => code === "records_not_erased")
+    await recordFlow()
+    client.ovl("run -d --tenant zebra --network zebra-net --name zebra-once")
+    machine.sh(`mount --bind ${dataDir} ${dataDir}; mount -o remount,ro,bind ${dataDir}`)
+    for (const { status, stderr } of [narrow(), narrow()])
+      expect([status, stderr]).toEqual([6, expect.stringMatching(/has not erased .*read-only/)])
+    expect([warns(), machine.run("ip netns").includes("zebra-once")]).toEqual([true, false])
+    machine.run(`umount -l ${dataDir}`)
+    await until(() => !warns(), "the node has tried again", 30_000)
+    expect([markedFiles(client), narrow().status]).toEqual(["", 0])
+
+    server.ovl("node update client --access admin")
+    client.ovl("run -d --tenant zebra --network zebra-net --name zebra-job --restart always -- sleep 1000")
+  })
+
   test("a node that is down keeps the records until it returns, and the command says so", async () => {
     await recordFlow()
     await client.stop()
