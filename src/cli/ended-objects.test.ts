@@ -32,6 +32,11 @@ test.each([
   expect([outcome.status, outcome.stderr]).toEqual([status, expect.stringContaining(text)])
 })
 
+test("node rm names the endpoints of tenants too", async () => {
+  const client = { ...READS, "list endpoints": async () => [{ ...ENDPOINT, tenant: "acme" }] }
+  expect((await ovl(line("node rm swarm-01 --dry-run"), { client })).stderr).toContain("endpoint namespace_01@acme on")
+})
+
 test("a dry run without a daemon fails", async () => {
   const nodes = () => Promise.reject(new OvlError("no_daemon", "no daemon", { kind: "unavailable" }))
   expect((await ovl(line("node rm swarm-02 --dry-run"), { client: { ...READS, "list nodes": nodes } })).status).toBe(6)

@@ -6,6 +6,8 @@ import type { Context } from "./context.ts"
 import { announceEnd } from "./ended-objects.ts"
 import { forEachName } from "./for-each-name.ts"
 import { notFound } from "../model/lookup.ts"
+import { ALL_TENANTS } from "../model/name-rule.ts"
+import { localName } from "../model/workload-name.ts"
 
 type Kind = "node" | "server"
 
@@ -39,7 +41,7 @@ export async function removeNodes(
 async function preview(client: Client, kind: Kind, names: readonly string[]): Promise<Preview> {
   const [nodes, endpoints, status] = await Promise.all([
     client.list("nodes"),
-    client.list("endpoints"),
+    client.of(ALL_TENANTS).list("endpoints"),
     client.status(),
   ])
   const { objects, refusals }: Preview = { objects: [], refusals: [] }
@@ -62,7 +64,10 @@ async function preview(client: Client, kind: Kind, names: readonly string[]): Pr
     else if (kind === "server" && node.role !== "server") refusals.push(notAServer(node.name))
     else {
       const own = endpoints.filter((endpoint) => endpoint.node === node.name)
-      objects.push(`node ${node.name} (${node.state})`, ...own.map(({ name }) => `endpoint ${name} on ${node.name}`))
+      objects.push(
+        `node ${node.name} (${node.state})`,
+        ...own.map((each) => `endpoint ${localName(each)} on ${node.name}`),
+      )
     }
   }
   return { objects, refusals }
