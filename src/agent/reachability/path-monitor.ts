@@ -169,7 +169,8 @@ export class PathMonitor {
   }
 
   #record(node: NodeRecord, full: number, { there, back, largest }: ProbeView, found: ProbeFault[]): void {
-    if (this.#timer.isClosed) return
+    // During the probe, plain VXLAN may have become impossible: one of the nodes was limited.
+    if (this.#timer.isClosed || !this.shared().get(node.id)?.plain) return
     const now = this.#o.clock.monotonic()
     const before = this.#paths.get(node.id)
     const isOpen = there.full === true && back.full === true

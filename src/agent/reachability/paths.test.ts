@@ -155,6 +155,15 @@ test("a path that breaks after it worked is an error within 20 s, until the turn
   expect(watch.problems()).toEqual([])
 })
 
+test("a probe that ends after the peer became limited is no fault", async () => {
+  share()
+  outbound = SHUT
+  clock.advance(PATH_TURN_MS)
+  changeNode(NODE_2, { tenants: ["default"] })
+  await Bun.sleep(0)
+  expect([probed.length > 0, emitted]).toEqual([true, []])
+})
+
 test("one spoiled probe is not a fault", async () => {
   spoiled = [SHUT]
   share()
