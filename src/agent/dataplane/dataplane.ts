@@ -101,6 +101,8 @@ export class DataPlane {
   #transitChange: Promise<void> | null = null
   /** Calls of `applyChangedRecords` and `#followTransits` that wait. */
   #pendingChanges = 0
+  /** Of a limited node. Their change comes as a snapshot, whose differences are no repairs. */
+  #tenants: string | undefined
   /** Set while a reconcile waits for the firewall, whose rules do not cover yet what it has to create. */
   deferredReconcile: Promise<void> | null = null
 
@@ -340,6 +342,8 @@ export class DataPlane {
 
   /** Call with each batch after the catalog has applied it. */
   applyBatch(batch: ChangeBatch, source: BatchSource = "cluster"): void {
+    const tenantsBefore = this.#tenants
+    if (batch.snapshot) this.#tenants = this.#o.catalog.nodes.get(this.#o.nodeId)?.tenants?.join()
     if (source === "disk") return this.#restoreFromCache()
     // First: the steps below may start a reconcile, which relies on the rules having followed the batch.
     const refiltered = this.filters.applyBatch(batch)
@@ -349,7 +353,8 @@ export class DataPlane {
     const needsReconcile = batch.snapshot || this.#programmed.needsReconcile(batch.changes)
     if (!needsReconcile) this.#applyChanges(batch)
     this.#reconcileChanged([...refiltered, ...this.services.applyChanges()])
-    if (needsReconcile) this.reconcile()
+    if (this.#tenants !== tenantsBefore) this.#repairs.unreported(() => this.reconcile())
+    else if (needsReconcile) this.reconcile()
     else this.#updateIngress(batch)
   }
 
