@@ -32,7 +32,7 @@ export async function runAuthorised(
   const scope = cluster.scopeOf(peer.nodeId)
   if (scope === null || requires === "member") return call(params)
   const limitedCall = requires === "tenant" && (LIMITED_CALLS[name] as LimitedCall<MethodName> | undefined)
-  if (!limitedCall) throw limitedNode(peer.name, `call ${name}`)
+  if (!limitedCall) throw limitedNode(peer.name, name.replace(/[A-Z]/g, " $&").toLowerCase())
   // A record that this server lacks would count as another tenant's. Tokens are also checked without a leader.
   if (decidedBy === "leader" && name !== "checkToken") await cluster.barrier()
   return limitedCall(params, { name: peer.name, scope }, call as never)
