@@ -248,7 +248,8 @@ function createForeignRecords(common: Common, agent: Agent): ForeignRecords {
     ...[agent.taken, agent.reservations, agent.flowRecorder].map((part) => () => part.forgetRemovedNetworks()),
   ]
   const records = new ForeignRecords({ ...common, synced: agent.synced, erasers })
-  common.requests.handle("erase", records.erase)
+  const hasWireguard = () => agent.tunnel?.hasWireguard() ?? true
+  common.requests.handle("erase", async () => ({ failure: await records.erase(), hasWireguard: hasWireguard() }))
   return records
 }
 

@@ -318,7 +318,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       const hop = { node: "n1", at: "eth0", ok: true, detail: "10.0.0.2 > 10.0.0.3", code: null, hint: null }
       return { from, to, ok: true, hops: [{ ...hop, direction: "there", why: "", headers: [] }], warnings: [] }
     },
-    requests: { call: async (nodeIds) => new Map(nodeIds.map((id) => [id, { answer: null as never }])) },
+    requests: { call: async (nodeIds) => new Map(nodeIds.map((id) => [id, { failure: "it is down" }])) },
     capturer: {
       capture: async ({ targets }) => {
         if (targets[0] !== "red")

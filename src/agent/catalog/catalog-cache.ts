@@ -160,7 +160,8 @@ export class CatalogCache {
   }
 
   #logFailure(error: unknown): void {
-    if (this.#failure === null) this.#options.log.warn("cannot write the catalog cache", { why: asOvlError(error).message })
+    if (this.#failure === null)
+      this.#options.log.warn("cannot write the catalog cache", { why: asOvlError(error).message })
     this.#failure = error
   }
 }

@@ -87,15 +87,15 @@ const updateRoute: Route = route({
   },
 })
 
-/** Returns a warning if the node is down. Errors: records_not_erased (unavailable). */
+/** Returns a warning if the node is down, or cut off from its own tenants too. Errors: records_not_erased (unavailable). */
 async function awaitErasure(
   { node, requests }: Pick<RouteCall<unknown, unknown>, "node" | "requests">,
   id: string,
   name: string,
 ): Promise<Problem[]> {
   const result = (await requests.call([id], "erase", null, { timeoutMs: ERASE_WAIT_MS })).get(id)!
-  const why = "answer" in result ? result.answer : result.failure
-  if (why === null) return []
+  if ("answer" in result && result.answer.failure === null) return result.answer.hasWireguard ? [] : [cutOff(name)]
+  const { failure: why } = "answer" in result ? result.answer : result
   if (node.catalog.alive.has(id))
     throw new OvlError("records_not_erased", `node ${name}: has not erased the records of other tenants: ${why}`, {
       kind: "unavailable",
@@ -104,6 +104,11 @@ async function awaitErasure(
   const message = `node ${name} is down: it still has the records and workloads of other tenants that it had`
   const hint = "it erases them when its daemon reaches a server; if it never will, wipe its disk"
   return [{ code: "records_not_erased", message, hint, level: "warning" }]
+}
+
+function cutOff(name: string): Problem {
+  const message = `node ${name} has no WireGuard: as a limited node, its workloads reach no other node`
+  return { code: "wireguard_missing", message, hint: `see \`ovl status\` on ${name}`, level: "warning" }
 }
 
 const { list, get, remove } = standardRoutes("nodes")

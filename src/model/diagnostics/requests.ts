@@ -175,13 +175,13 @@ export const REQUESTS = {
     answer: flowsAnswerSchema.nullable(),
     about: ({ networkId }) => ({ networks: [networkId] }),
   }),
-  /** A limited node erases what it has of other tenants. The answer is why something is left, or null. */
+  /** A limited node erases what it has of other tenants. `failure` says why something is left. */
   erase: request({
     requires: "admin",
     since: "tenants",
     atOnceMax: 32,
     params: z.null(),
-    answer: z.string().nullable(),
+    answer: z.object({ failure: z.string().nullable(), hasWireguard: z.boolean() }),
     about: noRecord,
   }),
   /** A limited node only learns that the node's daemon answers. */

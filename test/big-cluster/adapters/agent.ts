@@ -10,6 +10,7 @@ export class CatalogCache implements Pick<real.CatalogCache, keyof real.CatalogC
   readonly load = () => null
   readonly changed = () => {}
   readonly flush = async () => {}
+  readonly save = async () => {}
   readonly close = async () => {}
 }
 

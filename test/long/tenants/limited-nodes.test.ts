@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { availableImplementation } from "../../../src/kernel/tunnel/wireguard.ts"
 import type { TraceView } from "../../../src/model/diagnostics/trace.ts"
 import type { NetworkView } from "../../../src/model/network.ts"
 import type { NodeUpdated, NodeView } from "../../../src/model/node.ts"
@@ -11,6 +12,7 @@ import { whyNoDocker } from "../../support/docker-host.ts"
 import { startDockerLab } from "../../support/docker-lab.ts"
 import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { allVote, joinServer, succeeds } from "../../support/servers.ts"
+import { hideWireguard } from "../../support/tunnel.ts"
 import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
@@ -98,6 +100,7 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     expect(laptop.get<{ complete: boolean }>("networks/red/flows").complete).toBe(true)
     expect(laptop.ovl("status")).toMatch(/^access +limited: acme$/m)
     expect(server.ovl("node ls")).toMatch(/^laptop .* limited: acme/m)
+    expect(server.try("node rm laptop --dry-run").stderr).toContain("endpoint web@acme on laptop")
 
     server.ovl("run -d --tenant zebra --network zebra-net --name zebra-web")
     server.ovl("service create zebra-front --tenant zebra --network zebra-net --port 80 --check none -p 8080:80")
@@ -209,6 +212,17 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     expect(late.try(`join ${server.address} --server --token ${token} --advertise ${late.address}`).status).toBe(5)
   })
 
+  testUnless(availableImplementation() === "kernel" ? "the kernel's WireGuard cannot be hidden" : null)(
+    "narrowing a node without WireGuard warns that it is cut off",
+    async () => {
+      const node = await cluster.addNode("bare")
+      hideWireguard(node)
+      await node.join(server)
+      expect(server.try("node update bare --access limited").stderr).toContain("bare has no WireGuard")
+      node.ovl("leave")
+    },
+  )
+
   test("the trace of a tenant's token or of a limited node lacks the details of another host's firewall", async () => {
     server.machine.run("iptables -D FORWARD 1")
     const token = server.ovl("token create --access write --tenant acme")
@@ -227,12 +241,15 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     client.ovl("run -d --tenant zebra --network zebra-net --name zebra-job --restart always -- sleep 1000")
     await recordFlow()
     expect(marked(shown(client))).toEqual(markers)
+    const { repairs } = client.status().kernel
     const updated = server.json<NodeUpdated>("node update client --access limited --tenant acme")
     expect([updated.tenants, updated.removedEndpoints, updated.problems]).toEqual([["acme"], 1, undefined])
     expect([markedFiles(client), marked(shown(client))]).toEqual(["", []])
     await reaches(client, "kept", "db")
 
     server.ovl("node update client --access admin")
+    await reaches(client, "kept", "db")
+    expect(client.status().kernel.repairs).toBe(repairs)
     client.ovl("run -d --tenant zebra --network zebra-net --name zebra-job --restart always -- sleep 1000")
     client.ovl("token create")
   })
