@@ -120,6 +120,7 @@ export function secureDefault(enabled: boolean, node: LocalMember, clock: Clock,
   const attempt = async (lastCode?: string): Promise<void> => {
     const error = isStopped ? null : await node.cluster.setSecureByDefault({ enabled }).then(() => null, asOvlError)
     if (error === null) return
+    if (error.code === "node_limited") return log.warn("--secure-by-default has no effect on a limited node")
     if (error.kind !== "unavailable" && error.code !== lastCode)
       log.error("secure-by-default is not changed yet, will retry", { why: error.message, hint: error.hint })
     clock.after(RETRY_MS, () => void attempt(error.code))
