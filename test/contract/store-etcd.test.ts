@@ -44,7 +44,7 @@ describeUnless(NO_ETCD)("the store on etcd", () => {
     const claim = (prefix: string, id: string) => codeOf(claimPrefix(etcd.settings(prefix), id, "keep"))
     const codes = await Promise.all([claim("/p", "1"), claim("/p", "2")])
     expect(codes.toSorted()).toEqual(["etcd_prefix_used", "ok"])
-    expect((await inspectPrefix(etcd.settings("/p"))).clusterId).toBe(codes[0] === "ok" ? "1" : "2")
+    expect(await inspectPrefix(etcd.settings("/p"))).toBe(codes[0] === "ok" ? "1" : "2")
     for (const prefix of ["/p/log/x", "/p/log", "/p/meta", "/pq"]) expect(await claim(prefix, prefix)).toBe("ok")
   })
 

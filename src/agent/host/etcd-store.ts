@@ -54,7 +54,7 @@ export async function claimStore(url: string, options: EtcdOptions, wanted: Clai
     throw storeDiffers(`cannot use --store ${url}: ${dir} has another store`, "choose another --data-dir")
   const claim = existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Claim) : wanted
   // A start that is refused leaves the data directory empty.
-  if ([null, claim.clusterId].includes((await inspectPrefix(etcd)).clusterId)) {
+  if ([null, claim.clusterId].includes(await inspectPrefix(etcd))) {
     ensurePrivateDir(join(dir, "store"))
     writeFileAtomic(file, JSON.stringify(claim), 0o600)
   }
@@ -67,7 +67,7 @@ export async function claimStore(url: string, options: EtcdOptions, wanted: Clai
 /** What a new server tells the cluster about its store. Errors: store_differs, and those of `inspectPrefix`. */
 export async function findCluster(url: string, choice?: StoreChoice): Promise<{ prefix: string; clusterId: string }> {
   const etcd = settingsOf(url, choice)
-  const { clusterId } = await inspectPrefix(etcd)
+  const clusterId = await inspectPrefix(etcd)
   if (clusterId !== null) return { prefix: etcd.prefix, clusterId }
   throw storeDiffers(
     `cannot join as a server: ${url} holds no cluster`,

@@ -33,7 +33,7 @@ interface WireKeyValue {
 }
 
 interface Answer {
-  header: { cluster_id: string; revision: string }
+  header: { revision: string }
   kvs?: WireKeyValue[]
   succeeded?: boolean
 }
@@ -77,7 +77,7 @@ export class Gateway {
   /** A linearizable read. */
   async range(keys: KeyRange, options: { limit?: number; keys_only?: boolean } = {}) {
     const { header, kvs = [] } = await this.call("kv/range", { ...wireRange(keys), ...options })
-    return { etcdId: header.cluster_id, revision: header.revision, found: kvs.map(fromWire) }
+    return { revision: header.revision, found: kvs.map(fromWire) }
   }
 
   /** Resolves with whether all compares held. */

@@ -108,7 +108,7 @@ export const headValue = ({ record, chain }: RecordId): string => sealed({ recor
 
 /** The small keys at one revision. A value that is missing or damaged is null. Throws `log_too_new`. */
 export async function readOverview(gateway: Gateway, keys: Keys) {
-  const { etcdId, found } = await gateway.range(keys.meta)
+  const { found } = await gateway.range(keys.meta)
   const byKey = new Map(found.map((each) => [each.key, each]))
   const owner = unsealed(ownerSchema, byKey.get(keys.owner))
   if (owner && owner.format !== FORMAT) throw tooNew(`prefix ${keys.prefix} in etcd`)
@@ -117,7 +117,6 @@ export async function readOverview(gateway: Gateway, keys: Keys) {
     lease && key.startsWith(folder) ? [[key.slice(folder.length), lease] as const] : [],
   )
   return {
-    etcdId,
     owner,
     head: unsealed(headSchema, byKey.get(keys.head)),
     snapshot: unsealed(snapshotSchema, byKey.get(keys.snapshot)),

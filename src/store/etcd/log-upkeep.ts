@@ -7,8 +7,7 @@ import { randomHex } from "../../base/random.ts"
 import { takeTurn } from "../../linux/slices.ts"
 import { systemRandom } from "../../linux/system-clock.ts"
 import { leaderChanged } from "../errors.ts"
-import { exportStateChunkSteps, STATE_PIECE_MAX_BYTES, type StateChunk } from "../replicated/state-chunks.ts"
-import type { ReadTables } from "../tables/tables.ts"
+import { exportStateChunkInSlices, STATE_PIECE_MAX_BYTES, type StateChunk } from "../replicated/state-chunks.ts"
 import type { EtcdContext } from "./context.ts"
 import { damaged, isOutage } from "./errors.ts"
 import { leaseIs, not, put, remove, revisionIs } from "./gateway.ts"
@@ -137,7 +136,7 @@ export class LogUpkeep {
     const { tables, release } = this.copy.state.memtables.pin()
     try {
       for (let cursor: string | null = ""; cursor !== null; snapshot.chunks++) {
-        const { bytes, next }: StateChunk = await exportChunk(tables, cursor)
+        const { bytes, next }: StateChunk = await exportStateChunkInSlices(() => tables, cursor, takeTurn)
         const key = this.context.keys.chunk(snapshot.id, snapshot.chunks)
         await write([put(key, encodeChunk(key, bytes))])
         cursor = next
@@ -146,12 +145,5 @@ export class LogUpkeep {
     } finally {
       release()
     }
-  }
-}
-
-async function exportChunk(tables: ReadTables, cursor: string): Promise<StateChunk> {
-  for (const steps = exportStateChunkSteps(() => tables, cursor); ; await takeTurn()) {
-    const step = steps.next()
-    if (step.done) return step.value
   }
 }

@@ -9,15 +9,8 @@ import type { EtcdSettings } from "./settings.ts"
 
 const REQUEST_TIMEOUT_MS = 5_000
 
-export interface PrefixInfo {
-  /** etcd's own cluster id. */
-  etcdId: string
-  /** Null if the prefix is empty. */
-  clusterId: string | null
-}
-
-/** Errors: etcd_unreachable, etcd_no_quorum, etcd_refused, etcd_damaged, log_too_new. */
-export function inspectPrefix(settings: EtcdSettings): Promise<PrefixInfo> {
+/** The id of its cluster; null if it is empty. Errors: etcd_unreachable, etcd_no_quorum, etcd_refused, etcd_damaged, log_too_new. */
+export function inspectPrefix(settings: EtcdSettings): Promise<string | null> {
   return inspect(new Gateway(settings, REQUEST_TIMEOUT_MS), keysOf(settings.prefix))
 }
 
@@ -35,15 +28,15 @@ export async function claimPrefix(settings: EtcdSettings, clusterId: string, own
   if (await gateway.transact([revisionIs(keys.all)], [owner, put(keys.head, headValue(firstPosition(logId)))])) return
   // Also after a success whose answer was lost.
   const found = await inspect(gateway, keys)
-  if (found.clusterId !== clusterId) throw prefixUsed(keys.prefix, `cluster ${found.clusterId}`)
+  if (found !== clusterId) throw prefixUsed(keys.prefix, `cluster ${found}`)
 }
 
-async function inspect(gateway: Gateway, keys: Keys): Promise<PrefixInfo> {
-  const { etcdId, found } = await gateway.range(keys.all, { limit: 1, keys_only: true })
-  if (found.length === 0) return { etcdId, clusterId: null }
+async function inspect(gateway: Gateway, keys: Keys): Promise<string | null> {
+  const { found } = await gateway.range(keys.all, { limit: 1, keys_only: true })
+  if (found.length === 0) return null
   const { owner } = await readOverview(gateway, keys)
   if (!owner) throw damaged(keys.owner, `restore to another prefix, or after \`etcdctl del --prefix ${keys.all[0]}\``)
-  return { etcdId, clusterId: owner.clusterId }
+  return owner.clusterId
 }
 
 async function emptyOwnPrefix(gateway: Gateway, keys: Keys, clusterId: string): Promise<void> {

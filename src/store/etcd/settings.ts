@@ -3,7 +3,7 @@
 export interface EtcdSettings {
   /** Client URLs of members of one etcd, such as `https://10.0.0.1:2379`. */
   endpoints: readonly string[]
-  /** Matches ETCD_PREFIX. */
+  /** ovl's keys begin with `<prefix>/@`. A prefix has no `@`, so `/a` and `/a/b` share no keys. */
   prefix: string
   /** Called at the start and after each failed request, so that renewed files need no restart. */
   credentials?: () => EtcdCredentials
@@ -14,6 +14,3 @@ export interface EtcdCredentials {
   tls?: { ca?: string; cert?: string; key?: string }
   login?: { name: string; password: string }
 }
-
-/** ovl's keys begin with `<prefix>/@`. A prefix has no `@`, so `/a` and `/a/b` share no keys. */
-export const ETCD_PREFIX = /^(\/[\w.-]+)+$/

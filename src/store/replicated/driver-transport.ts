@@ -8,7 +8,7 @@ import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 import type { Backend, Stage } from "../tables/backend.ts"
 import type { ReadTables } from "../tables/tables.ts"
-import { exportStateChunkSteps, importStateChunk, type StateChunk } from "./state-chunks.ts"
+import { exportStateChunkInSlices, importStateChunk, type StateChunk } from "./state-chunks.ts"
 import type { RaftConsensus } from "./raft-consensus.ts"
 import type { RaftDriver } from "./driver.ts"
 import type { SnapshotOffer } from "./driver-environment.ts"
@@ -58,13 +58,9 @@ export class DriverTransport {
    * Answers another server's `fetch`. Pauses between pages of rows, so that the leader's clients wait for one page at most.
    * Throws `snapshot_expired` (not_found) if the state is no longer pinned.
    */
-  async snapshotChunk(index: number, cursor: string): Promise<StateChunk> {
-    const steps = exportStateChunkSteps(() => this.#pinned(index), cursor)
-    for (;;) {
-      const step = steps.next()
-      if (step.done) return step.value
-      await this.#backend.endOfTurn()
-    }
+  snapshotChunk(index: number, cursor: string): Promise<StateChunk> {
+    const pause = () => this.#backend.endOfTurn()
+    return exportStateChunkInSlices(() => this.#pinned(index), cursor, pause)
   }
 
   #pinned(index: number): ReadTables {

@@ -36,8 +36,19 @@ export function exportStateChunk(tables: ReadTables, cursor: string): StateChunk
   }
 }
 
-/** Like `exportStateChunk`, but yields after every PAGE_ROWS_MAX rows. `tables` is called before each read. */
-export function* exportStateChunkSteps(tables: () => ReadTables, cursor: string): Generator<void, StateChunk> {
+/** Like `exportStateChunk`, but pauses after every PAGE_ROWS_MAX rows. `tables` is called before each read. */
+export async function exportStateChunkInSlices(
+  tables: () => ReadTables,
+  cursor: string,
+  pause: () => Promise<void>,
+): Promise<StateChunk> {
+  for (const steps = exportStateChunkSteps(tables, cursor); ; await pause()) {
+    const step = steps.next()
+    if (step.done) return step.value
+  }
+}
+
+function* exportStateChunkSteps(tables: () => ReadTables, cursor: string): Generator<void, StateChunk> {
   const chunk = new ChunkWriter()
   let [table, from] = readCursor(cursor)
   for (; table < TABLE_NAMES.length; table++, from = "") {
