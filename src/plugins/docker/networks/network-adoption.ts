@@ -71,6 +71,8 @@ export class NetworkAdoption {
     checkEgressClash(spec, typed, node.catalog.nodes.values())
     if (chosen.length > 0) state.chosen.set(dockerId, chosen)
     state.save()
+    // Docker keeps the network from now on, and cannot tell a restarted daemon who chose its subnets.
+    state.flush()
     this.#requested.add(dockerId)
   }
 
