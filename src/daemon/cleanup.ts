@@ -4,15 +4,7 @@
  */
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import {
-  CATALOG_CACHE_FILE,
-  FLOWS_DIRECTORY,
-  FORMER_ADDRESSES_FILE,
-  TAKEN_ENDPOINTS_FILE,
-  TUNNEL_KEY_FILE,
-  UNREPORTED_FILE,
-  WITHDRAWALS_FILE,
-} from "../agent/host/atomic-files.ts"
+import { CATALOG_CACHE_FILE } from "../agent/host/atomic-files.ts"
 import {
   cleanUpFailureFile,
   dataDirFile,
@@ -24,7 +16,6 @@ import {
 import { processesInCgroups, removeCgroups } from "../agent/workload/cgroup.ts"
 import { CommandProcesses, killAll } from "../agent/workload/command-processes.ts"
 import { deleteRecord, loadRecords } from "../agent/workload/record.ts"
-import { SAVED_WORKLOADS_DIRECTORY } from "../agent/workload/saved-workloads.ts"
 import { messageOf, OvlError } from "../base/errors.ts"
 import { STOP_GRACE_MS } from "../base/limits.ts"
 import type { Kernel } from "../kernel/kernel.ts"
@@ -34,27 +25,14 @@ import { kill, pidAlive, SIGKILL, SIGTERM } from "../linux/process.ts"
 import { deleteNamespace, processesIn } from "../linux/namespaces.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { localName } from "../model/workload-name.ts"
-import { CONTAINER_FILES_DIRECTORY } from "../plugins/containers/names/container-files.ts"
 import { removeDnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import { NETWORKS_KEPT, removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
+import { HOST_FILES } from "./host-files.ts"
 
 /** Time for the daemon to exit after SIGTERM, and again after SIGKILL. */
 const DAEMON_STOP_TIMEOUT_MS = 5_000
 /** Killed processes take a moment to leave their control groups. */
 const CGROUP_TRIES_MAX = 100
-
-/** Entries of the data directory about this host and its workloads, as opposed to the node's identity and the cluster. */
-export const HOST_FILES = [
-  TUNNEL_KEY_FILE,
-  "tmp",
-  WITHDRAWALS_FILE,
-  UNREPORTED_FILE,
-  FORMER_ADDRESSES_FILE,
-  FLOWS_DIRECTORY,
-  TAKEN_ENDPOINTS_FILE,
-  SAVED_WORKLOADS_DIRECTORY,
-  CONTAINER_FILES_DIRECTORY,
-]
 
 export interface CleanUpOptions {
   runDir: string

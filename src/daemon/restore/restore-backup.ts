@@ -23,7 +23,7 @@ import { openEmbeddedStore } from "../../store/open.ts"
 import { withHigherRevision } from "../../store/snapshot/header.ts"
 import type { Store } from "../../store/store.ts"
 import { parseAddress } from "../../transport/address.ts"
-import { HOST_FILES } from "../cleanup.ts"
+import { HOST_FILES } from "../host-files.ts"
 import { type AdjustOptions, adjustRestoredCluster } from "./restored-cluster.ts"
 
 /** The store while it is built. It exists until the node has its identity. */
