@@ -13,6 +13,7 @@ const TIMED = new Set(["kv/range", "kv/txn"])
 const QUOTE_MAX_CHARS = 200
 /** Answers to a request that was not executed because its token is missing or outdated, in etcd 3.4 to 3.6. */
 const NEEDS_LOGIN = /invalid auth token|user name is empty|revision (of auth store|in header) is old/
+const IS_LEADER = /^etcd_server_is_leader 1$/m
 
 /** One key, or the keys from the first up to but not including the second. */
 export type KeyRange = string | readonly [string, string]
@@ -63,6 +64,8 @@ export class Gateway {
   #token: string | null = null
   /** The member that is asked first. */
   #current = 0
+  /** The member that was last found to be etcd's leader. */
+  #preferred = -1
 
   /** `timeoutMs` is for one request to one member. */
   constructor(settings: EtcdSettings, timeoutMs: number) {
@@ -103,7 +106,15 @@ export class Gateway {
 
   /** The text of `/metrics`. Unlike the status call, it has the quota in every version, and needs no root user. */
   metrics(): Promise<string> {
-    return this.#failOver(undefined, async (url) => (await this.#fetch(url, "metrics", null, this.#timeoutMs)).text())
+    return this.#failOver(undefined, (url) => this.#metricsOf(url))
+  }
+
+  /** Asks etcd's leader first, to which any other member forwards each write. If it fails, it is not preferred again. */
+  async preferLeader(): Promise<void> {
+    const check = async (url: string, at: number) => {
+      if (at !== this.#preferred && IS_LEADER.test(await this.#metricsOf(url))) this.#current = this.#preferred = at
+    }
+    await Promise.allSettled(this.#settings.endpoints.map(check))
   }
 
   /** Yields nothing once the watch exists, then the keys that are put. Throws after `lifetimeMs` at the latest. */
@@ -127,6 +138,10 @@ export class Gateway {
   /** Ends all requests. */
   close(): void {
     this.#closed.abort()
+  }
+
+  async #metricsOf(url: string): Promise<string> {
+    return (await this.#fetch(url, "metrics", null, this.#timeoutMs)).text()
   }
 
   async #failOver<T>(attempts: number | undefined, ask: (url: string) => Promise<T>): Promise<T> {

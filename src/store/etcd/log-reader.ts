@@ -82,16 +82,18 @@ export class LogReader {
 
   async #watchFor(lifetimeMs: number, isWanted: () => boolean): Promise<void> {
     const { gateway, keys } = this.#context
-    for await (const changed of gateway.watch([keys.log[0], keys.meta[1]], lifetimeMs)) {
+    for await (const changed of gateway.watch(keys.log, lifetimeMs)) {
       if (!isWanted()) break
       let isComplete = changed.length > 0
-      const take = ({ key, value }: KeyValue) => {
-        const record = key < keys.log[1] ? decodeRecord(value) : null
+      const take = ({ value }: KeyValue) => {
+        const record = decodeRecord(value)
         if (record) this.accept(record)
-        isComplete &&= record ? record.record <= this.tip.record : key === keys.head
+        isComplete &&= record !== null && record.record <= this.tip.record
       }
+      const { term } = this.#copy.position
       await forEachInSlices(changed, take, 1)
-      await (isComplete ? this.#copy.settled() : this.sync())
+      // After an election, the leases are read too.
+      await (isComplete && term === this.#copy.position.term ? this.#copy.settled() : this.sync())
     }
   }
 

@@ -60,6 +60,7 @@ export class SpaceMonitor {
   async #measure(): Promise<Problem[]> {
     const text = await this.context.gateway.metrics()
     const metric = (name: string) => Number(new RegExp(`^etcd_${name} (.+)$`, "m").exec(text)?.[1])
+    if (metric("server_is_leader") === 0) void this.context.gateway.preferLeader()
     const size = metric("mvcc_db_total_size_in_bytes")
     if (Number.isNaN(size)) throw new Error("its metrics lack etcd_mvcc_db_total_size_in_bytes")
     // A negative quota is none.

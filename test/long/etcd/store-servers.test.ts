@@ -55,6 +55,32 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     expect(await revision()).toBe(before)
   })
 
+  test("writes go to etcd's leader, and stay with another member once it has failed", async () => {
+    const three = await TestEtcd.start({ members: 3 })
+    await using _ = { [Symbol.asyncDispose]: () => three.close() }
+    await using servers = new EtcdServers(three)
+    const metrics = await Promise.all(three.endpoints.map(async (url) => (await fetch(`${url}/metrics`)).text()))
+    const at = metrics.findIndex((text) => text.includes("etcd_server_is_leader 1"))
+    using follower = new Relay(three.endpoints[(at + 1) % 3]!)
+    using leader = new Relay(three.endpoints[at]!)
+    const asked: string[] = []
+    leader.onAnswer = (path) => void asked.push(path)
+    const a = await servers.start("a", { ...through(servers, follower, leader), leaseSeconds })
+    await until(() => asked.includes("/v3/kv/range"), "the leader is asked")
+
+    leader.fate = (path) => {
+      asked.push(path)
+      return path === "/metrics" ? "pass" : "refuse"
+    }
+    await write(a, "one")
+    const checks = () => asked.filter((path) => path === "/metrics").length
+    const before = checks()
+    await until(() => checks() > before, "the leader is found again")
+    asked.length = 0
+    await until(() => checks() > 1, "two further checks")
+    expect(asked).toEqual(["/metrics", "/metrics"])
+  })
+
   test("a follower gets changes by its watch, and by reading if the watch hangs", async () => {
     await using servers = new EtcdServers(etcd)
     using relay = new Relay(etcd.endpoints[0]!)
