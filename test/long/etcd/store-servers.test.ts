@@ -68,17 +68,19 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     const a = await servers.start("a", { ...through(servers, follower, leader), leaseSeconds })
     await until(() => asked.includes("/v3/kv/range"), "the leader is asked")
 
+    let [checks, refused] = [0, 0]
+    follower.onAnswer = (path) => {
+      checks += Number(path === "/metrics")
+    }
     leader.fate = (path) => {
-      asked.push(path)
+      refused += Number(path !== "/metrics")
       return path === "/metrics" ? "pass" : "refuse"
     }
     await write(a, "one")
-    const checks = () => asked.filter((path) => path === "/metrics").length
-    const before = checks()
-    await until(() => checks() > before, "the leader is found again")
-    asked.length = 0
-    await until(() => checks() > 1, "two further checks")
-    expect(asked).toEqual(["/metrics", "/metrics"])
+    await until(() => checks > 0, "a check of the follower")
+    refused = 0
+    await until(() => checks > 2, "two further checks")
+    expect(refused).toBe(0)
   })
 
   test("a follower gets changes by its watch, and by reading if the watch hangs", async () => {
