@@ -5,10 +5,13 @@ import { featureOfNetwork } from "../../model/network-settings.ts"
 import { featureOf } from "../../model/catalog.ts"
 import { featureOfNode } from "../../model/node-addresses.ts"
 import { REGISTRY_PREFIX } from "../../model/registry/keys.ts"
-import { recordsPrefix } from "../../model/resources.ts"
+import { RESOURCES, recordsPrefix } from "../../model/resources.ts"
 import type { Store, Wait } from "../../store/store.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { hasMark, type Identity, setMark } from "./identity.ts"
+
+const NEWER_RESOURCES = ["services", "rules", "tenants"] as const
+const WATCHED_KINDS = new Set(["network", "node", ...NEWER_RESOURCES.map((plural) => RESOURCES[plural].kind)])
 
 type Options = Pick<AgentContext, "dataDir" | "catalog" | "clock" | "log"> & {
   identity: Identity
@@ -27,8 +30,8 @@ export function downgradeGuard(options: Options): Component & { registryChanged(
   const update = () => {
     try {
       const isNeeded = catalog.networks.values().some(featureOfNetwork) || catalog.nodes.values().some(featureOfNode)
-      const unknown = catalog.records("services").size + catalog.records("rules").size + endpoints.size
-      setMark(dataDir, identity, "records", isNeeded || unknown > 0 || (usesRegistry ?? hasMark(identity, "records")))
+      const hasUnknown = endpoints.size > 0 || NEWER_RESOURCES.some((plural) => catalog.records(plural).size > 0)
+      setMark(dataDir, identity, "records", isNeeded || hasUnknown || (usesRegistry ?? hasMark(identity, "records")))
     } catch (error) {
       log.warn("cannot record which versions may use the data directory", { why: messageOf(error) })
     }
@@ -61,9 +64,7 @@ export function downgradeGuard(options: Options): Component & { registryChanged(
         else endpoints.delete(change.id)
       }
       const isMarked = hasMark(identity, "records")
-      const mayChange = changes.some(
-        (change) => ["network", "node", "service", "rule"].includes(change.type) && (isMarked || featureOf(change)),
-      )
+      const mayChange = changes.some((change) => WATCHED_KINDS.has(change.type) && (isMarked || featureOf(change)))
       if (snapshot || mayChange || endpoints.size !== before) update()
     },
   }

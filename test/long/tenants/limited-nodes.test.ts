@@ -396,7 +396,18 @@ testUnless("missing" in released ? released.missing : null)(
       await former.resume()
       expect(former.try("kv put color red").status).not.toBe(0)
       expect(former.try("token create").stderr).toContain("a tenant or a limited node, which needs version 0.3.0")
+      for (const node of [client, server]) {
+        await node.stop()
+        node.program = before
+        await expect(node.resume()).rejects.toThrow("node.json")
+      }
+      server.program = ovlCommand()
+      await server.resume()
       server.ovl("tenant rm acme")
       await succeeds(former, "kv put color red")
+      await server.stop()
+      server.program = before
+      await server.resume()
+      await succeeds(server, "kv get color")
     }),
 )
