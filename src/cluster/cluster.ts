@@ -4,6 +4,7 @@
  */
 import type { OvlError } from "../base/errors.ts"
 import type { ChangeBatch } from "../model/catalog.ts"
+import type { LogPosition } from "../model/log-position.ts"
 import type { Answer, METHODS, Params } from "./rpc/methods.ts"
 import type { Interest } from "./rpc/schemas.ts"
 
@@ -38,12 +39,14 @@ export interface Cluster extends Calls {
   /**
    * The catalog's changes after `fromRevision`, in order and without gaps. The stream begins with a snapshot where
    * history does not reach back to that revision, else with an empty batch at `fromRevision`. A batch is empty where a
-   * revision changed nothing that the subscriber receives. Without `interest` it receives everything.
+   * revision changed nothing that the subscriber receives. Without `interest` it receives everything. If the
+   * store has lost `position`, that of the subscriber's last batch, the stream begins with a snapshot that says so.
    */
   follow(
     fromRevision: number,
     onBatch: (batch: ChangeBatch) => void,
     onEnd: (error: OvlError) => void,
     interest?: Interest,
+    position?: LogPosition,
   ): CatalogSubscription
 }

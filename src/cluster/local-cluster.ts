@@ -4,6 +4,7 @@ import type { OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Random } from "../base/random.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
+import type { LogPosition } from "../model/log-position.ts"
 import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { Replication } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
@@ -95,6 +96,7 @@ export interface LocalCluster extends Cluster {
     onBatch: (batch: ChangeBatch) => void,
     onEnd: (error: OvlError) => void,
     interest?: Interest,
+    position?: LogPosition,
     nodeId?: string,
   ): CatalogSubscription
   /** As `LocalServer.storedCatalog`. */
@@ -123,7 +125,7 @@ export interface LocalCluster extends Cluster {
 export function openCluster(options: OpenClusterOptions): LocalCluster {
   const { store, replication, clock, log, self } = options
   const record = clusterRecord(store)
-  const stream = new CatalogStream(store)
+  const stream = new CatalogStream(store, replication.history)
   const catalog = () => stream.currentCatalog()
   const context: ClusterContext = { ...options, catalog, transactions: new OptimisticTransactions(store, clock) }
   const convergence = new ConvergenceTracker(clock)
@@ -164,12 +166,13 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),
     ...livenessCalls(context, requests),
     ...withLimitedNodes(requests.calls, { scopeOf, nameOf: (nodeId) => nodeName(store, nodeId) }),
-    follow: (fromRevision, onBatch, onEnd, interest, nodeId) =>
+    follow: (fromRevision, onBatch, onEnd, interest, position, nodeId) =>
       stream.subscribe(
         fromRevision,
         onBatch,
         onEnd,
         (nodeId ?? interest) ? { interest, nodeId: nodeId ?? self } : null,
+        position,
       ),
     scopeOf,
     usesTenants: () => usesTenants(store),

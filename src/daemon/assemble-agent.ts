@@ -15,7 +15,7 @@ import { hostProblems } from "../agent/status/host-problems.ts"
 import { type AgentContext, Components } from "../agent/components.ts"
 import { Acknowledger } from "../agent/catalog/acknowledger.ts"
 import { CatalogCache } from "../agent/catalog/catalog-cache.ts"
-import { CatalogReplica, type CatalogReplicaOptions } from "../agent/catalog/catalog-replica.ts"
+import { CatalogReplica, type CatalogReplicaOptions, type CatalogSnapshot } from "../agent/catalog/catalog-replica.ts"
 import { catchUp } from "../agent/catalog/catch-up.ts"
 import { ForeignRecords } from "../agent/catalog/foreign-records.ts"
 import { KeptRecords } from "../agent/catalog/kept-records.ts"
@@ -64,6 +64,7 @@ import { loopDelay } from "../linux/loop-delay.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import type { Change, ChangeBatch } from "../model/catalog.ts"
 import { nodesWithout } from "../model/features.ts"
+import type { LogHistory } from "../model/log-position.ts"
 import { clusterUsesTunnel } from "../model/paths.ts"
 import { narrowsRules } from "../overlay/network-rules.ts"
 import { ServiceTracker } from "../model/services/tracker.ts"
@@ -85,6 +86,8 @@ export interface AgentOptions {
   cluster: Cluster
   /** Of a server. */
   store?: Store
+  /** Of a server on etcd. */
+  history?: LogHistory
   /** Left out: with a fake kernel, which has no tunnel. */
   connectServer?: ConnectServer
   /** Subnet of the egress bridge; null or omitted: the first free one. */
@@ -434,9 +437,9 @@ async function awaitPaths({ paths, tunnel }: Agent, networkIds: readonly string[
   await tunnel?.awaitHandshakes(networkIds)
 }
 
-/** The node's copy of the catalog, and what it has changed without a server; on a client also its cache on disk. */
+/** The node's copy of the catalog, and what it has changed without a server, and its cache on disk. */
 function openCatalog(
-  { identity, dataDir, cluster, log }: AgentOptions,
+  { identity, dataDir, cluster, history, log }: AgentOptions,
   {
     isCreating,
     ...callbacks
@@ -459,7 +462,9 @@ function openCatalog(
     waitForRevision: (revision): Promise<void> => replica.waitForRevision(revision),
     knowsTakeovers: (): boolean => nodesWithout(replica.catalog.nodes.values(), "takeovers").length === 0,
   })
-  const lostRecords = isClient ? new LostRecords({ ...common, ...local, kept, unreported, isCreating }) : undefined
+  // An embedded store never loses what its own server has seen.
+  const mayBeAhead = isClient || history !== undefined
+  const lostRecords = mayBeAhead ? new LostRecords({ ...common, ...local, kept, unreported, isCreating }) : undefined
   const replica: CatalogReplica = new CatalogReplica({
     ...{ ...common, ...callbacks, lostRecords, kept },
     isWithdrawn: (id) => withdrawals.has(id),
@@ -467,12 +472,15 @@ function openCatalog(
     // Only a client limits its copy to the networks of its endpoints.
     ...(isClient ? { nodeId } : {}),
   })
-  const cache = isClient
+  const cache = mayBeAhead
     ? new CatalogCache({ ...common, path: join(dataDir, CATALOG_CACHE_FILE), nodeId }, () => replica.snapshot())
     : null
-  /** Restores a client's catalog and data plane from the cache; false without one. Call it before `replica.start`. */
+  // A server needs the cache only if its store lacks what the cache has.
+  const isNeeded = ({ epoch, position }: CatalogSnapshot) =>
+    isClient || (epoch === identity.recoveryEpoch && position !== undefined && !history?.includes(position))
+  /** Restores the catalog and the data plane from the cache; false without one. Call it before `replica.start`. */
   const restore = (): boolean => {
-    const cached = cache?.load() ?? null
+    const cached = cache?.load(isNeeded) ?? null
     // When the file of pending removals is damaged, the impossible epoch forces a full catalog from the server.
     if (cached) replica.restore(withdrawals.intact ? cached : { ...cached, epoch: NO_EPOCH })
     return cached !== null

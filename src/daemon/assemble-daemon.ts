@@ -63,7 +63,8 @@ export function assembleDaemon(opened: Opened): Services {
   const labFaults = faultKeeper(clock, log)
   const agentOptions = { identity, runDir, dataDir, kernel, cluster, connectServer, egressSubnet, fallback, log }
   const afterAttach = () => labFaults?.repair()
-  const agent = assembleAgent({ ...agentOptions, ...onHost, store: opened.server?.store, afterAttach }, components)
+  const ofServer = { store: opened.server?.store, history: opened.server?.history }
+  const agent = assembleAgent({ ...agentOptions, ...onHost, ...ofServer, afterAttach }, components)
   components.add({ labFaults })
   opened.server?.serveLinks(agent.links)
   return addComponents({ ...opened, agent, node: localMember(opened, agent) })

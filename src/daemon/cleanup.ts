@@ -4,7 +4,6 @@
  */
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { CATALOG_CACHE_FILE } from "../agent/host/atomic-files.ts"
 import {
   cleanUpFailureFile,
   dataDirFile,
@@ -119,7 +118,7 @@ function removeRunFiles(runDir: string): void {
 
 /** Removes ovl's own files only; a directory with other files is kept. */
 function removeNodeData(dataDir: string): void {
-  const own = ["node.json", "store", CATALOG_CACHE_FILE, ...HOST_FILES]
+  const own = ["node.json", "store", ...HOST_FILES]
   for (const name of own) rmSync(join(dataDir, name), { recursive: true, force: true })
   // An interrupted write leaves its temporary file, which may hold a private key.
   removeEntries(dataDir, (name) => own.includes(name.replace(/\.(\d+\.new|next)$/, "")))

@@ -1,5 +1,6 @@
 /** Entries of the data directory about this host and its workloads, as opposed to the node's identity and the cluster. */
 import {
+  CATALOG_CACHE_FILE,
   FLOWS_DIRECTORY,
   FORMER_ADDRESSES_FILE,
   TAKEN_ENDPOINTS_FILE,
@@ -13,6 +14,7 @@ import { CONTAINER_FILES_DIRECTORY } from "../plugins/containers/names/container
 export const HOST_FILES = [
   TUNNEL_KEY_FILE,
   "tmp",
+  CATALOG_CACHE_FILE,
   WITHDRAWALS_FILE,
   UNREPORTED_FILE,
   FORMER_ADDRESSES_FILE,

@@ -6,6 +6,7 @@ import { assert } from "../base/assert.ts"
 import { aliasesOf } from "./aliases.ts"
 import type { EndpointRecord } from "./endpoint.ts"
 import { RecordIndex, NodeIndex } from "./endpoint-index.ts"
+import type { LogPosition } from "./log-position.ts"
 import { findByIdPrefix, notFound } from "./lookup.ts"
 import { ALL_TENANTS, DEFAULT_TENANT, foldName, qualifiedName, tenantOf } from "./name-rule.ts"
 import type { NetworkRecord } from "./network.ts"
@@ -55,6 +56,8 @@ export interface ChangeBatch {
   changes: Change[]
   /** Only in the first batch of a stream. */
   opening?: StreamStart
+  /** Only with etcd: a position that includes the batch. */
+  position?: LogPosition
 }
 
 export interface StreamStart {
@@ -65,6 +68,8 @@ export interface StreamStart {
    * is not a snapshot, the changes are the endpoints of the networks that are new to the subscriber.
    */
   networks: string[] | null
+  /** The store lacks the subscriber's position: it continues from an older state. The batch is a snapshot. */
+  isRewound?: boolean
 }
 
 /** What the catalogs of the tenants have in common with the whole one. */

@@ -3,6 +3,7 @@
  * those of the node records and certificates. A single server has one member.
  */
 import type { OvlError } from "../base/errors.ts"
+import type { LogHistory } from "../model/log-position.ts"
 
 export interface ReplicationMember {
   nodeId: string
@@ -51,6 +52,8 @@ export interface ReplicationStatus {
  * (conflict), and with the errors of `Store.transact`.
  */
 export interface Replication {
+  /** Only with etcd, which can lose acknowledged changes without a new recovery epoch. */
+  history?: LogHistory
   status(): ReplicationStatus
   /** Notifies of changes of the leader, the role, the members or the health of this server. */
   onChange(listener: () => void): () => void

@@ -177,7 +177,7 @@ describe("a client's interest", () => {
     const seen: ChangeBatch[] = []
     const follow = server.local.follow.bind(server.local)
     const cluster: Pick<Cluster, "follow"> = {
-      follow: (from, onBatch, onEnd, interest) => follow(from, onBatch, onEnd, interest, server.otherNode),
+      follow: (from, onBatch, onEnd, interest) => follow(from, onBatch, onEnd, interest, undefined, server.otherNode),
     }
     const onBatch = (batch: ChangeBatch) => void seen.push(batch)
     const nodeId = server.otherNode
@@ -230,6 +230,7 @@ describe("a client's interest", () => {
         (batch) => void seen[index]!.push(batch),
         () => {},
         { networks: [networks[0]!], fresh: [networks[0]!] },
+        undefined,
         nodeId,
       )
     await create(0)

@@ -10,6 +10,7 @@ import * as z from "zod"
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { type Change, featureOf } from "../../model/catalog.ts"
+import { logPositionSchema } from "../../model/log-position.ts"
 import type { AgentContext } from "../components.ts"
 import { writeFileAtomic } from "../host/atomic-files.ts"
 import type { CatalogSnapshot } from "./catalog-replica.ts"
@@ -27,6 +28,7 @@ const headerSchema = z.object({
   nodeId: z.string(),
   revision: z.int().positive(),
   epoch: z.int(),
+  position: logPositionSchema.optional(),
   networks: z.array(z.string()).nullable(),
 })
 
@@ -52,12 +54,13 @@ export class CatalogCache {
     this.#read = read
   }
 
-  /** Null where there is no usable file. */
-  load(): CatalogSnapshot | null {
+  /** Null where there is no usable file, or it is not wanted. */
+  load(isWanted: (known: CatalogSnapshot) => boolean = () => true): CatalogSnapshot | null {
     const { path, clusterId, nodeId, log } = this.#options
     try {
       if (statSync(path).size > CATALOG_CACHE_MAX_BYTES) throw new Error("the file is too large")
       const known = parse(readFileSync(path, "utf8"), { clusterId, nodeId })
+      if (!isWanted(known)) return null
       log.info("using the cached catalog until a server answers", { revision: known.revision })
       return known
     } catch (error) {
@@ -149,9 +152,9 @@ export class CatalogCache {
     const known = this.#read()
     if (known === null) return null
     const { clusterId, nodeId } = this.#options
-    const { revision, epoch, networks, changes } = known
+    const { revision, epoch, position, networks, changes } = known
     const format = changes.some((change) => featureOf(change) !== undefined) ? 2 : 1
-    const header = JSON.stringify({ format, clusterId, nodeId, revision, epoch, networks })
+    const header = JSON.stringify({ format, clusterId, nodeId, revision, epoch, position, networks })
     const body = JSON.stringify(changes)
     const text = `${header}\n${body}\n`
     if (text.length > CATALOG_CACHE_MAX_BYTES)
@@ -171,10 +174,10 @@ function parse(text: string, self: { clusterId: string; nodeId: string }): Catal
   const rest = text.slice(line + 1)
   if (line < 0 || text.slice(0, line) !== checksum(rest)) throw new Error("the checksum does not match")
   const end = rest.indexOf("\n")
-  const { revision, epoch, networks, ...header } = headerSchema.parse(JSON.parse(rest.slice(0, end)))
+  const { revision, epoch, position, networks, ...header } = headerSchema.parse(JSON.parse(rest.slice(0, end)))
   if (header.clusterId !== self.clusterId || header.nodeId !== self.nodeId)
     throw new Error("the file belongs to another node")
-  return { revision, epoch, networks, changes: JSON.parse(rest.slice(end + 1)) as Change[] }
+  return { revision, epoch, position, networks, changes: JSON.parse(rest.slice(end + 1)) as Change[] }
 }
 
 function checksum(text: string): string {

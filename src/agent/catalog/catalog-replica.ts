@@ -9,6 +9,7 @@ import { Timer } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { INTEREST_MAX_NETWORKS, SERVER_CALL_BUDGET_MS } from "../../base/limits.ts"
 import { Catalog, type Change, type ChangeBatch } from "../../model/catalog.ts"
+import type { LogPosition } from "../../model/log-position.ts"
 import { snapshotOf } from "../../cluster/stream/interest-filter.ts"
 import type { CatalogSubscription, Interest } from "../../cluster/cluster.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
@@ -31,6 +32,8 @@ export interface CatalogSnapshot {
   revision: number
   /** The cluster's recovery epoch; revisions of different epochs cannot be compared. */
   epoch: number
+  /** Only with etcd. */
+  position?: LogPosition
   /** Networks whose endpoints are all included; null: every network. */
   networks: string[] | null
   changes: Change[]
@@ -81,6 +84,8 @@ export class CatalogReplica {
   /** Recovery epoch of the catalog, and the one that the stream was opened with. */
   #epoch: number | null = null
   #requestedEpoch = 0
+  /** Of the last batch, with etcd. A server that lacks it uses the catalog's revisions for other changes. */
+  #position: LogPosition | undefined
   readonly #waiters: CatalogWaiters
 
   constructor(options: CatalogReplicaOptions) {
@@ -118,6 +123,7 @@ export class CatalogReplica {
     this.catalog.apply(batch)
     this.#covered = this.#options.nodeId === undefined || networks === null ? null : new Set(networks)
     this.#epoch = epoch
+    this.#position = known.position
     this.#options.onBatch(batch, "disk")
   }
 
@@ -126,7 +132,7 @@ export class CatalogReplica {
     if (this.#epoch === null || this.catalog.revision === 0) return null
     const networks = this.#covered && [...this.#covered]
     const { revision, changes } = snapshotOf(this.catalog, null)
-    return { revision, epoch: this.#epoch, networks, changes }
+    return { revision, epoch: this.#epoch, position: this.#position, networks, changes }
   }
 
   /** True if all endpoints of the network are in the catalog. */
@@ -139,11 +145,11 @@ export class CatalogReplica {
    * after REPLICA_WAIT_MS.
    */
   async waitForRevision(revision: number): Promise<void> {
-    if (this.catalog.revision < revision) this.reconnect()
-    await this.#waiters.wait(
-      { isDone: () => this.catalog.revision >= revision, failuresAllowed: Number.POSITIVE_INFINITY },
-      REPLICA_WAIT_MS,
-      () => replicaBehind(revision, this.catalog.revision),
+    // Without a stream, the server that named the revision may have lost the catalog's position.
+    const isDone = () => this.catalog.revision >= revision && (this.following || !this.#position)
+    if (!isDone()) this.reconnect()
+    await this.#waiters.wait({ isDone, failuresAllowed: Number.POSITIVE_INFINITY }, REPLICA_WAIT_MS, () =>
+      replicaBehind(revision, this.catalog.revision),
     )
     await this.#options.pendingWork?.()
   }
@@ -207,6 +213,7 @@ export class CatalogReplica {
       (batch) => this.#receive(batch),
       (error) => this.#retry(error),
       interest,
+      sameEpoch ? this.#position : undefined,
     )
   }
 
@@ -246,6 +253,8 @@ export class CatalogReplica {
     if (received.opening && !this.#isSameEpoch(received)) return this.#restartStream()
     if (received.snapshot && epochBefore !== null && epochBefore >= 0 && epochBefore !== this.#epoch)
       this.#options.lostRecords?.begin(this.catalog, received)
+    else if (received.opening?.isRewound) this.#options.lostRecords?.begin(this.catalog, received, "rewind")
+    if (received.opening || received.position) this.#position = received.position
     const batch = this.#withLocalChanges(this.#withMissedRemovals(received))
     const { opening } = batch
     if (opening) {

@@ -13,7 +13,7 @@ import type { NetworkRecord } from "../../model/network.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
 import { LeaderContact } from "../servers/leader-contact.ts"
 import { KeptRecords } from "./kept-records.ts"
-import { LOST_RECORDS_KEPT_MS, LostRecords } from "./lost-records.ts"
+import { LOST_RECORDS_KEPT_MS, LostRecords, REWIND_SHOWN_MS } from "./lost-records.ts"
 import { TAKE_OVER_AFTER_MS, UnreportedEndpoints } from "./unreported-endpoints.ts"
 
 let clock: ManualClock
@@ -235,4 +235,15 @@ test("a limited node waits for another node to restore its network", async () =>
   arrive(network("blue"))
   await pass(1_000)
   expect(reported).toEqual(["network blue", "late 10.0.1.2"])
+})
+
+test("only a rewind of etcd keeps the endpoints of voters, and is a problem for a limited time", async () => {
+  const older: ChangeBatch = { revision: 5, snapshot: true, changes: [node("c3", "server"), network("red")] }
+  lost.begin(catalog, older)
+  expect([[...kept.endpoints.keys()], lost.problems()]).toEqual([[], []])
+  lost.begin(catalog, older, "rewind")
+  expect([...kept.endpoints.keys()]).toEqual(["gone"])
+  expect(lost.problems().map(({ code }) => code)).toEqual(["etcd_changes_lost"])
+  await pass(REWIND_SHOWN_MS)
+  expect(lost.problems()).toEqual([])
 })

@@ -1,18 +1,24 @@
 /**
- * Keeps a client's workloads connected when the cluster continues from an older state, after a restored backup or a
- * recovery with an incomplete log. Endpoints that the cluster has lost stay in this node's catalog, and so in its
- * kernel. This node reports its own endpoints again, with the same addresses, and keeps those of other nodes until
+ * Keeps a node's workloads connected when the cluster continues from an older state: after a restored backup, a recovery
+ * with an incomplete log, or a restore of etcd. Endpoints that the cluster has lost stay in this node's catalog, and so
+ * in its kernel. This node reports its own endpoints again, with the same addresses, and keeps those of other nodes until
  * these nodes do the same.
  */
 import { Timer } from "../../base/clock.ts"
 import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
 import { foldName } from "../../model/names.ts"
+import type { Problem } from "../../model/node.ts"
 import type { AgentContext } from "../components.ts"
 import type { KeptRecords } from "./kept-records.ts"
 import type { UnreportedEndpoints } from "./unreported-endpoints.ts"
 
 /** How long the endpoints of other nodes are kept without a report. These nodes reconnect within seconds. */
 export const LOST_RECORDS_KEPT_MS = 30_000
+/** How long a rewind is reported: nothing else shows that keys, rules and tokens went back. */
+export const REWIND_SHOWN_MS = 86_400_000
+
+/** `restore`: the cluster has a new recovery epoch. `rewind`: etcd was restored, and only nodes can notice that. */
+type Cause = "restore" | "rewind"
 
 export interface LostRecordsOptions extends Pick<AgentContext, "nodeId" | "clock" | "log"> {
   kept: KeptRecords
@@ -26,6 +32,8 @@ export interface LostRecordsOptions extends Pick<AgentContext, "nodeId" | "clock
 export class LostRecords {
   readonly #o: LostRecordsOptions
   readonly #expiry: Timer
+  /** On the monotonic clock. */
+  #rewindShownUntil = 0
 
   constructor(options: LostRecordsOptions) {
     const { kept, clock } = options
@@ -34,10 +42,11 @@ export class LostRecords {
   }
 
   /** Call when the cluster was rolled back: `before` is this node's catalog, to which `snapshot` is applied next. */
-  begin(before: Catalog, snapshot: ChangeBatch): void {
-    const { nodeId, kept, unreported, isCreating, withdraw, log } = this.#o
+  begin(before: Catalog, snapshot: ChangeBatch, cause: Cause = "restore"): void {
+    const { nodeId, kept, unreported, isCreating, withdraw, clock, log } = this.#o
+    this.#rewindShownUntil = cause === "rewind" ? clock.monotonic() + REWIND_SHOWN_MS : 0
     const known = new Set(snapshot.changes.map(({ id }) => id))
-    const awaited = new Set(snapshot.changes.flatMap((change) => (isAwaited(change) ? change.id : [])))
+    const awaited = new Set(snapshot.changes.flatMap((change) => (isAwaited(change, cause) ? change.id : [])))
     for (const endpoint of before.endpoints.values()) {
       const network = before.networks.get(endpoint.networkId)
       if (known.has(endpoint.id) || !awaited.has(endpoint.nodeId) || !network) continue
@@ -61,12 +70,21 @@ export class LostRecords {
     this.#expiry.set(LOST_RECORDS_KEPT_MS)
   }
 
+  problems(): Problem[] {
+    if (this.#o.clock.monotonic() >= this.#rewindShownUntil) return []
+    const message =
+      "the cluster continues without changes that this node has seen: was etcd restored from an older backup?"
+    const hint =
+      "nodes report their endpoints again. If `ovl status` on a server shows etcd_rewound, that server has the changes: follow its hint. Otherwise repeat the changes to keys, rules, services, tokens and nodes since etcd's backup"
+    return [{ code: "etcd_changes_lost", message, hint, level: "warning" }]
+  }
+
   close(): void {
     this.#expiry.close()
   }
 }
 
-/** A member that may have endpoints which the state lacks. A voter holds that state, and reports nothing more. */
-function isAwaited(change: Change): boolean {
-  return change.type === "node" && change.value?.state === "member" && !change.value.voter
+/** A member that may have endpoints which the state lacks. After a restore a voter holds that state, and has no more. */
+function isAwaited(change: Change, cause: Cause): boolean {
+  return change.type === "node" && change.value?.state === "member" && (cause === "rewind" || !change.value.voter)
 }

@@ -2,7 +2,7 @@
 import type { CodeTable } from "./row.ts"
 
 const RESTORE =
-  "Run `ovl backup save --stale FILE` on the server with the highest index, stop all servers, and move `node.json` and `store` out of their data directories. Run `ovl serve --restore FILE --store URL` on that server, and `ovl join --server --store URL` on the others."
+  "Run `ovl backup save --stale FILE` on the server that reports this with the highest index, stop all servers, and move `node.json` and `store` out of their data directories. Run `ovl serve --restore FILE --store URL` on that server, and `ovl join --server --store URL` on the others."
 
 export const ETCD_CODES = {
   etcd_unreachable: {
@@ -68,6 +68,15 @@ export const ETCD_CODES = {
     means: "etcd lacks changes that this server has applied. The server keeps its copy and writes nothing.",
     causes: "etcd was restored from an older backup.",
     remedy: RESTORE,
+  },
+  etcd_changes_lost: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "The cluster continues without changes that this node has seen. Nodes report their endpoints again. Shown for a day, or until the daemon restarts.",
+    causes: "etcd was restored from an older backup, and a server without the later changes became the leader.",
+    remedy:
+      "If a server reports `etcd_rewound`, it has the changes: follow its hint. Otherwise repeat the changes to keys, rules, services, tokens and nodes since etcd's backup.",
   },
   etcd_damaged: {
     kinds: ["unavailable"],

@@ -65,10 +65,10 @@ function encodedPart(batch: ChangeBatch, index: number): Uint8Array {
 }
 
 function partOf(batch: ChangeBatch, index: number): FollowMessage {
-  const { revision, snapshot, opening } = batch
+  const { revision, snapshot, opening, position } = batch
   const changes = batch.changes.slice(index * FOLLOW_MESSAGE_MAX_CHANGES, (index + 1) * FOLLOW_MESSAGE_MAX_CHANGES)
   const last = isLastPart(batch, index)
-  return { revision, snapshot, changes, last, ...(last && opening ? { opening } : {}) }
+  return { revision, snapshot, changes, last, ...(last && { opening, position }) }
 }
 
 /** Takes the messages in order and passes on whole batches only. */
@@ -80,10 +80,16 @@ export function batchAssembler(
   return (message) => {
     const part = followMessageSchema.safeParse(parseJson(message))
     if (!part.success) return onInvalid(part.error.issues[0]?.message)
-    const { revision, snapshot, last, opening } = part.data
+    const { revision, snapshot, last, opening, position } = part.data
     changes.push(...(part.data.changes as Change[]))
     if (!last) return
-    const batch: ChangeBatch = { revision, snapshot, changes, ...(opening ? { opening } : {}) }
+    const batch: ChangeBatch = {
+      revision,
+      snapshot,
+      changes,
+      ...(opening && { opening }),
+      ...(position && { position }),
+    }
     changes = []
     onBatch(batch)
   }

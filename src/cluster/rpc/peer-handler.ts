@@ -136,6 +136,7 @@ function publishChanges(
     paced.push,
     (error) => publisher.end(error),
     params.interest,
+    params.position,
     peer.nodeId,
   )
   publisher.onClose(() => subscription.close())

@@ -39,7 +39,8 @@ export function remoteCluster(options: RemoteClusterOptions): Cluster {
         hint: "name a server of the cluster: ovl node ls lists them",
       })
     },
-    follow: (fromRevision, onBatch, onEnd, interest) => subscribe(options, { fromRevision, interest }, onBatch, onEnd),
+    follow: (fromRevision, onBatch, onEnd, interest, position) =>
+      subscribe(options, { fromRevision, interest, ...(position && { position }) }, onBatch, onEnd),
   }
 }
 

@@ -15,6 +15,7 @@ import {
   LINK_LOCAL_ADDRESSES_MAX,
   moreAliasesSchema,
 } from "../../model/endpoint.ts"
+import { logPositionSchema } from "../../model/log-position.ts"
 import { networkSpecSchema } from "../../model/network.ts"
 import { ADDRESSES_MAX, OBSERVED_MAX } from "../../model/node-addresses.ts"
 import { LISTED_PATHS_MAX } from "../../model/paths.ts"
@@ -244,6 +245,8 @@ export const followParamsSchema = z.strictObject({
   fromRevision: revisionSchema,
   /** Left out: everything. */
   interest: interestSchema.optional(),
+  /** Of the last batch. Only servers on etcd send one, and older ones refuse this field. */
+  position: logPositionSchema.optional(),
 })
 export type FollowParams = z.infer<typeof followParamsSchema>
 
@@ -256,6 +259,9 @@ export const followMessageSchema = z.object({
   snapshot: z.boolean(),
   changes: z.array(z.unknown()),
   last: z.boolean(),
-  opening: z.object({ head: revisionSchema, networks: z.array(z.string()).nullable() }).optional(),
+  opening: z
+    .object({ head: revisionSchema, networks: z.array(z.string()).nullable(), isRewound: z.boolean().optional() })
+    .optional(),
+  position: logPositionSchema.optional(),
 })
 export type FollowMessage = z.infer<typeof followMessageSchema>

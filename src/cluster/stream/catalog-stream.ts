@@ -5,6 +5,7 @@
  */
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { Catalog, type Change, changeOf, type ChangeBatch } from "../../model/catalog.ts"
+import type { LogHistory, LogPosition } from "../../model/log-position.ts"
 import type { Entry, Store, Watch, WatchBatch } from "../../store/store.ts"
 import type { CatalogSubscription, Interest } from "../cluster.ts"
 import { ALIVE_PREFIX, idOf, nodeAccessKey, OVL_PREFIX } from "../../model/keys.ts"
@@ -39,6 +40,7 @@ export interface SubscribingNode {
 
 interface SubscriberOptions {
   fromRevision: number
+  position: LogPosition | undefined
   onBatch: (batch: ChangeBatch) => void
   onEnd: (error: OvlError) => void
   /** Null: a part of this server, which receives everything. */
@@ -51,6 +53,7 @@ interface SubscriberOptions {
  */
 export class CatalogStream {
   readonly store: Store
+  readonly history: LogHistory | undefined
   readonly #catalog = new Catalog()
   /** By revision, in the order of decoding. */
   readonly #decoded = new Map<number, LocatedBatch>()
@@ -59,21 +62,23 @@ export class CatalogStream {
   readonly #snapshots = new Map<string, ChangeBatch>()
   #snapshotsAt = 0
 
-  constructor(store: Store) {
+  constructor(store: Store, history?: LogHistory) {
     this.store = store
+    this.history = history
   }
 
   /**
    * As `follow` of `Cluster`. The first batch is delivered before this returns, except where this server's store has
-   * not reached `fromRevision`: then after it has caught up, or the subscription ends with `no_leader` (unavailable).
+   * not reached `fromRevision` or `position`: then after it has caught up, or the subscription ends with `no_leader`.
    */
   subscribe(
     fromRevision: number,
     onBatch: (batch: ChangeBatch) => void,
     onEnd: (error: OvlError) => void,
     node: SubscribingNode | null = null,
+    position?: LogPosition,
   ): CatalogSubscription {
-    const subscriber = new Subscriber(this, { fromRevision, onBatch, onEnd, node })
+    const subscriber = new Subscriber(this, { fromRevision, position, onBatch, onEnd, node })
     subscriber.start()
     return subscriber
   }
@@ -83,7 +88,7 @@ export class CatalogStream {
     const head = Math.max(revision, this.store.lastChange(OVL_PREFIX))
     const networks = scope && [...scope.interest.networks]
     const changes = scope ? this.currentCatalog().changesOn(scope.interest.fresh) : []
-    return { revision, snapshot: false, changes, opening: { head, networks } }
+    return this.#withPosition({ revision, snapshot: false, changes, opening: { head, networks } })
   }
 
   /** While nothing changes, subscribers with the same interest receive the same object. */
@@ -95,7 +100,7 @@ export class CatalogStream {
     const key = networks?.join() ?? "all"
     const known = this.#snapshots.get(key)
     if (known) return known
-    const batch = snapshotOf(catalog, networks)
+    const batch = this.#withPosition(snapshotOf(catalog, networks))
     if (this.#snapshots.size < FOLLOW_SNAPSHOTS_MAX) this.#snapshots.set(key, batch)
     return batch
   }
@@ -105,11 +110,16 @@ export class CatalogStream {
     const known = this.#decoded.get(raw.revision)
     if (known) return known
     const changes = raw.events.map(({ key, entry }) => changeAt(key, entry)).filter((change) => change !== null)
-    const located = new LocatedBatch({ revision: raw.revision, snapshot: false, changes }, this.#catalog)
+    const batch = this.#withPosition({ revision: raw.revision, snapshot: false, changes })
+    const located = new LocatedBatch(batch, this.#catalog)
     this.#catalog.apply(located.batch)
     this.#keepDecoded(located)
     this.#snapshots.clear()
     return located
+  }
+
+  #withPosition(batch: ChangeBatch): ChangeBatch {
+    return this.history ? { ...batch, position: this.history.position() } : batch
   }
 
   /** A revision without catalog changes counts as one. */
@@ -153,7 +163,7 @@ class Subscriber implements CatalogSubscription {
   start(): void {
     const { store } = this.#stream
     const { fromRevision, onEnd } = this.#options
-    if (fromRevision <= store.revision) return this.#sendFirst()
+    if (fromRevision <= store.revision && !this.#lacksPosition()) return this.#sendFirst()
     // The subscriber is ahead of this server. It goes back only where the whole cluster did, after a recovery.
     store.barrier().then(
       () => this.#sendFirst(),
@@ -169,11 +179,17 @@ class Subscriber implements CatalogSubscription {
   #sendFirst(): void {
     if (this.#closed) return
     const [{ fromRevision }, { store }] = [this.#options, this.#stream]
+    if (this.#lacksPosition()) return this.#beginWithSnapshot(true)
     const isKnown = fromRevision > 0 && fromRevision <= store.revision
     const hasSameAccess = (store.get(this.#accessKey)?.modRevision ?? 0) <= fromRevision
     // The history does not say to which tenant a removed record belonged.
     if (isKnown && hasSameAccess && !this.#tenants()) this.#begin(this.#stream.resumption(fromRevision, this.#scope))
     else this.#beginWithSnapshot()
+  }
+
+  #lacksPosition(): boolean {
+    const { position } = this.#options
+    return position !== undefined && this.#stream.history?.includes(position) === false
   }
 
   /** Undefined for a subscriber of all tenants. */
@@ -182,11 +198,12 @@ class Subscriber implements CatalogSubscription {
     return node ? tenantsOfNode(this.#stream.store, node.nodeId) : undefined
   }
 
-  #beginWithSnapshot(): void {
+  #beginWithSnapshot(isRewound = false): void {
     this.#watch?.close()
     const tenants = this.#tenants()
     this.#tenantFilter = tenants ? new TenantFilter(tenants) : null
-    this.#begin(this.#stream.snapshot(this.#scope))
+    const snapshot = this.#stream.snapshot(this.#scope)
+    this.#begin(isRewound ? { ...snapshot, opening: { ...snapshot.opening!, isRewound } } : snapshot)
   }
 
   /** Sends the first batch, then the changes after it. */

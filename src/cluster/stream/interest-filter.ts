@@ -39,12 +39,12 @@ export class LocatedBatch {
   }
 
   filteredFor(filter: InterestFilter): ChangeBatch {
-    const { revision, snapshot, changes } = this.batch
+    const { revision, changes } = this.batch
     let digits = ""
     for (const location of this.#locations) digits += filter.includes(revision, location) ? "1" : "0"
     const known = this.#selections.get(digits)
     if (known) return known
-    const selection = { revision, snapshot, changes: changes.filter((_, index) => digits[index] === "1") }
+    const selection = { ...this.batch, changes: changes.filter((_, index) => digits[index] === "1") }
     if (this.#selections.size < SHARED_SELECTIONS_MAX) this.#selections.set(digits, selection)
     return selection
   }

@@ -71,13 +71,14 @@ export class StreamPacer {
     stream.send(batch)
   }
 
-  #hold(stream: Stream, { revision, changes }: ChangeBatch): void {
+  #hold(stream: Stream, { revision, position, changes }: ChangeBatch): void {
     if (stream.held === null) {
       stream.held = { revision, snapshot: false, changes: [] }
       this.#holding.add(stream)
       this.#scheduleTurn()
     }
     stream.held.revision = revision
+    if (position) stream.held.position = position
     for (const change of changes) stream.held.changes.push(change)
     if (stream.held.changes.length >= HELD_CHANGES_MAX) this.#sendHeld(stream)
   }

@@ -57,6 +57,7 @@ export interface ServerOptions {
 export interface Server {
   /** Forwards writes and consistent reads to the leader. */
   store: Store
+  history: Replication["history"]
   cluster: LocalCluster
   localServer: LocalServer
   observed: ObservedAddresses
@@ -104,6 +105,7 @@ export async function openServer(options: ServerOptions, components: Components)
   })
   return {
     store,
+    history: replication.history,
     cluster,
     localServer,
     observed,

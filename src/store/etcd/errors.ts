@@ -3,7 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
 
 const RESTORE =
-  "`ovl backup save --stale FILE` on the server with the highest index; stop all servers, and move `node.json` and `store` out of their data directories; then `ovl serve --restore FILE --store URL` on that one, and `ovl join --server --store URL` on the others"
+  "`ovl backup save --stale FILE` on the server that reports this with the highest index; stop all servers, and move `node.json` and `store` out of their data directories; then `ovl serve --restore FILE --store URL` on that one, and `ovl join --server --store URL` on the others"
 export const FREE_SPACE =
   "`etcdctl compact REVISION` with the revision from `etcdctl endpoint status -w fields`, `etcdctl defrag --cluster`"
 

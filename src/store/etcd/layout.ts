@@ -2,6 +2,7 @@
 import * as z from "zod"
 import { ByteReader, ByteWriter, getUint48, setUint48 } from "../../base/bytes.ts"
 import { parseJson } from "../../base/json.ts"
+import type { LogPosition } from "../../model/log-position.ts"
 import { tooNew } from "../replicated/raft-rows.ts"
 import type { Gateway, KeyValue } from "./gateway.ts"
 
@@ -74,7 +75,7 @@ export function nextTerm({ term, lease, record, formerTerms }: Position, elected
  * Whether the log up to `later` may contain `own`; true also if that is too many terms ago. A leader does not continue its
  * term on an etcd that has lost records, so equal leases mean equal records.
  */
-export function mayDescend(later: Position, own: Position): boolean {
+export function mayDescend(later: Position, own: LogPosition): boolean {
   if (later.term < own.term) return false
   const term = [[later.lease, later.record] as const, ...later.formerTerms][later.term - own.term]
   return !term || (term[0] === own.lease && term[1] >= own.record)

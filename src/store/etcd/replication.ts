@@ -2,10 +2,18 @@
 import { OvlError } from "../../base/errors.ts"
 import type { Replication, ReplicationStatus } from "../replication.ts"
 import type { EtcdConsensus } from "./etcd-consensus.ts"
+import { mayDescend } from "./layout.ts"
 
 export function replicationOf(consensus: EtcdConsensus, self: string): Replication {
   const refuse = () => Promise.reject(new OvlError("not_available", "servers on etcd have no Raft configuration"))
   return {
+    history: {
+      position: () => {
+        const { term, lease, record } = consensus.copy.position
+        return { term, lease, record }
+      },
+      includes: (position) => mayDescend(consensus.copy.position, position),
+    },
     status: () => statusOf(consensus, self),
     onChange: (listener) => consensus.onChange(listener),
     transfer: (nodeId) => consensus.transfer(nodeId),
