@@ -56,6 +56,16 @@ test("a wait for a revision, which a server has just named, reopens the stream a
   await reached
 })
 
+test("with etcd, a revision counts as reached only while the stream confirms the catalog's position", async () => {
+  const { follows, replica } = start()
+  follows[0]?.send({ ...batch(9, true), position: { term: 1, lease: "a", record: 9 } })
+  follows[0]?.end(lost)
+  const reached = replica.waitForRevision(6).then(() => replica.catalog.revision)
+  for (let turn = 0; turn < 10; turn++) await Promise.resolve()
+  follows[1]?.send({ ...batch(6, true), opening: { head: 6, networks: null, isRewound: true } })
+  expect(await reached).toBe(6)
+})
+
 test("clients spread their attempts over a time that grows with the cluster", () => {
   const delays = (nodes: number) => ["0000", "4000", "8000"].map((id) => retryDelayMs(0, nodes, id))
   expect(delays(3)).toEqual([50, 50, 50])

@@ -6,6 +6,7 @@ import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
 import { sealBackup } from "../../backup/encryption.ts"
+import { OvlError } from "../../base/errors.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
 import { put } from "../../cluster/records.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
@@ -76,6 +77,17 @@ test("a backup that breaks off leaves the old file", async () => {
   expect([status, stderr]).toEqual([2, expect.stringContaining("truncated")])
   expect((await ovl(["backup", "inspect", file, "--passphrase-file", key], world())).status).toBe(0)
   expect(readdirSync(dir)).toHaveLength(3)
+})
+
+test.each([
+  [{ leader: null, store: "embedded" }, /no leader\n.*--stale/],
+  [{ leader: "s1", store: "embedded" }, /timed out/],
+  [{ leader: null }, /timed out/],
+])("an unanswered save names a missing leader only if a server reports that: %j", async (state, said) => {
+  const backup = () => Promise.reject(new OvlError("no_server", "timed out", { kind: "unavailable" }))
+  const client = { status: () => ({ cluster: { id: cluster, ...state } }), backup }
+  const { status, stderr } = await ovl(["backup", "save", file, "--recipient", recipient], { client })
+  expect([status, stderr]).toEqual([6, expect.stringMatching(said)])
 })
 
 test("inspect shows what is readable without a key, and everything with it", async () => {

@@ -1,3 +1,5 @@
+import { asOvlError, OvlError } from "../../../base/errors.ts"
+import type { StatusView } from "../../../model/node.ts"
 import { PASSPHRASE_FILE_OPTION, readSeal, requireDistinctFiles } from "../../backup-secret.ts"
 import { defineCommand } from "../../command.ts"
 import type { Put } from "../../io/atomic-file.ts"
@@ -43,7 +45,9 @@ export const backupSave = defineCommand({
     const write = async (put: Put, signal?: AbortSignal) =>
       sealBackup(await client.backup({ signal, stale: options.stale }), { seal, cluster: cluster.id, put })
     const saving = file === "-" ? write(async (bytes) => context.write(bytes)) : writeAtomically(file, write)
-    const info = await withProgress(context, saving, "reading the store")
+    const info = await withProgress(context, saving, "reading the store").catch((error) => {
+      throw options.stale ? error : withCause(error, cluster)
+    })
     const { backupDocument } = await import("../../../backup/contents.ts")
     if (settings.json) context.writeJson({ file, ...backupDocument(info) })
     else
@@ -52,3 +56,14 @@ export const backupSave = defineCommand({
       )
   },
 })
+
+/** A server without a leader may wait for one until the request is given up. `store` shows that a server has answered. */
+function withCause(error: unknown, { leader, store }: StatusView["cluster"]): unknown {
+  const isUnanswered = ["no_server", "connection_lost"].includes(asOvlError(error).code)
+  if (!isUnanswered || leader !== null || store === undefined) return error
+  return new OvlError("no_leader", "cannot save a backup: the cluster has no leader", {
+    kind: "unavailable",
+    hint: "`ovl status` shows why; on a server, `ovl backup save --stale FILE` saves its own copy",
+    cause: error,
+  })
+}
