@@ -148,7 +148,7 @@ describeAsRoot("frames of two hosts", () => {
     const before = residentMib()
     stalled.signal("SIGSTOP")
     // 360 MB in 258,000 fragments.
-    one.exec("web", "ping -q -f -c 3000 -s 60000 10.65.10.3")
+    one.ovl("exec web ping -q -f -c 3000 -s 60000 10.65.10.3", { timeoutMs: 100_000 })
     expect(residentMib() - before).toBeLessThan(100)
     stalled.signal("SIGCONT")
     stalled.signal("SIGINT")
