@@ -74,10 +74,10 @@ const updateRoute: Route = route({
     const { node, params } = call
     // The leader checks too, but an older one does not know the call.
     requireFeature(node.catalog, "tenants", "node update")
-    const { id, name } = node.catalog.get("nodes", params.ref!)
+    const { id, name, tenants: former } = node.catalog.get("nodes", params.ref!)
     const tenants = body.access === "limited" ? (body.tenants ?? [DEFAULT_TENANT]) : null
-    // Once limited, it could not wait for the other nodes.
-    if (tenants && id === node.id && node.role === "client") throw nodeIsSelf(name, "limit")
+    // Once limited, it could not wait for the other nodes. One that is limited already is refused by the server.
+    if (tenants && !former && id === node.id && node.role === "client") throw nodeIsSelf(name, "limit")
     const { revision, removedEndpoints } = await node.cluster.setNodeAccess({ id, tenants, by: node.id })
     const ifUnconfirmed = tenants ? UNCONFIRMED_HINT : undefined
     const problems = await settle(call, { what: `node ${name}`, revision, networkIds: null, ifUnconfirmed })

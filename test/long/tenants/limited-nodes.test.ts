@@ -125,6 +125,7 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
       "token ls",
       "tenant create mine",
       "node update laptop --access admin",
+      "node update laptop --access limited --tenant zebra",
       "node update client --access limited",
       "node rm client",
       "node rotate-key client",
