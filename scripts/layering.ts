@@ -28,7 +28,7 @@ const PURE = ["base", "model", "raft", "packets", "overlay", "dns"]
  * The packages that are compiled into the executable. package.json lists them as `devDependencies`, because an installed
  * ovl needs none of them.
  */
-const COMPILED_IN = ["age-encryption", "hono", "lmdb", "netlink", "re2js", "yaml", "zod"]
+const COMPILED_IN = ["age-encryption", "cac", "hono", "lmdb", "netlink", "re2js", "yaml", "zod"]
 
 /** Packages that only one folder or file may import. The first entry that matches applies. */
 const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
@@ -43,6 +43,7 @@ const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
   { matches: /^netlink\//, only: [], reason: "only netlink/dist/* works here" },
   { matches: /^(hono(\/|$)|@hono\/)/, only: ["api/", "ui/"], reason: "the HTTP framework stays behind the API" },
   { matches: /^age-encryption$/, only: ["backup/"], reason: "backups are sealed and opened in one place" },
+  { matches: /^cac$/, only: ["cli/parse/split-line.ts"], reason: "it changes values unless the adapter prepares them" },
   { matches: /^re2js$/, only: ["api/consul/filter/pattern.ts"], reason: "only a filter with a pattern loads it" },
 ]
 

@@ -53,8 +53,9 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
     runtime.io.stdout(commandPage(command, style))
     return 0
   }
-  if (isOn(found.before, "help") || hasFlag(found.rest, HELP, positionalsBeforeCommand(command))) return showHelp()
-  const line = splitLine(found.rest, optionTablesOf(command), positionalsBeforeCommand(command), invocationOf(command))
+  const commandAt = positionalsBeforeCommand(command)
+  if (isOn(found.before, "help") || hasFlag(found.rest, HELP, commandAt)) return showHelp()
+  const line = await splitLine(found.rest, optionTablesOf(command), commandAt, invocationOf(command))
   const options = mergeOptions(found.before, line.options)
   if (isOn(options, "help")) return showHelp()
   if (isOn(options, "version"))
@@ -69,7 +70,7 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   const configuration = await readConfiguration(line.options, env, warn)
   const globals = resolveOptions(GLOBAL_OPTIONS, null, line.options, env, configuration, warn)
   const own = resolveOptions(command.options, command, line.options, env, configuration, warn)
-  const args = bindArguments(command, line, warn)
+  const args = await bindArguments(command, line, warn)
   await checkFormats(command, own, args)
   const settings = { ...settingsOf(globals), tenant: tenantOfCommand(command.path, globals, own) }
   const address = () => daemonAddress(runtime.io, globals)

@@ -131,7 +131,7 @@ test.each(built)("ovl %s has a summary and two examples that parse", async (name
       const found = await findCommand(call)
       if (found.type !== "command") throw new Error(`an example is no command: ${line}`)
       const at = positionalsBeforeCommand(found.command)
-      bindArguments(found.command, splitLine(found.rest, optionTablesOf(found.command), at, "ovl"))
+      await bindArguments(found.command, await splitLine(found.rest, optionTablesOf(found.command), at, "ovl"))
       if (nameOf(found.command) === name) shown++
     }
   }

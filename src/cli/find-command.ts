@@ -1,9 +1,9 @@
 /** Finds the command that a line calls, and loads no other one: only the error for a wrong line needs them all. */
 import { type Command, pathsOf } from "./command.ts"
 import { COMMAND_TABLE, loadCommands } from "./command-table.ts"
-import { GLOBAL_OPTIONS } from "./global-options.ts"
 import type { GivenOption } from "./option.ts"
-import { isOption, takeOption } from "./parse/split-line.ts"
+import { takeGlobalOptions } from "./parse/split-line.ts"
+import { isOption } from "./parse/tokens.ts"
 
 export type Found =
   | { type: "help"; path: readonly string[] }
@@ -13,15 +13,16 @@ export type Found =
 export async function findCommand(argv: readonly string[]): Promise<Found> {
   const before = new Map<string, GivenOption>()
   let path: string[] = []
-  for (let i = 0; i < argv.length; i++) {
-    const word = argv[i]!
+  let rest = argv
+  while (rest.length > 0) {
+    const word = rest[0]!
     if (word !== "--" && isOption(word)) {
-      i += takeOption({ into: before, tables: [GLOBAL_OPTIONS], call: "ovl" }, word, argv[i + 1])
+      rest = await takeGlobalOptions(before, rest)
       continue
     }
-    if (path.length === 0 && word === "help") return helpFor(argv.slice(i + 1))
+    rest = rest.slice(1)
+    if (path.length === 0 && word === "help") return helpFor(rest)
     path.push(word)
-    const rest = argv.slice(i + 1)
     const command = await commandOrGroup(path, rest)
     if (command) return { type: "command", command, before, rest }
     path = wordsOf(path)

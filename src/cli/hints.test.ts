@@ -28,7 +28,7 @@ async function problemOf(call: string): Promise<string | null> {
   try {
     const found = await findCommand(words)
     if (found.type === "command")
-      splitLine(found.rest, optionTablesOf(found.command), positionalsBeforeCommand(found.command), "ovl")
+      await splitLine(found.rest, optionTablesOf(found.command), positionalsBeforeCommand(found.command), "ovl")
     return null
   } catch (error) {
     // The name of a group alone, as in `ovl network`, is fine in a text.

@@ -79,7 +79,7 @@ function loadedBy(lines: readonly string[]): string[] {
   return [...new Set(names)].sort()
 }
 
-test("a command loads no other one and no package, also after an option, by an alias and with checks", () => {
+test("a command loads no other one and no package but cac, also after an option, by an alias and with checks", () => {
   const lines = [
     "--socket /run/x.sock ps",
     "run -d --network red --ip 10.0.0.2 --mac 02:00:00:00:00:01 -p 80:80 --restart always -m 64m -- sleep 1",
@@ -88,14 +88,18 @@ test("a command loads no other one and no package, also after an option, by an a
   ]
   const nodeCommands = ["node/resource", "node/rotate-key", "node/update"]
   const files = ["attach", "exec", "kv/get", "logs", "network/resource", ...nodeCommands, "ps", "rm", "run", "status"]
-  expect(loadedBy(lines)).toEqual(files)
+  expect(loadedBy(lines)).toEqual([...files, "cac"].sort())
+})
+
+test("a command without options and arguments loads no package", () => {
+  expect(loadedBy(["ps", "network ls"])).toEqual(["network/resource", "ps"])
 })
 
 test("a configuration file loads its parser, the node's options and the commands that it names", () => {
   const directory = mkdtempSync(join(tmpdir(), "ovl-config-"))
   try {
     writeFileSync(join(directory, "c.yaml"), "# A lab\nname: a\nstop:\n  grace: 1s\n")
-    expect(loadedBy([`ps --config ${directory}/c.yaml`])).toEqual(["join", "ps", "serve", "stop", "yaml"])
+    expect(loadedBy([`ps --config ${directory}/c.yaml`])).toEqual(["cac", "join", "ps", "serve", "stop", "yaml"])
   } finally {
     rmSync(directory, { recursive: true })
   }

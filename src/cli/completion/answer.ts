@@ -7,8 +7,7 @@ import type { Runtime } from "../context.ts"
 import { daemonAddress } from "../daemon-address.ts"
 import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { resolveOptions } from "../parse/resolve-options.ts"
-import { isOption, takeOption } from "../parse/split-line.ts"
-import type { GivenOption } from "../option.ts"
+import { globalOptionsIn } from "../parse/split-line.ts"
 import { completionText, liveNames, type LiveSources } from "./names.ts"
 import { complete, type LabHost } from "./complete.ts"
 
@@ -28,7 +27,7 @@ export async function completionProgram(words: readonly string[], runtime: Runti
 /** The client for the daemon and the tenant chosen by the line, the environment or the configuration file. */
 async function clientOf(words: readonly string[], runtime: Runtime): Promise<Client> {
   const { env } = runtime.io
-  const globals = globalsIn(words.slice(0, -1))
+  const globals = await globalOptionsIn(words.slice(0, -1))
   const { config } = resolveOptions({ config: GLOBAL_OPTIONS.config }, null, globals, env, new Map()).values
   const configuration = await loadConfiguration(config as string, async () => configKeys(COMMANDS))
   const options = resolveOptions(GLOBAL_OPTIONS, null, globals, env, configuration)
@@ -41,22 +40,9 @@ async function clientOfLabHost({ host, lab }: LabHost, words: readonly string[])
   const { clientOf: daemonOf } = await import("../../lab/host/daemon.ts")
   const { resolveLabName } = await import("../../lab/list.ts")
   const { LabPaths } = await import("../../lab/paths.ts")
-  const { values } = resolveOptions({ tenant: GLOBAL_OPTIONS.tenant }, null, globalsIn(words), {}, new Map())
+  const globals = await globalOptionsIn(words)
+  const { values } = resolveOptions({ tenant: GLOBAL_OPTIONS.tenant }, null, globals, {}, new Map())
   return daemonOf(new LabPaths(resolveLabName(lab)), host).of(tenantOf(values))
-}
-
-/** The global options in the line. Ignores everything else. */
-function globalsIn(words: readonly string[]): Map<string, GivenOption> {
-  const globals = new Map<string, GivenOption>()
-  for (let at = 0; at < words.length && words[at] !== "--"; at++) {
-    if (!isOption(words[at]!)) continue
-    try {
-      at += takeOption({ into: globals, tables: [GLOBAL_OPTIONS], call: "ovl" }, words[at]!, words[at + 1])
-    } catch {
-      // An option of the command, or one whose value is not typed yet.
-    }
-  }
-  return globals
 }
 
 async function labsHere(): Promise<{ name: string; hosts: readonly string[] }[]> {

@@ -51,7 +51,7 @@ test.each(options)("%s --%s", async (_, name, option, command) => {
   )
   const env = { [variableOf(name, option)]: inVariable }
   const words = option.kind === "flag" ? [`--${name}`] : [`--${name}`, onLine]
-  const line = splitLine(words, optionTablesOf(command), null, "ovl").options
+  const line = (await splitLine(words, optionTablesOf(command), null, "ovl")).options
   const found = (...given: [typeof line, typeof env | Record<string, never>, typeof configuration]) => {
     const { values, origins } = resolveOptions({ [name]: option }, isGlobal ? null : command, ...given)
     return [values[name], origins[name]]

@@ -1,7 +1,7 @@
 /** The errors for a line that calls no command. They suggest a similar one. */
 import { commandAt, commandsBelow } from "../all-commands.ts"
 import { pathsOf } from "../command.ts"
-import { isOption } from "../parse/split-line.ts"
+import { isOption } from "../parse/tokens.ts"
 import { nearest, usageError } from "../usage-error.ts"
 import { similarCommands } from "./similar-commands.ts"
 

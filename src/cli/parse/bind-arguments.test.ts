@@ -14,7 +14,11 @@ const it: Command = defineCommand({
   run: async () => 0,
 })
 
-function bind(words: string, takes: Record<string, "one" | "many" | "command">, optional: string[] = []): string {
+async function bind(
+  words: string,
+  takes: Record<string, "one" | "many" | "command">,
+  optional: string[] = [],
+): Promise<string> {
   const entries = Object.entries(takes).map(([key, kind]) => {
     return [
       key,
@@ -22,47 +26,47 @@ function bind(words: string, takes: Record<string, "one" | "many" | "command">, 
     ] as const
   })
   const command = defineCommand({ ...it, arguments: Object.fromEntries(entries) })
-  const line = splitLine(
+  const line = await splitLine(
     words.split(" ").filter((w) => w !== ""),
     [],
     positionalsBeforeCommand(command),
     "ovl",
   )
   try {
-    return JSON.stringify(bindArguments(command, line))
+    return JSON.stringify(await bindArguments(command, line))
   } catch (error) {
     return (error as Error).message
   }
 }
 
-test("arguments are bound; too few or too many are errors", () => {
-  expect(bind("a", { name: "one" })).toBe('{"name":"a"}')
-  expect(bind("007", { name: "one" })).toBe('{"name":"007"}')
-  expect(bind("-- -a", { name: "one" })).toBe('{"name":"-a"}')
-  expect(bind("a b c", { names: "many" })).toBe('{"names":["a","b","c"]}')
-  expect(bind("", { file: "one" }, ["file"])).toBe("{}")
-  expect(bind("", { name: "one" })).toBe("network create: NAME is missing")
-  expect(bind("", { names: "many" })).toBe("network create: NAMES is missing")
-  expect(bind("a b", { name: "one" })).toBe('network create: unexpected argument "b"')
-  expect(bind("a", {})).toBe('network create: unexpected argument "a"')
+test("arguments are bound; too few or too many are errors", async () => {
+  expect(await bind("a", { name: "one" })).toBe('{"name":"a"}')
+  expect(await bind("007", { name: "one" })).toBe('{"name":"007"}')
+  expect(await bind("-- -a", { name: "one" })).toBe('{"name":"-a"}')
+  expect(await bind("a b c", { names: "many" })).toBe('{"names":["a","b","c"]}')
+  expect(await bind("", { file: "one" }, ["file"])).toBe("{}")
+  expect(await bind("", { name: "one" })).toBe("network create: NAME is missing")
+  expect(await bind("", { names: "many" })).toBe("network create: NAMES is missing")
+  expect(await bind("a b", { name: "one" })).toBe('network create: unexpected argument "b"')
+  expect(await bind("a", {})).toBe('network create: unexpected argument "a"')
 })
 
-test("the hint of a missing argument has an example of the same command", () => {
+test("the hint of a missing argument has an example of the same command", async () => {
   const lines = "ip netns add h1\n  ovl network create red --internal\n  ovl network create green"
   const command = { ...it, examples: [{ what: "", line: lines }] }
   const named = { name: { name: "NAME", description: "Its name" } } as const
   let hint = ""
   try {
-    bindArguments({ ...command, arguments: named }, { options: new Map(), positionals: [], command: null })
+    await bindArguments({ ...command, arguments: named }, { options: new Map(), positionals: [], command: null })
   } catch (error) {
     hint = asOvlError(error).hint
   }
   expect(hint).toBe("NAME is its name: ovl network create red --internal")
 })
 
-test("the command to run is bound unchanged", () => {
-  expect(bind("web ls -l", { name: "one", command: "command" })).toBe('{"name":"web","command":["ls","-l"]}')
-  expect(bind("web", { name: "one", command: "command" })).toBe("network create: COMMAND is missing")
-  expect(bind("-- ls -l", { name: "one", command: "command" })).toBe("network create: NAME is missing")
-  expect(bind("", { command: "command" }, ["command"])).toBe('{"command":[]}')
+test("the command to run is bound unchanged", async () => {
+  expect(await bind("web ls -l", { name: "one", command: "command" })).toBe('{"name":"web","command":["ls","-l"]}')
+  expect(await bind("web", { name: "one", command: "command" })).toBe("network create: COMMAND is missing")
+  expect(await bind("-- ls -l", { name: "one", command: "command" })).toBe("network create: NAME is missing")
+  expect(await bind("", { command: "command" }, ["command"])).toBe('{"command":[]}')
 })

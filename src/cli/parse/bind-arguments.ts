@@ -3,39 +3,39 @@ import { replaceForeignBytes, type Warn } from "../../base/byte-text.ts"
 import { invocationOf, type Command, nameOf } from "../command.ts"
 import type { Argument } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
-import type { SplitLine } from "./split-line.ts"
+import { countArguments, type SplitLine } from "./split-line.ts"
 
 /** The texts of a command's arguments, by key. */
 export type BoundArguments = Record<string, string | string[] | undefined>
 
 /** Errors: argument_missing, argument_unexpected, argument_empty, argument_invalid. */
-export function bindArguments(command: Command, line: SplitLine, warn: Warn = () => {}): BoundArguments {
+export async function bindArguments(command: Command, line: SplitLine, warn: Warn = () => {}): Promise<BoundArguments> {
   if (line.positionals.includes(""))
     throw usageError(
       "argument_empty",
       `${nameOf(command)}: an argument is empty`,
       "an unset variable in a script is a common cause",
     )
-  const bound = withCommand(command, bindPositionals(command, line.positionals), line.command)
+  const bound = withCommand(command, await bindPositionals(command, line.positionals), line.command)
   cleanTexts(command, bound, warn)
   checkChoices(command, bound)
   return bound
 }
 
 /** Binds all arguments but the command to run. Only the last of them may take many words. */
-function bindPositionals(command: Command, words: readonly string[]): BoundArguments {
-  const wanted = Object.entries(command.arguments).filter(([, argument]) => argument.takes !== "command")
-  const values: BoundArguments = {}
-  for (const [at, [key, argument]] of wanted.entries()) {
-    if (!argument.optional && at >= words.length) throw missingArgumentError(command, argument)
-    values[key] = argument.takes === "many" ? words.slice(at) : words[at]
-  }
-  const extra = words[wanted.length]
-  if (extra === undefined || wanted.at(-1)?.[1].takes === "many") return values
-  throw usageError(
-    "argument_unexpected",
-    `${nameOf(command)}: unexpected argument "${extra}"`,
-    `\`${invocationOf(command)} --help\` shows the arguments`,
+async function bindPositionals(command: Command, words: readonly string[]): Promise<BoundArguments> {
+  const entries = Object.entries(command.arguments).filter(([, argument]) => argument.takes !== "command")
+  const wanted = entries.map(([, argument]) => argument)
+  const count = await countArguments(wanted, words)
+  if (count === "too few") throw missingArgumentError(command, wanted[words.length]!)
+  if (count === "too many")
+    throw usageError(
+      "argument_unexpected",
+      `${nameOf(command)}: unexpected argument "${words[wanted.length]}"`,
+      `\`${invocationOf(command)} --help\` shows the arguments`,
+    )
+  return Object.fromEntries(
+    entries.map(([key, { takes }], at) => [key, takes === "many" ? words.slice(at) : words[at]]),
   )
 }
 

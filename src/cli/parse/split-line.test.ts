@@ -11,9 +11,9 @@ const OPTIONS: OptionTable = {
 }
 
 /** The parsed line as text: options, arguments, then the command after `$`. */
-function split(words: string, positionalsBeforeCommand: number | null = null): string {
+async function split(words: string, positionalsBeforeCommand: number | null = null): Promise<string> {
   try {
-    const line = splitLine(words.split(" "), [OPTIONS], positionalsBeforeCommand, "ovl it")
+    const line = await splitLine(words.split(" "), [OPTIONS], positionalsBeforeCommand, "ovl it")
     const options = [...line.options.values()].map(({ name, texts }) => `${name}=${texts.join("|")}`)
     const command = line.command === null ? [] : [`$ ${line.command.join(" ")}`]
     return [...options, ...line.positionals, ...command].join(" ; ")
@@ -22,65 +22,65 @@ function split(words: string, positionalsBeforeCommand: number | null = null): s
   }
 }
 
-test("long options, with a space or an equals sign", () => {
-  expect(split("--name a b")).toBe("name=a ; b")
-  expect(split("--name=a b")).toBe("name=a ; b")
-  expect(split("--name=a=b")).toBe("name=a=b")
-  expect(split("--name=")).toBe("name=")
-  expect(split("--name a --name=b")).toBe("name=a|b")
+test("long options, with a space or an equals sign", async () => {
+  expect(await split("--name a b")).toBe("name=a ; b")
+  expect(await split("--name=a b")).toBe("name=a ; b")
+  expect(await split("--name=a=b")).toBe("name=a=b")
+  expect(await split("--name=")).toBe("name=")
+  expect(await split("--name a --name=b")).toBe("name=a|b")
 })
 
-test("values stay text", () => {
-  expect(split("--name 007")).toBe("name=007")
-  expect(split("--name 1e3")).toBe("name=1e3")
-  expect(split("--name -")).toBe("name=-")
-  expect(split("--name=-x")).toBe("name=-x")
+test("values stay text", async () => {
+  expect(await split("--name 007")).toBe("name=007")
+  expect(await split("--name 1e3")).toBe("name=1e3")
+  expect(await split("--name -")).toBe("name=-")
+  expect(await split("--name=-x")).toBe("name=-x")
 })
 
-test("short options, alone, combined and with values", () => {
-  expect(split("-d x")).toBe("detach=true ; x")
-  expect(split("-it")).toBe("interactive=true ; tty=true")
-  expect(split("-i -t")).toBe("interactive=true ; tty=true")
-  expect(split("-e A=1 -eB=2 -e=C=3")).toBe("env=A=1|B=2|C=3")
-  expect(split("-ite A=1")).toBe("interactive=true ; tty=true ; env=A=1")
+test("short options, alone, combined and with values", async () => {
+  expect(await split("-d x")).toBe("detach=true ; x")
+  expect(await split("-it")).toBe("interactive=true ; tty=true")
+  expect(await split("-i -t")).toBe("interactive=true ; tty=true")
+  expect(await split("-e A=1 -eB=2 -e=C=3")).toBe("env=A=1|B=2|C=3")
+  expect(await split("-ite A=1")).toBe("interactive=true ; tty=true ; env=A=1")
 })
 
-test("flags can be turned off", () => {
-  expect(split("--no-detach")).toBe("detach=false")
-  expect(split("--detach=false")).toBe("detach=false")
-  expect(split("--no-name")).toBe("error: it: unknown option --no-name")
+test("flags can be turned off", async () => {
+  expect(await split("--no-detach")).toBe("detach=false")
+  expect(await split("--detach=false")).toBe("detach=false")
+  expect(await split("--no-name")).toBe("error: it: unknown option --no-name")
 })
 
-test("options may follow arguments, until -- ends them", () => {
-  expect(split("a --name b c")).toBe("name=b ; a ; c")
-  expect(split("a -- --name b")).toBe("a ; --name ; b")
-  expect(split("- a")).toBe("- ; a")
+test("options may follow arguments, until -- ends them", async () => {
+  expect(await split("a --name b c")).toBe("name=b ; a ; c")
+  expect(await split("a -- --name b")).toBe("a ; --name ; b")
+  expect(await split("- a")).toBe("- ; a")
 })
 
-test("the command to run is not parsed, with or without --", () => {
-  expect(split("web ls -l --name x", 1)).toBe("web ; $ ls -l --name x")
-  expect(split("-it web -- ls -l", 1)).toBe("interactive=true ; tty=true ; web ; $ ls -l")
-  expect(split("web -i ls -t", 1)).toBe("interactive=true ; web ; $ ls -t")
-  expect(split("web ls -- -l", 1)).toBe("web ; $ ls -- -l")
-  expect(split("-d -- --weird", 0)).toBe("detach=true ; $ --weird")
-  expect(split("--name x ping -c1 h", 0)).toBe("name=x ; $ ping -c1 h")
-  expect(split("web --", 1)).toBe("web ; $ ")
+test("the command to run is not parsed, with or without --", async () => {
+  expect(await split("web ls -l --name x", 1)).toBe("web ; $ ls -l --name x")
+  expect(await split("-it web -- ls -l", 1)).toBe("interactive=true ; tty=true ; web ; $ ls -l")
+  expect(await split("web -i ls -t", 1)).toBe("interactive=true ; web ; $ ls -t")
+  expect(await split("web ls -- -l", 1)).toBe("web ; $ ls -- -l")
+  expect(await split("-d -- --weird", 0)).toBe("detach=true ; $ --weird")
+  expect(await split("--name x ping -c1 h", 0)).toBe("name=x ; $ ping -c1 h")
+  expect(await split("web --", 1)).toBe("web ; $ ")
 })
 
-test("a missing value is an error, even if another option follows", () => {
-  expect(split("--name")).toBe("error: --name: the option requires a value (NAME)")
-  expect(split("--name --detach")).toBe("error: --name: the option requires a value (NAME)")
-  expect(split("-e")).toBe("error: -e: the option requires a value (K=V)")
-  expect(split("--name -- x")).toBe("error: --name: the option requires a value (NAME)")
+test("a missing value is an error, even if another option follows", async () => {
+  expect(await split("--name")).toBe("error: --name: the option requires a value (NAME)")
+  expect(await split("--name --detach")).toBe("error: --name: the option requires a value (NAME)")
+  expect(await split("-e")).toBe("error: -e: the option requires a value (K=V)")
+  expect(await split("--name -- x")).toBe("error: --name: the option requires a value (NAME)")
 })
 
-test("unknown options", () => {
-  expect(split("--nmae x")).toBe("error: it: unknown option --nmae")
-  expect(split("-x")).toBe("error: it: unknown option -x")
-  expect(split("-dx")).toBe("error: it: unknown option -x")
-  expect(split("--name.x=1")).toBe("error: it: unknown option --name.x")
-  expect(split("--__proto__=1")).toBe("error: it: unknown option --__proto__")
-  expect(split("--constructor x")).toBe("error: it: unknown option --constructor")
+test("unknown options", async () => {
+  expect(await split("--nmae x")).toBe("error: it: unknown option --nmae")
+  expect(await split("-x")).toBe("error: it: unknown option -x")
+  expect(await split("-dx")).toBe("error: it: unknown option -x")
+  expect(await split("--name.x=1")).toBe("error: it: unknown option --name.x")
+  expect(await split("--__proto__=1")).toBe("error: it: unknown option --__proto__")
+  expect(await split("--constructor x")).toBe("error: it: unknown option --constructor")
 })
 
 test.each([
@@ -88,8 +88,8 @@ test.each([
   ["-name=a", "did you mean --name?"],
   ["-Xmx1g", "put -- before"],
   ["-----BEGIN", "put -- before"],
-])("%s is refused with the hint: %s", (word, hint) => {
-  expect(() => splitLine([word], [OPTIONS], null, "ovl it")).toThrow(
+])("%s is refused with the hint: %s", async (word, hint) => {
+  await expect(splitLine([word], [OPTIONS], null, "ovl it")).rejects.toThrow(
     expect.objectContaining({ code: "unknown_option", hint: expect.stringContaining(hint) }),
   )
 })

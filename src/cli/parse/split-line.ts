@@ -1,12 +1,15 @@
 /**
- * Splits a command line into options, arguments and the command that ovl is to run. Short flags may be combined (`-it`),
- * values stay text (`007`, `-`), and ovl's options end where another program's command begins.
+ * The adapter to `cac`, which pairs options with their values, collects repeated ones, and separates and counts the
+ * arguments.
+ *
+ * Given the typed words, `cac` reads `007` as 7, loses one of `-p A --publish B`, and takes `-p80:80` for five options.
+ * So it gets each option in one long form, and each value and argument as a reference: `-dp80:80 --name 007` becomes
+ * `--detach=#0 --publish=#1 --name #3`.
  */
 import type { Command } from "../command.ts"
-import type { GivenOption, Option, OptionTable } from "../option.ts"
-import { DOCKER_OPTIONS } from "../help/similar-commands.ts"
 import { GLOBAL_OPTIONS } from "../global-options.ts"
-import { nearest, usageError } from "../usage-error.ts"
+import type { Argument, GivenOption, OptionTable } from "../option.ts"
+import { isOption, missingValue, type Token, tokensOf, unknownOption } from "./tokens.ts"
 
 export interface SplitLine {
   options: Map<string, GivenOption>
@@ -15,141 +18,153 @@ export interface SplitLine {
   command: string[] | null
 }
 
-interface Known {
-  name: string
-  option: Option
-}
+/** `at` is the index of a word. An error is made on demand: the words may turn out to be those of another program. */
+type Part =
+  | { kind: "argument"; at: number }
+  | { kind: "option"; name: string; spelling: string; text: string }
+  | { kind: "error"; error: () => Error }
 
 /**
  * `tables` has the accepted options. `positionalsBeforeCommand` is the number of arguments before the command that ovl is to
  * run, or null if it runs none. Errors: unknown_option, option_value_missing.
  */
-export function splitLine(
+export async function splitLine(
   words: readonly string[],
   tables: readonly OptionTable[],
   positionalsBeforeCommand: number | null,
   call: string,
-): SplitLine {
-  const line: SplitLine = { options: new Map(), positionals: [], command: null }
-  for (let i = 0; i < words.length; i++) {
-    const word = words[i]!
-    if (word === "--") {
-      if (positionalsBeforeCommand === null) line.positionals.push(...words.slice(i + 1))
-      else line.command = words.slice(i + 1)
-      break
-    }
-    if (!isOption(word) || isNumber(word, tables)) {
-      if (line.positionals.length === positionalsBeforeCommand) {
-        line.command = words.slice(i)
-        break
-      }
-      line.positionals.push(word)
+): Promise<SplitLine> {
+  const options = new Map<string, GivenOption>()
+  const positionals: string[] = []
+  const own = beforeDashes(words)
+  for (const part of await parse(own, tables, call)) {
+    if (part.kind !== "argument") addOption(options, part)
+    else if (positionals.length !== positionalsBeforeCommand) positionals.push(words[part.at]!)
+    else return { options, positionals, command: words.slice(part.at) }
+  }
+  if (own.length === words.length) return { options, positionals, command: null }
+  const rest = words.slice(own.length + 1)
+  return positionalsBeforeCommand === null
+    ? { options, positionals: [...positionals, ...rest], command: null }
+    : { options, positionals, command: rest }
+}
+
+/**
+ * Adds the global options at the start of `words` to `options`, and returns the other words. These begin with a word of a
+ * command's name, or with `--`. Errors: unknown_option, option_value_missing.
+ */
+export async function takeGlobalOptions(
+  options: Map<string, GivenOption>,
+  words: readonly string[],
+): Promise<readonly string[]> {
+  const own = beforeDashes(words)
+  for (const part of await parse(own, [GLOBAL_OPTIONS], "ovl")) {
+    if (part.kind !== "argument") {
+      addOption(options, part)
       continue
     }
-    i += takeOption({ into: line.options, tables, call }, word, words[i + 1])
+    const word = words[part.at]!
+    // A negative number is an argument, and none comes before the command's name.
+    if (isOption(word)) throw unknownOption(word.slice(0, 2), word, [GLOBAL_OPTIONS], "ovl")
+    return words.slice(part.at)
   }
-  return line
+  return words.slice(own.length)
 }
 
-export function isOption(word: string): boolean {
-  return word.length > 1 && word.startsWith("-")
+/** The global options of an unfinished line. Ignores the command's own, and one whose value is not typed yet. */
+export async function globalOptionsIn(words: readonly string[]): Promise<Map<string, GivenOption>> {
+  const options = new Map<string, GivenOption>()
+  for (const part of await parse(beforeDashes(words), [GLOBAL_OPTIONS], "ovl"))
+    if (part.kind === "option") addOption(options, part)
+  return options
 }
 
-/** A negative number is a value, unless a digit is an option, as in `ping -6`. */
-function isNumber(word: string, tables: readonly OptionTable[]): boolean {
-  return /^-\.?\d/.test(word) && !findShort(tables, word[1]!)
+/** Compares the number of `words` with the `wanted` arguments, of which the required ones come first. */
+export async function countArguments(
+  wanted: readonly Argument[],
+  words: readonly string[],
+): Promise<"right" | "too few" | "too many"> {
+  if (words.length === 0 && wanted.every(({ optional }) => optional)) return "right"
+  const usage = wanted.map(({ optional, takes }) => {
+    const name = takes === "many" ? "...words" : "word"
+    return optional ? `[${name}]` : `<${name}>`
+  })
+  const parser = await newParser()
+  const command = parser.command(usage.join(" "))
+  parser.args = words
+  if (throws(() => command.checkRequiredArgs())) return "too few"
+  return throws(() => command.checkUnusedArgs()) ? "too many" : "right"
 }
 
-interface OptionReader {
-  into: Map<string, GivenOption>
-  tables: readonly OptionTable[]
-  call: string
-}
-
-/** Reads an option from `word`. Returns 1 if its value was `next`, else 0. */
-export function takeOption(reader: OptionReader, word: string, next: string | undefined): number {
-  return word.startsWith("--") ? takeLong(reader, word, next) : takeShort(reader, word, next)
-}
-
-function takeLong({ into, tables, call }: OptionReader, word: string, next: string | undefined): number {
-  const equals = word.indexOf("=")
-  const name = word.slice(2, equals < 0 ? undefined : equals)
-  const value = equals < 0 ? undefined : word.slice(equals + 1)
-  const known = findLong(tables, name)
-  if (!known) {
-    const positive = name.startsWith("no-") ? findLong(tables, name.slice(3)) : undefined
-    if (positive?.option.kind !== "flag" || value !== undefined) throw unknownOption(`--${name}`, word, tables, call)
-    add(into, positive, `--${name}`, "false")
-    return 0
+function throws(check: () => void): boolean {
+  try {
+    check()
+    return false
+  } catch {
+    return true
   }
-  if (known.option.kind === "flag") {
-    add(into, known, `--${name}`, value ?? "true")
-    return 0
-  }
-  add(into, known, `--${name}`, value ?? valueFrom(known, `--${name}`, next, tables))
-  return value === undefined ? 1 : 0
 }
 
-function takeShort({ into, tables, call }: OptionReader, word: string, next: string | undefined): number {
-  // Consul's long options have one dash, and `-detach` would be read as `-d -e tach`. `-ip` is `-i -p`.
-  const name = word.slice(1).split("=")[0]!
-  if (name.length > 2 && findLong(tables, name)) throw unknownOption(`-${name}`, word, tables, call)
-  for (let i = 1; i < word.length; i++) {
-    const spelling = `-${word[i]}`
-    const known = findShort(tables, word[i]!)
-    if (!known) throw unknownOption(spelling, word, tables, call)
-    if (known.option.kind === "flag") {
-      add(into, known, spelling, "true")
-      continue
-    }
-    const rest = word.slice(i + 1).replace(/^=/, "")
-    add(into, known, spelling, i + 1 < word.length ? rest : valueFrom(known, spelling, next, tables))
-    return i + 1 < word.length ? 0 : 1
-  }
-  return 0
+function beforeDashes(words: readonly string[]): readonly string[] {
+  const dashes = words.indexOf("--")
+  return dashes < 0 ? words : words.slice(0, dashes)
 }
 
-/** The next word as the option's value. A word that looks like an option is refused: the value was probably forgotten. */
-function valueFrom(known: Known, spelling: string, next: string | undefined, tables: readonly OptionTable[]): string {
-  if (next !== undefined && next !== "--" && (!isOption(next) || isNumber(next, tables))) return next
-  const placeholder = known.option.kind === "flag" ? "" : known.option.value
-  const hint =
-    next !== undefined && next !== "--"
-      ? `if "${next}" is the value, write --${known.name}=${next}`
-      : `write --${known.name} ${placeholder}`
-  throw usageError("option_value_missing", `${spelling}: the option requires a value (${placeholder})`, hint)
-}
-
-function add(into: Map<string, GivenOption>, { name }: Known, spelling: string, text: string): void {
-  const before = into.get(name)
+/** Throws if the part is an error. */
+function addOption(options: Map<string, GivenOption>, part: Exclude<Part, { kind: "argument" }>): void {
+  if (part.kind === "error") throw part.error()
+  const { name, spelling, text } = part
+  const before = options.get(name)
   if (before) before.texts.push(text)
-  else into.set(name, { name, given: spelling, texts: [text] })
+  else options.set(name, { name, given: spelling, texts: [text] })
 }
 
-function findLong(tables: readonly OptionTable[], name: string): Known | undefined {
-  for (const table of tables) if (Object.hasOwn(table, name)) return { name, option: table[name]! }
-  return undefined
+/** The parts in the order of the line. `words` must not contain `--`. */
+async function parse(words: readonly string[], tables: readonly OptionTable[], call: string): Promise<Part[]> {
+  if (words.length === 0) return []
+  const tokens = words.flatMap((word, at) => tokensOf(word, tables).map((token) => ({ ...token, at })))
+  const texts = new Map(tokens.map((token, index) => [referenceTo(index), "text" in token ? token.text : undefined]))
+  const parser = await newParser()
+  for (const key of new Set(tokens.flatMap((token) => (token.kind === "option" ? keyOf(token.name) : []))))
+    parser.option(`--${key} <value>`, "", { type: [] })
+  // Like `process.argv`, the list begins with the runtime and the program.
+  const parsed = parser.parse(["", "", ...tokens.map(longForm)])
+  const args = new Set(parsed.args)
+  // An entry for each time that the option is given: a reference, or `true` if it has no value.
+  const values: Record<string, (string | true)[]> = parsed.options
+
+  return tokens.flatMap((token, index): Part | [] => {
+    const { at } = token
+    if (token.kind === "word") return args.has(referenceTo(index)) ? { kind: "argument", at } : []
+    if (token.kind === "unknown")
+      return { kind: "error", error: () => unknownOption(token.spelling, words[at]!, tables, call) }
+    const value = values[keyOf(token.name)]!.shift()!
+    if (value === true) return { kind: "error", error: () => missingValue(token, words[at + 1]) }
+    return { kind: "option", name: token.name, spelling: token.spelling, text: texts.get(value)! }
+  })
 }
 
-function findShort(tables: readonly OptionTable[], letter: string): Known | undefined {
-  for (const table of tables)
-    for (const [name, option] of Object.entries(table)) if (option.short === letter) return { name, option }
-  return undefined
+/** Imported on demand, so that a command without options and arguments does not load it. */
+async function newParser() {
+  const { cac } = await import("cac")
+  return cac("ovl")
 }
 
-/** Other words with a leading dash, such as `-Xmx1g`, are more likely arguments. */
-const OPTION_SHAPE = /^(-[a-zA-Z]+|--\w[\w-]*)(=|$)/
+function longForm(token: Token, index: number): string {
+  if (token.kind === "word") return referenceTo(index)
+  // It keeps its place, so that the option before it does not get a later word.
+  if (token.kind === "unknown") return `--?=${referenceTo(index)}`
+  const option = `--${keyOf(token.name)}`
+  return token.text === undefined ? option : `${option}=${referenceTo(index)}`
+}
 
-/** `spelling` is the unknown part of `word`. */
-function unknownOption(spelling: string, word: string, tables: readonly OptionTable[], call: string): Error {
-  const names = tables.flatMap((table) => Object.keys(table)).map((name) => `--${name}`)
-  const meant = spelling.length > 2 ? nearest(spelling, names) : undefined
-  const asArgument = OPTION_SHAPE.test(word) ? "" : "put -- before an argument that begins with a dash; "
-  const help = `${asArgument}\`${call} --help\` lists the options`
-  const alternative = Object.hasOwn(DOCKER_OPTIONS, spelling) ? DOCKER_OPTIONS[spelling] : undefined
-  const hint = alternative ? `${alternative}; ${help}` : meant ? `did you mean ${meant}? ${help}` : help
-  const where = call.replace(/^ovl ?/, "")
-  return usageError("unknown_option", `${where === "" ? "" : `${where}: `}unknown option ${spelling}`, hint)
+function referenceTo(index: number): string {
+  return `#${index}`
+}
+
+/** `cac` reads `--no-color` as the negation of `--color`, and renames `dry-run` to `dryRun`. */
+function keyOf(name: string): string {
+  return name.replaceAll("-", "_")
 }
 
 /** Number of arguments before the command that ovl is to run; null if it runs none. */
