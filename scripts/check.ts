@@ -60,7 +60,7 @@ const CHECKS: Check[] = [
 /** All files except installed, built and cached ones, and those of git. */
 function projectFiles(root: string): string[] {
   const paths = [...new Bun.Glob("**/*").scanSync({ cwd: root, dot: true, onlyFiles: true })]
-  return paths.filter((path) => !/^(node_modules|dist|\.git|\.cache)\//.test(path) && !path.endsWith(".log")).sort()
+  return paths.filter((path) => !/^(node_modules|dist|\.git|\.cache)(\/|$)/.test(path) && !path.endsWith(".log")).sort()
 }
 
 const SHARED_PATHS = ["/", "/tmp", "/root", "/home", "/usr", "/usr/src", "/usr/local", "/usr/local/src", "/opt", "/srv"]
