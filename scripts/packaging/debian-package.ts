@@ -11,7 +11,7 @@ import {
   PACKAGE_HEAD,
   UNIT_NAME,
   unitText,
-} from "../../src/cli/service/unit-files.ts"
+} from "../../src/cli/install/unit-files.ts"
 import { ROOT } from "../compile.ts"
 import { NOTICES_FILE } from "../notices/notices.ts"
 import { standardText } from "../notices/npm-packages.ts"

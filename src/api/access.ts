@@ -3,7 +3,7 @@
  * local process and by web pages in a local browser: it requires a token for everything except what an unsecured Consul
  * allows, and refuses requests that a page of another site could have sent.
  */
-import type { LocalMember } from "../agent/services.ts"
+import type { LocalMember } from "../agent/node-api.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"

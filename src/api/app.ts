@@ -3,7 +3,7 @@
  * bindings of a request name its listener, which determines the access rules.
  */
 import { Hono } from "hono"
-import type { LocalMember, Services } from "../agent/services.ts"
+import type { LocalMember, Services } from "../agent/node-api.ts"
 import type { Log } from "../base/log.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { type Audit, callerOf, outcomeOf, TokenIdentifier } from "./audit.ts"

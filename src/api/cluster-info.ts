@@ -1,5 +1,5 @@
 /** The cluster's leader and servers, for responses that must also work without a reachable server. */
-import type { LocalMember } from "../agent/services.ts"
+import type { LocalMember } from "../agent/node-api.ts"
 import { OvlError } from "../base/errors.ts"
 import type { ClusterInfo } from "../cluster/cluster.ts"
 

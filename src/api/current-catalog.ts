@@ -1,5 +1,5 @@
 /** A node denies a name only when its catalog is current: another host may have created it a moment ago. */
-import type { LocalMember } from "../agent/services.ts"
+import type { LocalMember } from "../agent/node-api.ts"
 import { OvlError } from "../base/errors.ts"
 import { isRecordNotFound } from "../model/lookup.ts"
 

@@ -4,7 +4,7 @@
  */
 import type { ForwardingNode, HttpRequestMessage, HttpResponseMessage } from "../agent/servers/http-forwarding.ts"
 import type { StaleRead } from "../agent/servers/monotonic-reads.ts"
-import type { LocalMember } from "../agent/services.ts"
+import type { LocalMember } from "../agent/node-api.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import { isUnanswered } from "../store/errors.ts"
 import { type Caller, forwardedAuthorization } from "./access.ts"

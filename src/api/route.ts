@@ -3,7 +3,7 @@
  * are both generated from these definitions.
  */
 import * as z from "zod"
-import type { Services } from "../agent/services.ts"
+import type { Services } from "../agent/node-api.ts"
 import type { Log } from "../base/log.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
 import type { Caller, Requirement } from "./access.ts"

@@ -1,5 +1,5 @@
 /** The tenant that a request is about. Its handler gets a catalog in which no other tenant has anything. */
-import type { LocalMember } from "../agent/services.ts"
+import type { LocalMember } from "../agent/node-api.ts"
 import { notFound } from "../model/lookup.ts"
 import { foldName } from "../model/names.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"

@@ -7,7 +7,7 @@ import { bareIp, canonicalIp } from "../model/addresses/ip.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { isReachableAddress } from "../model/node-addresses.ts"
 import type { NodeRecord } from "../model/node.ts"
-import type { HostFacts } from "../model/observed.ts"
+import type { HostFacts } from "../model/kernel/observed.ts"
 import { resolveHost } from "../transport/resolve.ts"
 import type { ObservedAddresses } from "./server/observed-addresses.ts"
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import type { LocalMember } from "../agent/services.ts"
+import type { LocalMember } from "../agent/node-api.ts"
 import { silentLog } from "../base/log.ts"
 import { ManualClock } from "../base/manual-clock.ts"
 import { limitedNode } from "../cluster/nodes/errors.ts"

@@ -1,7 +1,7 @@
 /** What a started node reports to the cluster: its first synchronisation, heartbeats, and cluster-wide options. */
 import type { Component } from "../agent/components.ts"
 import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
-import type { LocalMember } from "../agent/services.ts"
+import type { LocalMember } from "../agent/node-api.ts"
 import { type Clock, Timer, waitAtMost } from "../base/clock.ts"
 import { asOvlError, messageOf, type OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"

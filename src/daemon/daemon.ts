@@ -5,7 +5,7 @@
 import { Components } from "../agent/components.ts"
 import type { Identity } from "../agent/host/identity.ts"
 import { serviceManager } from "../agent/host/sd-notify.ts"
-import type { LocalMember, Services } from "../agent/services.ts"
+import type { LocalMember, Services } from "../agent/node-api.ts"
 import { jumboAdvice } from "../agent/underlay/jumbo-frames.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"

@@ -5,7 +5,7 @@
 import { localAddresses } from "../agent/host/host-facts.ts"
 import { type Identity, saveIdentity } from "../agent/host/identity.ts"
 import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
-import type { LocalMember } from "../agent/services.ts"
+import type { LocalMember } from "../agent/node-api.ts"
 import { type Clock, Timer } from "../base/clock.ts"
 import { isIPv4 } from "node:net"
 import { asOvlError, OvlError, tryOr } from "../base/errors.ts"

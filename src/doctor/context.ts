@@ -17,7 +17,7 @@ import type { ProbeView } from "../model/diagnostics/probe.ts"
 const DAEMON_ANSWER_TIMEOUT_MS = 10_000
 const DAEMON_PROBE_TIMEOUT_MS = 60_000
 
-import type { HostFacts } from "../model/observed.ts"
+import type { HostFacts } from "../model/kernel/observed.ts"
 import { type BlockedByFirewalld, blockedByFirewalld, readFirewalld } from "./firewalld.ts"
 import { withTimeout } from "../linux/system-clock.ts"
 import { ALL_TENANTS } from "../model/tenant.ts"

@@ -1,6 +1,6 @@
 /** The zones of firewalld, and the commands with which it lets ovl's traffic pass. */
 import { PEER_PORT, VXLAN_PORT } from "../base/limits.ts"
-import { EGRESS_BRIDGE_NAME } from "../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../model/kernel/dataplane.ts"
 import { isRunning, outputOf } from "./host-programs.ts"
 import { STANDBY_DEVICE, STANDBY_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../model/tunnel/addresses.ts"
 

@@ -5,7 +5,7 @@
  */
 import { readFileSync } from "node:fs"
 import { runBlocking } from "../base/steps.ts"
-import { EGRESS_BRIDGE_NAME } from "../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../model/kernel/dataplane.ts"
 import { isOverlayDevice } from "../model/host-member.ts"
 import { link, type NetlinkSocket, route } from "../netlink/index.ts"
 import { hasIptables, saveRules } from "./firewall/iptables.ts"

@@ -7,9 +7,9 @@ import type { UdpCaptureOptions } from "../linux/ip-sockets.ts"
 import type { ListeningPort, ListeningProcess } from "../linux/listening-sockets.ts"
 import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
 import type { Steps } from "../base/steps.ts"
-import type { BalancerState, ObservedBalancer, VirtualAddress } from "../model/balancer.ts"
-import type { LinkName, NamespacePath } from "../model/dataplane.ts"
-import type { FixedTable, RulesChange, RulesState } from "../model/filter.ts"
+import type { BalancerState, ObservedBalancer, VirtualAddress } from "../model/services/tables.ts"
+import type { LinkName, NamespacePath } from "../model/kernel/dataplane.ts"
+import type { FixedTable, RulesChange, RulesState } from "../model/rules/tables.ts"
 import type {
   FirewallState,
   AntiSpoofPort,
@@ -18,7 +18,7 @@ import type {
   HostMember,
   OwnVxlan,
   PublishedPort,
-} from "../model/firewall.ts"
+} from "../model/kernel/firewall.ts"
 import type { KernelFlow, KernelFlows } from "../model/flows/flow.ts"
 import type { GuestState } from "../model/guest.ts"
 import type {
@@ -31,8 +31,8 @@ import type {
   ObservedRoute,
   ObservedWorkload,
   PathMtu,
-} from "../model/observed.ts"
-import type { Operation } from "../model/operation.ts"
+} from "../model/kernel/observed.ts"
+import type { Operation } from "../model/kernel/operation.ts"
 import type { Family, Ip } from "../model/addresses/ip.ts"
 import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import type { WireguardImplementation } from "../model/tunnel/schemas.ts"

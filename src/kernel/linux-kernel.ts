@@ -9,7 +9,7 @@ import type {
   HostMember,
   OwnVxlan,
   PublishedPort,
-} from "../model/firewall.ts"
+} from "../model/kernel/firewall.ts"
 import type {
   HostFacts,
   Ipv6Facts,
@@ -19,8 +19,8 @@ import type {
   ObservedPort,
   ObservedWorkload,
   PathMtu,
-} from "../model/observed.ts"
-import { linuxBalancer } from "./balancer/linux-balancer.ts"
+} from "../model/kernel/observed.ts"
+import { linuxBalancer } from "./services/addresses/linux-balancer.ts"
 import { linuxDiagnostics } from "./diagnostics.ts"
 import { ensureGuest, guestLinks, releaseNetwork, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
 import { readEgress, readNetwork, readPort } from "./observe/bridges.ts"
@@ -39,8 +39,8 @@ import {
   HOST_NAMESPACE,
   type LinkName,
   type NamespacePath,
-} from "../model/dataplane.ts"
-import type { Operation } from "../model/operation.ts"
+} from "../model/kernel/dataplane.ts"
+import type { Operation } from "../model/kernel/operation.ts"
 import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import { link, NetlinkSocket } from "../netlink/index.ts"
 import { deleteLinksInBackground } from "./apply/delete-links.ts"
@@ -58,11 +58,11 @@ import {
   removeAntiSpoofTable,
   writeAntiSpoofTable,
 } from "./anti-spoof/table.ts"
-import { ingressRefusal } from "./ingress/probe.ts"
-import { ensureTransit } from "./ingress/transit.ts"
+import { ingressRefusal } from "./services/ports/probe.ts"
+import { ensureTransit } from "./services/ports/transit.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
 import { NetworkTables } from "./network-tables.ts"
-import { linuxFilter } from "./filter/linux-filter.ts"
+import { linuxFilter } from "./rules/linux-filter.ts"
 import { linuxFlows } from "./flows/linux-flows.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
 import type {

@@ -5,7 +5,7 @@
  */
 import { close } from "../linux/libc.ts"
 import { namespaceInode, openNamespace, OWN_NETWORK, tryOpenNamespace } from "../linux/namespaces.ts"
-import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../model/dataplane.ts"
+import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../model/kernel/dataplane.ts"
 import { NetlinkSocket } from "../netlink/index.ts"
 import { NetfilterSocket, type NftChange } from "../netlink/nfnetlink.ts"
 import { deleteMarkedLinks } from "./apply/delete-links.ts"

@@ -1,7 +1,7 @@
 /** Reads and writes the tables of a network's namespace, so that the watch ignores the writes and few reads are needed. */
 import { OvlError } from "../base/errors.ts"
 import { LinuxError } from "../linux/errno.ts"
-import type { NamespacePath } from "../model/dataplane.ts"
+import type { NamespacePath } from "../model/kernel/dataplane.ts"
 import { FAMILY_INET, type NetfilterSocket, type NftChange } from "../netlink/nfnetlink.ts"
 import { namespaceNotFound } from "./apply/errors.ts"
 import type { NamespaceSockets, OpenNamespace } from "./namespace-sockets.ts"

@@ -9,8 +9,8 @@ import {
   markedId,
   type NamespacePath,
   NETNS_DIRECTORY,
-} from "../model/dataplane.ts"
-import type { Operation } from "../model/operation.ts"
+} from "../model/kernel/dataplane.ts"
+import type { Operation } from "../model/kernel/operation.ts"
 import { type Link, link } from "../netlink/index.ts"
 import type { LinuxFirewall } from "./firewall/linux-firewall.ts"
 import { removeMemberGuard } from "./firewall/member-guard.ts"

@@ -6,7 +6,7 @@ import { isNamespace } from "../linux/namespaces.ts"
 import { PacketSocket } from "../linux/packet-socket.ts"
 import { readDatagrams } from "../linux/readable.ts"
 import { ipBytes } from "../model/addresses/ip.ts"
-import { HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../model/kernel/dataplane.ts"
 import type { PacketSockets } from "./kernel.ts"
 
 export const linuxSockets: PacketSockets = {

@@ -6,7 +6,7 @@ import { closeSync, openSync, readdirSync, readSync, writeFileSync } from "node:
 import { OvlError } from "../base/errors.ts"
 import { nullOnErrno } from "../linux/errno.ts"
 import { withNamespace } from "../linux/namespaces.ts"
-import { deviceSysctl, HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
+import { deviceSysctl, HOST_NAMESPACE, type NamespacePath } from "../model/kernel/dataplane.ts"
 import type { NetlinkSocket } from "../netlink/index.ts"
 import { ALL_IPV6_FORWARDING, devicesWithIpv6, isIpv6ForwardingShared } from "./forwarding-users.ts"
 import type { SavedHostState } from "./saved-host-state.ts"

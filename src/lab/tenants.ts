@@ -4,7 +4,7 @@
  */
 import { endpointName } from "../model/names.ts"
 import { localName, WORKLOAD_NETNS_PREFIX, type WorkloadName } from "../model/workload-name.ts"
-import { NETNS_DIRECTORY } from "../model/dataplane.ts"
+import { NETNS_DIRECTORY } from "../model/kernel/dataplane.ts"
 import { DEFAULT_TENANT, tenantOf } from "../model/tenant.ts"
 
 /** Undefined: `default`. */

@@ -3,7 +3,7 @@
  * `EndpointView` the JSON of the API with references by name.
  */
 import * as z from "zod"
-import type { Bandwidth } from "./dataplane.ts"
+import type { Bandwidth } from "./kernel/dataplane.ts"
 import { EXPOSED_PORTS_MAX } from "./host-member.ts"
 import { CONTAINER_PATTERN } from "./name-rule.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX, ROUTES_PER_WORKLOAD_MAX } from "../base/limits.ts"

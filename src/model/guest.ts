@@ -4,7 +4,7 @@
  */
 import { OvlError } from "../base/errors.ts"
 import { hostVethMac } from "./addresses/mac.ts"
-import { mark, type NamespacePath, NETNS_DIRECTORY } from "./dataplane.ts"
+import { mark, type NamespacePath, NETNS_DIRECTORY } from "./kernel/dataplane.ts"
 
 /** Namespaces of workloads begin with `ovl-`, so these names cannot collide with theirs. */
 export const RELAY_PREFIX = "ovl_tap-"

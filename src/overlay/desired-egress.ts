@@ -10,11 +10,11 @@ import {
   egressDevice,
   type NamespacePath,
   type PortState,
-} from "../model/dataplane.ts"
+} from "../model/kernel/dataplane.ts"
 import type { Egress, EndpointRecord } from "../model/endpoint.ts"
 import { linkLocalOf, macOfIpv4, macOfIpv6, hostVethMac } from "../model/addresses/mac.ts"
-import type { PublishedPort } from "../model/firewall.ts"
-import type { HostFacts } from "../model/observed.ts"
+import type { PublishedPort } from "../model/kernel/firewall.ts"
+import type { HostFacts } from "../model/kernel/observed.ts"
 import { ANY_IPV6, isOnLoopback } from "../model/port-mapping.ts"
 import { forwardingDevices } from "./egress-ipv4.ts"
 import { egressIpv6OfId } from "./egress-ipv6.ts"

@@ -9,7 +9,7 @@ import {
   type PeerState,
   type PortState,
   type RouteState,
-} from "../model/dataplane.ts"
+} from "../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { bridgeMac, hostVethMac, linkLocalOf, macOfAddress, vxlanMac } from "../model/addresses/mac.ts"
 import { isWire, type NetworkRecord } from "../model/network.ts"

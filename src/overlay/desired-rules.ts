@@ -3,7 +3,7 @@ import { VXLAN_PORT } from "../base/limits.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import { type EgressState, HOST_NAMESPACE, type NetworkState, type PortState } from "../model/dataplane.ts"
+import { type EgressState, HOST_NAMESPACE, type NetworkState, type PortState } from "../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { isHost } from "../model/endpoint-kind.ts"
 import type {
@@ -15,8 +15,8 @@ import type {
   AntiSpoofState,
   OwnVxlan,
   PublishedPort,
-} from "../model/firewall.ts"
-import type { HostFacts } from "../model/observed.ts"
+} from "../model/kernel/firewall.ts"
+import type { HostFacts } from "../model/kernel/observed.ts"
 import { subnetsOf } from "./desired-network.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
 import { clusterUsesTunnel, isNeverPlain, usesOnlyTunnel } from "../model/paths.ts"

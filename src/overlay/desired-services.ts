@@ -9,11 +9,18 @@ import type {
   ObservedBalancer,
   ResponderSettings,
   VirtualAddress,
-} from "../model/balancer.ts"
-import { BRIDGE_NAME, deviceSysctl, mark, type NetworkState, RESPONDER_NAME, VXLAN_NAME } from "../model/dataplane.ts"
+} from "../model/services/tables.ts"
+import {
+  BRIDGE_NAME,
+  deviceSysctl,
+  mark,
+  type NetworkState,
+  RESPONDER_NAME,
+  VXLAN_NAME,
+} from "../model/kernel/dataplane.ts"
 import { addressesOf } from "../model/endpoint.ts"
-import type { KernelRow } from "../model/kernel-view.ts"
-import type { Operation } from "../model/operation.ts"
+import type { KernelRow } from "../model/kernel/kernel-view.ts"
+import type { Operation } from "../model/kernel/operation.ts"
 import type { TrackedService } from "../model/services/tracker.ts"
 import { disableIpv6, enableIpv6, MULTICAST_PORT_FLAGS, setSysctl } from "./operations.ts"
 import { serviceMac } from "./service-networks.ts"

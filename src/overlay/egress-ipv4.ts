@@ -15,10 +15,10 @@ import {
   parseIpv4,
   subnetOf,
 } from "../model/addresses/ipv4.ts"
-import { EGRESS_BRIDGE_NAME } from "../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../model/kernel/dataplane.ts"
 import { nextFit } from "../model/addresses/ipam.ts"
-import type { EgressSource } from "../model/firewall.ts"
-import type { HostFacts } from "../model/observed.ts"
+import type { EgressSource } from "../model/kernel/firewall.ts"
+import type { HostFacts } from "../model/kernel/observed.ts"
 
 const EGRESS_PREFIX = 16
 /** Rules for single destinations with a source address of their own. */

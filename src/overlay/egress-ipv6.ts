@@ -21,13 +21,13 @@ import {
   type EgressIpv6,
   type EgressState,
   HOST_NAMESPACE,
-} from "../model/dataplane.ts"
+} from "../model/kernel/dataplane.ts"
 import { EGRESS_IPV6_POOL } from "../model/addresses/network-subnets.ts"
 import { linkLocalOf } from "../model/addresses/mac.ts"
-import type { FirewallState } from "../model/firewall.ts"
+import type { FirewallState } from "../model/kernel/firewall.ts"
 import type { NetworkRecord } from "../model/network.ts"
-import type { HostFacts, Ipv6Facts, ObservedEgress } from "../model/observed.ts"
-import type { Operation } from "../model/operation.ts"
+import type { HostFacts, Ipv6Facts, ObservedEgress } from "../model/kernel/observed.ts"
+import type { Operation } from "../model/kernel/operation.ts"
 import { disableEgressIpv6, enableIpv6, isIpv6Text, setSysctl } from "./operations.ts"
 
 /** Numbered like the IPv4 subnets: `fd6f:766c:6777:12::/64` goes with 172.18.0.0/16. */

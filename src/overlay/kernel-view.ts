@@ -13,11 +13,11 @@ import {
   type PortState,
   staticMacsOf,
   VXLAN_NAME,
-} from "../model/dataplane.ts"
+} from "../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../model/endpoint.ts"
-import { KERNEL_OBJECTS, type KernelRow, type KernelView } from "../model/kernel-view.ts"
-import type { FdbRow, NeighbourRow, ObservedLink, ObservedNetwork, ObservedPort } from "../model/observed.ts"
-import { bridgeFilterText } from "../model/operation.ts"
+import { KERNEL_OBJECTS, type KernelRow, type KernelView } from "../model/kernel/kernel-view.ts"
+import type { FdbRow, NeighbourRow, ObservedLink, ObservedNetwork, ObservedPort } from "../model/kernel/observed.ts"
+import { bridgeFilterText } from "../model/kernel/operation.ts"
 import { vxlanPortFlags } from "./operations.ts"
 
 /** An object's wanted and observed state; null where it does not exist. */

@@ -2,7 +2,7 @@
 import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
-import type { RulesChange, RulesState, SelectedAddress } from "../model/filter.ts"
+import type { RulesChange, RulesState, SelectedAddress } from "../model/rules/tables.ts"
 import { type ResolvedRule, resolveRule } from "../model/rules/resolve.ts"
 import { selectEndpoints, selects } from "../model/services/members.ts"
 import { formatSelector, type Selector } from "../model/services/selector.ts"

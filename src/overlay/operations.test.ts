@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { renderPlan } from "../model/operation.ts"
+import { renderPlan } from "../model/kernel/operation.ts"
 import { orderRemovals, removeEgress, removeEgressPort, removeNetwork, removePeer, removePort } from "./operations.ts"
 
 const RED = "/run/netns/1-aaaaaaaaaa"

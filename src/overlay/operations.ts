@@ -20,8 +20,8 @@ import {
   type RouteState,
   staticMacsOf,
   VXLAN_NAME,
-} from "../model/dataplane.ts"
-import type { Operation } from "../model/operation.ts"
+} from "../model/kernel/dataplane.ts"
+import type { Operation } from "../model/kernel/operation.ts"
 
 /** Workload ports learn no MACs and receive no unknown unicast; the workload's MAC has a static row. */
 export const OVERLAY_PORT_FLAGS: PortFlags = { learning: false, flood: false, isolated: false }

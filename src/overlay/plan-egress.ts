@@ -1,8 +1,8 @@
 /** The operations that turn the egress bridge's observed state into the wanted one. */
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import { EGRESS_BRIDGE_NAME, EGRESS_MARK, type EgressState, HOST_NAMESPACE } from "../model/dataplane.ts"
-import type { HostFacts, ObservedEgress } from "../model/observed.ts"
-import type { Operation } from "../model/operation.ts"
+import { EGRESS_BRIDGE_NAME, EGRESS_MARK, type EgressState, HOST_NAMESPACE } from "../model/kernel/dataplane.ts"
+import type { HostFacts, ObservedEgress } from "../model/kernel/observed.ts"
+import type { Operation } from "../model/kernel/operation.ts"
 import { addEgressIpv6, egressIpv6Addresses, repairEgressIpv6, enableIpv6Forwarding } from "./egress-ipv6.ts"
 import {
   addEgress,

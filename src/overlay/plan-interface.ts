@@ -13,9 +13,9 @@ import {
   mark,
   type PortState,
   type RouteState,
-} from "../model/dataplane.ts"
-import type { ObservedInterface, ObservedPort, ObservedWorkload, RouteDestination } from "../model/observed.ts"
-import type { LinkChange, Operation } from "../model/operation.ts"
+} from "../model/kernel/dataplane.ts"
+import type { ObservedInterface, ObservedPort, ObservedWorkload, RouteDestination } from "../model/kernel/observed.ts"
+import type { LinkChange, Operation } from "../model/kernel/operation.ts"
 import { addRoute, configureInterface, isIpv6Text, limitRate, setSysctl } from "./operations.ts"
 
 export interface InterfacePlan {

@@ -1,7 +1,7 @@
 /** Plans the repairs of links, addresses and bridge ports, for hidden namespaces and the egress bridge. */
-import { mark, type NamespacePath, type PortState, sameFlags, staticMacsOf } from "../model/dataplane.ts"
-import type { ObservedInterface, ObservedLink, ObservedPort } from "../model/observed.ts"
-import type { LinkChange, Operation } from "../model/operation.ts"
+import { mark, type NamespacePath, type PortState, sameFlags, staticMacsOf } from "../model/kernel/dataplane.ts"
+import type { ObservedInterface, ObservedLink, ObservedPort } from "../model/kernel/observed.ts"
+import type { LinkChange, Operation } from "../model/kernel/operation.ts"
 import { limitRate } from "./operations.ts"
 import { planInterface } from "./plan-interface.ts"
 

@@ -10,9 +10,9 @@ import {
   type NetworkState,
   sameFlags,
   VXLAN_NAME,
-} from "../model/dataplane.ts"
-import type { ObservedNetwork, ObservedVxlan } from "../model/observed.ts"
-import type { Operation } from "../model/operation.ts"
+} from "../model/kernel/dataplane.ts"
+import type { ObservedNetwork, ObservedVxlan } from "../model/kernel/observed.ts"
+import type { Operation } from "../model/kernel/operation.ts"
 import {
   addBridge,
   addFlood,

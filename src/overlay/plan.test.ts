@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test"
-import { hiddenNamespace } from "../model/dataplane.ts"
-import { renderPlan } from "../model/operation.ts"
+import { hiddenNamespace } from "../model/kernel/dataplane.ts"
+import { renderPlan } from "../model/kernel/operation.ts"
 import { desiredEgress } from "./desired-egress.ts"
 import { desiredNetwork } from "./desired-network.ts"
 import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "./fixture.ts"

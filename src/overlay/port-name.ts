@@ -2,7 +2,7 @@
 import { IPV6_POOL_MAX_ADDRESSES } from "../base/limits.ts"
 import { bareIp, familyOf, subnetContains, parseIp, parseSubnet, subnetSize } from "../model/addresses/ip.ts"
 import { parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import type { PortState } from "../model/dataplane.ts"
+import type { PortState } from "../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../model/endpoint.ts"
 
 /** First interface index of the ports in a hidden namespace: far above those that the kernel assigns itself. */

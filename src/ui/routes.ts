@@ -1,7 +1,7 @@
 /** The routes of the page: its files, the login, what it shows of any node, and a stream of the catalog's changes. */
 import * as z from "zod"
 import type { NodeRequests } from "../agent/requests/node-requests.ts"
-import type { LocalMember } from "../agent/services.ts"
+import type { LocalMember } from "../agent/node-api.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"
 import { shownEvent, shownProblems, type Viewer } from "../api/visibility.ts"

@@ -14,7 +14,7 @@ import { replaceTable, applyHostTable } from "../../src/kernel/firewall/nft-tabl
 import { wantedTables } from "../../src/kernel/firewall/rules.ts"
 import { routingObjects } from "../../src/kernel/guests/relay-routing.ts"
 import { filterTable } from "../../src/kernel/tunnel/containment.ts"
-import type { AntiSpoofState, FirewallState } from "../../src/model/firewall.ts"
+import type { AntiSpoofState, FirewallState } from "../../src/model/kernel/firewall.ts"
 import type { GuestState } from "../../src/model/guest.ts"
 import { parsePortMapping } from "../../src/model/port-mapping.ts"
 import type { NetlinkSocket } from "../../src/netlink/index.ts"

@@ -1,6 +1,6 @@
 /** The contract of `Kernel` for the fake in memory. */
 import { FakeKernel } from "../../src/kernel/fake/fake-kernel.ts"
-import { HOST_NAMESPACE } from "../../src/model/dataplane.ts"
+import { HOST_NAMESPACE } from "../../src/model/kernel/dataplane.ts"
 import { kernelContract } from "./kernel.ts"
 
 kernelContract("fake", () => {

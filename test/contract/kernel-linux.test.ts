@@ -10,7 +10,7 @@ import {
   ensureNamespaceDirectory,
   withNamespace,
 } from "../../src/linux/namespaces.ts"
-import { hiddenNamespace } from "../../src/model/dataplane.ts"
+import { hiddenNamespace } from "../../src/model/kernel/dataplane.ts"
 import { RED } from "../../src/overlay/fixture.ts"
 import { addNetwork } from "../../src/overlay/operations.ts"
 import { run } from "../support/host.ts"

@@ -50,7 +50,7 @@ const KERNEL = resolve(import.meta.dir, "../../src/kernel")
 /** Runs in a network namespace of its own. */
 const TAKEN_AWAY = `
   const { removeAntiSpoofTable, writeAntiSpoofTable } = require("${KERNEL}/anti-spoof/table.ts")
-  const { HOST_NAMESPACE } = require("${KERNEL}/../model/dataplane.ts")
+  const { HOST_NAMESPACE } = require("${KERNEL}/../model/kernel/dataplane.ts")
   const { NamespaceSockets } = require("${KERNEL}/namespace-sockets.ts")
   const { LinuxKernelWatch } = require("${KERNEL}/watch/linux-kernel-watch.ts")
   writeAntiSpoofTable(HOST_NAMESPACE, { place: "egress", ports: [] })

@@ -2,7 +2,7 @@
 import { beforeAll, expect, test } from "bun:test"
 import { hostTable } from "../../src/kernel/firewall/host-table.ts"
 import { applyHostTable } from "../../src/kernel/firewall/nft-table.ts"
-import type { FirewallState } from "../../src/model/firewall.ts"
+import type { FirewallState } from "../../src/model/kernel/firewall.ts"
 import { isDropped } from "../support/datagrams.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { hostsOfGroup, type TestHost } from "../support/host.ts"

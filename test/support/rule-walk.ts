@@ -1,7 +1,7 @@
 /** Random changes of a closed network's rules and members. After each, every connection is tried and compared with a model. */
 import { expect } from "bun:test"
 import { type Client, createClient } from "../../src/client/client.ts"
-import type { KernelView } from "../../src/model/kernel-view.ts"
+import type { KernelView } from "../../src/model/kernel/kernel-view.ts"
 import type { TestNode } from "./cluster.ts"
 import { type MatrixMember, matrixPorts, passingConnections } from "./connection-matrix.ts"
 import type { SeededRandom } from "./seeded-random.ts"

@@ -6,7 +6,7 @@ import type { CapturePart, CaptureRequest } from "../../model/diagnostics/captur
 import { handoverSocket } from "../../model/diagnostics/capture-handover.ts"
 import { limitedNode } from "../../cluster/nodes/errors.ts"
 import type { StreamChunk } from "../../model/diagnostics/requests.ts"
-import { hiddenNamespace, HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { hiddenNamespace, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import { splitEndpoint } from "../../model/tunnel/wireguard.ts"
 import type { AgentContext } from "../components.ts"

@@ -22,7 +22,7 @@ import { problemOfTenant, tenantOf, tenantRecordSchema } from "../../model/tenan
 import { workloadKey, workloadOf } from "../../model/workload-name.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import type { AgentContext } from "../components.ts"
-import type { PendingRemovals } from "../endpoints/pending-removals.ts"
+import type { PendingRemovals } from "./pending-removals.ts"
 import { readTextIfExists, UNREPORTED_FILE, writeFileAtomic } from "../host/atomic-files.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
 import { type KeptRecords, presenceOf } from "./kept-records.ts"

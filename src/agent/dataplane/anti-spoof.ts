@@ -13,10 +13,10 @@ import {
   HOST_NAMESPACE,
   type NamespacePath,
   type PortState,
-} from "../../model/dataplane.ts"
+} from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
-import type { Operation } from "../../model/operation.ts"
+import type { AntiSpoofPort, AntiSpoofState } from "../../model/kernel/firewall.ts"
+import type { Operation } from "../../model/kernel/operation.ts"
 import { desiredNetwork, networkBase, type NodeView, overlayPort } from "../../overlay/desired-network.ts"
 import { antiSpoofPort, egressAntiSpoof, hasChecks, networkAntiSpoof } from "../../overlay/desired-rules.ts"
 import type { AgentContext } from "../components.ts"

@@ -4,7 +4,7 @@ import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { renderPlan } from "../../model/operation.ts"
+import { renderPlan } from "../../model/kernel/operation.ts"
 import {
   catalogOf,
   endpointRecord,

@@ -6,7 +6,7 @@
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Kernel, KernelWatch, KernelChanges } from "../../kernel/kernel.ts"
-import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { AgentContext } from "../components.ts"
 import { BUSY_RETRY_MS } from "./scrubber.ts"
 

@@ -1,5 +1,5 @@
 /** Chooses the addresses of this node's egress bridge, and computes its desired state. */
-import type { EgressState, NamespacePath, PortState } from "../../model/dataplane.ts"
+import type { EgressState, NamespacePath, PortState } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
 import { isOnLoopback } from "../../model/port-mapping.ts"

@@ -1,9 +1,9 @@
 /** Problems of the egress network that other programs have caused on this host and that ovl must not repair. Pure. */
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import { formatCidr, overlaps, parseInterfaceAddress, subnetOf } from "../../model/addresses/ipv4.ts"
-import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
-import type { HostFacts, Ipv6Facts } from "../../model/observed.ts"
+import type { HostFacts, Ipv6Facts } from "../../model/kernel/observed.ts"
 import { CATCH_ALL_PREFIX_MAX, subnetsIn } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Subnet } from "../../overlay/egress-ipv6.ts"
 

@@ -3,7 +3,7 @@
  * with its network. It only says whether there is a difference; the repair is for the reconcile of the network.
  */
 import type { Kernel } from "../../kernel/kernel.ts"
-import { BRIDGE_NAME, EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type PortState } from "../../model/dataplane.ts"
+import { BRIDGE_NAME, EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type PortState } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { overlayPort } from "../../overlay/desired-network.ts"
 import { addEgressPort, addPort } from "../../overlay/operations.ts"

@@ -2,7 +2,7 @@
  * Keeps the guard of the host's own endpoints in step with the catalog. It is written at once and apart from the host's
  * other rules, so that neither a slow nor a failing iptables leaves the host open.
  */
-import { MEMBER_TABLE } from "../../model/firewall.ts"
+import { MEMBER_TABLE } from "../../model/kernel/firewall.ts"
 import { hostEndpoints, hostMembers } from "../../overlay/desired-rules.ts"
 import type { AgentContext } from "../components.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"

@@ -1,9 +1,9 @@
 /** Which changes inside a workload are repaired and which are left, on the fake kernel. */
 import { expect, test } from "bun:test"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
-import { EGRESS_BRIDGE_NAME, type PortState } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME, type PortState } from "../../model/kernel/dataplane.ts"
 import type { Egress } from "../../model/endpoint.ts"
-import { type Operation, renderOperation } from "../../model/operation.ts"
+import { type Operation, renderOperation } from "../../model/kernel/operation.ts"
 import { Catalog } from "../../model/catalog.ts"
 import { egressPort } from "../../overlay/desired-egress.ts"
 import { endpointRecord, NODE_1, RED } from "../../overlay/fixture.ts"

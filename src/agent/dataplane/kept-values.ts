@@ -1,7 +1,7 @@
 /** Describes what other programs have changed inside workloads, and ovl leaves as it is. */
-import type { PortState } from "../../model/dataplane.ts"
-import type { KeptValue } from "../../model/kernel-view.ts"
-import type { ObservedPort } from "../../model/observed.ts"
+import type { PortState } from "../../model/kernel/dataplane.ts"
+import type { KeptValue } from "../../model/kernel/kernel-view.ts"
+import type { ObservedPort } from "../../model/kernel/observed.ts"
 import { withheldOperations } from "../../overlay/plan-links.ts"
 import type { AgentContext } from "../components.ts"
 import { findingsByOperation } from "./repair-findings.ts"

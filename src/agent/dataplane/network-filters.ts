@@ -1,10 +1,10 @@
 /** Keeps the gate, the rules and the other tables of closed and recording networks in their namespaces on this node. */
 import { OvlError, tryOr } from "../../base/errors.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
-import { BRIDGE_NAME, hiddenNamespace, type NamespacePath } from "../../model/dataplane.ts"
+import { BRIDGE_NAME, hiddenNamespace, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { FIXED_TABLE_NAMES, type FixedTable, fixedTablesOf, RULES_TABLE } from "../../model/filter.ts"
-import type { KernelRow } from "../../model/kernel-view.ts"
+import { FIXED_TABLE_NAMES, type FixedTable, fixedTablesOf, RULES_TABLE } from "../../model/rules/tables.ts"
+import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import { recordsFlows } from "../../model/network.ts"
 import { NetworkRules } from "../../overlay/network-rules.ts"
 import { addNamespace, removeNetwork } from "../../overlay/operations.ts"

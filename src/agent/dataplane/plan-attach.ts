@@ -9,11 +9,11 @@ import {
   HOST_NAMESPACE,
   type NamespacePath,
   type NetworkState,
-} from "../../model/dataplane.ts"
+} from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
-import type { HostFacts } from "../../model/observed.ts"
-import type { Operation } from "../../model/operation.ts"
+import type { AntiSpoofPort, AntiSpoofState } from "../../model/kernel/firewall.ts"
+import type { HostFacts } from "../../model/kernel/observed.ts"
+import type { Operation } from "../../model/kernel/operation.ts"
 import { isOnLoopback } from "../../model/port-mapping.ts"
 import { desiredEgress, egressBase, publishedPorts } from "../../overlay/desired-egress.ts"
 import { desiredNetwork, networkBase, overlayPort } from "../../overlay/desired-network.ts"

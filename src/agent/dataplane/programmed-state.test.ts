@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, test } from "bun:test"
 import { Catalog, type Change } from "../../model/catalog.ts"
-import type { EgressState, PortState } from "../../model/dataplane.ts"
+import type { EgressState, PortState } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import { renderPlan } from "../../model/operation.ts"
+import { renderPlan } from "../../model/kernel/operation.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { ProgrammedState } from "./programmed-state.ts"
 

@@ -11,10 +11,10 @@ import {
   type NetworkState,
   type PeerState,
   VXLAN_NAME,
-} from "../../model/dataplane.ts"
+} from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { managedNamespace } from "../../model/endpoint-kind.ts"
-import type { Operation } from "../../model/operation.ts"
+import type { Operation } from "../../model/kernel/operation.ts"
 import { isOnLoopback } from "../../model/port-mapping.ts"
 import { networkMtu } from "../../model/views.ts"
 import { localMacsOn, peerOf } from "../../overlay/desired-network.ts"

@@ -11,18 +11,18 @@ import {
   type NamespacePath,
   type NetworkState,
   type PortState,
-} from "../../model/dataplane.ts"
+} from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
-import type { ObservedInterface, ObservedPort } from "../../model/observed.ts"
-import type { Operation } from "../../model/operation.ts"
+import type { ObservedInterface, ObservedPort } from "../../model/kernel/observed.ts"
+import type { Operation } from "../../model/kernel/operation.ts"
 import { desiredNetwork, localNetworkIds, type NodeView } from "../../overlay/desired-network.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { yieldDefaultRoutes } from "../../overlay/plan-interface.ts"
 import { isPairOutdated } from "../../overlay/plan-links.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
-import type { ServiceAddresses } from "../balancing/service-addresses.ts"
-import type { Ingress } from "../balancing/ingress.ts"
+import type { ServiceAddresses } from "./services/service-addresses.ts"
+import type { Ingress } from "./services/ingress.ts"
 import type { AgentContext } from "../components.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EgressBridge } from "./egress-bridge.ts"

@@ -4,7 +4,7 @@
  */
 import { SerialJob, type Steps } from "../../base/steps.ts"
 import { bareIp, familyOf, formatIp, type Ip, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
-import { hiddenNamespace } from "../../model/dataplane.ts"
+import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { gatewaysOf, type NetworkRecord } from "../../model/network.ts"
 import type { AgentContext } from "../components.ts"

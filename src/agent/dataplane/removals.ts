@@ -4,7 +4,7 @@
  * calls `finish` where it cannot wait.
  */
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { Operation } from "../../model/operation.ts"
+import type { Operation } from "../../model/kernel/operation.ts"
 
 /** `idle` waits for removals that begin meanwhile only this often, so that they cannot hold it up for ever. */
 const IDLE_ROUNDS_MAX = 8

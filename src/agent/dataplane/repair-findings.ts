@@ -10,7 +10,7 @@ import {
   NETNS_DIRECTORY,
   portFlagsOf,
   type RouteState,
-} from "../../model/dataplane.ts"
+} from "../../model/kernel/dataplane.ts"
 import type {
   ObservedBridge,
   ObservedEgress,
@@ -18,14 +18,9 @@ import type {
   ObservedLink,
   ObservedNetwork,
   ObservedPort,
-} from "../../model/observed.ts"
-import { bridgeFilterText, type Operation, renderOperation } from "../../model/operation.ts"
-
-export interface Finding {
-  object: string
-  expected: string
-  found: string
-}
+} from "../../model/kernel/observed.ts"
+import { bridgeFilterText, type Operation, renderOperation } from "../../model/kernel/operation.ts"
+import type { Finding } from "../events/repair.ts"
 
 /** State observed before the repair. */
 export interface ObservedState {

@@ -2,16 +2,10 @@
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { type Operation, renderPlan } from "../../model/operation.ts"
+import { type Operation, renderPlan } from "../../model/kernel/operation.ts"
 import { isPin } from "../../overlay/operations.ts"
-import { type Finding, findingsByOperation, type ObservedState } from "./repair-findings.ts"
-
-/** Objects that differed and were repaired, or could not be. */
-export interface Repair {
-  findings: Finding[]
-  /** The repair as `ip` command lines. */
-  plan: string
-}
+import type { Repair } from "../events/repair.ts"
+import { findingsByOperation, type ObservedState } from "./repair-findings.ts"
 
 export interface RepairTrackerOptions {
   kernel: Pick<Kernel, "apply" | "hasChangedSysctl">

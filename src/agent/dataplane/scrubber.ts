@@ -5,12 +5,12 @@
  * runs in short slices and stops at the first difference, which is then left to a reconcile.
  */
 import type { Clock } from "../../base/clock.ts"
-import { type EgressState, HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { type EgressState, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { networkWithoutPorts, overlayPort } from "../../overlay/desired-network.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
-import type { ServiceAddresses } from "../balancing/service-addresses.ts"
-import type { Ingress } from "../balancing/ingress.ts"
+import type { ServiceAddresses } from "./services/service-addresses.ts"
+import type { Ingress } from "./services/ingress.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import { type EndpointCheckOptions, isEndpointInSync } from "./endpoint-check.ts"

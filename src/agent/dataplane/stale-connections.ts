@@ -1,9 +1,9 @@
 /** Deletes, in the background, the tracked connections of published ports that have changed. */
 import { Timer } from "../../base/clock.ts"
 import { SerialJob, type Steps } from "../../base/steps.ts"
-import { portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
+import { portsOfFamily, type PublishedPort } from "../../model/kernel/firewall.ts"
 import type { IngressPort, IngressState } from "../../model/services/ingress.ts"
-import { portsWithStaleConnections } from "../../overlay/ingress/ports.ts"
+import { portsWithStaleConnections } from "../../overlay/services/ports.ts"
 import type { AgentContext } from "../components.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 

@@ -1,5 +1,5 @@
 /** A table of a network's namespace in `network inspect --kernel`, and in the report of a repair. */
-import type { KernelRow } from "../../model/kernel-view.ts"
+import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 
 /** Chains and sets that the report of one repair names. */
 const DIFFERENCES_NAMED_MAX = 5

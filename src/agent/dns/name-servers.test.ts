@@ -4,7 +4,7 @@ import { OvlError } from "../../base/errors.ts"
 import { REPORT_FAILURE_AFTER_MS } from "./name-servers.ts"
 import { question, readable, type TypeName } from "../../dns/test-messages.ts"
 import { catalogOf, endpointRecord, GREEN, NODE_1, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
-import { hiddenNamespace } from "../../model/dataplane.ts"
+import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import { NameServers, type NameServersOptions } from "./name-servers.ts"
 import type { DnsListenerOptions } from "./dns-listener.ts"
 

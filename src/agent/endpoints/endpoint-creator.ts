@@ -8,7 +8,7 @@ import { randomHex } from "../../base/random.ts"
 import { familyOf, withoutPrefix } from "../../model/addresses/ip.ts"
 import { isHost, kindOf } from "../../model/endpoint-kind.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { type Bandwidth, CONTAINER_EGRESS_IFNAME, HOST_NAMESPACE, mark } from "../../model/dataplane.ts"
+import { type Bandwidth, CONTAINER_EGRESS_IFNAME, HOST_NAMESPACE, mark } from "../../model/kernel/dataplane.ts"
 import {
   addressesOf,
   type AttachSpec,
@@ -30,7 +30,7 @@ import {
   routerRoutes,
   routesOn,
 } from "../../model/routes.ts"
-import type { ObservedWorkload } from "../../model/observed.ts"
+import type { ObservedWorkload } from "../../model/kernel/observed.ts"
 import { nodesWithout, requireFeature } from "../../model/features.ts"
 import { withMembership } from "../../model/services/from-labels.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"

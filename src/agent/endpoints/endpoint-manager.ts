@@ -5,7 +5,7 @@
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
-import { HOST_NAMESPACE, mark } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, mark } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { kindOf, rulesOf } from "../../model/endpoint-kind.ts"
 import { endpointName, foldName } from "../../model/names.ts"

@@ -16,7 +16,7 @@ import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
 import { CallBatcher, RemovalQueue } from "./call-batcher.ts"
-import type { PendingRemovals } from "./pending-removals.ts"
+import type { PendingRemovals } from "../catalog/pending-removals.ts"
 
 /** How long an attach waits for the other nodes to program the endpoint before it reports them as lagging. */
 const PROGRAMMED_WAIT_MS = 2_000

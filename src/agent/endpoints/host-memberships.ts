@@ -2,7 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { bareIp, parseSubnet, subnetOfInterface, subnetsOverlap } from "../../model/addresses/ip.ts"
-import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { type AttachSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import { requireFeature } from "../../model/features.ts"
 import { memberDevice, parseExposedPorts } from "../../model/host-member.ts"

@@ -5,7 +5,7 @@
 import { createSocket, type RemoteInfo, type Socket as UdpSocket } from "node:dgram"
 import { connect, createServer, type Server, type Socket } from "node:net"
 import { type Clock, Timer } from "../../base/clock.ts"
-import type { PublishedPort } from "../../model/firewall.ts"
+import type { PublishedPort } from "../../model/kernel/firewall.ts"
 import { ANY_IPV6, IPV6_LOOPBACK } from "../../model/port-mapping.ts"
 import { STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { AgentContext } from "../components.ts"

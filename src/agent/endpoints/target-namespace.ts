@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
 import { checkIfname } from "../../model/name-rule.ts"
 import type { NetworkRecord } from "../../model/network.ts"

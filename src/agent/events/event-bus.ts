@@ -7,7 +7,7 @@ import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
 import type { EventView } from "../../model/event.ts"
 import { pluralOf, resourceOf } from "../../model/resources.ts"
 import { tenantField } from "../../model/tenant.ts"
-import type { Repair } from "../dataplane/repair-tracker.ts"
+import type { Repair } from "./repair.ts"
 
 export class EventBus {
   readonly #listeners = new Set<(event: EventView) => void>()

@@ -6,7 +6,7 @@ import { messageOf } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import { forEachInSlices, takeTurn } from "../../linux/slices.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
-import { hiddenNamespace, type NamespacePath } from "../../model/dataplane.ts"
+import { hiddenNamespace, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import {
   FLOWS_MAX,

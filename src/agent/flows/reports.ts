@@ -10,7 +10,7 @@ import {
   type Suggestion,
   splitParty,
 } from "../../model/flows/flow.ts"
-import { Parties } from "../../model/flows/parties.ts"
+import { Parties } from "../../model/flows/flow-ends.ts"
 import { joinRules, RuleFinder } from "../../model/flows/suggest.ts"
 import { flowPortText } from "../../model/flows/text.ts"
 import type { Problem } from "../../model/node.ts"

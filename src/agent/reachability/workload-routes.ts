@@ -8,7 +8,7 @@ import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { gatewaysOf, type NetworkRecord } from "../../model/network.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
-import { commandInWorkload } from "../trace/local-end.ts"
+import { commandInWorkload } from "./hint-commands.ts"
 
 export interface RouteContext {
   /** With all endpoints. */

@@ -6,18 +6,7 @@ import type { RaftView } from "../../model/raft.ts"
 import type { ClusterInfo } from "../../cluster/cluster.ts"
 import type { ReplicationStatus } from "../../store/replication.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
-
-export interface KernelHealth {
-  inSync: boolean
-  lastReconcile: string | null
-  /** CPU time of the last full reconcile. */
-  reconcileCpuMs: number | null
-  repairs: number
-  /** Reasons why the kernel is not in sync, a sentence each. */
-  problems: string[]
-  /** Conflicts with others on this host that ovl must not repair. */
-  conflicts: Problem[]
-}
+import type { KernelHealth } from "../dataplane/kernel-health.ts"
 
 export interface StatusFacts {
   nodeId: string

@@ -9,7 +9,7 @@ import type { StatusFacts } from "./status-facts.ts"
 import { serverProblems, isReportedAsServer } from "./server-problems.ts"
 import type { Components } from "../components.ts"
 import type { Identity } from "../host/identity.ts"
-import type { Health, LocalMember } from "../services.ts"
+import type { Health, LocalMember } from "../node-api.ts"
 
 /** Users see problems and metrics in the order of these sources. Those of other components follow. */
 const PROBLEM_ORDER = [

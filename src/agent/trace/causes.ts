@@ -4,7 +4,7 @@ import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { isTunnelDevice, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
-import { commandInWorkload } from "./local-end.ts"
+import { commandInWorkload } from "../reachability/hint-commands.ts"
 import { addressesIn, type Loss, lossOf, type Side, type Step, type TraceFacts } from "./steps.ts"
 import { ownerOf, type TracePlan } from "./trace-plan.ts"
 

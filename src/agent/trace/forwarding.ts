@@ -1,11 +1,12 @@
 /** What a workload on this node does with the packet of a trace: where it sends it or its answer, or why it drops it. */
 import type { Kernel } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
-import { deviceSysctl } from "../../model/dataplane.ts"
+import { deviceSysctl } from "../../model/kernel/dataplane.ts"
 import type { TraceOnward, TracePacket } from "../../model/diagnostics/trace.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { FORWARDING_KEYS } from "../../model/sysctls.ts"
-import { commandIn, type FoundRoute, findRoute, type LocalEnd } from "./local-end.ts"
+import { commandIn } from "../reachability/hint-commands.ts"
+import { type FoundRoute, findRoute, type LocalEnd } from "./local-end.ts"
 import type { WorkloadFrame } from "./observation-points.ts"
 
 const TTL_MAX = 255

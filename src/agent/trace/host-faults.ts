@@ -6,7 +6,8 @@ import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { formatExposedPort } from "../../model/host-member.ts"
-import { admitsAnySource, commandIn, type LocalEnd, type TraceHost } from "./local-end.ts"
+import { commandIn } from "../reachability/hint-commands.ts"
+import { admitsAnySource, type LocalEnd, type TraceHost } from "./local-end.ts"
 
 export function hostFaults({ catalog, kernel: { diagnostics } }: TraceHost, end: LocalEnd): TraceFault[] {
   const { netns } = end

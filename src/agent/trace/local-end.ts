@@ -1,5 +1,3 @@
-/** An end of a trace that is on this node: the devices on its path, and the route that its workload takes. */
-import { shellWord } from "../../base/shell-word.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import {
@@ -10,16 +8,15 @@ import {
   hiddenNamespace,
   HOST_NAMESPACE,
   type NamespacePath,
-  NETNS_DIRECTORY,
   VXLAN_NAME,
-} from "../../model/dataplane.ts"
+} from "../../model/kernel/dataplane.ts"
 import type { TraceEnd, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { isGuest, managedNamespace } from "../../model/endpoint-kind.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
 import { isSecureAmong } from "../../model/paths.ts"
 import type { PathView, Problem } from "../../model/node.ts"
-import type { ObservedNetwork, ObservedRoute } from "../../model/observed.ts"
+import type { ObservedNetwork, ObservedRoute } from "../../model/kernel/observed.ts"
 import { isRouter } from "../../model/routes.ts"
 import { isInTunnelRange, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { pathText, vxlanPortOf } from "../../model/tunnel/usage.ts"
@@ -153,23 +150,6 @@ export function findRoute(
   const source = from ?? found.source
   const words = [to, via && `via ${via}`, `dev ${device}`, iif ? `iif ${iif}` : source && `src ${source}`, `mtu ${mtu}`]
   return { ...found, source, text: words.filter(Boolean).join(" ") }
-}
-
-/** The command line that runs `command` in a namespace, with the host's programs. */
-export function commandIn(netns: NamespacePath, command: string): string {
-  if (netns === HOST_NAMESPACE) return command
-  if (!netns.startsWith(`${NETNS_DIRECTORY}/`)) return `nsenter --net=${shellWord(netns)} ${command}`
-  const name = shellWord(netns.slice(NETNS_DIRECTORY.length + 1))
-  const [program, ...rest] = command.split(" ")
-  const takesName = program === "ip" || program === "bridge"
-  return takesName ? `${program} -n ${name} ${rest.join(" ")}` : `ip netns exec ${name} ${command}`
-}
-
-/** The same in an endpoint's workload. For a guest, a command that shows what its port carries. */
-export function commandInWorkload(endpoint: EndpointRecord, command: string): string {
-  return endpoint.netns === null || isGuest(endpoint)
-    ? `ovl capture ${endpoint.name}`
-    : commandIn(endpoint.netns, command)
 }
 
 /** Anti-spoofing lets the endpoint send from other addresses than its own. */

@@ -4,7 +4,7 @@ import type { TraceFault, TraceLeg, TraceOnward } from "../../model/diagnostics/
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { gatewaysOf } from "../../model/network.ts"
 import { askInside, firstHop, type RouteContext, suggestRoute } from "../reachability/workload-routes.ts"
-import { commandInWorkload } from "./local-end.ts"
+import { commandInWorkload } from "../reachability/hint-commands.ts"
 import { byEgress, ownerOf, type TracePlan } from "./trace-plan.ts"
 
 export type Stop = Pick<TraceFault, "code" | "detail" | "hint">

@@ -6,7 +6,7 @@ import {
   isHiddenPath,
   type NamespacePath,
   VXLAN_NAME,
-} from "../../model/dataplane.ts"
+} from "../../model/kernel/dataplane.ts"
 import type { TraceEnd, TracePacket, TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"
 import { decodeFrame, decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"

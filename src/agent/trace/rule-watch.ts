@@ -2,12 +2,20 @@
 import { shellWord } from "../../base/shell-word.ts"
 import type { Diagnostics, RuleTrace, RuleVerdict, TransportMark } from "../../kernel/kernel.ts"
 import { familyOf, formatIp } from "../../model/addresses/ip.ts"
-import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
-import { CHAIN_PREFIX, MEMBER_TABLE, SENDERS_TABLE, TABLES, TUNNEL_TABLE, USER_CHAIN } from "../../model/firewall.ts"
+import {
+  CHAIN_PREFIX,
+  MEMBER_TABLE,
+  SENDERS_TABLE,
+  TABLES,
+  TUNNEL_TABLE,
+  USER_CHAIN,
+} from "../../model/kernel/firewall.ts"
 import { isLinkEndpoint, isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { readPayloadMark } from "../../packets/trace-mark.ts"
-import { commandIn, type LocalEnd } from "./local-end.ts"
+import { commandIn } from "../reachability/hint-commands.ts"
+import type { LocalEnd } from "./local-end.ts"
 
 /** UDP, VXLAN, Ethernet and IP headers before the inner transport header, by the inner family. */
 const INNER_TRANSPORT_AT = { 4: 50, 6: 70 } as const

@@ -2,7 +2,7 @@
 import type { Labels, Measure } from "../../base/measures.ts"
 import { type InterfaceCounters, readInterfaceCounters } from "../../linux/interfaces.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { egressDevice, HOST_NAMESPACE, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.ts"
+import { egressDevice, HOST_NAMESPACE, hiddenNamespace, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import type { Traffic } from "../../model/diagnostics/requests.ts"
 import { tenantField } from "../../model/tenant.ts"
 import { portName } from "../../overlay/port-name.ts"

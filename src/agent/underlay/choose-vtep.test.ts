@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import type { HostFacts } from "../../model/observed.ts"
+import type { HostFacts } from "../../model/kernel/observed.ts"
 import { chooseVtep, furtherAddresses } from "./choose-vtep.ts"
 
 const facts: HostFacts = {

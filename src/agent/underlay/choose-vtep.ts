@@ -9,9 +9,9 @@ import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { bareIp, canonicalIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import { isAddress } from "../../model/addresses/ipv4.ts"
-import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import { ADDRESSES_MAX, isPrivateAddress, isReachableAddress } from "../../model/node-addresses.ts"
-import type { HostFacts } from "../../model/observed.ts"
+import type { HostFacts } from "../../model/kernel/observed.ts"
 import { underlayMtu } from "../../overlay/egress-ipv4.ts"
 
 /** How long the node's address may be missing before another one replaces it: renumbering takes several steps. */

@@ -3,7 +3,7 @@
  * nothing above its present MTU: before that is raised, probes can only rule a path out.
  */
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
-import type { HostFacts } from "../../model/observed.ts"
+import type { HostFacts } from "../../model/kernel/observed.ts"
 import { vxlanOverhead } from "../../model/views.ts"
 import { deviceWithAddress } from "./choose-vtep.ts"
 

@@ -3,7 +3,7 @@ import type { Clock } from "../../base/clock.ts"
 import { silentLog } from "../../base/log.ts"
 import { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import type { HostFacts, PathMtu } from "../../model/observed.ts"
+import type { HostFacts, PathMtu } from "../../model/kernel/observed.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
 import { MtuMonitor } from "./mtu-monitor.ts"
 

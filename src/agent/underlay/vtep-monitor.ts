@@ -6,7 +6,7 @@
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
-import type { HostFacts } from "../../model/observed.ts"
+import type { HostFacts } from "../../model/kernel/observed.ts"
 import type { AgentContext } from "../components.ts"
 import { deviceWithAddress, replacementAddress, VTEP_RETRY_MS, VTEP_SETTLE_MS } from "./choose-vtep.ts"
 import type { Kernel } from "../../kernel/kernel.ts"

@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from "bun:test"
 import { asOvlError } from "../../base/errors.ts"
-import type { HostFacts } from "../../model/observed.ts"
+import type { HostFacts } from "../../model/kernel/observed.ts"
 import { VTEP_NEW_WAIT_MS, VTEP_RETRY_MS, waitForVtep } from "./choose-vtep.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"

@@ -2,7 +2,7 @@
 import type { OvlError } from "../../base/errors.ts"
 import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { CONTAINER_EGRESS_IFNAME } from "../../model/dataplane.ts"
+import { CONTAINER_EGRESS_IFNAME } from "../../model/kernel/dataplane.ts"
 import { addressesOf, bareAddresses, type EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"

@@ -1,7 +1,7 @@
 /** Converts a workload's record to its API forms. Both first refresh the record's command state from the run directory. */
 import { isProcessIn } from "../../linux/namespaces.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import type { EnterSpec, WorkloadView } from "../../model/workload.ts"
 import type { TakenEndpoints } from "../endpoints/taken-endpoints.ts"
 import { isAlive, refreshCommand } from "./command-processes.ts"

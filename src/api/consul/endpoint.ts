@@ -1,5 +1,5 @@
 /** Types of Consul endpoints and their requests. `dispatch.ts` has checked method, query and access before a handler runs. */
-import type { LocalMember } from "../../agent/services.ts"
+import type { LocalMember } from "../../agent/node-api.ts"
 import type { Store } from "../../store/store.ts"
 import type { Caller } from "../access.ts"
 import type { TokenWatch } from "../token-watch.ts"

@@ -3,7 +3,7 @@
  * of the cluster's authority. The caller encrypts it, so that no passphrase is transmitted.
  */
 import * as z from "zod"
-import type { LocalMember } from "../../agent/services.ts"
+import type { LocalMember } from "../../agent/node-api.ts"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
 import type { Store } from "../../store/store.ts"
 import { bodyOnDemand } from "../body.ts"

@@ -3,7 +3,7 @@
  * paths in each direction; captures as pcapng.
  */
 import * as z from "zod"
-import type { Services } from "../../agent/services.ts"
+import type { Services } from "../../agent/node-api.ts"
 import {
   type PingLine,
   type PingRequest,

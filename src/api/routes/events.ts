@@ -3,7 +3,7 @@
  * disconnected; an EventSource reconnects by itself.
  */
 import * as z from "zod"
-import type { Events } from "../../agent/services.ts"
+import type { Events } from "../../agent/node-api.ts"
 import type { EventView } from "../../model/event.ts"
 import { type Route, route } from "../route.ts"
 import { shownEvent, type Viewer } from "../visibility.ts"

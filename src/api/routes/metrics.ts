@@ -1,5 +1,5 @@
 /** `/metrics`: metrics in Prometheus' text format (exposition format 0.0.4). */
-import type { Health, LocalMember, LocalServer } from "../../agent/services.ts"
+import type { Health, LocalMember, LocalServer } from "../../agent/node-api.ts"
 import { counter, gauge, type Labels, type Measure } from "../../base/measures.ts"
 import { type PathView, pathViewSchema } from "../../model/node.ts"
 import type { RaftServerView, RaftView } from "../../model/raft.ts"

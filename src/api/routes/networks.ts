@@ -1,7 +1,7 @@
 /** `/api/v1/networks`: networks with the endpoints of all nodes, and connecting workloads to them. */
 import * as z from "zod"
 import { usesReservations } from "../../agent/reservations/reclaim.ts"
-import type { Services } from "../../agent/services.ts"
+import type { Services } from "../../agent/node-api.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"
 import { nameSchema } from "../../model/names.ts"

@@ -1,5 +1,5 @@
 /** `/api/v1/nodes`, and `/api/v1/leave`, which ends this node's membership. */
-import type { LocalMember } from "../../agent/services.ts"
+import type { LocalMember } from "../../agent/node-api.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
 import { type NodeRecord, nodeUpdatedSchema, nodeUpdateSchema, type NodeView, type Problem } from "../../model/node.ts"
 import { DEFAULT_TENANT, withTenantsAmong } from "../../model/tenant.ts"

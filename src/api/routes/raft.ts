@@ -3,7 +3,7 @@
  * the loss of the majority.
  */
 import * as z from "zod"
-import type { LocalMember } from "../../agent/services.ts"
+import type { LocalMember } from "../../agent/node-api.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type RaftView, raftViewSchema, recoveryPreviewSchema } from "../../model/raft.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"

@@ -1,7 +1,7 @@
 /** `/api/v1/workloads`: the workloads of this node, for `ovl run`, `exec`, `ps`, `logs`, `stop` and `rm`. */
 import { problemSchema } from "../../model/node.ts"
 import * as z from "zod"
-import type { LocalMember } from "../../agent/services.ts"
+import type { LocalMember } from "../../agent/node-api.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"
 import type { WorkloadName } from "../../model/workload-name.ts"

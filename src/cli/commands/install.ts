@@ -16,9 +16,9 @@ import {
 import { PASSWORD_VARIABLE } from "../daemon/store-options.ts"
 import { type OptionTable, type OptionValues, NO_CONFIG_KEY } from "../option.ts"
 import { requireRoot } from "../preconditions.ts"
-import { fileLines, rootOf } from "../service/file-lines.ts"
-import type { Installed, InstallOptions, ServiceState } from "../service/install.ts"
-import type { Start } from "../service/unit-arguments.ts"
+import { fileLines, rootOf } from "../install/file-lines.ts"
+import type { Installed, InstallOptions, ServiceState } from "../install/install.ts"
+import type { Start } from "../install/unit-arguments.ts"
 import { usageError } from "../usage-error.ts"
 
 const OPTIONS = {
@@ -85,11 +85,11 @@ export const install = defineCommand({
     if ((runtime === "cni" || runtime === "podman") && more.length === 0) {
       const unused = Object.keys(OPTIONS).filter((name) => name !== "dry-run" && name !== "root")
       context.warnIgnored(unused, `install ${runtime} installs no service and replaces no file of others`)
-      const { installRuntime } = await import("../service/runtime-commands.ts")
+      const { installRuntime } = await import("../install/runtime-commands.ts")
       return installRuntime(context, runtime)
     }
     const request = await installRequest(context)
-    const { install: installFiles } = await import("../service/install.ts")
+    const { install: installFiles } = await import("../install/install.ts")
     const done = await installFiles(request)
     const { start, dryRun } = request
     const { files, service, notices: remarks } = done
@@ -109,11 +109,11 @@ async function installRequest(context: InstallContext): Promise<InstallOptions> 
     const { refuseOnLabHost } = await import("../../lab/lock.ts")
     refuseOnLabHost("install", "it shares the machine's file system")
   }
-  const { unitArguments } = await import("../service/unit-arguments.ts")
-  const { readManifest } = await import("../service/manifest.ts")
-  const { ownProgram, resumes } = await import("../service/install.ts")
-  const { isPackageInstalled, PACKAGED_PROGRAM } = await import("../service/installed-files.ts")
-  const { systemdOf } = await import("../service/systemd.ts")
+  const { unitArguments } = await import("../install/unit-arguments.ts")
+  const { readManifest } = await import("../install/manifest.ts")
+  const { ownProgram, resumes } = await import("../install/install.ts")
+  const { isPackageInstalled, PACKAGED_PROGRAM } = await import("../install/installed-files.ts")
+  const { systemdOf } = await import("../install/systemd.ts")
   const { runningDaemon } = await import("../../agent/host/run-dir.ts")
   const [dataDir, runDir] = [resolve(io.cwd(), options["data-dir"]), resolve(io.cwd(), settings.runDir)]
   const before = readManifest(root)
@@ -168,7 +168,7 @@ function checkOptions({ options, origins, sources }: InstallContext): void {
 }
 
 async function warnAboutKeptArguments(context: InstallContext, { words }: Start): Promise<void> {
-  const { PASSED_OPTIONS } = await import("../service/unit-arguments.ts")
+  const { PASSED_OPTIONS } = await import("../install/unit-arguments.ts")
   const why = "the service keeps its arguments unless serve or join is given"
   context.warnIgnored(["token", "token-file"], why)
   for (const name of Object.keys(PASSED_OPTIONS)) {

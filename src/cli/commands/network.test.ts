@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
-import type { KernelRow } from "../../model/kernel-view.ts"
+import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import { ovl } from "../testing.ts"
 import { ID, line, RED } from "./fixtures.ts"
 

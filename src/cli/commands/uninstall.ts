@@ -4,7 +4,7 @@ import { DATA_DIR_OPTION } from "../daemon/options.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 import { progressOf } from "../render/progress.ts"
 import { requireRoot } from "../preconditions.ts"
-import { fileLines, rootOf } from "../service/file-lines.ts"
+import { fileLines, rootOf } from "../install/file-lines.ts"
 
 export const uninstall = defineCommand({
   path: ["uninstall"],
@@ -41,7 +41,7 @@ export const uninstall = defineCommand({
     const { runtime } = context.arguments
     if (runtime === "cni" || runtime === "podman") {
       context.warnIgnored(["purge", "data-dir"], `uninstall ${runtime} leaves the node and its data`)
-      const { uninstallRuntime } = await import("../service/runtime-commands.ts")
+      const { uninstallRuntime } = await import("../install/runtime-commands.ts")
       return uninstallRuntime(context, runtime)
     }
     context.warnIgnored(["socket"], "uninstall stops the installed service")
@@ -52,8 +52,8 @@ export const uninstall = defineCommand({
       const { refuseOnLabHost } = await import("../../lab/lock.ts")
       refuseOnLabHost("uninstall", "it shares the machine's file system")
     }
-    const { uninstall: removeInstallation } = await import("../service/uninstall.ts")
-    const { systemdOf } = await import("../service/systemd.ts")
+    const { uninstall: removeInstallation } = await import("../install/uninstall.ts")
+    const { systemdOf } = await import("../install/systemd.ts")
     const progress = progressOf(context)
     const done = await progress.track(
       removeInstallation({
@@ -85,7 +85,7 @@ export const uninstall = defineCommand({
 })
 
 function text(
-  { files, service, kernel, data, dataDir }: Awaited<ReturnType<typeof import("../service/uninstall.ts").uninstall>>,
+  { files, service, kernel, data, dataDir }: Awaited<ReturnType<typeof import("../install/uninstall.ts").uninstall>>,
   dryRun: boolean,
 ): string {
   const created = "workloads, interfaces, rules and namespaces of ovl"

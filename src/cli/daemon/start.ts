@@ -106,8 +106,8 @@ function requireClient(role: string): void {
 }
 
 async function disableService({ io }: DaemonContext): Promise<void> {
-  const { disableOwnUnit } = await import("../service/systemd.ts")
-  const { systemdOf } = await import("../service/systemd.ts")
+  const { disableOwnUnit } = await import("../install/systemd.ts")
+  const { systemdOf } = await import("../install/systemd.ts")
   await disableOwnUnit(systemdOf(io))
 }
 

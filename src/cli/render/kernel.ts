@@ -5,7 +5,7 @@ import {
   type KeptValue,
   type KernelRow,
   type KernelView,
-} from "../../model/kernel-view.ts"
+} from "../../model/kernel/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { type Column, table } from "./text.ts"
 

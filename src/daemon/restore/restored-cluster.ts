@@ -20,7 +20,7 @@ import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "../../cluster/networks
 import { allRecords, put, read, remove } from "../../cluster/records.ts"
 import { type NetworkCursor, skipAhead } from "../../model/addresses/ipam.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { hiddenNamespace, mark } from "../../model/dataplane.ts"
+import { hiddenNamespace, mark } from "../../model/kernel/dataplane.ts"
 import { hostVethMac } from "../../model/addresses/mac.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { Operation, Store } from "../../store/store.ts"

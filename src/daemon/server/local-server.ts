@@ -1,7 +1,7 @@
 /** The state and the metrics of this server's store and Raft membership, available without a leader. */
 import { statSync } from "node:fs"
 import { join } from "node:path"
-import type { LocalServer } from "../../agent/services.ts"
+import type { LocalServer } from "../../agent/node-api.ts"
 import { MEMBERSHIP_ENDED } from "../../agent/status/server-problems.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"

@@ -6,7 +6,7 @@ import type { AnswerForwardedRequest } from "../../agent/servers/http-forwarding
 import type { ServerDialer } from "../../agent/servers/server-dialer.ts"
 import type { AttachedStore } from "../../agent/host/etcd-store.ts"
 import type { Identity } from "../../agent/host/identity.ts"
-import type { LocalServer } from "../../agent/services.ts"
+import type { LocalServer } from "../../agent/node-api.ts"
 import type { Components } from "../../agent/components.ts"
 import type { Audit } from "../../api/audit.ts"
 import { waitAtMost } from "../../base/clock.ts"

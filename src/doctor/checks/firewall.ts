@@ -4,7 +4,7 @@
  */
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { type SavedTables, targetOf } from "../../kernel/firewall/iptables.ts"
-import { CHAIN_PREFIX } from "../../model/firewall.ts"
+import { CHAIN_PREFIX } from "../../model/kernel/firewall.ts"
 import { type Check, failed, type Finding, ok, warning } from "../check.ts"
 import { isRunning, outputOf } from "../host-programs.ts"
 import { avoidsPlainVxlan } from "./paths.ts"

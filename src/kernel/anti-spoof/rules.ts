@@ -3,8 +3,8 @@
  * node's end of the bridge gets only ARP, echo requests, DNS and replies to its health checks. Pure: rules as values.
  */
 import { ipBytes, parseIp } from "../../model/addresses/ip.ts"
-import { BRIDGE_NAME, RESPONDER_NAME, VXLAN_NAME } from "../../model/dataplane.ts"
-import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
+import { BRIDGE_NAME, RESPONDER_NAME, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
+import type { AntiSpoofPort, AntiSpoofState } from "../../model/kernel/firewall.ts"
 import { deviceNameBytes, type Field, PRIORITY_FILTER_BRIDGED, type SetKey } from "../../netlink/nft-rules.ts"
 import {
   ADDRESS_FIELDS,

@@ -2,8 +2,8 @@
 import { OvlError } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
 import { isNamespace } from "../../linux/namespaces.ts"
-import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
-import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
+import type { AntiSpoofPort, AntiSpoofState } from "../../model/kernel/firewall.ts"
 import {
   attributeList,
   attributesOf,

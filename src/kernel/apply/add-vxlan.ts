@@ -5,7 +5,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { isErrno } from "../../linux/errno.ts"
-import type { Operation } from "../../model/operation.ts"
+import type { Operation } from "../../model/kernel/operation.ts"
 import { link } from "../../netlink/index.ts"
 import { namespaceNotFound, vniTakenError } from "./errors.ts"
 import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"

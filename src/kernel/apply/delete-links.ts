@@ -6,7 +6,7 @@ import { NETLINK_SEND_MAX_REQUESTS } from "../../netlink/batch.ts"
 import { link, type NetlinkError, NetlinkSocket, Batch } from "../../netlink/index.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { NO_NAMESPACE } from "../../linux/namespaces.ts"
-import { HOST_NAMESPACE, type LinkName, markedId } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, type LinkName, markedId } from "../../model/kernel/dataplane.ts"
 
 /** `ovl` and a zero in ASCII, a group number that no other program uses. */
 const DELETION_GROUP = 0x6f_76_6c_00

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { LinuxError } from "../../linux/errno.ts"
-import type { Operation } from "../../model/operation.ts"
+import type { Operation } from "../../model/kernel/operation.ts"
 import { operationError, vniTakenError } from "./errors.ts"
 
 const EINVAL = 22

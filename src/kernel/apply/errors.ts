@@ -2,7 +2,7 @@
 import type { KindOf } from "../../base/codes/codes.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
-import { type Operation, renderOperation } from "../../model/operation.ts"
+import { type Operation, renderOperation } from "../../model/kernel/operation.ts"
 
 /** Failed operations that one error names. */
 const APPLY_FAILURES_NAMED_MAX = 3

@@ -1,6 +1,6 @@
 /** A netlink batch that is filled with operations, with the indexes of the devices that its requests name. */
 import { OvlError } from "../../base/errors.ts"
-import type { Operation } from "../../model/operation.ts"
+import type { Operation } from "../../model/kernel/operation.ts"
 import { NETLINK_SEND_MAX_REQUESTS } from "../../netlink/batch.ts"
 import { type Batch, link, type NetlinkError, type NetlinkSocket } from "../../netlink/index.ts"
 import { ABSENT_ERRORS, needsIndexOf, type NetlinkOperation, request } from "./operation-requests.ts"

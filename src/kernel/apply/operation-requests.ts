@@ -1,7 +1,7 @@
 /** The netlink requests of each operation. */
 import { unreachable } from "../../base/assert.ts"
-import { FLOOD_MAC, type RouteState, HOST_NAMESPACE } from "../../model/dataplane.ts"
-import { type Operation, RESPONDER } from "../../model/operation.ts"
+import { FLOOD_MAC, type RouteState, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
+import { type Operation, RESPONDER } from "../../model/kernel/operation.ts"
 import { addr, type Batch, fdb, link, neigh, qdisc, route } from "../../netlink/index.ts"
 import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
 

@@ -12,8 +12,8 @@ import {
   isNamespace,
   type SpareNamespace,
 } from "../../linux/namespaces.ts"
-import { isHiddenPath, NETNS_DIRECTORY } from "../../model/dataplane.ts"
-import { type Operation, undoOperation } from "../../model/operation.ts"
+import { isHiddenPath, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
+import { type Operation, undoOperation } from "../../model/kernel/operation.ts"
 import { link, type NetlinkSocket } from "../../netlink/index.ts"
 import { isDeletion, type NetlinkOperation } from "./operation-requests.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures } from "./errors.ts"

@@ -6,7 +6,7 @@ import { readlinkSync } from "node:fs"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { listNamespaces, namespaceId, openNamespace, OWN_NETWORK, tryOpenNamespace } from "../../linux/namespaces.ts"
 import { closeAfter } from "../../linux/libc.ts"
-import { isHiddenName, markedId, NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { isHiddenName, markedId, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import { type Link, link, NetlinkSocket, nsid } from "../../netlink/index.ts"
 import { listPids } from "../../linux/descriptors.ts"
 

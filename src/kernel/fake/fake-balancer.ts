@@ -1,8 +1,14 @@
 /** The `BalancerDriver` of `FakeKernel`. Its table is a set of lines, and it has no connections. */
 import { OvlError } from "../../base/errors.ts"
 import { atOnce, type Steps } from "../../base/steps.ts"
-import type { BalancerState, ObservedBalancer } from "../../model/balancer.ts"
-import { BRIDGE_NAME, deviceSysctl, familyOfRoute, type NamespacePath, RESPONDER_NAME } from "../../model/dataplane.ts"
+import type { BalancerState, ObservedBalancer } from "../../model/services/tables.ts"
+import {
+  BRIDGE_NAME,
+  deviceSysctl,
+  familyOfRoute,
+  type NamespacePath,
+  RESPONDER_NAME,
+} from "../../model/kernel/dataplane.ts"
 import type { BalancerDriver } from "../kernel.ts"
 import type { FakeHost } from "./fake-host.ts"
 

@@ -1,8 +1,8 @@
 /** The `FilterDriver` of `FakeKernel`. Its rules are a set of lines, and it has no connections. */
 import { OvlError } from "../../base/errors.ts"
 import { atOnce, type Steps } from "../../base/steps.ts"
-import type { NamespacePath } from "../../model/dataplane.ts"
-import type { FixedTable, RulesChange, RulesState } from "../../model/filter.ts"
+import type { NamespacePath } from "../../model/kernel/dataplane.ts"
+import type { FixedTable, RulesChange, RulesState } from "../../model/rules/tables.ts"
 import type { FilterDriver } from "../kernel.ts"
 import type { FakeHost } from "./fake-host.ts"
 

@@ -11,8 +11,8 @@ import {
   type PortFlags,
   portFlagsOf,
   type RouteState,
-} from "../../model/dataplane.ts"
-import { type Operation, renderOperation } from "../../model/operation.ts"
+} from "../../model/kernel/dataplane.ts"
+import { type Operation, renderOperation } from "../../model/kernel/operation.ts"
 
 const ENOENT = 2
 const EEXIST = 17

@@ -1,5 +1,5 @@
 /** The watch over a `FakeHost`. */
-import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { FakeHost } from "./fake-host.ts"
 import type { KernelWatch, KernelChanges } from "../kernel.ts"
 

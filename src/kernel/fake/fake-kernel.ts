@@ -13,10 +13,16 @@ import {
   isHiddenPath,
   type LinkName,
   type NamespacePath,
-} from "../../model/dataplane.ts"
-import type { FirewallState, AntiSpoofPort, AntiSpoofState, GuardResult, HostMember } from "../../model/firewall.ts"
-import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/observed.ts"
-import { isVxlanRow, type Operation, undoOperation } from "../../model/operation.ts"
+} from "../../model/kernel/dataplane.ts"
+import type {
+  FirewallState,
+  AntiSpoofPort,
+  AntiSpoofState,
+  GuardResult,
+  HostMember,
+} from "../../model/kernel/firewall.ts"
+import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/kernel/observed.ts"
+import { isVxlanRow, type Operation, undoOperation } from "../../model/kernel/operation.ts"
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
 import { FakeBalancer } from "./fake-balancer.ts"

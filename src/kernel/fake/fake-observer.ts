@@ -13,7 +13,7 @@ import {
   type NamespacePath,
   NETWORK_DEVICES,
   VXLAN_NAME,
-} from "../../model/dataplane.ts"
+} from "../../model/kernel/dataplane.ts"
 import type {
   ObservedBridge,
   ObservedEgress,
@@ -23,7 +23,7 @@ import type {
   ObservedPort,
   ObservedWorkload,
   RouteDestination,
-} from "../../model/observed.ts"
+} from "../../model/kernel/observed.ts"
 import type { BridgeScope, HiddenNamespace } from "../kernel.ts"
 import { MISSING_BRIDGE, ROUTE_LOCALNET_KEY } from "../observe/bridges.ts"
 import { type FakeLink, type FakeNamespace, FakeHost } from "./fake-host.ts"

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import type { PublishedPort } from "../../model/firewall.ts"
+import type { PublishedPort } from "../../model/kernel/firewall.ts"
 import { addressHex, staleConnections, type TrackedConnection, untranslatedConnections } from "./conntrack.ts"
 
 const OWN = ["192.168.1.51", "172.18.0.1"]

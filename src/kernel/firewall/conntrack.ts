@@ -5,8 +5,8 @@
 import { slowCall, type Steps } from "../../base/steps.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { familyOf, type Ip, parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
-import { HOST_NAMESPACE } from "../../model/dataplane.ts"
-import type { PublishedPort } from "../../model/firewall.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
+import type { PublishedPort } from "../../model/kernel/firewall.ts"
 import {
   type Attribute,
   attributeList,

@@ -1,7 +1,7 @@
 /** Writes, compares and removes ovl's iptables rules on this host. `rules.ts` defines them. */
 import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { CHAIN_PREFIX, type FirewallState, type TableName, TABLES } from "../../model/firewall.ts"
+import { CHAIN_PREFIX, type FirewallState, type TableName, TABLES } from "../../model/kernel/firewall.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
 import {
   chainText,

@@ -5,8 +5,8 @@
  * a downgrade no packet is lost and no map is left behind.
  */
 import { isErrno, LinuxError, nullOnErrno } from "../../linux/errno.ts"
-import { HOST_NAMESPACE } from "../../model/dataplane.ts"
-import type { FirewallState, PublishedPort } from "../../model/firewall.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
+import type { FirewallState, PublishedPort } from "../../model/kernel/firewall.ts"
 import {
   DELETE_ELEMENT,
   FAMILY_INET,

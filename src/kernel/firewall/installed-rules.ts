@@ -4,7 +4,7 @@
  */
 import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { type TableName, TABLES, USER_CHAIN } from "../../model/firewall.ts"
+import { type TableName, TABLES, USER_CHAIN } from "../../model/kernel/firewall.ts"
 import { toIptables } from "./rule.ts"
 import type { Hook, WantedTable } from "./rules.ts"
 

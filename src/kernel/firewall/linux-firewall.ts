@@ -1,13 +1,13 @@
 /** The firewall of this host: iptables rules, the table `inet ovl`, routing rules for replies, and tracked connections. */
 import { runBlocking, type Steps } from "../../base/steps.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
-import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/dataplane.ts"
-import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
+import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
+import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/kernel/firewall.ts"
 import type { IngressPort, IngressState } from "../../model/services/ingress.ts"
 import { PAIR_RANGES } from "../../model/services/transit.ts"
 import { addr, link, type NetlinkSocket } from "../../netlink/index.ts"
-import { staleIngressConnections } from "../ingress/stale-connections.ts"
-import { IngressTable } from "../ingress/table.ts"
+import { staleIngressConnections } from "../services/ports/stale-connections.ts"
+import { IngressTable } from "../services/ports/table.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
 import {
   allConnections,

@@ -5,7 +5,7 @@
 import { atOnce } from "../../base/steps.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { CHAIN_PREFIX, TABLES, type TableName } from "../../model/firewall.ts"
+import { CHAIN_PREFIX, TABLES, type TableName } from "../../model/kernel/firewall.ts"
 import {
   attributeList,
   attributesOf,

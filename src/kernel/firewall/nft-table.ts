@@ -1,5 +1,5 @@
 /** A table of nf_tables as a value. It is written whole in one transaction, and compared by its rules' comments. */
-import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import {
   attributesOf,
   DELETE_TABLE,

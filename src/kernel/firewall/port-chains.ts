@@ -2,7 +2,7 @@
  * Published ports as rules of iptables: long ranges, and all ports where the maps cannot be used. Many rules are
  * divided by port into a tree of chains, so that a packet passes a few dozen at most. Pure.
  */
-import type { PublishedPort } from "../../model/firewall.ts"
+import type { PublishedPort } from "../../model/kernel/firewall.ts"
 import { daddr, dport } from "./matches.ts"
 import { dnat, dnatRange, jump, type Rule, rule } from "./rule.ts"
 

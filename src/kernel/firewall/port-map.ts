@@ -3,7 +3,7 @@
  * whatever their number, and a port is published by adding an element. Pure.
  */
 import { type Family, ipBytes } from "../../model/addresses/ip.ts"
-import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
+import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/kernel/firewall.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { keyPart, type MapElements } from "../../netlink/nft-elements.ts"
 import { dnatByMap, IP_PRIORITY, type MapType } from "../../netlink/nft-rules.ts"

@@ -1,7 +1,7 @@
 /** Finds the rules of the CNI plugin `portmap` (plugins/meta/portmap of containernetworking/plugins). */
 import { runBlocking } from "../../base/steps.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
-import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import {
   attributesOf,
   FAMILY_IPV4,

@@ -5,8 +5,8 @@
  * their transit in the same way.
  */
 import type { Family } from "../../model/addresses/ip.ts"
-import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
-import type { FirewallState, ReplyTable } from "../../model/firewall.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
+import type { FirewallState, ReplyTable } from "../../model/kernel/firewall.ts"
 import { isTransitDevice, TRANSIT_RANGES, TRANSITS } from "../../model/services/transit.ts"
 import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
 import { type NetlinkSocket, rule } from "../../netlink/index.ts"

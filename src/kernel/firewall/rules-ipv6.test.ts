@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test"
-import type { FirewallState } from "../../model/firewall.ts"
+import type { FirewallState } from "../../model/kernel/firewall.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { restoreText } from "./installed-rules.ts"
 import { wantedTables } from "./rules.ts"

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test"
-import { type FirewallState, TABLES } from "../../model/firewall.ts"
+import { type FirewallState, TABLES } from "../../model/kernel/firewall.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { tablesOf } from "./host-rules.ts"
 import { compareTable, emptyTable, tableText } from "./installed-rules.ts"

@@ -3,7 +3,7 @@
  * are named OVL-*. OVL-USER belongs to the administrator: it is created and never written to. Pure.
  */
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
-import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import {
   type EgressSource,
   type FirewallState,
@@ -13,7 +13,7 @@ import {
   type ReplyTable,
   type TableName,
   USER_CHAIN,
-} from "../../model/firewall.ts"
+} from "../../model/kernel/firewall.ts"
 import {
   ctMark,
   ctState,
@@ -29,7 +29,7 @@ import {
   TO_THIS_HOST,
 } from "./matches.ts"
 import { memberInputRules } from "./member-guard.ts"
-import { FROM_TRANSIT, TO_TRANSIT } from "../ingress/rules.ts"
+import { FROM_TRANSIT, TO_TRANSIT } from "../services/ports/rules.ts"
 import { PORTS_CHAIN, portChains } from "./port-chains.ts"
 import { isMappable } from "./port-map.ts"
 import { REPLY_MARK_MASK, replyMarks } from "./reply-routes.ts"

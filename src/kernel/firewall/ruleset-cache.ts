@@ -5,7 +5,7 @@
  */
 import { nullOnErrno } from "../../linux/errno.ts"
 import { namespaceId, NO_NAMESPACE } from "../../linux/namespaces.ts"
-import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { NetfilterSocket, UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 
 export class RulesetCache {

@@ -3,8 +3,8 @@
  * leaves out packets that belong to no tracked connection, such as the FIN of one that the kernel has forgotten. iptables
  * has no chain after source NAT that could drop them. Pure.
  */
-import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
-import type { FirewallState } from "../../model/firewall.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
+import type { FirewallState } from "../../model/kernel/firewall.ts"
 import { IS_REPLY, not, oif, saddr } from "./matches.ts"
 import type { Chain } from "./nft-table.ts"
 import { ACCEPT, DROP, type Rule, rule } from "./rule.ts"

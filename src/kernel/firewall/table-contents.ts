@@ -1,6 +1,6 @@
 /** The chains, sets and elements of a table of the family `inet`, which are changed by difference. */
 import { LinuxError } from "../../linux/errno.ts"
-import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import {
   DELETE_CHAIN,
   DELETE_ELEMENT,

@@ -3,7 +3,7 @@
  * MAC, and only the outer header tells the two apart, so the rules see the VXLAN packet and not the bridge's frame.
  */
 import { VXLAN_PORT } from "../../base/limits.ts"
-import type { FormerOwner } from "../../model/firewall.ts"
+import type { FormerOwner } from "../../model/kernel/firewall.ts"
 import { SECURE_VXLAN_PORT } from "../../model/tunnel/addresses.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { macBytes } from "../../packets/fields.ts"

@@ -3,7 +3,7 @@
  * state NEW or ESTABLISHED, and passes no NAT. Whatever is not known to be independent of that counts as needing it.
  */
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
-import { CHAIN_PREFIX } from "../../model/firewall.ts"
+import { CHAIN_PREFIX } from "../../model/kernel/firewall.ts"
 import {
   attributesOf,
   FAMILY_BRIDGE,

@@ -1,6 +1,6 @@
 /** The `FlowDriver` of this machine. */
 import { type Family, ipText } from "../../model/addresses/ip.ts"
-import { FIXED_TABLE_NAMES } from "../../model/filter.ts"
+import { FIXED_TABLE_NAMES } from "../../model/rules/tables.ts"
 import { FLOW_RETENTION_MS, type KernelFlow, VERDICTS, type Verdict } from "../../model/flows/flow.ts"
 import { DELETE_ELEMENT, type NetfilterSocket, NEW_ELEMENT } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, dumpElements, markPart, timedElements } from "../../netlink/nft-elements.ts"

@@ -6,10 +6,10 @@
  * packet also counts in `opened`: an element's counter would count every update, whichever rule makes it.
  */
 import type { Family } from "../../model/addresses/ip.ts"
-import { VXLAN_NAME } from "../../model/dataplane.ts"
+import { VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import { FLOW_RETENTION_MS, FLOWS_MAX, VERDICTS, type Verdict } from "../../model/flows/flow.ts"
 import * as nft from "../../netlink/nft-rules.ts"
-import { REFUSED_MARK } from "../filter/marks.ts"
+import { REFUSED_MARK } from "../rules/marks.ts"
 import {
   CLIENT_PORTS,
   LOW_PORTS,

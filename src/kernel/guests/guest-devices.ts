@@ -10,7 +10,7 @@ import { ETHERNET_MTU_BYTES } from "../../base/limits.ts"
 import { createTap } from "../../linux/interfaces.ts"
 import { closeAfter } from "../../linux/libc.ts"
 import { deleteNamespace, isNamespace, listNamespaces, openNamespace } from "../../linux/namespaces.ts"
-import { deviceSysctl, HOST_NAMESPACE, type LinkName, NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { deviceSysctl, HOST_NAMESPACE, type LinkName, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import {
   GUEST_DEVICE,
   GUEST_MARK,

@@ -10,14 +10,14 @@ import {
   type NamespacePath,
   NETWORK_DEVICES,
   VXLAN_NAME,
-} from "../../model/dataplane.ts"
+} from "../../model/kernel/dataplane.ts"
 import type {
   ObservedBridge,
   ObservedEgress,
   ObservedNetwork,
   ObservedPort,
   ObservedVxlan,
-} from "../../model/observed.ts"
+} from "../../model/kernel/observed.ts"
 import { fdb, type Link, link, neigh, type NetlinkSocket } from "../../netlink/index.ts"
 import type { BridgeScope } from "../kernel.ts"
 import { activeBridgeFilters, readSysctl } from "../sysctl.ts"

@@ -3,10 +3,10 @@ import { readdirSync } from "node:fs"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
 import { formatIpv4, parseIpv4 } from "../../model/addresses/ipv4.ts"
-import { deviceSysctl, EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
-import type { ReplyTable } from "../../model/firewall.ts"
+import { deviceSysctl, EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
+import type { ReplyTable } from "../../model/kernel/firewall.ts"
 import { isOverlayDevice } from "../../model/host-member.ts"
-import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/observed.ts"
+import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/kernel/observed.ts"
 import {
   addr,
   type Address,

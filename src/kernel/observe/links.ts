@@ -1,6 +1,6 @@
 /** Links, ports and addresses of a namespace as the values that plans compare. */
-import { markedId, type PortFlags, portFlagsOf } from "../../model/dataplane.ts"
-import type { ObservedBridge, ObservedLink, ObservedPort } from "../../model/observed.ts"
+import { markedId, type PortFlags, portFlagsOf } from "../../model/kernel/dataplane.ts"
+import type { ObservedBridge, ObservedLink, ObservedPort } from "../../model/kernel/observed.ts"
 import { type Address, addr, type FdbEntry, type Link, type NetlinkSocket } from "../../netlink/index.ts"
 import { readSysctl } from "../sysctl.ts"
 

@@ -3,9 +3,9 @@
  * if its state differs from the last time. Nothing stays open afterwards, since an open descriptor keeps a deleted
  * namespace alive.
  */
-import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../../model/dataplane.ts"
-import type { ObservedInterface, ObservedWorkload } from "../../model/observed.ts"
-import type { Operation } from "../../model/operation.ts"
+import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../../model/kernel/dataplane.ts"
+import type { ObservedInterface, ObservedWorkload } from "../../model/kernel/observed.ts"
+import type { Operation } from "../../model/kernel/operation.ts"
 import {
   addr,
   decodeNamespaceDump,

@@ -5,8 +5,8 @@
 import { OvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { isErrno } from "../../linux/errno.ts"
-import type { NamespacePath } from "../../model/dataplane.ts"
-import { TUNNEL_TABLE } from "../../model/firewall.ts"
+import type { NamespacePath } from "../../model/kernel/dataplane.ts"
+import { TUNNEL_TABLE } from "../../model/kernel/firewall.ts"
 import {
   DIRECT_RANGE,
   HELLO_PORT,

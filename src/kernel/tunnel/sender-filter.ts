@@ -6,9 +6,9 @@ import { OvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
-import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { PROBE_VNI } from "../../model/diagnostics/probe-packet.ts"
-import { SENDERS_TABLE } from "../../model/firewall.ts"
+import { SENDERS_TABLE } from "../../model/kernel/firewall.ts"
 import {
   HELLO_PORT,
   SECURE_VXLAN_PORT,

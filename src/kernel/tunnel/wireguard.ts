@@ -1,6 +1,6 @@
 /** Creates, reads and configures WireGuard devices: the kernel's where it has them, else those of wireguard-go. */
 import { OvlError } from "../../base/errors.ts"
-import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { DIRECT_RANGE, TUNNEL_DEVICE, TUNNEL_MARK, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { WireguardImplementation } from "../../model/tunnel/schemas.ts"
 import { type LinkSettings, wireguardMissing } from "../../model/tunnel/wireguard.ts"

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.ts"
+import { hiddenNamespace, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import { operationEchoes } from "./echoes.ts"
 

@@ -9,8 +9,8 @@ import {
   type LinkName,
   type NamespacePath,
   VXLAN_NAME,
-} from "../../model/dataplane.ts"
-import { isVxlanRow, type Operation } from "../../model/operation.ts"
+} from "../../model/kernel/dataplane.ts"
+import { isVxlanRow, type Operation } from "../../model/kernel/operation.ts"
 import { link, type Notification, type NotificationKind } from "../../netlink/index.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 

@@ -15,8 +15,8 @@ import {
   type LinkName,
   type NamespacePath,
   VXLAN_NAME,
-} from "../../model/dataplane.ts"
-import type { Operation } from "../../model/operation.ts"
+} from "../../model/kernel/dataplane.ts"
+import type { Operation } from "../../model/kernel/operation.ts"
 import { link, type Notification, NotificationSocket, nsid } from "../../netlink/index.ts"
 import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
 import { usesOnlyNfTables } from "../firewall/iptables.ts"

@@ -9,7 +9,7 @@ import {
   HOST_NAMESPACE,
   type NamespacePath,
   VXLAN_NAME,
-} from "../../model/dataplane.ts"
+} from "../../model/kernel/dataplane.ts"
 import { EGRESS_ACCEPT_RA_KEY, ROUTE_LOCALNET_KEY } from "../observe/bridges.ts"
 import { BRIDGE_FILTER_KEYS, hasBridgeFilters, readSysctlValue, sysctlPath } from "../sysctl.ts"
 

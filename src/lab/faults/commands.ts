@@ -21,7 +21,7 @@ import {
   withFault,
   without,
 } from "./fault.ts"
-import { sendersKnownByMac } from "./flows.ts"
+import { sendersKnownByMac } from "./fault-paths.ts"
 import { checkLimits, checkSharedNetwork, checkVisible, kindOfMembers, possibleRouters } from "./members.ts"
 import { loadFaults } from "./saved-faults.ts"
 import { invalidFault } from "./values.ts"

@@ -11,7 +11,7 @@ import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { uint16 } from "../../packets/fields.ts"
 import type { Bridge } from "./bridges.ts"
-import type { Flow } from "./flows.ts"
+import type { Flow } from "./fault-paths.ts"
 
 const TABLE = { family: "bridge", name: "ovl-lab" } as const
 const CHAIN = "cuts"

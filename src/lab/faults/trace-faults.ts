@@ -1,6 +1,6 @@
 /** Adds the faults of a lab to a trace, which sees their effect but not their cause. Pure. */
 import type { Catalog } from "../../model/catalog.ts"
-import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { TraceView } from "../../model/diagnostics/trace.ts"
 import { qualifiedName } from "../../model/tenant.ts"
 import { dropsAll, type Fault, type FaultView, faultViewText, separates, unpluggedHost } from "./fault.ts"

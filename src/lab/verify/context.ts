@@ -2,7 +2,7 @@
 import type { RuleView } from "../../model/rules/rule.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
-import { BRIDGE_NAME, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.ts"
+import { BRIDGE_NAME, hiddenNamespace, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import type { Egress, EndpointView } from "../../model/endpoint.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { PathView, StatusView } from "../../model/node.ts"

@@ -5,7 +5,7 @@ import { describeRule, type RuleSettings } from "../rules/settings.ts"
 import { serviceRecord } from "../services/fixture.ts"
 import type { ServiceRecord } from "../services/service.ts"
 import type { Party, SeenFlow } from "./flow.ts"
-import { Parties } from "./parties.ts"
+import { Parties } from "./flow-ends.ts"
 import { joinRules, RuleFinder } from "./suggest.ts"
 
 const NETWORK = "a".repeat(64)

@@ -7,7 +7,7 @@ import { familyOf, parseIp } from "../addresses/ip.ts"
 import { formatRulePort, mergePorts, parseRulePort, RULE_PORTS_MAX, type RuleSettings } from "../rules/settings.ts"
 import { findPort } from "../services/settings.ts"
 import { type SeenFlow, splitParty } from "./flow.ts"
-import type { Group, Parties } from "./parties.ts"
+import type { Group, Parties } from "./flow-ends.ts"
 
 interface Candidate {
   from: Group

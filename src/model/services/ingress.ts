@@ -5,7 +5,7 @@
  */
 import type { Family } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
-import type { NetworkState } from "../dataplane.ts"
+import type { NetworkState } from "../kernel/dataplane.ts"
 import type { NetworkRecord } from "../network.ts"
 import type { NodeRecord } from "../node.ts"
 import { admitsLimitedNodes } from "../paths.ts"

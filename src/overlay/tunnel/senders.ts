@@ -8,7 +8,7 @@ import { pairAddress, SECURE_TRANSIT } from "../../model/services/transit.ts"
 import { mayServe } from "../../model/tenant.ts"
 import { isInTunnelRange } from "../../model/tunnel/addresses.ts"
 import type { LimitedSender, TunnelSenders } from "../../model/tunnel/senders.ts"
-import { nodeNumbers } from "../ingress/transits.ts"
+import { nodeNumbers } from "../services/transits.ts"
 
 /** Null in a cluster without limited nodes. `peers` are the other members that have a tunnel. */
 export function tunnelSenders(catalog: Catalog, nodeId: string, peers: readonly NodeRecord[]): TunnelSenders | null {

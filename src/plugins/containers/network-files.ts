@@ -6,7 +6,7 @@ import { lstatSync, mkdirSync, readdirSync, readFileSync, rmSync } from "node:fs
 import { join } from "node:path"
 import type { Component } from "../../agent/components.ts"
 import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
-import type { Events, LocalMember } from "../../agent/services.ts"
+import type { Events, LocalMember } from "../../agent/node-api.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { NetworkRecord } from "../../model/network.ts"

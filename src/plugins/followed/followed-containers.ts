@@ -6,7 +6,7 @@
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import { nextFreeIfname, resolveNamespace, tenantDiffers } from "../../agent/endpoints/target-namespace.ts"
-import type { LocalMember } from "../../agent/services.ts"
+import type { LocalMember } from "../../agent/node-api.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { EndpointUpdate } from "../../cluster/cluster.ts"

@@ -3,7 +3,7 @@
 import { useEffect, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import type { RequestResult } from "../../model/diagnostics/requests.ts"
-import type { KernelRow } from "../../model/kernel-view.ts"
+import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { request } from "./api.ts"
 import { Command, failureOf } from "./parts.tsx"

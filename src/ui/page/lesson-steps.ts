@@ -1,5 +1,5 @@
 /** The lesson: from an empty host to two networks with one subnet. It uses names of its own, so it fits into any cluster. */
-import type { KernelRow } from "../../model/kernel-view.ts"
+import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import { rateKey } from "./activity.ts"
 import type { View } from "./cluster.ts"
 

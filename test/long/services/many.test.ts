@@ -1,7 +1,7 @@
 /** `make services-test`: a thousand services, and a service with a thousand members. SERVICES changes the first number. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { type Client, createClient } from "../../../src/client/client.ts"
-import type { KernelView } from "../../../src/model/kernel-view.ts"
+import type { KernelView } from "../../../src/model/kernel/kernel-view.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { inParallel } from "../../support/in-parallel.ts"
 import { inNetns } from "../../support/kernel-view.ts"

@@ -5,7 +5,7 @@
  */
 import { pollReadable } from "../../../linux/libc.ts"
 import { PacketRing, RING_DELAY_MS } from "../../../linux/packet-ring.ts"
-import { VXLAN_NAME } from "../../../model/dataplane.ts"
+import { VXLAN_NAME } from "../../../model/kernel/dataplane.ts"
 import { MISSING_POINT_PREFIX, sectionBlock } from "../../../packets/pcapng/blocks.ts"
 import { FrameMerger } from "./frame-merger.ts"
 import { CaptureOutput, InterfaceTable, OutputEnded } from "./capture-output.ts"

@@ -3,7 +3,7 @@
  * built at the first read, and then follows the store in the same turn of the event loop.
  */
 import { sortedBy } from "../../../base/sort.ts"
-import type { LocalMember } from "../../../agent/services.ts"
+import type { LocalMember } from "../../../agent/node-api.ts"
 import type { CatalogSubscription } from "../../../cluster/cluster.ts"
 import type { Catalog, ChangeBatch } from "../../../model/catalog.ts"
 import { aliveKey } from "../../../model/keys.ts"

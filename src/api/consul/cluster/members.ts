@@ -3,7 +3,7 @@ import { PEER_PORT } from "../../../base/limits.ts"
 import { formatAddress } from "../../../transport/address.ts"
 import { foldName } from "../../../model/names.ts"
 import type { NodeRecord } from "../../../model/node.ts"
-import type { LocalMember } from "../../../agent/services.ts"
+import type { LocalMember } from "../../../agent/node-api.ts"
 
 /** The name of the only datacenter. */
 export const DATACENTER = "dc1"

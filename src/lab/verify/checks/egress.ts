@@ -5,7 +5,7 @@
  */
 import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
-import { EGRESS_BRIDGE_NAME } from "../../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../../../model/kernel/dataplane.ts"
 import type { Egress } from "../../../model/endpoint.ts"
 import { link, NetlinkSocket } from "../../../netlink/index.ts"
 import { areConnected } from "../../topology.ts"

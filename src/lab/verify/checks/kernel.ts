@@ -2,7 +2,7 @@
 import { vipsOf } from "../../../model/services/settings.ts"
 import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
 import { macOfAddress } from "../../../model/addresses/mac.ts"
-import { BRIDGE_NAME, FLOOD_MAC, isDetour, VXLAN_NAME } from "../../../model/dataplane.ts"
+import { BRIDGE_NAME, FLOOD_MAC, isDetour, VXLAN_NAME } from "../../../model/kernel/dataplane.ts"
 import { addressesOf } from "../../../model/endpoint.ts"
 import { isWire, type NetworkView } from "../../../model/network.ts"
 import { vxlanPortOf } from "../../../model/tunnel/usage.ts"

@@ -6,7 +6,7 @@
 import { noIpv6Egress } from "../../../agent/dataplane/egress-problems.ts"
 import { messageOf, tryOr } from "../../../base/errors.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
-import { HOST_NAMESPACE, mark } from "../../../model/dataplane.ts"
+import { HOST_NAMESPACE, mark } from "../../../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
 import type { Problem } from "../../../model/node.ts"
 import { routerRoutes } from "../../../model/routes.ts"

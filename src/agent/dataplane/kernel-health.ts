@@ -1,0 +1,14 @@
+/** What the data plane reports to `ovl status` and the metrics. */
+import type { Problem } from "../../model/node.ts"
+
+export interface KernelHealth {
+  inSync: boolean
+  lastReconcile: string | null
+  /** CPU time of the last full reconcile. */
+  reconcileCpuMs: number | null
+  repairs: number
+  /** Reasons why the kernel is not in sync, a sentence each. */
+  problems: string[]
+  /** Conflicts with others on this host that ovl must not repair. */
+  conflicts: Problem[]
+}

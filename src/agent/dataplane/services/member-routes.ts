@@ -1,0 +1,68 @@
+/**
+ * How the host reaches a local member. A request must arrive by the interface of the member's default route, so that the
+ * reply to an outside client returns through the host.
+ */
+import { tryOr } from "../../../base/errors.ts"
+import { bareIp, type Family } from "../../../model/addresses/ip.ts"
+import {
+  EGRESS_BRIDGE_NAME,
+  familyOfRoute,
+  HOST_NAMESPACE,
+  type NamespacePath,
+} from "../../../model/kernel/dataplane.ts"
+import type { EndpointRecord } from "../../../model/endpoint.ts"
+import type { AgentContext } from "../../components.ts"
+
+/** Stand for any outside client (RFC 5737, RFC 3849). No packet is sent. */
+const OUTSIDE = { 4: "192.0.2.255", 6: "2001:db8:ffff:ffff::1" } as const
+
+export type MemberRoute = { address: string; device: string } | { address: null; why: string }
+
+export class MemberRoutes {
+  readonly #kernel: AgentContext["kernel"]
+  /** By the member's namespace. */
+  readonly #found = new Map<NamespacePath, Partial<Record<Family, { endpoint: EndpointRecord; route: MemberRoute }>>>()
+
+  constructor(kernel: AgentContext["kernel"]) {
+    this.#kernel = kernel
+  }
+
+  of(endpoint: EndpointRecord, family: Family): MemberRoute {
+    const { egress, netns, netnsId, routes = [] } = endpoint
+    const own = family === 4 ? egress?.ip : egress?.ip6
+    const hasRouter = routes.some((route) => route.dst === "default" && familyOfRoute(route) === family)
+    if (own && !hasRouter) return { address: bareIp(own), device: EGRESS_BRIDGE_NAME }
+    if (!netns) return { address: null, why: "it has no namespace of its own" }
+    const found = this.#found.getOrInsertComputed(netns, () => ({}))
+    const known = found[family]
+    // A runtime adds the default route after the attach, and then changes the record.
+    const holds = known?.route.address ? known.endpoint.netnsId === netnsId : known?.endpoint === endpoint
+    if (known && holds) return known.route
+    const route = tryOr({ address: null, why: "its namespace is gone" }, () => this.#observe(netns, family))
+    found[family] = { endpoint, route }
+    return route
+  }
+
+  /** Call when routes in these namespaces may have changed. Returns whether any was known. */
+  forget(namespaces: Iterable<NamespacePath>): boolean {
+    return [...namespaces].filter((ns) => this.#found.delete(ns)).length > 0
+  }
+
+  /** Forgets the namespaces of unreachable members, and those that `mayStay` does not accept. */
+  prune(mayStay: (ns: NamespacePath) => boolean): void {
+    for (const [ns, found] of this.#found)
+      if (!mayStay(ns) || Object.values(found).some(({ route }) => route.address === null)) this.#found.delete(ns)
+  }
+
+  /** For the bridge of another program, such as `docker_gwbridge`, and for the egress of the workload's other endpoint. */
+  #observe(netns: NamespacePath, family: Family): MemberRoute {
+    const { diagnostics } = this.#kernel
+    const out = diagnostics.route(netns, OUTSIDE[family], null)
+    if (!out?.source || !out.via) return { address: null, why: "it has no default route" }
+    const back = diagnostics.route(HOST_NAMESPACE, out.source, null)
+    const isLinkLocal = /^(fe80:|169\.254\.)/.test(out.via)
+    const isGateway = isLinkLocal || diagnostics.route(HOST_NAMESPACE, out.via, null)?.device === "lo"
+    if (isGateway && back?.via === null && back.device !== "lo") return { address: out.source, device: back.device }
+    return { address: null, why: `its default route leads to ${out.via}, not to this host` }
+  }
+}

@@ -1,0 +1,144 @@
+/** Services in a kernel in memory. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
+import { silentLog } from "../../../base/log.ts"
+import { ManualClock } from "../../../base/manual-clock.ts"
+import { FakeKernel } from "../../../kernel/fake/fake-kernel.ts"
+import type { Catalog, Change } from "../../../model/catalog.ts"
+import { hiddenNamespace } from "../../../model/kernel/dataplane.ts"
+import { renderPlan } from "../../../model/kernel/operation.ts"
+import type { ServiceRecord } from "../../../model/services/service.ts"
+import { ServiceTracker } from "../../../model/services/tracker.ts"
+import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../../overlay/fixture.ts"
+import type { BatchSource } from "../../components.ts"
+import { DataPlane } from "../dataplane.ts"
+import { RECONCILE_INTERVAL_MS } from "../reconcile-timer.ts"
+
+const NS = hiddenNamespace(RED)
+const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
+const REMOTE = endpointRecord(2, RED, NODE_2, "10.65.10.3/24")
+
+let clock: ManualClock
+let kernel: FakeKernel
+let catalog: Catalog
+let serviceTracker: ServiceTracker
+let dataplane: DataPlane
+let repairs = 0
+
+beforeEach(() => {
+  clock = new ManualClock()
+  kernel = new FakeKernel()
+  kernel.host.addNamespace(LOCAL.netns!)
+  const nodes = [nodeRecord(NODE_1, "192.168.1.51"), nodeRecord(NODE_2, "192.168.1.52")]
+  catalog = catalogOf({ nodes, networks: [networkRecord(RED, 256)], endpoints: [LOCAL, REMOTE] })
+  serviceTracker = new ServiceTracker(catalog)
+  startDaemon()
+  dataplane.reconcile()
+  repairs = 0
+})
+afterEach(() => dataplane.close())
+
+function startDaemon(): void {
+  const callbacks = { onRepair: () => repairs++, onReconciled() {}, onRenamed() {}, onAttached() {} }
+  dataplane = new DataPlane({ kernel, catalog, serviceTracker, nodeId: NODE_1, clock, log: silentLog, ...callbacks })
+}
+
+function service(host: number, select: string): Change & { value: ServiceRecord } {
+  const id = `${host}`.padEnd(64, "f")
+  const settings = { ports: [{ port: 80, target: 80, protocol: "tcp" as const }], check: "none", intervalMs: 2_000 }
+  const value = { id, name: `s${host}`, networkId: RED, vips: [`10.65.10.${host}`], select, publish: [], created: "" }
+  return { type: "service", id, value: { ...value, ...settings } }
+}
+
+const removal = (host: number): Change => ({ ...service(host, ""), type: "service", value: null })
+
+function apply(change: Change, source: BatchSource = "cluster"): void {
+  const batch = { revision: catalog.revision + 1, snapshot: false, changes: [change] }
+  catalog.apply(batch)
+  serviceTracker.applyBatch(batch)
+  kernel.performed.length = 0
+  kernel.balancer.swept.length = 0
+  dataplane.applyBatch(batch, source)
+}
+
+const table = () => [...(kernel.host.namespaceAt(NS).balancer ?? [])].sort()
+const plan = () => renderPlan(kernel.performed).replaceAll(/ip -n \S+ | lladdr \S+| nud permanent/g, "")
+
+test("a network without services is never asked about them", () => {
+  const calls = (["requireBridgeFilter", "observe", "difference", "write"] as const).map((name) =>
+    spyOn(kernel.balancer, name),
+  )
+  apply({ type: "endpoint", id: REMOTE.id, value: null })
+  dataplane.reconcile()
+  dataplane.kernelView(RED)
+  for (const call of calls) expect(call).not.toHaveBeenCalled()
+})
+
+test("a change writes only its own rows, and a member's row stays while any service has it", () => {
+  apply(service(100, "w1"))
+  const write = spyOn(kernel.balancer, "write")
+  apply(service(101, "any"))
+  expect(plan()).toBe("neigh replace 10.65.10.3 dev br0\nneigh replace 10.65.10.101 dev vxlan1\n")
+  expect(kernel.balancer.swept).toEqual([])
+  apply(removal(100))
+  expect(plan()).toBe("neigh del 10.65.10.100 dev vxlan1\n")
+  expect(kernel.balancer.swept).toEqual([NS])
+  expect(table()).toEqual(["self 10.65.10.2", "tcp 10.65.10.101:80 -> 10.65.10.2,10.65.10.3:80"])
+  expect(write).not.toHaveBeenCalled()
+  dataplane.reconcile()
+  expect([dataplane.health().inSync, repairs]).toEqual([true, 0])
+})
+
+test("a change that meets a damaged table repairs it", () => {
+  apply(service(100, "w2"))
+  kernel.host.namespaceAt(NS).balancer!.clear()
+  apply(service(100, "nobody"))
+  expect(table()).toEqual(["tcp 10.65.10.100:80 -> :80"])
+  expect(repairs).toBeGreaterThan(0)
+  expect(kernel.balancer.swept).toEqual([NS])
+})
+
+test("the scrub finds a missing row of the bridge, which inspect shows", () => {
+  apply(service(100, "w2"))
+  kernel.watch()
+  dataplane.reconcile()
+  kernel.host.link(NS, "br0").neighbours.clear()
+  const wrong = () => dataplane.kernelView(RED)!.rows.filter(({ state }) => state !== "ok")
+  expect(wrong()).toMatchObject([{ state: "missing", object: "neigh", device: "br0" }])
+  clock.advance(RECONCILE_INTERVAL_MS + 100)
+  expect(wrong()).toEqual([])
+  expect(repairs).toBe(1)
+})
+
+test("without br_netfilter the node is not in sync and refuses an attach, until it is there", async () => {
+  kernel.balancer.hasBridgeFilter = false
+  apply(service(100, "w2"))
+  expect(dataplane.health()).toMatchObject({ inSync: false, problems: [expect.stringContaining("br_netfilter")] })
+  await expect(dataplane.attach([LOCAL])).rejects.toMatchObject({ code: "bridge_filter_missing" })
+  apply(service(101, "w2"))
+  expect([...dataplane.localNetworks()]).toEqual([RED])
+  kernel.balancer.hasBridgeFilter = true
+  clock.advance(1_000)
+  expect(dataplane.health().inSync).toBe(true)
+  expect(table()).toHaveLength(2)
+})
+
+test("the catalog from the disk replaces no table and deletes no connection", async () => {
+  apply(service(100, "w2"))
+  const newer = table()
+  await dataplane.close()
+  startDaemon()
+  apply(service(100, "nobody"), "disk")
+  expect([table(), kernel.balancer.swept]).toEqual([newer, []])
+  dataplane.catalogSynced()
+  expect([table(), kernel.balancer.swept]).toEqual([["tcp 10.65.10.100:80 -> :80"], [NS]])
+})
+
+test("nor does it take the flags from a network whose first service it lacks", async () => {
+  apply(service(100, "w2"))
+  await dataplane.close()
+  startDaemon()
+  apply(removal(100), "disk")
+  expect([plan(), table().length]).toEqual(["", 1])
+  dataplane.catalogSynced()
+  expect([kernel.host.link(NS, "br0").isFiltered, table()]).toEqual([false, []])
+})

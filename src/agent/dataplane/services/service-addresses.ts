@@ -1,0 +1,235 @@
+/** Keeps the translation of service addresses in the namespaces of this node's networks. */
+import { SerialJob, type Steps } from "../../../base/steps.ts"
+import { BALANCER_TABLE, type BalancerState } from "../../../model/services/tables.ts"
+import type { NamespacePath } from "../../../model/kernel/dataplane.ts"
+import type { EndpointRecord } from "../../../model/endpoint.ts"
+import type { KernelRow } from "../../../model/kernel/kernel-view.ts"
+import { renderPlan } from "../../../model/kernel/operation.ts"
+import type { ServiceChange } from "../../../model/services/tracker.ts"
+import { networkBase } from "../../../overlay/desired-network.ts"
+import {
+  changingObjects,
+  type ComparedObject,
+  compareObjects,
+  desiredObjects,
+  familiesOf,
+  observedObjects,
+  type ServiceNetwork,
+} from "../../../overlay/desired-services.ts"
+import { hasServices, needsBridgeFilter } from "../../../overlay/service-networks.ts"
+import type { AgentContext } from "../../components.ts"
+import type { ProgrammedState } from "../programmed-state.ts"
+import type { RepairTracker } from "../repair-tracker.ts"
+import { tableRow } from "../table-rows.ts"
+import { mayStrandConnections, NetworkServices } from "./network-services.ts"
+
+const CONNECTIONS_STEP = "tracked connections of services"
+
+export interface ServiceAddressesOptions
+  extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "kernel"> {
+  programmed: ProgrammedState
+  repairs: RepairTracker
+  /** True while the catalog may be older than the kernel's state. */
+  isAdditiveOnly: () => boolean
+  /** Called after a failure that a reconcile may repair. */
+  onFailed: () => void
+}
+
+interface Balanced {
+  network: ServiceNetwork
+  services: NetworkServices
+  /** True while the table and the tracked connections have followed every change of `services`. */
+  isCurrent: boolean
+}
+
+export class ServiceAddresses {
+  readonly #o: ServiceAddressesOptions
+  /** The networks whose services are in the kernel, by id. */
+  readonly #networks = new Map<string, Balanced>()
+  readonly #job = new SerialJob(() => this.#deleteStaleConnections())
+  /** Those that may have stale connections, by id. */
+  readonly #toSweep = new Map<string, ServiceNetwork>()
+
+  constructor(options: ServiceAddressesOptions) {
+    this.#o = options
+  }
+
+  /** Resolves when open connections follow the changes so far; null if they do. Never rejects. */
+  get pending(): Promise<void> | null {
+    return this.#job.pending
+  }
+
+  /** Call before an attach creates anything, and the result after it. Errors: bridge_filter_missing, service_rules_refused. */
+  prepareAttach(endpoints: readonly EndpointRecord[]): () => void {
+    const { catalog, kernel, programmed } = this.#o
+    const ids = [...new Set(endpoints.map(({ networkId }) => networkId))]
+    if (ids.some((id) => needsBridgeFilter(catalog, id))) kernel.balancer.requireBridgeFilter()
+    const created = ids.filter((id) => !programmed.networks.has(id))
+    for (const id of created) this.#networks.delete(id)
+    return () => {
+      for (const id of created) {
+        if (hasServices(catalog, id)) this.#repair(id, true)
+        else if (catalog.networks.get(id)?.closed) this.clear(id, true)
+      }
+    }
+  }
+
+  /**
+   * Writes what the current batch has changed. Returns the namespaces that need a reconcile instead: those of networks
+   * with their first service, or without their last. Never throws.
+   */
+  applyChanges(): NamespacePath[] {
+    const { catalog, serviceTracker, programmed } = this.#o
+    this.#forgetRemoved()
+    const byNetwork = Map.groupBy(serviceTracker.changes, ({ before, after }) => (before ?? after)!.service.networkId)
+    return [...byNetwork].flatMap(([id, changes]) => {
+      const balanced = this.#networks.get(id)
+      if (!balanced || !hasServices(catalog, id)) return programmed.networks.get(id)?.netns ?? []
+      this.#change(balanced, changes)
+      return []
+    })
+  }
+
+  #change(balanced: Balanced, changes: readonly ServiceChange[]): void {
+    const { kernel } = this.#o
+    const { network, services } = balanced
+    const { before, after } = services.apply(changes)
+    const rows = compareObjects(changingObjects(network, after), changingObjects(network, before))
+    try {
+      kernel.apply(operationsOf(rows.filter(({ row }) => row.state !== "foreign")), "best-effort")
+      kernel.balancer.change(network.netns, before, after)
+      kernel.apply(operationsOf(rows.filter(({ row }) => row.state === "foreign")), "best-effort")
+      if (mayStrandConnections(before, after)) this.#sweep(network)
+    } catch {
+      // Another program may have changed the table. Any other cause fails the repair too, and is reported there.
+      balanced.isCurrent = false
+      this.check(network.networkId)
+    }
+  }
+
+  /** Compares and repairs the services of a network that is in the kernel. A failure is kept in `repairs`. */
+  check(id: string): void {
+    const { programmed, catalog, repairs, onFailed } = this.#o
+    if (!programmed.networks.has(id) || !hasServices(catalog, id)) return
+    const hadProblems = repairs.problems.length > 0
+    repairs.attempt(stepOf(id), () => this.#repair(id))
+    if (!hadProblems && repairs.problems.length > 0) onFailed()
+  }
+
+  /**
+   * Removes the objects of a network that has no service. `isFiltered`: the bridge has the flags of br_netfilter, which
+   * are set first and cleared last, so that no other network has to be read. A closed network gets its default routes.
+   */
+  clear(id: string, isFiltered: boolean): void {
+    if (hasServices(this.#o.catalog, id) || this.#o.isAdditiveOnly()) return
+    const wasKnown = this.#networks.delete(id)
+    if (!wasKnown && !isFiltered) return
+    const { kernel, catalog, nodeId } = this.#o
+    const network = networkBase(catalog, nodeId, id)!
+    const hasTable = kernel.balancer.difference(network.netns, { addresses: [], members: [] }, false) !== null
+    // The error keeps the flags on the bridge, for the next attempt.
+    if (hasTable) kernel.balancer.write(network.netns, null)
+    kernel.apply(operationsOf(this.#compare(network, null)), "best-effort")
+    this.#o.repairs.succeeded(stepOf(id))
+    if (wasKnown || hasTable || !needsBridgeFilter(catalog, id)) this.#sweep(network)
+  }
+
+  /** For `network inspect --kernel`. */
+  rows(id: string): KernelRow[] {
+    if (!hasServices(this.#o.catalog, id)) return []
+    const { network, services, isCurrent } = this.#networks.get(id) ?? this.#desired(id)
+    const { state } = services
+    const table = balancerRow(state, this.#o.kernel.balancer.difference(network.netns, state, isCurrent))
+    return [table, ...this.#compare(network, state).map(({ row }) => row)]
+  }
+
+  #desired(id: string): Balanced {
+    const { catalog, nodeId, serviceTracker } = this.#o
+    const services = new NetworkServices(nodeId)
+    services.apply(
+      Array.from(catalog.servicesOf(id), ({ id }) => ({ before: undefined, after: serviceTracker.services.get(id) })),
+    )
+    return { network: networkBase(catalog, nodeId, id)!, services, isCurrent: false }
+  }
+
+  #repair(id: string, isNewNamespace = false): void {
+    const { kernel, repairs } = this.#o
+    const [known, isAdditiveOnly] = [this.#networks.get(id), this.#o.isAdditiveOnly()]
+    const balanced = known ?? this.#desired(id)
+    const { network, services } = balanced
+    const { state } = services
+    // Until this has succeeded, changes are left to the next attempt.
+    this.#networks.delete(id)
+    kernel.balancer.requireBridgeFilter()
+    const table = balancerRow(state, kernel.balancer.difference(network.netns, state, balanced.isCurrent))
+    const isWritten = table.state === "missing" || (table.state === "differs" && !isAdditiveOnly)
+    // First, since it loads the module that has one of the sysctls.
+    if (isWritten) kernel.balancer.write(network.netns, state)
+    const wrong = this.#compare(network, state).filter(
+      ({ row }) => row.state !== "ok" && !(isAdditiveOnly && row.state === "foreign"),
+    )
+    kernel.apply(operationsOf(wrong), "best-effort")
+    this.#networks.set(id, balanced)
+    const rows = [...(isWritten ? [table] : []), ...wrong.map(({ row }) => row)]
+    const plan = `${isWritten ? `nft -f: table ${BALANCER_TABLE}\n` : ""}${renderPlan(operationsOf(wrong))}`
+    if (known && rows.length > 0) repairs.record({ findings: rows.map((row) => findingOf(network, row)), plan })
+    if (!isNewNamespace && (isWritten || !balanced.isCurrent)) this.#sweep(network)
+    balanced.isCurrent = !isAdditiveOnly
+  }
+
+  #compare(network: ServiceNetwork, state: BalancerState | null): ComparedObject[] {
+    const { balancer, diagnostics } = this.#o.kernel
+    const values = new Map<string, string | null>()
+    const read = (key: string) => values.getOrInsertComputed(key, () => diagnostics.sysctl(network.netns, key))
+    const found = observedObjects(network, balancer.observe(network.netns), read)
+    return compareObjects(desiredObjects(network, state, read), found)
+  }
+
+  #forgetRemoved(): void {
+    for (const id of this.#networks.keys()) if (!this.#o.programmed.networks.has(id)) this.#networks.delete(id)
+  }
+
+  #sweep(network: ServiceNetwork): void {
+    if (this.#o.isAdditiveOnly()) return
+    this.#toSweep.set(network.networkId, network)
+    void this.#job.request()
+  }
+
+  *#deleteStaleConnections(): Steps<void> {
+    const { kernel, catalog, programmed, repairs, onFailed } = this.#o
+    for (const [id, network] of [...this.#toSweep]) {
+      this.#toSweep.delete(id)
+      const without = () => (needsBridgeFilter(catalog, id) ? NO_ADDRESSES : "untracked")
+      const current = () => this.#networks.get(id)?.services.addresses ?? (hasServices(catalog, id) ? null : without())
+      try {
+        yield* kernel.balancer.deleteStaleConnections(network.netns, familiesOf(network), current)
+        repairs.succeeded(CONNECTIONS_STEP)
+      } catch (error) {
+        if (!programmed.networks.has(id)) continue
+        this.#networks.delete(id)
+        repairs.failed(CONNECTIONS_STEP, error)
+        onFailed()
+      }
+    }
+  }
+}
+
+const NO_ADDRESSES = new Map<string, never>()
+
+function stepOf(id: string): string {
+  return `services of network ${id.slice(0, 10)}`
+}
+
+function operationsOf(objects: readonly ComparedObject[]) {
+  return objects.flatMap(({ operations }) => operations)
+}
+
+/** `difference` is that of `BalancerDriver`. */
+function balancerRow({ addresses: { length } }: BalancerState, difference: string[] | null): KernelRow {
+  return tableRow(BALANCER_TABLE, difference, `${length} service address${length === 1 ? "" : "es"}`)
+}
+
+function findingOf({ netns }: ServiceNetwork, { object, device, expected, found }: KernelRow) {
+  const what = object === "nft" ? `nf_tables table ${BALANCER_TABLE}` : `${object} of ${device}`
+  return { object: `${what} in ${netns}`, expected: expected ?? "nothing", found: found ?? "nothing" }
+}

@@ -1,0 +1,122 @@
+/** What a node offers to routes and plugins. Each of them takes only the services that it uses. */
+import type { OvlError } from "../base/errors.ts"
+import type { Measure } from "../base/measures.ts"
+import type { Cluster } from "../cluster/cluster.ts"
+import type { Catalog } from "../model/catalog.ts"
+import type { TraceRequest, TraceScope, TraceView } from "../model/diagnostics/trace.ts"
+import type { AttachSpec, EndpointRecord } from "../model/endpoint.ts"
+import type { FlowQuery, FlowReport, Suggestion } from "../model/flows/flow.ts"
+import type { Role, StatusView } from "../model/node.ts"
+import type { RaftView, RecoveryPreview } from "../model/raft.ts"
+import type { ReplicationStatus } from "../store/replication.ts"
+import type { Store } from "../store/store.ts"
+import type { Capturer } from "./capture/capturer.ts"
+import type { DataPlane } from "./dataplane/dataplane.ts"
+import type { NetworkConnections } from "./workload/network-connections.ts"
+import type { EventBus } from "./events/event-bus.ts"
+import type { Paths } from "./reachability/paths.ts"
+import type { Pinger } from "./reachability/pinger.ts"
+import type { NodeRequests } from "./requests/node-requests.ts"
+import type { ProbeCalls } from "./reachability/probe-calls.ts"
+import type { LocalRegistry } from "./registry/local-registry.ts"
+import type { ForwardRequest } from "./servers/monotonic-reads.ts"
+import type { TunnelManager } from "./tunnel/tunnel-manager.ts"
+import type { WorkloadManager } from "./workload/workload-manager.ts"
+
+export interface Services {
+  node: LocalMember
+  endpoints: Endpoints
+  connections: Pick<NetworkConnections, "connect" | "disconnect">
+  workloads: Workloads
+  dataplane: Pick<DataPlane, "localNetwork" | "kernelView" | "requireFreePorts" | "closingPorts">
+  /** Left out with a fake kernel. */
+  tunnel?: Pick<TunnelManager, "view" | "requireWireguard">
+  events: Events
+  health: Health
+  paths: Pick<Paths, "views">
+  probes: Pick<ProbeCalls, "probe">
+  pinger: Pick<Pinger, "ping" | "pingNetwork">
+  capturer: Pick<Capturer, "capture">
+  requests: Pick<NodeRequests, "call">
+  /** Follows packets from a workload of any node, hop by hop. Errors: those of a ping, trace_busy (unavailable). */
+  trace(request: TraceRequest, scope: TraceScope): Promise<TraceView>
+  /** Of all nodes. Errors: network_not_found, flows_not_recorded (conflict). */
+  flows: {
+    report(query: FlowQuery, tenant: string): Promise<FlowReport>
+    suggest(query: FlowQuery, tenant: string): Promise<Suggestion>
+  }
+  /** Removes this node from the cluster and its state from the kernel, then ends the daemon. */
+  leave(): Promise<void>
+}
+
+/** This node as a member of the cluster. Writes go through `cluster`, reads through `catalog`. */
+export interface LocalMember {
+  readonly id: string
+  readonly name: string
+  readonly role: Role
+  readonly kvPrefix: string
+  readonly version: string
+  readonly cluster: Cluster
+  /**
+   * This node's copy of the cluster's records; may lag behind a write made elsewhere. A client has the endpoints only
+   * of networks that it takes part in; `completeCatalog` returns the others.
+   */
+  readonly catalog: Catalog
+  /**
+   * A catalog with all endpoints of these networks (null: of all networks). Asks a server where this node does not have
+   * them. Errors: `no_server` (unavailable).
+   */
+  completeCatalog(networkIds: readonly string[] | null): Promise<Catalog>
+  /** Null on a client, which forwards Consul requests to a server. */
+  readonly store: Store | null
+  /** Null on a client. */
+  readonly server: LocalServer | null
+  /** Resolves when the catalog has reached `revision`. Call it to read your own write. */
+  waitForRevision(revision: number): Promise<void>
+  /** Call before a name is denied. Waits for the changes that the leader has; false if it does not answer soon. */
+  catchUp(): Promise<boolean>
+  forwardRequest: ForwardRequest
+  /** What is registered on this node through Consul's agent API. */
+  readonly registry: LocalRegistry
+}
+
+/** Replication on a server, available without a leader too. */
+export interface LocalServer {
+  status(): ReplicationStatus
+  /** The servers as this one sees them. */
+  view(): RaftView
+  /** The records exactly as the store has them. The object stays the same, and has a batch before `follow` delivers it. */
+  storedCatalog(): Catalog
+  /** The error with which other servers reject this one; null if none does. */
+  refusal(): OvlError | null
+  measures(): Measure[]
+  /** What `recover` would lose. */
+  recoveryPreview(): RecoveryPreview
+  /**
+   * Continues as the only server after the majority was permanently lost. Errors: `quorum_not_lost` (conflict) while a
+   * leader is known, `superseded` (conflict) where others have continued without this server, and those of the store.
+   */
+  recover(): Promise<RecoveryPreview>
+}
+
+export interface Endpoints {
+  /** Attaches a namespace, a container or a guest. The workload belongs to the network's tenant. */
+  attach(spec: AttachSpec): Promise<EndpointRecord>
+  /** By endpoint or workload name, or id; only endpoints of this node. */
+  detach(reference: string, tenant: string): Promise<void>
+  /** Waits briefly for the nodes of the endpoints' networks, and names those that lag in an event. Never rejects. */
+  awaitOtherNodes(endpoints: EndpointRecord[], revision: number): Promise<void>
+}
+
+export type Workloads = Pick<
+  WorkloadManager,
+  "list" | "run" | "started" | "ended" | "enter" | "stop" | "remove" | "log"
+>
+
+export type Events = Pick<EventBus, "subscribe">
+
+export interface Health {
+  status(): Promise<StatusView>
+  /** Metrics of this node's components. */
+  measures(): Measure[]
+}

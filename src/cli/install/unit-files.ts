@@ -1,0 +1,154 @@
+/**
+ * The content of the installed files: the systemd unit, the settings that make systemd-networkd, udev and NetworkManager
+ * ignore ovl's interfaces, and a first configuration file.
+ *
+ * In the host's namespace, ovl creates the egress bridge with its ports, the ends that wait for a container of Docker (named
+ * like ports), the tunnel's devices, and a tap device and a veth for each guest. All other interfaces are in network
+ * namespaces, which these programs do not manage. The patterns are as narrow as each program's syntax allows, so that they
+ * match no other device.
+ */
+import { EGRESS_BRIDGE_NAME, egressDevice } from "../../model/kernel/dataplane.ts"
+import { guestVethName, TAP_ALTNAME_PREFIX } from "../../model/guest.ts"
+import { MEMBER_DEVICE_PREFIX } from "../../model/host-member.ts"
+import { TRANSIT_DEVICE_PREFIX, TRANSITS } from "../../model/services/transit.ts"
+import { STANDBY_DEVICE, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
+
+export const UNIT_NAME = "ovl.service"
+export const UNIT_PATH = `/etc/systemd/system/${UNIT_NAME}`
+export const NETWORKD_PATH = "/etc/systemd/network/05-ovl.network"
+export const LINK_PATH = "/etc/systemd/network/05-ovl.link"
+export const NETWORK_MANAGER_PATH = "/etc/NetworkManager/conf.d/ovl.conf"
+export const CONFIG_PATH = "/etc/ovl/config.yaml"
+/** Contains the token of a first join until the join succeeds. */
+export const JOIN_TOKEN_PATH = "/etc/ovl/join-token"
+/** Exists from a change of the program or the unit until `install` has restarted the service. */
+export const RESTART_NEEDED_PATH = "/run/ovl-restart-needed"
+
+const HEAD = "# Written by `ovl install`, removed by `ovl uninstall`. Both leave a changed file alone."
+
+/** First line of the same files in the Debian package. */
+export const PACKAGE_HEAD = "# Part of the Debian package ovl. A file of the same name below /etc overrides it."
+
+/** `start` has the program's arguments: `serve --advertise 192.168.1.51`. */
+export function unitText(program: string, start: readonly string[], head = HEAD): string {
+  const takesToken = start.some((word) => word === `--token-file=${JOIN_TOKEN_PATH}`)
+  return `${head}
+[Unit]
+Description=ovl overlay network node
+# Without the program, as after the removal of its package, the unit is skipped and not failed.
+ConditionFileIsExecutable=${program.replaceAll("%", "%%")}
+Wants=network-online.target
+# Firewalls that replace all rules at their start come first. Otherwise ovl's rules would be missing for two seconds.
+After=network-online.target nftables.service netfilter-persistent.service firewalld.service
+# Containers that Docker starts can then use ovl's networks.
+Before=docker.service
+
+[Service]
+Type=notify
+NotifyAccess=main
+ExecStart=${[program, ...start].map(unitWord).join(" ")}
+${takesToken ? `# The node has joined and needs no token any more.\nExecStartPost=-/bin/rm -f ${JOIN_TOKEN_PATH}\n` : ""}\
+# Up to a minute of waiting for the host's address, then the attempts to reach a server.
+TimeoutStartSec=180
+TimeoutStopSec=30
+Restart=on-failure
+RestartSec=2
+# The token was rejected or is missing: a restart would not help.
+RestartPreventExitStatus=3 5
+# A daemon that hangs is restarted. Networks keep working meanwhile.
+WatchdogSec=180
+WatchdogSignal=SIGKILL
+# Detached workloads are in this unit's control group. They keep running when the daemon stops, and a workload that runs
+# out of memory does not stop the daemon.
+KillMode=process
+OOMPolicy=continue
+TasksMax=infinity
+LimitNOFILE=1048576
+# Do not add ProtectSystem, PrivateTmp, PrivateMounts, ProtectKernelTunables or RestrictNamespaces: they give the daemon a
+# mount namespace, which hides its /run/netns from other programs, or prevent it from creating namespaces and enabling
+# forwarding. Do not add Delegate: a workload with limits has a scope of its own, ovl-NAME-*.scope, in this unit's slice.
+
+[Install]
+WantedBy=multi-user.target
+`
+}
+
+/**
+ * One word of a command line in a unit (systemd.service(5), "Command lines"; specifiers, systemd.unit(5)). Exported for
+ * tests.
+ */
+export function unitWord(word: string): string {
+  const plain = word.replaceAll("%", "%%").replaceAll("$", "$$$$")
+  if (/^[A-Za-z0-9_@%+=:,./$[\]-]+$/.test(plain)) return plain
+  const escaped = plain.replaceAll("\\", "\\\\").replaceAll('"', '\\"').replaceAll("\n", "\\n").replaceAll("\t", "\\t")
+  return `"${escaped}"`
+}
+
+/** A hexadecimal digit as a pattern of glob(7). */
+const DIGIT = "[0-9a-f]"
+const MEMBER_GLOB = `${MEMBER_DEVICE_PREFIX}*`
+const PORT_PREFIX = egressDevice("")
+const PORT_DIGITS = egressDevice("0".repeat(64)).length - PORT_PREFIX.length
+const FIXED_NAMES = [EGRESS_BRIDGE_NAME, TUNNEL_DEVICE, STANDBY_DEVICE, ...TRANSITS.map(({ device }) => device)]
+const GLOBS = [
+  ...FIXED_NAMES,
+  ...[egressDevice, guestVethName].map((nameOf) => nameOf("0".repeat(64)).replaceAll("0", DIGIT)),
+  `${TAP_ALTNAME_PREFIX}*`,
+  MEMBER_GLOB,
+].join(" ")
+/** systemd 252 ignores a pattern of an interface name that is longer than a name may be (IFNAMSIZ) in OriginalName. */
+const SHORT_GLOBS = `${EGRESS_BRIDGE_NAME} ${PORT_PREFIX}${"?".repeat(PORT_DIGITS)} ${MEMBER_GLOB} ${TRANSIT_DEVICE_PREFIX}*`
+
+export function networkdText(head = HEAD): string {
+  return `${head}
+# systemd-networkd neither configures these interfaces nor waits for them.
+[Match]
+Name=${GLOBS}
+
+[Link]
+Unmanaged=yes
+`
+}
+
+export function linkText(head = HEAD): string {
+  return `${head}
+# udev keeps the MAC addresses and names that ovl sets.
+[Match]
+OriginalName=${SHORT_GLOBS}
+Driver=bridge veth
+
+[Link]
+MACAddressPolicy=none
+`
+}
+
+/** NetworkManager supports only `*` and `?` (NetworkManager.conf(5), "Device List Format"). */
+export function networkManagerText(head = HEAD): string {
+  const names = [...FIXED_NAMES.map((name) => `=${name}`), `${PORT_PREFIX}${"?".repeat(PORT_DIGITS)}`, MEMBER_GLOB]
+  return `${head}
+[keyfile]
+unmanaged-devices+=${names.map((name) => `interface-name:${name}`).join(";")}
+`
+}
+
+export function configText(): string {
+  return `# Configuration of ovl. Command-line options override environment variables (OVL_NAME), which override this file.
+# \`ovl config show --origin\` shows the effective values and where each comes from. The keys at the top are the long options
+# of \`ovl serve --help\`; the daemon reads them at its start (systemctl restart ovl).
+#
+# name: swarm-01                # default: the host name
+# advertise: 192.168.1.51       # address on the underlay; default: that of the default route
+# data-dir: /var/lib/ovl        # the node's identity, and the store of a server
+# http: 127.0.0.1:8500          # TCP address of the API, besides the socket; off for none
+# bind: 0.0.0.0:8300            # listening address for other nodes
+# log-format: json              # one JSON object per line
+# audit: all                    # also log writes of keys and sessions
+# audit-log: /var/log/ovl-audit.log
+#
+# Options of a single command stand below its name.
+#
+# network:
+#   create:
+#     mtu: 1400
+`
+}

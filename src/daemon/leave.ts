@@ -1,0 +1,49 @@
+/** `ovl leave`: ends this node's workloads and its membership. */
+import { asOvlError, OvlError } from "../base/errors.ts"
+import { checkQuorumWithout } from "../cluster/servers/servers.ts"
+import type { EndpointManager } from "../agent/endpoints/endpoint-manager.ts"
+import type { LocalMember } from "../agent/node-api.ts"
+import type { WorkloadManager } from "../agent/workload/workload-manager.ts"
+
+/**
+ * Asks the cluster first, and removes nothing before it has agreed. Errors: last_server, quorum_would_be_lost
+ * (conflict), and those of the cluster.
+ */
+export async function leaveCluster(
+  node: LocalMember,
+  {
+    workloads,
+    endpoints,
+  }: { workloads: Pick<WorkloadManager, "removeAll">; endpoints: Pick<EndpointManager, "withdrawAll"> },
+): Promise<void> {
+  if (node.role === "server") await checkServerMayLeave(node)
+  else await node.cluster.info()
+  await workloads.removeAll()
+  await endpoints.withdrawAll()
+  await node.cluster.removeNode({ id: node.id, leave: true }).catch(async (thrown) => {
+    if (!(await wasRemoved(node, asOvlError(thrown)))) throw thrown
+  })
+}
+
+/**
+ * True if a removal without an answer was carried out: a server that is no longer a member may be disconnected before
+ * the answer arrives.
+ */
+async function wasRemoved(node: LocalMember, { code }: OvlError): Promise<boolean> {
+  if (code === "not_member") return true
+  if (node.role !== "server" || code !== "outcome_unknown") return false
+  return node.cluster.raft().then(
+    ({ servers }) => !servers.some(({ id, state }) => id === node.id && state !== "leaving"),
+    (thrown) => asOvlError(thrown).code === "not_member",
+  )
+}
+
+async function checkServerMayLeave(node: LocalMember): Promise<void> {
+  const view = await node.cluster.raft()
+  if (!view.servers.some(({ id }) => id !== node.id))
+    throw new OvlError("last_server", `cannot leave: ${node.name} is the cluster's only server`, {
+      kind: "conflict",
+      hint: "let the other nodes leave first; `ovl down --all` on this node then deletes the cluster",
+    })
+  checkQuorumWithout(view, node.id)
+}

@@ -1,0 +1,44 @@
+/** This node's answers to the requests of traces and of the web page. */
+import type { EventView } from "../model/event.ts"
+import type { Problem } from "../model/node.ts"
+import type { EventBus } from "../agent/events/event-bus.ts"
+import { networkPaths } from "../agent/reachability/path-reports.ts"
+import { readInside } from "../agent/reachability/workload-routes.ts"
+import type { TraceHost } from "../agent/trace/local-end.ts"
+import type { TraceWatches } from "../agent/trace/trace-watches.ts"
+import { readTraffic } from "../agent/traffic/traffic.ts"
+import type { NodeRequests } from "../agent/requests/node-requests.ts"
+
+/** The newest events in one answer. */
+const EVENTS_MAX = 50
+
+export interface QueryHandlerOptions extends TraceHost {
+  events: EventBus
+  problems: () => Problem[]
+}
+
+export function handleQueries(requests: NodeRequests, options: QueryHandlerOptions): void {
+  const { catalog, nodeId, dataplane, clock } = options
+  let loaded: Promise<TraceWatches> | undefined
+  const watches = () => {
+    loaded ??= import("../agent/trace/trace-watches.ts").then((module) => new module.TraceWatches(options))
+    return loaded
+  }
+  for (const name of ["watchTrace", "watchLeg"] as const)
+    requests.handle(name, async (task) => {
+      ;(await watches()).watch(task)
+      return null
+    })
+  requests.handle("inside", async (request) => readInside(options, request))
+  requests.handle("finishTrace", async (token) => (await watches()).finish(token))
+  requests.handle("kernel", async (networkId) => dataplane.kernelView(networkId))
+  requests.handle("activity", async ({ [nodeId]: wanted }) => {
+    const events: EventView[] = []
+    const unsubscribe = options.events.subscribe((event) => events.push(event), { since: wanted?.since ?? 0 })
+    unsubscribe()
+    const traffic = wanted?.traffic ? readTraffic(catalog, nodeId) : []
+    const readAtMs = clock.monotonic()
+    const paths = wanted?.traffic ? networkPaths(options.paths.pairs()) : []
+    return { readAtMs, traffic, events: events.slice(-EVENTS_MAX), problems: options.problems(), paths }
+  })
+}

@@ -1,0 +1,145 @@
+/**
+ * The table `inet ovl` of a network with services. Pure.
+ *
+ * The chain of an address only counts: it puts the number of the next member into the packet's mark, and one shared rule
+ * translates by that number. If each chain had a map of its own, or used the shared one, the kernel would search or
+ * validate all of them for every rule and element.
+ */
+import { type Family, familyOf } from "../../../model/addresses/ip.ts"
+import type { BalancerState, VirtualAddress } from "../../../model/services/tables.ts"
+import { jumpValue, keyPart, markPart } from "../../../netlink/nft-elements.ts"
+import * as nft from "../../../netlink/nft-rules.ts"
+import { PROTOCOL, uint16 } from "../../../packets/fields.ts"
+import { addressHex } from "../../firewall/conntrack.ts"
+import {
+  ADDRESS_FIELDS,
+  CHECKSUM_OFFSETS,
+  ctState,
+  DESTINATION_PORT,
+  dport,
+  icmpType,
+  l4proto,
+  memberOf,
+} from "../../firewall/matches.ts"
+import type { Chain, Table } from "../../firewall/nft-table.ts"
+import { ACCEPT, type Action, REJECT_TCP, REJECT_UDP, type Rule, rule, setMark } from "../../firewall/rule.ts"
+import { type Contents, setOf } from "../../firewall/table-contents.ts"
+
+const FAMILIES = [4, 6] as const
+const ICMP_UNREACHABLE = 3
+const CLEAR_MARK = setMark(0)
+
+/** The part that is the same whatever the services are. */
+export function baseTable(): Table {
+  const sets: Record<string, nft.SetKey> = {}
+  const maps: Record<string, nft.MapType> = {}
+  for (const family of FAMILIES) {
+    const address = `ipv${family}_addr` as const
+    sets[`vips${family}`] = [address]
+    sets[`self${family}`] = [address, address]
+    maps[`counters${family}`] = { key: [address], value: ["verdict"] }
+    maps[`members${family}`] = { key: [address, "mark"], value: [address] }
+    maps[`ports${family}`] = { key: [address, "inet_proto", "inet_service"], value: ["inet_service"] }
+  }
+  return { family: "inet", name: "ovl", sets, maps, chains: baseChains() }
+}
+
+function baseChains(): Chain[] {
+  const { dnat, snat, filter } = nft.IP_PRIORITY
+  const balance = [
+    ...FAMILIES.flatMap((family) => [rule([], count(family)), ...translations(family)]),
+    // A packet that has met a change of the members may have a number that is gone by now.
+    rule([], CLEAR_MARK),
+    ...FAMILIES.flatMap(translations),
+  ]
+  const refuse = [
+    // Nearly all packets.
+    rule([ctState("ESTABLISHED")], ACCEPT),
+    // The mark would choose the route of the VXLAN packet.
+    rule([], CLEAR_MARK),
+    ...FAMILIES.flatMap(refusals),
+  ]
+  return [
+    { name: "balance", type: "nat", hook: "prerouting", priority: dnat, rules: balance },
+    { name: "refuse", hook: "prerouting", priority: dnat + 10, rules: refuse },
+    { name: "hairpin", type: "nat", hook: "postrouting", priority: snat, rules: FAMILIES.map(hairpin) },
+    { name: "errors", hook: "output", priority: filter, rules: [errorSource()] },
+  ]
+}
+
+const ipOf = (family: Family) => (family === 4 ? "ip" : "ip6")
+
+function count(family: Family): Action {
+  const map = `counters${family}`
+  const netlink = () => nft.verdictByMap([ADDRESS_FIELDS.daddr[family]], map)
+  return { text: `${ipOf(family)} daddr vmap @${map}`, netlink, network: family }
+}
+
+/** nft(8) loads a translation of the port only after a match of the protocol. */
+function translations(family: Family): Rule[] {
+  const [ip, daddr] = [ipOf(family), ADDRESS_FIELDS.daddr[family]]
+  const address = { map: `members${family}`, key: [daddr, { meta: "mark" }] } as const
+  const port = { map: `ports${family}`, key: [daddr, { meta: "l4proto" }, DESTINATION_PORT] } as const
+  const action = {
+    text: `dnat ${ip} to ${ip} daddr . meta mark map @${address.map} : ${ip} daddr . meta l4proto . th dport map @${port.map}`,
+    netlink: () => nft.dnatByMaps(address, port, family),
+    network: family,
+  }
+  return [rule([l4proto("tcp")], action), rule([l4proto("udp")], action)]
+}
+
+/** For what was not translated. Such a packet leaves no tracked connection. */
+function refusals(family: Family): Rule[] {
+  const toService = { ...memberOf(`vips${family}`, ADDRESS_FIELDS.daddr[family]), network: family }
+  return [rule([l4proto("tcp"), toService], REJECT_TCP), rule([l4proto("udp"), toService], REJECT_UDP)]
+}
+
+/** A member would drop a packet from its own address. */
+function hairpin(family: Family): Rule {
+  const toItself = memberOf(`self${family}`, ADDRESS_FIELDS.saddr[family], ADDRESS_FIELDS.daddr[family])
+  const text = `snat ${ipOf(family)} to ct original ${ipOf(family)} daddr`
+  return rule([{ ...toItself, network: family }], {
+    text,
+    netlink: () => nft.snatToField({ ct: `daddr${family}` }, family),
+  })
+}
+
+/** Without a gateway, the refusal of a datagram would have a source that the client's reverse path filter drops. */
+function errorSource(): Rule {
+  // The kernel gives an error the connection of the packet that has caused it.
+  const vip = { ct: "daddr4" } as const
+  const netlink = () => nft.setPayload(ADDRESS_FIELDS.saddr[4], vip, { checksum: CHECKSUM_OFFSETS.ipv4 })
+  const action = { text: "ip saddr set ct original ip daddr", netlink }
+  return rule([icmpType(4, ICMP_UNREACHABLE), memberOf("vips4", vip)], action)
+}
+
+/** The rest of the table. */
+export function contentsOf({ addresses, members }: BalancerState): Contents {
+  const contents: Contents = { chains: new Map(), elements: new Map() }
+  for (const address of addresses) addAddress(contents, address)
+  for (const { ip, isLocal } of members)
+    if (isLocal) setOf(contents, `self${familyOf(ip)}`).set(addressHex(ip).repeat(2), "")
+  return contents
+}
+
+function addAddress(contents: Contents, { vip, ports, members }: VirtualAddress): void {
+  const [key, family] = [addressHex(vip), familyOf(vip)]
+  setOf(contents, `vips${family}`).set(key, "")
+  for (const { protocol, port, target } of ports)
+    setOf(contents, `ports${family}`).set(
+      key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2),
+      Buffer.from(uint16(target)).toHex(),
+    )
+  const targets = members.filter(({ health }) => health === "passing")
+  const numbered = setOf(contents, `members${family}`)
+  for (const [at, { ip }] of targets.entries()) numbered.set(key + markPart(at), addressHex(ip))
+  if (targets.length < 2) return
+  const chain = `vip-${vip.replaceAll(":", "-")}`
+  const next = { text: `meta mark set numgen inc mod ${targets.length}`, netlink: () => nft.markInTurn(targets.length) }
+  // Each port has its own counter, or clients that alternate between two ports would always get the same members.
+  contents.chains.set(
+    chain,
+    ports.map(({ protocol, port }) => rule([dport(protocol, port)], next)),
+  )
+  setOf(contents, `counters${family}`).set(key, jumpValue(chain))
+}

@@ -1,0 +1,33 @@
+/** Finds out whether the kernel can publish the ports of services, before the host's firewall depends on it. */
+import { messageOf } from "../../../base/errors.ts"
+import { isErrno } from "../../../linux/errno.ts"
+import { withNewNamespace } from "../../../linux/namespaces.ts"
+import type { Family } from "../../../model/addresses/ip.ts"
+import { pairAddress, transitOf } from "../../../model/services/transit.ts"
+import { NetlinkSocket } from "../../../netlink/index.ts"
+import { UNSUPPORTED } from "../../../netlink/nfnetlink.ts"
+import { applyReplyRoutes } from "../../firewall/reply-routes.ts"
+import { IngressTable } from "./table.ts"
+
+/** Writes the rules of one port. Call it in a temporary namespace. Throws `LinuxError`. */
+export function tryIngress(family: Family): void {
+  const transit = { ...transitOf({ secure: false }), number: 2, families: [family], vni: 1, mtu: 1_450 }
+  const targets = { nodes: [pairAddress(transit, family, 2, 3)], members: [], present: [], usable: [] }
+  const mapping = { family, protocol: "tcp", address: null, hostPort: 80, slot: 80, target: 80 } as const
+  const port = { ...mapping, ...targets, device: transit.device, isOpen: true, awaitsCheck: false }
+  const ingress = { transits: [transit], ports: [port], nodeAddresses: [], bridges: [], isCached: false }
+  using socket = NetlinkSocket.open()
+  applyReplyRoutes(socket, { egress: null, ingress })
+  new IngressTable().apply(ingress)
+}
+
+/** As `Kernel.ingressRefusal`. */
+export function ingressRefusal(family: Family): string | null {
+  try {
+    withNewNamespace(() => tryIngress(family))
+    return null
+  } catch (error) {
+    // ENOENT: a chain type or an expression is missing. A lack of memory or descriptors says nothing about the kernel.
+    return isErrno(error, "ENOENT", ...UNSUPPORTED) ? messageOf(error) : null
+  }
+}

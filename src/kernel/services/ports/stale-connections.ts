@@ -1,0 +1,59 @@
+/** Finds the tracked connections that must not go on after the ports of services have changed. Pure. */
+import { type Family, parseSubnet, subnetContains } from "../../../model/addresses/ip.ts"
+import type { IngressPort } from "../../../model/services/ingress.ts"
+import { PAIR_RANGES } from "../../../model/services/transit.ts"
+import { addressHex, type TrackedConnection } from "../../firewall/conntrack.ts"
+
+const PAIRS = { 4: parseSubnet(PAIR_RANGES[4]), 6: parseSubnet(PAIR_RANGES[6]) }
+
+/** `current` returns the ports, which may change while the connections are listed. `own` are this node's addresses. */
+export function staleIngressConnections(
+  current: () => readonly IngressPort[],
+  own: readonly string[],
+): (connection: TrackedConnection) => boolean {
+  const ours = new Set(own.map(addressHex))
+  const indexes = new WeakMap<readonly IngressPort[], ReturnType<typeof indexOf>>()
+  return ({ protocol, originalAddress, originalPort, replyAddress, replyPort, isAnswered }) => {
+    const family = originalAddress.length === 8 ? 4 : 6
+    const { bySlot, byHostPort } = indexes.getOrInsertComputed(current(), indexOf)
+    const entry = [originalAddress, ""]
+      .map((at) => byHostPort.get(`${family} ${protocol} ${originalPort} ${at}`))
+      .find(Boolean)
+    // An open TCP connection cannot move, and may still work. A SYN that is repeated can go to another member.
+    const isOpen = protocol === "tcp" && isAnswered
+    const stays = (port: Indexed) => (isOpen ? port.present : port.usable).has(replyAddress)
+    if (isPair(family, originalAddress)) {
+      const port = bySlot.get(`${family} ${protocol} ${originalPort}`)
+      return !port || !stays(port) || (!isOpen && replyPort !== port.target)
+    }
+    if (isPair(family, replyAddress))
+      return !entry || entry.slot !== replyPort || !stays(entry) || !(entry.isOpen || isOpen)
+    // It began before the port was published, or while the rules were missing.
+    const isLocal = ours.has(originalAddress) || /^7f.{6}$/.test(originalAddress)
+    return protocol === "udp" && isLocal && entry?.isOpen === true
+  }
+}
+
+interface Indexed extends Pick<IngressPort, "slot" | "target" | "isOpen"> {
+  present: ReadonlySet<string>
+  usable: ReadonlySet<string>
+}
+
+function indexOf(ports: readonly IngressPort[]) {
+  const [bySlot, byHostPort] = [new Map<string, Indexed>(), new Map<string, Indexed>()]
+  for (const port of ports) {
+    const { family, protocol, address, hostPort, slot } = port
+    const indexed = {
+      ...port,
+      present: new Set(port.present.map(addressHex)),
+      usable: new Set(port.usable.map(addressHex)),
+    }
+    bySlot.set(`${family} ${protocol} ${slot}`, indexed)
+    byHostPort.set(`${family} ${protocol} ${hostPort} ${addressHex(address ?? "")}`, indexed)
+  }
+  return { bySlot, byHostPort }
+}
+
+function isPair(family: Family, hex: string): boolean {
+  return subnetContains(PAIRS[family], { family, value: BigInt(`0x${hex || 0}`) })
+}

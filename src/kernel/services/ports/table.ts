@@ -1,0 +1,114 @@
+/** Writes and compares the table `inet ovl-ingress`: the chains and elements of the ports. `rules.ts` has the rest. */
+import { familyOf } from "../../../model/addresses/ip.ts"
+import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
+import {
+  INGRESS_TARGETS_MAX,
+  type IngressPort,
+  type IngressState,
+  type LimitedEntry,
+} from "../../../model/services/ingress.ts"
+import { NetfilterSocket } from "../../../netlink/nfnetlink.ts"
+import { jumpValue, keyPart, markPart } from "../../../netlink/nft-elements.ts"
+import { deviceNameBytes, dnatInTurn } from "../../../netlink/nft-rules.ts"
+import { PROTOCOL } from "../../../packets/fields.ts"
+import { addressHex } from "../../firewall/conntrack.ts"
+import { applyHostTable, isTableInstalled } from "../../firewall/nft-table.ts"
+import { DROP, type Rule, rule } from "../../firewall/rule.ts"
+import { type Contents, contentDifference, ensureContents, setOf } from "../../firewall/table-contents.ts"
+import { baseTable } from "./rules.ts"
+
+export class IngressTable {
+  #written: { state: IngressState; contents: Contents } | null = null
+
+  /** Undefined: the table must not exist. */
+  matches(state: IngressState | undefined): boolean {
+    const table = baseTable(state ?? { transits: [] })
+    const compare = (socket: NetfilterSocket) =>
+      state ? contentDifference(socket, table, this.#contentsOf(state))?.length === 0 : isTableInstalled(socket, table)
+    return NetfilterSocket.useIfSupported(HOST_NAMESPACE, compare) ?? state === undefined
+  }
+
+  /** Returns false if the table was as wanted. Throws `LinuxError`. */
+  apply(state: IngressState | undefined): boolean {
+    const [before, table] = [this.#written, baseTable(state ?? { transits: [] })]
+    const contents = state && this.#contentsOf(state)
+    this.#written = null
+    if (!state || !contents) return applyHostTable(table) ?? false
+    const isSameBase = before !== null && Bun.deepEquals(baseOf(before.state), baseOf(state))
+    const hasChanged = ensureContents(table, isSameBase ? before.contents : null, contents)
+    this.#written = { state, contents }
+    return hasChanged
+  }
+
+  #contentsOf(state: IngressState): Contents {
+    return state === this.#written?.state ? this.#written.contents : contentsOf(state)
+  }
+}
+
+function baseOf({ transits, limited }: IngressState) {
+  return { transits, hasLimited: limited !== undefined }
+}
+
+function contentsOf({ ports, nodeAddresses, bridges, limited = [] }: IngressState): Contents {
+  const contents: Contents = { chains: new Map(), elements: new Map() }
+  for (const address of nodeAddresses) setOf(contents, `nodes${familyOf(address)}`).set(addressHex(address), "")
+  for (const device of bridges) setOf(contents, "bridges").set(deviceNameBytes(device).toHex(), "")
+  for (const entry of limited) addLimited(contents, entry)
+  for (const port of ports) {
+    if (port.isOpen) addEntry(contents, port)
+    addSlot(contents, port)
+  }
+  return contents
+}
+
+function addLimited(contents: Contents, { pair, slots, addresses }: LimitedEntry): void {
+  const add = (set: string, key: string) => setOf(contents, `${set}${familyOf(pair)}`).set(key, "")
+  const hex = addressHex(pair)
+  add("limited", hex)
+  for (const { protocol, slot } of slots) add("limited-slots", hex + keyPart(PROTOCOL[protocol], 1) + keyPart(slot, 2))
+  for (const address of addresses) add("limited-nodes", addressHex(address) + hex)
+}
+
+/** The first stage: from a port of this node to a node. */
+function addEntry(contents: Contents, port: IngressPort): void {
+  const { family, protocol, address, hostPort, slot, nodes } = port
+  const [prefix, key] = address === null ? ["", ""] : ["address-", addressHex(address)]
+  const portKey = key + keyPart(PROTOCOL[protocol], 1) + keyPart(hostPort, 2)
+  setOf(contents, `${prefix}ports${family}`).set(portKey, "")
+  if (nodes.length === 0) return
+  const chain = `nodes${family}-${protocol}-${slot}`
+  contents.chains.set(chain, inTurn(contents, port, { stage: 0, addresses: nodes, port: slot }))
+  setOf(contents, `${prefix}entries${family}`).set(portKey, jumpValue(chain))
+}
+
+/** The second stage: from a slot to a local member. While one awaits its check, the client's next attempt may succeed. */
+function addSlot(contents: Contents, port: IngressPort): void {
+  const { family, protocol, device, slot, target, members, awaitsCheck } = port
+  if (members.length === 0 && !awaitsCheck) return
+  const chain = `members${family}-${protocol}-${slot}`
+  const targets = { stage: 1, addresses: members, port: target }
+  contents.chains.set(chain, members.length > 0 ? inTurn(contents, port, targets) : [rule([], DROP)])
+  const key = deviceNameBytes(device).toHex() + keyPart(PROTOCOL[protocol], 1) + keyPart(slot, 2)
+  setOf(contents, `slots${family}`).set(key, jumpValue(chain))
+}
+
+interface Targets {
+  stage: number
+  addresses: readonly string[]
+  port: number
+}
+
+/** Adds the targets to their map, and returns the rules that choose among them. */
+function inTurn(contents: Contents, { family, protocol, slot }: IngressPort, targets: Targets): Rule[] {
+  const map = `targets${family}`
+  // A key has a bit each for the stage and the protocol, 16 for the slot, and the rest for the turn.
+  const offset = ((2 * targets.stage + (protocol === "udp" ? 1 : 0)) * 2 ** 16 + slot) * INGRESS_TARGETS_MAX
+  const addresses = targets.addresses.slice(0, INGRESS_TARGETS_MAX)
+  for (const [turn, address] of addresses.entries())
+    setOf(contents, map).set(markPart(offset + turn), addressHex(address) + keyPart(targets.port, 2))
+  // A packet that has met a change of the targets may have a turn that is gone by now.
+  return [addresses.length, 1].map((count) => {
+    const text = `dnat to numgen inc mod ${count} offset ${offset} map @${map}`
+    return rule([], { text, netlink: () => dnatInTurn({ map, count, offset }, family), network: family })
+  })
+}

@@ -1,0 +1,85 @@
+/** What a transit needs besides the links of a network: the steering of its bridge, and the host's routes and settings. */
+import type { Family } from "../../../model/addresses/ip.ts"
+import { deviceSysctl, hiddenNamespace, HOST_NAMESPACE, VXLAN_NAME } from "../../../model/kernel/dataplane.ts"
+import type { TransitState } from "../../../model/services/ingress.ts"
+import { GATEWAY_NUMBER, gatewayAddress, pairSubnet, transitMac } from "../../../model/services/transit.ts"
+import { link, neigh, type NetlinkSocket, route } from "../../../netlink/index.ts"
+import { NetfilterSocket } from "../../../netlink/nfnetlink.ts"
+import * as nft from "../../../netlink/nft-rules.ts"
+import { uint16 } from "../../../packets/fields.ts"
+import { ADDRESS_FIELDS, daddr, iif, saddr } from "../../firewall/matches.ts"
+import { hasRules, replaceTable, type Table } from "../../firewall/nft-table.ts"
+import { ACCEPT, type Action, DROP, hex, rule } from "../../firewall/rule.ts"
+import { readSysctl, writeSysctl } from "../../sysctl.ts"
+
+/** The last two bytes of the destination. */
+const MAC_END = { offset: 4, bytes: 2 }
+
+const IPV4_SETTINGS = {
+  forwarding: "1",
+  // The route back to a client leads elsewhere, and on a host without a default route only by the packet's mark.
+  rp_filter: "2",
+  src_valid_mark: "1",
+  // ICMP errors of this host about a connection to its own member.
+  accept_local: "1",
+  // For clients on 127.0.0.1. The bridge drops what other nodes send to such an address.
+  route_localnet: "1",
+}
+
+/** As `Kernel.ensureTransit`. */
+export function ensureTransit(host: NetlinkSocket, transit: TransitState): string[] {
+  const [ns, table] = [hiddenNamespace(transit.id), steeringTable(transit)]
+  const written: string[] = []
+  if (!NetfilterSocket.use(ns, (socket) => hasRules(socket, table))) {
+    replaceTable(ns, table)
+    written.push(`table bridge ${table.name} of ${transit.device}`)
+  }
+  for (const [setting, value] of Object.entries(IPV4_SETTINGS)) {
+    const key = deviceSysctl(4, transit.device, setting)
+    if (readSysctl(key) === value) continue
+    writeSysctl(HOST_NAMESPACE, key, value, null)
+    written.push(key)
+  }
+  return [...written, ...transit.families.flatMap((family) => ensureGateway(host, transit, family))]
+}
+
+function ensureGateway(host: NetlinkSocket, transit: TransitState, family: Family): string[] {
+  const { device, table } = transit
+  const index = link.indexOf(host, device) ?? 0
+  const [ip, mac] = [gatewayAddress(transit, family), transitMac(transit, GATEWAY_NUMBER)]
+  const hasRow = neigh
+    .list(host, { index })
+    .some((row) => row.ip === ip && row.mac === mac && row.state === "permanent")
+  const hasRoute = route.list(host, { family, table, index }).some(({ dst, via }) => dst === "default" && via === ip)
+  if (!hasRow) neigh.replace(host, { index, ip, mac })
+  if (!hasRoute) route.replace(host, { dst: "default", via: ip, index, table })
+  return [...(hasRow ? [] : [`neighbour ${ip}`]), ...(hasRoute ? [] : [`route via ${ip} in table ${table}`])]
+}
+
+/**
+ * The host sends everything to one gateway. The bridge addresses each frame to the node that its pair address stands for,
+ * so a packet meets the same rules with any number of nodes.
+ */
+function steeringTable(transit: TransitState): Table {
+  const steering = transit.families.flatMap((family) => [
+    rule([daddr(pairSubnet(transit, family))], steerBy(ADDRESS_FIELDS.daddr[family], transit.number)),
+    rule([saddr(pairSubnet(transit, family))], steerBy(ADDRESS_FIELDS.saddr[family], transit.number)),
+  ])
+  const fromOthers = iif(VXLAN_NAME)
+  const rules = [
+    rule([fromOthers, daddr("127.0.0.0/8")], DROP),
+    rule([fromOthers], ACCEPT),
+    ...steering,
+    rule([], DROP),
+  ]
+  const chain = { name: "steer", hook: "prerouting", priority: nft.PRIORITY_FILTER_BRIDGED, rules } as const
+  return { family: "bridge", name: "ovl_ingress", chains: [chain] }
+}
+
+function steerBy(address: { offset: number; bytes: number }, ownNumber: number): Action {
+  const end: nft.Field = { base: "network", offset: address.offset + address.bytes - 2, bytes: 2 }
+  return {
+    text: `@ll,32,16 set @nh,${end.offset * 8},16 ^ ${hex(ownNumber)} accept`,
+    netlink: () => [...nft.copyXor(end, MAC_END, uint16(ownNumber)), ...nft.verdict(nft.NF_ACCEPT)],
+  }
+}

@@ -1,0 +1,44 @@
+/** What judges and records the connections between a network's members in its namespace, as plain values. */
+import type { Family } from "../addresses/ip.ts"
+import { type NetworkRecord, recordsFlows } from "../network.ts"
+import type { ResolvedRule } from "./resolve.ts"
+
+/** As nft(8) names it. */
+export const RULES_TABLE = "inet ovl_rules"
+
+/** The tables whose rules are the same in every network, as nft(8) names them. They are written in this order. */
+export const FIXED_TABLE_NAMES = {
+  gate: "bridge ovl_gate",
+  remoteFrames: "bridge ovl_flows",
+  flows: "inet ovl_flows",
+} as const
+export type FixedTable = keyof typeof FIXED_TABLE_NAMES
+
+export function fixedTablesOf(network: NetworkRecord): FixedTable[] {
+  const recording: FixedTable[] = recordsFlows(network) ? ["remoteFrames", "flows"] : []
+  return network.closed ? ["gate", ...recording] : recording
+}
+
+/** An address in the set of a selector. */
+export interface SelectedAddress {
+  selector: string
+  ip: string
+}
+
+/** All of a closed network, or the part that a change concerns. */
+export interface RulesState {
+  /** Those in which members have addresses. */
+  families: readonly Family[]
+  /** All rules, also in a part. A group is written as a whole, and is the same array until one of its rules changes. */
+  groups: readonly (readonly ResolvedRule[])[]
+  /** The texts of the selectors that choose endpoints. Each has a set of addresses. */
+  selectors: readonly string[]
+  addresses: readonly SelectedAddress[]
+}
+
+export interface RulesChange {
+  before: RulesState
+  after: RulesState
+  /** An open connection may be allowed no longer, so each is judged again. */
+  isNarrower: boolean
+}
