@@ -21,6 +21,13 @@ export const LAYERS: string[][] = [
   ["cli"],
 ]
 
+/** The folders and files of `agent`: each imports only those before it. */
+export const AGENT_ORDER = [
+  ...["events", "components.ts", "host", "requests", "checks", "traffic", "underlay", "servers", "catalog"],
+  ...["dataplane", "tunnel", "dns", "reservations", "registry", "flows", "services", "endpoints", "workload"],
+  ...["guests", "reachability", "trace", "capture", "node-api.ts", "status"],
+]
+
 /** These take time and randomness as arguments, so that tests and simulations control both. */
 const PURE = ["base", "model", "raft", "packets", "overlay", "dns"]
 
@@ -135,7 +142,7 @@ function whyNotFile(file: string, specifier: string, isTest: boolean): string | 
   const from = folderOf(file)
   const to = folderOf(target)
   if (from === "") return `only main.ts may be directly in src: move ${file} into a folder`
-  if (from === to) return null
+  if (from === to) return from === "agent" ? whyNotInAgent(file, target) : null
   if (to === "") return `${from} imports ${target}: nothing may import it`
   for (const folder of [from, to]) {
     if (layerOf(folder) === -1) return `src/${folder} belongs to no layer: add it to LAYERS in scripts/layering.ts`
@@ -143,6 +150,16 @@ function whyNotFile(file: string, specifier: string, isTest: boolean): string | 
   if (layerOf(to) === layerOf(from)) return `${from} imports ${to}: folders of one layer must not import each other`
   if (layerOf(to) > layerOf(from)) return `${from} imports ${to}: a higher layer`
   return null
+}
+
+/** Why `file` must not import `target`, both in `agent`, or null when it may. */
+function whyNotInAgent(file: string, target: string): string | null {
+  const partOf = (path: string) => path.split("/")[1]!.replace(/\.test\.ts$/, ".ts")
+  const [from, to] = [partOf(file), partOf(target)]
+  const unknown = [from, to].find((part) => !AGENT_ORDER.includes(part))
+  if (unknown) return `src/agent/${unknown} has no place in the order: add it to AGENT_ORDER in scripts/layering.ts`
+  if (AGENT_ORDER.indexOf(to) <= AGENT_ORDER.indexOf(from)) return null
+  return `agent/${from} imports agent/${to}: later in the order of agent`
 }
 
 /** Why `file` must not import the package or built-in module `specifier`, or null when it may. */

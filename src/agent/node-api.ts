@@ -1,4 +1,4 @@
-/** What a node offers to routes and plugins. Each of them takes only the services that it uses. */
+/** What a node offers to routes and plugins. Each of them takes only the parts that it uses. */
 import type { OvlError } from "../base/errors.ts"
 import type { Measure } from "../base/measures.ts"
 import type { Cluster } from "../cluster/cluster.ts"
@@ -23,8 +23,8 @@ import type { ForwardRequest } from "./servers/monotonic-reads.ts"
 import type { TunnelManager } from "./tunnel/tunnel-manager.ts"
 import type { WorkloadManager } from "./workload/workload-manager.ts"
 
-export interface Services {
-  node: LocalMember
+export interface NodeApi {
+  node: LocalNode
   endpoints: Endpoints
   connections: Pick<NetworkConnections, "connect" | "disconnect">
   workloads: Workloads
@@ -50,7 +50,7 @@ export interface Services {
 }
 
 /** This node as a member of the cluster. Writes go through `cluster`, reads through `catalog`. */
-export interface LocalMember {
+export interface LocalNode {
   readonly id: string
   readonly name: string
   readonly role: Role

@@ -3,7 +3,7 @@
  * local process and by web pages in a local browser: it requires a token for everything except what an unsecured Consul
  * allows, and refuses requests that a page of another site could have sent.
  */
-import type { LocalMember } from "../agent/node-api.ts"
+import type { LocalNode } from "../agent/node-api.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
@@ -83,7 +83,7 @@ export async function authorize(
   listener: Listener,
   requirement: Requirement,
   asking: AccessRequest,
-  node: Pick<LocalMember, "cluster" | "catalog">,
+  node: Pick<LocalNode, "cluster" | "catalog">,
 ): Promise<Caller> {
   if (listener.kind === "unix") return ADMINISTRATOR
   if (requirement === "socket") throw socketOnly()
@@ -104,7 +104,7 @@ export function reaches({ tenants }: Pick<Caller, "tenants">, tenant: string): b
 }
 
 /** Whether `authorize` admits any `open` request for `default`, whatever the servers say about its token. */
-export function isOpenForDefault(listener: Listener, asking: Presenting, node: Pick<LocalMember, "catalog">): boolean {
+export function isOpenForDefault(listener: Listener, asking: Presenting, node: Pick<LocalNode, "catalog">): boolean {
   if (listener.kind === "peer") return reaches(forwardedCaller(listener.tenants, asking.headers, node), DEFAULT_TENANT)
   return listener.kind === "unix" || (listener.loopback && !isRestrictedToken(presentedToken(asking) ?? ""))
 }
@@ -121,7 +121,7 @@ export function forwardedAuthorization({ tenants }: Caller): [string, string] {
 function forwardedCaller(
   limit: readonly string[] | undefined,
   headers: Headers,
-  { catalog }: Pick<LocalMember, "catalog">,
+  { catalog }: Pick<LocalNode, "catalog">,
 ): Caller {
   const unnamed = catalog.records("tenants").size > 0 ? DEFAULT_TENANT : ALL_TENANTS
   const named = headers.get("authorization")?.slice(FORWARDED_SCHEME.length) ?? unnamed

@@ -3,7 +3,7 @@
  * bindings of a request name its listener, which determines the access rules.
  */
 import { Hono } from "hono"
-import type { LocalMember, Services } from "../agent/node-api.ts"
+import type { LocalNode, NodeApi } from "../agent/node-api.ts"
 import type { Log } from "../base/log.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { type Audit, callerOf, outcomeOf, TokenIdentifier } from "./audit.ts"
@@ -35,13 +35,13 @@ export interface AppOptions {
 
 /** Consul's paths, with a fast path for single keys, and the Hono application for all others. */
 export function createApp(
-  services: Services,
+  nodeApi: NodeApi,
   { log, consul = {}, blocking = new BlockingQueries(), audit = null, pluginRoutes = [] }: AppOptions,
 ): Application {
-  const { node } = services
+  const { node } = nodeApi
   const tokenWatch = new TokenWatch(node.cluster, systemClock)
   const context: ConsulContext = { node, settings: { ...DEFAULT_SETTINGS, ...consul }, blocking, tokenWatch }
-  const hono = createHono(services, tokenWatch, log, audit, [...ROUTES, openApiRoute, ...pluginRoutes])
+  const hono = createHono(nodeApi, tokenWatch, log, audit, [...ROUTES, openApiRoute, ...pluginRoutes])
   const tokens = new TokenIdentifier(node.cluster)
   return {
     fetch(request, bindings) {
@@ -62,8 +62,8 @@ export function createApp(
   }
 }
 
-function createHono(services: Services, tokenWatch: TokenWatch, log: Log, audit: Audit | null, served: Route[]) {
-  const { node } = services
+function createHono(nodeApi: NodeApi, tokenWatch: TokenWatch, log: Log, audit: Audit | null, served: Route[]) {
+  const { node } = nodeApi
   // The undecoded path: Hono would decode parts of it, and names must be decoded exactly once.
   const app = new Hono<AppEnv>({ getPath: (_request, options) => pathOf(options!.env!.target) })
   for (const [path, routes] of Map.groupBy(served, ({ path }) => path)) {
@@ -77,7 +77,7 @@ function createHono(services: Services, tokenWatch: TokenWatch, log: Log, audit:
         if (!route) return methodNotAllowed(method, pathOf(env.target), methodsOf(routes))
         const isChange = method !== "GET" && route.change !== undefined
         return tokenWatch.serve(caller.grant, req.raw, isChange, (request) =>
-          route.handle({ services, log, request, params, caller, bindings: env, audit: record }),
+          route.handle({ nodeApi, log, request, params, caller, bindings: env, audit: record }),
         )
       }
       return audit && route?.change ? auditedRoute(audit, route.change, { node, env, record }, answer) : answer()
@@ -97,7 +97,7 @@ function createHono(services: Services, tokenWatch: TokenWatch, log: Log, audit:
 async function auditedRoute(
   audit: Audit,
   what: string,
-  { node, env, record }: { node: LocalMember; env: Bindings; record: AuditRecord },
+  { node, env, record }: { node: LocalNode; env: Bindings; record: AuditRecord },
   answer: (accepted: OnToken) => Promise<Response>,
 ): Promise<Response> {
   const caller = callerOf(env)
@@ -119,7 +119,7 @@ async function auditedRoute(
 
 /** Checks the access rules. Other nodes forward requests for Consul's paths and `servedToClients` only. */
 async function checkAccess(
-  node: LocalMember,
+  node: LocalNode,
   { listener, target }: Bindings,
   request: Request,
   { requirement, servedToClients }: Pick<Route, "requirement" | "servedToClients">,

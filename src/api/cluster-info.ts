@@ -1,10 +1,10 @@
 /** The cluster's leader and servers, for responses that must also work without a reachable server. */
-import type { LocalMember } from "../agent/node-api.ts"
+import type { LocalNode } from "../agent/node-api.ts"
 import { OvlError } from "../base/errors.ts"
 import type { ClusterInfo } from "../cluster/cluster.ts"
 
 /** Null when no server can be reached. */
-export async function reachableClusterInfo({ cluster }: Pick<LocalMember, "cluster">): Promise<ClusterInfo | null> {
+export async function reachableClusterInfo({ cluster }: Pick<LocalNode, "cluster">): Promise<ClusterInfo | null> {
   try {
     return await cluster.info()
   } catch (error) {

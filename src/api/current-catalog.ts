@@ -1,11 +1,11 @@
 /** A node denies a name only when its catalog is current: another host may have created it a moment ago. */
-import type { LocalMember } from "../agent/node-api.ts"
+import type { LocalNode } from "../agent/node-api.ts"
 import { OvlError } from "../base/errors.ts"
 import { isRecordNotFound } from "../model/lookup.ts"
 
 /** Runs `handle`, and once more if it missed a record and the catalog has changed since. A miss must have no effect. */
 export async function withCurrentCatalog<T>(
-  node: Pick<LocalMember, "catalog" | "catchUp">,
+  node: Pick<LocalNode, "catalog" | "catchUp">,
   handle: () => Promise<T>,
 ): Promise<T> {
   const { revision } = node.catalog

@@ -4,7 +4,7 @@
  */
 import type { ForwardingNode, HttpRequestMessage, HttpResponseMessage } from "../agent/servers/http-forwarding.ts"
 import type { StaleRead } from "../agent/servers/monotonic-reads.ts"
-import type { LocalMember } from "../agent/node-api.ts"
+import type { LocalNode } from "../agent/node-api.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import { isUnanswered } from "../store/errors.ts"
 import { type Caller, forwardedAuthorization } from "./access.ts"
@@ -40,7 +40,7 @@ interface Forwarded {
 
 /** Errors, all unavailable: no_server; for a change also outcome_unknown. */
 export async function forward(
-  node: LocalMember,
+  node: LocalNode,
   { caller, method, target, headers, body, signal, stale }: Forwarded,
 ): Promise<Response> {
   const passed = [...headers].filter(([name]) => !HOP_BY_HOP_HEADERS.has(name) && !UNFORWARDED_HEADERS.has(name))

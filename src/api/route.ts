@@ -3,7 +3,7 @@
  * are both generated from these definitions.
  */
 import * as z from "zod"
-import type { Services } from "../agent/node-api.ts"
+import type { NodeApi } from "../agent/node-api.ts"
 import type { Log } from "../base/log.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
 import type { Caller, Requirement } from "./access.ts"
@@ -20,10 +20,10 @@ export const flagSchema = z
   .transform((text) => text === "" || text === "true" || text === "1")
 
 /**
- * A request whose body and query match the route's schemas, with the services that a handler picks from. The catalogs of
- * `node` have only what belongs to `tenant`; the other services have everything, and must be given the tenant.
+ * A request whose body and query match the route's schemas, with the parts of `NodeApi` that a handler picks from. The catalogs of
+ * `node` have only what belongs to `tenant`; the other parts have everything, and must be given the tenant.
  */
-export interface RouteCall<Body, Query> extends Services {
+export interface RouteCall<Body, Query> extends NodeApi {
   log: Log
   caller: Caller
   /** A tenant's name, or ALL_TENANTS. */
@@ -64,7 +64,7 @@ export interface Route {
 
 /** The input of a route's handler. */
 export interface RouteRequest {
-  services: Services
+  nodeApi: NodeApi
   log: Log
   request: Request
   params: Record<string, string>
@@ -108,7 +108,7 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
   const unnamedTenant = definition.spansTenants ? ALL_TENANTS : DEFAULT_TENANT
   return {
     ...definition,
-    async handle({ services, log, request, params, caller, bindings, audit: record }) {
+    async handle({ nodeApi, log, request, params, caller, bindings, audit: record }) {
       const nameIt = (result: unknown) => {
         if (definition.object) record.object = definition.object({ params, body, result })
       }
@@ -121,15 +121,15 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
       const disableIdleTimeout = () => bindings.disableIdleTimeout()
       const waitFor = (revision: number) => {
         record.revision = revision
-        return services.node.waitForRevision(revision)
+        return nodeApi.node.waitForRevision(revision)
       }
       nameIt(null)
       const requested = definition.tenantIn?.(body) ?? inQuery ?? request.headers.get("x-ovl-tenant") ?? undefined
-      const call = { ...services, log, caller, params, body, query, signal, disableIdleTimeout, waitFor }
-      const result = await withCurrentCatalog(services.node, () => {
-        const tenant = chooseTenant(services.node, caller, requested, unnamedTenant)
+      const call = { ...nodeApi, log, caller, params, body, query, signal, disableIdleTimeout, waitFor }
+      const result = await withCurrentCatalog(nodeApi.node, () => {
+        const tenant = chooseTenant(nodeApi.node, caller, requested, unnamedTenant)
         if (tenant !== ALL_TENANTS) record.tenant = tenant
-        return definition.handle({ ...call, tenant, node: memberOf(services.node, tenant) })
+        return definition.handle({ ...call, tenant, node: memberOf(nodeApi.node, tenant) })
       }).catch((error) => {
         throw definition.change && !answer.type ? unansweredChange(error) : error
       })

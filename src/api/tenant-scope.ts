@@ -1,5 +1,5 @@
 /** The tenant that a request is about. Its handler gets a catalog in which no other tenant has anything. */
-import type { LocalMember } from "../agent/node-api.ts"
+import type { LocalNode } from "../agent/node-api.ts"
 import { notFound } from "../model/lookup.ts"
 import { foldName } from "../model/names.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
@@ -10,7 +10,7 @@ import type { Caller } from "./access.ts"
  * node, else `fallback`. Errors: tenant_not_found, also for a tenant that is not the caller's.
  */
 export function chooseTenant(
-  { catalog, id }: Pick<LocalMember, "catalog" | "id">,
+  { catalog, id }: Pick<LocalNode, "catalog" | "id">,
   { tenants }: Pick<Caller, "tenants">,
   requested: string | undefined,
   fallback: string,
@@ -26,9 +26,9 @@ export function chooseTenant(
 }
 
 /** The node as the tenant sees it. */
-export function memberOf(node: LocalMember, tenant: string): LocalMember {
-  const completeCatalog: LocalMember["completeCatalog"] = async (ids) => (await node.completeCatalog(ids)).of(tenant)
+export function memberOf(node: LocalNode, tenant: string): LocalNode {
+  const completeCatalog: LocalNode["completeCatalog"] = async (ids) => (await node.completeCatalog(ids)).of(tenant)
   // The catalog is not kept: before the first tenant is created, that of `default` is the whole one.
   const own = { catalog: { get: () => node.catalog.of(tenant) }, completeCatalog: { value: completeCatalog } }
-  return Object.create(node, own) as LocalMember
+  return Object.create(node, own) as LocalNode
 }

@@ -33,7 +33,7 @@ import { emitCatalogEvents, emitRepairEvents, EventBus } from "../agent/events/e
 import { FlowRecorder } from "../agent/flows/flow-recorder.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
 import { CATALOG_CACHE_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
-import type { Services } from "../agent/node-api.ts"
+import type { NodeApi } from "../agent/node-api.ts"
 import { hasMark, type Identity } from "../agent/host/identity.ts"
 import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
 import { Paths } from "../agent/reachability/paths.ts"
@@ -377,7 +377,7 @@ function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: Kern
     ...[underlay, paths, names, tunnel].flatMap((part) => part?.problems() ?? []),
   ]
   handleQueries(requests, { ...common, dataplane, tunnel, paths, problems })
-  const trace: Services["trace"] = async (request, { tenant, hidesHosts }) => {
+  const trace: NodeApi["trace"] = async (request, { tenant, hidesHosts }) => {
     const tracer = await import("../agent/trace/tracer.ts")
     return tracer.trace({ ...common, ...catalogsOf(common, tenant), requests, hidesHosts }, request)
   }
@@ -395,7 +395,7 @@ function createFlowParts(common: Common, dataplane: DataPlane) {
   common.requests.handle("flows", (request) => flowRecorder.answer(request))
   const options = (tenant: string) => ({ ...common, ...catalogsOf(common, tenant) })
   const reports = () => import("../agent/flows/reports.ts")
-  const flows: Services["flows"] = {
+  const flows: NodeApi["flows"] = {
     report: async (query, tenant) => (await reports()).flowReport(options(tenant), query),
     suggest: async (query, tenant) => (await reports()).suggestRules(options(tenant), query),
   }

@@ -7,7 +7,7 @@ import { followCatalog } from "../agent/servers/server-directory.ts"
 import { leaveCluster } from "./leave.ts"
 import { socketPath } from "../agent/host/run-dir.ts"
 import { requestForwarder } from "../agent/servers/monotonic-reads.ts"
-import type { Endpoints, LocalMember, Services } from "../agent/node-api.ts"
+import type { Endpoints, LocalNode, NodeApi } from "../agent/node-api.ts"
 import { nodeHealth } from "../agent/status/status.ts"
 import { VtepMonitor } from "../agent/underlay/vtep-monitor.ts"
 import { createApp } from "../api/app.ts"
@@ -53,10 +53,10 @@ import type { Startup } from "./startup.ts"
 /** The results of the earlier steps of the start. */
 type Opened = Startup & Host & Membership & { afterLeaving: () => void }
 /** What components are made from. */
-type Parts = Opened & { agent: Agent; node: LocalMember }
+type Parts = Opened & { agent: Agent; node: LocalNode }
 
 /** Adds all remaining components to the list. The plugins and the peer listener begin to serve at once. */
-export function assembleDaemon(opened: Opened): Services {
+export function assembleDaemon(opened: Opened): NodeApi {
   const { options, components, identity, kernel, cluster, connectServer } = opened
   const { runDir, dataDir, egressSubnet, fallback, log } = options
   const onHost = { storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)), listenForNames: gatewayListener(log) }
@@ -67,18 +67,18 @@ export function assembleDaemon(opened: Opened): Services {
   const agent = assembleAgent({ ...agentOptions, ...onHost, ...ofServer, afterAttach }, components)
   components.add({ labFaults })
   opened.server?.serveLinks(agent.links)
-  return addComponents({ ...opened, agent, node: localMember(opened, agent) })
+  return addComponents({ ...opened, agent, node: localNode(opened, agent) })
 }
 
-function addComponents(parts: Parts): Services {
+function addComponents(parts: Parts): NodeApi {
   const { options, components, agent, node, identity, kernel, server, http } = parts
   const { dataDir, log, docker = null, secureByDefault } = options
   const socket = socketPath(options.runDir)
   const plugins = { ...agent, node, kernel, log, usable: agent.replica.usable }
   const followed = new FollowedContainers({ ...plugins, managers: containerManagers(docker, plugins.containerLabels) })
   const backups = backupScheduler(parts)
-  const services = servicesOf(parts, followed, backups)
-  const { app, audit, labPage, optionWarnings } = createApi(parts, services)
+  const nodeApi = nodeApiOf(parts, followed, backups)
+  const { app, audit, labPage, optionWarnings } = createApi(parts, nodeApi)
   const observed = server?.observed ?? null
   const facts = new NodeFactsReporter({ ...options, ...parts, peerPort: parts.bind.port, observed, clock })
   // The chain has the authority, which a remote command finds by the fingerprint in its token.
@@ -107,10 +107,10 @@ function addComponents(parts: Parts): Services {
     socketListener: listening(() => listenUnix(app, socket)),
     backups,
   })
-  return services
+  return nodeApi
 }
 
-function localMember({ identity, cluster, server, link }: Opened, agent: Agent): LocalMember {
+function localNode({ identity, cluster, server, link }: Opened, agent: Agent): LocalNode {
   const { replica, contact, dataplane, registry } = agent
   return {
     id: identity.nodeId,
@@ -130,7 +130,7 @@ function localMember({ identity, cluster, server, link }: Opened, agent: Agent):
   }
 }
 
-function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupScheduler | null): Services {
+function nodeApiOf(parts: Parts, followed: FollowedContainers, backups: BackupScheduler | null): NodeApi {
   const { agent, node, afterLeaving } = parts
   const { connections, workloads, dataplane, tunnel, paths, events, probes, pinger, capturer, flows } = agent
   const endpoints: Endpoints = {
@@ -151,14 +151,14 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
   })
   const health = nodeHealth({ ...parts, sections })
   const leave = () => leaveCluster(node, agent).then(afterLeaving)
-  const trace: Services["trace"] = async (request, scope) =>
+  const trace: NodeApi["trace"] = async (request, scope) =>
     withFaults(await agent.trace(request, scope), faultsOfOwnLab(), node.catalog.of(scope.tenant))
   const diagnostics = { health, events, paths, probes, pinger, capturer, trace, flows, requests: agent.requests }
   return { node, endpoints, connections, workloads, dataplane, tunnel, ...diagnostics, leave }
 }
 
 /** A server answers forwarded requests from here on. */
-function createApi({ options, agent, kernel, node, server, http, auditOutputs }: Parts, services: Services) {
+function createApi({ options, agent, kernel, node, server, http, auditOutputs }: Parts, nodeApi: NodeApi) {
   const { log, consul, dataDir, docker } = options
   const audit = new Audit({ ...auditOutputs, node: node.name })
   const labPage: LabListener = new LabListener({ fetch: (request, bindings) => app.fetch(request, bindings) })
@@ -167,7 +167,7 @@ function createApi({ options, agent, kernel, node, server, http, auditOutputs }:
   const optionWarnings = new OptionWarnings({ nodeId: node.id, catalog: node.catalog, dataDir, log, hasRuntime })
   const containers = { ...agent, kernel, node, optionWarnings, log }
   const pluginRoutes = [cniRoute(containers), podmanRoute(containers), ociRoute(containers), ...page]
-  const app = createApp(services, { log, consul: { ...consul, dns: options.dns }, audit, pluginRoutes })
+  const app = createApp(nodeApi, { log, consul: { ...consul, dns: options.dns }, audit, pluginRoutes })
   server?.serve(answerForwarded.bind(null, app), audit)
   return { app, audit, labPage, optionWarnings }
 }

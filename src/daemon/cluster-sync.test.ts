@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import type { LocalMember } from "../agent/node-api.ts"
+import type { LocalNode } from "../agent/node-api.ts"
 import { silentLog } from "../base/log.ts"
 import { ManualClock } from "../base/manual-clock.ts"
 import { limitedNode } from "../cluster/nodes/errors.ts"
@@ -12,7 +12,7 @@ test("a limited node with --secure-by-default asks only once", async () => {
     calls++
     throw limitedNode("laptop", "set secure by default")
   }
-  const node = { role: "client", cluster: { setSecureByDefault } } as unknown as LocalMember
+  const node = { role: "client", cluster: { setSecureByDefault } } as unknown as LocalNode
   await secureDefault(true, node, clock, silentLog).start!()
   clock.advance(60_000)
   expect(calls).toBe(1)

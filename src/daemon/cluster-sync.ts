@@ -1,7 +1,7 @@
 /** What a started node reports to the cluster: its first synchronisation, heartbeats, and cluster-wide options. */
 import type { Component } from "../agent/components.ts"
 import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
-import type { LocalMember } from "../agent/node-api.ts"
+import type { LocalNode } from "../agent/node-api.ts"
 import { type Clock, Timer, waitAtMost } from "../base/clock.ts"
 import { asOvlError, messageOf, type OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
@@ -18,7 +18,7 @@ const COPY_CHECK_MS = 1_500
 
 export interface ClusterSyncOptions {
   agent: Agent
-  node: LocalMember
+  node: LocalNode
   facts: NodeFactsReporter
   announcement: NodeAnnouncement
   /** Called when the cluster refuses the running daemon as a copy of the node. */
@@ -115,7 +115,7 @@ const RETRY_MS = 2_000
  * The start never fails: a server that failed to start could cost the quorum. Without a leader, or while a node of an
  * older version prevents the change, it is repeated in the background.
  */
-export function secureDefault(enabled: boolean, node: LocalMember, clock: Clock, log: Log): Component {
+export function secureDefault(enabled: boolean, node: LocalNode, clock: Clock, log: Log): Component {
   let isStopped = false
   const attempt = async (lastCode?: string): Promise<void> => {
     const error = isStopped ? null : await node.cluster.setSecureByDefault({ enabled }).then(() => null, asOvlError)

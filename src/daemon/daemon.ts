@@ -5,7 +5,7 @@
 import { Components } from "../agent/components.ts"
 import type { Identity } from "../agent/host/identity.ts"
 import { serviceManager } from "../agent/host/sd-notify.ts"
-import type { LocalMember, Services } from "../agent/node-api.ts"
+import type { LocalNode, NodeApi } from "../agent/node-api.ts"
 import { jumboAdvice } from "../agent/underlay/jumbo-frames.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
@@ -78,10 +78,10 @@ async function start(startup: Startup) {
     hasLeft = true
     stop(0)
   }
-  const services = assembleDaemon({ ...startup, ...host, ...membership, afterLeaving })
+  const nodeApi = assembleDaemon({ ...startup, ...host, ...membership, afterLeaving })
   components.add({ loopDelay })
   await components.start()
-  return { ...host, ...membership, ...services }
+  return { ...host, ...membership, ...nodeApi }
 }
 
 /**
@@ -100,8 +100,8 @@ async function readyLine(identity: Identity, cluster: Cluster, toTerminal: boole
 const BLOCKED_LOGGED_MAX = 16
 
 interface JoinedNode {
-  node: Pick<LocalMember, "name">
-  probes: Services["probes"]
+  node: Pick<LocalNode, "name">
+  probes: NodeApi["probes"]
   kernel: Pick<Kernel, "hostFacts">
   /** The VTEP. */
   address: string

@@ -2,7 +2,7 @@
 import { asOvlError, OvlError } from "../base/errors.ts"
 import { checkQuorumWithout } from "../cluster/servers/servers.ts"
 import type { EndpointManager } from "../agent/endpoints/endpoint-manager.ts"
-import type { LocalMember } from "../agent/node-api.ts"
+import type { LocalNode } from "../agent/node-api.ts"
 import type { WorkloadManager } from "../agent/workload/workload-manager.ts"
 
 /**
@@ -10,7 +10,7 @@ import type { WorkloadManager } from "../agent/workload/workload-manager.ts"
  * (conflict), and those of the cluster.
  */
 export async function leaveCluster(
-  node: LocalMember,
+  node: LocalNode,
   {
     workloads,
     endpoints,
@@ -29,7 +29,7 @@ export async function leaveCluster(
  * True if a removal without an answer was carried out: a server that is no longer a member may be disconnected before
  * the answer arrives.
  */
-async function wasRemoved(node: LocalMember, { code }: OvlError): Promise<boolean> {
+async function wasRemoved(node: LocalNode, { code }: OvlError): Promise<boolean> {
   if (code === "not_member") return true
   if (node.role !== "server" || code !== "outcome_unknown") return false
   return node.cluster.raft().then(
@@ -38,7 +38,7 @@ async function wasRemoved(node: LocalMember, { code }: OvlError): Promise<boolea
   )
 }
 
-async function checkServerMayLeave(node: LocalMember): Promise<void> {
+async function checkServerMayLeave(node: LocalNode): Promise<void> {
   const view = await node.cluster.raft()
   if (!view.servers.some(({ id }) => id !== node.id))
     throw new OvlError("last_server", `cannot leave: ${node.name} is the cluster's only server`, {

@@ -5,7 +5,7 @@
 import { localAddresses } from "../agent/host/host-facts.ts"
 import { type Identity, saveIdentity } from "../agent/host/identity.ts"
 import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
-import type { LocalMember } from "../agent/node-api.ts"
+import type { LocalNode } from "../agent/node-api.ts"
 import { type Clock, Timer } from "../base/clock.ts"
 import { isIPv4 } from "node:net"
 import { asOvlError, OvlError, tryOr } from "../base/errors.ts"
@@ -38,7 +38,7 @@ const CHECK_DELAY_MS = 200
 const CHECK_PAUSE_MS = 1_000
 
 export interface NodeFactsReporterOptions {
-  node: Pick<LocalMember, "id" | "role" | "catalog" | "cluster" | "waitForRevision">
+  node: Pick<LocalNode, "id" | "role" | "catalog" | "cluster" | "waitForRevision">
   identity: Identity
   dataDir: string
   /** The port on which a server listens for other nodes. */

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { attachmentOf, rulesOf } from "./endpoint-kind.ts"
+import { attachmentOf, lifecycleOf } from "./endpoint-kind.ts"
 
 const owner = { program: "docker", id: "c1", ifname: "eth0" }
 const STORED = {
@@ -23,7 +23,7 @@ test("the kind follows from the fields that releases store", () => {
 
 test("followed containers and guests keep their endpoint without a namespace", () => {
   const kept = Object.entries(STORED).filter(([, stored]) => {
-    const { onLoss, onRestart } = rulesOf(stored)
+    const { onLoss, onRestart } = lifecycleOf(stored)
     return onLoss !== "withdraw" && onRestart !== "withdraw"
   })
   expect(kept.map(([kind]) => kind)).toEqual(["followed", "guest"])

@@ -63,7 +63,7 @@ export function endpointsOfKind<Kind extends EndpointKind>(
     .map((each) => ({ ...each, ...attachmentOf(each) }) as EndpointOfKind<Kind>)
 }
 
-export interface KindRules {
+export interface Lifecycle {
   /** The namespace ends while the daemon runs. Unless the endpoint is withdrawn, the manager of its kind acts. */
   onLoss: "withdraw" | "end-workload" | "await-container" | "recreate"
   /** The daemon starts, has restored what it can, and the namespace is missing. */
@@ -72,7 +72,7 @@ export interface KindRules {
   onRestore: "rebind" | "ignore"
 }
 
-const KIND_RULES: Record<EndpointKind, KindRules> = {
+const LIFECYCLES: Record<EndpointKind, Lifecycle> = {
   workload: { onLoss: "end-workload", onRestart: "withdraw", onRestore: "rebind" },
   namespace: { onLoss: "withdraw", onRestart: "withdraw", onRestore: "ignore" },
   container: { onLoss: "withdraw", onRestart: "withdraw", onRestore: "ignore" },
@@ -81,6 +81,6 @@ const KIND_RULES: Record<EndpointKind, KindRules> = {
   host: { onLoss: "recreate", onRestart: "keep", onRestore: "ignore" },
 }
 
-export function rulesOf(endpoint: Stored): KindRules {
-  return KIND_RULES[kindOf(endpoint)]
+export function lifecycleOf(endpoint: Stored): Lifecycle {
+  return LIFECYCLES[kindOf(endpoint)]
 }

@@ -1,7 +1,7 @@
 /** The routes of the page: its files, the login, what it shows of any node, and a stream of the catalog's changes. */
 import * as z from "zod"
 import type { NodeRequests } from "../agent/requests/node-requests.ts"
-import type { LocalMember } from "../agent/node-api.ts"
+import type { LocalNode } from "../agent/node-api.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"
 import { shownEvent, shownProblems, type Viewer } from "../api/visibility.ts"
@@ -147,7 +147,7 @@ function fileRoute({ name, type, text }: PageFile): Route {
 }
 
 /** Reports the present revision first, then each one at which a comparison finds a change. */
-function changes(node: Pick<LocalMember, "catalog">, signal: AbortSignal): ReadableStream<Uint8Array> {
+function changes(node: Pick<LocalNode, "catalog">, signal: AbortSignal): ReadableStream<Uint8Array> {
   const encoder = new TextEncoder()
   let timer: ReturnType<typeof setInterval> | undefined
   return new ReadableStream<Uint8Array>(

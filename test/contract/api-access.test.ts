@@ -110,7 +110,7 @@ test("no writing route is open, and no route under /api is open at all", () => {
 })
 
 test("another node may forward Consul's paths, and none of the routes that act on this host", async () => {
-  const app = createApp(fixture.services, { log: silentLog })
+  const app = createApp(fixture.nodeApi, { log: silentLog })
   const forwarded = async (method: string, target: string) => {
     const caller = { client: "swarm-02", signal: new AbortController().signal }
     return (await answerForwarded(app, { method, target, headers: [], body: new Uint8Array() }, caller)).status
@@ -121,11 +121,11 @@ test("another node may forward Consul's paths, and none of the routes that act o
 })
 
 test("a login code of the page, which yields a server's token, is not given out over TCP", async () => {
-  const lab = new LabListener(createApp(fixture.services, { log: silentLog }))
+  const lab = new LabListener(createApp(fixture.nodeApi, { log: silentLog }))
   const requests = { call: () => Promise.reject(new Error("no node is asked")) }
   const pluginRoutes = pageRoutes({ http: null, lab, requests, now: Date.now })
   const listener = listenTcp(
-    createApp(fixture.services, { log: silentLog, pluginRoutes }),
+    createApp(fixture.nodeApi, { log: silentLog, pluginRoutes }),
     parseHttpAddress("127.0.0.1:0")!,
   )
   const { client, server } = fixture.tokens
@@ -242,7 +242,7 @@ describe("Host and Origin", () => {
 })
 
 test("a listener that is not loopback requires TLS, and a token for everything", async () => {
-  const app = createApp(fixture.services, { log: silentLog })
+  const app = createApp(fixture.nodeApi, { log: silentLog })
   const everywhere = parseHttpAddress("0.0.0.0:0")!
   expect(() => listenTcp(app, everywhere)).toThrow("only loopback addresses can be used without TLS")
   const tls = await selfSigned()

@@ -28,7 +28,7 @@ let app: Application
 
 beforeEach(async () => {
   fixture = await openFixture()
-  app = createApp(fixture.services, { log: silentLog })
+  app = createApp(fixture.nodeApi, { log: silentLog })
   const self = { ...readRecord(fixture.store, "nodes", SELF)!, version: "0.3.0" }
   await write(
     ...writeRecord("nodes", self),
@@ -91,11 +91,11 @@ async function askAs(node: string, path: string, through = app): Promise<Respons
 
 /** A server that has the same records and has kept nothing in memory. */
 function restarted(): Application {
-  const { store, node, services } = fixture
+  const { store, node, nodeApi } = fixture
   const get = (_: object, name: keyof typeof store) =>
     typeof store[name] === "function" ? store[name].bind(store) : store[name]
   const member = Object.assign(Object.create(node), { store: new Proxy({}, { get }) })
-  return createApp({ ...services, node: member }, { log: silentLog })
+  return createApp({ ...nodeApi, node: member }, { log: silentLog })
 }
 
 /** Expects a waiting query to sleep through `others` and to wake by `change`. Returns the index after each. */

@@ -114,7 +114,7 @@ describe("through a client node", () => {
 
   function senderTo({ store }: ScriptedServer): ServerSender {
     const app = createApp(
-      { ...api.services, node: Object.assign(Object.create(api.node), { store }) },
+      { ...api.nodeApi, node: Object.assign(Object.create(api.node), { store }) },
       { log: silentLog },
     )
     return { connection: {}, send: (question, signal) => answerForwarded(app, question, { client: "c", signal }) }

@@ -8,7 +8,7 @@ import { join } from "node:path"
 import { forwardRequest } from "../../src/agent/servers/http-forwarding.ts"
 import { MonotonicReads, type ServerSender } from "../../src/agent/servers/monotonic-reads.ts"
 import { pairOf, pairsOf } from "../../src/agent/reachability/ping-pairs.ts"
-import type { LocalMember, Services } from "../../src/agent/node-api.ts"
+import type { LocalNode, NodeApi } from "../../src/agent/node-api.ts"
 import { Audit, type AuditLine, type AuditScope } from "../../src/api/audit.ts"
 import { parseHttpAddress } from "../../src/api/http-address.ts"
 import type { EventView } from "../../src/model/event.ts"
@@ -47,8 +47,8 @@ export const SELF = "a".repeat(64)
 const OTHER = "b".repeat(64)
 
 export interface Fixture {
-  node: LocalMember & { replication: FakeReplication; left: boolean; emit(event: EventView): void; listeners: number }
-  services: Services
+  node: LocalNode & { replication: FakeReplication; left: boolean; emit(event: EventView): void; listeners: number }
+  nodeApi: NodeApi
   store: Store
   socket: string
   /** `http://127.0.0.1:PORT`. */
@@ -81,7 +81,7 @@ export interface FixtureOptions {
 export async function openFixture(options: FixtureOptions = {}): Promise<Fixture> {
   const dir = mkdtempSync(join(tmpdir(), `ovl-api-${process.pid}-`))
   const store = options.store ?? openMemoryStore({ clock: systemClock })
-  const { node, services } = await makeNode(store, dir, options.version ?? "0.1.0")
+  const { node, nodeApi } = await makeNode(store, dir, options.version ?? "0.1.0")
   const waiting = openWaits(store)
   const internalErrors: LogFields[] = []
   const log = {
@@ -98,7 +98,7 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
     return new Audit({ scope: options.audit ?? "changes", node: node.name, clock: systemClock, sinks: [sink] })
   }
   const isClient = options.role === "client"
-  const server = createApp(services, {
+  const server = createApp(nodeApi, {
     log,
     consul,
     blocking,
@@ -106,13 +106,13 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
   })
   const peers = isClient ? await connectPeers(node, server) : null
   const client = peers && asClient(node, peers.connection)
-  const app = client ? createApp({ ...services, node: client }, { log, consul, audit: auditTo(audit.lines) }) : server
+  const app = client ? createApp({ ...nodeApi, node: client }, { log, consul, audit: auditTo(audit.lines) }) : server
   const socket = join(dir, "ovl.sock")
   const listeners: ApiListener[] = [await listenUnix(app, socket), listenTcp(app, parseHttpAddress("127.0.0.1:0")!)]
   const created = await Promise.all((["server", "client"] as const).map((role) => node.cluster.createToken({ role })))
   return {
     node,
-    services,
+    nodeApi,
     store,
     socket,
     url: `http://${listeners[1]!.address}`,
@@ -161,7 +161,7 @@ function openWaits(store: Store): Set<Wait> {
 }
 
 /** A connection from a client to the server, as between nodes but inside this process. */
-async function connectPeers(node: LocalMember, server: Application) {
+async function connectPeers(node: LocalNode, server: Application) {
   const network = new MemoryNetwork()
   const cluster = { clusterId: "c".repeat(64), recoveryEpoch: 0 }
   const credentials = (role: "server" | "client") => ({
@@ -182,20 +182,20 @@ async function connectPeers(node: LocalMember, server: Application) {
 }
 
 /** The same node in the client role: it has no store and calls a server. */
-function asClient(node: LocalMember, connection: PeerConnection): LocalMember {
+function asClient(node: LocalNode, connection: PeerConnection): LocalNode {
   const reads = new MonotonicReads()
   const send: ServerSender["send"] = (question, signal) =>
     forwardRequest(connection, question, { signal, clock: systemClock })
-  const client: Partial<LocalMember> = {
+  const client: Partial<LocalNode> = {
     store: null,
     server: null,
     role: "client",
     forwardRequest: (question, signal, stale) => reads.forward({ connection, send }, question, stale, signal),
   }
-  return Object.assign(Object.create(node) as LocalMember, client)
+  return Object.assign(Object.create(node) as LocalNode, client)
 }
 
-async function makeNode(store: Store, runDir: string, version: string): Promise<Pick<Fixture, "node" | "services">> {
+async function makeNode(store: Store, runDir: string, version: string): Promise<Pick<Fixture, "node" | "nodeApi">> {
   const self = { id: SELF, name: "swarm-01", address: "192.168.1.51", peerAddress: "192.168.1.51:8300" }
   const facts = { version, underlayMtu: 1500, bootId: "boot" }
   const clock = systemClock
@@ -286,7 +286,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     const { name, created } = catalog.get("networks", reference)
     return { network: name, since: created, complete: true, problems: [] }
   }
-  const services: Services = {
+  const nodeApi: NodeApi = {
     node,
     paths: { views: () => [] },
     probes: { probe: async () => [] },
@@ -450,7 +450,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       },
     },
   }
-  return { node, services }
+  return { node, nodeApi }
 }
 
 /** A missing row, as the fake kernel reports it. */

@@ -21,7 +21,7 @@ afterEach(async () => {
   rmSync(dir, { recursive: true })
 })
 
-const listen = (path: string): Promise<ApiListener> => listenUnix(createApp(fixture.services, { log: silentLog }), path)
+const listen = (path: string): Promise<ApiListener> => listenUnix(createApp(fixture.nodeApi, { log: silentLog }), path)
 
 describe("the Unix socket", () => {
   test("is accessible to its owner and group, and removed on close", async () => {
@@ -71,7 +71,7 @@ describe("the Unix socket", () => {
 })
 
 describe("TCP", () => {
-  const listenAt = (text: string) => listenTcp(createApp(fixture.services, { log: silentLog }), parseHttpAddress(text)!)
+  const listenAt = (text: string) => listenTcp(createApp(fixture.nodeApi, { log: silentLog }), parseHttpAddress(text)!)
 
   test("names the used port or the missing address", async () => {
     expect(() => listenAt(fixture.url.slice("http://".length))).toThrow(
@@ -79,7 +79,7 @@ describe("TCP", () => {
     )
     expect(() => listenAt("127.255.255.254:0").close()).not.toThrow()
     const foreign = parseHttpAddress("203.0.113.77:0")!
-    const app = createApp(fixture.services, { log: silentLog })
+    const app = createApp(fixture.nodeApi, { log: silentLog })
     expect(() => listenTcp(app, { ...foreign, loopback: true })).toThrow("this host has no such address")
   })
 

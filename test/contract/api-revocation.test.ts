@@ -27,14 +27,14 @@ describe.each(["server", "client"] as const)("on a %s", (role) => {
 
   test("removal breaks off the token's streams and waiting requests, and no others", async () => {
     const { id, token } = await newToken()
-    await f.services.workloads.run({ name: "app", networks: ["red"], detach: true })
+    await f.nodeApi.workloads.run({ name: "app", networks: ["red"], detach: true })
     const stop = new AbortController()
     const other = await send(f.tokens.client, "/api/v1/events", { signal: stop.signal })
     const paths = ["/api/v1/events", "/api/v1/workloads/app/logs?follow=true"]
     const streams = await Promise.all(paths.map((path) => send(token, path)))
     const started = Promise.withResolvers<never>()
     let isWaiting = false
-    f.services.pinger.ping = () => {
+    f.nodeApi.pinger.ping = () => {
       isWaiting = true
       return started.promise
     }
@@ -71,7 +71,7 @@ test("a blocking query does not return what was written after the removal", asyn
   const f = await openFixture()
   const { id, token } = await f.node.cluster.createToken({})
   const target = `/v1/kv/a?index=${f.store.revision}&token=${token}`
-  const answer = createApp(f.services, { log: silentLog }).fetch(
+  const answer = createApp(f.nodeApi, { log: silentLog }).fetch(
     new Request(`https://192.168.1.51${target}`, { headers: { Host: "192.168.1.51" } }),
     {
       listener: { kind: "tcp", loopback: false, scheme: "https" },

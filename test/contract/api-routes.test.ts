@@ -367,9 +367,9 @@ test("status, healthz, metrics, leave", async () => {
 })
 
 test("healthz of a degraded node is 503 with the problem", async () => {
-  const { status } = fixture.services.health
+  const { status } = fixture.nodeApi.health
   const problems = [{ code: "no_leader" as const, message: "m", hint: "h", level: "error" as const }]
-  fixture.services.health.status = async () => ({ ...(await status()), health: "degraded", problems })
+  fixture.nodeApi.health.status = async () => ({ ...(await status()), health: "degraded", problems })
   expect(await answer(fixture.socket, "GET", "/healthz")).toBe("503 degraded: no_leader\n")
-  fixture.services.health.status = status
+  fixture.nodeApi.health.status = status
 })

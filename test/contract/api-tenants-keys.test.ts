@@ -186,7 +186,7 @@ test("a restore gives no key to another owner", async () => {
 })
 
 test("a node that names no tenants, and DNS, get those of default", async () => {
-  const app = createApp(world.fixture.services, { log: silentLog })
+  const app = createApp(world.fixture.nodeApi, { log: silentLog })
   const status = async (path: string) => {
     const question = { method: "GET", target: `/v1/${path}`, headers: [], body: new Uint8Array() }
     return (await answerForwarded(app, question, { client: "old", signal: new AbortController().signal })).status

@@ -34,7 +34,7 @@ test("the page has a node's problems of the own tenant, and none that a limited 
   })
   const requests = { call: async () => new Map([[SELF, { answer: { traffic: [], events: [], problems } }]]) }
   const pluginRoutes = pageRoutes({ requests, now: Date.now } as never)
-  const app = createApp(world.fixture.services, { log: silentLog, pluginRoutes })
+  const app = createApp(world.fixture.nodeApi, { log: silentLog, pluginRoutes })
   const listener = listenTcp(app, parseHttpAddress("127.0.0.1:0")!)
   const shownOn = async (tenants: string[]) => {
     await limit(tenants)

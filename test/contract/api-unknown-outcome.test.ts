@@ -30,7 +30,7 @@ test.each(["peer_timeout", "peer_closed"] as const)("%s between a client node an
   const cluster = { ...f.node.cluster, createToken: lose, listTokens: lose }
   const node = Object.assign(Object.create(f.node), { store: null, forwardRequest: lose, cluster })
   const socket = join(f.dir, "client.sock")
-  const listener = await listenUnix(createApp({ ...f.services, node }, { log: silentLog }), socket)
+  const listener = await listenUnix(createApp({ ...f.nodeApi, node }, { log: silentLog }), socket)
   const client = createClient({ socket })
   const { kv } = client
   const writes = [kv.put(WRITE), kv.putAll([WRITE]), kv.delete("a"), kv.restoreSnapshot(new Blob(["x"]))]
@@ -46,7 +46,7 @@ test("the code of an error on Consul's paths does not depend on its text", async
   let error: OvlError
   const node = Object.assign(Object.create(f.node), { store: null, forwardRequest: () => Promise.reject(error) })
   const socket = join(f.dir, "codes.sock")
-  const listener = await listenUnix(createApp({ ...f.services, node }, { log: silentLog }), socket)
+  const listener = await listenUnix(createApp({ ...f.nodeApi, node }, { log: silentLog }), socket)
   const reported = (code: ErrorCode, message: string) => {
     error = new OvlError(code, message, { kind: "unavailable" })
     return failure(createClient({ socket }).kv.put(WRITE))

@@ -83,7 +83,7 @@ export function servicesContract(harness: () => Harness): void {
     expect(await outcome(create("db", { networkId: vault, publish: ["1:80"] }))).toContain("is internal")
   })
 
-  test("published ports share a VNI that no network has, and each keeps a slot of its own", async () => {
+  test("published ports share a VNI that no network has, and each keeps a transit port of its own", async () => {
     const { cluster, create } = await withNetwork(harness())
     const network = (name: string, vni: number) => cluster.createNetwork(networkSpec(name, `10.${vni}.0.0/24`, { vni }))
     await network("early", 255)

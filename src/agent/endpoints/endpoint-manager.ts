@@ -7,7 +7,7 @@ import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import { HOST_NAMESPACE, mark } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { kindOf, rulesOf } from "../../model/endpoint-kind.ts"
+import { kindOf, lifecycleOf } from "../../model/endpoint-kind.ts"
 import { endpointName, foldName } from "../../model/names.ts"
 import { type EndpointNames, withNames } from "../../cluster/endpoints/rename.ts"
 import { EndpointCreator } from "./endpoint-creator.ts"
@@ -141,7 +141,7 @@ export class EndpointManager extends EndpointCreator {
     const { events } = this.options
     const { presence } = this.options.dataplane
     const vanished = (each: EndpointRecord) =>
-      rulesOf(each)[starting ? "onRestart" : "onLoss"] === "withdraw" &&
+      lifecycleOf(each)[starting ? "onRestart" : "onLoss"] === "withdraw" &&
       !presence.isAttaching(each) &&
       !presence.hasNamespace(each)
     // A removal may take longer than the time to the next check.

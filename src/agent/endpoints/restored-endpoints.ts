@@ -5,7 +5,7 @@
 import { asOvlError } from "../../base/errors.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { nodesWithout } from "../../model/features.ts"
-import { rulesOf } from "../../model/endpoint-kind.ts"
+import { lifecycleOf } from "../../model/endpoint-kind.ts"
 import { localName, type WorkloadName } from "../../model/workload-name.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
@@ -32,7 +32,7 @@ export class RestoredEndpoints {
   /** The endpoints that `run` or `attach --tap` made for the workload on this node. */
   of({ name, tenant }: WorkloadName): EndpointRecord[] {
     const { catalog, nodeId } = this.#o
-    return catalog.endpointsOfWorkloadOn(nodeId, name, tenant).filter((each) => rulesOf(each).onRestore === "rebind")
+    return catalog.endpointsOfWorkloadOn(nodeId, name, tenant).filter((each) => lifecycleOf(each).onRestore === "rebind")
   }
 
   /**

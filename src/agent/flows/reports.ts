@@ -8,9 +8,9 @@ import {
   flowKey,
   type SeenFlow,
   type Suggestion,
-  splitParty,
+  splitFlowEnd,
 } from "../../model/flows/flow.ts"
-import { Parties } from "../../model/flows/flow-ends.ts"
+import { FlowEnds } from "../../model/flows/flow-ends.ts"
 import { joinRules, RuleFinder } from "../../model/flows/suggest.ts"
 import { flowPortText } from "../../model/flows/text.ts"
 import type { Problem } from "../../model/node.ts"
@@ -23,13 +23,13 @@ const FLOWS_NAMED_MAX = 3
 /** Sorted by client, server and port. Errors: those of `collectFlows`. */
 export async function flowReport(options: CollectOptions, query: FlowQuery): Promise<FlowReport> {
   const { network, catalog, flows, removed, coverage } = await collectFlows(options, query)
-  const parties = new Parties(catalog, network.id, removed)
-  const ruleOf = parties.judge(sortedRules(catalog.rulesOf(network.id)))
+  const ends = new FlowEnds(catalog, network.id, removed)
+  const ruleOf = ends.judge(sortedRules(catalog.rulesOf(network.id)))
   const views: FlowView[] = []
   await forEachInSlices(flows, (flow) => {
     const allowedBy = ruleOf(flow)?.id ?? null
     const isMissing = flow.verdict === "refused" && allowedBy === null
-    views.push({ ...viewOf(flow), allowedBy, ...(isMissing && { missingRules: parties.narrowestRules(flow) }) })
+    views.push({ ...viewOf(flow), allowedBy, ...(isMissing && { missingRules: ends.narrowestRules(flow) }) })
   })
   views.sort(
     (a, b) =>
@@ -43,7 +43,7 @@ export async function flowReport(options: CollectOptions, query: FlowQuery): Pro
 }
 
 function viewOf({ protocol, port, verdict, connections, last, ...ends }: SeenFlow): Omit<FlowView, "allowedBy"> {
-  const [[fromKind, from], [toKind, to]] = [splitParty(ends.from), splitParty(ends.to)]
+  const [[fromKind, from], [toKind, to]] = [splitFlowEnd(ends.from), splitFlowEnd(ends.to)]
   // At least one was open.
   const counts = { connections: Math.max(1, connections), last: new Date(last).toISOString() }
   return { from, fromKind, to, toKind, protocol, port, verdict, ...counts }
@@ -52,19 +52,19 @@ function viewOf({ protocol, port, verdict, connections, last, ...ends }: SeenFlo
 /** The rules that the network lacks for these flows. Errors: those of `collectFlows`. */
 export async function suggestRules(options: CollectOptions, query: FlowQuery): Promise<Suggestion> {
   const { network, catalog, flows, removed, coverage } = await collectFlows(options, query)
-  const parties = new Parties(catalog, network.id, removed)
+  const ends = new FlowEnds(catalog, network.id, removed)
   const existing = [...catalog.rulesOf(network.id)]
-  const seen = await withoutVerdicts(flows.values().filter((flow) => !parties.leadsNowhere(flow)))
+  const seen = await withoutVerdicts(flows.values().filter((flow) => !ends.leadsNowhere(flow)))
   const found: RuleSettings[] = []
   // A rule for a service also allows the connections to its members' own addresses.
   for (const isToService of [true, false]) {
-    const [finder, ruleOf] = [new RuleFinder(parties), parties.judge([...existing, ...joinRules(found)])]
+    const [finder, ruleOf] = [new RuleFinder(ends), ends.judge([...existing, ...joinRules(found)])]
     const part = seen.filter(({ to }) => to.startsWith("service ") === isToService)
     await forEachInSlices(part, (flow) => finder.add(flow, !ruleOf(flow)))
     await forEachInSlices(finder.find(found), () => {})
   }
   const rules = joinRules(found)
-  const [ruleOf, left] = [parties.judge([...existing, ...rules]), [] as SeenFlow[]]
+  const [ruleOf, left] = [ends.judge([...existing, ...rules]), [] as SeenFlow[]]
   await forEachInSlices(seen, (flow) => ruleOf(flow) ?? left.push(flow))
   return { ...coverage, problems: [...coverage.problems, ...(left.length > 0 ? [withoutRule(left)] : [])], rules }
 }

@@ -9,7 +9,7 @@ import type { StatusFacts } from "./status-facts.ts"
 import { serverProblems, isReportedAsServer } from "./server-problems.ts"
 import type { Components } from "../components.ts"
 import type { Identity } from "../host/identity.ts"
-import type { Health, LocalMember } from "../node-api.ts"
+import type { Health, LocalNode } from "../node-api.ts"
 
 /** Users see problems and metrics in the order of these sources. Those of other components follow. */
 const PROBLEM_ORDER = [
@@ -19,7 +19,7 @@ const PROBLEM_ORDER = [
 const MEASURE_ORDER = ["names", "tunnel", "traffic"]
 
 export interface HealthOptions {
-  node: LocalMember
+  node: LocalNode
   identity: Identity
   components: Pick<Components, "problems" | "measures">
   /** The parts of the document that components fill in. */

@@ -1,5 +1,5 @@
 /** Types of Consul endpoints and their requests. `dispatch.ts` has checked method, query and access before a handler runs. */
-import type { LocalMember } from "../../agent/node-api.ts"
+import type { LocalNode } from "../../agent/node-api.ts"
 import type { Store } from "../../store/store.ts"
 import type { Caller } from "../access.ts"
 import type { TokenWatch } from "../token-watch.ts"
@@ -27,7 +27,7 @@ export const DEFAULT_SETTINGS: ConsulSettings = {
 
 /** Shared by all requests to a node. */
 export interface ConsulContext {
-  node: LocalMember
+  node: LocalNode
   settings: ConsulSettings
   blocking: BlockingQueries
   tokenWatch: TokenWatch

@@ -3,7 +3,7 @@
  * of the cluster's authority. The caller encrypts it, so that no passphrase is transmitted.
  */
 import * as z from "zod"
-import type { LocalMember } from "../../agent/node-api.ts"
+import type { LocalNode } from "../../agent/node-api.ts"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
 import type { Store } from "../../store/store.ts"
 import { bodyOnDemand } from "../body.ts"
@@ -33,7 +33,7 @@ export const backupRoutes: Route[] = [
 ]
 
 function askServer(
-  node: LocalMember,
+  node: LocalNode,
   { request, bindings, caller }: Pick<RouteRequest, "request" | "bindings" | "caller">,
 ) {
   const { headers, signal } = request

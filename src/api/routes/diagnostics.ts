@@ -3,7 +3,7 @@
  * paths in each direction; captures as pcapng.
  */
 import * as z from "zod"
-import type { Services } from "../../agent/node-api.ts"
+import type { NodeApi } from "../../agent/node-api.ts"
 import {
   type PingLine,
   type PingRequest,
@@ -86,7 +86,7 @@ export const diagnosticRoutes: Route[] = [
 ]
 
 /** Rejects with an error before the first line; later errors abort the stream. */
-async function streamPing(pinger: Services["pinger"], request: PingRequest, tenant: string): Promise<Response> {
+async function streamPing(pinger: NodeApi["pinger"], request: PingRequest, tenant: string): Promise<Response> {
   const encoder = new TextEncoder()
   const lines = new TransformStream<PingLine, Uint8Array>({
     transform: (line, controller) => controller.enqueue(encoder.encode(`${JSON.stringify(line)}\n`)),

@@ -1,5 +1,5 @@
 /** `/metrics`: metrics in Prometheus' text format (exposition format 0.0.4). */
-import type { Health, LocalMember, LocalServer } from "../../agent/node-api.ts"
+import type { Health, LocalNode, LocalServer } from "../../agent/node-api.ts"
 import { counter, gauge, type Labels, type Measure } from "../../base/measures.ts"
 import { type PathView, pathViewSchema } from "../../model/node.ts"
 import type { RaftServerView, RaftView } from "../../model/raft.ts"
@@ -58,7 +58,7 @@ async function measuresOf(viewer: Viewer, source: Health): Promise<Measure[]> {
     ...(kernel.reconcileCpuMs === null
       ? []
       : [seconds("ovl_kernel_reconcile_cpu_seconds", RECONCILE_HELP, kernel.reconcileCpuMs)]),
-    gauge("ovl_services", "Services in the cluster.", catalog.records("services").size),
+    gauge("ovl_services", "NodeApi in the cluster.", catalog.records("services").size),
     ...ofComponents,
   ].filter(({ values }) => values.length > 0)
 }
@@ -139,7 +139,7 @@ function pathsByKind(paths: readonly PathView[]): Record<string, number> {
   return Object.fromEntries(pathViewSchema.shape.kind.options.map((kind) => [kind, counts[kind] ?? 0]))
 }
 
-function nodesByState({ catalog }: LocalMember): Record<string, number> {
+function nodesByState({ catalog }: LocalNode): Record<string, number> {
   const counts = { alive: 0, failed: 0, left: 0 }
   for (const record of catalog.nodes.values()) counts[nodeView(catalog, record, null).state]++
   return counts

@@ -1,7 +1,7 @@
 /** `/api/v1/networks`: networks with the endpoints of all nodes, and connecting workloads to them. */
 import * as z from "zod"
 import { usesReservations } from "../../agent/reservations/reclaim.ts"
-import type { Services } from "../../agent/node-api.ts"
+import type { NodeApi } from "../../agent/node-api.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"
 import { nameSchema } from "../../model/names.ts"
@@ -139,7 +139,7 @@ export function admitVni({ node, caller }: Pick<RouteCall<unknown, unknown>, "no
     admit(caller, "full", `VNI ${vni}, which another program uses,`)
 }
 
-function show(dataplane: Services["dataplane"], catalog: Catalog, network: NetworkRecord): NetworkView {
+function show(dataplane: NodeApi["dataplane"], catalog: Catalog, network: NetworkRecord): NetworkView {
   return networkView(catalog, network, dataplane.localNetwork(network.id))
 }
 

@@ -1,5 +1,5 @@
 /** `/api/v1/nodes`, and `/api/v1/leave`, which ends this node's membership. */
-import type { LocalMember } from "../../agent/node-api.ts"
+import type { LocalNode } from "../../agent/node-api.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
 import { type NodeRecord, nodeUpdatedSchema, nodeUpdateSchema, type NodeView, type Problem } from "../../model/node.ts"
 import { DEFAULT_TENANT, withTenantsAmong } from "../../model/tenant.ts"
@@ -174,6 +174,6 @@ async function nodeViews(
 }
 
 /** Null without a leader or a reachable server, so that the nodes can still be listed. */
-async function knownLeader(node: LocalMember): Promise<string | null> {
+async function knownLeader(node: LocalNode): Promise<string | null> {
   return (await reachableClusterInfo(node))?.leader ?? null
 }

@@ -3,7 +3,7 @@
  * the loss of the majority.
  */
 import * as z from "zod"
-import type { LocalMember } from "../../agent/node-api.ts"
+import type { LocalNode } from "../../agent/node-api.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type RaftView, raftViewSchema, recoveryPreviewSchema } from "../../model/raft.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
@@ -76,7 +76,7 @@ export const raftRoutes: Route[] = [
   }),
 ]
 
-async function knownServers({ cluster, server }: LocalMember): Promise<RaftView> {
+async function knownServers({ cluster, server }: LocalNode): Promise<RaftView> {
   // Without a known leader a call would only time out.
   if (server && server.status().leader === null) return server.view()
   try {

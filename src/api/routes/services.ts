@@ -8,7 +8,7 @@ import { requireFeature } from "../../model/features.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
 import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
-import { slotKey } from "../../model/services/ingress.ts"
+import { hostPortKey } from "../../model/services/ingress.ts"
 import { listingView } from "../../model/services/listing.ts"
 import { membersOf, serviceView } from "../../model/services/members.ts"
 import { type ServiceRecord, serviceUpdateSchema, type ServiceView } from "../../model/services/service.ts"
@@ -113,8 +113,8 @@ export function checkNewPorts(
   publish: readonly string[] = [],
   present: readonly PortMapping[] = [],
 ): void {
-  const known = new Set(present.map(slotKey))
-  const added = publish.map(parsePortMapping).filter((mapping) => !known.has(slotKey(mapping)))
+  const known = new Set(present.map(hostPortKey))
+  const added = publish.map(parsePortMapping).filter((mapping) => !known.has(hostPortKey(mapping)))
   if (added.length > 0) admit(caller, "full", "publishing a port")
   dataplane.requireFreePorts(added)
 }

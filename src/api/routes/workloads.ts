@@ -1,7 +1,7 @@
 /** `/api/v1/workloads`: the workloads of this node, for `ovl run`, `exec`, `ps`, `logs`, `stop` and `rm`. */
 import { problemSchema } from "../../model/node.ts"
 import * as z from "zod"
-import type { LocalMember } from "../../agent/node-api.ts"
+import type { LocalNode } from "../../agent/node-api.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"
 import type { WorkloadName } from "../../model/workload-name.ts"
@@ -126,13 +126,13 @@ export const workloadRoutes: Route[] = [
 
 type Params = Record<string, string>
 
-function workloadIn(node: LocalMember, params: Params): WorkloadName {
+function workloadIn(node: LocalNode, params: Params): WorkloadName {
   return { name: params.name!, tenant: node.catalog.tenant }
 }
 
 /** When the workload runs on another node, the error names that node, if it can be found out. */
 async function withNodeHint<T>(
-  node: LocalMember,
+  node: LocalNode,
   params: Params,
   work: (workload: WorkloadName) => Promise<T>,
 ): Promise<T> {

@@ -5,7 +5,7 @@
 import { nearest } from "../nearest.ts"
 import { API_CODES } from "./api.ts"
 import { BACKUP_CODES } from "./backup.ts"
-import { BALANCING_CODES } from "./services.ts"
+import { SERVICE_CODES } from "./services.ts"
 import { CLUSTER_CODES } from "./cluster.ts"
 import { COMMAND_LINE_CODES } from "./command-line.ts"
 import { CONTAINER_CODES } from "./containers.ts"
@@ -21,7 +21,7 @@ import { PEER_CODES } from "./peers.ts"
 import { REGISTRY_CODES } from "./registry.ts"
 import type { CodeRow, CodeTable } from "./row.ts"
 import { RULE_CODES } from "./rules.ts"
-import { SERVICE_CODES } from "./install.ts"
+import { INSTALL_CODES } from "./install.ts"
 import { STORE_CODES } from "./store.ts"
 import { TUNNEL_CODES } from "./tunnel.ts"
 import { VALUE_CODES } from "./values.ts"
@@ -42,14 +42,14 @@ const SUBJECTS = [
   { title: "Values", codes: VALUE_CODES },
   { title: "Networks", codes: NETWORK_CODES },
   { title: "Workloads and endpoints", codes: WORKLOAD_CODES },
-  { title: "Services", codes: BALANCING_CODES },
+  { title: "Services", codes: SERVICE_CODES },
   { title: "Rules and flows", codes: RULE_CODES },
   { title: "Docker", codes: DOCKER_CODES },
   { title: "Container runtimes", codes: CONTAINER_CODES },
   { title: "Encryption and NAT", codes: TUNNEL_CODES },
   { title: "Health", codes: HEALTH_CODES },
   { title: "Joining", codes: JOINING_CODES },
-  { title: "Installation and audit", codes: SERVICE_CODES },
+  { title: "Installation and audit", codes: INSTALL_CODES },
   { title: "Daemon and cluster", codes: CLUSTER_CODES },
   { title: "Between nodes", codes: PEER_CODES },
   { title: "Keys, values and the store", codes: STORE_CODES },

@@ -1,7 +1,7 @@
 /** Installing ovl as a service, and the audit. */
 import type { CodeTable } from "./row.ts"
 
-export const SERVICE_CODES = {
+export const INSTALL_CODES = {
   install_mode_invalid: {
     kinds: ["usage"],
     means: "The arguments of `ovl install` are invalid, or an option belongs to the other mode.",

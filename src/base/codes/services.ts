@@ -1,7 +1,7 @@
 /** Services, their members and their selectors. */
 import type { CodeTable } from "./row.ts"
 
-export const BALANCING_CODES = {
+export const SERVICE_CODES = {
   service_not_found: {
     kinds: ["not_found"],
     means: "There is no service with this name or id.",

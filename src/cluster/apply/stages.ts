@@ -7,7 +7,7 @@ import { networkStays, type Step } from "../../model/file/plan.ts"
 import { titleOf } from "../../model/file/apply.ts"
 import * as keys from "../../model/keys.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
-import { slotKey } from "../../model/services/ingress.ts"
+import { hostPortKey } from "../../model/services/ingress.ts"
 import type { Transaction } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Draft } from "../draft.ts"
@@ -76,9 +76,9 @@ function fixedAddresses(step: Step): number {
 
 /** Frees the addresses and published ports that a service loses, so that two services can exchange them. */
 function release({ found, wanted }: StepOf<"service">): Transaction {
-  const [requested, slots] = [vipsOf(wanted!), wanted!.publish!.map(parsePortMapping).map(slotKey)]
+  const [requested, hostPorts] = [vipsOf(wanted!), wanted!.publish!.map(parsePortMapping).map(hostPortKey)]
   const vips = found!.vips.filter((vip) => requested.every((each) => each === vip || familyOf(each) !== familyOf(vip)))
-  const publish = found!.publish.filter((mapping) => slots.includes(slotKey(mapping)))
+  const publish = found!.publish.filter((mapping) => hostPorts.includes(hostPortKey(mapping)))
   return { operations: writeRecord("services", { ...found!, vips, publish }, found) }
 }
 

@@ -1,7 +1,7 @@
 /** The instances and checks of a node in the store, and the transaction that changes them. */
 import { OvlError } from "../../base/errors.ts"
 import { CHANGE_FULL_ENTRIES, type Counts, Entries, type EntriesReader } from "./entries.ts"
-import { entryId, instanceChecksPrefix, ledgerKey, nodeChecksFolder } from "../../model/registry/keys.ts"
+import { entryId, instanceChecksPrefix, entriesVersionKey, nodeChecksFolder } from "../../model/registry/keys.ts"
 import { type CheckRecord, NODE_ENTRIES_MAX } from "../../model/registry/records.ts"
 import { type RecordOf, recordsPrefix, resourceOf } from "../../model/resources.ts"
 import { requireFeature } from "../../model/features.ts"
@@ -23,7 +23,7 @@ import type { Decision } from "../transactions.ts"
 
 export const registryLock = (nodeId: string): string => `registry/${nodeId}`
 
-interface Ledger extends Counts {
+interface EntriesVersion extends Counts {
   /** Chosen by the member with each change, so that a call that arrives late cannot undo a later one. */
   version: string
 }
@@ -43,7 +43,7 @@ export class StoredEntries implements EntriesReader {
   readonly #modRevision: number
 
   constructor(store: Store, owner: Owner) {
-    const { value, modRevision } = readVersioned<Ledger>(store, ledgerKey(owner.id))
+    const { value, modRevision } = readVersioned<EntriesVersion>(store, entriesVersionKey(owner.id))
     this.counts = { instances: value?.instances ?? 0, checks: value?.checks ?? 0 }
     this.version = value?.version ?? ""
     this.#store = store
@@ -70,7 +70,7 @@ export class StoredEntries implements EntriesReader {
 
   /**
    * Writes `draft`, whose base is this object, and ends the sessions of the checks that it removes or makes critical.
-   * With `version` null the node's ledger is removed. Errors: nodes_too_old, registry_full, registration_not_found.
+   * With `version` null the node's `EntriesVersion` is removed. Errors: nodes_too_old, registry_full, registration_not_found.
    */
   decide(draft: Entries, version: string | null): Decision<null> {
     const { id: nodeId, name } = this.#owner
@@ -89,8 +89,8 @@ export class StoredEntries implements EntriesReader {
       requireFeature({ nodes: new Map(serverRecords(this.#store).map((each) => [each.id, each])) }, "registry", WHAT)
       operations.push({ op: "endSessions", node: name, checks: ended })
     }
-    const key = ledgerKey(nodeId)
-    operations.push(version === null ? remove(key) : put(key, { ...draft.counts, version } satisfies Ledger))
+    const key = entriesVersionKey(nodeId)
+    operations.push(version === null ? remove(key) : put(key, { ...draft.counts, version } satisfies EntriesVersion))
     return { compare: [{ key, modRevision: this.#modRevision }], operations, result: null }
   }
 
@@ -131,7 +131,7 @@ export async function removeAllEntries(
 ): Promise<number> {
   for (;;) {
     const { result: isDone, revision } = await transactions.run([registryLock(owner.id), ...locks], () => {
-      if (!store.get(ledgerKey(owner.id))) return { compare: [], operations: [], result: true }
+      if (!store.get(entriesVersionKey(owner.id))) return { compare: [], operations: [], result: true }
       const stored = new StoredEntries(store, owner)
       const draft = removalOfSome(store, owner, new Entries(stored))
       const isLast = !draft.isFull

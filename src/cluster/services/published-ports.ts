@@ -6,7 +6,7 @@ import { PORT_MAX, VNI_FIRST } from "../../base/limits.ts"
 import * as keys from "../../model/keys.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isIpv6Only, mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
-import { slotKey, slotOf } from "../../model/services/ingress.ts"
+import { hostPortKey, transitPortOf } from "../../model/services/ingress.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { serviceInvalid } from "../../model/services/settings.ts"
 import { mayServe } from "../../model/tenant.ts"
@@ -68,27 +68,27 @@ export function transitVni(store: Records): number | undefined {
 }
 
 /**
- * A slot is the host's port, unless the same port of another address has it. It stays while its port is published.
+ * A transit port is the host's port, unless the same port of another address has it. It stays while its port is published.
  * Errors: service_invalid (usage), vnis_exhausted (conflict).
  */
 export function chooseTransit(store: Records, { id, name, publish }: ServiceRecord): ServiceRecord["transit"] {
   if (publish.length === 0) return undefined
-  const keysNow = new Set(publish.map(slotKey))
-  const slots = new Map<string, number>()
+  const keysNow = new Set(publish.map(hostPortKey))
+  const transitPorts = new Map<string, number>()
   const taken = new Set<string>()
   for (const service of publishedServices(store))
-    for (const mapping of service.publish.filter((each) => service.id !== id || keysNow.has(slotKey(each)))) {
-      slots.set(slotKey(mapping), slotOf(service, mapping))
-      taken.add(`${slotOf(service, mapping)}/${mapping.protocol}`)
+    for (const mapping of service.publish.filter((each) => service.id !== id || keysNow.has(hostPortKey(each)))) {
+      transitPorts.set(hostPortKey(mapping), transitPortOf(service, mapping))
+      taken.add(`${transitPortOf(service, mapping)}/${mapping.protocol}`)
     }
-  if (keysNow.union(slots).size > PUBLISHED_PORTS_MAX)
+  if (keysNow.union(transitPorts).size > PUBLISHED_PORTS_MAX)
     throw serviceInvalid(`service ${name}`, `services publish at most ${PUBLISHED_PORTS_MAX} ports`, "publish fewer")
   const moved = publish.flatMap((mapping) => {
-    let slot = slots.get(slotKey(mapping)) ?? mapping.hostPort
-    if (!slots.has(slotKey(mapping)))
-      for (let next = PORT_MAX; taken.has(`${slot}/${mapping.protocol}`); next--) slot = next
-    taken.add(`${slot}/${mapping.protocol}`)
-    return slot === mapping.hostPort ? [] : [[slotKey(mapping), slot]]
+    let transitPort = transitPorts.get(hostPortKey(mapping)) ?? mapping.hostPort
+    if (!transitPorts.has(hostPortKey(mapping)))
+      for (let next = PORT_MAX; taken.has(`${transitPort}/${mapping.protocol}`); next--) transitPort = next
+    taken.add(`${transitPort}/${mapping.protocol}`)
+    return transitPort === mapping.hostPort ? [] : [[hostPortKey(mapping), transitPort]]
   })
   return { vni: transitVni(store) ?? freeVni(store), slots: Object.fromEntries(moved) }
 }

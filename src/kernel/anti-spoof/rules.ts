@@ -24,7 +24,7 @@ import {
   TCP_ANSWER,
 } from "../firewall/matches.ts"
 import type { Chain } from "../firewall/nft-table.ts"
-import { ACCEPT, DROP, type Match, type Rule, rule } from "../firewall/rule.ts"
+import { ACCEPT, DROP, type Match, type FirewallRule, rule } from "../firewall/rule.ts"
 import { ETHERTYPE } from "../../packets/fields.ts"
 
 export type SetName = "ports" | "macs" | "ipv4" | "ipv6" | "routers" | "hairpins"
@@ -66,7 +66,7 @@ const drop = (comment: string, ...matches: Match[]) => rule(matches, DROP, `${co
 const own = (set: SetName, ...fields: Field[]) => memberOf(set, IIFNAME, ...fields)
 
 /** Drops frames with a MAC or an address that is not the port's own; VLAN tags would hide them. */
-const OWN_ADDRESSES: readonly Rule[] = [
+const OWN_ADDRESSES: readonly FirewallRule[] = [
   // Nearly all frames match this rule, so it is the first.
   accept("ether type ip iifname . ether saddr . ip saddr @ipv4", network(4), own("ipv4", ETHER_SOURCE, SOURCE[4])),
   drop("iifname . ether saddr != @macs", not(own("macs", ETHER_SOURCE))),
@@ -88,7 +88,7 @@ const OWN_ADDRESSES: readonly Rule[] = [
 ]
 
 /** A port gets back only its own connections to a service, and the responder answers only this node's endpoints. */
-function serviceRules(isMulticast: boolean): Rule[] {
+function serviceRules(isMulticast: boolean): FirewallRule[] {
   const returns = own("hairpins", OIFNAME)
   // No port gets unknown unicast then, so nearly all frames need no lookup.
   if (!isMulticast) return [drop("multicast iifname . oifname @hairpins", TO_GROUP, returns)]
@@ -110,12 +110,12 @@ export function antiSpoofChains(state: AntiSpoofState): Chain[] {
   ]
 }
 
-function chain(name: string, hook: Chain["hook"], rules: Rule[]): Chain {
+function chain(name: string, hook: Chain["hook"], rules: FirewallRule[]): Chain {
   return { name, hook, priority: PRIORITY_FILTER_BRIDGED, rules }
 }
 
 /** What may reach the gateway addresses: ARP and neighbour discovery, echo requests, DNS, replies to health checks. */
-function hostRules(gateways: readonly string[], hasChecks = false): Rule[] {
+function hostRules(gateways: readonly string[], hasChecks = false): FirewallRule[] {
   const rules = [accept("arp", ARP)]
   for (const gateway of gateways) {
     const family = parseIp(gateway)?.family

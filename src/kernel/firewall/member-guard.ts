@@ -13,7 +13,7 @@ import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { daddr, dport, ICMP, icmpType, iif, IS_REPLY, not, oif, saddr } from "./matches.ts"
 import { applyHostTable, type Chain, isTableInstalled, type Table } from "./nft-table.ts"
-import { ACCEPT, DROP, type Rule, rule } from "./rule.ts"
+import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
 
 const DEVICES = { prefix: MEMBER_DEVICE_PREFIX }
 const FROM_NETWORK = iif(DEVICES)
@@ -53,7 +53,7 @@ function refusal(why: string): OvlError {
 }
 
 function guardTable(members: readonly HostMember[]): Table {
-  const chain = (hook: Chain["hook"], priority: number, rules: Rule[]): Chain => ({ name: hook, hook, priority, rules })
+  const chain = (hook: Chain["hook"], priority: number, rules: FirewallRule[]): Chain => ({ name: hook, hook, priority, rules })
   const chains = [
     chain("prerouting", IP_PRIORITY.raw, addressRules(members)),
     chain("input", FILTER_PRIORITY, memberInputRules(members, [4, 6])),
@@ -67,7 +67,7 @@ function guardTable(members: readonly HostMember[]): Table {
  * Linux accepts a packet for any of its addresses on any interface. So a network is limited to the host's address there,
  * and that address to the network. These rules precede destination NAT.
  */
-function addressRules(members: readonly HostMember[]): Rule[] {
+function addressRules(members: readonly HostMember[]): FirewallRule[] {
   const own = members.flatMap(({ device, addresses, subnets }) =>
     subnets.flatMap((subnet) =>
       addresses
@@ -80,7 +80,7 @@ function addressRules(members: readonly HostMember[]): Rule[] {
 }
 
 /** Without the interface, or by the table of a VPN, the host would send a secure network's packets elsewhere, in plain. */
-function secureSubnetRules(members: readonly HostMember[]): Rule[] {
+function secureSubnetRules(members: readonly HostMember[]): FirewallRule[] {
   return members.flatMap(({ device, subnets, isSecure }) =>
     isSecure ? subnets.map((subnet) => rule([daddr(subnet), not(oif(device)), not(oif("lo"))], DROP)) : [],
   )
@@ -90,7 +90,7 @@ function secureSubnetRules(members: readonly HostMember[]): Rule[] {
  * iptables has them too, since only an accept there outweighs its policy. Replies pass, not established connections: one
  * that a member has opened while the rules were flushed ends when they are back.
  */
-export function memberInputRules(members: readonly HostMember[], families: readonly (4 | 6)[]): Rule[] {
+export function memberInputRules(members: readonly HostMember[], families: readonly (4 | 6)[]): FirewallRule[] {
   return [
     rule([FROM_NETWORK, IS_REPLY], ACCEPT),
     ...members.flatMap(({ device, exposed }) =>

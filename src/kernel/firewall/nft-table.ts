@@ -15,13 +15,13 @@ import {
   textOf,
 } from "../../netlink/nfnetlink.ts"
 import * as nft from "../../netlink/nft-rules.ts"
-import { type Rule, type TableFamily, toNetlink, toText } from "./rule.ts"
+import { type FirewallRule, type TableFamily, toNetlink, toText } from "./rule.ts"
 
 const FAMILIES = { inet: FAMILY_INET, ip: FAMILY_IPV4, ip6: FAMILY_IPV6, bridge: FAMILY_BRIDGE }
 
 export interface RegularChain {
   name: string
-  rules: readonly Rule[]
+  rules: readonly FirewallRule[]
 }
 
 export interface Chain extends nft.BaseChain, RegularChain {}
@@ -111,7 +111,7 @@ export function applyHostTable(table: Table): boolean | null {
   })
 }
 
-function commentOf(rule: Rule): string {
+function commentOf(rule: FirewallRule): string {
   return rule.comment ?? toText(rule)
 }
 

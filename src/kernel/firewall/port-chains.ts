@@ -4,17 +4,17 @@
  */
 import type { PublishedPort } from "../../model/kernel/firewall.ts"
 import { daddr, dport } from "./matches.ts"
-import { dnat, dnatRange, jump, type Rule, rule } from "./rule.ts"
+import { dnat, dnatRange, jump, type FirewallRule, rule } from "./rule.ts"
 
 export const PORTS_CHAIN = "OVL-PORTS"
 /** Ports in one chain, and branches of a chain that has more. */
 const RULES_PER_CHAIN_MAX = 8
 
 /** The chains, by name; PORTS_CHAIN is where they begin. */
-export function portChains(ports: readonly PublishedPort[]): Map<string, Rule[]> {
-  const chains = new Map<string, Rule[]>()
+export function portChains(ports: readonly PublishedPort[]): Map<string, FirewallRule[]> {
+  const chains = new Map<string, FirewallRule[]>()
   const add = (name: string, members: readonly PublishedPort[]): string => {
-    const rules: Rule[] = []
+    const rules: FirewallRule[] = []
     chains.set(name, rules)
     if (members.length <= RULES_PER_CHAIN_MAX) rules.push(...members.map(publishRule))
     else for (const group of divide(members)) rules.push(branch(group, add(`${PORTS_CHAIN}-${chains.size}`, group)))
@@ -34,12 +34,12 @@ function divide(ports: readonly PublishedPort[]): PublishedPort[][] {
 }
 
 /** Not a `goto`: ports on different addresses can make two branches overlap. */
-function branch(group: readonly PublishedPort[], chain: string): Rule {
+function branch(group: readonly PublishedPort[], chain: string): FirewallRule {
   const last = Math.max(...group.map(({ hostPort, count }) => hostPort + count - 1))
   return rule([dport(group[0]!.protocol, group[0]!.hostPort, last)], jump(chain))
 }
 
-function publishRule({ protocol, address, hostPort, port, count, to }: PublishedPort): Rule {
+function publishRule({ protocol, address, hostPort, port, count, to }: PublishedPort): FirewallRule {
   const where = address === null ? [] : [daddr(`${address}/${address.includes(":") ? 128 : 32}`)]
   const ofRange = () => (port === hostPort ? dnat(to) : dnatRange(to, [port, port + count - 1], hostPort))
   const action = count === 1 ? dnat(to, port) : ofRange()

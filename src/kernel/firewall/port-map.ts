@@ -10,7 +10,7 @@ import { dnatByMap, IP_PRIORITY, type MapType } from "../../netlink/nft-rules.ts
 import { PROTOCOL } from "../../packets/fields.ts"
 import { ADDRESS_FIELDS, DESTINATION_PORT, daddr, dport, not, TO_THIS_HOST } from "./matches.ts"
 import type { Chain } from "./nft-table.ts"
-import { ACCEPT, type Rule, rule } from "./rule.ts"
+import { ACCEPT, type FirewallRule, rule } from "./rule.ts"
 
 /** Each port of a range is an element, since nf_tables cannot shift a range. A longer one is a rule of iptables. */
 export const MAPPED_RANGE_MAX_PORTS = 256
@@ -54,7 +54,7 @@ export function portMapChains(families: readonly Family[], hasTunnel: boolean): 
   return hooks.map((hook) => ({ name: `ports-${hook}`, type: "nat", hook, priority: PRIORITY, rules }))
 }
 
-function lookUp(family: Family, byAddress: boolean): Rule {
+function lookUp(family: Family, byAddress: boolean): FirewallRule {
   const [map, ip] = [mapName(family, byAddress), family === 4 ? "ip" : "ip6"]
   const key = [...(byAddress ? [ADDRESS_FIELDS.daddr[family]] : []), { meta: "l4proto" } as const, DESTINATION_PORT]
   const text = `dnat ${ip} to ${byAddress ? `${ip} daddr . ` : ""}meta l4proto . th dport map @${map}`

@@ -32,7 +32,7 @@ export interface Action {
   network?: Network
 }
 
-export interface Rule {
+export interface FirewallRule {
   /** All must hold. They are tested in this order. */
   matches: readonly Match[]
   action: Action
@@ -43,16 +43,16 @@ export interface Rule {
 /** For a frame with a VLAN tag, this is the type of the tag; `meta protocol` would be that of the packet behind it. */
 export const ETHER_TYPE: nft.Field = { base: "link", offset: 12, bytes: 2 }
 
-export function rule(matches: readonly Match[], action: Action, comment?: string): Rule {
+export function rule(matches: readonly Match[], action: Action, comment?: string): FirewallRule {
   return { matches, action, comment }
 }
 
-export function toText({ matches, action }: Rule): string {
+export function toText({ matches, action }: FirewallRule): string {
   return words(...matches.map(({ text: [selector, value], not }) => words(selector, not && "!=", value)), action.text)
 }
 
 /** In the form of iptables-restore, without `-A <chain>`. */
-export function toIptables({ matches, action, comment }: Rule): string {
+export function toIptables({ matches, action, comment }: FirewallRule): string {
   assert(!/['"\\]/.test(comment ?? ""), `a quote in the comment ${comment}`)
   assert(action.iptables !== undefined, `no iptables form: ${action.text}`)
   const options = matches.map(({ text, iptables, not }) => {
@@ -63,7 +63,7 @@ export function toIptables({ matches, action, comment }: Rule): string {
 }
 
 /** The expressions of the rule in a table of this family. */
-export function toNetlink({ matches, action }: Rule, family: TableFamily): Attribute[] {
+export function toNetlink({ matches, action }: FirewallRule, family: TableFamily): Attribute[] {
   const parts: readonly (Match | (Action & { not?: never }))[] = [...matches, action]
   return parts.flatMap(({ text, netlink, network, not }, at) => {
     assert(netlink !== undefined, `no nf_tables form: ${text}`)

@@ -3,7 +3,7 @@ import { type FirewallState, TABLES } from "../../model/kernel/firewall.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { tablesOf } from "./host-rules.ts"
 import { compareTable, emptyTable, tableText } from "./installed-rules.ts"
-import { DROP, type Rule, toIptables } from "./rule.ts"
+import { DROP, type FirewallRule, toIptables } from "./rule.ts"
 import { wantedTables } from "./rules.ts"
 import { memberChains } from "./vxlan-filter.ts"
 
@@ -162,7 +162,7 @@ describe("iptables rules", () => {
 })
 
 /** Evaluates the chains as the kernel does. Returns the number of evaluated rules, or null if the packet is dropped. */
-function pass(chains: ReadonlyMap<string, readonly Rule[]>, source: string): number | null {
+function pass(chains: ReadonlyMap<string, readonly FirewallRule[]>, source: string): number | null {
   const number = (address: string) => address.split(".").reduce((sum, octet) => sum * 256 + Number(octet), 0)
   let chain = "OVL-VXLAN"
   for (let looked = 0; ; ) {

@@ -41,7 +41,7 @@ import {
   type Match,
   restoreMark,
   RETURN,
-  type Rule,
+  type FirewallRule,
   rule,
   setConnectionMark,
   snat,
@@ -57,13 +57,13 @@ export const DOCKER_USER_CHAIN = "DOCKER-USER"
 export interface Hook {
   chain: string
   target: string
-  rule: Rule
+  rule: FirewallRule
   /** Where to add it. Others may insert rules before a `first` one later; a `last` one must stay the last rule. */
   at: "first" | "last"
 }
 
 export interface WantedTable {
-  chains: ReadonlyMap<string, readonly Rule[]>
+  chains: ReadonlyMap<string, readonly FirewallRule[]>
   hooks: readonly Hook[]
   /** OVL-USER must exist, with any rules. */
   userChain: boolean
@@ -173,7 +173,7 @@ function filterTable(
   family: Family,
   hasDockerUser: boolean,
 ): WantedTable {
-  const chains = new Map<string, readonly Rule[]>()
+  const chains = new Map<string, readonly FirewallRule[]>()
   chains.set("OVL-INPUT", inputRules(vxlan, egress, family))
   if (vxlan) for (const [name, rules] of memberChains(vxlan.members, family)) chains.set(name, rules)
   const hooks: Hook[] = [hook("INPUT", "OVL-INPUT", "first")]
@@ -195,7 +195,7 @@ function filterTable(
 }
 
 /** Other programs may accept their packets in a table of their own, or rely on the policy; a DROP here would override both. */
-function guardRules({ guards, unguarded }: EgressRules): Rule[] {
+function guardRules({ guards, unguarded }: EgressRules): FirewallRule[] {
   const exempt = unguarded.flatMap((device) => [iif(device), oif(device)])
   return [
     ...exempt.map((match) => rule([match], RETURN, "device of another program")),
@@ -250,7 +250,7 @@ function natTable(egress: EgressRules | null, hasTunnel: boolean, hasPortMap: bo
  * Workloads see the client's address of connections to published ports, except for clients that their reply would not
  * reach through the bridge: these get the bridge's address.
  */
-function returnRules({ family, subnet, published }: EgressRules): Rule[] {
+function returnRules({ family, subnet, published }: EgressRules): FirewallRule[] {
   if (published.length === 0) return []
   const fromHost = rule([saddr("127.0.0.0/8"), TO_BRIDGE], MASQUERADE, "from this host to a published port")
   return [
@@ -264,8 +264,8 @@ const NEIGHBOUR_DISCOVERY = [ICMP[6].neighbourSolicit, ICMP[6].neighbourAdvert].
   rule([FROM_BRIDGE, icmpType(6, type)], ACCEPT, "neighbour discovery of the gateway"),
 )
 
-function inputRules(vxlan: Vxlan | null, egress: EgressRules | null, family: Family): Rule[] {
-  const rules: Rule[] = []
+function inputRules(vxlan: Vxlan | null, egress: EgressRules | null, family: Family): FirewallRule[] {
+  const rules: FirewallRule[] = []
   // Before the member list, since a workload can use a member's address as source.
   if (egress) rules.push(rule([FROM_BRIDGE, dport("udp", egress.vxlanPort)], DROP, "no VXLAN from workloads"))
   if (vxlan) {
@@ -295,7 +295,7 @@ const TRANSIT_RULES = [FROM_TRANSIT, TO_TRANSIT].flatMap((match) => [
  * with this node's address, and other nodes would accept it. An INVALID packet, such as the FIN of a connection that the
  * kernel has forgotten, would leave without source NAT.
  */
-function forwardRules({ subnet, vxlanPort, published, hasTransit }: EgressRules): Rule[] {
+function forwardRules({ subnet, vxlanPort, published, hasTransit }: EgressRules): FirewallRule[] {
   return [
     rule([FROM_BRIDGE, dport("udp", vxlanPort)], DROP, "no VXLAN from workloads"),
     rule([not(saddr(subnet)), FROM_BRIDGE], DROP, "no spoofed source address"),

@@ -7,7 +7,7 @@ import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
 import { IS_REPLY, not, oif, saddr } from "./matches.ts"
 import type { Chain } from "./nft-table.ts"
-import { ACCEPT, DROP, type Rule, rule } from "./rule.ts"
+import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
 
 /** After source NAT, NF_IP_PRI_NAT_SRC = 100 (include/uapi/linux/netfilter_ipv4.h). */
 const PRIORITY_AFTER_NAT = 150
@@ -26,7 +26,7 @@ export function sourceFilterChains(egress: FirewallState["egress"]): Chain[] {
 }
 
 /** `lo` is left out: the host itself uses the bridge's address there. */
-function dropFrom(subnet: string): Rule {
+function dropFrom(subnet: string): FirewallRule {
   const from = saddr(subnet)
   const comment = `oifname != { lo, ${EGRESS_BRIDGE_NAME} } ${from.text.join(" ")} drop`
   return rule([from, not(oif("lo")), not(oif(EGRESS_BRIDGE_NAME))], DROP, comment)

@@ -16,11 +16,11 @@ import {
 import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
 import { newSet, type SetKey } from "../../netlink/nft-rules.ts"
 import { replaceTable, ruleComments, ruleCreations, type Table, wantedComments } from "./nft-table.ts"
-import { type Rule, toText } from "./rule.ts"
+import { type FirewallRule, toText } from "./rule.ts"
 
 export interface Contents {
   /** By name, a chain after those that it jumps to. A base chain must have no rules in its `Table`. */
-  chains: Map<string, Rule[]>
+  chains: Map<string, FirewallRule[]>
   /** Beside those of the `Table`. One that is removed takes its elements with it. */
   sets?: Map<string, SetKey>
   elements: MapElements
@@ -35,7 +35,7 @@ export function setOf({ elements }: Contents, name: string): Map<string, string>
 
 /** Only what differs. A chain that stays keeps its counters. */
 export function contentChanges(table: Table, before: Contents, after: Contents): NftChange[] {
-  const textOf = (rules: readonly Rule[]) => rules.map(toText).join()
+  const textOf = (rules: readonly FirewallRule[]) => rules.map(toText).join()
   const chainChange = (type: number, name: string) => ({ type, attributes: [text(1, table.name), text(3, name)] })
   const written = [...after.chains].flatMap(([name, rules]) => {
     const former = before.chains.get(name) ?? table.chains.find((each) => each.name === name)?.rules

@@ -9,7 +9,7 @@ import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { macBytes } from "../../packets/fields.ts"
 import { dport, l4proto, not, payload, saddr, vniRange } from "./matches.ts"
 import type { Chain } from "./nft-table.ts"
-import { ACCEPT, DROP, type Rule, rule } from "./rule.ts"
+import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
 
 /** From the start of the UDP header (RFC 7348, section 5). */
 const INNER_SOURCE_MAC_OFFSET = 22
@@ -22,7 +22,7 @@ export function takeoverChains(formerOwners: readonly FormerOwner[] = []): Chain
   return [{ name: "taken-over", hook: "input", priority: IP_PRIORITY.filter, rules }]
 }
 
-function dropFrom({ source, port, vni, mac }: FormerOwner): Rule {
+function dropFrom({ source, port, vni, mac }: FormerOwner): FirewallRule {
   const matches = [
     saddr(source),
     dport("udp", port),

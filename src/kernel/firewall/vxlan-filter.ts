@@ -5,7 +5,7 @@
 import { formatIpv4, networkOf, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import { saddr } from "./matches.ts"
-import { DROP, goto, type Match, RETURN, type Rule, rule } from "./rule.ts"
+import { DROP, goto, type Match, RETURN, type FirewallRule, rule } from "./rule.ts"
 
 /** Members in one chain of the VXLAN filter; more are divided by prefix. */
 const VXLAN_FILTER_LEAF_MAX = 16
@@ -15,8 +15,8 @@ const ROOT = "OVL-VXLAN"
 const LEVEL_BITS = 3
 
 /** The chains, by name; OVL-VXLAN is where they begin. A member returns, everything else is dropped. */
-export function memberChains(members: readonly string[], family: Family): Map<string, Rule[]> {
-  const chains = new Map<string, Rule[]>()
+export function memberChains(members: readonly string[], family: Family): Map<string, FirewallRule[]> {
+  const chains = new Map<string, FirewallRule[]>()
   if (family === 6) {
     chains.set(ROOT, leaf([...members].sort().map((member) => `${member}/128`)))
     return chains
@@ -30,19 +30,19 @@ export function memberChains(members: readonly string[], family: Family): Map<st
   return chains
 }
 
-function leaf(sources: string[]): Rule[] {
+function leaf(sources: string[]): FirewallRule[] {
   return [...sources.map((source) => rule([saddr(source)], RETURN)), rule([], DROP)]
 }
 
 /** `addresses` are sorted and different. A `goto`, unlike a jump, makes RETURN leave the tree. */
-function divide(name: string, addresses: number[], chains: Map<string, Rule[]>): void {
+function divide(name: string, addresses: number[], chains: Map<string, FirewallRule[]>): void {
   if (addresses.length <= VXLAN_FILTER_LEAF_MAX) {
     chains.set(name, leaf(addresses.map((address) => `${formatIpv4(address)}/32`)))
     return
   }
   const prefix = Math.min(32, commonPrefix(addresses[0]!, addresses.at(-1)!) + LEVEL_BITS)
   const groups = Map.groupBy(addresses, (address) => networkOf(address, prefix))
-  const rules: Rule[] = []
+  const rules: FirewallRule[] = []
   chains.set(name, rules)
   for (const [network, group] of groups) {
     const child = `${ROOT}-${chains.size}`

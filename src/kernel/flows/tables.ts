@@ -24,7 +24,7 @@ import {
   TCP_ANSWER,
 } from "../firewall/matches.ts"
 import type { Chain, Table } from "../firewall/nft-table.ts"
-import { ACCEPT, type Action, type Match, type Rule, rule, sequence } from "../firewall/rule.ts"
+import { ACCEPT, type Action, type Match, type FirewallRule, rule, sequence } from "../firewall/rule.ts"
 
 export const FLOWS_TABLE = "ovl_flows"
 /** Gets an element at the first reading, by which a table that was written again is told from the former one. */
@@ -78,7 +78,7 @@ function update(set: string, key: nft.Field[], hasCounter = false): Action {
 }
 
 /** `isFirst` holds for one packet of a connection. `after` is done for each packet, after that test. */
-function recording(verdict: Verdict, isFirst: (family: Family) => Match[], after?: (family: Family) => Action): Rule[] {
+function recording(verdict: Verdict, isFirst: (family: Family) => Match[], after?: (family: Family) => Action): FirewallRule[] {
   const ofFamily = (family: Family) => {
     const seen = update(seenSet(verdict, family), flowKey(family))
     const opened = update(openedSet(verdict, family), flowKey(family), true)
@@ -92,7 +92,7 @@ function recording(verdict: Verdict, isFirst: (family: Family) => Match[], after
 }
 
 /** Only the client's node records it. */
-function allowedRules(): Rule[] {
+function allowedRules(): FirewallRule[] {
   const asReply = (family: Family) => update(seenSet("allowed", family), flowKey(family, { isReply: true }))
   return [
     rule([IS_REPLY], ACCEPT),
@@ -104,7 +104,7 @@ function allowedRules(): Rule[] {
 }
 
 /** The node that refuses a packet records it. */
-function refusedRules(): Rule[] {
+function refusedRules(): FirewallRule[] {
   const attempt = (family: Family): nft.Field[] => [...flowKey(family), { ct: "sport" }]
   const isFirst = (family: Family) => [not(IS_REPLY), not(memberOf(attemptsSet(family), ...attempt(family)))]
   return [

@@ -15,7 +15,7 @@ import { routerAddress } from "../../packets/dhcp/frames.ts"
 import { IP_HEADER_BYTES } from "../../packets/fields.ts"
 import { iif, l4proto, network, not, oif, TCP_SYN } from "../firewall/matches.ts"
 import { type Chain, hasRules, replaceTable, type Table } from "../firewall/nft-table.ts"
-import { clampMss, dnat, DROP, MASQUERADE, type Rule, rule } from "../firewall/rule.ts"
+import { clampMss, dnat, DROP, MASQUERADE, type FirewallRule, rule } from "../firewall/rule.ts"
 import { readSysctl, writeSysctl } from "../sysctl.ts"
 
 const NFT_TABLE = "ovl"
@@ -110,13 +110,13 @@ function firewall(state: GuestState, routed: readonly string[]): GuestObject {
 }
 
 /** A guest may ignore the MTU of its lease. TCP then needs no ICMP error, and so no daemon. */
-function mssRules(mtu: number): Rule[] {
+function mssRules(mtu: number): FirewallRule[] {
   const mssOf = (family: Family) => mtu - IP_HEADER_BYTES[family] - TCP_HEADER_BYTES
   return ([4, 6] as const).map((family) => rule([network(family), TCP_SYN], clampMss(mssOf(family))))
 }
 
 /** For frames that the relay does not route. The guests of a network share it in the network's namespace. */
-export function mssTable(rules: Rule[]): Table {
+export function mssTable(rules: FirewallRule[]): Table {
   const chain: Chain = { name: "mss", hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules }
   return { family: "bridge", name: "ovl_guests", chains: rules.length > 0 ? [chain] : [] }
 }

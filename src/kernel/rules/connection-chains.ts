@@ -36,7 +36,7 @@ import {
   jump,
   type Match,
   REJECT_TCP,
-  type Rule,
+  type FirewallRule,
   rule,
   sequence,
   setConnectionMark,
@@ -67,7 +67,7 @@ export function baseTable(): Table {
 }
 
 /** It drops as the gate does, so that either table closes the network. A connection that was allowed is reset. */
-function refusals(): Rule[] {
+function refusals(): FirewallRule[] {
   const hasEnded = [metaMark(REFUSED_MARK), not(ctMark(0)), TCP_ANSWER]
   return [
     rule([metaMark(ALLOWED_MARK)], ACCEPT),
@@ -78,7 +78,7 @@ function refusals(): Rule[] {
 }
 
 /** The client of a service accepts a reset only from the service's address and port. */
-function restoreDestination(family: Family, matches: readonly Match[]): Rule {
+function restoreDestination(family: Family, matches: readonly Match[]): FirewallRule {
   const checksum = family === 4 ? CHECKSUM_OFFSETS.ipv4 : undefined
   const netlink = () => [
     ...nft.setPayload(ADDRESS_FIELDS.daddr[family], { ct: `daddr${family}` }, { checksum, isInPseudoHeader: true }),
@@ -88,7 +88,7 @@ function restoreDestination(family: Family, matches: readonly Match[]): Rule {
 }
 
 /** They jump to the chains with the rules. */
-export function directionChains(): [string, Rule[]][] {
+export function directionChains(): [string, FirewallRule[]][] {
   // An earlier flow in the other direction may have the same ports.
   const fromServer = [rule([], TRY_AS_REPLY), rule([l4proto("udp")], AS_REQUEST)]
   // No handshake was judged, so the ports tell which end is the client. Such a segment opens no connection.
@@ -105,7 +105,7 @@ export function directionChains(): [string, Rule[]][] {
 }
 
 /** The chains that hold the epoch. Their comments do not, so that tables of different epochs compare as equal. */
-export function epochChains(epoch: number): Record<"allowed" | "forward", [string, Rule[]][]> {
+export function epochChains(epoch: number): Record<"allowed" | "forward", [string, FirewallRule[]][]> {
   const remember = (isSwapped: Match) => [
     rule([isSwapped], sequence(setConnectionMark(epoch + SWAPPED), PASS), "remember as swapped"),
     rule([], sequence(setConnectionMark(epoch), PASS), "remember"),
@@ -119,7 +119,7 @@ export function epochChains(epoch: number): Record<"allowed" | "forward", [strin
   }
 }
 
-function forward(epoch: number): Rule[] {
+function forward(epoch: number): FirewallRule[] {
   const isSwapped = ctMarkBits(SWAPPED)
   return [
     // Nearly all packets.

@@ -9,14 +9,14 @@ import type { RulePort } from "../../model/rules/settings.ts"
 import { formatSelector } from "../../model/services/selector.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import { ADDRESS_FIELDS, daddr, dport, l4proto, memberOf, network, saddr, sport } from "../firewall/matches.ts"
-import { goto, jump, type Match, type Rule, rule } from "../firewall/rule.ts"
+import { goto, jump, type Match, type FirewallRule, rule } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../firewall/table-contents.ts"
 import { DIRECTIONS, type Direction, directionChains, epochChains } from "./connection-chains.ts"
 
 const SET_NAME_READABLE_CHARS = 24
 const SET_NAME_HASH_CHARS = 20
 
-type Chains = [name: string, rules: Rule[]][]
+type Chains = [name: string, rules: FirewallRule[]][]
 
 export function contentsOf(state: RulesState, epoch: number): Contents {
   const { allowed, forward } = epochChains(epoch)
@@ -63,7 +63,7 @@ function ruleChains({ families, groups }: RulesState, unchanged: RulesState["gro
   })
 }
 
-function lines({ from, to, ports }: ResolvedRule, family: Family, direction: Direction): Rule[] {
+function lines({ from, to, ports }: ResolvedRule, family: Family, direction: Direction): FirewallRule[] {
   if ([from, to].some((side) => side.kind === "addresses" && side.subnet.family !== family)) return []
   const [source, destination] = direction === "request" ? [from, to] : [to, from]
   const addresses = [...sideMatches(source, "saddr", family), ...sideMatches(destination, "daddr", family)]

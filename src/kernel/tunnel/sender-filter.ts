@@ -36,7 +36,7 @@ import {
   vniRange,
 } from "../firewall/matches.ts"
 import { applyHostTable, ruleComments, type Table } from "../firewall/nft-table.ts"
-import { ACCEPT, DROP, jumpBy, type Rule, rule } from "../firewall/rule.ts"
+import { ACCEPT, DROP, jumpBy, type FirewallRule, rule } from "../firewall/rule.ts"
 import { type Contents, ensureContents, setOf } from "../firewall/table-contents.ts"
 
 const NAME = `nf_tables inet ${SENDERS_TABLE}`
@@ -113,7 +113,7 @@ function contentsOf({ unlimited, limited }: TunnelSenders): Contents {
 }
 
 /** On the transit a node must use the address of its own pair, by which `inet ovl-ingress` knows it. */
-function rulesOf({ vnis, transit }: LimitedSender): Rule[] {
+function rulesOf({ vnis, transit }: LimitedSender): FirewallRule[] {
   const ofNetworks = vnis.map((vni) => rule([vniRange(vni, vni)], ACCEPT))
   if (transit === null) return ofNetworks
   const ofTransit = transit.pairs.flatMap((pair) => {

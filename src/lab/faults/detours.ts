@@ -1,5 +1,5 @@
 /**
- * Delay, loss and rate. A tc filter at the receiver's port sends the frames of a flow out of a device of their own, the
+ * Delay, loss and rate. A tc filter at the receiver's port sends the frames of a path out of a device of their own, the
  * detour. Its far end returns them late or not at all, and a second filter sends them on to the port:
  *
  *     port, egress filter -> detour (tbf) -> far end -> detour, ingress filter -> port
@@ -19,7 +19,7 @@ import { ETHERTYPE, macBytes, PROTOCOL, uint16 } from "../../packets/fields.ts"
 import { DELAY_QUEUE_MAX_FRAMES } from "../limits.ts"
 import { setRate } from "../underlay/apply.ts"
 import type { Bridge } from "./bridges.ts"
-import type { Flow } from "./fault-paths.ts"
+import type { FaultPath } from "./fault-paths.ts"
 import { startRelay } from "./relay.ts"
 
 const FAR_END_PREFIX = "netem+"
@@ -39,25 +39,25 @@ function clusterTraffic(ports: readonly number[]) {
   return ports.length === 0 ? [] : [ofType(ETHERTYPE.arp), ...tcp]
 }
 
-/** A flow with other values gets another device, so a device never changes. */
-export function detourName({ bridge, from, sourceMac, to, mtu, fault }: Flow): string {
+/** A path with other values gets another device, so a device never changes. */
+export function detourName({ bridge, from, sourceMac, to, mtu, fault }: FaultPath): string {
   const values = [fault.delayMs, fault.jitterMs, fault.lossPercent, fault.rateBits]
   const hash = Bun.hash([bridge.host, bridge.network, from, sourceMac, to, mtu, ...values].join())
   return DETOUR_PREFIX + hash.toString(36).slice(-HASH_DIGITS)
 }
 
-/** Whether the frames of the flow take their detour. A tap device ends with its relay. */
-export function hasDetour(flow: Flow): boolean {
-  const named = (name: string) => flow.bridge.links.find((each) => each.name === name)
-  const [detour, port] = [named(detourName(flow)), named(flow.to)!]
+/** Whether the frames of the path take their detour. A tap device ends with its relay. */
+export function hasDetour(path: FaultPath): boolean {
+  const named = (name: string) => path.bridge.links.find((each) => each.name === name)
+  const [detour, port] = [named(detourName(path)), named(path.to)!]
   if (!detour?.up) return false
-  using socket = NetlinkSocket.open({ namespace: flow.bridge.netns })
-  const isEntered = egress.list(socket, port.index).some(({ from, to }) => from === flow.from && to === detour.index)
+  using socket = NetlinkSocket.open({ namespace: path.bridge.netns })
+  const isEntered = egress.list(socket, port.index).some(({ from, to }) => from === path.from && to === detour.index)
   return isEntered && ingress.list(socket, detour.index).some(({ to }) => to === port.index)
 }
 
-/** Whether the frames of the flow are sent to a device that is gone. */
-export function isDeadEnd({ bridge, from, to }: Flow): boolean {
+/** Whether the frames of the path are sent to a device that is gone. */
+export function isDeadEnd({ bridge, from, to }: FaultPath): boolean {
   using socket = NetlinkSocket.open({ namespace: bridge.netns })
   return egress.list(socket, link.indexOf(socket, to) ?? 0).some((filter) => filter.from === from && filter.to === 0)
 }
@@ -86,19 +86,19 @@ export function exemptFromDetours({ netns, ports }: Bridge, exemptPorts: readonl
 }
 
 /** The far ends are in the namespace of the switch, `home`. Errors: lab_fault_refused, lab_rate_refused. */
-export function addDetours(home: string, flows: readonly Flow[]): void {
-  if (flows.length === 0) return
+export function addDetours(home: string, paths: readonly FaultPath[]): void {
+  if (paths.length === 0) return
   using socket = NetlinkSocket.open({ namespace: home })
-  const delayed = flows.filter(needsNetem)
+  const delayed = paths.filter(needsNetem)
   const relayed = delayed.length === 0 || hasNetem(socket) ? [] : delayed
   try {
-    const taps = relayed.map((flow) => ({ ...flow.fault, tap: detourName(flow) }))
+    const taps = relayed.map((path) => ({ ...path.fault, tap: detourName(path) }))
     if (taps.length > 0) startRelay(home, taps)
-    for (const flow of flows) {
-      if (!relayed.includes(flow)) addVethPair(socket, flow)
-      if (flow.bridge.netns !== home)
-        closeAfter(openNamespace(flow.bridge.netns), (namespace) => link.set(socket, detourName(flow), { namespace }))
-      connect(flow)
+    for (const path of paths) {
+      if (!relayed.includes(path)) addVethPair(socket, path)
+      if (path.bridge.netns !== home)
+        closeAfter(openNamespace(path.bridge.netns), (namespace) => link.set(socket, detourName(path), { namespace }))
+      connect(path)
     }
   } catch (error) {
     if (!isErrno(error, "ENOENT", "EOPNOTSUPP")) throw error
@@ -109,7 +109,7 @@ export function addDetours(home: string, flows: readonly Flow[]): void {
   }
 }
 
-function needsNetem({ fault }: Flow): boolean {
+function needsNetem({ fault }: FaultPath): boolean {
   return fault.delayMs > 0 || fault.lossPercent > 0
 }
 
@@ -122,22 +122,22 @@ function hasNetem(socket: NetlinkSocket): boolean {
   return true
 }
 
-function addVethPair(socket: NetlinkSocket, flow: Flow): void {
-  const name = detourName(flow)
+function addVethPair(socket: NetlinkSocket, path: FaultPath): void {
+  const name = detourName(path)
   const peer = { name: name.replace(DETOUR_PREFIX, FAR_END_PREFIX), mtu: MTU_MAX_BYTES }
   // The pair of a deleted namespace exists until the kernel has destroyed that.
   deleteLinks([{ socket, names: [peer.name] }])
   link.add(socket, { kind: "veth", name, mtu: MTU_MAX_BYTES, gsoMaxSegments: 1, queues: 1, peer })
   const index = link.indexOf(socket, peer.name)!
-  if (needsNetem(flow)) qdisc.replaceNetem(socket, { ...flow.fault, index, limitFrames: DELAY_QUEUE_MAX_FRAMES })
+  if (needsNetem(path)) qdisc.replaceNetem(socket, { ...path.fault, index, limitFrames: DELAY_QUEUE_MAX_FRAMES })
   forwardAll(socket, index, index)
 }
 
 /** The filter at the port is last: frames take the detour only when it is complete. */
-function connect(flow: Flow): void {
-  const { bridge, fault, from, sourceMac, mtu } = flow
+function connect(path: FaultPath): void {
+  const { bridge, fault, from, sourceMac, mtu } = path
   using socket = NetlinkSocket.open({ namespace: bridge.netns })
-  const [detour, port] = [link.indexOf(socket, detourName(flow))!, link.indexOf(socket, flow.to)!]
+  const [detour, port] = [link.indexOf(socket, detourName(path))!, link.indexOf(socket, path.to)!]
   // A tap device holds this many frames until the relay reads them.
   link.set(socket, detour, { queueFrames: DELAY_QUEUE_MAX_FRAMES })
   if (fault.rateBits > 0) setRate(socket, detour, fault.rateBits, mtu)

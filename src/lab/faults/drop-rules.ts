@@ -1,22 +1,22 @@
 /**
- * Drops all frames of flows, by nf_tables rules of family bridge. The interfaces keep their carrier, as with a fault
+ * Drops all frames on the paths of faults, by nf_tables rules of family bridge. The interfaces keep their carrier, as with a fault
  * somewhere between two switches.
  */
 import { OvlError } from "../../base/errors.ts"
 import { dport, etherSaddr, iif, l4proto, network, oif, payload } from "../../kernel/firewall/matches.ts"
 import { type Chain, replaceTable, ruleComments } from "../../kernel/firewall/nft-table.ts"
-import { ACCEPT, DROP, type Rule, rule } from "../../kernel/firewall/rule.ts"
+import { ACCEPT, DROP, type FirewallRule, rule } from "../../kernel/firewall/rule.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { uint16 } from "../../packets/fields.ts"
 import type { Bridge } from "./bridges.ts"
-import type { Flow } from "./fault-paths.ts"
+import type { FaultPath } from "./fault-paths.ts"
 
 const TABLE = { family: "bridge", name: "ovl-lab" } as const
 const CHAIN = "cuts"
 
-function clusterTraffic(ports: readonly number[]): Rule[] {
+function clusterTraffic(ports: readonly number[]): FirewallRule[] {
   const tcp = ports.flatMap((port) => [
     rule([dport("tcp", port)], ACCEPT, `tcp dport ${port} accept`),
     rule([l4proto("tcp"), payload("transport", 0, uint16(port))], ACCEPT, `tcp sport ${port} accept`),
@@ -24,12 +24,12 @@ function clusterTraffic(ports: readonly number[]): Rule[] {
   return ports.length === 0 ? [] : [rule([network("arp")], ACCEPT, "arp accept"), ...tcp]
 }
 
-/** Identifies the rule of a flow in the result of `readDropRules`. */
-export function dropRuleKey(flow: Flow): string {
-  return keyOf(ruleOf(flow))
+/** Identifies the rule of a path in the result of `readDropRules`. */
+export function dropRuleKey(path: FaultPath): string {
+  return keyOf(ruleOf(path))
 }
 
-function keyOf({ comment }: Rule): string {
+function keyOf({ comment }: FirewallRule): string {
   return `${CHAIN} ${comment}`
 }
 
@@ -42,8 +42,8 @@ export function readDropRules({ netns }: Bridge): Set<string> {
  * Replaces all rules of a bridge in one transaction if they differ, and returns whether they did. With `exemptPorts`, ARP
  * and TCP of these ports pass. Errors: lab_cut_refused.
  */
-export function ensureDropRules(bridge: Bridge, flows: readonly Flow[], exemptPorts: readonly number[]): boolean {
-  const rules = [...(flows.length > 0 ? clusterTraffic(exemptPorts) : []), ...flows.map(ruleOf)]
+export function ensureDropRules(bridge: Bridge, paths: readonly FaultPath[], exemptPorts: readonly number[]): boolean {
+  const rules = [...(paths.length > 0 ? clusterTraffic(exemptPorts) : []), ...paths.map(ruleOf)]
   if (readDropRules(bridge).symmetricDifference(new Set(rules.map(keyOf))).size === 0) return false
   const chain: Chain = { name: CHAIN, hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules }
   try {
@@ -58,7 +58,7 @@ export function ensureDropRules(bridge: Bridge, flows: readonly Flow[], exemptPo
   }
 }
 
-function ruleOf({ from, sourceMac, to }: Flow): Rule {
+function ruleOf({ from, sourceMac, to }: FaultPath): FirewallRule {
   const devices = `iifname "${from}" oifname "${to}"`
   if (sourceMac === null) return rule([iif(from), oif(to)], DROP, `${devices} drop`)
   return rule([iif(from), oif(to), etherSaddr(sourceMac)], DROP, `${devices} ether saddr ${sourceMac} drop`)

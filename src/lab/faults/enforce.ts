@@ -9,7 +9,7 @@ import { type Bridge, LabBridges } from "./bridges.ts"
 import { addDetours, detourName, exemptFromDetours, hasDetour, isDeadEnd, removeDetours } from "./detours.ts"
 import { dropRuleKey, ensureDropRules, readDropRules } from "./drop-rules.ts"
 import { dropsAll, type Fault, type FaultView, obstructsCluster, unpluggedHost, withFault } from "./fault.ts"
-import { type Flow, flowsOf } from "./fault-paths.ts"
+import { type FaultPath, faultPathsOf } from "./fault-paths.ts"
 import { loadFaults, saveFaults } from "./saved-faults.ts"
 import { hiddenNode } from "./members.ts"
 import { portOf } from "../sites/reach.ts"
@@ -60,9 +60,9 @@ function enforce(paths: LabPaths, listed: readonly Fault[]): boolean {
   if (underlay === null) return false
   const isExempt = isClusterExempt(paths)
   const faults = isExempt ? listed.map((fault) => withCarrier(fault, underlay)) : listed
-  const flows = faults.flatMap((fault) => flowsOf(fault, bridges))
-  const impaired = flows.filter(({ fault }) => !dropsAll(fault))
-  const missing = impaired.filter((flow) => !hasDetour(flow))
+  const paths = faults.flatMap((fault) => faultPathsOf(fault, bridges))
+  const impaired = paths.filter(({ fault }) => !dropsAll(fault))
+  const missing = impaired.filter((path) => !hasDetour(path))
   const [wanted, broken] = [new Set(impaired.map(detourName)), new Set(missing.map(detourName))]
   // New faults begin before the old ones end, so that no frame passes in between.
   const changes = bridges.all.map((bridge) => removeDetours(bridge, (name) => broken.has(name)))
@@ -70,7 +70,7 @@ function enforce(paths: LabPaths, listed: readonly Fault[]): boolean {
   const exemptPorts = isExempt ? [...new Set(paths.loadTopology()?.hosts.map(portOf) ?? [PEER_PORT])] : []
   exemptFromDetours(underlay, exemptPorts)
   for (const bridge of bridges.all) {
-    const dropped = flows.filter((flow) => flow.bridge === bridge && dropsAll(flow.fault))
+    const dropped = paths.filter((path) => path.bridge === bridge && dropsAll(path.fault))
     changes.push(ensureDropRules(bridge, dropped, bridge === underlay ? exemptPorts : []))
   }
   changes.push(
@@ -111,7 +111,7 @@ export function inspectFaults(paths: LabPaths, faults: readonly Fault[]): FaultV
   if (faults.length === 0) return []
   using bridges = new LabBridges(paths)
   const rules = new Map(bridges.all.map((bridge) => [bridge, readDropRules(bridge)]))
-  const hasRule = (flow: Flow) => rules.get(flow.bridge)!.has(dropRuleKey(flow))
+  const hasRule = (path: FaultPath) => rules.get(path.bridge)!.has(dropRuleKey(path))
   return faults.map((fault) => {
     const problem =
       fault.of === "nodes" && isClusterExempt(paths)
@@ -121,7 +121,7 @@ export function inspectFaults(paths: LabPaths, faults: readonly Fault[]): FaultV
   })
 }
 
-function problemOf(fault: Fault, bridges: LabBridges, isInstalled: (flow: Flow) => boolean): string | null {
+function problemOf(fault: Fault, bridges: LabBridges, isInstalled: (path: FaultPath) => boolean): string | null {
   const cable = unpluggedHost(fault)
   const ports = fault.of === "nodes" ? (bridges.switch?.ports ?? []) : bridges.overlays.flatMap((each) => each.ports)
   const absent = fault.groups.flat().find((name) => !ports.some(({ member }) => member === name))
@@ -131,10 +131,10 @@ function problemOf(fault: Fault, bridges: LabBridges, isInstalled: (flow: Flow) 
   }
   const hidden = hiddenNode(fault, bridges.sites)
   if (hidden !== undefined) return `${hidden} shares its site with other nodes`
-  const flows = flowsOf(fault, bridges)
-  if (flows.length === 0) return absent === undefined ? "no network is shared" : `${absent} does not run`
-  if (flows.every(isInstalled)) return null
-  return !dropsAll(fault) && flows.some(isDeadEnd)
+  const paths = faultPathsOf(fault, bridges)
+  if (paths.length === 0) return absent === undefined ? "no network is shared" : `${absent} does not run`
+  if (paths.every(isInstalled)) return null
+  return !dropsAll(fault) && paths.some(isDeadEnd)
     ? "its relay has ended, and all frames are lost"
     : "its rules are missing"
 }

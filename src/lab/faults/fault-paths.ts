@@ -8,7 +8,7 @@ import { directionsOf, dropsAll, type Fault } from "./fault.ts"
 import { withRouters } from "./members.ts"
 
 /** The frames of a fault that a bridge forwards from one port to another. */
-export interface Flow {
+export interface FaultPath {
   fault: Fault
   bridge: Bridge
   from: string
@@ -21,16 +21,16 @@ export interface Flow {
 
 type Lab = Pick<LabBridges, "switch" | "overlays" | "sites">
 
-/** A cable that is down has no flows, and neither has a member that does not exist. */
-export function flowsOf(fault: Fault, lab: Lab): Flow[] {
+/** A cable that is down has no paths, and neither has a member that does not exist. */
+export function faultPathsOf(fault: Fault, lab: Lab): FaultPath[] {
   const bridges = fault.of === "workloads" ? lab.overlays : lab.switch === null ? [] : [lab.switch]
   const directions = directionsOf(withRouters(fault, lab.sites))
   return bridges.flatMap((bridge) => {
     const remote = bridges.flatMap((other) => (other !== bridge && other.network === bridge.network ? other.ports : []))
-    return bridge.ports.flatMap(({ member, device, mtu, site }): Flow[] => {
+    return bridge.ports.flatMap(({ member, device, mtu, site }): FaultPath[] => {
       const senders = directions.flatMap(([from, to]) => (to === member ? from : []))
       const receivers = directions.flatMap(([from, to]) => (from === member ? to : []))
-      const flow = (from: string, sourceMac: string | null, to = device) => ({
+      const path = (from: string, sourceMac: string | null, to = device) => ({
         fault,
         bridge,
         from,
@@ -45,9 +45,9 @@ export function flowsOf(fault: Fault, lab: Lab): Flow[] {
       return [
         ...portsOf(senders, bridge.ports)
           .filter((sender) => sender.site === site)
-          .map((sender) => flow(sender.device, null)),
-        ...remoteMacs.map((mac) => flow(VXLAN_NAME, mac)),
-        ...(dropsAll(fault) && areAllRemote(receivers) ? [flow(device, null, VXLAN_NAME)] : []),
+          .map((sender) => path(sender.device, null)),
+        ...remoteMacs.map((mac) => path(VXLAN_NAME, mac)),
+        ...(dropsAll(fault) && areAllRemote(receivers) ? [path(device, null, VXLAN_NAME)] : []),
       ]
     })
   })
@@ -59,11 +59,11 @@ function portsOf(names: readonly string[], ports: readonly Port[]): Port[] {
 
 /** The senders whose frames escape the fault somewhere if they have another source address than their interface. */
 export function sendersKnownByMac(fault: Fault, lab: Lab): string[] {
-  const flows = flowsOf(fault, lab)
+  const paths = faultPathsOf(fault, lab)
   const isStopped = ({ device }: Port, bridge: Bridge) =>
-    flows.some((flow) => flow.bridge === bridge && flow.from === device && flow.to === VXLAN_NAME)
+    paths.some((path) => path.bridge === bridge && path.from === device && path.to === VXLAN_NAME)
   const isKnownByMac = ({ mac }: Port, { network }: Bridge) =>
-    flows.some(({ bridge, sourceMac }) => bridge.network === network && sourceMac === mac)
+    paths.some(({ bridge, sourceMac }) => bridge.network === network && sourceMac === mac)
   const ports = lab.overlays
     .filter(({ allowsSpoofing }) => allowsSpoofing)
     .flatMap((bridge) => bridge.ports.filter((port) => isKnownByMac(port, bridge) && !isStopped(port, bridge)))

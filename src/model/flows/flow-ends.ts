@@ -1,4 +1,4 @@
-/** The parties of a network's flows as rules see them: the selectors that name each, and the rule that allows a flow. */
+/** The ends of a network's flows as rules see them: the selectors that name each, and the rule that allows a flow. */
 import { bareIp, type Family, familyOf } from "../addresses/ip.ts"
 import { aliasesOf } from "../aliases.ts"
 import type { Catalog } from "../catalog.ts"
@@ -11,31 +11,31 @@ import { selectEndpoints, selectorOf, selects } from "../services/members.ts"
 import { isNameSelector, labelSelectorText, parseSelector } from "../services/selector.ts"
 import type { ServiceRecord } from "../services/service.ts"
 import { findPort } from "../services/settings.ts"
-import { type Party, type SeenFlow, splitParty, type Traits } from "./flow.ts"
+import { type FlowEnd, type SeenFlow, splitFlowEnd, type Traits } from "./flow.ts"
 
 /** The lower is preferred: it also selects the replica that replaces a workload, but little else. */
 const RANKS = { service: 0, alias: 1, name: 2, label: 3, address: 4 } as const
 /** Docker and Podman give each container the beginning of its id as an alias. */
 const CONTAINER_ID = /^[0-9a-f]{12,}$/
 
-/** The parties that a selector stands for. */
+/** The ends that a selector stands for. */
 export interface Group {
   /** One, except for a workload by its addresses of both families. */
   selectors: string[]
   rank: number
   /** The present ones; the removed ones if none is present. */
-  parties: ReadonlySet<Party>
+  ends: ReadonlySet<FlowEnd>
   service?: ServiceRecord | undefined
 }
 
-export class Parties {
-  readonly #traits = new Map<Party, Traits>()
+export class FlowEnds {
+  readonly #traits = new Map<FlowEnd, Traits>()
   /** The addresses that a workload or a service has now. */
   readonly #owned = new Set<string>()
   /** The keys that containers have; null without containers. They may have others, which are stored once a rule names them. */
   readonly #containerLabels: Set<string> | null
   readonly #groups = new Map<string, Group>()
-  readonly #groupsOfParty = new Map<Party, Group[]>()
+  readonly #groupsOfEnd = new Map<FlowEnd, Group[]>()
 
   /** The catalog must have the endpoints of the network. */
   constructor(
@@ -53,12 +53,12 @@ export class Parties {
   }
 
   /** Best first. Empty for a removed service, and for an address that has got an owner since. */
-  groupsOf(party: Party): Group[] {
-    return this.#groupsOfParty.getOrInsertComputed(party, () => {
-      const [kind, name] = splitParty(party)
-      const alone = { selectors: [foldName(name)], rank: RANKS.name, parties: new Set([party]) }
+  groupsOf(end: FlowEnd): Group[] {
+    return this.#groupsOfEnd.getOrInsertComputed(end, () => {
+      const [kind, name] = splitFlowEnd(end)
+      const alone = { selectors: [foldName(name)], rank: RANKS.name, ends: new Set([end]) }
       if (kind === "address") return this.#owned.has(name) ? [] : [alone]
-      if (kind === "workload") return this.#groupsOfWorkload(party, name)
+      if (kind === "workload") return this.#groupsOfWorkload(end, name)
       const service = this.catalog.serviceNamed(this.networkId, name)
       return service
         ? [{ ...alone, selectors: isNameSelector(name) ? alone.selectors : [service.vips[0]!], service }]
@@ -66,9 +66,9 @@ export class Parties {
     })
   }
 
-  #groupsOfWorkload(party: Party, workload: string): Group[] {
+  #groupsOfWorkload(end: FlowEnd, workload: string): Group[] {
     const { catalog, networkId } = this
-    const traits = this.#traits.get(party) ?? { workload, ip: null }
+    const traits = this.#traits.get(end) ?? { workload, ip: null }
     const isMember = (service: ServiceRecord) => {
       const selector = selectorOf(catalog, service)
       return (selector.kind === "name" || selector.kind === "label") && selects(selector, traits)
@@ -89,24 +89,24 @@ export class Parties {
     const groups = (["service", "alias", "name", "label"] as const).flatMap((kind) =>
       texts[kind]
         .sort((a, b) => a.length - b.length || (a < b ? -1 : 1))
-        .map((text) => this.#group(kind === "label" ? text : foldName(text), RANKS[kind], party)),
+        .map((text) => this.#group(kind === "label" ? text : foldName(text), RANKS[kind], end)),
     )
     const addresses = this.removed.includes(traits) ? [] : addressesOf(traits).map(bareIp)
-    if (addresses.length > 0) groups.push({ selectors: addresses, rank: RANKS.address, parties: new Set([party]) })
+    if (addresses.length > 0) groups.push({ selectors: addresses, rank: RANKS.address, ends: new Set([end]) })
     // A container has many labels, most of which select the same.
     const isSame = (a: Group, b: Group) =>
-      !a.service && a.parties.size === b.parties.size && a.parties.isSubsetOf(b.parties)
+      !a.service && a.ends.size === b.ends.size && a.ends.isSubsetOf(b.ends)
     return groups.filter((group, at) => !groups.slice(0, at).some((better) => isSame(better, group)))
   }
 
-  #group(text: string, rank: number, first: Party): Group {
+  #group(text: string, rank: number, first: FlowEnd): Group {
     return this.#groups.getOrInsertComputed(text, () => {
       const service = this.catalog.serviceNamed(this.networkId, text)
       const selector = service ? selectorOf(this.catalog, service) : parseSelector(text)
       const present = selectEndpoints(this.catalog, this.networkId, selector)
       const members = present.length > 0 ? present : this.removed.filter((traits) => selects(selector, traits))
-      const parties = new Set(members.map(({ workload }): Party => `workload ${workload}`))
-      return { selectors: [text], rank, parties: parties.size > 0 ? parties : new Set([first]), service }
+      const ends = new Set(members.map(({ workload }): FlowEnd => `workload ${workload}`))
+      return { selectors: [text], rank, ends: ends.size > 0 ? ends : new Set([first]), service }
     })
   }
 
@@ -135,7 +135,7 @@ export class Parties {
 
   /** True for a ping of a service, or a port that it does not have. No rule would let that reach a member. */
   leadsNowhere(flow: SeenFlow): boolean {
-    const isToService = splitParty(flow.to)[0] === "service" && this.groupsOf(flow.to).length > 0
+    const isToService = splitFlowEnd(flow.to)[0] === "service" && this.groupsOf(flow.to).length > 0
     return isToService && !this.#translated(flow, 4).service
   }
 
@@ -157,8 +157,8 @@ export class Parties {
   #translated(flow: SeenFlow, family: Family): { connection: Connection; service?: ServiceRecord } {
     // Only a rule without ports allows another protocol, and no range has the port 0.
     const protocol = flow.protocol === "icmp" || flow.protocol === "udp" ? flow.protocol : "tcp"
-    const [[kind, name], port] = [splitParty(flow.to), flow.port ?? 0]
-    const ends = { from: this.#end(flow.from, family), to: this.#end(flow.to, family) }
+    const [[kind, name], port] = [splitFlowEnd(flow.to), flow.port ?? 0]
+    const ends = { from: this.#connectionEnd(flow.from, family), to: this.#connectionEnd(flow.to, family) }
     const service = kind === "service" ? this.catalog.serviceNamed(this.networkId, name) : undefined
     const target = service && protocol !== "icmp" ? findPort(service, { protocol, port })?.target : undefined
     const connection = { ...ends, protocol, port: target ?? port } as const
@@ -167,13 +167,13 @@ export class Parties {
 
   #members(service: ServiceRecord, family: Family): ConnectionEnd[] {
     const members = selectEndpoints(this.catalog, this.networkId, selectorOf(this.catalog, service))
-    return members.map(({ workload }) => this.#end(`workload ${workload}`, family))
+    return members.map(({ workload }) => this.#connectionEnd(`workload ${workload}`, family))
   }
 
-  #end(party: Party, family: Family): ConnectionEnd {
-    const [kind, name] = splitParty(party)
+  #connectionEnd(end: FlowEnd, family: Family): ConnectionEnd {
+    const [kind, name] = splitFlowEnd(end)
     if (kind === "address") return { address: name }
-    const endpoint = kind === "workload" ? (this.#traits.get(party) ?? { workload: name, ip: null }) : undefined
+    const endpoint = kind === "workload" ? (this.#traits.get(end) ?? { workload: name, ip: null }) : undefined
     const address = endpoint && addressesOf(endpoint).find((each) => familyOf(each) === family)
     return { address: bareIp(address ?? UNKNOWN_ADDRESS[family]), endpoint }
   }

@@ -13,14 +13,14 @@ export const VERDICTS = ["allowed", "refused"] as const
 const verdictSchema = z.enum(VERDICTS)
 export type Verdict = z.infer<typeof verdictSchema>
 
-const partyKindSchema = z.enum(["workload", "service", "address"])
-type PartyKind = z.infer<typeof partyKindSchema>
+const flowEndKindSchema = z.enum(["workload", "service", "address"])
+type FlowEndKind = z.infer<typeof flowEndKindSchema>
 /** One end of a flow. An address stands for itself only if it belonged to neither a workload nor a service. */
-const partySchema = z.templateLiteral([partyKindSchema, " ", z.string()])
-export type Party = z.infer<typeof partySchema>
+const flowEndSchema = z.templateLiteral([flowEndKindSchema, " ", z.string()])
+export type FlowEnd = z.infer<typeof flowEndSchema>
 
-export function splitParty(party: Party): [kind: PartyKind, name: string] {
-  return party.split(" ") as [PartyKind, string]
+export function splitFlowEnd(end: FlowEnd): [kind: FlowEndKind, name: string] {
+  return end.split(" ") as [FlowEndKind, string]
 }
 
 /** What selectors read of an endpoint. It is kept with the flows of a removed workload. */
@@ -36,8 +36,8 @@ export type Traits = z.infer<typeof traitsSchema>
 
 /** As the node of the client has recorded it. Times are in milliseconds since the epoch. */
 export const flowRowSchema = z.object({
-  from: partySchema,
-  to: partySchema,
+  from: flowEndSchema,
+  to: flowEndSchema,
   family: z.literal([4, 6]),
   /** `tcp`, `udp`, `icmp`, or the number of another protocol. */
   protocol: z.string(),
@@ -98,9 +98,9 @@ const ruleSettingsSchema = ruleRecordSchema.pick({ from: true, to: true, ports: 
 
 export const flowViewSchema = flowRowSchema.omit({ family: true }).extend({
   from: z.string(),
-  fromKind: partyKindSchema,
+  fromKind: flowEndKindSchema,
   to: z.string(),
-  toKind: partyKindSchema,
+  toKind: flowEndKindSchema,
   last: z.string(),
   /** The id of a rule that allows the flow now, whether or not the network is closed. */
   allowedBy: z.string().nullable(),

@@ -14,7 +14,7 @@ import {
   type KernelFlow,
   type Losses,
   lossesSchema,
-  type Party,
+  type FlowEnd,
   type Traits,
   traitsSchema,
   VERDICTS,
@@ -52,7 +52,7 @@ export class FlowHistory {
   readonly owners: AddressOwners
   /** By the key of the kernel's element: its counter and the time of its last packet, as last read. */
   readonly counters: Map<string, [connections: number, last: number]>
-  readonly removed = new Map<Party, Traits>()
+  readonly removed = new Map<FlowEnd, Traits>()
   /** In the order of `serial`, by which answers are paged. */
   readonly #rows = new Map<string, Entry>()
   #serial = 0
@@ -87,7 +87,7 @@ export class FlowHistory {
     const [counted, before] = this.counters.get(key) ?? [0, 0]
     if (counter === counted && last - before <= KERNEL_TIME_ERROR_MS) return false
     this.counters.set(key, [counter, last])
-    const [from, to] = [this.owners.partyAt(source, last), this.owners.partyAt(destination, last)]
+    const [from, to] = [this.owners.endAt(source, last), this.owners.endAt(destination, last)]
     // A lower counter is that of a new element.
     this.#add({ from, to, ...rest, connections: counter < counted ? counter : counter - counted, last })
     return true
@@ -99,7 +99,7 @@ export class FlowHistory {
     this.owners.set(owner, now)
     this.removed.delete(owner.party)
     if (before === owner.party) return
-    const renamed = (party: Party) => (party === before ? owner.party : party)
+    const renamed = (end: FlowEnd) => (end === before ? owner.party : end)
     for (const { key, row } of this.#rows.values()) {
       if (row.from !== before && row.to !== before) continue
       this.#rows.delete(key)
@@ -120,7 +120,7 @@ export class FlowHistory {
    * `readAt` were counted, and count no others meanwhile.
    */
   *trim(readAt: number): Generator<void> {
-    const kept: Record<Verdict, Map<Party, Entry[]>> = { allowed: new Map(), refused: new Map() }
+    const kept: Record<Verdict, Map<FlowEnd, Entry[]>> = { allowed: new Map(), refused: new Map() }
     for (const entry of this.#rows.values()) {
       const { verdict, from, last } = entry.row
       if (last < readAt - FLOW_RETENTION_MS) this.#rows.delete(entry.key)
@@ -130,10 +130,10 @@ export class FlowHistory {
     for (const verdict of VERDICTS) yield* this.#evict([...kept[verdict].values()])
     this.owners.forgetBefore(readAt)
     if (this.removed.size === 0) return
-    const named = new Set<Party>()
+    const named = new Set<FlowEnd>()
     for (const { row } of this.#rows.values()) yield void named.add(row.from).add(row.to)
-    for (const { party } of this.owners.all) named.add(party)
-    for (const party of this.removed.keys()) if (!named.has(party)) this.removed.delete(party)
+    for (const owner of this.owners.all) named.add(owner.party)
+    for (const end of this.removed.keys()) if (!named.has(end)) this.removed.delete(end)
   }
 
   /** The clients with the most flows lose their oldest, so that a port scan displaces only the scanner's. */
@@ -164,13 +164,13 @@ export class FlowHistory {
       .take(rowsMax)
       .toArray()
     const rows = found.map(({ row }) => ({ ...row }))
-    const parties = new Set(rows.flatMap(({ from, to }) => [from, to]))
+    const ends = new Set(rows.flatMap(({ from, to }) => [from, to]))
     return {
       began: this.began,
       isLate: this.isLate,
       losses: Object.fromEntries(Object.entries(this.losses).filter(([what, time]) => isWanted(what, time))),
       rows,
-      removed: [...parties].flatMap((party) => this.removed.get(party) ?? []),
+      removed: [...ends].flatMap((end) => this.removed.get(end) ?? []),
       next: found.length < rowsMax ? null : found.at(-1)!.serial,
     }
   }

@@ -1,6 +1,6 @@
 /** Which workload or service had an address of one network, and when. The kernel records flows by address. */
 import * as z from "zod"
-import { flowRowSchema, type Party } from "./flow.ts"
+import { flowRowSchema, type FlowEnd } from "./flow.ts"
 
 /** The link of a removed endpoint may still carry packets for this time. */
 const LATE_PACKETS_MS = 5_000
@@ -46,7 +46,7 @@ export class AddressOwners {
     this.present.delete(id)
   }
 
-  partyAt(address: string, time: number): Party {
+  endAt(address: string, time: number): FlowEnd {
     const owner = this.#byAddress.get(address)?.findLast(({ from }) => from <= time)
     return owner && time <= (owner.until ?? time) + LATE_PACKETS_MS ? owner.party : `address ${address}`
   }

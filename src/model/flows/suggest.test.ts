@@ -4,8 +4,8 @@ import type { EndpointRecord } from "../endpoint.ts"
 import { describeRule, type RuleSettings } from "../rules/settings.ts"
 import { serviceRecord } from "../services/fixture.ts"
 import type { ServiceRecord } from "../services/service.ts"
-import type { Party, SeenFlow } from "./flow.ts"
-import { Parties } from "./flow-ends.ts"
+import type { FlowEnd, SeenFlow } from "./flow.ts"
+import { FlowEnds } from "./flow-ends.ts"
 import { joinRules, RuleFinder } from "./suggest.ts"
 
 const NETWORK = "a".repeat(64)
@@ -15,25 +15,25 @@ function workload(host: number, name: string, more: Partial<EndpointRecord> = {}
   return { ...record, ...more } as EndpointRecord
 }
 
-function partiesOf(endpoints: EndpointRecord[], services: ServiceRecord[] = [], removed: EndpointRecord[] = []) {
+function flowEndsOf(endpoints: EndpointRecord[], services: ServiceRecord[] = [], removed: EndpointRecord[] = []) {
   const catalog = new Catalog()
   catalog.applyUnversioned([
     ...endpoints.map((value): Change => ({ type: "endpoint", id: value.id, value })),
     ...services.map((value): Change => ({ type: "service", id: value.id, value })),
   ])
-  return new Parties(catalog, NETWORK, removed)
+  return new FlowEnds(catalog, NETWORK, removed)
 }
 
 /** `FROM TO PORT`; `@` marks a service. */
 function flow(text: string): SeenFlow {
   const [from, to, port] = text.split(" ") as [string, string, string]
-  const party = (name: string): Party => (name.startsWith("@") ? `service ${name.slice(1)}` : `workload ${name}`)
+  const end = (name: string): FlowEnd => (name.startsWith("@") ? `service ${name.slice(1)}` : `workload ${name}`)
   const seen = { verdict: "allowed", connections: 1, last: 0, families: new Set([4] as const) } as const
-  return { from: party(from), to: party(to), protocol: "tcp", port: Number(port), ...seen }
+  return { from: end(from), to: end(to), protocol: "tcp", port: Number(port), ...seen }
 }
 
-function rulesFor(parties: Parties, flows: string[], existing: RuleSettings[] = []): RuleSettings[] {
-  const [finder, found, ruleOf] = [new RuleFinder(parties), [] as RuleSettings[], parties.judge(existing)]
+function rulesFor(ends: FlowEnds, flows: string[], existing: RuleSettings[] = []): RuleSettings[] {
+  const [finder, found, ruleOf] = [new RuleFinder(ends), [] as RuleSettings[], ends.judge(existing)]
   for (const each of flows.map(flow)) finder.add(each, !ruleOf(each))
   Array.from(finder.find(found))
   return joinRules(found)
@@ -45,33 +45,33 @@ const TIERS = [workload(2, "web-1", WEB), workload(3, "web-2", { aliases: ["web"
 
 test("an alias stands for its replicas only on the ports that all of them have used", () => {
   const flows = ["web-1 db 5432", "web-2 db 5432", "web-2 db 5433", "web-1 db 5433", "web-1 db 22"]
-  expect(suggest(partiesOf(TIERS), flows)).toEqual(["web to db on 5432-5433/tcp", "web-1 to db on 22/tcp"])
+  expect(suggest(flowEndsOf(TIERS), flows)).toEqual(["web to db on 5432-5433/tcp", "web-1 to db on 22/tcp"])
 })
 
 test("a replaced replica needs no rule of its own, and existing rules count", () => {
-  const parties = partiesOf(TIERS.slice(1), [], [TIERS[0]!])
-  expect(suggest(parties, ["web-1 db 5432", "web-2 db 5432"])).toEqual(["web to db on 5432/tcp"])
+  const ends = flowEndsOf(TIERS.slice(1), [], [TIERS[0]!])
+  expect(suggest(ends, ["web-1 db 5432", "web-2 db 5432"])).toEqual(["web to db on 5432/tcp"])
   const existing = [{ from: "10.65.10.0/24", to: "db", ports: ["5000-6000/tcp"] }]
-  expect(suggest(parties, ["web-1 db 5432", "web-2 db 22"], existing)).toEqual(["web to db on 22/tcp"])
+  expect(suggest(ends, ["web-1 db 5432", "web-2 db 22"], existing)).toEqual(["web to db on 22/tcp"])
 })
 
 test("a label is used where it saves a rule, unless containers may have it too", () => {
   const jobs = [workload(2, "a", { labels: { app: "job" } }), workload(3, "b", { labels: { app: "job" } }), TIERS[2]!]
   const flows = ["a db 80", "b db 80"]
-  expect(suggest(partiesOf(jobs), flows)).toEqual(["label:app=job to db on 80/tcp"])
+  expect(suggest(flowEndsOf(jobs), flows)).toEqual(["label:app=job to db on 80/tcp"])
   const container = workload(5, "c", { owner: { program: "docker", id: "c", ifname: "eth0" } })
-  expect(suggest(partiesOf([...jobs, container]), flows)).toEqual(["a to db on 80/tcp", "b to db on 80/tcp"])
+  expect(suggest(flowEndsOf([...jobs, container]), flows)).toEqual(["a to db on 80/tcp", "b to db on 80/tcp"])
 })
 
 test("a workload whose name means something else is given by its address", () => {
-  const parties = partiesOf(TIERS, [serviceRecord(1, NETWORK, { name: "db", select: "db" })])
-  expect(suggest(parties, ["web-1 @db 80"])).toEqual(["web-1 to db on 80/tcp"])
-  expect(suggest(parties, ["web-1 db 80"])).toEqual(["web-1 to 10.65.10.4 on 80/tcp"])
-  expect(suggest(parties, ["web-1 @gone 80", "web-1 @db 81"])).toEqual([])
+  const ends = flowEndsOf(TIERS, [serviceRecord(1, NETWORK, { name: "db", select: "db" })])
+  expect(suggest(ends, ["web-1 @db 80"])).toEqual(["web-1 to db on 80/tcp"])
+  expect(suggest(ends, ["web-1 db 80"])).toEqual(["web-1 to 10.65.10.4 on 80/tcp"])
+  expect(suggest(ends, ["web-1 @gone 80", "web-1 @db 81"])).toEqual([])
 })
 
 test("for every set of flows among three workloads, the rules allow exactly those", () => {
-  const parties = partiesOf([
+  const ends = flowEndsOf([
     TIERS[0]!,
     workload(3, "web-2", { aliases: ["web"], labels: { a: "b" } }),
     workload(4, "db", { labels: { a: "b" } }),
@@ -81,7 +81,7 @@ test("for every set of flows among three workloads, the rules allow exactly thos
   const all = [...pairs.map((pair) => `${pair} 1`), ...pairs.slice(0, 4).map((pair) => `${pair} 2`)]
   for (let bits = 0; bits < 2 ** all.length; bits++) {
     const seen = all.filter((_, at) => bits & (1 << at))
-    const ruleOf = parties.judge(rulesFor(parties, seen))
+    const ruleOf = ends.judge(rulesFor(ends, seen))
     const possible = [1, 2].flatMap((port) => pairs.map((pair) => `${pair} ${port}`))
     expect(possible.filter((each) => ruleOf(flow(each)))).toEqual(seen)
   }

@@ -1,13 +1,13 @@
 /**
- * Finds few rules that allow the given flows and no others. A rule between two groups gets a port only if each party of
- * the one was seen to connect to it on each party of the other. Finding the fewest is a set cover: this is the greedy
+ * Finds few rules that allow the given flows and no others. A rule between two groups gets a port only if each end of
+ * the one was seen to connect to it on each end of the other. Finding the fewest is a set cover: this is the greedy
  * method, after which rules that others have made needless are dropped.
  */
 import { familyOf, parseIp } from "../addresses/ip.ts"
 import { formatRulePort, mergePorts, parseRulePort, RULE_PORTS_MAX, type RuleSettings } from "../rules/settings.ts"
 import { findPort } from "../services/settings.ts"
-import { type SeenFlow, splitParty } from "./flow.ts"
-import type { Group, Parties } from "./flow-ends.ts"
+import { type SeenFlow, splitFlowEnd } from "./flow.ts"
+import type { Group, FlowEnds } from "./flow-ends.ts"
 
 interface Candidate {
   from: Group
@@ -24,18 +24,18 @@ interface Choice extends Omit<Candidate, "ports"> {
 export class RuleFinder {
   readonly #candidates = new Map<Group, Map<Group, Candidate>>()
 
-  constructor(private readonly parties: Parties) {}
+  constructor(private readonly ends: FlowEnds) {}
 
   /** Call once for a client, server and port. A flow that is not `isNeeded` has a rule already. */
   add(flow: SeenFlow, isNeeded: boolean): void {
     const port = portOf(flow)
     if (port === null) return
-    for (const from of this.parties.groupsOf(flow.from)) {
+    for (const from of this.ends.groupsOf(flow.from)) {
       const ofClient = this.#candidates.getOrInsertComputed(from, () => new Map())
-      for (const to of this.parties.groupsOf(flow.to).filter((group) => meansPort(group, flow))) {
+      for (const to of this.ends.groupsOf(flow.to).filter((group) => meansPort(group, flow))) {
         const { ports } = ofClient.getOrInsertComputed(to, () => ({ from, to, ports: new Map() }))
         const seen = ports.getOrInsertComputed(port, () => ({ pairs: 0, needed: [] }))
-        if (flow.from !== flow.to && from.parties.has(flow.from) && to.parties.has(flow.to)) seen.pairs++
+        if (flow.from !== flow.to && from.ends.has(flow.from) && to.ends.has(flow.to)) seen.pairs++
         if (isNeeded) seen.needed.push(flow)
       }
     }
@@ -79,12 +79,12 @@ function portOf({ protocol, port }: SeenFlow): string | null {
 function meansPort({ service }: Group, { to, protocol, port }: SeenFlow): boolean {
   if (!service) return true
   const known = protocol === "tcp" || protocol === "udp" ? findPort(service, { protocol, port: port! }) : undefined
-  return splitParty(to)[0] === "service" ? known !== undefined : (known?.target ?? port) === port
+  return splitFlowEnd(to)[0] === "service" ? known !== undefined : (known?.target ?? port) === port
 }
 
 function choiceOf({ from, to, ports }: Candidate): Choice {
   // What a workload sends to its own address does not cross the network.
-  const all = from.parties.size * to.parties.size - from.parties.intersection(to.parties).size
+  const all = from.ends.size * to.ends.size - from.ends.intersection(to.ends).size
   const exact = [...ports].filter(([, { pairs }]) => pairs === all)
   return { from, to, ports: exact.map(([text, { needed }]) => [text, needed]) }
 }

@@ -32,7 +32,7 @@ export const checkIndexKey = ({ id, nodeId, serviceName, check }: CheckRecord): 
     ? NODE_CHECKS_PREFIX + id
     : instanceChecksPrefix(serviceName, nodeId, check.ServiceID) + segment(check.CheckID)
 
-/** A `Ledger`, which every change of the node's entries compares and writes. */
-export const ledgerKey = (nodeId: string): string => `${REGISTRY_PREFIX}ledgers/${nodeId}`
+/** An `EntriesVersion`, which every change of the node's entries compares and writes. */
+export const entriesVersionKey = (nodeId: string): string => `${REGISTRY_PREFIX}ledgers/${nodeId}`
 /** The number of external nodes; absent without one. */
 export const EXTERNALS_COUNT_KEY = `${REGISTRY_PREFIX}external-count`

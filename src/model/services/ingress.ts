@@ -14,13 +14,13 @@ import { formatHostPorts, type PortMapping } from "../port-mapping-text.ts"
 import type { ServiceRecord } from "./service.ts"
 import { type Transit, transitOf } from "./transit.ts"
 
-export function slotKey(mapping: PortMapping): string {
+export function hostPortKey(mapping: PortMapping): string {
   return `${formatHostPorts(mapping)}/${mapping.protocol}`
 }
 
 /** The port that stands for a published port on the transit. */
-export function slotOf({ transit }: Pick<ServiceRecord, "transit">, mapping: PortMapping): number {
-  return transit?.slots[slotKey(mapping)] ?? mapping.hostPort
+export function transitPortOf({ transit }: Pick<ServiceRecord, "transit">, mapping: PortMapping): number {
+  return transit?.slots[hostPortKey(mapping)] ?? mapping.hostPort
 }
 
 export type SharedNetwork = Pick<NetworkRecord, "id" | "secure" | "mtu" | "subnets"> & { tenant?: string }
@@ -79,7 +79,7 @@ export interface IngressPort extends Pick<PortMapping, "protocol" | "address" | 
   isOpen: boolean
   /** The device of its transit. */
   device: string
-  slot: number
+  transitPort: number
   /** The members' port. */
   target: number
   /** Pair addresses, each as often as its node has passing members. */
@@ -97,7 +97,7 @@ export interface IngressPort extends Pick<PortMapping, "protocol" | "address" | 
 export interface LimitedEntry {
   pair: string
   /** Those of its tenants' ports. */
-  slots: readonly Pick<IngressPort, "protocol" | "slot">[]
+  transitPorts: readonly Pick<IngressPort, "protocol" | "transitPort">[]
   /** Those that it has reported. */
   addresses: readonly string[]
 }

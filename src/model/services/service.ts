@@ -51,7 +51,7 @@ export const serviceRecordSchema = z.object({
   intervalMs: z.int(),
   /** Ports of every node. `port` is one of the service's, and `count` is 1. */
   publish: z.array(portMappingSchema),
-  /** With published ports: the VNI that all such services share, and by `slotKey` the slots that are not the host's port. */
+  /** With published ports: the VNI that all such services share, and by `hostPortKey` the transit ports that are not the host's port. */
   transit: z.object({ vni: z.int(), slots: z.record(z.string(), z.int()) }).optional(),
   /** The labels of its members define the service, and it ends with the last of them. */
   fromLabels: z.literal(true).optional(),

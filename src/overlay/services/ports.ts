@@ -10,7 +10,7 @@ import {
   type IngressState,
   type LimitedEntry,
   servicesOn,
-  slotOf,
+  transitPortOf,
   type TransitLinks,
   type TransitState,
 } from "../../model/services/ingress.ts"
@@ -46,7 +46,7 @@ export function ingressPorts({ service, members }: TrackedService, view: PortsVi
         ...{ family, protocol, hostPort, address: translatedAddress(address, view.transit) },
         isOpen: view.isOpen(mapping),
         device: view.transit.device,
-        slot: slotOf(service, mapping),
+        transitPort: transitPortOf(service, mapping),
         target: findPort(service, mapping)!.target,
         ...chosen(targets),
         present: addressesOf(targets),
@@ -66,12 +66,12 @@ export function limitedEntries(view: Pick<PortsView, "nodeId" | "catalog" | "tra
   return [...numbers].flatMap(([id, number]) => {
     const node = catalog.nodes.get(id)!
     const services = node.tenants && id !== nodeId ? servicesOn(catalog, node) : []
-    const slots = services.flatMap((service) =>
-      service.publish.map((mapping) => ({ protocol: mapping.protocol, slot: slotOf(service, mapping) })),
+    const transitPorts = services.flatMap((service) =>
+      service.publish.map((mapping) => ({ protocol: mapping.protocol, transitPort: transitPortOf(service, mapping) })),
     )
-    return (slots.length > 0 ? transit.families : []).map((family) => ({
+    return (transitPorts.length > 0 ? transit.families : []).map((family) => ({
       pair: pairAddress(transit, family, transit.number, number),
-      slots,
+      transitPorts,
       addresses: interfaceAddresses(node).filter((address) => familyOf(address) === family),
     }))
   })
@@ -148,8 +148,8 @@ function addressesOf(targets: readonly Target[]): string[] {
 
 /** The ports that are new, gone or changed, without those that have only gained members. */
 export function portsWithStaleConnections(before: readonly IngressPort[], now: readonly IngressPort[]): IngressPort[] {
-  const keyOf = ({ family, protocol, address, hostPort, slot, target, isOpen }: IngressPort) =>
-    [family, protocol, address, hostPort, slot, target, isOpen].join()
+  const keyOf = ({ family, protocol, address, hostPort, transitPort, target, isOpen }: IngressPort) =>
+    [family, protocol, address, hostPort, transitPort, target, isOpen].join()
   const rest = new Map(now.map((port) => [keyOf(port), port]))
   const reduced = before.filter((port) => {
     const after = rest.get(keyOf(port))

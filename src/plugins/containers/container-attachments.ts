@@ -6,7 +6,7 @@ import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
 import type { FormerAddress, FormerAddresses } from "../../agent/reservations/former-addresses.ts"
-import type { LocalMember } from "../../agent/node-api.ts"
+import type { LocalNode } from "../../agent/node-api.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
@@ -22,9 +22,9 @@ import type { DnsRedirects } from "./names/dns-redirects.ts"
 import type { OptionWarnings } from "./options/option-warnings.ts"
 import { hasGateway } from "../../model/network.ts"
 
-/** The node's services that runtime calls depend on. */
+/** The parts of the node that runtime calls depend on. */
 export interface ContainerHost {
-  node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision" | "catchUp">
+  node: Pick<LocalNode, "id" | "catalog" | "cluster" | "waitForRevision" | "catchUp">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "disconnect" | "resolveNetworks">
   dataplane: Pick<DataPlane, "isInSync" | "presence" | "limitBandwidth" | "observeInterface" | "applyChangedRecords">
   kernel: Pick<Kernel, "diagnostics">

@@ -6,7 +6,7 @@ import { lstatSync, mkdirSync, readdirSync, readFileSync, rmSync } from "node:fs
 import { join } from "node:path"
 import type { Component } from "../../agent/components.ts"
 import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
-import type { Events, LocalMember } from "../../agent/node-api.ts"
+import type { Events, LocalNode } from "../../agent/node-api.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -116,7 +116,7 @@ const COMPARE_INTERVAL_MS = 10_000
 const COMPARED_EVENTS: readonly string[] = ["network_created", "network_removed"]
 
 export interface NetworkFilesSyncOptions {
-  node: Pick<LocalMember, "catalog">
+  node: Pick<LocalNode, "catalog">
   events: Events
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>

@@ -1,11 +1,11 @@
-/** The node's services that the Docker plugin depends on. */
+/** The parts of the node that the Docker plugin depends on. */
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { NameServers } from "../../agent/dns/name-servers.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
 import type { FormerAddresses } from "../../agent/reservations/former-addresses.ts"
 import type { LeaderContact } from "../../agent/servers/leader-contact.ts"
-import type { Events, LocalMember, Services } from "../../agent/node-api.ts"
+import type { Events, LocalNode, NodeApi } from "../../agent/node-api.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { ContainerLabels } from "../containers/container-labels.ts"
@@ -15,7 +15,7 @@ import type { DockerApi } from "./docker-api.ts"
 import type { SavedState } from "./saved-state.ts"
 
 export interface PluginHost {
-  node: Pick<LocalMember, "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision" | "catchUp">
+  node: Pick<LocalNode, "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision" | "catchUp">
   endpoints: Pick<
     EndpointManager,
     "createPlaced" | "recordPlacement" | "recordReturn" | "rename" | "detach" | "allocator" | "hasOtherTenant"
@@ -23,7 +23,7 @@ export interface PluginHost {
   former: FormerAddresses
   contact: Pick<LeaderContact, "isUp" | "isOutage">
   events: Events
-  tunnel?: Services["tunnel"]
+  tunnel?: NodeApi["tunnel"]
   dataplane: Pick<
     DataPlane,
     "presence" | "egress" | "expectIpv6Egress" | "attachIpv6Egress" | "detachIpv6Egress" | "pendingRules"

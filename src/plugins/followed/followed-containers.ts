@@ -6,7 +6,7 @@
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import { nextFreeIfname, resolveNamespace, tenantDiffers } from "../../agent/endpoints/target-namespace.ts"
-import type { LocalMember } from "../../agent/node-api.ts"
+import type { LocalNode } from "../../agent/node-api.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { EndpointUpdate } from "../../cluster/cluster.ts"
@@ -31,7 +31,7 @@ const POLL_BACKOFF_FACTOR = 0.1
 const ASK_PAUSE_MAX_MS = 5_000
 
 export interface FollowedContainersOptions {
-  node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision">
+  node: Pick<LocalNode, "id" | "catalog" | "cluster" | "waitForRevision">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "hasOtherTenant">
   dataplane: Pick<DataPlane, "presence" | "reconcile" | "deferredReconcile">
   kernel: Pick<Kernel, "identify" | "observeWorkload">

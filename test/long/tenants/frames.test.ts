@@ -173,9 +173,9 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("a limited node", (
     await serveIn(peer, "/run/netns/vault", "vault")
     hub.ovl("service create vault --tenant beta --network vault --check none --port 80 -p 8083:80")
     const [pair] = /247\.112\.\d+\.\d+/.exec(peer.machine.run("nft list set inet ovl-ingress limited4"))!
-    const request = (slot: number) => {
-      laptop.machine.run(`iptables -t nat -A OUTPUT -p tcp -d ${OUTSIDE} --dport ${slot} -j DNAT --to ${pair}`)
-      return ask({ machine: laptop.machine }, OUTSIDE, slot, { waitSeconds: 2 }).split(" ")[0]
+    const request = (transitPort: number) => {
+      laptop.machine.run(`iptables -t nat -A OUTPUT -p tcp -d ${OUTSIDE} --dport ${transitPort} -j DNAT --to ${pair}`)
+      return ask({ machine: laptop.machine }, OUTSIDE, transitPort, { waitSeconds: 2 }).split(" ")[0]
     }
     expect([request(8081), request(8083)]).toEqual(["acme-peer", "timeout"])
     expect(ask({ machine: cluster.outside }, hub.address, 8083)).toStartWith("vault ")

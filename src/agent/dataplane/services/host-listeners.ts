@@ -9,7 +9,7 @@ import {
   portTaken,
 } from "../../../model/port-mapping.ts"
 import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
-import { slotKey } from "../../../model/services/ingress.ts"
+import { hostPortKey } from "../../../model/services/ingress.ts"
 import type { ServiceRecord } from "../../../model/services/service.ts"
 import type { AgentContext } from "../../components.ts"
 
@@ -21,7 +21,7 @@ type Use = "free" | "kept" | "shadowed"
 
 export class HostListeners {
   readonly #kernel: AgentContext["kernel"]
-  /** By `slotKey`. */
+  /** By `hostPortKey`. */
   #uses = new Map<string, Use>()
 
   constructor(kernel: AgentContext["kernel"]) {
@@ -38,24 +38,24 @@ export class HostListeners {
   /** Reads the host's sockets if a mapping is new, or with `isDue`. */
   update(mappings: readonly PortMapping[], isDue: boolean): void {
     const before = this.#uses
-    const listeners = mappings.some((each) => isDue || !before.has(slotKey(each))) ? this.#read() : null
+    const listeners = mappings.some((each) => isDue || !before.has(hostPortKey(each))) ? this.#read() : null
     const useOf = (mapping: PortMapping): Use => {
-      const known = before.get(slotKey(mapping))
+      const known = before.get(hostPortKey(mapping))
       if (listeners === null) return known!
       if (!listeners.some((each) => mappingsOverlap(each, mapping))) return "free"
       const cameLater = known === "free" || known === "shadowed"
       return cameLater && mapping.hostPort >= FIRST_UNPRIVILEGED_PORT ? "shadowed" : "kept"
     }
-    this.#uses = new Map(mappings.map((mapping) => [slotKey(mapping), useOf(mapping)]))
+    this.#uses = new Map(mappings.map((mapping) => [hostPortKey(mapping), useOf(mapping)]))
   }
 
   isOpen(mapping: PortMapping): boolean {
-    return this.#uses.get(slotKey(mapping)) !== "kept"
+    return this.#uses.get(hostPortKey(mapping)) !== "kept"
   }
 
   problems({ name, publish }: ServiceRecord): Problem[] {
     return publish.flatMap((mapping): Problem[] => {
-      const use = this.#uses.get(slotKey(mapping)) ?? "free"
+      const use = this.#uses.get(hostPortKey(mapping)) ?? "free"
       if (use === "free") return []
       const port = `${mapping.protocol.toUpperCase()} port ${formatHostPorts(mapping)}`
       const result = use === "kept" ? "so this node does not publish it" : "and receives nothing"

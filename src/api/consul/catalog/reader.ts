@@ -3,7 +3,7 @@
  * built at the first read, and then follows the store in the same turn of the event loop.
  */
 import { sortedBy } from "../../../base/sort.ts"
-import type { LocalMember } from "../../../agent/node-api.ts"
+import type { LocalNode } from "../../../agent/node-api.ts"
 import type { CatalogSubscription } from "../../../cluster/cluster.ts"
 import type { Catalog, ChangeBatch } from "../../../model/catalog.ts"
 import { aliveKey } from "../../../model/keys.ts"
@@ -41,7 +41,7 @@ export class CatalogReader {
   readonly #nodes = new Map<string, NodeState>()
 
   /** The reader of this server. Use it at once: a restore replaces it. Errors: those of the store. */
-  static async of(node: LocalMember, store: Store): Promise<CatalogReader> {
+  static async of(node: LocalNode, store: Store): Promise<CatalogReader> {
     for (;;) {
       const reader = readers.get(store) ?? new CatalogReader(node, store)
       readers.set(store, reader)
@@ -50,7 +50,7 @@ export class CatalogReader {
     }
   }
 
-  private constructor({ cluster, server }: LocalMember, store: Store) {
+  private constructor({ cluster, server }: LocalNode, store: Store) {
     this.store = store
     this.catalog = server!.storedCatalog()
     this.registry = new RegistryReplica(store, (id) => this.#nodes.delete(id))

@@ -3,7 +3,7 @@ import { PEER_PORT } from "../../../base/limits.ts"
 import { formatAddress } from "../../../transport/address.ts"
 import { foldName } from "../../../model/names.ts"
 import type { NodeRecord } from "../../../model/node.ts"
-import type { LocalMember } from "../../../agent/node-api.ts"
+import type { LocalNode } from "../../../agent/node-api.ts"
 
 /** The name of the only datacenter. */
 export const DATACENTER = "dc1"
@@ -16,7 +16,7 @@ const ALIVE = 1
 const LEFT = 3
 const FAILED = 4
 
-type Catalog = LocalMember["catalog"]
+type Catalog = LocalNode["catalog"]
 
 /** Members by name; `left` includes former members. */
 export function members({ nodes }: Catalog, options: { left?: boolean } = {}): NodeRecord[] {

@@ -22,7 +22,7 @@ import {
   memberOf,
 } from "../../firewall/matches.ts"
 import type { Chain, Table } from "../../firewall/nft-table.ts"
-import { ACCEPT, type Action, REJECT_TCP, REJECT_UDP, type Rule, rule, setMark } from "../../firewall/rule.ts"
+import { ACCEPT, type Action, REJECT_TCP, REJECT_UDP, type FirewallRule, rule, setMark } from "../../firewall/rule.ts"
 import { type Contents, setOf } from "../../firewall/table-contents.ts"
 
 const FAMILIES = [4, 6] as const
@@ -76,7 +76,7 @@ function count(family: Family): Action {
 }
 
 /** nft(8) loads a translation of the port only after a match of the protocol. */
-function translations(family: Family): Rule[] {
+function translations(family: Family): FirewallRule[] {
   const [ip, daddr] = [ipOf(family), ADDRESS_FIELDS.daddr[family]]
   const address = { map: `members${family}`, key: [daddr, { meta: "mark" }] } as const
   const port = { map: `ports${family}`, key: [daddr, { meta: "l4proto" }, DESTINATION_PORT] } as const
@@ -89,13 +89,13 @@ function translations(family: Family): Rule[] {
 }
 
 /** For what was not translated. Such a packet leaves no tracked connection. */
-function refusals(family: Family): Rule[] {
+function refusals(family: Family): FirewallRule[] {
   const toService = { ...memberOf(`vips${family}`, ADDRESS_FIELDS.daddr[family]), network: family }
   return [rule([l4proto("tcp"), toService], REJECT_TCP), rule([l4proto("udp"), toService], REJECT_UDP)]
 }
 
 /** A member would drop a packet from its own address. */
-function hairpin(family: Family): Rule {
+function hairpin(family: Family): FirewallRule {
   const toItself = memberOf(`self${family}`, ADDRESS_FIELDS.saddr[family], ADDRESS_FIELDS.daddr[family])
   const text = `snat ${ipOf(family)} to ct original ${ipOf(family)} daddr`
   return rule([{ ...toItself, network: family }], {
@@ -105,7 +105,7 @@ function hairpin(family: Family): Rule {
 }
 
 /** Without a gateway, the refusal of a datagram would have a source that the client's reverse path filter drops. */
-function errorSource(): Rule {
+function errorSource(): FirewallRule {
   // The kernel gives an error the connection of the packet that has caused it.
   const vip = { ct: "daddr4" } as const
   const netlink = () => nft.setPayload(ADDRESS_FIELDS.saddr[4], vip, { checksum: CHECKSUM_OFFSETS.ipv4 })

@@ -42,7 +42,7 @@ import {
   type Match,
   REJECT_TCP,
   REJECT_UDP,
-  type Rule,
+  type FirewallRule,
   rule,
   setMark,
   snat,
@@ -80,7 +80,7 @@ export function baseTable({ transits, limited }: Pick<IngressState, "transits" |
 }
 
 function baseChains(transits: readonly TransitState[], hasLimited: boolean): Chain[] {
-  const each = (rulesOf: (transit: TransitState, family: Family) => Rule[]) =>
+  const each = (rulesOf: (transit: TransitState, family: Family) => FirewallRule[]) =>
     transits.flatMap((transit) => transit.families.flatMap((family) => rulesOf(transit, family)))
   const forLimited = (rulesOf: Parameters<typeof each>[0]) =>
     each((transit, family) => (hasLimited && transit.secure ? rulesOf(transit, family) : []))
@@ -109,8 +109,8 @@ function baseChains(transits: readonly TransitState[], hasLimited: boolean): Cha
 /** The daemon listens there. */
 const ON_IPV6_LOOPBACK = rule([daddr("::1")], ACCEPT)
 
-/** From a transit come only requests for a slot and their replies. */
-function admissions(transit: TransitState, family: Family): Rule[] {
+/** From a transit come only requests for a transit port and their replies. */
+function admissions(transit: TransitState, family: Family): FirewallRule[] {
   const [pairs, from] = [pairSubnet(transit, family), iif(transit.device)]
   return [
     rule([from, daddr(pairs)], markFor(transit)),
@@ -121,9 +121,9 @@ function admissions(transit: TransitState, family: Family): Rule[] {
 
 /**
  * The tunnel's filter has checked that a limited node's packets have its own pair as source or destination. It may ask for
- * its tenants' slots only, and in the name of no client for which the reply would go elsewhere.
+ * its tenants' transit ports only, and in the name of no client for which the reply would go elsewhere.
  */
-function limitedRules(transit: TransitState, family: Family): Rule[] {
+function limitedRules(transit: TransitState, family: Family): FirewallRule[] {
   const [from, destination] = [iif(transit.device), ADDRESS_FIELDS.daddr[family]]
   const request = [from, network(family), memberOf(`limited${family}`, destination)]
   return [
@@ -135,13 +135,13 @@ function limitedRules(transit: TransitState, family: Family): Rule[] {
 }
 
 /** The addresses that a limited node reports count only for connections to that node. */
-function limitedSourceRules(transit: TransitState, family: Family): Rule[] {
+function limitedSourceRules(transit: TransitState, family: Family): FirewallRule[] {
   const isOwn = memberOf(`limited-nodes${family}`, ADDRESS_FIELDS.saddr[family], ADDRESS_FIELDS.daddr[family])
   return [rule([network(family), isOwn], snat(gatewayAddress(transit, family)))]
 }
 
 /** Those of members, and the host's own ICMP errors and resets. */
-function markReplies(transit: TransitState, family: Family): Rule[] {
+function markReplies(transit: TransitState, family: Family): FirewallRule[] {
   return [rule([IS_REPLY, originalDaddr(pairSubnet(transit, family))], markFor(transit))]
 }
 
@@ -155,7 +155,7 @@ const STRANGERS = [
   ...FAMILIES.map((family) => rule([daddr(TRANSIT_RANGES[family]), not(iif("lo"))], DROP)),
 ]
 
-function entryRules(family: Family): Rule[] {
+function entryRules(family: Family): FirewallRule[] {
   return [
     rule([], jumpBy(`address-entries${family}`, family, [ADDRESS_FIELDS.daddr[family], ...PORT])),
     rule([], jumpBy(`entries${family}`, family, PORT)),
@@ -163,13 +163,13 @@ function entryRules(family: Family): Rule[] {
 }
 
 /** A packet of a published port that reaches the host's own stack has found no member. */
-function untranslated(family: Family): Rule[] {
+function untranslated(family: Family): FirewallRule[] {
   const byAddress = memberOf(`address-ports${family}`, ADDRESS_FIELDS.daddr[family], ...PORT)
   return [byAddress, memberOf(`ports${family}`, ...PORT)].flatMap((port) => refusals([network(family), port]))
 }
 
 /** A packet outside of TCP's window is not translated. A reset for it would end its connection. */
-function refusals(matches: readonly Match[]): Rule[] {
+function refusals(matches: readonly Match[]): FirewallRule[] {
   return [
     rule([ctState("NEW"), l4proto("tcp"), ...matches], REJECT_TCP),
     rule([ctState("NEW"), l4proto("udp"), ...matches], REJECT_UDP),
@@ -178,7 +178,7 @@ function refusals(matches: readonly Match[]): Rule[] {
 }
 
 /** Source NAT only for clients that the member's node would not answer by the transit. */
-function sourceRules(transit: TransitState, family: Family): Rule[] {
+function sourceRules(transit: TransitState, family: Family): FirewallRule[] {
   const source = ADDRESS_FIELDS.saddr[family]
   const clients = [FROM_THIS_HOST, memberOf(`nodes${family}`, source), memberOf("bridges", { meta: "iifname" })]
   const toPair = daddr(pairSubnet(transit, family))
@@ -191,7 +191,7 @@ function sourceRules(transit: TransitState, family: Family): Rule[] {
 }
 
 /** For clients that receive no ICMP errors. */
-function mssRules({ device, mtu }: TransitState, family: Family): Rule[] {
+function mssRules({ device, mtu }: TransitState, family: Family): FirewallRule[] {
   return [rule([oif(device), network(family), TCP_SYN], clampMss(mtu - IP_HEADER_BYTES[family] - TCP_HEADER_BYTES))]
 }
 

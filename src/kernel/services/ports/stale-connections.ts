@@ -15,7 +15,7 @@ export function staleIngressConnections(
   const indexes = new WeakMap<readonly IngressPort[], ReturnType<typeof indexOf>>()
   return ({ protocol, originalAddress, originalPort, replyAddress, replyPort, isAnswered }) => {
     const family = originalAddress.length === 8 ? 4 : 6
-    const { bySlot, byHostPort } = indexes.getOrInsertComputed(current(), indexOf)
+    const { byTransitPort, byHostPort } = indexes.getOrInsertComputed(current(), indexOf)
     const entry = [originalAddress, ""]
       .map((at) => byHostPort.get(`${family} ${protocol} ${originalPort} ${at}`))
       .find(Boolean)
@@ -23,35 +23,35 @@ export function staleIngressConnections(
     const isOpen = protocol === "tcp" && isAnswered
     const stays = (port: Indexed) => (isOpen ? port.present : port.usable).has(replyAddress)
     if (isPair(family, originalAddress)) {
-      const port = bySlot.get(`${family} ${protocol} ${originalPort}`)
+      const port = byTransitPort.get(`${family} ${protocol} ${originalPort}`)
       return !port || !stays(port) || (!isOpen && replyPort !== port.target)
     }
     if (isPair(family, replyAddress))
-      return !entry || entry.slot !== replyPort || !stays(entry) || !(entry.isOpen || isOpen)
+      return !entry || entry.transitPort !== replyPort || !stays(entry) || !(entry.isOpen || isOpen)
     // It began before the port was published, or while the rules were missing.
     const isLocal = ours.has(originalAddress) || /^7f.{6}$/.test(originalAddress)
     return protocol === "udp" && isLocal && entry?.isOpen === true
   }
 }
 
-interface Indexed extends Pick<IngressPort, "slot" | "target" | "isOpen"> {
+interface Indexed extends Pick<IngressPort, "transitPort" | "target" | "isOpen"> {
   present: ReadonlySet<string>
   usable: ReadonlySet<string>
 }
 
 function indexOf(ports: readonly IngressPort[]) {
-  const [bySlot, byHostPort] = [new Map<string, Indexed>(), new Map<string, Indexed>()]
+  const [byTransitPort, byHostPort] = [new Map<string, Indexed>(), new Map<string, Indexed>()]
   for (const port of ports) {
-    const { family, protocol, address, hostPort, slot } = port
+    const { family, protocol, address, hostPort, transitPort } = port
     const indexed = {
       ...port,
       present: new Set(port.present.map(addressHex)),
       usable: new Set(port.usable.map(addressHex)),
     }
-    bySlot.set(`${family} ${protocol} ${slot}`, indexed)
+    byTransitPort.set(`${family} ${protocol} ${transitPort}`, indexed)
     byHostPort.set(`${family} ${protocol} ${hostPort} ${addressHex(address ?? "")}`, indexed)
   }
-  return { bySlot, byHostPort }
+  return { byTransitPort, byHostPort }
 }
 
 function isPair(family: Family, hex: string): boolean {

@@ -13,7 +13,7 @@ import { deviceNameBytes, dnatInTurn } from "../../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../../packets/fields.ts"
 import { addressHex } from "../../firewall/conntrack.ts"
 import { applyHostTable, isTableInstalled } from "../../firewall/nft-table.ts"
-import { DROP, type Rule, rule } from "../../firewall/rule.ts"
+import { DROP, type FirewallRule, rule } from "../../firewall/rule.ts"
 import { type Contents, contentDifference, ensureContents, setOf } from "../../firewall/table-contents.ts"
 import { baseTable } from "./rules.ts"
 
@@ -56,39 +56,39 @@ function contentsOf({ ports, nodeAddresses, bridges, limited = [] }: IngressStat
   for (const entry of limited) addLimited(contents, entry)
   for (const port of ports) {
     if (port.isOpen) addEntry(contents, port)
-    addSlot(contents, port)
+    addTransitPort(contents, port)
   }
   return contents
 }
 
-function addLimited(contents: Contents, { pair, slots, addresses }: LimitedEntry): void {
+function addLimited(contents: Contents, { pair, transitPorts, addresses }: LimitedEntry): void {
   const add = (set: string, key: string) => setOf(contents, `${set}${familyOf(pair)}`).set(key, "")
   const hex = addressHex(pair)
   add("limited", hex)
-  for (const { protocol, slot } of slots) add("limited-slots", hex + keyPart(PROTOCOL[protocol], 1) + keyPart(slot, 2))
+  for (const { protocol, transitPort } of transitPorts) add("limited-slots", hex + keyPart(PROTOCOL[protocol], 1) + keyPart(transitPort, 2))
   for (const address of addresses) add("limited-nodes", addressHex(address) + hex)
 }
 
 /** The first stage: from a port of this node to a node. */
 function addEntry(contents: Contents, port: IngressPort): void {
-  const { family, protocol, address, hostPort, slot, nodes } = port
+  const { family, protocol, address, hostPort, transitPort, nodes } = port
   const [prefix, key] = address === null ? ["", ""] : ["address-", addressHex(address)]
   const portKey = key + keyPart(PROTOCOL[protocol], 1) + keyPart(hostPort, 2)
   setOf(contents, `${prefix}ports${family}`).set(portKey, "")
   if (nodes.length === 0) return
-  const chain = `nodes${family}-${protocol}-${slot}`
-  contents.chains.set(chain, inTurn(contents, port, { stage: 0, addresses: nodes, port: slot }))
+  const chain = `nodes${family}-${protocol}-${transitPort}`
+  contents.chains.set(chain, inTurn(contents, port, { stage: 0, addresses: nodes, port: transitPort }))
   setOf(contents, `${prefix}entries${family}`).set(portKey, jumpValue(chain))
 }
 
-/** The second stage: from a slot to a local member. While one awaits its check, the client's next attempt may succeed. */
-function addSlot(contents: Contents, port: IngressPort): void {
-  const { family, protocol, device, slot, target, members, awaitsCheck } = port
+/** The second stage: from a transit port to a local member. While one awaits its check, the client's next attempt may succeed. */
+function addTransitPort(contents: Contents, port: IngressPort): void {
+  const { family, protocol, device, transitPort, target, members, awaitsCheck } = port
   if (members.length === 0 && !awaitsCheck) return
-  const chain = `members${family}-${protocol}-${slot}`
+  const chain = `members${family}-${protocol}-${transitPort}`
   const targets = { stage: 1, addresses: members, port: target }
   contents.chains.set(chain, members.length > 0 ? inTurn(contents, port, targets) : [rule([], DROP)])
-  const key = deviceNameBytes(device).toHex() + keyPart(PROTOCOL[protocol], 1) + keyPart(slot, 2)
+  const key = deviceNameBytes(device).toHex() + keyPart(PROTOCOL[protocol], 1) + keyPart(transitPort, 2)
   setOf(contents, `slots${family}`).set(key, jumpValue(chain))
 }
 
@@ -99,10 +99,10 @@ interface Targets {
 }
 
 /** Adds the targets to their map, and returns the rules that choose among them. */
-function inTurn(contents: Contents, { family, protocol, slot }: IngressPort, targets: Targets): Rule[] {
+function inTurn(contents: Contents, { family, protocol, transitPort }: IngressPort, targets: Targets): FirewallRule[] {
   const map = `targets${family}`
-  // A key has a bit each for the stage and the protocol, 16 for the slot, and the rest for the turn.
-  const offset = ((2 * targets.stage + (protocol === "udp" ? 1 : 0)) * 2 ** 16 + slot) * INGRESS_TARGETS_MAX
+  // A key has a bit each for the stage and the protocol, 16 for the transit port, and the rest for the turn.
+  const offset = ((2 * targets.stage + (protocol === "udp" ? 1 : 0)) * 2 ** 16 + transitPort) * INGRESS_TARGETS_MAX
   const addresses = targets.addresses.slice(0, INGRESS_TARGETS_MAX)
   for (const [turn, address] of addresses.entries())
     setOf(contents, map).set(markPart(offset + turn), addressHex(address) + keyPart(targets.port, 2))
