@@ -49,7 +49,7 @@ const CHECKS: Check[] = [
     name: "format and lint",
     findings: () => tool("@biomejs/biome/bin/biome", "check", "--error-on-warnings", "--max-diagnostics=30", "."),
   },
-  { name: "types", findings: () => tool("typescript/bin/tsc", "--noEmit", "--checkers", "1", "--project", ".") },
+  { name: "types", findings: () => tool("typescript/bin/tsc", "--checkers", "1", "--project", ".") },
   { name: "layering", findings: () => checkTree(ROOT).join("\n") },
   { name: "lockfile", findings: () => lockfileProblems(readLockfile(ROOT)).join("\n") },
   { name: "reference", findings: () => staleReference(ROOT).join("\n") },
