@@ -181,7 +181,7 @@ describe("the driver", () => {
   test("starts a container although the cluster is unavailable for a moment", async () => {
     const engine = new DockerEngine("28", calls)
     const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
-    const refusal = new OvlError("no_leader", "no leader", { kind: "unavailable" })
+    const refusal = new OvlError("no_leader", "no leader")
     spyOn(agent.endpoints, "createPlaced").mockImplementationOnce(() => Promise.reject(refusal))
     expect((await engine.start(DOCKER_NETWORK, pool, "one")).address).toBe("10.65.10.2/24")
   })

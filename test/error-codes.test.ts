@@ -1,7 +1,8 @@
 /** The compiler checks that each code has a row, and that its row allows the kind; this checks the rows themselves. */
 import { describe, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
-import { allCodes, CODE_SUBJECTS, codeNear, findCode } from "../src/base/codes/codes.ts"
+import { allCodes, CODE_SUBJECTS, codeNear, type ErrorCode, findCode } from "../src/base/codes/codes.ts"
+import { OvlError } from "../src/base/errors.ts"
 
 const rows = CODE_SUBJECTS.flatMap(({ codes }) => Object.entries(codes))
 const sources = [...new Bun.Glob("src/**/*.ts").scanSync(`${import.meta.dir}/..`)]
@@ -27,6 +28,14 @@ describe("the tables of error codes", () => {
     for (const [code, { means, causes, remedy }] of rows)
       for (const text of [means, causes, remedy]) expect(text, code).toMatch(/^\S.*[.)]$/)
   })
+})
+
+test("an error has the kind of its code, unless the code has several", () => {
+  for (const [code, { kinds }] of rows.filter(([, row]) => row.kinds.length === 1))
+    expect([code, new OvlError(code as ErrorCode, "").kind]).toEqual([code, kinds[0]!])
+  expect(new OvlError("linux_enoent", "").kind).toBe("failed")
+  expect(new OvlError("linux_enoent", "", { kind: "not_found" }).exitStatus).toBe(3)
+  expect(OvlError.received({ code: "subnet_overlap", message: "", kind: "invalid" }).kind).toBe("invalid")
 })
 
 test("a code is found by its name or by its family", () => {

@@ -42,7 +42,7 @@ test("the sources obey all rules", () => {
 
 describe("layers", () => {
   test("imports from lower layers and the own folder are allowed", () => {
-    expect(verdict("agent/a.ts", `import { b } from "../store/port.ts"\nimport "./c.ts"\nimport "./d/e.ts"`)).toEqual(
+    expect(verdict("cluster/a.ts", `import { b } from "../store/port.ts"\nimport "./c.ts"\nimport "./d/e.ts"`)).toEqual(
       [],
     )
     expect(verdict("main.ts", `import { run } from "./cli/run.ts"`)).toEqual([])
@@ -57,6 +57,18 @@ describe("layers", () => {
   test("an import between folders of one layer is reported", () => {
     expect(verdict("store/a.ts", `import { b } from "../kernel/b.ts"`)).toEqual([
       "src/store/a.ts:1: store imports kernel: folders of one layer must not import each other",
+    ])
+  })
+
+  test("a part of agent imports only earlier parts", () => {
+    expect(verdict("agent/trace/a.ts", `import "../catalog/b.ts"\nimport "../components.ts"\nimport "./c.ts"`)).toEqual(
+      [],
+    )
+    expect(verdict("agent/catalog/a.ts", `import type { B } from "../trace/b.ts"`)).toEqual([
+      "src/agent/catalog/a.ts:1: agent/catalog imports agent/trace: later in the order of agent",
+    ])
+    expect(verdict("agent/new/a.ts", `import "../events/b.ts"`)).toEqual([
+      "src/agent/new/a.ts:1: src/agent/new has no place in the order: add it to AGENT_ORDER in scripts/layering.ts",
     ])
   })
 

@@ -22,7 +22,7 @@ const CLUSTER = { clusterId: "cluster", recoveryEpoch: 0 }
 const WITHOUT_LINKS: PeerHandler = {
   call: async () => null,
   subscribe: () => {
-    throw new OvlError("method_unknown", "unknown method", { kind: "not_found" })
+    throw new OvlError("method_unknown", "unknown method")
   },
 }
 

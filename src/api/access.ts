@@ -58,7 +58,6 @@ export function refuseCrossSite(listener: Listener, target: string, headers: Hea
       "host_refused",
       `request refused: Host ${JSON.stringify(host)} is neither an address nor localhost`,
       {
-        kind: "forbidden",
         hint: "use an address, such as http://127.0.0.1:8500, or the Unix socket",
       },
     )
@@ -66,7 +65,6 @@ export function refuseCrossSite(listener: Listener, target: string, headers: Hea
   const origin = headers.get("origin")
   if (origin !== null && !isOwnOrigin(origin, listener.scheme, host)) {
     throw new OvlError("origin_refused", `request refused: Origin ${JSON.stringify(origin)} is not this host`, {
-      kind: "forbidden",
       hint: "pages of other sites cannot use this API",
     })
   }
@@ -143,7 +141,7 @@ async function callerWith(token: string | null, asking: AccessRequest, cluster: 
     })
   }
   if (token.length > TOKEN_MAX_CHARS) {
-    throw new OvlError("token_malformed", "token refused: too long", { kind: "forbidden" })
+    throw new OvlError("token_malformed", "token refused: too long")
   }
   const { role, expires, access, tenant } = await checkToken(cluster, token)
   asking.onToken?.(parseToken(token).id, tenant)
@@ -167,20 +165,17 @@ export function admit(caller: Caller, requirement: Requirement, what = "this"): 
   if (!needs) throw socketOnly()
   if (needs.write && !caller.mayWrite) {
     throw new OvlError("token_role", "not permitted: the token may only read", {
-      kind: "forbidden",
       hint: "`ovl token create --access write` creates one that may change things",
     })
   }
   if (!needs.all || caller.tenants === null) return caller
   throw new OvlError("forbidden", `not permitted: ${what} is for administrators, not for a tenant`, {
-    kind: "forbidden",
     hint: "it needs a token of all tenants, or the socket of a node that is not limited",
   })
 }
 
 function socketOnly(): OvlError {
   return new OvlError("socket_only", "not permitted: only the node's Unix socket accepts this request", {
-    kind: "forbidden",
     hint: "run ovl on the node itself",
   })
 }

@@ -31,7 +31,7 @@ export function declaredBody(request: Request): Promise<Uint8Array> {
 
 function cutOff(cause: unknown): never {
   if (cause instanceof OvlError) throw cause
-  throw new OvlError("body_cut_off", "request refused: incomplete body", { kind: "usage", cause })
+  throw new OvlError("body_cut_off", "request refused: incomplete body", { cause })
 }
 
 async function readStream(stream: ReadableStream<Uint8Array>, maxBytes: number): Promise<Uint8Array | null> {
@@ -56,9 +56,7 @@ async function readStream(stream: ReadableStream<Uint8Array>, maxBytes: number):
 export async function readJson(request: Request, maxBytes: number): Promise<unknown> {
   const bytes = await readBody(request, maxBytes)
   if (bytes === null) {
-    throw new OvlError("body_too_large", `request refused: its body is longer than ${maxBytes} bytes`, {
-      kind: "too_large",
-    })
+    throw new OvlError("body_too_large", `request refused: its body is longer than ${maxBytes} bytes`)
   }
   if (bytes.length === 0) return {}
   try {
@@ -67,9 +65,9 @@ export async function readJson(request: Request, maxBytes: number): Promise<unkn
     // The schema library drops members with this name silently.
     if (!text.includes("__proto__") || !hasMember(value, "__proto__")) return value
   } catch {
-    throw new OvlError("json_malformed", "request refused: its body is not JSON", { kind: "usage" })
+    throw new OvlError("json_malformed", "request refused: its body is not JSON")
   }
-  throw new OvlError("json_malformed", "request refused: __proto__ is not allowed as a name", { kind: "usage" })
+  throw new OvlError("json_malformed", "request refused: __proto__ is not allowed as a name")
 }
 
 function hasMember(value: unknown, name: string): boolean {

@@ -69,10 +69,7 @@ export function methodNotAllowed(method: string, path: string, allowed: string[]
 }
 
 export function pathUnknown(method: string, path: string): OvlError {
-  return new OvlError("path_unknown", `${method} ${path}: no such path`, {
-    kind: "not_found",
-    hint: "/openapi.json lists all paths",
-  })
+  return new OvlError("path_unknown", `${method} ${path}: no such path`, { hint: "/openapi.json lists all paths" })
 }
 
 /** The first issue of a schema as one line that names the field: `request refused: subnets.0.subnet: expected string`. */

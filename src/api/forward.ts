@@ -56,7 +56,7 @@ export async function forward(
 function asNoServer(thrown: unknown): unknown {
   const error = asOvlError(thrown)
   if (!isUnanswered(error)) return thrown
-  return new OvlError("no_server", error.message, { kind: "unavailable", hint: error.hint, cause: thrown })
+  return new OvlError("no_server", error.message, { hint: error.hint, cause: thrown })
 }
 
 /** Removes a token from the query, as from the headers. */

@@ -18,7 +18,6 @@ export function parseHttpAddress(text: string): HttpAddress | null {
   const known = parts?.[1] === undefined ? isIPv4(hostname) : isIPv6(hostname)
   if (!parts || !known || port > 65_535) {
     throw new OvlError("http_address_invalid", `HTTP address ${JSON.stringify(text)}: not ADDR:PORT`, {
-      kind: "usage",
       hint: "such as 127.0.0.1:8500, [::1]:8500, or off",
     })
   }

@@ -53,7 +53,6 @@ const SOCKET_GROUP = "ovl"
 export async function listenUnix(app: Application, path: string): Promise<ApiListener> {
   if (Buffer.byteLength(path) > SOCKET_PATH_MAX_BYTES) {
     throw new OvlError("socket_path_invalid", `cannot listen on ${path}: longer than ${SOCKET_PATH_MAX_BYTES} bytes`, {
-      kind: "usage",
       hint: "choose a shorter --run-dir or --socket",
     })
   }
@@ -89,7 +88,6 @@ export function listenTcp(
       "tls_missing",
       `cannot listen on ${hostname}:${port}: only loopback addresses can be used without TLS`,
       {
-        kind: "usage",
         hint: "use an address such as 127.0.0.1 for --http",
       },
     )
@@ -153,13 +151,11 @@ async function removeStale(path: string): Promise<void> {
   if (!found) return
   if (!found.isSocket()) {
     throw new OvlError("socket_path_taken", `cannot listen on ${path}: the file exists and is not a socket`, {
-      kind: "conflict",
       hint: "remove it, or choose another --socket",
     })
   }
   if (await hasListener(path)) {
     throw new OvlError("socket_in_use", `cannot listen on ${path}: another daemon is listening there`, {
-      kind: "conflict",
       hint: "each daemon needs its own --run-dir",
     })
   }
@@ -186,7 +182,6 @@ function listenError(address: string, error: unknown): OvlError {
   const code = (error as NodeJS.ErrnoException).code
   if (code === "EADDRINUSE") {
     return new OvlError("port_in_use", `cannot listen on ${address}: the port is in use`, {
-      kind: "conflict",
       hint: "choose another one with --http ADDR:PORT, or `--http off` for none",
       cause: error,
     })

@@ -57,7 +57,6 @@ function factsOf([, cluster = "", revision = "", time = ""]: string[]): BackupFa
 
 export function backupInvalid(why: string, cause?: unknown): OvlError {
   return new OvlError("backup_invalid", `cannot read the backup: ${why}`, {
-    kind: "invalid",
     hint: "nothing was changed; use another backup",
     cause,
   })

@@ -60,7 +60,6 @@ function addRecipient(encrypter: Encrypter, recipient: string): void {
     encrypter.addRecipient(recipient)
   } catch (cause) {
     throw new OvlError("recipient_invalid", `recipient ${recipient}: not a public key of age`, {
-      kind: "usage",
       hint: "`age-keygen -o key.txt` prints one; it begins with age1",
       cause,
     })
@@ -127,7 +126,6 @@ async function unlock({ bytes, sealedWith }: AgeHeader, secret: Secret): Promise
 
 function wrongSecret(why: string): OvlError {
   return new OvlError("passphrase_wrong", `cannot open the backup: ${why}`, {
-    kind: "forbidden",
     hint: "name the file with the right passphrase or private key: --passphrase-file FILE",
   })
 }

@@ -21,7 +21,6 @@ export function parseSecret(text: string, source: string): Secret {
   const passphrase = text.split(/\r?\n/, 1)[0]!
   if (passphrase !== "") return { passphrase }
   throw new OvlError("passphrase_missing", `cannot use ${source}: its first line is empty`, {
-    kind: "usage",
     hint: "write the passphrase into the first line of a file that only you can read",
   })
 }
@@ -52,7 +51,6 @@ export function requireSecretLine(text: string, source: string): void {
   const found = NOT_SECRET.find(([pattern]) => pattern.test(`${text}\n`))
   if (!found) return
   throw new OvlError("passphrase_missing", `cannot use ${source}: its first line is ${found[1]}, not a passphrase`, {
-    kind: "usage",
     hint: "write the passphrase into the first line, or encrypt to a public key of age: --recipient age1...",
   })
 }
@@ -63,7 +61,6 @@ export function checkRecipient(text: string): string {
   // A private key must not reach a log.
   const shown = text.replace(/(AGE-SECRET-KEY-).*/is, "$1...").slice(0, 80)
   throw new OvlError("recipient_invalid", `recipient ${JSON.stringify(shown)}: not a public key of age`, {
-    kind: "usage",
     hint: "`age-keygen -o key.txt` prints one; it begins with age1",
   })
 }

@@ -2,7 +2,8 @@
  * Expected failures - a name in use, a full disk, a missing tool - are `OvlError`s. Bugs are assertions (`assert.ts`)
  * and end the program.
  */
-import type { ErrorCode, KindOf } from "./codes/codes.ts"
+import type { ErrorCode, KindOf, RowOf } from "./codes/codes.ts"
+import { onlyKinds } from "./codes/only-kinds.ts" with { type: "macro" }
 import { type ErrorKind, kindOfHttpStatus, statusesOf } from "./error-kind.ts"
 
 /** Has the code of an error on Consul's paths, whose body is plain text. */
@@ -19,9 +20,19 @@ export interface OvlErrorOptions<Kind extends ErrorKind = ErrorKind> {
   cause?: unknown
 }
 
-/** `kind` can be left out only if the row of the code allows `failed`, the default. */
-type OptionsOf<Code extends ErrorCode> =
-  "failed" extends KindOf<Code>
+const ONLY_KINDS: Readonly<Record<string, ErrorKind>> = onlyKinds()
+
+/** The codes among `Code` whose row has exactly one kind. */
+type WithOneKind<Code extends ErrorCode> = Code extends unknown
+  ? RowOf<Code>["kinds"]["length"] extends 1
+    ? Code
+    : never
+  : never
+
+/** A code with one kind takes it from its row. Any other needs `kind`, unless its row allows `failed`, the default. */
+type OptionsOf<Code extends ErrorCode> = [Code] extends [WithOneKind<Code>]
+  ? [options?: OvlErrorOptions<never>]
+  : "failed" extends KindOf<Code>
     ? [options?: OvlErrorOptions<KindOf<Code>>]
     : [options: OvlErrorOptions<KindOf<Code>> & { kind: KindOf<Code> }]
 
@@ -43,7 +54,7 @@ export class OvlError<Code extends ErrorCode = ErrorCode> extends Error {
     super(message, options.cause === undefined ? undefined : { cause: options.cause })
     this.name = "OvlError"
     this.code = code
-    this.kind = options.kind ?? "failed"
+    this.kind = options.kind ?? ONLY_KINDS[code] ?? "failed"
     this.hint = options.hint ?? ""
   }
 
@@ -60,8 +71,8 @@ export class OvlError<Code extends ErrorCode = ErrorCode> extends Error {
   }
 
   /** An error that another process reported. A newer version may have codes that this one does not know. */
-  static received({ code, message, ...options }: ReceivedError): OvlError {
-    return new OvlError(code as ErrorCode, message, options)
+  static received({ code, message, kind = "failed", ...options }: ReceivedError): OvlError {
+    return new OvlError(code as ErrorCode, message, { ...options, kind })
   }
 
   /** The error in an HTTP answer. The status gives the kind. */

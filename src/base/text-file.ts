@@ -68,7 +68,6 @@ function lineAt(text: string, index: number): number {
 
 function undecodable(name: string, { line, why }: Wrong): OvlError {
   return new OvlError("text_undecodable", `cannot read ${name}: line ${line}: ${why}`, {
-    kind: "usage",
     hint: "save the file as UTF-8; `iconv -f WINDOWS-1252 -t UTF-8 FILE` converts one from Windows",
   })
 }

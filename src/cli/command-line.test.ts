@@ -5,7 +5,6 @@ import { BrokenPipe } from "./io/io.ts"
 import { ovl } from "./testing.ts"
 
 const GONE = new OvlError("network_not_found", "network grey: there is none of that name", {
-  kind: "not_found",
   hint: "`ovl network ls` lists them",
 })
 
@@ -190,7 +189,7 @@ test("--socket before and after the command, and the default from the run direct
     }
     const openClient = (address: DaemonAddress) => {
       seen.push("socket" in address ? address.socket : address.url)
-      return Promise.reject(new OvlError("no_daemon", "no daemon", { kind: "unavailable" }))
+      return Promise.reject(new OvlError("no_daemon", "no daemon"))
     }
     expect(
       await runCommandLine(words, {

@@ -38,7 +38,7 @@ test("node rm names the endpoints of tenants too", async () => {
 })
 
 test("a dry run without a daemon fails", async () => {
-  const nodes = () => Promise.reject(new OvlError("no_daemon", "no daemon", { kind: "unavailable" }))
+  const nodes = () => Promise.reject(new OvlError("no_daemon", "no daemon"))
   expect((await ovl(line("node rm swarm-02 --dry-run"), { client: { ...READS, "list nodes": nodes } })).status).toBe(6)
 })
 

@@ -57,7 +57,7 @@ async function asked(name: string): Promise<unknown> {
 function answer(name: string): unknown {
   if (Object.hasOwn(ANSWERS, name)) return ANSWERS[name]
   if (DONE.test(name)) return undefined
-  throw new OvlError("no_daemon", `cannot reach the daemon: ${HOSTILE}`, { kind: "unavailable", hint: "start it" })
+  throw new OvlError("no_daemon", `cannot reach the daemon: ${HOSTILE}`, { hint: "start it" })
 }
 
 const lines: [string, string[]][] = COMMANDS.filter((command) => !APART.includes(nameOf(command))).flatMap((command) =>

@@ -7,7 +7,6 @@ import { usageError } from "./usage-error.ts"
 export function requireRoot(io: Io, command: string, purpose: string): void {
   if (io.isRoot) return
   throw new OvlError("not_root", `${command}: root is needed ${purpose}`, {
-    kind: "forbidden",
     hint: "run the command as root, or with sudo",
   })
 }
@@ -29,7 +28,6 @@ export function requireFreeStdout(
 ): void {
   if (!io.stdoutIsTerminal && !settings.json) return
   throw new OvlError("stdout_taken", `${what} save -: standard output is used for the ${what}`, {
-    kind: "usage",
     hint: settings.json ? "leave out --json, or name a file" : "pipe it, or name a file",
   })
 }

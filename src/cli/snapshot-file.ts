@@ -38,7 +38,7 @@ export async function inspect(chunks: AsyncIterable<Uint8Array>, file: string): 
 function withFileName(error: OvlError, file: string): OvlError {
   if (error.code !== "snapshot_invalid") return error
   const why = error.message.replace(/^read snapshot: /, "")
-  return new OvlError("snapshot_invalid", `cannot use snapshot ${file}: ${why}`, { kind: "invalid", hint: error.hint })
+  return new OvlError("snapshot_invalid", `cannot use snapshot ${file}: ${why}`, { hint: error.hint })
 }
 
 /** JSON form of a snapshot's facts. */

@@ -7,11 +7,12 @@ import { dirname, join, relative } from "node:path"
 const SOURCE = join(import.meta.dir, "..")
 const transpiler = new Bun.Transpiler({ loader: "ts" })
 
-/** All modules that `entry` imports statically, without type imports. */
+/** All modules that `entry` imports statically, without type imports and macros, which run in the bundler. */
 function loadedWith(entry: string, seen = new Set<string>()): Set<string> {
   if (seen.has(entry)) return seen
   seen.add(entry)
-  for (const { path, kind } of transpiler.scanImports(readFileSync(entry, "utf8"))) {
+  const source = readFileSync(entry, "utf8").replaceAll(/^import .* with \{ type: "macro" \}$/gm, "")
+  for (const { path, kind } of transpiler.scanImports(source)) {
     if (kind !== "import-statement") continue
     if (path.startsWith(".")) loadedWith(join(dirname(entry), path), seen)
     else seen.add(path)

@@ -87,7 +87,6 @@ export function consulError(what: string, failure: ConsulFailure): OvlError {
   const meaning = MEANINGS.find((each) => applies(each, failure))
   if (meaning)
     return new OvlError(meaning.code, `${what}: ${line || status}`, { kind: meaning.kind, hint: meaning.hint })
-  const [code, kind]: [ErrorCode, ErrorKind] =
-    status >= 400 && status < 500 ? ["request_refused", "usage"] : ["kv_failed", "failed"]
-  return new OvlError(code, `${what}: ${line || `the daemon answered ${status}`}`, { kind })
+  const code = status >= 400 && status < 500 ? "request_refused" : "kv_failed"
+  return new OvlError(code, `${what}: ${line || `the daemon answered ${status}`}`)
 }

@@ -101,7 +101,6 @@ function refuseDotSegments(target: string): void {
   const dots = path.split("/").find((part) => part === "." || part === "..")
   if (dots === undefined) return
   throw new OvlError("name_invalid", `name ${JSON.stringify(dots)}: malformed`, {
-    kind: "usage",
     hint: "a name cannot consist of dots",
   })
 }
@@ -189,14 +188,12 @@ function connectionError(address: DaemonAddress, thrown: unknown): OvlError {
   if (CERTIFICATE_ERROR.test(code)) return untrusted(where, thrown as NodeJS.ErrnoException)
   if ("socket" in address && (code === "EACCES" || code === "EPERM")) {
     return new OvlError("socket_forbidden", `cannot use the daemon's socket at ${where}: permission denied`, {
-      kind: "forbidden",
       hint: "become root, or a member of the group `ovl` if it exists",
       cause: thrown,
     })
   }
   if (code === "ECONNRESET" || code === "EPIPE") return connectionLost(address, thrown)
   return new OvlError("no_daemon", `cannot reach the daemon at ${where}: ${REASONS[code] ?? message}`, {
-    kind: "unavailable",
     hint:
       "socket" in address
         ? "start it with `ovl serve` or `ovl join`, or name its socket with --socket"
@@ -212,7 +209,6 @@ function untrusted(where: string, cause: NodeJS.ErrnoException): OvlError {
   const isClient = cause.code === "INVALID_PURPOSE"
   const why = isClient ? "it is not a server of the cluster" : `its certificate is refused (${cause.code})`
   return new OvlError("api_untrusted", `the token was not sent to ${where}: ${why}`, {
-    kind: "forbidden",
     hint: isClient ? "use the address of a server" : "check the address, the clocks and --api-ca",
     cause,
   })
@@ -222,15 +218,14 @@ function daemonSilent(address: DaemonAddress, isChange: boolean): OvlError {
   const seconds = (WATCHDOG_LIMITS.answerTicks * WATCHDOG_LIMITS.tickMs) / 1_000
   const message = `the daemon at ${nameOf(address)} hangs: it accepts connections, but has not answered for ${seconds} s`
   const hint = "it is stopped (SIGSTOP), waits for a disk, or is overloaded: see `ps -o pid,stat,wchan,cmd -C ovl`"
-  if (!isChange) return new OvlError("daemon_silent", message, { kind: "unavailable", hint })
+  if (!isChange) return new OvlError("daemon_silent", message, { hint })
   const unknown = `${message}; the request may still be carried out`
-  return new OvlError("outcome_unknown", unknown, { kind: "unavailable", hint })
+  return new OvlError("outcome_unknown", unknown, { hint })
 }
 
 function connectionLost(address: DaemonAddress, cause: unknown): OvlError {
   if (cause instanceof OvlError) return cause
   return new OvlError("connection_lost", `the daemon at ${nameOf(address)} closed the connection`, {
-    kind: "unavailable",
     hint: "the request may have been carried out; `ovl status` says whether the daemon runs",
     cause,
   })

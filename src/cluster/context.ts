@@ -45,7 +45,7 @@ export function clusterRecord(store: Records): ClusterRecord {
 }
 
 export function noCluster(): OvlError {
-  return new OvlError("no_cluster", "store: holds no cluster", { kind: "unavailable", hint: "start one: ovl serve" })
+  return new OvlError("no_cluster", "store: holds no cluster", { hint: "start one: ovl serve" })
 }
 
 /** The current time as RFC 3339 text. */

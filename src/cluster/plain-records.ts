@@ -71,15 +71,15 @@ function parseSpec<Spec>(schema: z.ZodType<Spec>, spec: unknown): Spec {
 
 function paramsInvalid(message: string): OvlError {
   const hint = "check that both nodes run the same version: ovl node ls"
-  return new OvlError("params_invalid", message, { kind: "usage", hint })
+  return new OvlError("params_invalid", message, { hint })
 }
 
 export function recordExists(kind: string, name: string): OvlError {
   const hint = `names are unique without regard to case; choose another, or see ovl ${kind} ls`
-  return new OvlError("record_exists", `${kind} ${name}: the name is taken`, { kind: "conflict", hint })
+  return new OvlError("record_exists", `${kind} ${name}: the name is taken`, { hint })
 }
 
 export function recordsExhausted(kind: string, limit: string, owner = "the cluster"): OvlError {
   const hint = `remove some with ovl ${kind} rm`
-  return new OvlError("records_exhausted", `${owner} has ${limit}, which is the limit`, { kind: "conflict", hint })
+  return new OvlError("records_exhausted", `${owner} has ${limit}, which is the limit`, { hint })
 }

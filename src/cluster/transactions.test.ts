@@ -66,12 +66,12 @@ describe("optimistic transactions", () => {
     const late = await new OptimisticTransactions(behind, systemClock).run(["n"], () => {
       attempts++
       if (store.get("ovl/x")) return { compare: [], operations: [], result: "now it is there" }
-      throw new OvlError("network_not_found", "x: not there", { kind: "not_found" })
+      throw new OvlError("network_not_found", "x: not there")
     })
     expect([late.result, attempts]).toEqual(["now it is there", 2])
     const decisions = new OptimisticTransactions(store, systemClock)
     const refused = decisions.run(["n"], () => {
-      throw new OvlError("conflict", "no", { kind: "conflict" })
+      throw new OvlError("conflict", "no")
     })
     await expect(refused).rejects.toThrow("no")
     expect((await decisions.run(["n"], () => ({ compare: [], operations: [], result: 7 }))).result).toBe(7)

@@ -128,5 +128,5 @@ export function catalogRevision(store: Store): number {
 }
 
 function busy(why: string): OvlError {
-  return new OvlError("cluster_busy", `cluster: ${why}`, { kind: "unavailable", hint: "try again in a moment" })
+  return new OvlError("cluster_busy", `cluster: ${why}`, { hint: "try again in a moment" })
 }

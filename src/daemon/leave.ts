@@ -42,7 +42,6 @@ async function checkServerMayLeave(node: LocalNode): Promise<void> {
   const view = await node.cluster.raft()
   if (!view.servers.some(({ id }) => id !== node.id))
     throw new OvlError("last_server", `cannot leave: ${node.name} is the cluster's only server`, {
-      kind: "conflict",
       hint: "let the other nodes leave first; `ovl down --all` on this node then deletes the cluster",
     })
   checkQuorumWithout(view, node.id)

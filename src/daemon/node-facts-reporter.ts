@@ -204,10 +204,7 @@ export class NodeFactsReporter {
   async #reportNow(): Promise<void> {
     const { node, identity, dataDir, peerPort } = this.#o
     const known = node.catalog.nodes.get(node.id)
-    if (!known)
-      throw new OvlError("no_server", "cannot report this node's address: no server has been reached yet", {
-        kind: "unavailable",
-      })
+    if (!known) throw new OvlError("no_server", "cannot report this node's address: no server has been reached yet")
     const address = this.#address
     this.#warnAboutOptions({ ...known, address })
     const peerAddress = node.role === "server" ? formatAddress({ host: address, port: peerPort }) : null

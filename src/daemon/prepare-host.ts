@@ -118,13 +118,11 @@ function refusal(option: ListenAddress["option"], address: string, cause: unknow
   const { code, message } = cause as NodeJS.ErrnoException
   if (code === "EADDRINUSE")
     return new OvlError("port_in_use", `cannot listen on ${address}: the port is in use`, {
-      kind: "conflict",
       hint: `stop the program that uses it, or choose another port with ${option} ADDR:PORT`,
       cause,
     })
   if (code === "EADDRNOTAVAIL")
     return new OvlError("address_not_local", `cannot listen on ${address}: this host has no such address`, {
-      kind: "invalid",
       hint: `use an address of this host with ${option} ADDR:PORT`,
       cause,
     })

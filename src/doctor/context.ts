@@ -144,7 +144,6 @@ export class DoctorContext {
 /** Rejects with daemon_silent after `ms`: a daemon that hangs accepts requests but does not answer. */
 function answerWithin<T>(answer: Promise<T>, ms: number): Promise<T> {
   const late = new OvlError("daemon_silent", `no answer within ${ms / 1_000} s`, {
-    kind: "unavailable",
     hint: "see its log; `kill -9` and a restart do not interrupt the workloads",
   })
   return withTimeout(answer, ms, () => late)

@@ -153,7 +153,6 @@ export class LinuxKernel implements Kernel {
     const observed = readEgress(this.namespaces.host, scope)
     if (observed === null || observed.bridge.alias === EGRESS_MARK) return observed
     throw new OvlError("egress_bridge_taken", `${EGRESS_BRIDGE_NAME}: another program's bridge has this name`, {
-      kind: "conflict",
       hint: `rename or remove it: ip link del ${EGRESS_BRIDGE_NAME}`,
     })
   }

@@ -40,15 +40,12 @@ export function resolveLabName(name?: string): string {
   const labs = listLabNames()
   if (name !== undefined) {
     if (labs.includes(name)) return name
-    throw new OvlError("lab_not_found", `no lab ${name}`, { kind: "not_found", hint: hintOf(labs) })
+    throw new OvlError("lab_not_found", `no lab ${name}`, { hint: hintOf(labs) })
   }
   const [only, ...others] = labs
-  if (only === undefined) throw new OvlError("lab_not_found", "no lab is up", { kind: "not_found", hint: hintOf([]) })
+  if (only === undefined) throw new OvlError("lab_not_found", "no lab is up", { hint: hintOf([]) })
   if (others.length === 0) return only
-  throw new OvlError("lab_ambiguous", `several labs are up: ${labs.join(", ")}`, {
-    kind: "usage",
-    hint: "choose one with --name",
-  })
+  throw new OvlError("lab_ambiguous", `several labs are up: ${labs.join(", ")}`, { hint: "choose one with --name" })
 }
 
 function hintOf(labs: string[]): string {

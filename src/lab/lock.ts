@@ -36,7 +36,6 @@ export function lockFaults(paths: LabPaths): Disposable {
 
 function busy({ lab }: LabPaths): OvlError {
   return new OvlError("lab_busy", `lab ${lab} is in use by another ovl process`, {
-    kind: "conflict",
     hint: "try again when it has finished",
   })
 }
@@ -54,7 +53,6 @@ function isSameDirectory(fd: number, path: string): boolean {
 export function refuseOnLabHost(command = "lab", reason = "labs are managed from the machine itself"): void {
   if (!existsSync(HOST_MARKER_FILE)) return
   throw new OvlError("lab_inside", `${command}: not possible on a lab host: ${reason}`, {
-    kind: "conflict",
     hint: "exit the shell of `ovl lab exec`, then try again",
   })
 }

@@ -331,7 +331,6 @@ export class Catalog {
     const named = [...this.networks.keys()].flatMap((id) => this.serviceNamed(id, reference) ?? [])
     if (named.length > 1)
       throw new OvlError("service_ambiguous", `service ${reference}: on ${named.length} networks`, {
-        kind: "usage",
         hint: `add the network, such as ${named.slice(0, 2).map(qualified).join(" or ")}`,
       })
     const isQualified = (each: ServiceRecord) => foldName(qualified(each)) === foldName(reference)

@@ -108,7 +108,6 @@ export function requireFeature(
   const others = old.length > NAMED_MAX ? `, and ${old.length - NAMED_MAX} more` : ""
   const why = `needs version ${FEATURES[feature]} on every node; older: ${named.join(", ")}${others}`
   throw new OvlError("nodes_too_old", `${what}: ${why}`, {
-    kind: "conflict",
     hint: "upgrade these nodes first: install the new version and restart their daemons",
   })
 }

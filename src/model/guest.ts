@@ -89,7 +89,6 @@ export function guestVethMac(endpointId: string): string {
 
 export function tapTaken(tap: string): OvlError {
   return new OvlError("tap_taken", `tap device ${tap}: this host already has an interface of that name`, {
-    kind: "conflict",
     hint: "ovl creates the device: choose another name; `ovl endpoint ls` lists those of ovl",
   })
 }

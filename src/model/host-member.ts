@@ -53,5 +53,5 @@ export function formatExposedPort({ port, protocol }: ExposedPort): string {
 }
 
 function invalid(what: string, why: string, hint: string): OvlError {
-  return new OvlError("expose_invalid", `expose ${what}: ${why}`, { kind: "usage", hint })
+  return new OvlError("expose_invalid", `expose ${what}: ${why}`, { hint })
 }

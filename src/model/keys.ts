@@ -130,7 +130,6 @@ const KV_PREFIX_PATTERN = /^[a-zA-Z0-9_.-]+(\/[a-zA-Z0-9_.-]+)*$/
 export function checkKvPrefix(prefix: string): string {
   if (prefix.length <= 255 && KV_PREFIX_PATTERN.test(prefix)) return prefix
   throw new OvlError("kv_prefix_invalid", `KV prefix ${JSON.stringify(prefix)}: malformed`, {
-    kind: "usage",
     hint: "use letters, digits, '_', '.' and '-', with '/' between parts: ovl or lab/one",
   })
 }

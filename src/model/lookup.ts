@@ -15,7 +15,7 @@ const NOT_FOUND_CODES = [
 export function notFound(kind: string, reference: string, known: Iterable<string> = []): OvlError {
   const code = NOT_FOUND_CODES.find((each) => each === `${kind}_not_found`) ?? "record_not_found"
   const hint = nameHint(reference, known, `ovl ${kind} ls`)
-  return new OvlError(code, `${kind} ${reference}: not found`, { kind: "not_found", hint })
+  return new OvlError(code, `${kind} ${reference}: not found`, { hint })
 }
 
 /** True for the errors of `notFound`, and for a capture's target, which may be of several kinds. */

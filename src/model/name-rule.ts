@@ -16,10 +16,7 @@ export function foldName(name: string): string {
 /** `what` is used in the message: "network", "node", "workload". Errors: `name_invalid` (usage). */
 export function checkName(name: string, what: string): string {
   if (NAME_PATTERN.test(name)) return name
-  throw new OvlError("name_invalid", `${what} name ${JSON.stringify(name)}: malformed`, {
-    kind: "usage",
-    hint: NAME_RULE,
-  })
+  throw new OvlError("name_invalid", `${what} name ${JSON.stringify(name)}: malformed`, { hint: NAME_RULE })
 }
 
 export const DEFAULT_TENANT = "default"
@@ -32,10 +29,7 @@ export const TENANT_RULE = `a tenant's name begins with a letter or digit and ha
 /** Errors: `name_invalid` (usage). */
 export function checkTenantName(name: string): string {
   if (TENANT_PATTERN.test(name)) return name
-  throw new OvlError("name_invalid", `tenant name ${JSON.stringify(name)}: malformed`, {
-    kind: "usage",
-    hint: TENANT_RULE,
-  })
+  throw new OvlError("name_invalid", `tenant name ${JSON.stringify(name)}: malformed`, { hint: TENANT_RULE })
 }
 
 /** Records and views of `default` may leave the field out. */
@@ -58,7 +52,6 @@ export function checkIfname(ifname: string): string {
   const malformed = /[\s/:]/.test(ifname) || ifname === "." || ifname === ".."
   if (!malformed && ifname.length > 0 && ifname.length <= IFNAME_MAX_CHARS) return ifname
   throw new OvlError("ifname_invalid", `interface name ${JSON.stringify(ifname)}: malformed`, {
-    kind: "usage",
     hint: `at most ${IFNAME_MAX_CHARS} characters, no space, '/' or ':', as in eth0`,
   })
 }
@@ -67,7 +60,6 @@ export function checkIfname(ifname: string): string {
 export function checkTapName(tap: string): string {
   if (NAME_PATTERN.test(tap) && tap.length <= IFNAME_MAX_CHARS && !["all", "default"].includes(tap)) return tap
   throw new OvlError("ifname_invalid", `tap device name ${JSON.stringify(tap)}: malformed`, {
-    kind: "usage",
     hint: `at most ${IFNAME_MAX_CHARS} letters, digits, '_', '.' and '-', as in vm1`,
   })
 }

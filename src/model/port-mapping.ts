@@ -47,7 +47,7 @@ function addressOf(text: string, addressText: string | undefined): string | null
 }
 
 function invalid(text: string, why: string): OvlError {
-  return new OvlError("port_mapping_invalid", `port ${text}: ${why}`, { kind: "usage", hint: FORM_HINT })
+  return new OvlError("port_mapping_invalid", `port ${text}: ${why}`, { hint: FORM_HINT })
 }
 
 /** All IPv6 addresses of a node. */
@@ -80,7 +80,6 @@ export function isOnLoopback({ address }: Pick<PortMapping, "address">): boolean
 export function portTaken(mapping: HostPorts, owner: string): OvlError {
   const what = `${mapping.protocol.toUpperCase()} port ${formatHostPorts(mapping)}`
   return new OvlError("port_taken", `${what}: taken by ${owner}`, {
-    kind: "conflict",
     hint: "choose another port of the node, or one of its addresses: -p ADDR:HOST:PORT",
   })
 }

@@ -31,7 +31,7 @@ export function parseRoute(text: string): Route {
 }
 
 function routeInvalid(text: string, why: string, hint = "for example: default=10.1.0.254 or 10.2.0.0/24=10.1.0.254") {
-  return new OvlError("route_invalid", `route ${text}: ${why}`, { kind: "usage", hint })
+  return new OvlError("route_invalid", `route ${text}: ${why}`, { hint })
 }
 
 /** The routes of a workload on these networks. Errors: route_invalid (usage). */
@@ -56,7 +56,6 @@ export function parseRouters(texts: readonly string[], subnets: NetworkRecord["s
   const routers = texts.map((text) => checkRouter(withoutPrefix(text, subnets), subnets, "router"))
   if (new Set(routers.map(familyOf)).size === routers.length) return routers.sort((a, b) => familyOf(a) - familyOf(b))
   throw new OvlError("route_invalid", `routers ${routers.join(", ")}: a network has one of each address family`, {
-    kind: "usage",
     hint: "let the routers share one address, with --allow-spoof and --multicast",
   })
 }
@@ -67,7 +66,7 @@ function checkRouter(text: string, subnets: NetworkRecord["subnets"], subject: s
   const hint = listed
     ? `name the address of a workload or guest in ${listed}`
     : "a router needs a network with --subnet"
-  const refuse = (why: string) => new OvlError("route_invalid", `${subject}: ${text}: ${why}`, { kind: "usage", hint })
+  const refuse = (why: string) => new OvlError("route_invalid", `${subject}: ${text}: ${why}`, { hint })
   const address = canonicalIp(text)
   if (address === null) throw refuse("not an IP address")
   const own = subnetOfAddress(subnets, address)
@@ -128,7 +127,6 @@ export function routeByItself({ dst, via }: Route): OvlError {
 /** The answers would leave by the router. */
 export function portsBehindRouter(workload: string, router: string): OvlError {
   return new OvlError("port_without_egress", `cannot publish ports of ${workload}: its default route is ${router}`, {
-    kind: "invalid",
     hint: "publish the port at the router, and let that forward it",
   })
 }

@@ -40,5 +40,5 @@ export function requireSameStore(recorded: string, given: string): void {
 }
 
 export function storeDiffers(message: string, hint: string): OvlError {
-  return new OvlError("store_differs", message, { kind: "conflict", hint })
+  return new OvlError("store_differs", message, { hint })
 }

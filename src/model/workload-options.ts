@@ -38,7 +38,7 @@ export function parseCpus(text: string): number {
 }
 
 function limitInvalid(what: string, why: string, hint: string): OvlError {
-  return new OvlError("limit_invalid", `${what}: ${why}`, { kind: "usage", hint })
+  return new OvlError("limit_invalid", `${what}: ${why}`, { hint })
 }
 
 /** `512m`: the shortest form that `parseMemory` accepts, rounded. */
@@ -72,7 +72,6 @@ export function parseRestartPolicy(text: string): RestartPolicy {
   const match = PATTERN.exec(text)
   if (match) return { mode: text.replace(/:.*/, "") as RestartPolicy["mode"], retriesMax: Number(match[2] ?? 0) }
   throw new OvlError("restart_policy_invalid", `restart policy ${JSON.stringify(text)}: unknown`, {
-    kind: "usage",
     hint: "use no, always, unless-stopped, on-failure, or on-failure:N for at most N restarts",
   })
 }

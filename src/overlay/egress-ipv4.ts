@@ -73,7 +73,6 @@ export function chooseEgressAddress(
 
 function egressSubnetTaken(message: string): OvlError {
   return new OvlError("egress_subnet_taken", message, {
-    kind: "conflict",
     hint: "choose a free one with --egress-subnet (`ip -4 route` shows those in use), or use --internal networks",
   })
 }
@@ -107,7 +106,6 @@ export function nextEgressAddress(
   const address = nextFit(hosts, previous, isTaken)
   if (address === null) {
     throw new OvlError("egress_exhausted", `egress bridge ${bridgeAddress}: no free address`, {
-      kind: "conflict",
       hint: "remove workloads, or use --internal networks",
     })
   }

@@ -64,7 +64,6 @@ export function chooseEgressIpv6(
     "egress_subnet_taken",
     `egress bridge: all of ${formatSubnet(EGRESS_IPV6_POOL)} overlaps a route`,
     {
-      kind: "conflict",
       hint: "check `ip -6 route`, or create the network with --internal",
     },
   )

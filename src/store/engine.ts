@@ -174,8 +174,7 @@ export class StoreEngine extends StateQueries implements Store {
   }
 
   async grantLease(id: string, ttlMs: number): Promise<Lease> {
-    if (this.session(id))
-      throw new OvlError("lease_invalid", `cannot grant lease ${id}: a session has this id`, { kind: "invalid" })
+    if (this.session(id)) throw new OvlError("lease_invalid", `cannot grant lease ${id}: a session has this id`)
     if (this.#leaseManager.leases >= LEASES_MAX && !this.#leaseManager.hasLease(id))
       throw storeBusy(`there are already ${LEASES_MAX} leases`)
     await this.#consensus.propose(grantCommand(id, ttlMs, this.#now()))
@@ -202,7 +201,7 @@ export class StoreEngine extends StateQueries implements Store {
     if (this.#leaseManager.sessions >= SESSIONS_MAX) throw storeBusy(`there are already ${SESSIONS_MAX} sessions`)
     const { outcome } = await this.#consensus.propose(openCommand(spec, this.#now()))
     if (outcome.type === "session") return outcome.session
-    throw new OvlError("session_exists", `session ${spec.id} exists already`, { kind: "conflict" })
+    throw new OvlError("session_exists", `session ${spec.id} exists already`)
   }
 
   async destroySession(id: string): Promise<void> {
@@ -213,7 +212,7 @@ export class StoreEngine extends StateQueries implements Store {
     await this.#confirmLeadership()
     const session = this.session(id)
     if (session && this.#leaseManager.renewSession(id)) return session
-    throw new OvlError("session_unknown", `session ${id} does not exist or has ended`, { kind: "not_found" })
+    throw new OvlError("session_unknown", `session ${id} does not exist or has ended`)
   }
 
   async invalidateNode(node: string): Promise<number> {
@@ -340,5 +339,5 @@ export class StoreEngine extends StateQueries implements Store {
 }
 
 function leaseUnknown(id: string): OvlError {
-  return new OvlError("lease_unknown", `lease ${id} does not exist or has expired`, { kind: "not_found" })
+  return new OvlError("lease_unknown", `lease ${id} does not exist or has expired`)
 }

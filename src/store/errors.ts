@@ -6,7 +6,6 @@ export const WRITE = "write to the store"
 /** This server is not the leader. Nothing was written. */
 export function notLeader(action = WRITE): OvlError {
   return new OvlError("not_leader", `cannot ${action}: this server is not the leader`, {
-    kind: "unavailable",
     hint: "`ovl raft ls` shows the leader; repeat the request there",
   })
 }
@@ -14,7 +13,6 @@ export function notLeader(action = WRITE): OvlError {
 /** No leader could be reached in time. Nothing was written. */
 export function noLeader(action: string, cause?: unknown): OvlError {
   return new OvlError("no_leader", `cannot ${action}: the servers have no leader`, {
-    kind: "unavailable",
     hint: "more than half of the servers, or of the members of etcd, must run and reach each other; `ovl status` shows more",
     cause,
   })
@@ -23,7 +21,6 @@ export function noLeader(action: string, cause?: unknown): OvlError {
 /** Another server became the leader before the entry was committed. Nothing was written. */
 export function leaderChanged(action = WRITE, cause?: unknown): OvlError {
   return new OvlError("leader_changed", `cannot ${action}: the leader changed; nothing was written`, {
-    kind: "unavailable",
     hint: "try again",
     cause,
   })
@@ -33,7 +30,6 @@ export function leaderChanged(action = WRITE, cause?: unknown): OvlError {
 export function outcomeUnknown(action = WRITE, cause?: unknown): OvlError {
   if (cause instanceof OvlError && cause.code === "outcome_unknown") return cause
   return new OvlError("outcome_unknown", `${action}: the leader was lost before it answered; it may have been done`, {
-    kind: "unavailable",
     hint: "check whether it was done before you try again",
     cause,
   })
@@ -42,7 +38,6 @@ export function outcomeUnknown(action = WRITE, cause?: unknown): OvlError {
 /** The write is in the open file, which may or may not be the one that the next start finds. */
 export function perhapsWritten(replaced: OvlError): OvlError {
   return new OvlError("outcome_unknown", `${replaced.message}; it may have been done`, {
-    kind: "unavailable",
     hint: replaced.hint,
     cause: replaced,
   })
@@ -56,9 +51,9 @@ export function isUnanswered(error: OvlError): boolean {
 }
 
 export function storeClosed(): OvlError {
-  return new OvlError("store_closed", "store is closed", { kind: "unavailable" })
+  return new OvlError("store_closed", "store is closed")
 }
 
 export function storeBusy(why: string): OvlError {
-  return new OvlError("store_busy", `store is busy: ${why}`, { kind: "unavailable", hint: "try again in a moment" })
+  return new OvlError("store_busy", `store is busy: ${why}`, { hint: "try again in a moment" })
 }

@@ -13,7 +13,6 @@ export function parseAddress(text: string): HostPort {
   const port = Number(digits)
   if (host === undefined || port < 1 || port > 65_535) {
     throw new OvlError("address_malformed", `address ${text}: must have the form HOST:PORT`, {
-      kind: "usage",
       hint: "for example 192.168.1.51:8300, or [fd00::1]:8300",
     })
   }

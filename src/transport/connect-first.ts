@@ -113,7 +113,6 @@ function noneAnswers(errors: readonly OvlError[]): OvlError {
   const named = errors.slice(0, NAMED_MAX).map(({ message }) => message)
   if (errors.length > NAMED_MAX) named.push(`and ${errors.length - NAMED_MAX} more addresses`)
   return new OvlError("peer_unreachable", named.join("; ") || "no address is known", {
-    kind: "unavailable",
     hint: first?.hint ?? "name a server: ovl join ADDR",
     cause: errors,
   })

@@ -48,13 +48,12 @@ export function connectError(address: string, thrown: unknown): OvlError {
 /** No connection within the time given. */
 export function connectTimeout(address: string, timeoutMs: number): OvlError {
   const message = `connecting to ${address}: no answer within ${timeoutMs} ms`
-  return new OvlError("peer_timeout", message, { kind: "unavailable", hint: CHECK_ADDRESS })
+  return new OvlError("peer_timeout", message, { hint: CHECK_ADDRESS })
 }
 
 /** A server of the right cluster, but not the expected one. */
 export function wrongNode(address: string, name: string): OvlError {
   return new OvlError("peer_wrong_node", `connecting to ${address}: another node, ${name}, has this address`, {
-    kind: "forbidden",
     hint: "check whether two nodes have the same address, or whether the node was moved",
   })
 }
@@ -81,7 +80,6 @@ export function certificateRefused(reason: string): OvlError {
   const expired = reason === "CERT_HAS_EXPIRED" || reason === "CERT_NOT_YET_VALID"
   const why = expired ? "it is expired or not valid yet" : "it was not signed by this cluster's authority"
   return new OvlError("certificate_refused", `the certificate of this node was refused: ${why}`, {
-    kind: "forbidden",
     hint: expired ? "check the clocks of both nodes" : "check the server's address: it may belong to another cluster",
     cause: reason,
   })

@@ -242,7 +242,6 @@ export class Logins {
     this.#codes.delete(code)
     if (expires !== undefined && expires > this.now()) return
     throw new OvlError("login_refused", "login refused: the code is unknown, used or expired", {
-      kind: "forbidden",
       hint: "`ovl ui` prints a new address",
     })
   }

@@ -233,7 +233,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
   const workload = ({ name, tenant }: WorkloadName) => {
     const found = workloads.get(workloadKey({ name, tenant }))
     if (found) return found
-    throw new OvlError("workload_not_found", `workload ${name}: not found`, { kind: "not_found" })
+    throw new OvlError("workload_not_found", `workload ${name}: not found`)
   }
   const node: Fixture["node"] = {
     id: SELF,
@@ -321,8 +321,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     requests: { call: async (nodeIds) => new Map(nodeIds.map((id) => [id, { failure: "it is down" }])) },
     capturer: {
       capture: async ({ targets }) => {
-        if (targets[0] !== "red")
-          throw new OvlError("capture_target_unknown", `capture: ${targets[0]}`, { kind: "not_found" })
+        if (targets[0] !== "red") throw new OvlError("capture_target_unknown", `capture: ${targets[0]}`)
         return new Blob(["pcapng"]).stream()
       },
     },
@@ -359,14 +358,14 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       awaitOtherNodes: async () => {},
       async detach(reference, tenant) {
         const found = catalog.of(tenant).findEndpoint(reference)
-        if (!found) throw new OvlError("endpoint_not_found", `endpoint ${reference}: not found`, { kind: "not_found" })
+        if (!found) throw new OvlError("endpoint_not_found", `endpoint ${reference}: not found`)
         await waitFor((await cluster.removeEndpoints([found.id])).revision)
       },
     },
     connections: {
       async connect(network, { workload }) {
         const first = [...catalog.endpointsOfWorkload(workload, network.tenant)][0]
-        if (!first) throw new OvlError("workload_not_found", `no workload ${workload}`, { kind: "not_found" })
+        if (!first) throw new OvlError("workload_not_found", `no workload ${workload}`)
         const { nodeId, netns, netnsId, origin } = first
         const name = `${workload}.${network.name}`
         const location = { nodeId, workload, name, netns, netnsId, origin, ifname: "eth1", egress: null }
@@ -377,7 +376,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       },
       async disconnect({ name: reference, tenant }, workload) {
         const found = catalog.of(tenant).findEndpoint(`${workload}.${reference}`)
-        if (!found) throw new OvlError("not_connected", `${workload}: not on ${reference}`, { kind: "not_found" })
+        if (!found) throw new OvlError("not_connected", `${workload}: not on ${reference}`)
         await waitFor((await cluster.removeEndpoints([found.id])).revision)
       },
     },
@@ -415,7 +414,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       },
       async remove(name, { force }) {
         if (workload(name).status === "running" && !force) {
-          throw new OvlError("workload_running", `workload ${name.name}: it is running`, { kind: "conflict" })
+          throw new OvlError("workload_running", `workload ${name.name}: it is running`)
         }
         workloads.delete(workloadKey(name))
       },

@@ -91,7 +91,7 @@ test("a blocking query does not return what was written after the removal", asyn
 describe("while no server answers", () => {
   async function secondsOpen(expiresAfterS: number): Promise<number> {
     const clock = new ManualClock()
-    const checkToken = () => Promise.reject(new OvlError("no_server", "none", { kind: "unavailable" }))
+    const checkToken = () => Promise.reject(new OvlError("no_server", "none"))
     const grant = { token: "t", expires: new Date(clock.now() + 1_000 * expiresAfterS).toISOString() }
     let isOpen = true
     const body = new ReadableStream({

@@ -26,7 +26,7 @@ const failure = (work: Promise<unknown>) =>
   )
 
 test.each(["peer_timeout", "peer_closed"] as const)("%s between a client node and its server", async (code) => {
-  const lose = () => Promise.reject(new OvlError(code, "/v1/kv/busy: no answer", { kind: "unavailable" }))
+  const lose = () => Promise.reject(new OvlError(code, "/v1/kv/busy: no answer"))
   const cluster = { ...f.node.cluster, createToken: lose, listTokens: lose }
   const node = Object.assign(Object.create(f.node), { store: null, forwardRequest: lose, cluster })
   const socket = join(f.dir, "client.sock")

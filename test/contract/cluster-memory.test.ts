@@ -147,7 +147,7 @@ describe("a client without a server", () => {
     await clock.pass(3_000)
     expect(await waiting).toBe("unavailable no_server: cluster: no server answers: none was reached in time")
     const connection = () => {
-      throw new OvlError("peer_refused", "connect: refused", { kind: "unavailable" })
+      throw new OvlError("peer_refused", "connect: refused")
     }
     const failing = remoteCluster({ connection, clock })
     expect(await outcome(failing.info())).toBe("unavailable no_server: cluster: no server answers: connect: refused")

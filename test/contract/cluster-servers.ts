@@ -119,7 +119,7 @@ export function serversContract(harness: () => Harness): void {
     const h = harness()
     const second = await addVoter(h, "s2", "192.168.1.60")
     const { OvlError } = await import("../../src/base/errors.ts")
-    h.replication.fail = new OvlError("member_change_busy", "a change of the servers: busy", { kind: "conflict" })
+    h.replication.fail = new OvlError("member_change_busy", "a change of the servers: busy")
     const removed = outcome(h.cluster.removeServer({ id: second.id }))
     for (let n = 0; n < 4; n++) await h.clock.pass(50)
     expect(await removed).toBe("ok")

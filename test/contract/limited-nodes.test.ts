@@ -216,7 +216,7 @@ describe("the stream", () => {
     const onEnd = watch.mock.calls[0]![3]
     await setAccess(world, "client", ["acme"])
     batches.length = 0
-    onEnd(new OvlError("compacted", "the history is gone", { kind: "conflict" }))
+    onEnd(new OvlError("compacted", "the history is gone"))
     await turn()
     expect([batches[0]?.snapshot, world.leaks(batches)]).toEqual([true, []])
     expect(contents(catalog)).toEqual(contents(world.local.storedCatalog().of("acme")))

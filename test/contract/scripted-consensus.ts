@@ -121,9 +121,7 @@ export class ScriptedMember {
   #consensus(): Consensus {
     let closed = false
     const open = <T>(act: () => Promise<T>) =>
-      closed
-        ? Promise.reject(new OvlError("store_closed", "use the store: it is closed", { kind: "unavailable" }))
-        : act()
+      closed ? Promise.reject(new OvlError("store_closed", "use the store: it is closed")) : act()
     return {
       state: this.#backend,
       begin: (follower) => {

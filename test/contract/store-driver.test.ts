@@ -82,7 +82,7 @@ test("after a failed write nothing more is written, sent or confirmed", async ()
   await leadThree(at)
   at.propose(put("a"))
   at.sent()
-  at.disk.fail(new OvlError("store_failed", "write: no", { kind: "unavailable" }))
+  at.disk.fail(new OvlError("store_failed", "write: no"))
   // It was sent before: the others may yet decide it.
   expect(at.events).toEqual(["put outcome_unknown", "fatal store_failed"])
   at.driver.receive(requestVote({ from: 2, to: 1, term: 9 }, { index: 9, term: 9 }))
@@ -117,7 +117,7 @@ test("a single server whose files are replaced during its election refuses write
   const at = await bench([1])
   at.driver.start()
   at.driver.process()
-  const replaced = new OvlError("store_replaced", "the files were replaced", { kind: "unavailable" })
+  const replaced = new OvlError("store_replaced", "the files were replaced")
   at.disk.replacedError = () => replaced
   await at.disk.release()
   at.propose(put("a"))

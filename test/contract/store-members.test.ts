@@ -77,10 +77,10 @@ test("pending writes of a leader that stops, or whose disk fails, end with outco
   for (const end of ["close", "disk"]) {
     members = new Members()
     const [first, second] = await members.cluster(3)
-    if (end === "disk") members.failing(first!, new OvlError("store_failed", "write: no", { kind: "unavailable" }))
+    if (end === "disk") members.failing(first!, new OvlError("store_failed", "write: no"))
     const written = code(first!.store.transact(put("kept")))
     first!.consensus.driver.process()
-    first!.consensus.driver.close(new OvlError("store_closed", "store is closed", { kind: "unavailable" }))
+    first!.consensus.driver.close(new OvlError("store_closed", "store is closed"))
     await members.settle()
     expect(await written).toBe("outcome_unknown")
     members.crash(first!)
@@ -222,7 +222,7 @@ test("a member that was away for too long receives a snapshot, even if the trans
 
 test("a write that fails on one member's disk is not reported, and that member stops", async () => {
   const [first, second] = await members.cluster(3)
-  const failure = new OvlError("store_failed", "write: no", { kind: "unavailable" })
+  const failure = new OvlError("store_failed", "write: no")
   members.failing(second!, failure)
   await members.during(first!.store.transact(put("a")))
   await members.ticks(2)

@@ -47,8 +47,7 @@ export class Recorder implements PeerHandler {
 
   async call(method: string, params: unknown, { peer }: { peer: PeerIdentity | null }): Promise<unknown> {
     this.seen.push(`${peer?.name ?? "stranger"} calls ${method}`)
-    if (method === "fail")
-      throw new OvlError("name_taken", "network red: the name is taken", { kind: "conflict", hint: "h" })
+    if (method === "fail") throw new OvlError("name_taken", "network red: the name is taken", { hint: "h" })
     if (method === "crash") throw new TypeError("undefined is not a function")
     if (method === "large") return "x".repeat(params as number)
     if (method === "hold") await new Promise<void>((resolve) => this.held.push(resolve))
@@ -57,7 +56,7 @@ export class Recorder implements PeerHandler {
 
   subscribe(method: string, params: unknown, { peer }: { peer: PeerIdentity | null }, publisher: Publisher): void {
     this.seen.push(`${peer?.name ?? "stranger"} subscribes ${method}`)
-    if (method === "fail") throw new OvlError("network_not_found", "events: no longer there", { kind: "not_found" })
+    if (method === "fail") throw new OvlError("network_not_found", "events: no longer there")
     if (method === "count") {
       for (let i = 0; i < (params as number); i++) publisher.send(i)
       publisher.end()

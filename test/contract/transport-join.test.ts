@@ -106,7 +106,7 @@ describe("join", () => {
 
   test("a refusal by a reachable server is final", async () => {
     answer = () => {
-      throw new OvlError("token_expired", "token: it has expired", { kind: "forbidden", hint: "make a new one" })
+      throw new OvlError("token_expired", "token: it has expired", { hint: "make a new one" })
     }
     const error = await errorOf(join([await listen(), await listen()]))
     expect(error).toMatchObject({ code: "token_expired", kind: "forbidden", hint: "make a new one" })
@@ -122,7 +122,7 @@ describe("join", () => {
     answer = () => {
       if (!first) return "joined"
       first = false
-      throw new OvlError("no_leader", "join: no leader", { kind: "unavailable" })
+      throw new OvlError("no_leader", "join: no leader")
     }
     const foreign = await listen(SERVER, "theirs")
     const servers = ["127.0.0.1:1", foreign, `127.0.0.1:${bound.port}`, await listen(), await listen()]

@@ -166,7 +166,7 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
       expect([Bun.hash(first.rows), first.next]).toEqual([Bun.hash(rows), "10/2"])
       expect(await a.transport.fetchPiece(b.raftId, ask(first.next))).toEqual({ rows: new Uint8Array(0), next: null })
       b.piece = () => {
-        throw new OvlError("snapshot_expired", "snapshot: no longer kept", { kind: "not_found" })
+        throw new OvlError("snapshot_expired", "snapshot: no longer kept")
       }
       expect(await codeOf(a.transport.fetchPiece(b.raftId, ask(null)))).toBe("snapshot_expired")
       b.piece = () => ({ rows: "none", next: null }) as never

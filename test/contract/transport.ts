@@ -69,7 +69,7 @@ export function transportContract(transport: string, makeHarness: () => Promise<
       expect(thrown).toMatchObject({ code: "network_not_found", kind: "not_found" })
       const given = new Promise<OvlError | undefined>((r) => connection.subscribe("events", null, () => {}, r))
       await until(() => stage.handler.publishers.length === 1)
-      stage.handler.publishers[0]?.end(new OvlError("compacted", "events: too old", { kind: "conflict" }))
+      stage.handler.publishers[0]?.end(new OvlError("compacted", "events: too old"))
       expect(await given).toMatchObject({ code: "compacted" })
     })
 

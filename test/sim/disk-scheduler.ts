@@ -47,9 +47,7 @@ export class DiskScheduler {
         server.whenRunning(() => server.do("has a full disk", null, () => finish(full))),
       )
     }
-    const error = fails
-      ? new OvlError("store_failed", "write to the store: input/output error", { kind: "unavailable" })
-      : null
+    const error = fails ? new OvlError("store_failed", "write to the store: input/output error") : null
     // A fast disk may complete before the call returns.
     if (plan.writeMs === 0 && random.happens(0.5)) return finish(error)
     const stalls = !faultsStopped && random.happens(plan.stallRate)

@@ -15,7 +15,7 @@ import type { SituationCounts } from "./coverage.ts"
 import { violated } from "./violation.ts"
 
 const SECTOR_BYTES = 512
-const POWER_CUT = new OvlError("store_failed", "power cut", { kind: "unavailable" })
+const POWER_CUT = new OvlError("store_failed", "power cut")
 
 class SimFile implements WriteAheadFile {
   readonly path = "wal"

@@ -152,14 +152,12 @@ export class Capturer {
 function nothingToCapture({ targets }: CaptureRequest, comments: readonly string[]): OvlError {
   const why = comments.length > 0 ? `: ${comments.join("; ")}` : ""
   return new OvlError("capture_empty", `capture: ${targets.join(", ")} has no interface to capture${why}`, {
-    kind: "conflict",
     hint: "`ovl endpoint ls` shows where the workloads are",
   })
 }
 
 function tooManyCaptures(): OvlError {
   return new OvlError("capture_busy", `capture: ${CAPTURES_MAX} captures are running on this node`, {
-    kind: "unavailable",
     hint: "end one of them, or try again later",
   })
 }

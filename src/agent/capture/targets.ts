@@ -48,13 +48,11 @@ function endpointsNamed(catalog: Catalog, reference: string): EndpointRecord[] |
 function unknownTarget(catalog: Catalog, target: string): OvlError {
   if (startsFilter(target))
     return new OvlError("argument_missing", "capture: NETWORK, WORKLOAD or NODE is missing", {
-      kind: "usage",
       hint: "ovl capture red, or ovl capture web tcp port 80",
     })
   const names = (["networks", "endpoints", "nodes"] as const).flatMap((kind) => catalog.namesOf(kind))
   const similar = nearest(target, names)
   return new OvlError("capture_target_unknown", `capture: no network, workload or node is called ${target}`, {
-    kind: "not_found",
     hint: similar ? `did you mean ${similar}?` : "`ovl network ls` and `ovl endpoint ls` list the names",
   })
 }

@@ -20,7 +20,7 @@ function stream() {
 }
 
 const batch = (revision: number, snapshot = false): ChangeBatch => ({ revision, snapshot, changes: [] })
-const lost = new OvlError("peer_closed", "gone", { kind: "unavailable" })
+const lost = new OvlError("peer_closed", "gone")
 
 function start() {
   const clock = new ManualClock()

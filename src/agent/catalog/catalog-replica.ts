@@ -112,7 +112,7 @@ export class CatalogReplica {
     this.#follower?.close()
     this.#retryTimer.close()
     this.#narrowing.close()
-    const error = new OvlError("daemon_stopping", "cannot wait: the daemon is stopping", { kind: "unavailable" })
+    const error = new OvlError("daemon_stopping", "cannot wait: the daemon is stopping")
     this.#waiters.rejectAll(error)
   }
 
@@ -378,14 +378,12 @@ function removalOf(change: Change): Change {
 
 function replicaBehind(revision: number, present: number): OvlError {
   return new OvlError("replica_behind", `cannot read revision ${revision}: this node is at revision ${present}`, {
-    kind: "unavailable",
     hint: "the change was made; `ovl status` shows this node's connection to the servers",
   })
 }
 
 function noServer(): OvlError {
   return new OvlError("no_server", "no server of the cluster answers", {
-    kind: "unavailable",
     hint: "check that a server runs and that this node reaches its --bind port",
   })
 }

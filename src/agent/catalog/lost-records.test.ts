@@ -69,7 +69,7 @@ beforeEach(() => {
       restoreNetwork: ({ network: { id } }: { network: { id: string } }) => call(`network ${id}`),
       createEndpoints: (specs: { id?: string; ip: string | null; takeOver?: string }[]) =>
         call(specs.map(({ id, ip, takeOver }) => `${id} ${ip}${takeOver ? ` for ${takeOver}` : ""}`).join()),
-      updateEndpoints: () => Promise.reject(new OvlError("endpoint_not_found", "none", { kind: "not_found" })),
+      updateEndpoints: () => Promise.reject(new OvlError("endpoint_not_found", "none")),
     } as unknown as Cluster,
   })
   unreported.catalogSynced()
@@ -123,10 +123,10 @@ test("endpoints of other nodes that are not reported in time are removed", async
 })
 
 test("a report without a server is repeated, a refused endpoint removed", async () => {
-  refusal = new OvlError("no_server", "no server", { kind: "unavailable" })
+  refusal = new OvlError("no_server", "no server")
   restore()
   await pass(0)
-  refusal = new OvlError("network_name_taken", "taken", { kind: "conflict" })
+  refusal = new OvlError("network_name_taken", "taken")
   await pass(1_000)
   expect(reported).toEqual(["network blue", "network blue"])
   expect(endpoints()).toBe("old,other,removed")
@@ -134,7 +134,7 @@ test("a report without a server is repeated, a refused endpoint removed", async 
 })
 
 test("a name that the older state gives to a workload of another node is asked for until that node has reported", async () => {
-  refusal = new OvlError("name_taken", "taken on node c2", { kind: "conflict" })
+  refusal = new OvlError("name_taken", "taken on node c2")
   restore()
   await pass(0)
   await pass(1_000)
@@ -145,7 +145,7 @@ test("a name that the older state gives to a workload of another node is asked f
 })
 
 test("an endpoint whose address stays taken asks to take it over", async () => {
-  refusal = new OvlError("address_taken", "in use by late", { kind: "conflict" })
+  refusal = new OvlError("address_taken", "in use by late")
   restore(network("blue"))
   await pass(0)
   await pass(TAKE_OVER_AFTER_MS - 1_000)
@@ -155,7 +155,7 @@ test("an endpoint whose address stays taken asks to take it over", async () => {
 })
 
 test("a name that stays taken is given up", async () => {
-  refusal = new OvlError("name_taken", "taken on node c2", { kind: "conflict" })
+  refusal = new OvlError("name_taken", "taken on node c2")
   restore()
   await pass(0)
   await pass(LOST_RECORDS_KEPT_MS)
@@ -163,7 +163,7 @@ test("a name that stays taken is given up", async () => {
 })
 
 test("an endpoint that this node removes meanwhile is not reported", async () => {
-  refusal = new OvlError("no_server", "no server", { kind: "unavailable" })
+  refusal = new OvlError("no_server", "no server")
   restore()
   await pass(0)
   unreported.forget(["late"])
@@ -190,7 +190,7 @@ test("endpoints that the restored server has freed are not kept", () => {
 })
 
 test("an address that the older state gives to an endpoint which was removed since stays with its present owner", async () => {
-  refusal = new OvlError("address_taken", "taken by former", { kind: "conflict" })
+  refusal = new OvlError("address_taken", "taken by former")
   restore(network("blue"), endpoint("former", "c2", "blue", "10.0.1.2"), endpoint("before", "c3", "red", "10.0.0.3"))
   await pass(0)
   await pass(1_000)
@@ -204,7 +204,7 @@ test("an address that the older state gives to an endpoint which was removed sin
 })
 
 test("an address that stays taken goes to the endpoint of the older state", async () => {
-  refusal = new OvlError("address_taken", "taken by former", { kind: "conflict" })
+  refusal = new OvlError("address_taken", "taken by former")
   restore(network("blue"), endpoint("former", "c2", "blue", "10.0.1.2"))
   await pass(0)
   await pass(LOST_RECORDS_KEPT_MS)
@@ -228,7 +228,7 @@ test("a node that is limited in the snapshot neither keeps nor reports the recor
 })
 
 test("a limited node waits for another node to restore its network", async () => {
-  refusal = new OvlError("node_limited", "limited", { kind: "forbidden" })
+  refusal = new OvlError("node_limited", "limited")
   restore()
   await pass(0)
   refusal = null

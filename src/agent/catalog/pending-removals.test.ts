@@ -18,7 +18,7 @@ beforeEach(() => {
   calls = []
   reachable = true
   const removeEndpoints = async (ids: string[]) => {
-    if (!reachable) throw new OvlError("no_server", "no server", { kind: "unavailable" })
+    if (!reachable) throw new OvlError("no_server", "no server")
     calls.push(ids)
     return { revision: calls.length }
   }

@@ -65,7 +65,6 @@ export class PendingRemovals {
     const added = ids.filter((id) => !this.#entries.has(id))
     if (this.#entries.size + added.length > PENDING_REMOVALS_MAX)
       throw new OvlError("withdrawals_full", `too many removed endpoints wait for a server: ${this.#entries.size}`, {
-        kind: "unavailable",
         hint: "wait until a server answers: ovl status",
       })
     const settledAt = this.#options.clock.monotonic() + delayMs

@@ -62,7 +62,6 @@ export class BridgeCapacity {
     const network = this.#catalog.nameOf("networks", networkId)
     const why = `its bridge on this node already has ${BRIDGE_ENDPOINTS_MAX} endpoints, the maximum`
     return new OvlError("bridge_full", `cannot put ${name} on network ${network}: ${why}`, {
-      kind: "conflict",
       hint: "use another node, or detach endpoints of the network on this one",
     })
   }
@@ -71,7 +70,6 @@ export class BridgeCapacity {
 function egressFull(name: string): OvlError {
   const why = `this node's egress bridge already has ${BRIDGE_ENDPOINTS_MAX} endpoints, the maximum`
   return new OvlError("egress_bridge_full", `cannot give ${name} egress: ${why}`, {
-    kind: "conflict",
     hint: "attach with --no-egress, or use an --internal network or another node",
   })
 }

@@ -62,7 +62,6 @@ export class EgressAddresses {
         "no_ipv6_egress",
         `cannot give ${endpoint} IPv6 egress, and network ${ipv6Only.name} has no IPv4: ${missing}`,
         {
-          kind: "conflict",
           hint: `${IPV6_HINT}; or attach with --no-egress, or create the network with --internal`,
         },
       )

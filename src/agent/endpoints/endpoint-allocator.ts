@@ -271,7 +271,6 @@ function recordOf(
 
 function noReservation(): OvlError {
   return new OvlError("no_server", "no server answers, and no address is known to be reserved for the container", {
-    kind: "unavailable",
     hint: "check `ovl status`",
   })
 }
@@ -279,7 +278,6 @@ function noReservation(): OvlError {
 function portsWithoutIpv6(workload: string, networks: readonly NetworkRecord[]): OvlError {
   const why = `${networks.map(({ name }) => name).join(", ")} ${networks.length > 1 ? "have" : "has"} no IPv6 egress`
   return new OvlError("port_without_egress", `cannot publish IPv6 ports of ${workload}: ${why}`, {
-    kind: "invalid",
     hint: "connect it to a network that has an IPv6 subnet and is not --internal, on a host with IPv6",
   })
 }

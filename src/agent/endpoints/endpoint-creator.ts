@@ -143,7 +143,7 @@ export class EndpointCreator {
    */
   createForWorkload(request: WorkloadEndpoints): Promise<void> {
     const netnsId = this.options.kernel.identify(request.netns)
-    if (netnsId === null) throw new OvlError("netns_not_found", `no namespace ${request.netns}`, { kind: "not_found" })
+    if (netnsId === null) throw new OvlError("netns_not_found", `no namespace ${request.netns}`)
     return this.#queues.run(netnsId, async () => {
       // One call of the cluster creates one egress interface.
       const further = request.interfaces.filter(({ egress }, index) => index > 0 && egress)
@@ -248,7 +248,7 @@ export class EndpointCreator {
     const namespace = resolveNamespace({ ...spec, netns: target.netns }, this.options.kernel)
     // A path such as /proc/PID/ns/net may have passed to a namespace that is not the workload's.
     if (target.endpoint && !this.options.dataplane.presence.hasNamespace(target.endpoint))
-      throw new OvlError("netns_not_found", `workload ${target.workload}: its namespace is gone`, { kind: "not_found" })
+      throw new OvlError("netns_not_found", `workload ${target.workload}: its namespace is gone`)
     const endpoint = await this.#attachIn(namespace, target, spec)
     // A workload of `run` has IPv6 egress if any of its networks has IPv6.
     const hasIpv6 = addressesOf(endpoint).some((address) => familyOf(address) === 6)
@@ -274,7 +274,7 @@ export class EndpointCreator {
       if (owner) requireFeature(this.catalog, "endpoint_owners", `endpoint of ${owner.program}`)
       if (ports.length > 0 && spec.egress === false) throw portsWithEgressOff(workload)
       const seen = this.options.kernel.observeWorkload(namespace.path)
-      if (!seen) throw new OvlError("netns_not_found", `no namespace ${namespace.path}`, { kind: "not_found" })
+      if (!seen) throw new OvlError("netns_not_found", `no namespace ${namespace.path}`)
       const own = this.#requireJoinable(workload, namespace, network)
       const ifname =
         spec.ifname === undefined ? nextFreeIfname(seen.interfaces) : requireFreeIfname(spec.ifname, seen.interfaces)
@@ -344,7 +344,6 @@ export class EndpointCreator {
     const own = this.#ownOf(workload, network).filter(isInside)
     if (!own.some((each) => each.networkId === network.id)) return own
     throw new OvlError("already_connected", `workload ${workload}: on network ${network.name} already`, {
-      kind: "conflict",
       hint: "`ovl endpoint ls` lists the endpoints of each network",
     })
   }
@@ -423,14 +422,12 @@ function portsWithoutEgress(workload: string, networks: readonly NetworkRecord[]
   if (router) return portsBehindRouter(workload, router)
   const why = networks.map((each) => `${each.name} ${hasGateway(each) ? "is internal" : "has no gateway"}`).join(", ")
   return new OvlError("port_without_egress", `cannot publish ports of ${workload}: ${why}`, {
-    kind: "invalid",
     hint: "connect it to a network that has a gateway and is not --internal",
   })
 }
 
 function portsWithEgressOff(workload: string): OvlError {
   return new OvlError("port_without_egress", `cannot publish ports of ${workload}: they need an egress interface`, {
-    kind: "invalid",
     hint: "leave out --no-egress",
   })
 }

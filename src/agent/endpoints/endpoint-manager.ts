@@ -96,7 +96,6 @@ export class EndpointManager extends EndpointCreator {
     if (own.length === 0) {
       const node = this.catalog.nameOf("nodes", remote.nodeId)
       throw new OvlError("endpoint_elsewhere", `cannot detach ${reference}: it is on node ${node}`, {
-        kind: "conflict",
         hint: this.catalog.alive.has(remote.nodeId)
           ? "run the command on that node"
           : `that node has failed: \`ovl endpoint rm ${reference}\` frees the endpoint`,
@@ -107,7 +106,6 @@ export class EndpointManager extends EndpointCreator {
         "endpoint_of_workload",
         `cannot detach ${reference}: it belongs to a workload started by \`ovl run\``,
         {
-          kind: "conflict",
           hint: `\`ovl rm --force ${reference}\` ends the workload`,
         },
       )

@@ -79,19 +79,16 @@ export class HostMemberships {
     const own = hostEndpoints(catalog, nodeId).find(({ networkId }) => networkId === network.id)
     if (own)
       throw new OvlError("already_connected", refusal(`it is on network ${network.name} already, as ${own.name}`), {
-        kind: "conflict",
         hint: `to change it, run \`ovl network disconnect ${network.name} ${own.workload}\` first`,
       })
     const overlap = this.#overlapOf(network, null)
     if (overlap)
       throw new OvlError("host_subnet_overlap", refusal(overlap), {
-        kind: "conflict",
         hint: "use a network with another --subnet; `ip route show table all` lists the host's routes",
       })
     const device = memberDevice(network)
     if (kernel.observeInterface(HOST_NAMESPACE, device))
       throw new OvlError("ifname_taken", refusal(`it already has an interface ${device}`), {
-        kind: "conflict",
         hint: `rename or remove it: ip link del ${device}`,
       })
   }
@@ -143,5 +140,5 @@ function checkOptions(spec: AttachSpec): void {
 }
 
 function conflictingOptions(why: string, hint: string): OvlError {
-  return new OvlError("options_conflict", `cannot attach: ${why}`, { kind: "usage", hint })
+  return new OvlError("options_conflict", `cannot attach: ${why}`, { hint })
 }

@@ -71,7 +71,6 @@ export class PortReservations {
 
 function addressNotLocal(mapping: PortMapping): OvlError {
   return new OvlError("address_not_here", `cannot publish ${formatHostPorts(mapping)}: not an address of this node`, {
-    kind: "invalid",
     hint: "`ip address` lists this node's addresses; omit the address to publish on all",
   })
 }

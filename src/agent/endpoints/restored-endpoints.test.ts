@@ -28,10 +28,10 @@ async function callsAfter(...errors: OvlError[]): Promise<number> {
 }
 
 test("a new namespace is recorded as soon as a server answers", async () => {
-  const noServer = new OvlError("no_server", "no server", { kind: "unavailable" })
+  const noServer = new OvlError("no_server", "no server")
   expect(await callsAfter(noServer, noServer)).toBe(3)
 })
 
 test("a refusal is not repeated", async () => {
-  expect(await callsAfter(new OvlError("name_taken", "taken", { kind: "conflict" }))).toBe(1)
+  expect(await callsAfter(new OvlError("name_taken", "taken"))).toBe(1)
 })

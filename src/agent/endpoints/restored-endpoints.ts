@@ -32,7 +32,9 @@ export class RestoredEndpoints {
   /** The endpoints that `run` or `attach --tap` made for the workload on this node. */
   of({ name, tenant }: WorkloadName): EndpointRecord[] {
     const { catalog, nodeId } = this.#o
-    return catalog.endpointsOfWorkloadOn(nodeId, name, tenant).filter((each) => lifecycleOf(each).onRestore === "rebind")
+    return catalog
+      .endpointsOfWorkloadOn(nodeId, name, tenant)
+      .filter((each) => lifecycleOf(each).onRestore === "rebind")
   }
 
   /**

@@ -17,7 +17,7 @@ export function plainSuccessor(catalog: Catalog, name: string): NetworkRecord | 
 export function networkNotSecure(what: string, network: string, accept: string): OvlError {
   const message = `${what} stays disconnected from network ${network}, which is no longer secure`
   const hint = `accept plain frames with \`${accept}\`, or remove ${network} and create it with --secure`
-  return new OvlError("network_not_secure", message, { kind: "conflict", hint })
+  return new OvlError("network_not_secure", message, { hint })
 }
 
 export function problemOf({ code, message, hint }: OvlError): Problem {

@@ -23,7 +23,6 @@ export interface TargetNamespace {
 export function resolveNamespace(spec: AttachSpec, kernel: Pick<Kernel, "identify">): TargetNamespace {
   if ((spec.netns === undefined) === (spec.pid === undefined))
     throw new OvlError("netns_ambiguous", "cannot attach: exactly one of netns and pid is required", {
-      kind: "usage",
       hint: "--netns PATH or --pid PID",
     })
   const path = spec.pid === undefined ? netnsPath(spec.netns!) : `/proc/${spec.pid}/ns/net`
@@ -31,12 +30,10 @@ export function resolveNamespace(spec: AttachSpec, kernel: Pick<Kernel, "identif
   if (id === null) throw notNamespace(spec, path)
   if (id === kernel.identify(HOST_NAMESPACE))
     throw new OvlError("netns_is_host", `cannot attach to ${path}: it is the host's own network namespace`, {
-      kind: "invalid",
       hint: "use the namespace of a workload, or --host to make the host a member",
     })
   if (path.startsWith(`${NETNS_DIRECTORY}/1-`))
     throw new OvlError("netns_is_hidden", `cannot attach to ${path}: it belongs to a network of ovl`, {
-      kind: "invalid",
       hint: "use the namespace of a workload",
     })
   return { path, id }
@@ -49,16 +46,13 @@ function netnsPath(text: string): string {
 function notNamespace(spec: AttachSpec, path: string): OvlError {
   if (existsSync(path))
     return new OvlError("netns_invalid", `cannot attach to ${path}: it is not a network namespace`, {
-      kind: "invalid",
       hint: "`ip netns ls` lists named namespaces; use --pid for that of a process",
     })
   if (spec.pid !== undefined)
     return new OvlError("pid_not_found", `cannot attach to pid ${spec.pid}: no process ${spec.pid}`, {
-      kind: "not_found",
       hint: "use the pid as the host's `ps` shows it, not as the container does",
     })
   return new OvlError("netns_not_found", `cannot attach to ${path}: no namespace ${path}`, {
-    kind: "not_found",
     hint: "`ip netns ls` lists named namespaces",
   })
 }
@@ -66,7 +60,6 @@ function notNamespace(spec: AttachSpec, path: string): OvlError {
 export function tenantDiffers(what: string, network: NetworkRecord): OvlError {
   const message = `cannot attach ${what} to network ${qualifiedName(network)}: it is on a network of another tenant`
   return new OvlError("tenant_differs", message, {
-    kind: "conflict",
     hint: "a workload belongs to one tenant: take it off its networks first, or use another one",
   })
 }
@@ -76,7 +69,6 @@ export function requireFreeIfname(name: string, taken: readonly string[]): strin
   checkIfname(name)
   if (!taken.includes(name)) return name
   throw new OvlError("ifname_taken", `cannot attach as ${name}: the namespace already has an interface ${name}`, {
-    kind: "conflict",
     hint: "choose another --ifname, or omit it",
   })
 }
@@ -85,7 +77,6 @@ export function requireFreeIfname(name: string, taken: readonly string[]): strin
 export function nextFreeIfname(taken: readonly string[]): string {
   for (let n = 0; n < INTERFACES_PER_NAMESPACE_MAX; n++) if (!taken.includes(`eth${n}`)) return `eth${n}`
   throw new OvlError("ifname_exhausted", "cannot choose an interface name: all ethN are in use", {
-    kind: "conflict",
     hint: "set one with --ifname",
   })
 }

@@ -47,7 +47,6 @@ export async function collectFlows(options: CollectOptions, query: FlowQuery): P
   const network = options.catalog.get("networks", query.network)
   if (!recordsFlows(network))
     throw new OvlError("flows_not_recorded", `network ${network.name}: records no flows`, {
-      kind: "conflict",
       hint: `ovl network update ${network.name} --flows`,
     })
   const catalog = await options.completeCatalog([network.id])

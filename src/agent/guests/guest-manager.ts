@@ -263,7 +263,6 @@ function checkSpec(tap: string, spec: AttachSpec): void {
   const other = (["netns", "pid", "container", "ifname"] as const).find((field) => spec[field] !== undefined)
   if (other === undefined) return
   throw new OvlError("options_conflict", `cannot attach: ${other} cannot be used with a tap device`, {
-    kind: "usage",
     hint: `leave out --${other}`,
   })
 }

@@ -71,7 +71,6 @@ async function resume(options: BootstrapOptions, identity: Identity): Promise<Bo
       "name_differs",
       `cannot start as ${options.name}: the data directory belongs to ${identity.name}`,
       {
-        kind: "conflict",
         hint: `omit --name, or use another --data-dir for a new node`,
       },
     )

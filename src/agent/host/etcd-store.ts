@@ -111,7 +111,6 @@ function refusalOf(store: Store, { nodeId, name, recoveryEpoch }: Identity): Ovl
   if (!cluster || (!isRestored && readRecord(store, "nodes", nodeId)?.voter)) return null
   const why = isRestored ? "the cluster was restored without it" : "the store does not have it as a member"
   return new OvlError(isRestored ? "wrong_recovery_epoch" : "not_member", `server ${name}: ${why}`, {
-    kind: "forbidden",
     hint: "`ovl down --all` clears it, then `ovl join --server` with a new token",
   })
 }

@@ -13,7 +13,6 @@ export function defaultNodeName(): string {
     "name_invalid",
     `cannot name this node: the host name ${JSON.stringify(name)} is not a valid node name`,
     {
-      kind: "usage",
       hint: "set one with --name",
     },
   )

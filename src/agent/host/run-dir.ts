@@ -69,7 +69,6 @@ export function acquireDaemonLock(runDir: string): DaemonLock {
       "daemon_running",
       `cannot start: a daemon${pid ? ` (pid ${pid})` : ""} already runs on ${runDir}`,
       {
-        kind: "conflict",
         hint: "a second daemon on this machine needs its own --run-dir, --data-dir and network namespace",
       },
     )

@@ -53,7 +53,7 @@ export function pairsOf(catalog: Catalog, networkId: string, family: Family | nu
     throw new OvlError(
       "pairs_too_many",
       `cannot ping all pairs: ${endpoints.length} endpoints make ${pairs} pairs, the limit is ${PING_PAIRS_MAX}`,
-      { kind: "invalid", hint: "ping single pairs: ovl ping NAME NAME" },
+      { hint: "ping single pairs: ovl ping NAME NAME" },
     )
   return endpoints.flatMap((source) =>
     endpoints.filter((target) => target.id !== source.id).map((target) => pairBetween(catalog, source, target, family)),
@@ -135,14 +135,12 @@ export function addressOf(endpoint: EndpointRecord, family: Family): string | nu
 
 function familyMissing(endpointName: string, family: Family): OvlError {
   return new OvlError("family_missing", `cannot ping: ${endpointName} has no IPv${family} address on the network`, {
-    kind: "invalid",
     hint: `omit -${family}, or create the network with an IPv${family} subnet`,
   })
 }
 
 function noAddress(endpointName: string, network: string): OvlError {
   return new OvlError("family_missing", `cannot ping: ${endpointName} has no address from ovl on the wire ${network}`, {
-    kind: "invalid",
     hint: "name the address that the workload has set itself",
   })
 }
@@ -154,7 +152,6 @@ function unknown(catalog: Catalog, reference: string): OvlError {
 function notOn(catalog: Catalog, name: string, networkId: string): OvlError {
   const network = catalog.nameOf("networks", networkId)
   return new OvlError("endpoint_not_found", `endpoint ${name}: not on network ${network}`, {
-    kind: "not_found",
     hint: `\`ovl endpoint ls --network ${network}\` lists its endpoints`,
   })
 }
@@ -171,7 +168,6 @@ function noSharedNetwork(
     "no_shared_network",
     `cannot ping ${to} from ${from}: they share no network: ${from} is on ${on(sources)}, ${to} on ${on(targets)}`,
     {
-      kind: "conflict",
       hint: `networks are isolated from each other; \`ovl network connect\` adds a workload to another one`,
     },
   )

@@ -57,7 +57,6 @@ export class ProbeCalls {
     if (node?.state !== "member") throw notFound("node", reference, this.#o.catalog.namesOf("nodes"))
     if (node.id !== this.#o.nodeId) return [node]
     throw new OvlError("node_is_self", `cannot probe node ${node.name}: it is this node itself`, {
-      kind: "conflict",
       hint: "`ovl node ls` lists the other nodes",
     })
   }
@@ -65,7 +64,6 @@ export class ProbeCalls {
 
 function tooManyProbes(): OvlError {
   return new OvlError("probe_busy", "cannot probe: too many probes are in progress", {
-    kind: "conflict",
     hint: "try again in a few seconds",
   })
 }

@@ -39,7 +39,6 @@ export function refuseService(catalog: Catalog, request: Request): void {
   if (!target) return
   const why = `${target.vip} is the address of service ${target.service.name}, which does not answer ping`
   throw new OvlError("service_not_probed", `cannot ping: ${why}`, {
-    kind: "usage",
     hint: `\`ovl trace ${request.from} ${request.to}\` connects to it; \`ovl service inspect ${target.service.name}\` lists its members`,
   })
 }

@@ -62,7 +62,7 @@ export class EntriesWriter {
   /** Resolves when the plan's changes are stored and in `entries`. Errors: the plan's, and those of the cluster. */
   write(plan: Plan): Promise<void> {
     if (this.#waiting.length >= REQUESTS_WAITING_MAX)
-      return Promise.reject(new OvlError("cluster_busy", "too many registrations are waiting", { kind: "unavailable" }))
+      return Promise.reject(new OvlError("cluster_busy", "too many registrations are waiting"))
     const request = { plan, ...Promise.withResolvers<void>() }
     this.#waiting.push(request)
     void this.#run()

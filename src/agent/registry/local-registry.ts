@@ -124,7 +124,7 @@ export class LocalRegistry implements Component {
     const spec = (await this.#loaded()).check(id)
     if (!spec) throw notRegistered("check", id)
     if (spec.run.ttlMs === undefined)
-      throw new OvlError("registration_invalid", `check ${JSON.stringify(id)} is not a TTL check`, { kind: "invalid" })
+      throw new OvlError("registration_invalid", `check ${JSON.stringify(id)} is not a TTL check`)
     this.#running.get(id)!.renew(status, output)
     if (!this.#pending.has(id) || this.#writer.failure) return
     const stored = this.#writer.write((draft) => this.#addStatus(draft, id)).catch(() => {})

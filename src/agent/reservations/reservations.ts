@@ -99,7 +99,7 @@ export class Reservations {
     // One in progress may have begun before this change.
     await this.#sync()
     await this.#sync()
-    if (this.#sent.has(id)) throw new OvlError("no_server", "it has no server", { kind: "unavailable" })
+    if (this.#sent.has(id)) throw new OvlError("no_server", "it has no server")
     return true
   }
 

@@ -205,18 +205,15 @@ function timedOut(connection: PeerConnection, { method, target }: HttpRequestMes
   // The query string may contain a token.
   const path = target.split("?", 1)[0]
   return new OvlError("peer_timeout", `${method} ${path} at ${connection.remote.address}: timed out`, {
-    kind: "unavailable",
     hint: "it may still be carried out; check before repeating it",
   })
 }
 
 function accessChanged(name: string): OvlError {
   const message = `node ${name}: its access has changed during the request`
-  return new OvlError("outcome_unknown", message, { kind: "unavailable", hint: "repeat it, if it only reads" })
+  return new OvlError("outcome_unknown", message, { hint: "repeat it, if it only reads" })
 }
 
 function endedEarly(): OvlError {
-  return new OvlError("peer_closed", "cannot forward a request: the server closed it without an answer", {
-    kind: "unavailable",
-  })
+  return new OvlError("peer_closed", "cannot forward a request: the server closed it without an answer")
 }

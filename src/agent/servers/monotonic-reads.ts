@@ -29,8 +29,7 @@ export type ForwardRequest = (
 export function requestForwarder(link: ServerConnector | null, clock: Clock): ForwardRequest {
   const reads = new MonotonicReads()
   return async (question, signal, stale) => {
-    if (!link)
-      throw new OvlError("no_server", "cannot forward a request: this node is a server", { kind: "unavailable" })
+    if (!link) throw new OvlError("no_server", "cannot forward a request: this node is a server")
     const end = clock.monotonic() + SERVER_CALL_BUDGET_MS
     for (;;) {
       const connection = await link.connection()
@@ -126,5 +125,5 @@ async function probe(server: ServerSender, query: "?stale" | ""): Promise<Probed
   const { status, body } = await server.send(question, new AbortController().signal)
   const text = await new Response(body as BodyInit).text()
   if (status === 200) return JSON.parse(text) as Probed
-  throw new OvlError("no_leader", `cannot confirm the server's state: ${text}`, { kind: "unavailable" })
+  throw new OvlError("no_leader", `cannot confirm the server's state: ${text}`)
 }

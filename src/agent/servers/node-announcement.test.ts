@@ -8,8 +8,8 @@ import { NodeAnnouncement, requireOnlyInstance } from "./node-announcement.ts"
 
 const OWN = "a".repeat(64)
 const NO_REQUESTS = { probes: [], pings: [], captures: [], queries: [] }
-const runningElsewhere = new OvlError("node_running_elsewhere", "node n2: runs at 10.0.0.2", { kind: "conflict" })
-const unknownMethod = new OvlError("method_unknown", "call", { kind: "not_found" })
+const runningElsewhere = new OvlError("node_running_elsewhere", "node n2: runs at 10.0.0.2")
+const unknownMethod = new OvlError("method_unknown", "call")
 
 const announcement = () =>
   new NodeAnnouncement({ nodeId: OWN, address: "10.0.0.3", bootId: "boot", random: systemRandom })
@@ -73,7 +73,7 @@ function start(address: string, peers: Record<string, PeerConnection>) {
     connect: async ({ address: to }) => {
       dialled.push(to)
       const peer = peers[to]
-      if (!peer) throw new OvlError("peer_refused", "connection refused", { kind: "unavailable" })
+      if (!peer) throw new OvlError("peer_refused", "connection refused")
       return peer
     },
   })

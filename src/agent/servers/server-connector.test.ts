@@ -52,8 +52,8 @@ function connect({ address }: ConnectOptions): Promise<PeerConnection> {
   dialled.push(server)
   const manner = manners[server]
   if (manner === "foreign") return Promise.reject(connectError(address, { code: "SELF_SIGNED_CERT_IN_CHAIN" }))
-  if (manner === "refuses") return Promise.reject(new OvlError("peer_refused", "refused", { kind: "unavailable" }))
-  if (manner === "forbids") return Promise.reject(new OvlError("not_member", "no member", { kind: "forbidden" }))
+  if (manner === "refuses") return Promise.reject(new OvlError("peer_refused", "refused"))
+  if (manner === "forbids") return Promise.reject(new OvlError("not_member", "no member"))
   if (manner !== "accepts") return new Promise(() => {})
   const identity = { nodeId: server, name: server, role: "server" }
   return Promise.resolve({

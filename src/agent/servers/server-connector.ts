@@ -202,7 +202,6 @@ export class ServerConnector {
   #noServer(): OvlError {
     const why = this.#lastError ? this.#lastError.message : "not connected"
     return new OvlError("no_server", `no server of the cluster answers: ${why}`, {
-      kind: "unavailable",
       hint: `tried ${this.#addresses().join(", ") || "none"}; check that a server runs and that its port is reachable; if its address has changed: ovl join ADDR`,
     })
   }

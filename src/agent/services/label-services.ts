@@ -122,7 +122,6 @@ function notApplied({ name, tenant }: WorkloadName, why: string, hint = "ovl kee
 
 function madeByUser(service: string): OvlError {
   return new OvlError("service_name_taken", `service ${service} was made by \`ovl service create\``, {
-    kind: "conflict",
     hint: `remove it with \`ovl service rm ${service}\`, or choose another name with the label ovl.service.name`,
   })
 }

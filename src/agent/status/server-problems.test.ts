@@ -95,9 +95,7 @@ describe("no leader", () => {
   })
 
   test("on a server that the others have replaced: no hint that would split the cluster", () => {
-    const refusal = new OvlError("not_member", "node s1: it is its membership has ended", {
-      kind: "forbidden",
-    })
+    const refusal = new OvlError("not_member", "node s1: it is its membership has ended")
     const lines = problemLines({ info: { ...info, leader: null }, servers: view("s1 s2 s3"), refusal })
     expect(lines[0]).toBe("error not_member: the cluster rejects this node: node s1: it is its membership has ended")
     expect(lines.join()).not.toContain("raft recover")
@@ -105,10 +103,7 @@ describe("no leader", () => {
 
   test("a wrong clock is not a lost membership: no hint that deletes anything", () => {
     const hint = "check the clocks"
-    const refusal = new OvlError("peer_certificate_expired", "its certificate is not valid yet", {
-      kind: "forbidden",
-      hint,
-    })
+    const refusal = new OvlError("peer_certificate_expired", "its certificate is not valid yet", { hint })
     expect(problemLines({ info: null, here: null, refusal })).toEqual([
       "error peer_certificate_expired: the cluster rejects this node: its certificate is not valid yet",
       "hint: check the clocks",
@@ -116,15 +111,12 @@ describe("no leader", () => {
   })
 
   test("on a client: the error of the call", () => {
-    const refusal = new OvlError("no_server", "the cluster: no server answers", { kind: "unavailable" })
+    const refusal = new OvlError("no_server", "the cluster: no server answers")
     expect(problemLines({ info: null, here: null, refusal })[0]).toBe("error no_leader: the cluster: no server answers")
   })
 
   test("a stopped store is reported before everything else", () => {
-    const failure = new OvlError("store_failed", "cannot write: Input/output error", {
-      kind: "unavailable",
-      hint: "check the disk",
-    })
+    const failure = new OvlError("store_failed", "cannot write: Input/output error", { hint: "check the disk" })
     expect(problemLines({ here: { ...here, failure } })).toEqual([
       "error store_failed: cannot write: Input/output error",
       "hint: check the disk",

@@ -125,9 +125,7 @@ test("a network that is too wide only for the tunnel blames no node, and no loss
 })
 
 test("no server: degraded, with the reason", () => {
-  const status = statusView(
-    facts({ info: null, refusal: new OvlError("no_server", "connection refused", { kind: "unavailable" }) }),
-  )
+  const status = statusView(facts({ info: null, refusal: new OvlError("no_server", "connection refused") }))
   expect(status.health).toBe("degraded")
   expect(status.problems.map((each) => each.code)).toEqual(["no_leader"])
   expect(status.problems[0]?.message).toContain("connection refused")
@@ -139,7 +137,7 @@ test("before the first contact the node shows its own facts", () => {
 })
 
 test("a cluster that rejects this node differs from one that is unreachable", () => {
-  const refusal = new OvlError("not_member", "node c1: its membership has ended", { kind: "forbidden" })
+  const refusal = new OvlError("not_member", "node c1: its membership has ended")
   const status = statusView(facts({ info: null, refusal }))
   expect(status.health).toBe("degraded")
   expect(status.problems.map((each) => each.code)).toEqual(["not_member"])

@@ -91,7 +91,6 @@ function refusalOf(
 function tcpPortOf({ name, ports }: ServiceRecord, { port, size }: TraceRequest): number | null {
   if (size !== undefined)
     throw new OvlError("options_conflict", `trace: --size cannot be used with service ${name}`, {
-      kind: "usage",
       hint: "leave it out, or trace one of its members",
     })
   const meant = ports.filter((each) => each.port === (port ?? each.port))
@@ -106,7 +105,6 @@ function withoutProbe(selection: Selection, node: string, { from }: TraceRequest
   const names = members.flatMap(({ endpoint, health }) => (health === "passing" ? endpoint.name : []))
   const why = `${service.name} has ${service.ports.map(formatServicePort).join(", ")}, and UDP cannot be followed`
   throw new OvlError("service_not_probed", `cannot trace: ${why}; its passing members are ${listed(names)}`, {
-    kind: "usage",
     hint: `trace the way to one of them: ovl trace ${from} ${names[0]}`,
   })
 }

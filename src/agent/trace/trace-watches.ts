@@ -36,8 +36,7 @@ export class TraceWatches {
   /** Idempotent. Errors: trace_busy (unavailable). */
   watch(task: TraceTask): void {
     if (this.#watches.has(task.token)) return
-    if (this.#watches.size >= WATCHES_MAX)
-      throw new OvlError("trace_busy", `${WATCHES_MAX} traces are running there`, { kind: "unavailable" })
+    if (this.#watches.size >= WATCHES_MAX) throw new OvlError("trace_busy", `${WATCHES_MAX} traces are running there`)
     this.#watches.set(task.token, new Watch(this.#host, task, () => this.#watches.delete(task.token)))
   }
 

@@ -33,7 +33,6 @@ export function chooseVtep(facts: HostFacts, advertise: string | null, known: st
   const address = known === null ? (requested ?? defaultAddress(facts)) : addressAfterRestart(facts, requested, known)
   if (known === null && deviceWithAddress(facts, address) === null)
     throw new OvlError("address_unknown", `cannot advertise ${address}: no interface of this host has it`, {
-      kind: "invalid",
       hint: `addresses of this host: ${facts.addresses.map((each) => bareIp(each.address)).join(", ") || "none"}`,
     })
   return { address, mtu: Math.min(underlayMtu(facts, address) ?? ETHERNET_MTU_BYTES, MTU_MAX_BYTES) }
@@ -115,7 +114,6 @@ function defaultAddress(facts: HostFacts): string {
   if (ipv6) return ipv6
   if (!route && candidates[0]) return bareIp(candidates[0].address)
   throw new OvlError("address_missing", "cannot choose this node's address: no interface has a usable address", {
-    kind: "usage",
     hint: "set one with --advertise ADDR",
   })
 }

@@ -66,7 +66,7 @@ export function runEnterTask(mode?: string): number {
 function taskFromVariables(): EnterTask | RestoreTask {
   let text = ""
   for (let part = 0; process.env[taskVariable(part)]; part++) text += process.env[taskVariable(part)]
-  if (!text) throw new OvlError("task_missing", `__enter: ${TASK_VARIABLE} is not set`, { kind: "usage" })
+  if (!text) throw new OvlError("task_missing", `__enter: ${TASK_VARIABLE} is not set`)
   return JSON.parse(text) as EnterTask | RestoreTask
 }
 
@@ -157,7 +157,7 @@ export function execIn(enter: EnterSpec, command: string[], options: { interacti
 
 function enterAndExec({ enter, command, cwd, isRestart = false }: EnterTask): never {
   const [program, ...args] = command
-  if (program === undefined) throw new OvlError("command_missing", "no command to run", { kind: "usage" })
+  if (program === undefined) throw new OvlError("command_missing", "no command to run")
   const cgroups = openCgroups(enter.cgroups ?? [])
   enterWorkload(enter)
   changeDirectory(enter.workdir, cwd, isRestart)
@@ -185,7 +185,6 @@ function changeDirectory(workdir: string | undefined, callers: string, isRestart
 
 export function workdirNotFound(workdir: string, cause?: unknown): OvlError {
   return new OvlError("workdir_not_found", `--workdir ${workdir}: no such directory`, {
-    kind: "not_found",
     hint: `create it: mkdir -p ${shellWord(workdir)}`,
     cause,
   })

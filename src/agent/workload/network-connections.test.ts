@@ -14,7 +14,7 @@ test("the workload's networks are updated even if its egress could not be moved"
     nodeId: NODE_1,
     endpoints: {
       connect: () => Promise.reject(new Error("not asked for")),
-      disconnect: () => Promise.reject(new OvlError("no_server", "no server answers", { kind: "unavailable" })),
+      disconnect: () => Promise.reject(new OvlError("no_server", "no server answers")),
     },
     workloads: {
       attachTarget: () => null,

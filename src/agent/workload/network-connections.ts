@@ -86,12 +86,10 @@ export class NetworkConnections {
     if (remote) {
       const node = this.#o.catalog.nameOf("nodes", remote.nodeId)
       return new OvlError("workload_elsewhere", `workload ${workload}: it is on node ${node}`, {
-        kind: "conflict",
         hint: "run the command on that node",
       })
     }
     return new OvlError("workload_not_found", `no workload ${workload} on this node`, {
-      kind: "not_found",
       hint: "`ovl ps` lists workloads of `ovl run`, `ovl endpoint ls` attached ones too",
     })
   }
@@ -104,21 +102,18 @@ function attachTargetOf(own: readonly EndpointRecord[]): AttachTarget | null {
 
 function guestHasOneNetwork(workload: string, network: NetworkRecord): OvlError {
   return new OvlError("guest_has_one_network", `cannot connect ${workload}: a tap device is on one network`, {
-    kind: "conflict",
     hint: `give the guest a second device: \`ovl attach --network ${network.name} --tap IFNAME --name ${workload}\``,
   })
 }
 
 function notConnected(workload: string, network: NetworkRecord): OvlError {
   return new OvlError("not_connected", `workload ${workload}: not on network ${network.name}`, {
-    kind: "not_found",
     hint: "`ovl endpoint ls` lists the endpoints of each network",
   })
 }
 
 function portsPublished(workload: string, network: NetworkRecord): OvlError {
   return new OvlError("ports_published", `workload ${workload}: its published ports use network ${network.name}`, {
-    kind: "conflict",
     hint: "run it again without -p, or on other networks",
   })
 }

@@ -58,7 +58,6 @@ export class SavedWorkloads {
         "workloads_saved_full",
         `cannot save workload ${record.name}: this node already has ${count} workloads with a restart policy`,
         {
-          kind: "conflict",
           hint: "`ovl ps` lists them; remove ended ones with `ovl rm`",
         },
       )

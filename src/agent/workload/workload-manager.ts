@@ -74,13 +74,11 @@ export class WorkloadManager {
   ): Promise<{ workload: WorkloadView; enter: EnterSpec; problems?: Problem[] }> {
     if (!spec.detach && !spec.command?.length)
       throw new OvlError("command_missing", "cannot run: a command is required unless -d is given", {
-        kind: "usage",
         hint: "add `-- CMD...`, or -d for a workload without a command",
       })
     const record = createRecord(spec, tenant, this.#options)
     if (this.#records.has(workloadKey(record)) || this.lifecycle.namespaces.has(record))
       throw new OvlError("name_taken", `cannot run ${record.name}: this node has a workload of that name`, {
-        kind: "conflict",
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
     await this.lifecycle.start(record)
@@ -93,8 +91,7 @@ export class WorkloadManager {
   async enter(workload: WorkloadName): Promise<EnterSpec> {
     const record = this.#find(workload)
     await this.lifecycle.whenLimited(record)
-    if (record.status === "exited")
-      throw new OvlError("workload_exited", `cannot enter ${record.name}: it has exited`, { kind: "conflict" })
+    if (record.status === "exited") throw new OvlError("workload_exited", `cannot enter ${record.name}: it has exited`)
     this.#etcFiles.write(record)
     return enterSpec(record, this.#options.runDir)
   }
@@ -125,7 +122,6 @@ export class WorkloadManager {
     const record = this.#find(workload)
     if (record.status === "running" && !options.force)
       throw new OvlError("workload_running", `cannot remove ${record.name}: it is running`, {
-        kind: "conflict",
         hint: `stop it with \`ovl stop ${record.name}\`, or use --force`,
       })
     await this.#discard(record, 0)
@@ -150,8 +146,7 @@ export class WorkloadManager {
   attachTarget(workload: WorkloadName): AttachTarget | null {
     const record = this.#get(workload)
     if (!record) return null
-    if (record.status === "exited")
-      throw new OvlError("workload_exited", `workload ${record.name}: it has exited`, { kind: "conflict" })
+    if (record.status === "exited") throw new OvlError("workload_exited", `workload ${record.name}: it has exited`)
     return { workload: record.name, netns: record.netns, origin: "run" }
   }
 
@@ -264,7 +259,6 @@ export class WorkloadManager {
       this.#recordsOf(tenantOf(workload)).map((each) => each.name),
     )
     throw new OvlError("workload_not_found", `no workload ${name} on this node`, {
-      kind: "not_found",
       hint: suggestion
         ? `did you mean ${suggestion}? \`ovl ps\` lists this node's workloads`
         : "`ovl ps` lists this node's workloads, `ovl endpoint ls` those of every node",

@@ -248,7 +248,7 @@ export class WorkloadNetworks {
 
   async #awaitCatalog(): Promise<void> {
     await waitAtMost(this.#o.clock, FIRST_CATALOG_WAIT_MS, this.#o.synced)
-    if (!this.#isSynced) throw new OvlError("no_server", "no server of the cluster answers", { kind: "unavailable" })
+    if (!this.#isSynced) throw new OvlError("no_server", "no server of the cluster answers")
   }
 }
 

@@ -54,7 +54,6 @@ function numberOf(text: string): number | null {
 
 function unknownUser(text: string, why: string): OvlError {
   return new OvlError("user_unknown", `--user ${text}: ${why}`, {
-    kind: "not_found",
     hint: "use a name of /etc/passwd or a number, with or without a group: www-data, 1000 or 1000:100",
   })
 }

@@ -69,9 +69,7 @@ export class BlockingQueries {
     const known = options.index
     if (known === 0n || signal.aborted || BigInt(index()) > known || known > BigInt(store.revision)) return
     if (this.#waiting >= HTTP_WAITERS_MAX)
-      throw new OvlError("store_busy", `blocking query refused: ${HTTP_WAITERS_MAX} requests are waiting already`, {
-        kind: "unavailable",
-      })
+      throw new OvlError("store_busy", `blocking query refused: ${HTTP_WAITERS_MAX} requests are waiting already`)
     const name = JSON.stringify(target)
     const { promise, resolve } = Promise.withResolvers<void>()
     const leave = () => {

@@ -74,7 +74,6 @@ async function* gunzip(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Ar
     yield* stream
   } catch (cause) {
     throw new OvlError("snapshot_invalid", `restore: the archive is damaged: ${messageOf(cause)}`, {
-      kind: "invalid",
       hint: "nothing was changed",
       cause,
     })

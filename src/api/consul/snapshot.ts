@@ -81,7 +81,7 @@ function ownerDiffers(name: string, wasTenant: boolean): OvlError {
     ? `were a tenant's, and would need no token: run \`ovl tenant create ${name}\` first`
     : `were no tenant's, and would become those of ${name}: remove that tenant first`
   const message = `nothing was restored: the keys below ${tenantKeysPrefix(name)} ${why}`
-  return new OvlError("conflict", message, { kind: "conflict" })
+  return new OvlError("conflict", message)
 }
 
 /** Registered checks are not restored, so that of a restored session may have failed or gone since. */

@@ -60,7 +60,7 @@ export const applyRoutes: Route[] = [
     async handle({ node }) {
       if (await node.catchUp()) return fileOfCatalog(node.catalog.of(node.catalog.tenant))
       const message = "export: no leader answers, so this node may lack recent changes"
-      throw new OvlError("no_leader", message, { kind: "unavailable", hint: "see `ovl status`, then try again" })
+      throw new OvlError("no_leader", message, { hint: "see `ovl status`, then try again" })
     },
   }),
 ]

@@ -24,7 +24,7 @@ export const backupRoutes: Route[] = [
     answer: { status: 200, type: "application/octet-stream" },
     change: "backup save",
     servedToClients: true,
-    async handle({ services: { node }, request, bindings, caller }) {
+    async handle({ nodeApi: { node }, request, bindings, caller }) {
       const query = querySchema.safeParse(Object.fromEntries(new URLSearchParams(queryOf(bindings.target))))
       bindings.disableIdleTimeout()
       return node.store ? save(node.store, query.data?.stale === true) : askServer(node, { request, bindings, caller })

@@ -24,7 +24,6 @@ export const flowRoutes: Route[] = [
         "flows_incomplete",
         `network ${report.network}: ${errors.map(({ message }) => message).join("; ")}`,
         {
-          kind: "unavailable",
           hint: `GET /api/v1/networks/${report.network}/flows has those that are known`,
         },
       )

@@ -52,7 +52,6 @@ async function rotatedKey(catalog: Catalog, { id, name, tunnel: before }: NodeRe
     if (!catalog.alive.has(id)) break
   }
   throw new OvlError("rotation_unfinished", `node ${name}: the change of its key has not finished`, {
-    kind: "unavailable",
     hint: `it continues when the node's daemon runs and reaches a leader; see \`ovl status\` on ${name}`,
   })
 }
@@ -98,7 +97,6 @@ async function awaitErasure(
   const { failure: why } = "answer" in result ? result.answer : result
   if (node.catalog.alive.has(id))
     throw new OvlError("records_not_erased", `node ${name}: has not erased the records of other tenants: ${why}`, {
-      kind: "unavailable",
       hint: `the change is stored; see \`ovl status\` on ${name}, then repeat the command`,
     })
   const message = `node ${name} is down: it still has the records and workloads of other tenants that it had`

@@ -136,7 +136,6 @@ function userService({ node, params }: Call): ServiceRecord {
   const service = node.catalog.get("services", params.ref!)
   if (!service.fromLabels) return service
   throw new OvlError("service_from_labels", `service ${service.name}: defined by the labels of its members`, {
-    kind: "conflict",
     hint: "change the labels ovl.service.*; the service ends with its last member",
   })
 }
@@ -150,7 +149,6 @@ function memberNamed(catalog: Catalog, service: ServiceRecord, reference: string
   if (found) return found.id
   const names = endpoints.map(({ name }) => name)
   throw new OvlError("endpoint_not_found", `service ${service.name}: has no member ${reference}`, {
-    kind: "not_found",
     hint: nameHint(
       reference,
       names,

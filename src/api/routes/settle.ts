@@ -41,7 +41,7 @@ export async function settle(
   ]
   if (!ifUnconfirmed || lagging.length === 0) return problems
   const message = problems.map((each) => each.message).join("; ")
-  throw new OvlError("nodes_lagging", message, { kind: "unavailable", hint: ifUnconfirmed })
+  throw new OvlError("nodes_lagging", message, { hint: ifUnconfirmed })
 }
 
 /** The field is left out without any. */

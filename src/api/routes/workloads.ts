@@ -146,7 +146,6 @@ async function withNodeHint<T>(
     const owner = endpoint && catalog.nodes.get(endpoint.nodeId)
     if (!owner || owner.id === node.id) throw error
     throw new OvlError(error.code, `no workload ${name} on this node: it runs on ${owner.name}`, {
-      kind: "not_found",
       hint: `run the same command on ${owner.name}`,
     })
   }

@@ -72,7 +72,8 @@ type CodesOf<Row> = Row extends `${infer Family}*` ? `${Family}${string}` : Row
 /** Every code that ovl gives to an error or to a problem of `ovl status`. */
 export type ErrorCode = CodesOf<RowsOf<Tables>> & string
 
-type RowOf<Code, Table = Tables> = Table extends CodeTable
+/** The row of a code, as a type. */
+export type RowOf<Code, Table = Tables> = Table extends CodeTable
   ? { [Row in keyof Table]: Code extends CodesOf<Row> ? Table[Row] : never }[keyof Table]
   : never
 

@@ -84,7 +84,7 @@ test.each([
   [{ leader: "s1", store: "embedded" }, /timed out/],
   [{ leader: null }, /timed out/],
 ])("an unanswered save names a missing leader only if a server reports that: %j", async (state, said) => {
-  const backup = () => Promise.reject(new OvlError("no_server", "timed out", { kind: "unavailable" }))
+  const backup = () => Promise.reject(new OvlError("no_server", "timed out"))
   const client = { status: () => ({ cluster: { id: cluster, ...state } }), backup }
   const { status, stderr } = await ovl(["backup", "save", file, "--recipient", recipient], { client })
   expect([status, stderr]).toEqual([6, expect.stringMatching(said)])

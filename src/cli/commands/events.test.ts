@@ -45,7 +45,7 @@ test("-f prints a document per line until Ctrl-C, and reconnects", async () => {
     events: async function* ({ since, signal }: { since?: string; signal: AbortSignal }) {
       asked.push(since)
       if (asked.length === 1) yield PAST[0]
-      else if (asked.length === 2) throw new OvlError("no_daemon", "gone", { kind: "unavailable" })
+      else if (asked.length === 2) throw new OvlError("no_daemon", "gone")
       else {
         yield event("node_alive", "node h2 is heard from", "2026-03-01T11:59:30.000Z")
         process.kill(process.pid, "SIGINT")
@@ -66,7 +66,7 @@ test("-f prints a document per line until Ctrl-C, and reconnects", async () => {
 })
 
 test("errors: no daemon at the start, invalid values", async () => {
-  const client = { workloads: () => Promise.reject(new OvlError("no_daemon", "nobody", { kind: "unavailable" })) }
+  const client = { workloads: () => Promise.reject(new OvlError("no_daemon", "nobody")) }
   expect((await ovl(line("events -f"), { client })).status).toBe(6)
   const wrong = await ovl(line("events --type node_failled"))
   expect([wrong.status, wrong.stderr]).toEqual([

@@ -43,7 +43,7 @@ const client = {
   "get networks": async (name: string) => {
     const found = NETWORKS.find((each) => each.name === name)
     if (found) return found
-    throw new OvlError("network_not_found", `network ${name}: not found`, { kind: "not_found" })
+    throw new OvlError("network_not_found", `network ${name}: not found`)
   },
 }
 

@@ -202,7 +202,6 @@ function checkToken(
 ): void {
   if (isStaged && token !== null)
     throw new OvlError("token_staged", "install --root: an image must not contain a join token", {
-      kind: "usage",
       hint: "leave it out; put a token into /etc/ovl/join-token (mode 0600) of each host before its first start",
     })
   checkJoin({ servers, hasToken: token !== null || !storesToken }, "install join")

@@ -99,7 +99,7 @@ test("CMD runs for each change", async () => {
   ])
 })
 
-const GONE = new OvlError("no_daemon", "cannot reach the daemon", { kind: "unavailable" })
+const GONE = new OvlError("no_daemon", "cannot reach the daemon")
 
 test("waits for an unavailable daemon, then continues from the last index", async () => {
   const { asked, kv } = telling({ index: 5, entries: [] }, GONE, GONE, { index: 6, entries: [entry("a", "v", 6)] })

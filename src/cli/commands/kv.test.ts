@@ -273,7 +273,7 @@ test("a failed import says how many keys were written", async () => {
   const { OvlError } = await import("../../base/errors.ts")
   const kv = {
     putAll: () => {
-      if (++calls === 2) throw new OvlError("no_leader", "cannot write: no leader", { kind: "unavailable" })
+      if (++calls === 2) throw new OvlError("no_leader", "cannot write: no leader")
     },
   }
   const list = Array.from({ length: 200 }, (_, at) => ({ key: `k${at}`, value: "" }))
@@ -339,7 +339,7 @@ test("import skips and lists the read-only records of networks", async () => {
   const written: string[] = []
   const write = async (writes: { key: string }[]) => {
     if (writes.some(({ key }) => key.startsWith("swarm/docker/network/")))
-      throw new OvlError("key_protected", "cannot write: they are read-only", { kind: "forbidden" })
+      throw new OvlError("key_protected", "cannot write: they are read-only")
     written.push(...writes.map(({ key }) => key))
     return true
   }

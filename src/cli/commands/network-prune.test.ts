@@ -22,7 +22,7 @@ function setUp() {
     "list services": async () => [{ name: "web", network: "served" }],
     "list rules": async () => [{ id: "1", network: "ruled" }],
     "remove networks": async (id: string, options?: unknown) => {
-      if (id === "id-busy") throw new OvlError("network_in_use", "it has endpoints now", { kind: "conflict" })
+      if (id === "id-busy") throw new OvlError("network_in_use", "it has endpoints now")
       removed.push([id, options])
     },
   }
@@ -106,7 +106,7 @@ test("nothing to remove: exit 0; an error does not stop the others", async () =>
   })
   const { client } = setUp()
   const removeNetwork = async (id: string) => {
-    if (id === "id-blue") throw new OvlError("no_leader", "nobody leads", { kind: "unavailable" })
+    if (id === "id-blue") throw new OvlError("no_leader", "nobody leads")
   }
   const outcome = await ovl(line("network prune -y"), { client: { ...client, "remove networks": removeNetwork } })
   expect([outcome.status, outcome.stdout]).toEqual([6, "green\nbusy\n"])

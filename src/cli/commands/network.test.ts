@@ -105,7 +105,7 @@ test("inspect prints an array of the networks that exist", async () => {
   const client = {
     "get networks": (name: string) => {
       if (name === "red") return RED
-      throw new OvlError("network_not_found", `network ${name}: not found`, { kind: "not_found" })
+      throw new OvlError("network_not_found", `network ${name}: not found`)
     },
   }
   const one = await ovl(line("network inspect red"), { client })
@@ -168,8 +168,8 @@ test("rm continues after a failure and exits with the first one's status", async
   const client = {
     "remove networks": (name: string, options: { force: boolean }) => {
       tried.push(`${name} ${options.force}`)
-      if (name === "busy") throw new OvlError("network_in_use", "network busy: it has endpoints", { kind: "conflict" })
-      if (name === "grey") throw new OvlError("network_not_found", "network grey: not found", { kind: "not_found" })
+      if (name === "busy") throw new OvlError("network_in_use", "network busy: it has endpoints")
+      if (name === "grey") throw new OvlError("network_not_found", "network grey: not found")
     },
   }
   const words = "network rm busy a grey b"

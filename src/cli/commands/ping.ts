@@ -154,7 +154,6 @@ async function pingNetwork(context: PingContext, network: string): Promise<numbe
 
 function connectionClosedError(): OvlError {
   return new OvlError("connection_lost", "ping: the daemon closed the connection before the last answer", {
-    kind: "unavailable",
     hint: "`ovl status` shows whether it is running",
   })
 }

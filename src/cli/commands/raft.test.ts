@@ -80,7 +80,7 @@ test("raft transfer prints the new leader", async () => {
 test("raft rm of several servers", async () => {
   const client = {
     removeServer: (name: string) => {
-      if (name === "s2") throw new OvlError("quorum_would_be_lost", "cannot take s2 out: no", { kind: "conflict" })
+      if (name === "s2") throw new OvlError("quorum_would_be_lost", "cannot take s2 out: no")
     },
   }
   const outcome = await ovl(line("raft rm s2 s3"), { client })
@@ -133,7 +133,7 @@ test("raft recover changes nothing without --yes", async () => {
 test("raft recover without a daemon requires root", async () => {
   const client = {
     recover: async () => {
-      throw new OvlError("no_daemon", "cannot reach the daemon", { kind: "unavailable" })
+      throw new OvlError("no_daemon", "cannot reach the daemon")
     },
   }
   const outcome = await ovl(line("raft recover"), { client })

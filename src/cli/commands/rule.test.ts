@@ -32,7 +32,7 @@ test.each([
   const flows = async () => {
     const complete = left.shift()
     if (left.length === 0) process.emit("SIGINT")
-    if (complete === null) throw new OvlError("no_daemon", "connection refused", { kind: "unavailable" })
+    if (complete === null) throw new OvlError("no_daemon", "connection refused")
     return { network: "red", since: "2026-01-01T00:00:00Z", complete, problems: [], flows: [] }
   }
   expect((await ovl(line("flows red -f"), { client: { flows } })).status).toBe(status)

@@ -56,7 +56,6 @@ export const tenantUpdate = defineCommand({
     const quotas = quotasOf(context.options)
     if (Object.values(quotas).every((quota) => quota === undefined))
       throw new OvlError("option_missing", "tenant update: --max-networks or --max-endpoints is required", {
-        kind: "usage",
         hint: "see `ovl tenant update --help`",
       })
     const tenant = await (await context.client()).updateTenant(context.arguments.name, quotas)

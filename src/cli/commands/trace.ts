@@ -85,6 +85,6 @@ function traceBroken(from: string, to: string, { node, at, detail, code, hint }:
   const message = `trace: ${from} cannot reach ${to}: ${at} on ${node}: ${detail} (${code})`
   // The commands of a lab run on the machine, not on one of its hosts. A rule is added on any node.
   const options = { hint: code === "lab_fault" || code === "rule_missing" ? `${hint}` : `on ${node}: ${hint}` }
-  if (code === "no_shared_network") return new OvlError(code, message, { ...options, kind: "conflict" })
+  if (code === "no_shared_network") return new OvlError(code, message, options)
   return new OvlError("trace_broken", message, options)
 }

@@ -25,7 +25,6 @@ export const ui = defineCommand({
     const { code, expires, http } = await login(context, context.options.name)
     if (http === null) {
       throw new OvlError("page_off", "the page is not served: this node does not listen for HTTP", {
-        kind: "conflict",
         hint: "start the daemon with --http 127.0.0.1:8500",
       })
     }

@@ -6,7 +6,7 @@ import { ovl } from "../testing.ts"
 import { ENDPOINT, line, NODE, RED, STATUS, WORKLOAD } from "./fixtures.ts"
 
 const notFound = (what: "endpoint" | "network" | "node" | "service" | "workload") => () => {
-  throw new OvlError(`${what}_not_found`, `no ${what}`, { kind: "not_found" })
+  throw new OvlError(`${what}_not_found`, `no ${what}`)
 }
 
 /** Sends no events. `sleep` returns at once, so the timeout is immediate. */
@@ -120,7 +120,7 @@ test("each event causes a new check", async () => {
 })
 
 test("no daemon until the timeout: exit 6", async () => {
-  const gone = () => Promise.reject(new OvlError("no_daemon", "connection refused", { kind: "unavailable" }))
+  const gone = () => Promise.reject(new OvlError("no_daemon", "connection refused"))
   const outcome = await ovl(line("wait --for leader"), silent({ status: gone }))
   expect([outcome.status, outcome.stderr]).toEqual([
     6,

@@ -67,7 +67,6 @@ async function waitFor(
   }
   const { promise: noAnswer, resolve: giveUp } = Promise.withResolvers<OvlError>()
   const silent = new OvlError("daemon_silent", "the daemon does not answer", {
-    kind: "unavailable",
     hint: "read its log, and run `ovl doctor`",
   })
   const deadline = setTimeout(() => giveUp(silent), timeoutMs + LAST_CHECK_MS)

@@ -34,14 +34,12 @@ export function runDirToRemove({ settings, origins }: Pick<Context, "settings" |
   const runDir = dirname(socket)
   if (socket !== socketPath(runDir) || recordedDataDir(runDir) === null)
     throw new OvlError("no_daemon", `down: no node has the socket ${settings.socket}`, {
-      kind: "unavailable",
       hint: "if the node is down already, name it with --run-dir and --data-dir",
     })
   const pid = runningDaemon(runDir)
   // Only a running daemon shows in which namespaces the node is.
   if (pid !== null && runsHere(pid, runDir)) return runDir
   throw new OvlError("daemon_elsewhere", `down: the node of ${settings.socket} may be in other namespaces`, {
-    kind: "conflict",
     hint: "run `ovl down --run-dir DIR` in that node's network and mount namespaces",
   })
 }

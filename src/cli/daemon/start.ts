@@ -100,7 +100,6 @@ function givenFlag({ origins }: DaemonContext, options: DaemonValues, name: "nat
 function requireClient(role: string): void {
   if (role === "client") return
   throw new OvlError("nat_unsupported", "--nat: every node must reach a server", {
-    kind: "conflict",
     hint: "leave --nat out, or join as a client",
   })
 }

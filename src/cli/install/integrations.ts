@@ -46,7 +46,6 @@ function linkTo(
   const present = lstatSync(place, { throwIfNoEntry: false })
   if (present && !present.isSymbolicLink())
     throw new OvlError("link_taken", `cannot install ${link}: the file exists and is not a link of ovl`, {
-      kind: "conflict",
       hint: `remove it with rm ${link}, then try again`,
     })
   if (present && readlinkSync(place) === program) return []

@@ -65,7 +65,6 @@ async function resolveTarget(path: string): Promise<string> {
   const folder = dirname(path)
   if ((await stat(folder).catch(() => null))?.isDirectory()) return path
   throw new OvlError("folder_not_found", `cannot write ${path}: there is no directory ${folder}`, {
-    kind: "not_found",
     hint: `create it with mkdir -p ${shellWord(folder)}`,
   })
 }

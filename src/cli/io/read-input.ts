@@ -12,9 +12,7 @@ export function readInput(io: Io, source: string, maxBytes: number, what: string
   // One byte more than allowed, to detect a larger input.
   const bytes = source === "-" ? io.readStdin(maxBytes + 1) : readFile(io, source, maxBytes + 1, what)
   if (bytes.length <= maxBytes) return bytes
-  throw new OvlError("input_too_large", `cannot use ${sourceName(source)} as ${what}: more than ${maxBytes} bytes`, {
-    kind: "too_large",
-  })
+  throw new OvlError("input_too_large", `cannot use ${sourceName(source)} as ${what}: more than ${maxBytes} bytes`)
 }
 
 export function sourceName(source: string): string {
@@ -42,7 +40,6 @@ export function fileError(path: string, what: string, thrown: unknown, suggestio
   const { code = "", message } = thrown as NodeJS.ErrnoException
   if (code === "ENOENT" || code === "ENOTDIR") {
     return new OvlError("file_not_found", `cannot read ${what} ${path}: there is no such file`, {
-      kind: "not_found",
       hint: suggestion ? `did you mean ${suggestion}?` : "check the path",
       cause: thrown,
     })

@@ -124,5 +124,5 @@ function parseEntry(item: unknown, prefix: string, refuse: (why: string) => OvlE
 }
 
 function invalid(what: string, why: string, hint: string): OvlError {
-  return new OvlError("import_invalid", `cannot import ${what}: ${why}`, { kind: "usage", hint })
+  return new OvlError("import_invalid", `cannot import ${what}: ${why}`, { hint })
 }

@@ -4,7 +4,7 @@ import type { LabView } from "../../lab/list.ts"
 import { isOwnDaemonMissing, withLabHint } from "./no-daemon-hint.ts"
 import { ovl } from "../testing.ts"
 
-const gone = new OvlError("no_daemon", "connection refused", { kind: "unavailable", hint: "start it" })
+const gone = new OvlError("no_daemon", "connection refused", { hint: "start it" })
 const lab = (name: string, daemon: number | null): LabView => {
   return {
     name,
@@ -25,14 +25,14 @@ test("with a running lab, the hint has a command that reaches one of its daemons
 test("no change without running lab daemons, or for other errors", () => {
   expect(hint()).toBe("start it")
   expect(hint(lab("mine", null))).toBe("start it")
-  const other = new OvlError("no_leader", "nobody leads", { kind: "unavailable" })
+  const other = new OvlError("no_leader", "nobody leads")
   expect(isOwnDaemonMissing(other, "/run/ovl/ovl.sock")).toBe(false)
 })
 
 test("on a lab host, the hint says how to start its daemon", async () => {
   const world = {
     root: true,
-    labs: new OvlError("lab_inside", "lab: this is a host of a lab", { kind: "conflict" }),
+    labs: new OvlError("lab_inside", "lab: this is a host of a lab"),
     client: { status: () => Promise.reject(gone) },
   }
   const hint =

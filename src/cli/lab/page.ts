@@ -19,7 +19,6 @@ export function labPageLogin(name: string | undefined, program: string): Promise
   const host = hosts.find((each) => daemonPid(paths, each.name) !== null)
   if (!host)
     throw new OvlError("lab_node_down", `no daemon of lab ${paths.lab} has a leader`, {
-      kind: "unavailable",
       hint: "`ovl lab up` starts its daemons again",
     })
   const exec = `${program} lab exec${listLabNames().length > 1 ? ` --name ${paths.lab}` : ""}`

@@ -8,16 +8,12 @@ const REFERENCE_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,126}$/
 
 function checkReference(text: string, what: string): void {
   if (REFERENCE_PATTERN.test(text)) return
-  throw new OvlError("name_invalid", `${what} name ${JSON.stringify(text)}: malformed`, {
-    kind: "usage",
-    hint: NAME_RULE,
-  })
+  throw new OvlError("name_invalid", `${what} name ${JSON.stringify(text)}: malformed`, { hint: NAME_RULE })
 }
 
 function checkQuota(text: string): void {
   if (/^(\d{1,9}|none)$/.test(text)) return
   throw new OvlError("option_value_invalid", `${JSON.stringify(text)} is not a quota`, {
-    kind: "usage",
     hint: "give a whole number, or none",
   })
 }

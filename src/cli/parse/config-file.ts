@@ -49,7 +49,6 @@ function readFile(path: string, isRequired: boolean): Uint8Array | null {
     if ((code === "ENOENT" || code === "ENOTDIR") && !isRequired) return null
     if (code === "ENOENT")
       throw new OvlError("config_not_found", `cannot read ${path}: there is no such file`, {
-        kind: "not_found",
         hint: "name the configuration file with --config",
       })
     throw new OvlError("config_unreadable", `cannot read ${path}: ${code}`, {
@@ -59,7 +58,6 @@ function readFile(path: string, isRequired: boolean): Uint8Array | null {
   }
   if (bytes.length <= CONFIG_FILE_MAX_BYTES) return bytes
   throw new OvlError("config_invalid", `cannot use ${path}: it is longer than ${CONFIG_FILE_MAX_BYTES} bytes`, {
-    kind: "usage",
     hint: "name another file with --config",
   })
 }

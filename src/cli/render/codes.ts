@@ -15,7 +15,6 @@ export function lookUp(code: string): CodeRow {
 function codeNotFound(code: string): OvlError {
   const suggestion = codeNear(code)
   return new OvlError("code_not_found", `explain ${escapeControls(code)}: there is no such code`, {
-    kind: "not_found",
     hint: suggestion ? `did you mean \`ovl explain ${suggestion}\`?` : "`ovl explain` lists all codes",
   })
 }

@@ -83,6 +83,6 @@ function checkFits(transaction: Transaction): void {
   } catch (error) {
     const message = `the changes do not fit into one transaction: ${asOvlError(error).message}`
     const hint = "apply them in parts: keep some of what --prune would remove in the file, then leave it out"
-    throw new OvlError("apply_too_large", message, { kind: "too_large", hint })
+    throw new OvlError("apply_too_large", message, { hint })
   }
 }

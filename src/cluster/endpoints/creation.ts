@@ -207,7 +207,7 @@ export class EndpointCreation {
     const { network } = allocation
     this.#compareNode(spec.nodeId)
     if (this.#store.get(recordKey("endpoints", id)) || this.#store.get(recordKey("takeovers", id)))
-      throw new OvlError("id_taken", `endpoint ${spec.name}: its id is in use`, { kind: "conflict" })
+      throw new OvlError("id_taken", `endpoint ${spec.name}: its id is in use`)
     const endpoint: EndpointRecord = {
       id,
       networkId: network.id,
@@ -288,10 +288,7 @@ export class EndpointCreation {
     const exact = foldName(name) === foldName(workload)
     if (!exact && foldName(name) !== qualified) {
       const hint = `use ${workload} or ${endpointName(workload, network.name, false)}`
-      throw new OvlError("name_invalid", `endpoint name ${name}: does not belong to workload ${workload}`, {
-        kind: "usage",
-        hint,
-      })
+      throw new OvlError("name_invalid", `endpoint name ${name}: does not belong to workload ${workload}`, { hint })
     }
     const reservation = this.#nameReservation(keys.workloadKey(network.tenant, workload), endpoint.nodeId)
     const others = reservation.record.endpointIds.map((id) => this.#endpointOf(reservation.created, id))

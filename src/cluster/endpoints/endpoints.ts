@@ -78,10 +78,7 @@ function decideCreation(
 function checkCount(count: number): void {
   if (count <= ENDPOINTS_PER_CALL_MAX) return
   const why = `more than ${ENDPOINTS_PER_CALL_MAX} in one call`
-  throw new OvlError("too_many_endpoints", `${count} endpoints: ${why}`, {
-    kind: "too_large",
-    hint: "make several calls",
-  })
+  throw new OvlError("too_many_endpoints", `${count} endpoints: ${why}`, { hint: "make several calls" })
 }
 
 /** Validates what can be checked without the cluster's state. */

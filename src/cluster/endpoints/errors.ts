@@ -28,14 +28,12 @@ export function addressOutsideSubnets(address: string, network: NetworkRecord): 
 
 export function addressTaken(address: string, network: NetworkRecord, owner: string, hint?: string): OvlError {
   return new OvlError("address_taken", `address ${address}: in use by ${owner} on network ${network.name}`, {
-    kind: "conflict",
     hint: hint ?? "leave the address out to get the next free one",
   })
 }
 
 export function addressTakenOver(address: string, network: NetworkRecord): OvlError {
   return new OvlError("address_taken", `address ${address} on network ${network.name}: taken over from this node`, {
-    kind: "conflict",
     hint: "see `ovl status`, and try again in a moment",
   })
 }
@@ -60,19 +58,17 @@ export function stoppedContainer(store: Records, { container, nodeId }: Reservat
 
 export function macTaken(mac: string, network: NetworkRecord, owner: string): OvlError {
   return new OvlError("mac_taken", `MAC ${mac}: in use by ${owner} on network ${network.name}`, {
-    kind: "conflict",
     hint: "leave the MAC out to get a free one",
   })
 }
 
 export function nameTaken(name: string, store: Store, nodeId: string, hint?: string): OvlError {
   return new OvlError("name_taken", `workload ${name}: the name is taken on node ${nodeName(store, nodeId)}`, {
-    kind: "conflict",
     hint: hint ?? "names are unique in the cluster without regard to case; choose another",
   })
 }
 
 export function tooManyNetworks(workload: string): OvlError {
   const why = `is on ${NETWORKS_PER_WORKLOAD_MAX} networks already`
-  return new OvlError("too_many_networks", `workload ${workload}: ${why}`, { kind: "conflict" })
+  return new OvlError("too_many_networks", `workload ${workload}: ${why}`)
 }

@@ -120,14 +120,12 @@ function checkRoom(store: Store, added: number): void {
   if (entries.length + added <= TAKEOVERS_MAX) return
   const [first] = allRecords(store, "takeovers")
   throw new OvlError("takeovers_exhausted", `cannot take over: failed nodes have lost ${entries.length} endpoints`, {
-    kind: "conflict",
     hint: `start those nodes again, or remove them: \`ovl node rm ${first!.node}\``,
   })
 }
 
 function nodeNotFailed({ workload, node }: TakeoverRecord): OvlError {
   return new OvlError("node_not_failed", `cannot remove endpoint ${workload}: its node ${node} has not failed`, {
-    kind: "conflict",
     hint: `on ${node}, run \`ovl rm --force ${workload}\` or \`ovl detach ${workload}\`, or stop the container`,
   })
 }

@@ -10,14 +10,12 @@ import type { Records } from "../draft.ts"
 
 export function networkNameTaken(name: string): OvlError {
   return new OvlError("network_name_taken", `network ${name}: the name is taken`, {
-    kind: "conflict",
     hint: "names are unique without regard to case; choose another, or see ovl network ls",
   })
 }
 
 export function networksExhausted(): OvlError {
   return new OvlError("networks_exhausted", `the cluster has ${NETWORKS_MAX} networks, which is the limit`, {
-    kind: "conflict",
     hint: "remove unused networks: ovl network prune",
   })
 }
@@ -25,7 +23,6 @@ export function networksExhausted(): OvlError {
 export function qualifiedNameTaken(network: Pick<NetworkRecord, "name" | "tenant">): OvlError {
   const why = `container runtimes know another network as ${qualifiedName(network)}`
   return new OvlError("network_name_taken", `network ${network.name}: ${why}`, {
-    kind: "conflict",
     hint: "they name a tenant's network <network>.<tenant>; choose another name",
   })
 }
@@ -35,16 +32,12 @@ export function vniTaken(store: Records, vni: number, tenant: string): OvlError 
   const owner = recordByIndex(store, "networks", keys.vniKey(vni))
   const user = !owner ? "the ports of services" : owner.tenant === tenant ? `network ${owner.name}` : "another network"
   return new OvlError("vni_taken", `VNI ${vni}: in use by ${user}`, {
-    kind: "conflict",
     hint: "leave --vni out to get the next free one",
   })
 }
 
 export function vnisExhausted(): OvlError {
-  return new OvlError("vnis_exhausted", "no free VNI", {
-    kind: "conflict",
-    hint: "remove unused networks: ovl network prune",
-  })
+  return new OvlError("vnis_exhausted", "no free VNI", { hint: "remove unused networks: ovl network prune" })
 }
 
 /** Maximum number of endpoints named in the message. */
@@ -60,28 +53,24 @@ export function networkInUse(
   const named = endpoints.slice(0, NAMED_MAX).map(({ name, nodeId }) => `${name} on ${nodeName(store, nodeId)}`)
   const others = endpoints.length > NAMED_MAX || more ? ", ..." : ""
   return new OvlError("network_in_use", `network ${network.name}: has endpoints: ${named.join(", ")}${others}`, {
-    kind: "conflict",
     hint: "stop or detach them first, or remove the network with --force",
   })
 }
 
 export function networkReserved(network: NetworkRecord, container: string): OvlError {
   return new OvlError("network_in_use", `network ${network.name}: ${container} needs it`, {
-    kind: "conflict",
     hint: `remove that container, or run: ovl network rm ${network.name}`,
   })
 }
 
 export function networkHasService(network: NetworkRecord, service: string): OvlError {
   return new OvlError("network_in_use", `network ${network.name}: has the service ${service}`, {
-    kind: "conflict",
     hint: `remove its services first (ovl service ls --network ${network.name}), or the network with --force`,
   })
 }
 
 export function networkHasRules({ name }: NetworkRecord): OvlError {
   return new OvlError("network_in_use", `network ${name}: is closed or has rules`, {
-    kind: "conflict",
     hint: `ovl network rm ${name} removes it with its rules`,
   })
 }

@@ -33,7 +33,6 @@ export async function updateNetwork(
 function checkComposeLabels({ name, labels }: NetworkRecord, changed: NetworkRecord): void {
   if (labels[COMPOSE_NETWORK_LABEL] === undefined || Bun.deepEquals(labels, changed.labels)) return
   throw new OvlError("labels_invalid", `network ${name}: its labels are those of a Compose file`, {
-    kind: "usage",
     hint: "change them in that file",
   })
 }

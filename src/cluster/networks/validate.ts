@@ -30,14 +30,13 @@ export function checkLabels({ name, labels = {} }: Pick<NetworkSpec, "name" | "l
   const { error } = labelsSchema.safeParse(labels)
   if (!error) return
   const why = error.issues[0]?.message ?? "malformed"
-  throw new OvlError("labels_invalid", `network ${name}: labels: ${why}`, { kind: "usage" })
+  throw new OvlError("labels_invalid", `network ${name}: labels: ${why}`)
 }
 
 /** Errors: `driver_unknown` (usage). */
 function checkDriver(spec: NetworkSpec): void {
   if (spec.driver === undefined || spec.driver === "overlay") return
   throw new OvlError("driver_unknown", `driver ${JSON.stringify(spec.driver)}: unknown`, {
-    kind: "usage",
     hint: "the only driver is overlay",
   })
 }
@@ -46,7 +45,6 @@ function checkDriver(spec: NetworkSpec): void {
 function checkMtu(mtu: number): void {
   if (Number.isInteger(mtu) && mtu >= MTU_MIN_BYTES && mtu <= MTU_MAX_BYTES) return
   throw new OvlError("mtu_invalid", `MTU ${mtu}: must be a whole number from ${MTU_MIN_BYTES} to ${MTU_MAX_BYTES}`, {
-    kind: "usage",
     hint: "omit --mtu to use the largest MTU that the underlay supports",
   })
 }
@@ -59,7 +57,6 @@ export function checkMtuFits(mtu: number | undefined, nodes: Iterable<NodeRecord
   const headers = secure ? "VXLAN and WireGuard" : "VXLAN"
   const why = `node ${name} has an underlay MTU of ${underlayMtu}, less ${vxlanOverhead(narrowest, secure)} for ${headers}`
   throw new OvlError("mtu_too_large", `MTU ${mtu}: ${why}`, {
-    kind: "invalid",
     hint: `the largest that every node can carry is ${overlayMtu(narrowest, secure)}`,
   })
 }
@@ -86,7 +83,6 @@ export function checkEgressClash(
 
 function egressClash(subnet: string, why: string): OvlError {
   return new OvlError("subnet_overlap", `subnet ${subnet}: ${why}`, {
-    kind: "conflict",
     hint: "choose another subnet, or make the network --internal",
   })
 }
@@ -100,7 +96,6 @@ function egressClash(subnet: string, why: string): OvlError {
 export function checkVni(vni: number): number {
   if (Number.isInteger(vni) && vni >= 1 && vni <= VNI_MAX) return vni
   throw new OvlError("vni_invalid", `VNI ${vni}: must be a whole number from 1 to ${VNI_MAX}`, {
-    kind: "usage",
     hint: `leave --vni out to get the next free one from ${VNI_FIRST} up`,
   })
 }

@@ -118,21 +118,18 @@ function familiesDiffer({ address }: NodeRecord, other: NodeRecord, older: NodeR
   const expected = familyOf(other.address)
   const why = `IPv${familyOf(address)}, but node ${other.name} has IPv${expected}`
   return new OvlError("address_family", `address ${address}: ${why}`, {
-    kind: "conflict",
     hint: `upgrade node ${older.name} (${older.version}) and any other older one, or give an IPv${expected} address with --advertise`,
   })
 }
 
 function natUnsupported({ name }: NodeRecord): OvlError {
   return new OvlError("nat_unsupported", `node ${name}: only a client with an IPv4 address can be behind NAT`, {
-    kind: "conflict",
     hint: "leave --nat out",
   })
 }
 
 function addressTaken({ address, name }: NodeRecord): OvlError {
   return new OvlError("address_taken", `address ${address}: in use by node ${name}`, {
-    kind: "conflict",
     hint: "give each node its own address with --advertise; remove a node that no longer exists with ovl node rm",
   })
 }

@@ -141,7 +141,6 @@ export class ConvergenceTracker {
 
 function tooManyWaiting(): OvlError {
   return new OvlError("cluster_busy", "wait for other nodes: too many calls are waiting", {
-    kind: "unavailable",
     hint: "the change was made; the other nodes apply it shortly",
   })
 }

@@ -2,14 +2,12 @@ import { OvlError } from "../../base/errors.ts"
 
 export function notMember(name: string): OvlError {
   return new OvlError("not_member", `node ${name}: its membership has ended`, {
-    kind: "forbidden",
     hint: "to join again: ovl node rm on another node, ovl down --all here, then ovl join",
   })
 }
 
 export function nodeIsSelf(name: string, action: "remove" | "limit" = "remove"): OvlError {
   return new OvlError("node_is_self", `cannot ${action} node ${name}: it is this node`, {
-    kind: "conflict",
     hint: action === "remove" ? "run `ovl leave`, or remove it from another node" : "run the command on another node",
   })
 }
@@ -24,7 +22,6 @@ export function notAServer(name: string): OvlError {
 /** `what` completes the sentence "It may not". */
 export function limitedNode(name: string, what: string): OvlError {
   return new OvlError("node_limited", `node ${name} is limited and may not ${what}`, {
-    kind: "forbidden",
     hint: "do this on a node that is not limited; `ovl node ls` shows the access of each",
   })
 }

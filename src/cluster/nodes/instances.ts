@@ -126,7 +126,6 @@ export function runningElsewhere(
 ): OvlError {
   const why = `runs at ${other.address}; the machine at ${refused.address} has a copy of its data`
   return new OvlError("node_running_elsewhere", `node ${name}: ${why}`, {
-    kind: "conflict",
     hint: "on the copy, delete the data with ovl down --all, then join with a new token: ovl token create",
   })
 }

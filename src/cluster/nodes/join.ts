@@ -157,7 +157,6 @@ function checkToken(context: ClusterContext, request: JoinRequest) {
   const valid = joinToken(context, request.token)
   if (valid.token.role === request.role) return valid
   throw new OvlError("token_role", `token ${valid.token.id}: is for a ${valid.token.role}, not for a ${request.role}`, {
-    kind: "forbidden",
     hint: `create one: ovl token create --role ${request.role}`,
   })
 }
@@ -181,7 +180,6 @@ function checkFree({ store, clock }: ClusterContext, { source = null }: JoinRequ
   if (store.get(keys.nodeNameKey(node.name)) && !formerNodeNamed(store, node.name)) throw nameTaken(node.name)
   if (store.get(externalKey(node))) {
     throw new OvlError("name_taken", `node ${node.name}: an external node of Consul's catalog has the name`, {
-      kind: "conflict",
       hint: "choose another with --name, or remove that node with PUT /v1/catalog/deregister",
     })
   }
@@ -194,7 +192,6 @@ function checkFree({ store, clock }: ClusterContext, { source = null }: JoinRequ
 
 function nameTaken(name: string): OvlError {
   return new OvlError("name_taken", `node ${name}: the name is taken`, {
-    kind: "conflict",
     hint: `choose another with --name; if that node no longer exists, remove it first: ovl node rm ${name}`,
   })
 }

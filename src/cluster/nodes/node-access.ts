@@ -66,7 +66,6 @@ export function checkLimits(store: Store, node: NodeRecord): Compare[] {
   if (!node.tenants) return []
   if (node.role === "server")
     throw new OvlError("server_not_limited", `node ${node.name}: a server holds all records and cannot be limited`, {
-      kind: "conflict",
       hint: "let it leave, and join it again as a client with a token of `ovl token create --limited`",
     })
   requireFeature({ nodes: new Map(nodeRecords(store)).set(node.id, node) }, "tenants", "a limited node")

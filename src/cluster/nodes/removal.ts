@@ -61,7 +61,6 @@ function checkNotLastServer(store: Store, leaving: NodeRecord): void {
   const [other] = otherMembers(store, leaving)
   if (!other) return
   throw new OvlError("last_server", `node ${leaving.name}: the only server, and ${other.name} is still a member`, {
-    kind: "conflict",
     hint: "run ovl leave on the other nodes first",
   })
 }

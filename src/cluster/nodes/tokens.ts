@@ -67,7 +67,7 @@ export async function createToken(context: ClusterContext, spec: TokenSpec): Pro
 function checkKind({ role, uses, access, tenant, tenants }: TokenSpec): void {
   const refuse = (why: string) => {
     const hint = "for example: --access write --tenant acme, or --limited --tenant acme"
-    return new OvlError("token_spec_invalid", `token: ${why}`, { kind: "usage", hint })
+    return new OvlError("token_spec_invalid", `token: ${why}`, { hint })
   }
   if (access && (tenants || role === "server" || uses)) throw refuse("no node joins with a token for the API")
   if (tenants && role === "server") throw refuse("a server is never limited")
@@ -99,10 +99,7 @@ function decideToken({ store, clock }: ClusterContext, record: TokenRecord): Dec
   }
   if (valid >= TOKENS_MAX) {
     const hint = "remove some with ovl token rm"
-    throw new OvlError("tokens_exhausted", `the cluster has ${TOKENS_MAX} tokens, which is the limit`, {
-      kind: "conflict",
-      hint,
-    })
+    throw new OvlError("tokens_exhausted", `the cluster has ${TOKENS_MAX} tokens, which is the limit`, { hint })
   }
   return {
     compare: absent("tokens", record),
@@ -142,7 +139,7 @@ export function joinToken(context: ClusterContext, text: string): ReturnType<typ
 }
 
 function wrongKind(id: string, why: string, hint: string): OvlError {
-  return new OvlError("token_role", `token ${id}: ${why}`, { kind: "forbidden", hint })
+  return new OvlError("token_role", `token ${id}: ${why}`, { hint })
 }
 
 /**
@@ -158,10 +155,7 @@ function validToken({ store, clock }: ClusterContext, text: string): { token: To
   }
   const why = whyExpired(token, clock.now())
   if (why === null) return { token, modRevision }
-  throw new OvlError("token_expired", `token ${id}: ${why}`, {
-    kind: "forbidden",
-    hint: "create a new one with ovl token create",
-  })
+  throw new OvlError("token_expired", `token ${id}: ${why}`, { hint: "create a new one with ovl token create" })
 }
 
 function whyExpired(token: TokenRecord, now: number): string | null {
@@ -170,8 +164,5 @@ function whyExpired(token: TokenRecord, now: number): string | null {
 }
 
 function specInvalid(field: string, why: string): OvlError {
-  return new OvlError("token_spec_invalid", `token: ${field} ${why}`, {
-    kind: "usage",
-    hint: "for example: --ttl 24h --uses 3",
-  })
+  return new OvlError("token_spec_invalid", `token: ${field} ${why}`, { hint: "for example: --ttl 24h --uses 3" })
 }

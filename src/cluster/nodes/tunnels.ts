@@ -53,7 +53,6 @@ export function checkMayJoinNetwork(node: NodeRecord, network: NetworkRecord): v
 
 function tunnelMissing(what: string, { name }: NodeRecord): OvlError {
   return new OvlError("tunnel_missing", `${what}: node ${name} has no WireGuard tunnel`, {
-    kind: "conflict",
     hint: "a node has one if it has WireGuard, and the cluster a secure network, a node behind NAT or a limited one; see `ovl status` there",
   })
 }
@@ -92,7 +91,6 @@ function checkKeysFree({ publicKey, nextKey }: TunnelFacts, others: readonly Nod
   const owner = others.find(({ tunnel }) => isClaimed(tunnel?.publicKey) || isClaimed(tunnel?.nextKey))
   if (!owner) return
   throw new OvlError("tunnel_key_taken", `WireGuard key: in use by node ${owner.name}`, {
-    kind: "conflict",
     hint: "delete wireguard.json in this node's data directory and restart its daemon",
   })
 }
@@ -104,7 +102,7 @@ function nextNumber(last: number, others: readonly NodeRecord[]): number {
     const number = ((last + step) % TUNNEL_NUMBER_MAX) + 1
     if (!taken.has(tunnelAddress(number))) return number
   }
-  throw new OvlError("addresses_exhausted", "tunnel: no free address", { kind: "conflict" })
+  throw new OvlError("addresses_exhausted", "tunnel: no free address")
 }
 
 export function requestKeyRotation(context: ClusterContext, { id }: Params<"requestKeyRotation">) {
@@ -132,7 +130,7 @@ function decideRotation(store: Store, id: string): Decision<null> {
 }
 
 function rotationRefused(message: string, hint: string): OvlError {
-  return new OvlError("rotation_refused", message, { kind: "conflict", hint })
+  return new OvlError("rotation_refused", message, { hint })
 }
 
 export function setSecureByDefault(context: ClusterContext, { enabled }: Params<"setSecureByDefault">) {

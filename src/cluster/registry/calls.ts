@@ -85,9 +85,7 @@ function decideChange(store: Store, { nodeId, from, to, change }: Params<"change
   const stored = new StoredEntries(store, node)
   if (stored.version === to) return NO_CHANGE
   if (stored.version !== from)
-    throw new OvlError("registry_outdated", `node ${node.name}: its registrations differ from the stored ones`, {
-      kind: "conflict",
-    })
+    throw new OvlError("registry_outdated", `node ${node.name}: its registrations differ from the stored ones`)
   const draft = new Entries(stored)
   draft.apply(change)
   const decision = stored.decide(draft, to)
@@ -128,7 +126,7 @@ function externalNamed(store: Store, name: string) {
   const nameKey = nodeNameKey(encodeURIComponent(name.toWellFormed()))
   if (recordByIndex(store, "nodes", nameKey)?.state === "member") {
     const why = `node ${name} is a member of the cluster: use /v1/agent/ on that node`
-    throw new OvlError("registration_invalid", why, { kind: "invalid" })
+    throw new OvlError("registration_invalid", why)
   }
   const before = readRecord(store, "externals", externalId(name))
   const owner: Owner = { id: externalId(name), name: before?.node.Node ?? name }

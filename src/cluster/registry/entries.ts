@@ -154,9 +154,9 @@ export class Entries implements EntriesReader {
 
 export function notRegistered(what: "service" | "check", id: string): OvlError {
   // Consul's words, which Nomad looks for.
-  return new OvlError("registration_not_found", `Unknown ${what} ID ${JSON.stringify(id)}`, { kind: "not_found" })
+  return new OvlError("registration_not_found", `Unknown ${what} ID ${JSON.stringify(id)}`)
 }
 
 export function registryFull(what: string, limit: string): OvlError {
-  return new OvlError("registry_full", `cannot register: ${what} already has ${limit}`, { kind: "invalid" })
+  return new OvlError("registry_full", `cannot register: ${what} already has ${limit}`)
 }

@@ -96,7 +96,7 @@ export class StoredEntries implements EntriesReader {
 
   #checkGrowth({ instances, checks }: Counts): void {
     if (Math.max(instances, checks) > NODE_ENTRIES_MAX)
-      throw new OvlError("registry_full", `node ${this.#owner.name}: too many entries`, { kind: "invalid" })
+      throw new OvlError("registry_full", `node ${this.#owner.name}: too many entries`)
     if (instances > this.counts.instances || checks > this.counts.checks) requireRegistry(this.#store)
   }
 

@@ -188,5 +188,5 @@ export class RequestRelay {
 
 function tooManyNodes(): OvlError {
   const message = `probe: more than ${PROBE_PEERS_AT_ONCE_MAX} nodes in one round`
-  return new OvlError("probe_too_many", message, { kind: "invalid" })
+  return new OvlError("probe_too_many", message)
 }

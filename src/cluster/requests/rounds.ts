@@ -21,14 +21,14 @@ export const PROBE_ROUNDS: RoundLimits = {
   roundsMax: 1_024,
   perRequesterMax: 1,
   perResponseMax: 1_024,
-  busy: () => new OvlError("probe_busy", "probe: another one is running", { kind: "conflict", hint }),
+  busy: () => new OvlError("probe_busy", "probe: another one is running", { hint }),
 }
 
 export const PING_ROUNDS: RoundLimits = {
   roundsMax: 128,
   perRequesterMax: 32,
   perResponseMax: PING_REQUESTS_PER_NODE_MAX,
-  busy: () => new OvlError("ping_busy", "ping: too many are running in this cluster", { kind: "unavailable", hint }),
+  busy: () => new OvlError("ping_busy", "ping: too many are running in this cluster", { hint }),
 }
 
 export const QUERY_ROUNDS: RoundLimits = {
@@ -36,10 +36,7 @@ export const QUERY_ROUNDS: RoundLimits = {
   perRequesterMax: 32,
   perResponseMax: 32,
   busy: () =>
-    new OvlError("trace_busy", "too many queries of other nodes are running, by traces or the web page", {
-      kind: "unavailable",
-      hint,
-    }),
+    new OvlError("trace_busy", "too many queries of other nodes are running, by traces or the web page", { hint }),
 }
 
 interface Round<Request, Report> {

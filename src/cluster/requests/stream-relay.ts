@@ -115,14 +115,10 @@ function signalChange(capture: Relayed<unknown>): void {
 
 function captureBusy(): OvlError {
   return new OvlError("capture_busy", `capture: ${RELAYED_CAPTURES_MAX} captures of several nodes are running`, {
-    kind: "unavailable",
     hint: "end one of them, or try again later",
   })
 }
 
 function captureLost(): OvlError {
-  return new OvlError("capture_lost", "capture: the leader does not know it", {
-    kind: "unavailable",
-    hint: "start it again",
-  })
+  return new OvlError("capture_lost", "capture: the leader does not know it", { hint: "start it again" })
 }

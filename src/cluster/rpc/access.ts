@@ -49,7 +49,6 @@ async function checkActsForItself(cluster: LocalCluster, name: MethodName, param
   const owners = ids.map((id) => cluster.nodeOfEndpoint(id) ?? peer.nodeId)
   if ([...(nodes?.(params) ?? []), ...owners].every((nodeId) => nodeId === peer.nodeId)) return
   throw new OvlError("forbidden", `node ${peer.name}: may not call ${name} for another node`, {
-    kind: "forbidden",
     hint: "run the command on that node",
   })
 }

@@ -58,8 +58,8 @@ beforeEach(() => {
     connect: async (nodeId) => {
       const address = `${nodeId[0]}:1`
       dialled.push(address)
-      if (answers[address] === "refuses") throw new OvlError("peer_refused", "refused", { kind: "unavailable" })
-      if (answers[address] === "forbids") throw new OvlError("not_member", "no", { kind: "forbidden" })
+      if (answers[address] === "refuses") throw new OvlError("peer_refused", "refused")
+      if (answers[address] === "forbids") throw new OvlError("not_member", "no")
       return connection(nodeId, address)
     },
     clock: systemClock,

@@ -144,7 +144,7 @@ function publishChanges(
 
 export function nodeTooOld({ name }: PeerIdentity, { feature, what }: FeatureUse): OvlError {
   const why = `the cluster has ${what}, which needs version ${FEATURES[feature]}`
-  return new OvlError("nodes_too_old", `node ${name}: ${why}`, { kind: "conflict", hint: `upgrade ${name}` })
+  return new OvlError("nodes_too_old", `node ${name}: ${why}`, { hint: `upgrade ${name}` })
 }
 
 /** Errors: forbidden, not_member. */
@@ -174,31 +174,28 @@ function parseParams<N extends MethodName>(name: N, params: unknown): Params<N> 
 
 export function certificateMissing(): OvlError {
   return new OvlError("forbidden", "call: only members of the cluster may make it", {
-    kind: "forbidden",
     hint: "join the cluster first: ovl join",
   })
 }
 
 function defaultStaysSecure({ name }: PeerIdentity): OvlError {
   return new OvlError("forbidden", `node ${name}: a client may not switch --secure-by-default off`, {
-    kind: "forbidden",
     hint: "start this client without --no-secure-by-default; the option takes effect on a server",
   })
 }
 
 function notLeader(method: string): OvlError {
   return new OvlError("not_leader", `call ${method}: this server is not the leader`, {
-    kind: "unavailable",
     hint: "ovl raft ls shows the leader",
   })
 }
 
 function paramsInvalid(method: string, why = "malformed"): OvlError {
-  return new OvlError("params_invalid", `call ${method}: ${why}`, { kind: "usage", hint: SAME_VERSION })
+  return new OvlError("params_invalid", `call ${method}: ${why}`, { hint: SAME_VERSION })
 }
 
 export function unknownMethod(method: string): OvlError {
-  return new OvlError("method_unknown", `call ${method}: unknown method`, { kind: "not_found", hint: SAME_VERSION })
+  return new OvlError("method_unknown", `call ${method}: unknown method`, { hint: SAME_VERSION })
 }
 
 const SAME_VERSION = "check that both nodes run the same version: ovl node ls"

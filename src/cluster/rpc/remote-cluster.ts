@@ -130,7 +130,6 @@ function subscribe(
 
 function noServer(why: string, cause?: unknown): OvlError {
   return new OvlError("no_server", `cluster: no server answers: ${why}`, {
-    kind: "unavailable",
     hint: "check that a server runs and that this node reaches its --bind port",
     cause,
   })
@@ -138,7 +137,6 @@ function noServer(why: string, cause?: unknown): OvlError {
 
 function answerInvalid(method: string, why = "malformed"): OvlError {
   return new OvlError("answer_invalid", `answer to ${method}: ${why}`, {
-    kind: "unavailable",
     hint: "check that both nodes run the same version: ovl node ls",
   })
 }

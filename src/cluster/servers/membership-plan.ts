@@ -123,5 +123,5 @@ export function quorumLostError(name: string, lost: readonly string[], learners:
         ? `wait until ${learners[0]} is a voter: ovl raft ls`
         : "add a server first: ovl join --server"
   const what = `cannot remove server ${name}: the rest would have no quorum: ${why}`
-  return new OvlError("quorum_would_be_lost", what, { kind: "conflict", hint })
+  return new OvlError("quorum_would_be_lost", what, { hint })
 }

@@ -188,7 +188,7 @@ test("a failed step is retried about once a second and logged once", async () =>
   let tries = 0
   replication.addLearner = async () => {
     tries++
-    throw new OvlError("store_busy", "a change of the servers: busy", { kind: "unavailable" })
+    throw new OvlError("store_busy", "a change of the servers: busy")
   }
   await write(record("b"))
   await clock.pass(60_000)

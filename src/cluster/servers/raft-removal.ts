@@ -51,7 +51,6 @@ export async function readServerLeases({ store, clock, etcd }: ClusterContext): 
 
 export function noOtherServerRuns(name: string): OvlError {
   return new OvlError("last_server", `cannot remove server ${name}: no other server runs`, {
-    kind: "conflict",
     hint: "start another server first; `ovl raft ls` lists them",
   })
 }
@@ -62,11 +61,10 @@ export function requireLeader({ replication, etcd }: ClusterContext): Replicatio
   if (status.role === "leader") return status
   if (status.leader !== null) throw notLeader("another server is the leader")
   throw new OvlError("no_leader", "cluster: there is no leader", {
-    kind: "unavailable",
     hint: etcd ? "ovl status shows why" : "a majority of the voters must run; ovl raft ls shows which are missing",
   })
 }
 
 function notLeader(why: string): OvlError {
-  return new OvlError("not_leader", `this server is not the leader: ${why}`, { kind: "unavailable", hint: "try again" })
+  return new OvlError("not_leader", `this server is not the leader: ${why}`, { hint: "try again" })
 }

@@ -55,12 +55,10 @@ export async function transferLeader(
     if (!store.get(recordKey("nodes", nodeId))) throw notFound("node", nodeId)
     if (!members.some((member) => member.nodeId === nodeId && member.voter))
       throw new OvlError("not_a_voter", `cannot transfer leadership to ${name}: it is not a ${candidate}`, {
-        kind: "conflict",
         hint: "ovl raft ls shows the voters",
       })
   } else if (!members.some(({ voter, leader }) => voter && !leader)) {
     throw new OvlError("not_a_voter", `cannot transfer leadership: there is no other ${candidate}`, {
-      kind: "conflict",
       hint: "add one with ovl join --server",
     })
   }

@@ -157,7 +157,6 @@ function networkOf(store: Records, { networkId }: ServiceRecord): NetworkRecord 
 
 function nameTaken(name: string, network: NetworkRecord): OvlError {
   return new OvlError("service_name_taken", `service ${name}: the name is taken on network ${network.name}`, {
-    kind: "conflict",
     hint: `choose another, or change it with ovl service update ${name}.${network.name}`,
   })
 }

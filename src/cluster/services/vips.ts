@@ -46,7 +46,6 @@ function lastFree(store: Records, network: NetworkRecord, family: Family, pools:
       if (!holderOf(store, network, address)) return address
     }
   throw new OvlError("addresses_exhausted", `network ${network.name}: no free IPv${family} address for a service`, {
-    kind: "conflict",
     hint: "remove a service or an endpoint, or create a network with a larger subnet",
   })
 }

@@ -47,7 +47,6 @@ export function admitEndpoints(
 
 function quotaExceeded(name: string, max: number, what: "networks" | "endpoints"): OvlError {
   return new OvlError("quota_exceeded", `tenant ${name}: its quota of ${what} is ${max}`, {
-    kind: "conflict",
     hint: "remove some, or have an administrator raise it with `ovl tenant update`",
   })
 }

@@ -124,8 +124,7 @@ function decideRemoval(store: Store, reference: string): Decision<boolean> {
 }
 
 function checkOwnsNothing(store: Store, name: string): void {
-  const inUse = (why: string, hint: string) =>
-    new OvlError("tenant_in_use", `tenant ${name}: ${why}`, { kind: "conflict", hint })
+  const inUse = (why: string, hint: string) => new OvlError("tenant_in_use", `tenant ${name}: ${why}`, { hint })
   const [network] = recordsByIndex(store, "networks", keys.networkNamesPrefix(name))
   if (network) throw inUse(`owns the network ${network.name}`, `remove its networks: ovl network ls --tenant ${name}`)
   const prefix = keys.tenantKeysPrefix(name)
@@ -150,7 +149,6 @@ function hasKeys(store: Store, name: string): boolean {
 function keysExist(name: string): OvlError {
   const prefix = keys.tenantKeysPrefix(name)
   return new OvlError("tenant_keys_exist", `tenant ${name}: keys below ${prefix} exist, and would become its own`, {
-    kind: "conflict",
     hint: `choose another name, or move them away; see \`ovl kv ls ${prefix}\``,
   })
 }
@@ -158,5 +156,5 @@ function keysExist(name: string): OvlError {
 function refuseDefault(name: string, why: string): void {
   if (foldName(name) !== DEFAULT_TENANT) return
   const hint = "it has everything that belongs to no other tenant; see ovl tenant ls"
-  throw new OvlError("tenant_is_default", `tenant ${name}: ${why}`, { kind: "conflict", hint })
+  throw new OvlError("tenant_is_default", `tenant ${name}: ${why}`, { hint })
 }

@@ -44,7 +44,6 @@ export class AuditFile implements AuditSink {
       if (!fstatSync(this.#file).isFile()) throw new Error("not a regular file")
     } catch (error) {
       throw new OvlError("audit_log_unwritable", `cannot write the audit log to ${path}: ${messageOf(error)}`, {
-        kind: "usage",
         hint: "use a file in an existing directory: --audit-log /var/log/ovl-audit.log",
         cause: error,
       })

@@ -18,7 +18,7 @@ function audited(catalog = new Catalog()) {
   const audit = new Audit({ scope: "changes", node: "swarm-01", clock: new ManualClock(), sinks: [sink] })
   const handler: PeerHandler = {
     async call(method, params) {
-      if (method === "cluster/removeNode") throw new OvlError("node_not_found", "no", { kind: "not_found" })
+      if (method === "cluster/removeNode") throw new OvlError("node_not_found", "no")
       if (method === JOIN_METHOD && (params as { name: string }).name === "taken") throw new Error("no")
       return { revision: 7 }
     },

@@ -25,7 +25,6 @@ export async function recoverOffline({ dataDir, confirm, log = silentLog }: Offl
   const identity = loadIdentity(dataDir)
   if (!identity)
     throw new OvlError("data_missing", `cannot recover: ${dataDir} is not the data directory of a node`, {
-      kind: "not_found",
       hint: "set it with --data-dir",
     })
   if (identity.role !== "server")

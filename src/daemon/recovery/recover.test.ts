@@ -62,8 +62,7 @@ test("recovery is refused while a leader is known", async () => {
 
 test("a failed recovery restores the node's epoch", async () => {
   replication.leader = null
-  replication.recoverAlone = () =>
-    Promise.reject(new OvlError("store_failed", "cannot write: no", { kind: "unavailable" }))
+  replication.recoverAlone = () => Promise.reject(new OvlError("store_failed", "cannot write: no"))
   await expect(recover()).rejects.toMatchObject({ code: "store_failed" })
   expect([epochs(), reportedEpochs]).toEqual([
     [0, 0],

@@ -73,7 +73,6 @@ export function isUnfinished({ identity, cluster }: Pick<RecoveryContext, "ident
 export function requireEmbeddedStore({ store }: Identity): void {
   if (store === undefined) return
   throw new OvlError("store_external", `cannot recover: the store is ${store}, and the servers need no quorum`, {
-    kind: "conflict",
     hint: "one server continues as soon as etcd works; `ovl raft rm NAME` removes those that are lost",
   })
 }
@@ -83,7 +82,6 @@ function quorumNotLost(self: boolean): OvlError {
     "quorum_not_lost",
     `cannot recover: ${self ? "this server is the leader" : "there is a leader"}: the majority is not lost`,
     {
-      kind: "conflict",
       hint: "remove a single lost server with `ovl raft rm`; `ovl raft ls` shows all servers",
     },
   )

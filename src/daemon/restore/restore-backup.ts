@@ -63,7 +63,6 @@ export function requireEmptyDataDir(dataDir: string): void {
   const others = entries.filter((name) => !isUnfinished || (name !== UNFINISHED && name !== "store"))
   if (others.length === 0) return
   throw new OvlError("data_not_empty", `cannot restore: ${dataDir} is not empty: it has ${others.sort()[0]}`, {
-    kind: "conflict",
     hint: others.includes("node.json")
       ? "it belongs to a node: start without --restore to resume, or choose another --data-dir"
       : "choose another --data-dir",
@@ -162,7 +161,6 @@ function chooseServer(servers: readonly NodeRecord[], { name, defaultName, addre
   const found = named(name)
   if (found) return found
   throw new OvlError("node_not_found", `cannot restore as ${name}: the backup has no server of that name`, {
-    kind: "not_found",
     hint: `leave out --name, or use one of: ${sorted.map((server) => server.name).join(", ")}`,
   })
 }
@@ -186,7 +184,6 @@ async function requireNoServerRuns(
     "cluster_running",
     `cannot restore: server ${running.name} of this cluster answers at ${running.peerAddress}`,
     {
-      kind: "conflict",
       hint: `continue with it: \`ovl raft recover\` there, then join this host; or stop its daemon first`,
     },
   )

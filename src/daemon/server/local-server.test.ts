@@ -38,11 +38,11 @@ test("without a leader, server states follow from the connections", () => {
 
 test("a server removed by the others does not recover alone", async () => {
   for (const code of ["not_member", "wrong_recovery_epoch"] as const) {
-    const refusal = new OvlError(code, "node s1: no", { kind: "forbidden" })
+    const refusal = new OvlError(code, "node s1: no")
     const ghost = part([peer(NEAR, false, refusal), peer(FAR, false)], null)
     expect(ghost.refusal()).toBe(refusal)
     await expect(ghost.recover()).rejects.toMatchObject({ code: "superseded", kind: "conflict" })
   }
-  const refused = new OvlError("peer_refused", "connecting: refused", { kind: "unavailable" })
+  const refused = new OvlError("peer_refused", "connecting: refused")
   expect(part([peer(NEAR, false, refused)], null).refusal()).toBe(null)
 })

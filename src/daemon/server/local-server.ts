@@ -89,7 +89,6 @@ function problemsOf({ lastError }: RaftPeerState): Problem[] {
 
 function supersededError(refusal: OvlError): OvlError {
   return new OvlError("superseded", `cannot recover: the cluster continues without this server: ${refusal.message}`, {
-    kind: "conflict",
     hint: "run `ovl down --all`, then `ovl join --server` with a new token",
   })
 }

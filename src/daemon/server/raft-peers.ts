@@ -195,8 +195,5 @@ function closing(connection: PeerConnection, error: OvlError): OvlError {
 
 function cannotEncrypt(name: string): OvlError {
   const message = `server ${name} has version 0.1, which would send secure networks in plain, and is kept out of Raft`
-  return new OvlError("node_cannot_encrypt", message, {
-    kind: "forbidden",
-    hint: `upgrade it, or remove it: \`ovl node rm ${name}\``,
-  })
+  return new OvlError("node_cannot_encrypt", message, { hint: `upgrade it, or remove it: \`ovl node rm ${name}\`` })
 }

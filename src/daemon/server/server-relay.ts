@@ -138,7 +138,6 @@ export class ServerRelay {
       "peer_unreachable",
       `server ${dialer.directory.nameOf(nodeId)} does not connect to ${self.name}`,
       {
-        kind: "unavailable",
         hint: "check that its daemon is running",
       },
     )

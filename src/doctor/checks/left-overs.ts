@@ -61,7 +61,6 @@ export function removeLeftOvers(context: DoctorContext): string[] {
   const running = runningWorkloads(runDir)
   if (running.length === 0) return removeHostState(runDir, context.kernel)
   throw new OvlError("workloads_running", `cannot remove the left-overs: workloads still run: ${running.join(", ")}`, {
-    kind: "conflict",
     hint: "start the daemon again to keep them, or end them and remove everything with `ovl down`",
   })
 }

@@ -31,7 +31,7 @@ export function addVxlan(sockets: NamespaceSockets, operation: VxlanAdd): void {
 function create(sockets: NamespaceSockets, hidden: OpenNamespace, operation: VxlanAdd): void {
   const { name, vni, local, port, mac, mtu, master, alias, proxy } = operation
   const index = link.indexOf(hidden.socket, master)
-  if (index === null) throw new OvlError("device_not_found", `${master}: no such device`, { kind: "not_found" })
+  if (index === null) throw new OvlError("device_not_found", `${master}: no such device`)
   link.add(sockets.host, {
     kind: "vxlan",
     name,

@@ -42,7 +42,6 @@ export function operationError(operation: Operation, thrown: unknown): OvlError 
     case "EADDRINUSE":
       return new OvlError("vxlan_port_taken", `${line}: ${detail}`, {
         ...options,
-        kind: "conflict",
         hint: "another program listens on the VXLAN port: `ss -ulnp` shows it",
       })
     case "EEXIST":
@@ -62,7 +61,6 @@ function interfaceTaken(operation: Extract<Operation, { op: "veth-add" }>, optio
     `interface ${peer.name} in ${peer.ns}: the name is taken, or ${name} exists already`,
     {
       ...options,
-      kind: "conflict",
       hint: "choose another --ifname, or omit it for the next free one",
     },
   )
@@ -91,7 +89,6 @@ export function vniTakenError(
     ? `in use by ${owner.device} in ${owner.where}`
     : "in use by a device in a namespace that ovl cannot see, or one that is being removed"
   return new OvlError("vni_taken_on_host", `VNI ${vni}, UDP port ${port}: ${usedBy}`, {
-    kind: "conflict",
     hint: owner
       ? "the device belongs to another program; create the network again without --vni, which avoids VNIs in use"
       : "try again, or create the network again without --vni, which avoids VNIs in use",
@@ -99,5 +96,5 @@ export function vniTakenError(
 }
 
 export function namespaceNotFound(ns: string): OvlError {
-  return new OvlError("netns_not_found", `${ns}: no such namespace`, { kind: "not_found" })
+  return new OvlError("netns_not_found", `${ns}: no such namespace`)
 }

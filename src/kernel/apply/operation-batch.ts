@@ -52,7 +52,7 @@ export class OperationBatch {
     if (operation.op === "veth-add" && !this.peers.has(operation.peer.ns)) return namespaceNotFound(operation.peer.ns)
     const name = needsIndexOf(operation)
     const index = name === null ? 0 : this.indexOf(name)
-    if (index === null) return new OvlError("device_not_found", `${name}: no such device`, { kind: "not_found" })
+    if (index === null) return new OvlError("device_not_found", `${name}: no such device`)
     const before = this.batch.length
     request(this.batch, operation, index, this.descriptorOf)
     for (let i = before; i < this.batch.length; i++) this.owners.push(operation)

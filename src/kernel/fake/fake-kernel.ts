@@ -183,7 +183,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
     const gone = namespacesOf(operation).find((ns) => !this.host.namespaces.has(ns))
     if (gone !== undefined) return namespaceNotFound(gone)
     if (isErrno(error, "ENODEV") && operation.op !== "link-set") {
-      return new OvlError("device_not_found", (error as Error).message, { kind: "not_found" })
+      return new OvlError("device_not_found", (error as Error).message)
     }
     return error
   }

@@ -66,7 +66,7 @@ export class FakeObserver {
       return ports.length === 0 ? null : { bridge: MISSING_BRIDGE, ipv6Off: true, loopback: false, ports }
     }
     if (bridge.alias !== EGRESS_MARK) {
-      throw new OvlError("egress_bridge_taken", `${EGRESS_BRIDGE_NAME}: not ovl's`, { kind: "conflict" })
+      throw new OvlError("egress_bridge_taken", `${EGRESS_BRIDGE_NAME}: not ovl's`)
     }
     const ports = links.filter((port) => port.master === EGRESS_BRIDGE_NAME)
     const ipv6 = `net.ipv6.conf.${EGRESS_BRIDGE_NAME}`

@@ -101,8 +101,13 @@ export class LinuxFirewall {
   }
 
   deleteStaleIngress(changed: readonly IngressPort[] | null, current: () => readonly IngressPort[]): Steps<number> {
-    const ports = changed?.flatMap(({ family, protocol, hostPort, slot }) =>
-      [...new Set([hostPort, slot])].map((each) => ({ protocol, hostPort: each, count: 1, to: PAIR_RANGES[family] })),
+    const ports = changed?.flatMap(({ family, protocol, hostPort, transitPort }) =>
+      [...new Set([hostPort, transitPort])].map((each) => ({
+        protocol,
+        hostPort: each,
+        count: 1,
+        to: PAIR_RANGES[family],
+      })),
     )
     const filters = ports ? connectionFilters(ports) : allConnections([4, 6])
     return deleteConnections(filters, staleIngressConnections(current, this.ownAddresses()))

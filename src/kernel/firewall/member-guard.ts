@@ -53,7 +53,12 @@ function refusal(why: string): OvlError {
 }
 
 function guardTable(members: readonly HostMember[]): Table {
-  const chain = (hook: Chain["hook"], priority: number, rules: FirewallRule[]): Chain => ({ name: hook, hook, priority, rules })
+  const chain = (hook: Chain["hook"], priority: number, rules: FirewallRule[]): Chain => ({
+    name: hook,
+    hook,
+    priority,
+    rules,
+  })
   const chains = [
     chain("prerouting", IP_PRIORITY.raw, addressRules(members)),
     chain("input", FILTER_PRIORITY, memberInputRules(members, [4, 6])),

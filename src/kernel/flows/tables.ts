@@ -78,7 +78,11 @@ function update(set: string, key: nft.Field[], hasCounter = false): Action {
 }
 
 /** `isFirst` holds for one packet of a connection. `after` is done for each packet, after that test. */
-function recording(verdict: Verdict, isFirst: (family: Family) => Match[], after?: (family: Family) => Action): FirewallRule[] {
+function recording(
+  verdict: Verdict,
+  isFirst: (family: Family) => Match[],
+  after?: (family: Family) => Action,
+): FirewallRule[] {
   const ofFamily = (family: Family) => {
     const seen = update(seenSet(verdict, family), flowKey(family))
     const opened = update(openedSet(verdict, family), flowKey(family), true)

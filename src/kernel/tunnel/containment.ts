@@ -81,7 +81,7 @@ function hasRoute(host: NetlinkSocket): boolean {
   return route.list(host, { family: 4 }).some(({ dst, type }) => dst === TUNNEL_RANGE && type === "unreachable")
 }
 
-function isOwnRule({ dst, table, priority }: ipRule.FirewallRule): boolean {
+function isOwnRule({ dst, table, priority }: ipRule.Rule): boolean {
   return dst === RULE.dst && table === RULE.table && priority === RULE.priority
 }
 
@@ -96,7 +96,12 @@ export function filterTable(): Table {
   const elsewhere = [dport("udp", SECURE_VXLAN_PORT), daddr(TUNNEL_RANGE), saddr(TUNNEL_RANGE)]
   const drops = elsewhere.map((match) => rule([match], DROP))
   const served = [dport("udp", TUNNEL_PORT, HELLO_PORT), dport("udp", VXLAN_PORT), l4proto("icmp")]
-  const chain = (hook: Chain["hook"], rules: FirewallRule[]): Chain => ({ name: hook, hook, priority: FILTER_PRIORITY, rules })
+  const chain = (hook: Chain["hook"], rules: FirewallRule[]): Chain => ({
+    name: hook,
+    hook,
+    priority: FILTER_PRIORITY,
+    rules,
+  })
   const chains = [
     chain("input", [
       ...served.map((match) => rule([fromTunnel, match], ACCEPT)),

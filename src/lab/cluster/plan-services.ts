@@ -78,7 +78,6 @@ function foreignService(lab: string, host: string, service: ObservedService): Ov
     "lab_network_in_use",
     `lab ${lab}: network ${service.network} cannot be changed or removed: ${why}`,
     {
-      kind: "conflict",
       hint: `remove it: \`ovl lab exec --name ${lab} ${host} -- ${command}\``,
     },
   )

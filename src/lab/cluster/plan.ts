@@ -110,7 +110,6 @@ function refuseOtherCluster(before: Topology, wanted: Topology): void {
 function labDiffersError(lab: string, why: string, remedy?: string): OvlError {
   const generalHint = `run \`ovl lab down --name ${lab}\` first, or choose another name with --name`
   return new OvlError("lab_differs", `lab ${lab} is up and cannot be changed to this file: ${why}`, {
-    kind: "conflict",
     hint: remedy === undefined ? generalHint : `${remedy}; or ${generalHint}`,
   })
 }
@@ -189,7 +188,6 @@ function refuseForeignEndpoints(
   )
   const command = workload ? `rm --force ${ownName(workload)}` : `detach ${ownName({ name, tenant })}`
   throw new OvlError("lab_network_in_use", `lab ${wanted.name}: network ${network} cannot be ${verb}: ${why}`, {
-    kind: "conflict",
     hint: `remove it: \`ovl lab exec --name ${wanted.name} ${node} -- ${commandIn(tenant, command)}\``,
   })
 }
@@ -236,7 +234,6 @@ function nameTaken(lab: string, workload: WorkloadName, host: string): OvlError 
     "name_taken",
     `lab ${lab}: a workload ${workload.name} that was created by hand runs on ${host}`,
     {
-      kind: "conflict",
       hint: `choose another name in the file, or remove it: \`ovl lab exec --name ${lab} ${host} -- ${command}\``,
     },
   )

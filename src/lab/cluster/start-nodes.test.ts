@@ -12,7 +12,7 @@ function nodes(answers: Record<string, string[]>) {
       const status = async () => {
         const text = texts[Math.min(at++, texts.length - 1)]!
         asked.push(`${name} ${text}`)
-        if (text === "down") throw new OvlError("no_daemon", "no daemon", { kind: "unavailable" })
+        if (text === "down") throw new OvlError("no_daemon", "no daemon")
         const cluster = { index: Number.parseInt(text, 10), leader: text.endsWith("-") ? null : "n1" }
         return { node: { leader: text.endsWith("*") }, cluster }
       }

@@ -185,7 +185,6 @@ export async function waitUntilReady(
   for (let late = await findLate(); late; late = await findLate()) {
     if (performance.now() > until)
       throw new OvlError("lab_not_ready", `lab ${lab}: node ${late.host} is not ready: ${late.why}`, {
-        kind: "unavailable",
         hint: `run \`ovl lab exec --name ${lab} ${late.host} -- ovl status\``,
       })
     await Bun.sleep(pollMs)

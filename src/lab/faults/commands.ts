@@ -63,7 +63,7 @@ export function setLinkUp(lab: string, a: string, b: string): void {
   if (partition) {
     const hint = partition.source === "file" ? "remove it from the lab's file" : "`ovl lab heal` ends it"
     const message = `lab link up: ${a} and ${b} are separated by the partition ${endsText(partition)}`
-    throw new OvlError("lab_partitioned", message, { kind: "conflict", hint })
+    throw new OvlError("lab_partitioned", message, { hint })
   }
   setFaults(paths, without(before, down))
 }
@@ -93,7 +93,6 @@ function resolve(paths: LabPaths, bridges: LabBridges, request: FaultRequest, ea
   for (const name of names) {
     if (!known.includes(name))
       throw new OvlError("host_not_found", `lab ${paths.lab} has no host or running workload ${name}`, {
-        kind: "not_found",
         hint: `its hosts: ${hosts.join(", ")}; its workloads: ${workloads.join(", ") || "none"}`,
       })
     const hasCable = name === SWITCH_NAMESPACE || bridges.switch?.ports.some(({ member }) => member === name)
@@ -101,7 +100,6 @@ function resolve(paths: LabPaths, bridges: LabBridges, request: FaultRequest, ea
   }
   if (request.kind !== "partition" && names[0] === names[1])
     throw new OvlError("lab_link_invalid", `lab link: ${names[0]} is named twice: a link has two different ends`, {
-      kind: "usage",
       hint: "name two nodes or two workloads",
     })
   const groups = names[0] === SWITCH_NAMESPACE ? request.groups.toReversed() : request.groups

@@ -60,8 +60,8 @@ function enforce(paths: LabPaths, listed: readonly Fault[]): boolean {
   if (underlay === null) return false
   const isExempt = isClusterExempt(paths)
   const faults = isExempt ? listed.map((fault) => withCarrier(fault, underlay)) : listed
-  const paths = faults.flatMap((fault) => faultPathsOf(fault, bridges))
-  const impaired = paths.filter(({ fault }) => !dropsAll(fault))
+  const faultPaths = faults.flatMap((fault) => faultPathsOf(fault, bridges))
+  const impaired = faultPaths.filter(({ fault }) => !dropsAll(fault))
   const missing = impaired.filter((path) => !hasDetour(path))
   const [wanted, broken] = [new Set(impaired.map(detourName)), new Set(missing.map(detourName))]
   // New faults begin before the old ones end, so that no frame passes in between.
@@ -70,7 +70,7 @@ function enforce(paths: LabPaths, listed: readonly Fault[]): boolean {
   const exemptPorts = isExempt ? [...new Set(paths.loadTopology()?.hosts.map(portOf) ?? [PEER_PORT])] : []
   exemptFromDetours(underlay, exemptPorts)
   for (const bridge of bridges.all) {
-    const dropped = paths.filter((path) => path.bridge === bridge && dropsAll(path.fault))
+    const dropped = faultPaths.filter((path) => path.bridge === bridge && dropsAll(path.fault))
     changes.push(ensureDropRules(bridge, dropped, bridge === underlay ? exemptPorts : []))
   }
   changes.push(

@@ -62,7 +62,7 @@ export function checkJitter(delayMs: number, jitterMs: number): void {
 }
 
 export function invalidFault(message: string, hint?: string): OvlError {
-  return new OvlError("lab_fault_invalid", message, { kind: "usage", hint })
+  return new OvlError("lab_fault_invalid", message, { hint })
 }
 
 export function formatDelay(ms: number): string {

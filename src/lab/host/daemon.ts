@@ -120,7 +120,6 @@ export function pathInsideHost(paths: LabPaths, host: string, path: string): str
   const root = pid === null ? null : hostRoot(paths.lab, host, pid)
   if (root !== null) return `${root}${path}`
   throw new OvlError("lab_node_down", `the daemon of ${host} ${pid === null ? "does not run" : "is starting"}`, {
-    kind: "unavailable",
     hint: "`ovl lab up` starts it again",
   })
 }

@@ -17,7 +17,7 @@ import { listHosts } from "./namespaces.ts"
  */
 export function execInLabHost(lab: string, host: string, argv: readonly string[]): never {
   const [program, ...args] = argv
-  if (program === undefined) throw new OvlError("command_missing", "lab exec: no command to run", { kind: "usage" })
+  if (program === undefined) throw new OvlError("command_missing", "lab exec: no command to run")
   // Run from a source checkout, there is no `ovl` on the PATH.
   const command = program === "ovl" ? selfCommand(args) : [program, ...args]
   const paths = existingHost(lab, host)
@@ -29,17 +29,15 @@ export function execInLabHost(lab: string, host: string, argv: readonly string[]
 function existingHost(lab: string, host: string): LabPaths {
   refuseOnLabHost()
   if (!listLabNames().includes(lab))
-    throw new OvlError("lab_not_found", `no lab ${lab}`, { kind: "not_found", hint: "`ovl lab ls` lists them" })
+    throw new OvlError("lab_not_found", `no lab ${lab}`, { hint: "`ovl lab ls` lists them" })
   const paths = new LabPaths(lab)
   const hosts = listHosts(paths)
   if (!hosts.includes(host))
     throw new OvlError("host_not_found", `lab ${lab} has no host ${host}`, {
-      kind: "not_found",
       hint: hosts.length === 0 ? "create its hosts with `ovl lab up`" : `its hosts: ${hosts.join(", ")}`,
     })
   if (HOST_NAMESPACES.every((kind) => isMountPoint(paths.namespaceFile(host, kind)))) return paths
   throw new OvlError("host_incomplete", `host ${host} of lab ${lab} is incomplete`, {
-    kind: "unavailable",
     hint: "repair the lab with `ovl lab up`",
   })
 }

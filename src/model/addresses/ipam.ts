@@ -231,7 +231,6 @@ function exhaustedError(pools: readonly AddressPool[]): OvlError {
   const network = pools[0]?.network
   const isTransit = pools.some(({ subnet, gateway }) => gateway !== null && subnetSize(subnet) === 4n)
   return new OvlError("addresses_exhausted", `network ${network}: no free address in ${ranges.join(", ")}`, {
-    kind: "conflict",
     hint: `detach an endpoint, or create a network with a larger subnet${isTransit ? " or with --gateway none" : ""}`,
   })
 }

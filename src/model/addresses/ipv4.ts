@@ -58,10 +58,7 @@ export function parseCidr(text: string): Cidr {
   const address = networkOf(parsed.address, parsed.prefix)
   if (address !== parsed.address) {
     const suggestion = formatCidr({ address, prefix: parsed.prefix })
-    throw new OvlError("subnet_invalid", `subnet ${text}: host bits are set`, {
-      kind: "usage",
-      hint: `did you mean ${suggestion}?`,
-    })
+    throw new OvlError("subnet_invalid", `subnet ${text}: host bits are set`, { hint: `did you mean ${suggestion}?` })
   }
   return parsed
 }

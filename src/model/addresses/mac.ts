@@ -32,7 +32,7 @@ export function parseMac(text: string): string {
 }
 
 export function macInvalid(text: string, why: string, hint: string): OvlError {
-  return new OvlError("mac_invalid", `MAC ${text}: ${why}`, { kind: "usage", hint })
+  return new OvlError("mac_invalid", `MAC ${text}: ${why}`, { hint })
 }
 
 /** The MAC of an endpoint, and of the gateway on br0 of every node: 02:42 and the IPv4 address. */

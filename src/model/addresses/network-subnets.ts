@@ -52,10 +52,7 @@ export function nextDefaultSubnet(
     return others.some((other) => overlaps(other, subnet))
   })
   if (found !== null) return { subnet: subnetNumber(found), number: found }
-  throw new OvlError("subnets_exhausted", "no free subnet: 10.0.0.0/8 is used up", {
-    kind: "conflict",
-    hint: "choose one with --subnet",
-  })
+  throw new OvlError("subnets_exhausted", "no free subnet: 10.0.0.0/8 is used up", { hint: "choose one with --subnet" })
 }
 
 /**
@@ -75,14 +72,12 @@ export function checkSubnet(subnet: Subnet): void {
   const longest = LONGEST_PREFIX[subnet.family]
   if (subnet.prefix > longest) {
     throw new OvlError("subnet_invalid", `subnet ${text}: too small for two endpoints`, {
-      kind: "usage",
       hint: `the smallest has the prefix length ${longest}`,
     })
   }
   const clash = NOT_UNICAST.find((reserved) => subnetsOverlap(reserved, subnet))
   if (!clash) return
   throw new OvlError("subnet_invalid", `subnet ${text}: overlaps ${formatSubnet(clash)}, which has no host addresses`, {
-    kind: "usage",
     hint: `choose one of the private ranges, such as ${PRIVATE_EXAMPLES[subnet.family]}`,
   })
 }
@@ -136,7 +131,6 @@ export function validateSubnets(spec: SubnetRequest): SubnetSettings | null {
   const isWire = requested.some(({ subnet }) => subnet === NONE)
   if (isWire && requested.length > 1)
     throw new OvlError("subnet_invalid", "subnet none: cannot be combined with another subnet", {
-      kind: "usage",
       hint: "for addresses without a gateway of ovl, use --gateway none",
     })
   if (isWire) refuseGateways(requested, "the subnet is none")
@@ -151,7 +145,7 @@ export function validateSubnets(spec: SubnetRequest): SubnetSettings | null {
     throw new OvlError(
       "subnets_too_many",
       `${requested.length} subnets: a network can have at most ${SUBNETS_PER_NETWORK_MAX}`,
-      { kind: "usage", hint: "use larger subnets, or several networks" },
+      { hint: "use larger subnets, or several networks" },
     )
   const chosen = withGateways(requested, spec.noGateway ?? false, spec.routers ?? [])
   checkApart(chosen.map(({ subnet }) => subnet))
@@ -198,10 +192,7 @@ function checkApart(subnets: readonly Subnet[]): void {
     const other = subnets.slice(0, at).find((each) => subnetsOverlap(each, subnet))
     if (!other) return
     const why = `overlaps ${formatSubnet(other)} of the same network`
-    throw new OvlError("subnet_overlap", `subnet ${formatSubnet(subnet)}: ${why}`, {
-      kind: "conflict",
-      hint: "leave one of them out",
-    })
+    throw new OvlError("subnet_overlap", `subnet ${formatSubnet(subnet)}: ${why}`, { hint: "leave one of them out" })
   })
 }
 
@@ -215,7 +206,6 @@ export function assignGateways(subnets: readonly string[], gateways: readonly st
     const own = gatewaySubnet(requested, gateway)
     const refuse = (why: string) =>
       new OvlError("gateway_without_subnet", `gateway ${gateway}: ${why}`, {
-        kind: "usage",
         hint: "add the --subnet that contains the gateway",
       })
     if (requested.length === 0) throw refuse("requires a --subnet")

@@ -46,14 +46,13 @@ export function checkSize({ networks = {} }: ClusterFile): void {
   if (entries.length <= FILE_NETWORKS_MAX && parts <= FILE_PARTS_MAX) return
   const limit = `${FILE_NETWORKS_MAX} networks with ${FILE_PARTS_MAX} rules and services in all`
   const why = `the file has ${entries.length} networks with ${parts} rules and services; the limit of one apply is ${limit}`
-  throw new OvlError("apply_too_large", why, { kind: "too_large", hint: "split it into files with different names" })
+  throw new OvlError("apply_too_large", why, { hint: "split it into files with different names" })
 }
 
 /** Errors: origin_missing (usage). */
 export function checkPrunable({ name, prune }: ApplyRequest): void {
   if (!prune || name !== undefined) return
   throw new OvlError("origin_missing", "--prune: the input has no name", {
-    kind: "usage",
     hint: "add the top-level key `name`: only what a file of that name has created is removed",
   })
 }

@@ -152,7 +152,7 @@ export class FilePlan {
 export function networkStays({ action, name, differences }: Step, why: string, hint: string): OvlError {
   const needsNew = differences.filter(({ key }) => !IN_PLACE.includes(key)).map(differenceText)
   const what = action === "remove" ? "removed" : `replaced for its change (${needsNew.join(", ")})`
-  return new OvlError("network_in_use", `network ${name} cannot be ${what}: ${why}`, { kind: "conflict", hint })
+  return new OvlError("network_in_use", `network ${name} cannot be ${what}: ${why}`, { hint })
 }
 
 function originText({ origin, fromLabels }: { origin?: string; fromLabels?: true }): string {
@@ -163,7 +163,6 @@ function originText({ origin, fromLabels }: { origin?: string; fromLabels?: true
 function conflict(match: AnyMatch): OvlError {
   const why = `${originText(match.found!)}, and differs: ${match.differences.map(differenceText).join(", ")}`
   return new OvlError("origin_conflict", `${titleOf(match)} ${why}`, {
-    kind: "conflict",
     hint: "write it as `ovl export` shows it, choose another name, or change it where it was made",
   })
 }

@@ -94,8 +94,7 @@ export class FlowEnds {
     const addresses = this.removed.includes(traits) ? [] : addressesOf(traits).map(bareIp)
     if (addresses.length > 0) groups.push({ selectors: addresses, rank: RANKS.address, ends: new Set([end]) })
     // A container has many labels, most of which select the same.
-    const isSame = (a: Group, b: Group) =>
-      !a.service && a.ends.size === b.ends.size && a.ends.isSubsetOf(b.ends)
+    const isSame = (a: Group, b: Group) => !a.service && a.ends.size === b.ends.size && a.ends.isSubsetOf(b.ends)
     return groups.filter((group, at) => !groups.slice(0, at).some((better) => isSame(better, group)))
   }
 

@@ -77,5 +77,5 @@ export function ruleAddCommand(network: string, { from, to, ports }: RuleSetting
 }
 
 function ruleInvalid(message: string, hint: string): OvlError {
-  return new OvlError("rule_invalid", message, { kind: "usage", hint })
+  return new OvlError("rule_invalid", message, { hint })
 }

@@ -129,5 +129,5 @@ function publishFault(settings: ServiceSettings): Fault {
 }
 
 export function serviceInvalid(what: string, why: string, hint: string): OvlError {
-  return new OvlError("service_invalid", `${what}: ${why}`, { kind: "usage", hint })
+  return new OvlError("service_invalid", `${what}: ${why}`, { hint })
 }

@@ -134,10 +134,7 @@ function portOf(text: string): number {
 }
 
 function invalid(why: string): OvlError {
-  return new OvlError("filter_invalid", `filter: ${why}`, {
-    kind: "usage",
-    hint: "for example: tcp port 80 and not host 10.65.10.2",
-  })
+  return new OvlError("filter_invalid", `filter: ${why}`, { hint: "for example: tcp port 80 and not host 10.65.10.2" })
 }
 
 /** The filter as text, which `parseFilter` reads without `resolve`. */

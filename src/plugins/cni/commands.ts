@@ -148,7 +148,6 @@ function attachmentsOf(host: ContainerHost, call: CniCall): EndpointRecord[] {
 async function check(host: ContainerHost, call: CniCall, config: CniConfig, signal: AbortSignal): Promise<void> {
   if (!config.prevResult)
     throw new OvlError("cni_config_invalid", "network configuration: CHECK requires prevResult", {
-      kind: "usage",
       hint: "pass the result of ADD",
     })
   const [endpoint] = attachmentsOf(host, call)
@@ -191,7 +190,7 @@ async function requireReady({ node, endpoints }: ContainerHost, config: CniConfi
   endpoints.resolveNetworks([networkOf(config)])
   const { leader } = await node.cluster.info()
   if (leader !== null) return
-  throw new OvlError("no_leader", "the cluster has no leader", { kind: "unavailable", hint: "see `ovl status`" })
+  throw new OvlError("no_leader", "the cluster has no leader", { hint: "see `ovl status`" })
 }
 
 /**

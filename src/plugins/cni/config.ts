@@ -120,7 +120,6 @@ export function networkNamedIn(config: unknown): string | undefined {
 
 function configInvalid(why: string): OvlError {
   return new OvlError("cni_config_invalid", `network configuration: ${why}`, {
-    kind: "usage",
     hint: "correct the file in /etc/cni/net.d; `ovl install cni` writes one for each network",
   })
 }

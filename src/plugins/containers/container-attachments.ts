@@ -144,7 +144,6 @@ function rememberAddresses(
 
 function attachCancelled({ id }: EndpointOwner): OvlError {
   return new OvlError("attach_cancelled", `container ${id}: the runtime did not wait for its interface`, {
-    kind: "conflict",
     hint: "start the container again",
   })
 }

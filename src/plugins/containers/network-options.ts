@@ -29,14 +29,12 @@ export function specOfOptions(options: Record<string, string>): Partial<NetworkS
 export function checkEncryption(options: Record<string, string>, { name, secure }: NetworkRecord): void {
   if (secure || !specOfOptions(options).secure) return
   throw new OvlError("network_name_taken", `network ${name}: exists without encryption`, {
-    kind: "conflict",
     hint: "choose another name for the encrypted network",
   })
 }
 
 function optionRefused(why: string): OvlError {
   return new OvlError("container_option_unsupported", `option ${why}`, {
-    kind: "invalid",
     hint: "the options are mtu, vni, encrypted, multicast and allow-spoof",
   })
 }
@@ -57,8 +55,5 @@ export function hostAddress(text: string | null | undefined): string | null {
 }
 
 function unsupported(why: string): OvlError {
-  return new OvlError("container_option_unsupported", `published port: ${why}`, {
-    kind: "invalid",
-    hint: "leave this port out",
-  })
+  return new OvlError("container_option_unsupported", `published port: ${why}`, { hint: "leave this port out" })
 }

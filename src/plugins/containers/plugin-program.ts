@@ -36,7 +36,6 @@ async function readUpTo(stdin: ReadableStream<Uint8Array>, maxBytes: number) {
 
 function inputInvalid(why: string): OvlError {
   return new OvlError("plugin_input_invalid", `call of a container runtime: ${why}`, {
-    kind: "usage",
     hint: "container runtimes start this program; use `ovl` for commands",
   })
 }
@@ -75,7 +74,6 @@ export async function callPluginRoute(
 
 function silent(socket: string): OvlError {
   return new OvlError("daemon_silent", `the daemon at ${socket} did not answer within ${CALL_TIMEOUT_MS / 1_000} s`, {
-    kind: "unavailable",
     hint: "see its log and `ovl status`; start the container again",
   })
 }

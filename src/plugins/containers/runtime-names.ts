@@ -16,7 +16,6 @@ export function splitNetworkName(catalog: Catalog, name: string): { name: string
   if (tenant === undefined) return { name }
   if (name.endsWith(`.${tenant}`)) return { name: name.slice(0, dot), tenant }
   throw new OvlError("name_invalid", `network ${name}: its tenant is written ${tenant}`, {
-    kind: "usage",
     hint: `name it ${name.slice(0, dot)}.${tenant}`,
   })
 }

@@ -251,7 +251,7 @@ export class DockerApi {
 
   async #fetch(path: string, request: RequestInit): Promise<Response> {
     const failed = (why: string, cause?: unknown) =>
-      new OvlError("docker_failed", `Docker at ${this.#socket}: ${why}`, { kind: "unavailable", cause })
+      new OvlError("docker_failed", `Docker at ${this.#socket}: ${why}`, { cause })
     // Connections are kept by path, and a link may lead to another engine by now.
     const unix = tryOr(this.#socket, () => realpathSync(this.#socket))
     if (basename(unix) === PODMAN_SOCKET_NAME) throw this.#podmanFound()
@@ -266,7 +266,6 @@ export class DockerApi {
   #podmanFound(): OvlError {
     this.#engineLost.abort()
     return new OvlError("docker_is_podman", `${this.#socket} is a socket of Podman, not of Docker`, {
-      kind: "conflict",
       hint: "Podman gets the networks by `ovl install podman`",
     })
   }

@@ -87,13 +87,13 @@ function parse(name: string, text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
-    throw new OvlError("docker_call_invalid", `${name}: the request is not JSON`, { kind: "usage" })
+    throw new OvlError("docker_call_invalid", `${name}: the request is not JSON`)
   }
 }
 
 function incomplete(name: string, { issues }: z.ZodError): OvlError {
   const fields = issues.map(({ path }) => path.join(".") || "the request").join(", ")
-  return new OvlError("docker_call_invalid", `${name}: missing or malformed: ${fields}`, { kind: "usage" })
+  return new OvlError("docker_call_invalid", `${name}: missing or malformed: ${fields}`)
 }
 
 /** Network drivers report errors in `Err`, IPAM drivers in `Error`. */

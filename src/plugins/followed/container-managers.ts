@@ -131,17 +131,14 @@ export async function findRunning(
   if (running.length === 1) return running[0]!
   if (running.length > 1)
     throw new OvlError("container_ambiguous", `container ${name}: runs in ${programsOf(running)}`, {
-      kind: "usage",
       hint: `name the program too: --container ${running[0]!.program}:${name}`,
     })
   if (found.length > 0)
     throw new OvlError("container_not_running", `container ${name} of ${programsOf(found)}: not running`, {
-      kind: "conflict",
       hint: "start it, then attach it",
     })
   const why = asked.length > 0 ? `not found in ${programsOf(asked)}` : `no ${only ?? "container manager"} on this host`
   throw new OvlError("container_not_found", [`container ${name}: ${why}`, ...failures].join("; "), {
-    kind: "not_found",
     hint: "root's containers of docker, podman, machinectl and lxc are found by name; use --pid for others",
   })
 }

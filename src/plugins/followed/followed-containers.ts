@@ -60,9 +60,7 @@ export class FollowedContainers {
   /** Errors: netns_ambiguous, those of `findRunning` and of an attach. */
   async attach(container: string, spec: AttachSpec): Promise<EndpointRecord> {
     if (spec.netns !== undefined || spec.pid !== undefined)
-      throw new OvlError("netns_ambiguous", "cannot attach: container cannot be combined with netns or pid", {
-        kind: "usage",
-      })
+      throw new OvlError("netns_ambiguous", "cannot attach: container cannot be combined with netns or pid")
     const found = await findRunning(this.#o.managers, container)
     const { program, name, pid } = found
     const owner = this.#ownerFor({ program, id: name, ifname: spec.ifname ?? "", followed: true }, found)

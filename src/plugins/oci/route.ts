@@ -56,7 +56,6 @@ async function attachAll(host: ContainerHost, state: State, signal: AbortSignal)
   const networks = listed("network")
   if (networks.length === 0 || !pid)
     throw new OvlError("container_option_unsupported", `container ${id}: no annotation ovl.network`, {
-      kind: "invalid",
       hint: 'add "annotations": { "ovl.network": "NETWORK" } to config.json, or remove the hook',
     })
   const ports = listed("publish").map(parsePortMapping)

@@ -93,7 +93,6 @@ function checkFits(spec: NetworkSpec, network: NetworkRecord): void {
     }).find(([, isSame]) => !isSame) ?? []
   if (option === undefined) return
   throw new OvlError("network_name_taken", `network ${spec.name}: exists in the cluster and differs in ${option}`, {
-    kind: "conflict",
     hint: `remove it first: ${commandIn(network.tenant, `network rm ${network.name}`)}`,
   })
 }
@@ -105,7 +104,6 @@ export function specOf(wanted: PodmanNetwork): NetworkSpec {
   const given = (subnets ?? []).map(({ subnet, gateway }) => ({ subnet, ...(gateway ? { gateway } : {}) }))
   if (ipv6_enabled && !given.some(({ subnet }) => familyOf(subnet) === 6))
     throw new OvlError("container_option_unsupported", `network ${name}: --ipv6 requires an IPv6 --subnet`, {
-      kind: "invalid",
       hint: "name both subnets, such as --subnet 10.65.10.0/24 --subnet fd00:10::/64",
     })
   const spec = {

@@ -29,11 +29,11 @@ export function requestFailed(url: string, status: number, why: string): OvlErro
   const message = `etcd at ${url}: ${why.replace(RUNTIME_ADVICE, "")}`
   if (why.includes("database space exceeded")) {
     const hint = `${FREE_SPACE}, then \`etcdctl alarm disarm\``
-    return new OvlError("etcd_full", message, { kind: "unavailable", hint })
+    return new OvlError("etcd_full", message, { hint })
   }
   if (why.includes("no leader")) {
     const hint = "more than half of etcd's members must run and reach each other: `etcdctl endpoint status`"
-    return new OvlError("etcd_no_quorum", message, { kind: "unavailable", hint })
+    return new OvlError("etcd_no_quorum", message, { hint })
   }
   const refusal = REFUSALS.find(([answer]) => answer.test(why))?.[1]
   if (refusal || [400, 401, 403, 404].includes(status))
@@ -43,7 +43,7 @@ export function requestFailed(url: string, status: number, why: string): OvlErro
   const hint =
     CONNECTION_FAULTS.find(([fault]) => fault.test(message))?.[1] ??
     "run `etcdctl endpoint health` on this host, with the same addresses and certificates"
-  return new OvlError("etcd_unreachable", message, { kind: "unavailable", hint })
+  return new OvlError("etcd_unreachable", message, { hint })
 }
 
 /** Whether another member or a later attempt may succeed. A write may have been done. */
@@ -59,19 +59,17 @@ export function allFailed(errors: OvlError[]): OvlError {
 
 export function damaged(key: string, remedy = RESTORE): OvlError {
   return new OvlError("etcd_damaged", `key ${key} in etcd is missing or was changed`, {
-    kind: "unavailable",
     hint: `a running leader repairs single keys; otherwise ${remedy}`,
   })
 }
 
 export function rewound(record: number): OvlError {
   const message = `etcd lacks record ${record}, which this server has applied: was it restored from an older backup?`
-  return new OvlError("etcd_rewound", message, { kind: "unavailable", hint: RESTORE })
+  return new OvlError("etcd_rewound", message, { hint: RESTORE })
 }
 
 export function prefixUsed(prefix: string, owner: string): OvlError {
   return new OvlError("etcd_prefix_used", `prefix ${prefix} in etcd belongs to ${owner}`, {
-    kind: "conflict",
     hint: "choose another prefix, or join that cluster with an empty data directory: `ovl join --server`",
   })
 }

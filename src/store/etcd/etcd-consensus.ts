@@ -129,7 +129,7 @@ export class EtcdConsensus implements Consensus {
       if (await waitAtMost(clock, leftMs, isSynced).catch(() => sleep(clock, BARRIER_RETRY_MS))) return
     }
     const { message = "this server is not up to date with etcd", hint = "see `ovl status`" } = this.reader.fault ?? {}
-    throw new OvlError("no_leader", `cannot confirm a read: ${message}`, { kind: "unavailable", hint })
+    throw new OvlError("no_leader", `cannot confirm a read: ${message}`, { hint })
   }
 
   async transfer(nodeId: string | null): Promise<void> {

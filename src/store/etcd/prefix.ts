@@ -45,7 +45,6 @@ async function emptyOwnPrefix(gateway: Gateway, keys: Keys, clusterId: string): 
   const isUnused = [revisionIs(keys.owner, revisionOf(keys.owner)), revisionIs(keys.servers)]
   if (await gateway.transact(isUnused, [remove(keys.all)], 1)) return
   throw new OvlError("cluster_running", `cannot restore: a server of this cluster uses prefix ${keys.prefix} in etcd`, {
-    kind: "conflict",
     hint: "stop the daemons of all servers, and wait 5 s for the lease of one that was killed",
   })
 }

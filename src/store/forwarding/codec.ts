@@ -183,7 +183,6 @@ function readProblem(from: ByteReader): KvProblem {
 
 export function malformed(why: string): OvlError {
   return new OvlError("call_malformed", `cannot read a call of another server: ${why}`, {
-    kind: "invalid",
     hint: "run the same version of ovl on all servers",
   })
 }

@@ -107,7 +107,5 @@ function handlersOf(local: Store, restores: Restores): Map<string, Handle> {
 }
 
 function forbidden(name: string): OvlError {
-  return new OvlError("forbidden", `node ${name} is not a server: only servers may call the store`, {
-    kind: "forbidden",
-  })
+  return new OvlError("forbidden", `node ${name} is not a server: only servers may call the store`)
 }

@@ -113,7 +113,7 @@ export class LeaderRoute {
       }
       const late = () => {
         cleanUp()
-        reject(new OvlError("leader_lost", "the leader lost leadership before it answered", { kind: "unavailable" }))
+        reject(new OvlError("leader_lost", "the leader lost leadership before it answered"))
       }
       const pending: Pending = {
         nodeId,

@@ -136,9 +136,7 @@ export class Restores {
   #get(key: string): Receiving {
     const receiving = this.#open.get(key)
     if (receiving) return receiving
-    throw new OvlError("leader_changed", "cannot restore: the restore was started on another server", {
-      kind: "unavailable",
-    })
+    throw new OvlError("leader_changed", "cannot restore: the restore was started on another server")
   }
 }
 

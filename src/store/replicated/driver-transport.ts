@@ -66,9 +66,7 @@ export class DriverTransport {
   #pinned(index: number): ReadTables {
     const tables = this.#driver.pinnedSnapshot(index)
     if (!tables)
-      throw new OvlError("snapshot_expired", `cannot send the state at entry ${index}: it is no longer pinned`, {
-        kind: "not_found",
-      })
+      throw new OvlError("snapshot_expired", `cannot send the state at entry ${index}: it is no longer pinned`)
     return tables
   }
 

@@ -44,28 +44,21 @@ export function membersAfter(before: Members, { type, id, nodeId }: MemberChange
 }
 
 export function memberUnknown(nodeId: string): OvlError {
-  return new OvlError("member_unknown", `node ${nodeId} is not a server of the store`, {
-    kind: "not_found",
-  })
+  return new OvlError("member_unknown", `node ${nodeId} is not a server of the store`)
 }
 
 export function memberRemoved(nodeId: string): OvlError {
   return new OvlError("member_removed", `server ${nodeId} was removed; an id is not used again`, {
-    kind: "conflict",
     hint: "join it again with an empty data directory",
   })
 }
 
 export function memberChangeBusy(why: string): OvlError {
-  return new OvlError("member_change_busy", `cannot change the servers: ${why}`, {
-    kind: "conflict",
-    hint: "try again in a moment",
-  })
+  return new OvlError("member_change_busy", `cannot change the servers: ${why}`, { hint: "try again in a moment" })
 }
 
 export function memberLagging(nodeId: string, lag: number): OvlError {
   return new OvlError("member_lagging", `cannot promote server ${nodeId}: it lags by ${lag} entries`, {
-    kind: "conflict",
     hint: "wait until it has caught up; `ovl raft ls` shows its lag",
   })
 }
@@ -74,13 +67,10 @@ export function quorumWouldBeLost(nodeId: string): OvlError {
   return new OvlError(
     "quorum_would_be_lost",
     `cannot remove server ${nodeId}: the remaining servers that answer would not form a majority`,
-    { kind: "conflict", hint: "start the missing servers, or add one, before you remove this one" },
+    { hint: "start the missing servers, or add one, before you remove this one" },
   )
 }
 
 export function transferFailed(why: string): OvlError {
-  return new OvlError("transfer_failed", `cannot transfer leadership: ${why}`, {
-    kind: "unavailable",
-    hint: "try again",
-  })
+  return new OvlError("transfer_failed", `cannot transfer leadership: ${why}`, { hint: "try again" })
 }

@@ -98,9 +98,7 @@ function* fillFrom(
 function readCursor(cursor: string): [table: number, from: string] {
   const table = cursor === "" ? 0 : cursor.charCodeAt(0)
   if (table >= TABLE_NAMES.length)
-    throw new OvlError("state_cursor_invalid", "cannot export the state: the cursor names no table", {
-      kind: "invalid",
-    })
+    throw new OvlError("state_cursor_invalid", "cannot export the state: the cursor names no table")
   return [table, cursor.slice(1)]
 }
 
@@ -136,14 +134,11 @@ class ChunkWriter {
 }
 
 function damaged(): OvlError {
-  return new OvlError("state_piece_damaged", "cannot import the state: a chunk was damaged in transit", {
-    kind: "unavailable",
-  })
+  return new OvlError("state_piece_damaged", "cannot import the state: a chunk was damaged in transit")
 }
 
 function tooNew(what: string): OvlError {
   return new OvlError("state_too_new", `cannot import the state: this version of ovl does not know ${what}`, {
-    kind: "conflict",
     hint: "upgrade this node",
   })
 }

@@ -116,7 +116,6 @@ export class RowSplitter {
 
 export function snapshotInvalid(why: string): OvlError {
   return new OvlError("snapshot_invalid", `read snapshot: ${why}`, {
-    kind: "invalid",
     hint: "nothing was changed; use another snapshot",
   })
 }

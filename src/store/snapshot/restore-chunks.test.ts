@@ -56,7 +56,7 @@ test("a snapshot is sent in pieces and restored", async () => {
 })
 
 test("after a refused piece, the earlier ones are deleted", async () => {
-  const refused = new OvlError("store_full", "no", {})
+  const refused = new OvlError("store_full", "no")
   const nothing = { outcome: "store_full", values: [], left: 0 }
   expect(await restore((count) => (count === 3 ? refused : undefined))).toEqual({
     ...nothing,

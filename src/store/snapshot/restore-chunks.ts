@@ -110,9 +110,7 @@ interface RestoreProposal {
 export async function proposeRestore(proposal: RestoreProposal): Promise<void> {
   const { scratch, info, scope, now, propose, proposeEnd } = proposal
   if (info.bytes > RESTORE_PIECE_MAX_BYTES * RESTORE_PIECES_MAX)
-    throw new OvlError("snapshot_too_large", `cannot restore: a snapshot of ${info.bytes} bytes is too large`, {
-      kind: "too_large",
-    })
+    throw new OvlError("snapshot_too_large", `cannot restore: a snapshot of ${info.bytes} bytes is too large`)
   const id = crypto.randomUUID()
   let sent = 0
   try {
@@ -128,5 +126,5 @@ export async function proposeRestore(proposal: RestoreProposal): Promise<void> {
 
 function checkOutcome({ outcome }: AppliedCommand): void {
   if (outcome.type === "pieces_lost") throw storeBusy("another restore has started")
-  if (outcome.type === "snapshot_invalid") throw new OvlError("snapshot_invalid", outcome.why, { kind: "invalid" })
+  if (outcome.type === "snapshot_invalid") throw new OvlError("snapshot_invalid", outcome.why)
 }

@@ -102,7 +102,6 @@ export function grantCommand(lease: string, ttlMs: number, at: number): Validate
     throw new OvlError(
       "lease_invalid",
       `cannot grant lease: the TTL of ${ttlMs} ms is not between ${LEASE_TTL_MIN_MS} and ${LEASE_TTL_MAX_MS} ms`,
-      { kind: "invalid" },
     )
   const bytes = COMMAND_BYTES + lease.length
   return { command: { type: "grant", at, lease, ttlMs }, bytes, needsSpace: true }
@@ -225,17 +224,17 @@ function checkPrefix(prefix: string): void {
 
 function checkLease(id: string): void {
   if (id === "" || id.length > LEASE_ID_MAX_BYTES || !isByteString(id))
-    throw new OvlError("lease_invalid", `a lease id must have 1 to ${LEASE_ID_MAX_BYTES} bytes`, { kind: "invalid" })
+    throw new OvlError("lease_invalid", `a lease id must have 1 to ${LEASE_ID_MAX_BYTES} bytes`)
 }
 
 function sessionInvalid(why: string): OvlError {
-  return new OvlError("session_invalid", `cannot create session: ${why}`, { kind: "invalid" })
+  return new OvlError("session_invalid", `cannot create session: ${why}`)
 }
 
 function invalid(why: string): OvlError {
-  return new OvlError("store_invalid", `cannot write to the store: ${why}`, { kind: "invalid" })
+  return new OvlError("store_invalid", `cannot write to the store: ${why}`)
 }
 
 function tooLarge(code: "transaction_too_large" | "value_too_large", why: string): OvlError {
-  return new OvlError(code, `cannot write to the store: ${why}`, { kind: "too_large" })
+  return new OvlError(code, `cannot write to the store: ${why}`)
 }

@@ -81,5 +81,5 @@ export class PinnedView extends StateQueries implements View {
 }
 
 function viewExpired(): OvlError {
-  return new OvlError("view_expired", "this view of the store has expired", { kind: "unavailable" })
+  return new OvlError("view_expired", "this view of the store has expired")
 }

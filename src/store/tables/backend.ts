@@ -98,7 +98,6 @@ export interface Scratch {
 
 export function storeFailed(cause: unknown): OvlError {
   return new OvlError("store_failed", `cannot write to the store: ${String(cause)}`, {
-    kind: "unavailable",
     hint: "check `dmesg` for errors of the disk that holds the data directory",
     cause,
   })

@@ -86,7 +86,6 @@ export class DataFileGuard {
 
   #replaced(what: string, remedy: string): OvlError {
     return new OvlError("store_replaced", `cannot write to the store: ${what} while the daemon runs`, {
-      kind: "unavailable",
       hint: `on the only server, ${remedy}; on one of several, see \`ovl explain store_replaced\``,
     })
   }

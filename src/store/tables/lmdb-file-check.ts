@@ -159,7 +159,6 @@ class DataFile {
 
 export function dataForeign(why: string): OvlError {
   return new OvlError("data_foreign", `cannot open the store: ${why}`, {
-    kind: "conflict",
     hint: "nothing was changed; choose another --data-dir, or move the existing files away",
   })
 }

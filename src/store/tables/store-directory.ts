@@ -86,7 +86,6 @@ function withFile(path: string, flags: string, use: (fd: number) => void): void 
 function inUse(dataDir: string, owner: string): OvlError {
   const pid = readFileSync(owner, "utf8").trim()
   return new OvlError("data_in_use", `cannot open the store: the daemon with pid ${pid || "unknown"} uses ${dataDir}`, {
-    kind: "conflict",
     hint: "stop that daemon, or choose another --data-dir for this one",
   })
 }
@@ -111,7 +110,6 @@ function errorCode(thrown: unknown): string {
 
 export function storeFull(directory: string): OvlError {
   return new OvlError("store_full", `cannot write to the store: no space left on the disk of ${directory}`, {
-    kind: "failed",
     hint: "free some space; reads and deletions still work, and writes continue by themselves",
   })
 }

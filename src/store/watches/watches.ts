@@ -120,7 +120,6 @@ export class Watches {
 
 function compactedError(from: number, floor: number): OvlError {
   return new OvlError("compacted", `cannot watch from revision ${from}: the history starts at revision ${floor}`, {
-    kind: "conflict",
     hint: "read the range again and watch from its revision",
   })
 }

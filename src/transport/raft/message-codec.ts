@@ -215,7 +215,6 @@ function readSnapshot(reader: ByteReader): Snapshot {
 
 function malformed(why: string): OvlError {
   return new OvlError("raft_message_malformed", `cannot read a Raft message of another server: ${why}`, {
-    kind: "invalid",
     hint: "run the same version of ovl on all servers",
   })
 }

@@ -81,7 +81,7 @@ export class RaftTransport {
   async fetchPiece(from: NodeId, request: PieceRequest): Promise<SnapshotPiece> {
     const link = this.#links.get(from)
     if (link === undefined) {
-      throw new OvlError("peer_unknown", `fetching a snapshot: unknown server ${from}`, { kind: "not_found" })
+      throw new OvlError("peer_unknown", `fetching a snapshot: unknown server ${from}`)
     }
     const connection = await link.entriesConnection()
     const answer = await connection.call(RAFT_PIECE_METHOD, request, { timeoutMs: RAFT_PIECE_TIMEOUT_MS })
@@ -109,7 +109,6 @@ export class RaftTransport {
     if (message.from !== raftIdOf(server.nodeId) || message.to !== this.#options.self.raftId) {
       this.#options.log.warn("Raft message refused", { peer: server.name, from: message.from, to: message.to })
       throw new OvlError("raft_message_forged", "Raft message: wrong sender or receiver", {
-        kind: "forbidden",
         hint: "a server may only send its own messages",
       })
     }
@@ -126,7 +125,6 @@ export class RaftTransport {
 export function serverOf({ peer }: CallContext): PeerIdentity {
   if (peer?.role === "server") return peer
   throw new OvlError("server_only", `messages between servers: ${peer?.name ?? "the peer"} is not a server`, {
-    kind: "forbidden",
     hint: "to become a server, a client leaves the cluster and joins with `--server`",
   })
 }
@@ -155,7 +153,6 @@ function isCount(value: unknown): value is number {
 
 function malformedPiece(why: string): OvlError {
   return new OvlError("raft_piece_malformed", `piece of a snapshot: ${why}`, {
-    kind: "invalid",
     hint: "check that all servers run compatible versions of ovl",
   })
 }

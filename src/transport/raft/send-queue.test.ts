@@ -6,7 +6,7 @@ import type { PeerConnection } from "../peer.ts"
 import { decodeRaftMessage } from "./message-codec.ts"
 import { RaftSendQueue, RAFT_QUEUE_MAX_MESSAGES } from "./send-queue.ts"
 
-const REFUSED = new OvlError("peer_refused", "connecting: refused", { kind: "unavailable" })
+const REFUSED = new OvlError("peer_refused", "connecting: refused")
 
 /** A queue with a manual clock, and a server simulated by the test. */
 class Fixture {

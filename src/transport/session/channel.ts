@@ -160,7 +160,6 @@ export class Channel {
   #closeSlowPeer(waiting: number): void {
     const why = `the peer is too slow: ${waiting} bytes are queued`
     const error = new OvlError("peer_too_slow", `connection to ${this.address}: ${why}`, {
-      kind: "unavailable",
       hint: "check the load and the network connection of that node",
     })
     this.#finish(error)

@@ -191,7 +191,6 @@ class ClientSession implements PeerConnection {
   #callTimeout(method: string, timeoutMs: number): OvlError {
     const message = `call ${method} to ${this.remote.address}: no answer within ${timeoutMs} ms`
     return new OvlError("peer_timeout", message, {
-      kind: "unavailable",
       hint: "it may still be carried out: check the result before you repeat it",
     })
   }

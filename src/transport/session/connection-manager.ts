@@ -91,7 +91,6 @@ export class ConnectionManager {
   close(): void {
     this.#closing = true
     const why = new OvlError("peer_closed", "connection between nodes: the peer's daemon is stopping", {
-      kind: "unavailable",
       hint: "try another server, or wait until the daemon is running again",
     })
     for (const { end } of [...this.#connections]) end(why)

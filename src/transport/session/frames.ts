@@ -136,14 +136,12 @@ function decodeFrame(bytes: Uint8Array): Frame {
 
 function tooLarge(length: number, maxBytes: number): OvlError {
   return new OvlError("frame_too_large", `message between nodes: ${length} bytes exceed the limit of ${maxBytes}`, {
-    kind: "too_large",
     hint: "send less data in one request",
   })
 }
 
 function malformed(why: string, cause?: unknown): OvlError {
   return new OvlError("frame_malformed", `message between nodes: cannot be decoded: ${why}`, {
-    kind: "invalid",
     hint: "check whether a program other than ovl connects to this port",
     cause,
   })

@@ -65,7 +65,6 @@ export function checkGreeting(
   if (wrongVersion) return wrongVersion
   if (greeting.clusterId !== ours.clusterId) {
     return new OvlError("wrong_cluster", "connection between nodes: the peer belongs to another cluster", {
-      kind: "forbidden",
       hint: "check the server's address; to change clusters, run `ovl leave` first",
     })
   }
@@ -73,7 +72,6 @@ export function checkGreeting(
   if (ahead === 0 || (ahead < 0 && epochs === "lower") || (ahead > 0 && epochs === "higher")) return null
   const why = `the peer has recovery epoch ${greeting.recoveryEpoch}, this node ${ours.recoveryEpoch}`
   return new OvlError("wrong_recovery_epoch", `connection between nodes: ${why}`, {
-    kind: "forbidden",
     hint: "the cluster was recovered since; on the node left behind run `ovl down --all`, then join it again",
   })
 }
@@ -83,7 +81,6 @@ export function checkProtocol(greeting: Greeting): OvlError | null {
   const peerVersions = rangeText(greeting.protocolMin, greeting.protocol)
   const why = `the peer uses protocol ${peerVersions}, this node ${rangeText(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION)}`
   return new OvlError("wrong_protocol", `connection between nodes: ${why}`, {
-    kind: "forbidden",
     hint: "run compatible versions of ovl on all nodes",
   })
 }

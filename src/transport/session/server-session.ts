@@ -176,7 +176,6 @@ export class ServerSession {
     if (this.#context.peer !== null) return null
     if (method === JOIN_METHOD && frame.type === FrameType.call) return null
     return new OvlError("certificate_required", `${method}: only members of the cluster may call it`, {
-      kind: "unauthorized",
       hint: "join the cluster first: ovl join SERVER --token TOKEN",
     })
   }
@@ -264,7 +263,6 @@ class ChannelPublisher implements Publisher {
 /** The error for a removed node, at connect or when its connections are closed. */
 export function notMember(peer: PeerIdentity): OvlError {
   return new OvlError("not_member", `node ${peer.name}: no longer a member of the cluster`, {
-    kind: "forbidden",
     hint: "it was removed or has left; join it again with a new token and an empty data directory",
   })
 }

@@ -34,25 +34,22 @@ export function decodeError(value: unknown): OvlError {
 
 export function peerClosed(address: string, why = "the connection was closed"): OvlError {
   return new OvlError("peer_closed", `connection to ${address}: ${why}`, {
-    kind: "unavailable",
     hint: "check that the daemon there is running",
   })
 }
 
 export function serverStarting(): OvlError {
   return new OvlError("server_starting", "this server is still starting", {
-    kind: "unavailable",
     hint: "try another server, or again in a moment",
   })
 }
 
 export function peerBusy(why: string): OvlError {
-  return new OvlError("peer_busy", `connection between nodes: ${why}`, { kind: "unavailable", hint: "try again later" })
+  return new OvlError("peer_busy", `connection between nodes: ${why}`, { hint: "try again later" })
 }
 
 export function protocolViolation(why: string): OvlError {
   return new OvlError("protocol_violation", `connection between nodes: ${why}`, {
-    kind: "invalid",
     hint: "check that all nodes run compatible versions of ovl",
   })
 }

@@ -46,14 +46,12 @@ async function fetchAuthority(url: string, authority: string): Promise<string> {
     return findAuthority(chain, authority)
   }).catch((cause) => {
     throw new OvlError("no_daemon", `cannot reach the daemon: ${asOvlError(cause).message}`, {
-      kind: "unavailable",
       hint: "check the address and the firewall; a server listens there only with an option such as --http 0.0.0.0:8500",
       cause,
     })
   })
   if (found !== null) return found
   throw new OvlError("token_wrong_cluster", `${url} is not of the token's cluster; the token was not sent`, {
-    kind: "forbidden",
     hint: "check the address and the token; for a proxy or a server before 0.3, name its authority with --api-ca",
   })
 }

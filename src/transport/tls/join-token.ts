@@ -45,7 +45,6 @@ export function parseToken(text: string): Token {
   const [, authority, id, secret] = PATTERN.exec(text.trim()) ?? []
   if (authority === undefined || id === undefined || secret === undefined) {
     throw new OvlError("token_malformed", "token: not a complete join token", {
-      kind: "forbidden",
       hint: "copy the whole output of `ovl token create`; it begins with ovl1. or ovl2.",
     })
   }

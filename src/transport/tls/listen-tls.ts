@@ -112,7 +112,6 @@ function startConnection(socket: TLSSocket, arrival: IncomingConnection): void {
 
 function foreignCertificate(): OvlError {
   return new OvlError("certificate_refused", "the certificate of this node was refused: it has no node identity", {
-    kind: "forbidden",
     hint: "only certificates issued by `ovl join` are accepted",
   })
 }

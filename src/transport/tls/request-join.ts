@@ -43,7 +43,7 @@ export interface JoinOptions {
 export async function requestJoin(options: JoinOptions): Promise<unknown> {
   const { authority } = parseToken(options.token)
   if (options.servers.length === 0 || options.servers.length > JOIN_SERVERS_MAX) {
-    throw new OvlError("servers_invalid", `join: give 1 to ${JOIN_SERVERS_MAX} servers`, { kind: "usage" })
+    throw new OvlError("servers_invalid", `join: give 1 to ${JOIN_SERVERS_MAX} servers`)
   }
   for (const address of options.servers) parseAddress(address)
   const failures: OvlError[] = []
@@ -75,7 +75,6 @@ async function explainFailure(address: string, authority: string, error: OvlErro
   const servers = await askForServers(address, authority, REFERRAL_TIMEOUT_MS)
   if (servers.length === 0) return error
   return new OvlError("peer_not_server", `joining at ${address}: that node is a client, not a server`, {
-    kind: "forbidden",
     hint: `join at a server: ovl join ${servers[0]}${servers.length > 1 ? `, or at ${servers.slice(1).join(", ")}` : ""}`,
   })
 }
@@ -112,7 +111,6 @@ export function findAuthority(chain: DetailedPeerCertificate, authority: string)
 
 function wrongCluster(address: string): OvlError {
   return new OvlError("token_wrong_cluster", `joining at ${address}: the token is for another cluster`, {
-    kind: "forbidden",
     hint: "create a token on a server of the cluster to join: ovl token create",
   })
 }

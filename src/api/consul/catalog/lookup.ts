@@ -23,8 +23,7 @@ export function catalogLookup(app: Application, nodeName: string): CatalogLookup
     const response = await app.fetch(new Request("http://peer/"), bindings)
     // No service or node has a name that is refused.
     if (response.status === 400) return null
-    if (!response.ok)
-      throw new OvlError("no_server", `cannot read the catalog: ${await response.text()}`, { kind: "unavailable" })
+    if (!response.ok) throw new OvlError("no_server", `cannot read the catalog: ${await response.text()}`)
     const index = response.headers.get("x-consul-index")
     const known = kept.get(target)
     if (known?.index === index) return response.body!.cancel().then(() => known.value)

@@ -46,7 +46,7 @@ export const operatorEndpoints: ConsulEndpoint[] = [
 /** The servers without those that wait to be added, which Consul has no state for. */
 async function raft({ node }: LocalCall): Promise<RaftView> {
   const view = await node.cluster.raft()
-  if (view.leader === null) throw new OvlError("no_leader", "the servers have no leader", { kind: "unavailable" })
+  if (view.leader === null) throw new OvlError("no_leader", "the servers have no leader")
   return { ...view, servers: view.servers.filter(({ state }) => state !== "waiting") }
 }
 

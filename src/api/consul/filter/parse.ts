@@ -27,7 +27,7 @@ export type Expression<M = Match> =
   | { kind: "match"; match: M }
 
 export function filterInvalid(problem: string): OvlError {
-  return new OvlError("query_invalid", `Invalid filter: ${problem}`, { kind: "usage" })
+  return new OvlError("query_invalid", `Invalid filter: ${problem}`)
 }
 
 /** `source` is a byte string, as in a parsed query. Errors: `query_invalid` (usage). */

@@ -52,7 +52,7 @@ export function keyForbidden({ caller }: ConsulCall, key: string): OvlError {
   const own = caller.tenants?.length ? `: its keys are below ${caller.tenants.map(tenantKeysPrefix).join(", ")}` : ""
   const why = reaches(caller, DEFAULT_TENANT) ? "belongs to a tenant, and needs its token" : `is not the tenant's${own}`
   const message = `Permission denied: ${JSON.stringify(toText(shownKey(key)))} ${why}`
-  return new OvlError("forbidden", message, { kind: "forbidden" })
+  return new OvlError("forbidden", message)
 }
 
 function planOf(call: ConsulCall, verbs: KvVerb[]): Plan {
@@ -76,7 +76,7 @@ function refusalOf(call: ConsulCall, verb: KvVerb): OvlError | null {
   // Whoever can end the session could release or delete the key.
   if (!session || [ALL_TENANTS, ownerOf(call, verb.key)].includes(tenantOf(session))) return null
   const message = `Permission denied: the session is of the tenant ${tenantOf(session)}, and locks only its keys`
-  return new OvlError("forbidden", message, { kind: "forbidden" })
+  return new OvlError("forbidden", message)
 }
 
 /** The caller's parts of a tree. A deletion also skips the protected keys. */

@@ -8,7 +8,7 @@ const NAME_MAX_CHARS = 1_024
 const NS_PER_MS = 1_000_000
 
 export function invalid(why: string): OvlError {
-  return new OvlError("registration_invalid", why, { kind: "invalid" })
+  return new OvlError("registration_invalid", why)
 }
 
 /** Errors of all methods: `registration_invalid`, which names the field. An absent field has its type's zero value. */

@@ -82,7 +82,7 @@ export function idOf({ rest }: LocalCall, what: string): string {
 /** Refuses the IDs of ovl's own services and of their checks. */
 function notOwn(id: string): string {
   if (!["", "service:", SERVICE_MAINTENANCE_PREFIX].some((prefix) => id.startsWith(prefix + OWN_ID_PREFIX))) return id
-  throw new OvlError("forbidden", `${id} belongs to a service of ovl: use \`ovl service\``, { kind: "forbidden" })
+  throw new OvlError("forbidden", `${id} belongs to a service of ovl: use \`ovl service\``)
 }
 
 /** Undefined if it is absent; `bare` if it has no value. */

@@ -62,7 +62,6 @@ function withCause(error: unknown, { leader, store }: StatusView["cluster"]): un
   const isUnanswered = ["no_server", "connection_lost"].includes(asOvlError(error).code)
   if (!isUnanswered || leader !== null || store === undefined) return error
   return new OvlError("no_leader", "cannot save a backup: the cluster has no leader", {
-    kind: "unavailable",
     hint: "`ovl status` shows why; on a server, `ovl backup save --stale FILE` saves its own copy",
     cause: error,
   })

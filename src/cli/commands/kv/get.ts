@@ -98,10 +98,7 @@ async function showOne(context: GetContext, kv: KvClient): Promise<void> {
   const key = keyOf(context.arguments.key)
   const { entry } = await kv.get(key)
   if (!entry)
-    throw new OvlError("key_not_found", `kv get ${key}: there is no such key`, {
-      kind: "not_found",
-      hint: "`ovl kv ls` lists the keys",
-    })
+    throw new OvlError("key_not_found", `kv get ${key}: there is no such key`, { hint: "`ovl kv ls` lists the keys" })
   context.writeResult(entryDocument(entry), () => {
     if (detailed) return entryFacts(entry, asBase64)
     if (asBase64) return `${base64(entry.value)}\n`

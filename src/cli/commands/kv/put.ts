@@ -104,7 +104,7 @@ function valueGiven(io: Io, text: string, isBase64: boolean): Uint8Array {
   throw new OvlError(
     "value_too_large",
     `kv put: the value has ${decoded.length} bytes, more than ${STORE_VALUE_MAX_BYTES}`,
-    { kind: "too_large", hint: "divide it among several keys" },
+    { hint: "divide it among several keys" },
   )
 }
 
@@ -126,12 +126,10 @@ function fromBase64(text: string): Uint8Array {
 function refusal(key: string, condition: KvCondition): OvlError {
   if (condition.acquire !== undefined)
     return new OvlError("lock_not_acquired", `kv put ${key}: locked by another session, or in its lock-delay`, {
-      kind: "conflict",
       hint: `\`ovl kv get ${shellWord(key)} --detailed\` shows the session`,
     })
   if (condition.release !== undefined)
     return new OvlError("lock_not_held", `kv put ${key}: not locked by session ${condition.release}`, {
-      kind: "conflict",
       hint: `\`ovl kv get ${shellWord(key)} --detailed\` shows the session that holds the lock`,
     })
   return casFailed(`kv put ${key}`, key)
@@ -139,7 +137,6 @@ function refusal(key: string, condition: KvCondition): OvlError {
 
 export function casFailed(what: string, key: string): OvlError {
   return new OvlError("cas_failed", `${what}: its ModifyIndex has changed`, {
-    kind: "conflict",
     hint: `\`ovl kv get ${shellWord(key)} --detailed\` shows it`,
   })
 }

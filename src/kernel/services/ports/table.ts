@@ -65,7 +65,8 @@ function addLimited(contents: Contents, { pair, transitPorts, addresses }: Limit
   const add = (set: string, key: string) => setOf(contents, `${set}${familyOf(pair)}`).set(key, "")
   const hex = addressHex(pair)
   add("limited", hex)
-  for (const { protocol, transitPort } of transitPorts) add("limited-slots", hex + keyPart(PROTOCOL[protocol], 1) + keyPart(transitPort, 2))
+  for (const { protocol, transitPort } of transitPorts)
+    add("limited-slots", hex + keyPart(PROTOCOL[protocol], 1) + keyPart(transitPort, 2))
   for (const address of addresses) add("limited-nodes", addressHex(address) + hex)
 }
 

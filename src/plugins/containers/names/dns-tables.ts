@@ -3,7 +3,15 @@ import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
 import { DNS_TABLE, leaseTable, WHILE_LEASED } from "../../../kernel/firewall/listener-lease.ts"
 import { ADDRESS_FIELDS, daddr, dport, iif, not, payload, saddr } from "../../../kernel/firewall/matches.ts"
 import type { Chain, Table } from "../../../kernel/firewall/nft-table.ts"
-import { type Action, dnat, DROP, MASQUERADE, type Match, type FirewallRule, rule } from "../../../kernel/firewall/rule.ts"
+import {
+  type Action,
+  dnat,
+  DROP,
+  MASQUERADE,
+  type Match,
+  type FirewallRule,
+  rule,
+} from "../../../kernel/firewall/rule.ts"
 import { type Family, familyOf } from "../../../model/addresses/ip.ts"
 import { IP_PRIORITY } from "../../../netlink/nft-rules.ts"
 

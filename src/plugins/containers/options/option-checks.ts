@@ -64,7 +64,6 @@ export function checkOptions(scope: OptionScope, given: GivenOptions, network: N
     "container_option_unsupported",
     `option ${isUnknown ? found.name : found.option}: ${found.row.text}`,
     {
-      kind: "invalid",
       hint: isUnknown ? "the options are mtu, vni, encrypted, multicast and allow-spoof" : "leave the option out",
     },
   )

@@ -110,7 +110,6 @@ export class ContainerEndpoints {
     const endpoint = this.#endpointOf(dockerEndpoint)
     if (!endpoint)
       throw new OvlError("endpoint_not_found", `endpoint ${dockerEndpoint.slice(0, 12)} of Docker: not found`, {
-        kind: "not_found",
         hint: "start the container again",
       })
     this.#requireOneTenant(endpoint, sandbox)

@@ -112,7 +112,6 @@ export class FreeSubnets {
     const { Version } = await this.#c.api.version()
     if (Number.parseInt(Version, 10) < FIRST_WITH_IPV6_CHOICE)
       throw new OvlError("subnet_invalid", `--ipv6 or enable_ipv6: Docker ${Version} needs an IPv6 subnet`, {
-        kind: "usage",
         hint: "name one with --subnet",
       })
   }
@@ -133,7 +132,6 @@ function subnetOf(network: NetworkRecord, family: Family): string {
   const found = subnetsOf(network).find((subnet) => familyOf(subnet) === family)
   if (found) return found
   throw new OvlError("subnet_invalid", `network ${network.name}: has no IPv${family} subnet`, {
-    kind: "usage",
     hint: family === 6 ? "leave out --ipv6 or enable_ipv6" : "networks with IPv6 only need Docker 28",
   })
 }
@@ -165,8 +163,5 @@ function randomIpv6(prefix: number): Subnet {
 }
 
 function exhausted(why: string): OvlError {
-  return new OvlError("subnets_exhausted", `no free subnet: ${why}`, {
-    kind: "conflict",
-    hint: "choose one with --subnet",
-  })
+  return new OvlError("subnets_exhausted", `no free subnet: ${why}`, { hint: "choose one with --subnet" })
 }

@@ -91,13 +91,12 @@ export class NetworkAdoption {
     const { cluster, catalog } = this.#c.node
     await this.#c.synced
     if ((await cluster.info()).leader === null)
-      throw new OvlError("no_leader", "the cluster has no leader", { kind: "unavailable", hint: "check `ovl status`" })
+      throw new OvlError("no_leader", "the cluster has no leader", { hint: "check `ovl status`" })
     requireFeature(catalog, "placed_endpoints", "network of Docker")
     if (secure) this.#c.tunnel?.requireWireguard("-o encrypted")
     checkMtuFits(mtu, catalog.nodes.values(), secure)
     const owner = catalog.networks.values().find((each) => each.vni === vni)
-    if (owner)
-      throw new OvlError("vni_taken", `VNI ${vni}: in use by network ${qualifiedName(owner)}`, { kind: "conflict" })
+    if (owner) throw new OvlError("vni_taken", `VNI ${vni}: in use by network ${qualifiedName(owner)}`)
   }
 
   /** Checks what `check` could not see: name and labels. Errors: name_invalid, labels_invalid, network_name_taken. */
@@ -179,14 +178,12 @@ export class NetworkAdoption {
 
 function ipamRefused(): OvlError {
   return new OvlError("container_option_unsupported", "--ipam-driver: the driver assigns no addresses", {
-    kind: "invalid",
     hint: "use --ipam-driver ovl",
   })
 }
 
 function auxAddressesRefused(): OvlError {
   return new OvlError("container_option_unsupported", "--aux-address: not supported", {
-    kind: "invalid",
     hint: "keep addresses free with --ip-range",
   })
 }

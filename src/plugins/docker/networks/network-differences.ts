@@ -27,7 +27,6 @@ export function checkSameSettings(network: DockerNetwork, chosen: readonly strin
     "docker_network_conflict",
     `network ${network.Name} exists in the cluster: ${differences.join("; ")}`,
     {
-      kind: "conflict",
       hint: `undo the change, or remove the containers of \`${inspect}\` and run \`${remove}\``,
     },
   )

@@ -340,7 +340,6 @@ function refersTo({ NetworkSettings }: ListedContainer, network: string): boolea
 
 function stillUnmanaged(name: string): OvlError {
   return new OvlError("docker_network_unknown", `a container joined ${name} before ovl managed its addresses`, {
-    kind: "unavailable",
     hint: "further containers of this host may be refused an address; stop those on the network once for 5 s",
   })
 }
@@ -348,21 +347,18 @@ function stillUnmanaged(name: string): OvlError {
 function otherSubnets({ subnets }: NetworkRecord): OvlError {
   const real = subnets.map(({ subnet }) => subnet).join(" and ")
   return new OvlError("docker_network_conflict", `Docker shows another subnet than its containers have (${real})`, {
-    kind: "conflict",
     hint: "traffic is not affected; ovl corrects it when this host has no container on the network",
   })
 }
 
 function beingReplaced(name: string): OvlError {
   return new OvlError("docker_network_unknown", `the new network ${name} is being replaced`, {
-    kind: "unavailable",
     hint: "start the container again; a network with --ipam-driver ovl is ready at once",
   })
 }
 
 function networkUnknown(id: string): OvlError {
   return new OvlError("docker_network_unknown", `network ${id.slice(0, 12)} of Docker: not known to ovl yet`, {
-    kind: "unavailable",
     hint: "try again in a second; `docker network ls` and `ovl network ls` list the networks",
   })
 }

@@ -96,7 +96,6 @@ function isTyped({ Subnet, Gateway, IPRange }: IpamConfig, chosen: readonly stri
 export function requireGateway(network: Pick<NetworkRecord, "subnets">, name: string): void {
   if (hasGateway(network)) return
   throw new OvlError("container_option_unsupported", `${name}: Docker cannot use a network without a gateway`, {
-    kind: "invalid",
     hint: "create it with `ovl network create`, and connect containers with `ovl attach --network NETWORK --container NAME`",
   })
 }
