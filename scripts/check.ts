@@ -9,7 +9,7 @@ import { ROOT } from "./compile.ts"
 import { docProblems } from "./doc-links.ts"
 import { checkTree } from "./layering.ts"
 import { lockfileProblems, readLockfile } from "./lockfile.ts"
-import { staleReference } from "./reference.ts"
+import { staleKinds, staleReference } from "./reference.ts"
 
 export interface Check {
   name: string
@@ -52,7 +52,7 @@ const CHECKS: Check[] = [
   { name: "types", findings: () => tool("typescript/bin/tsc", "--checkers", "1", "--project", ".") },
   { name: "layering", findings: () => checkTree(ROOT).join("\n") },
   { name: "lockfile", findings: () => lockfileProblems(readLockfile(ROOT)).join("\n") },
-  { name: "reference", findings: () => staleReference(ROOT).join("\n") },
+  { name: "reference", findings: () => [...staleReference(ROOT), ...staleKinds(ROOT)].join("\n") },
   { name: "documentation", findings: () => docProblems(ROOT).join("\n") },
   { name: "no local paths", findings: () => localPaths(ROOT).join("\n") },
 ]

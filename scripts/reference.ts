@@ -1,6 +1,6 @@
 /**
  * Generates `docs/reference/` from the tables of commands, codes, events and container options. The pages do not depend
- * on time, machine or version, so `make check` can compare them. `make reference` writes them.
+ * on time, machine or version, so `make check` can compare them. `make reference` writes them, and the kinds of the codes.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
@@ -8,6 +8,7 @@ import { ROOT } from "./compile.ts"
 import { commandPages, indexPage } from "./reference/commands.ts"
 import { configurationPage } from "./reference/configuration.ts"
 import { containerOptionsPage } from "./reference/container-options.ts"
+import { ONLY_KINDS_FILE, onlyKindsText } from "./reference/only-kinds.ts"
 import { errorsPage, eventsPage } from "./reference/tables.ts"
 
 const FOLDER = "docs/reference"
@@ -37,12 +38,19 @@ export function staleReference(root: string): string[] {
   return found.length > 0 ? [...found, "run `make reference` to update these pages"] : []
 }
 
+/** A line if the kinds that errors get differ from those in the rows of their codes. */
+export function staleKinds(root: string): string[] {
+  const isCurrent = readFileSync(join(root, ONLY_KINDS_FILE), "utf8") === onlyKindsText()
+  return isCurrent ? [] : [`${ONLY_KINDS_FILE}: not up to date; run \`make reference\``]
+}
+
 function writeReference(root: string): void {
   const folder = join(root, FOLDER)
   const pages = referencePages()
   mkdirSync(folder, { recursive: true })
   for (const name of readdirSync(folder)) if (!pages.has(name)) rmSync(join(folder, name))
   for (const [name, text] of pages) writeFileSync(join(folder, name), text)
+  writeFileSync(join(root, ONLY_KINDS_FILE), onlyKindsText())
   console.log(`${FOLDER}: ${pages.size} pages`)
 }
 

@@ -3,7 +3,7 @@
  * and end the program.
  */
 import type { ErrorCode, KindOf, RowOf } from "./codes/codes.ts"
-import { onlyKinds } from "./codes/only-kinds.ts" with { type: "macro" }
+import onlyKinds from "./codes/only-kinds.json"
 import { type ErrorKind, kindOfHttpStatus, statusesOf } from "./error-kind.ts"
 
 /** Has the code of an error on Consul's paths, whose body is plain text. */
@@ -20,7 +20,8 @@ export interface OvlErrorOptions<Kind extends ErrorKind = ErrorKind> {
   cause?: unknown
 }
 
-const ONLY_KINDS: Readonly<Record<string, ErrorKind>> = onlyKinds()
+/** `make reference` writes it from the rows of the codes, whose descriptions no command should have to load. */
+const ONLY_KINDS = onlyKinds as Readonly<Record<string, ErrorKind>>
 
 /** The codes among `Code` whose row has exactly one kind. */
 type WithOneKind<Code extends ErrorCode> = Code extends unknown

@@ -7,12 +7,12 @@ import { dirname, join, relative } from "node:path"
 const SOURCE = join(import.meta.dir, "..")
 const transpiler = new Bun.Transpiler({ loader: "ts" })
 
-/** All modules that `entry` imports statically, without type imports and macros, which run in the bundler. */
+/** All modules that `entry` imports statically, without type imports. */
 function loadedWith(entry: string, seen = new Set<string>()): Set<string> {
   if (seen.has(entry)) return seen
   seen.add(entry)
-  const source = readFileSync(entry, "utf8").replaceAll(/^import .* with \{ type: "macro" \}$/gm, "")
-  for (const { path, kind } of transpiler.scanImports(source)) {
+  if (entry.endsWith(".json")) return seen
+  for (const { path, kind } of transpiler.scanImports(readFileSync(entry, "utf8"))) {
     if (kind !== "import-statement") continue
     if (path.startsWith(".")) loadedWith(join(dirname(entry), path), seen)
     else seen.add(path)
@@ -27,6 +27,7 @@ function namesOf(loaded: Set<string>): string[] {
 test("static imports of main.ts", () => {
   expect(namesOf(loadedWith(join(SOURCE, "main.ts"))).sort()).toEqual([
     "base/byte-text.ts",
+    "base/codes/only-kinds.json",
     "base/error-kind.ts",
     "base/errors.ts",
     "cli/internal-commands.ts",
@@ -45,7 +46,7 @@ test.each(["cli/command-line.ts", "cli/io/system-runtime.ts", "client/client.ts"
   (entry) => {
     expect(existsSync(join(SOURCE, entry))).toBe(true)
     const loaded = namesOf(loadedWith(join(SOURCE, entry))).filter((name) => !LIGHT_MODEL.includes(name))
-    const packages = loaded.filter((name) => !name.endsWith(".ts") && !name.startsWith("node:"))
+    const packages = loaded.filter((name) => !/\.(ts|json)$/.test(name) && !name.startsWith("node:"))
     expect(packages).toEqual([])
     const floors = new Set(loaded.filter((name) => name.includes("/")).map((name) => name.split("/")[0]))
     for (const floor of floors) expect(["base", "cli", "client"]).toContain(floor!)
@@ -59,7 +60,7 @@ test("no command's file, and nothing that enters or supervises a workload, impor
   const commands = [...new Bun.Glob("cli/commands/**/*.ts").scanSync(SOURCE)].filter((file) => !file.includes(".test."))
   const heavy = [...commands, "agent/workload/enter.ts", "agent/workload/supervise.ts"].flatMap((entry) =>
     namesOf(loadedWith(join(SOURCE, entry)))
-      .filter((name) => !name.endsWith(".ts") && !CHEAP_MODULES.includes(name))
+      .filter((name) => !/\.(ts|json)$/.test(name) && !CHEAP_MODULES.includes(name))
       .map((name) => `${entry}: ${name}`),
   )
   expect(heavy).toEqual([])
