@@ -3,7 +3,7 @@ import { DNS_PORT, type OpenDnsListener, openDnsListener } from "../agent/dns/dn
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { leaseTable } from "../kernel/firewall/listener-lease.ts"
-import { ensureTable } from "../kernel/firewall/nft-table.ts"
+import { ensureTable } from "../kernel/tables/table.ts"
 import { familyOf } from "../model/addresses/ip.ts"
 
 export function gatewayListener(log: Log): OpenDnsListener {

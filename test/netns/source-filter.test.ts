@@ -1,7 +1,7 @@
 /** The source filter alone on the real kernel: it drops what source NAT has left out, here every packet. */
 import { beforeAll, expect, test } from "bun:test"
 import { hostTable } from "../../src/kernel/firewall/host-table.ts"
-import { applyHostTable } from "../../src/kernel/firewall/nft-table.ts"
+import { applyHostTable } from "../../src/kernel/tables/table.ts"
 import type { FirewallState } from "../../src/model/kernel/firewall.ts"
 import { isDropped } from "../support/datagrams.ts"
 import { describeAsRoot } from "../support/needs.ts"

@@ -23,7 +23,7 @@ import {
   TO_GROUP,
   TCP_ANSWER,
 } from "../firewall/matches.ts"
-import type { Chain } from "../firewall/nft-table.ts"
+import type { Chain } from "../tables/table.ts"
 import { ACCEPT, DROP, type Match, type FirewallRule, rule } from "../firewall/rule.ts"
 import { ETHERTYPE } from "../../packets/fields.ts"
 

@@ -20,7 +20,7 @@ import {
   UNSUPPORTED,
 } from "../../netlink/nfnetlink.ts"
 import { LIST_ELEMENT } from "../../netlink/nft-rules.ts"
-import { hasRules, replaceTable, ruleComments, type Table } from "../firewall/nft-table.ts"
+import { hasRules, replaceTable, ruleComments, type Table } from "../tables/table.ts"
 import { antiSpoofChains, elementsOf, setsOf } from "./rules.ts"
 
 const TABLE = "ovl"

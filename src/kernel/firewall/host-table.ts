@@ -16,7 +16,7 @@ import {
   UNSUPPORTED,
 } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
-import { isTableInstalled, replaceTable, type Table } from "./nft-table.ts"
+import { isTableInstalled, replaceTable, type Table } from "../tables/table.ts"
 import { portElements, portFamilies, portMapChains, portMaps } from "./port-map.ts"
 import { sourceFilterChains } from "./source-filter.ts"
 import { takeoverChains } from "./takeover-filter.ts"

@@ -10,7 +10,7 @@ import type { Family } from "../../model/addresses/ip.ts"
 import { IP_PRIORITY, updateSet } from "../../netlink/nft-rules.ts"
 import { uint16 } from "../../packets/fields.ts"
 import { dport, icmpType, l4proto, memberOf, oif, payload } from "./matches.ts"
-import type { Chain, Table } from "./nft-table.ts"
+import type { Chain, Table } from "../tables/table.ts"
 import { type Action, DROP, rule } from "./rule.ts"
 
 /** The name of ovl's tables for DNS, in containers and in hidden namespaces. */

@@ -12,7 +12,7 @@ import { link, type NetlinkSocket } from "../../netlink/index.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { daddr, dport, ICMP, icmpType, iif, IS_REPLY, not, oif, saddr } from "./matches.ts"
-import { applyHostTable, type Chain, isTableInstalled, type Table } from "./nft-table.ts"
+import { applyHostTable, type Chain, isTableInstalled, type Table } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
 
 const DEVICES = { prefix: MEMBER_DEVICE_PREFIX }

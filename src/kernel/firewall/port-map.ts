@@ -9,7 +9,7 @@ import { keyPart, type MapElements } from "../../netlink/nft-elements.ts"
 import { dnatByMap, IP_PRIORITY, type MapType } from "../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
 import { ADDRESS_FIELDS, DESTINATION_PORT, daddr, dport, not, TO_THIS_HOST } from "./matches.ts"
-import type { Chain } from "./nft-table.ts"
+import type { Chain } from "../tables/table.ts"
 import { ACCEPT, type FirewallRule, rule } from "./rule.ts"
 
 /** Each port of a range is an element, since nf_tables cannot shift a range. A longer one is a rule of iptables. */

@@ -6,7 +6,7 @@
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
 import { IS_REPLY, not, oif, saddr } from "./matches.ts"
-import type { Chain } from "./nft-table.ts"
+import type { Chain } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
 
 /** After source NAT, NF_IP_PRI_NAT_SRC = 100 (include/uapi/linux/netfilter_ipv4.h). */

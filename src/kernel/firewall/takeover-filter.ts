@@ -8,7 +8,7 @@ import { SECURE_VXLAN_PORT } from "../../model/tunnel/addresses.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { macBytes } from "../../packets/fields.ts"
 import { dport, l4proto, not, payload, saddr, vniRange } from "./matches.ts"
-import type { Chain } from "./nft-table.ts"
+import type { Chain } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
 
 /** From the start of the UDP header (RFC 7348, section 5). */

@@ -16,7 +16,7 @@ import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { watchRules } from "../../netlink/nft-watch.ts"
 import { legacyTables } from "./iptables.ts"
 import { daddr, dport, saddr, vniRange } from "./matches.ts"
-import { creationOf, type Table } from "./nft-table.ts"
+import { creationOf, type Table } from "../tables/table.ts"
 import { NOTRACK, rule } from "./rule.ts"
 import { needsTracking } from "./tracking-rules.ts"
 

@@ -5,7 +5,7 @@ import { FLOW_RETENTION_MS, type KernelFlow, VERDICTS, type Verdict } from "../.
 import { DELETE_ELEMENT, type NetfilterSocket, NEW_ELEMENT } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, dumpElements, markPart, timedElements } from "../../netlink/nft-elements.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
-import { hasTable } from "../firewall/nft-table.ts"
+import { hasTable } from "../tables/table.ts"
 import type { FlowDriver } from "../kernel.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import type { NetworkTables } from "../network-tables.ts"

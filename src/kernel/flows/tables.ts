@@ -23,7 +23,7 @@ import {
   sport,
   TCP_ANSWER,
 } from "../firewall/matches.ts"
-import type { Chain, Table } from "../firewall/nft-table.ts"
+import type { Chain, Table } from "../tables/table.ts"
 import { ACCEPT, type Action, type Match, type FirewallRule, rule, sequence } from "../firewall/rule.ts"
 
 export const FLOWS_TABLE = "ovl_flows"

@@ -25,7 +25,7 @@ import {
 import { ingress, type Link, link, NetlinkSocket } from "../../netlink/index.ts"
 import type { IngressFilter } from "../../netlink/ingress.ts"
 import { deleteLinks } from "../apply/delete-links.ts"
-import { replaceTable } from "../firewall/nft-table.ts"
+import { replaceTable } from "../tables/table.ts"
 import { writeSysctl } from "../sysctl.ts"
 import { filtersFromGuest, filtersFromOverlay, redirectAll } from "./relay-filters.ts"
 import { type GuestObject, mssTable, routingObjects } from "./relay-routing.ts"

@@ -14,7 +14,7 @@ import { IP_PRIORITY, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts
 import { routerAddress } from "../../packets/dhcp/frames.ts"
 import { IP_HEADER_BYTES } from "../../packets/fields.ts"
 import { iif, l4proto, network, not, oif, TCP_SYN } from "../firewall/matches.ts"
-import { type Chain, hasRules, replaceTable, type Table } from "../firewall/nft-table.ts"
+import { type Chain, hasRules, replaceTable, type Table } from "../tables/table.ts"
 import { clampMss, dnat, DROP, MASQUERADE, type FirewallRule, rule } from "../firewall/rule.ts"
 import { readSysctl, writeSysctl } from "../sysctl.ts"
 

@@ -28,7 +28,7 @@ import {
   sport,
   TCP_ANSWER,
 } from "../firewall/matches.ts"
-import type { Table } from "../firewall/nft-table.ts"
+import type { Table } from "../tables/table.ts"
 import {
   ACCEPT,
   DROP,

@@ -1,7 +1,7 @@
 /** The tables that are the same in every network that has them. Pure. */
 import type { FixedTable } from "../../model/rules/tables.ts"
 import { metaMark, network } from "../firewall/matches.ts"
-import type { Table } from "../firewall/nft-table.ts"
+import type { Table } from "../tables/table.ts"
 import { ACCEPT, DROP, rule, sequence, setMark } from "../firewall/rule.ts"
 import { flowsTable, remoteFramesTable } from "../flows/tables.ts"
 import { ALLOWED_MARK } from "./marks.ts"

@@ -10,7 +10,7 @@ import { formatSelector } from "../../model/services/selector.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import { ADDRESS_FIELDS, daddr, dport, l4proto, memberOf, network, saddr, sport } from "../firewall/matches.ts"
 import { goto, jump, type Match, type FirewallRule, rule } from "../firewall/rule.ts"
-import { type Contents, setOf } from "../firewall/table-contents.ts"
+import { type Contents, setOf } from "../tables/contents.ts"
 import { DIRECTIONS, type Direction, directionChains, epochChains } from "./connection-chains.ts"
 
 const SET_NAME_READABLE_CHARS = 24

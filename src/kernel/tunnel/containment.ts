@@ -20,7 +20,7 @@ import {
 import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
 import { link, NetlinkSocket, route, rule as ipRule } from "../../netlink/index.ts"
 import { daddr, dport, iif, l4proto, oif, saddr } from "../firewall/matches.ts"
-import { applyHostTable, type Chain, type Table } from "../firewall/nft-table.ts"
+import { applyHostTable, type Chain, type Table } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "../firewall/rule.ts"
 import { SenderFilter } from "./sender-filter.ts"
 import { removeDeviceNow, setReturnRoute } from "./wireguard.ts"

@@ -35,9 +35,9 @@ import {
   payload,
   vniRange,
 } from "../firewall/matches.ts"
-import { applyHostTable, ruleComments, type Table } from "../firewall/nft-table.ts"
+import { applyHostTable, ruleComments, type Table } from "../tables/table.ts"
 import { ACCEPT, DROP, jumpBy, type FirewallRule, rule } from "../firewall/rule.ts"
-import { type Contents, ensureContents, setOf } from "../firewall/table-contents.ts"
+import { type Contents, ensureContents, setOf } from "../tables/contents.ts"
 
 const NAME = `nf_tables inet ${SENDERS_TABLE}`
 /** Ahead of the table `inet ovl-wg`. */

@@ -4,7 +4,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { dport, etherSaddr, iif, l4proto, network, oif, payload } from "../../kernel/firewall/matches.ts"
-import { type Chain, replaceTable, ruleComments } from "../../kernel/firewall/nft-table.ts"
+import { type Chain, replaceTable, ruleComments } from "../../kernel/tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "../../kernel/firewall/rule.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"

@@ -1,6 +1,6 @@
 /** The nf_tables table of a site's router. Pure. */
 import { daddr, dport, iif, IS_REPLY, l4proto, not, oif, saddr } from "../../kernel/firewall/matches.ts"
-import type { Chain, Table } from "../../kernel/firewall/nft-table.ts"
+import type { Chain, Table } from "../../kernel/tables/table.ts"
 import { ACCEPT, dnat, DROP, MASQUERADE, MASQUERADE_RANDOM, rule, snat, toText } from "../../kernel/firewall/rule.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"

@@ -13,7 +13,7 @@ import type { UnderlayStep } from "./plan.ts"
 import { tokenBucketOf } from "./desired.ts"
 import { runBlocking } from "../../base/steps.ts"
 import { allConnections, deleteConnections } from "../../kernel/firewall/conntrack.ts"
-import { replaceTable, type Table } from "../../kernel/firewall/nft-table.ts"
+import { replaceTable, type Table } from "../../kernel/tables/table.ts"
 import { writeSysctl } from "../../kernel/sysctl.ts"
 import { ROUTER_PORT_PREFIX, SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 

@@ -4,7 +4,7 @@
  */
 import type { Topology } from "../topology.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
-import type { Table } from "../../kernel/firewall/nft-table.ts"
+import type { Table } from "../../kernel/tables/table.ts"
 import { siteOf } from "../sites/reach.ts"
 import { routerTable } from "../sites/router-table.ts"
 import { type LabSite, SITE_BRIDGE_PREFIX } from "../sites/site.ts"

@@ -15,7 +15,7 @@ import {
   type UnderlayHost,
 } from "./desired.ts"
 import { unreachable } from "../../base/assert.ts"
-import { type Table, wantedComments } from "../../kernel/firewall/nft-table.ts"
+import { type Table, wantedComments } from "../../kernel/tables/table.ts"
 import { tableCommands } from "../sites/router-table.ts"
 import { LAN_LINK, ROUTER_PORT_PREFIX, SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 

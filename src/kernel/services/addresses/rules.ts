@@ -21,9 +21,9 @@ import {
   l4proto,
   memberOf,
 } from "../../firewall/matches.ts"
-import type { Chain, Table } from "../../firewall/nft-table.ts"
+import type { Chain, Table } from "../../tables/table.ts"
 import { ACCEPT, type Action, REJECT_TCP, REJECT_UDP, type FirewallRule, rule, setMark } from "../../firewall/rule.ts"
-import { type Contents, setOf } from "../../firewall/table-contents.ts"
+import { type Contents, setOf } from "../../tables/contents.ts"
 
 const FAMILIES = [4, 6] as const
 const ICMP_UNREACHABLE = 3

@@ -32,7 +32,7 @@ import {
   TCP_SYN,
   TO_THIS_HOST,
 } from "../../firewall/matches.ts"
-import type { Chain, Table } from "../../firewall/nft-table.ts"
+import type { Chain, Table } from "../../tables/table.ts"
 import {
   ACCEPT,
   type Action,

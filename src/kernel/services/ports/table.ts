@@ -12,9 +12,9 @@ import { jumpValue, keyPart, markPart } from "../../../netlink/nft-elements.ts"
 import { deviceNameBytes, dnatInTurn } from "../../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../../packets/fields.ts"
 import { addressHex } from "../../firewall/conntrack.ts"
-import { applyHostTable, isTableInstalled } from "../../firewall/nft-table.ts"
+import { applyHostTable, isTableInstalled } from "../../tables/table.ts"
 import { DROP, type FirewallRule, rule } from "../../firewall/rule.ts"
-import { type Contents, contentDifference, ensureContents, setOf } from "../../firewall/table-contents.ts"
+import { type Contents, contentDifference, ensureContents, setOf } from "../../tables/contents.ts"
 import { baseTable } from "./rules.ts"
 
 export class IngressTable {

@@ -8,7 +8,7 @@ import { NetfilterSocket } from "../../../netlink/nfnetlink.ts"
 import * as nft from "../../../netlink/nft-rules.ts"
 import { uint16 } from "../../../packets/fields.ts"
 import { ADDRESS_FIELDS, daddr, iif, saddr } from "../../firewall/matches.ts"
-import { hasRules, replaceTable, type Table } from "../../firewall/nft-table.ts"
+import { hasRules, replaceTable, type Table } from "../../tables/table.ts"
 import { ACCEPT, type Action, DROP, hex, rule } from "../../firewall/rule.ts"
 import { readSysctl, writeSysctl } from "../../sysctl.ts"
 

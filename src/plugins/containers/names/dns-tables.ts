@@ -2,7 +2,7 @@
 import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
 import { DNS_TABLE, leaseTable, WHILE_LEASED } from "../../../kernel/firewall/listener-lease.ts"
 import { ADDRESS_FIELDS, daddr, dport, iif, not, payload, saddr } from "../../../kernel/firewall/matches.ts"
-import type { Chain, Table } from "../../../kernel/firewall/nft-table.ts"
+import type { Chain, Table } from "../../../kernel/tables/table.ts"
 import {
   type Action,
   dnat,

@@ -15,7 +15,7 @@ import {
   textOf,
 } from "../../netlink/nfnetlink.ts"
 import * as nft from "../../netlink/nft-rules.ts"
-import { type FirewallRule, type TableFamily, toNetlink, toText } from "./rule.ts"
+import { type FirewallRule, type TableFamily, toNetlink, toText } from "../firewall/rule.ts"
 
 const FAMILIES = { inet: FAMILY_INET, ip: FAMILY_IPV4, ip6: FAMILY_IPV6, bridge: FAMILY_BRIDGE }
 

@@ -15,8 +15,8 @@ import {
 } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
 import { newSet, type SetKey } from "../../netlink/nft-rules.ts"
-import { replaceTable, ruleComments, ruleCreations, type Table, wantedComments } from "./nft-table.ts"
-import { type FirewallRule, toText } from "./rule.ts"
+import { replaceTable, ruleComments, ruleCreations, type Table, wantedComments } from "./table.ts"
+import { type FirewallRule, toText } from "../firewall/rule.ts"
 
 export interface Contents {
   /** By name, a chain after those that it jumps to. A base chain must have no rules in its `Table`. */
