@@ -3,15 +3,15 @@ import { DNS_PORT, type OpenDnsListener, openDnsListener } from "../agent/dns/dn
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { leaseTable } from "../kernel/firewall/listener-lease.ts"
-import { ensureTable } from "../kernel/tables/table.ts"
 import { familyOf } from "../model/addresses/ip.ts"
+import { OwnedTable } from "../kernel/tables/owned-table.ts"
 
 export function gatewayListener(log: Log): OpenDnsListener {
   return async (options) => {
     const { netns, address } = options
     const listener = await openDnsListener(options)
     try {
-      ensureTable(netns, leaseTable(familyOf(address), DNS_PORT))
+      new OwnedTable(netns, leaseTable(familyOf(address), DNS_PORT)).ensure()
       listener.holdLease()
     } catch (error) {
       log.warn("DNS queries will be refused while the daemon restarts", { address, why: messageOf(error) })

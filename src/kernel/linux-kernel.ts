@@ -30,7 +30,7 @@ import {
   readWorkload,
   WorkloadInterfaces,
 } from "./observe/workload-interfaces.ts"
-import { LinuxError, nullOnErrno } from "../linux/errno.ts"
+import { nullOnErrno } from "../linux/errno.ts"
 import { isNamespace, type NamespaceId, namespaceId, namespaceIdAt, SpareNamespace } from "../linux/namespaces.ts"
 import type { Steps } from "../base/steps.ts"
 import {
@@ -61,7 +61,6 @@ import {
 import { ingressRefusal } from "./services/ports/probe.ts"
 import { ensureTransit } from "./services/ports/transit.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
-import { NetworkTables } from "./network-tables.ts"
 import { linuxFilter } from "./rules/linux-filter.ts"
 import { linuxFlows } from "./flows/linux-flows.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
@@ -84,8 +83,7 @@ import { containSubnets, ensureContainment, removeTunnel } from "./tunnel/contai
 import { SenderFilter } from "./tunnel/sender-filter.ts"
 import { availableImplementation, ensureDevice, removeDevice } from "./tunnel/wireguard.ts"
 import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
-
-const ENOENT = 2
+import type { TableContext } from "./tables/owned-table.ts"
 
 export interface LinuxKernelOptions {
   /** File below the run directory that keeps the host's original settings. */
@@ -116,6 +114,7 @@ export class LinuxKernel implements Kernel {
   readonly diagnostics = linuxDiagnostics
   readonly sockets = linuxSockets
   private readonly namespaces: NamespaceSockets
+  private readonly tables: TableContext
   private readonly workloads: WorkloadInterfaces
   /** Cached during `withCachedFacts`. */
   private facts: HostFacts | null = null
@@ -132,12 +131,13 @@ export class LinuxKernel implements Kernel {
   /** Uses the network namespace of this thread. Errors: `not_permitted` on the first change without root. */
   constructor(options: LinuxKernelOptions) {
     this.namespaces = new NamespaceSockets()
-    const tables = new NetworkTables(this.namespaces, (ns, write) =>
-      this.watching ? this.watching.duringRulesChange(ns, write) : write(),
-    )
-    this.balancer = linuxBalancer(tables)
-    this.filter = linuxFilter(tables)
-    this.flows = linuxFlows(this.namespaces, tables)
+    this.tables = {
+      namespaces: this.namespaces,
+      duringWrite: (ns, write) => (this.watching ? this.watching.duringTableWrite(ns, write) : write()),
+    }
+    this.balancer = linuxBalancer(this.tables)
+    this.filter = linuxFilter(this.tables)
+    this.flows = linuxFlows(this.tables)
     this.workloads = new WorkloadInterfaces(this.namespaces)
     this.saved = new SavedHostState(options.stateFile)
     this.firewall = new LinuxFirewall(this.namespaces.host, this.saved, () => this.watching?.rulesWritten())
@@ -304,18 +304,12 @@ export class LinuxKernel implements Kernel {
   }
 
   applyAntiSpoof(ns: NamespacePath, state: AntiSpoofState | null): void {
-    this.watching?.willWriteAntiSpoof(ns)
-    if (state === null) removeAntiSpoofTable(ns)
-    else writeAntiSpoofTable(ns, state)
+    if (state === null) removeAntiSpoofTable(ns, this.tables)
+    else writeAntiSpoofTable(ns, state, this.tables)
   }
 
   changeAntiSpoofPorts(ns: NamespacePath, gone: readonly AntiSpoofPort[], added: readonly AntiSpoofPort[]): void {
-    const change = () => {
-      const result = this.namespaces.with(ns, (open) => changeAntiSpoofPorts(open, gone, added))
-      if (result === null) throw new LinuxError(`open ${ns}`, ENOENT)
-    }
-    if (this.watching === null) change()
-    else this.watching.duringAntiSpoofChange(ns, change)
+    changeAntiSpoofPorts(ns, gone, added, this.tables)
   }
 
   purge(): string[] {

@@ -7,8 +7,8 @@ import { close } from "../linux/libc.ts"
 import { namespaceInode, openNamespace, OWN_NETWORK, tryOpenNamespace } from "../linux/namespaces.ts"
 import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../model/kernel/dataplane.ts"
 import { NetlinkSocket } from "../netlink/index.ts"
-import { NetfilterSocket, type NftChange } from "../netlink/nfnetlink.ts"
 import { deleteMarkedLinks } from "./apply/delete-links.ts"
+import { Ruleset } from "./tables/ruleset.ts"
 
 /** Netlink sockets kept open, one for each hidden namespace; the least recently used one is closed. */
 const HIDDEN_SOCKETS_MAX = 256
@@ -18,15 +18,14 @@ const HELD_NAMESPACES_MAX = 64
 /** An open namespace: a descriptor to place links in it, and sockets that are opened at first use. */
 export class OpenNamespace {
   private opened: NetlinkSocket | undefined
-  private netfilter: NetfilterSocket | undefined
-  /** By table: the generation of nf_tables at its last `verifyTable`, moved on by each `commit`. */
-  private readonly verified = new Map<string, number>()
+  readonly ruleset: Ruleset
 
   constructor(
     readonly fd: number,
     socket?: NetlinkSocket,
   ) {
     this.opened = socket
+    this.ruleset = new Ruleset(fd)
   }
 
   get socket(): NetlinkSocket {
@@ -34,45 +33,9 @@ export class OpenNamespace {
     return this.opened
   }
 
-  /** As `NetfilterSocket.commit`. */
-  commit(changes: readonly NftChange[], family?: number): void {
-    this.netfilter ??= NetfilterSocket.open(this.fd)
-    const before = this.verified.size > 0 ? this.netfilter.generation() : null
-    try {
-      this.netfilter.commit(changes, family)
-    } catch (error) {
-      // Further answers may wait in it.
-      this.netfilter.release()
-      this.netfilter = undefined
-      this.verified.clear()
-      throw error
-    }
-    if (before === null) return
-    const after = Math.min(before + 1, this.netfilter.generation() ?? 0)
-    for (const [table, generation] of this.verified) if (generation === before) this.verified.set(table, after)
-  }
-
-  readRules<T>(read: (socket: NetfilterSocket) => T): T {
-    this.netfilter ??= NetfilterSocket.open(this.fd)
-    return read(this.netfilter)
-  }
-
-  /** If `isRight` returns true, the table counts as verified until anything but `commit` changes the namespace's rules. */
-  verifyTable(table: string, isRight: (socket: NetfilterSocket) => boolean): void {
-    this.netfilter ??= NetfilterSocket.open(this.fd)
-    // Read first: a change during the comparison has a higher generation.
-    const generation = this.netfilter.generation()
-    this.verified.delete(table)
-    if (isRight(this.netfilter) && generation !== null) this.verified.set(table, generation)
-  }
-
-  isVerified(table: string): boolean {
-    return this.verified.has(table) && this.verified.get(table) === this.netfilter?.generation()
-  }
-
   release(): void {
     this.opened?.close()
-    this.netfilter?.release()
+    this.ruleset.release()
     close(this.fd)
   }
 }

@@ -215,7 +215,7 @@ export class NetfilterSocket {
   }
 
   /** Carries out one nf_tables transaction. Throws the first refusal, a `LinuxError`; nothing has changed then. */
-  commit(changes: readonly NftChange[], family = FAMILY_BRIDGE): void {
+  commit(changes: readonly NftChange[], family: number): void {
     const edge = (type: number) => message(type, NLM_F_REQUEST, 0, SUBSYSTEM_NFTABLES, [])
     const batch = Buffer.concat([
       edge(NFNL_MSG_BATCH_BEGIN),
@@ -255,7 +255,7 @@ export class NetfilterSocket {
   }
 
   /** The attributes of each nf_tables object of a family; none if what the request names does not exist. */
-  dump(type: number, attributes: readonly Attribute[], family = FAMILY_BRIDGE): Buffer[] {
+  dump(type: number, attributes: readonly Attribute[], family: number): Buffer[] {
     const found: Buffer[] = []
     this.list(nftType(type), family, attributes, (object) => found.push(object.attributes))
     return found

@@ -3,7 +3,6 @@ import {
   attributeList,
   attributesOf,
   bytes,
-  FAMILY_INET,
   GET_ELEMENT,
   nested,
   type NetfilterSocket,
@@ -62,16 +61,16 @@ export function changeMapElements(
   }))
 }
 
-/** Of a table of the family `inet`. Empty if the map does not exist. */
-export function readElements(socket: NetfilterSocket, table: string, map: string): Map<string, string> {
+/** Empty if the map does not exist. */
+export function readElements(socket: NetfilterSocket, family: number, table: string, map: string): Map<string, string> {
   const found = new Map<string, string>()
-  for (const list of dumpElements(socket, table, map)) addElements(list, found)
+  for (const list of dumpElements(socket, family, table, map)) addElements(list, found)
   return found
 }
 
 /** As `readElements`, but leaves the lists of elements to be decoded. */
-export function dumpElements(socket: NetfilterSocket, table: string, set: string): Buffer[] {
-  const messages = socket.dump(GET_ELEMENT, [text(1, table), text(2, set)], FAMILY_INET)
+export function dumpElements(socket: NetfilterSocket, family: number, table: string, set: string): Buffer[] {
+  const messages = socket.dump(GET_ELEMENT, [text(1, table), text(2, set)], family)
   return messages.map((message) => attributesOf(message).get(ELEMENT.list) ?? NOTHING)
 }
 

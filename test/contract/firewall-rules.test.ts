@@ -10,7 +10,7 @@ import { writeAntiSpoofTable } from "../../src/kernel/anti-spoof/table.ts"
 import { linuxDiagnostics } from "../../src/kernel/diagnostics.ts"
 import { hostTable } from "../../src/kernel/firewall/host-table.ts"
 import { restoreText } from "../../src/kernel/firewall/installed-rules.ts"
-import { replaceTable, applyHostTable } from "../../src/kernel/tables/table.ts"
+import type { Table } from "../../src/kernel/tables/table.ts"
 import { wantedTables } from "../../src/kernel/firewall/rules.ts"
 import { routingObjects } from "../../src/kernel/guests/relay-routing.ts"
 import { filterTable } from "../../src/kernel/tunnel/containment.ts"
@@ -22,6 +22,7 @@ import { attributesOf, NEW_RULE, NEW_TABLE, NetfilterSocket, type NftChange } fr
 import { commentText } from "../../src/netlink/nft-rules.ts"
 import { gatewayTables, listenerTables } from "../../src/plugins/containers/names/dns-tables.ts"
 import RECORDED from "./testdata/firewall-rules.json"
+import { OwnedTable } from "../../src/kernel/tables/owned-table.ts"
 
 const NOWHERE = "/nonexistent/netns"
 const MAPPINGS = [
@@ -93,6 +94,8 @@ function trace(to: string, ports: LocalEnd["task"]["ports"], tunnelPath: string 
   new RuleWatch(linuxDiagnostics, { task, role: "source", netns: null, tunnelPath } as LocalEnd).close()
 }
 
+const create = (table: Table) => new OwnedTable(NOWHERE, table).ensure()
+
 const NF_TABLES: Record<string, () => unknown> = {
   ...Object.fromEntries(
     Object.entries(BRIDGES).map(([name, state]) => [
@@ -100,15 +103,15 @@ const NF_TABLES: Record<string, () => unknown> = {
       () => writeAntiSpoofTable(NOWHERE, state),
     ]),
   ),
-  "source filter, IPv4": () => applyHostTable(hostTable({ egress: EGRESS }, true)),
-  "source filter, both families": () => applyHostTable(hostTable({ egress: { ...EGRESS, ipv6: IPV6 } }, true)),
-  tunnel: () => applyHostTable(filterTable()),
+  "source filter, IPv4": () => create(hostTable({ egress: EGRESS }, true)),
+  "source filter, both families": () => create(hostTable({ egress: { ...EGRESS, ipv6: IPV6 } }, true)),
+  tunnel: () => create(filterTable()),
   "relay of a guest": () => relay(false),
   "relay of a guest with egress": () => relay(true),
-  "DNS of a container, IPv4": () => replaceTable(NOWHERE, gatewayTables(["10.65.10.1"])[0]!),
-  "DNS of a container, IPv6": () => replaceTable(NOWHERE, gatewayTables(["fd00:65::1"])[1]!),
-  "DNS of Docker": () => replaceTable(NOWHERE, listenerTables(["127.0.0.11"])[0]!),
-  "DNS of Podman, IPv6": () => replaceTable(NOWHERE, listenerTables(["fd00:89::1"])[1]!),
+  "DNS of a container, IPv4": () => create(gatewayTables(["10.65.10.1"])[0]!),
+  "DNS of a container, IPv6": () => create(gatewayTables(["fd00:65::1"])[1]!),
+  "DNS of Docker": () => create(listenerTables(["127.0.0.11"])[0]!),
+  "DNS of Podman, IPv6": () => create(listenerTables(["fd00:89::1"])[1]!),
   "trace of an echo": () => trace("10.65.10.3", null, null),
   "trace of TCP over IPv6 in the tunnel": () => trace("fd00:65::3", { called: 80, inner: 80 }, "direct"),
 }
@@ -116,14 +119,21 @@ const NF_TABLES: Record<string, () => unknown> = {
 /** The messages that create a table in a namespace without any. Nothing reaches the kernel. */
 function messagesOf(write: () => unknown): string[] {
   const lines: string[] = []
-  const commit = (changes: readonly NftChange[], family = 7) => {
+  const commit = (changes: readonly NftChange[], family: number) => {
     for (const { type, attributes } of changes.slice(changes.findLastIndex((each) => each.type === NEW_TABLE))) {
       const bytes = Buffer.concat(attributes)
       const comment = type === NEW_RULE ? ` ${commentText(attributesOf(bytes).get(7))}` : ""
       lines.push(`${family} ${type} ${bytes.toString("base64")}${comment}`)
     }
   }
-  const socket: Partial<NetfilterSocket> = { commit, dump: () => [], subscribe() {}, close() {}, release() {} }
+  const socket: Partial<NetfilterSocket> = {
+    commit,
+    dump: () => [],
+    generation: () => null,
+    subscribe() {},
+    close() {},
+    release() {},
+  }
   const open = spyOn(NetfilterSocket, "open").mockReturnValue(socket as NetfilterSocket)
   try {
     write()

@@ -10,7 +10,6 @@ import { PacketSocket } from "../../src/linux/packet-socket.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../src/model/kernel/firewall.ts"
 import { ethernet, ipv4, tagged, udp } from "../support/frames.ts"
 import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
-import { netfilterOf } from "../support/native-rules.ts"
 import { hostsOfGroup } from "../support/host.ts"
 
 const port = (number: number): AntiSpoofPort => ({
@@ -36,15 +35,15 @@ describeAsRoot("the anti-spoof table", () => {
       expect(antiSpoofTableMatches(path, state)).toBe(false)
       writeAntiSpoofTable(path, state)
       expect(antiSpoofTableMatches(path, state)).toBe(true)
-      changeAntiSpoofPorts(netfilterOf(path), [port(2)], [port(9)])
+      changeAntiSpoofPorts(path, [port(2)], [port(9)])
       expect(antiSpoofTableMatches(path, state)).toBe(false)
-      changeAntiSpoofPorts(netfilterOf(path), [port(9)], [port(2)])
+      changeAntiSpoofPorts(path, [port(9)], [port(2)])
       expect(antiSpoofTableMatches(path, state)).toBe(true)
       expect(antiSpoofTableMatches(path, { ...state, ports: [] })).toBe(false)
     }
     expect(removeAntiSpoofTable(path)).toBe(true)
     expect(removeAntiSpoofTable(path)).toBe(false)
-    expect(() => changeAntiSpoofPorts(netfilterOf(path), [], [port(2)])).toThrow("nf_tables")
+    expect(() => changeAntiSpoofPorts(path, [], [port(2)])).toThrow("nf_tables")
   })
 
   testUnless(notInstalled("nft"))("nft shows its sets as names, MACs and addresses", async () => {

@@ -12,7 +12,6 @@ import { kernelText } from "../support/kernel-view.ts"
 import type { Background } from "../support/host.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { netfilterOf } from "../support/native-rules.ts"
 
 /** Shorter than the interval of the periodic check, so that the repair is owed to a notification or a poll. */
 const REPAIRED_WITHIN_MS = 8_000
@@ -202,12 +201,12 @@ describeAsRoot("changes by others in the kernel", () => {
     for (const [path, own, where] of places) {
       const eventCount = events().length
       const isOurs = where !== "the host"
-      changeAntiSpoofPorts(netfilterOf(path), isOurs ? [own] : [], isOurs ? [] : [own])
+      changeAntiSpoofPorts(path, isOurs ? [own] : [], isOurs ? [] : [own])
       await until(() => events().length > eventCount, `the guard of ${where} is put right`, REPAIRED_WITHIN_MS)
       expect(events().at(-1)?.message).toContain(`nf_tables table bridge ovl in ${where}: expected as ovl made it`)
       // The state is fully restored: the same change can be repeated and is repaired again.
-      changeAntiSpoofPorts(netfilterOf(path), isOurs ? [own] : [], isOurs ? [] : [own])
-      changeAntiSpoofPorts(netfilterOf(path), isOurs ? [] : [own], isOurs ? [own] : [])
+      changeAntiSpoofPorts(path, isOurs ? [own] : [], isOurs ? [] : [own])
+      changeAntiSpoofPorts(path, isOurs ? [] : [own], isOurs ? [own] : [])
     }
   })
 

@@ -1,11 +1,11 @@
 /** The source filter alone on the real kernel: it drops what source NAT has left out, here every packet. */
 import { beforeAll, expect, test } from "bun:test"
 import { hostTable } from "../../src/kernel/firewall/host-table.ts"
-import { applyHostTable } from "../../src/kernel/tables/table.ts"
 import type { FirewallState } from "../../src/model/kernel/firewall.ts"
 import { isDropped } from "../support/datagrams.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { hostsOfGroup, type TestHost } from "../support/host.ts"
+import { OwnedTable } from "../../src/kernel/tables/owned-table.ts"
 
 const EGRESS: FirewallState["egress"] = {
   subnet: "172.18.0.0/16",
@@ -46,7 +46,7 @@ describeAsRoot("the source filter", () => {
     ["172.18.0.2", "172.18.0.1", "203.0.113.2"],
     ["fd00:18::2", "fd00:18::1", "2001:db8::2"],
   ])("no packet leaves with the workload's address %s", async (source, gateway, destination) => {
-    const apply = (egress: FirewallState["egress"]) => host.enter(() => applyHostTable(hostTable({ egress }, true)))
+    const apply = (egress: FirewallState["egress"]) => new OwnedTable(host.netns, hostTable({ egress }, true)).ensure()
     apply(EGRESS)
     expect(await isDropped({ from: workload, source, gateway, to: outside, destination }, () => apply(null))).toBe(true)
   })

@@ -134,7 +134,7 @@ describeAsRoot("the tunnel's filter", () => {
   })
 
   test("a kernel that cannot have the filter gets no tunnel", () => {
-    using _ = spyOn(NetfilterSocket, "use").mockImplementation(() => {
+    using _ = spyOn(NetfilterSocket, "open").mockImplementation(() => {
       throw new LinuxError("nf_tables", constants.errno.EAFNOSUPPORT)
     })
     expect(contain).toThrow("cannot create nf_tables inet ovl-wg: not supported by this kernel")

@@ -1,5 +1,4 @@
 /** nf_tables as other programs use it. */
-import { NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
 
 /** Rules as nft(8) users write them: `iptables-save` prints neither table. */
 export const NATIVE_RULES = `
@@ -19,8 +18,3 @@ table ip filter {
     jump allowed
   }
 }`
-
-/** Commits each transaction by a socket of its own in the namespace. */
-export function netfilterOf(path: string): Pick<NetfilterSocket, "commit"> {
-  return { commit: (changes) => NetfilterSocket.use(path, (socket) => socket.commit(changes)) }
-}

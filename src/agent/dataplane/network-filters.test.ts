@@ -54,8 +54,9 @@ function attach(endpoint: EndpointRecord): Promise<void> {
   return dataplane.attach([endpoint])
 }
 
-const hasGate = () => kernel.host.namespaces.get(NS)?.fixedTables?.has("gate") ?? false
-const elements = () => [...(kernel.host.namespaces.get(NS)?.rules ?? [])].filter((line) => /^\w+ /.test(line)).sort()
+const hasGate = () => kernel.host.namespaces.get(NS)?.tables.gate !== undefined
+const elements = () =>
+  [...(kernel.host.namespaces.get(NS)?.tables.rules ?? [])].filter((line) => /^\w+ /.test(line)).sort()
 
 /** For each port that is created from now on: whether the gate exists before, and the elements. */
 function watchPorts(): [boolean, string[]][] {
@@ -137,12 +138,16 @@ test.each<[string, Change]>([
   ["brings back no rule", { type: "rule", id: "1".repeat(16), value: { ...RULE, id: "1".repeat(16), to: "web" } }],
 ])("the catalog from the disk %s, and nothing is acknowledged before a server answers", async (_, older) => {
   await attach(LOCAL)
-  const before = new Set(kernel.host.namespaceAt(NS).rules)
+  const before = new Set(kernel.host.namespaceAt(NS).tables.rules)
   await dataplane.close()
   startDaemon()
   apply(older, "disk")
-  expect([hasGate(), kernel.host.namespaceAt(NS).rules, dataplane.filters.isCurrent]).toEqual([true, before, false])
+  expect([hasGate(), kernel.host.namespaceAt(NS).tables.rules, dataplane.filters.isCurrent]).toEqual([
+    true,
+    before,
+    false,
+  ])
   dataplane.catalogSynced()
-  expect(kernel.host.namespaceAt(NS).rules).not.toEqual(before)
+  expect(kernel.host.namespaceAt(NS).tables.rules).not.toEqual(before)
   expect(dataplane.filters.isCurrent).toBe(true)
 })

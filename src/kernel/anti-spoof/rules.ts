@@ -26,8 +26,9 @@ import {
 import type { Chain } from "../tables/table.ts"
 import { ACCEPT, DROP, type Match, type FirewallRule, rule } from "../firewall/rule.ts"
 import { ETHERTYPE } from "../../packets/fields.ts"
+import { type Contents, setOf } from "../tables/contents.ts"
 
-export type SetName = "ports" | "macs" | "ipv4" | "ipv6" | "routers" | "hairpins"
+type SetName = "ports" | "macs" | "ipv4" | "ipv6" | "routers" | "hairpins"
 
 const SETS: Readonly<Record<string, SetKey>> = {
   ports: ["ifname"],
@@ -144,20 +145,22 @@ function egressChains(ipv6: boolean): Chain[] {
   return [chain("spoofing", "prerouting", [others, ...OWN_ADDRESSES]), chain("apart", "forward", [isolation])]
 }
 
-/** The set elements of a port. */
-export function elementsOf(port: AntiSpoofPort): [SetName, Buffer][] {
-  const name = deviceNameBytes(port.device)
-  const mac = Buffer.concat([Buffer.from(port.mac.replaceAll(":", ""), "hex"), Buffer.alloc(2)])
-  const elements: [SetName, Buffer][] = [
-    ["ports", name],
-    ["macs", Buffer.concat([name, mac])],
-  ]
-  if (port.isRouter) elements.push(["routers", name])
-  if (port.isHairpin) elements.push(["hairpins", Buffer.concat([name, name])])
-  for (const address of port.addresses) {
-    const ip = parseIp(address)
-    if (ip === null) continue
-    elements.push([ip.family === 4 ? "ipv4" : "ipv6", Buffer.concat([name, mac, ipBytes(address)])])
+/** The set elements of the ports. */
+export function contentsOf(ports: readonly AntiSpoofPort[]): Contents {
+  const contents: Contents = { chains: new Map(), elements: new Map() }
+  const add = (set: SetName, key: string) => setOf(contents, set).set(key, "")
+  for (const port of ports) {
+    const name = deviceNameBytes(port.device).toHex()
+    // A part of a concatenation is padded to four bytes.
+    const sender = `${name}${port.mac.replaceAll(":", "").toLowerCase()}0000`
+    add("ports", name)
+    add("macs", sender)
+    if (port.isRouter) add("routers", name)
+    if (port.isHairpin) add("hairpins", name + name)
+    for (const address of port.addresses) {
+      const ip = parseIp(address)
+      if (ip !== null) add(`ipv${ip.family}`, sender + ipBytes(address).toHex())
+    }
   }
-  return elements
+  return contents
 }

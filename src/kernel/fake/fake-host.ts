@@ -13,6 +13,7 @@ import {
   type RouteState,
 } from "../../model/kernel/dataplane.ts"
 import { type Operation, renderOperation } from "../../model/kernel/operation.ts"
+import type { FixedTable } from "../../model/rules/tables.ts"
 
 const ENOENT = 2
 const EEXIST = 17
@@ -44,6 +45,8 @@ export interface FakeLink {
   neighbours: Map<string, { mac: string; permanent: boolean }>
 }
 
+export type FakeTableName = "services" | "rules" | FixedTable
+
 export interface FakeNamespace {
   /** Never reused. */
   id: number
@@ -51,11 +54,8 @@ export interface FakeNamespace {
   sysctls: Map<string, string>
   /** Subnets with an `unreachable` route. */
   unreachable: Set<string>
-  /** The lines of the table of its services. */
-  balancer?: Set<string>
-  /** The same for its rules. */
-  rules?: Set<string>
-  fixedTables?: Set<string>
+  /** The lines of its nf_tables tables. */
+  tables: Partial<Record<FakeTableName, Set<string>>>
 }
 
 const IPV6_SWITCH = /^net\.ipv6\.conf\.(.+)\.disable_ipv6$/
@@ -74,7 +74,13 @@ export class FakeHost {
   /** As `ip netns add`: a namespace with `lo`, which is down. */
   addNamespace(ns: NamespacePath): FakeNamespace {
     if (this.namespaces.has(ns)) throw new LinuxError(`open ${ns}`, EEXIST)
-    const created: FakeNamespace = { id: ++this.made, links: new Map(), sysctls: new Map(), unreachable: new Set() }
+    const created: FakeNamespace = {
+      id: ++this.made,
+      links: new Map(),
+      sysctls: new Map(),
+      unreachable: new Set(),
+      tables: {},
+    }
     this.namespaces.set(ns, created)
     this.addLink(ns, { name: "lo", kind: null, mac: "00:00:00:00:00:00", mtu: 65_536 })
     return created

@@ -7,19 +7,13 @@
 import { isErrno, LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { FirewallState, PublishedPort } from "../../model/kernel/firewall.ts"
-import {
-  DELETE_ELEMENT,
-  FAMILY_INET,
-  NEW_ELEMENT,
-  NetfilterSocket,
-  type NftChange,
-  UNSUPPORTED,
-} from "../../netlink/nfnetlink.ts"
-import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
-import { isTableInstalled, replaceTable, type Table } from "../tables/table.ts"
+import type { Table } from "../tables/table.ts"
 import { portElements, portFamilies, portMapChains, portMaps } from "./port-map.ts"
 import { sourceFilterChains } from "./source-filter.ts"
 import { takeoverChains } from "./takeover-filter.ts"
+import { OwnedTable } from "../tables/owned-table.ts"
+import { UNSUPPORTED } from "../../netlink/nfnetlink.ts"
+import { type Contents, NO_CONTENTS } from "../tables/contents.ts"
 
 const TABLE = "ovl"
 
@@ -41,19 +35,15 @@ export class HostTable {
 
   /** True on a kernel whose nf_tables lack the family `inet`, unless ports still have to move to iptables. */
   matches(state: TableState): boolean {
-    const hasElements = () => this.elementChanges(state).length === 0
-    // A dump can miss elements while the kernel resizes the map's hash table.
-    const compare = () => this.hasRules(state) && (hasElements() || hasElements())
-    return nullOnErrno(UNSUPPORTED, compare) ?? this.wantedElements(state).size === 0
+    return nullOnErrno(UNSUPPORTED, () => this.table(state).matches(this.contents(state))) ?? !this.hasMaps(state)
   }
 
   /** Returns false if the table was as wanted. A table without chains is removed. */
   apply(state: TableState): boolean {
     try {
-      // Another program may have flushed the rules between the reading and the transaction.
-      return nullOnErrno(["ENOENT"], () => this.write(state)) ?? this.write(state)
+      return this.table(state).ensure(this.contents(state))
     } catch (error) {
-      const hasMaps = this.wantedElements(state).size > 0
+      const hasMaps = this.hasMaps(state)
       // ENOENT: the kernel lacks the chain type `nat`, or an expression.
       if (!isErrno(error, ...UNSUPPORTED, ...(hasMaps ? ["ENOENT"] : []))) throw error
       if (!hasMaps) return false
@@ -65,12 +55,9 @@ export class HostTable {
   /** Reads nothing. Returns false, and changes nothing, if the table is not as `apply` left it. */
   changePorts(state: TableState, gone: readonly PublishedPort[], added: readonly PublishedPort[]): boolean {
     const families = portFamilies(state)
-    const changes = [
-      ...changesOf(DELETE_ELEMENT, portElements(families, gone)),
-      ...changesOf(NEW_ELEMENT, portElements(families, added)),
-    ]
+    const table = new OwnedTable(HOST_NAMESPACE, { family: "inet", name: TABLE, chains: [] })
     try {
-      commit(changes)
+      table.changeElements(portElements(families, gone), portElements(families, added))
       return true
     } catch (error) {
       if (error instanceof LinuxError) return false
@@ -78,43 +65,17 @@ export class HostTable {
     }
   }
 
-  private write(state: TableState): boolean {
-    if (!this.hasRules(state)) {
-      const elements = changesOf(NEW_ELEMENT, this.wantedElements(state))
-      replaceTable(HOST_NAMESPACE, hostTable(state, this.hasPortMap), elements)
-      return true
-    }
-    const changes = this.elementChanges(state)
-    commit(changes)
-    return changes.length > 0
+  /** A new one each time, so that `ensure` reads the kernel: `changePorts` and other programs write in between. */
+  private table(state: TableState): OwnedTable {
+    return new OwnedTable(HOST_NAMESPACE, hostTable(state, this.hasPortMap))
   }
 
-  private hasRules(state: TableState): boolean {
-    return NetfilterSocket.use(HOST_NAMESPACE, (socket) => isTableInstalled(socket, hostTable(state, this.hasPortMap)))
+  private contents(state: TableState): Contents {
+    if (!this.hasMaps(state)) return NO_CONTENTS
+    return { chains: new Map(), elements: portElements(portFamilies(state), state.egress?.published ?? []) }
   }
 
-  private wantedElements(state: TableState): MapElements {
-    return portElements(this.hasPortMap ? portFamilies(state) : [], state.egress?.published ?? [])
+  private hasMaps(state: TableState): boolean {
+    return this.hasPortMap && portFamilies(state).length > 0
   }
-
-  private elementChanges(state: TableState): NftChange[] {
-    return [...this.wantedElements(state)].flatMap(([map, wanted]) => {
-      const installed = NetfilterSocket.use(HOST_NAMESPACE, (socket) => readElements(socket, TABLE, map))
-      const missing = [...wanted].filter(([key, value]) => installed.get(key) !== value)
-      if (missing.length === 0 && installed.size === wanted.size) return []
-      const surplus = [...installed].filter(([key, value]) => wanted.get(key) !== value)
-      return [
-        ...changeMapElements(DELETE_ELEMENT, TABLE, map, surplus),
-        ...changeMapElements(NEW_ELEMENT, TABLE, map, missing),
-      ]
-    })
-  }
-}
-
-function commit(changes: readonly NftChange[]): void {
-  if (changes.length > 0) NetfilterSocket.use(HOST_NAMESPACE, (socket) => socket.commit(changes, FAMILY_INET))
-}
-
-function changesOf(type: number, maps: MapElements): NftChange[] {
-  return [...maps].flatMap(([map, elements]) => changeMapElements(type, TABLE, map, [...elements]))
 }

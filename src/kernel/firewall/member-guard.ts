@@ -3,17 +3,18 @@
  * ping and on its exposed ports, and nothing else of it. No packet is forwarded to or from a network.
  */
 import { OvlError } from "../../base/errors.ts"
-import { LinuxError } from "../../linux/errno.ts"
+import { isErrno, type LinuxError } from "../../linux/errno.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { type GuardResult, type HostMember, MEMBER_TABLE } from "../../model/kernel/firewall.ts"
 import { isMemberDevice, MEMBER_DEVICE_PREFIX } from "../../model/host-member.ts"
 import { link, type NetlinkSocket } from "../../netlink/index.ts"
-import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { daddr, dport, ICMP, icmpType, iif, IS_REPLY, not, oif, saddr } from "./matches.ts"
-import { applyHostTable, type Chain, isTableInstalled, type Table } from "../tables/table.ts"
+import type { Chain, Table } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
+import { OwnedTable } from "../tables/owned-table.ts"
 
 const DEVICES = { prefix: MEMBER_DEVICE_PREFIX }
 const FROM_NETWORK = iif(DEVICES)
@@ -27,26 +28,20 @@ const NEIGHBOUR_DISCOVERY = [ICMP[6].neighbourSolicit, ICMP[6].neighbourAdvert].
 
 /** As `Kernel.guardMembers`. */
 export function guardMembers(host: NetlinkSocket, members: readonly HostMember[]): GuardResult {
-  if (members.length === 0) {
-    const isAbsent = NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => isTableInstalled(socket, NO_TABLE))
-    if (isAbsent !== false) return { exists: false, hasChanged: false }
-  }
+  if (members.length === 0 && new OwnedTable(HOST_NAMESPACE, NO_TABLE).matches(null))
+    return { exists: false, hasChanged: false }
   const exists = members.length > 0 || link.list(host).some(({ name }) => isMemberDevice(name))
-  try {
-    const hasChanged = applyHostTable(exists ? guardTable(members) : NO_TABLE)
-    if (hasChanged !== null) return { exists, hasChanged }
-  } catch (error) {
-    throw error instanceof LinuxError ? refusal(error.message) : error
-  }
-  throw refusal("not supported by this kernel")
+  const table = new OwnedTable(HOST_NAMESPACE, exists ? guardTable(members) : NO_TABLE, { refusal })
+  return { exists, hasChanged: table.ensure() }
 }
 
 /** Call when the interfaces are gone. Returns a line if there was a guard. */
 export function removeMemberGuard(): string[] {
-  return applyHostTable(NO_TABLE) ? [`nf_tables inet ${MEMBER_TABLE}`] : []
+  return new OwnedTable(HOST_NAMESPACE, NO_TABLE).ensure(null) ? [`nf_tables inet ${MEMBER_TABLE}`] : []
 }
 
-function refusal(why: string): OvlError {
+function refusal(error: LinuxError): OvlError {
+  const why = isErrno(error, ...UNSUPPORTED) ? "not supported by this kernel" : error.message
   return new OvlError("host_guard_refused", `cannot guard the host: table inet ${MEMBER_TABLE}: ${why}`, {
     hint: "the kernel needs CONFIG_NF_TABLES_INET and CONFIG_NFT_CT, and no other program may own the table",
   })

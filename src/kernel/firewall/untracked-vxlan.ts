@@ -11,17 +11,17 @@ import { LinuxError } from "../../linux/errno.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { OwnVxlan } from "../../model/kernel/firewall.ts"
-import { DELETE_TABLE, FAMILY_INET, NetfilterSocket, text } from "../../netlink/nfnetlink.ts"
+import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { watchRules } from "../../netlink/nft-watch.ts"
 import { legacyTables } from "./iptables.ts"
 import { daddr, dport, saddr, vniRange } from "./matches.ts"
-import { creationOf, type Table } from "../tables/table.ts"
+import { creationOf, deletionOf, type Table } from "../tables/table.ts"
 import { NOTRACK, rule } from "./rule.ts"
 import { needsTracking } from "./tracking-rules.ts"
 
 const TABLE = "ovl-notrack"
-const DELETION = { type: DELETE_TABLE, attributes: [text(1, TABLE)] }
+const DELETION = deletionOf({ family: "inet", name: TABLE })
 /** While packets are tracked, a changed rule set is read this much later: a firewall loads in many transactions. */
 const REREAD_DELAY_MS = 1_000
 /** The kernel does not report the rules of iptables-legacy, so tracking resumes as soon as it has any table. */

@@ -1,17 +1,17 @@
 /** The `FlowDriver` of this machine. */
 import { type Family, ipText } from "../../model/addresses/ip.ts"
-import { FIXED_TABLE_NAMES } from "../../model/rules/tables.ts"
 import { FLOW_RETENTION_MS, type KernelFlow, VERDICTS, type Verdict } from "../../model/flows/flow.ts"
-import { DELETE_ELEMENT, type NetfilterSocket, NEW_ELEMENT } from "../../netlink/nfnetlink.ts"
-import { changeMapElements, dumpElements, markPart, timedElements } from "../../netlink/nft-elements.ts"
+import { FAMILY_INET, type NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { dumpElements, type MapElements, markPart, timedElements } from "../../netlink/nft-elements.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
-import { hasTable } from "../tables/table.ts"
+import { ruleComments } from "../tables/table.ts"
 import type { FlowDriver } from "../kernel.ts"
-import type { NamespaceSockets } from "../namespace-sockets.ts"
-import type { NetworkTables } from "../network-tables.ts"
-import { FAMILIES, FLOWS_TABLE, openedSet, overflowSet, READ_SET, seenSet } from "./tables.ts"
+import { FAMILIES, FLOWS_TABLE, flowsTable, openedSet, overflowSet, READ_SET, seenSet } from "./tables.ts"
+import type { TableContext } from "../tables/owned-table.ts"
+import { networkTable } from "../tables/network-table.ts"
+import { setOf } from "../tables/contents.ts"
 
-const TABLE = { name: FIXED_TABLE_NAMES.flows, code: "rules_refused" } as const
+const WAS_READ: MapElements = new Map([[READ_SET, new Map([[markPart(1), ""]])]])
 const IGMP = 2
 const NAMES = new Map<number, string>([
   [PROTOCOL.tcp, "tcp"],
@@ -27,35 +27,28 @@ interface Dump {
   seen: Buffer[]
 }
 
-export function linuxFlows(namespaces: NamespaceSockets, tables: NetworkTables): FlowDriver {
+export function linuxFlows(context: TableContext): FlowDriver {
+  const table = networkTable(context, flowsTable(), "rules_refused")
   return {
     read(ns) {
-      const found = namespaces.with(ns, (open) => open.readRules(dumpSets))
-      if (found?.isNew)
-        tables.commit(ns, TABLE, changeMapElements(NEW_ELEMENT, FLOWS_TABLE, READ_SET, [[markPart(1), ""]]))
+      const found = context.namespaces.with(ns, ({ ruleset }) => dumpSets(ruleset.socket))
+      if (found?.isNew) table(ns).changeElements(new Map(), WAS_READ)
       return found
     },
     delete(ns, flows) {
-      const elements = flows.flatMap(({ verdict, family, key, connections }) =>
-        [seenSet, ...(connections > 0 ? [openedSet] : [])].map((nameOf) => ({ set: nameOf(verdict, family), key })),
-      )
-      const changes = [...Map.groupBy(elements, ({ set }) => set)].flatMap(([set, all]) =>
-        changeMapElements(
-          DELETE_ELEMENT,
-          FLOWS_TABLE,
-          set,
-          all.map(({ key }) => [key.split(" ")[1]!, ""]),
-        ),
-      )
-      tables.commit(ns, TABLE, changes)
+      const elements: MapElements = new Map()
+      for (const { verdict, family, key, connections } of flows)
+        for (const nameOf of connections > 0 ? [seenSet, openedSet] : [seenSet])
+          setOf({ elements }, nameOf(verdict, family)).set(key.split(" ")[1]!, "")
+      table(ns).changeElements(elements, new Map())
     },
   }
 }
 
 function dumpSets(socket: NetfilterSocket): ReturnType<FlowDriver["read"]> {
-  const dump = (set: string) => dumpElements(socket, FLOWS_TABLE, set)
+  const dump = (set: string) => dumpElements(socket, FAMILY_INET, FLOWS_TABLE, set)
   const isNew = timedElements(dump(READ_SET)).next().done === true
-  if (isNew && !hasTable(socket, { family: "inet", name: FLOWS_TABLE })) return null
+  if (isNew && ruleComments(socket, { family: "inet", name: FLOWS_TABLE }).length === 0) return null
   // A packet adds to `seen` first, so no counter is read without its flow.
   const dumps = VERDICTS.flatMap((verdict) =>
     FAMILIES.map((family) => ({

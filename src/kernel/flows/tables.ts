@@ -137,7 +137,14 @@ export function flowsTable(): Table {
     { name: "refused", hook: "forward", priority: REFUSED_PRIORITY, rules: refusedRules() },
     { name: "allowed", hook: "postrouting", priority: filter, rules: allowedRules() },
   ]
-  return { family: "inet", name: FLOWS_TABLE, sets: { [READ_SET]: ["mark"] }, expiringSets, chains }
+  return {
+    family: "inet",
+    name: FLOWS_TABLE,
+    sets: { [READ_SET]: ["mark"] },
+    ignoresElements: true,
+    expiringSets,
+    chains,
+  }
 }
 
 /** Tells `flowsTable` which packets have come from another node. */

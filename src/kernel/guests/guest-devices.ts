@@ -25,10 +25,10 @@ import {
 import { ingress, type Link, link, NetlinkSocket } from "../../netlink/index.ts"
 import type { IngressFilter } from "../../netlink/ingress.ts"
 import { deleteLinks } from "../apply/delete-links.ts"
-import { replaceTable } from "../tables/table.ts"
 import { writeSysctl } from "../sysctl.ts"
 import { filtersFromGuest, filtersFromOverlay, redirectAll } from "./relay-filters.ts"
 import { type GuestObject, mssTable, routingObjects } from "./relay-routing.ts"
+import { OwnedTable } from "../tables/owned-table.ts"
 
 /** Differs from the index of the other end; see `PortState.index`. */
 const GUEST_INDEX = 2_000_000_000
@@ -148,7 +148,7 @@ function linkSettings(socket: NetlinkSocket, found: Link, mtu: number): GuestObj
 }
 
 export function releaseNetwork(ns: string): void {
-  if (isNamespace(ns)) replaceTable(ns, mssTable([]))
+  if (isNamespace(ns)) new OwnedTable(ns, mssTable([])).ensure(null)
 }
 
 type IsMeant = (tap: string) => boolean

@@ -9,14 +9,14 @@ import { GUEST_DEVICE, guestAddresses, type GuestState, isRoutedOnOverlay, relay
 import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import { addr, type NetlinkSocket, neigh, route, rule as ipRule } from "../../netlink/index.ts"
 import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
-import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { routerAddress } from "../../packets/dhcp/frames.ts"
 import { IP_HEADER_BYTES } from "../../packets/fields.ts"
 import { iif, l4proto, network, not, oif, TCP_SYN } from "../firewall/matches.ts"
-import { type Chain, hasRules, replaceTable, type Table } from "../tables/table.ts"
+import type { Chain, Table } from "../tables/table.ts"
 import { clampMss, dnat, DROP, MASQUERADE, type FirewallRule, rule } from "../firewall/rule.ts"
 import { readSysctl, writeSysctl } from "../sysctl.ts"
+import { OwnedTable } from "../tables/owned-table.ts"
 
 const NFT_TABLE = "ovl"
 const GUEST_TABLE = 100
@@ -121,12 +121,9 @@ export function mssTable(rules: FirewallRule[]): Table {
   return { family: "bridge", name: "ovl_guests", chains: rules.length > 0 ? [chain] : [] }
 }
 
-function nftTable(ns: string, table: Table): GuestObject {
-  return {
-    name: `table ${table.family} ${table.name}`,
-    isCorrect: () => NetfilterSocket.use(ns, (socket) => hasRules(socket, table)),
-    write: () => replaceTable(ns, table),
-  }
+function nftTable(ns: string, base: Table): GuestObject {
+  const table = new OwnedTable(ns, base)
+  return { name: `table ${table.name}`, isCorrect: () => table.matches(), write: () => table.replace() }
 }
 
 /** The relay must not reset the guest's connections while a filter is missing, nor route for the overlay. */

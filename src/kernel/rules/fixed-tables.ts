@@ -9,10 +9,10 @@ import { ALLOWED_MARK } from "./marks.ts"
 /** After br_netfilter, which calls the IP hooks at -1. */
 const GATE_PRIORITY = 100
 
-export const FIXED_TABLES: Record<FixedTable, () => Table> = {
-  gate,
-  remoteFrames: remoteFramesTable,
-  flows: flowsTable,
+export const FIXED_TABLES: Record<FixedTable, Table> = {
+  gate: gate(),
+  remoteFrames: remoteFramesTable(),
+  flows: flowsTable(),
 }
 
 /** Drops what the rules have not marked, so the network is closed without their table, br_netfilter or the bridge's flags. */

@@ -1,13 +1,10 @@
-/** The chains, sets and elements of a table of the family `inet`, which are changed by difference. */
-import { LinuxError } from "../../linux/errno.ts"
-import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
+/** The chains, sets and elements of a table that follow the state of a feature. They are changed by difference. */
 import {
   DELETE_CHAIN,
   DELETE_ELEMENT,
   DELETE_RULE,
   DELETE_SET,
-  FAMILY_INET,
-  NetfilterSocket,
+  type NetfilterSocket,
   NEW_CHAIN,
   NEW_ELEMENT,
   type NftChange,
@@ -15,7 +12,7 @@ import {
 } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
 import { newSet, type SetKey } from "../../netlink/nft-rules.ts"
-import { replaceTable, ruleComments, ruleCreations, type Table, wantedComments } from "./table.ts"
+import { FAMILY_NUMBERS, ruleComments, ruleCreations, type Table, wantedComments } from "./table.ts"
 import { type FirewallRule, toText } from "../firewall/rule.ts"
 
 export interface Contents {
@@ -29,7 +26,7 @@ export interface Contents {
 export const NO_CONTENTS: Contents = { chains: new Map(), elements: new Map() }
 
 /** The elements of a set or map, to be filled. */
-export function setOf({ elements }: Contents, name: string): Map<string, string> {
+export function setOf({ elements }: Pick<Contents, "elements">, name: string): Map<string, string> {
   return elements.getOrInsertComputed(name, () => new Map())
 }
 
@@ -50,63 +47,78 @@ export function contentChanges(table: Table, before: Contents, after: Contents):
   return [
     ...setsOf(after, before).map(([name, key], at) => newSet(table.name, name, key, firstId + at)),
     ...written,
-    ...elementChanges(table, DELETE_ELEMENT, before.elements, after.elements),
-    ...elementChanges(table, NEW_ELEMENT, after.elements, before.elements),
+    ...elementChanges(table, without(before.elements, after.elements), without(after.elements, before.elements)),
     ...unused.map((name) => chainChange(DELETE_CHAIN, name)),
     ...setsOf(before, after).map(([name]) => ({ type: DELETE_SET, attributes: [text(1, table.name), text(2, name)] })),
   ]
 }
 
-function elementChanges(table: Table, type: number, all: MapElements, except: MapElements): NftChange[] {
-  return [...all].flatMap(([name, elements]) => {
-    const changed = [...elements].filter(([key, value]) => except.get(name)?.get(key) !== value)
-    return changeMapElements(type, table.name, name, changed, table.maps?.[name]?.value[0] === "verdict")
-  })
+/** Deletes, then adds. */
+export function elementChanges(table: Table, gone: MapElements, added: MapElements): NftChange[] {
+  const changes = (type: number, all: MapElements) =>
+    [...all].flatMap(([name, elements]) =>
+      changeMapElements(type, table.name, name, [...elements], table.maps?.[name]?.value[0] === "verdict"),
+    )
+  return [...changes(DELETE_ELEMENT, gone), ...changes(NEW_ELEMENT, added)]
 }
 
-/** The chains and sets that differ. Null if the table is missing, or has no rules. */
-export function contentDifference(
-  socket: NetfilterSocket,
-  base: Table,
-  { chains, sets, elements }: Contents,
-): string[] | null {
-  const found = ruleComments(socket, base)
-  if (found.length === 0) return null
-  const wanted = wantedComments({
-    chains: [...base.chains, ...Array.from(chains, ([name, rules]) => ({ name, rules }))],
-  })
-  const byChain = (comments: string[]) => Map.groupBy(comments, (each) => each.slice(0, each.indexOf(" ")))
-  const [expected, present] = [byChain(wanted), byChain(found)]
-  const names = [...new Set([...expected.keys(), ...present.keys()])]
-  const isRight = (set: string) => Bun.deepEquals(readElements(socket, base.name, set), elements.get(set) ?? new Map())
-  return [
-    ...names.filter((name) => !Bun.deepEquals(expected.get(name), present.get(name))).map((name) => `chain ${name}`),
-    ...[...Object.keys({ ...base.sets, ...base.maps }), ...(sets?.keys() ?? [])].flatMap((set) =>
-      isRight(set) ? [] : `@${set}`,
-    ),
-  ]
+/** An element with another value stays. Sets without a remaining element are left out. */
+function without(all: MapElements, except: MapElements): MapElements {
+  const remaining: MapElements = new Map()
+  for (const [name, elements] of all) {
+    const others = except.get(name)
+    for (const [key, value] of elements)
+      if (others?.get(key) !== value) setOf({ elements: remaining }, name).set(key, value)
+  }
+  return remaining
+}
+
+/** How an installed table differs from the wanted one. */
+export interface Comparison {
+  /** The names of the chains and of the sets that differ. */
+  chains: string[]
+  sets: string[]
+  /** An element with a wrong value is in both. */
+  surplus: MapElements
+  missing: MapElements
+}
+
+/** Null if the table is missing, or has no rules. */
+export function compareContents(socket: NetfilterSocket, base: Table, wanted: Contents): Comparison | null {
+  const comments = ruleComments(socket, base)
+  if (comments.length === 0) return null
+  const names = base.ignoresElements
+    ? []
+    : [...Object.keys({ ...base.sets, ...base.maps }), ...(wanted.sets?.keys() ?? [])]
+  const installed = new Map(
+    names.map((name) => [name, installedElements(socket, base, name, wanted.elements.get(name))]),
+  )
+  const [surplus, missing] = [without(installed, wanted.elements), without(wanted.elements, installed)]
+  const sets = names.filter((name) => surplus.has(name) || missing.has(name))
+  return { chains: differentChains(comments, base, wanted), sets, surplus, missing }
+}
+
+function differentChains(comments: string[], base: Table, { chains }: Contents): string[] {
+  const all = [...base.chains, ...Array.from(chains, ([name, rules]) => ({ name, rules }))]
+  const byChain = (lines: string[]) => Map.groupBy(lines, (line) => line.slice(0, line.indexOf(" ")))
+  const [wanted, installed] = [byChain(wantedComments({ chains: all })), byChain(comments)]
+  const names = new Set([...wanted.keys(), ...installed.keys()])
+  return [...names].filter((name) => !Bun.deepEquals(wanted.get(name), installed.get(name)))
 }
 
 /**
- * Writes a table of the host, and returns false if it was as wanted. `before` was last written to the same base table. A
- * packet may miss both tables while one replaces the other, so only what differs from it is written. Throws `LinuxError`.
+ * A dump can miss elements while the kernel resizes the set's hash table, so an element
+ * counts as missing only if a second dump lacks it too.
  */
-export function ensureContents(table: Table, before: Contents | null, contents: Contents): boolean {
-  const changes = before ? contentChanges(table, before, contents) : []
-  if (changes.length > 0 && tryCommit(changes)) return true
-  const difference = NetfilterSocket.use(HOST_NAMESPACE, (socket) => contentDifference(socket, table, contents))
-  if (difference?.length === 0) return false
-  replaceTable(HOST_NAMESPACE, table, contentChanges(table, NO_CONTENTS, contents))
-  return true
-}
-
-/** False if the kernel refuses, as after another program has changed the table. */
-function tryCommit(changes: readonly NftChange[]): boolean {
-  try {
-    NetfilterSocket.use(HOST_NAMESPACE, (socket) => socket.commit(changes, FAMILY_INET))
-    return true
-  } catch (error) {
-    if (error instanceof LinuxError) return false
-    throw error
-  }
+function installedElements(
+  socket: NetfilterSocket,
+  { family, name }: Table,
+  set: string,
+  wanted: ReadonlyMap<string, string> = new Map(),
+): Map<string, string> {
+  const read = () => readElements(socket, FAMILY_NUMBERS[family], name, set)
+  const found = read()
+  if (wanted.keys().every((key) => found.has(key))) return found
+  for (const [key, value] of read()) found.set(key, value)
+  return found
 }

@@ -1,5 +1,4 @@
-/** A table of nf_tables as a value. It is written whole in one transaction, and compared by its rules' comments. */
-import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
+/** A table of nf_tables as a value. Its rules are recognised by their comments. */
 import {
   attributesOf,
   DELETE_TABLE,
@@ -7,9 +6,9 @@ import {
   FAMILY_INET,
   FAMILY_IPV4,
   FAMILY_IPV6,
-  GET_CHAIN,
   GET_RULE,
-  NetfilterSocket,
+  GET_TABLE,
+  type NetfilterSocket,
   type NftChange,
   text,
   textOf,
@@ -17,7 +16,7 @@ import {
 import * as nft from "../../netlink/nft-rules.ts"
 import { type FirewallRule, type TableFamily, toNetlink, toText } from "../firewall/rule.ts"
 
-const FAMILIES = { inet: FAMILY_INET, ip: FAMILY_IPV4, ip6: FAMILY_IPV6, bridge: FAMILY_BRIDGE }
+export const FAMILY_NUMBERS = { inet: FAMILY_INET, ip: FAMILY_IPV4, ip6: FAMILY_IPV6, bridge: FAMILY_BRIDGE }
 
 export interface RegularChain {
   name: string
@@ -26,13 +25,18 @@ export interface RegularChain {
 
 export interface Chain extends nft.BaseChain, RegularChain {}
 
-export interface Table {
+export interface TableId {
   family: TableFamily
   name: string
+}
+
+export interface Table extends TableId {
   chains: readonly Chain[]
   sets?: Readonly<Record<string, nft.SetKey>>
   maps?: Readonly<Record<string, nft.MapType>>
   expiringSets?: Readonly<Record<string, nft.ExpiringSet>>
+  /** The elements of its sets are no part of a comparison. Those of expiring sets never are. */
+  ignoresElements?: true
 }
 
 /** The changes that create the table. An owned one ends with the socket that commits them (Linux 5.12). */
@@ -48,53 +52,25 @@ export function creationOf(table: Table, isOwned = false): NftChange[] {
   ]
 }
 
-export function ruleCreations({ family, name }: Pick<Table, "family" | "name">, chain: RegularChain): NftChange[] {
+export function ruleCreations({ family, name }: TableId, chain: RegularChain): NftChange[] {
   return chain.rules.map((rule) => nft.newRule(name, chain.name, toNetlink(rule, family), commentOf(rule)))
 }
 
-/** A table without chains is removed. `more` are further changes of the same transaction. Throws `LinuxError`. */
-export function replaceTable(ns: NamespacePath, table: Table, more: readonly NftChange[] = []): void {
-  NetfilterSocket.use(ns, (socket) => replace(socket, table, more))
+export function deletionOf({ name }: TableId): NftChange {
+  return { type: DELETE_TABLE, attributes: [text(1, name)] }
 }
 
-function replace(socket: NetfilterSocket, table: Table, more: readonly NftChange[] = []): void {
-  // A deletion waits for the kernel's readers, so it is only sent if the table exists.
-  const deletion = hasTable(socket, table) ? [{ type: DELETE_TABLE, attributes: [text(1, table.name)] }] : []
-  socket.commit([...deletion, ...(table.chains.length > 0 ? creationOf(table) : []), ...more], FAMILIES[table.family])
-}
-
-/** As `replaceTable`, but leaves a table that has these rules, with the elements of its sets. Does not block. */
-export function ensureTable(ns: NamespacePath, table: Table): void {
-  const socket = NetfilterSocket.open(ns)
-  try {
-    if (!isTableInstalled(socket, table)) replace(socket, table)
-  } finally {
-    socket.closeInBackground()
-  }
-}
-
-/** Throws `LinuxError`. */
-export function hasTables(ns: NamespacePath, tables: readonly Table[]): boolean {
-  return NetfilterSocket.use(ns, (socket) => tables.every((table) => hasRules(socket, table)))
-}
-
-/** As `hasRules`. A table without chains must not exist. */
-export function isTableInstalled(socket: NetfilterSocket, table: Table): boolean {
-  return hasRules(socket, table) && hasTable(socket, table) === table.chains.length > 0
+export function hasTable(socket: NetfilterSocket, { family, name }: TableId): boolean {
+  return socket.dump(GET_TABLE, [], FAMILY_NUMBERS[family]).some((table) => textOf(attributesOf(table).get(1)) === name)
 }
 
 /** Chain and comment of each rule, with a space between them. */
-export function ruleComments(socket: NetfilterSocket, { family, name }: Pick<Table, "family" | "name">): string[] {
-  return socket.dump(GET_RULE, [text(1, name)], FAMILIES[family]).flatMap((object) => {
+export function ruleComments(socket: NetfilterSocket, { family, name }: TableId): string[] {
+  return socket.dump(GET_RULE, [text(1, name)], FAMILY_NUMBERS[family]).flatMap((object) => {
     const rule = attributesOf(object)
     // Older kernels list the whole family.
     return textOf(rule.get(1)) === name ? `${textOf(rule.get(2))} ${nft.commentText(rule.get(7))}` : []
   })
-}
-
-/** Compares the rules, not the elements of sets. */
-export function hasRules(socket: NetfilterSocket, table: Table): boolean {
-  return ruleComments(socket, table).join("\n") === wantedComments(table).join("\n")
 }
 
 /** What `ruleComments` returns once the table is installed. */
@@ -102,19 +78,6 @@ export function wantedComments({ chains }: { chains: readonly RegularChain[] }):
   return chains.flatMap((chain) => chain.rules.map((rule) => `${chain.name} ${commentOf(rule)}`))
 }
 
-/** Replaces a table of the host if it differs. Returns whether it did; null if the kernel lacks the family. */
-export function applyHostTable(table: Table): boolean | null {
-  return NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => {
-    if (isTableInstalled(socket, table)) return false
-    replaceTable(HOST_NAMESPACE, table)
-    return true
-  })
-}
-
 function commentOf(rule: FirewallRule): string {
   return rule.comment ?? toText(rule)
-}
-
-export function hasTable(socket: NetfilterSocket, { family, name }: Pick<Table, "family" | "name">): boolean {
-  return socket.dump(GET_CHAIN, [], FAMILIES[family]).some((chain) => textOf(attributesOf(chain).get(1)) === name)
 }

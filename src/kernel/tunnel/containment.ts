@@ -4,8 +4,8 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
-import { isErrno } from "../../linux/errno.ts"
-import type { NamespacePath } from "../../model/kernel/dataplane.ts"
+import { isErrno, nullOnErrno } from "../../linux/errno.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { TUNNEL_TABLE } from "../../model/kernel/firewall.ts"
 import {
   DIRECT_RANGE,
@@ -20,11 +20,13 @@ import {
 import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
 import { link, NetlinkSocket, route, rule as ipRule } from "../../netlink/index.ts"
 import { daddr, dport, iif, l4proto, oif, saddr } from "../firewall/matches.ts"
-import { applyHostTable, type Chain, type Table } from "../tables/table.ts"
+import type { Chain, Table } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "../firewall/rule.ts"
 import { SenderFilter } from "./sender-filter.ts"
 import { removeDeviceNow, setReturnRoute } from "./wireguard.ts"
 import { removeSocket } from "./wireguard-go.ts"
+import { OwnedTable } from "../tables/owned-table.ts"
+import { UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 
 const DEVICES = [STANDBY_DEVICE, TUNNEL_DEVICE]
 const UNREACHABLE = { dst: TUNNEL_RANGE, type: "unreachable" } as const
@@ -49,7 +51,7 @@ export function ensureContainment(): string[] {
     ipRule.add(host, RULE)
     written.push(NAMES.rule)
   }
-  const changed = applyHostTable(filterTable())
+  const changed = nullOnErrno(UNSUPPORTED, () => new OwnedTable(HOST_NAMESPACE, filterTable()).ensure())
   if (changed === null)
     throw new OvlError("tunnel_failed", `cannot create ${NAMES.filter}: not supported by this kernel`, {
       hint: "use a kernel with CONFIG_NF_TABLES_INET",
@@ -63,7 +65,7 @@ export function removeTunnel(): string[] {
   // A killed wireguard-go leaves its socket. Without device and route, a socket is that of another namespace's daemon.
   if (removed.length > 0 || hasRoute(host))
     for (const name of DEVICES) if (link.get(host, name) === null) removeSocket(name)
-  if (applyHostTable({ ...filterTable(), chains: [] })) removed.push(NAMES.filter)
+  if (new OwnedTable(HOST_NAMESPACE, filterTable()).ensure(null)) removed.push(NAMES.filter)
   removed.push(...new SenderFilter().apply(null))
   if (ipRule.list(host, 4).some(isOwnRule)) {
     ipRule.del(host, RULE)

@@ -4,7 +4,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
-import { LinuxError } from "../../linux/errno.ts"
+import type { LinuxError } from "../../linux/errno.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { PROBE_VNI } from "../../model/diagnostics/probe-packet.ts"
@@ -17,7 +17,6 @@ import {
   TUNNEL_PORT,
 } from "../../model/tunnel/addresses.ts"
 import type { LimitedSender, TunnelSenders } from "../../model/tunnel/senders.ts"
-import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { jumpValue } from "../../netlink/nft-elements.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { ETHERTYPE, uint16 } from "../../packets/fields.ts"
@@ -35,9 +34,10 @@ import {
   payload,
   vniRange,
 } from "../firewall/matches.ts"
-import { applyHostTable, ruleComments, type Table } from "../tables/table.ts"
+import type { Table } from "../tables/table.ts"
 import { ACCEPT, DROP, jumpBy, type FirewallRule, rule } from "../firewall/rule.ts"
-import { type Contents, ensureContents, setOf } from "../tables/contents.ts"
+import { type Contents, setOf } from "../tables/contents.ts"
+import { OwnedTable } from "../tables/owned-table.ts"
 
 const NAME = `nf_tables inet ${SENDERS_TABLE}`
 /** Ahead of the table `inet ovl-wg`. */
@@ -76,28 +76,20 @@ const TABLE: Table = {
 }
 
 export class SenderFilter {
-  #written: Contents | null = null
+  readonly #table = new OwnedTable(HOST_NAMESPACE, TABLE, { refusal })
 
   /** As `TunnelDriver.filterSenders`. */
   apply(senders: TunnelSenders | null, keepsPresent = false): string[] {
-    const before = this.#written
-    this.#written = null
-    try {
-      if (senders === null) return applyHostTable({ ...TABLE, chains: [] }) ? [NAME] : []
-      if (keepsPresent && NetfilterSocket.use(HOST_NAMESPACE, (socket) => ruleComments(socket, TABLE).length > 0))
-        return []
-      const contents = contentsOf(senders)
-      const hasChanged = ensureContents(TABLE, before, contents)
-      this.#written = contents
-      return hasChanged ? [NAME] : []
-    } catch (cause) {
-      if (!(cause instanceof LinuxError)) throw cause
-      throw new OvlError("tunnel_failed", `cannot write ${NAME}: ${cause.message}`, {
-        hint: "no other program may own this table; limited nodes have no path to this one meanwhile",
-        cause,
-      })
-    }
+    if (senders && keepsPresent && this.#table.difference() !== null) return []
+    return this.#table.ensure(senders && contentsOf(senders)) ? [NAME] : []
   }
+}
+
+function refusal(cause: LinuxError): OvlError {
+  return new OvlError("tunnel_failed", `cannot write ${NAME}: ${cause.message}`, {
+    hint: "no other program may own this table; limited nodes have no path to this one meanwhile",
+    cause,
+  })
 }
 
 function contentsOf({ unlimited, limited }: TunnelSenders): Contents {

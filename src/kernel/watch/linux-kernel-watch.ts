@@ -174,14 +174,9 @@ export class LinuxKernelWatch implements KernelWatch {
     }
   }
 
-  /** As `duringOperations`, for changes of set elements in the anti-spoof table of a namespace. */
-  duringAntiSpoofChange<T>(ns: NamespacePath, run: () => T): T {
-    return this.ignoringEchoes((path, { kind }) => path === ns && kind === "elements", run)
-  }
-
-  /** As `duringOperations`, for any transaction of nf_tables in a network's namespace. */
-  duringRulesChange(ns: NamespacePath, run: () => void): void {
-    this.ignoringEchoes((path, { kind }) => path === ns && kind === "rules", run)
+  /** As `duringOperations`, for a transaction of nf_tables. */
+  duringTableWrite(ns: NamespacePath, run: () => void): void {
+    this.ignoringEchoes((path, { kind }) => path === ns && (kind === "rules" || kind === "elements"), run)
   }
 
   private ignoringEchoes<T>(isEcho: IsEcho, run: () => T): T {
@@ -209,9 +204,13 @@ export class LinuxKernelWatch implements KernelWatch {
     })
     const rulesLost = this.rules?.read((notice) => {
       const { kind, nsid: number } = notice
-      if (kind === "elements" && this.isHost(number)) note(HOST_NAMESPACE, notice)
-      else if (this.isHost(number)) taken.rules = this.writingRules && taken.rules !== "others" ? "us" : "others"
-      else for (const path of this.byNsid.get(number!) ?? []) note(path, notice)
+      if (!this.isHost(number)) for (const path of this.byNsid.get(number!) ?? []) note(path, notice)
+      else if (kind === "elements") note(HOST_NAMESPACE, notice)
+      else {
+        // Other programs write the host's rules too, so even an echo leads to a comparison.
+        const isOurs = this.writingRules || isEcho(HOST_NAMESPACE, notice)
+        taken.rules = isOurs && taken.rules !== "others" ? "us" : "others"
+      }
     })
     if (rulesLost) taken.rules = "others"
     // The anti-spoof tables of all networks are reported on the socket of the rules.
@@ -253,12 +252,6 @@ export class LinuxKernelWatch implements KernelWatch {
 
   private noteRebuilt(path: NamespacePath): void {
     if (this.followed.has(path)) this.rebuilt.add(path)
-  }
-
-  /** Call it before the anti-spoof table of a namespace is written. */
-  willWriteAntiSpoof(ns: NamespacePath): void {
-    this.written.add(ns)
-    if (ns === HOST_NAMESPACE) this.writingRules = true
   }
 
   rulesWritten(): void {

@@ -4,7 +4,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { dport, etherSaddr, iif, l4proto, network, oif, payload } from "../../kernel/firewall/matches.ts"
-import { type Chain, replaceTable, ruleComments } from "../../kernel/tables/table.ts"
+import { type Chain, ruleComments } from "../../kernel/tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "../../kernel/firewall/rule.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
@@ -12,6 +12,7 @@ import { PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { uint16 } from "../../packets/fields.ts"
 import type { Bridge } from "./bridges.ts"
 import type { FaultPath } from "./fault-paths.ts"
+import { OwnedTable } from "../../kernel/tables/owned-table.ts"
 
 const TABLE = { family: "bridge", name: "ovl-lab" } as const
 const CHAIN = "cuts"
@@ -47,7 +48,7 @@ export function ensureDropRules(bridge: Bridge, paths: readonly FaultPath[], exe
   if (readDropRules(bridge).symmetricDifference(new Set(rules.map(keyOf))).size === 0) return false
   const chain: Chain = { name: CHAIN, hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules }
   try {
-    replaceTable(bridge.netns, { ...TABLE, chains: rules.length > 0 ? [chain] : [] })
+    new OwnedTable(bridge.netns, { ...TABLE, chains: rules.length > 0 ? [chain] : [] }).replace()
     return true
   } catch (error) {
     if (!(error instanceof LinuxError)) throw error

@@ -13,9 +13,10 @@ import type { UnderlayStep } from "./plan.ts"
 import { tokenBucketOf } from "./desired.ts"
 import { runBlocking } from "../../base/steps.ts"
 import { allConnections, deleteConnections } from "../../kernel/firewall/conntrack.ts"
-import { replaceTable, type Table } from "../../kernel/tables/table.ts"
+import type { Table } from "../../kernel/tables/table.ts"
 import { writeSysctl } from "../../kernel/sysctl.ts"
 import { ROUTER_PORT_PREFIX, SITE_BRIDGE_PREFIX } from "../sites/site.ts"
+import { OwnedTable } from "../../kernel/tables/owned-table.ts"
 
 /** Errors: lab_rate_refused, lab_host_failed, and kernel errors. */
 export function applySteps(paths: LabPaths, steps: readonly UnderlayStep[]): void {
@@ -83,7 +84,7 @@ function flushNeighbours(socket: NetlinkSocket): void {
 
 function setRules(netns: string, site: string, table: Table): void {
   try {
-    replaceTable(netns, table)
+    new OwnedTable(netns, table).replace()
   } catch (error) {
     if (!(error instanceof LinuxError)) throw error
     throw new OvlError("lab_host_failed", `cannot create the router of site ${site}: ${error.message}`, {

@@ -60,7 +60,7 @@ function apply(change: Change, source: BatchSource = "cluster"): void {
   dataplane.applyBatch(batch, source)
 }
 
-const table = () => [...(kernel.host.namespaceAt(NS).balancer ?? [])].sort()
+const table = () => [...(kernel.host.namespaceAt(NS).tables.services ?? [])].sort()
 const plan = () => renderPlan(kernel.performed).replaceAll(/ip -n \S+ | lladdr \S+| nud permanent/g, "")
 
 test("a network without services is never asked about them", () => {
@@ -90,7 +90,7 @@ test("a change writes only its own rows, and a member's row stays while any serv
 
 test("a change that meets a damaged table repairs it", () => {
   apply(service(100, "w2"))
-  kernel.host.namespaceAt(NS).balancer!.clear()
+  kernel.host.namespaceAt(NS).tables.services!.clear()
   apply(service(100, "nobody"))
   expect(table()).toEqual(["tcp 10.65.10.100:80 -> :80"])
   expect(repairs).toBeGreaterThan(0)

@@ -1,28 +1,31 @@
 /** The `BalancerDriver` of this machine. */
-import { BALANCER_TABLE, type BalancerState, type ObservedBalancer } from "../../../model/services/tables.ts"
-import { BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath, RESPONDER_NAME } from "../../../model/kernel/dataplane.ts"
+import type { ObservedBalancer } from "../../../model/services/tables.ts"
+import { BRIDGE_NAME, HOST_NAMESPACE, RESPONDER_NAME } from "../../../model/kernel/dataplane.ts"
 import { link, neigh, type NetlinkSocket, route } from "../../../netlink/index.ts"
 import { NetfilterSocket } from "../../../netlink/nfnetlink.ts"
 import { allConnections, deleteConnections, flushConnections } from "../../firewall/conntrack.ts"
-import { replaceTable } from "../../tables/table.ts"
-import { contentChanges, contentDifference, NO_CONTENTS } from "../../tables/contents.ts"
 import type { BalancerDriver } from "../../kernel.ts"
-import type { NetworkTables } from "../../network-tables.ts"
 import { namesOf } from "../../observe/links.ts"
 import { requireBridgeFilter } from "./bridge-filter.ts"
 import { baseTable, contentsOf } from "./rules.ts"
 import { staleServiceConnections } from "./stale-connections.ts"
+import { OwnedTable, type TableContext } from "../../tables/owned-table.ts"
+import { networkTable } from "../../tables/network-table.ts"
+import { namespaceNotFound } from "../../apply/errors.ts"
 
-export function linuxBalancer(tables: NetworkTables): BalancerDriver {
-  const access = { name: BALANCER_TABLE, code: "service_rules_refused" } as const
+export function linuxBalancer(context: TableContext): BalancerDriver {
+  const table = networkTable(context, baseTable(), "service_rules_refused")
   return {
     requireBridgeFilter,
-    observe: (ns) => tables.inside(ns, ({ socket }) => readBalancer(socket)),
+    observe(ns) {
+      const observed = context.namespaces.with(ns, ({ socket }) => readBalancer(socket))
+      if (observed === null) throw namespaceNotFound(ns)
+      return observed
+    },
     difference: (ns, state, isKnown) =>
-      tables.difference(ns, access, isKnown, (socket) => contentDifference(socket, baseTable(), contentsOf(state))),
-    write: (ns, state) => tables.replace(ns, access, state !== null, () => writeTable(ns, state)),
-    change: (ns, before, after) =>
-      tables.commit(ns, access, contentChanges(baseTable(), contentsOf(before), contentsOf(after))),
+      isKnown && table(ns).isVerified() ? [] : table(ns).difference(contentsOf(state)),
+    write: (ns, state) => table(ns).replace(state && contentsOf(state)),
+    change: (ns, before, after) => table(ns).change(contentsOf(before), contentsOf(after)),
     deleteStaleConnections: (ns, families, current) =>
       deleteConnections(allConnections(families), staleServiceConnections(current), ns),
   }
@@ -32,14 +35,9 @@ export function linuxBalancer(tables: NetworkTables): BalancerDriver {
 export function tryBalancer(): void {
   const members = ["192.0.2.2", "192.0.2.3"].map((ip) => ({ ip, health: "passing" as const }))
   const ports = [{ port: 80, target: 80, protocol: "tcp" as const }]
-  writeTable(HOST_NAMESPACE, { addresses: [{ vip: "192.0.2.1", mac: "", ports, members }], members: [] })
+  const contents = contentsOf({ addresses: [{ vip: "192.0.2.1", mac: "", ports, members }], members: [] })
+  new OwnedTable(HOST_NAMESPACE, baseTable()).replace(contents)
   if (!NetfilterSocket.use(HOST_NAMESPACE, flushConnections)) throw new Error("nf_conntrack_netlink is not available")
-}
-
-/** In one transaction; null removes the table. Throws `LinuxError`. */
-function writeTable(ns: NamespacePath, state: BalancerState | null): void {
-  if (state === null) replaceTable(ns, { ...baseTable(), chains: [] })
-  else replaceTable(ns, baseTable(), contentChanges(baseTable(), NO_CONTENTS, contentsOf(state)))
 }
 
 function readBalancer(socket: NetlinkSocket): ObservedBalancer {

@@ -7,46 +7,49 @@ import {
   type IngressState,
   type LimitedEntry,
 } from "../../../model/services/ingress.ts"
-import { NetfilterSocket } from "../../../netlink/nfnetlink.ts"
+import { UNSUPPORTED } from "../../../netlink/nfnetlink.ts"
 import { jumpValue, keyPart, markPart } from "../../../netlink/nft-elements.ts"
 import { deviceNameBytes, dnatInTurn } from "../../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../../packets/fields.ts"
 import { addressHex } from "../../firewall/conntrack.ts"
-import { applyHostTable, isTableInstalled } from "../../tables/table.ts"
 import { DROP, type FirewallRule, rule } from "../../firewall/rule.ts"
-import { type Contents, contentDifference, ensureContents, setOf } from "../../tables/contents.ts"
+import { type Contents, setOf } from "../../tables/contents.ts"
 import { baseTable } from "./rules.ts"
+import { OwnedTable } from "../../tables/owned-table.ts"
+import { nullOnErrno } from "../../../linux/errno.ts"
+
+type Base = ReturnType<typeof baseOf>
 
 export class IngressTable {
-  #written: { state: IngressState; contents: Contents } | null = null
+  /** Kept while its base is the same, so that a change of ports writes only the difference. */
+  #kept: { base: Base; table: OwnedTable } | null = null
+  /** A state is compared, written and compared again. */
+  readonly #contents = new WeakMap<IngressState, Contents>()
 
   /** Undefined: the table must not exist. */
   matches(state: IngressState | undefined): boolean {
-    const table = baseTable(state ?? { transits: [] })
-    const compare = (socket: NetfilterSocket) =>
-      state ? contentDifference(socket, table, this.#contentsOf(state))?.length === 0 : isTableInstalled(socket, table)
-    return NetfilterSocket.useIfSupported(HOST_NAMESPACE, compare) ?? state === undefined
+    return nullOnErrno(UNSUPPORTED, () => tableOf(state).matches(this.#contentsOf(state))) ?? false
   }
 
   /** Returns false if the table was as wanted. Throws `LinuxError`. */
   apply(state: IngressState | undefined): boolean {
-    const [before, table] = [this.#written, baseTable(state ?? { transits: [] })]
-    const contents = state && this.#contentsOf(state)
-    this.#written = null
-    if (!state || !contents) return applyHostTable(table) ?? false
-    const isSameBase = before !== null && Bun.deepEquals(baseOf(before.state), baseOf(state))
-    const hasChanged = ensureContents(table, isSameBase ? before.contents : null, contents)
-    this.#written = { state, contents }
-    return hasChanged
+    const base = baseOf(state)
+    if (!this.#kept || !Bun.deepEquals(this.#kept.base, base)) this.#kept = { base, table: tableOf(state) }
+    return this.#kept.table.ensure(this.#contentsOf(state))
   }
 
-  #contentsOf(state: IngressState): Contents {
-    return state === this.#written?.state ? this.#written.contents : contentsOf(state)
+  #contentsOf(state: IngressState | undefined): Contents | null {
+    return state ? this.#contents.getOrInsertComputed(state, contentsOf) : null
   }
 }
 
-function baseOf({ transits, limited }: IngressState) {
-  return { transits, hasLimited: limited !== undefined }
+function tableOf(state: IngressState | undefined): OwnedTable {
+  return new OwnedTable(HOST_NAMESPACE, baseTable(state ?? { transits: [] }))
+}
+
+/** What `baseTable` depends on. */
+function baseOf(state: IngressState | undefined) {
+  return state && { transits: state.transits, hasLimited: state.limited !== undefined }
 }
 
 function contentsOf({ ports, nodeAddresses, bridges, limited = [] }: IngressState): Contents {

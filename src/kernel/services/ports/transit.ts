@@ -4,13 +4,13 @@ import { deviceSysctl, hiddenNamespace, HOST_NAMESPACE, VXLAN_NAME } from "../..
 import type { TransitState } from "../../../model/services/ingress.ts"
 import { GATEWAY_NUMBER, gatewayAddress, pairSubnet, transitMac } from "../../../model/services/transit.ts"
 import { link, neigh, type NetlinkSocket, route } from "../../../netlink/index.ts"
-import { NetfilterSocket } from "../../../netlink/nfnetlink.ts"
 import * as nft from "../../../netlink/nft-rules.ts"
 import { uint16 } from "../../../packets/fields.ts"
 import { ADDRESS_FIELDS, daddr, iif, saddr } from "../../firewall/matches.ts"
-import { hasRules, replaceTable, type Table } from "../../tables/table.ts"
+import type { Table } from "../../tables/table.ts"
 import { ACCEPT, type Action, DROP, hex, rule } from "../../firewall/rule.ts"
 import { readSysctl, writeSysctl } from "../../sysctl.ts"
+import { OwnedTable } from "../../tables/owned-table.ts"
 
 /** The last two bytes of the destination. */
 const MAC_END = { offset: 4, bytes: 2 }
@@ -28,12 +28,8 @@ const IPV4_SETTINGS = {
 
 /** As `Kernel.ensureTransit`. */
 export function ensureTransit(host: NetlinkSocket, transit: TransitState): string[] {
-  const [ns, table] = [hiddenNamespace(transit.id), steeringTable(transit)]
-  const written: string[] = []
-  if (!NetfilterSocket.use(ns, (socket) => hasRules(socket, table))) {
-    replaceTable(ns, table)
-    written.push(`table bridge ${table.name} of ${transit.device}`)
-  }
+  const table = new OwnedTable(hiddenNamespace(transit.id), steeringTable(transit))
+  const written = table.ensure() ? [`table ${table.name} of ${transit.device}`] : []
   for (const [setting, value] of Object.entries(IPV4_SETTINGS)) {
     const key = deviceSysctl(4, transit.device, setting)
     if (readSysctl(key) === value) continue

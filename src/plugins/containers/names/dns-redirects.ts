@@ -10,7 +10,7 @@ import { messageOf, tryOr } from "../../../base/errors.ts"
 import { silentLog } from "../../../base/log.ts"
 import { runBlocking } from "../../../base/steps.ts"
 import { deleteConnections } from "../../../kernel/firewall/conntrack.ts"
-import { ensureTable, hasTables, type Table } from "../../../kernel/tables/table.ts"
+import type { Table } from "../../../kernel/tables/table.ts"
 import type { Kernel } from "../../../kernel/kernel.ts"
 import { writeSysctl } from "../../../kernel/sysctl.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
@@ -20,6 +20,7 @@ import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
 import type { Problem } from "../../../model/node.ts"
 import { ContainerFiles } from "./container-files.ts"
 import { gatewayTables, LISTENER_PORT, NO_TABLES } from "./dns-tables.ts"
+import { OwnedTable } from "../../../kernel/tables/owned-table.ts"
 
 /** Containers are checked in turn, so that the cost does not grow with their number. */
 const CHECK_INTERVAL_MS = 1_000
@@ -71,7 +72,7 @@ export class DnsRedirects {
       const netns = endpoints.find((each) => kindOf(each) === "container")?.netns
       if (!netns || id === null || this.#redirects.all.has(id)) continue
       const tables = gatewayTables(this.#gatewaysOf(endpoints))
-      if (tryOr(false, () => hasTables(netns, tables))) this.#remember(id, { netns, to: "gateway" })
+      if (hasTables(netns, tables)) this.#remember(id, { netns, to: "gateway" })
     }
   }
 
@@ -88,7 +89,7 @@ export class DnsRedirects {
   /** Returns the function that removes the tables. Throws `LinuxError` without nft_nat. */
   toListener(netns: string, listener: ListenerRedirect): () => void {
     const id = this.#o.kernel.identify(netns) ?? ""
-    for (const table of listener.tables) ensureTable(netns, table)
+    for (const table of listener.tables) new OwnedTable(netns, table).ensure()
     this.#listeners.set(id, listener)
     this.#remember(id, { netns, to: "listener" })
     return () => {
@@ -135,7 +136,7 @@ export class DnsRedirects {
     const redirect = this.#redirects.all.get(id)
     if (!redirect) return true
     if (this.#isObsolete(id, redirect, endpoints)) return false
-    return tryOr(false, () => hasTables(redirect.netns, this.#tablesOf(id, redirect, endpoints)))
+    return hasTables(redirect.netns, this.#tablesOf(id, redirect, endpoints))
   }
 
   #isObsolete(id: string, { netns }: Redirect, endpoints: readonly EndpointRecord[]): boolean {
@@ -157,7 +158,7 @@ export class DnsRedirects {
   }
 
   #write(id: string, redirect: Redirect, endpoints: readonly EndpointRecord[]): void {
-    for (const table of this.#tablesOf(id, redirect, endpoints)) ensureTable(redirect.netns, table)
+    for (const table of this.#tablesOf(id, redirect, endpoints)) new OwnedTable(redirect.netns, table).ensure()
     if (redirect.to === "listener") return this.#listeners.get(id)?.onWritten()
     const hasIpv4 = this.#gatewaysOf(endpoints).some((gateway) => familyOf(gateway) === 4)
     // Only together with the IPv4 table, which guards the loopback addresses.
@@ -194,6 +195,11 @@ export function removeDnsRedirects(dataDir: string, kernel: Options["kernel"]): 
   }
 }
 
+/** False also if the container has ended. */
+function hasTables(netns: string, tables: readonly Table[]): boolean {
+  return tryOr(false, () => tables.every((table) => new OwnedTable(netns, table).matches()))
+}
+
 /** A client that keeps its socket would go on sending to the closed listener. */
 function forgetRedirectedQueries(netns: string): void {
   const filters = ([4, 6] as const).map((family) => ({ family, only: { protocol: "udp", port: DNS_PORT } as const }))
@@ -209,6 +215,6 @@ function removeTables(kernel: Options["kernel"], id: string, { netns, to }: Redi
   tryOr(undefined, () => {
     if (kernel.identify(netns) !== id) return
     if (to === "gateway") writeSysctl(netns, ROUTE_LOCALNET, "0", null)
-    for (const table of NO_TABLES) ensureTable(netns, table)
+    for (const table of NO_TABLES) new OwnedTable(netns, table).ensure()
   })
 }

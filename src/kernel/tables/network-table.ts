@@ -1,0 +1,18 @@
+/** The tables of services, rules and flows in a network's namespace, which have the same errors. */
+import { OvlError } from "../../base/errors.ts"
+import type { NamespacePath } from "../../model/kernel/dataplane.ts"
+import { namespaceNotFound } from "../apply/errors.ts"
+import { OwnedTable, type TableContext } from "./owned-table.ts"
+import type { Table } from "./table.ts"
+
+/** Returns the table of each namespace. Errors: netns_not_found, and `code` for a write that the kernel refuses. */
+export function networkTable(
+  context: TableContext,
+  base: Table,
+  code: "service_rules_refused" | "rules_refused",
+): (ns: NamespacePath) => OwnedTable {
+  const hint = "`ovl doctor` names missing kernel modules"
+  const refusal = (cause: Error) =>
+    new OvlError(code, `table ${base.family} ${base.name}: ${cause.message}`, { hint, cause })
+  return (ns) => new OwnedTable(ns, base, { context, refusal, notFound: namespaceNotFound })
+}

@@ -1,0 +1,176 @@
+/**
+ * Keeps one of ovl's nf_tables tables, in any namespace and family. A feature supplies its base `Table` and the `Contents`
+ * for its state. Every write is one transaction.
+ */
+import { LinuxError, nullOnErrno } from "../../linux/errno.ts"
+import type { NamespacePath } from "../../model/kernel/dataplane.ts"
+import { type NftChange, UNSUPPORTED } from "../../netlink/nfnetlink.ts"
+import type { MapElements } from "../../netlink/nft-elements.ts"
+import type { NamespaceSockets } from "../namespace-sockets.ts"
+import { type Contents, compareContents, contentChanges, elementChanges, NO_CONTENTS } from "./contents.ts"
+import { Ruleset } from "./ruleset.ts"
+import { creationOf, deletionOf, FAMILY_NUMBERS, hasTable, type Table } from "./table.ts"
+
+const ENOENT = 2
+
+/** The daemon's open sockets and its watch, for the tables that change with endpoints. */
+export interface TableContext {
+  namespaces: NamespaceSockets
+  /** Runs a write whose notifications the watch must not take for a change by others. */
+  duringWrite: (ns: NamespacePath, write: () => void) => void
+}
+
+export interface TableOptions {
+  /** Without it, each call opens a socket of its own. */
+  context?: TableContext
+  /** The error for a write that the kernel refuses. Default: its `LinuxError`. */
+  refusal?: (cause: LinuxError) => Error
+  /** The error for a namespace that `context` does not find. Default: `LinuxError` ENOENT. */
+  notFound?: (ns: NamespacePath) => Error
+}
+
+/** Null for the wanted contents means that the table must not exist, and so does a base table without chains. */
+export class OwnedTable {
+  /** As nft(8) names it. */
+  readonly name: string
+  /** The contents of the last `ensure`, unless another write has followed. */
+  #ensured: Contents | null = null
+
+  constructor(
+    private readonly ns: NamespacePath,
+    private readonly base: Table,
+    private readonly options: TableOptions = {},
+  ) {
+    this.name = `${base.family} ${base.name}`
+  }
+
+  /** The chains and sets that differ. Null if the table is missing, or has no rules. */
+  difference(wanted: Contents = NO_CONTENTS): string[] | null {
+    return this.#with((ruleset) => {
+      // Read first: a change during the comparison has a higher generation.
+      const generation = ruleset.socket.generation()
+      const found = compareContents(ruleset.socket, this.base, wanted)
+      const names = found && [...found.chains.map((name) => `chain ${name}`), ...found.sets.map((name) => `@${name}`)]
+      ruleset.setVerified(this.name, names?.length === 0 ? generation : null)
+      return names
+    })
+  }
+
+  matches(wanted: Contents | null = NO_CONTENTS): boolean {
+    return this.#mustExist(wanted) ? this.difference(wanted)?.length === 0 : !this.#exists()
+  }
+
+  /**
+   * True if the table has matched or was replaced, and only writes through the same `context` have changed the
+   * namespace's rules since. It does not read the table.
+   */
+  isVerified(): boolean {
+    return this.#with((ruleset) => ruleset.isVerified(this.name))
+  }
+
+  /**
+   * Returns false if the table was as wanted. A packet may miss both tables while one replaces the other, so this writes
+   * only what differs where it can: from the contents of the last call, without reading, or from the installed elements.
+   */
+  ensure(wanted: Contents | null = NO_CONTENTS): boolean {
+    if (!this.#mustExist(wanted)) return this.#remove()
+    const changes = this.#ensured ? contentChanges(this.base, this.#ensured, wanted) : []
+    const hasChanged = this.#write((ruleset) => this.#tryCommit(ruleset, changes) || this.#repair(ruleset, wanted))
+    this.#ensured = wanted
+    return hasChanged
+  }
+
+  /** Writes the whole table, whatever is installed. */
+  replace(wanted: Contents | null = NO_CONTENTS): void {
+    if (this.#mustExist(wanted)) this.#write((ruleset) => this.#replace(ruleset, wanted))
+    else this.#remove()
+  }
+
+  /** Writes what differs, and reads nothing. Both may be a part of the contents. */
+  change(before: Contents, after: Contents): void {
+    this.#commitChanges(contentChanges(this.base, before, after))
+  }
+
+  /** Reads nothing. The kernel refuses with ENOENT if the table or one of `gone` is missing, even one that is added again. */
+  changeElements(gone: MapElements, added: MapElements): void {
+    this.#commitChanges(elementChanges(this.base, gone, added))
+  }
+
+  #mustExist(wanted: Contents | null): wanted is Contents {
+    return wanted !== null && this.base.chains.length > 0
+  }
+
+  /** False also on a kernel that lacks nf_tables or the family. */
+  #exists(): boolean {
+    return nullOnErrno(UNSUPPORTED, () => this.#with(({ socket }) => hasTable(socket, this.base))) ?? false
+  }
+
+  #repair(ruleset: Ruleset, wanted: Contents): boolean {
+    const found = compareContents(ruleset.socket, this.base, wanted)
+    if (found?.chains.length === 0) {
+      if (found.sets.length === 0) return false
+      if (this.#tryCommit(ruleset, elementChanges(this.base, found.surplus, found.missing))) return true
+    }
+    this.#replace(ruleset, wanted)
+    return true
+  }
+
+  #replace(ruleset: Ruleset, wanted: Contents): void {
+    const creation = [...creationOf(this.base), ...contentChanges(this.base, NO_CONTENTS, wanted)]
+    // A deletion waits for the kernel's readers, so it is only sent if the table exists.
+    const deletion = () => (hasTable(ruleset.socket, this.base) ? [deletionOf(this.base)] : [])
+    const write = () => this.#commit(ruleset, [...deletion(), ...creation])
+    // Another program may flush the rules between the reading and the transaction.
+    if (nullOnErrno(["ENOENT"], write) === null) write()
+    ruleset.setVerified(this.name, ruleset.socket.generation())
+  }
+
+  #remove(): boolean {
+    this.#ensured = null
+    if (!this.#exists()) return false
+    return this.#write((ruleset) => {
+      ruleset.setVerified(this.name, null)
+      return nullOnErrno(["ENOENT"], () => this.#commit(ruleset, [deletionOf(this.base)])) !== null
+    })
+  }
+
+  /** False without changes, and if the kernel refuses them, as after another program has changed the table. */
+  #tryCommit(ruleset: Ruleset, changes: readonly NftChange[]): boolean {
+    if (changes.length === 0) return false
+    try {
+      this.#commit(ruleset, changes)
+      return true
+    } catch (error) {
+      if (error instanceof LinuxError) return false
+      throw error
+    }
+  }
+
+  #commitChanges(changes: readonly NftChange[]): void {
+    if (changes.length > 0) this.#write((ruleset) => this.#commit(ruleset, changes))
+  }
+
+  #commit(ruleset: Ruleset, changes: readonly NftChange[]): void {
+    const commit = () => ruleset.commit(changes, FAMILY_NUMBERS[this.base.family])
+    if (this.options.context) this.options.context.duringWrite(this.ns, commit)
+    else commit()
+  }
+
+  #write<T>(write: (ruleset: Ruleset) => T): T {
+    const { refusal } = this.options
+    this.#ensured = null
+    try {
+      return this.#with(write)
+    } catch (error) {
+      throw refusal && error instanceof LinuxError ? refusal(error) : error
+    }
+  }
+
+  #with<T>(use: (ruleset: Ruleset) => T): T {
+    const { context, notFound } = this.options
+    if (!context) return Ruleset.use(this.ns, use)
+    const result = context.namespaces.with(this.ns, ({ ruleset }) => ({ value: use(ruleset) }))
+    if (result === null) throw notFound?.(this.ns) ?? new LinuxError(`open ${this.ns}`, ENOENT)
+    return result.value
+  }
+}
