@@ -42,11 +42,9 @@ export class BlockingQueries {
     this.#random = options.random.fork("watchers")
     const watchers = [false, true].flatMap((isStale) => {
       const kind = isStale ? "stale watcher" : "watcher"
-      // 0.2.0 answers a stale query below its index when it has not caught up after a second.
-      const visited = this.#nodes.filter(({ isReleased }) => !(isStale && isReleased))
       return [
         ...options.nodes.map((node) => this.#watch(`${kind} at ${node.name}`, isStale, () => node)),
-        this.#watch(`roaming ${kind}`, isStale, () => this.#random.pick(visited)),
+        this.#watch(`roaming ${kind}`, isStale, () => this.#random.pick(this.#nodes)),
       ]
     })
     this.#running = [this.#write(), ...watchers]

@@ -36,12 +36,7 @@ const CONDITION = new Set(["state", "leader", "version", "local", "path", "relay
 
 /** Everything that the cluster keeps, as this node says it by itself. */
 export async function readCluster(node: TestNode): Promise<ClusterData> {
-  const ask = async (target: string): Promise<unknown> => {
-    const text = await http(node, "GET", target)
-    if (text === null) throw new Error(`${node.name}: GET ${target} failed`)
-    // Flags have 64 bits, more than a number holds.
-    return withoutCondition(JSON.parse(text.replace(/"Flags":(\d+)/g, '"Flags":"$1"')))
-  }
+  const ask = (target: string) => readStored(node, target)
   const rows = async (target: string) => (await ask(target)) as Row[]
   const [status, raft] = (await Promise.all([ask("/api/v1/status"), ask("/api/v1/raft")])) as [
     { cluster: { id: string } },
@@ -59,11 +54,14 @@ export async function readCluster(node: TestNode): Promise<ClusterData> {
   }
 }
 
-function withoutCondition(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(withoutCondition)
-  if (value === null || typeof value !== "object") return value
-  const kept = Object.entries(value).filter(([name]) => !CONDITION.has(name))
-  return Object.fromEntries(kept.map(([name, field]) => [name, withoutCondition(field)]))
+/** The response to a GET, without the fields of CONDITION and those that are `ignored`. */
+export async function readStored(node: TestNode, target: string, ignored: readonly string[] = []): Promise<unknown> {
+  const text = await http(node, "GET", target)
+  if (text === null) throw new Error(`${node.name}: GET ${target} failed`)
+  const withoutCondition = (name: string, field: unknown) =>
+    CONDITION.has(name) || ignored.includes(name) ? undefined : field
+  // Flags have 64 bits, more than a number holds.
+  return JSON.parse(text.replace(/"Flags":(\d+)/g, '"Flags":"$1"'), withoutCondition)
 }
 
 const NETWORKS = [

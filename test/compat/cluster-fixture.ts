@@ -57,8 +57,7 @@ export async function writeFixture(release: Release, program: string): Promise<v
     client.ovl("rm --force both")
     await client.stop()
     copyFileSync(snapshot, join(folder, SNAPSHOT))
-    writeFileSync(join(folder, DESCRIPTION), `${JSON.stringify(fixture, null, 1)}\n`)
-    pack(cluster, join(folder, ARCHIVE))
+    archiveCluster(cluster, fixture, folder)
   } finally {
     await cluster.close()
   }
@@ -73,20 +72,32 @@ export async function saveBackup(server: TestNode, folder: string): Promise<void
   server.ovl(["backup", "save", file, "--recipient", await identityToRecipient(identity)])
 }
 
-export function backupIn(folder: string): { file: string; key: string } {
+function backupIn(folder: string): { file: string; key: string } {
   return { file: join(folder, "backup.age"), key: join(folder, "backup.key") }
 }
 
-function pack(cluster: TestCluster, archive: string): void {
+/** Starts a new machine as the first server, from the backup in the folder. Call when the servers have stopped. */
+export async function restoreBackup(cluster: TestCluster, folder: string): Promise<TestNode> {
+  const { file, key } = backupIn(folder)
+  const fresh = await cluster.addNode(`fresh-${cluster.nodes.length}`)
+  const restore = ["serve", "--restore", file, "--passphrase-file", key, "--name", SERVERS[0]!]
+  await fresh.launch([...restore, "--advertise", fresh.address])
+  return fresh
+}
+
+/** Writes the data directories of the stopped nodes into the folder, with a description of what is in them. */
+export function archiveCluster(cluster: TestCluster, description: object, folder: string): void {
+  writeFileSync(join(folder, DESCRIPTION), `${JSON.stringify(description, null, 1)}\n`)
+  const archive = join(folder, ARCHIVE)
   const directories = cluster.nodes.map(({ name }) => `${name}/data`)
   tar(["-c", "--sparse", "-I", "gzip -9", "-f", archive, "-C", cluster.scratch, ...directories])
   console.log(`${ARCHIVE}: ${Math.round(statSync(archive).size / 1024)} kB`)
 }
 
 /** Gives each node of the cluster its data directory, and returns what must be in them. */
-export function openFixture(folder: string, cluster: TestCluster): Fixture {
+export function openFixture<Description = Fixture>(folder: string, cluster: TestCluster): Description {
   tar(["-x", "-z", "-f", join(folder, ARCHIVE), "-C", cluster.scratch])
-  return JSON.parse(readFileSync(join(folder, DESCRIPTION), "utf8")) as Fixture
+  return JSON.parse(readFileSync(join(folder, DESCRIPTION), "utf8")) as Description
 }
 
 function tar(args: string[]): void {

@@ -8,6 +8,7 @@ nodes: { n1: {}, n2: {} }
 networks: { red: { subnet: 10.65.10.0/24 } }
 workloads: { a: { node: n1, network: red }, b: { node: n2, network: red } }
 `
+const APPLIED = "networks: { applied: { rules: [{ from: a, to: b }], services: { b: { port: 80 } } } }"
 
 /** A command, and after the bar what it is called with. */
 const CALLS = `
@@ -54,6 +55,24 @@ install | --dry-run
 lab validate | ${FILE}.yaml
 lab up | ${FILE}.yaml --dry-run
 events
+tenant create | acme --max-networks 3
+tenant update | acme --max-endpoints 20
+tenant ls
+tenant inspect | acme
+token create | --access write --tenant acme
+service create | web --network blue --port 80:8080 --select a --check none -p 8081:80
+service update | web --interval 5s
+service drain | web a
+service ls
+service inspect | web
+rule add | blue --from b --to web --port 80
+rule ls
+network update | blue --closed
+trace | b a
+flows | blue
+rule suggest | blue --refused
+export
+apply | ${FILE}-applied.yaml
 `
 
 /** The same of a lab, on a machine without a daemon. */
@@ -72,6 +91,7 @@ export async function labFacts({ machine, program }: TestNode): Promise<string[]
 export function outputFacts(node: TestNode): string[] {
   node.machine.sh(`ip netns add mine; cat > ${FILE}.yaml`, { input: LAB })
   node.machine.sh(`cat > ${FILE}.json`, { input: '[{"key":"imported","flags":0,"value":"dg=="}]' })
+  node.machine.sh(`cat > ${FILE}-applied.yaml`, { input: APPLIED })
   return CALLS.trim()
     .split("\n")
     .flatMap((call) => {

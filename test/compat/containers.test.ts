@@ -1,13 +1,13 @@
-/** Containers over an upgrade from the last release, and beside a node that still has it. */
+/** Containers over an upgrade from 0.2.0, and beside a node that still has it. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { until } from "../support/wait.ts"
-import { LAST_RELEASE, releasedProgram } from "./released.ts"
+import { releasedProgram } from "./released.ts"
 
-const released = isRoot ? releasedProgram(LAST_RELEASE) : { missing: NOT_ROOT }
+const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
 
-describeUnless("missing" in released ? released.missing : null)(`containers and ${LAST_RELEASE}`, () => {
+describeUnless("missing" in released ? released.missing : null)("containers and 0.2.0", () => {
   let cluster: TestCluster
   let node: TestNode
   beforeAll(async () => {

@@ -1,4 +1,4 @@
-/** The way back to the last release, which does not know the write-ahead file. */
+/** The way back to 0.2.0, which does not know the write-ahead file. */
 import { expect } from "bun:test"
 import { ovlCommand, withCluster } from "../support/cluster.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"

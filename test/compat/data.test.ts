@@ -17,7 +17,7 @@ import {
   REMOVED,
   SERVERS,
 } from "./cluster-data.ts"
-import { backupIn, openFixture, saveBackup, SNAPSHOT } from "./cluster-fixture.ts"
+import { openFixture, restoreBackup, saveBackup, SNAPSHOT } from "./cluster-fixture.ts"
 import { lostFrom } from "./json-fields.ts"
 import { fixturesOf, type Release, RELEASES } from "./released.ts"
 
@@ -125,10 +125,7 @@ function dataOf(release: Release): void {
 
   /** Call when the servers have stopped. */
   const expectRestored = async (backupFolder: string, before: ClusterData) => {
-    const { file, key } = backupIn(backupFolder)
-    const fresh = await cluster.addNode(`fresh-${cluster.nodes.length}`)
-    const restore = ["serve", "--restore", file, "--passphrase-file", key, "--name", SERVERS[0]!]
-    await fresh.launch([...restore, "--advertise", fresh.address])
+    const fresh = await restoreBackup(cluster, backupFolder)
     const after = await readCluster(fresh)
     const values = (keys: Record<string, unknown>[]) => keys.map(({ Key, Value, Flags }) => ({ Key, Value, Flags }))
     expect(lostFrom(values(before.keys), values(after.keys))).toEqual([])

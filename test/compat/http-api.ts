@@ -128,6 +128,19 @@ const CONSUL_REQUESTS: readonly [method: string, target: string, body?: string][
   ["GET", "/v1/operator/autopilot/health"],
 ]
 
+const INSTANCE = { Name: "billing", Port: 81, Tags: ["v1"], Meta: { team: "a" }, Check: { TTL: "1h" } }
+
+/** Asked while INSTANCE is registered. */
+const REGISTRY_TARGETS = [
+  "/v1/agent/services",
+  "/v1/agent/checks",
+  "/v1/agent/service/billing",
+  "/v1/catalog/services",
+  "/v1/catalog/service/billing",
+  "/v1/health/service/billing",
+  "/v1/health/checks/billing",
+]
+
 export async function consulFacts(ask: Ask, node: string): Promise<string[]> {
   const { ID: session } = JSON.parse(await ask("PUT", "/v1/session/create", '{"Name":"holder","TTL":"60s"}'))
   await ask("PUT", `/v1/kv/lock?acquire=${session}`, "held")
@@ -135,6 +148,11 @@ export async function consulFacts(ask: Ask, node: string): Promise<string[]> {
   for (const [method, target, body] of CONSUL_REQUESTS) {
     const answer = await ask(method, target.replace("SESSION", session).replace("NODE", node), body)
     facts.push(...fieldsOf(JSON.parse(answer)).map((field) => `${method} ${target}: response ${field}`))
+  }
+  await ask("PUT", "/v1/agent/service/register", JSON.stringify(INSTANCE))
+  for (const target of REGISTRY_TARGETS) {
+    const fields = fieldsOf(JSON.parse(await ask("GET", target)))
+    facts.push(...fields.map((field) => `GET ${target}: response ${field}`))
   }
   return facts
 }

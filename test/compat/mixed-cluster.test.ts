@@ -5,6 +5,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { becomesTrue, until } from "../support/wait.ts"
 import type { ProbeView } from "../../src/model/diagnostics/probe.ts"
+import { knowsFeature } from "../../src/model/features.ts"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/host.ts"
@@ -135,15 +136,16 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     }
   })
 
-  test("a trace by a router says that an older node does not follow it, and advises no other route", () => {
-    const [old, current] = clients
-    old.machine.run("ip -n ovl-a route add 10.255.0.2 via 10.65.10.3")
-    current.machine.run("ip -n ovl-b route add 10.255.0.1 via 10.65.10.2")
-    const said = ["b 10.255.0.1", "a 10.255.0.2"].map((line) => current.try(`trace ${line}`).stderr)
-    expect(said[0]).toContain(`its version is ${release}`)
-    expect(said[1]).toContain(release === "0.1.0" ? "its version is 0.1.0" : "old-4 does not follow routers")
-    expect(said.join()).not.toContain("route replace")
-  })
+  if (!knowsFeature(release, "routed_traces"))
+    test("a trace by a router says that an older node does not follow it, and advises no other route", () => {
+      const [old, current] = clients
+      old.machine.run("ip -n ovl-a route add 10.255.0.2 via 10.65.10.3")
+      current.machine.run("ip -n ovl-b route add 10.255.0.1 via 10.65.10.2")
+      const said = ["b 10.255.0.1", "a 10.255.0.2"].map((line) => current.try(`trace ${line}`).stderr)
+      expect(said[0]).toContain(`its version is ${release}`)
+      expect(said[1]).toContain(release === "0.1.0" ? "its version is 0.1.0" : "old-4 does not follow routers")
+      expect(said.join()).not.toContain("route replace")
+    })
 
   test("nodes of this build show who runs what, and refuse what older ones do not know", () => {
     const node = clients[1]
@@ -164,8 +166,10 @@ function mixedCluster(release: Release, before: readonly string[]): void {
         ...args,
         `http://localhost/v1/agent/${path}`,
       ])
-    expect(agent("service/register", "-XPUT", "-d", '{"Name":"web"}')).toContain("on every node; older: old-")
-    expect(agent("services")).toBe("{}")
+    if (!knowsFeature(release, "registry")) {
+      expect(agent("service/register", "-XPUT", "-d", '{"Name":"web"}')).toContain("on every node; older: old-")
+      expect(agent("services")).toBe("{}")
+    }
     const aliased = node.try("run -d --network shared --name other --alias further --json")
     if (release === "0.1.0") {
       expect(problem?.message).toMatch(/until old-1, old-3, old-4 are upgraded, not in use: .*workload aliases/)

@@ -11,6 +11,7 @@ import { ROOT } from "../support/environment.ts"
 const COMMITS = {
   "0.1.0": "cf1b6838c90cdbb671b087dfcbddfec322a4d98c",
   "0.2.0": "ce68d0a1776aa162040e32e3bc875157883eb4a1",
+  "0.3.0": "03170701ac84a069fa7237367d01046bad7649f7",
 } as const
 
 export type Release = keyof typeof COMMITS

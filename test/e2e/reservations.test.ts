@@ -4,7 +4,7 @@ import { chmodSync, mkdirSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import type { ReservationView } from "../../src/model/reservation.ts"
-import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
+import { releasedProgram } from "../compat/released.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { neighbourRows } from "../support/kernel-view.ts"
 import { describeAsRoot, isRoot, testUnless } from "../support/needs.ts"
@@ -13,7 +13,7 @@ import { reboot } from "../support/reboot.ts"
 import { allVote, joinServer } from "../support/servers.ts"
 import { until } from "../support/wait.ts"
 
-const release = isRoot ? releasedProgram(LAST_RELEASE) : null
+const release = isRoot ? releasedProgram("0.2.0") : null
 
 describeAsRoot("reserved addresses", () => {
   let cluster: TestCluster

@@ -3,7 +3,7 @@ import { expect, test } from "bun:test"
 import { rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
-import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
+import { releasedProgram } from "../compat/released.ts"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { whyNoDocker } from "../support/docker-host.ts"
 import { startDockerLab } from "../support/docker-lab.ts"
@@ -13,7 +13,7 @@ import { answers, arrives, untilFailed } from "../support/takeover.ts"
 import { putBehindNat } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
 
-const release = isRoot ? releasedProgram(LAST_RELEASE) : null
+const release = isRoot ? releasedProgram("0.2.0") : null
 const TIMEOUT_MS = 180_000
 const NODES = ["hub", "old", "near"]
 type Three = [TestNode, TestNode, TestNode]
@@ -297,7 +297,7 @@ describeAsRoot("a takeover", () => {
   )
 
   testUnless(release !== null && "missing" in release ? release.missing : null)(
-    "is refused beside a node of the last release, which is named",
+    "is refused beside a node of 0.2.0, which is named",
     () =>
       withCluster({ nodes: NODES, start: false }, async (cluster) => {
         const [hub, old, near] = cluster.nodes as Three

@@ -1,13 +1,13 @@
-/** The last release on the data of a server that has had registrations. */
+/** Version 0.2.0 on the data of a server that has had registrations. */
 import { expect } from "bun:test"
 import { loadIdentity } from "../../../src/agent/host/identity.ts"
-import { LAST_RELEASE, releasedProgram } from "../../compat/released.ts"
+import { releasedProgram } from "../../compat/released.ts"
 import { ovlCommand, type TestNode, withCluster } from "../../support/cluster.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { allVote, joinServer } from "../../support/servers.ts"
 import { until } from "../../support/wait.ts"
 
-const released = isRoot ? releasedProgram(LAST_RELEASE) : { missing: NOT_ROOT }
+const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
 const before = "path" in released ? [released.path] : []
 
 async function put(node: TestNode, path: string, body?: object): Promise<void> {

@@ -5,14 +5,14 @@ import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import { loadIdentity } from "../../../src/agent/host/identity.ts"
 import type { TraceView } from "../../../src/model/diagnostics/trace.ts"
-import { LAST_RELEASE, releasedProgram } from "../../compat/released.ts"
+import { releasedProgram } from "../../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts"
 import { describeAsRoot, testUnless } from "../../support/needs.ts"
 import { ServicePeer } from "../../support/service-peer.ts"
 import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
-const release = releasedProgram(LAST_RELEASE)
+const release = releasedProgram("0.2.0")
 
 describeAsRoot("rules in operation", () => {
   let cluster: TestCluster
@@ -117,7 +117,7 @@ describeAsRoot("rules in operation", () => {
   })
 
   testUnless("missing" in release ? release.missing : null)(
-    "while a network is closed, the last release neither joins nor returns",
+    "while a network is closed, 0.2.0 neither joins nor returns",
     async () => {
       const program = ["path" in release ? release.path : ""]
       removeAll()
@@ -134,7 +134,7 @@ describeAsRoot("rules in operation", () => {
       server.ovl("network update red --open")
       await old.join(server)
       const again = server.try("network update red --closed")
-      expect(again).toMatchObject({ status: 4, stderr: expect.stringContaining(`old (${LAST_RELEASE})`) })
+      expect(again).toMatchObject({ status: 4, stderr: expect.stringContaining("old (0.2.0)") })
       old.ovl("run -d --network red --name elder")
       old.exec("elder", "ping -c1 -W2 client")
     },

@@ -4,14 +4,14 @@ import { mkdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { ServiceView } from "../../../src/model/services/service.ts"
-import { LAST_RELEASE, releasedProgram } from "../../compat/released.ts"
+import { releasedProgram } from "../../compat/released.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { describeAsRoot, testUnless } from "../../support/needs.ts"
 import { ServicePeer } from "../../support/service-peer.ts"
 import { until } from "../../support/wait.ts"
 
 const VIP = ["10.65.10.254", 80, "tcp"] as const
-const release = releasedProgram(LAST_RELEASE)
+const release = releasedProgram("0.2.0")
 
 describeAsRoot("services in operation", () => {
   let cluster: TestCluster
@@ -103,7 +103,7 @@ describeAsRoot("services in operation", () => {
   })
 
   testUnless("missing" in release ? release.missing : null)(
-    "the last release joins only without services, and then prevents them",
+    "0.2.0 joins only without services, and then prevents them",
     async () => {
       const old = await cluster.addNode("old")
       old.program = ["path" in release ? release.path : ""]
@@ -112,7 +112,7 @@ describeAsRoot("services in operation", () => {
       server.ovl("service rm web")
       await old.join(server)
       const again = server.try("service create web --network red --port 80")
-      expect(again).toMatchObject({ status: 4, stderr: expect.stringContaining(`old (${LAST_RELEASE})`) })
+      expect(again).toMatchObject({ status: 4, stderr: expect.stringContaining("old (0.2.0)") })
       old.ovl("run -d --network red --name elder")
       old.exec("elder", "ping -c1 -W2 client")
     },

@@ -1,0 +1,100 @@
+/** Tenants, services, rules and Consul's registry in a cluster of a release and this build, in use on both sides. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
+import { allVote, http, joinServer, leaderOf } from "../support/servers.ts"
+import { becomesTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { lostFrom } from "./json-fields.ts"
+import { releasedProgram } from "./released.ts"
+import { callService, expectTenantWorks, put, readTenant, type TenantSite, writeTenant } from "./tenant-data.ts"
+import { RELEASES_WITH_TENANTS } from "./tenant-fixture.ts"
+
+for (const release of RELEASES_WITH_TENANTS) {
+  const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
+  describeUnless("missing" in released ? released.missing : null)(`tenants on ${release} and this build`, () =>
+    mixedTenants("path" in released ? [released.path] : []),
+  )
+}
+
+const CURL_REFUSED = 7
+
+interface Written {
+  site: TenantSite
+  token: string
+}
+
+function mixedTenants(before: readonly string[]): void {
+  const now = ovlCommand()
+  const tenants: Written[] = []
+  let cluster: TestCluster
+  let old: TestNode
+  let current: TestNode
+
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["old", "new", "old-limited", "new-limited"], start: false })
+    for (const node of cluster.nodes) node.program = node.name.startsWith("old") ? before : now
+    old = cluster.node("old")
+    current = cluster.node("new")
+    await old.serve()
+    await joinServer(current, old)
+    await allVote([old, current])
+  }, 180_000)
+  afterAll(() => cluster.close())
+
+  const lead = async (server: TestNode) => {
+    server.ovl(`raft transfer ${server.name}`)
+    await until(() => server.status().cluster.leader === server.name, `${server.name} leads`)
+  }
+
+  const expectRecords = async (node: TestNode, tenant: string, records: Record<string, unknown>) => {
+    const lost = async () => lostFrom(records, await readTenant(node, tenant))
+    // Changes made on one node reach the others a moment later.
+    await becomesTrue(async () => (await lost()).length === 0, WAIT_TIMEOUT_MS)
+    expect(await lost(), node.name).toEqual([])
+  }
+
+  test("each build decides what the other one writes, and serves its limited node", async () => {
+    for (const writer of [old, current]) {
+      const other = writer === old ? current : old
+      await lead(other)
+      const site = { tenant: `by-${writer.name}`, writer, other, limited: cluster.node(`${other.name}-limited`) }
+      const token = await writeTenant(site)
+      tenants.push({ site, token })
+      await expectTenantWorks(site, token)
+      await expectRecords(writer, site.tenant, await readTenant(other, site.tenant))
+    }
+  }, 180_000)
+
+  test("every node is killed, and goes on with the other build", async () => {
+    const records = await Promise.all(tenants.map(({ site }) => readTenant(current, site.tenant)))
+    for (const node of cluster.nodes) {
+      await node.stop("SIGKILL")
+      node.program = node.program === before ? now : before
+    }
+    await Promise.all(cluster.nodes.map((node) => node.resume()))
+    await leaderOf([old, current])
+    expect(tenants).toHaveLength(2)
+    for (const [at, { site, token }] of tenants.entries()) {
+      for (const server of [old, current]) {
+        expect(server.daemon?.stderr).toContain("write-ahead file recovered")
+        await expectRecords(server, site.tenant, records[at]!)
+      }
+      await expectTenantWorks(site, token)
+    }
+  }, 180_000)
+
+  test("each build changes and removes what the other one wrote", async () => {
+    expect(tenants).toHaveLength(2)
+    for (const { site } of tenants) {
+      // By now the writer runs the other build.
+      const { tenant, writer, other } = site
+      await lead(writer)
+      writer.ovl(`rule add shop --from stranger --to orders --tenant ${tenant}`)
+      expect(callService(other, tenant, "stranger")).toBe(0)
+      writer.ovl(`service drain orders db --tenant ${tenant}`)
+      await until(() => callService(other, tenant, "web") === CURL_REFUSED, "the service has no member")
+      await put(writer, `/v1/agent/service/deregister/billing-${tenant}`)
+      expect(await http(other, "GET", `/v1/catalog/service/billing-${tenant}`)).toBe("[]")
+    }
+  }, 180_000)
+}
