@@ -44,7 +44,6 @@ import { CatalogStream } from "./stream/catalog-stream.ts"
 import { StreamPacer } from "./stream/stream-pacer.ts"
 import { createTenant, removeTenant, updateTenant } from "./tenants/tenants.ts"
 import { OptimisticTransactions } from "./transactions.ts"
-import { createRecord, removeRecord } from "./plain-records.ts"
 import type { FeatureUse } from "../model/features.ts"
 
 /** Ids of removed nodes that a server remembers, to refuse their connections without asking the leader. */
@@ -251,8 +250,6 @@ function storedCalls(context: ClusterContext) {
     localRaftView: () => localRaftView(context),
     recoveryPreview: () => recoveryPreview(context),
     completeRecovery: (epoch) => completeRecovery(context, epoch),
-    createRecord: (params) => createRecord(context, params),
-    removeRecord: (params) => removeRecord(context, params),
     createToken: (spec) => createToken(context, spec),
     listTokens: async () => listTokens(context),
     removeToken: ({ id }) => removeToken(context, id),

@@ -2,14 +2,13 @@
  * The kinds of records that the cluster stores, each described once. Store keys, replication to nodes, events, routes,
  * access rules, OpenAPI and the client's types are derived from this table.
  */
-import * as z from "zod"
+import type * as z from "zod"
 import type { EventType } from "../base/event-types.ts"
 import { bareIp } from "./addresses/ip.ts"
 import { addressesOf, endpointRecordSchema, endpointViewSchema } from "./endpoint.ts"
 import { isHost } from "./endpoint-kind.ts"
 import type { Feature, FeatureUse } from "./features.ts"
 import * as keys from "./keys.ts"
-import { foldName } from "./names.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./network.ts"
 import { featureOfNode } from "./node-addresses.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./node.ts"
@@ -52,8 +51,6 @@ export interface Resource<Stored extends Identified = Identified, View = unknown
   rights: { read: "read" | "readAll"; write: "write" | "full" }
   /** The event that every node reports for a change; `record` is null after a removal. */
   event?(id: string, record: Stored | null, nameOfNetwork: (id: string) => string): ResourceEvent
-  /** Set by `plainResource`: the most records of a cluster. */
-  plainMax?: number
 }
 
 interface ResourceEvent {
@@ -72,25 +69,6 @@ function resource<Stored extends Identified, View, Spec, const Kind extends stri
 const USUAL_RIGHTS = { read: "read", write: "full" } as const
 /** A tenant manages its own records. */
 const TENANT_RIGHTS = { read: "read", write: "write" } as const
-
-/**
- * A resource that needs no allocation and has no dependents: a record is its spec with an id and a time, its name is
- * unique, and every node has it. It needs no code to be created, listed, shown and removed.
- */
-export function plainResource<const Kind extends string, Spec extends { name: string }>(row: {
-  kind: Kind
-  since: Feature
-  spec: z.ZodType<Spec> & z.ZodObject
-  /** The most records of a cluster. */
-  max: number
-}) {
-  const { kind, since, spec, max } = row
-  type Stored = Spec & { id: string; created: string }
-  const record = z.object({ id: z.string(), ...spec.shape, created: z.string() }) as unknown as z.ZodType<Stored>
-  const indexKeys = ({ name }: Stored) => [`ovl/${kind}-names/${foldName(name)}`]
-  const derived = { record, view: record, indexKeys, replicate: "all", rights: USUAL_RIGHTS, plainMax: max } as const
-  return resource<Stored, Stored, Spec, Kind>({ kind, since, spec, ...derived })
-}
 
 /** A record of Consul's registry: only servers have it, and only Consul's paths show it. */
 function registryResource<Stored extends Identified, const Kind extends string>(

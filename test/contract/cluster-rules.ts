@@ -1,6 +1,6 @@
 /** The contract of `Cluster`: closed networks and their rules. */
 import { expect, test } from "bun:test"
-import { changeCount } from "../../src/cluster/plain-records.ts"
+import { changeCount } from "../../src/cluster/record-limits.ts"
 import { allRecords, writeRecord } from "../../src/cluster/records.ts"
 import { newRule } from "../../src/cluster/rules/rules.ts"
 import { NETWORK_RULES_MAX } from "../../src/model/rules/settings.ts"

@@ -181,8 +181,6 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
   raft: { params: none, limited: OK },
   transferLeader: { params: ({ ids }) => ({ nodeId: ids.other }), limited: REFUSED, admin: "not_a_voter" },
   removeServer: { params: ({ ids }) => ({ id: ids.other }), limited: REFUSED, admin: "not_a_server" },
-  createRecord: { params: () => ({ resource: "none", spec: {} }), limited: REFUSED, admin: "params_invalid" },
-  removeRecord: { params: () => ({ resource: "none", id: "a" }), limited: REFUSED, admin: "params_invalid" },
   createTenant: { params: () => ({ name: "new" }), limited: REFUSED },
   updateTenant: { params: ({ tenant: name }) => ({ name, maxEndpoints: 99 }), limited: REFUSED },
   removeTenant: { params: ({ tenant: name }) => ({ name }), limited: REFUSED, admin: "tenant_in_use" },

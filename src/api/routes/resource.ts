@@ -1,9 +1,6 @@
 /** The routes that every resource has, derived from its row in the table of resources. */
 import * as z from "zod"
-import { nameOf } from "../../model/catalog.ts"
-import { requireFeature } from "../../model/features.ts"
 import { type Plural, resourceOf, type SpecOf } from "../../model/resources.ts"
-import { type Route, route } from "../route.ts"
 
 export function capitalised(word: string): string {
   return `${word[0]!.toUpperCase()}${word.slice(1)}`
@@ -24,43 +21,4 @@ export function standardRoutes<P extends Plural>(plural: P) {
     create: { ...create, operationId: `create${Kind}`, body, answer: { status: 201, schema: view } },
     remove: { ...remove, operationId: `remove${Kind}`, answer: { status: 204 } },
   } as const
-}
-
-/** The complete routes of a `plainResource`. */
-export function plainRoutes(plural: Plural): Route[] {
-  const { kind, since } = resourceOf(plural)
-  const { list, create, get, remove } = standardRoutes(plural)
-  return [
-    route({
-      ...list,
-      summary: `List all ${plural} by name`,
-      handle: async ({ node }) =>
-        [...node.catalog.records(plural).values()].sort((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1)),
-    }),
-    route({
-      ...create,
-      summary: `Create one ${kind}`,
-      object: ({ body }) => (body as { name: string }).name,
-      async handle({ node, body, waitFor }) {
-        // The leader checks too, but an older one does not know the call.
-        requireFeature(node.catalog, since!, `${kind} create`)
-        const { record, revision } = await node.cluster.createRecord({ resource: plural, spec: body })
-        await waitFor(revision)
-        return record
-      },
-    }),
-    route({
-      ...get,
-      summary: `Show one ${kind} by id or name`,
-      handle: async ({ node, params }) => node.catalog.get(plural, params.ref!),
-    }),
-    route({
-      ...remove,
-      summary: `Remove one ${kind}`,
-      async handle({ node, params, waitFor }) {
-        const { id } = node.catalog.get(plural, params.ref!)
-        await waitFor((await node.cluster.removeRecord({ resource: plural, id })).revision)
-      },
-    }),
-  ]
 }

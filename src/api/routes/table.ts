@@ -17,8 +17,6 @@ import { tenantRoutes } from "./tenants.ts"
 import { tokenRoutes } from "./tokens.ts"
 import { workloadRoutes } from "./workloads.ts"
 import type { Route } from "../route.ts"
-import { plurals, resourceOf } from "../../model/resources.ts"
-import { plainRoutes } from "./resource.ts"
 
 export const ROUTES: Route[] = [
   ...tenantRoutes,
@@ -31,7 +29,6 @@ export const ROUTES: Route[] = [
   ...nodeRoutes,
   ...reservationRoutes,
   ...tokenRoutes,
-  ...plurals().flatMap((plural) => (resourceOf(plural).plainMax === undefined ? [] : plainRoutes(plural))),
   ...workloadRoutes,
   ...statusRoutes,
   ...diagnosticRoutes,

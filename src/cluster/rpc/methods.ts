@@ -445,20 +445,6 @@ export const METHODS = {
     decidedBy: "leader",
     durationMs: memberChangeMs,
   }),
-  /** For a `plainResource`, by its plural. Errors: nodes_too_old, record_exists, records_exhausted. */
-  createRecord: method({
-    requires: "admin",
-    params: z.strictObject({ resource: text, spec: z.unknown() }),
-    answer: z.object({ record: z.looseObject({ id }), revision }),
-    decidedBy: "leader",
-  }),
-  /** Errors: record_not_found. */
-  removeRecord: method({
-    requires: "admin",
-    params: z.strictObject({ resource: text, id }),
-    answer: revisionAnswer,
-    decidedBy: "leader",
-  }),
   /** This and the next two calls need the feature `tenants`. Errors: see `tenants/tenants.ts`. */
   createTenant: method({ requires: "admin", params: tenantSpecSchema, answer: tenantAnswer, decidedBy: "leader" }),
   updateTenant: method({

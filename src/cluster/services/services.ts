@@ -13,7 +13,7 @@ import { changedSettings, newSettings, serviceInvalid, SERVICES_MAX } from "../.
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
-import { changeCount, recordsExhausted } from "../plain-records.ts"
+import { changeCount, recordsExhausted } from "../record-limits.ts"
 import {
   deleteRecord,
   type NewFields,

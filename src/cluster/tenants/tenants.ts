@@ -10,7 +10,7 @@ import type { Compare, Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import type { Records } from "../draft.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
-import { changeCount, recordExists, recordsExhausted } from "../plain-records.ts"
+import { changeCount, recordExists, recordsExhausted } from "../record-limits.ts"
 import {
   absent,
   allRecords,

@@ -56,10 +56,8 @@ test("a server audits every change that needs an administrator", async () => {
     await call(wireName(name), null, { peer }).catch(() => {})
     if (METHODS[name].requires === "admin" && lines.length === 0) unaudited.push(name)
   }
-  // They read, follow a restore, or serve no resource yet.
-  expect(unaudited.join(" ")).toBe(
-    "restoreNetwork awaitChange openCapture readCapture createRecord removeRecord listTokens",
-  )
+  // They read, or follow a restore.
+  expect(unaudited.join(" ")).toBe("restoreNetwork awaitChange openCapture readCapture listTokens")
 })
 
 test("a server's line names the tenants that a call is about", async () => {
