@@ -6,6 +6,7 @@ import type { ZodError } from "zod"
 import { AssertionError } from "../base/assert.ts"
 import type { ErrorCode } from "../base/codes/codes.ts"
 import { asOvlError, ERROR_CODE_HEADER, OvlError } from "../base/errors.ts"
+import { UNKNOWN_FIELD } from "../base/matched-texts.ts"
 import type { Log } from "../base/log.ts"
 import { isUnanswered } from "../store/errors.ts"
 
@@ -97,7 +98,7 @@ function whyInvalid(issue: ZodError["issues"][number]): string {
   return issue.message
     .replace(/^Invalid (input|option|string): /, "")
     .replace(/^expected .*, received undefined$/, "missing")
-    .replace(/^Unrecognized key/, "unknown field")
+    .replace(/^Unrecognized key/, UNKNOWN_FIELD)
 }
 
 /** Logs internal errors with their stack. */

@@ -14,9 +14,12 @@ export interface ErrorBody {
   error: { code: string; message: string; hint: string }
 }
 
+/** A `correction` says how to write a value. It names no option, so it also holds for a value in a file. */
+export type Hint = string | { correction: string }
+
 export interface OvlErrorOptions<Kind extends ErrorKind = ErrorKind> {
   kind?: Kind
-  hint?: string
+  hint?: Hint
   cause?: unknown
 }
 
@@ -50,13 +53,16 @@ export class OvlError<Code extends ErrorCode = ErrorCode> extends Error {
   readonly code: ErrorCode
   readonly kind: ErrorKind
   readonly hint: string
+  readonly isHintCorrection: boolean
 
   constructor(code: Code, message: string, ...[options = {}]: OptionsOf<Code>) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause })
     this.name = "OvlError"
     this.code = code
     this.kind = options.kind ?? ONLY_KINDS[code] ?? "failed"
-    this.hint = options.hint ?? ""
+    const { hint = "" } = options
+    this.hint = typeof hint === "string" ? hint : hint.correction
+    this.isHintCorrection = typeof hint !== "string"
   }
 
   get httpStatus(): number {
@@ -80,6 +86,18 @@ export class OvlError<Code extends ErrorCode = ErrorCode> extends Error {
   static fromHttp(status: number, body: ErrorBody): OvlError {
     const { code, message, hint } = body.error
     return OvlError.received({ code, message, hint, kind: kindOfHttpStatus(status) })
+  }
+}
+
+/** An error with the message `SUBJECT: WHY`. It keeps both parts, for a caller that names the subject in its own way. */
+export class SubjectError<Code extends ErrorCode = ErrorCode> extends OvlError<Code> {
+  readonly subject: string
+  readonly why: string
+
+  constructor(code: Code, subject: string, why: string, ...options: OptionsOf<Code>) {
+    super(code, `${subject}: ${why}`, ...options)
+    this.subject = subject
+    this.why = why
   }
 }
 

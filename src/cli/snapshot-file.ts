@@ -1,6 +1,6 @@
 /** Reads and checks snapshot files. */
 import { statSync } from "node:fs"
-import { OvlError } from "../base/errors.ts"
+import { OvlError, SubjectError } from "../base/errors.ts"
 import type { SnapshotInfo } from "../store/store.ts"
 import { fileError } from "./io/read-input.ts"
 import type { Io } from "./io/io.ts"
@@ -36,9 +36,8 @@ export async function inspect(chunks: AsyncIterable<Uint8Array>, file: string): 
 
 /** Adds the name of the file to the store's error. */
 function withFileName(error: OvlError, file: string): OvlError {
-  if (error.code !== "snapshot_invalid") return error
-  const why = error.message.replace(/^read snapshot: /, "")
-  return new OvlError("snapshot_invalid", `cannot use snapshot ${file}: ${why}`, { hint: error.hint })
+  if (!(error instanceof SubjectError) || error.code !== "snapshot_invalid") return error
+  return new OvlError("snapshot_invalid", `cannot use snapshot ${file}: ${error.why}`, { hint: error.hint })
 }
 
 /** JSON form of a snapshot's facts. */

@@ -1,5 +1,6 @@
 /** Explains the refusals of a daemon that was not restarted after its executable was replaced. */
 import { OvlError } from "../base/errors.ts"
+import { isUnknownField } from "../base/matched-texts.ts"
 import { VERSION } from "../base/version.ts"
 import type { Context } from "./context.ts"
 
@@ -7,7 +8,7 @@ import type { Context } from "./context.ts"
 export async function withVersionHint(thrown: unknown, context: Pick<Context, "client">): Promise<unknown> {
   if (!(thrown instanceof OvlError)) return thrown
   const { code, message, kind } = thrown
-  if (code !== "path_unknown" && !(code === "request_invalid" && message.includes("unknown field"))) return thrown
+  if (code !== "path_unknown" && !isUnknownField(thrown)) return thrown
   const version = await daemonVersion(context).catch(() => VERSION)
   if (version === VERSION) return thrown
   const hint = `the daemon runs ovl ${version}, and this program is ${VERSION}: upgrade and restart the daemon`

@@ -2,6 +2,7 @@
 import type { ErrorCode } from "../base/codes/codes.ts"
 import type { ErrorKind } from "../base/error-kind.ts"
 import { OvlError } from "../base/errors.ts"
+import { withoutSubject } from "../base/matched-texts.ts"
 
 interface Meaning {
   status: number
@@ -83,7 +84,7 @@ function applies(meaning: Meaning, { status, code, text }: ConsulFailure): boole
 /** `what` is the beginning of the message: `cannot write config/a`. */
 export function consulError(what: string, failure: ConsulFailure): OvlError {
   const { status, text } = failure
-  const line = text.split("\n", 1)[0]!.replace(/^(Permission denied|read snapshot): /, "")
+  const line = withoutSubject(text.split("\n", 1)[0]!)
   const meaning = MEANINGS.find((each) => applies(each, failure))
   if (meaning)
     return new OvlError(meaning.code, `${what}: ${line || status}`, { kind: meaning.kind, hint: meaning.hint })

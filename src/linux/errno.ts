@@ -4,8 +4,7 @@
  */
 import { constants } from "node:os"
 import type { ErrorKind } from "../base/error-kind.ts"
-import type { OvlErrorOptions } from "../base/errors.ts"
-import { OvlError } from "../base/errors.ts"
+import { type OvlErrorOptions, SubjectError } from "../base/errors.ts"
 
 const NAMES = new Map<number, string>()
 for (const [name, number] of Object.entries(constants.errno)) if (!NAMES.has(number)) NAMES.set(number, name)
@@ -47,24 +46,22 @@ export function errnoKind(name: string): ErrorKind {
 }
 
 /** A system call that the kernel refused: `setns /run/netns/x: EPERM, operation not permitted`. */
-export class LinuxError extends OvlError {
+export class LinuxError extends SubjectError {
   readonly errno: number
   /** Such as `EPERM`, for comparisons. */
   readonly errnoName: string
-  /** The failed call with its object. */
-  readonly operation: string
 
+  /** `operation` is the failed call with its object. */
   constructor(operation: string, errno: number, detail?: string, options: OvlErrorOptions = {}) {
     const name = errnoName(errno)
     const why = detail ?? errnoText(errno)
-    super(`linux_${name.toLowerCase()}`, `${operation}: ${name}${why === "" ? "" : `, ${why}`}`, {
+    super(`linux_${name.toLowerCase()}`, operation, `${name}${why === "" ? "" : `, ${why}`}`, {
       kind: errnoKind(name),
       ...options,
     })
     this.name = "LinuxError"
     this.errno = errno
     this.errnoName = name
-    this.operation = operation
   }
 }
 

@@ -1,5 +1,5 @@
 /** The settings that a request gives a network, and the feature that nodes need for them. */
-import { OvlError } from "../base/errors.ts"
+import { SubjectError } from "../base/errors.ts"
 import type { SubnetSettings } from "./addresses/network-subnets.ts"
 import type { FeatureUse } from "./features.ts"
 import { hasGateway, isWire, type NetworkRecord, type NetworkSpec, type NetworkUpdate } from "./network.ts"
@@ -38,7 +38,7 @@ export function updatedNetwork({ closed, flows, ...network }: NetworkRecord, upd
 function checkClosable<Settings extends NetworkSettings>(name: string, network: Settings): Settings {
   if (!network.closed || !network.allowSpoof) return network
   const option = isWire(network) ? "--subnet none" : "--allow-spoof"
-  throw new OvlError("network_not_closable", `network ${name}: --closed and ${option} exclude each other`, {
+  throw new SubjectError("network_not_closable", `network ${name}`, `--closed and ${option} exclude each other`, {
     hint: `rules know members by their addresses: create a network without ${option}`,
   })
 }

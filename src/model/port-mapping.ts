@@ -47,7 +47,7 @@ function addressOf(text: string, addressText: string | undefined): string | null
 }
 
 function invalid(text: string, why: string): OvlError {
-  return new OvlError("port_mapping_invalid", `port ${text}: ${why}`, { hint: FORM_HINT })
+  return new OvlError("port_mapping_invalid", `port ${text}: ${why}`, { hint: { correction: FORM_HINT } })
 }
 
 /** All IPv6 addresses of a node. */

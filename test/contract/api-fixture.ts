@@ -296,7 +296,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     },
     pinger: {
       ping: async (request, _tenant, onLine = () => {}) => {
-        const { sides } = pairOf(catalog, request)
+        const { sides } = pairOf(catalog, request, "ping")
         onLine({ pair: sides })
         const reply = { seq: 1, ms: 0.5, why: null }
         onLine({ reply })

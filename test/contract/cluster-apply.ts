@@ -50,6 +50,19 @@ export function applyContract(harness: () => Harness): void {
     expect(await refusal({ red: RED, RED })).toContain("the file has it twice")
   })
 
+  test("a refusal names its object once", async () => {
+    const { cluster, refusal } = await upgraded(harness())
+    const services = { web: { port: 80, publish: ["[::1]:8080:80"] } }
+    expect(await refusal({ red: { ...RED, services } })).toBe(
+      "usage service_invalid: service web in red: network red has no IPv6 subnet",
+    )
+    await cluster.createTenant({ name: "acme" })
+    await cluster.createNetwork({ name: "red", tenant: "acme" })
+    expect(await refusal({ "red.acme": {} })).toBe(
+      "conflict network_name_taken: network red.acme: container runtimes know another network as red.acme",
+    )
+  })
+
   test("a second run needs the confirmation that the first one needed, from the same nodes", async () => {
     const { cluster, apply } = await upgraded(harness())
     const red = { ...RED, services: { web: { port: 80, publish: ["8080:80"] } } }

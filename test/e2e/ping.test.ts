@@ -95,6 +95,7 @@ describeAsRoot("three hosts with workloads", () => {
       "3 ovl: endpoint ns1: not on network green",
       "3 ovl: network none: not found",
     ])
+    expect(one.try("trace ns1 ns4").stderr).toStartWith("ovl: cannot trace ns4 from ns1: they share no network")
   })
 
   test("--all-pairs does not include removed workloads", () => {

@@ -18,10 +18,15 @@ export interface PingPair {
   sides: PingPairView
 }
 
+/** The command, for the messages. */
+export type Verb = "ping" | "trace"
+
+export type PairRequest = Pick<PingRequest, "from" | "to" | "network" | "family">
+
 /**
  * Errors: endpoint_not_found, network_not_found, no_shared_network (conflict), family_missing (invalid).
  */
-export function pairOf(catalog: Catalog, request: Pick<PingRequest, "from" | "to" | "network" | "family">): PingPair {
+export function pairOf(catalog: Catalog, request: PairRequest, verb: Verb): PingPair {
   const { network, family } = request
   const networkId = network === undefined ? null : catalog.get("networks", network).id
   const sources = ofNetwork(endpointsNamed(catalog, request.from), networkId)
@@ -34,15 +39,15 @@ export function pairOf(catalog: Catalog, request: Pick<PingRequest, "from" | "to
   if (targets.length === 0) {
     const address = canonicalIp(request.to)
     if (address === null) throw unknown(catalog, request.to)
-    return pairToAddress(catalog, sources, address, family)
+    return pairToAddress(catalog, sources, address, family, verb)
   }
   // Wires last: ovl knows no address there.
   for (const source of sources.toSorted((a, b) => Number(a.ip === null) - Number(b.ip === null))) {
     const target = targets.find((each) => each.networkId === source.networkId)
-    if (target) return pairBetween(catalog, source, target, family ?? null)
+    if (target) return pairBetween(catalog, source, target, family ?? null, verb)
   }
   if (networkId !== null) throw notOn(catalog, request.to, networkId)
-  throw noSharedNetwork(catalog, request, sources, targets)
+  throw noSharedNetwork(catalog, request, sources, targets, verb)
 }
 
 /** All ordered pairs, sorted by name. Errors: network_not_found, pairs_too_many, family_missing (invalid). */
@@ -56,7 +61,9 @@ export function pairsOf(catalog: Catalog, networkId: string, family: Family | nu
       { hint: "ping single pairs: ovl ping NAME NAME" },
     )
   return endpoints.flatMap((source) =>
-    endpoints.filter((target) => target.id !== source.id).map((target) => pairBetween(catalog, source, target, family)),
+    endpoints
+      .filter((target) => target.id !== source.id)
+      .map((target) => pairBetween(catalog, source, target, family, "ping")),
   )
 }
 
@@ -78,14 +85,15 @@ function pairBetween(
   source: EndpointRecord,
   target: EndpointRecord,
   family: Family | null,
+  verb: Verb,
 ): PingPair {
-  if (target.ip === null) throw noAddress(target.name, catalog.nameOf("networks", target.networkId))
+  if (target.ip === null) throw noAddress(target.name, catalog.nameOf("networks", target.networkId), verb)
   const common = ([4, 6] as const).filter(
     (each) => addressOf(source, each) !== null && addressOf(target, each) !== null,
   )
   const chosen = family ?? common[0] ?? 4
   if (!common.includes(chosen))
-    throw familyMissing(addressOf(source, chosen) === null ? source.name : target.name, chosen)
+    throw familyMissing(addressOf(source, chosen) === null ? source.name : target.name, chosen, verb)
   const to = addressOf(target, chosen)!
   return {
     source,
@@ -105,9 +113,10 @@ function pairToAddress(
   sources: readonly EndpointRecord[],
   address: string,
   family: Family | undefined,
+  verb: Verb,
 ): PingPair {
   const own = familyOf(address)
-  if (family !== undefined && family !== own) throw familyMissing(address, family)
+  if (family !== undefined && family !== own) throw familyMissing(address, family, verb)
   const near = sources.find(({ networkId }) => subnetOfAddress(catalog.networks.get(networkId)?.subnets ?? [], address))
   const source = near ?? sources[0]!
   const owner = near && [...catalog.endpointsOf(near.networkId)].find((each) => addressOf(each, own) === address)
@@ -133,16 +142,20 @@ export function addressOf(endpoint: EndpointRecord, family: Family): string | nu
   return found === undefined ? null : bareIp(found)
 }
 
-function familyMissing(endpointName: string, family: Family): OvlError {
-  return new OvlError("family_missing", `cannot ping: ${endpointName} has no IPv${family} address on the network`, {
+function familyMissing(endpointName: string, family: Family, verb: Verb): OvlError {
+  return new OvlError("family_missing", `cannot ${verb}: ${endpointName} has no IPv${family} address on the network`, {
     hint: `omit -${family}, or create the network with an IPv${family} subnet`,
   })
 }
 
-function noAddress(endpointName: string, network: string): OvlError {
-  return new OvlError("family_missing", `cannot ping: ${endpointName} has no address from ovl on the wire ${network}`, {
-    hint: "name the address that the workload has set itself",
-  })
+function noAddress(endpointName: string, network: string, verb: Verb): OvlError {
+  return new OvlError(
+    "family_missing",
+    `cannot ${verb}: ${endpointName} has no address from ovl on the wire ${network}`,
+    {
+      hint: "name the address that the workload has set itself",
+    },
+  )
 }
 
 function unknown(catalog: Catalog, reference: string): OvlError {
@@ -161,12 +174,13 @@ function noSharedNetwork(
   { from, to }: Pick<PingRequest, "from" | "to">,
   sources: readonly EndpointRecord[],
   targets: readonly EndpointRecord[],
+  verb: Verb,
 ): OvlError {
   const on = (endpoints: readonly EndpointRecord[]) =>
     endpoints.map((e) => catalog.nameOf("networks", e.networkId)).join(", ")
   return new OvlError(
     "no_shared_network",
-    `cannot ping ${to} from ${from}: they share no network: ${from} is on ${on(sources)}, ${to} on ${on(targets)}`,
+    `cannot ${verb} ${to} from ${from}: they share no network: ${from} is on ${on(sources)}, ${to} on ${on(targets)}`,
     {
       hint: `networks are isolated from each other; \`ovl network connect\` adds a workload to another one`,
     },

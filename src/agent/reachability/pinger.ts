@@ -73,7 +73,7 @@ export class Pinger {
   ): Promise<PingView> {
     const catalog = (await this.#allEndpoints()).of(tenant)
     refuseService(catalog, request)
-    const pair = await routedPairOf({ catalog, requests: this.#o.requests }, request)
+    const pair = await routedPairOf({ catalog, requests: this.#o.requests }, request, "ping")
     onLine({ pair: pair.sides })
     const isHere = pair.source.nodeId === this.#o.nodeId
     const [result] = await this.#pingPairs([pair], request, isHere ? (reply) => onLine({ reply }) : undefined)

@@ -3,18 +3,16 @@ import { OvlError } from "../../base/errors.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { INSIDE_ROUTES_MAX } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { endpointsNamed, type PingPair, pairOf } from "./ping-pairs.ts"
+import { endpointsNamed, pairOf, type PairRequest, type PingPair, type Verb } from "./ping-pairs.ts"
 import { askInside, firstHop, type RouteContext, suggestRoute, usableAddresses } from "./workload-routes.ts"
-
-type Request = Parameters<typeof pairOf>[1]
 
 /** The `distance` of an address without a path; 0 is a shared network, 1 a path by routers. */
 const UNCONNECTED = 2
 
 /** As `pairOf`, with its errors, but also for a workload behind a router or on a wire. */
-export async function routedPairOf(context: RouteContext, request: Request): Promise<PingPair> {
+export async function routedPairOf(context: RouteContext, request: PairRequest, verb: Verb): Promise<PingPair> {
   try {
-    return pairOf(context.catalog, request)
+    return pairOf(context.catalog, request, verb)
   } catch (error) {
     if (error instanceof OvlError && (error.code === "no_shared_network" || error.code === "family_missing"))
       return pairByRoutes(context, request, error)
@@ -22,7 +20,7 @@ export async function routedPairOf(context: RouteContext, request: Request): Pro
   }
 }
 
-async function pairByRoutes(context: RouteContext, request: Request, refusal: OvlError): Promise<PingPair> {
+async function pairByRoutes(context: RouteContext, request: PairRequest, refusal: OvlError): Promise<PingPair> {
   const { catalog } = context
   const networkId = request.network && catalog.get("networks", request.network).id
   const sources = endpointsNamed(catalog, request.from).filter(
@@ -51,7 +49,11 @@ async function pairByRoutes(context: RouteContext, request: Request, refusal: Ov
 }
 
 /** The target's addresses: those on a shared network first, then those behind a router. IPv4 comes before IPv6. */
-async function candidatesOf(context: RouteContext, sources: readonly EndpointRecord[], { to: name, family }: Request) {
+async function candidatesOf(
+  context: RouteContext,
+  sources: readonly EndpointRecord[],
+  { to: name, family }: PairRequest,
+) {
   const targets = endpointsNamed(context.catalog, name)
   const onWires = targets.filter(({ ip }) => ip === null)
   const { insides } = await askInside(context, onWires)

@@ -1,5 +1,6 @@
 /** Gets a reserved address back from the node that holds it. That node may be using it without a server, so it must agree. */
 import { OvlError } from "../../base/errors.ts"
+import { isExhausted } from "../../base/matched-texts.ts"
 import { randomHex } from "../../base/random.ts"
 import { canonicalIp } from "../../model/addresses/ip.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
@@ -77,7 +78,7 @@ async function obstaclesOf(member: ReclaimOptions, specs: readonly EndpointSpec[
     const isObstacle = (each: ReservationRecord) =>
       code === "address_taken"
         ? each.nodeId !== nodeId && each.addresses.some((address) => requested.includes(address))
-        : each.addresses.length > 0 && message.includes(`network ${member.catalog.nameOf("networks", networkId)}:`)
+        : each.addresses.length > 0 && isExhausted(member.catalog.nameOf("networks", networkId), message)
     if (code === "addresses_exhausted" || (code === "address_taken" && requested.some(Boolean)))
       found.push(...(await unusedReservations(member, networkId)).filter(isObstacle))
   }

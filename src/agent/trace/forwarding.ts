@@ -1,5 +1,6 @@
 /** What a workload on this node does with the packet of a trace: where it sends it or its answer, or why it drops it. */
 import type { Kernel } from "../../kernel/kernel.ts"
+import { notForwardedText, rpFilterText } from "../../model/diagnostics/drop-causes.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { deviceSysctl } from "../../model/kernel/dataplane.ts"
 import type { TraceOnward, TracePacket } from "../../model/diagnostics/trace.ts"
@@ -128,7 +129,7 @@ function refusalOf(kernel: Kernel, { endpoint }: LocalEnd, arrival: WorkloadFram
   const forwarding = family === 4 ? deviceSysctl(4, device, "forwarding") : FORWARDING_KEYS[6]
   if (isOff(forwarding) && !isOwnAddress(kernel, arrival)) {
     const key = isOff(FORWARDING_KEYS[family]) ? FORWARDING_KEYS[family] : forwarding
-    return refusal(`${endpoint.workload} does not have ${to} and does not forward: ${key} is 0`, [key], 1)
+    return refusal(notForwardedText(endpoint.workload, to, key), [key], 1)
   }
   if (diagnostics.route(netns, to, from, device) || !diagnostics.route(netns, to, null)) return null
   const filters = ["all", device].map((each) => deviceSysctl(4, each, "rp_filter")).filter((key) => !isOff(key))
@@ -138,5 +139,5 @@ function refusalOf(kernel: Kernel, { endpoint }: LocalEnd, arrival: WorkloadFram
     return { code: "trace_route", detail, hint: commandIn(netns, `ip -${family} rule show`) }
   }
   const why = back ? `its route back is ${back.text}` : "it has no route back"
-  return refusal(`rp_filter of ${endpoint.workload} drops packets from ${from} at ${device}: ${why}`, filters, 0)
+  return refusal(rpFilterText(endpoint.workload, from, device, why), filters, 0)
 }

@@ -1,5 +1,6 @@
 /** Faults on the path of a trace that are not in ovl's own objects: routes, listening sockets, connection tracking. */
 import type { Diagnostics } from "../../kernel/kernel.ts"
+import { antiSpoofText } from "../../model/diagnostics/drop-causes.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
@@ -56,9 +57,9 @@ function overlayRouteFault(end: LocalEnd, netns: string, catalog: Catalog): Trac
     const into = other ? `into ${catalog.networks.get(other.networkId)?.name}, not into` : "away from"
     return routeFault(`${taken}, which leads ${into} ${network.name}`, hint)
   }
-  const isOwn = route.source === null || addressesOf(endpoint).map(bareIp).includes(route.source)
-  if (isOwn || admitsAnySource(end) || end.role === "target") return null
-  const detail = `anti-spoofing drops packets from ${route.source}: the address of ${endpoint.workload} is ${ownIp}`
+  if (route.source === null || addressesOf(endpoint).map(bareIp).includes(route.source)) return null
+  if (admitsAnySource(end) || end.role === "target") return null
+  const detail = antiSpoofText(route.source, `the address of ${endpoint.workload} is ${ownIp}`)
   return { place: "port", stops: "outbound", code: "trace_dropped", detail, hint }
 }
 
@@ -93,7 +94,7 @@ function forwardedSourceFault(end: LocalEnd, netns: string): TraceFault | null {
           `${endpoint.workload} routes ${to} to the outside without source NAT`,
           commandIn(netns, `ip${familyOf(to) === 6 ? 6 : ""}tables -t nat -A POSTROUTING -o ${ifname} -j MASQUERADE`),
         ]
-  const detail = `anti-spoofing drops packets from ${from}: ${why}`
+  const detail = antiSpoofText(from, why)
   return { place: "port", stops: "outbound", code: "trace_dropped", detail, hint }
 }
 

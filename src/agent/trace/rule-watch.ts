@@ -1,5 +1,6 @@
 /** Finds the rule of nf_tables, or of iptables-nft, that drops or diverts the packets of a trace. */
 import { shellWord } from "../../base/shell-word.ts"
+import { ruleDropText, ruleName } from "../../model/diagnostics/drop-causes.ts"
 import type { Diagnostics, RuleTrace, RuleVerdict, TransportMark } from "../../kernel/kernel.ts"
 import { familyOf, formatIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
@@ -103,10 +104,6 @@ function isOffPath({ from, to, port }: Packet, { pair }: LocalEnd): boolean {
   return ![from, to].some((address) => address === pair.relayAddress || isRelayed(address) || isLinkEndpoint(address))
 }
 
-function ruleName({ family, table, chain, handle }: RuleVerdict): string {
-  return `${handle === null ? "the policy" : `the rule with handle ${handle}`} of chain ${chain} in table ${family} ${table}`
-}
-
 function dropFault(
   netns: NamespacePath,
   verdict: RuleVerdict,
@@ -115,12 +112,12 @@ function dropFault(
 ): TraceFault {
   const { protocol, from, to, port } = packet
   const isHost = netns === HOST_NAMESPACE
-  const where = task.leg && !isHost ? `in ${endpoint.workload}, ` : ""
+  const workload = task.leg && !isHost ? endpoint.workload : null
   return {
     place: !isHost ? "interface" : TUNNEL_PORTS.includes(port ?? "") ? "underlay" : "firewall",
     stops: "all",
     code: isHost ? "path_blocked" : task.leg?.packet.isForwarded ? "trace_dropped" : "trace_no_answer",
-    detail: `${where}${ruleName(verdict)} drops ${protocol} ${from} > ${to}${port ? ` ${port}` : ""}`,
+    detail: ruleDropText(workload, verdict, `${protocol} ${from} > ${to}${port ? ` ${port}` : ""}`),
     hint: commandIn(netns, acceptCommand(verdict, packet)),
   }
 }

@@ -64,7 +64,7 @@ export async function traceService(
   }
   if (port === null) return withoutProbe(selection, catalog.nameOf("nodes", source.nodeId), request)
   const toVip = { from: source.id, to: vip, port }
-  const plan = { ...planTrace(catalog, toVip, pairOf(catalog, toVip), null), twin: null }
+  const plan = { ...planTrace(catalog, toVip, pairOf(catalog, toVip, "trace"), null), twin: null }
   const facts = await run(context, plan, { waitMs: WAIT_MS, withRules: false })
   const trace = { ...selection, facts }
   const { translated } = facts.source

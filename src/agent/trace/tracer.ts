@@ -72,13 +72,12 @@ async function pairOrTwin(
   request: TraceRequest,
 ): Promise<{ pair: PingPair; twin: EndpointRecord | null }> {
   try {
-    return { pair: await routedPairOf(context, request), twin: null }
+    return { pair: await routedPairOf(context, request, "trace"), twin: null }
   } catch (error) {
     const isApart = error instanceof OvlError && error.code === "no_shared_network"
     const twin = isApart ? context.catalog.findEndpoint(request.to) : undefined
-    const pair = twin?.ip ? pairOf(context.catalog, { ...request, to: bareIp(twin.ip) }) : undefined
+    const pair = twin?.ip ? pairOf(context.catalog, { ...request, to: bareIp(twin.ip) }, "trace") : undefined
     if (twin && pair?.onLink) return { pair, twin }
-    if (error instanceof OvlError) error.message = error.message.replace("cannot ping", "cannot trace")
     throw error
   }
 }

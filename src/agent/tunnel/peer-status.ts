@@ -1,9 +1,10 @@
 /** The path to each peer, why one is down, and the metrics. Pure. */
 import type { Measure } from "../../base/measures.ts"
+import { narrowRemedyText } from "../../base/matched-texts.ts"
 import type { PathView, Problem } from "../../model/node.ts"
 import { isLinkEndpoint, isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { type TunnelPath, type TunnelPeerView, tunnelPathSchema } from "../../model/tunnel/schemas.ts"
-import { NARROW_REMEDY, pathText } from "../../model/tunnel/usage.ts"
+import { pathText } from "../../model/tunnel/usage.ts"
 import { type ObservedPeer, splitEndpoint } from "../../model/tunnel/wireguard.ts"
 import { needsTraversal, relayOf, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
 import { type Path, RANK, rankOf } from "./pair-paths.ts"
@@ -138,7 +139,7 @@ function problemsOf(topology: Topology, status: PeerStatus, isCutOff: boolean): 
     ? [{ code: "path_relayed", message: detour, hint: relayed.hint, level: "warning" }]
     : []
   if (status.loss !== "full-size") return problems
-  const remedy = narrowMtu === null ? "" : `; ${NARROW_REMEDY} ${narrowMtu} bytes there`
+  const remedy = narrowMtu === null ? "" : `; ${narrowRemedyText(narrowMtu)}`
   const message = `full-size frames (MTU ${mtu}) in the tunnel to node ${name} are lost, small ones pass${remedy}`
   const hint = "set the MTU of the network between the hosts on their underlay devices, and ovl follows"
   return [...problems, { code: "tunnel_mtu", message, hint, level: "warning" }]

@@ -1,5 +1,6 @@
 import { resolve } from "node:path"
 import { asOvlError } from "../../base/errors.ts"
+import { isUnknownField } from "../../base/matched-texts.ts"
 import { NETWORKS_PER_WORKLOAD_MAX, PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import { tenantOf } from "../../model/name-rule.ts"
 import {
@@ -296,8 +297,7 @@ async function runDetached(context: Pick<Context, "client" | "io" | "notice" | "
   try {
     return await client.run({ ...spec, callerEnv })
   } catch (error) {
-    const { code, message } = asOvlError(error)
-    if (code !== "request_invalid" || !message.includes("unknown field")) throw error
+    if (!isUnknownField(asOvlError(error))) throw error
     const started = await client.run(spec)
     context.notice("run: the daemon is of an older version, so the command gets its PATH; pass yours with -e PATH")
     return started

@@ -1,5 +1,5 @@
 /** Carries out the steps of a file on a draft, with the decisions of the single commands. */
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, SubjectError } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { vipsOf } from "../../model/services/settings.ts"
@@ -102,9 +102,11 @@ function naming<T>(step: Step, decide: () => T): T {
   try {
     return decide()
   } catch (error) {
-    if (!(error instanceof OvlError) || error.message.startsWith(`network ${step.name}`)) throw error
+    // That of `removeNetwork` is written for a step.
+    if (!(error instanceof OvlError) || error.code === "network_in_use") throw error
     const { code, kind, hint } = error
-    const why = error.message.replace(`${step.kind} ${step.name}: `, "")
+    const isAboutStep = error instanceof SubjectError && error.subject === `${step.kind} ${step.name}`
+    const why = isAboutStep ? error.why : error.message
     throw OvlError.received({ code, kind, hint, message: `${titleOf(step)}: ${why}` })
   }
 }

@@ -1,4 +1,4 @@
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, SubjectError } from "../../base/errors.ts"
 import { NETWORKS_MAX } from "../limits.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -9,7 +9,7 @@ import { recordByIndex } from "../records.ts"
 import type { Records } from "../draft.ts"
 
 export function networkNameTaken(name: string): OvlError {
-  return new OvlError("network_name_taken", `network ${name}: the name is taken`, {
+  return new SubjectError("network_name_taken", `network ${name}`, "the name is taken", {
     hint: "names are unique without regard to case; choose another, or see ovl network ls",
   })
 }
@@ -22,7 +22,7 @@ export function networksExhausted(): OvlError {
 
 export function qualifiedNameTaken(network: Pick<NetworkRecord, "name" | "tenant">): OvlError {
   const why = `container runtimes know another network as ${qualifiedName(network)}`
-  return new OvlError("network_name_taken", `network ${network.name}: ${why}`, {
+  return new SubjectError("network_name_taken", `network ${network.name}`, why, {
     hint: "they name a tenant's network <network>.<tenant>; choose another name",
   })
 }

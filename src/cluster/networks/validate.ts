@@ -1,5 +1,5 @@
 /** Checks a request for a network. What depends on other networks and nodes is passed in. */
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, SubjectError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES, MTU_MIN_BYTES, VNI_FIRST, VNI_MAX } from "../../base/limits.ts"
 import { EGRESS_IPV6_POOL, validateSubnets } from "../../model/addresses/network-subnets.ts"
 import { formatSubnet, parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
@@ -30,7 +30,7 @@ export function checkLabels({ name, labels = {} }: Pick<NetworkSpec, "name" | "l
   const { error } = labelsSchema.safeParse(labels)
   if (!error) return
   const why = error.issues[0]?.message ?? "malformed"
-  throw new OvlError("labels_invalid", `network ${name}: labels: ${why}`)
+  throw new SubjectError("labels_invalid", `network ${name}`, `labels: ${why}`)
 }
 
 /** Errors: `driver_unknown` (usage). */

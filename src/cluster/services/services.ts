@@ -1,5 +1,5 @@
 /** Creates, changes and removes services. */
-import { OvlError } from "../../base/errors.ts"
+import { type OvlError, SubjectError } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
 import { requireFeature } from "../../model/features.ts"
@@ -156,7 +156,7 @@ function networkOf(store: Records, { networkId }: ServiceRecord): NetworkRecord 
 }
 
 function nameTaken(name: string, network: NetworkRecord): OvlError {
-  return new OvlError("service_name_taken", `service ${name}: the name is taken on network ${network.name}`, {
+  return new SubjectError("service_name_taken", `service ${name}`, `the name is taken on network ${network.name}`, {
     hint: `choose another, or change it with ovl service update ${name}.${network.name}`,
   })
 }

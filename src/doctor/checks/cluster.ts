@@ -3,10 +3,11 @@ import { X509Certificate } from "node:crypto"
 import { deviceWithAddress } from "../../agent/underlay/choose-vtep.ts"
 import { jumboAdvice } from "../../agent/underlay/jumbo-frames.ts"
 import { OvlError } from "../../base/errors.ts"
+import { hasNarrowRemedy } from "../../base/matched-texts.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import type { StatusView } from "../../model/node.ts"
 import { etcdUrl } from "../../model/store-url.ts"
-import { NARROW_REMEDY, pathText } from "../../model/tunnel/usage.ts"
+import { pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
 import { readFirewalld, tunnelRemedy } from "../firewalld.ts"
@@ -37,7 +38,7 @@ function tunnelFindings({ node, problems }: StatusView, view: TunnelView): Findi
   return [
     ok(`${view.device} (${view.implementation}) on UDP port ${view.port}${node.nat ? ", behind NAT" : ""}`),
     ...paths,
-    ...faults.map(({ message, hint }) => (message.includes(NARROW_REMEDY) ? warning : failed)(message, hint)),
+    ...faults.map(({ message, hint }) => (hasNarrowRemedy(message) ? warning : failed)(message, hint)),
   ]
 }
 

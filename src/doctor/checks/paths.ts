@@ -35,13 +35,11 @@ export function pathFindings(self: string, view: ProbeView, isAlive: boolean, re
   const faults = probeFaults(self, view)
   const [first] = faults
   if (first?.code === "probe_unanswered") return [(isAlive ? failed : warning)(first.message, first.hint, pair)]
-  const directions = [
-    { name: `way ${self} -> ${view.node}`, words: `from ${self} to ${view.node}`, passed: view.there },
-    { name: `way ${view.node} -> ${self}`, words: `from ${view.node} to ${self}`, passed: view.back },
-  ]
-  return directions.map(({ name, words, passed }) => {
-    const fault = faults.find(({ message }) => message.includes(words))
-    const hint = passed === view.back ? remedy : null
+  return (["there", "back"] as const).map((direction) => {
+    const name = direction === "there" ? `way ${self} -> ${view.node}` : `way ${view.node} -> ${self}`
+    const passed = view[direction]
+    const fault = faults.find((each) => each.direction === direction)
+    const hint = direction === "back" ? remedy : null
     if (fault) return (view.workaround ? warning : failed)(withWorkaround(fault, view), hint ?? fault.hint, name)
     if (passed.small !== true) return skipped("unknown: the probe had no result", "", name)
     if (passed.full === null) return ok("small frames pass; full-size frames were not probed", name)

@@ -31,7 +31,7 @@ export function operationError(operation: Operation, thrown: unknown): OvlError 
     const error = asOvlError(thrown)
     return new OvlError(error.code, `${line}: ${error.message}`, { kind: error.kind, hint: error.hint, cause: thrown })
   }
-  const detail = thrown.message.slice(thrown.operation.length + 2)
+  const detail = thrown.why
   const options = { cause: thrown }
   switch (thrown.errnoName) {
     case "EOPNOTSUPP":

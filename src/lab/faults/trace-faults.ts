@@ -1,5 +1,6 @@
 /** Adds the faults of a lab to a trace, which sees their effect but not their cause. Pure. */
 import type { Catalog } from "../../model/catalog.ts"
+import { namesCause } from "../../model/diagnostics/drop-causes.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { TraceView } from "../../model/diagnostics/trace.ts"
 import { qualifiedName } from "../../model/tenant.ts"
@@ -7,8 +8,6 @@ import { dropsAll, type Fault, type FaultView, faultViewText, separates, unplugg
 
 /** What a trace reports for a loss whose cause it has not found. */
 const UNEXPLAINED = ["path_blocked", "path_mtu", "trace_dropped", "trace_no_answer", "trace_silent"]
-/** A trace names a rule or a router's setting only if it has seen the packet end there. */
-const NAMES_CAUSE = /^(in \S+, )?the (rule|policy) |^rp_filter |^anti-spoofing | does not forward: /
 /** With ARP, an answer takes four delays. A trace waits for about a second. */
 const TOLERATED_DELAY_MS = 250
 
@@ -27,7 +26,7 @@ export function withFaults(view: TraceView, faults: readonly FaultView[], catalo
   }))
   const suspects = onPath.filter((fault) => fault.inForce && liesOn(fault, legs.at(-1)!, catalog))
   const cause = suspects.find(dropsAll) ?? suspects.find(mayLose)
-  const isExplained = cause !== undefined && UNEXPLAINED.includes(last.code ?? "") && !NAMES_CAUSE.test(last.detail)
+  const isExplained = cause !== undefined && UNEXPLAINED.includes(last.code ?? "") && !namesCause(last.detail)
   const finding = isExplained && findingOf(cause, `${dropsAll(cause) ? "" : "probably "}lost by a fault of the lab`)
   const hops = finding ? view.hops.with(-1, { ...last, ...finding }) : view.hops
   return { ...view, hops, warnings: [...view.warnings, ...warnings] }

@@ -133,8 +133,8 @@ export function subnetOfInterface(address: string): Subnet {
   return { family, address: (value >> hostBits) << hostBits, prefix }
 }
 
-function subnetError(code: SubnetCode, text: string, why: string, hint: string): OvlError {
-  return new OvlError(code, `subnet ${text}: ${why}`, { kind: "usage", hint })
+function subnetError(code: SubnetCode, text: string, why: string, correction: string): OvlError {
+  return new OvlError(code, `subnet ${text}: ${why}`, { kind: "usage", hint: { correction } })
 }
 
 export function formatSubnet({ family, address, prefix }: Subnet): string {

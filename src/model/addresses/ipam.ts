@@ -8,6 +8,7 @@
  * text; inside they are offsets: the number itself for IPv4, the distance from the start of the pool for IPv6.
  */
 import { OvlError } from "../../base/errors.ts"
+import { exhaustedText } from "../../base/matched-texts.ts"
 import { IPV6_POOL_MAX_ADDRESSES } from "../../base/limits.ts"
 import {
   type Family,
@@ -228,9 +229,9 @@ function exhaustedError(pools: readonly AddressPool[]): OvlError {
     const [first, last] = [pool.interval.first, pool.interval.last].map((offset) => addressAt(pool, offset))
     return `${first} to ${last}`
   })
-  const network = pools[0]?.network
+  const network = pools[0]?.network ?? ""
   const isTransit = pools.some(({ subnet, gateway }) => gateway !== null && subnetSize(subnet) === 4n)
-  return new OvlError("addresses_exhausted", `network ${network}: no free address in ${ranges.join(", ")}`, {
+  return new OvlError("addresses_exhausted", exhaustedText(network, ranges), {
     hint: `detach an endpoint, or create a network with a larger subnet${isTransit ? " or with --gateway none" : ""}`,
   })
 }

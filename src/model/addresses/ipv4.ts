@@ -58,7 +58,9 @@ export function parseCidr(text: string): Cidr {
   const address = networkOf(parsed.address, parsed.prefix)
   if (address !== parsed.address) {
     const suggestion = formatCidr({ address, prefix: parsed.prefix })
-    throw new OvlError("subnet_invalid", `subnet ${text}: host bits are set`, { hint: `did you mean ${suggestion}?` })
+    throw new OvlError("subnet_invalid", `subnet ${text}: host bits are set`, {
+      hint: { correction: `did you mean ${suggestion}?` },
+    })
   }
   return parsed
 }
@@ -77,7 +79,10 @@ function splitCidr(text: string, code: "subnet_invalid" | "address_invalid"): In
   const prefix = PREFIX_PATTERN.test(prefixText) ? Number(prefixText) : Number.NaN
   if (address === null || !(prefix <= 32)) {
     const why = address === null ? "not an IPv4 subnet" : "the prefix length must be a number from 0 to 32"
-    throw new OvlError(code, `subnet ${text}: ${why}`, { kind: "usage", hint: "write it as 10.65.10.0/24" })
+    throw new OvlError(code, `subnet ${text}: ${why}`, {
+      kind: "usage",
+      hint: { correction: "write it as 10.65.10.0/24" },
+    })
   }
   return { address, prefix }
 }

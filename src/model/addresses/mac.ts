@@ -3,13 +3,14 @@
  * when the address is reused. With only an IPv6 address it is 0a and a hash of that, on a wire of its name. Devices
  * inside ovl's own namespaces have 06 and a hash, so that they never conflict with an endpoint's.
  */
-import { OvlError } from "../../base/errors.ts"
+import { type Hint, OvlError } from "../../base/errors.ts"
 import { canonicalIp } from "./ip.ts"
 import { formatIpv4, parseIpv4 } from "./ipv4.ts"
 
 /** `02:42:0a:41:0a:02`, `02-42-...` as in Windows, `0242.0a41.0a02` as in Cisco's IOS, `0242-0a41-0a02`, or without separators. */
 const MAC_PATTERN =
   /^(?:[0-9a-f]{2}([:-])[0-9a-f]{2}(?:\1[0-9a-f]{2}){4}|[0-9a-f]{4}([:.-])[0-9a-f]{4}\2[0-9a-f]{4}|[0-9a-f]{12})$/
+const FORM_HINT = { correction: "write it as 02:42:0a:41:0a:02" }
 /** Docker's prefix: locally administered (IEEE 802c), unicast. */
 const ENDPOINT_MAC_PREFIX = "02:42"
 /** For endpoints without an IPv4 address; locally administered, unicast. */
@@ -23,15 +24,15 @@ const HIDDEN_MAC_PREFIX = "06"
  */
 export function parseMac(text: string): string {
   const lower = text.toLowerCase()
-  if (!MAC_PATTERN.test(lower)) throw macInvalid(text, "not an Ethernet address", "write it as 02:42:0a:41:0a:02")
+  if (!MAC_PATTERN.test(lower)) throw macInvalid(text, "not an Ethernet address", FORM_HINT)
   const mac = lower.replace(/[:.-]/g, "").replace(/..(?=.)/g, "$&:")
-  if (mac === "00:00:00:00:00:00") throw macInvalid(text, "all zeros", "write it as 02:42:0a:41:0a:02")
+  if (mac === "00:00:00:00:00:00") throw macInvalid(text, "all zeros", FORM_HINT)
   const first = Number.parseInt(mac.slice(0, 2), 16)
   if (first & 1) throw macInvalid(text, "a group address", "the first byte of an interface's address is even")
   return mac
 }
 
-export function macInvalid(text: string, why: string, hint: string): OvlError {
+export function macInvalid(text: string, why: string, hint: Hint): OvlError {
   return new OvlError("mac_invalid", `MAC ${text}: ${why}`, { hint })
 }
 

@@ -35,33 +35,33 @@ export const probeRequestSchema = z.strictObject({ node: z.string().optional() }
 
 export interface ProbeFault {
   code: "path_blocked" | "path_mtu" | "probe_unanswered"
+  /** The field of the view that shows the fault; null if neither direction is known. */
+  direction: "there" | "back" | null
   message: string
   hint: string
 }
 
 /** The faults of the path between the node `self` and the other one, for each direction. */
 export function probeFaults(self: string, view: ProbeView): ProbeFault[] {
-  const { node, there, back } = view
+  const { there, back } = view
   if (there.small === null && back.small === null) return [unansweredFault(view)]
-  return [...directionFaults(self, node, there, view, view.refused), ...directionFaults(node, self, back, view, null)]
+  return [...directionFaults(self, view, "there"), ...directionFaults(self, view, "back")]
 }
 
 export function withWorkaround({ message }: ProbeFault, { workaround }: ProbeView): string {
   return workaround === undefined ? message : `${message}; ${workaround}`
 }
 
-function directionFaults(
-  from: string,
-  to: string,
-  { small, full }: ProbeDirection,
-  view: ProbeView,
-  refused: string | null,
-): ProbeFault[] {
+function directionFaults(self: string, view: ProbeView, direction: "there" | "back"): ProbeFault[] {
+  const { small, full } = view[direction]
+  const [from, to] = direction === "there" ? [self, view.node] : [view.node, self]
+  const refused = direction === "there" ? view.refused : null
   const reason = refused === null ? "" : `: ${from}'s own kernel refuses to send (${refused})`
   if (small === false)
     return [
       {
         code: "path_blocked",
+        direction,
         message: `VXLAN from ${from} to ${to} (UDP port 4789) is blocked${reason}`,
         hint: `allow UDP port 4789 from ${from} to ${to}: a firewall on either host, a security group or the network between drops it`,
       },
@@ -71,6 +71,7 @@ function directionFaults(
   return [
     {
       code: "path_mtu",
+      direction,
       message: `full-size frames (MTU ${view.mtu}) from ${from} to ${to} are lost, small ones pass${largest}${reason}`,
       hint: pathHint(view),
     },
@@ -87,6 +88,7 @@ function pathHint({ largest, address }: ProbeView): string {
 function unansweredFault({ node, address }: ProbeView): ProbeFault {
   return {
     code: "probe_unanswered",
+    direction: null,
     message: `node ${node} (${address}) answers no probe, and its daemon is not reachable either`,
     hint: "check that its daemon runs: ovl node ls shows the state of all nodes",
   }

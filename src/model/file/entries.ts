@@ -47,7 +47,9 @@ export function ruleOfEntry({ from, to, port = [] }: RuleEntry): RuleSettings {
 export function serviceOfEntry(name: string, network: string, entry: ServiceEntry): ServiceSpec {
   const intervalMs = entry.interval === undefined ? undefined : durationMs(`${entry.interval}`)
   if (intervalMs === null)
-    throw serviceInvalid(`service ${name}`, `the interval ${entry.interval} is not a duration`, "write 500ms or 2s")
+    throw serviceInvalid(`service ${name}`, `the interval ${entry.interval} is not a duration`, {
+      correction: "write 500ms or 2s",
+    })
   const publish = [entry.publish ?? []].flat().map(String)
   const settings = newSettings(name, { ...entry, ports: [entry.port].flat(), intervalMs, publish })
   const [vip, vip6] = [entry.vip ?? []].flat()

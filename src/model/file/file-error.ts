@@ -83,7 +83,8 @@ export class MistakeReport {
       return check()
     } catch (error) {
       if (!(error instanceof OvlError)) throw error
-      this.add(path, isCorrection(error) ? `${error.message}: ${error.hint}` : error.message)
+      // Other hints name options of the command line.
+      this.add(path, error.isHintCorrection ? `${error.message}: ${error.hint}` : error.message)
       return null
     }
   }
@@ -106,11 +107,6 @@ export class MistakeReport {
   text(path: Path): string {
     return this.#source.textOf(path) ?? ""
   }
-}
-
-/** Other hints name options of the command line. */
-function isCorrection({ hint }: OvlError): boolean {
-  return /^(did you mean|write )/.test(hint) && !hint.includes(" -")
 }
 
 /** Values that must be unique, such as names and addresses, and their owners. Case is ignored. */

@@ -6,6 +6,13 @@ import { type FileMistake, type Path, pathText, YamlSource } from "./yaml-source
 
 type Issue = z.core.$ZodIssue
 
+interface SchemaMistake extends FileMistake {
+  /** A required key that the mapping lacks. */
+  missingKey?: string
+  /** What an unknown key probably stands for. */
+  meantKey?: string
+}
+
 export interface FileFormat<File> extends FileErrorKind {
   schema: z.ZodType<File>
   maxBytes: number
@@ -66,10 +73,8 @@ function checkShape<File>({ schema, sections }: FileFormat<File>, source: YamlSo
 }
 
 /** A misspelt required key is reported as unknown, not as missing too. */
-function isMisspelt({ what, why }: FileMistake, found: readonly FileMistake[]): boolean {
-  const key = /^(\S+) is missing$/.exec(why)?.[1]
-  if (key === undefined) return false
-  return found.some((other) => other.what === what && other.why.endsWith(`: did you mean ${key}?`))
+function isMisspelt({ what, missingKey }: SchemaMistake, found: readonly SchemaMistake[]): boolean {
+  return missingKey !== undefined && found.some((other) => other.what === what && other.meantKey === missingKey)
 }
 
 /** An entry without a value (`red:`) is an entry with all defaults. */
@@ -87,12 +92,12 @@ function normalizeEmptyEntries(data: Record<string, unknown>, sections: string[]
   return filled
 }
 
-function mistakesOf(issue: Issue, file: { source: YamlSource; schema: z.ZodType; data: unknown }): FileMistake[] {
+function mistakesOf(issue: Issue, file: { source: YamlSource; schema: z.ZodType; data: unknown }): SchemaMistake[] {
   const { source, schema, data } = file
   const path = issue.path as Path
   if (issue.code === "unrecognized_keys") {
     return issue.keys.map((key) => {
-      return { ...source.keyPlace([...path, key]), what: pathText(path), why: unknownKey(schema, path, key) }
+      return { ...source.keyPlace([...path, key]), what: pathText(path), ...unknownKey(schema, path, key) }
     })
   }
   if (issue.code === "invalid_key") {
@@ -110,16 +115,18 @@ function mistakesOf(issue: Issue, file: { source: YamlSource; schema: z.ZodType;
   if (value === undefined) {
     // A missing key is reported at its parent.
     const parent = path.slice(0, -1)
-    return [{ ...source.keyPlace(parent), what: pathText(parent), why: `${String(path.at(-1))} is missing` }]
+    const missingKey = String(path.at(-1))
+    return [{ ...source.keyPlace(parent), what: pathText(parent), why: `${missingKey} is missing`, missingKey }]
   }
   return [{ ...source.place(path), what: pathText(path), why: describeIssue(issue, value) }]
 }
 
-function unknownKey(schema: z.ZodType, path: Path, key: string): string {
-  if (path[0] === "networks" && key === "tenant") return NO_TENANT_KEY
+function unknownKey(schema: z.ZodType, path: Path, key: string): Pick<SchemaMistake, "why" | "meantKey"> {
+  if (path[0] === "networks" && key === "tenant") return { why: NO_TENANT_KEY }
   const known = keysAt(schema, path)
-  const suggestion = nearest(key, known)
-  return `unknown key ${key}: ${suggestion ? `did you mean ${suggestion}?` : `known keys: ${known.join(", ")}`}`
+  const meantKey = nearest(key, known)
+  const advice = meantKey ? `did you mean ${meantKey}?` : `known keys: ${known.join(", ")}`
+  return { why: `unknown key ${key}: ${advice}`, meantKey }
 }
 
 /** The keys of the object that the schema has at this path. */

@@ -1,5 +1,5 @@
 /** What a rule allows, as users write it and as it is stored. Without zod, so that the command line checks it too. */
-import { OvlError } from "../../base/errors.ts"
+import { type Hint, OvlError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { formatSelector, parseSelector } from "../services/selector.ts"
@@ -31,10 +31,9 @@ export function parseRulePort(text: string): RulePort {
   if (text.toLowerCase() === "icmp") return { protocol: "icmp" }
   const match = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp))?$/.exec(text.toLowerCase())
   const invalid = (why: string) =>
-    ruleInvalid(
-      `port ${JSON.stringify(text.slice(0, 100))}: ${why}`,
-      "write N[-M][/tcp|udp] or icmp, such as 5432, 8000-8100 or 53/udp",
-    )
+    ruleInvalid(`port ${JSON.stringify(text.slice(0, 100))}: ${why}`, {
+      correction: "write N[-M][/tcp|udp] or icmp, such as 5432, 8000-8100 or 53/udp",
+    })
   if (!match) throw invalid("malformed")
   const [first, last] = [Number(match[1]), Number(match[2] ?? match[1])]
   if (first > last) throw invalid("the range ends before it begins")
@@ -76,6 +75,6 @@ export function ruleAddCommand(network: string, { from, to, ports }: RuleSetting
   return `ovl rule add ${words.map(shellWord).join(" ")}`
 }
 
-function ruleInvalid(message: string, hint: string): OvlError {
+function ruleInvalid(message: string, hint: Hint): OvlError {
   return new OvlError("rule_invalid", message, { hint })
 }

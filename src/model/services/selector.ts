@@ -67,7 +67,7 @@ function subnetOf(text: string): Subnet {
 
 function invalid(text: string, why: string): OvlError {
   return new OvlError("selector_invalid", `selector ${JSON.stringify(text.slice(0, 100))}: ${why}`, {
-    hint: "write a name or alias, label:KEY=VALUE, an address or CIDR, or any",
+    hint: { correction: "write a name or alias, label:KEY=VALUE, an address or CIDR, or any" },
   })
 }
 

@@ -1,5 +1,5 @@
 /** The settings of a service, as users write them and as they are stored. Without zod, so that the command line checks them too. */
-import { OvlError } from "../../base/errors.ts"
+import { type Hint, type OvlError, SubjectError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { canonicalIp } from "../addresses/ip.ts"
 import { formatPortMapping } from "../port-mapping-text.ts"
@@ -68,7 +68,7 @@ function portText(port: NonNullable<SettingsRequest["ports"]>[number]): string {
 /** Errors: service_invalid (usage). */
 function parseServicePort(text: string): ServicePort {
   const match = /^(\d{1,5})(?::(\d{1,5}))?(?:\/(tcp|udp))?$/.exec(text.toLowerCase())
-  const hint = "write PORT[:TARGET][/udp], such as 80, 80:8080 or 53/udp"
+  const hint = { correction: "write PORT[:TARGET][/udp], such as 80, 80:8080 or 53/udp" }
   if (!match) throw serviceInvalid(`port ${JSON.stringify(text)}`, "malformed", hint)
   const [port, target] = [Number(match[1]), Number(match[2] ?? match[1])]
   if (Math.min(port, target) < 1 || Math.max(port, target) > PORT_MAX)
@@ -93,7 +93,7 @@ export function vipsOf({ vip, vip6 }: { vip?: string; vip6?: string | null }): s
   return [...new Set([vip, vip6].flatMap((each) => (each ? (canonicalIp(each) ?? each) : [])))]
 }
 
-type Fault = [why: string, hint: string] | undefined
+type Fault = [why: string, hint: Hint] | undefined
 
 function portsFault(ports: ServicePort[]): Fault {
   if (ports.length === 0) return ["a port is required", "add --port PORT[:TARGET][/udp]"]
@@ -109,7 +109,10 @@ function checkFault({ check, ports, intervalMs }: ServiceSettings): Fault {
   if (check === undefined || check === "none") return undefined
   // The path becomes part of a request line.
   if (!/^(tcp|http:\/(?!\/)[!-~]*)$/.test(check) || check.length > CHECK_PATH_MAX_CHARS)
-    return [`check ${JSON.stringify(check)}: malformed`, "write tcp, none, or http:/PATH such as http:/healthz"]
+    return [
+      `check ${JSON.stringify(check)}: malformed`,
+      { correction: "write tcp, none, or http:/PATH such as http:/healthz" },
+    ]
   return checkOf({ check, ports }) ? undefined : [`check ${check} needs a TCP port`, "add one, or use --check none"]
 }
 
@@ -128,6 +131,6 @@ function publishFault(settings: ServiceSettings): Fault {
   return undefined
 }
 
-export function serviceInvalid(what: string, why: string, hint: string): OvlError {
-  return new OvlError("service_invalid", `${what}: ${why}`, { hint })
+export function serviceInvalid(what: string, why: string, hint: Hint): OvlError {
+  return new SubjectError("service_invalid", what, why, { hint })
 }

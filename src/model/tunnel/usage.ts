@@ -26,9 +26,6 @@ export function isTranslated(source: string | null, local: readonly string[]): b
   return parseIpv4(address) !== null && !address.startsWith("127.") && !local.includes(address)
 }
 
-/** In the message of `tunnel_mtu` once ovl works around the fault. */
-export const NARROW_REMEDY = "ovl sends at most"
-
 /** `direct to 192.168.1.52:4794`, `relay through swarm-01`, `TLS through swarm-01`, `down`. */
 export function pathText({ path, relay, endpoint, tls }: Partial<TunnelPeerView>): string {
   if (path === "relay" && relay) return `${tls ? "TLS" : "relay"} through ${relay}`

@@ -4,7 +4,8 @@
  * (`z`).
  */
 import { getUint32, setUint32 } from "../../base/bytes.ts"
-import { OvlError } from "../../base/errors.ts"
+import { type OvlError, SubjectError } from "../../base/errors.ts"
+import { SNAPSHOT_SUBJECT } from "../../base/matched-texts.ts"
 import { encodeEntry } from "../state/rows.ts"
 import type { Entry, SnapshotScope } from "../store.ts"
 
@@ -115,7 +116,7 @@ export class RowSplitter {
 }
 
 export function snapshotInvalid(why: string): OvlError {
-  return new OvlError("snapshot_invalid", `read snapshot: ${why}`, {
+  return new SubjectError("snapshot_invalid", SNAPSHOT_SUBJECT, why, {
     hint: "nothing was changed; use another snapshot",
   })
 }

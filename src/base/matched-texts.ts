@@ -1,0 +1,41 @@
+/**
+ * The parts of messages by which another process decides, because no code or field tells it. Releases write and match the
+ * same words, so they must not change. Each writer is followed by its reader.
+ */
+
+/** In `request_invalid`, followed by the names. */
+export const UNKNOWN_FIELD = "unknown field"
+
+/** Whether a daemon has refused a request for a field that its version does not know. */
+export function isUnknownField({ code, message }: { code: string; message: string }): boolean {
+  return code === "request_invalid" && message.includes(UNKNOWN_FIELD)
+}
+
+/** The message of `addresses_exhausted` for an endpoint. */
+export function exhaustedText(network: string, ranges: readonly string[]): string {
+  return `network ${network}: no free address in ${ranges.join(", ")}`
+}
+
+export function isExhausted(network: string, message: string): boolean {
+  return message.includes(exhaustedText(network, []))
+}
+
+const NARROW_REMEDY = "ovl sends at most"
+
+/** In the message of `tunnel_mtu` once ovl works around the fault. */
+export function narrowRemedyText(mtu: number): string {
+  return `${NARROW_REMEDY} ${mtu} bytes there`
+}
+
+export function hasNarrowRemedy(message: string): boolean {
+  return message.includes(NARROW_REMEDY)
+}
+
+/** The subject of `snapshot_invalid`. */
+export const SNAPSHOT_SUBJECT = "read snapshot"
+
+/** An error on Consul's paths, without the beginning that a client replaces. The other one is Consul's wording. */
+export function withoutSubject(line: string): string {
+  const subject = [SNAPSHOT_SUBJECT, "Permission denied"].find((each) => line.startsWith(`${each}: `))
+  return subject === undefined ? line : line.slice(`${subject}: `.length)
+}
