@@ -43,20 +43,38 @@ missing_certificates() {
   [ -e /etc/ssl/certs/ca-certificates.crt ] || printf ' ca-certificates'
 }
 
+# Packages such as docker.io start a service, which a test must not leave behind (invoke-rc.d(8)). The policy of the
+# machine's owner stays. The mark identifies one that a killed run has left.
+policy="${DPKG_ROOT:-}/usr/sbin/policy-rc.d"
+policy_text='#!/bin/sh
+# Written by scripts/install.sh of ovl, for the time of one installation.
+exit 101'
+
+allow_services() {
+  [ "$(cat "$policy" 2>/dev/null)" != "$policy_text" ] || rm -f "$policy"
+}
+
+forbid_services() {
+  # Before the file exists. A shell that a signal ends does not run the trap of EXIT.
+  trap allow_services EXIT
+  trap 'exit 1' HUP INT TERM
+  [ ! -e "$policy" ] && [ ! -L "$policy" ] || return 0
+  printf '%s\n' "$policy_text" >"$policy"
+  chmod 755 "$policy"
+}
+
 install_packages() {
   command -v apt-get >/dev/null 2>&1 ||
     refuse "missing:$1, and this is no Debian: there is no apt-get" "install these with your own package manager"
   say "Debian packages:$1"
   export DEBIAN_FRONTEND=noninteractive
   log=$(mktemp)
-  # Packages such as docker.io start a service, which a test must not leave behind (invoke-rc.d(8)).
-  policy=/usr/sbin/policy-rc.d
-  if [ -e "$policy" ]; then policy=""; else printf '#!/bin/sh\nexit 101\n' >"$policy" && chmod 755 "$policy"; fi
-  trap '[ -z "$policy" ] || rm -f "$policy"' EXIT
+  forbid_services
   # shellcheck disable=SC2086 # the list is meant to be split
   if apt-get -o DPkg::Lock::Timeout=120 update >"$log" 2>&1 &&
     apt-get -o DPkg::Lock::Timeout=120 -y --no-install-recommends install $1 >>"$log" 2>&1; then
     rm -f "$log"
+    allow_services
   else
     tail -n 20 "$log" >&2
     rm -f "$log"
@@ -70,6 +88,7 @@ need_packages() {
   [ -f "$stamp" ] || needed="$needed$(missing_certificates)"
   wanted=$(missing_packages "$1")
   if [ "$(id -u)" = 0 ]; then
+    allow_services
     [ -z "$needed$wanted" ] || install_packages "$needed$wanted"
     return 0
   fi

@@ -3,7 +3,7 @@
  * the report counts as failed: a file that cannot be loaded, one without a test, a process that was killed or ended
  * itself. So does a test that is skipped without a reason (test/support/needs.ts).
  */
-import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
+import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, realpathSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { delimiter, join } from "node:path"
 import { FORGET_RUN, SANDBOX_VARIABLE } from "../test/support/environment.ts"
@@ -46,8 +46,8 @@ const CAUSE_CHARS_MAX = 600
 const SLOW_SHARE = 0.5
 
 /**
- * The first process of the sandbox: network, mount, process and host-name namespaces with an empty /run, in which ovl's
- * default directories cannot be created or changed, and the machine's own are hidden.
+ * The first process of the sandbox: network, mount, process and host-name namespaces. Only an empty /run and /dev/shm and
+ * the parent of TMPDIR can be written; the machine's own directories of ovl are hidden.
  *
  * It waits for the tests instead of becoming them, as the kernel ignores signals
  * without a handler that a first process sends itself.
@@ -55,9 +55,16 @@ const SLOW_SHARE = 0.5
 const FIRST_PROCESS = `
 ${FORGET_RUN}
 mount -t tmpfs -o mode=0755 run /run && mkdir -p /run/netns /run/lock && ip link set lo up || exit 70
-for dir in /etc /var/lib; do
-  mount -n --rbind $dir $dir && mount -n -o remount,bind,ro $dir || exit 70
-  if [ -d $dir/ovl ]; then mount -n -t tmpfs -o ro hidden $dir/ovl || exit 70; fi
+scratch=$(dirname "$TMPDIR")
+mount -n --bind "$scratch" "$scratch" && mount -n -o remount,bind,rw "$scratch" || exit 70
+findmnt -rn -o TARGET -O rw | grep -vE '^/(proc|sys|dev|run)(/|$)' | while read -r escaped; do
+  # findmnt writes a space as \\x20, which only the program printf reads. A mount below another one has no path.
+  dir=$(env printf %b "$escaped")
+  [ "$dir" = "$scratch" ] || ! mountpoint -q "$dir" || mount -n -o remount,bind,ro "$dir" || exit 70
+done || exit 70
+case "$scratch:$PWD" in */dev/shm/*) ;; *) mount -n -t tmpfs shm /dev/shm || exit 70 ;; esac
+for dir in /etc/ovl /var/lib/ovl; do
+  if [ -d $dir ]; then mount -n -t tmpfs -o ro hidden $dir || exit 70; fi
 done
 ${SANDBOX_VARIABLE}=1 "$@"
 status=$?
@@ -89,10 +96,10 @@ export function totalsLine(tally: Tally): string {
  * can neither create one nor start a daemon.
  */
 export async function runTestProcess(options: TestProcess): Promise<TestRun> {
-  const scratch = mkdtempSync(join(tmpdir(), "ovl-test-"))
+  const scratch = realpathSync(mkdtempSync(join(tmpdir(), "ovl-test-")))
   const temporary = join(scratch, "tmp")
   const report = join(scratch, "report.xml")
-  mkdirSync(temporary)
+  for (const directory of [temporary, `${temporary}.home`]) mkdirSync(directory)
   const { ending, ...rest } = await spawnTests(options, temporary, report)
   const tally = tallyOf(options, readIfExists(report), ending)
   const mounts = "/proc/self/mountinfo"
@@ -133,6 +140,7 @@ async function spawnTests(options: TestProcess, temporary: string, report: strin
         ...process.env,
         ...options.env,
         TMPDIR: temporary,
+        HOME: `${temporary}.home`,
         PATH: [process.env.PATH, "/usr/local/sbin", "/usr/sbin", "/sbin"].join(delimiter),
       },
       stdin: "ignore",

@@ -24,7 +24,9 @@ const FILES: Record<string, string> = {
   "private.test.ts": `test("a", () => {
     expect(readdirSync("/run").sort()).toEqual(["lock", "netns"])
     expect(readlinkSync("/proc/self/ns/net")).not.toBe("${readlinkSync("/proc/self/ns/net")}")
-    for (const dir of ["/var/lib/ovl-test", "/etc/ovl-test"]) expect(() => mkdirSync(dir)).toThrow("EROFS")
+    for (const dir of ["/var/lib", "/etc", "/usr/sbin", "/var/tmp", "/tmp", "", "${ROOT}", "."])
+      expect(() => mkdirSync(dir + "/ovl-test")).toThrow("EROFS")
+    for (const dir of ["/run", "/dev/shm", process.env.TMPDIR, process.env.HOME]) mkdirSync(dir + "/ovl-test")
   })`,
   "mounts.test.ts": `test("a", () => void Bun.spawnSync(["sh", "-c", "mkdir $TMPDIR/m && mount -t tmpfs t $TMPDIR/m"]))`,
 }
@@ -111,7 +113,7 @@ test("a process that does not end is killed", async () => {
 })
 
 testUnless(NOT_ROOT)(
-  "a process has its own network and /run, cannot write ovl's directories, and must not leave a mount",
+  "a process has its own network and /run, cannot write outside its sandbox, and must not leave a mount",
   async () => {
     expect(await outcome("private.test.ts")).toEqual(["1 passed, 0 failed, 0 skipped"])
     const [totals, failure] = await outcome("mounts.test.ts")
