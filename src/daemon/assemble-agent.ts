@@ -144,7 +144,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
       components.applyBatch(batch, source)
       if (source === "cluster") acknowledgeBatch(batch, common, agent)
     },
-    pendingWork: (): Promise<unknown> | null => agent.dataplane.pendingRules,
+    pendingWork: (): Promise<unknown> | null => agent.dataplane.settled(),
     isCreating: (id): boolean => agent.endpoints.isCreating(id),
     alsoNeeded: (): string[] => agent.reservations.networks(),
   })
@@ -278,24 +278,34 @@ function repairsAreOff(): boolean {
 }
 
 /** The parts that program the kernel and watch it. Without `listenForNames` there is no tunnel. */
-function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbacks) {
+function createKernelParts(common: Common, { askDaemons, onReconciled, onRenamed, onAttached }: Callbacks) {
   const { listenForNames, connectServer, catalog, events } = common
   const loopbackPorts = listenForNames && new LoopbackPortProxy(common)
+  const { nodeId, serviceTracker, cluster, kernel, clock, log, egressSubnet, storedSubnets } = common
   const dataplane = new DataPlane({
-    ...common,
-    ...callbacks,
+    nodeId,
+    catalog,
+    serviceTracker,
+    cluster,
+    kernel,
+    clock,
+    log,
+    egressSubnet,
+    storedSubnets,
+    onReconciled,
+    onRenamed,
+    onAttached,
     repairsOff: repairsAreOff(),
     onRepair: (repair) => emitRepairEvents(repair, events),
     onPublished: (ports) => loopbackPorts?.update(ports, ports.length > 0 && clusterUsesTunnel(catalog)),
   })
   const links = connectServer && new TlsLinkManager({ ...common, connectServer })
-  const { removals } = dataplane
-  const tunnel = listenForNames && links ? new TunnelManager({ ...common, askDaemons, links, removals }) : undefined
+  const tunnel = listenForNames && links ? new TunnelManager({ ...common, askDaemons, links, dataplane }) : undefined
   const underlay = new MtuMonitor(common)
   const watch = new DriftWatch({
     ...common,
     namespaces: () => dataplane.watchedNamespaces(),
-    mustWait: () => removals.isBusy,
+    mustWait: () => dataplane.removals.isBusy,
     check: (namespaces, rules, egressPorts) => {
       if (rules) tunnel?.hostChanged()
       return dataplane.checkNamespaces(namespaces, rules, egressPorts)
@@ -334,7 +344,10 @@ function createEndpointParts(
   const saveCatalog = async () => cache?.flush()
   const taken: TakenEndpoints = new TakenEndpoints({
     ...{ ...common, ...offline, saveCatalog, records: endpoints.allocator.records },
-    isInSync: () => dataplane.settled().then(() => dataplane.health().inSync),
+    isInSync: async () => {
+      await dataplane.settled()
+      return dataplane.health().inSync
+    },
     hasWorkload: (workload) => workloads.has(workload),
   })
   const workloads = new WorkloadManager({
@@ -348,10 +361,10 @@ function createEndpointParts(
     endpoints,
     restoredEndpoints,
     searchDomains,
-    removals: dataplane.removals,
+    dataplane,
   })
   const secureContainers = new SecureContainers(common)
-  const hostMemberships = new HostMemberships({ ...common, endpoints, removals: dataplane.removals })
+  const hostMemberships = new HostMemberships({ ...common, endpoints, dataplane })
   const attached = {
     workloads,
     guests,
@@ -408,8 +421,8 @@ function createAcknowledger({ nodeId, cluster, catalog, replica, clock }: Common
     catalog.publishedServices.size === 0 || [...catalog.publishedNetworks()].every((id) => replica.covers(id))
   return new Acknowledger({
     clock,
-    pendingWork: () => (dataplane.isSettled ? null : dataplane.settled()),
-    isInSync: () => hasMembers() && dataplane.filters.isCurrent && dataplane.health().inSync,
+    pendingWork: () => dataplane.settled(),
+    isInSync: () => hasMembers() && dataplane.hasCurrentRules && dataplane.health().inSync,
     report: (revision) => cluster.reportProgrammed({ nodeId, revision }),
   })
 }

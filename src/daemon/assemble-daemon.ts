@@ -111,7 +111,7 @@ function addComponents(parts: Parts): NodeApi {
 }
 
 function localNode({ identity, cluster, server, link }: Opened, agent: Agent): LocalNode {
-  const { replica, contact, dataplane, registry } = agent
+  const { replica, contact, registry } = agent
   return {
     id: identity.nodeId,
     name: identity.name,
@@ -121,7 +121,7 @@ function localNode({ identity, cluster, server, link }: Opened, agent: Agent): L
     cluster,
     catalog: replica.catalog,
     completeCatalog: (networkIds) => replica.completeCatalog(networkIds),
-    waitForRevision: (revision) => replica.waitForRevision(revision).then(() => dataplane.settled()),
+    waitForRevision: (revision) => replica.waitForRevision(revision),
     catchUp: () => catchUp({ cluster, replica, contact, clock }),
     store: server?.store ?? null,
     server: server?.localServer ?? null,

@@ -159,7 +159,7 @@ export class AntiSpoofSync {
 
   constructor(options: AntiSpoofSyncOptions) {
     this.#o = options
-    this.#rules = new AntiSpoofRules(options)
+    this.#rules = new AntiSpoofRules({ kernel: options.kernel, clock: options.clock })
   }
 
   close(): void {

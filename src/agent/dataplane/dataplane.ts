@@ -3,6 +3,7 @@
  * `checkNamespaces` repairs what other programs have changed in some namespaces, and `reconcile` compares everything.
  * All are synchronous: nothing else of this process runs between reading the kernel and writing to it. Only the links
  * of removed endpoints and networks are deleted in the background (`Removals`), and the firewall is written there.
+ * `settled` waits for all such work.
  */
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
@@ -18,7 +19,6 @@ import {
 } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { isHost } from "../../model/endpoint-kind.ts"
-import type { PublishedPort } from "../../model/kernel/firewall.ts"
 import type { KernelView } from "../../model/kernel/kernel-view.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { NetworkView } from "../../model/network.ts"
@@ -27,194 +27,101 @@ import type { PortMapping } from "../../model/port-mapping.ts"
 import type { ObservedInterface } from "../../model/kernel/observed.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
-import { removeTransit } from "../../overlay/services/transits.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
 import { planNewIpv6, withoutTakenDefaults } from "../../overlay/plan-interface.ts"
 import { addRoute, isTeardown, limitRate } from "../../overlay/operations.ts"
-import { ServiceAddresses } from "./services/service-addresses.ts"
-import { Ingress, type IngressContext } from "./services/ingress.ts"
-import type { AgentContext, BatchSource } from "../components.ts"
-import { AntiSpoofSync } from "./anti-spoof.ts"
+import type { BatchSource } from "../components.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
-import { Reconciler } from "./reconciler.ts"
-import type { Repair } from "../events/repair.ts"
-import { RepairTracker } from "./repair-tracker.ts"
-import { type FirewallNeeds, HostFirewall } from "./host-firewall.ts"
-import { HostGuard } from "./host-guard.ts"
-import { EgressBridge, type EgressBridgeOptions } from "./egress-bridge.ts"
+import type { FirewallNeeds } from "./host-firewall.ts"
 import { keptValues } from "./kept-values.ts"
-import { NetworkFilters } from "./network-filters.ts"
+import { createParts, type Parts, type PartsOptions } from "./parts.ts"
 import { planAttach } from "./plan-attach.ts"
-import { EndpointPresence } from "./endpoint-presence.ts"
-import { ProgrammedState } from "./programmed-state.ts"
 import type { KernelHealth } from "./kernel-health.ts"
-import { ReconcileTimer } from "./reconcile-timer.ts"
-import { Removals } from "./removals.ts"
-import { Scrubber, scrubComparisons } from "./scrubber.ts"
-import { SecureSubnets } from "./secure-subnets.ts"
 
 /** The VNIs of networks without a device on this node reach the firewall this long after the last of them. */
 const VNI_WRITE_DELAY_MS = 500
 
-export interface DataPlaneOptions
-  extends Omit<EgressBridgeOptions, "programmed">,
-    IngressContext,
-    Pick<AgentContext, "clock"> {
+export interface DataPlaneOptions extends PartsOptions {
   /** No reconcile runs on a timer. */
   repairsOff?: boolean
-  /** Called with each repaired difference. */
-  onRepair: (repair: Repair) => void
   /** Called after each full reconcile, and after a partial check that repaired something. */
   onReconciled: () => void
-  /** Called when the owner of a namespace has renamed an endpoint's interface. */
-  onRenamed: (endpointId: string, before: string, after: string) => void
   /** Called when new endpoints are in the kernel. */
   onAttached: () => void
-  /** Called with all published ports when they may have changed. */
-  onPublished?: (ports: readonly PublishedPort[]) => void
 }
 
 export class DataPlane {
   readonly #o: DataPlaneOptions
-  readonly egress: EgressBridge
-  readonly presence: EndpointPresence
-  readonly removals: Removals
-  readonly services: ServiceAddresses
-  readonly filters: NetworkFilters
-  readonly ingress: Ingress
-  readonly #programmed: ProgrammedState
-  readonly #repairs: RepairTracker
-  readonly #reconciler: Reconciler
-  readonly #firewall: HostFirewall
-  readonly #guard: HostGuard
-  readonly #antiSpoof: AntiSpoofSync
-  readonly #secure: SecureSubnets
-  readonly #timer: ReconcileTimer
-  /** Local endpoints whose changed records the next scrub compares: a container's changes several times at its start. */
-  readonly #changedEndpoints = new Set<string>()
+  readonly #parts: Parts
+  readonly egress: Parts["egress"]
+  readonly presence: Parts["presence"]
+  readonly removals: Pick<Parts["removals"], "start" | "isBusy" | "finish">
   readonly #watched = new WatchedNamespaces()
   /**
    * Pending while the firewall lacks the VNIs of new networks. Nothing waits for this write, and several
    * networks share it: such a network has no VXLAN device here before its first attach, which writes the rules first.
    */
   readonly #vniWrite: Timer
-  /** Set while changed transits wait for their rules. */
-  #transitChange: Promise<void> | null = null
-  /** Calls of `applyChangedRecords` and `#followTransits` that wait. */
-  #pendingChanges = 0
+  /** Calls of `applyChangedRecords` that wait. */
+  #pendingRecords = 0
   /** Of a limited node. Their change comes as a snapshot, whose differences are no repairs. */
   #tenants: string | undefined
   /** Set while a reconcile waits for the firewall, whose rules do not cover yet what it has to create. */
-  deferredReconcile: Promise<void> | null = null
+  #deferredReconcile: Promise<void> | null = null
+  /** The work in the background, each kind null while it is idle. One that ends may start those after it. */
+  readonly #backgroundWork: readonly (() => Promise<unknown> | null)[] = [
+    () => (this.#parts.removals.isBusy ? this.#parts.removals.idle() : null),
+    () => this.#deferredReconcile,
+    () => this.#pendingRules,
+    () => this.#parts.firewall.pendingConnections,
+    () => this.#parts.services.pending,
+    () => this.#parts.filters.released.pending,
+  ]
 
   constructor(options: DataPlaneOptions) {
     this.#o = options
     this.#vniWrite = new Timer(options.clock, () => this.#writeVnis())
-    this.#programmed = new ProgrammedState(
-      options.catalog,
-      options.nodeId,
-      (ns, ifname) => options.kernel.observeInterface(ns, ifname)?.mtu,
-    )
-    this.presence = new EndpointPresence(options)
-    this.removals = new Removals(options.kernel)
-    this.egress = new EgressBridge({
-      ...options,
-      programmed: this.#programmed,
-      forwardsIpv6: () => this.ingress.hasIpv6,
-    })
-    this.#repairs = new RepairTracker(options)
-    const ofTables = {
-      ...{ ...options, programmed: this.#programmed, repairs: this.#repairs },
-      isAdditiveOnly: () => this.#reconciler.additiveOnly,
-      onFailed: () => this.#timer.retrySoon(),
-    }
-    this.services = new ServiceAddresses(ofTables)
-    this.filters = new NetworkFilters(ofTables)
-    this.ingress = new Ingress({ ...options, repairs: this.#repairs, isCached: () => this.#reconciler.additiveOnly })
-    this.#secure = new SecureSubnets({ ...options, presence: this.presence, repairs: this.#repairs })
-    this.#antiSpoof = new AntiSpoofSync({ ...options, repairs: this.#repairs })
-    this.#guard = new HostGuard({ ...options, ...this.#parts(), onFailed: () => this.#timer.retrySoon() })
-    this.#firewall = new HostFirewall({
-      ...options,
-      ...this.#parts(),
-      needs: () => ({ networks: this.#reconciler.hasNetworks, egress: this.#reconciler.hasEgress }),
-      onFailed: () => this.#timer.retrySoon(),
-    })
-    this.#reconciler = new Reconciler({
-      ...{ ...options, ...this.#parts(), firewall: this.#firewall, secure: this.#secure, removals: this.removals },
-      guard: this.#guard,
+    this.#parts = createParts(options, {
+      reconcileOnTimer: () => {
+        if (!options.repairsOff) this.reconcile({ isUnattended: true })
+      },
+      reconcileOnFailure: (change) => this.#reconcileOnFailure(change),
       remove: (operations) => this.#remove(operations),
     })
-    this.#timer = this.#createTimer()
-  }
-
-  #parts() {
-    const { presence, egress, services, filters, ingress } = this
-    return {
-      presence,
-      egress,
-      services,
-      filters,
-      ingress,
-      programmed: this.#programmed,
-      antiSpoof: this.#antiSpoof,
-      repairs: this.#repairs,
-    }
-  }
-
-  #createTimer(): ReconcileTimer {
-    const { clock, kernel } = this.#o
-    const comparisons = scrubComparisons({
-      ...this.#o,
-      ...this.#parts(),
-      changed: this.#changedEndpoints,
-      repairHost: () => {
-        this.ingress.readHost(false)
-        this.#reconciler.repairFirewall()
-        if (!this.#transitChange) this.ingress.repairTransits()
-      },
-      onEgress: (desired) => this.#reconciler.findConflicts(desired),
-    })
-    const mustWait = () => this.removals.postponesComparison()
-    return new ReconcileTimer({
-      clock,
-      mustWait,
-      scrubber: new Scrubber({ clock, mustWait, ...comparisons }),
-      isScrubEnough: () => kernel.isWatched() && !this.#reconciler.mayHoldMore,
-      reconcile: () => {
-        if (!this.#o.repairsOff) this.reconcile({ isUnattended: true })
-      },
-    })
+    this.egress = this.#parts.egress
+    this.presence = this.#parts.presence
+    this.removals = this.#parts.removals
   }
 
   health(): KernelHealth {
-    const { problems, count } = this.#repairs
+    const { repairs, timer, reconciler } = this.#parts
+    const { problems, count } = repairs
     return {
       inSync: problems.length === 0,
-      lastReconcile: this.#timer.last?.at ?? null,
-      reconcileCpuMs: this.#timer.last?.cpuMs ?? null,
+      lastReconcile: timer.last?.at ?? null,
+      reconcileCpuMs: timer.last?.cpuMs ?? null,
       repairs: count,
       problems,
-      conflicts: this.#reconciler.conflicts,
+      conflicts: reconciler.conflicts,
     }
   }
 
   problems(): Problem[] {
-    return this.ingress.problems()
+    return this.#parts.ingress.problems()
   }
 
   /** Errors: port_taken (conflict), if a program of this host listens on one of the ports. */
   requireFreePorts(mappings: readonly PortMapping[]): void {
-    this.ingress.listeners.requireFree(mappings)
+    this.#parts.ingress.listeners.requireFree(mappings)
   }
 
   /** Ids of the networks that are in this kernel. */
   localNetworks(): Iterable<string> {
-    return this.#programmed.networks.keys()
+    return this.#parts.programmed.networks.keys()
   }
 
   localNetwork(networkId: string): NetworkView["local"] {
-    const programmed = this.#programmed.networks.get(networkId)
+    const programmed = this.#parts.programmed.networks.get(networkId)
     return programmed ? { netns: programmed.netns, bridge: BRIDGE_NAME, vxlan: VXLAN_NAME } : null
   }
 
@@ -225,7 +132,8 @@ export class DataPlane {
     const view = this.presence.viewpoint((endpoint) => endpoint.networkId === networkId)
     const observed = kernel.observeNetwork(hiddenNamespace(networkId))
     const desired = desiredNetwork(catalog, view, networkId)
-    const more = desired && observed ? [...this.filters.rows(networkId), ...this.services.rows(networkId)] : []
+    const more =
+      desired && observed ? [...this.#parts.filters.rows(networkId), ...this.#parts.services.rows(networkId)] : []
     const found = kernelView(desired, observed, catalog.endpointsOf(networkId), more)
     const kept = desired && observed ? keptValues(this.#o, desired.ports, observed.ports) : []
     return found && kept.length > 0 ? { ...found, kept } : found
@@ -234,49 +142,55 @@ export class DataPlane {
   /** The changes that the host's firewall rules need, one line each. */
   firewallDifference(): string[] {
     if (this.#vniWrite.isPending) this.#writeVnis()
-    return this.#firewall.difference()
+    return this.#parts.firewall.difference()
   }
 
-  /** Resolves when the firewall has followed the changes so far; null if it has. Never rejects. */
-  get pendingRules(): Promise<unknown> | null {
-    return this.#transitChange ?? this.#firewall.pendingWrite
+  /**
+   * Resolves when the kernel has all changes so far: links are deleted or created, the firewall is written, and open
+   * connections follow ports, services and members. Null if it has them now. Never rejects; failures are in `health()`.
+   */
+  settled(): Promise<void> | null {
+    return this.#backgroundWork.some((pending) => pending() !== null) ? this.#awaitBackgroundWork() : null
   }
 
-  /** As `pendingRules`, after the removals that have begun; also waits until open connections follow services and members. */
-  async settled(): Promise<void> {
-    await this.removals.idle()
-    await this.pendingRules
-    await this.services.pending
-    await this.filters.released.pending
+  /** One pass, so that later changes cannot hold it up for ever. */
+  async #awaitBackgroundWork(): Promise<void> {
+    for (const pending of this.#backgroundWork) await pending()
   }
 
-  get isSettled(): boolean {
-    return !this.removals.isBusy && !this.pendingRules && !this.services.pending && !this.filters.released.pending
+  get #pendingRules(): Promise<unknown> | null {
+    return this.#parts.transits.pendingChange ?? this.#parts.firewall.pendingWrite
   }
 
-  /** As `pendingRules`; also waits until open connections follow the published ports that came or went. */
-  portsSettled(): Promise<void> {
-    return this.#firewall.settled()
+  /** True while the last `reconcile` has created nothing yet. `onReconciled` is called when it has. */
+  get isReconcileDeferred(): boolean {
+    return this.#deferredReconcile !== null
   }
 
-  /** Runs a removal that waits for `portsSettled`. Errors: those of `remove`; port_not_closed. */
+  /** False while the kernel lacks a change of the rules of a network. */
+  get hasCurrentRules(): boolean {
+    return this.#parts.filters.isCurrent
+  }
+
+  /** Runs a removal that waits for `settled`. Errors: those of `remove`; port_not_closed. */
   closingPorts(remove: () => Promise<void>): Promise<void> {
-    return this.#firewall.closingPorts(remove)
+    return this.#parts.firewall.closingPorts(remove)
   }
 
   /** Hidden and workload namespaces. Returns the same set while nothing changes. */
   watchedNamespaces(): ReadonlySet<NamespacePath> {
-    const hidden = [...this.#programmed.networks.values()].map(({ netns }) => netns)
-    hidden.push(...this.ingress.transits.map(({ network }) => network.netns))
+    const hidden = [...this.#parts.programmed.networks.values()].map(({ netns }) => netns)
+    hidden.push(...this.#parts.ingress.transits.map(({ network }) => network.netns))
     return this.#watched.of(hidden, this.#o.catalog.indexOfNode(this.#o.nodeId).namespaces)
   }
 
   close(): Promise<void> | undefined {
+    const { timer, antiSpoof, firewall } = this.#parts
     this.removals.finish()
     if (this.#vniWrite.isPending) this.#writeVnis()
-    this.#timer.close()
-    this.#antiSpoof.close()
-    return this.#firewall.close()
+    timer.close()
+    antiSpoof.close()
+    return firewall.close()
   }
 
   /**
@@ -284,14 +198,14 @@ export class DataPlane {
    * removed from the kernel.
    */
   #restoreFromCache(): void {
-    this.#reconciler.additiveOnly = true
+    this.#parts.reconciler.additiveOnly = true
     this.reconcile()
   }
 
   /** Call when the catalog has caught up with the cluster. From now on a reconcile removes objects too. */
   catalogSynced(): void {
-    if (!this.#reconciler.additiveOnly) return
-    this.#reconciler.additiveOnly = false
+    if (!this.#parts.reconciler.additiveOnly) return
+    this.#parts.reconciler.additiveOnly = false
     this.reconcile()
   }
 
@@ -300,27 +214,28 @@ export class DataPlane {
    * `isUnattended`: no caller waits for the result, so unused bridges are removed in the background.
    */
   reconcile({ isUnattended = false } = {}): void {
+    const { timer, repairs, changedEndpoints, reconciler } = this.#parts
     this.removals.finish()
-    if (this.#timer.last === null) this.#repairs.attempt("egress bridge", () => this.egress.recoverIpv6Only())
-    this.#changedEndpoints.clear()
-    this.#timer.measure(() => {
-      const outcome = this.#o.kernel.withCachedFacts(() => this.#reconciler.reconcileAll(isUnattended))
+    if (timer.last === null) repairs.attempt("egress bridge", () => this.egress.recoverIpv6Only())
+    changedEndpoints.clear()
+    timer.measure(() => {
+      const outcome = this.#o.kernel.withCachedFacts(() => reconciler.reconcileAll(isUnattended))
       // Again until endpoints without a namespace are withdrawn, or have it back.
-      if (outcome !== "complete") this.#timer.requestReconcile()
-      if (outcome === "deferred") this.deferredReconcile ??= this.#reconcileAfterRules()
-      return this.#repairs.problems.length === 0
+      if (outcome !== "complete") timer.requestReconcile()
+      if (outcome === "deferred") this.#deferredReconcile ??= this.#reconcileAfterRules()
+      return repairs.problems.length === 0
     })
-    if (this.deferredReconcile) return
-    this.#repairs.isStarting = false
+    if (this.#deferredReconcile) return
+    repairs.isStarting = false
     this.#o.onReconciled()
   }
 
   /** What it finds missing was never created, so it is no repair. */
   async #reconcileAfterRules(): Promise<void> {
-    while (this.pendingRules) await this.pendingRules
-    this.deferredReconcile = null
-    if (!this.#timer.isClosed) this.#repairs.unreported(() => this.reconcile())
-    await this.deferredReconcile
+    while (this.#pendingRules) await this.#pendingRules
+    this.#deferredReconcile = null
+    if (!this.#parts.timer.isClosed) this.#parts.repairs.unreported(() => this.reconcile())
+    await this.#deferredReconcile
   }
 
   /**
@@ -328,58 +243,61 @@ export class DataPlane {
    * by difference. The cost depends on what is in these namespaces. Never throws.
    */
   checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean, egressPorts = true): void {
+    const { timer, transits, reconciler } = this.#parts
     // Without a catalog there is no desired state to compare with.
-    if (this.#timer.last === null || this.#pendingChanges > 0) return
+    if (timer.last === null || this.#pendingRecords > 0 || transits.pendingChange) return
     this.removals.finish()
-    if (!this.#reconciler.checkNamespaces(namespaces, rules, egressPorts)) return
-    this.#timer.requestReconcile()
+    if (!reconciler.checkNamespaces(namespaces, rules, egressPorts)) return
+    timer.requestReconcile()
     this.#o.onReconciled()
   }
 
   /** Call when it is unknown which namespaces changed. */
   checkAll(): void {
-    if (this.#timer.last !== null) this.reconcile()
+    if (this.#parts.timer.last !== null) this.reconcile()
   }
 
   /** Call with each batch after the catalog has applied it. */
   applyBatch(batch: ChangeBatch, source: BatchSource = "cluster"): void {
+    const { filters, antiSpoof, reconciler, programmed, services, repairs, transits } = this.#parts
     const tenantsBefore = this.#tenants
     if (batch.snapshot) this.#tenants = this.#o.catalog.nodes.get(this.#o.nodeId)?.tenants?.join()
     if (source === "disk") return this.#restoreFromCache()
     // First: the steps below may start a reconcile, which relies on the rules having followed the batch.
-    const refiltered = this.filters.applyBatch(batch)
+    const refiltered = filters.applyBatch(batch)
     if (batch.snapshot || batch.changes.some(({ type }) => type === "service"))
-      this.#antiSpoof.followChecks(this.localNetworks())
-    if (batch.snapshot && !this.#reconciler.additiveOnly) this.#followRemoteEndpoints()
-    const needsReconcile = batch.snapshot || this.#programmed.needsReconcile(batch.changes)
+      antiSpoof.followChecks(this.localNetworks())
+    if (batch.snapshot && !reconciler.additiveOnly) this.#followRemoteEndpoints()
+    const needsReconcile = batch.snapshot || programmed.needsReconcile(batch.changes)
     if (!needsReconcile) this.#applyChanges(batch)
-    this.#reconcileChanged([...refiltered, ...this.services.applyChanges()])
-    if (this.#tenants !== tenantsBefore) this.#repairs.unreported(() => this.reconcile())
+    this.#reconcileChanged([...refiltered, ...services.applyChanges()])
+    if (this.#tenants !== tenantsBefore) repairs.unreported(() => this.reconcile())
     else if (needsReconcile) this.reconcile()
-    else this.#updateIngress(batch)
+    else transits.applyBatch(batch)
   }
 
   /** The first and the last service of a network change its bridge, ports and rules, and so do closing and opening. */
   #reconcileChanged(namespaces: readonly NamespacePath[]): void {
     if (namespaces.length === 0) return
     this.removals.finish()
-    this.#repairs.unreported(() => this.#reconciler.checkNamespaces(new Set(namespaces), false, false))
+    this.#parts.repairs.unreported(() => this.#parts.reconciler.checkNamespaces(new Set(namespaces), false, false))
   }
 
   #applyChanges(batch: ChangeBatch): void {
-    const hasNewPaths = this.#programmed.hasNewPaths(batch.changes)
+    const { programmed, timer, changedEndpoints, secure, antiSpoof, firewall } = this.#parts
+    const hasNewPaths = programmed.hasNewPaths(batch.changes)
     if (hasNewPaths) this.#followRemoteEndpoints()
-    const isLocalNetwork = ({ type, id }: Change) => type === "network" && this.#programmed.networks.has(id)
-    if (hasNewPaths || batch.changes.some(isLocalNetwork)) this.#timer.requestReconcile()
+    const isLocalNetwork = ({ type, id }: Change) => type === "network" && programmed.networks.has(id)
+    if (hasNewPaths || batch.changes.some(isLocalNetwork)) timer.requestReconcile()
     for (const { type, value } of batch.changes) {
       if (type !== "endpoint" || value?.nodeId !== this.#o.nodeId) continue
-      if (!this.presence.isAttaching(value)) this.#changedEndpoints.add(value.id)
+      if (!this.presence.isAttaching(value)) changedEndpoints.add(value.id)
       // A container's interface has been placed, or has a new namespace.
-      this.#secure.containEach([value])
-      if (value.linkLocal) this.#antiSpoof.updatePort(value)
+      secure.containEach([value])
+      if (value.linkLocal) antiSpoof.updatePort(value)
     }
     this.#reconcileOnFailure(() => {
-      const operations = this.#programmed.operationsFor(batch.changes)
+      const operations = programmed.operationsFor(batch.changes)
       const teardown = operations.filter(isTeardown)
       const others = operations.filter((each) => !isTeardown(each))
       if (others.length > 0) this.#o.kernel.apply(others, "best-effort")
@@ -387,7 +305,7 @@ export class DataPlane {
       const onlyVnis = batch.changes.length > 0 && batch.changes.every((change) => this.#onlyAddsVni(change))
       if (onlyVnis) this.#vniWrite.set(VNI_WRITE_DELAY_MS)
       // An attach updates the rules itself.
-      else if (!this.#isOnlyAttaches(batch)) this.#firewall.update()
+      else if (!this.#isOnlyAttaches(batch)) firewall.update()
     })
   }
 
@@ -397,42 +315,15 @@ export class DataPlane {
     return changes.length > 0 && changes.every(isAttach)
   }
 
-  #updateIngress(batch: ChangeBatch): void {
-    const { transits: before, version } = this.ingress
-    this.#reconcileOnFailure(() => this.ingress.applyBatch(batch))
-    const { transits } = this.ingress
-    if (this.ingress.version === version && transits === before) return
-    if (transits === before) return this.#firewall.update()
-    const gone = before.filter(({ id }) => !transits.some((each) => each.id === id))
-    for (const { network } of gone) this.#remove(removeTransit(network))
-    this.#transitChange ??= this.#followTransits()
-  }
-
-  /** The egress bridge comes and goes with them, unless it has ports. Reported changes are left to this comparison. */
-  async #followTransits(): Promise<void> {
-    this.#pendingChanges++
-    this.#firewall.update()
-    do await Promise.all([this.removals.idle(), this.#firewall.pendingWrite])
-    while (this.#firewall.pendingWrite)
-    this.#pendingChanges--
-    this.#transitChange = null
-    if (this.#timer.isClosed) return
-    this.removals.finish()
-    this.#repairs.unreported(() => this.#reconciler.checkNamespaces(new Set([HOST_NAMESPACE]), false, true))
-    if (this.#repairs.problems.length > 0) this.#timer.retrySoon()
-    if (!this.removals.isBusy) this.#firewall.update()
-    await this.removals.idle()
-    await this.#firewall.pendingWrite
-  }
-
   /** The rules for the links stay until these are gone. */
   #remove(operations: readonly Operation[]): void {
+    const { antiSpoof, guard, firewall } = this.#parts
     this.removals.start(operations, () =>
       this.#reconcileOnFailure(() => {
         this.#o.kernel.apply(operations, "best-effort")
-        this.#antiSpoof.operationsApplied(operations)
-        this.#guard.check()
-        this.#firewall.update()
+        antiSpoof.operationsApplied(operations)
+        guard.check()
+        firewall.update()
       }),
     )
   }
@@ -449,24 +340,24 @@ export class DataPlane {
 
   #writeVnis(): void {
     this.#vniWrite.cancel()
-    this.#firewall.update()
+    this.#parts.firewall.update()
   }
 
   #onlyAddsVni({ type, id, value }: Change): boolean {
-    return type === "network" && value !== null && !value.secure && !this.#programmed.networks.has(id)
+    return type === "network" && value !== null && !value.secure && !this.#parts.programmed.networks.has(id)
   }
 
   /** Remote endpoints that came, went or moved are changes; a reconcile would report them as repairs. */
   #followRemoteEndpoints(): void {
-    this.#repairs.attempt("remote endpoints", () =>
-      this.#o.kernel.apply(this.#programmed.rowOperations(), "best-effort"),
+    this.#parts.repairs.attempt("remote endpoints", () =>
+      this.#o.kernel.apply(this.#parts.programmed.rowOperations(), "best-effort"),
     )
   }
 
   /**
    * Adds new endpoints to the kernel, in order, with the egress port of each record and the networks
-   * and egress bridge that do not exist yet. All are added or none, after the firewall has their rules. Wait for
-   * `removals.idle()` first.
+   * and egress bridge that do not exist yet. All are added or none, after the firewall has their rules. Await
+   * `settled` first, or it blocks while links are being deleted.
    */
   attach(endpoints: readonly EndpointRecord[]): Promise<void> {
     const egress = endpoints.some((endpoint) => this.egress.hasPort(endpoint))
@@ -474,13 +365,14 @@ export class DataPlane {
   }
 
   async #whenCovered(needs: FirewallNeeds, create: () => void): Promise<void> {
+    const { firewall, timer } = this.#parts
     this.removals.finish()
     try {
-      await this.#firewall.whenCovered(needs, create)
+      await firewall.whenCovered(needs, create)
     } catch (error) {
-      this.#firewall.update()
-      this.#timer.requestReconcile()
-      await this.pendingRules
+      firewall.update()
+      timer.requestReconcile()
+      await this.#pendingRules
       throw error
     }
   }
@@ -490,16 +382,18 @@ export class DataPlane {
     // Its network may have been removed while the rules were written.
     const gone = endpoints.find(({ id }) => !this.#o.catalog.endpoints.has(id))
     if (gone) throw notFound("endpoint", gone.name, [])
-    if (endpoints.some(isHost)) this.#guard.write()
-    const writeServices = this.services.prepareAttach(endpoints)
+    if (endpoints.some(isHost)) this.#parts.guard.write()
+    const writeServices = this.#parts.services.prepareAttach(endpoints)
     const absent = () => this.presence.othersAbsent(endpoints)
-    this.filters.beforeAttach(endpoints, () => {
-      const plan = planAttach({ ...this.#o, ...this.#parts(), endpoints, absent })
-      this.#antiSpoof.applyAttach(plan)
+    this.#parts.filters.beforeAttach(endpoints, () => {
+      const { nodeId, catalog, kernel } = this.#o
+      const { programmed, egress } = this.#parts
+      const plan = planAttach({ nodeId, catalog, kernel, programmed, egress, endpoints, absent })
+      this.#parts.antiSpoof.applyAttach(plan)
       plan.recordProgrammed()
     })
     writeServices()
-    this.#secure.containNew(endpoints)
+    this.#parts.secure.containNew(endpoints)
     this.presence.attached(endpoints)
     this.#o.onAttached()
   }
@@ -507,8 +401,8 @@ export class DataPlane {
   /** Sets limits that the endpoint's record lacks. They last as long as its interfaces. Errors: kernel_refused. */
   limitBandwidth({ id, networkId, netns, ifname, egress }: EndpointRecord, bandwidth: Bandwidth): void {
     const pairs = [
-      { ns: hiddenNamespace(networkId), port: this.#programmed.networks.get(networkId)?.ports.get(id), ifname },
-      { ns: HOST_NAMESPACE, port: this.#programmed.egressPorts.get(id), ifname: egress?.ifname },
+      { ns: hiddenNamespace(networkId), port: this.#parts.programmed.networks.get(networkId)?.ports.get(id), ifname },
+      { ns: HOST_NAMESPACE, port: this.#parts.programmed.egressPorts.get(id), ifname: egress?.ifname },
     ]
     const operations = pairs.flatMap(({ ns, port, ifname }) =>
       port && netns && ifname
@@ -552,8 +446,8 @@ export class DataPlane {
    * throws: the attach reports what fails.
    */
   expectIpv6Egress(isExpected: boolean): void {
-    this.#firewall.expectsIpv6Egress = isExpected
-    this.#firewall.update()
+    this.#parts.firewall.expectsIpv6Egress = isExpected
+    this.#parts.firewall.update()
   }
 
   /** Gives an attached endpoint a way out by IPv6 only, in `netns`. Needs no server. Errors: those of `attach`. */
@@ -569,10 +463,10 @@ export class DataPlane {
     })
   }
 
-  /** Call for each `attachIpv6Egress`, also when the endpoint is gone. The interface is gone when `removals` is idle. */
+  /** Call for each `attachIpv6Egress`, also when the endpoint is gone. The interface is gone after `settled`. */
   detachIpv6Egress(id: string): void {
     this.egress.ipv6Only.delete(id)
-    this.#remove(this.#programmed.egressPortGone(id))
+    this.#remove(this.#parts.programmed.egressPortGone(id))
   }
 
   /**
@@ -580,14 +474,14 @@ export class DataPlane {
    * `ready` settles, which must be soon, reported changes are left to that reconcile.
    */
   async applyChangedRecords(ready: Promise<unknown>): Promise<void> {
-    this.#pendingChanges++
+    this.#pendingRecords++
     try {
       await ready
-      await this.removals.idle()
+      await this.#parts.removals.idle()
     } finally {
-      this.#pendingChanges--
-      this.#repairs.unreported(() => this.reconcile())
-      await this.deferredReconcile
+      this.#pendingRecords--
+      this.#parts.repairs.unreported(() => this.reconcile())
+      await this.#deferredReconcile
     }
   }
 
@@ -599,6 +493,6 @@ export class DataPlane {
 
   /** True if the endpoint's ports and interfaces are in the kernel as desired. */
   isInSync(endpoint: EndpointRecord): boolean {
-    return this.#reconciler.isInSync(endpoint)
+    return this.#parts.reconciler.isInSync(endpoint)
   }
 }

@@ -531,7 +531,7 @@ describe("while the links of a removed endpoint are being deleted", () => {
     clock.advance(300)
     expect([kernel.inventory(), kernel.performed]).toEqual([before, []])
     deletion.resolve()
-    await dataplane.removals.idle()
+    await dataplane.settled()
     expect(kernel.inventory()).toEqual({ namespaces: [], links: [], firewall: [], sysctls: [] })
     clock.advance(2 * RECONCILE_INTERVAL_MS)
     expect(events).toEqual([])
@@ -545,7 +545,7 @@ describe("while the links of a removed endpoint are being deleted", () => {
     dataplane.attach([successor])
     const attached = world()
     deletion.resolve()
-    await dataplane.removals.idle()
+    await dataplane.settled()
     await kernel.slowDeletion
     clock.advance(2 * RECONCILE_INTERVAL_MS)
     expect([world(), events]).toEqual([attached, []])
@@ -573,7 +573,7 @@ describe("while the links of a removed endpoint are being deleted", () => {
     kernel.refuse = ({ op }) => op === "netns-del"
     change(local().id, null)
     deletion.resolve()
-    await dataplane.removals.idle()
+    await dataplane.settled()
     expect(dataplane.health().inSync).toBe(false)
   })
 })

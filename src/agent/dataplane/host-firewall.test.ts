@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
+import { slowCall } from "../../base/steps.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import type { Catalog, Change } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
@@ -91,9 +92,9 @@ describe("while iptables runs in the background", () => {
     const endpoints = [record(1, "8080:80"), record(2), record(3, "8081:80"), record(4, "8082:80")]
     for (const each of endpoints) await attach(each)
     const remove = (at: number) =>
-      dataplane.closingPorts(() => {
+      dataplane.closingPorts(async () => {
         change({ type: "endpoint", id: endpoints[at]!.id, value: null })
-        return dataplane.portsSettled()
+        await dataplane.settled()
       })
     await remove(2)
     for (const write of ["changePublishedPorts", "applyFirewall"] as const)
@@ -136,9 +137,33 @@ describe("while iptables runs in the background", () => {
     dataplane.reconcile()
     expect(kernel.observeEgress()).toBeNull()
     iptables.resolve()
-    await Promise.all([attached, dataplane.deferredReconcile])
+    await Promise.all([attached, dataplane.settled()])
     expect(kernel.observeEgress()?.ports).toHaveLength(1)
     expect([dataplane.firewallDifference(), dataplane.health().repairs]).toEqual([[], 0])
+  })
+
+  test("settled waits for each kind of work in turn, and is null without any", async () => {
+    iptables.resolve()
+    const endpoint = record(1, "53:53/udp")
+    await attach(endpoint)
+    await dataplane.settled()
+    expect(dataplane.settled()).toBeNull()
+
+    const [links, rules, connections] = Array.from({ length: 3 }, () => Promise.withResolvers<void>())
+    spyOn(kernel, "deleteInBackground").mockImplementation(() => links!.promise)
+    kernel.iptablesRun = () => rules!.promise
+    spyOn(kernel, "deleteStaleConnections").mockImplementation(() =>
+      slowCall({ blocking: () => 0, background: () => connections!.promise.then(() => 0) }),
+    )
+    change({ type: "endpoint", id: endpoint.id, value: null })
+    const settled = dataplane.settled()!
+    for (const work of [links, rules, connections]) {
+      await new Promise(setImmediate)
+      expect(Bun.peek.status(settled)).toBe("pending")
+      work!.resolve()
+    }
+    await settled
+    expect([dataplane.settled(), kernel.inventory().firewall]).toEqual([null, []])
   })
 
   test("a further port is one change, and only UDP waits for the tracked connections", async () => {

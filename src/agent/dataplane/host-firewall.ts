@@ -94,7 +94,7 @@ export class HostFirewall {
 
   constructor(options: HostFirewallOptions) {
     this.#o = options
-    this.#stale = new StaleConnections(options)
+    this.#stale = new StaleConnections({ kernel: options.kernel, clock: options.clock, repairs: options.repairs })
   }
 
   /** Starts to write the rules if their inputs have changed. Never throws; a failure is kept in `repairs`. */
@@ -114,13 +114,12 @@ export class HostFirewall {
     return this.#write
   }
 
-  /** Resolves when the rules are written and the connections of changed ports follow them. */
-  async settled(): Promise<void> {
-    await this.#write
-    await this.#stale.done
+  /** Resolves when open connections follow the ports of the last write; null if they do. */
+  get pendingConnections(): Promise<void> | null {
+    return this.#stale.pending
   }
 
-  /** Runs a removal that waits for `settled`. Errors: those of `remove`; port_not_closed. */
+  /** Runs a removal that waits until the data plane has settled. Errors: those of `remove`; port_not_closed. */
   async closingPorts(remove: () => Promise<void>): Promise<void> {
     const before = this.#unclosedPorts()
     await remove()

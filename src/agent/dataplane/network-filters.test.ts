@@ -142,12 +142,12 @@ test.each<[string, Change]>([
   await dataplane.close()
   startDaemon()
   apply(older, "disk")
-  expect([hasGate(), kernel.host.namespaceAt(NS).tables.rules, dataplane.filters.isCurrent]).toEqual([
+  expect([hasGate(), kernel.host.namespaceAt(NS).tables.rules, dataplane.hasCurrentRules]).toEqual([
     true,
     before,
     false,
   ])
   dataplane.catalogSynced()
   expect(kernel.host.namespaceAt(NS).tables.rules).not.toEqual(before)
-  expect(dataplane.filters.isCurrent).toBe(true)
+  expect(dataplane.hasCurrentRules).toBe(true)
 })

@@ -23,6 +23,7 @@ import { isPairOutdated } from "../../overlay/plan-links.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import type { ServiceAddresses } from "./services/service-addresses.ts"
 import type { Ingress } from "./services/ingress.ts"
+import type { Transits } from "./services/transits.ts"
 import type { AgentContext } from "../components.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
@@ -47,6 +48,7 @@ export interface ReconcilerOptions extends Pick<AgentContext, "nodeId" | "catalo
   presence: EndpointPresence
   egress: EgressBridge
   ingress: Ingress
+  transits: Transits
   firewall: HostFirewall
   guard: HostGuard
   antiSpoof: AntiSpoofSync
@@ -112,7 +114,7 @@ export class Reconciler {
     for (const id of networkIds) this.#reconcileNetwork(id, view, "all")
     // If the desired state is unknown, keep what is there.
     if (egress !== undefined) this.#reconcileEgress(egress, "all")
-    this.#o.ingress.repairTransits()
+    this.#o.transits.repair()
     this.#o.programmed.recordNodes()
     this.#o.filters.released.resume()
     this.#isUnfinished = false
@@ -140,12 +142,12 @@ export class Reconciler {
   }
 
   #checkIngress(namespaces: ReadonlySet<NamespacePath>): void {
-    const { ingress, firewall } = this.#o
+    const { ingress, transits, firewall } = this.#o
     if (ingress.transits.length === 0) return
     this.#attempt("ports of services", () => ingress.namespacesChanged(namespaces))
     firewall.update()
     const isTouched = ingress.transits.some(({ network }) => namespaces.has(network.netns))
-    if (isTouched || namespaces.has(HOST_NAMESPACE)) ingress.repairTransits()
+    if (isTouched || namespaces.has(HOST_NAMESPACE)) transits.repair()
   }
 
   /**
@@ -182,7 +184,10 @@ export class Reconciler {
   /** Other programs change the host's links and routes often, and reading all ports would block the daemon each time. */
   #isLargeEgressBridgeIntact(): boolean {
     if (this.#o.programmed.egressPorts.size <= ALWAYS_READ_PORTS_MAX || this.mayHoldMore) return false
-    return tryOr(false, () => egressBridgeMatches({ ...this.#o, onEgress: (desired) => this.findConflicts(desired) }))
+    const { kernel, egress } = this.#o
+    return tryOr(false, () =>
+      egressBridgeMatches({ kernel, egress, onEgress: (desired) => this.findConflicts(desired) }),
+    )
   }
 
   isInSync(endpoint: EndpointRecord): boolean {

@@ -24,8 +24,8 @@ export class StaleConnections {
   #ingress: readonly IngressPort[] | null = null
   /** Those whose connections have to be listed; null: all connections. */
   #changedIngress: IngressPort[] | null = []
-  /** Resolves when the deletions that an operation must wait for are done. */
-  done: Promise<void> = Promise.resolve()
+  /** Resolves when the deletions that an operation must wait for are done; null if they are. */
+  pending: Promise<void> | null = null
 
   constructor(options: StaleConnectionsOptions) {
     this.#o = options
@@ -40,7 +40,7 @@ export class StaleConnections {
   ): void {
     this.#published = published
     for (const port of [...gone, ...added]) this.#changed.add(port)
-    if (gone.length > 0 || added.some(({ protocol }) => protocol === "udp")) this.done = this.#job.request()
+    if (gone.length > 0 || added.some(({ protocol }) => protocol === "udp")) this.#deleteNow()
     else if (added.length > 0) this.#timer.setUnlessPending(NEW_TCP_PORTS_DELAY_MS)
   }
 
@@ -51,7 +51,15 @@ export class StaleConnections {
     this.#ingress = now
     if (state && (wasRepaired || before === null)) this.#changedIngress = null
     else this.#changedIngress?.push(...portsWithStaleConnections(before ?? [], now))
-    if (this.#changedIngress?.length !== 0) this.done = this.#job.request()
+    if (this.#changedIngress?.length !== 0) this.#deleteNow()
+  }
+
+  #deleteNow(): void {
+    const run = this.#job.request()
+    this.pending = this.#job.pending
+    void run.then(() => {
+      if (this.pending === run) this.pending = null
+    })
   }
 
   /** Returns a promise if deletions have to end first. */

@@ -112,7 +112,7 @@ export class EgressAddresses {
     if (moved.length === 0) return
     await this.reassign(moved.map(({ id, egress }) => ({ id, ifname: egress!.ifname, ipv6: wanted.has(id) })))
     this.#o.dataplane.reconcile()
-    await this.#o.dataplane.deferredReconcile
+    await this.#o.dataplane.settled()
     for (const { id, egress } of moved) if (wanted.has(id) && !egress!.ip6) this.#o.dataplane.addEgressIpv6(id)
   }
 

@@ -113,7 +113,7 @@ export class EgressMover {
       const { revision } = await this.#o.cluster.updateEndpoints([{ id: carrier.id, ports }])
       await this.#o.replica.waitForRevision(revision)
       this.#o.dataplane.reconcile()
-      await this.#o.dataplane.portsSettled()
+      await this.#o.dataplane.settled()
     } finally {
       reserved.release()
     }
@@ -137,7 +137,7 @@ export class EgressMover {
       successor.workload,
     )
     await this.#egress.reassign([{ id: successor.id, ifname, ipv6 }])
-    await this.#o.dataplane.removals.idle()
+    await this.#o.dataplane.settled()
     const changed = this.#catalog.endpoints.get(successor.id)
     try {
       if (changed) await this.#o.dataplane.attach([changed])
@@ -151,7 +151,7 @@ export class EgressMover {
     const routes = [...(endpoint.routes ?? []), ...added]
     const { revision } = await this.#o.cluster.updateEndpoints([{ id: endpoint.id, routes }])
     // An interface that is being deleted may still have the default route.
-    await this.#o.dataplane.removals.idle()
+    await this.#o.dataplane.settled()
     this.#o.dataplane.addRoutes(endpoint, added)
     await this.#o.replica.waitForRevision(revision)
   }

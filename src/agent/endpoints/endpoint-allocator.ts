@@ -155,7 +155,7 @@ export class EndpointAllocator {
       if (kind !== "unavailable" || !isHeld()) throw error
     }
     await this.#o.tunnel?.prepare([spec.networkId])
-    await this.#o.dataplane.removals.idle()
+    await this.#o.dataplane.settled()
     if (!isHeld()) return asRequested()
     return this.#withResources([wanted], egress, async ([identified]) => {
       const { catalog, clock } = this.#o

@@ -158,7 +158,7 @@ export class EndpointCreator {
   async #createForWorkload(request: WorkloadEndpoints, netnsId: string): Promise<void> {
     const { workload, netns } = request
     // The namespace may still have interfaces that are being deleted.
-    if (this.#ownOf(workload, request).length > 0) await this.options.dataplane.removals.idle()
+    if (this.#ownOf(workload, request).length > 0) await this.options.dataplane.settled()
     const own = this.#ownOf(workload, request).filter((each) => each.netns === netns)
     const interfaces = request.interfaces.filter(({ network }) => !own.some((each) => each.networkId === network.id))
     if (interfaces.length === 0) return
@@ -269,7 +269,7 @@ export class EndpointCreator {
     const { owner, ports = (spec.publish ?? []).map(parsePortMapping), aliases = [] } = spec
     return this.#queues.run(namespace.id, async () => {
       // The namespace may still have interfaces that are being deleted.
-      await this.options.dataplane.removals.idle()
+      await this.options.dataplane.settled()
       const network = this.resolveNetworks([spec.network])[0]!
       if (owner) requireFeature(this.catalog, "endpoint_owners", `endpoint of ${owner.program}`)
       if (ports.length > 0 && spec.egress === false) throw portsWithEgressOff(workload)

@@ -52,7 +52,7 @@ export class EndpointRecords {
   constructor(options: EndpointRecordsOptions) {
     this.#o = options
     this.#removals = new RemovalQueue(options.clock, (endpoints) =>
-      this.#removeTogether(endpoints).then(() => options.dataplane.settled()),
+      this.#removeTogether(endpoints).then(() => options.dataplane.settled() ?? undefined),
     )
     this.#commits = new CallBatcher({
       defer: (run) => setImmediate(run),
@@ -86,7 +86,7 @@ export class EndpointRecords {
       created = true
       await replica.waitForRevision(revision)
       await this.#program(endpoints)
-      await Promise.all([this.awaitOtherNodes(endpoints, revision), alongside(), this.#portsSettled(endpoints)])
+      await Promise.all([this.awaitOtherNodes(endpoints, revision), alongside(), dataplane.settled()])
       for (const endpoint of endpoints) this.#emitUp(endpoint)
       return endpoints
     } catch (error) {
@@ -102,7 +102,7 @@ export class EndpointRecords {
 
   async #program(endpoints: EndpointRecord[], mayRetry = true): Promise<void> {
     // A link that is being deleted may still have a name, an index or a VNI that these need.
-    await this.#o.dataplane.removals.idle()
+    await this.#o.dataplane.settled()
     try {
       await this.#attaches.add(endpoints)
     } catch (error) {
@@ -127,10 +127,6 @@ export class EndpointRecords {
       attaching.settle()
     }
     this.#emitUp(endpoint)
-  }
-
-  #portsSettled(endpoints: readonly EndpointRecord[]): Promise<void> | undefined {
-    return endpoints.some(({ ports }) => ports?.length) ? this.#o.dataplane.portsSettled() : undefined
   }
 
   #emitUp({ name, ip, tenant }: EndpointRecord): void {
@@ -197,7 +193,6 @@ export class EndpointRecords {
     try {
       const { revision } = await this.#o.cluster.removeEndpoints(ids)
       await this.#o.replica.waitForRevision(revision)
-      await this.#o.dataplane.settled()
     } catch (error) {
       this.#o.log.warn("cannot undo an attach, will retry", { why: asOvlError(error).message })
       this.#withdraw(ids)
@@ -222,7 +217,6 @@ export class EndpointRecords {
   async remove(endpoints: EndpointRecord[]): Promise<void> {
     if (endpoints.length === 0) return
     await this.#removals.add(endpoints)
-    await this.#portsSettled(endpoints)
     const { revision } = this.#o.replica.catalog
     // Endpoints withdrawn without a server are only gone here, so there is nothing to wait for.
     if (!endpoints.some((each) => this.#o.pendingRemovals.has(each.id))) await this.awaitOtherNodes(endpoints, revision)

@@ -14,14 +14,14 @@ import { subnetsOf } from "../../overlay/desired-network.ts"
 import { hostEndpoints } from "../../overlay/desired-rules.ts"
 import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
 import type { AgentContext } from "../components.ts"
-import type { Removals } from "../dataplane/removals.ts"
+import type { DataPlane } from "../dataplane/dataplane.ts"
 import { type EndpointCreator, requestedFields } from "./endpoint-creator.ts"
 
 const NOT_FOR_HOSTS = ["netns", "pid", "container", "tap", "user", "publish", "ifname", "egress"] as const
 
 export interface HostMembershipsOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel"> {
   endpoints: Pick<EndpointCreator, "allocator" | "labelsOfAttach">
-  removals: Pick<Removals, "idle">
+  dataplane: Pick<DataPlane, "settled">
 }
 
 export class HostMemberships {
@@ -38,13 +38,13 @@ export class HostMemberships {
    * host_guard_refused, nodes_too_old, and those of the cluster.
    */
   async attach(spec: AttachSpec): Promise<EndpointRecord> {
-    const { catalog, nodeId, endpoints, removals } = this.#o
+    const { catalog, nodeId, endpoints, dataplane } = this.#o
     checkOptions(spec)
     const host = { expose: parseExposedPorts(spec.expose ?? []) }
     requireFeature(catalog, "services", "attach --host")
     return this.#queue.run("", async () => {
       // The interface of a former endpoint may still have its name and routes.
-      await removals.idle()
+      await dataplane.settled()
       const network = catalog.get("networks", spec.network)
       this.#requireJoinable(network)
       const workload = spec.name ?? catalog.nameOf("nodes", nodeId)

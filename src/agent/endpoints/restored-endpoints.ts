@@ -24,9 +24,9 @@ export class RestoredEndpoints {
     this.#o = options
   }
 
-  /** Set while `rebind` has not created the interfaces yet. */
-  get pendingInterfaces(): Promise<void> | null {
-    return this.#o.dataplane.deferredReconcile
+  /** Call after `rebind`, whose interfaces may wait for the firewall. */
+  settled(): Promise<void> | null {
+    return this.#o.dataplane.settled()
   }
 
   /** The endpoints that `run` or `attach --tap` made for the workload on this node. */

@@ -15,7 +15,7 @@ import { problemOfTenant } from "../../model/tenant.ts"
 import { workloadOf } from "../../model/workload-name.ts"
 import { desiredGuest } from "../../overlay/desired-guest.ts"
 import type { AgentContext } from "../components.ts"
-import type { Removals } from "../dataplane/removals.ts"
+import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
@@ -30,7 +30,7 @@ const KERNEL_HINT = "the host needs /dev/net/tun and the modules sch_ingress, cl
 export interface GuestManagerOptions extends GuestNamesOptions, Pick<AgentContext, "events" | "clock" | "log"> {
   kernel: Pick<Kernel, "apply" | "identify" | "guests" | "sockets">
   restoredEndpoints: RestoredEndpoints
-  removals: Removals
+  dataplane: Pick<DataPlane, "settled" | "removals" | "isReconcileDeferred">
   searchDomains: () => readonly string[]
 }
 
@@ -59,7 +59,7 @@ export class GuestManager {
   async attach(tap: string, spec: ContainerAttach): Promise<EndpointRecord> {
     checkSpec(tap, spec)
     const user = spec.user === undefined ? {} : { uid: resolveUser(spec.user).uid }
-    await this.#o.removals.idle()
+    await this.#o.dataplane.settled()
     if (this.#isInUse(tap)) throw tapTaken(tap)
     this.#o.kernel.guests.requireFreeTap(tap)
     this.#attaching.add(tap)
@@ -102,7 +102,7 @@ export class GuestManager {
       const endpoints = endpointsOfKind(candidates, "guest").filter(({ tap }) => !this.#attaching.has(tap))
       this.#restoreRelays(endpoints)
       // Their reconcile ends with another check.
-      if (this.#o.restoredEndpoints.pendingInterfaces) return
+      if (this.#o.dataplane.isReconcileDeferred) return
       for (const endpoint of endpoints) this.#ensure(endpoint, endpoint.tap)
     } finally {
       this.#isChecking = false
@@ -121,12 +121,12 @@ export class GuestManager {
   }
 
   #removeInBackground({ tap, listeners }: Guest): void {
-    const { kernel, removals } = this.#o
+    const { kernel, dataplane } = this.#o
     const isMeant = (each: string) => each === tap
     const ns = listeners?.state.networkNamespace
     // `#remove` meets the same error and reports it.
     const links = tryOr([], () => kernel.guests.links(isMeant))
-    removals.start(
+    dataplane.removals.start(
       links.map((link) => ({ ...link, op: "link-del" })),
       () => {
         const isShared = this.#guests.values().some((each) => each.listeners?.state.networkNamespace === ns)

@@ -15,7 +15,7 @@ import { clusterUsesTunnel, isNeverPlain, prefersTunnel } from "../../model/path
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
 import type { AgentContext } from "../components.ts"
-import type { Removals } from "../dataplane/removals.ts"
+import type { DataPlane } from "../dataplane/dataplane.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
 import { hasMark, type Identity, setMark } from "../host/identity.ts"
 import { type AskDaemons, Outages } from "./outages.ts"
@@ -41,7 +41,7 @@ export interface TunnelManagerOptions
   cluster: Pick<Cluster, "updateTunnel">
   askDaemons: AskDaemons
   links: TlsLinks
-  removals: Pick<Removals, "idle">
+  dataplane: Pick<DataPlane, "settled">
   /** False: only nodes behind NAT use a relay, and no node a TLS link. */
   fallback: boolean
 }
@@ -265,7 +265,7 @@ export class TunnelManager {
 
   /** Removes the tunnel. The identity's mark is reset last, since it also stands for unfinished cleanup. */
   async #remove(): Promise<number | null> {
-    const { identity, dataDir, catalog, kernel, removals } = this.#o
+    const { identity, dataDir, catalog, kernel, dataplane } = this.#o
     const isRecorded = catalog.nodes.get(identity.nodeId)?.tunnel != null
     if (!hasMark(identity, "tunnel") && !isRecorded) return null
     this.#tunnel?.close()
@@ -273,7 +273,7 @@ export class TunnelManager {
     this.#lastStatuses.clear()
     await kernel.tunnel.removeDevice(TUNNEL_DEVICE)
     // The containment must outlast the last secure VXLAN device.
-    await removals.idle()
+    await dataplane.settled()
     if (this.#isUsed) return null
     this.#isContained = false
     this.#senders.remove()

@@ -167,7 +167,7 @@ export class WorkloadNetworks {
   async #joinMissing(record: WorkloadRecord): Promise<void> {
     this.#o.restoredEndpoints.rebind([record], false)
     this.#contain(record)
-    await this.#o.restoredEndpoints.pendingInterfaces
+    await this.#o.restoredEndpoints.settled()
     const isAwaited = ({ name }: NetworkReference) => record.awaited?.includes(foldName(name))
     const missing = this.#missing(record).filter(isAwaited)
     const errors: unknown[] = []

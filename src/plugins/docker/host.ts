@@ -26,7 +26,7 @@ export interface PluginHost {
   tunnel?: NodeApi["tunnel"]
   dataplane: Pick<
     DataPlane,
-    "presence" | "egress" | "expectIpv6Egress" | "attachIpv6Egress" | "detachIpv6Egress" | "pendingRules"
+    "presence" | "egress" | "expectIpv6Egress" | "attachIpv6Egress" | "detachIpv6Egress" | "settled"
   >
   secureContainers: Pick<SecureContainers, "of" | "forget">
   kernel: Pick<

@@ -33,7 +33,7 @@ const ASK_PAUSE_MAX_MS = 5_000
 export interface FollowedContainersOptions {
   node: Pick<LocalNode, "id" | "catalog" | "cluster" | "waitForRevision">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "hasOtherTenant">
-  dataplane: Pick<DataPlane, "presence" | "reconcile" | "deferredReconcile">
+  dataplane: Pick<DataPlane, "presence" | "reconcile" | "settled">
   kernel: Pick<Kernel, "identify" | "observeWorkload">
   containerLabels: Pick<ContainerLabels, "fit" | "onNewSelector">
   managers: readonly ContainerManager[]
@@ -221,6 +221,6 @@ export class FollowedContainers {
     const { revision } = await node.cluster.updateEndpoints([update])
     await node.waitForRevision(revision)
     if (!this.#closed) dataplane.reconcile()
-    await dataplane.deferredReconcile
+    await dataplane.settled()
   }
 }

@@ -18,7 +18,6 @@ import {
   RED,
 } from "../../../overlay/fixture.ts"
 import { nodeNumbers } from "../../../overlay/services/transits.ts"
-import { RepairTracker } from "../repair-tracker.ts"
 import { Ingress } from "./ingress.ts"
 
 const EGRESS = { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" }
@@ -40,7 +39,6 @@ function publishing(port: number, { secure = false, refusal = null as string | n
         return { revision: 0 }
       },
     },
-    repairs: new RepairTracker({ ...common, onRepair() {} }),
     isCached: () => false,
   })
   const apply = (change: Change) => {

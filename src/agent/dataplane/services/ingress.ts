@@ -1,8 +1,8 @@
-/** The published ports of services on this node: computes their state, and keeps the transits in the kernel. */
+/** The published ports of services on this node: the desired state of their rules and transits. */
 import type { ServiceRecord } from "../../../model/services/service.ts"
 import type { Family } from "../../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../../model/catalog.ts"
-import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/dataplane.ts"
+import { EGRESS_BRIDGE_NAME, type NamespacePath } from "../../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../../model/endpoint.ts"
 import type { Problem } from "../../../model/node.ts"
 import type { PortMapping } from "../../../model/port-mapping.ts"
@@ -27,18 +27,14 @@ import {
   type PortsView,
 } from "../../../overlay/services/ports.ts"
 import { desiredTransit, nodeNumbers } from "../../../overlay/services/transits.ts"
-import { planNetwork } from "../../../overlay/plan-network.ts"
 import type { AgentContext } from "../../components.ts"
-import type { RepairTracker } from "../repair-tracker.ts"
 import { HostListeners } from "./host-listeners.ts"
 import { type MemberRoute, MemberRoutes } from "./member-routes.ts"
 import { UnreachableMembers, type UnreachableMembersOptions } from "./unreachable-members.ts"
 
-export type IngressContext = Pick<AgentContext, "serviceTracker" | "kernel"> &
-  Omit<UnreachableMembersOptions, "routeOf">
-
-export interface IngressOptions extends IngressContext {
-  repairs: RepairTracker
+export interface IngressOptions
+  extends Pick<AgentContext, "serviceTracker" | "kernel">,
+    Omit<UnreachableMembersOptions, "routeOf"> {
   /** True while the catalog is the one from the disk. */
   isCached: () => boolean
 }
@@ -70,9 +66,11 @@ export class Ingress {
 
   constructor(options: IngressOptions) {
     this.#o = options
-    this.listeners = new HostListeners(options.kernel)
-    this.#routes = new MemberRoutes(options.kernel)
-    this.#unreachable = new UnreachableMembers({ ...options, routeOf: (...args) => this.#routeOf(...args) })
+    const { nodeId, catalog, cluster, kernel, log } = options
+    this.listeners = new HostListeners(kernel)
+    this.#routes = new MemberRoutes(kernel)
+    const routeOf: MemberRoutes["of"] = (endpoint, family) => this.#routeOf(endpoint, family)
+    this.#unreachable = new UnreachableMembers({ nodeId, catalog, cluster, log, routeOf })
   }
 
   get transitIds(): Set<string> {
@@ -112,29 +110,6 @@ export class Ingress {
 
   namespacesChanged(namespaces: Iterable<NamespacePath>): void {
     if (this.#routes.forget(namespaces)) this.#update(false)
-  }
-
-  /** Creates or repairs the transits. The firewall must have their rules. Failures are kept in `repairs`. */
-  repairTransits(): void {
-    const { kernel, repairs } = this.#o
-    for (const transit of this.transits)
-      repairs.attempt(transit.device, () => {
-        const isIntact = this.#repairLinks(transit)
-        // An interface gets its addresses and routes only when it is up and has IPv6.
-        if (!isIntact) this.#repairLinks(transit)
-        const written = kernel.ensureTransit(transit)
-        const findings = written.map((object) => ({ object, expected: "as ovl made it", found: "missing or changed" }))
-        if (findings.length > 0 && isIntact) repairs.record({ findings, plan: "" })
-      })
-  }
-
-  /** True if they were as desired. */
-  #repairLinks({ id, device, network: desired }: TransitLinks): boolean {
-    const { kernel, repairs } = this.#o
-    const [network, observed] = [kernel.observeNetwork(desired.netns), kernel.observeInterface(HOST_NAMESPACE, device)]
-    const operations = planNetwork(desired, network, new Map([[id, observed]]))
-    repairs.apply(operations, { network, workloadInterfaces: [{ netns: HOST_NAMESPACE, ifname: device, observed }] })
-    return operations.length === 0
   }
 
   problems(): Problem[] {

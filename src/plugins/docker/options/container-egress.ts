@@ -38,7 +38,7 @@ export class ContainerEgress {
   async joined(sandbox: string): Promise<void> {
     this.#joining.set(sandbox, performance.now() + JOINING_MAX_MS)
     this.#poll()
-    await this.#c.dataplane.pendingRules
+    await this.#c.dataplane.settled()
   }
 
   /** Call after Leave, with the namespace that the endpoint had. */
