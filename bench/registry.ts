@@ -28,7 +28,7 @@ const LARGE_SETTLE_MS = 500
 const IDLE_MS = 5_000
 
 async function startConsul({ node: { machine } }: Measured): Promise<ServerAddress> {
-  if (!existsSync(CONSUL)) throw new Error(`${CONSUL} is missing: make registry-test installs it`)
+  if (!existsSync(CONSUL)) throw new Error(`${CONSUL} is missing: make test SUITE=registry installs it`)
   const options = `-dev -bind 127.0.0.1 -http-port ${CONSUL_PORT} -server-port 8310 -log-level err`
   machine.start(`${CONSUL} agent ${options} -hcl disable_update_check=true`)
   const answer = () => machine.try(`curl -sf http://127.0.0.1:${CONSUL_PORT}/v1/catalog/services`).stdout

@@ -5,11 +5,14 @@
 import { readFileSync, statSync } from "node:fs"
 import { homedir } from "node:os"
 import { dirname, join } from "node:path"
+import { SUITES } from "../test/suites.ts"
 import { ROOT } from "./compile.ts"
 import { docProblems } from "./doc-links.ts"
 import { checkTree } from "./layering.ts"
 import { lockfileProblems, readLockfile } from "./lockfile.ts"
+import { projectFiles } from "./project-files.ts"
 import { staleKinds, staleReference } from "./reference.ts"
+import { allTestFiles, suiteProblems } from "./suite-files.ts"
 
 export interface Check {
   name: string
@@ -51,17 +54,12 @@ const CHECKS: Check[] = [
   },
   { name: "types", findings: () => tool("typescript/bin/tsc", "--checkers", "1", "--project", ".") },
   { name: "layering", findings: () => checkTree(ROOT).join("\n") },
+  { name: "suites", findings: () => suiteProblems(SUITES, allTestFiles(ROOT)).join("\n") },
   { name: "lockfile", findings: () => lockfileProblems(readLockfile(ROOT)).join("\n") },
   { name: "reference", findings: () => [...staleReference(ROOT), ...staleKinds(ROOT)].join("\n") },
   { name: "documentation", findings: () => docProblems(ROOT).join("\n") },
   { name: "no local paths", findings: () => localPaths(ROOT).join("\n") },
 ]
-
-/** All files except installed, built and cached ones, and those of git. */
-function projectFiles(root: string): string[] {
-  const paths = [...new Bun.Glob("**/*").scanSync({ cwd: root, dot: true, onlyFiles: true })]
-  return paths.filter((path) => !/^(node_modules|dist|\.git|\.cache)(\/|$)/.test(path) && !path.endsWith(".log")).sort()
-}
 
 const SHARED_PATHS = ["/", "/tmp", "/root", "/home", "/usr", "/usr/src", "/usr/local", "/usr/local/src", "/opt", "/srv"]
 

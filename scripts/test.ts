@@ -1,5 +1,5 @@
 /**
- * `make test`: the checks, the unit tests, then everything that spans modules or needs a kernel. The last line is
+ * `make test`: runs a suite of test/suites.ts, by default `quick`, which includes the checks. The last line is
  * `N passed, N failed, N skipped`, where each check counts as a test.
  *
  * Unit tests share one process. So do those of the API, which load the same modules. Any other file below `test/` has
@@ -7,9 +7,10 @@
  * A file with a line `// Runs alone: REASON` has the machine to itself: it measures load.
  * Every test runs once.
  *
- *   bun scripts/test.ts [TEXT...] [-t PATTERN]      only files whose path contains one of the texts, only tests whose
- *                                                   title matches, and no checks
+ *   bun scripts/test.ts [--suite NAME] [TEXT...] [-t PATTERN]
  *
+ * With texts, only the files whose path contains one, of any suite unless one is named. With a pattern, only the tests
+ * whose title matches. Both leave out the checks.
  * SEED chooses other input for the property tests.
  * OVL_TEST_JOBS is how many processes run at a time: by default three for each processor, since they mostly wait.
  */
@@ -18,9 +19,10 @@ import { availableParallelism } from "node:os"
 import { join } from "node:path"
 import { parseArgs } from "node:util"
 import { RELEASES, releasedProgram } from "../test/compat/released.ts"
-import { ROOT } from "./compile.ts"
-import { SHARED_MACHINE } from "../test/support/environment.ts"
+import { SUITES, type Suite } from "../test/suites.ts"
+import { ROOT, SHARED_MACHINE } from "../test/support/environment.ts"
 import { inParallel } from "../test/support/in-parallel.ts"
+import { allTestFiles, filesOf } from "./suite-files.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
 
 /** Ends a test that hangs. No test sets a shorter limit, which would assert a time on a busy machine. */
@@ -28,23 +30,63 @@ const TEST_TIMEOUT_MS = 120_000
 const PROCESS_TIMEOUT_MS = 900_000
 const JOBS_MAX = 6
 const JOBS = Number(process.env.OVL_TEST_JOBS ?? Math.min(availableParallelism() * 3, JOBS_MAX))
-/** Files that take minutes and run only when they are named, as by `make dist-test`. */
+const EXPENSIVE_SHOWN = 10
+/** Files whose daemons have the runtime's settings of a real host. */
 const LONG = "test/long/"
 const API = "test/contract/api-"
 const RUNS_ALONE = /^\/\/ Runs alone: \S/m
 /** The longest first, so that no processor waits for the last one. */
 const ORDER = [
-  ...["test/chaos/", "test/powercut/", "test/compat/", "test/e2e/", "test/chores/", "test/sim/", "test/packages"],
-  ...["test/netns/lab", "test/netns/", "test/contract/kernel-linux", "test/contract/store", "test/contract/"],
+  ...["test/chaos/", "test/powercut/", "test/compat/", "test/netns/lab", "test/chores/", "test/e2e/", "test/sim/"],
+  ...["test/packages", "test/netns/", "test/contract/kernel-linux", "test/contract/store", "test/contract/"],
 ]
+/** USER_HZ, the unit of times in /proc (proc(5)). */
+const TICKS_PER_SECOND = 100
 
 const isRoot = process.getuid?.() === 0
 
-function testFiles(below: string, wanted: readonly string[]): string[] {
-  const paths = [...new Bun.Glob(`${below}/**/*.test.{ts,tsx}`).scanSync({ cwd: ROOT })]
-  const isWanted = (path: string) =>
-    wanted.length === 0 ? !path.startsWith(LONG) : wanted.some((text) => path.includes(text))
-  return paths.filter(isWanted).sort()
+/** The command line asks for what cannot run here. */
+class Refusal extends Error {}
+
+interface Selection {
+  /** The suites that have one of the files. */
+  suites: Suite[]
+  files: string[]
+  pattern: string | undefined
+  /** One suite with all its tests. */
+  isWhole: boolean
+}
+
+function select(): Selection {
+  const { positionals: texts, values } = parseArgs({
+    allowPositionals: true,
+    options: { suite: { type: "string" }, pattern: { type: "string", short: "t" } },
+  })
+  const name = values.suite ?? (texts.length === 0 ? "quick" : undefined)
+  const candidates = SUITES.filter((suite) => name === undefined || suite.name === name)
+  if (candidates.length === 0) {
+    const list = SUITES.map((suite) => `  ${suite.name.padEnd(11)} ${suite.about}`)
+    throw new Refusal(`no suite ${name}; these exist:\n${list.join("\n")}`)
+  }
+  if (!isRoot && candidates.every((suite) => suite.needsRoot))
+    throw new Refusal(`not permitted: root is required for network namespaces\nhint: sudo make test SUITE=${name}`)
+
+  const wanted = allTestFiles(ROOT).filter((file) => texts.length === 0 || texts.some((text) => file.includes(text)))
+  const files = name === undefined ? wanted : filesOf(candidates[0]!, wanted)
+  const unknown = texts.find((text) => !files.some((file) => file.includes(text)))
+  if (unknown !== undefined) throw new Refusal(`no test file${name ? ` of suite ${name}` : ""} matches ${unknown}`)
+  const suites = candidates.filter((suite) => filesOf(suite, files).length > 0)
+  return { suites, files, pattern: values.pattern, isWhole: texts.length === 0 && values.pattern === undefined }
+}
+
+/** Gets what may need a package registry, which cannot be reached from the sandbox. */
+async function prepare({ suites, files }: Selection): Promise<void> {
+  if (files.some((file) => /releasedProgram|requireRelease/.test(sourceOf(file))))
+    for (const release of RELEASES) releasedProgram(release)
+  for (const command of new Set(suites.flatMap((suite) => suite.prepare ?? []))) {
+    const status = await Bun.spawn(["sh", "-c", command], { cwd: ROOT, stdio: ["ignore", "inherit", "inherit"] }).exited
+    if (status !== 0) throw new Refusal(`preparation ended with status ${status}: ${command}`)
+  }
 }
 
 function sourceOf(file: string): string {
@@ -60,6 +102,23 @@ function rank(path: string): number {
   return at < 0 ? ORDER.length : at
 }
 
+/** Files that share one process. */
+interface Group {
+  title: string
+  files: string[]
+}
+
+function groupsOf(files: readonly string[]): Group[] {
+  const unit = files.filter((file) => !file.startsWith("test/"))
+  const api = files.filter((file) => file.startsWith(API))
+  const single = files.filter((file) => !unit.includes(file) && !api.includes(file)).sort((a, b) => rank(a) - rank(b))
+  return [
+    { title: `unit tests, ${unit.length} files`, files: unit },
+    { title: `${API}*, ${api.length} files`, files: api },
+    ...single.map((file) => ({ title: file, files: [file] })),
+  ].filter((group) => group.files.length > 0)
+}
+
 /** Loaded only here: the checks import much of the sources, and a single test must run while those are being changed. */
 async function checks(): Promise<Tally> {
   const { runChecks } = await import("./check.ts")
@@ -68,65 +127,78 @@ async function checks(): Promise<Tally> {
   return { ...emptyTally(), passed: results.length - failures.length, failures }
 }
 
-/** Runs files in one process and prints a line for it, with its whole output if a test failed or `showOutput` is set. */
-async function run(title: string, files: string[], showOutput: boolean, pattern: string | undefined): Promise<Tally> {
+function secondsText(value: number): string {
+  return `${value.toFixed(1)} s`.padStart(8)
+}
+
+/** Runs a group and prints a line for it, with its whole output if a test failed or only some tests were chosen. */
+async function run({ title, files }: Group, { pattern, isWhole }: Selection) {
   const started = performance.now()
   const { output, processorSeconds, ...tally } = await runTestProcess({
     root: ROOT,
     files,
     pattern,
     env: files.some((file) => file.startsWith(LONG) || runsAlone(file)) ? {} : SHARED_MACHINE,
-    verbose: showOutput || files.length === 1,
+    verbose: !isWhole || files.length === 1,
     testTimeoutMs: TEST_TIMEOUT_MS,
     processTimeoutMs: PROCESS_TIMEOUT_MS,
   })
-  const seconds = (value: number) => `${value.toFixed(1)} s`.padStart(8)
-  const times = `${seconds((performance.now() - started) / 1000)}${seconds(processorSeconds)} cpu`
+  const times = `${secondsText((performance.now() - started) / 1000)}${secondsText(processorSeconds)} cpu`
   const failed = tally.failures.length > 0
   console.log(`${failed ? "FAILED" : "ok    "} ${times}  ${title}: ${totalsLine(tally)}`)
-  if (failed || showOutput) console.log(output)
-  return tally
+  if (failed || !isWhole) console.log(output)
+  return { tally, processorSeconds }
+}
+
+/** Of this process and its descendants that have ended: utime, stime, cutime and cstime. */
+function processorSecondsInAll(): number {
+  const fields = readFileSync("/proc/self/stat", "utf8").split(") ").at(-1)!.split(" ")
+  return fields.slice(11, 15).reduce((sum, ticks) => sum + Number(ticks), 0) / TICKS_PER_SECOND
+}
+
+function printCosts(ran: Suite, costs: ReadonlyMap<string, number>): void {
+  console.log("\nmost processor time:")
+  for (const [title, seconds] of [...costs].sort((a, b) => b[1] - a[1]).slice(0, EXPENSIVE_SHOWN))
+    console.log(`${secondsText(seconds)}  ${title}`)
+  const [wall, processor] = [process.uptime(), processorSecondsInAll()].map((seconds) => seconds.toFixed(0))
+  console.log(`suite ${ran.name}: ${wall} s, ${processor} s of processor time`)
+  const others = SUITES.filter((suite) => suite !== ran).map(({ name }) => name)
+  console.log(`not run: ${others.join(", ")} (make test SUITE=NAME; make test-all runs these and the proofs)`)
 }
 
 async function main(): Promise<Tally> {
-  const { positionals: wanted, values } = parseArgs({
-    allowPositionals: true,
-    options: { pattern: { type: "string", short: "t" } },
-  })
+  const selection = select()
+  if (isRoot) await prepare(selection)
   const total = emptyTally()
-  const isWhole = wanted.length === 0 && values.pattern === undefined
-  const unit = [...testFiles("src", wanted), ...testFiles("bench", wanted)]
-  const spanning = testFiles("test", wanted).sort((a, b) => rank(a) - rank(b))
-  // Prepared here: they may need a package registry, which cannot be reached from the sandbox.
-  if (isRoot && spanning.some((file) => /releasedProgram|requireRelease/.test(sourceOf(file))))
-    for (const release of RELEASES) releasedProgram(release)
-  if (isRoot && spanning.includes("test/e2e/everything.test.ts")) (await import("../test/vm/kernel.ts")).guestKernel()
-  const task = (title: string, files: string[]) => async () =>
-    addTally(total, await run(title, files, !isWhole, values.pattern))
+  const costs = new Map<string, number>()
+  const task = (group: Group) => async () => {
+    const { tally, processorSeconds } = await run(group, selection)
+    addTally(total, tally)
+    costs.set(group.title, processorSeconds)
+  }
 
-  const api = spanning.filter((file) => file.startsWith(API))
-  const shared = spanning.filter((file) => !runsAlone(file) && !api.includes(file)).map((file) => task(file, [file]))
-  if (api.length > 0) shared.unshift(task(`${API}*, ${api.length} files`, api))
-  if (unit.length > 0) shared.unshift(task(`unit tests, ${unit.length} files`, unit))
-  if (isWhole) shared.unshift(async () => addTally(total, await checks()))
-  await inParallel(shared, JOBS)
-  for (const file of spanning.filter(runsAlone)) await task(file, [file])()
+  const { alone = [], shared = [] } = Object.groupBy(selection.files, (file) => (runsAlone(file) ? "alone" : "shared"))
+  const tasks = groupsOf(shared).map(task)
+  const whole = selection.isWhole ? selection.suites[0] : undefined
+  if (whole?.level === "quick") tasks.unshift(async () => addTally(total, await checks()))
+  await inParallel(tasks, JOBS)
+  for (const group of groupsOf(alone)) await task(group)()
 
-  const paths = [...unit, ...spanning]
-  for (const text of wanted.filter((each) => !paths.some((path) => path.includes(each))))
-    total.failures.push(`no test file matches ${text}`)
+  if (whole) printCosts(whole, costs)
   if (total.passed + total.failures.length + total.skips.length === 0) total.failures.push("no test matches")
   return total
 }
 
-const total = await main().catch(
-  (error: Error): Tally => ({ ...emptyTally(), failures: [`the test runner itself: ${error.stack ?? error.message}`] }),
-)
+const total = await main().catch((error: Error): Tally => {
+  const failure = error instanceof Refusal ? error.message : `the test runner itself: ${error.stack ?? error.message}`
+  return { ...emptyTally(), failures: [failure] }
+})
 console.log("")
 for (const test of total.slow) console.log(`slow: ${test}`)
 for (const failure of total.failures) console.log(`failed: ${failure}`)
 for (const [reason, tests] of Map.groupBy(total.skips, (each) => each))
   console.log(`${tests.length} skipped: ${reason}`)
-if (!isRoot) console.log("hint: the tests on the real kernel create network namespaces; run: sudo make test")
+if (!isRoot && total.skips.length > 0)
+  console.log("hint: the tests on the real kernel create network namespaces; run: sudo make test")
 console.log(totalsLine(total))
 process.exitCode = total.failures.length === 0 ? 0 : 1

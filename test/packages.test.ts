@@ -1,6 +1,6 @@
 /**
  * The packages of `make dist`, made from a small program in place of the executable: contents, checksums, licences,
- * and the installation by npm. `make dist-test` installs the real ones.
+ * and the installation by npm. `make test SUITE=dist` installs the real ones.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"

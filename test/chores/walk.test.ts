@@ -17,7 +17,7 @@ const STEPS = 27
 const SLOW_STEPS = ["take-over", "endpoint rm", "block-", "-path", "move-hosts", "rotate-key"]
 /** So short a walk seldom reaches rules and the registry: they have lists of their own. */
 const LISTED_STEPS = ["rule", "network update", "apply-", "-instance", "update-check"]
-/** `make tenants-test` has a list of these. */
+/** `make test SUITE=tenants` has a list of these. */
 const TENANT_STEPS = ["tenant", "-token", "node update", "join-limited"]
 const TIMEOUT_MS = 600_000
 

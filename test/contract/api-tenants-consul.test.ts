@@ -1,4 +1,4 @@
-/** The matrix of Consul's API for the most telling kinds of callers. `make tenants-test` runs all. */
+/** The matrix of Consul's API for the most telling kinds of callers. `make test SUITE=tenants` runs all. */
 import { describe, test } from "bun:test"
 import { expectProbesForAll, KINDS, ON_LIMITED_NODE, testKinds } from "./api-tenants-matrix.ts"
 

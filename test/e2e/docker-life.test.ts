@@ -1,4 +1,4 @@
-/** Containers keep their names and addresses over restarts and crashes. `make containers` has the slow cases. */
+/** Containers keep their names and addresses over restarts and crashes. `make test SUITE=containers` has the slow cases. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"

@@ -1,4 +1,4 @@
-/** The creation and removal of networks in a real Docker engine, on one node. `make containers` adds Compose. */
+/** The creation and removal of networks in a real Docker engine, on one node. `make test SUITE=containers` adds Compose. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join } from "node:path"

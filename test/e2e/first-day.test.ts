@@ -1,14 +1,13 @@
 /**
- * Runs the commands of docs/guide/first-day.md and the `console` blocks of the other pages, and compares their output.
+ * Runs the commands of docs/guide/first-day.md and compares their output; `manual.test.ts` does so for all pages.
  * `bun scripts/first-day.ts --write` updates the pages.
  */
-import { afterAll, beforeAll, describe, expect, test } from "bun:test"
+import { describe, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { DOCKER_PAGE, type PageCommand, parsePage, readPages, withOutputs } from "../support/console-page.ts"
 import { MASKS, masked } from "../support/masks.ts"
-import { describeAsRoot } from "../support/needs.ts"
-import { differences, type Laptop, startLaptop } from "../support/page-runner.ts"
+import { describePages } from "./page-commands.ts"
 
 const ROOT = resolve(import.meta.dir, "../..")
 const PAGES = readPages(ROOT)
@@ -112,14 +111,4 @@ test("the pages have commands, and all are run", () => {
   expect(withCommands.sort()).toEqual([...PAGES.keys(), DOCKER_PAGE].sort())
 })
 
-describeAsRoot("each command prints what its page shows", () => {
-  let laptop: Laptop | undefined
-  beforeAll(async () => {
-    laptop = await startLaptop()
-  })
-  afterAll(() => laptop?.[Symbol.asyncDispose]())
-
-  test.each([...PAGES])("%s", async (path, page) => {
-    expect(differences(path, await laptop!.runPage(page))).toBe("")
-  })
-})
+describePages([...PAGES].filter(([path]) => path === "docs/guide/first-day.md"))

@@ -1,6 +1,6 @@
 /**
  * The real Debian packages, on a machine with /usr, /etc and /var of its own: installed, upgraded from the released build,
- * removed and purged while a workload there is pinged. `make dist-test` runs this file.
+ * removed and purged while a workload there is pinged. `make test SUITE=dist` runs this file.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"

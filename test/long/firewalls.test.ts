@@ -1,6 +1,6 @@
 /**
  * ovl beside the real firewalls of Debian, each started before and after it: workloads keep their traffic, the number of
- * ovl's rules stays the same for a minute, and `ovl down` leaves none. `make firewalls` unpacks ufw and firewalld first.
+ * ovl's rules stays the same for a minute, and `ovl down` leaves none. `make test SUITE=firewalls` unpacks ufw and firewalld first.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"

@@ -1,6 +1,6 @@
 /**
  * Each way of docs/operate/install.md, typed on a machine where the checkout is hidden: the installed `ovl` brings a lab up and
- * serves. `make dist-test` runs this file after `make dist`.
+ * serves. `make test SUITE=dist` runs this file after `make dist`.
  */
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { join } from "node:path"

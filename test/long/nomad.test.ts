@@ -7,7 +7,7 @@ import { TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/host.ts"
 import { prepareNomad, removeNomadCgroups } from "../support/nomad.ts"
 import { until } from "../support/wait.ts"
-import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
+import { addPrograms, describeWithPrograms } from "./registry/programs.ts"
 
 const PAGE = readFileSync(join(import.meta.dir, "../../docs/integrations/nomad.md"), "utf8")
 const [CLIENT, JOB] = [...PAGE.matchAll(/```hcl\n(.*?)```/gs)].map(([, text]) => text!)
@@ -18,7 +18,7 @@ const WITHOUT_CONSUL = `consul {
   client_auto_join = false
 }`
 
-describeUnless(NOT_ROOT, notInstalled("nomad"))("a job of Nomad", () => {
+describeWithPrograms("a job of Nomad", () => {
   let cluster: TestCluster
   let one: TestNode
   let agent: Background
@@ -27,6 +27,7 @@ describeUnless(NOT_ROOT, notInstalled("nomad"))("a job of Nomad", () => {
     one = cluster.node("n1")
     one.ovl("network create red")
     cluster.node("n2").ovl("run -d --network red --name peer")
+    addPrograms(one.machine)
     prepareNomad(one.machine)
     for (const [name, text] of Object.entries({ "cni.hcl": CLIENT + WITHOUT_CONSUL, "index.html": "page" }))
       writeFileSync(one.machine.file(`/srv/${name}`), text)

@@ -48,7 +48,7 @@ const FILE_BLOCK = /^yaml ([\w.-]+)$/
 
 type PageKind = "tutorial" | "examples"
 
-/** The page with `console` blocks that needs container engines: `make containers` runs it. */
+/** The page with `console` blocks that needs container engines: `make test SUITE=containers` runs it. */
 export const DOCKER_PAGE = "docs/integrations/docker.md"
 
 /** The other pages with `console` blocks. They run in one shell in this order, so a page may use the lab of an earlier one. */

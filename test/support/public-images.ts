@@ -1,6 +1,6 @@
 /**
  * Substitutes for the images `busybox`, `nginx` and `redis` of Docker Hub, so that tests need no registry. They have Debian's
- * programs, which `make containers` unpacks, and the commands, paths and defaults of the public images.
+ * programs, which `make test SUITE=containers` unpacks, and the commands, paths and defaults of the public images.
  */
 import { mkdirSync, writeFileSync } from "node:fs"
 import { dirname, join } from "node:path"

@@ -1,4 +1,4 @@
-/** `make containers`: the current Compose applies an edit of a project's network, or fails and names the setting. */
+/** `make test SUITE=containers`: the current Compose applies an edit of a project's network, or fails and names the setting. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"

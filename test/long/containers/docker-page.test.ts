@@ -1,4 +1,4 @@
-/** `make containers`: runs the Compose project and the other commands of docs/integrations/docker.md as printed. */
+/** `make test SUITE=containers`: runs the Compose project and the other commands of docs/integrations/docker.md as printed. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
 import { join } from "node:path"

@@ -1,4 +1,4 @@
-/** `make containers`: cases in which Docker waits 15 s for its driver, and those that need an idle machine. */
+/** `make test SUITE=containers`: cases in which Docker waits 15 s for its driver, and those that need an idle machine. */
 // Runs alone: a network is replaced between two commands that follow each other at once.
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"

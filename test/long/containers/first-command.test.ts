@@ -1,4 +1,4 @@
-/** `make containers`: a container starts directly after its network's creation, beside a busy core. */
+/** `make test SUITE=containers`: a container starts directly after its network's creation, beside a busy core. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { type DockerLab, startDockerLab } from "../../support/docker-lab.ts"

@@ -1,4 +1,4 @@
-/** `make containers`: `attach --container` with LXC and systemd-machined. */
+/** `make test SUITE=containers`: `attach --container` with LXC and systemd-machined. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
 import { ROOT } from "../../support/environment.ts"

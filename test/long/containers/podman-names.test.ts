@@ -1,4 +1,4 @@
-/** `make containers`: names in a container of a current Podman that is on an ovl network and on a bridge network. */
+/** `make test SUITE=containers`: names in a container of a current Podman that is on an ovl network and on a bridge network. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"

@@ -1,4 +1,4 @@
-/** `make containers`: the options of a current Podman's `network create` and `run --network`. */
+/** `make test SUITE=containers`: the options of a current Podman's `network create` and `run --network`. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { OUTSIDE, TestCluster, type TestNode } from "../../support/cluster.ts"

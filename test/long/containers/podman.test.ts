@@ -1,4 +1,4 @@
-/** `make containers`: Debian's Podman by CNI, and a current one by netavark. */
+/** `make test SUITE=containers`: Debian's Podman by CNI, and a current one by netavark. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { ROOT } from "../../support/environment.ts"

@@ -1,4 +1,4 @@
-/** `make etcd-test`: the store's contract and its property tests on etcd. */
+/** `make test SUITE=etcd`: the store's contract and its property tests on etcd. */
 import { afterAll, beforeAll, test } from "bun:test"
 import { storeContract } from "../../contract/store.ts"
 import { checkProperties, etcdHarness } from "../../contract/store-etcd.ts"

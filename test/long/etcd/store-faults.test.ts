@@ -1,4 +1,4 @@
-/** `make etcd-test`: etcd loses members, fills up, is restored from a backup, or refuses a server. */
+/** `make test SUITE=etcd`: etcd loses members, fills up, is restored from a backup, or refuses a server. */
 import { expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import type { EtcdStore } from "../../../src/store/etcd/open.ts"

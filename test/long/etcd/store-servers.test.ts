@@ -1,4 +1,4 @@
-/** `make etcd-test`: servers that stop, are cut off or lose answers, and keys that are changed by hand. */
+/** `make test SUITE=etcd`: servers that stop, are cut off or lose answers, and keys that are changed by hand. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { cpSync } from "node:fs"
 import type { EtcdStore } from "../../../src/store/etcd/open.ts"

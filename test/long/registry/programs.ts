@@ -1,4 +1,4 @@
-/** The programs that `make registry-test` installs, and the cluster that they use. None contacts anything outside of it. */
+/** The programs that `make test SUITE=registry` installs, and the cluster that they use. None contacts anything outside of it. */
 import { afterAll, beforeAll } from "bun:test"
 import { existsSync } from "node:fs"
 import { resolve } from "node:path"
@@ -15,7 +15,7 @@ export const SLOW_MS = 90_000
 
 export const describeWithPrograms = describeUnless(
   NOT_ROOT,
-  existsSync(PROGRAMS) && existsSync(PACKAGES) ? null : "needs the programs of `make registry-test`",
+  existsSync(PROGRAMS) && existsSync(PACKAGES) ? null : "needs the programs of `make test SUITE=registry`",
 )
 
 export function addPrograms({ env }: TestHost): void {

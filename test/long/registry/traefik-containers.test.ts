@@ -1,4 +1,4 @@
-/** `make registry-test`: the commands of docs/integrations/traefik.md, with a real Traefik and two Docker engines. */
+/** `make test SUITE=registry`: the commands of docs/integrations/traefik.md, with a real Traefik and two Docker engines. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { existsSync, readFileSync } from "node:fs"
 import { join } from "node:path"
@@ -11,7 +11,9 @@ import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 const PROGRAMS = join(ROOT, ".cache/conda-registry/bin")
-const NO_TRAEFIK = existsSync(join(PROGRAMS, "traefik")) ? null : "needs the Traefik that make registry-test installs"
+const NO_TRAEFIK = existsSync(join(PROGRAMS, "traefik"))
+  ? null
+  : "needs the Traefik that make test SUITE=registry installs"
 /** Traefik asks no site outside, and learns of a change only by its watch. */
 const OPTIONS = "--global.checknewversion=false --providers.consulcatalog.refreshinterval=1h"
 

@@ -1,4 +1,4 @@
-/** `make rules-test`: Docker's containers on a closed network. */
+/** `make test SUITE=rules`: Docker's containers on a closed network. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { type DockerHost, whyNoDocker } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../../support/docker-lab.ts"

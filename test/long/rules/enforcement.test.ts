@@ -1,4 +1,4 @@
-/** `make rules-test`: closed networks of every kind, with every kind of member, and with faults. */
+/** `make test SUITE=rules`: closed networks of every kind, with every kind of member, and with faults. */
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { bareIp } from "../../../src/model/addresses/ip.ts"

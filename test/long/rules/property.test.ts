@@ -1,4 +1,4 @@
-/** `make rules-test`: long walks through random rules and members. STEPS changes their length, SEED the walk. */
+/** `make test SUITE=rules`: long walks through random rules and members. STEPS changes their length, SEED the walk. */
 import { expect, setDefaultTimeout, test } from "bun:test"
 import { withCluster } from "../../support/cluster.ts"
 import { describeAsRoot } from "../../support/needs.ts"

@@ -1,4 +1,4 @@
-/** `make services-test`: the address of a service on every kind of network, and with faults. */
+/** `make test SUITE=services`: the address of a service on every kind of network, and with faults. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { runBlocking } from "../../../src/base/steps.ts"

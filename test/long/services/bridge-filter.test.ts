@@ -1,4 +1,4 @@
-/** `make services-test`: a host without br_netfilter, and a stand-in for modprobe. `make vm` loads the real module. */
+/** `make test SUITE=services`: a host without br_netfilter, and a stand-in for modprobe. `make vm` loads the real module. */
 import { expect, setDefaultTimeout, test } from "bun:test"
 import { withCluster } from "../../support/cluster.ts"
 import { describeAsRoot } from "../../support/needs.ts"

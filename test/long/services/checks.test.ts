@@ -1,4 +1,4 @@
-/** `make services-test`: health checks and labels with guests, faults, a reboot, a restore and an older node. */
+/** `make test SUITE=services`: health checks and labels with guests, faults, a reboot, a restore and an older node. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { rmSync } from "node:fs"
 import { join } from "node:path"

@@ -1,4 +1,4 @@
-/** `make services-test`: the labels and the health of Docker's containers, and the Compose file of the docs. */
+/** `make test SUITE=services`: the labels and the health of Docker's containers, and the Compose file of the docs. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { existsSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
@@ -13,7 +13,7 @@ import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 const COMPOSE = join(ROOT, ".cache/conda-containers/bin/docker-compose")
-const NO_COMPOSE = existsSync(COMPOSE) ? null : "needs the Compose that make containers installs"
+const NO_COMPOSE = existsSync(COMPOSE) ? null : "needs the Compose that make test SUITE=containers installs"
 const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
 /** Passes while the container has /true, and is starting until then. */
 const HEALTHCHECK = "--health-cmd=/true --health-interval 200ms --health-retries 1 --health-start-period 1h"

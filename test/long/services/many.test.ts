@@ -1,4 +1,4 @@
-/** `make services-test`: a thousand services, and a service with a thousand members. SERVICES changes the first number. */
+/** `make test SUITE=services`: a thousand services, and a service with a thousand members. SERVICES changes the first number. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { type Client, createClient } from "../../../src/client/client.ts"
 import type { KernelView } from "../../../src/model/kernel/kernel-view.ts"

@@ -1,4 +1,4 @@
-/** `make services-test`: three replicas on two hosts are replaced under 64 connections of HTTP. */
+/** `make test SUITE=services`: three replicas on two hosts are replaced under 64 connections of HTTP. */
 import { expect, setDefaultTimeout, test } from "bun:test"
 import type { ServiceView } from "../../../src/model/services/service.ts"
 import { type TestNode, withCluster } from "../../support/cluster.ts"

@@ -16,7 +16,7 @@ import { until } from "../../support/wait.ts"
 setDefaultTimeout(DOCKER_TEST_MS)
 
 const CONDA = join(ROOT, ".cache/conda-containers/bin")
-const NO_CONDA = existsSync(CONDA) ? null : "`make containers` installs the current Compose and Podman"
+const NO_CONDA = existsSync(CONDA) ? null : "`make test SUITE=containers` installs the current Compose and Podman"
 const namesIn = (node: TestNode, plural: string, tenant: string) =>
   node.get<(EndpointView | NetworkView)[]>(`${plural}?tenant=${tenant}`).map(({ name }) => name)
 

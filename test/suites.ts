@@ -1,0 +1,208 @@
+/**
+ * The suites of tests, and the proofs that have a harness of their own. Every test file is in exactly one suite;
+ * `make check` fails otherwise. docs/development/tests.md says how to choose.
+ */
+
+export interface Suite {
+  /** For `make test SUITE=NAME`. */
+  name: string
+  about: string
+  /** `.ci/run` runs the levels `quick` and `ci`. Only `make test-all` runs all. */
+  level: "quick" | "ci" | "long"
+  /** Glob patterns of its files, without `.test.ts`. */
+  files: string[]
+  /** Refused without root. The other suites skip the tests that need it. */
+  needsRoot: boolean
+  /** Shell commands that install or build what the tests need. They run as root, outside the sandbox. */
+  prepare?: string[]
+}
+
+export interface Proof {
+  name: string
+  /** Arguments of `make`. */
+  make: string[]
+}
+
+/** Debian 12 has neither Compose 2 nor a Podman with network plugins. */
+const CURRENT_ENGINES = ".cache/conda-containers docker-compose podman netavark"
+
+/** `names` are separated by white space. */
+function named(folder: string, names: string): string[] {
+  return names.split(/\s+/).map((name) => `${folder}/${name}`)
+}
+
+export const SUITES: readonly Suite[] = [
+  {
+    name: "quick",
+    about: "checks, unit and contract tests, the real kernel, stored data of releases, each feature end to end",
+    level: "quick",
+    needsRoot: false,
+    files: [
+      "{src,bench}/**/*",
+      "test/*",
+      "test/{contract,linearize,sim,soak,support}/*",
+      ...named("test/compat", "data data-format surface"),
+      ...named(
+        "test/netns",
+        `anti-spoof attach-anything attach-together attack attack-node crash-reboot crash-steps delete-links dns
+        dns-listener dns-resolvers egress egress-uplinks firewall first-packet full-bridge host idle-daemon
+        inside-changes kernel-notifications linux mounts netlink network-ipv6 network-multicast node-address
+        overlapping-requests overlay port-map repair-kernel source-filter tracking-rules tunnel-filter`,
+      ),
+      ...named(
+        "test/e2e",
+        `backup capture closed-networks cni docker-beside egress etcd flows guests host-member overlay ports
+        registry-dns routers secure service-ports services tenant-routes trace workloads`,
+      ),
+    ],
+  },
+  {
+    name: "ci",
+    about: "the other end-to-end tests, container runtimes, mixed clusters, labs, short chaos, power cuts and chores",
+    level: "ci",
+    needsRoot: false,
+    files: [
+      "test/{chaos,chores,powercut}/*",
+      ...named("test/compat", "containers firewall mixed-cluster option-forms secure segments"),
+      ...named("test/netns", "lab lab-changes lab-faults lab-routers lab-sites lab-test-listeners"),
+      ...named(
+        "test/e2e",
+        `access bad-input bad-start client client-failover cni-chains cni-runtimes container-names docker
+        docker-life docker-names docker-networks docker-options doctor down egress-ipv6 failing-programs families
+        first-day full-disk guest-appliances health-checks inspect-kernel jumbo-frames membership nat neighbours
+        odd-hosts page page-changes paths ping podman probe reservations restart secure-replaced segments servers
+        servers-apart servers-move servers-recover servers-replace servers-restart servers-snapshot service
+        spare-supervisor stale subnets takeover trace-routers underlay untracked vtep6 vxlan-taken workload-files
+        workload-limits workload-restarts`,
+      ),
+    ],
+  },
+  {
+    name: "samples",
+    about: "the sample labs; run it after a change of labs/ or src/lab",
+    level: "long",
+    needsRoot: true,
+    files: ["test/netns/lab-files"],
+  },
+  {
+    name: "manual",
+    about: "the commands of the manual; run it after a change of a page with commands",
+    level: "long",
+    needsRoot: true,
+    files: ["test/e2e/manual"],
+  },
+  {
+    name: "everything",
+    about: "labs/everything.yaml with Docker, Podman, containerd and QEMU",
+    level: "long",
+    needsRoot: true,
+    files: ["test/e2e/everything"],
+    prepare: [`node_modules/.bin/bun -e 'import { guestKernel } from "./test/vm/kernel.ts"; guestKernel()'`],
+  },
+  {
+    name: "services",
+    about: "services through rolling updates, with Docker, NAT and secure networks",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/services/*"],
+    prepare: [`sh scripts/install-conda.sh --if-possible ${CURRENT_ENGINES}`],
+  },
+  {
+    name: "rules",
+    about: "closed networks, flows and apply with random rules, Docker, restores and at their limits",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/rules/*"],
+  },
+  {
+    name: "tenants",
+    about: "tenants and limited nodes with every kind of caller",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/tenants/*"],
+    prepare: [`sh scripts/install-conda.sh --if-possible ${CURRENT_ENGINES}`],
+  },
+  {
+    name: "secure",
+    about: "the tunnel, its paths and servers at several sites in rarer situations",
+    level: "long",
+    needsRoot: true,
+    files: named("test/long", "secure server-sites tls-links paths"),
+  },
+  {
+    name: "absent",
+    about: "takeovers and key rotation beside failed nodes, over IPv6, NAT and reboots",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/absent-hosts"],
+  },
+  {
+    name: "lab-sites",
+    about: "labs/sites.yaml through changes of NAT, firewalls, addresses and servers",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/lab-sites"],
+  },
+  {
+    name: "etcd",
+    about: "the store on real etcd members, with their faults; OVL_TEST_ETCD names another etcd",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/etcd/*"],
+  },
+  {
+    name: "registry",
+    about: "Consul's clients against ovl, and ovl compared with Consul (micromamba)",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/registry/*", "test/long/nomad"],
+    prepare: [
+      "sh scripts/unpack-packages.sh .cache/registry patroni postgresql-15 python3-consul2",
+      "sh scripts/install-consul.sh",
+    ],
+  },
+  {
+    name: "firewalls",
+    about: "ovl beside iptables, native nf_tables rules, ufw, firewalld and dockerd",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/firewalls"],
+    prepare: ["sh scripts/unpack-packages.sh .cache/firewalls ufw firewalld dbus-daemon"],
+  },
+  {
+    name: "containers",
+    about: "Docker through boots, a current Compose and Podman, killed CNI calls, LXC and machinectl (micromamba)",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/containers/*", "test/long/killed-adds"],
+    prepare: [
+      "sh scripts/unpack-packages.sh .cache/container-managers lxc systemd-container dbus-daemon",
+      "sh scripts/unpack-packages.sh .cache/images nginx redis-server",
+      `sh scripts/install-conda.sh ${CURRENT_ENGINES}`,
+    ],
+  },
+  {
+    name: "dist",
+    about: "the packages, installed, upgraded and removed in a Debian system of their own",
+    level: "long",
+    needsRoot: true,
+    files: named("test/long", "debian-package installations"),
+    prepare: ["node_modules/.bin/bun scripts/dist.ts"],
+  },
+]
+
+/** What `make test-all` runs after the suites, the shorter ones first. */
+export const PROOFS: readonly Proof[] = [
+  { name: "chaos", make: ["chaos"] },
+  { name: "chaos-five", make: ["chaos", "ARGS=--servers 5"] },
+  { name: "chaos-mixed", make: ["chaos", "ARGS=--mixed"] },
+  { name: "chaos-etcd", make: ["chaos", "ARGS=--etcd"] },
+  { name: "powercut", make: ["powercut", "ARGS=--images 1000"] },
+  { name: "chores", make: ["chores", "ARGS=--seeds 3"] },
+  { name: "chores-etcd", make: ["chores", "ARGS=--etcd"] },
+  { name: "sim-mutants", make: ["sim-mutants"] },
+  { name: "sim", make: ["sim"] },
+  { name: "big-cluster", make: ["big-cluster"] },
+  { name: "vm", make: ["vm"] },
+  { name: "soak", make: ["soak"] },
+]
