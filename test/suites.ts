@@ -41,13 +41,13 @@ export const SUITES: readonly Suite[] = [
       "{src,bench}/**/*",
       "test/*",
       "test/{contract,linearize,sim,soak,support}/*",
-      ...named("test/compat", "data data-format surface"),
+      ...named("test/compat", "data data-format surface tenant-data"),
       ...named(
         "test/netns",
         `anti-spoof attach-anything attach-together attack attack-node crash-reboot crash-steps delete-links dns
         dns-listener dns-resolvers egress egress-uplinks firewall first-packet full-bridge host idle-daemon
         inside-changes kernel-notifications linux mounts netlink network-ipv6 network-multicast node-address
-        overlapping-requests overlay port-map repair-kernel source-filter tracking-rules tunnel-filter`,
+        overlapping-requests overlay owned-table port-map repair-kernel source-filter tracking-rules tunnel-filter`,
       ),
       ...named(
         "test/e2e",
@@ -63,7 +63,7 @@ export const SUITES: readonly Suite[] = [
     needsRoot: false,
     files: [
       "test/{chaos,chores,powercut}/*",
-      ...named("test/compat", "containers firewall mixed-cluster option-forms secure segments"),
+      ...named("test/compat", "containers firewall mixed-cluster mixed-tenants option-forms secure segments"),
       ...named("test/netns", "lab lab-changes lab-faults lab-routers lab-sites lab-test-listeners"),
       ...named(
         "test/e2e",
