@@ -1,8 +1,9 @@
 /** Three servers: joining, serving requests on each, and the failure of one. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
+import { getPriority } from "node:os"
 import type { TestCluster, TestNode } from "../support/cluster.ts"
 import { until } from "../support/wait.ts"
-import { describeAsRoot } from "../support/needs.ts"
+import { describeAsRoot, testUnless } from "../support/needs.ts"
 import {
   allVote,
   dumpsEqual,
@@ -87,6 +88,20 @@ describeAsRoot("three servers", () => {
       expect(peers.map((line) => line.split(" ")[1])).toEqual(["1", "1"])
     }
   })
+
+  testUnless(getPriority() === 0 ? null : "the tests run with a nice value")(
+    "servers run with a raised priority; clients and a server's workloads do not",
+    async () => {
+      const [server] = servers as [TestNode]
+      expect([...servers, client].map(({ daemon }) => getPriority(daemon!.pid!))).toEqual([-15, -15, -15, 0])
+      server.ovl("network create priority")
+      server.ovl("run -d --network priority --name nice -- nice")
+      await until(() => server.ovl("logs nice") !== "", "the workload prints its nice value")
+      expect(server.ovl("logs nice")).toBe("0")
+      server.ovl("rm --force nice")
+      server.ovl("network rm priority")
+    },
+  )
 
   test("after the leader fails writes continue, status names the lost server with a hint, no packet is lost, and it rejoins", async () => {
     client.ovl("network create red --subnet 10.65.10.0/24")

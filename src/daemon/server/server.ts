@@ -12,6 +12,7 @@ import type { Audit } from "../../api/audit.ts"
 import { waitAtMost } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import { raiseThreadPriority } from "../../linux/scheduling.ts"
 import { systemClock as clock, systemRandom as random } from "../../linux/system-clock.ts"
 import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
 import { allRecords } from "../../cluster/records.ts"
@@ -36,6 +37,8 @@ import { openLocalServer, peerMetrics, storeMetrics } from "./local-server.ts"
 
 /** Timeout of the leadership transfer of a stopping server: about an election timeout, which it saves. */
 const SERVER_HANDOVER_MS = 1_000
+/** Nice value of a server's event loop: it weighs as much as 28 ordinary threads (sched_prio_to_weight in Linux). */
+const SERVER_NICE = -15
 
 export interface ServerOptions {
   identity: Identity
@@ -82,6 +85,7 @@ export async function openServer(options: ServerOptions, components: Components)
   const { identity, opened, log, dataDir } = options
   const { replication } = opened
   const etcd = etcdOf(options)
+  prioritizeEventLoop(log)
   components.add({ storeWatch: { close: replication.onChange(() => endOnFailure(options)) } })
   const { peers, handlers, listener, observed, mesh } = await connectServers(options, components)
   const { store, local, cluster } = openLeaderAccess(options, mesh, components)
@@ -124,6 +128,18 @@ export async function openServer(options: ServerOptions, components: Components)
       handlers.links = links
     },
     disconnect: (nodeId) => listener.disconnect(nodeId),
+  }
+}
+
+/** With an equal share of a busy processor, a few milliseconds of work delay a heartbeat beyond the election timeout. */
+function prioritizeEventLoop(log: Log): void {
+  try {
+    raiseThreadPriority(SERVER_NICE)
+  } catch (error) {
+    log.info("cannot raise the scheduling priority: a busy host may cause elections", {
+      why: messageOf(error),
+      hint: "give the daemon CAP_SYS_NICE",
+    })
   }
 }
 
