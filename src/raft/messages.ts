@@ -16,17 +16,31 @@ export type MessageBody =
   | { readonly type: "requestPreVote"; readonly lastEntry: EntryId }
   | { readonly type: "preVoteResponse"; readonly isGranted: boolean }
   | { readonly type: "installSnapshot"; readonly snapshot: Snapshot }
-  | { readonly type: "heartbeat"; readonly leaderCommit: number; readonly round: number }
+  | {
+      readonly type: "heartbeat"
+      readonly leaderCommit: number
+      readonly round: number
+      /** The term of the entry at `leaderCommit`, if known. Only drivers set and read it. */
+      readonly commitTerm?: number
+    }
   | { readonly type: "heartbeatResponse"; readonly round: number }
   | { readonly type: "timeoutNow" }
   | { readonly type: "readIndex"; readonly id: number }
   | { readonly type: "readIndexResponse"; readonly id: number; readonly index: number }
+
+/** `server` has had the committed entries up to `index` on its disk. */
+export interface Acknowledgement {
+  readonly server: NodeId
+  readonly index: number
+}
 
 export type Message = MessageBody & {
   readonly from: NodeId
   readonly to: NodeId
   /** The sender's term. A request for a pre-vote and its grant name the proposed term; `readIndex` has 0. */
   readonly term: number
+  /** In heartbeats and in the messages of elections. Only drivers set and read it. */
+  readonly acknowledged?: Acknowledgement
 }
 
 export type MessageOf<T extends Message["type"]> = Extract<Message, { readonly type: T }>

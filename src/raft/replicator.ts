@@ -36,7 +36,7 @@ interface Offering {
 
 export class Replicator {
   state: Probing | Replicating | Offering = { mode: "probe", due: "firstProbe" }
-  matchIndex = 0
+  matchIndex: number
   nextIndex: number
   /** The latest round of heartbeats that the follower has answered. */
   answeredRound = 0
@@ -48,6 +48,8 @@ export class Replicator {
     private readonly server: Server,
     readonly follower: NodeId,
   ) {
+    // Every leader has the committed entries (section 5.4.3), so those that the follower had acknowledged still match.
+    this.matchIndex = Math.min(server.acknowledgedIndex(follower), server.log.lastIndex())
     this.nextIndex = server.log.lastIndex() + 1
   }
 

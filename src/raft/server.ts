@@ -19,6 +19,7 @@ export class Server {
   readonly outbox = new Outbox()
   readonly random: RaftOptions["random"]
   readonly snapshot: RaftOptions["snapshot"]
+  readonly acknowledgedIndex: RaftOptions["acknowledgedIndex"]
   term: number
   votedFor: NodeId
   commitIndex = 0
@@ -35,6 +36,7 @@ export class Server {
     this.log = new Log(options.log, options.appliedIndex)
     this.random = options.random
     this.snapshot = options.snapshot
+    this.acknowledgedIndex = options.acknowledgedIndex
     this.term = options.state.term
     this.votedFor = options.state.votedFor
     this.appliedIndex = options.appliedIndex

@@ -78,4 +78,6 @@ export interface RaftOptions {
   readonly random: (bound: number) => number
   /** Returns the applied state for an offer and keeps it for the fetch; null if that is not possible now. */
   readonly snapshot: () => Snapshot | null
+  /** Up to which index a member is known to have the committed log on disk, as of a term up to this server's; or 0. */
+  readonly acknowledgedIndex: (member: NodeId) => number
 }

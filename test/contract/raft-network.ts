@@ -36,7 +36,8 @@ export class TestServer {
     const { id, disk: log, state, appliedIndex, configuration } = this
     const snapshot = () => (this.canSnapshot ? this.snapshot() : null)
     this.runningWrite = null
-    this.raft = new Raft({ id, log, state, appliedIndex, configuration, random: (n) => (id - 1) % n, snapshot })
+    const random = (bound: number) => (id - 1) % bound
+    this.raft = new Raft({ id, log, state, appliedIndex, configuration, random, snapshot, acknowledgedIndex: () => 0 })
   }
 
   snapshot(): Snapshot {

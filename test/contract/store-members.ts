@@ -37,6 +37,9 @@ export class Members {
   readonly cut = new Set<string>()
   /** Types of messages that are dropped. */
   readonly lost = new Set<Message["type"]>()
+  readonly #lostTo = new Map<NodeId, Message["type"]>()
+  /** Members whose event loop waits for their disk. They neither send nor receive. */
+  readonly #blocked = new Set<NodeId>()
   /** Drops parts of snapshots. */
   isFetchBroken = false
   #draws = 0
@@ -94,6 +97,28 @@ export class Members {
     }
   }
 
+  /** Its writes do not end until the returned function is called. A synchronous one blocks the member meanwhile. */
+  stallDisk({ nodeId, exchange }: Member): () => void {
+    const backend = this.#backends.get(nodeId)!
+    const { commit, commitNow } = backend
+    const { promise: resumed, resolve } = Promise.withResolvers<void>()
+    backend.commit = (work, install) => resumed.then(() => commit(work, install))
+    backend.commitNow = (work) => {
+      this.#blocked.add(exchange.self)
+      return commitNow(work)
+    }
+    return () => {
+      Object.assign(backend, { commit, commitNow })
+      this.#blocked.delete(exchange.self)
+      resolve()
+    }
+  }
+
+  /** Drops the messages of one type to this member. */
+  lostTo({ exchange }: Member, type: Message["type"]): void {
+    this.#lostTo.set(exchange.self, type)
+  }
+
   isolate(number: number): void {
     for (const other of [1, 2, 3, 4, 5]) {
       this.cut.add(`${number}>${other}`)
@@ -110,9 +135,7 @@ export class Members {
     for (let quiet = 0; quiet < 8; ) {
       const messages = this.#queue.splice(0)
       quiet = messages.length > 0 ? 0 : quiet + 1
-      for (const message of messages)
-        if (!this.lost.has(message.type) && this.#passes(message.from, message.to))
-          this.up.get(message.to)?.exchange.receive(message)
+      for (const message of messages) if (this.#passes(message)) this.up.get(message.to)?.exchange.receive(message)
       await new Promise((resolve) => setImmediate(resolve))
     }
   }
@@ -175,7 +198,9 @@ export class Members {
     )
   }
 
-  #passes(from: NodeId, to: NodeId): boolean {
+  #passes({ type, from, to }: Message): boolean {
+    if (this.lost.has(type) || this.#lostTo.get(to) === type) return false
+    if (this.#blocked.has(from) || this.#blocked.has(to)) return false
     const number = (id: NodeId): number => [1, 2, 3, 4, 5].find((n) => raftIdOf(idOf(n)) === id)!
     return !this.cut.has(`${number(from)}>${number(to)}`)
   }

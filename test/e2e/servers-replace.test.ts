@@ -1,12 +1,12 @@
 /** Replacing lost servers, and starts with outdated or missing data. */
-import { afterAll, beforeAll, expect, test } from "bun:test"
-import { cpSync, existsSync, mkdirSync, readFileSync, rmSync } from "node:fs"
+import { afterEach, beforeEach, expect, test } from "bun:test"
+import { cpSync, existsSync, readFileSync, rmSync } from "node:fs"
 import { join } from "node:path"
-import { ovlCommand, type TestCluster, type TestNode } from "../support/cluster.ts"
+import { ovlCommand, type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import type { Background, CommandResult } from "../support/host.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { allVote, dumpsEqual, joinServer, raftOf, startServers } from "../support/servers.ts"
+import { allVote, dumpsEqual, joinServer, leaderOf, raftOf, startServers } from "../support/servers.ts"
 
 /** Starts the daemon on its data directory; it is expected to stop by itself. */
 async function endOf(node: TestNode, ...verb: string[]): Promise<CommandResult> {
@@ -31,29 +31,41 @@ describeAsRoot("replaced servers", () => {
   let s2: TestNode
   let s3: TestNode
   let s4: TestNode
-  beforeAll(async () => {
+  beforeEach(async () => {
     cluster = await startServers(["s1", "s2", "s3"], ["s4"])
     ;[s1, s2, s3, s4] = cluster.nodes as [TestNode, TestNode, TestNode, TestNode]
     s1.ovl(["kv", "put", "before", "the loss"])
   })
-  afterAll(() => cluster.close())
+  afterEach(() => cluster.close())
 
-  test("a server with an old copy of its data detects it and stops; nothing is lost", async () => {
-    await s3.stop()
-    const copy = join(cluster.scratch, "copy")
-    cpSync(s3.dataDir, copy, { recursive: true })
-    await s3.resume()
-    await allVote([s1, s2, s3])
-    for (let n = 0; n < 5; n++) s3.ovl(["kv", "put", "since", `the copy ${n}`])
-    await s3.stop()
-    rmSync(s3.dataDir, { recursive: true })
-    cpSync(copy, s3.dataDir, { recursive: true })
-    const done = await endOf(s3)
-    expect(done.status).toBe(74)
-    expect(done.stderr).toContain("is it an old copy?")
-    expect(done.stderr).toContain("ovl node rm")
-    expect(s1.ovl("kv get since")).toBe("the copy 4")
-  })
+  const BETWEEN: Record<string, () => Promise<unknown>> = {
+    "under the same leader": async () => {},
+    "under a new leader": async () => s2.ovl("raft transfer s2"),
+    "after a restart of all others": async () => {
+      for (const node of [s2, s1]) await node.stop()
+      await Promise.all([s1.resume(), s2.resume()])
+      await leaderOf([s1, s2])
+    },
+  }
+
+  for (const [when, between] of Object.entries(BETWEEN))
+    test(`a server with an old copy of its data detects it and stops ${when}; nothing is lost`, async () => {
+      await s3.stop()
+      const copy = join(cluster.scratch, "copy")
+      cpSync(s3.dataDir, copy, { recursive: true })
+      await s3.resume()
+      await allVote([s1, s2, s3])
+      for (let n = 0; n < 5; n++) s3.ovl(["kv", "put", "since", `the copy ${n}`])
+      await s3.stop()
+      rmSync(s3.dataDir, { recursive: true })
+      cpSync(copy, s3.dataDir, { recursive: true })
+      await between()
+      const done = await endOf(s3)
+      expect(done.status).toBe(74)
+      expect(done.stderr).toContain("is it an old copy?")
+      expect(done.stderr).toContain("ovl node rm")
+      expect(s1.ovl("kv get since")).toBe("the copy 4")
+    })
 
   test("a dead server is removed and another one joins; the old one is rejected and stops", async () => {
     await s3.stop("SIGKILL")
@@ -76,50 +88,51 @@ describeAsRoot("replaced servers", () => {
     expect(done.status).toBe(1)
     expect(done.stderr).toContain("its store is missing")
     expect(done.stderr).toContain("ovl node rm")
-    s4.ovl("node rm s2")
+    s3.ovl("node rm s2")
     s2.ovl("down --all")
-    await joinServer(s2, s4)
-    await allVote([s1, s2, s4])
+    await joinServer(s2, s3)
+    await allVote([s1, s2, s3])
     expect(s2.ovl("kv get before")).toBe("the loss")
   })
 
   test("a server that waits for the store stops at once on SIGTERM", async () => {
-    s3.ovl("down --all")
-    mkdirSync(s3.dataDir, { recursive: true })
-    s3.machine.run("iptables -A INPUT -p tcp --dport 8300 -j DROP")
+    s4.machine.run("iptables -A INPUT -p tcp --dport 8300 -j DROP")
     const token = s1.ovl("token create --role server")
-    const words = ["join", s1.address, "--server", "--token", token, "--name", "s5", "--advertise", s3.address]
-    const daemon = s3.machine.start([...ovlCommand(), ...words])
+    const words = ["join", s1.address, "--server", "--token", token, "--name", "s5", "--advertise", s4.address]
+    const daemon = s4.machine.start([...ovlCommand(), ...words])
     await until(() => daemon.stderr.includes("waiting for the leader"), "it waits for the store")
     await until(() => raftOf(s1).servers.some(({ name }) => name === "s5"), "it is one of them")
     daemon.signal("SIGTERM")
     expect(await ended(daemon)).toMatchObject({ status: 0 })
-    s3.machine.run("iptables -F INPUT")
+    s4.machine.run("iptables -F INPUT")
     // It resumes without a token.
-    await s3.resume()
+    await s4.resume()
     await until(
       () => raftOf(s1).servers.some(({ name, lag }) => name === "s5" && lag === 0),
       "it has caught up",
       20_000,
     )
-    s3.ovl("leave")
-    expect(raftOf(s1).servers.map(({ name }) => name)).toEqual(["s1", "s2", "s4"])
+    s4.ovl("leave")
+    expect(raftOf(s1).servers.map(({ name }) => name)).toEqual(["s1", "s2", "s3"])
   })
+})
 
-  test("an interrupted first start can be repeated", async () => {
-    const alone = await cluster.addNode("alone")
-    await alone.serve()
-    const { clusterId, nodeId } = identityOf(alone)
-    alone.ovl(["kv", "put", "made", "before"])
-    await alone.stop("SIGKILL")
-    rmSync(join(alone.dataDir, "node.json"))
-    await alone.serve()
-    expect(identityOf(alone)).toMatchObject({ clusterId, nodeId })
-    expect(alone.ovl("kv get made")).toBe("before")
-    expect(alone.status().cluster.leader).toBe("alone")
-    await alone.stop()
-    await alone.resume()
-    expect(alone.ovl("kv get made")).toBe("before")
-    expect(existsSync(join(alone.dataDir, "store"))).toBe(true)
-  })
+describeAsRoot("a single server", () => {
+  test("an interrupted first start can be repeated", () =>
+    withCluster({ nodes: ["alone"], start: false }, async (cluster) => {
+      const alone = cluster.node("alone")
+      await alone.serve()
+      const { clusterId, nodeId } = identityOf(alone)
+      alone.ovl(["kv", "put", "made", "before"])
+      await alone.stop("SIGKILL")
+      rmSync(join(alone.dataDir, "node.json"))
+      await alone.serve()
+      expect(identityOf(alone)).toMatchObject({ clusterId, nodeId })
+      expect(alone.ovl("kv get made")).toBe("before")
+      expect(alone.status().cluster.leader).toBe("alone")
+      await alone.stop()
+      await alone.resume()
+      expect(alone.ovl("kv get made")).toBe("before")
+      expect(existsSync(join(alone.dataDir, "store"))).toBe(true)
+    }))
 })

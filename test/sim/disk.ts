@@ -6,7 +6,13 @@ import { assert } from "../../src/base/assert.ts"
 import { OvlError } from "../../src/base/errors.ts"
 import type { Entry, EntryId, PersistentState } from "../../src/raft/types.ts"
 import type { PinnedTables, Stage } from "../../src/store/tables/backend.ts"
-import type { WriteBatch, DurableRaft, Members, RaftDisk } from "../../src/store/replicated/raft-disk.ts"
+import type {
+  WriteBatch,
+  DurableRaft,
+  IndexesByServer,
+  Members,
+  RaftDisk,
+} from "../../src/store/replicated/raft-disk.ts"
 import {
   eachTable,
   MemoryTable,
@@ -94,6 +100,7 @@ export class SimDisk implements RaftDisk {
   persistent: PersistentState
   members: Members
   applied: EntryId
+  acknowledged: IndexesByServer = new Map()
   /** The entry before the first one that is kept. */
   base: EntryId
   log: Entry[] = []
@@ -134,8 +141,8 @@ export class SimDisk implements RaftDisk {
   }
 
   load(): DurableRaft {
-    const { persistent, members, applied } = this
-    return { persistent, members, applied }
+    const { persistent, members, applied, acknowledged } = this
+    return { persistent, members, applied, acknowledged }
   }
 
   get logEntries(): number {
@@ -213,6 +220,7 @@ export class SimDisk implements RaftDisk {
     if (largeCommand !== null) for (const _ of largeCommand(this.tables));
     if (applied !== undefined) this.applied = applied
     if (members !== undefined) this.members = members
+    if (batch.acknowledged !== undefined) this.acknowledged = batch.acknowledged
     if (compactTo > this.base.index) this.compact(compactTo)
     this.mirror?.write(batch)
     this.host?.after()

@@ -26,6 +26,12 @@ const CORE: readonly Mutant[] = [
     "index < this.termStartIndex || index <= server.commitIndex",
     "index <= server.commitIndex",
   ),
+  mutant(
+    "a new leader trusts acknowledged entries that were not committed",
+    "store/replicated/acknowledged-indexes.ts",
+    "Math.min(raft.commitIndex, raft.progress(server)?.matchIndex ?? 0)",
+    "raft.progress(server)?.matchIndex ?? 0",
+  ),
   {
     name: "a second vote in one term",
     patches: [
@@ -146,8 +152,8 @@ const DRIVER: readonly Mutant[] = [
   mutant(
     "term and vote are stored only with entries",
     "store/replicated/write-batches.ts",
-    "{ entries, persistent, compactTo }",
-    "{ entries, persistent: entries.length > 0 ? persistent : undefined, compactTo }",
+    "{ entries, persistent, acknowledged, compactTo }",
+    "{ entries, persistent: entries.length > 0 ? persistent : undefined, acknowledged, compactTo }",
   ),
   mutant(
     "the applied index is written without the rows",

@@ -132,7 +132,7 @@ export class WriteAheadMirror {
 }
 
 function contentOf(disk: RaftDisk): string[] {
-  const { persistent, applied, members } = disk.load()
+  const { persistent, applied, members, acknowledged } = disk.load()
   const first = disk.firstIndex()
   const entries = Array.from({ length: disk.logEntries }, (_, i) => disk.entry(first + i))
   return [
@@ -140,6 +140,7 @@ function contentOf(disk: RaftDisk): string[] {
     `entries ${first} to ${disk.lastIndex()} after term ${disk.term(first - 1)}`,
     `applied ${applied.term}/${applied.index}`,
     membersText(members),
+    `acknowledged indexes ${JSON.stringify([...acknowledged])}`,
     ...entries.map(({ term, index, type, data }) => `${type} ${term}/${index} with checksum ${Bun.hash.crc32(data)}`),
   ]
 }

@@ -22,7 +22,7 @@ export interface AppliedEntry {
 }
 
 type StateFlush = Pick<WriteBatch, "flush" | "applied" | "members">
-type AppliedDisk = Pick<RaftDisk, "tables" | "pin" | "entry"> & { load(): Omit<DurableRaft, "persistent"> }
+type AppliedDisk = Pick<RaftDisk, "tables" | "pin" | "entry"> & { load(): Pick<DurableRaft, "applied" | "members"> }
 
 /** Unflushed log entries, and size of unflushed rows, that cause a flush. */
 const MEMTABLE_MAX_ENTRIES = 4_096

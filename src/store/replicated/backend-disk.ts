@@ -12,11 +12,14 @@ import { WRITE_AHEAD_BYTES } from "../limits.ts"
 import type { Backend, FileCheck, PinnedTables } from "../tables/backend.ts"
 import type { CommitTables, ReadTables, Table } from "../tables/tables.ts"
 import { LogTail } from "./log-tail.ts"
-import { type DurableRaft, NO_MEMBERS, type RaftDisk, type WriteBatch } from "./raft-disk.ts"
+import { type DurableRaft, type IndexesByServer, NO_MEMBERS, type RaftDisk, type WriteBatch } from "./raft-disk.ts"
 import {
+  ACKNOWLEDGED_KEY,
+  decodeAcknowledged,
   decodeLogRow,
   decodeMembers,
   decodeNumbers,
+  encodeAcknowledged,
   encodeLogRow,
   encodeMembers,
   encodeNumbers,
@@ -31,7 +34,7 @@ import { writeBatch } from "./write-batches.ts"
 
 /** Size of the entries of a small batch. */
 const SMALL_BATCH_MAX_BYTES = 65_536
-/** Average duration up to which small batches are committed synchronously: a fifth of the time between heartbeats. */
+/** Average duration up to which small batches are committed synchronously. */
 const COMMIT_INLINE_MAX_MS = 10
 /** On a slow disk, one of so many small batches is committed synchronously to measure the disk again. */
 const COMMIT_INLINE_PROBE_ROUNDS = 64
@@ -57,6 +60,7 @@ export class BackendDisk implements RaftDisk {
   #failure: OvlError | null = null
   #numbers: Numbers
   #members = NO_MEMBERS
+  #acknowledged: IndexesByServer = new Map()
   /** Moving average of synchronous commits, and how many batches since the last one could have been synchronous. */
   #syncCommitMs = 0
   #skippedSyncCommits = 0
@@ -67,6 +71,8 @@ export class BackendDisk implements RaftDisk {
   #whenIdle: (() => void)[] = []
   /** Called after each write, when `done` has returned. */
   afterWrite: () => void = () => {}
+  /** Whether a write may block the event loop now. */
+  mayBlock: () => boolean = () => true
 
   /** Throws `data_corrupt`, `log_too_new` and `store_failed`. */
   constructor(backend: Backend, clock: Clock) {
@@ -78,6 +84,8 @@ export class BackendDisk implements RaftDisk {
     this.#numbers = this.#writeAhead.recover(numbers ? decodeNumbers(numbers) : NEVER_STARTED)
     const members = raft.get(MEMBERS_KEY)
     if (members) this.#members = decodeMembers(members)
+    const acknowledged = raft.get(ACKNOWLEDGED_KEY)
+    if (acknowledged) this.#acknowledged = decodeAcknowledged(acknowledged)
     // Fails at once if the last entry is missing or damaged; others are verified when they are read.
     if (this.logEntries > 0) this.entry(this.lastIndex())
     this.#usesWriteAhead = this.#numbers.cycle !== NO_CYCLE || backend.writeAhead.allocate(WRITE_AHEAD_BYTES)
@@ -136,7 +144,7 @@ export class BackendDisk implements RaftDisk {
 
   load(): DurableRaft {
     const { persistent, applied } = this.#numbers
-    return { persistent, applied, members: this.#members }
+    return { persistent, applied, members: this.#members, acknowledged: this.#acknowledged }
   }
 
   get logEntries(): number {
@@ -202,7 +210,7 @@ export class BackendDisk implements RaftDisk {
 
   /** Synchronous commits save two thread switches, but block the event loop: only on a disk that has been fast lately. */
   #canCommitSync(batch: WriteBatch): boolean {
-    if (!isSmall(batch) || this.#backend.isBusy) return false
+    if (!this.mayBlock() || !isSmall(batch) || this.#backend.isBusy) return false
     if (this.#syncCommitMs <= COMMIT_INLINE_MAX_MS) return true
     return ++this.#skippedSyncCommits >= COMMIT_INLINE_PROBE_ROUNDS
   }
@@ -225,8 +233,8 @@ export class BackendDisk implements RaftDisk {
    * Stale rows are deleted by commits only. The reserve lets the next commit copy the records if the disk fills up.
    */
   #tryAppend(batch: WriteBatch, numbers: Numbers): boolean {
-    const { resetLogTo, entries, persistent, applied, members } = batch
-    if (!isSmall(batch) || !persistent || resetLogTo || applied || members) return false
+    const { resetLogTo, entries, persistent, applied, members, acknowledged } = batch
+    if (!isSmall(batch) || !persistent || resetLogTo || applied || members || acknowledged) return false
     const replacesEntries = entries.length > 0 && entries[0]!.index <= this.#numbers.lastIndex
     if (replacesEntries || this.hasStaleRows || !this.#backend.hasReserve) return false
     return this.#writeAhead.append(numbers, entries)
@@ -269,6 +277,7 @@ export class BackendDisk implements RaftDisk {
     for (const entry of batch.entries) log.put(logKey(entry.index), encodeLogRow(entry))
     raft.put(NUMBERS_KEY, encodeNumbers(numbers))
     if (batch.members) raft.put(MEMBERS_KEY, encodeMembers(batch.members))
+    if (batch.acknowledged) raft.put(ACKNOWLEDGED_KEY, encodeAcknowledged(batch.acknowledged))
     batch.flush?.(tables)
   }
 
@@ -314,6 +323,7 @@ export class BackendDisk implements RaftDisk {
     if (batch.resetLogTo) this.#tail.clear()
     this.#tail.append(batch.entries)
     if (batch.members) this.#members = batch.members
+    if (batch.acknowledged) this.#acknowledged = batch.acknowledged
   }
 }
 

@@ -15,9 +15,10 @@ import type { EntryId, NodeId } from "../../raft/types.ts"
 import { COMMIT_BATCH_MAX_COMMANDS } from "../limits.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
-import { dataOutdated, type FileCheck, type Stage } from "../tables/backend.ts"
+import type { FileCheck, Stage } from "../tables/backend.ts"
 import type { Memtables } from "../tables/memtables.ts"
 import type { ReadTables } from "../tables/tables.ts"
+import { AcknowledgedIndexes, outdatedLogError } from "./acknowledged-indexes.ts"
 import { type AppliedEntry, AppliedState } from "./applied-state.ts"
 import {
   type DriverEnvironment,
@@ -40,6 +41,8 @@ import { type BatchInProgress, BatchPlanner } from "./write-batches.ts"
 const PROPOSAL_TIMEOUT_TICKS = 60
 /** Interval between writes while the disk is full. */
 const DISK_FULL_RETRY_TICKS = 10
+/** A leader whose write takes this long transfers leadership: its heartbeats would keep a cluster that cannot write. */
+const WRITE_STALL_TICKS = 100
 
 export class RaftDriver {
   readonly self: NodeId
@@ -48,6 +51,7 @@ export class RaftDriver {
   readonly #environment: DriverEnvironment
   readonly #disk: RaftDisk
   readonly #state: AppliedState
+  readonly #acknowledged: AcknowledgedIndexes
   readonly #planner: BatchPlanner
   readonly #proposals = new ProposalTracker()
   readonly #reads: ReadIndexRequests
@@ -58,6 +62,7 @@ export class RaftDriver {
   #raft: Raft
   /** The batch that is being written. */
   #batch: BatchInProgress | null = null
+  #batchStartedAt = 0
   #isProcessing = false
   #tick = 0
   #diskFullFailures = 0
@@ -74,7 +79,8 @@ export class RaftDriver {
     this.#environment = environment
     this.#disk = environment.disk
     this.#state = new AppliedState(this.#disk, machine)
-    this.#planner = new BatchPlanner(this.#disk, this.#state)
+    this.#acknowledged = new AcknowledgedIndexes(this.#disk)
+    this.#planner = new BatchPlanner(this.#disk, this.#state, this.#acknowledged)
     this.#incomingSnapshot = new IncomingSnapshot((offer) => environment.fetch(offer))
     this.#contacts = new LastContacts(() => environment.monotonic())
     this.#raft = this.#createCore()
@@ -140,6 +146,8 @@ export class RaftDriver {
     this.#raft.tick()
     if (role === "leader" && this.#raft.role !== role)
       this.#environment.log.warn("leader steps down: no answers from a majority", { term })
+    this.#transferIfDiskStalls()
+    this.#acknowledged.tick(this.#raft)
     this.#reads.tick()
     if (!this.role.isLeader) this.#proposals.pending.expire(this.#tick - PROPOSAL_TIMEOUT_TICKS)
     for (const id of this.members.nodes.keys())
@@ -151,12 +159,11 @@ export class RaftDriver {
   receive(message: Message): void {
     if (this.#failure || this.#onRecovered) return
     this.#contacts.record(message, this.#raft.term)
-    const lastIndex = this.#raft.log.lastIndex()
-    // A leader sends a commit index only up to the entry that this server has acknowledged.
-    if (message.type === "heartbeat" && message.leaderCommit > lastIndex)
-      this.#fail(dataOutdated(lastIndex, message.leaderCommit))
-    else if (message.type === "installSnapshot" && this.#raft.needsState(message)) this.#incomingSnapshot.begin(message)
+    const outdated = outdatedLogError(this.#raft, message)
+    if (outdated) return this.#fail(outdated)
+    if (message.type === "installSnapshot" && this.#raft.needsState(message)) this.#incomingSnapshot.begin(message)
     else this.#raft.receive(message)
+    if (message.acknowledged) this.#acknowledged.record(this.#raft, message.acknowledged)
   }
 
   /** Returns an error if the command is refused at once. Otherwise calls `settle` once, later. */
@@ -222,6 +229,17 @@ export class RaftDriver {
   /** Monotonic time of the last message of a server, or of the leader; null if there was none. */
   lastContact(id: NodeId | "leader"): number | null {
     return this.#contacts.of(id)
+  }
+
+  isReachable(id: NodeId): boolean {
+    return id === this.self || this.#contacts.isRecent(id)
+  }
+
+  /** On a leader, the reachable other voter with the longest log; null if there is none. */
+  successor(): NodeId | null {
+    const others = this.members.voters.filter((voter) => voter !== this.self && this.isReachable(voter))
+    const match = (id: NodeId): number => this.#raft.progress(id)?.matchIndex ?? 0
+    return others.reduce<NodeId | null>((best, id) => (best === null || match(id) > match(best) ? id : best), null)
   }
 
   /**
@@ -303,13 +321,24 @@ export class RaftDriver {
     else this.#fail(this.#replaced)
   }
 
+  /** The core transfers only to a server that has written the whole log, so not while all disks stall on an entry. */
+  #transferIfDiskStalls(): void {
+    // A large command may take any time on a sound disk.
+    if (this.#raft.role !== "leader" || !this.#batch || this.#batch.largeCommand) return
+    const ticks = this.#tick - this.#batchStartedAt
+    if (ticks === WRITE_STALL_TICKS) this.#environment.log.warn("disk write stalls: transferring leadership")
+    const successor = ticks >= WRITE_STALL_TICKS ? this.successor() : null
+    if (successor !== null) this.#raft.transfer(successor)
+  }
+
   #send(messages: readonly Message[]): void {
     for (const message of messages) {
       if (message.type !== "installSnapshot") continue
       this.#snapshotPins.offered(message.to, message.snapshot.index)
       this.counters.snapshotsSent++
     }
-    if (messages.length > 0) this.#environment.send(messages)
+    if (messages.length > 0)
+      this.#environment.send(messages.map((each) => this.#acknowledged.annotate(this.#raft, each)))
   }
 
   /** Reports results to the store first, so that reads show them when their proposers are answered. */
@@ -331,6 +360,7 @@ export class RaftDriver {
       : this.#nextBatch()
     if (batch === null) return false
     this.#batch = batch
+    this.#batchStartedAt = this.#tick
     this.#disk.write(batch.batch, (error) => this.#batchEnded(batch, error))
     return this.#batch === null
   }
@@ -434,6 +464,7 @@ export class RaftDriver {
       configuration: this.members,
       random: (below) => this.#environment.random(below),
       snapshot: () => this.#snapshotPins.snapshotOf(this.#state, this.#tick),
+      acknowledgedIndex: (member) => this.#acknowledged.of(member),
     })
   }
 }

@@ -2,6 +2,7 @@
  * Time of the last message from each other server, for status output and for decisions that do no harm if they are
  * wrong.
  */
+import { MEMBER_LIVE_MAX_MS } from "../../base/limits.ts"
 import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 
@@ -20,6 +21,11 @@ export class LastContacts {
     this.#lastMessageAt.set(from, now)
     const isLeaders = type === "appendEntries" || type === "heartbeat" || type === "installSnapshot"
     if (isLeaders && theirs >= term) this.#lastLeaderMessageAt = now
+  }
+
+  isRecent(id: NodeId): boolean {
+    const at = this.of(id)
+    return at !== null && this.#now() - at <= MEMBER_LIVE_MAX_MS
   }
 
   /** Monotonic time of the last message; null if there was none. */

@@ -1,7 +1,7 @@
 /** Status and changes of the servers in the Raft configuration: `Replication` over the driver. */
 import type { Clock } from "../../base/clock.ts"
 import type { OvlError } from "../../base/errors.ts"
-import { MEMBER_LAG_MAX_ENTRIES, MEMBER_LIVE_MAX_MS } from "../../base/limits.ts"
+import { MEMBER_LAG_MAX_ENTRIES } from "../../base/limits.ts"
 import { RAFT_TICK_MS } from "../limits.ts"
 import { raftIdOf } from "../../model/node.ts"
 import { type NodeId, NONE } from "../../raft/types.ts"
@@ -103,7 +103,7 @@ export class Membership implements Replication {
 
   async transfer(nodeId: string | null): Promise<void> {
     this.#checkIsLeader()
-    const to = nodeId === null ? this.#mostUpToDateVoter() : raftIdOf(nodeId)
+    const to = nodeId === null ? this.#driver.successor() : raftIdOf(nodeId)
     if (to === this.#driver.self) return
     if (to === null) throw transferFailed("no other voter answers")
     if (!isVoter(this.#driver.members, to)) throw transferFailed(`${nodeId} has no vote`)
@@ -152,24 +152,11 @@ export class Membership implements Replication {
     if (!this.#driver.role.isLeader) throw notLeader()
   }
 
-  #isReachable(id: NodeId): boolean {
-    if (id === this.#driver.self) return true
-    const contact = this.#contactMs(id)
-    return contact !== null && contact <= MEMBER_LIVE_MAX_MS
-  }
-
   /** Refuses a removal after which the remaining servers that answer would not form a majority. */
   #checkQuorumWithout(id: NodeId, nodeId: string): void {
     const remaining = this.#driver.members.voters.filter((voter) => voter !== id)
-    const live = remaining.filter((voter) => this.#isReachable(voter)).length
+    const live = remaining.filter((voter) => this.#driver.isReachable(voter)).length
     if (live < Math.floor(remaining.length / 2) + 1) throw quorumWouldBeLost(nodeId)
-  }
-
-  #mostUpToDateVoter(): NodeId | null {
-    const { raft, self } = this.#driver
-    const others = this.#driver.members.voters.filter((voter) => voter !== self && this.#isReachable(voter))
-    const match = (id: NodeId): number => raft.progress(id)?.matchIndex ?? 0
-    return others.reduce<NodeId | null>((best, id) => (best === null || match(id) > match(best) ? id : best), null)
   }
 
   #change(type: MemberChange["type"], nodeId: string): Promise<void> {

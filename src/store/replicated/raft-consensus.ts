@@ -67,6 +67,8 @@ export class RaftConsensus implements Consensus {
     this.#disk = disk
     this.#commitAppends = new CommitAppends(clock, (messages) => this.send(messages))
     disk.afterWrite = () => this.#scheduleTick()
+    // Any flush may take longer than an election timeout, and heartbeats and their answers must go on meanwhile.
+    disk.mayBlock = () => this.driver.isOnlyMember
     this.driver = new RaftDriver(
       {
         disk,

@@ -15,6 +15,8 @@ export interface Members extends Configuration {
 /** Those of a server that has not joined yet. */
 export const NO_MEMBERS: Members = { voters: [], learners: [], nodes: new Map(), removed: new Set() }
 
+export type IndexesByServer = ReadonlyMap<NodeId, number>
+
 /** The Raft state that survives a restart. */
 export interface DurableRaft {
   /** The term is 0 on a server that has never written anything. */
@@ -22,6 +24,8 @@ export interface DurableRaft {
   readonly members: Members
   /** The last entry whose effects are in the tables. */
   readonly applied: EntryId
+  /** Up to which index each other server is known to have had the committed log on disk. */
+  readonly acknowledged: IndexesByServer
 }
 
 /** One disk transaction: all of it is written, in the order of the fields, or nothing. */
@@ -40,6 +44,8 @@ export interface WriteBatch {
   /** The last entry whose effects are in the tables after this batch. Required with every change of the tables. */
   readonly applied: EntryId | undefined
   readonly members: Members | undefined
+  /** `load` returns this object once it is written. */
+  readonly acknowledged: IndexesByServer | undefined
   /** Deletes log entries up to and including this index; 0 deletes none. */
   readonly compactTo: number
 }

@@ -1,7 +1,7 @@
 /**
  * Rows of the tables `log` (one row for each entry, by index) and `raft` (a row of numbers, written with almost every
- * commit, and a row of members). Every row has a checksum over its key and content, because LMDB pages have none and a
- * damaged entry must never be applied.
+ * commit, a row of members, and one of their acknowledged indexes). Every row has a checksum over its key and content,
+ * because LMDB pages have none and a damaged entry must never be applied.
  */
 import { ByteReader, ByteWriter, setUint32, setUint48 } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"
@@ -9,14 +9,17 @@ import type { Entry, EntryId, NodeId, PersistentState } from "../../raft/types.t
 import { dataCorrupt } from "../tables/backend.ts"
 import { counterKey } from "../tables/keys.ts"
 import { dataForeign } from "../tables/lmdb-file-check.ts"
-import type { Members } from "./raft-disk.ts"
+import type { IndexesByServer, Members } from "./raft-disk.ts"
 
 export const NUMBERS_KEY = "numbers"
 export const MEMBERS_KEY = "members"
+/** Version 0.3 and earlier neither read nor change this row. Its indexes stay true meanwhile, as lower bounds. */
+export const ACKNOWLEDGED_KEY = "acknowledged"
 
 /** Take the place of the index in the checksums of these rows. */
 const NUMBERS_CHECKSUM_SEED = 1
 const MEMBERS_CHECKSUM_SEED = 2
+const ACKNOWLEDGED_CHECKSUM_SEED = 3
 
 const VERSION = 1
 /**
@@ -146,6 +149,20 @@ export function membersText({ voters, learners, nodes, removed }: Members): stri
 export function membersOfText(text: string): Members {
   const { confState, nodes, removed } = JSON.parse(text) as MembersRow
   return { voters: confState.voters, learners: confState.learners, nodes: new Map(nodes), removed: new Set(removed) }
+}
+
+export function encodeAcknowledged(indexes: IndexesByServer): Uint8Array {
+  const to = rowWriter()
+  to.list([...indexes], (_, [server, index]) => {
+    to.uint48(server)
+    to.uint48(index)
+  })
+  return withChecksum(to, ACKNOWLEDGED_CHECKSUM_SEED)
+}
+
+export function decodeAcknowledged(row: Uint8Array): IndexesByServer {
+  const from = verifyRow(row, ACKNOWLEDGED_CHECKSUM_SEED, "the progress of the other servers")
+  return new Map(from.list(12, () => [from.uint48(), from.uint48()] as const))
 }
 
 function rowWriter(version = VERSION): ByteWriter {

@@ -4,6 +4,7 @@ import type { Raft } from "../../raft/raft.ts"
 import { type Entry, type NodeId, NONE } from "../../raft/types.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { Stage } from "../tables/backend.ts"
+import type { AcknowledgedIndexes } from "./acknowledged-indexes.ts"
 import type { AppliedEntry, AppliedState } from "./applied-state.ts"
 import type { Members, RaftDisk, WriteBatch } from "./raft-disk.ts"
 import { membersOfText } from "./raft-rows.ts"
@@ -27,6 +28,7 @@ export function writeBatch(fields: Partial<WriteBatch>): WriteBatch {
     largeCommand: null,
     applied: undefined,
     members: undefined,
+    acknowledged: undefined,
     compactTo: 0,
     ...fields,
   }
@@ -79,14 +81,16 @@ interface LargeCommand {
 export class BatchPlanner {
   readonly #disk: RaftDisk
   readonly #state: AppliedState
+  readonly #acknowledged: AcknowledgedIndexes
   /** Set to flush with the next batch. */
   isFlushWanted = false
   /** Tick at which a command was last applied. */
   lastAppliedAt = 0
 
-  constructor(disk: RaftDisk, state: AppliedState) {
+  constructor(disk: RaftDisk, state: AppliedState, acknowledged: AcknowledgedIndexes) {
     this.#disk = disk
     this.#state = state
+    this.#acknowledged = acknowledged
   }
 
   /** The next batch; null if nothing has to be written. `stage`: the state of a snapshot that the core has accepted. */
@@ -95,9 +99,10 @@ export class BatchPlanner {
     const { largeEntry } = this.#state
     const flushes = largeEntry !== null || this.#isFlushDue(tick)
     const compactTo = compactionIndex(this.#disk, this.#state.flushedEntry.index)
-    if (!raft.needsWrite && !flushes && compactTo === 0 && !this.#disk.hasStaleRows) return null
+    const acknowledged = this.#acknowledged.takeUnsaved(flushes || this.isFlushWanted)
+    if (!raft.needsWrite && !flushes && !acknowledged && compactTo === 0 && !this.#disk.hasStaleRows) return null
     const { entries, state: persistent } = raft.beginWrite()
-    const batch = writeBatch({ entries, persistent, compactTo })
+    const batch = writeBatch({ entries, persistent, acknowledged, compactTo })
     if (!flushes) return { batch, hasCoreWrite: true }
     // A flush that failed is repeated unchanged, before anything else is applied on disk.
     const isRepeated = this.#state.isFlushing

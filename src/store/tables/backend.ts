@@ -110,9 +110,12 @@ export function dataCorrupt(what: string): OvlError {
   })
 }
 
-/** The leader knows that this server had acknowledged more entries than its log has now. */
+/** Another server reports that this one had acknowledged an entry that its log does not have now. */
 export function dataOutdated(lastIndex: number, acknowledged: number): OvlError {
-  const why = `the log ends at entry ${lastIndex}, but this server had acknowledged entry ${acknowledged}`
+  const why =
+    acknowledged > lastIndex
+      ? `the log ends at entry ${lastIndex}, but this server had acknowledged entry ${acknowledged}`
+      : `entry ${acknowledged} of the log is not the one that this server had acknowledged`
   return new OvlError("data_outdated", `cannot use this server's data: ${why}; is it an old copy?`, {
     hint: "the other servers have the current data: run `ovl node rm` for this server on one of them, then `ovl down --all` here, which also ends its workloads, and join again",
   })

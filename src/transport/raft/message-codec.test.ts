@@ -27,6 +27,10 @@ const ofType = <T extends Message["type"]>(type: T) => ({
   term: number,
 })
 
+const positive = fc.integer({ min: 1, max: 2 ** 48 - 1 })
+const acknowledged = fc.option(fc.record({ server: positive, index: number }), { nil: undefined })
+const commitTerm = fc.option(positive, { nil: undefined })
+
 const messages = fc.oneof(
   fc.record({
     ...ofType("appendEntries"),
@@ -36,12 +40,12 @@ const messages = fc.oneof(
   }),
   fc.record({ ...ofType("appendAccepted"), matchIndex: number }),
   fc.record({ ...ofType("appendRejected"), previousIndex: number, hint: entryId }),
-  fc.record({ ...ofType("requestVote"), lastEntry: entryId, isTransfer: fc.boolean() }),
-  fc.record({ ...ofType("voteResponse"), isGranted: fc.boolean() }),
-  fc.record({ ...ofType("requestPreVote"), lastEntry: entryId }),
-  fc.record({ ...ofType("preVoteResponse"), isGranted: fc.boolean() }),
+  fc.record({ ...ofType("requestVote"), acknowledged, lastEntry: entryId, isTransfer: fc.boolean() }),
+  fc.record({ ...ofType("voteResponse"), acknowledged, isGranted: fc.boolean() }),
+  fc.record({ ...ofType("requestPreVote"), acknowledged, lastEntry: entryId }),
+  fc.record({ ...ofType("preVoteResponse"), acknowledged, isGranted: fc.boolean() }),
   fc.record({ ...ofType("installSnapshot"), snapshot }),
-  fc.record({ ...ofType("heartbeat"), leaderCommit: number, round: number }),
+  fc.record({ ...ofType("heartbeat"), acknowledged, commitTerm, leaderCommit: number, round: number }),
   fc.record({ ...ofType("heartbeatResponse"), round: number }),
   fc.record({ ...ofType("timeoutNow") }),
   fc.record({ ...ofType("readIndex"), id: number }),

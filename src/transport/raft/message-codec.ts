@@ -3,7 +3,7 @@ import { unreachable } from "../../base/assert.ts"
 import { ByteReader, ByteWriter, COPY_MAX_BYTES } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Message } from "../../raft/messages.ts"
-import type { Entry, NodeId, Snapshot } from "../../raft/types.ts"
+import { type Entry, type NodeId, NONE, type Snapshot } from "../../raft/types.ts"
 
 /** Incremented when the encoding changes, together with the protocol version of the greeting. */
 export const RAFT_MESSAGE_VERSION = 1
@@ -85,16 +85,23 @@ function slotsOf(message: Message): Partial<Slots> {
         flags: message.isTransfer ? TRANSFER : 0,
         index: message.lastEntry.index,
         logTerm: message.lastEntry.term,
+        ...electionSlots(message),
       }
     case "requestPreVote":
-      return { index: message.lastEntry.index, logTerm: message.lastEntry.term }
+      return { index: message.lastEntry.index, logTerm: message.lastEntry.term, ...electionSlots(message) }
     case "voteResponse":
     case "preVoteResponse":
-      return { flags: message.isGranted ? 0 : REFUSAL }
+      return { flags: message.isGranted ? 0 : REFUSAL, ...electionSlots(message) }
     case "installSnapshot":
       return { flags: SNAPSHOT }
     case "heartbeat":
-      return { commit: message.leaderCommit, context: message.round }
+      return {
+        commit: message.leaderCommit,
+        context: message.round,
+        logTerm: message.commitTerm,
+        hint: message.acknowledged?.server,
+        index: message.acknowledged?.index,
+      }
     case "heartbeatResponse":
       return { context: message.round }
     case "timeoutNow":
@@ -106,6 +113,15 @@ function slotsOf(message: Message): Partial<Slots> {
     default:
       return unreachable(message)
   }
+}
+
+function electionSlots({ acknowledged }: Message): Partial<Slots> {
+  return { hint: acknowledged?.server, commit: acknowledged?.index }
+}
+
+/** Servers of 0.3.0 and before leave these slots 0, and ignore them. */
+function acknowledgedIn(server: NodeId, index: number): Pick<Message, "acknowledged"> {
+  return server === NONE ? {} : { acknowledged: { server, index } }
 }
 
 /** Decodes a message; the data of entries are copied. Throws only `raft_message_malformed` (kind invalid). */
@@ -136,6 +152,7 @@ function readMessage(reader: ByteReader): Message {
   const entries = reader.list(ENTRY_HEAD_BYTES, readEntry)
   const entry = { index, term: logTerm }
   const isGranted = (flags & REFUSAL) === 0
+  const isTransfer = (flags & TRANSFER) !== 0
   switch (number) {
     case NUMBERS.appendEntries:
       return { type: "appendEntries", from, to, term, previous: entry, entries, leaderCommit: commit }
@@ -144,17 +161,19 @@ function readMessage(reader: ByteReader): Message {
         ? { type: "appendAccepted", from, to, term, matchIndex: index }
         : { type: "appendRejected", from, to, term, previousIndex: index, hint: { index: hint, term: logTerm } }
     case NUMBERS.requestVote:
-      return { type: "requestVote", from, to, term, lastEntry: entry, isTransfer: (flags & TRANSFER) !== 0 }
+      return { type: "requestVote", from, to, term, lastEntry: entry, isTransfer, ...acknowledgedIn(hint, commit) }
     case NUMBERS.voteResponse:
-      return { type: "voteResponse", from, to, term, isGranted }
+      return { type: "voteResponse", from, to, term, isGranted, ...acknowledgedIn(hint, commit) }
     case NUMBERS.requestPreVote:
-      return { type: "requestPreVote", from, to, term, lastEntry: entry }
+      return { type: "requestPreVote", from, to, term, lastEntry: entry, ...acknowledgedIn(hint, commit) }
     case NUMBERS.preVoteResponse:
-      return { type: "preVoteResponse", from, to, term, isGranted }
+      return { type: "preVoteResponse", from, to, term, isGranted, ...acknowledgedIn(hint, commit) }
     case NUMBERS.installSnapshot:
       return { type: "installSnapshot", from, to, term, snapshot: readSnapshot(reader) }
-    case NUMBERS.heartbeat:
-      return { type: "heartbeat", from, to, term, leaderCommit: commit, round: context }
+    case NUMBERS.heartbeat: {
+      const forDriver = { ...acknowledgedIn(hint, index), ...(logTerm > 0 && { commitTerm: logTerm }) }
+      return { type: "heartbeat", from, to, term, leaderCommit: commit, round: context, ...forDriver }
+    }
     case NUMBERS.heartbeatResponse:
       return { type: "heartbeatResponse", from, to, term, round: context }
     case NUMBERS.timeoutNow:
