@@ -49,7 +49,7 @@ export class Job {
   run(): Promise<void> {
     this.#next ??= Promise.withResolvers()
     const next = this.#next
-    if (!this.#running) void this.#begin(next)
+    if (!this.#running) this.#begin(next)
     return next.promise
   }
 
@@ -58,18 +58,24 @@ export class Job {
     this.#timer.close()
   }
 
-  async #begin({ promise, resolve, reject }: PromiseWithResolvers<void>): Promise<void> {
+  #begin({ promise, resolve, reject }: PromiseWithResolvers<void>): void {
     this.#running = promise
     this.#next = null
     this.#isOverdue = false
     this.#timer.cancel()
-    let result: JobResult = "again"
-    try {
-      result = await this.#task()
-      resolve()
-    } catch (error) {
-      reject(error)
-    }
+    Promise.try(this.#task).then(
+      (result) => {
+        resolve()
+        this.#end(result)
+      },
+      (error) => {
+        reject(error)
+        this.#end("again")
+      },
+    )
+  }
+
+  #end(result: JobResult): void {
     this.#running = null
     if (result === "again") this.request(this.#retryMs)
     if (this.#next || (this.#isOverdue && !this.isClosed)) void this.run()

@@ -218,6 +218,7 @@ function addComponents(common: Common, agent: Agent): void {
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
     hostMemberships: agent.hostMemberships,
+    restoredEndpoints: agent.restoredEndpoints,
     taken: agent.taken,
     workloads: agent.workloads,
     foreignRecords: createForeignRecords(common, agent),
@@ -374,7 +375,17 @@ function createEndpointParts(
   }
   const connections = new NetworkConnections({ ...common, ...attached, endpoints, taken })
   const containerNames = { containerAliases: new ContainerAliases(common), dnsRedirects: new DnsRedirects(common) }
-  return { endpoints, former, reservations, taken, names, connections, ...containerNames, ...attached }
+  return {
+    endpoints,
+    restoredEndpoints,
+    former,
+    reservations,
+    taken,
+    names,
+    connections,
+    ...containerNames,
+    ...attached,
+  }
 }
 
 /** Probes, pings, captures, traces, and the answers to other nodes' requests. */

@@ -4,6 +4,7 @@ import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
 import type { LocalNode } from "../agent/node-api.ts"
 import { type Clock, Timer, waitAtMost } from "../base/clock.ts"
 import { asOvlError, messageOf, type OvlError } from "../base/errors.ts"
+import { Job } from "../base/job.ts"
 import type { Log } from "../base/log.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import type { Agent } from "./assemble-agent.ts"
@@ -116,22 +117,24 @@ const RETRY_MS = 2_000
  * older version prevents the change, it is repeated in the background.
  */
 export function secureDefault(enabled: boolean, node: LocalNode, clock: Clock, log: Log): Component {
-  let isStopped = false
-  const attempt = async (lastCode?: string): Promise<void> => {
-    const error = isStopped ? null : await node.cluster.setSecureByDefault({ enabled }).then(() => null, asOvlError)
-    if (error === null) return
-    if (error.code === "node_limited") return log.warn("--secure-by-default has no effect on a limited node")
+  let lastCode: string | undefined
+  const job = new Job(clock, RETRY_MS, async () => {
+    const error = await node.cluster.setSecureByDefault({ enabled }).then(() => null, asOvlError)
+    if (error === null) return "done"
+    if (error.code === "node_limited") {
+      log.warn("--secure-by-default has no effect on a limited node")
+      return "done"
+    }
     if (error.kind !== "unavailable" && error.code !== lastCode)
       log.error("secure-by-default is not changed yet, will retry", { why: error.message, hint: error.hint })
-    clock.after(RETRY_MS, () => void attempt(error.code))
-  }
+    lastCode = error.code
+    return "again"
+  })
   return {
     start: () =>
       !enabled && node.role === "client"
         ? log.warn("--no-secure-by-default has no effect on a client", { hint: "start a server with this option" })
-        : attempt(),
-    close: () => {
-      isStopped = true
-    },
+        : job.run(),
+    close: () => job.close(),
   }
 }

@@ -2,9 +2,8 @@
  * Erases what a narrowed node has of other tenants, and tries again until that has succeeded. The networks of container
  * runtimes end with their records anyway.
  */
-import { Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
-import { coalesced } from "../../base/keyed-queue.ts"
+import { Job, type JobResult } from "../../base/job.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
 import type { AgentContext, Component } from "../components.ts"
@@ -19,17 +18,21 @@ export interface ForeignRecordsOptions extends Pick<AgentContext, "nodeId" | "ca
 }
 
 export class ForeignRecords implements Component {
-  /** Resolves with the reason if something is left, else with null. */
-  readonly erase = coalesced(() => this.#erase())
   readonly #o: ForeignRecordsOptions
-  readonly #retry: Timer
+  readonly #erasing: Job
   /** At the last snapshot. Undefined at the start too, since the last daemon may not have finished. */
   #tenants: string[] | undefined
   #failure: string | null = null
 
   constructor(options: ForeignRecordsOptions) {
     this.#o = options
-    this.#retry = new Timer(options.clock, () => void this.erase())
+    this.#erasing = new Job(options.clock, RETRY_MS, () => this.#erase())
+  }
+
+  /** Resolves with the reason if something is left, else with null. */
+  async erase(): Promise<string | null> {
+    await this.#erasing.run()
+    return this.#erasing.isClosed ? "its daemon is stopping" : this.#failure
   }
 
   /** A change of the access comes as a snapshot. */
@@ -48,17 +51,17 @@ export class ForeignRecords implements Component {
   }
 
   close(): void {
-    this.#retry.close()
+    this.#erasing.close()
   }
 
   #ownTenants(): string[] | undefined {
     return this.#o.catalog.nodes.get(this.#o.nodeId)?.tenants
   }
 
-  async #erase(): Promise<string | null> {
+  async #erase(): Promise<JobResult> {
     const { synced, erasers, events, log } = this.#o
     await synced
-    if (this.#retry.isClosed) return "its daemon is stopping"
+    if (this.#erasing.isClosed) return "done"
     const results = this.#ownTenants() ? await Promise.allSettled(erasers.map(async (erase) => erase())) : []
     const tenants = this.#ownTenants()
     // A repair names the kernel objects of any tenant.
@@ -66,8 +69,7 @@ export class ForeignRecords implements Component {
     const failed = results.find((each) => each.status === "rejected")
     const why = failed ? messageOf(failed.reason) : null
     if (why !== null && this.#failure === null) log.error("cannot erase the records of other tenants", { why })
-    if (why !== null) this.#retry.set(RETRY_MS)
     this.#failure = why
-    return why
+    return why === null ? "done" : "again"
   }
 }

@@ -3,9 +3,8 @@
  * restart brings them back, and are removed from the cluster as soon as a server answers.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { Timer } from "../../base/clock.ts"
+import { Job, type JobResult } from "../../base/job.ts"
 import { parseJson } from "../../base/json.ts"
-import { SharedTasks } from "../../base/keyed-queue.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import * as z from "zod"
 import type { Cluster } from "../../cluster/cluster.ts"
@@ -37,13 +36,12 @@ export class PendingRemovals {
   readonly #entries = new Map<string, PendingRemoval>()
   /** False if the file was unreadable, so that earlier removals are unknown. */
   readonly intact: boolean
-  readonly #sending = new SharedTasks<void>()
-  readonly #retry: Timer
+  readonly #sending: Job
   #warned = false
 
   constructor(options: PendingRemovalsOptions) {
     this.#options = options
-    this.#retry = new Timer(options.clock, () => this.send())
+    this.#sending = new Job(options.clock, REMOVALS_RETRY_MS, () => this.#sendAll())
     const ids = this.#load()
     this.intact = ids !== null
     for (const id of ids ?? []) this.#entries.set(id, { settledAt: 0, removedAt: null })
@@ -75,12 +73,13 @@ export class PendingRemovals {
       for (const id of added) this.#entries.delete(id)
       throw error
     }
-    this.#scheduleRetry()
+    this.#sending.request(REMOVALS_RETRY_MS)
   }
 
   /** Removes all of them from the cluster. Never throws; failures are retried. */
   send(): Promise<void> {
-    return this.#sending.run("", () => this.#sendAll())
+    // An attach waits for this, and has no time for two calls that no server answers.
+    return this.#sending.running ?? this.#sending.run()
   }
 
   /** Call when the catalog has reached `revision`: removals up to it are complete and are forgotten. */
@@ -97,7 +96,7 @@ export class PendingRemovals {
   }
 
   close(): void {
-    this.#retry.close()
+    this.#sending.close()
   }
 
   /** True while a server may still create an endpoint that was given up. */
@@ -106,7 +105,7 @@ export class PendingRemovals {
     return [...this.#entries.values()].some(({ settledAt }) => settledAt > now)
   }
 
-  async #sendAll(): Promise<void> {
+  async #sendAll(): Promise<JobResult> {
     const now = this.#options.clock.monotonic()
     const due = [...this.#entries].filter(([, each]) => each.removedAt === null)
     let removed = 0
@@ -127,12 +126,7 @@ export class PendingRemovals {
         this.#options.log.warn("cannot report removed endpoints, will retry", { why: asOvlError(error).message })
       this.#warned = true
     }
-    this.#scheduleRetry()
-  }
-
-  #scheduleRetry(): void {
-    const isIncomplete = [...this.#entries.values()].some((each) => each.removedAt === null)
-    if (isIncomplete) this.#retry.setUnlessPending(REMOVALS_RETRY_MS)
+    return this.#entries.values().some((each) => each.removedAt === null) ? "again" : "done"
   }
 
   #save(): void {

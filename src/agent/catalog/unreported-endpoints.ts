@@ -5,10 +5,9 @@
 import { rmSync } from "node:fs"
 import { join } from "node:path"
 import * as z from "zod"
-import { Timer } from "../../base/clock.ts"
 import { asOvlError, messageOf, type OvlError, tryOr } from "../../base/errors.ts"
+import { Job, type JobResult } from "../../base/job.ts"
 import { parseJson } from "../../base/json.ts"
-import { SharedTasks } from "../../base/keyed-queue.ts"
 import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
 import { endpointSpecSchema } from "../../cluster/rpc/schemas.ts"
 import type { Change } from "../../model/catalog.ts"
@@ -57,8 +56,7 @@ export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterI
 export class UnreportedEndpoints {
   readonly #o: UnreportedEndpointsOptions
   readonly #path: string
-  readonly #timer: Timer
-  readonly #reporting = new SharedTasks<void>()
+  readonly #reporting: Job
   /** By endpoint: when the cluster first said that its name or address is taken, on the monotonic clock. */
   readonly #takenSince = new WeakMap<EndpointRecord, number>()
   #isSynced = false
@@ -66,7 +64,7 @@ export class UnreportedEndpoints {
   constructor(options: UnreportedEndpointsOptions) {
     this.#o = options
     this.#path = join(options.dataDir, UNREPORTED_FILE)
-    this.#timer = new Timer(options.clock, () => this.#reporting.run("", () => this.#reportAll()))
+    this.#reporting = new Job(options.clock, REPORT_RETRY_MS, () => this.#reportAll())
     const file = parseJson(fileSchema, readTextIfExists(this.#path))
     if (file?.clusterId !== options.clusterId) return
     for (const each of file.endpoints) options.kept.endpoints.set(each.id, each)
@@ -84,7 +82,7 @@ export class UnreportedEndpoints {
     this.save([...this.#own().filter(({ id }) => id !== endpoint.id), endpoint])
     kept.endpoints.set(endpoint.id, endpoint)
     amend([presenceOf(endpoint)])
-    this.#timer.setUnlessPending(0)
+    this.#reporting.request()
   }
 
   /** Call when endpoints of this node were withdrawn. */
@@ -98,13 +96,13 @@ export class UnreportedEndpoints {
   /** Call when endpoints were added to the kept records. */
   keptMore(): void {
     this.#trySave()
-    this.#timer.set(0)
+    this.#reporting.request()
   }
 
   /** Reports wait for this: the cluster may have removed a network or an endpoint meanwhile. */
   catalogSynced(): void {
     this.#isSynced = true
-    if (this.#own().length > 0) this.#timer.set(0)
+    if (this.#own().length > 0) this.#reporting.request()
     else this.#trySave()
   }
 
@@ -119,7 +117,7 @@ export class UnreportedEndpoints {
   }
 
   close(): void {
-    this.#timer.close()
+    this.#reporting.close()
   }
 
   #own(): EndpointRecord[] {
@@ -128,22 +126,23 @@ export class UnreportedEndpoints {
   }
 
   /** A workload's endpoints are reported together. Never rejects. */
-  async #reportAll(): Promise<void> {
+  async #reportAll(): Promise<JobResult> {
     // The former endpoint of a container that started again has its name and address.
     if (this.#isSynced) await this.#o.pendingRemovals.send()
     for (const endpoints of this.#isSynced
       ? Map.groupBy(this.#own(), (each) => workloadKey(workloadOf(each))).values()
       : []) {
       const error = await this.#o.contact.call(() => this.#report(endpoints)).then(() => null, asOvlError)
-      if (this.#timer.isClosed) return
+      if (this.#reporting.isClosed) return "done"
       if (error?.kind === "unavailable") break
       const unchanged = endpoints.filter((each) => this.#o.kept.endpoints.get(each.id) === each)
       if (error === null) for (const { id } of unchanged) this.#o.kept.settle(id)
       else if (unchanged.length === endpoints.length) this.#refused(endpoints, error)
       this.#trySave()
     }
-    if (this.#own().length > 0) this.#timer.setUnlessPending(REPORT_RETRY_MS)
-    else this.#trySave()
+    if (this.#own().length > 0) return "again"
+    this.#trySave()
+    return "done"
   }
 
   async #report(endpoints: EndpointRecord[]): Promise<void> {

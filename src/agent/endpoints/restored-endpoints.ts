@@ -3,10 +3,11 @@
  * addresses. This node accepts the new namespace at once; the cluster's records are updated when a server answers.
  */
 import { asOvlError } from "../../base/errors.ts"
+import { Job, type JobResult } from "../../base/job.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { nodesWithout } from "../../model/features.ts"
 import { lifecycleOf } from "../../model/endpoint-kind.ts"
-import { localName, type WorkloadName } from "../../model/workload-name.ts"
+import { localName, workloadKey, type WorkloadName } from "../../model/workload-name.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 
@@ -19,9 +20,13 @@ export interface RestoredEndpointsOptions
 
 export class RestoredEndpoints {
   readonly #o: RestoredEndpointsOptions
+  readonly #recording: Job
+  /** Workloads whose new namespaces no server has recorded yet, by `workloadKey`. */
+  readonly #unrecorded = new Map<string, { workload: WorkloadName; isRetry: boolean }>()
 
   constructor(options: RestoredEndpointsOptions) {
     this.#o = options
+    this.#recording = new Job(options.clock, RECORD_RETRY_MS, () => this.#recordAll())
   }
 
   /** Call after `rebind`, whose interfaces may wait for the firewall. */
@@ -66,8 +71,24 @@ export class RestoredEndpoints {
    * Records the new namespaces in the cluster. Never throws, and repeats that until a server answers.
    * Servers of an older version cannot record them.
    */
-  async record(workload: WorkloadName, isRetry = false): Promise<void> {
-    const { kernel, catalog, cluster, clock, log } = this.#o
+  record(workload: WorkloadName): Promise<void> {
+    this.#unrecorded.set(workloadKey(workload), { workload, isRetry: false })
+    return this.#recording.run()
+  }
+
+  close(): void {
+    this.#recording.close()
+  }
+
+  async #recordAll(): Promise<JobResult> {
+    const due = [...this.#unrecorded.values()]
+    this.#unrecorded.clear()
+    await Promise.all(due.map(({ workload, isRetry }) => this.#recordOne(workload, isRetry)))
+    return this.#unrecorded.size > 0 ? "again" : "done"
+  }
+
+  async #recordOne(workload: WorkloadName, isRetry: boolean): Promise<void> {
+    const { kernel, catalog, cluster, log } = this.#o
     if (nodesWithout(catalog.nodes.values(), "placed_endpoints").length > 0) return
     const updates = this.of(workload).flatMap(({ id, netns, netnsId }) => {
       const found = netns === null ? null : kernel.identify(netns)
@@ -76,7 +97,7 @@ export class RestoredEndpoints {
     if (updates.length === 0) return
     await cluster.updateEndpoints(updates).catch((error) => {
       const { kind, message: why } = asOvlError(error)
-      if (kind === "unavailable") clock.after(RECORD_RETRY_MS, () => void this.record(workload, true))
+      if (kind === "unavailable") this.#unrecorded.set(workloadKey(workload), { workload, isRetry: true })
       if (kind !== "unavailable" || !isRetry)
         log.warn("cannot record the namespace of a workload", { workload: localName(workload), why })
     })

@@ -6,10 +6,9 @@
 import { rmSync } from "node:fs"
 import { join } from "node:path"
 import * as z from "zod"
-import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
+import { Job, type JobResult } from "../../base/job.ts"
 import { parseJson } from "../../base/json.ts"
-import { SharedTasks } from "../../base/keyed-queue.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
@@ -52,8 +51,7 @@ export interface TakenEndpointsOptions
 export class TakenEndpoints {
   readonly #o: TakenEndpointsOptions
   readonly #path: string
-  readonly #timer: Timer
-  readonly #acknowledging = new SharedTasks<void>()
+  readonly #acknowledging: Job
   /** Oldest first, at most TAKEOVERS_MAX. */
   #losses: Loss[]
   /** Ids of this node's takeovers in the catalog. */
@@ -63,7 +61,7 @@ export class TakenEndpoints {
   constructor(options: TakenEndpointsOptions) {
     this.#o = options
     this.#path = join(options.dataDir, TAKEN_ENDPOINTS_FILE)
-    this.#timer = new Timer(options.clock, () => this.#acknowledging.run("", () => this.#tryAcknowledge()))
+    this.#acknowledging = new Job(options.clock, ACKNOWLEDGE_RETRY_MS, () => this.#tryAcknowledge())
     const file = parseJson(fileSchema, readTextIfExists(this.#path))
     this.#losses = file?.clusterId === options.clusterId ? file.losses : []
   }
@@ -104,7 +102,7 @@ export class TakenEndpoints {
 
   catalogSynced(): void {
     this.#isSynced = true
-    if (this.#pending.size > 0) this.#timer.set(0)
+    if (this.#pending.size > 0) this.#acknowledging.request()
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch, source: BatchSource): void {
@@ -129,7 +127,7 @@ export class TakenEndpoints {
   }
 
   close(): void {
-    this.#timer.close()
+    this.#acknowledging.close()
   }
 
   #lossesOf(workload: string, networkId: string): Loss[] {
@@ -156,7 +154,7 @@ export class TakenEndpoints {
       events.emit("endpoint_lost", message, { endpoint, by }, tenant)
     }
     this.#pending = new Set(takeovers.map(({ id }) => id))
-    if (this.#pending.size > 0) this.#timer.set(0)
+    if (this.#pending.size > 0) this.#acknowledging.request()
   }
 
   #isConnectedAgain({ id, workload, tenant, networkId }: Loss): boolean {
@@ -166,16 +164,17 @@ export class TakenEndpoints {
       .some((each) => each.networkId === networkId && each.id !== id && !unreported.has(each.id))
   }
 
-  async #tryAcknowledge(): Promise<void> {
+  async #tryAcknowledge(): Promise<JobResult> {
     const takeovers = this.#takeovers().slice(0, ENDPOINTS_PER_CALL_MAX)
-    if (takeovers.length === 0) return
+    if (takeovers.length === 0) return "done"
     try {
       await this.#acknowledge(takeovers)
     } catch (error) {
       const { kind, message: why } = asOvlError(error)
       this.#o.log[kind === "unavailable" ? "debug" : "warn"]("cannot acknowledge a takeover, will retry", { why })
     }
-    this.#timer.setUnlessPending(ACKNOWLEDGE_RETRY_MS)
+    // The catalog shows whether any are left.
+    return "again"
   }
 
   async #acknowledge(takeovers: readonly TakeoverRecord[]): Promise<void> {

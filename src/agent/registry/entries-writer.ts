@@ -4,8 +4,9 @@
  * authority: after a call with an unknown outcome, or a restored backup, the store is made equal to it.
  * While no leader answers that read, the copy has a server's own state, and nothing is written.
  */
-import { sleep, Timer } from "../../base/clock.ts"
+import { sleep } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import { Job, type JobResult } from "../../base/job.ts"
 import { randomHex } from "../../base/random.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import { Entries, type EntriesChange } from "../../cluster/registry/entries.ts"
@@ -41,18 +42,16 @@ export class EntriesWriter {
   /** `entries` has what is stored, though perhaps only a server's own state. */
   isReadable = false
   readonly #o: EntriesWriterOptions
-  readonly #timer: Timer
+  readonly #writing: Job
   readonly #waiting: Request[] = []
   /** Null until the entries are read from the leader. */
   #version: string | null = null
   /** `lost`: a call may still arrive, and a new version must refuse it. `rollback`: the store may be older. */
   #doubt: "lost" | "rollback" | null = null
-  #isRunning = false
-  #isWanted = false
 
   constructor(options: EntriesWriterOptions) {
     this.#o = options
-    this.#timer = new Timer(options.clock, () => void this.#run())
+    this.#writing = new Job(options.clock, WRITE_RETRY_MS, () => this.#run())
   }
 
   get isLoaded(): boolean {
@@ -65,14 +64,13 @@ export class EntriesWriter {
       return Promise.reject(new OvlError("cluster_busy", "too many registrations are waiting"))
     const request = { plan, ...Promise.withResolvers<void>() }
     this.#waiting.push(request)
-    void this.#run()
+    void this.#writing.run()
     return request.promise
   }
 
   /** Call when there is something for `addPending`. */
   wake(): void {
-    if (this.#isRunning) this.#isWanted = true
-    else this.#timer.setUnlessPending(0)
+    this.#writing.request(this.failure ? WRITE_RETRY_MS : 0)
   }
 
   /** Call when the cluster may have continued from an older state. */
@@ -89,26 +87,20 @@ export class EntriesWriter {
   }
 
   close(): void {
-    this.#timer.close()
+    this.#writing.close()
   }
 
-  async #run(): Promise<void> {
-    if (this.#isRunning) return
-    this.#isRunning = true
-    this.#timer.cancel()
-    do {
-      this.#isWanted = false
-      const requests: Request[] = []
-      try {
-        await this.#writeSome(requests)
-        this.failure = null
-        for (const { resolve } of requests) resolve()
-      } catch (thrown) {
-        this.#fail(requests, asOvlError(thrown))
-      }
-    } while (this.#waiting.length > 0 || (this.#isWanted && !this.failure && !this.#timer.isClosed))
-    this.#isRunning = false
-    if (this.failure) this.#timer.set(WRITE_RETRY_MS)
+  async #run(): Promise<JobResult> {
+    const requests: Request[] = []
+    try {
+      await this.#writeSome(requests)
+      this.failure = null
+      for (const { resolve } of requests) resolve()
+    } catch (thrown) {
+      this.#fail(requests, asOvlError(thrown))
+    }
+    if (this.#waiting.length > 0) void this.#writing.run()
+    return this.failure ? "again" : "done"
   }
 
   #fail(requests: Request[], error: OvlError): void {
@@ -142,10 +134,10 @@ export class EntriesWriter {
       }
     }
     if (draft.isEmpty && this.#doubt === null) return
-    this.#isWanted ||= draft.isFull
     await this.#commit(draft)
     this.entries.apply(draft.change)
     this.#o.onChange(draft.change)
+    if (draft.isFull) this.#writing.request()
   }
 
   async #commit(draft: Entries): Promise<void> {

@@ -3,9 +3,8 @@
  * while it holds it: from the server's confirmation until, on disk, it has given it up. Only then does it ask for the
  * removal, so the store never lacks what the node holds.
  */
-import { Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { SharedTasks } from "../../base/keyed-queue.ts"
+import { Job, type JobResult } from "../../base/job.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
 import { randomHex } from "../../base/random.ts"
 import type { Params } from "../../cluster/rpc/methods.ts"
@@ -32,8 +31,9 @@ export interface ReservationsOptions
 
 export class Reservations {
   readonly #o: ReservationsOptions
-  readonly #timer: Timer
-  readonly #syncing = new SharedTasks<void>()
+  readonly #syncing: Job
+  /** Of the last run. */
+  #failure: OvlError | null = null
   /** What the store may have, by id: the claim as JSON if a server has answered for it. */
   readonly #sent = new Map<string, string | null>()
   /** The store may differ from `#sent`: at the start, and after a restore. */
@@ -46,8 +46,10 @@ export class Reservations {
 
   constructor(options: ReservationsOptions) {
     this.#o = options
-    this.#timer = new Timer(options.clock, () => this.#sync().catch((error) => this.#retry(asOvlError(error))))
-    options.former.onChange = () => this.#timer.setUnlessPending(SYNC_DELAY_MS)
+    this.#syncing = new Job(options.clock, SYNC_RETRY_MS, () =>
+      this.#sync().catch((error) => this.#failed(asOvlError(error))),
+    )
+    options.former.onChange = () => this.#syncing.request(SYNC_DELAY_MS)
   }
 
   /** True if no other node gets these addresses, also while no server answers. */
@@ -62,7 +64,7 @@ export class Reservations {
 
   catalogSynced(): void {
     this.#isSynced = true
-    this.#timer.setUnlessPending(SYNC_DELAY_MS)
+    this.#syncing.request(SYNC_DELAY_MS)
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
@@ -78,7 +80,7 @@ export class Reservations {
     const mayEnd = hasRemoved("network")
       ? former.all.length > 0
       : hasRemoved("endpoint") && former.all.some(endsWithEndpoint)
-    if (snapshot || this.#isEnabled !== wasEnabled || mayEnd) this.#timer.setUnlessPending(SYNC_DELAY_MS)
+    if (snapshot || this.#isEnabled !== wasEnabled || mayEnd) this.#syncing.request(SYNC_DELAY_MS)
   }
 
   measures(): Measure[] {
@@ -96,10 +98,8 @@ export class Reservations {
       if (entry.networkId === networkId && entry.addresses.some((each) => addresses.includes(each)))
         entry.reservation = this.#newReservation(true)
     this.#sent.set(id, null)
-    // One in progress may have begun before this change.
-    await this.#sync()
-    await this.#sync()
-    if (this.#sent.has(id)) throw new OvlError("no_server", "it has no server")
+    await this.#syncing.run()
+    if (this.#sent.has(id)) throw this.#failure ?? new OvlError("no_server", "it has no server")
     return true
   }
 
@@ -111,25 +111,26 @@ export class Reservations {
   }
 
   close(): void {
-    this.#timer.close()
+    this.#syncing.close()
   }
 
-  #sync(): Promise<void> {
-    return this.#syncing.run("", async () => {
-      if (!this.#isSynced) return
-      if (!this.#o.contact.isUp) return this.#timer.setUnlessPending(SYNC_RETRY_MS)
-      for (const id of this.#refusedSince.keys()) this.#sent.set(id, null)
-      while (!this.#timer.isClosed && (await this.#sendChanges()));
-      if (this.#refusedSince.size > 0) this.#timer.setUnlessPending(SYNC_RETRY_MS)
-    })
+  async #sync(): Promise<JobResult> {
+    this.#failure = null
+    if (!this.#isSynced) return "done"
+    if (!this.#o.contact.isUp) return "again"
+    for (const id of this.#refusedSince.keys()) this.#sent.set(id, null)
+    while (!this.#syncing.isClosed && (await this.#sendChanges()));
+    return this.#refusedSince.size > 0 ? "again" : "done"
   }
 
-  #retry({ code, message: why }: OvlError): void {
+  #failed(error: OvlError): JobResult {
+    const { code, message: why } = error
+    this.#failure = error
     // A leader that was taken back to 0.2.0. Its entry in the catalog ends the use of reservations.
     if (code === "method_unknown") for (const byId of [this.#sent, this.#refusedSince]) byId.clear()
     this.#isUnsure = true
     this.#o.log.debug("cannot update the reservations, will retry", { why })
-    this.#timer.setUnlessPending(SYNC_RETRY_MS)
+    return "again"
   }
 
   /** False if nothing was left to send. */

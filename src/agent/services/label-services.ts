@@ -2,8 +2,9 @@
  * Creates and updates the services that the labels of this node's endpoints define. Only the node of the defining member
  * writes, so nodes agree while old and new members differ. The leader removes a service after its last member.
  */
-import { sleep, Timer } from "../../base/clock.ts"
+import { sleep } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import { Job, type JobResult } from "../../base/job.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
@@ -35,18 +36,15 @@ export interface LabelServicesOptions extends Pick<AgentContext, "nodeId" | "cat
 
 export class LabelServices {
   readonly #o: LabelServicesOptions
-  readonly #timer: Timer
-  readonly #retry: Timer
+  readonly #passes: Job
   /** This node's endpoints with labels of a service, at the last pass. */
   #labelled: EndpointRecord[] = []
   #failures: Problem[] = []
   #isSynced = false
-  #isRunning = false
 
   constructor(options: LabelServicesOptions) {
     this.#o = options
-    this.#timer = new Timer(options.clock, () => void this.#pass())
-    this.#retry = new Timer(options.clock, () => this.#schedule())
+    this.#passes = new Job(options.clock, PASS_RETRY_MS, () => this.#pass())
   }
 
   catalogSynced(): void {
@@ -70,34 +68,32 @@ export class LabelServices {
   }
 
   close(): void {
-    this.#timer.close()
-    this.#retry.close()
+    this.#passes.close()
   }
 
   #schedule(): void {
-    if (this.#isSynced) this.#timer.setUnlessPending(PASS_DELAY_MS)
+    if (this.#isSynced) this.#passes.request(PASS_DELAY_MS)
   }
 
-  async #pass(): Promise<void> {
-    if (this.#isRunning) return this.#schedule()
+  async #pass(): Promise<JobResult> {
     const { catalog, nodeId } = this.#o
-    this.#isRunning = true
     this.#labelled = catalog.endpointsOfNode(nodeId).filter(({ labels }) => hasServiceLabels(labels))
     const services = new Map(
       this.#labelled.map((each) => [`${each.networkId} ${each.labels![MEMBERSHIP_LABEL]}`, each]),
     )
     const failures: Problem[] = []
+    let result: JobResult = "done"
     for (const [at, { networkId, labels }] of [...services.values()].entries()) {
       if ((at + 1) % SERVICES_PER_TURN_MAX === 0) await sleep(this.#o.clock, 0)
       const name = labels![MEMBERSHIP_LABEL]
       const member = name === undefined ? undefined : definingMember(catalog, networkId, name)
-      if (member?.nodeId !== nodeId || this.#timer.isClosed) continue
+      if (member?.nodeId !== nodeId || this.#passes.isClosed) continue
       const error = await this.#apply(name!, member).catch(asOvlError)
       if (error) failures.push(notApplied(member, error.message, error.hint))
-      if (error && error.kind !== "usage") this.#retry.setUnlessPending(PASS_RETRY_MS)
+      if (error && error.kind !== "usage") result = "again"
     }
     this.#failures = failures
-    this.#isRunning = false
+    return result
   }
 
   async #apply(name: string, member: EndpointRecord): Promise<undefined> {
