@@ -83,7 +83,7 @@ function openDriver(): PluginCalls {
     waitForRevision: (revision) => replica.waitForRevision(revision),
     catchUp: async () => true,
   }
-  state = new SavedState(join(dir, "docker.json"), () => {})
+  state = new SavedState(agent.stateFiles)
   // No engine listens here: names come later.
   context = {
     ...agent,

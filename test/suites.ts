@@ -51,8 +51,8 @@ export const SUITES: readonly Suite[] = [
       ),
       ...named(
         "test/e2e",
-        `backup capture closed-networks cni docker-beside egress etcd flows guests host-member overlay ports
-        registry-dns routers secure service-ports services tenant-routes trace workloads`,
+        `backup capture closed-networks cni damaged-files docker-beside egress etcd flows guests host-member overlay
+        ports registry-dns routers secure service-ports services tenant-routes trace workloads`,
       ),
     ],
   },

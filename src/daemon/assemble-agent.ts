@@ -1,6 +1,6 @@
 /** Creates the components of a node's agent and connects them. */
-import { join } from "node:path"
 import { trackedConnections } from "../agent/dataplane/services/tracked-connections.ts"
+import { StateFiles } from "../agent/host/state-file.ts"
 import { ServiceReporter } from "../agent/services/service-reporter.ts"
 import { DataPlane } from "../agent/dataplane/dataplane.ts"
 import { LabelServices } from "../agent/services/label-services.ts"
@@ -32,7 +32,6 @@ import { TakenEndpoints } from "../agent/endpoints/taken-endpoints.ts"
 import { emitCatalogEvents, emitRepairEvents, EventBus } from "../agent/events/event-bus.ts"
 import { FlowRecorder } from "../agent/flows/flow-recorder.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
-import { CATALOG_CACHE_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
 import type { NodeApi } from "../agent/node-api.ts"
 import { hasMark, type Identity } from "../agent/host/identity.ts"
 import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
@@ -104,6 +103,7 @@ export interface AgentOptions {
 }
 
 interface Common extends AgentOptions, AgentContext {
+  stateFiles: StateFiles
   replica: CatalogReplica
   requests: NodeRequests
   fallback: boolean
@@ -128,6 +128,7 @@ export interface Agent extends CatalogParts, KernelParts, EndpointParts, Diagnos
   acknowledger: Acknowledger
   components: Components
   events: EventBus
+  stateFiles: StateFiles
   /** Resolves when the first catalog has been received and applied to the kernel. */
   synced: Promise<void>
 }
@@ -137,7 +138,9 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const { identity, log } = options
   const { nodeId, clusterId } = identity
   const events = new EventBus(systemClock, log, identity.name)
-  const catalogParts = openCatalog(options, {
+  const stateFiles = new StateFiles(options.dataDir, systemClock, log)
+  stateFiles.findCopies()
+  const catalogParts = openCatalog(options, stateFiles, {
     onBatch: (batch, source) => {
       if (batch.changes.some(({ type }) => type !== "alive")) loopDelay.sample()
       common.serviceTracker.applyBatch(batch)
@@ -152,7 +155,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const { catalog, synced } = replica
   const sources = { clock: systemClock, random: systemRandom }
   const serviceTracker = new ServiceTracker(catalog)
-  const context = { ...options, ...sources, nodeId, clusterId, replica, catalog, serviceTracker, events }
+  const context = { ...options, ...sources, nodeId, clusterId, replica, catalog, serviceTracker, events, stateFiles }
   const common: Common = { ...context, requests: new NodeRequests(context), fallback: options.fallback ?? true }
   const kernelParts = createKernelParts(common, {
     onReconciled: () => {
@@ -184,7 +187,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     ...endpointParts,
     ...diagnostics,
     ...createCheckParts(common),
-    ...{ acknowledger: createAcknowledger(common, kernelParts), components, events, synced },
+    ...{ acknowledger: createAcknowledger(common, kernelParts), components, events, stateFiles, synced },
   }
   addComponents(common, agent)
   void synced.then(() => components.catalogSynced())
@@ -233,6 +236,7 @@ function addComponents(common: Common, agent: Agent): void {
     unusedTaps: common.listenForNames && { catalogSynced: () => guests.removeUnused() },
     traffic: { measures: () => trafficMeasures(readTraffic(catalog, nodeId)) },
     host: { problems: hostProblems(common.dataDir, common.identity.caPem, common.clock) },
+    damagedFiles: agent.stateFiles.damaged,
     withdrawals: agent.withdrawals,
     lostRecords: agent.lostRecords,
     contact: agent.contact,
@@ -249,6 +253,7 @@ function createForeignRecords(common: Common, agent: Agent): ForeignRecords {
     agent.workloads.removeOfLostTenants,
     () => agent.cache?.save(),
     () => agent.unreported.save(),
+    () => agent.stateFiles.damaged.eraseTenants(),
     ...[agent.taken, agent.reservations, agent.flowRecorder].map((part) => () => part.forgetRemovedNetworks()),
   ]
   const records = new ForeignRecords({ ...common, synced: agent.synced, erasers })
@@ -364,7 +369,7 @@ function createEndpointParts(
     searchDomains,
     dataplane,
   })
-  const secureContainers = new SecureContainers(common)
+  const secureContainers = new SecureContainers({ ...common, former })
   const hostMemberships = new HostMemberships({ ...common, endpoints, dataplane })
   const attached = {
     workloads,
@@ -463,7 +468,8 @@ async function awaitPaths({ paths, tunnel }: Agent, networkIds: readonly string[
 
 /** The node's copy of the catalog, and what it has changed without a server, and its cache on disk. */
 function openCatalog(
-  { identity, dataDir, cluster, history, log }: AgentOptions,
+  { identity, cluster, history, log }: AgentOptions,
+  stateFiles: StateFiles,
   {
     isCreating,
     ...callbacks
@@ -471,8 +477,8 @@ function openCatalog(
 ) {
   const { nodeId, clusterId } = identity
   const isClient = identity.role === "client"
-  const common = { clusterId, dataDir, cluster, clock: systemClock, log }
-  const withdrawals = new PendingRemovals({ ...common, path: join(dataDir, WITHDRAWALS_FILE) })
+  const common = { clusterId, stateFiles, cluster, clock: systemClock, log }
+  const withdrawals = new PendingRemovals(common)
   const contact = new LeaderContact(systemClock, (): boolean => replica.following)
   const local = {
     nodeId,
@@ -496,17 +502,16 @@ function openCatalog(
     // Only a client limits its copy to the networks of its endpoints.
     ...(isClient ? { nodeId } : {}),
   })
-  const cache = mayBeAhead
-    ? new CatalogCache({ ...common, path: join(dataDir, CATALOG_CACHE_FILE), nodeId }, () => replica.snapshot())
-    : null
+  const cache = mayBeAhead ? new CatalogCache({ ...common, nodeId }, () => replica.snapshot()) : null
   // A server needs the cache only if its store lacks what the cache has.
   const isNeeded = ({ epoch, position }: CatalogSnapshot) =>
     isClient || (epoch === identity.recoveryEpoch && position !== undefined && !history?.includes(position))
   /** Restores the catalog and the data plane from the cache; false without one. Call it before `replica.start`. */
   const restore = (): boolean => {
     const cached = cache?.load(isNeeded) ?? null
-    // When the file of pending removals is damaged, the impossible epoch forces a full catalog from the server.
-    if (cached) replica.restore(withdrawals.intact ? cached : { ...cached, epoch: NO_EPOCH })
+    // The cache may have changes that no server will learn. The impossible epoch forces a full catalog from the server.
+    const mayDiffer = withdrawals.isDamaged || unreported.isDamaged
+    if (cached) replica.restore(mayDiffer ? { ...cached, epoch: NO_EPOCH } : cached)
     return cached !== null
   }
   return { replica, cache, withdrawals, unreported, contact, lostRecords, restore }

@@ -72,7 +72,7 @@ export function assembleDaemon(opened: Opened): NodeApi {
 
 function addComponents(parts: Parts): NodeApi {
   const { options, components, agent, node, identity, kernel, server, http } = parts
-  const { dataDir, log, docker = null, secureByDefault } = options
+  const { log, docker = null, secureByDefault } = options
   const socket = socketPath(options.runDir)
   const plugins = { ...agent, node, kernel, log, usable: agent.replica.usable }
   const followed = new FollowedContainers({ ...plugins, managers: containerManagers(docker, plugins.containerLabels) })
@@ -91,7 +91,7 @@ function addComponents(parts: Parts): NodeApi {
     labPage,
     removedNodes: server && disconnectRemovedNodes(server, agent),
     networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
-    docker: startDockerPlugin({ ...plugins, socket: docker, dataDir }),
+    docker: startDockerPlugin({ ...plugins, socket: docker }),
     podman: new MixedNetworks({ ...agent, nodeId: node.id, catalog: node.catalog, clock }),
     followed,
     optionWarnings,
@@ -159,12 +159,17 @@ function nodeApiOf(parts: Parts, followed: FollowedContainers, backups: BackupSc
 
 /** A server answers forwarded requests from here on. */
 function createApi({ options, agent, kernel, node, server, http, auditOutputs }: Parts, nodeApi: NodeApi) {
-  const { log, consul, dataDir, docker } = options
+  const { log, consul, docker } = options
   const audit = new Audit({ ...auditOutputs, node: node.name })
   const labPage: LabListener = new LabListener({ fetch: (request, bindings) => app.fetch(request, bindings) })
   const page = pageRoutes({ http, lab: labPage, requests: agent.requests, now: () => clock.now() })
   const hasRuntime = (name: string) => (name === "podman" ? isInstalled(PODMAN_FILES) : existsSync(docker ?? ""))
-  const optionWarnings = new OptionWarnings({ nodeId: node.id, catalog: node.catalog, dataDir, log, hasRuntime })
+  const optionWarnings = new OptionWarnings({
+    nodeId: node.id,
+    catalog: node.catalog,
+    stateFiles: agent.stateFiles,
+    hasRuntime,
+  })
   const containers = { ...agent, kernel, node, optionWarnings, log }
   const pluginRoutes = [cniRoute(containers), podmanRoute(containers), ociRoute(containers), ...page]
   const app = createApp(nodeApi, { log, consul: { ...consul, dns: options.dns }, audit, pluginRoutes })

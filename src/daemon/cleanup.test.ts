@@ -1,9 +1,10 @@
 import { expect, test } from "bun:test"
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs"
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { FakeKernel } from "../kernel/fake/fake-kernel.ts"
 import { cleanUpAfterLeave } from "./cleanup.ts"
+import { requireEmptyDataDir } from "./restore/restore-backup.ts"
 
 test("removes what killed processes left, and keeps the user's files", async () => {
   const dir = mkdtempSync(join(tmpdir(), "cleanup-"))
@@ -13,4 +14,18 @@ test("removes what killed processes left, and keeps the user's files", async () 
   const kept = readdirSync(dir)
   rmSync(dir, { recursive: true })
   expect(kept).toEqual(["notes.71.new"])
+})
+
+test("removes damaged copies with their originals, and keeps that of the marks of secure containers", async () => {
+  const dir = mkdtempSync(join(tmpdir(), "cleanup-"))
+  const copies = ["wireguard.json.damaged", "catalog.json.damaged.2", "docker.json.damaged", "workloads.damaged"]
+  for (const name of [...copies, "secure-containers.json.damaged"]) writeFileSync(join(dir, name), "")
+  mkdirSync(join(dir, "addresses.json.damaged/inside"), { recursive: true })
+  expect(() => requireEmptyDataDir(dir)).not.toThrow()
+  const warnings: string[] = []
+  await cleanUpAfterLeave({ runDir: dir, dataDir: dir, kernel: new FakeKernel(), warn: (text) => warnings.push(text) })
+  const kept = readdirSync(dir)
+  rmSync(dir, { recursive: true })
+  expect(kept).toEqual(["secure-containers.json.damaged"])
+  expect(warnings).toEqual([expect.stringContaining("Docker may still have ovl's networks")])
 })

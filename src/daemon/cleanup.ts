@@ -4,17 +4,21 @@
  */
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { DATA_FILES, lifetimeOf } from "../agent/host/data-files.ts"
 import {
   cleanUpFailureFile,
   dataDirFile,
+  isLocked,
   kernelStateFile,
   pidFile,
   runningDaemon,
   socketPath,
 } from "../agent/host/run-dir.ts"
+import { StateFiles } from "../agent/host/state-file.ts"
 import { processesInCgroups, removeCgroups } from "../agent/workload/cgroup.ts"
 import { CommandProcesses, killAll } from "../agent/workload/command-processes.ts"
-import { deleteRecord, loadRecords } from "../agent/workload/record.ts"
+import { loadRecords } from "../agent/workload/load-records.ts"
+import { deleteRecord } from "../agent/workload/record.ts"
 import { messageOf, OvlError } from "../base/errors.ts"
 import { STOP_GRACE_MS } from "../base/limits.ts"
 import type { Kernel } from "../kernel/kernel.ts"
@@ -25,8 +29,7 @@ import { deleteNamespace, processesIn } from "../linux/namespaces.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { localName } from "../model/workload-name.ts"
 import { removeDnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
-import { NETWORKS_KEPT, removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
-import { HOST_FILES } from "./host-files.ts"
+import { removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
 
 /** Time for the daemon to exit after SIGTERM, and again after SIGKILL. */
 const DAEMON_STOP_TIMEOUT_MS = 5_000
@@ -50,15 +53,16 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   await stopDaemon(runDir, progress)
   // After the daemon, which would record the workloads as ended and not bring them back.
   progress("workloads")
+  const stateFiles = StateFiles.readOnly(dataDir)
   const processes = new CommandProcesses(runDir, systemClock)
-  await Promise.all(loadRecords(runDir).map((record) => processes.stop(record, STOP_GRACE_MS)))
-  if ((options.all || options.uninstalls) && !(await removeDockerNetworks(dataDir)))
-    options.warn(`${NETWORKS_KEPT}: start it, then repeat this command`)
+  await Promise.all(loadRecords(runDir, stateFiles).map((record) => processes.stop(record, STOP_GRACE_MS)))
+  const warning = (options.all || options.uninstalls) && (await removeDockerNetworks(stateFiles, "repeat this command"))
+  if (warning) options.warn(warning)
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
   try {
     progress("kernel")
-    removeDnsRedirects(dataDir, kernel)
-    removeHostState(runDir, kernel)
+    removeDnsRedirects(stateFiles, kernel)
+    removeHostState(options, kernel)
   } finally {
     kernel.close()
   }
@@ -76,10 +80,12 @@ export async function cleanUpAfterLeave(
   options: Pick<CleanUpOptions, "runDir" | "dataDir" | "warn"> & { kernel: Kernel },
 ): Promise<void> {
   const { runDir, dataDir, kernel } = options
+  const stateFiles = StateFiles.readOnly(dataDir)
   try {
-    if (!(await removeDockerNetworks(dataDir))) options.warn(`${NETWORKS_KEPT}: start it, then run \`ovl down --all\``)
-    removeDnsRedirects(dataDir, kernel)
-    removeKernelState(runDir, kernel)
+    const warning = await removeDockerNetworks(stateFiles, "run `ovl down --all`")
+    if (warning) options.warn(warning)
+    removeDnsRedirects(stateFiles, kernel)
+    removeKernelState(runDir, stateFiles, kernel)
     retireStore(dataDir)
     removeNodeData(dataDir)
     removeRunFiles(runDir)
@@ -90,15 +96,18 @@ export async function cleanUpAfterLeave(
 }
 
 /** Removes workloads, kernel objects with ovl's mark, and the files of the run directory. Returns a line for each. */
-export function removeHostState(runDir: string, kernel: Kernel): string[] {
-  const removed = removeKernelState(runDir, kernel)
+export function removeHostState(
+  { runDir, dataDir }: Pick<CleanUpOptions, "runDir" | "dataDir">,
+  kernel: Kernel,
+): string[] {
+  const removed = removeKernelState(runDir, StateFiles.readOnly(dataDir), kernel)
   removeRunFiles(runDir)
   return removed
 }
 
-function removeKernelState(runDir: string, kernel: Kernel): string[] {
+function removeKernelState(runDir: string, stateFiles: StateFiles, kernel: Kernel): string[] {
   const removed: string[] = []
-  for (const record of loadRecords(runDir)) {
+  for (const record of loadRecords(runDir, stateFiles)) {
     killAll(record, [...processesIn(record.netns), ...processesInCgroups(record.cgroups)])
     for (let tries = 0; !removeCgroups(record.cgroups) && tries < CGROUP_TRIES_MAX; tries++) Bun.sleepSync(10)
     deleteNamespace(record.netns)
@@ -118,15 +127,16 @@ function removeRunFiles(runDir: string): void {
 
 /** Removes ovl's own files only; a directory with other files is kept. */
 function removeNodeData(dataDir: string): void {
-  const own = ["node.json", "store", ...HOST_FILES]
-  for (const name of own) rmSync(join(dataDir, name), { recursive: true, force: true })
-  // An interrupted write leaves its temporary file, which may hold a private key.
-  removeEntries(dataDir, (name) => own.includes(name.replace(/\.(\d+\.new|next)$/, "")))
+  // The identity first: a start after an interruption must not find it without its store.
+  rmSync(join(dataDir, DATA_FILES.identity.path), { recursive: true, force: true })
+  // Temporary files and damaged copies count as their original, as they may hold a private key.
+  removeEntries(dataDir, (name) => (lifetimeOf(name) ?? "always") !== "always")
   removeIfEmpty(dataDir)
 }
 
 function removeEntries(dir: string, matches: (name: string) => boolean): void {
-  if (existsSync(dir)) for (const name of readdirSync(dir).filter(matches)) rmSync(join(dir, name), { force: true })
+  if (existsSync(dir))
+    for (const name of readdirSync(dir).filter(matches)) rmSync(join(dir, name), { recursive: true, force: true })
 }
 
 /** Keeps a directory that holds other files or is a mount point. */
@@ -136,6 +146,10 @@ function removeIfEmpty(dir: string): void {
 
 async function stopDaemon(runDir: string, progress: (step: string) => void): Promise<void> {
   const pid = runningDaemon(runDir)
+  if (pid === null && isLocked(runDir))
+    throw new OvlError("daemon_unstoppable", `cannot stop the daemon: ${pidFile(runDir)} does not hold its pid`, {
+      hint: "stop the daemon by other means, then repeat this command",
+    })
   if (pid === null) return
   progress(`daemon ${pid}`)
   kill(pid, SIGTERM)

@@ -22,10 +22,10 @@ test("saved state outlives the process, and an empty state removes the file", ()
   expect(existsSync(file)).toBe(false)
 })
 
-test("an invalid file is an error, not an empty state", () => {
+test.each(["{", "", "{}", '{"other":1}'])("an invalid file is an error, not an empty state: %p", (text) => {
   new SavedHostState(file).update((facts) => {
     facts.tables = ["4/nat"]
   })
-  writeFileSync(file, "{")
+  writeFileSync(file, text)
   expect(() => new SavedHostState(file).read()).toThrow(expect.objectContaining({ code: "state_unreadable" }))
 })

@@ -2,15 +2,15 @@
  * The host's original settings, for `down` to restore: sysctl values, and the tables and the mount that did not exist.
  * Kept in a file below the run directory, which is written before each change, so a crash in between loses nothing.
  */
-import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
+import { lstatSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { dirname } from "node:path"
 import * as z from "zod"
 import { OvlError } from "../base/errors.ts"
 import { isErrno } from "../linux/errno.ts"
 
 const factsSchema = z.object({
-  /** The value before ovl, by sysctl key. */
-  sysctls: z.record(z.string(), z.string()).default({}),
+  /** The value before ovl, by sysctl key. Every version writes it, so a file without it is damaged. */
+  sysctls: z.record(z.string(), z.string()),
   /** Devices that had an IPv6 address when ovl switched IPv6 forwarding on. */
   ipv6Devices: z.array(z.string()).default([]),
   /** iptables tables that did not exist before ovl, as `4/filter`. */
@@ -45,7 +45,9 @@ export class SavedHostState {
     try {
       return factsSchema.parse(JSON.parse(readFileSync(this.file, "utf8")))
     } catch (error) {
-      if (isErrno(error, "ENOENT", "ENOTDIR")) return factsSchema.parse({})
+      const isMissing =
+        isErrno(error, "ENOTDIR") || (isErrno(error, "ENOENT") && !lstatSync(this.file, { throwIfNoEntry: false }))
+      if (isMissing) return factsSchema.parse({ sysctls: {} })
       throw new OvlError("state_unreadable", `${this.file}: ${error instanceof Error ? error.message : error}`, {
         hint: "it records the host's original settings; restore it, or remove it and set them by hand",
         cause: error,

@@ -4,6 +4,7 @@ import { emptyModel, hostOf, type Model } from "./model.ts"
 import type { Step } from "./step.ts"
 import { BACKUP_CHORES } from "./steps/backups.ts"
 import { CONTAINER_CHORES } from "./steps/containers.ts"
+import { DAMAGE_CHORES } from "./steps/damaged-files.ts"
 import { DOCKER_NETWORK_CHORES } from "./steps/docker-networks.ts"
 import { FAULT_CHORES } from "./steps/faults.ts"
 import { HOST_MEMBER_CHORES } from "./steps/host-members.ts"
@@ -40,6 +41,7 @@ export const CHORES: readonly Chore[] = [
   ...TENANT_CHORES,
   ...BACKUP_CHORES,
   ...FAULT_CHORES,
+  ...DAMAGE_CHORES,
   ...LISTING_CHORES,
   ...CONTAINER_CHORES,
   ...DOCKER_NETWORK_CHORES,

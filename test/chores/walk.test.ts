@@ -15,8 +15,8 @@ const SEED = 174
 const STEPS = 27
 /** These wait for a lease to expire, for probes or for handshakes. */
 const SLOW_STEPS = ["take-over", "endpoint rm", "block-", "-path", "move-hosts", "rotate-key"]
-/** So short a walk seldom reaches rules and the registry: they have lists of their own. */
-const LISTED_STEPS = ["rule", "network update", "apply-", "-instance", "update-check"]
+/** So short a walk seldom reaches rules, the registry and damaged files: they have lists of their own. */
+const LISTED_STEPS = ["rule", "network update", "apply-", "-instance", "update-check", "damage-file"]
 /** `make test SUITE=tenants` has a list of these. */
 const TENANT_STEPS = ["tenant", "-token", "node update", "join-limited"]
 const TIMEOUT_MS = 600_000
@@ -78,6 +78,21 @@ test("a workload comes back with its interface names, and without its ports if i
       h1: ovl stop w1
       h1: ovl network create gold --subnet=10.65.3.0/24 --secure --internal
       h1: reboot`),
+  ))
+
+test("a node continues after the damage of a state file", () =>
+  expectToPass(
+    "damaged",
+    parseSteps(`
+      h1: ovl serve
+      h2: ovl join
+      h1: ovl network create gold --subnet=10.65.3.0/24 --secure
+      h1: ovl run -d --name=w1 --network=gold --restart=always -- chores-service w1
+      h2: ovl run -d --name=w2 --network=gold --restart=always -- chores-service w2
+      h2: damage-file catalog.json --how=truncated
+      h2: damage-file wireguard.json --how=zeroed
+      h2: damage-file workloads/w2.json --how=directory
+      h2: reboot`),
   ))
 
 test("rules and a registration hold over a stopped daemon, a reboot, a file and a restore", () =>

@@ -70,6 +70,11 @@ function dataOf(release: Release): void {
     await until(() => names().every((name) => name.startsWith(LASTING)), "the other endpoints are freed")
   })
 
+  test("no node calls one of its files damaged", () => {
+    const problems = [...servers, client].flatMap((node) => node.status().problems)
+    expect(problems.filter(({ code }) => code === "state_file_damaged")).toEqual([])
+  })
+
   if (!isFirst)
     test("a workload with a restart policy comes back as it was, and is reached through the tunnel", async () => {
       const pid = () => client.json<WorkloadView[]>("ps").find(({ name }) => name === LASTING)?.pid

@@ -26,7 +26,7 @@ import { createKeyAndRequest } from "../../src/transport/tls/certificates.ts"
 import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
 import type { PeerListener } from "../../src/transport/peer.ts"
 
-const SERVER_ID = "a".repeat(64)
+export const SERVER_ID = "a".repeat(64)
 const FACTS = { version: "1", underlayMtu: 1500, bootId: "b" }
 const UNDERLAY = {
   links: [{ name: "e0", mtu: 1500, up: true }],
@@ -123,20 +123,30 @@ export class ClientFixture {
   readonly cluster: LocalCluster
   readonly clients: TestClient[] = []
   readonly #listeners = new Map<string, PeerListener>()
+  readonly #version: string
 
-  private constructor(store: Store, cluster: LocalCluster) {
+  private constructor(store: Store, cluster: LocalCluster, version: string) {
+    this.#version = version
     this.store = store
     this.cluster = cluster
   }
 
-  static async start(): Promise<ClientFixture> {
+  /** `version`: that of all nodes. */
+  static async start(version = FACTS.version): Promise<ClientFixture> {
     const where = { clock: systemClock, random: systemRandom }
     const store = openMemoryStore({ clock: systemClock })
-    const self = { id: SERVER_ID, name: "s1", address: "192.168.1.51", peerAddress: "192.168.1.51:8300", ...FACTS }
+    const self = {
+      id: SERVER_ID,
+      name: "s1",
+      address: "192.168.1.51",
+      peerAddress: "192.168.1.51:8300",
+      ...FACTS,
+      version,
+    }
     await createClusterIfNew(store, { ...where, kvPrefix: "ovl", self })
     const replication = new FakeReplication(SERVER_ID)
     const cluster = openCluster({ store, replication, ...where, log: silentLog, self: SERVER_ID })
-    const fixture = new ClientFixture(store, cluster)
+    const fixture = new ClientFixture(store, cluster, version)
     await fixture.open("192.168.1.51:8300")
     return fixture
   }
@@ -162,7 +172,15 @@ export class ClientFixture {
   async client(name: string, address: string, named: string[] = []): Promise<TestClient> {
     const { token } = await this.cluster.createToken({})
     const { csrPem } = await createKeyAndRequest({ nodeId: "x", name })
-    const answer = await this.cluster.join({ token, csrPem, name, address, role: "client", ...FACTS })
+    const answer = await this.cluster.join({
+      token,
+      csrPem,
+      name,
+      address,
+      role: "client",
+      ...FACTS,
+      version: this.#version,
+    })
     const { kvPrefix, clusterId, recoveryEpoch } = answer
     const known = { format: 1 as const, nodeId: answer.node.id, name, role: "client" as const, kvPrefix, clusterId }
     const secrets = { certPem: "", keyPem: "", caPem: "" }

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { CatalogCache } from "../../src/agent/catalog/catalog-cache.ts"
+import { StateFiles } from "../../src/agent/host/state-file.ts"
 import { silentLog } from "../../src/base/log.ts"
 import type { LocalCluster } from "../../src/cluster/local-cluster.ts"
 import { FOLLOW_METHOD } from "../../src/cluster/rpc/methods.ts"
@@ -75,10 +76,14 @@ test("is streamed to a node of this version", async () => {
 
 test("a cached catalog with one has a format that older releases ignore", async () => {
   const path = join(fixture.dir, "catalog.json")
-  const cache = new CatalogCache({ path, clusterId: "c", nodeId: "n", clock: systemClock, log: silentLog }, () => ({
-    ...snapshotOf(fixture.node.catalog, null),
-    ...{ epoch: 0, networks: null },
-  }))
+  const stateFiles = new StateFiles(fixture.dir, systemClock, silentLog)
+  const cache = new CatalogCache(
+    { stateFiles, clusterId: "c", nodeId: "n", clock: systemClock, log: silentLog },
+    () => ({
+      ...snapshotOf(fixture.node.catalog, null),
+      ...{ epoch: 0, networks: null },
+    }),
+  )
   const format = async () => {
     cache.changed()
     await cache.flush()

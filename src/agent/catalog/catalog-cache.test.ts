@@ -2,23 +2,30 @@ import { afterAll, expect, test } from "bun:test"
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { StateFiles } from "../host/state-file.ts"
 import { CatalogCache } from "./catalog-cache.ts"
 
 const directory = mkdtempSync(join(tmpdir(), "ovl-catalog-"))
 afterAll(() => rmSync(directory, { recursive: true }))
 
 /** A cache whose timers never fire. */
-function open(file: string, revision: () => number): CatalogCache {
+function open(folder: string, revision: () => number): CatalogCache {
   const clock = { now: () => 0, monotonic: () => 0, after: () => () => {} }
   const log = { debug() {}, info() {}, warn() {}, error() {} }
-  const options = { path: join(directory, file), clusterId: "c", nodeId: "n", clock, log }
+  const options = {
+    stateFiles: new StateFiles(join(directory, folder), clock, log),
+    clusterId: "c",
+    nodeId: "n",
+    clock,
+    log,
+  }
   return new CatalogCache(options, () => ({ revision: revision(), epoch: 0, networks: null, changes: [] }))
 }
 
 test("flush writes a change that came during another write", async () => {
   let revision = 1
   const writing = Promise.withResolvers<void>()
-  const cache = open("catalog.json", () => {
+  const cache = open("", () => {
     writing.resolve()
     return revision
   })
@@ -32,7 +39,7 @@ test("flush writes a change that came during another write", async () => {
 })
 
 test("flush resolves when the file cannot be written", async () => {
-  const cache = open("missing/catalog.json", () => 1)
+  const cache = open("missing", () => 1)
   cache.changed()
   await cache.flush()
   expect(cache.load()).toBeNull()
@@ -46,7 +53,7 @@ test.each([
   mkdirSync(join(directory, folder))
   let revision = 1
   const writing = Promise.withResolvers<void>()
-  const cache = open(`${folder}/catalog.json`, () => {
+  const cache = open(folder, () => {
     writing.resolve()
     return revision
   })

@@ -1,18 +1,22 @@
 /**
  * Keeps the catalog on disk, so that a start without any server restores the data plane. The file has a checksum, a
- * header line and the catalog; a damaged file is ignored.
+ * header line and the catalog; a damaged file is kept aside.
  */
 import { createHash } from "node:crypto"
-import { readFileSync, renameSync, rmSync, statSync } from "node:fs"
+import { renameSync, rmSync, statSync } from "node:fs"
 import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
 import * as z from "zod"
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
 import { type Change, featureOf } from "../../model/catalog.ts"
 import { logPositionSchema } from "../../model/log-position.ts"
 import type { AgentContext } from "../components.ts"
 import { writeFileAtomic } from "../host/atomic-files.ts"
+import { statsOf } from "../host/damaged-files.ts"
+import { STATE_FILES } from "../host/data-files.ts"
+import { readRegularFile, type StateFiles } from "../host/state-file.ts"
 import type { CatalogSnapshot } from "./catalog-replica.ts"
 
 const CATALOG_CACHE_MAX_BYTES = 134_217_728
@@ -33,11 +37,12 @@ const headerSchema = z.object({
 })
 
 export interface CatalogCacheOptions extends Pick<AgentContext, "nodeId" | "clusterId" | "clock" | "log"> {
-  path: string
+  stateFiles: StateFiles
 }
 
 export class CatalogCache {
   readonly #options: CatalogCacheOptions
+  readonly #path: string
   readonly #read: () => CatalogSnapshot | null
   readonly #timer: Timer
   #pauseMs = CATALOG_CACHE_PAUSE_MS
@@ -50,24 +55,22 @@ export class CatalogCache {
   /** `read` returns the catalog to write. */
   constructor(options: CatalogCacheOptions, read: () => CatalogSnapshot | null) {
     this.#options = options
+    this.#path = options.stateFiles.pathOf(STATE_FILES.catalog)
     this.#timer = new Timer(options.clock, () => this.#startWrite())
     this.#read = read
   }
 
   /** Null where there is no usable file, or it is not wanted. */
   load(isWanted: (known: CatalogSnapshot) => boolean = () => true): CatalogSnapshot | null {
-    const { path, clusterId, nodeId, log } = this.#options
-    try {
-      if (statSync(path).size > CATALOG_CACHE_MAX_BYTES) throw new Error("the file is too large")
-      const known = parse(readFileSync(path, "utf8"), { clusterId, nodeId })
-      if (!isWanted(known)) return null
-      log.info("using the cached catalog until a server answers", { revision: known.revision })
-      return known
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === "ENOENT") return null
-      log.warn("ignoring the cached catalog", { path, why: asOvlError(error).message })
-      return null
-    }
+    const { stateFiles, clusterId, nodeId, log } = this.#options
+    const path = this.#path
+    if (!statsOf(path)) return null
+    const text = stateFiles.read(path, STATE_FILES.catalog, () => readChecked(path))
+    const known = text === null ? "it is damaged" : parse(text, { clusterId, nodeId })
+    if (typeof known === "string") log.warn("ignoring the cached catalog", { path, why: known })
+    if (typeof known === "string" || !isWanted(known)) return null
+    log.info("using the cached catalog until a server answers", { revision: known.revision })
+    return known
   }
 
   /** Schedules a write; further changes until then go into the same one. */
@@ -95,7 +98,7 @@ export class CatalogCache {
     this.#timer.close()
     try {
       const text = this.#stale ? this.#text() : null
-      if (text !== null) writeFileAtomic(this.#options.path, text, 0o600)
+      if (text !== null) writeFileAtomic(this.#path, text, 0o600)
     } catch (error) {
       this.#logFailure(error)
     }
@@ -130,7 +133,7 @@ export class CatalogCache {
    * Writes a temporary file, syncs and renames it, and syncs the directory: a reader finds the old file or the new one.
    */
   async #replace(text: string): Promise<void> {
-    const { path } = this.#options
+    const path = this.#path
     // Always the same name, so that killed daemons do not leave a file each.
     const temporaryPath = `${path}.next`
     try {
@@ -169,15 +172,24 @@ export class CatalogCache {
   }
 }
 
-function parse(text: string, self: { clusterId: string; nodeId: string }): CatalogSnapshot {
+/** The text after the checksum. Throws if the file is damaged. */
+function readChecked(path: string): string {
+  if (statSync(path).size > CATALOG_CACHE_MAX_BYTES) throw new Error("the file is too large")
+  const text = readRegularFile(path)
   const line = text.indexOf("\n")
   const rest = text.slice(line + 1)
   if (line < 0 || text.slice(0, line) !== checksum(rest)) throw new Error("the checksum does not match")
-  const end = rest.indexOf("\n")
-  const { revision, epoch, position, networks, ...header } = headerSchema.parse(JSON.parse(rest.slice(0, end)))
-  if (header.clusterId !== self.clusterId || header.nodeId !== self.nodeId)
-    throw new Error("the file belongs to another node")
-  return { revision, epoch, position, networks, changes: JSON.parse(rest.slice(end + 1)) as Change[] }
+  return rest
+}
+
+/** The catalog, or the reason why an intact file is of no use. */
+function parse(text: string, self: { clusterId: string; nodeId: string }): CatalogSnapshot | string {
+  const end = text.indexOf("\n")
+  const header = parseJson(headerSchema, text.slice(0, end))
+  if (!header) return "a newer version has written the file"
+  if (header.clusterId !== self.clusterId || header.nodeId !== self.nodeId) return "the file belongs to another node"
+  const { revision, epoch, position, networks } = header
+  return { revision, epoch, position, networks, changes: JSON.parse(text.slice(end + 1)) as Change[] }
 }
 
 function checksum(text: string): string {

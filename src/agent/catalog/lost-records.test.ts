@@ -11,6 +11,7 @@ import { Catalog, type Change, type ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
+import { StateFiles } from "../host/state-file.ts"
 import { LeaderContact } from "../servers/leader-contact.ts"
 import { KeptRecords } from "./kept-records.ts"
 import { LOST_RECORDS_KEPT_MS, LostRecords, REWIND_SHOWN_MS } from "./lost-records.ts"
@@ -60,7 +61,7 @@ beforeEach(() => {
   }
   kept = new KeptRecords(local)
   unreported = new UnreportedEndpoints({
-    ...{ ...local, kept, dataDir, clusterId: "c" },
+    ...{ ...local, kept, stateFiles: new StateFiles(dataDir, clock, silentLog), clusterId: "c" },
     contact: new LeaderContact(clock, () => true),
     pendingRemovals: { send: async () => {}, add: () => {} },
     waitForRevision: async () => {},

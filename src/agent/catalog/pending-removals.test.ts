@@ -5,6 +5,7 @@ import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
+import { StateFiles } from "../host/state-file.ts"
 import { PendingRemovals } from "./pending-removals.ts"
 
 let dir: string
@@ -23,7 +24,8 @@ beforeEach(() => {
     return { revision: calls.length }
   }
   const cluster = { removeEndpoints }
-  removals = new PendingRemovals({ path: join(dir, "withdrawn.json"), clusterId: "c", cluster, clock, log: silentLog })
+  const stateFiles = new StateFiles(dir, clock, silentLog)
+  removals = new PendingRemovals({ stateFiles, clusterId: "c", cluster, clock, log: silentLog })
 })
 afterEach(() => {
   removals.close()

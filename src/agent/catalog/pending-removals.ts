@@ -4,12 +4,12 @@
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
-import { parseJson } from "../../base/json.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import * as z from "zod"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { AgentContext } from "../components.ts"
-import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+import { STATE_FILES } from "../host/data-files.ts"
+import type { StateFile, StateFiles } from "../host/state-file.ts"
 
 const PENDING_REMOVALS_MAX = 16_384
 const REMOVALS_RETRY_MS = 1_000
@@ -27,24 +27,31 @@ interface PendingRemoval {
 }
 
 export interface PendingRemovalsOptions extends Pick<AgentContext, "clusterId" | "clock" | "log"> {
-  path: string
+  stateFiles: StateFiles
   cluster: Pick<Cluster, "removeEndpoints">
 }
 
 export class PendingRemovals {
   readonly #options: PendingRemovalsOptions
   readonly #entries = new Map<string, PendingRemoval>()
-  /** False if the file was unreadable, so that earlier removals are unknown. */
-  readonly intact: boolean
+  readonly #file: StateFile<z.infer<typeof fileSchema>>
   readonly #sending: Job
   #warned = false
 
   constructor(options: PendingRemovalsOptions) {
     this.#options = options
     this.#sending = new Job(options.clock, REMOVALS_RETRY_MS, () => this.#sendAll())
-    const ids = this.#load()
-    this.intact = ids !== null
-    for (const id of ids ?? []) this.#entries.set(id, { settledAt: 0, removedAt: null })
+    const { stateFiles, clusterId } = options
+    const content = () => ({ format: 1 as const, clusterId, ids: [...this.#entries.keys()] })
+    this.#file = stateFiles.open(STATE_FILES.withdrawn, fileSchema, { content })
+    const saved = this.#file.load()
+    if (saved?.clusterId !== clusterId) return
+    for (const id of saved.ids) this.#entries.set(id, { settledAt: 0, removedAt: null })
+  }
+
+  /** Earlier removals may be unknown, so the cached catalog may lack endpoints that the cluster has. */
+  get isDamaged(): boolean {
+    return this.#file.isDamaged
   }
 
   get size(): number {
@@ -68,7 +75,7 @@ export class PendingRemovals {
     const settledAt = this.#options.clock.monotonic() + delayMs
     for (const id of added) this.#entries.set(id, { settledAt, removedAt: null })
     try {
-      this.#save()
+      this.#file.save()
     } catch (error) {
       for (const id of added) this.#entries.delete(id)
       throw error
@@ -87,12 +94,7 @@ export class PendingRemovals {
     let forgotten = false
     for (const [id, { removedAt }] of this.#entries)
       if (removedAt !== null && removedAt <= revision) forgotten = this.#entries.delete(id)
-    if (!forgotten) return
-    try {
-      this.#save()
-    } catch (error) {
-      this.#options.log.warn("cannot save the list of removed endpoints", { why: asOvlError(error).message })
-    }
+    if (forgotten) this.#file.trySave()
   }
 
   close(): void {
@@ -127,21 +129,5 @@ export class PendingRemovals {
       this.#warned = true
     }
     return this.#entries.values().some((each) => each.removedAt === null) ? "again" : "done"
-  }
-
-  #save(): void {
-    const { path, clusterId } = this.#options
-    writeFileAtomic(path, `${JSON.stringify({ format: 1, clusterId, ids: [...this.#entries.keys()] })}\n`, 0o600)
-  }
-
-  /** Empty without a file or with another cluster's; null if it is unreadable. */
-  #load(): string[] | null {
-    const { path, clusterId, log } = this.#options
-    const text = readTextIfExists(path)
-    if (text === null) return []
-    const file = parseJson(fileSchema, text)
-    if (file) return file.clusterId === clusterId ? file.ids : []
-    log.warn("ignoring a damaged list of removed endpoints", { path })
-    return null
   }
 }

@@ -2,12 +2,9 @@
  * This node's endpoints that the cluster lacks or has an older version of. They work here at once, are kept on disk, and
  * are reported until a server has answered for each.
  */
-import { rmSync } from "node:fs"
-import { join } from "node:path"
 import * as z from "zod"
-import { asOvlError, messageOf, type OvlError, tryOr } from "../../base/errors.ts"
+import { asOvlError, type OvlError, tryOr } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
-import { parseJson } from "../../base/json.ts"
 import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
 import { endpointSpecSchema } from "../../cluster/rpc/schemas.ts"
 import type { Change } from "../../model/catalog.ts"
@@ -21,8 +18,9 @@ import { problemOfTenant, tenantOf, tenantRecordSchema } from "../../model/tenan
 import { workloadKey, workloadOf } from "../../model/workload-name.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import type { AgentContext } from "../components.ts"
+import { STATE_FILES } from "../host/data-files.ts"
+import type { StateFile, StateFiles } from "../host/state-file.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
-import { readTextIfExists, UNREPORTED_FILE, writeFileAtomic } from "../host/atomic-files.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
 import { type KeptRecords, presenceOf } from "./kept-records.ts"
 
@@ -40,9 +38,11 @@ const fileSchema = z.object({
   networks: z.array(networkRecordSchema),
   tenants: z.array(tenantRecordSchema).optional(),
 })
+type Saved = z.infer<typeof fileSchema>
 
-export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterId" | "dataDir" | "clock" | "log"> {
+export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterId" | "clock" | "log"> {
   cluster: Pick<Cluster, "restoreNetwork" | "createEndpoints" | "updateEndpoints" | "renameEndpoint">
+  stateFiles: StateFiles
   kept: KeptRecords
   contact: LeaderContact
   pendingRemovals: Pick<PendingRemovals, "send" | "add">
@@ -55,7 +55,7 @@ export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterI
 
 export class UnreportedEndpoints {
   readonly #o: UnreportedEndpointsOptions
-  readonly #path: string
+  readonly #file: StateFile<Saved>
   readonly #reporting: Job
   /** By endpoint: when the cluster first said that its name or address is taken, on the monotonic clock. */
   readonly #takenSince = new WeakMap<EndpointRecord, number>()
@@ -63,13 +63,20 @@ export class UnreportedEndpoints {
 
   constructor(options: UnreportedEndpointsOptions) {
     this.#o = options
-    this.#path = join(options.dataDir, UNREPORTED_FILE)
+    this.#file = options.stateFiles.open(STATE_FILES.unreported, fileSchema, {
+      content: () => this.#saved(this.#own()),
+    })
     this.#reporting = new Job(options.clock, REPORT_RETRY_MS, () => this.#reportAll())
-    const file = parseJson(fileSchema, readTextIfExists(this.#path))
+    const file = this.#file.load()
     if (file?.clusterId !== options.clusterId) return
     for (const each of file.endpoints) options.kept.endpoints.set(each.id, each)
     for (const each of file.networks) options.kept.networks.set(each.id, each)
     for (const each of file.tenants ?? []) options.kept.tenants.set(each.id, each)
+  }
+
+  /** The cached catalog may have endpoints that the cluster lacks, and that nothing reports. */
+  get isDamaged(): boolean {
+    return this.#file.isDamaged
   }
 
   has(id: string): boolean {
@@ -79,7 +86,7 @@ export class UnreportedEndpoints {
   /** Adds or changes an endpoint here; the cluster follows. Throws the system's error, and then nothing has changed. */
   put(endpoint: EndpointRecord): void {
     const { kept, amend } = this.#o
-    this.save([...this.#own().filter(({ id }) => id !== endpoint.id), endpoint])
+    this.#file.save(this.#saved([...this.#own().filter(({ id }) => id !== endpoint.id), endpoint]))
     kept.endpoints.set(endpoint.id, endpoint)
     amend([presenceOf(endpoint)])
     this.#reporting.request()
@@ -90,12 +97,12 @@ export class UnreportedEndpoints {
     const known = ids.filter((id) => this.has(id))
     if (known.length === 0) return
     this.#o.kept.drop(known.map((id) => ({ id })))
-    this.#trySave()
+    this.#file.trySave()
   }
 
   /** Call when endpoints were added to the kept records. */
   keptMore(): void {
-    this.#trySave()
+    this.#file.trySave()
     this.#reporting.request()
   }
 
@@ -103,7 +110,7 @@ export class UnreportedEndpoints {
   catalogSynced(): void {
     this.#isSynced = true
     if (this.#own().length > 0) this.#reporting.request()
-    else this.#trySave()
+    else this.#file.trySave()
   }
 
   problems(): Problem[] {
@@ -138,10 +145,10 @@ export class UnreportedEndpoints {
       const unchanged = endpoints.filter((each) => this.#o.kept.endpoints.get(each.id) === each)
       if (error === null) for (const { id } of unchanged) this.#o.kept.settle(id)
       else if (unchanged.length === endpoints.length) this.#refused(endpoints, error)
-      this.#trySave()
+      this.#file.trySave()
     }
     if (this.#own().length > 0) return "again"
-    this.#trySave()
+    this.#file.trySave()
     return "done"
   }
 
@@ -202,21 +209,16 @@ export class UnreportedEndpoints {
     return now - (this.#takenSince.get(endpoint) ?? now)
   }
 
-  #trySave(): void {
-    try {
-      this.save()
-    } catch (error) {
-      this.#o.log.warn("cannot save the unreported endpoints", { why: messageOf(error) })
-    }
+  /** Throws the system's error. */
+  save(): void {
+    this.#file.save()
   }
 
-  /** Throws the system's error. */
-  save(endpoints = this.#own()): void {
+  #saved(endpoints: EndpointRecord[]): Saved | null {
     const { clusterId, kept } = this.#o
-    if (endpoints.length === 0) return rmSync(this.#path, { force: true })
+    if (endpoints.length === 0) return null
     const networks = [...kept.networks.values()].filter(({ id }) => endpoints.some(({ networkId }) => networkId === id))
-    const tenants = [...kept.tenants.values()]
-    writeFileAtomic(this.#path, JSON.stringify({ clusterId, endpoints, networks, tenants }), 0o600)
+    return { clusterId, endpoints, networks, tenants: [...kept.tenants.values()] }
   }
 }
 

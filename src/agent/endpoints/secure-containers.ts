@@ -3,11 +3,8 @@
  * containers again by itself, so the marks are kept in the data directory. They outlive the network, the store and the
  * membership. A container is recognised by its id or its name: service managers create a new one at each start.
  */
-import { rmSync } from "node:fs"
-import { join } from "node:path"
 import * as z from "zod"
-import { messageOf, type OvlError } from "../../base/errors.ts"
-import { parseJson } from "../../base/json.ts"
+import { OvlError } from "../../base/errors.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
 import { attachmentOf } from "../../model/endpoint-kind.ts"
@@ -16,8 +13,10 @@ import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import { commandIn, problemOfTenant, qualifiedName } from "../../model/tenant.ts"
 import type { AgentContext } from "../components.ts"
-import { readTextIfExists, SECURE_CONTAINERS_FILE, writeFileAtomic } from "../host/atomic-files.ts"
+import { STATE_FILES } from "../host/data-files.ts"
 import { dataDirError } from "../host/identity.ts"
+import type { StateFile, StateFiles } from "../host/state-file.ts"
+import type { FormerAddresses } from "../reservations/former-addresses.ts"
 import { networkNotSecure, plainSuccessor, problemOf } from "./secure-successor.ts"
 
 /** Runtimes do not report that a container was deleted. Beyond this, the oldest marks without an endpoint go. */
@@ -35,28 +34,34 @@ const markSchema = z.object({
 })
 export type SecureMark = z.infer<typeof markSchema>
 
-export type SecureContainersOptions = Pick<AgentContext, "nodeId" | "dataDir" | "catalog" | "log">
+export interface SecureContainersOptions extends Pick<AgentContext, "nodeId" | "catalog"> {
+  stateFiles: StateFiles
+  former: Pick<FormerAddresses, "all">
+}
 
 export class SecureContainers {
   readonly #o: SecureContainersOptions
-  readonly #path: string
+  readonly #file: StateFile<SecureMark[]>
   /** Oldest first. */
   #marks: SecureMark[]
-  #isUnsaved = false
 
   constructor(options: SecureContainersOptions) {
     this.#o = options
-    this.#path = join(options.dataDir, SECURE_CONTAINERS_FILE)
-    const data = parseJson(z.array(markSchema), readTextIfExists(this.#path) ?? "[]")
-    if (!data) options.log.error("marks of secure containers are lost: the file is damaged", { path: this.#path })
-    this.#marks = data ?? []
+    const content = () => (this.#marks.length > 0 ? this.#marks : null)
+    this.#file = options.stateFiles.open(STATE_FILES.secureContainers, z.array(markSchema), { content })
+    this.#marks = this.#file.load() ?? []
+  }
+
+  /** Any container may have lost its mark. */
+  get isDamaged(): boolean {
+    return this.#file.isDamaged
   }
 
   /** Call with each batch after the catalog has applied it. Marks the containers of Docker and of older versions. */
   applyBatch({ changes }: ChangeBatch): void {
     for (const change of changes)
       if (change.type === "endpoint" && change.value?.nodeId === this.#o.nodeId) this.#follow(change.value)
-    this.#save()
+    this.#file.flush()
   }
 
   /**
@@ -66,16 +71,27 @@ export class SecureContainers {
   admit(network: NetworkRecord, reference: string, owner: EndpointOwner, names: readonly string[]): void {
     if (!network.secure) return this.#refuseMarked(network, reference, owner, names)
     this.#mark(network, owner, names[0]!)
-    this.#write()
+    try {
+      if (this.#file.isChanged) this.#file.save()
+    } catch (error) {
+      throw dataDirError(this.#o.stateFiles.dataDir, error)
+    }
   }
 
   #refuseMarked(network: NetworkRecord, reference: string, owner: EndpointOwner, names: readonly string[]): void {
     const mark = this.#marks.find((each) => isOn(each, reference) && isOf(each, owner, names))
+    if (!mark && this.isDamaged && !this.#hasBeenOn(network, owner, names)) throw marksLost(names[0]!, network)
     if (!mark) return
-    this.#isUnsaved ||= !mark.refused
+    if (!mark.refused) this.#file.changed()
     mark.refused = true
-    this.#save()
+    this.#file.flush()
     throw refusal(mark, network)
+  }
+
+  /** By the id of the network, which never changes from secure to plain. */
+  #hasBeenOn({ id }: NetworkRecord, owner: EndpointOwner, names: readonly string[]): boolean {
+    const entries = this.#o.former.all.filter(({ networkId }) => networkId === id)
+    return entries.some(({ containerId, name }) => containerId === owner.id || name === names[0])
   }
 
   /** The marks of one runtime. */
@@ -91,7 +107,7 @@ export class SecureContainers {
   /** False if no mark is meant. */
   forget(isMeant: (mark: SecureMark) => boolean): boolean {
     const hasRemoved = this.#remove(isMeant)
-    this.#save()
+    this.#file.flush()
     return hasRemoved
   }
 
@@ -119,7 +135,7 @@ export class SecureContainers {
     if (Bun.deepEquals(this.#marks.filter(isSame), [mark])) return
     this.#remove(isSame)
     this.#marks.push(mark)
-    this.#isUnsaved = true
+    this.#file.changed()
     if (this.#marks.length <= MARKS_MAX) return
     const running = new Set(this.#o.catalog.endpointsOfNode(this.#o.nodeId).map((each) => each.owner?.id))
     const oldest = this.#marks.find((each) => each !== mark && !running.has(each.id))
@@ -129,28 +145,8 @@ export class SecureContainers {
   #remove(isMeant: (mark: SecureMark) => boolean): boolean {
     if (!this.#marks.some(isMeant)) return false
     this.#marks = this.#marks.filter((each) => !isMeant(each))
-    this.#isUnsaved = true
+    this.#file.changed()
     return true
-  }
-
-  /** A failed write is repeated with the next batch. */
-  #save(): void {
-    try {
-      this.#write()
-    } catch (error) {
-      this.#o.log.error("cannot save the marks of secure containers, will retry", { why: messageOf(error) })
-    }
-  }
-
-  #write(): void {
-    if (!this.#isUnsaved) return
-    try {
-      if (this.#marks.length === 0) rmSync(this.#path, { force: true })
-      else writeFileAtomic(this.#path, JSON.stringify(this.#marks), 0o600)
-    } catch (error) {
-      throw dataDirError(this.#o.dataDir, error)
-    }
-    this.#isUnsaved = false
   }
 }
 
@@ -166,4 +162,15 @@ function isOf(mark: SecureMark, { program, id }: EndpointOwner, names: readonly 
 function refusal({ workload }: SecureMark, { name, tenant }: NetworkRecord): OvlError {
   const accept = commandIn(tenant, `network disconnect ${name} ${workload}`)
   return networkNotSecure(`container ${workload}`, name, accept)
+}
+
+function marksLost(container: string, { name }: NetworkRecord): OvlError {
+  const why = "the list of containers that were on a secure network is damaged"
+  return new OvlError(
+    "network_not_secure",
+    `container ${container} stays disconnected from plain network ${name}: ${why}`,
+    {
+      hint: "follow the hint of state_file_damaged in `ovl status`, then start the container again",
+    },
+  )
 }

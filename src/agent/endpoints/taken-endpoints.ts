@@ -3,12 +3,9 @@
  * them back, and only then acknowledges, which ends the other nodes' filters. A file keeps each loss for `ovl status`,
  * and to keep a restored workload off the network, until the user acts.
  */
-import { rmSync } from "node:fs"
-import { join } from "node:path"
 import * as z from "zod"
 import { asOvlError } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
-import { parseJson } from "../../base/json.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
@@ -20,7 +17,8 @@ import { problemOfTenant } from "../../model/tenant.ts"
 import { workloadKey, type WorkloadName, workloadOf } from "../../model/workload-name.ts"
 import type { UnreportedEndpoints } from "../catalog/unreported-endpoints.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
-import { readTextIfExists, TAKEN_ENDPOINTS_FILE, writeFileAtomic } from "../host/atomic-files.ts"
+import { STATE_FILES } from "../host/data-files.ts"
+import type { StateFile, StateFiles } from "../host/state-file.ts"
 import type { FormerAddresses } from "../reservations/former-addresses.ts"
 import type { EndpointRecords } from "./endpoint-records.ts"
 
@@ -36,7 +34,8 @@ type Loss = z.infer<typeof lossSchema>
 const fileSchema = z.object({ clusterId: z.string(), losses: z.array(lossSchema) })
 
 export interface TakenEndpointsOptions
-  extends Pick<AgentContext, "nodeId" | "clusterId" | "dataDir" | "catalog" | "cluster" | "events" | "clock" | "log"> {
+  extends Pick<AgentContext, "nodeId" | "clusterId" | "catalog" | "cluster" | "events" | "clock" | "log"> {
+  stateFiles: StateFiles
   records: Pick<EndpointRecords, "remove">
   unreported: Pick<UnreportedEndpoints, "has">
   former: Pick<FormerAddresses, "all" | "update" | "save">
@@ -50,7 +49,7 @@ export interface TakenEndpointsOptions
 
 export class TakenEndpoints {
   readonly #o: TakenEndpointsOptions
-  readonly #path: string
+  readonly #file: StateFile<z.infer<typeof fileSchema>>
   readonly #acknowledging: Job
   /** Oldest first, at most TAKEOVERS_MAX. */
   #losses: Loss[]
@@ -60,9 +59,10 @@ export class TakenEndpoints {
 
   constructor(options: TakenEndpointsOptions) {
     this.#o = options
-    this.#path = join(options.dataDir, TAKEN_ENDPOINTS_FILE)
+    const content = () => (this.#losses.length > 0 ? { clusterId: options.clusterId, losses: this.#losses } : null)
+    this.#file = options.stateFiles.open(STATE_FILES.takenOver, fileSchema, { content })
     this.#acknowledging = new Job(options.clock, ACKNOWLEDGE_RETRY_MS, () => this.#tryAcknowledge())
-    const file = parseJson(fileSchema, readTextIfExists(this.#path))
+    const file = this.#file.load()
     this.#losses = file?.clusterId === options.clusterId ? file.losses : []
   }
 
@@ -71,8 +71,12 @@ export class TakenEndpoints {
     return this.#lossesOf(workload, networkId).length > 0
   }
 
-  /** True if the request is that of the very container that has lost the endpoint, which its runtime starts again. */
+  /**
+   * True if the request is that of the very container that has lost the endpoint, which its runtime starts again.
+   * With a damaged file, any container may be that one.
+   */
   isOfFormerOwner({ takeOver = "", networkId, owner }: EndpointSpec): boolean {
+    if (this.#file.isDamaged) return true
     // Docker's request has no id, but only one of its containers has the name.
     const isAsking = (id: string) =>
       owner?.id
@@ -85,7 +89,7 @@ export class TakenEndpoints {
   dismiss(workload: string, networkId: string): boolean {
     const shown = this.#lossesOf(workload, networkId).filter((each) => !each.isDismissed)
     for (const loss of shown) loss.isDismissed = true
-    if (shown.length > 0) this.#save()
+    if (shown.length > 0) this.#file.save()
     return shown.length > 0
   }
 
@@ -97,7 +101,7 @@ export class TakenEndpoints {
   /** Throws the system's error. */
   forgetRemovedNetworks(): void {
     this.#losses = this.#losses.filter(({ networkId }) => this.#o.catalog.networks.has(networkId))
-    this.#save()
+    this.#file.save()
   }
 
   catalogSynced(): void {
@@ -107,7 +111,7 @@ export class TakenEndpoints {
 
   applyBatch({ snapshot, changes }: ChangeBatch, source: BatchSource): void {
     // The file has those of the cached catalog already, unless the user has ended their warning.
-    if (source === "disk") this.#pending = new Set(this.#takeovers().map(({ id }) => id))
+    if (source === "disk" && !this.#file.isDamaged) this.#pending = new Set(this.#takeovers().map(({ id }) => id))
     if (snapshot || changes.some(({ type }) => type === "takeover")) this.#noteTakeovers()
     this.#drop((each) => !this.#pending.has(each.id) && this.#isConnectedAgain(each))
   }
@@ -179,7 +183,7 @@ export class TakenEndpoints {
 
   async #acknowledge(takeovers: readonly TakeoverRecord[]): Promise<void> {
     const { nodeId, catalog, cluster, records, former, saveCatalog, isInSync } = this.#o
-    this.#save()
+    this.#file.save()
     former.save()
     // These are kept over the catalog: a container has started or changed without a server, or the cluster was restored.
     const kept = catalog.endpointsOfNode(nodeId).filter((endpoint) => {
@@ -197,17 +201,7 @@ export class TakenEndpoints {
   #drop(isMeant: (loss: Loss) => boolean): void {
     if (!this.#losses.some(isMeant)) return
     this.#losses = this.#losses.filter((each) => !isMeant(each))
-    try {
-      this.#save()
-    } catch (error) {
-      this.#o.log.warn("cannot save the list of endpoints that were taken over", { why: asOvlError(error).message })
-    }
-  }
-
-  /** Throws the system's error. */
-  #save(): void {
-    if (this.#losses.length === 0) return rmSync(this.#path, { force: true })
-    writeFileAtomic(this.#path, JSON.stringify({ clusterId: this.#o.clusterId, losses: this.#losses }), 0o600)
+    this.#file.trySave()
   }
 }
 

@@ -1,13 +1,11 @@
 /** Has a `NetworkRecorder` for each network that records flows and has, or had, an endpoint on this node. */
-import { existsSync, readdirSync, rmSync } from "node:fs"
-import { join } from "node:path"
 import { Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { FlowsAnswer, FlowsRequest } from "../../model/flows/flow.ts"
 import { recordsFlows } from "../../model/network.ts"
-import type { AgentContext, Component } from "../components.ts"
-import { FLOWS_DIRECTORY } from "../host/atomic-files.ts"
+import type { Component } from "../components.ts"
+import { STATE_FILES } from "../host/data-files.ts"
 import { NetworkRecorder, type NetworkRecorderOptions } from "./network-recorder.ts"
 
 /** A set in the kernel must hold the flows of this time, and those that are not idle yet. */
@@ -15,7 +13,6 @@ const READ_INTERVAL_MS = 30_000
 
 export class FlowRecorder implements Component {
   readonly #o: NetworkRecorderOptions
-  readonly #directory: string
   /** By the id of the network. */
   readonly #recorders = new Map<string, NetworkRecorder>()
   readonly #timer: Timer
@@ -23,19 +20,17 @@ export class FlowRecorder implements Component {
   #isSynced = false
 
   /** Call before the data plane starts, which hides that a namespace was missing. */
-  constructor(options: NetworkRecorderOptions & Pick<AgentContext, "dataDir">) {
+  constructor(options: NetworkRecorderOptions) {
     this.#o = options
-    this.#directory = join(options.dataDir, FLOWS_DIRECTORY)
     this.#timer = new Timer(options.clock, () => this.#readAll())
     options.kernel.flows.beforeRemoval = (ns) =>
       this.#recorders
         .values()
         .find(({ netns }) => netns === ns)
         ?.readLast()
-    for (const name of existsSync(this.#directory) ? readdirSync(this.#directory) : []) {
+    for (const name of options.stateFiles.list(STATE_FILES.flows)) {
       const id = /^([0-9a-f]{64})\.json$/.exec(name)?.[1]
       if (id) this.#add(id)
-      else if (name.endsWith(".new")) rmSync(join(this.#directory, name))
     }
   }
 
@@ -102,7 +97,7 @@ export class FlowRecorder implements Component {
   }
 
   #add(id: string): NetworkRecorder {
-    const recorder = new NetworkRecorder(this.#o, id, join(this.#directory, `${id}.json`))
+    const recorder = new NetworkRecorder(this.#o, id)
     this.#recorders.set(id, recorder)
     this.#timer.setUnlessPending(READ_INTERVAL_MS)
     return recorder

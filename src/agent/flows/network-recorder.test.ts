@@ -1,5 +1,5 @@
 import { afterAll, expect, mock, test } from "bun:test"
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { silentLog } from "../../base/log.ts"
@@ -8,21 +8,24 @@ import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import { Catalog } from "../../model/catalog.ts"
 import { FLOW_RETENTION_MS } from "../../model/flows/flow.ts"
 import { FlowHistory } from "../../model/flows/history.ts"
+import { StateFiles } from "../host/state-file.ts"
 import { NetworkRecorder } from "./network-recorder.ts"
 
 const NETWORK = "a".repeat(64)
 const directory = mkdtempSync(join(tmpdir(), "ovl-flows-"))
+mkdirSync(join(directory, "flows"))
 afterAll(() => rmSync(directory, { recursive: true }))
 
 test.each([
   ["a reboot", JSON.stringify(new FlowHistory({ began: 0, isLate: false, isRecording: true }).saved())],
   ["a power cut that has emptied the file", ""],
 ])("after %s, the record is complete only since then, also if no endpoint returns", async (_, saved) => {
-  const [clock, path] = [new ManualClock(), join(directory, "flows.json")]
+  const [clock, path] = [new ManualClock(), join(directory, "flows", `${NETWORK}.json`)]
   const kernel = new FakeKernel()
   kernel.flows.read = () => null
-  const options = { nodeId: "n", catalog: new Catalog(), kernel, clock, log: silentLog }
-  const start = () => new NetworkRecorder({ ...options, isLocal: () => false }, NETWORK, path)
+  const stateFiles = new StateFiles(directory, clock, silentLog)
+  const options = { nodeId: "n", catalog: new Catalog(), kernel, clock, log: silentLog, stateFiles }
+  const start = () => new NetworkRecorder({ ...options, isLocal: () => false }, NETWORK)
   writeFileSync(path, saved)
   const began = clock.now()
   await start().close()
@@ -41,7 +44,8 @@ test("a reading that cannot be counted is a warning, and a gap in the record", a
   })
   kernel.flows.read = () => ({ isNew: false, flows: undecodable, overflowAgesMs: {} })
   const options = { nodeId: "n", catalog: new Catalog(), kernel, clock, log, isLocal: () => true }
-  const recorder = new NetworkRecorder(options, NETWORK, join(directory, "uncounted.json"))
+  const stateFiles = new StateFiles(join(directory, "uncounted"), clock, log)
+  const recorder = new NetworkRecorder({ ...options, stateFiles }, NETWORK)
   const answer = await recorder.answer({ networkId: NETWORK, withinMs: FLOW_RETENTION_MS, rowsMax: 1, cursors: {} })
   expect(log.warn.mock.calls).toMatchObject([["cannot count flows", { why: "truncated element" }]])
   expect(answer.losses).toEqual({ interrupted: clock.now() })

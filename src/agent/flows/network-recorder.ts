@@ -1,9 +1,6 @@
 /** Moves the flows of one network from the kernel into its history, and keeps that in a file. */
-import { mkdirSync, rmSync } from "node:fs"
-import { dirname } from "node:path"
-import { Timer } from "../../base/clock.ts"
+import type * as z from "zod"
 import { messageOf } from "../../base/errors.ts"
-import { parseJson } from "../../base/json.ts"
 import { forEachInSlices, takeTurn } from "../../linux/slices.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { hiddenNamespace, type NamespacePath } from "../../model/kernel/dataplane.ts"
@@ -20,7 +17,8 @@ import {
 import { FlowHistory, savedHistorySchema } from "../../model/flows/history.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import type { AgentContext } from "../components.ts"
-import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+import { STATE_FILES } from "../host/data-files.ts"
+import type { StateFile, StateFiles } from "../host/state-file.ts"
 
 /** An element without a packet for this time leaves the kernel. */
 const IDLE_MS = 60_000
@@ -33,6 +31,7 @@ const PENDING_MAX = 2
 const SAVE_DELAY_MS = 1_000
 
 export interface NetworkRecorderOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel" | "clock" | "log"> {
+  stateFiles: StateFiles
   /** True while the network is in this node's kernel. */
   isLocal: (networkId: string) => boolean
 }
@@ -41,31 +40,29 @@ export class NetworkRecorder {
   readonly netns: NamespacePath
   readonly #o: NetworkRecorderOptions
   readonly #id: string
-  readonly #path: string
+  readonly #file: StateFile<z.infer<typeof savedHistorySchema>>
   readonly #history: FlowHistory
   /** By id. The catalog no longer has an endpoint when it reports its removal. */
   readonly #endpoints = new Map<string, EndpointRecord>()
-  readonly #saving: Timer
   /** Workloads may have sent packets that no table has seen. */
   #hasMissed: boolean
-  #isSaved = true
   #counted: Promise<void> = Promise.resolve()
   #pending = 0
 
-  constructor(options: NetworkRecorderOptions, networkId: string, path: string) {
+  constructor(options: NetworkRecorderOptions, networkId: string) {
     this.#o = options
     this.#id = networkId
-    this.#path = path
     this.netns = hiddenNamespace(networkId)
-    this.#saving = new Timer(options.clock, () => this.#save())
-    const text = readTextIfExists(path)
-    const saved = parseJson(savedHistorySchema, text)
+    const path = options.stateFiles.pathOf(STATE_FILES.flows, `${networkId}.json`)
+    const content = () => this.#history.saved()
+    this.#file = options.stateFiles.open(STATE_FILES.flows, savedHistorySchema, { path, content })
+    const saved = this.#file.load()
     const history = new FlowHistory(saved ?? { began: options.clock.now(), isLate: false })
     this.#history = history
     const hasNamespace = options.kernel.identify(this.netns) !== null
     this.#hasMissed = hasNamespace && !history.isRecording
     // A reboot takes what the kernel had counted since the last reading, and a power cut may damage the file.
-    if (saved ? saved.isRecording && !hasNamespace : text !== null) {
+    if (saved ? saved.isRecording && !hasNamespace : this.#file.isDamaged) {
       Object.assign(history, { began: options.clock.now(), isLate: true, isRecording: false })
       this.#saveSoon()
     }
@@ -168,12 +165,12 @@ export class NetworkRecorder {
       if (overflowAgesMs[verdict] !== undefined) history.lose(verdict, readAt - overflowAgesMs[verdict])
     const sets = new Map<string, KernelFlow[]>()
     await forEachInSlices(flows, (flow) => {
-      if (history.count(flow, readAt)) this.#isSaved = false
+      if (history.count(flow, readAt)) this.#file.changed()
       sets.getOrInsert(`${flow.verdict}${flow.family}`, []).push(flow)
     })
     await forEachInSlices(history.trim(readAt), () => {})
     // Only this reading can tell that the table is new.
-    if (isNew) this.#save()
+    if (isNew) this.#file.flush()
     const unwanted = (set: KernelFlow[]) =>
       set.length > CROWDED_FLOWS ? set : set.filter(({ ageMs }) => ageMs > IDLE_MS)
     // They stay counted, and the next reading tries again.
@@ -186,11 +183,11 @@ export class NetworkRecorder {
     if (flows.length === 0) return
     await takeTurn()
     // The file first, so that a daemon that is killed loses nothing.
-    this.#save()
+    this.#file.flush()
     while (flows.length > 0) {
       await takeTurn()
       // A later reading still has the counters of these elements.
-      if (this.#pending > 1 || !this.isRecording || this.#saving.isClosed) return
+      if (this.#pending > 1 || !this.isRecording || this.#file.isClosed) return
       const part = flows.splice(0, DELETIONS_PER_TURN_MAX)
       this.#o.kernel.flows.delete(this.netns, part)
       for (const { key } of part) this.#history.counters.delete(key)
@@ -213,34 +210,21 @@ export class NetworkRecorder {
   /** Reads the kernel, and writes the file if that has changed. */
   async flush(): Promise<void> {
     await this.read()
-    this.#save()
+    this.#file.flush()
   }
 
   async close(): Promise<void> {
-    await this.flush()
-    this.#saving.close()
+    await this.read()
+    this.#file.close()
   }
 
   /** Removes the file, and writes none again. */
   discard(): void {
-    rmSync(this.#path, { force: true })
-    this.#saving.close()
+    this.#file.remove()
+    this.#file.close()
   }
 
   #saveSoon(): void {
-    this.#isSaved = false
-    this.#saving.setUnlessPending(SAVE_DELAY_MS)
-  }
-
-  /** Not synced: after a power cut the recording counts as begun anew in any case. */
-  #save(): void {
-    if (this.#isSaved || this.#saving.isClosed) return
-    try {
-      mkdirSync(dirname(this.#path), { recursive: true, mode: 0o700 })
-      writeFileAtomic(this.#path, JSON.stringify(this.#history.saved()), 0o600, { durable: false })
-      this.#isSaved = true
-    } catch (error) {
-      this.#o.log.warn("cannot save flows", { path: this.#path, why: messageOf(error) })
-    }
+    this.#file.saveSoon(SAVE_DELAY_MS)
   }
 }

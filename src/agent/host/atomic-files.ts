@@ -13,20 +13,6 @@ import {
 import { dirname } from "node:path"
 import { tryOr } from "../../base/errors.ts"
 
-/** Files in the data directory: a client's catalog, and removals that the cluster does not know of yet. */
-export const CATALOG_CACHE_FILE = "catalog.json"
-export const WITHDRAWALS_FILE = "withdrawn.json"
-/** In the data directory: endpoints that no server knows yet, and the last addresses of containers. */
-export const UNREPORTED_FILE = "unreported.json"
-export const TAKEN_ENDPOINTS_FILE = "taken-over.json"
-export const FORMER_ADDRESSES_FILE = "addresses.json"
-/** In the data directory: a file for each network with recorded flows. */
-export const FLOWS_DIRECTORY = "flows"
-/** In the data directory: the private WireGuard keys. */
-export const TUNNEL_KEY_FILE = "wireguard.json"
-/** In the data directory, also after `ovl down --all`: the containers that were on a secure network. */
-export const SECURE_CONTAINERS_FILE = "secure-containers.json"
-
 /**
  * Writes a temporary file, syncs and renames it, and syncs the directory, without which the rename is not durable.
  * Without `durable` it syncs neither, for files that end with a reboot anyway. Throws the system's error.

@@ -1,8 +1,10 @@
 /** Opens the store of a server in etcd, for a new cluster or as a member. Imported only by servers that use etcd. */
-import { existsSync, readFileSync } from "node:fs"
+import { existsSync } from "node:fs"
 import { join } from "node:path"
+import * as z from "zod"
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
 import type { Log } from "../../base/log.ts"
 import type { ClusterRecord } from "../../cluster/context.ts"
 import { read, readRecord } from "../../cluster/records.ts"
@@ -12,7 +14,7 @@ import { type EtcdStore, openEtcdStore } from "../../store/etcd/open.ts"
 import { claimPrefix, inspectPrefix } from "../../store/etcd/prefix.ts"
 import type { EtcdSettings } from "../../store/etcd/settings.ts"
 import type { Store } from "../../store/store.ts"
-import { writeFileAtomic } from "./atomic-files.ts"
+import { readTextIfExists, writeFileAtomic } from "./atomic-files.ts"
 import { ensurePrivateDir, type Identity } from "./identity.ts"
 
 /** The ids of a new cluster, saved before its prefix is claimed, so that an interrupted start can be repeated. */
@@ -32,10 +34,8 @@ export interface EtcdOptions {
   log: Log
 }
 
-interface Claim {
-  clusterId: string
-  self: string
-}
+const claimSchema = z.object({ clusterId: z.string(), self: z.string() })
+type Claim = z.infer<typeof claimSchema>
 
 function settingsOf(url: string, { usesTls, credentials }: StoreChoice = {}): EtcdSettings {
   const { addresses, prefix } = parseStoreUrl(url)!
@@ -52,7 +52,11 @@ export async function claimStore(url: string, options: EtcdOptions, wanted: Clai
   const file = join(dir, CLAIM_FILE)
   if (!existsSync(file) && existsSync(join(dir, "store")))
     throw storeDiffers(`cannot use --store ${url}: ${dir} has another store`, "choose another --data-dir")
-  const claim = existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Claim) : wanted
+  const claim = existsSync(file) ? parseJson(claimSchema, readTextIfExists(file)) : wanted
+  if (!claim)
+    throw new OvlError("identity_corrupt", `cannot start: ${file} is damaged`, {
+      hint: "the first start did not finish: remove the data with `ovl down --all`, and choose another prefix in --store",
+    })
   // A start that is refused leaves the data directory empty.
   if ([null, claim.clusterId].includes(await inspectPrefix(etcd))) {
     ensurePrivateDir(join(dir, "store"))

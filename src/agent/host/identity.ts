@@ -10,8 +10,7 @@ import { parseJson } from "../../base/json.ts"
 import { roleSchema } from "../../model/node.ts"
 import type { ClusterIdentity, NodeCredentials } from "../../transport/peer.ts"
 import { writeFileAtomic } from "./atomic-files.ts"
-
-const IDENTITY_FILE = "node.json"
+import { DATA_FILES } from "./data-files.ts"
 
 /** Bits that keep older versions from starting, which reject a `format` that they do not know. */
 const MARKS = {
@@ -53,7 +52,7 @@ export type Identity = z.infer<typeof identitySchema>
 
 /** Null where there is no identity yet. Throws `identity_corrupt` for an unreadable one, which is never overwritten. */
 export function loadIdentity(dataDir: string): Identity | null {
-  const path = join(dataDir, IDENTITY_FILE)
+  const path = join(dataDir, DATA_FILES.identity.path)
   let text: string
   try {
     text = readFileSync(path, "utf8")
@@ -70,7 +69,7 @@ export function loadIdentity(dataDir: string): Identity | null {
 
 export function saveIdentity(dataDir: string, identity: Identity): void {
   try {
-    writeFileAtomic(join(dataDir, IDENTITY_FILE), `${JSON.stringify(identity, null, 2)}\n`, 0o600)
+    writeFileAtomic(join(dataDir, DATA_FILES.identity.path), `${JSON.stringify(identity, null, 2)}\n`, 0o600)
   } catch (error) {
     throw dataDirError(dataDir, error)
   }

@@ -5,6 +5,7 @@ import { OvlError, tryOr } from "../../base/errors.ts"
 import { groupId } from "../../linux/group-id.ts"
 import { close, O_CLOEXEC, O_CREAT, O_RDWR, open, tryLock } from "../../linux/libc.ts"
 import { readTextIfExists, writeFileAtomic } from "./atomic-files.ts"
+import { statsOf } from "./damaged-files.ts"
 import { ensurePrivateDir } from "./identity.ts"
 
 export function socketPath(runDir: string): string {
@@ -31,12 +32,16 @@ export function dataDirFile(runDir: string): string {
 }
 
 export function recordDataDir(runDir: string, dataDir: string): void {
+  // A rename cannot replace a directory.
+  if (statsOf(dataDirFile(runDir))?.isDirectory()) rmSync(dataDirFile(runDir), { recursive: true })
   writeFileAtomic(dataDirFile(runDir), `${resolve(dataDir)}\n`, 0o600)
 }
 
-/** Null where no daemon has recorded it. */
-export function recordedDataDir(runDir: string): string | null {
-  return readTextIfExists(dataDirFile(runDir))?.trimEnd() ?? null
+/** Null where no daemon has recorded it. A truncated path would name another directory, so it must end in a newline. */
+export function recordedDataDir(runDir: string): { path: string } | "damaged" | null {
+  if (!statsOf(dataDirFile(runDir))) return null
+  const path = /^(\/[^\0]*)\n$/.exec(readTextIfExists(dataDirFile(runDir)) ?? "")?.[1]
+  return path === undefined ? "damaged" : { path }
 }
 
 /** Creates the directory for root; members of the group `ovl`, if it exists, may pass through to the socket. */
@@ -80,16 +85,22 @@ export function acquireDaemonLock(runDir: string): DaemonLock {
 
 /** Pid of the running daemon, or null. */
 export function runningDaemon(runDir: string): number | null {
+  return isLocked(runDir) ? readPid(runDir) : null
+}
+
+/** True while a daemon runs, whatever the file holds. */
+export function isLocked(runDir: string): boolean {
   const fd = tryOr(null, () => open(pidFile(runDir), O_RDWR | O_CLOEXEC))
-  if (fd === null) return null
+  if (fd === null) return false
   try {
-    return tryLock(fd) ? null : readPid(runDir)
+    return !tryLock(fd)
   } finally {
     close(fd)
   }
 }
 
+/** A truncated number would name another process, so it must end in a newline. */
 function readPid(runDir: string): number | null {
-  const pid = Number(readTextIfExists(pidFile(runDir)))
-  return Number.isInteger(pid) && pid > 0 ? pid : null
+  const text = readTextIfExists(pidFile(runDir)) ?? ""
+  return /^[1-9]\d*\n$/.test(text) ? Number(text) : null
 }

@@ -2,16 +2,12 @@
  * The last addresses of each container on each network, in a file of the data directory. A container that starts again,
  * or is created again with its name, gets them back.
  */
-import { rmSync } from "node:fs"
-import { join } from "node:path"
 import * as z from "zod"
-import { Timer } from "../../base/clock.ts"
-import { messageOf } from "../../base/errors.ts"
-import { parseJson } from "../../base/json.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import type { AgentContext } from "../components.ts"
-import { FORMER_ADDRESSES_FILE, readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+import { STATE_FILES } from "../host/data-files.ts"
+import type { StateFile, StateFiles } from "../host/state-file.ts"
 
 /** Beyond these, the oldest entries without an endpoint go: of all containers, and of those that may no longer exist. */
 const ENTRIES_MAX = 4_096
@@ -40,31 +36,33 @@ export type ContainerAddress = Omit<FormerAddress, "reservation">
 
 const fileSchema = z.object({ clusterId: z.string(), entries: z.array(entrySchema) })
 
-export type FormerAddressesOptions = Pick<
-  AgentContext,
-  "nodeId" | "clusterId" | "dataDir" | "catalog" | "clock" | "log"
->
+export interface FormerAddressesOptions extends Pick<AgentContext, "nodeId" | "clusterId" | "catalog" | "clock"> {
+  stateFiles: StateFiles
+}
 
 export class FormerAddresses {
   readonly #o: FormerAddressesOptions
-  readonly #path: string
-  readonly #saving: Timer
+  readonly #file: StateFile<z.infer<typeof fileSchema>>
   /** Oldest first. */
   #entries: FormerAddress[]
   /** Called after each change by a runtime. */
   onChange = () => {}
 
-  /** A damaged file counts as empty: the cluster's reservations for this node are then removed. */
   constructor(options: FormerAddressesOptions) {
     this.#o = options
-    this.#path = join(options.dataDir, FORMER_ADDRESSES_FILE)
-    this.#saving = new Timer(options.clock, () => this.#trySave())
-    const file = parseJson(fileSchema, readTextIfExists(this.#path))
+    const content = () => (this.#entries.length > 0 ? { clusterId: options.clusterId, entries: this.#entries } : null)
+    this.#file = options.stateFiles.open(STATE_FILES.addresses, fileSchema, { content })
+    const file = this.#file.load()
     this.#entries = file?.clusterId === options.clusterId ? file.entries : []
   }
 
   get all(): readonly FormerAddress[] {
     return this.#entries
+  }
+
+  /** Containers may have addresses that `all` lacks. */
+  get isDamaged(): boolean {
+    return this.#file.isDamaged
   }
 
   get isFull(): boolean {
@@ -135,26 +133,22 @@ export class FormerAddresses {
     this.#changed()
   }
 
-  /** Changes that follow each other are written together, as a write waits for the disk. */
   saveSoon(): void {
-    this.#saving.setUnlessPending(SAVE_DELAY_MS)
+    this.#file.saveSoon(SAVE_DELAY_MS)
   }
 
   /** Throws the system's error. */
   save(): void {
-    this.#saving.cancel()
-    if (this.#entries.length === 0) return rmSync(this.#path, { force: true })
-    writeFileAtomic(this.#path, JSON.stringify({ clusterId: this.#o.clusterId, entries: this.#entries }), 0o600)
+    this.#file.save()
   }
 
   /** Writes changes that are waiting. A failure is logged. */
   flush(): void {
-    if (this.#saving.isPending) this.#trySave()
+    this.#file.flush()
   }
 
   close(): void {
-    this.flush()
-    this.#saving.close()
+    this.#file.close()
   }
 
   #changed(): void {
@@ -166,13 +160,5 @@ export class FormerAddresses {
     this.#entries = this.#entries.filter((each) => !dropped.has(each))
     this.saveSoon()
     this.onChange()
-  }
-
-  #trySave(): void {
-    try {
-      this.save()
-    } catch (error) {
-      this.#o.log.warn("cannot save the addresses of containers", { why: messageOf(error) })
-    }
   }
 }

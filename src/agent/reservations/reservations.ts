@@ -38,6 +38,8 @@ export class Reservations {
   readonly #sent = new Map<string, string | null>()
   /** The store may differ from `#sent`: at the start, and after a restore. */
   #isUnsure = true
+  /** The store has reservations that a damaged file has lost. A container may be running on them, unreported. */
+  #sparesUnknown = false
   #isSynced = false
   /** Every member knows reservations. */
   #isEnabled = false
@@ -118,9 +120,13 @@ export class Reservations {
     this.#failure = null
     if (!this.#isSynced) return "done"
     if (!this.#o.contact.isUp) return "again"
+    if (this.#sparesUnknown && !this.#o.former.isDamaged) {
+      this.#sparesUnknown = false
+      this.#isUnsure = true
+    }
     for (const id of this.#refusedSince.keys()) this.#sent.set(id, null)
     while (!this.#syncing.isClosed && (await this.#sendChanges()));
-    return this.#refusedSince.size > 0 ? "again" : "done"
+    return this.#refusedSince.size > 0 || this.#sparesUnknown ? "again" : "done"
   }
 
   #failed(error: OvlError): JobResult {
@@ -151,7 +157,9 @@ export class Reservations {
     if (list) this.#isUnsure = false
     const { refused, stored } = await contact.call(() => cluster.reserveAddresses({ nodeId, add, remove, list }))
     for (const id of remove) for (const byId of [this.#sent, this.#refusedSince]) byId.delete(id)
-    for (const id of stored) if (!this.#sent.has(id)) this.#sent.set(id, null)
+    const unknown = stored.filter((id) => !this.#sent.has(id))
+    if (former.isDamaged) this.#sparesUnknown ||= unknown.length > 0
+    else for (const id of unknown) this.#sent.set(id, null)
     for (const claim of add) this.#answered(claim, !refused.includes(claim.id))
     if (add.length > 0) former.saveSoon()
     return true

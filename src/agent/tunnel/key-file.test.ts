@@ -3,11 +3,13 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { silentLog } from "../../base/log.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { StateFiles } from "../host/state-file.ts"
 import { KeyFile } from "./key-file.ts"
 
 const dir = mkdtempSync(join(tmpdir(), "ovl-keys-"))
 afterAll(() => rmSync(dir, { recursive: true }))
-const open = () => new KeyFile(dir, silentLog)
+const open = () => new KeyFile(new StateFiles(dir, new ManualClock(), silentLog))
 
 test("both keys survive a restart at each step of a rotation", () => {
   const { current } = open()

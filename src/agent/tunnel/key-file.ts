@@ -1,20 +1,17 @@
 /** The node's private WireGuard keys: `wireguard.json` in its data directory, readable by root only. */
 import { createHmac, createPrivateKey, createPublicKey, diffieHellman, type KeyObject, randomBytes } from "node:crypto"
-import { join } from "node:path"
 import * as z from "zod"
 import { tryOr } from "../../base/errors.ts"
-import { parseJson } from "../../base/json.ts"
-import type { Log } from "../../base/log.ts"
 import { keySchema } from "../../model/tunnel/schemas.ts"
-import { readTextIfExists, TUNNEL_KEY_FILE, writeFileAtomic } from "../host/atomic-files.ts"
+import { STATE_FILES } from "../host/data-files.ts"
+import type { StateFile, StateFiles } from "../host/state-file.ts"
 
 const KEY_BYTES = 32
 /** What precedes an X25519 private key in PKCS #8, and a public one in SPKI (RFC 8410). */
 const PKCS8_PREFIX = "302e020100300506032b656e04220420"
 const SPKI_PREFIX = "302a300506032b656e032100"
 
-const pairSchema = keySchema.transform(keyPairOf)
-const fileSchema = z.object({ privateKey: pairSchema, nextKey: pairSchema.nullable() })
+const fileSchema = z.object({ privateKey: keySchema, nextKey: keySchema.nullable() })
 
 export interface KeyPair {
   privateKey: string
@@ -23,16 +20,15 @@ export interface KeyPair {
 
 /** Every key is on disk before it is returned, so a crash never loses one that peers have. */
 export class KeyFile {
-  readonly #path: string
+  readonly #file: StateFile<z.infer<typeof fileSchema>>
   #keys: { current: KeyPair; next: KeyPair | null }
 
   /** Creates the file if it is missing. A damaged one is replaced: peers learn the new key from the cluster. */
-  constructor(dataDir: string, log: Log) {
-    this.#path = join(dataDir, TUNNEL_KEY_FILE)
-    const text = readTextIfExists(this.#path)
-    const saved = parseJson(fileSchema, text)
-    if (text !== null && saved === null) log.warn("replacing a damaged key file", { path: this.#path })
-    this.#keys = saved ? { current: saved.privateKey, next: saved.nextKey } : this.#save(newKeyPair(), null)
+  constructor(stateFiles: StateFiles) {
+    this.#file = stateFiles.open(STATE_FILES.tunnelKeys, fileSchema)
+    const saved = this.#file.load()
+    const next = saved?.nextKey ? keyPairOf(saved.nextKey) : null
+    this.#keys = saved ? { current: keyPairOf(saved.privateKey), next } : this.#save(newKeyPair(), null)
   }
 
   get current(): KeyPair {
@@ -51,8 +47,7 @@ export class KeyFile {
   }
 
   #save(current: KeyPair, next: KeyPair | null) {
-    const saved = { privateKey: current.privateKey, nextKey: next?.privateKey ?? null }
-    writeFileAtomic(this.#path, `${JSON.stringify(saved)}\n`, 0o600)
+    this.#file.save({ privateKey: current.privateKey, nextKey: next?.privateKey ?? null })
     return { current, next }
   }
 }

@@ -18,6 +18,7 @@ import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
 import { hasMark, type Identity, setMark } from "../host/identity.ts"
+import type { StateFiles } from "../host/state-file.ts"
 import { type AskDaemons, Outages } from "./outages.ts"
 import { pathOf, type PeerStatus, peerMeasures, peerProblems, type TunnelPair, tunnelPair } from "./peer-status.ts"
 import { SenderSync } from "./sender-sync.ts"
@@ -36,6 +37,7 @@ const WAIT_STEP_MS = 20
 
 export interface TunnelManagerOptions
   extends Pick<AgentContext, "dataDir" | "catalog" | "events" | "clock" | "random" | "log"> {
+  stateFiles: StateFiles
   identity: Identity
   kernel: Pick<Kernel, "tunnel" | "sockets">
   cluster: Pick<Cluster, "updateTunnel">

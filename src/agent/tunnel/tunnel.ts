@@ -8,6 +8,7 @@ import { mainPeer, mainSettings } from "../../overlay/tunnel/desired.ts"
 import { standbyPeers, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
 import type { AgentContext } from "../components.ts"
 import type { Identity } from "../host/identity.ts"
+import type { StateFiles } from "../host/state-file.ts"
 import { DeviceSync } from "./device-sync.ts"
 import { HelloExchange } from "./hello-exchange.ts"
 import { KeyFile, ProbeKey } from "./key-file.ts"
@@ -22,7 +23,8 @@ const PASS_INTERVAL_MS = { handshake: 100, watch: 1_000, idle: 5_000 }
 /** REJECT_AFTER_TIME of the protocol: a session that was not renewed ends. */
 const SESSION_MAX_MS = 180_000
 
-export interface TunnelOptions extends Pick<AgentContext, "nodeId" | "dataDir" | "clock" | "random" | "log"> {
+export interface TunnelOptions extends Pick<AgentContext, "nodeId" | "clock" | "random" | "log"> {
+  stateFiles: StateFiles
   identity: Pick<Identity, "keyPem">
   kernel: Pick<Kernel, "tunnel" | "sockets">
   links: TlsLinks
@@ -66,7 +68,7 @@ export class Tunnel {
 
   constructor(options: TunnelOptions) {
     this.#o = options
-    this.#keys = new KeyFile(options.dataDir, options.log)
+    this.#keys = new KeyFile(options.stateFiles)
     const main = new DeviceSync({ ...options, name: TUNNEL_DEVICE, port: TUNNEL_PORT })
     const standby = new DeviceSync({ ...options, name: STANDBY_DEVICE, port: STANDBY_PORT })
     const sockets = new TunnelSockets({

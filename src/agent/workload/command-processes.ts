@@ -4,7 +4,7 @@
 import { type Clock, sleep } from "../../base/clock.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
 import { isStopped, kill, pidAlive, SIGCONT, SIGKILL, SIGTERM } from "../../linux/process.ts"
-import { type CommandExit, readCommandState, readExit, type WorkloadRecord } from "./record.ts"
+import { type FinalExit, readCommandState, readExit, readFinalExit, type WorkloadRecord } from "./record.ts"
 
 /** The supervisor writes the exit file shortly after the command's end. */
 const EXIT_FILE_WAIT_MS = 200
@@ -60,9 +60,9 @@ export class CommandProcesses {
   }
 
   /** How the command ended; null if no supervisor has written it within EXIT_FILE_WAIT_MS. */
-  async exit(record: WorkloadRecord): Promise<CommandExit | null> {
+  async exit(record: WorkloadRecord): Promise<FinalExit | null> {
     await this.#waitUntil(() => readExit(this.#runDir, record) !== null, EXIT_FILE_WAIT_MS)
-    return readExit(this.#runDir, record)
+    return readFinalExit(this.#runDir, record)
   }
 
   async #waitUntil(isTrue: () => boolean, ms: number): Promise<void> {

@@ -171,7 +171,9 @@ export function completeDescription(
   hadTunnel: boolean,
 ): boolean {
   const isMarked = markNetworks(record, catalog, hadTunnel)
-  const isDescribed = record.egressIfname === undefined && isOnEach(record, endpoints)
+  // A record that replaces a damaged one has no networks.
+  const isUnknown = record.networks.length === 0 && endpoints.length > 0
+  const isDescribed = record.egressIfname === undefined && (isUnknown || isOnEach(record, endpoints))
   if (isDescribed) describeEndpoints(record, endpoints, catalog)
   return isMarked || isDescribed
 }

@@ -20,6 +20,7 @@ import { portMappingSchema } from "../../model/port-mapping-schema.ts"
 import { localName, type WorkloadName } from "../../model/workload-name.ts"
 import { limitsSchema, workloadUserSchema } from "../../model/workload.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+import { statsOf } from "../host/damaged-files.ts"
 
 /** The start time (clock ticks since boot) tells a reused pid apart. */
 const processSchema = z.object({ pid: z.int(), startTime: z.int() }).nullable()
@@ -109,6 +110,8 @@ export type WorkloadRecord = z.infer<typeof recordSchema>
 const exitSchema = z.object({ exitCode: z.int(), reason: z.string().nullable().default(null) })
 /** How a command ended. */
 export type CommandExit = z.infer<typeof exitSchema>
+/** Without a status if its file is damaged. */
+export type FinalExit = CommandExit | { exitCode: null; reason: string }
 
 /** `process` is null between the end of the command and its next start; `last` is how it ended before. */
 const commandStateSchema = z.object({ process: processSchema, restartCount: z.int(), last: exitSchema.nullable() })
@@ -167,17 +170,6 @@ export function workloadNames(runDir: string): string[] {
   return [...new Set(folders.map((folder) => folder.replace(/\+$/, "")))]
 }
 
-/** Reads all records below `runDir`. Unreadable ones, left by a crash, are deleted. */
-export function loadRecords(runDir: string): WorkloadRecord[] {
-  const records: WorkloadRecord[] = []
-  for (const name of workloadNames(runDir)) {
-    const record = parseJson(recordSchema, readTextIfExists(new WorkloadPaths(runDir, { name }).record))
-    if (record) records.push(record)
-    else deleteRecord(runDir, { name })
-  }
-  return records
-}
-
 export function deleteRecord(runDir: string, workload: WorkloadName): void {
   const { dir, log } = new WorkloadPaths(runDir, workload)
   rmSync(dir, { recursive: true, force: true })
@@ -189,6 +181,12 @@ export function readExit(runDir: string, workload: WorkloadName): CommandExit | 
   return parseJson(exitSchema, readTextIfExists(new WorkloadPaths(runDir, workload).exit))
 }
 
+/** Call when the supervisor has ended. It has written a damaged file too, so the command must not start again. */
+export function readFinalExit(runDir: string, workload: WorkloadName): FinalExit | null {
+  const isWritten = statsOf(new WorkloadPaths(runDir, workload).exit) !== undefined
+  return isWritten ? (readExit(runDir, workload) ?? { exitCode: null, reason: "exit.json is damaged" }) : null
+}
+
 export function readCommandState(runDir: string, workload: WorkloadName): CommandState | null {
   const { dir } = new WorkloadPaths(runDir, workload)
   return parseJson(commandStateSchema, readTextIfExists(join(dir, "command.json")))
@@ -197,5 +195,5 @@ export function readCommandState(runDir: string, workload: WorkloadName): Comman
 /** Call before a supervisor starts: the files belong to an earlier one. */
 export function deleteCommandFiles(runDir: string, workload: WorkloadName): void {
   const { dir } = new WorkloadPaths(runDir, workload)
-  for (const file of ["exit.json", "command.json"]) rmSync(join(dir, file), { force: true })
+  for (const file of ["exit.json", "command.json"]) rmSync(join(dir, file), { recursive: true, force: true })
 }

@@ -3,6 +3,8 @@ import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { silentLog } from "../../base/log.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { StateFiles } from "../host/state-file.ts"
 import { recordSchema, type WorkloadRecord } from "./record.ts"
 import { restorable, SavedWorkloads } from "./saved-workloads.ts"
 
@@ -10,7 +12,7 @@ let dir: string
 let saved: SavedWorkloads
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "ovl-saved-"))
-  saved = new SavedWorkloads(dir, silentLog)
+  saved = new SavedWorkloads(new StateFiles(dir, new ManualClock(), silentLog))
 })
 afterEach(() => rmSync(dir, { recursive: true }))
 
@@ -45,11 +47,11 @@ test("only workloads with a policy are kept, readable by root only", () => {
   expect(saved.load()).toEqual([])
 })
 
-test("a damaged file is left alone and does not prevent the others", () => {
+test("a damaged file is kept aside and does not prevent the others", () => {
   saved.save(workload("web", "always"), null)
   writeFileSync(join(dir, "workloads", "bad.json"), '{"format":1')
   expect(saved.load()).toHaveLength(1)
-  expect(readdirSync(join(dir, "workloads")).sort()).toEqual(["bad.json", "web.json"])
+  expect(readdirSync(join(dir, "workloads")).sort()).toEqual(["bad.json.damaged", "web.json"])
 })
 
 test("after a reboot, running workloads start again and stopped ones are listed", () => {

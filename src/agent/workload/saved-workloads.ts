@@ -2,21 +2,17 @@
  * Workloads with a restart policy, in the data directory: `<data-dir>/workloads/<local name>.json`. The run
  * directory does not survive a reboot, and these workloads are restored after one.
  */
-import { mkdirSync, readdirSync, rmSync } from "node:fs"
-import { join } from "node:path"
+import { existsSync } from "node:fs"
 import * as z from "zod"
-import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
-import { parseJson } from "../../base/json.ts"
-import type { Log } from "../../base/log.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import { foldName } from "../../model/names.ts"
 import { localName, type WorkloadName } from "../../model/workload-name.ts"
 import { isRestoredAtStart, parseRestartPolicy, type WorkloadEnd } from "../../model/workload-options.ts"
-import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+import { STATE_FILES } from "../host/data-files.ts"
 import { dataDirError } from "../host/identity.ts"
+import type { StateFile, StateFiles } from "../host/state-file.ts"
 import { recordSchema, type WorkloadRecord } from "./record.ts"
 
-/** In the data directory. */
-export const SAVED_WORKLOADS_DIRECTORY = "workloads"
 const SAVED_WORKLOADS_MAX = 4_096
 
 const savedSchema = z.object({
@@ -28,13 +24,7 @@ const savedSchema = z.object({
 export type SavedWorkload = Omit<z.infer<typeof savedSchema>, "format">
 
 export class SavedWorkloads {
-  readonly #dir: string
-  readonly #log: Log
-
-  constructor(dataDir: string, log: Log) {
-    this.#dir = join(dataDir, SAVED_WORKLOADS_DIRECTORY)
-    this.#log = log
-  }
+  constructor(private readonly stateFiles: StateFiles) {}
 
   /** Does nothing without a restart policy. Errors, only without `end`: `workloads_saved_full`, `disk_full`. */
   save(record: WorkloadRecord, end: WorkloadEnd | null): void {
@@ -42,18 +32,21 @@ export class SavedWorkloads {
     try {
       this.#write(record, end)
     } catch (error) {
-      if (end === null) throw error instanceof OvlError ? error : dataDirError(this.#dir, error)
+      if (end === null)
+        throw error instanceof OvlError ? error : dataDirError(this.stateFiles.pathOf(STATE_FILES.workloads), error)
       // The workload that fills the disk must be stoppable. Without its file it does not come back either.
-      this.#log.warn("cannot record the end of a workload", { workload: localName(record), why: messageOf(error) })
+      this.stateFiles.log.warn("cannot record the end of a workload", {
+        workload: localName(record),
+        why: messageOf(error),
+      })
       if (record.restart !== "always") this.delete(record)
     }
   }
 
   #write(record: WorkloadRecord, end: WorkloadEnd | null): void {
-    mkdirSync(this.#dir, { recursive: true, mode: 0o700 })
-    const path = this.#path(record)
-    const count = readdirSync(this.#dir).length
-    if (count >= SAVED_WORKLOADS_MAX && readTextIfExists(path) === null)
+    const file = this.#file(fileNameOf(record))
+    const count = this.stateFiles.list(STATE_FILES.workloads).length
+    if (count >= SAVED_WORKLOADS_MAX && !existsSync(file.path))
       throw new OvlError(
         "workloads_saved_full",
         `cannot save workload ${record.name}: this node already has ${count} workloads with a restart policy`,
@@ -61,31 +54,38 @@ export class SavedWorkloads {
           hint: "`ovl ps` lists them; remove ended ones with `ovl rm`",
         },
       )
-    writeFileAtomic(path, `${JSON.stringify({ format: 1, end, record })}\n`, 0o600)
+    file.save({ format: 1, end, record })
   }
 
   delete(workload: WorkloadName): void {
-    rmSync(this.#path(workload), { force: true })
+    this.#file(fileNameOf(workload)).remove()
   }
 
-  /** Unreadable files are left alone and logged. */
+  /** Leaves out those whose file is damaged. */
   load(): SavedWorkload[] {
-    return namesIn(this.#dir).flatMap((file) => {
-      const path = join(this.#dir, file)
-      const saved = parseJson(savedSchema, readTextIfExists(path))
-      if (saved) return { end: saved.end, record: saved.record }
-      this.#log.warn("cannot restore a workload: its file is damaged", { path })
-      return []
-    })
+    const names = this.stateFiles.list(STATE_FILES.workloads).filter((name) => name.endsWith(".json"))
+    return names.flatMap((name) => this.#file(name).load() ?? []).map(({ end, record }) => ({ end, record }))
   }
 
-  #path(workload: WorkloadName): string {
-    return join(this.#dir, `${foldName(localName(workload))}.json`)
+  /** Call after `load`. True if only a damaged copy is left of its file. */
+  isLost(workload: WorkloadName): boolean {
+    const file = this.#file(fileNameOf(workload))
+    return file.isDamaged && file.load() === null
+  }
+
+  /** Undefined if its file is missing or damaged. */
+  find(workload: WorkloadName): WorkloadRecord | undefined {
+    return this.#file(fileNameOf(workload)).load()?.record
+  }
+
+  #file(name: string): StateFile<z.infer<typeof savedSchema>> {
+    const path = this.stateFiles.pathOf(STATE_FILES.workloads, name)
+    return this.stateFiles.open(STATE_FILES.workloads, savedSchema, { path })
   }
 }
 
-function namesIn(dir: string): string[] {
-  return tryOr([], () => readdirSync(dir).filter((name) => name.endsWith(".json")))
+function fileNameOf(workload: WorkloadName): string {
+  return `${foldName(localName(workload))}.json`
 }
 
 /**

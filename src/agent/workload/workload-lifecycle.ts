@@ -1,6 +1,5 @@
 /** The states of workloads and the order of each transition: start, restore, end of the command, stop. */
 import { existsSync } from "node:fs"
-import { join } from "node:path"
 import { sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
@@ -9,13 +8,14 @@ import { watchExit } from "../../linux/process.ts"
 import { tenantOf } from "../../model/tenant.ts"
 import { localName, workloadKey } from "../../model/workload-name.ts"
 import type { AgentContext } from "../components.ts"
-import { TUNNEL_KEY_FILE } from "../host/atomic-files.ts"
+import { STATE_FILES } from "../host/data-files.ts"
+import type { StateFiles } from "../host/state-file.ts"
 import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
 import { CommandProcesses, isAlive, killAll, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"
 import type { EtcFiles } from "./etc-files.ts"
 import { EtcMountKeeper } from "./etc-mount-keeper.ts"
 import { completeDescription, rememberAddresses } from "./network-references.ts"
-import { type CommandExit, deleteRecord, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
+import { deleteRecord, type FinalExit, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
 import { restorable, type SavedWorkload, SavedWorkloads } from "./saved-workloads.ts"
 import { SpareSupervisor } from "./spare-supervisor.ts"
 import { startSupervisor } from "./start-supervisor.ts"
@@ -34,7 +34,8 @@ const CGROUP_RETRY_MS = 10
 
 export interface WorkloadOptions
   extends WorkloadNetworksOptions,
-    Pick<AgentContext, "runDir" | "dataDir" | "events" | "random" | "log"> {
+    Pick<AgentContext, "runDir" | "events" | "random" | "log"> {
+  stateFiles: StateFiles
   kernel: Kernel
   nodeName: string
   /** Resolves when this node's copy of the catalog is on disk. */
@@ -73,7 +74,7 @@ export class WorkloadLifecycle {
   constructor(options: WorkloadOptions, records: Map<string, WorkloadRecord>, etcFiles: EtcFiles) {
     this.#options = options
     this.#records = records
-    this.#saved = new SavedWorkloads(options.dataDir, options.log)
+    this.#saved = new SavedWorkloads(options.stateFiles)
     this.#etcFiles = etcFiles
     this.namespaces = new WorkloadNamespaces(options)
     this.#etcMounts = new EtcMountKeeper({ ...options, records })
@@ -168,6 +169,7 @@ export class WorkloadLifecycle {
     let hasNewNamespace = false
     const saved = this.#saved.load()
     this.#markNetworks(saved)
+    this.#saveLost()
     for (const record of restorable(saved, (each) => this.#records.get(workloadKey(each)))) {
       this.#records.set(workloadKey(record), record)
       try {
@@ -183,10 +185,25 @@ export class WorkloadLifecycle {
     this.restoreEndpoints(hasNewNamespace)
   }
 
+  /** The run directory has the record of a running workload whose saved one is damaged. */
+  #saveLost(): void {
+    for (const record of this.#records.values()) {
+      try {
+        if (record.status === "running" && this.#saved.isLost(record)) this.#saved.save(record, null)
+      } catch (error) {
+        this.#options.log.warn("cannot save a workload", {
+          workload: localName(record),
+          why: asOvlError(error).message,
+        })
+      }
+    }
+  }
+
   /** Completes the descriptions of an older version. */
   #markNetworks(saved: readonly SavedWorkload[]): void {
-    const { catalog, restoredEndpoints, dataDir, runDir, log } = this.#options
-    const hadTunnel = existsSync(join(dataDir, TUNNEL_KEY_FILE))
+    const { catalog, restoredEndpoints, stateFiles, runDir, log } = this.#options
+    const keyFile = stateFiles.pathOf(STATE_FILES.tunnelKeys)
+    const hadTunnel = existsSync(keyFile) || stateFiles.damaged.has(keyFile)
     const mark = (record: WorkloadRecord, save: () => void) => {
       try {
         if (completeDescription(record, restoredEndpoints.of(record), catalog, hadTunnel)) save()
@@ -333,7 +350,7 @@ export class WorkloadLifecycle {
     this.#waiting.set(record, retry)
   }
 
-  async end(record: WorkloadRecord, exit: CommandExit | null): Promise<void> {
+  async end(record: WorkloadRecord, exit: FinalExit | null): Promise<void> {
     const key = workloadKey(record)
     const inProgress = this.#ending.get(key)
     if (inProgress) return inProgress
@@ -343,7 +360,7 @@ export class WorkloadLifecycle {
     return ending
   }
 
-  async #endOnce(record: WorkloadRecord, exit: CommandExit | null): Promise<void> {
+  async #endOnce(record: WorkloadRecord, exit: FinalExit | null): Promise<void> {
     this.#up.delete(record)
     rememberAddresses(record, this.#options.restoredEndpoints.of(record))
     // As in a container, background processes of the command end with it.

@@ -18,6 +18,7 @@ import type { AttachTarget } from "../endpoints/target-namespace.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
 import { createRecord, identifyProcess } from "./create-record.ts"
 import { EtcFiles } from "./etc-files.ts"
+import { loadRecords } from "./load-records.ts"
 import {
   type Connection,
   describeEndpoints,
@@ -29,7 +30,7 @@ import {
   setNetworks,
   unforwardedRoutes,
 } from "./network-references.ts"
-import { loadRecords, readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
+import { readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import { WorkloadLifecycle, type WorkloadOptions } from "./workload-lifecycle.ts"
 import { enterSpec, workloadView } from "./workload-view.ts"
 
@@ -43,7 +44,7 @@ export class WorkloadManager {
 
   constructor(options: WorkloadOptions) {
     this.#options = options
-    for (const record of loadRecords(options.runDir)) this.#records.set(workloadKey(record), record)
+    for (const record of loadRecords(options.runDir, options.stateFiles)) this.#records.set(workloadKey(record), record)
     this.#etcFiles = new EtcFiles(options)
     this.lifecycle = new WorkloadLifecycle(options, this.#records, this.#etcFiles)
   }

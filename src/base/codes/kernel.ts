@@ -70,9 +70,19 @@ export const KERNEL_CODES = {
   },
   state_unreadable: {
     kinds: ["failed"],
-    means: "The file with the host's original settings is damaged.",
+    means:
+      "A file of the run directory is damaged: that with the host's original settings, or with the path of the data directory.",
     causes: "A crash of the host, or it was edited.",
-    remedy: "Restore it from a backup, or remove it; the original settings must then be restored by hand.",
+    remedy:
+      "Restore `kernel.json` from a backup, or remove it; the original settings must then be restored by hand. In place of `data-dir`, give --data-dir.",
+  },
+  state_file_damaged: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "A state file of this node was damaged, and is kept aside. The node stays on the safe side while that copy exists.",
+    causes: "A disk error, a power cut, or it was edited.",
+    remedy: "Check what the message names as lost, then remove the copy with the command in the hint.",
   },
   netlink_malformed: {
     kinds: ["failed"],

@@ -1,3 +1,4 @@
+import { OvlError } from "../../base/errors.ts"
 import { defineCommand } from "../command.ts"
 import { DATA_DIR_OPTION } from "../daemon/options.ts"
 import { announceEnd, DRY_RUN_OPTION } from "../ended-objects.ts"
@@ -24,13 +25,18 @@ export const down = defineCommand({
   async run(context) {
     const { all, "dry-run": dryRun } = context.options
     requireRoot(context.io, "down", "to remove namespaces and interfaces")
-    const { recordedDataDir } = await import("../../agent/host/run-dir.ts")
+    const { dataDirFile, recordedDataDir } = await import("../../agent/host/run-dir.ts")
     const { runDirToRemove } = await import("../daemon/chosen-node.ts")
     const runDir = runDirToRemove(context)
     // A variable or the file has the data directory of the default node.
     const origin = context.origins["data-dir"]
     const isGiven = runDir === context.settings.runDir ? origin !== "default" : origin === "line"
-    const dataDir = (isGiven ? null : recordedDataDir(runDir)) ?? context.options["data-dir"]
+    const recorded = isGiven ? null : recordedDataDir(runDir)
+    if (recorded === "damaged" && all)
+      throw new OvlError("state_unreadable", `cannot find the data directory: ${dataDirFile(runDir)} is damaged`, {
+        hint: "repeat this command with the daemon's --data-dir",
+      })
+    const dataDir = recorded === null || recorded === "damaged" ? context.options["data-dir"] : recorded.path
     const ended = await objectsOfNode(runDir)
     if (all) ended.push(`data in ${dataDir}`)
     const restarts = all ? [] : await workloadsToRestore(dataDir)
@@ -47,8 +53,8 @@ export const down = defineCommand({
 async function workloadsToRestore(dataDir: string): Promise<string[]> {
   const { SavedWorkloads } = await import("../../agent/workload/saved-workloads.ts")
   const { restorable } = await import("../../agent/workload/saved-workloads.ts")
-  const { silentLog } = await import("../../base/log.ts")
-  const restored = restorable(new SavedWorkloads(dataDir, silentLog).load(), () => undefined)
+  const { StateFiles } = await import("../../agent/host/state-file.ts")
+  const restored = restorable(new SavedWorkloads(StateFiles.readOnly(dataDir)).load(), () => undefined)
   return restored.flatMap((record) => (record.status === "running" ? localName(record) : [])).sort()
 }
 

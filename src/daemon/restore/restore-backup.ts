@@ -5,7 +5,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
-import { SECURE_CONTAINERS_FILE } from "../../agent/host/atomic-files.ts"
+import { lifetimeOf } from "../../agent/host/data-files.ts"
 import type { StoreChoice } from "../../agent/host/etcd-store.ts"
 import { type BackupInfo, inspectContents } from "../../backup/contents.ts"
 import type { Secret } from "../../backup/keys.ts"
@@ -17,13 +17,10 @@ import { KV_PREFIX } from "../../model/keys.ts"
 import { foldName } from "../../model/names.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { etcdUrl } from "../../model/store-url.ts"
-import { IGNORED_OPTIONS_FILE } from "../../plugins/containers/options/option-warnings.ts"
-import { DOCKER_STATE_FILE } from "../../plugins/docker/saved-state.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
 import { withHigherRevision } from "../../store/snapshot/header.ts"
 import type { Store } from "../../store/store.ts"
 import { parseAddress } from "../../transport/address.ts"
-import { HOST_FILES } from "../host-files.ts"
 import { type AdjustOptions, adjustRestoredCluster } from "./restored-cluster.ts"
 
 /** The store while it is built. It exists until the node has its identity. */
@@ -32,7 +29,7 @@ const UNFINISHED = "restore.part"
  * Entries that an empty data directory may have: a file system's own, and what a node knows of its host. So a server that
  * moves to another store keeps its workloads' restart policies.
  */
-const IGNORED = new Set(["lost+found", ...HOST_FILES, SECURE_CONTAINERS_FILE, DOCKER_STATE_FILE, IGNORED_OPTIONS_FILE])
+const isIgnored = (entry: string) => entry === "lost+found" || (lifetimeOf(entry) ?? "member") !== "member"
 /** Estimate of the revisions that the lost cluster made after the backup: a minimum, and a rate per millisecond. */
 const REVISIONS_AHEAD_MIN = 1_000_000
 
@@ -57,7 +54,7 @@ export interface RestoreOptions extends RestoreRequest, Pick<AdjustOptions, "ker
 
 /** Errors: `data_not_empty` (conflict). */
 export function requireEmptyDataDir(dataDir: string): void {
-  const entries = existsSync(dataDir) ? readdirSync(dataDir).filter((name) => !IGNORED.has(name)) : []
+  const entries = existsSync(dataDir) ? readdirSync(dataDir).filter((name) => !isIgnored(name)) : []
   // A store next to an unfinished restore was written by that restore.
   const isUnfinished = entries.includes(UNFINISHED) && !entries.includes("node.json")
   const others = entries.filter((name) => !isUnfinished || (name !== UNFINISHED && name !== "store"))

@@ -1,12 +1,13 @@
 /** Checks that Docker, Podman and the CNI runtimes of this host can use the networks. */
 import { existsSync, readdirSync, readFileSync, realpathSync } from "node:fs"
 import { join } from "node:path"
+import { StateFiles } from "../../agent/host/state-file.ts"
 import { messageOf } from "../../base/errors.ts"
 import { CNI_FILES, INTEGRATIONS } from "../../plugins/containers/integrations.ts"
 import { isInstalled, type NetworkFiles } from "../../plugins/containers/network-files.ts"
 import { DockerApi, isPodmanError } from "../../plugins/docker/docker-api.ts"
 import { PLUGIN_SOCKET } from "../../plugins/docker/plugin-socket.ts"
-import { DOCKER_STATE_FILE, SavedState } from "../../plugins/docker/saved-state.ts"
+import { SavedState } from "../../plugins/docker/saved-state.ts"
 import { needsCni, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
 import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
 import { outputOf } from "../host-programs.ts"
@@ -19,7 +20,7 @@ export const docker: Check = {
   name: "docker",
   async run(context): Promise<Finding[]> {
     if (!context.options.isRoot) return []
-    const { socket, networks } = new SavedState(join(context.options.dataDir, DOCKER_STATE_FILE), () => {})
+    const { socket, networks } = new SavedState(StateFiles.readOnly(context.options.dataDir))
     if (socket === null) return []
     const api = new DockerApi(socket)
     const refusal = await api.ping().catch((error: unknown) => error)

@@ -1,7 +1,8 @@
 /** Finds and removes kernel state and files of a daemon that ended without `ovl down`. */
 import { existsSync } from "node:fs"
 import { socketPath } from "../../agent/host/run-dir.ts"
-import { loadRecords } from "../../agent/workload/record.ts"
+import { StateFiles } from "../../agent/host/state-file.ts"
+import { loadRecords } from "../../agent/workload/load-records.ts"
 import { OvlError } from "../../base/errors.ts"
 import { removeHostState } from "../../daemon/cleanup.ts"
 import { processesIn } from "../../linux/namespaces.ts"
@@ -17,7 +18,7 @@ export const leftOvers: Check = {
     const found = leftOversOf(context)
     if (found.length === 0) return [ok("none")]
     const text = `no daemon runs, but it left ${found.join(", ")}`
-    const running = runningWorkloads(context.options.runDir)
+    const running = runningWorkloads(context.options)
     if (running.length > 0)
       return [
         warning(
@@ -35,7 +36,7 @@ function leftOversOf({ kernel, options }: DoctorContext): string[] {
   const count = (number: number, one: string, many: string) =>
     number === 0 ? [] : [`${number} ${number === 1 ? one : many}`]
   return [
-    ...count(loadRecords(options.runDir).length, "workload", "workloads"),
+    ...count(loadRecords(options.runDir, StateFiles.readOnly(options.dataDir)).length, "workload", "workloads"),
     ...count(namespaces.length, "namespace", "namespaces"),
     ...count(links.length, "interface", "interfaces"),
     ...count(firewall.length, "firewall rule", "firewall rules"),
@@ -45,8 +46,8 @@ function leftOversOf({ kernel, options }: DoctorContext): string[] {
 }
 
 /** Workloads with a running process. They survive the daemon, so nothing is removed while they run. */
-function runningWorkloads(runDir: string): string[] {
-  return loadRecords(runDir)
+function runningWorkloads({ runDir, dataDir }: DoctorContext["options"]): string[] {
+  return loadRecords(runDir, StateFiles.readOnly(dataDir))
     .filter(({ netns }) => processesIn(netns).length > 0)
     .map(localName)
 }
@@ -56,10 +57,9 @@ function runningWorkloads(runDir: string): string[] {
  * not_permitted; workloads_running (conflict) if a workload still has a process.
  */
 export function removeLeftOvers(context: DoctorContext): string[] {
-  const { runDir } = context.options
   if (context.daemonPid() !== null || leftOversOf(context).length === 0) return []
-  const running = runningWorkloads(runDir)
-  if (running.length === 0) return removeHostState(runDir, context.kernel)
+  const running = runningWorkloads(context.options)
+  if (running.length === 0) return removeHostState(context.options, context.kernel)
   throw new OvlError("workloads_running", `cannot remove the left-overs: workloads still run: ${running.join(", ")}`, {
     hint: "start the daemon again to keep them, or end them and remove everything with `ovl down`",
   })

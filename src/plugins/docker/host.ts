@@ -28,7 +28,7 @@ export interface PluginHost {
     DataPlane,
     "presence" | "egress" | "expectIpv6Egress" | "attachIpv6Egress" | "detachIpv6Egress" | "settled"
   >
-  secureContainers: Pick<SecureContainers, "of" | "forget">
+  secureContainers: Pick<SecureContainers, "of" | "forget" | "isDamaged">
   kernel: Pick<
     Kernel,
     "diagnostics" | "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload"

@@ -1,15 +1,15 @@
 /** Starts Docker's driver where a Docker socket is found, also when Docker comes later, and follows the engine. */
 import { statSync } from "node:fs"
-import { join } from "node:path"
+import { StateFiles } from "../../agent/host/state-file.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
 import type { Problem } from "../../model/node.ts"
 import { DockerApi, isPodmanError } from "./docker-api.ts"
 import { DockerDriver } from "./driver.ts"
 import type { PluginContext, PluginHost } from "./host.ts"
-import { NETWORKS_KEPT, removeDockerNetworks } from "./networks/network-removal.ts"
+import { removeDockerNetworks } from "./networks/network-removal.ts"
 import { PLUGIN_SOCKET, servePlugin } from "./plugin-socket.ts"
-import { DOCKER_STATE_FILE, SavedState } from "./saved-state.ts"
+import { SavedState } from "./saved-state.ts"
 
 /** Pause before a lost connection is opened again. A missing socket of Docker is waited for longer, as inotify reports it. */
 const CONNECT_PAUSE_MS = 1_000
@@ -18,7 +18,7 @@ const ABSENT_PAUSE_MS = 10_000
 export interface DockerPluginOptions extends PluginHost {
   /** Docker's API socket. Null removes the networks that an earlier start has given to Docker. */
   socket: string | null
-  dataDir: string
+  stateFiles: StateFiles
 }
 
 export interface DockerPlugin {
@@ -27,17 +27,15 @@ export interface DockerPlugin {
 }
 
 export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
-  const { socket, dataDir, log } = options
+  const { socket, stateFiles, log } = options
   if (socket === null) {
-    const removed = removeDockerNetworks(dataDir).then(
-      (isRemoved) => (isRemoved ? undefined : log.warn(`${NETWORKS_KEPT}: start it, then restart ovl`)),
+    const removed = removeDockerNetworks(stateFiles, "restart ovl").then(
+      (warning) => (warning === null ? undefined : log.warn(warning)),
       (error) => log.warn("cannot remove the networks from Docker", { why: messageOf(error) }),
     )
     return { problems: () => [], close: () => removed }
   }
-  const state = new SavedState(join(dataDir, DOCKER_STATE_FILE), (error) =>
-    log.warn("cannot save the state of Docker's driver", { why: messageOf(error) }),
-  )
+  const state = new SavedState(stateFiles)
   state.socket = socket
   return new EngineConnection(
     { ...options, api: new DockerApi(socket, options.containerLabels.needsImage), state },
@@ -81,7 +79,7 @@ class EngineConnection implements DockerPlugin {
       const file = identityOf(this.#socket)
       if (file !== this.#podmanFile) this.#podmanFile = null
       // Docker asks for the driver of its networks while it starts, before its own socket answers.
-      const isAwaited = !this.#published && this.#c.state.networks.size > 0
+      const isAwaited = !this.#published && this.#c.state.mayHaveNetworks
       if (this.#podmanFile === null && (file !== null || isAwaited))
         await this.#connect().catch((error) => this.#failed(error, file))
       if (!signal.aborted) await this.#pause()
@@ -136,7 +134,7 @@ class EngineConnection implements DockerPlugin {
 
 /** The data directory that Docker last reported; null if it never ran beside this node. */
 export function lastDockerRoot(dataDir: string): string | null {
-  return new SavedState(join(dataDir, DOCKER_STATE_FILE), () => {}).dataRoot
+  return new SavedState(StateFiles.readOnly(dataDir)).dataRoot
 }
 
 /** Null for a missing file. Inodes are used again, so the time is part of it. */

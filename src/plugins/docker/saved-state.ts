@@ -3,11 +3,9 @@
  * starts containers at boot.
  */
 import * as z from "zod"
-import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
-import { parseJson } from "../../base/json.ts"
+import { STATE_FILES } from "../../agent/host/data-files.ts"
+import type { StateFile, StateFiles } from "../../agent/host/state-file.ts"
 
-/** In the data directory. */
-export const DOCKER_STATE_FILE = "docker.json"
 const REMOVED_NETWORKS_MAX = 256
 const SAVE_DELAY_MS = 200
 
@@ -62,7 +60,7 @@ const fileSchema = z.object({
 })
 
 export class SavedState {
-  readonly #path: string
+  readonly #file: StateFile<z.infer<typeof fileSchema>>
   /** The API socket of the engine that has these networks. */
   socket: string | null
   /** The engine's data directory. */
@@ -80,15 +78,11 @@ export class SavedState {
   /** By the id of Docker's endpoint. */
   readonly bindings: Map<string, Binding>
   #leases: Lease[]
-  readonly #onFailure: (error: unknown) => void
-  #timer: ReturnType<typeof setTimeout> | null = null
-  #closed = false
 
-  /** A missing or damaged file counts as empty: networks and running containers are read from Docker again. */
-  constructor(path: string, onFailure: (error: unknown) => void) {
-    this.#path = path
-    this.#onFailure = onFailure
-    const data = parseJson(fileSchema, readTextIfExists(path))
+  /** After damage, networks and running containers are read from Docker again. */
+  constructor(stateFiles: StateFiles) {
+    this.#file = stateFiles.open(STATE_FILES.docker, fileSchema, { content: () => this.#content() })
+    const data = this.#file.load()
     this.socket = data?.socket ?? null
     this.dataRoot = data?.dataRoot ?? null
     this.networks = new Map(Object.entries(data?.networks ?? {}))
@@ -98,6 +92,11 @@ export class SavedState {
     this.chosen = new Map(Object.entries(data?.chosen ?? {}))
     this.bindings = new Map(Object.entries(data?.bindings ?? {}))
     this.#leases = data?.leases ?? []
+  }
+
+  /** Docker may have networks of ovl, also if `networks` is empty. */
+  get mayHaveNetworks(): boolean {
+    return this.networks.size > 0 || this.#file.isDamaged
   }
 
   /** The last addresses of containers as version 0.2 has saved them, oldest first. They leave this file. */
@@ -124,21 +123,26 @@ export class SavedState {
 
   /** Call after a change. Changes that follow each other are written together, as a write waits for the disk. */
   save(): void {
-    if (!this.#closed) this.#timer ??= setTimeout(() => this.flush(), SAVE_DELAY_MS)
+    this.#file.saveSoon(SAVE_DELAY_MS)
   }
 
   /** Writes unsaved changes, and no later ones. */
   close(): void {
-    this.#closed = true
-    this.flush()
+    this.#file.close()
   }
 
   /** Writes unsaved changes now. A failure is reported, and only matters at the next start. */
   flush(): void {
-    if (this.#timer === null) return
-    clearTimeout(this.#timer)
-    this.#timer = null
-    const content: z.infer<typeof fileSchema> = {
+    this.#file.flush()
+  }
+
+  /** Throws the system's error. */
+  remove(): void {
+    this.#file.remove()
+  }
+
+  #content(): z.infer<typeof fileSchema> {
+    return {
       socket: this.socket,
       dataRoot: this.dataRoot,
       networks: Object.fromEntries(this.networks),
@@ -148,11 +152,6 @@ export class SavedState {
       chosen: Object.fromEntries(this.chosen),
       bindings: Object.fromEntries(this.bindings),
       leases: this.#leases,
-    }
-    try {
-      writeFileAtomic(this.#path, JSON.stringify(content), 0o600)
-    } catch (error) {
-      this.#onFailure(error)
     }
   }
 }

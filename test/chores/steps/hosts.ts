@@ -48,7 +48,7 @@ const start: Chore = {
   perform: (site, { host }) => site.startDaemon(host.name),
 }
 
-const restart: Chore = {
+export const restart: Chore = {
   command: "restart-daemon",
   weight: 3,
   draw: drawSignal,

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { readdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { CATALOG_CACHE_FILE } from "../../../src/agent/host/atomic-files.ts"
+import { STATE_FILES } from "../../../src/agent/host/data-files.ts"
 import type { EndpointView } from "../../../src/model/endpoint.ts"
 import type { ServiceView } from "../../../src/model/services/service.ts"
 import type { WorkloadView } from "../../../src/model/workload.ts"
@@ -229,7 +229,7 @@ describeAsRoot("workloads of tenants", () => {
   test("a reboot does not bring back a workload of a removed tenant, also without a cached catalog", async () => {
     runWeb("globex")
     await reboot(two)
-    rmSync(join(two.dataDir, CATALOG_CACHE_FILE))
+    rmSync(join(two.dataDir, STATE_FILES.catalog.path))
     one.ovl("network rm --force --tenant globex red")
     one.ovl("tenant rm globex")
     await two.resume()

@@ -1,6 +1,8 @@
 /** Fits the aliases of containers into their records, and reports those that do not fit. */
 import * as z from "zod"
 import type { AgentContext } from "../../../agent/components.ts"
+import { STATE_FILES } from "../../../agent/host/data-files.ts"
+import type { StateFiles } from "../../../agent/host/state-file.ts"
 import { type AliasFields, splitAliases } from "../../../model/aliases.ts"
 import { CONTAINER_ALIASES_MAX, DOMAIN_NAME_MAX_CHARS } from "../../../model/endpoint.ts"
 import { FEATURES, nodesWithout } from "../../../model/features.ts"
@@ -15,7 +17,9 @@ const omissionSchema = z.object({ count: z.int(), first: z.string(), hadOldNodes
 const LIMITS = `an endpoint has at most ${CONTAINER_ALIASES_MAX} aliases of ${DOMAIN_NAME_MAX_CHARS} characters: labels of letters, digits, '-' and '_'`
 const OLD_LIMITS = `more than ${WORKLOAD_ALIASES_MAX} aliases, or ${NAME_MAX_CHARS} characters, need version ${FEATURES.container_names} on every node: upgrade them, then restart the container`
 
-type Options = Pick<AgentContext, "catalog" | "dataDir" | "log">
+interface Options extends Pick<AgentContext, "catalog"> {
+  stateFiles: StateFiles
+}
 
 export class ContainerAliases {
   readonly #catalog: Options["catalog"]
@@ -25,7 +29,7 @@ export class ContainerAliases {
 
   constructor(options: Options) {
     this.#catalog = options.catalog
-    this.#omissions = new ContainerFiles(options, "omitted-aliases", omissionSchema)
+    this.#omissions = new ContainerFiles(options.stateFiles, STATE_FILES.omittedAliases, omissionSchema)
   }
 
   /** Whether records may have `moreAliases` and `unhealthy`. */
@@ -50,6 +54,7 @@ export class ContainerAliases {
   }
 
   catalogSynced(): void {
+    this.#omissions.forgetDamaged((id) => !this.#catalog.endpoints.has(id))
     this.#forgetEnded()
   }
 

@@ -2,29 +2,26 @@
  * Facts about running containers that must outlast the daemon, one small file each in the data directory. They are not
  * synced to disk: containers do not outlast a loss of power either.
  */
-import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs"
-import { join } from "node:path"
 import type * as z from "zod"
-import { readTextIfExists } from "../../../agent/host/atomic-files.ts"
-import { messageOf, tryOr } from "../../../base/errors.ts"
-import { parseJson } from "../../../base/json.ts"
-import type { Log } from "../../../base/log.ts"
-
-/** In the data directory. */
-export const CONTAINER_FILES_DIRECTORY = "containers"
+import type { StateFileKind } from "../../../agent/host/data-files.ts"
+import type { StateFile, StateFiles } from "../../../agent/host/state-file.ts"
+import { messageOf } from "../../../base/errors.ts"
 
 export class ContainerFiles<Value> {
-  readonly #directory: string
-  readonly #log: Log
   readonly #values = new Map<string, Value>()
+  /** Keys whose file was damaged when the daemon started. */
+  #damaged: string[] = []
 
-  /** Damaged files are ignored. */
-  constructor({ dataDir, log }: { dataDir: string; log: Log }, kind: string, schema: z.ZodType<Value>) {
-    this.#directory = join(dataDir, CONTAINER_FILES_DIRECTORY, kind)
-    this.#log = log
-    for (const key of tryOr([], () => readdirSync(this.#directory))) {
-      const value = parseJson(schema, readTextIfExists(join(this.#directory, key)))
+  constructor(
+    private readonly stateFiles: StateFiles,
+    private readonly kind: StateFileKind,
+    private readonly schema: z.ZodType<Value>,
+  ) {
+    for (const key of stateFiles.list(kind)) {
+      const file = this.#file(key)
+      const value = file.load()
       if (value !== null) this.#values.set(key, value)
+      if (file.isDamaged) this.#damaged.push(key)
     }
   }
 
@@ -32,27 +29,36 @@ export class ContainerFiles<Value> {
     return this.#values
   }
 
-  /** `key` must be a valid file name. */
+  /** `key` must be a valid file name. A full disk must not fail the start of a container, so a failure is logged. */
   set(key: string, value: Value): void {
-    const text = JSON.stringify(value)
-    if (text === JSON.stringify(this.#values.get(key))) return
+    if (Bun.deepEquals(value, this.#values.get(key))) return
     this.#values.set(key, value)
-    this.#change(() => {
-      mkdirSync(this.#directory, { recursive: true, mode: 0o700 })
-      writeFileSync(join(this.#directory, key), text, { mode: 0o600 })
-    })
+    this.#file(key).trySave(value)
   }
 
   delete(key: string): void {
-    if (this.#values.delete(key)) this.#change(() => rmSync(join(this.#directory, key), { force: true }))
+    if (this.#values.delete(key)) this.#remove(key)
   }
 
-  /** A full disk must not fail the start of a container. */
-  #change(write: () => void): void {
-    try {
-      write()
-    } catch (error) {
-      this.#log.warn("cannot save facts about a container", { directory: this.#directory, why: messageOf(error) })
+  /** A power cut may leave empty files. Nothing is lost with those of containers that have ended. */
+  forgetDamaged(hasEnded: (key: string) => boolean): void {
+    for (const key of this.#damaged.filter(hasEnded)) {
+      this.#values.delete(key)
+      this.#remove(key)
     }
+    this.#damaged = this.#damaged.filter((key) => !hasEnded(key))
+  }
+
+  #remove(key: string): void {
+    const file = this.#file(key)
+    try {
+      file.remove()
+    } catch (error) {
+      this.stateFiles.log.warn("cannot remove a state file", { path: file.path, why: messageOf(error) })
+    }
+  }
+
+  #file(key: string): StateFile<Value> {
+    return this.stateFiles.open(this.kind, this.schema, { path: this.stateFiles.pathOf(this.kind, key) })
   }
 }

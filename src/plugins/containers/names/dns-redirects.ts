@@ -5,9 +5,10 @@
 import * as z from "zod"
 import type { AgentContext } from "../../../agent/components.ts"
 import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
+import { STATE_FILES } from "../../../agent/host/data-files.ts"
+import type { StateFiles } from "../../../agent/host/state-file.ts"
 import { Timer } from "../../../base/clock.ts"
 import { messageOf, tryOr } from "../../../base/errors.ts"
-import { silentLog } from "../../../base/log.ts"
 import { runBlocking } from "../../../base/steps.ts"
 import { deleteConnections } from "../../../kernel/firewall/conntrack.ts"
 import type { Table } from "../../../kernel/tables/table.ts"
@@ -37,7 +38,8 @@ export interface ListenerRedirect {
   onWritten: () => void
 }
 
-interface Options extends Pick<AgentContext, "nodeId" | "catalog" | "dataDir" | "clock" | "log"> {
+interface Options extends Pick<AgentContext, "nodeId" | "catalog" | "clock" | "log"> {
+  stateFiles: StateFiles
   kernel: Pick<Kernel, "identify">
 }
 
@@ -57,7 +59,7 @@ export class DnsRedirects {
 
   constructor(options: Options) {
     this.#o = options
-    this.#redirects = savedRedirects(options)
+    this.#redirects = savedRedirects(options.stateFiles)
     this.#timer = new Timer(options.clock, () => this.#check())
   }
 
@@ -65,10 +67,12 @@ export class DnsRedirects {
     this.#checkLater()
   }
 
-  /** Takes over the tables that 0.2.0 has written, which kept no list of them. */
+  /** Takes over the tables that 0.2.0 has written, which kept no list of them, and those of a damaged file. */
   catalogSynced(): void {
     this.#isSynced = true
-    for (const [id, endpoints] of this.#endpointsByNamespace()) {
+    const byNamespace = this.#endpointsByNamespace()
+    this.#redirects.forgetDamaged((id) => !byNamespace.has(id) && !this.#listeners.has(id))
+    for (const [id, endpoints] of byNamespace) {
       const netns = endpoints.find((each) => kindOf(each) === "container")?.netns
       if (!netns || id === null || this.#redirects.all.has(id)) continue
       const tables = gatewayTables(this.#gatewaysOf(endpoints))
@@ -187,8 +191,8 @@ export class DnsRedirects {
 }
 
 /** For `ovl down`. The list stays: the next start restores the tables together with the containers' interfaces. */
-export function removeDnsRedirects(dataDir: string, kernel: Options["kernel"]): void {
-  for (const [id, redirect] of savedRedirects({ dataDir, log: silentLog }).all) {
+export function removeDnsRedirects(stateFiles: StateFiles, kernel: Options["kernel"]): void {
+  for (const [id, redirect] of savedRedirects(stateFiles).all) {
     removeTables(kernel, id, redirect)
     if (redirect.to === "listener" && tryOr(null, () => kernel.identify(redirect.netns)) === id)
       tryOr(undefined, () => forgetRedirectedQueries(redirect.netns))
@@ -206,8 +210,8 @@ function forgetRedirectedQueries(netns: string): void {
   runBlocking(deleteConnections(filters, ({ replyPort }) => replyPort === LISTENER_PORT, netns))
 }
 
-function savedRedirects(options: Pick<Options, "dataDir" | "log">): ContainerFiles<Redirect> {
-  return new ContainerFiles(options, "dns-redirects", redirectSchema)
+function savedRedirects(stateFiles: StateFiles): ContainerFiles<Redirect> {
+  return new ContainerFiles(stateFiles, STATE_FILES.dnsRedirects, redirectSchema)
 }
 
 /** The container may end at any moment, and its path may lead to another namespace by now. */

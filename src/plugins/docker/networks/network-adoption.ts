@@ -133,7 +133,7 @@ export class NetworkAdoption {
     const name = network.IPAM.Options?.[NETWORK_OPTION] ?? network.Options?.[NETWORK_OPTION] ?? network.Name
     // Docker may keep a network that the cluster and the saved state have lost, and start containers on it.
     const isMarked = secureContainers.of(PROGRAM).some((mark) => foldName(mark.network) === foldName(name))
-    const wasSecure = isMarked && !this.#requested.has(network.Id)
+    const wasSecure = (isMarked || secureContainers.isDamaged) && !this.#requested.has(network.Id)
     // Read now: a replacement removes Docker's network meanwhile.
     const chosen = this.chosenFor(network.Id)
     try {

@@ -1,28 +1,32 @@
 /** Takes ovl's networks out of Docker. Without the driver Docker cannot remove them, and waits for it at every start. */
-import { rmSync } from "node:fs"
-import { join } from "node:path"
+import type { StateFiles } from "../../../agent/host/state-file.ts"
 import { nullIfNotFound } from "../../../base/errors.ts"
 import { silentLog } from "../../../base/log.ts"
 import { CONSTANT_CALLS, PLUGIN_SOCKET, servePlugin } from "../plugin-socket.ts"
 import { DockerApi, type DockerNetwork } from "../docker-api.ts"
-import { DOCKER_STATE_FILE, SavedState } from "../saved-state.ts"
+import { SavedState } from "../saved-state.ts"
 
-export const NETWORKS_KEPT = "Docker is stopped or refused, and still has ovl's networks"
+const NETWORKS_KEPT = "Docker is stopped or refused, and still has ovl's networks"
+const ENGINE_UNKNOWN =
+  "the state of Docker's driver is damaged, so Docker may still have ovl's networks: a daemon with --docker removes them"
 
 export async function disconnectAll(api: DockerApi, { Id, Containers }: DockerNetwork): Promise<void> {
   for (const { Name } of Object.values(Containers ?? {})) await api.disconnect(Id, Name).catch(nullIfNotFound)
 }
 
 /**
- * Call when the host leaves its cluster or with `--docker off`, after closing the plugin. If Docker does not answer,
- * the state file is kept for a later call, and the result is false.
+ * Call when the host leaves its cluster or with `--docker off`, after closing the plugin. Returns a warning if Docker
+ * may keep networks. If Docker does not answer, the state file is kept for a later call, and the warning names `retry`.
  */
-export async function removeDockerNetworks(dataDir: string): Promise<boolean> {
-  const file = join(dataDir, DOCKER_STATE_FILE)
-  const { socket, networks } = new SavedState(file, () => {})
-  const isRemoved = socket === null || networks.size === 0 || (await removeAll(new DockerApi(socket)))
-  if (isRemoved) rmSync(file, { force: true })
-  return isRemoved
+export async function removeDockerNetworks(stateFiles: StateFiles, retry: string): Promise<string | null> {
+  const state = new SavedState(stateFiles)
+  const { socket, mayHaveNetworks } = state
+  if (mayHaveNetworks && socket !== null && !(await removeAll(new DockerApi(socket))))
+    return `${NETWORKS_KEPT}: start it, then ${retry}`
+  const isUnknown = mayHaveNetworks && socket === null
+  // A running daemon reports the damaged copy.
+  if (!isUnknown || !stateFiles.isDaemon) state.remove()
+  return isUnknown ? ENGINE_UNKNOWN : null
 }
 
 async function removeAll(api: DockerApi): Promise<boolean> {

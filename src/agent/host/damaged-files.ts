@@ -1,0 +1,107 @@
+/**
+ * Keeps damaged state files aside, and reports them. The copy is the only record of the damage: it outlasts restarts,
+ * and the report and the safe side end when the operator removes it.
+ */
+import { chmodSync, lstatSync, readdirSync, renameSync, rmSync, type Stats, truncateSync } from "node:fs"
+import { join } from "node:path"
+import { messageOf, tryOr } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
+import { shellWord } from "../../base/shell-word.ts"
+import type { Problem } from "../../model/node.ts"
+import type { StateFileKind } from "./data-files.ts"
+
+/** When all are taken, a further copy replaces the last one. */
+const COPY_SUFFIXES = [".damaged", ".damaged.2", ".damaged.3", ".damaged.4"]
+
+export class DamagedFiles {
+  /** By the path of the original. */
+  readonly #kinds = new Map<string, StateFileKind>()
+  /** Damaged files that could not be moved. */
+  readonly #inPlace = new Set<string>()
+
+  /** `mayMove`: false in every program but the daemon, which may be running. */
+  constructor(
+    private readonly log: Log,
+    private readonly mayMove: boolean,
+  ) {}
+
+  /** Notes the copies that earlier daemons have made of this file. */
+  findCopies(path: string, kind: StateFileKind): void {
+    if (copiesOf(path).length > 0) this.#kinds.set(path, kind)
+  }
+
+  /** Call when the file was found damaged. True if its name is free afterwards. */
+  add(path: string, kind: StateFileKind, why: string): boolean {
+    this.#kinds.set(path, kind)
+    this.#inPlace.add(path)
+    if (!this.mayMove) return false
+    this.log.error("a state file is damaged", { path, why, lost: kind.lost })
+    try {
+      this.moveAside(path)
+    } catch (error) {
+      this.log.error("cannot keep a damaged state file aside", { path, why: messageOf(error) })
+    }
+    return !this.#inPlace.has(path)
+  }
+
+  /** Call before the file is written. Does nothing unless a damaged one is in its place. Throws the system's error. */
+  moveAside(path: string): void {
+    if (!this.#inPlace.has(path)) return
+    const stats = statsOf(path)
+    if (stats) {
+      const copy = path + (COPY_SUFFIXES.find((suffix) => !statsOf(path + suffix)) ?? COPY_SUFFIXES.at(-1))
+      if (!stats.isSymbolicLink()) chmodSync(path, stats.isDirectory() ? 0o700 : 0o600)
+      rmSync(copy, { recursive: true, force: true })
+      renameSync(path, copy)
+    }
+    this.#inPlace.delete(path)
+  }
+
+  has(path: string): boolean {
+    return this.#kinds.has(path) && this.#remainsOf(path).length > 0
+  }
+
+  /** Removes the file's copies, which ends the report. Throws the system's error. */
+  remove(path: string): void {
+    for (const each of this.#remainsOf(path)) rmSync(each, { recursive: true, force: true })
+    this.#inPlace.delete(path)
+    this.#kinds.delete(path)
+  }
+
+  /** Empties the copies that may hold records of other tenants. They stay reported. Throws the system's error. */
+  eraseTenants(): void {
+    for (const [path, { ofTenants }] of this.#kinds) if (ofTenants) this.#remainsOf(path).forEach(empty)
+  }
+
+  problems(): Problem[] {
+    return [...this.#kinds].flatMap(([path, { lost, safeSide, remedy }]): Problem[] => {
+      const remains = this.#remainsOf(path)
+      if (remains.length === 0) return []
+      const state = remains.includes(path) ? "is damaged" : `was damaged, and is kept as ${remains.at(-1)}`
+      const message = `${path} ${state}. May be lost: ${lost}; ${safeSide}`
+      const remove = `\`rm -rf ${remains.map(shellWord).join(" ")}\` ends this warning`
+      return [
+        { code: "state_file_damaged", level: "warning", message, hint: remedy ? `${remedy}; then ${remove}` : remove },
+      ]
+    })
+  }
+
+  #remainsOf(path: string): string[] {
+    return this.#inPlace.has(path) && statsOf(path) ? [...copiesOf(path), path] : copiesOf(path)
+  }
+}
+
+function copiesOf(path: string): string[] {
+  return COPY_SUFFIXES.map((suffix) => path + suffix).filter(statsOf)
+}
+
+/** Of a symbolic link itself. Undefined if there is no such entry. */
+export function statsOf(path: string): Stats | undefined {
+  return tryOr(undefined, () => lstatSync(path, { throwIfNoEntry: false }))
+}
+
+function empty(path: string): void {
+  const stats = lstatSync(path)
+  if (stats.isFile()) truncateSync(path)
+  if (stats.isDirectory()) for (const name of readdirSync(path)) rmSync(join(path, name), { recursive: true })
+}

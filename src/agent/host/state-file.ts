@@ -1,0 +1,202 @@
+/** The JSON files in which the daemon keeps its state: loaded and validated once, and replaced atomically. */
+import { mkdirSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs"
+import { dirname, join } from "node:path"
+import type * as z from "zod"
+import { type Clock, Timer } from "../../base/clock.ts"
+import { messageOf } from "../../base/errors.ts"
+import { type Log, silentLog } from "../../base/log.ts"
+import { isErrno } from "../../linux/errno.ts"
+import { systemClock } from "../../linux/system-clock.ts"
+import { writeFileAtomic } from "./atomic-files.ts"
+import { DamagedFiles, statsOf } from "./damaged-files.ts"
+import { originalName, STATE_FILES, type StateFileKind } from "./data-files.ts"
+
+/** The state files of one data directory. */
+export class StateFiles {
+  readonly damaged: DamagedFiles
+
+  constructor(
+    readonly dataDir: string,
+    readonly clock: Clock,
+    readonly log: Log,
+    readonly isDaemon = true,
+  ) {
+    this.damaged = new DamagedFiles(log, isDaemon)
+  }
+
+  /** For programs other than the daemon: damaged files stay where they are. */
+  static readOnly(dataDir: string): StateFiles {
+    return new StateFiles(dataDir, systemClock, silentLog, false)
+  }
+
+  /** Finds the damaged copies of all files, also of those that this daemon will not load. */
+  findCopies(): void {
+    for (const kind of Object.values<StateFileKind>(STATE_FILES))
+      for (const path of kind.isFolder ? this.list(kind).map((name) => this.pathOf(kind, name)) : [this.pathOf(kind)])
+        this.damaged.findCopies(path, kind)
+  }
+
+  /** `name`: of a file in a folder. */
+  pathOf(kind: StateFileKind, name = ""): string {
+    return join(this.dataDir, kind.path, name)
+  }
+
+  open<T>(kind: StateFileKind, schema: z.ZodType<T>, options: StateFileOptions<T> = {}): StateFile<T> {
+    return new StateFile(this, kind, schema, options)
+  }
+
+  /** The names of a folder's files, including those of which only a damaged copy is left. */
+  list(kind: StateFileKind): string[] {
+    let [folder, entries] = [this.dataDir, [] as string[]]
+    for (const part of kind.path.split("/")) {
+      folder = join(folder, part)
+      this.damaged.findCopies(folder, kind)
+      entries = this.read(folder, kind, () => readdirSync(folder)) ?? []
+    }
+    const isUnfinished = (name: string) => name.endsWith(".new")
+    // Writes are synchronous, so these are left from a daemon that was killed.
+    if (this.isDaemon) for (const name of entries.filter(isUnfinished)) rmSync(join(folder, name), { recursive: true })
+    return [...new Set(entries.filter((name) => !isUnfinished(name)).map(originalName))]
+  }
+
+  /** The result of `read`. Null if nothing is at `path`, or if `read` throws, which means that it is damaged. */
+  read<T>(path: string, kind: StateFileKind, read: () => T): T | null {
+    if (!statsOf(path)) return null
+    try {
+      return read()
+    } catch (error) {
+      // These say nothing about the file.
+      if (isErrno(error, "EMFILE", "ENFILE", "ENOMEM")) throw error
+      this.damaged.add(path, kind, reasonOf(error))
+      return null
+    }
+  }
+}
+
+export interface StateFileOptions<T> {
+  /** Default: that of its kind. */
+  path?: string
+  /** What `flush` writes. Null removes the file. */
+  content?: () => T | null
+}
+
+export class StateFile<T> {
+  readonly path: string
+  readonly #timer: Timer
+  #isChanged = false
+
+  constructor(
+    private readonly files: StateFiles,
+    private readonly kind: StateFileKind,
+    private readonly schema: z.ZodType<T>,
+    private readonly options: StateFileOptions<T>,
+  ) {
+    this.path = options.path ?? files.pathOf(kind)
+    this.#timer = new Timer(files.clock, () => this.flush())
+  }
+
+  /**
+   * Call after `load`. True while a damaged copy exists, also after restarts and later writes: the caller's state may
+   * lack entries, and the caller keeps to the safe side of its row in `STATE_FILES`.
+   */
+  get isDamaged(): boolean {
+    return this.files.damaged.has(this.path)
+  }
+
+  get isChanged(): boolean {
+    return this.#isChanged
+  }
+
+  get isClosed(): boolean {
+    return this.#timer.isClosed
+  }
+
+  /** Null if the file is missing, or damaged beyond single entries. `isDamaged` tells these apart. */
+  load(): T | null {
+    const { files, kind, path, schema } = this
+    files.damaged.findCopies(path, kind)
+    let intact: T | undefined
+    const value = files.read(path, kind, () => {
+      const json: unknown = JSON.parse(readRegularFile(path))
+      const { data, error } = schema.safeParse(json)
+      if (!error) return data
+      if (kind.hasEntries) intact = schema.safeParse(withoutBadEntries(json, error.issues)).data
+      throw error
+    })
+    if (intact !== undefined && !statsOf(path)) this.trySave(intact)
+    return value ?? intact ?? null
+  }
+
+  /** On disk when it returns. Null removes the file, but no damaged copy. Throws the system's error. */
+  save(value: T | null = this.options.content!()): void {
+    const { files, kind, path } = this
+    this.#timer.cancel()
+    files.damaged.moveAside(path)
+    if (value === null) rmSync(path, { force: true })
+    else {
+      if (kind.isFolder) mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
+      const text = JSON.stringify(value) + (kind.endsWithNewline ? "\n" : "")
+      writeFileAtomic(path, text, 0o600, { durable: !kind.isVolatile })
+    }
+    this.#isChanged = false
+  }
+
+  /** As `save`, but a failure is logged. */
+  trySave(value?: T | null): void {
+    try {
+      this.save(value)
+    } catch (error) {
+      this.files.log.warn("cannot save a state file", { path: this.path, why: messageOf(error) })
+    }
+  }
+
+  /** Marks the content for the next `flush`. */
+  changed(): void {
+    this.#isChanged = true
+  }
+
+  /** Changes within `delayMs` are written together, as a write waits for the disk. */
+  saveSoon(delayMs: number): void {
+    this.changed()
+    this.#timer.setUnlessPending(delayMs)
+  }
+
+  /** Writes the content if it has changed. A failure is logged, and the next call tries again. */
+  flush(): void {
+    if (this.#isChanged && !this.isClosed) this.trySave()
+  }
+
+  /** Writes the last changes. Only `save` writes afterwards. */
+  close(): void {
+    this.flush()
+    this.#timer.close()
+  }
+
+  /** Call when what the file describes has ended: removes it with its damaged copies. Throws the system's error. */
+  remove(): void {
+    this.files.damaged.remove(this.path)
+    rmSync(this.path, { recursive: true, force: true })
+    this.#isChanged = false
+  }
+}
+
+/** Reading a FIFO or a device might never end. */
+export function readRegularFile(path: string): string {
+  if (!statSync(path).isFile()) throw new Error("it is not a regular file")
+  return readFileSync(path, "utf8")
+}
+
+/** The messages of JSON.parse and zod may quote the content, which may be a key. */
+function reasonOf(error: unknown): string {
+  if (error instanceof SyntaxError) return "it is not JSON"
+  return error instanceof Object && "issues" in error ? "it has other content than expected" : messageOf(error)
+}
+
+/** A list is the whole document, or one of its fields. */
+function withoutBadEntries(json: unknown, issues: readonly { path: PropertyKey[] }[]): unknown {
+  const bad = new Set(issues.map(({ path }) => path.slice(0, Array.isArray(json) ? 1 : 2).join(".")))
+  const intact = (list: unknown, prefix: string) =>
+    Array.isArray(list) ? list.filter((_, index) => !bad.has(prefix + index)) : list
+  if (Array.isArray(json) || !(json instanceof Object)) return intact(json, "")
+  return Object.fromEntries(Object.entries(json).map(([field, list]) => [field, intact(list, `${field}.`)]))
+}

@@ -1,0 +1,149 @@
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
+import * as fs from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import * as z from "zod"
+import { DAMAGES, removalIn } from "../support/damage.ts"
+import { silentLog } from "../../src/base/log.ts"
+import { ManualClock } from "../../src/base/manual-clock.ts"
+import { STATE_FILES, type StateFileKind } from "../../src/agent/host/data-files.ts"
+import { StateFiles } from "../../src/agent/host/state-file.ts"
+
+const schema = z.object({ ids: z.array(z.string()) })
+
+let dir: string
+let path: string
+let clock: ManualClock
+beforeEach(() => {
+  // The hint must quote this name.
+  dir = fs.mkdtempSync(join(tmpdir(), "ovl state's "))
+  path = join(dir, "withdrawn.json")
+  clock = new ManualClock()
+})
+afterEach(() => fs.rmSync(dir, { recursive: true }))
+
+/** As a daemon that starts. */
+function start(kind: StateFileKind = STATE_FILES.withdrawn, log = silentLog) {
+  const files = new StateFiles(dir, clock, log)
+  files.findCopies()
+  const file = files.open(kind, schema)
+  return { files, file, loaded: file.load(), problems: () => files.damaged.problems() }
+}
+const names = () => fs.readdirSync(dir).sort()
+const text = (suffix = "") => fs.readFileSync(path + suffix, "utf8")
+
+test("a value outlasts a restart, for root only, and null removes the file", () => {
+  const { file, loaded } = start()
+  expect([loaded, file.isDamaged]).toEqual([null, false])
+  file.save({ ids: ["a"] })
+  expect([text(), fs.statSync(path).mode & 0o777]).toEqual(['{"ids":["a"]}\n', 0o600])
+  expect(start().loaded).toEqual({ ids: ["a"] })
+  file.save(null)
+  expect(names()).toEqual([])
+})
+
+test("changes are written together, the last ones at the close, and none after it", () => {
+  const ids: string[] = []
+  const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids }) })
+  const add = (id: string) => {
+    ids.push(id)
+    file.saveSoon(200)
+    clock.advance(100)
+  }
+  add("a")
+  expect(names()).toEqual([])
+  add("b")
+  expect(start().loaded).toEqual({ ids: ["a", "b"] })
+  add("c")
+  file.close()
+  add("d")
+  file.flush()
+  expect(start().loaded).toEqual({ ids: ["a", "b", "c"] })
+})
+
+test.each(Object.keys(DAMAGES))("%s: damaged after restarts and writes, until the hint is followed", (damage) => {
+  start().file.save({ ids: ["a"] })
+  DAMAGES[damage]!(path)
+  for (const { file, loaded } of [start(), start()]) expect([loaded, file.isDamaged]).toEqual([null, true])
+  expect(names()).toEqual(["withdrawn.json.damaged"])
+  start().file.save(null)
+  start().file.save({ ids: ["b"] })
+  const { file, loaded, problems } = start()
+  expect([loaded, file.isDamaged]).toEqual([{ ids: ["b"] }, true])
+  expect(problems()).toMatchObject([{ code: "state_file_damaged", message: expect.stringContaining(path) }])
+  expect(Bun.spawnSync(["sh", "-c", removalIn(problems()[0]!.hint)]).exitCode).toBe(0)
+  expect([file.isDamaged, problems(), names()]).toEqual([false, [], ["withdrawn.json"]])
+})
+
+test("a FIFO is not read", () => {
+  Bun.spawnSync(["mkfifo", path])
+  expect(start().file.isDamaged).toBe(true)
+})
+
+test("the entries beside a bad one are kept, also after a restart", () => {
+  fs.writeFileSync(path, '{"ids":["a",7,"b"]}')
+  for (const { loaded, file } of [start(), start()])
+    expect([loaded, file.isDamaged]).toEqual([{ ids: ["a", "b"] }, true])
+  expect(text(".damaged")).toBe('{"ids":["a",7,"b"]}')
+})
+
+test("a file whose entries depend on each other is lost as a whole", () => {
+  fs.writeFileSync(join(dir, "docker.json"), '{"ids":["a",7]}')
+  expect(start(STATE_FILES.docker).loaded).toBeNull()
+})
+
+test("further damage keeps the first copies, and their number is bounded", () => {
+  for (const content of "abcdef") {
+    fs.writeFileSync(path, content, { mode: 0o644 })
+    start()
+  }
+  const copies = names().map((name) => join(dir, name))
+  expect(copies.map((copy) => fs.readFileSync(copy, "utf8"))).toEqual([..."abcf"])
+  expect(copies.map((copy) => fs.statSync(copy).mode & 0o777)).toEqual([0o600, 0o600, 0o600, 0o600])
+  Bun.spawnSync(["sh", "-c", removalIn(start().problems()[0]!.hint)])
+  expect(names()).toEqual([])
+})
+
+test("a file that cannot be moved is reported, and not overwritten", () => {
+  fs.writeFileSync(path, "{")
+  const rename = spyOn(fs, "renameSync").mockImplementation(() => {
+    throw new Error("busy")
+  })
+  const { file, problems } = start()
+  const failures = [null, { ids: [] }].map((value) => Promise.try(() => file.save(value)).catch(String))
+  rename.mockRestore()
+  expect(Promise.all(failures)).resolves.toEqual(["Error: busy", "Error: busy"])
+  expect([file.isDamaged, problems().length, text()]).toEqual([true, 1, "{"])
+  file.save({ ids: [] })
+  expect([file.isDamaged, text(".damaged")]).toEqual([true, "{"])
+})
+
+test("other programs see the damage, and move nothing", () => {
+  fs.writeFileSync(path, '{"ids":["a",7]}')
+  const file = StateFiles.readOnly(dir).open(STATE_FILES.withdrawn, schema)
+  expect([file.load(), file.isDamaged, names()]).toEqual([{ ids: ["a"] }, true, ["withdrawn.json"]])
+})
+
+test("the log and the report never quote the content", () => {
+  const lines: unknown[] = []
+  fs.writeFileSync(path, '{"ids":secret}')
+  const { problems } = start(STATE_FILES.withdrawn, { ...silentLog, error: (...line) => lines.push(line) })
+  expect(lines).toHaveLength(1)
+  expect(JSON.stringify([lines, problems()])).not.toContain("secret")
+})
+
+test.each(["workloads", "containers"])("a file in place of the folder %s is kept aside", (folder) => {
+  fs.writeFileSync(join(dir, folder), "x")
+  for (const { problems } of [start(), start()]) expect(problems()).toHaveLength(1)
+  expect(names()).toEqual([`${folder}.damaged`])
+})
+
+test("erasing other tenants empties their copies, which stay reported", () => {
+  for (const name of ["unreported.json", "wireguard.json"]) fs.writeFileSync(join(dir, `${name}.damaged`), "x")
+  fs.mkdirSync(join(dir, "workloads/web@acme.json.damaged/inside"), { recursive: true })
+  const { files, problems } = start()
+  files.damaged.eraseTenants()
+  const sizes = ["unreported.json", "wireguard.json"].map((name) => fs.statSync(join(dir, `${name}.damaged`)).size)
+  expect([sizes, fs.readdirSync(join(dir, "workloads/web@acme.json.damaged"))]).toEqual([[0, 1], []])
+  expect(problems()).toHaveLength(3)
+})
