@@ -69,6 +69,10 @@ describeAsRoot("the address of a service", () => {
     two.ovl("service drain web b")
     for (const target of TARGETS) expect(await client.ask(target, 2)).toEqual(Array(2).fill(`a ${seenAs(2, target)}`))
     expect(await exchange()).toEqual(before)
+    const [, undo] = /no passing member left.*\nhint: ovl (.*)/.exec(two.try("service drain web a").stderr) ?? []
+    expect(undo).toBe("service drain web.red a --undo")
+    two.ovl(undo!)
+    expect(two.try("service drain web b").stderr).toBe("")
     two.ovl("service drain web b --undo")
   })
 

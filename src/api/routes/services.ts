@@ -2,6 +2,7 @@
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { nameHint } from "../../base/nearest.ts"
+import { shellWord } from "../../base/shell-word.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { isOfWorkload } from "../../model/endpoint.ts"
 import { requireFeature } from "../../model/features.ts"
@@ -88,7 +89,8 @@ export const serviceRoutes: Route[] = [
       const endpointId = memberNamed(await node.completeCatalog([service.networkId]), service, member)
       const { revision } = await node.cluster.drainMember({ serviceId: service.id, endpointId, draining: !undo })
       const hint = "the member stays drained; see `ovl status` there, then repeat the command"
-      return show(call, service, await settleService(call, [service], revision, undo ? undefined : hint))
+      const view = await show(call, service, await settleService(call, [service], revision, undo ? undefined : hint))
+      return undo ? view : withProblems(view, [...(view.problems ?? []), ...lastMemberWarning(view, member)])
     },
   }),
   route({
@@ -117,6 +119,13 @@ export function checkNewPorts(
   const added = publish.map(parsePortMapping).filter((mapping) => !known.has(hostPortKey(mapping)))
   if (added.length > 0) admit(caller, "full", "publishing a port")
   dataplane.requireFreePorts(added)
+}
+
+function lastMemberWarning({ name, network, members }: ServiceView, drained: string): Problem[] {
+  if (members.some(({ health }) => health === "passing")) return []
+  const message = `service ${name} has no passing member left: new connections are refused`
+  const hint = `ovl service drain ${name}.${network} ${shellWord(drained)} --undo`
+  return [{ code: "service_unavailable", message, hint, level: "warning" }]
 }
 
 async function show({ node }: Call, service: ServiceRecord, problems: Problem[] = []): Promise<ServiceView> {
