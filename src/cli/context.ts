@@ -154,7 +154,11 @@ export class BaseContext {
 
   /** Writes a line to stderr, unless `--quiet` is given. */
   notice(text: string): void {
-    if (!this.settings.quiet) this.io.stderr(`${escapeLines(this.withTenant(text))}\n`)
+    if (!this.settings.quiet) this.#writeNotice(text)
+  }
+
+  #writeNotice(text: string): void {
+    this.io.stderr(`${escapeLines(this.withTenant(text))}\n`)
   }
 
   /** A notice about input that is accepted, but probably not as it was meant. */
@@ -162,9 +166,10 @@ export class BaseContext {
     this.notice(`warning: ${message}`)
   }
 
-  /** The problems in the answer to a request that has succeeded. */
-  warnOf(problems: readonly { message: string; hint: string }[] = []): void {
-    for (const { message, hint } of problems) this.warn(`${message}\nhint: ${hint}`)
+  /** The problems in the answer to a request that has succeeded. `evenIfQuiet` is for access that has widened. */
+  warnOf(problems: readonly { message: string; hint: string }[] = [], { evenIfQuiet = false } = {}): void {
+    if (this.settings.quiet && !evenIfQuiet) return
+    for (const { message, hint } of problems) this.#writeNotice(`warning: ${message}\nhint: ${hint}`)
   }
 
   /** The answer to a change: with `--json` the view, else `word` and the view's problems. */

@@ -53,6 +53,8 @@ export const FEATURES = {
   rules: "0.3.0",
   /** Tenants, tokens for the API alone, and limited nodes. */
   tenants: "0.3.0",
+  /** `apply --adopt`. */
+  adoption: "0.4.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -9,3 +9,5 @@ export type Labels = z.infer<typeof labelsSchema>
 
 /** Compose puts it on the networks that it creates, and refers to them by name. */
 export const COMPOSE_NETWORK_LABEL = "com.docker.compose.network"
+/** Label of networks that `docker network create` made: `docker network rm` removes them everywhere. */
+export const CREATED_BY_LABEL = "ovl.created-by"

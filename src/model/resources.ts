@@ -50,7 +50,7 @@ export interface Resource<Stored extends Identified = Identified, View = unknown
   /** What reading and changing require of a caller; see `Requirement` in `api/access.ts`. */
   rights: { read: "read" | "readAll"; write: "write" | "full" }
   /** The event that every node reports for a change; `record` is null after a removal. */
-  event?(id: string, record: Stored | null, nameOfNetwork: (id: string) => string): ResourceEvent
+  event?(id: string, record: Stored | null, nameOfNetwork: (id: string) => string): ResourceEvent | null
 }
 
 interface ResourceEvent {
@@ -218,9 +218,11 @@ export const RESOURCES = {
     indexKeys: ({ id, networkId }) => [keys.networkRulesPrefix(networkId) + id],
     replicate: "all",
     rights: TENANT_RIGHTS,
-    event(id, rule, nameOfNetwork): ResourceEvent {
+    event(id, rule, nameOfNetwork): ResourceEvent | null {
       const what = `rule ${id}`
       if (!rule) return { type: "rule_removed", message: `${what} removed`, fields: { id } }
+      // It allows what it did.
+      if (rule.updated) return null
       const fields = { network: nameOfNetwork(rule.networkId), from: rule.from, to: rule.to, id }
       return { type: "rule_added", message: `${what} on ${fields.network} allows ${describeRule(rule)}`, fields }
     },

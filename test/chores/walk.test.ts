@@ -115,6 +115,7 @@ test("rules and a registration hold over a stopped daemon, a reboot, a file and 
       h1: start-daemon
       h2: reboot
       h1: apply-export
+      h1: apply-export --adopt
       h2: remove-rule red --from=w2 --to=s1 --port=70/udp
       h1: restore-backup`),
   ))

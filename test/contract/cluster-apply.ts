@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test"
 import { allRecords } from "../../src/cluster/records.ts"
 import { CatalogStream } from "../../src/cluster/stream/catalog-stream.ts"
-import { type ApplyRequest, changeText } from "../../src/model/file/apply.ts"
+import { type ApplyRequest, changeText, unlistedText } from "../../src/model/file/apply.ts"
 import { fileText, readClusterFile } from "../../src/model/file/cluster-file.ts"
 import { fileOfCatalog } from "../../src/model/file/entries.ts"
 import type { NetworkEntry } from "../../src/model/file/schema.ts"
@@ -11,9 +11,9 @@ import { endpointSpec, type Harness, networkSpec, outcome } from "./cluster-harn
 const WEB_TO_DB = { from: "web", to: "db", port: 5432 }
 const RED = { subnet: "10.1.0.0/24", closed: true, rules: [WEB_TO_DB], services: { web: { port: 80 } } }
 
-async function upgraded(harness: Harness) {
+async function upgraded(harness: Harness, version = "0.3.0") {
   const { cluster, local, store, node, otherNode } = harness
-  for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version: "0.3.0" } })
+  for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version } })
   const apply = async (networks: ApplyRequest["networks"], more: ApplyRequest = {}) =>
     (await cluster.applyFile({ name: "shop", networks, ...more })).changes.map(changeText)
   /** A dry run meets the same refusal, and neither writes. */
@@ -129,6 +129,77 @@ export function applyContract(harness: () => Harness): void {
     )
     expect(await apply({ red: { rules: [{ from: "a", to: "b" }] } })).toEqual(["+ rule a to b in red"])
     expect(await apply({}, { prune: true })).toEqual(["- rule a to b in red"])
+  })
+
+  /** The network red as commands, Docker, labels and the file `other` have made it. */
+  async function madeByOthers() {
+    const all = await upgraded(harness(), "0.4.0")
+    const { cluster, apply, idOf } = all
+    await cluster.createNetwork(
+      networkSpec("red", RED.subnet, { closed: true, labels: { "ovl.created-by": "docker" } }),
+    )
+    const networkId = idOf("red")
+    for (const from of ["web", "intern"]) await cluster.addRule({ networkId, from, to: "db", ports: [5432] })
+    await cluster.createService({ networkId, name: "web", ports: [80] })
+    await cluster.createService({ networkId, name: "shop", ports: [80], fromLabels: true })
+    await apply({ red: { rules: [{ from: "a", to: "b" }] }, blue: { rules: [WEB_TO_DB] } }, { name: "other" })
+    return all
+  }
+
+  test("what is in force on a file's networks and not in the file is named, and --prune leaves it", async () => {
+    const { cluster, store } = await madeByOthers()
+    const { revision } = store
+    const { unlisted = [], problems } = await cluster.applyFile({ name: "shop", networks: { red: RED }, prune: true })
+    expect(unlisted.map(unlistedText).sort()).toEqual([
+      "? rule a to b in red (in force, not in the file: it belongs to the file other)",
+      "? rule intern to db on 5432/tcp in red (in force, not in the file: it was not created by a named file)",
+      "? service shop in red (in force, not in the file: it is defined by the labels of its members)",
+    ])
+    const message = "in force, though not in the file: rule intern to db on 5432/tcp in red"
+    expect([problems, store.revision]).toMatchObject([[{ code: "apply_unlisted", message }], revision])
+  })
+
+  test("--adopt takes over a file's networks with all that is on them, and then --prune removes what it lacks", async () => {
+    const { store, apply, exported } = await madeByOthers()
+    const [before, red] = [exported(), { ...RED, flows: true, services: { web: { port: 81 } } }]
+    const lines = [
+      "! rule a to b in red (no longer in the file, but still in force)",
+      "! rule intern to db on 5432/tcp in red (no longer in the file, but still in force)",
+      "~ network red (flows: false -> true, origin: none -> shop)",
+      "~ rule a to b in red (origin: other -> shop)",
+      "~ rule intern to db on 5432/tcp in red (origin: none -> shop)",
+      "~ rule web to db on 5432/tcp in red (origin: none -> shop)",
+      "~ service web in red (port: 80 -> 81, origin: none -> shop)",
+    ]
+    const { revision } = store
+    expect([(await apply({ red }, { adopt: true, dryRun: true })).sort(), store.revision]).toEqual([lines, revision])
+    expect([(await apply({ red }, { adopt: true })).sort(), store.revision]).toEqual([lines, revision + 1])
+    expect((await apply({ red }, { prune: true })).sort()).toEqual([
+      "- rule a to b in red",
+      "- rule intern to db on 5432/tcp in red",
+    ])
+    const web = { ...before.red!.services!.web!, port: 81 }
+    expect(exported()).toEqual({
+      ...before,
+      red: { ...before.red, flows: true, rules: [WEB_TO_DB], services: { web } },
+    })
+    expect(await apply({ red }, { adopt: true, prune: true })).toEqual([])
+    expect(allRecords(store, "services").find(({ name }) => name === "shop")).not.toHaveProperty("origin")
+  })
+
+  test("--adopt does not reset a network that the file only names, nor change a service of labels", async () => {
+    const { apply, refusal, exported } = await madeByOthers()
+    expect(await refusal({ red: { services: { shop: { port: 81 } } } }, { adopt: true })).toContain("origin_conflict")
+    expect(await refusal({ red: RED }, { adopt: true, name: undefined })).toContain("origin_missing: --adopt")
+    for (const _ of [1, 2]) await apply({ red: { rules: [WEB_TO_DB] } }, { adopt: true, prune: true })
+    expect(exported().red).toMatchObject({ closed: true, rules: [WEB_TO_DB] })
+    expect(exported().red!.services).toBeUndefined()
+    expect(await apply({ blue: {} }, { adopt: true })).toContain("~ network blue (origin: other -> shop)")
+  })
+
+  test("--adopt is refused while a node is older, and names it", async () => {
+    const { refusal } = await upgraded(harness())
+    expect(await refusal({ red: RED }, { adopt: true })).toMatch(/nodes_too_old: apply --adopt.*swarm-02 \(0\.3\.0\)/)
   })
 
   test("a network is replaced or removed only while that disconnects nothing", async () => {

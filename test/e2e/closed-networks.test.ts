@@ -61,6 +61,19 @@ describeAsRoot("a closed network", () => {
     expect(await exchange()).toEqual(FROM_DB)
   })
 
+  test("an exported file adopts the rules under traffic, and says even with -q that it opens the network", async () => {
+    const id = allow("db", 22)
+    const [toDb, toSsh] = [await web.open(TO_DB), await web.open(targetsOf(addressesAt(3), 22))]
+    const file = `name: all\n${two.ovl("export").replace(/^.*22\/udp.*\n/m, "")}`
+    expect(one.ovl("apply - --prune", { input: file })).toMatch(/^\? rule web to db on 22\/tcp/m)
+    expect(await toSsh()).toEqual(FROM_DB)
+    one.ovl("apply - --adopt --prune", { input: file })
+    expect([await toDb(), await web.briefly(toSsh)]).toEqual([FROM_DB, ENDED])
+    expect(two.ovl("rule ls red")).not.toContain(id)
+    const { status, stderr } = one.try("apply - -q --dry-run", { input: file.replace(/^ *closed: true\n/m, "") })
+    expect([status, stderr]).toEqual([0, expect.stringContaining("network red was closed, and the file opens it")])
+  })
+
   test("opening keeps the connections, and leaves the namespace as it was", async () => {
     const exchange = await web.open(TO_DB)
     two.ovl("network update red --open")

@@ -1,12 +1,12 @@
 /** `/api/v1/apply` and `/api/v1/export`: the networks, rules and services of the cluster as one file. */
 import { OvlError } from "../../base/errors.ts"
-import { requireFeature } from "../../model/features.ts"
 import {
   type ApplyRequest,
   applyRequestSchema,
   type ApplyView,
   applyViewSchema,
   checkSize,
+  requireFeatures,
   summaryOf,
 } from "../../model/file/apply.ts"
 import { fileOfCatalog } from "../../model/file/entries.ts"
@@ -34,11 +34,18 @@ export const applyRoutes: Route[] = [
     async handle({ body, ...call }) {
       checkSize(body)
       // The leader checks too, but an older one does not know the call.
-      requireFeature(call.node.catalog, "rules", "apply")
+      requireFeatures(call.node.catalog, body)
       checkOwnHost(call, body)
       const request = { ...body, tenant: call.node.catalog.tenant }
-      const { changes, foreign, problems = [], stopsTraffic, ...stored } = await call.node.cluster.applyFile(request)
-      if (body.dryRun) return withProblems({ changes, foreign }, problems)
+      const {
+        changes,
+        foreign,
+        unlisted,
+        problems = [],
+        stopsTraffic,
+        ...stored
+      } = await call.node.cluster.applyFile(request)
+      if (body.dryRun) return withProblems({ changes, foreign, unlisted }, problems)
       const hint = "the file is applied, but what it forbids may still pass on those nodes; see `ovl status` there"
       const { tenant } = request
       const lags = await settle(call, {
@@ -47,7 +54,7 @@ export const applyRoutes: Route[] = [
         tenant,
         ifUnconfirmed: stopsTraffic ? hint : undefined,
       })
-      return withProblems({ changes, foreign }, [...lags, ...problems])
+      return withProblems({ changes, foreign, unlisted }, [...lags, ...problems])
     },
   }),
   route({
@@ -80,6 +87,6 @@ function checkOwnHost(call: Omit<RouteCall<unknown, unknown>, "body">, file: App
 }
 
 /** `shop --prune: 2 created, 1 removed`. The events name each object. */
-function auditText({ name = "-", prune }: ApplyRequest, result: ApplyView | null): string {
-  return `${name}${prune ? " --prune" : ""}${result ? `: ${summaryOf(result.changes)}` : ""}`
+function auditText({ name = "-", prune, adopt }: ApplyRequest, result: ApplyView | null): string {
+  return `${name}${adopt ? " --adopt" : ""}${prune ? " --prune" : ""}${result ? `: ${summaryOf(result.changes)}` : ""}`
 }

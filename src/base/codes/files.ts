@@ -51,9 +51,17 @@ export const FILE_CODES = {
     causes: "An entry was deleted, or a rule was edited, and `ovl apply` ran without --prune.",
     remedy: "`ovl apply FILE --prune`.",
   },
+  apply_unlisted: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "A rule or service is in force on a network of the file, and is not in the file. Such a rule allows traffic.",
+    causes: "A command made it; or it was deleted from an exported file that has not adopted it.",
+    remedy: "Add it to the file, or remove it: `ovl apply FILE --adopt --prune`.",
+  },
   origin_missing: {
     kinds: ["usage"],
-    means: "`ovl apply --prune` cannot tell which objects belong to its input.",
+    means: "`ovl apply --prune` or `--adopt` cannot tell which objects belong to its input.",
     causes: "Standard input without the key `name`.",
     remedy: "Add `name`, or give the path of the file.",
   },
@@ -62,7 +70,7 @@ export const FILE_CODES = {
     means: "The file describes an existing object differently, and has not created it. Nothing was changed.",
     causes: "A command, Docker, labels or a file of another name made the object; or the file was renamed.",
     remedy:
-      "Write it as `ovl export` shows it, or change it where it was made. A renamed file needs its former `name`.",
+      "Write it as `ovl export` shows it, change it where it was made, or take it over with --adopt. A renamed file can keep its former `name`.",
   },
   text_undecodable: {
     kinds: ["usage"],

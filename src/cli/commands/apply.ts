@@ -16,10 +16,14 @@ export const apply = defineCommand({
   task: "Networks",
   summary: "Create and change the networks, rules and services of a file",
   details:
-    "The file applies whole or not at all, and a second run changes nothing. What it creates records the file's `name`, by default its base name. Other objects are never changed: one that differs from the file is a conflict. docs/guide/apply.md has the format.",
+    "The file applies whole or not at all, and a second run changes nothing. What it creates records the file's `name`, by default its base name. Other objects are changed only with --adopt: without it, one that differs from the file is a conflict, and one on its networks that it lacks is named. docs/guide/apply.md has the format.",
   examples: [
     { what: "Show the difference, then apply it", line: "ovl apply shop.yaml --dry-run\n  ovl apply shop.yaml" },
     { what: "Also remove what the file no longer has", line: "ovl apply shop.yaml --prune" },
+    {
+      what: "Manage what commands have made by a file from now on",
+      line: "ovl export > cluster.yaml\n  ovl apply cluster.yaml --adopt",
+    },
   ],
   arguments: { file: { name: "FILE", description: "YAML or JSON, or - for standard input" } },
   options: {
@@ -29,11 +33,16 @@ export const apply = defineCommand({
       commandLineOnly: true,
       description: "Remove what a file of this name has created and no longer has",
     },
+    adopt: {
+      kind: "flag",
+      commandLineOnly: true,
+      description: "Take over the file's networks, and the rules and services on them",
+    },
   },
   async run(context) {
-    const [{ file: path }, { prune, "dry-run": dryRun }] = [context.arguments, context.options]
+    const [{ file: path }, { prune, adopt, "dry-run": dryRun }] = [context.arguments, context.options]
     const { CLUSTER_FILE_MAX_BYTES, readClusterFile } = await import("../../model/file/cluster-file.ts")
-    const { changeText, checkPrunable, summaryOf } = await import("../../model/file/apply.ts")
+    const { changeText, checkNamed, summaryOf, unlistedText } = await import("../../model/file/apply.ts")
     const text = decodeTextFile(
       sourceName(path),
       readInput(context.io, path, CLUSTER_FILE_MAX_BYTES, "a file to apply"),
@@ -42,15 +51,20 @@ export const apply = defineCommand({
       sourceName(path),
       text,
     )
-    const request = { name, networks, prune, dryRun }
-    checkPrunable(request)
+    // An older daemon refuses the field `adopt`.
+    const request = { name, networks, prune, dryRun, ...(adopt && { adopt }) }
+    checkNamed(request)
     const view = await withProgress(context, (await context.client()).applyFile(request), "applying the file")
     context.writeResult(view, () => {
       const foreign = view.foreign > 0 ? `; ${plural(view.foreign, "equal object")} of another origin` : ""
-      const summary = `${dryRun ? "dry run: " : ""}${summaryOf(view.changes)}${foreign}`
-      return `${escapeLines([...view.changes.map(changeText), summary].join("\n"))}\n`
+      const unlisted = (view.unlisted ?? []).map(unlistedText)
+      const others = unlisted.length > 0 ? `; ${unlisted.length} in force and not in the file` : ""
+      const summary = `${dryRun ? "dry run: " : ""}${summaryOf(view.changes)}${foreign}${others}`
+      return `${escapeLines([...view.changes.map(changeText), ...unlisted, summary].join("\n"))}\n`
     })
-    if (!context.settings.json) context.warnOf(view.problems)
+    if (context.settings.json) return
+    for (const problem of view.problems ?? [])
+      context.warnOf([problem], { evenIfQuiet: problem.code === "network_open" })
   },
 })
 

@@ -2,8 +2,7 @@
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { requireFeature } from "../../model/features.ts"
-import { type ApplyRequest, checkPrunable, checkSize } from "../../model/file/apply.ts"
+import { type ApplyRequest, checkNamed, checkSize, requireFeatures, type Unlisted } from "../../model/file/apply.ts"
 import { FilePlan, type Step } from "../../model/file/plan.ts"
 import * as keys from "../../model/keys.ts"
 import { tenantOf } from "../../model/tenant.ts"
@@ -16,7 +15,15 @@ import { changeCount } from "../record-limits.ts"
 import { readVersioned } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, networkLock, NETWORKS_LOCK, NODES_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
-import { changeOf, concernedBy, keptWarning, openedWarnings, warningsOf } from "./outcome.ts"
+import {
+  changesOf,
+  concernedBy,
+  keptWarning,
+  openedWarnings,
+  unlistedOf,
+  unlistedWarning,
+  warningsOf,
+} from "./outcome.ts"
 import { stagesOf } from "./stages.ts"
 
 /**
@@ -26,7 +33,7 @@ import { stagesOf } from "./stages.ts"
 export async function applyFile(context: ClusterContext, request: Params<"applyFile">): Promise<Answer<"applyFile">> {
   const current = () => context.catalog().of(tenantOf(request))
   checkSize(request)
-  checkPrunable(request)
+  checkNamed(request)
   // An answer without a commit must be about the newest state too.
   await context.store.barrier()
   // These spare attaches a conflict. The comparisons cover a network that is created meanwhile.
@@ -43,18 +50,25 @@ export async function applyFile(context: ClusterContext, request: Params<"applyF
     if (kind === "network" && (action === "remove" || action === "replace"))
       await removeReservations(context, keys.networkReservationsPrefix(found!.id))
   const answer: Answer<"applyFile"> = { changes: [], foreign: 0, revision, ...concernedBy(current(), steps) }
+  const unlisted: Unlisted[] = []
   await forEachInSlices(steps, (step) => {
     if (step.action === "foreign") answer.foreign++
-    else if (step.action !== "none") answer.changes.push(changeOf(request, step, step.action))
+    if (step.action === "unlisted") unlisted.push(unlistedOf(step))
+    answer.changes.push(...changesOf(request, step))
   })
-  const warnings = request.dryRun ? [] : await warningsOf(current(), steps)
-  return { ...answer, problems: [...openedWarnings(request, steps), ...keptWarning(answer.changes), ...warnings] }
+  const problems = [
+    ...openedWarnings(request, steps),
+    ...keptWarning(answer.changes),
+    ...unlistedWarning(unlisted),
+    ...(request.dryRun ? [] : await warningsOf(current(), steps)),
+  ]
+  return { ...answer, ...(unlisted.length > 0 && { unlisted }), problems }
 }
 
 /** In slices. Meanwhile the locks keep out other changes of this server, and the first comparisons those of another. */
 async function decide(context: ClusterContext, catalog: Catalog, request: ApplyRequest): Promise<Decision<Step[]>> {
   const { store } = context
-  requireFeature(catalog, "rules", "apply")
+  requireFeatures(catalog, request)
   const draft = new Draft(store)
   const cursor = {
     key: keys.NETWORKS_CURSOR_KEY,

@@ -1,7 +1,7 @@
 /** What the answer to `ovl apply` says about its steps. */
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { type FileChange, titleOf } from "../../model/file/apply.ts"
+import { type FileChange, titleOf, type Unlisted } from "../../model/file/apply.ts"
 import type { ClusterFile } from "../../model/file/schema.ts"
 import { differenceText, settingTexts } from "../../model/file/differences.ts"
 import type { Step } from "../../model/file/plan.ts"
@@ -13,23 +13,46 @@ import { newRule } from "../rules/rules.ts"
 /** Selectors without a match that one answer names. */
 const SELECTOR_WARNINGS_MAX = 10
 
-export function changeOf(
-  file: ClusterFile,
-  { kind, network, name, differences }: Step,
-  action: FileChange["action"],
-): FileChange {
+/** One change at most, but two for an object that is adopted and then not removed. */
+export function changesOf(file: ClusterFile, step: Step): FileChange[] {
+  const { action, kind, network, name, found, differences, isAdopted } = step
+  const change = (action: FileChange["action"], details: string[]) => ({ action, kind, network, name, details })
   const { rules, services = {}, ...settings } = file.networks?.[network] ?? {}
   const entry = { network: settings, service: services[name], rule: {} }[kind]
   const details = action === "create" ? settingTexts(entry!) : differences.map(differenceText)
-  return { action, kind, network, name, details }
+  if (isAdopted) {
+    const adoption = change("update", [...details, `origin: ${found!.origin ?? "none"} -> ${file.name}`])
+    return action === "keep" ? [adoption, change("keep", [])] : [adoption]
+  }
+  return action === "none" || action === "foreign" || action === "unlisted" ? [] : [change(action, details)]
+}
+
+export function unlistedOf(step: Step): Unlisted {
+  const { kind, network, name } = step
+  const fromLabels = step.kind === "service" ? step.found!.fromLabels : undefined
+  return { kind, network, name, origin: step.found!.origin, fromLabels }
+}
+
+/** The first of the objects, a rule if there is one, and the number of the others. */
+function firstOf(objects: readonly Pick<FileChange, "kind" | "name" | "network">[]): string {
+  const first = objects.find(({ kind }) => kind === "rule") ?? objects[0]!
+  return `${titleOf(first)}${objects.length > 1 ? `, and ${objects.length - 1} more` : ""}`
+}
+
+/** About what no file and no label defines. Also for a dry run. */
+export function unlistedWarning(unlisted: readonly Unlisted[]): Problem[] {
+  const unmanaged = unlisted.filter(({ origin, fromLabels }) => origin === undefined && !fromLabels)
+  if (unmanaged.length === 0) return []
+  const message = `in force, though not in the file: ${firstOf(unmanaged)}`
+  const hint = "add it to the file; or apply it with --adopt --prune, which removes all that its networks have besides"
+  return [{ code: "apply_unlisted", message, hint, level: "warning" }]
 }
 
 /** Also for a dry run. */
 export function keptWarning(changes: readonly FileChange[]): Problem[] {
   const kept = changes.filter(({ action }) => action === "keep")
   if (kept.length === 0) return []
-  const first = kept.find(({ kind }) => kind === "rule") ?? kept[0]!
-  const message = `still in force, though no longer in the file: ${titleOf(first)}${kept.length > 1 ? `, and ${kept.length - 1} more` : ""}`
+  const message = `still in force, though no longer in the file: ${firstOf(kept)}`
   return [{ code: "apply_not_pruned", message, hint: "apply it with --prune", level: "warning" }]
 }
 
@@ -46,7 +69,7 @@ export function openedWarnings(file: ClusterFile, steps: readonly Step[]): Probl
 
 /** What to wait for: the nodes of all networks of the file, so that a second run confirms the first. */
 export function concernedBy(catalog: Catalog, steps: readonly Step[]) {
-  const changed = steps.filter(({ action }) => !["none", "foreign", "keep"].includes(action))
+  const changed = steps.filter(({ action }) => !["none", "foreign", "unlisted", "keep"].includes(action))
   const services = changed.filter((step) => step.kind === "service")
   const idsOf = (network: string) => catalog.findNetwork(network)?.id ?? []
   // What the first run changed is unknown by now, so any part of the file may be unconfirmed.

@@ -7,6 +7,7 @@ import { networkStays, type Step } from "../../model/file/plan.ts"
 import { titleOf } from "../../model/file/apply.ts"
 import * as keys from "../../model/keys.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
+import { recordKey } from "../../model/resources.ts"
 import { hostPortKey } from "../../model/services/ingress.ts"
 import type { Transaction } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
@@ -15,7 +16,7 @@ import { decideNetwork } from "../networks/creation.ts"
 import { decideRemoval } from "../networks/removal.ts"
 import { decideNetworkUpdate } from "../networks/update.ts"
 import { checkNetworkSpec } from "../networks/validate.ts"
-import { read, writeRecord } from "../records.ts"
+import { put, read, versionedRecord, writeRecord } from "../records.ts"
 import { decideRule, newRule, ruleRemoval } from "../rules/rules.ts"
 import { decideService, decideServiceUpdate, newService, serviceRemoval } from "../services/services.ts"
 
@@ -67,6 +68,19 @@ export function* stagesOf(
   yield* each("rule", ["create", "replace"], ({ network, wanted }) =>
     decideRule(draft, { ...newRule(idOf(network), wanted!, now), origin }),
   )
+  for (const { kind, found, isAdopted } of steps)
+    if (isAdopted) yield () => draft.add(adoption(draft, `${kind}s`, found!.id, { origin, updated: now }))
+}
+
+function adoption(
+  draft: Draft,
+  plural: "networks" | "rules" | "services",
+  id: string,
+  fields: { origin: string | undefined; updated: string },
+): Transaction {
+  const { value, modRevision } = versionedRecord(draft, plural, id)
+  const key = recordKey(plural, id)
+  return { compare: [{ key, modRevision }], operations: [put(key, { ...value, ...fields })] }
 }
 
 function fixedAddresses(step: Step): number {

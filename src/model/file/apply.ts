@@ -1,6 +1,7 @@
 /** The request and the answer of `ovl apply`, and its limits. */
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
+import { requireFeature } from "../features.ts"
 import { problemSchema } from "../node.ts"
 import { type ClusterFile, clusterFileSchema } from "./schema.ts"
 
@@ -11,6 +12,8 @@ const FILE_PARTS_MAX = 1_024
 /** The body of `POST /api/v1/apply`. Without `name`, what it creates has no origin and nothing is its own. */
 export const applyRequestSchema = clusterFileSchema.extend({
   prune: z.boolean().optional(),
+  /** The file's networks, and the rules and services on them, get its origin. */
+  adopt: z.boolean().optional(),
   dryRun: z.boolean().optional(),
 })
 export type ApplyRequest = z.infer<typeof applyRequestSchema>
@@ -27,10 +30,19 @@ const fileChangeSchema = z.object({
 })
 export type FileChange = z.infer<typeof fileChangeSchema>
 
+/** A rule or service that is in force on a network of the file, and that the file neither has nor may remove. */
+const unlistedSchema = fileChangeSchema.pick({ kind: true, network: true, name: true }).extend({
+  origin: z.string().optional(),
+  fromLabels: z.literal(true).optional(),
+})
+export type Unlisted = z.infer<typeof unlistedSchema>
+
 export const applyViewSchema = z.object({
   changes: z.array(fileChangeSchema),
   /** The number of objects that equal the file's and have another origin. */
   foreign: z.int(),
+  /** Only if there are any. */
+  unlisted: z.array(unlistedSchema).optional(),
   /** Only if there are any. */
   problems: z.array(problemSchema).optional(),
 })
@@ -50,11 +62,20 @@ export function checkSize({ networks = {} }: ClusterFile): void {
 }
 
 /** Errors: origin_missing (usage). */
-export function checkPrunable({ name, prune }: ApplyRequest): void {
-  if (!prune || name !== undefined) return
-  throw new OvlError("origin_missing", "--prune: the input has no name", {
-    hint: "add the top-level key `name`: only what a file of that name has created is removed",
+export function checkNamed({ name, prune, adopt }: ApplyRequest): void {
+  if (name !== undefined || !(prune || adopt)) return
+  const why = adopt
+    ? "it becomes the origin of what is adopted"
+    : "only what a file of that name has created is removed"
+  throw new OvlError("origin_missing", `${adopt ? "--adopt" : "--prune"}: the input has no name`, {
+    hint: `add the top-level key \`name\`: ${why}`,
   })
+}
+
+/** Errors: nodes_too_old. */
+export function requireFeatures(catalog: Parameters<typeof requireFeature>[0], { adopt }: ApplyRequest): void {
+  requireFeature(catalog, "rules", "apply")
+  if (adopt) requireFeature(catalog, "adoption", "apply --adopt")
 }
 
 const PARTICIPLES = {
@@ -85,4 +106,15 @@ const SIGNS = { create: "+", update: "~", replace: "-+", remove: "-", keep: "!" 
 export function changeText(change: FileChange): string {
   const details = change.action === "keep" ? "no longer in the file, but still in force" : change.details.join(", ")
   return `${SIGNS[change.action]} ${titleOf(change)}${details && ` (${details})`}`
+}
+
+/** Continues a sentence about the object. */
+export function originText({ origin, fromLabels }: Pick<Unlisted, "origin" | "fromLabels">): string {
+  if (fromLabels) return "is defined by the labels of its members"
+  return origin === undefined ? "was not created by a named file" : `belongs to the file ${origin}`
+}
+
+/** A line of the difference. */
+export function unlistedText(unlisted: Unlisted): string {
+  return `? ${titleOf(unlisted)} (in force, not in the file: it ${originText(unlisted)})`
 }

@@ -1,12 +1,16 @@
-/** Decides for each object of a file, and for each that an earlier version of the file created, what `ovl apply` does. */
+/**
+ * Decides what `ovl apply` does with each object of a file, with each that an earlier version of it created, and with
+ * the others on its networks.
+ */
 import { OvlError } from "../../base/errors.ts"
 import type { Catalog } from "../catalog.ts"
+import { COMPOSE_NETWORK_LABEL, CREATED_BY_LABEL } from "../labels.ts"
 import { foldName } from "../names.ts"
 import type { NetworkRecord, NetworkSpec } from "../network.ts"
 import type { RuleRecord } from "../rules/rule.ts"
 import { describeRule, ruleKey, type RuleSettings } from "../rules/settings.ts"
 import type { ServiceRecord, ServiceSpec } from "../services/service.ts"
-import { type ApplyRequest, type FileChange, titleOf } from "./apply.ts"
+import { type ApplyRequest, type FileChange, originText, titleOf } from "./apply.ts"
 import { type Difference, differenceText, networkDifferences, serviceDifferences } from "./differences.ts"
 import { networkOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
 import type { NetworkEntry } from "./schema.ts"
@@ -25,19 +29,31 @@ type AnyMatch =
   | Match<"rule", RuleSettings, RuleRecord>
   | Match<"service", ServiceSpec, ServiceRecord>
 
-/** `foreign`: equal, and of another origin. */
-export type Step = AnyMatch & { action: FileChange["action"] | "none" | "foreign" }
+export type Step = AnyMatch & {
+  /** `foreign`: equal, and of another origin. `unlisted`: of another origin, and not in the file. */
+  action: FileChange["action"] | "none" | "foreign" | "unlisted"
+  /** It stays, and gets the file's origin. */
+  isAdopted?: boolean
+}
+
+type Stored = NetworkRecord | RuleRecord | ServiceRecord
 
 /** The settings of a network that `network update` changes. Any other needs a new network. */
 const IN_PLACE = ["closed", "flows", "labels"]
 /** Labels that container runtimes, Compose and ovl itself put on a network. */
 const RUNTIME_LABEL = /^(ovl|com\.docker\.compose)\./
+/** One of them marks a network that a runtime has created. */
+const CREATOR_LABELS = [CREATED_BY_LABEL, COMPOSE_NETWORK_LABEL]
 
 export class FilePlan {
   readonly #catalog: Catalog
   readonly #request: ApplyRequest
   /** Ids of the records that the file has. */
   readonly #matched = new Set<string>()
+  /** Ids of the networks that the file has, so far. */
+  readonly #networkIds = new Set<string>()
+  /** Of these, those that stay as they are also with `adopt`. */
+  readonly #onlyNamed = new Set<string>()
 
   constructor(catalog: Catalog, request: ApplyRequest) {
     this.#catalog = catalog
@@ -51,6 +67,7 @@ export class FilePlan {
       yield step
       for (const match of this.#matchParts(name, entry, step.found)) yield this.#step(match, step.action === "replace")
       if (step.action === "replace") this.#requireOwnParts(step)
+      else if (step.found) yield* this.#unlisted(step.found.id)
     }
     for (const match of this.#dropped()) {
       const step = this.#step(match)
@@ -59,37 +76,54 @@ export class FilePlan {
     }
   }
 
-  #isOwn({ origin }: { origin?: string }): boolean {
+  #hasOrigin({ origin }: Stored): boolean {
     return origin !== undefined && origin === this.#request.name
   }
 
-  #step<M extends AnyMatch>(match: M, isNetworkReplaced = false): M & Pick<Step, "action"> {
+  /** True if the file may change and remove it. The members of a service from labels would define it again. */
+  #isOwn(record: Stored): boolean {
+    if (this.#hasOrigin(record)) return true
+    if (!this.#request.adopt || ("fromLabels" in record && record.fromLabels)) return false
+    if ("networkId" in record) return this.#networkIds.has(record.networkId)
+    return this.#networkIds.has(record.id) && !this.#onlyNamed.has(record.id)
+  }
+
+  #step<M extends AnyMatch>(match: M, isNetworkReplaced = false): M & Pick<Step, "action" | "isAdopted"> {
+    const action = this.#actionFor(match, isNetworkReplaced)
+    const isAdopted = ["none", "update", "keep"].includes(action) && !this.#hasOrigin(match.found!)
+    return { ...match, action, isAdopted }
+  }
+
+  #actionFor(match: AnyMatch, isNetworkReplaced: boolean): Step["action"] {
     const { kind, wanted, found, differences } = match
-    if (!found) return { ...match, action: "create" }
-    if (!wanted) return { ...match, action: this.#request.prune ? "remove" : "keep" }
+    if (!found) return "create"
+    if (!wanted) return this.#request.prune ? "remove" : "keep"
     if (this.#matched.has(found.id))
       throw new OvlError("request_invalid", `${titleOf(match)}: the file has it twice`, { kind: "invalid" })
     this.#matched.add(found.id)
     if (!this.#isOwn(found)) {
       if (differences.length > 0) throw conflict(match)
-      return { ...match, action: "foreign" }
+      return "foreign"
     }
     const needsNew = kind === "network" ? differences.some(({ key }) => !IN_PLACE.includes(key)) : isNetworkReplaced
-    return { ...match, action: needsNew ? "replace" : differences.length > 0 ? "update" : "none" }
+    return needsNew ? "replace" : differences.length > 0 ? "update" : "none"
   }
 
   #matchNetwork(name: string, { rules, services, ...settings }: NetworkEntry): AnyMatch & { kind: "network" } {
-    const wanted = networkOfEntry(name, settings)
-    const match = { kind: "network" as const, network: name, name, wanted, differences: [] }
+    const spec = networkOfEntry(name, settings)
+    const match = { kind: "network" as const, network: name, name, wanted: spec, differences: [] }
     const found = this.#catalog.findNetwork(name)
     // The name may also be the beginning of an id.
     if (!found || foldName(found.name) !== foldName(name)) return match
-    if (this.#isOwn(found)) return { ...match, found, differences: networkDifferences(wanted, found) }
-    // Such an entry only names the network of its rules and services.
-    if (Object.keys(settings).length === 0) return { ...match, found }
-    const ofRuntime = Object.entries(found.labels).filter(([key]) => RUNTIME_LABEL.test(key))
-    const labels = { ...Object.fromEntries(ofRuntime), ...wanted.labels }
-    return { ...match, found, differences: networkDifferences({ ...wanted, labels }, found) }
+    this.#networkIds.add(found.id)
+    const keepsRuntimeLabels = !this.#hasOrigin(found) || CREATOR_LABELS.some((key) => key in found.labels)
+    const ofRuntime = Object.entries(found.labels).filter(([key]) => keepsRuntimeLabels && RUNTIME_LABEL.test(key))
+    const wanted = { ...spec, labels: { ...Object.fromEntries(ofRuntime), ...spec.labels } }
+    if (this.#hasOrigin(found) || Object.keys(settings).length > 0)
+      return { ...match, wanted, found, differences: networkDifferences(wanted, found) }
+    // Such an entry only names the network of its rules and services. Adopted, that would get the defaults.
+    if (this.#request.adopt && networkDifferences(wanted, found).length > 0) this.#onlyNamed.add(found.id)
+    return { ...match, found }
   }
 
   *#matchParts(
@@ -122,11 +156,16 @@ export class FilePlan {
 
   *#dropped(): Generator<AnyMatch> {
     const catalog = this.#catalog
-    const isDropped = (record: { id: string; origin?: string }) => this.#isOwn(record) && !this.#matched.has(record.id)
+    const isDropped = (record: Stored) => this.#isOwn(record) && !this.#matched.has(record.id)
     for (const found of catalog.networks.values().filter(isDropped))
       yield { kind: "network", network: found.name, name: found.name, found, differences: [] }
     for (const rule of catalog.records("rules").values().filter(isDropped)) yield this.#storedPart(rule)
     for (const service of catalog.records("services").values().filter(isDropped)) yield this.#storedPart(service)
+  }
+
+  *#unlisted(networkId: string): Generator<Step> {
+    for (const part of [...this.#catalog.rulesOf(networkId), ...this.#catalog.servicesOf(networkId)])
+      if (!this.#matched.has(part.id) && !this.#isOwn(part)) yield { ...this.#storedPart(part), action: "unlisted" }
   }
 
   #storedPart(found: RuleRecord | ServiceRecord): AnyMatch {
@@ -155,14 +194,10 @@ export function networkStays({ action, name, differences }: Step, why: string, h
   return new OvlError("network_in_use", `network ${name} cannot be ${what}: ${why}`, { hint })
 }
 
-function originText({ origin, fromLabels }: { origin?: string; fromLabels?: true }): string {
-  if (fromLabels) return "is defined by the labels of its members"
-  return origin === undefined ? "was not created by a named file" : `belongs to the file ${origin}`
-}
-
 function conflict(match: AnyMatch): OvlError {
   const why = `${originText(match.found!)}, and differs: ${match.differences.map(differenceText).join(", ")}`
-  return new OvlError("origin_conflict", `${titleOf(match)} ${why}`, {
-    hint: "write it as `ovl export` shows it, choose another name, or change it where it was made",
-  })
+  const ways = "write it as `ovl export` shows it, choose another name, or change it where it was made"
+  const isAdoptable = match.kind !== "service" || !match.found!.fromLabels
+  const hint = isAdoptable ? `${ways}; with --adopt the file takes it over` : ways
+  return new OvlError("origin_conflict", `${titleOf(match)} ${why}`, { hint })
 }

@@ -15,16 +15,18 @@ export const ruleSpecSchema = z.strictObject({
 })
 export type RuleSpec = z.infer<typeof ruleSpecSchema>
 
-/** A rule never changes. Its texts are those of `ruleSettings`, and its id follows from them and the network. */
+/** Only the origin of a rule changes. Its texts are those of `ruleSettings`, and its id follows from them and the network. */
 export const ruleRecordSchema = z.object({
   id: z.string().length(RULE_ID_CHARS),
   networkId: z.string(),
   from: z.string(),
   to: z.string(),
   ports: z.array(z.string()),
-  /** The `name` of the file of `ovl apply` that created it. */
+  /** The `name` of the file of `ovl apply` that created or adopted it. */
   origin: z.string().optional(),
   created: z.string(),
+  /** Of the last adoption. */
+  updated: z.string().optional(),
 })
 export type RuleRecord = z.infer<typeof ruleRecordSchema>
 

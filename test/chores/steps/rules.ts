@@ -79,15 +79,17 @@ const applyRule: Chore = {
   },
 }
 
-/** Nothing may change. */
+/** Nothing may change but origins. */
 const applyExport: Chore = {
   command: "apply-export",
   weight: 0.7,
+  draw: (random) => [random.happens(0.5) && "--adopt"],
+  optional: ["adopt"],
   possible: ({ model, host }) => isReady(model, host) && !hasOldMember(model) && model.networks.length > 0,
-  async perform(site, { host }) {
+  async perform(site, { host, step }) {
     const [node, file] = [site.node(host.name), site.file("export.yaml")]
     writeFileSync(file, node.ovl("export"))
-    return node.try(["apply", file])
+    return node.try(["apply", file, ...(step.has("adopt") ? ["--adopt"] : [])])
   },
 }
 

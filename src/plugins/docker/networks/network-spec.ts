@@ -1,5 +1,6 @@
 /** Translates between a network of the cluster and a network of Docker. Pure. */
 import { bareIp, familyOf, parseSubnet, subnetContainsSubnet } from "../../../model/addresses/ip.ts"
+import { CREATED_BY_LABEL } from "../../../model/labels.ts"
 import { hasGateway, type NetworkRecord, type NetworkSpec } from "../../../model/network.ts"
 import { optionsOfNetwork, specOfOptions } from "../../containers/network-options.ts"
 import { OPTION_LABELS } from "../../containers/options/option-checks.ts"
@@ -10,8 +11,6 @@ import { qualifiedName } from "../../../model/tenant.ts"
 
 /** The IPAM option by which a Docker network names its network of ovl. */
 export const NETWORK_OPTION = "ovl.network"
-/** Label of networks that `docker network create` made: `docker network rm` removes them everywhere. */
-const CREATED_BY_LABEL = "ovl.created-by"
 /** Driver options are kept as labels: Compose refuses a network whose options differ from its file. */
 const OPTION_LABEL_PREFIX = OPTION_LABELS.driver
 
