@@ -3,9 +3,9 @@
  * the report counts as failed: a file that cannot be loaded, one without a test, a process that was killed or ended
  * itself. So does a test that is skipped without a reason (test/support/needs.ts).
  */
-import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, realpathSync, rmSync } from "node:fs"
+import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
-import { delimiter, join } from "node:path"
+import { delimiter, dirname, join } from "node:path"
 import { FORGET_RUN, SANDBOX_VARIABLE } from "../test/support/environment.ts"
 
 export interface Tally {
@@ -30,6 +30,8 @@ export interface TestProcess {
   pattern?: string
   /** Shows every test, not only the failed ones. */
   verbose: boolean
+  /** Existing directories that the sandbox may write to, besides its temporary ones. */
+  writable?: string[]
   /** Further variables. */
   env?: Record<string, string>
 }
@@ -47,7 +49,7 @@ const SLOW_SHARE = 0.5
 
 /**
  * The first process of the sandbox: network, mount, process and host-name namespaces. Only an empty /run and /dev/shm and
- * the parent of TMPDIR can be written; the machine's own directories of ovl are hidden.
+ * the directories before the argument `--` can be written; the machine's own directories of ovl are hidden.
  *
  * It waits for the tests instead of becoming them, as the kernel ignores signals
  * without a handler that a first process sends itself.
@@ -55,14 +57,17 @@ const SLOW_SHARE = 0.5
 const FIRST_PROCESS = `
 ${FORGET_RUN}
 mount -t tmpfs -o mode=0755 run /run && mkdir -p /run/netns /run/lock && ip link set lo up || exit 70
-scratch=$(dirname "$TMPDIR")
-mount -n --bind "$scratch" "$scratch" && mount -n -o remount,bind,rw "$scratch" || exit 70
 findmnt -rn -o TARGET -O rw | grep -vE '^/(proc|sys|dev|run)(/|$)' | while read -r escaped; do
   # findmnt writes a space as \\x20, which only the program printf reads. A mount below another one has no path.
   dir=$(env printf %b "$escaped")
-  [ "$dir" = "$scratch" ] || ! mountpoint -q "$dir" || mount -n -o remount,bind,ro "$dir" || exit 70
+  ! mountpoint -q "$dir" || mount -n -o remount,bind,ro "$dir" || exit 70
 done || exit 70
-case "$scratch:$PWD" in */dev/shm/*) ;; *) mount -n -t tmpfs shm /dev/shm || exit 70 ;; esac
+case "$TMPDIR:$PWD" in */dev/shm/*) ;; *) mount -n -t tmpfs shm /dev/shm || exit 70 ;; esac
+while [ "$1" != -- ]; do
+  mount -n --bind "$1" "$1" && mount -n -o remount,bind,rw "$1" || exit 70
+  shift
+done
+shift
 for dir in /etc/ovl /var/lib/ovl; do
   if [ -d $dir ]; then mount -n -t tmpfs -o ro hidden $dir || exit 70; fi
 done
@@ -96,7 +101,7 @@ export function totalsLine(tally: Tally): string {
  * can neither create one nor start a daemon.
  */
 export async function runTestProcess(options: TestProcess): Promise<TestRun> {
-  const scratch = realpathSync(mkdtempSync(join(tmpdir(), "ovl-test-")))
+  const scratch = mkdtempSync(join(tmpdir(), "ovl-test-"))
   const temporary = join(scratch, "tmp")
   const report = join(scratch, "report.xml")
   for (const directory of [temporary, `${temporary}.home`]) mkdirSync(directory)
@@ -124,7 +129,7 @@ async function spawnTests(options: TestProcess, temporary: string, report: strin
   const descriptor = openSync(log, "w")
   const child = Bun.spawn(
     [
-      ...(process.getuid?.() === 0 ? SANDBOX : []),
+      ...(process.getuid?.() === 0 ? [...SANDBOX, dirname(temporary), ...(options.writable ?? []), "--"] : []),
       process.execPath,
       "test",
       `--timeout=${options.testTimeoutMs}`,

@@ -14,16 +14,17 @@
  * SEED chooses other input for the property tests.
  * OVL_TEST_JOBS is how many processes run at a time: by default three for each processor, since they mostly wait.
  */
-import { readFileSync } from "node:fs"
+import { mkdirSync, readFileSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { join } from "node:path"
 import { parseArgs } from "node:util"
 import { RELEASES, releasedProgram } from "../test/compat/released.ts"
 import { SUITES, type Suite } from "../test/suites.ts"
-import { ROOT, SHARED_MACHINE } from "../test/support/environment.ts"
+import { ROOT, SAVED_RUNS, SHARED_MACHINE } from "../test/support/environment.ts"
 import { inParallel } from "../test/support/in-parallel.ts"
 import { allTestFiles, filesOf } from "./suite-files.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
+import { giveToTreeOwner } from "./tree-owner.ts"
 
 /** Ends a test that hangs. No test sets a shorter limit, which would assert a time on a busy machine. */
 const TEST_TIMEOUT_MS = 120_000
@@ -40,6 +41,7 @@ const ORDER = [
   ...["test/chaos/", "test/powercut/", "test/compat/", "test/netns/lab", "test/chores/", "test/e2e/", "test/sim/"],
   ...["test/packages", "test/netns/", "test/contract/kernel-linux", "test/contract/store", "test/contract/"],
 ]
+const WRITABLE = Object.values(SAVED_RUNS)
 /** USER_HZ, the unit of times in /proc (proc(5)). */
 const TICKS_PER_SECOND = 100
 
@@ -79,8 +81,10 @@ function select(): Selection {
   return { suites, files, pattern: values.pattern, isWhole: texts.length === 0 && values.pattern === undefined }
 }
 
-/** Gets what may need a package registry, which cannot be reached from the sandbox. */
+/** Does what the sandbox cannot: it has no network, and cannot write to the project. */
 async function prepare({ suites, files }: Selection): Promise<void> {
+  for (const directory of WRITABLE) mkdirSync(directory, { recursive: true })
+  giveToTreeOwner(ROOT, WRITABLE)
   if (files.some((file) => /releasedProgram|requireRelease/.test(sourceOf(file))))
     for (const release of RELEASES) releasedProgram(release)
   for (const command of new Set(suites.flatMap((suite) => suite.prepare ?? []))) {
@@ -139,6 +143,7 @@ async function run({ title, files }: Group, { pattern, isWhole }: Selection) {
     files,
     pattern,
     env: files.some((file) => file.startsWith(LONG) || runsAlone(file)) ? {} : SHARED_MACHINE,
+    writable: WRITABLE,
     verbose: !isWhole || files.length === 1,
     testTimeoutMs: TEST_TIMEOUT_MS,
     processTimeoutMs: PROCESS_TIMEOUT_MS,

@@ -1,6 +1,16 @@
 /** The executable is self-contained, and rebuilt only when its inputs change. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
-import { copyFileSync, linkSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs"
+import {
+  copyFileSync,
+  linkSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+  symlinkSync,
+} from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import packageJson from "../package.json"
@@ -85,7 +95,8 @@ describe("a program compiled in the same way", () => {
 
   beforeAll(async () => {
     // Beside the sources, where the packages are found.
-    const sources = mkdtempSync(join(ROOT, "node_modules/.program-"))
+    const sources = mkdtempSync(join(tmpdir(), "program-"))
+    symlinkSync(join(ROOT, "node_modules"), join(sources, "node_modules"))
     try {
       writeFileSync(join(sources, "program.ts"), program)
       writeFileSync(join(sources, "value.ts"), `export const VALUE: string = "ä"\n`)

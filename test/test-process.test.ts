@@ -1,6 +1,6 @@
 /** The test runner: a test that does not pass must not count as passed. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { mkdtempSync, readlinkSync, rmSync, writeFileSync } from "node:fs"
+import { mkdirSync, mkdtempSync, readlinkSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import fc from "fast-check"
@@ -26,7 +26,7 @@ const FILES: Record<string, string> = {
     expect(readlinkSync("/proc/self/ns/net")).not.toBe("${readlinkSync("/proc/self/ns/net")}")
     for (const dir of ["/var/lib", "/etc", "/usr/sbin", "/var/tmp", "/tmp", "", "${ROOT}", "."])
       expect(() => mkdirSync(dir + "/ovl-test")).toThrow("EROFS")
-    for (const dir of ["/run", "/dev/shm", process.env.TMPDIR, process.env.HOME]) mkdirSync(dir + "/ovl-test")
+    for (const dir of ["/run", "/dev/shm", process.env.TMPDIR, process.env.HOME, "saved"]) mkdirSync(dir + "/ovl-test")
   })`,
   "mounts.test.ts": `test("a", () => void Bun.spawnSync(["sh", "-c", "mkdir $TMPDIR/m && mount -t tmpfs t $TMPDIR/m"]))`,
 }
@@ -35,6 +35,7 @@ let root = ""
 
 beforeAll(() => {
   root = mkdtempSync(join(tmpdir(), "runner-"))
+  mkdirSync(join(root, "saved"))
   for (const [name, text] of Object.entries(FILES)) {
     const imports = `import { describe, expect, test } from "bun:test"
       import { mkdirSync, readdirSync, readlinkSync } from "node:fs"
@@ -54,6 +55,7 @@ async function outcome(...files: string[]): Promise<string[]> {
     testTimeoutMs: 120_000,
     processTimeoutMs: slow ? 1_500 : 60_000,
     verbose: false,
+    writable: [join(root, "saved")],
   })
   return [totalsLine(tally), ...tally.failures, ...tally.skips]
 }

@@ -1,12 +1,10 @@
 /** Saves the history, logs, plan and violations of a run. */
 import { join } from "node:path"
-import { ROOT } from "../support/environment.ts"
+import { SAVED_RUNS } from "../support/environment.ts"
 import type { RunResult } from "./run.ts"
 import { saveFiles } from "../support/harness.ts"
 
 /** Removed by `make clean`. */
-const DIRECTORY = join(ROOT, "dist/chaos")
-
 export interface SavedRun {
   seed: number
   result: RunResult
@@ -15,7 +13,7 @@ export interface SavedRun {
 }
 
 /** Writes to `seed-N` in `directory` or `dist/chaos`, replacing an earlier run of that seed. Returns the path. */
-export function saveRun({ seed, result, logs, plan }: SavedRun, directory = DIRECTORY): string {
+export function saveRun({ seed, result, logs, plan }: SavedRun, directory = SAVED_RUNS.chaos): string {
   const files = {
     "history.jsonl": result.recorder.text(),
     "stale.jsonl": lines(result.recorder.stale),

@@ -1,7 +1,7 @@
 /** Turns a failed walk into the shortest list of steps that repeats it, and saves that with the logs. */
 import { rmSync } from "node:fs"
 import { join } from "node:path"
-import { ROOT } from "../support/environment.ts"
+import { SAVED_RUNS } from "../support/environment.ts"
 import { shrink } from "./shrink.ts"
 import type { Programs } from "./site.ts"
 import type { Step } from "./step.ts"
@@ -50,7 +50,7 @@ export async function shorten(failed: Failed, programs: Programs, seconds: numbe
 
 /** Writes `steps` and the log of each host. Returns the directory. */
 export function saveFailure(name: string, failed: Failed): string {
-  const directory = join(ROOT, "dist/chores", name)
+  const directory = join(SAVED_RUNS.chores, name)
   rmSync(directory, { recursive: true, force: true })
   const steps = `${describeFailure(failed).replaceAll(/^/gm, "# ")}\n${listOf(failed.steps)}`
   return saveFiles(directory, { steps }, Object.entries(failed.failure.logs))

@@ -3,6 +3,9 @@ import { resolve } from "node:path"
 
 export const ROOT = resolve(import.meta.dir, "../..")
 
+/** Where failed runs save their steps and logs. Tests can write there, and nowhere else in the project. */
+export const SAVED_RUNS = { chaos: resolve(ROOT, "dist/chaos"), chores: resolve(ROOT, "dist/chores") }
+
 /**
  * Unmounts what the new mount namespace has inherited below /run. Such mounts disappear when the real machine removes them,
  * which would look like a change of this machine.
