@@ -3,6 +3,8 @@ import type { TestHost } from "./host.ts"
 
 /** Private copies of what the programs write, an image and a root file system. The machine has its own mounts. */
 const PREPARE = `set -e
+mkdir -p /run/local/upper /run/local/work
+mount -t overlay -o lowerdir=/usr/local,upperdir=/run/local/upper,workdir=/run/local/work private /usr/local
 for dir in /etc/cni /opt /var/lib /usr/local/libexec; do
   mkdir -p $dir; mount -t tmpfs private $dir
 done
