@@ -6,11 +6,13 @@ import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test"
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { SecureContainers } from "../src/agent/endpoints/secure-containers.ts"
 import type { Identity } from "../src/agent/host/identity.ts"
 import { OvlError } from "../src/base/errors.ts"
 import { silentLog } from "../src/base/log.ts"
 import { createClusterIfNew } from "../src/cluster/bootstrap.ts"
 import { type LocalCluster, openCluster } from "../src/cluster/local-cluster.ts"
+import { networkNameTaken } from "../src/cluster/networks/errors.ts"
 import { FakeReplication } from "../src/cluster/servers/replication-fake.ts"
 import { type Agent, assembleAgent } from "../src/daemon/assemble-agent.ts"
 import { FakeKernel } from "../src/kernel/fake/fake-kernel.ts"
@@ -200,6 +202,21 @@ describe("the driver", () => {
     const refusal = await new DockerEngine("28", calls).call("NetworkDriver.CreateEndpoint", endpoint).catch(String)
     inspect.mockRestore()
     expect(refusal).toContain("network red: exists without encryption")
+  })
+
+  test("refuses containers on a forgotten network with a plain namesake while the marks of secure ones are damaged", async () => {
+    closeDriver()
+    await Bun.write(join(dir, "secure-containers.json"), "")
+    agent.secureContainers = new SecureContainers({ ...agent, nodeId: SELF, catalog: agent.replica.catalog })
+    calls = openDriver()
+    const shown = { Id: "e".repeat(64), Name: "red", Driver: "ovl", IPAM: {} }
+    const inspect = spyOn(DockerApi.prototype, "network").mockResolvedValue(shown)
+    const endpoint = { NetworkID: shown.Id, EndpointID: "1", Interface: { Address: "10.65.10.5/24" } }
+    const create = spyOn(cluster, "createNetwork").mockRejectedValue(networkNameTaken("red"))
+    const refusal = await new DockerEngine("28", calls).call("NetworkDriver.CreateEndpoint", endpoint).catch(String)
+    inspect.mockRestore()
+    expect(create.mock.calls).toMatchObject([[{ name: "red", secure: true }]])
+    expect(refusal).toContain("stays disconnected from network red")
   })
 
   test("writes the rule for a new VNI after the network's creation has returned, or before the network's first endpoint", async () => {

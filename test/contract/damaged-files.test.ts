@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { STATE_FILES } from "../../src/agent/host/data-files.ts"
+import { claimStore } from "../../src/agent/host/etcd-store.ts"
 import { recordedDataDir } from "../../src/agent/host/run-dir.ts"
 import { readFinalExit } from "../../src/agent/workload/record.ts"
 import type { EndpointSpec } from "../../src/cluster/cluster.ts"
@@ -203,4 +204,12 @@ test("a limited node empties the copies that may have records of other tenants",
 test.each(["", "/var/lib", "\0\0\0\n", "lib\n"])("data-dir: %p names no directory for `down --all`", (text) => {
   writeFileSync(join(node.runDir, "data-dir"), text)
   expect(recordedDataDir(node.runDir)).toBe("damaged")
+})
+
+test("store/claim.json: the start is refused before etcd is asked", async () => {
+  mkdirSync(join(node.dataDir, "store"))
+  writeFileSync(join(node.dataDir, "store/claim.json"), "{}")
+  const ids = { clusterId: "c", self: "s" }
+  const claimed = claimStore("etcd://127.0.0.1:1/ovl", node.agent.stateFiles, ids, "keep")
+  expect(await claimed.catch(({ code }) => code)).toBe("identity_corrupt")
 })
