@@ -48,8 +48,9 @@ const CAUSE_CHARS_MAX = 600
 const SLOW_SHARE = 0.5
 
 /**
- * The first process of the sandbox: network, mount, process and host-name namespaces. Only an empty /run and /dev/shm and
- * the directories before the argument `--` can be written; the machine's own directories of ovl are hidden.
+ * The first process of the sandbox: network, mount, process and host-name namespaces. Only an empty /run, /dev/shm and
+ * /var/tmp, and the directories before the argument `--`, can be written. The machine's own
+ * directories of ovl are hidden.
  *
  * It waits for the tests instead of becoming them, as the kernel ignores signals
  * without a handler that a first process sends itself.
@@ -62,7 +63,9 @@ findmnt -rn -o TARGET -O rw | grep -vE '^/(proc|sys|dev|run)(/|$)' | while read 
   dir=$(env printf %b "$escaped")
   ! mountpoint -q "$dir" || mount -n -o remount,bind,ro "$dir" || exit 70
 done || exit 70
-case "$TMPDIR:$PWD" in */dev/shm/*) ;; *) mount -n -t tmpfs shm /dev/shm || exit 70 ;; esac
+for dir in /dev/shm /var/tmp; do
+  case ":$TMPDIR:$PWD" in *:$dir/*) ;; *) mount -n -t tmpfs private $dir || exit 70 ;; esac
+done
 while [ "$1" != -- ]; do
   mount -n --bind "$1" "$1" && mount -n -o remount,bind,rw "$1" || exit 70
   shift

@@ -24,9 +24,9 @@ const FILES: Record<string, string> = {
   "private.test.ts": `test("a", () => {
     expect(readdirSync("/run").sort()).toEqual(["lock", "netns"])
     expect(readlinkSync("/proc/self/ns/net")).not.toBe("${readlinkSync("/proc/self/ns/net")}")
-    for (const dir of ["/var/lib", "/etc", "/usr/sbin", "/var/tmp", "/tmp", "", "${ROOT}", "."])
+    for (const dir of ["/var/lib", "/etc", "/usr/sbin", "/var/log", "/tmp", "", "${ROOT}", "."])
       expect(() => mkdirSync(dir + "/ovl-test")).toThrow("EROFS")
-    for (const dir of ["/run", "/dev/shm", process.env.TMPDIR, process.env.HOME, "saved"]) mkdirSync(dir + "/ovl-test")
+    for (const dir of ["/run", "/dev/shm", "/var/tmp", process.env.TMPDIR, process.env.HOME, "saved"]) mkdirSync(dir + "/ovl-test")
   })`,
   "mounts.test.ts": `test("a", () => void Bun.spawnSync(["sh", "-c", "mkdir $TMPDIR/m && mount -t tmpfs t $TMPDIR/m"]))`,
 }

@@ -5,7 +5,7 @@ import type { TestHost } from "./host.ts"
 const PREPARE = `set -e
 mkdir -p /run/local/upper /run/local/work
 mount -t overlay -o lowerdir=/usr/local,upperdir=/run/local/upper,workdir=/run/local/work private /usr/local
-for dir in /etc/cni /opt /var/lib /usr/local/libexec; do
+for dir in /etc/cni /opt /var/lib /var/cache /usr/local/libexec; do
   mkdir -p $dir; mount -t tmpfs private $dir
 done
 mkdir -p /run/etc /run/image/bin /run/image/etc /run/image/proc /run/image/dev /run/image/sys
