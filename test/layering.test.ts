@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test"
 import { existsSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
-import { checkLayering, checkTree, importCycles, LAYERS, describe as line } from "../scripts/layering.ts"
+import { AGENT_ORDER, checkLayering, checkTree, importCycles, LAYERS, describe as line } from "../scripts/layering.ts"
 import { codeOnly, importsOf } from "../scripts/source-text.ts"
 
 /** The violations found in one sample file. */
@@ -19,11 +19,20 @@ describe("docs/ARCHITECTURE.md", () => {
     expect(listed.sort()).toEqual(LAYERS.flatMap((layer, at) => layer.map((folder) => `${at + 1} ${folder}`)).sort())
   })
 
-  const rows = [...page.slice(page.indexOf("## How to add")).matchAll(/^\| (an? [^|]+) \| (.+) \|$/gm)]
+  test("lists the parts of agent in their order", () => {
+    const section = page.slice(page.indexOf("## Inside `agent`"), page.indexOf("## One mechanism"))
+    expect([...section.matchAll(/^\| `([\w.-]+)` \|/gm)].map(([, part]) => part)).toEqual(AGENT_ORDER)
+  })
+})
+
+describe("docs/development/adding.md", () => {
+  const root = resolve(import.meta.dir, "..")
+  const page = readFileSync(resolve(root, "docs/development/adding.md"), "utf8")
+  const rows = [...page.matchAll(/^## (An? .+)\n\n((?:\d+\. .+\n)+)/gm)]
 
   test("says how to add each of the main things", () => {
     const main = ["a resource", "a component", "a request between nodes", "a firewall rule", "a command", "a route"]
-    expect(rows.map(([, thing]) => thing)).toEqual(expect.arrayContaining(main))
+    expect(rows.map(([, thing]) => thing!.toLowerCase())).toEqual(expect.arrayContaining(main))
   })
 
   test.each(rows.map(([, thing, steps]) => [thing!, steps!]))("the steps for %s go up the layers", (_, steps) => {
