@@ -125,20 +125,19 @@ async function parse(words: readonly string[], tables: readonly OptionTable[], c
   const tokens = words.flatMap((word, at) => tokensOf(word, tables).map((token) => ({ ...token, at })))
   const texts = new Map(tokens.map((token, index) => [referenceTo(index), "text" in token ? token.text : undefined]))
   const parser = await newParser()
-  for (const key of new Set(tokens.flatMap((token) => (token.kind === "option" ? keyOf(token.name) : []))))
-    parser.option(`--${key} <value>`, "", { type: [] })
+  // Declaring the options would change nothing, and cost half a millisecond.
   // Like `process.argv`, the list begins with the runtime and the program.
   const parsed = parser.parse(["", "", ...tokens.map(longForm)])
   const args = new Set(parsed.args)
   // An entry for each time that the option is given: a reference, or `true` if it has no value.
-  const values: Record<string, (string | true)[]> = parsed.options
+  const values = new Map(Object.entries<string | true>(parsed.options).map(([key, given]) => [key, [given].flat()]))
 
   return tokens.flatMap((token, index): Part | [] => {
     const { at } = token
     if (token.kind === "word") return args.has(referenceTo(index)) ? { kind: "argument", at } : []
     if (token.kind === "unknown")
       return { kind: "error", error: () => unknownOption(token.spelling, words[at]!, tables, call) }
-    const value = values[keyOf(token.name)]!.shift()!
+    const value = values.get(keyOf(token.name))!.shift()!
     if (value === true) return { kind: "error", error: () => missingValue(token, words[at + 1]) }
     return { kind: "option", name: token.name, spelling: token.spelling, text: texts.get(value)! }
   })
