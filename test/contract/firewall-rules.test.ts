@@ -126,14 +126,7 @@ function messagesOf(write: () => unknown): string[] {
       lines.push(`${family} ${type} ${bytes.toString("base64")}${comment}`)
     }
   }
-  const socket: Partial<NetfilterSocket> = {
-    commit,
-    dump: () => [],
-    generation: () => null,
-    subscribe() {},
-    close() {},
-    release() {},
-  }
+  const socket: Partial<NetfilterSocket> = { commit, dump: () => [], subscribe() {}, close() {}, release() {} }
   const open = spyOn(NetfilterSocket, "open").mockReturnValue(socket as NetfilterSocket)
   try {
     write()

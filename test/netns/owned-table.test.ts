@@ -140,6 +140,15 @@ describeAsRoot("an owned table", () => {
     })
   })
 
+  test("costs an attach one transaction and no reading", () => {
+    kernel.applyAntiSpoof(HOST_NAMESPACE, { ...ANTI_SPOOF, ports: [] })
+    using commits = spyOn(NetfilterSocket.prototype, "commit")
+    using generations = spyOn(NetfilterSocket.prototype, "generation")
+    using dumps = spyOn(NetfilterSocket.prototype, "dump")
+    kernel.changeAntiSpoofPorts(HOST_NAMESPACE, [], [PORT])
+    expect([commits, generations, dumps].map(({ mock }) => mock.calls.length)).toEqual([1, 0, 0])
+  })
+
   test("is no change by others for the watch", () => {
     const watch = host.enter(() => kernel.watch())
     kernel.applyAntiSpoof(HOST_NAMESPACE, ANTI_SPOOF)

@@ -14,5 +14,5 @@ export function networkTable(
   const hint = "`ovl doctor` names missing kernel modules"
   const refusal = (cause: Error) =>
     new OvlError(code, `table ${base.family} ${base.name}: ${cause.message}`, { hint, cause })
-  return (ns) => new OwnedTable(ns, base, { context, refusal, notFound: namespaceNotFound })
+  return (ns) => new OwnedTable(ns, base, { context, tracksGeneration: true, refusal, notFound: namespaceNotFound })
 }

@@ -23,6 +23,8 @@ export interface TableContext {
 export interface TableOptions {
   /** Without it, each call opens a socket of its own. */
   context?: TableContext
+  /** Needed for `isVerified`. Each write in the namespace then reads its generation twice. */
+  tracksGeneration?: true
   /** The error for a write that the kernel refuses. Default: its `LinuxError`. */
   refusal?: (cause: LinuxError) => Error
   /** The error for a namespace that `context` does not find. Default: `LinuxError` ENOENT. */
@@ -48,7 +50,7 @@ export class OwnedTable {
   difference(wanted: Contents = NO_CONTENTS): string[] | null {
     return this.#with((ruleset) => {
       // Read first: a change during the comparison has a higher generation.
-      const generation = ruleset.socket.generation()
+      const generation = this.#generation(ruleset)
       const found = compareContents(ruleset.socket, this.base, wanted)
       const names = found && [...found.chains.map((name) => `chain ${name}`), ...found.sets.map((name) => `@${name}`)]
       ruleset.setVerified(this.name, names?.length === 0 ? generation : null)
@@ -105,6 +107,10 @@ export class OwnedTable {
     return nullOnErrno(UNSUPPORTED, () => this.#with(({ socket }) => hasTable(socket, this.base))) ?? false
   }
 
+  #generation({ socket }: Ruleset): number | null {
+    return this.options.tracksGeneration ? socket.generation() : null
+  }
+
   #repair(ruleset: Ruleset, wanted: Contents): boolean {
     const found = compareContents(ruleset.socket, this.base, wanted)
     if (found?.chains.length === 0) {
@@ -122,7 +128,7 @@ export class OwnedTable {
     const write = () => this.#commit(ruleset, [...deletion(), ...creation])
     // Another program may flush the rules between the reading and the transaction.
     if (nullOnErrno(["ENOENT"], write) === null) write()
-    ruleset.setVerified(this.name, ruleset.socket.generation())
+    ruleset.setVerified(this.name, this.#generation(ruleset))
   }
 
   #remove(): boolean {
