@@ -90,6 +90,8 @@ test("a node continues after the damage of a state file", () =>
       h1: ovl run -d --name=w1 --network=gold --restart=always -- chores-service w1
       h2: ovl run -d --name=w2 --network=gold --restart=always -- chores-service w2
       h2: damage-file catalog.json --how=truncated
+      h2: damage-file unreported.json --how=unreadable
+      h1: damage-file secure-containers.json --how=reshaped
       h2: damage-file wireguard.json --how=zeroed
       h2: damage-file workloads/w2.json --how=directory
       h2: reboot`),
@@ -132,6 +134,7 @@ testWithDocker(
         h2: docker network create -d ovl --ipam-driver ovl red --subnet=10.65.1.0/24 --opt=encrypted
         h1: ovl run -d --name=w1 --network=red -- chores-service w1
         h2: docker run -d --name=c1 --network=red --restart=always --publish=8001:7 --publish=8001:7/udp --network-alias=db
+        h2: damage-file docker.json --how=truncated
         h1: ovl network create blue --subnet=10.65.2.0/24
         h2: docker run -d --name=c2 --network=blue
         h2: docker stop c2

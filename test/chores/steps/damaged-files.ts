@@ -14,10 +14,13 @@ function filesOf(model: Model, host: Host): string[] {
     (each) => each.host === host.name && each.state === "running" && each.policy === "always",
   )
   const hasContainers = host.hasDocker || containersOn(model, host).length > 0
+  // The file is the only record of the removed networks to which a stopped container refers.
+  const allRun = containersOn(model, host).every(({ state }) => state === "running")
   return [
+    ...(host.hasDocker && allRun ? ["docker.json"] : []),
     ...["withdrawn.json", "unreported.json", KEY_FILE],
     ...(host.role === "client" ? ["catalog.json"] : []),
-    ...(hasContainers ? [] : ["addresses.json", "secure-containers.json", "docker.json", "ignored-options.json"]),
+    ...(hasContainers ? [] : ["addresses.json", "secure-containers.json", "ignored-options.json"]),
     ...saved.map(({ name }) => `workloads/${name}.json`),
   ]
 }
