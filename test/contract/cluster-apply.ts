@@ -150,13 +150,14 @@ export function applyContract(harness: () => Harness): void {
     const { cluster, store } = await madeByOthers()
     const { revision } = store
     const { unlisted = [], problems } = await cluster.applyFile({ name: "shop", networks: { red: RED }, prune: true })
-    expect(unlisted.map(unlistedText).sort()).toEqual([
+    expect(unlisted.map(unlistedText)).toEqual([
       "? rule a to b in red (in force, not in the file: it belongs to the file other)",
       "? rule intern to db on 5432/tcp in red (in force, not in the file: it was not created by a named file)",
       "? service shop in red (in force, not in the file: it is defined by the labels of its members)",
     ])
     const message = "in force, though not in the file: rule intern to db on 5432/tcp in red"
     expect([problems, store.revision]).toMatchObject([[{ code: "apply_unlisted", message }], revision])
+    expect(await cluster.applyFile({ networks: { red: RED } })).toMatchObject({ unlisted, problems: [] })
   })
 
   test("--adopt takes over a file's networks with all that is on them, and then --prune removes what it lacks", async () => {

@@ -1,5 +1,6 @@
 /** Applies a file of networks, rules and services in one transaction. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import { sortedBy } from "../../base/sort.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { type ApplyRequest, checkNamed, checkSize, requireFeatures, type Unlisted } from "../../model/file/apply.ts"
@@ -56,13 +57,14 @@ export async function applyFile(context: ClusterContext, request: Params<"applyF
     if (step.action === "unlisted") unlisted.push(unlistedOf(step))
     answer.changes.push(...changesOf(request, step))
   })
+  const sorted = sortedBy(unlisted, ({ network, kind, name }) => `${network} ${kind} ${name}`)
   const problems = [
     ...openedWarnings(request, steps),
     ...keptWarning(answer.changes),
-    ...unlistedWarning(unlisted),
+    ...unlistedWarning(request, sorted),
     ...(request.dryRun ? [] : await warningsOf(current(), steps)),
   ]
-  return { ...answer, ...(unlisted.length > 0 && { unlisted }), problems }
+  return { ...answer, ...(sorted.length > 0 && { unlisted: sorted }), problems }
 }
 
 /** In slices. Meanwhile the locks keep out other changes of this server, and the first comparisons those of another. */

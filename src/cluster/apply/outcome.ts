@@ -39,10 +39,10 @@ function firstOf(objects: readonly Pick<FileChange, "kind" | "name" | "network">
   return `${titleOf(first)}${objects.length > 1 ? `, and ${objects.length - 1} more` : ""}`
 }
 
-/** About what no file and no label defines. Also for a dry run. */
-export function unlistedWarning(unlisted: readonly Unlisted[]): Problem[] {
+/** About what no file and no label defines. An input without a name only adds, and can adopt nothing. Also for a dry run. */
+export function unlistedWarning(file: ClusterFile, unlisted: readonly Unlisted[]): Problem[] {
   const unmanaged = unlisted.filter(({ origin, fromLabels }) => origin === undefined && !fromLabels)
-  if (unmanaged.length === 0) return []
+  if (unmanaged.length === 0 || file.name === undefined) return []
   const message = `in force, though not in the file: ${firstOf(unmanaged)}`
   const hint = "add it to the file; or apply it with --adopt --prune, which removes all that its networks have besides"
   return [{ code: "apply_unlisted", message, hint, level: "warning" }]
