@@ -34,6 +34,8 @@ export interface TestProcess {
   writable?: string[]
   /** Further variables. */
   env?: Record<string, string>
+  /** Kills the process, unless it ends by itself within INTERRUPTION_GRACE_MS. */
+  signal?: AbortSignal
 }
 
 export interface TestRun extends Tally {
@@ -46,6 +48,8 @@ export interface TestRun extends Tally {
 const CAUSE_CHARS_MAX = 600
 /** A test that needs this share of its time limit fails on a slower machine. */
 const SLOW_SHARE = 0.5
+/** For the `exit` handlers of tests that a signal to the process group has reached. A sandbox that is starting ignores it. */
+const INTERRUPTION_GRACE_MS = 2_000
 
 /**
  * The first process of the sandbox: network, mount, process and host-name namespaces. Only an empty /run, /dev/shm and
@@ -163,7 +167,10 @@ async function spawnTests(options: TestProcess, temporary: string, report: strin
     late = true
     child.kill("SIGKILL")
   }, options.processTimeoutMs)
+  const killSoon = () => void setTimeout(() => child.kill("SIGKILL"), INTERRUPTION_GRACE_MS).unref()
+  options.signal?.addEventListener("abort", killSoon)
   await child.exited
+  options.signal?.removeEventListener("abort", killSoon)
   clearTimeout(watchdog)
   closeSync(descriptor)
   return {

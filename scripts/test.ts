@@ -15,7 +15,7 @@
  * OVL_TEST_JOBS is how many processes run at a time: by default three for each processor, since they mostly wait.
  */
 import { mkdirSync, readFileSync } from "node:fs"
-import { availableParallelism } from "node:os"
+import { availableParallelism, constants } from "node:os"
 import { join } from "node:path"
 import { parseArgs } from "node:util"
 import { RELEASES, releasedProgram } from "../test/compat/released.ts"
@@ -46,6 +46,9 @@ const WRITABLE = Object.values(SAVED_RUNS)
 const TICKS_PER_SECOND = 100
 
 const isRoot = process.getuid?.() === 0
+const interruption = new AbortController()
+/** An interruption waits for these, so that no sandbox and no temporary directory is left. */
+const processes: Promise<unknown>[] = []
 
 /** The command line asks for what cannot run here. */
 class Refusal extends Error {}
@@ -124,11 +127,13 @@ function groupsOf(files: readonly string[]): Group[] {
 }
 
 /** Loaded only here: the checks import much of the sources, and a single test must run while those are being changed. */
-async function checks(): Promise<Tally> {
+async function checksTask(total: Tally): Promise<() => Promise<void>> {
   const { runChecks } = await import("./check.ts")
-  const results = await runChecks()
-  const failures = results.filter((result) => !result.ok).map((result) => `check: ${result.name}`)
-  return { ...emptyTally(), passed: results.length - failures.length, failures }
+  return async () => {
+    const results = await runChecks()
+    const failures = results.filter((result) => !result.ok).map((result) => `check: ${result.name}`)
+    addTally(total, { ...emptyTally(), passed: results.length - failures.length, failures })
+  }
 }
 
 function secondsText(value: number): string {
@@ -137,8 +142,9 @@ function secondsText(value: number): string {
 
 /** Runs a group and prints a line for it, with its whole output if a test failed or only some tests were chosen. */
 async function run({ title, files }: Group, { pattern, isWhole }: Selection) {
+  if (interruption.signal.aborted) await exitInterrupted()
   const started = performance.now()
-  const { output, processorSeconds, ...tally } = await runTestProcess({
+  const ending = runTestProcess({
     root: ROOT,
     files,
     pattern,
@@ -147,12 +153,21 @@ async function run({ title, files }: Group, { pattern, isWhole }: Selection) {
     verbose: !isWhole || files.length === 1,
     testTimeoutMs: TEST_TIMEOUT_MS,
     processTimeoutMs: PROCESS_TIMEOUT_MS,
+    signal: interruption.signal,
   })
+  processes.push(ending)
+  const { output, processorSeconds, ...tally } = await ending
+  if (interruption.signal.aborted) await exitInterrupted()
   const times = `${secondsText((performance.now() - started) / 1000)}${secondsText(processorSeconds)} cpu`
   const failed = tally.failures.length > 0
   console.log(`${failed ? "FAILED" : "ok    "} ${times}  ${title}: ${totalsLine(tally)}`)
   if (failed || !isWhole) console.log(output)
   return { tally, processorSeconds }
+}
+
+async function exitInterrupted(): Promise<never> {
+  await Promise.allSettled(processes)
+  process.exit(128 + constants.signals[interruption.signal.reason as NodeJS.Signals])
 }
 
 /** Of this process and its descendants that have ended: utime, stime, cutime and cstime. */
@@ -185,7 +200,13 @@ async function main(): Promise<Tally> {
   const { alone = [], shared = [] } = Object.groupBy(selection.files, (file) => (runsAlone(file) ? "alone" : "shared"))
   const tasks = groupsOf(shared).map(task)
   const whole = selection.isWhole ? selection.suites[0] : undefined
-  if (whole?.level === "quick") tasks.unshift(async () => addTally(total, await checks()))
+  if (whole?.level === "quick") tasks.unshift(await checksTask(total))
+  // After the import: a handler runs only when that has ended, and the checks' tools would start after the signal.
+  for (const name of ["SIGINT", "SIGTERM", "SIGHUP"])
+    process.on(name, () => {
+      interruption.abort(name)
+      void exitInterrupted()
+    })
   await inParallel(tasks, JOBS)
   for (const group of groupsOf(alone)) await task(group)()
 

@@ -1,6 +1,6 @@
 /** The test runner: a test that does not pass must not count as passed. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { mkdirSync, mkdtempSync, readlinkSync, rmSync, writeFileSync } from "node:fs"
+import { mkdirSync, mkdtempSync, readdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import fc from "fast-check"
@@ -112,6 +112,15 @@ test("a process that does not end is killed", async () => {
     "0 passed, 1 failed, 0 skipped",
     "slow.test.ts: not loaded, or not run to its end (bun test took longer than 1.5 s and was killed)",
   ])
+})
+
+test("an interruption kills a process that no signal has reached, and removes its directory", async () => {
+  const interruption = new AbortController()
+  const limits = { testTimeoutMs: 120_000, processTimeoutMs: 30_000 }
+  const run = runTestProcess({ root, files: ["slow.test.ts"], verbose: false, signal: interruption.signal, ...limits })
+  interruption.abort()
+  expect((await run).failures).toEqual(["slow.test.ts: not loaded, or not run to its end (bun test ended by SIGKILL)"])
+  expect(readdirSync(tmpdir()).filter((name) => name.startsWith("ovl-test-"))).toEqual([])
 })
 
 testUnless(NOT_ROOT)(
