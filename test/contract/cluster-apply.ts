@@ -50,6 +50,15 @@ export function applyContract(harness: () => Harness): void {
     expect(await refusal({ red: RED, RED })).toContain("the file has it twice")
   })
 
+  test("a replaced network stays secure unless its entry says otherwise", async () => {
+    const { apply, exported } = await upgraded(harness())
+    await apply({ red: { secure: true } })
+    expect(await apply({ red: { mtu: 1300 } })).toEqual(["-+ network red (mtu: default -> 1300)"])
+    expect(exported().red!.secure).toBe(true)
+    expect(await apply({ red: { mtu: 1300, secure: false } })).toEqual(["-+ network red (secure: true -> false)"])
+    expect(exported().red!.secure).toBeUndefined()
+  })
+
   test("a refusal names its object once", async () => {
     const { cluster, refusal } = await upgraded(harness())
     const services = { web: { port: 80, publish: ["[::1]:8080:80"] } }

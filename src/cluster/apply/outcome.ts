@@ -44,7 +44,8 @@ export function unlistedWarning(file: ClusterFile, unlisted: readonly Unlisted[]
   const unmanaged = unlisted.filter(({ origin, fromLabels }) => origin === undefined && !fromLabels)
   if (unmanaged.length === 0 || file.name === undefined) return []
   const message = `in force, though not in the file: ${firstOf(unmanaged)}`
-  const hint = "add it to the file; or apply it with --adopt --prune, which removes all that its networks have besides"
+  const hint =
+    "add it to the file; or apply the file with --adopt --prune, which also removes what other files have put on its networks"
   return [{ code: "apply_unlisted", message, hint, level: "warning" }]
 }
 

@@ -57,9 +57,11 @@ export function* stagesOf(
       now,
     )
   })
-  yield* each("network", ["create", "replace"], ({ wanted }) => {
+  yield* each("network", ["create", "replace"], ({ found, wanted }) => {
     checkNetworkSpec(wanted!)
-    return decideNetwork(draft, { ...wanted!, tenant }, fields(), vnis)
+    // An entry without `secure` shows no difference in it, so the replacement must not get the cluster's default.
+    const secure = wanted!.secure ?? found?.secure
+    return decideNetwork(draft, { ...wanted!, secure, tenant }, fields(), vnis)
   })
   yield* each("service", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
     if (action === "update") return decideServiceUpdate(draft, { ...wanted!, id: found!.id }, now)
