@@ -3,10 +3,20 @@
  * the report counts as failed: a file that cannot be loaded, one without a test, a process that was killed or ended
  * itself. So does a test that is skipped without a reason (test/support/needs.ts).
  */
-import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  statSync,
+} from "node:fs"
 import { tmpdir } from "node:os"
-import { delimiter, dirname, join } from "node:path"
-import { FORGET_RUN, SANDBOX_VARIABLE } from "../test/support/environment.ts"
+import { delimiter, dirname, isAbsolute, join } from "node:path"
+import { FORGET_RUN, ROOT, SANDBOX_VARIABLE } from "../test/support/environment.ts"
 
 export interface Tally {
   passed: number
@@ -52,9 +62,9 @@ const SLOW_SHARE = 0.5
 const INTERRUPTION_GRACE_MS = 2_000
 
 /**
- * The first process of the sandbox: network, mount, process and host-name namespaces. Only an empty /run, /dev/shm and
- * /var/tmp, and the directories before the argument `--`, can be written. The machine's own
- * directories of ovl are hidden.
+ * The first process of the sandbox: network, mount, process and host-name namespaces. /run and the directories for temporary
+ * files are empty, the machine's own directories of ovl are hidden, and the rest is read-only. The arguments before `--`
+ * are pairs of `ro` or `rw` and a directory of the machine that is to be seen so.
  *
  * It waits for the tests instead of becoming them, as the kernel ignores signals
  * without a handler that a first process sends itself.
@@ -67,14 +77,14 @@ findmnt -rn -o TARGET -O rw | grep -vE '^/(proc|sys|dev|run)(/|$)' | while read 
   dir=$(env printf %b "$escaped")
   ! mountpoint -q "$dir" || mount -n -o remount,bind,ro "$dir" || exit 70
 done || exit 70
-for dir in /dev/shm /var/tmp; do
-  case ":$TMPDIR:$PWD" in *:$dir/*) ;; *) mount -n -t tmpfs private $dir || exit 70 ;; esac
-done
+mkdir /run/machine && mount -n --rbind / /run/machine || exit 70
+for dir in /tmp /var/tmp /dev/shm; do mount -n -t tmpfs private $dir || exit 70; done
 while [ "$1" != -- ]; do
-  mount -n --bind "$1" "$1" && mount -n -o remount,bind,rw "$1" || exit 70
-  shift
+  mkdir -p "$2" && mount -n --rbind "/run/machine$2" "$2" && mount -n -o "remount,bind,$1" "$2" || exit 70
+  shift 2
 done
 shift
+umount -n -l /run/machine && rmdir /run/machine && cd "$PWD" || exit 70
 for dir in /etc/ovl /var/lib/ovl; do
   if [ -d $dir ]; then mount -n -t tmpfs -o ro hidden $dir || exit 70; fi
 done
@@ -108,7 +118,7 @@ export function totalsLine(tally: Tally): string {
  * can neither create one nor start a daemon.
  */
 export async function runTestProcess(options: TestProcess): Promise<TestRun> {
-  const scratch = mkdtempSync(join(tmpdir(), "ovl-test-"))
+  const scratch = mkdtempSync(join(realpathSync(tmpdir()), "ovl-test-"))
   const temporary = join(scratch, "tmp")
   const report = join(scratch, "report.xml")
   for (const directory of [temporary, `${temporary}.home`]) mkdirSync(directory)
@@ -131,12 +141,22 @@ interface Ending extends Pick<TestRun, "output" | "processorSeconds"> {
   ending: string | null
 }
 
+function sandbox({ root, writable = [] }: TestProcess, scratch: string): string[] {
+  // Each may be below /tmp. Variables such as OVL_CONFORMANCE name data and programs.
+  const named = Object.entries(process.env).flatMap(([name, value = ""]) =>
+    name.startsWith("OVL_") && isAbsolute(value) && existsSync(value) ? value : [],
+  )
+  const readable = [ROOT, root, ...named.map((path) => (statSync(path).isDirectory() ? path : dirname(path)))]
+  const pairs = (mode: string, paths: string[]) => [...new Set(paths)].flatMap((path) => [mode, realpathSync(path)])
+  return [...SANDBOX, ...pairs("ro", readable), ...pairs("rw", [scratch, ...writable]), "--"]
+}
+
 async function spawnTests(options: TestProcess, temporary: string, report: string): Promise<Ending> {
   const log = `${temporary}.log`
   const descriptor = openSync(log, "w")
   const child = Bun.spawn(
     [
-      ...(process.getuid?.() === 0 ? [...SANDBOX, dirname(temporary), ...(options.writable ?? []), "--"] : []),
+      ...(process.getuid?.() === 0 ? sandbox(options, dirname(temporary)) : []),
       process.execPath,
       "test",
       `--timeout=${options.testTimeoutMs}`,

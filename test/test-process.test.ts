@@ -1,6 +1,6 @@
 /** The test runner: a test that does not pass must not count as passed. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { mkdirSync, mkdtempSync, readdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs"
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import fc from "fast-check"
@@ -24,9 +24,9 @@ const FILES: Record<string, string> = {
   "private.test.ts": `test("a", () => {
     expect(readdirSync("/run").sort()).toEqual(["lock", "netns"])
     expect(readlinkSync("/proc/self/ns/net")).not.toBe("${readlinkSync("/proc/self/ns/net")}")
-    for (const dir of ["/var/lib", "/etc", "/usr/sbin", "/var/log", "/tmp", "", "${ROOT}", "."])
+    for (const dir of ["/var/lib", "/etc", "/usr/sbin", "/var/log", "", "${ROOT}", "."])
       expect(() => mkdirSync(dir + "/ovl-test")).toThrow("EROFS")
-    for (const dir of ["/run", "/dev/shm", "/var/tmp", process.env.TMPDIR, process.env.HOME, "saved"]) mkdirSync(dir + "/ovl-test")
+    for (const dir of ["/run", "/tmp", "/dev/shm", "/var/tmp", process.env.TMPDIR, process.env.HOME, "saved"]) mkdirSync(dir + "/ovl-test")
   })`,
   "mounts.test.ts": `test("a", () => void Bun.spawnSync(["sh", "-c", "mkdir $TMPDIR/m && mount -t tmpfs t $TMPDIR/m"]))`,
 }
@@ -127,6 +127,8 @@ testUnless(NOT_ROOT)(
   "a process has its own network and /run, cannot write outside its sandbox, and must not leave a mount",
   async () => {
     expect(await outcome("private.test.ts")).toEqual(["1 passed, 0 failed, 0 skipped"])
+    const dirs = ["/run", "/tmp", "/dev/shm", "/var/tmp", join(root, "saved")]
+    expect(dirs.filter((dir) => existsSync(join(dir, "ovl-test")))).toEqual([join(root, "saved")])
     const [totals, failure] = await outcome("mounts.test.ts")
     expect(totals).toBe("1 passed, 1 failed, 0 skipped")
     expect(failure).toContain("mounts.test.ts: left a mount below")
