@@ -12,12 +12,15 @@ function matching(pattern: string, files: readonly string[]): string[] {
   return files.filter((file) => glob.match(file))
 }
 
-export function filesOf(suite: Pick<Suite, "files">, files: readonly string[]): string[] {
-  return [...new Set(suite.files.flatMap((pattern) => matching(pattern, files)))]
+type FileLists = Pick<Suite, "name" | "files" | "except">
+
+export function filesOf({ files: patterns, except = [] }: FileLists, files: readonly string[]): string[] {
+  const matchingAny = (some: string[]) => new Set(some.flatMap((pattern) => matching(pattern, files)))
+  return [...matchingAny(patterns).difference(matchingAny(except))].sort()
 }
 
 /** A line for each file that is not in exactly one suite, and for each pattern without a file. */
-export function suiteProblems(suites: readonly Pick<Suite, "name" | "files">[], files: readonly string[]): string[] {
+export function suiteProblems(suites: readonly FileLists[], files: readonly string[]): string[] {
   const members = suites.map((suite) => ({ name: suite.name, files: new Set(filesOf(suite, files)) }))
   const misplaced = files.flatMap((file) => {
     const names = members.filter((suite) => suite.files.has(file)).map(({ name }) => name)

@@ -38,8 +38,17 @@ const API = "test/contract/api-"
 const RUNS_ALONE = /^\/\/ Runs alone: \S/m
 /** The longest first, so that no processor waits for the last one. */
 const ORDER = [
-  ...["test/chaos/", "test/powercut/", "test/compat/", "test/netns/lab", "test/chores/", "test/e2e/", "test/sim/"],
-  ...["test/packages", "test/netns/", "test/contract/kernel-linux", "test/contract/store", "test/contract/"],
+  ...[
+    "test/sim/",
+    "test/powercut/",
+    "test/compat/",
+    "test/netns/lab",
+    "test/e2e/docker",
+    "test/e2e/page",
+    "test/chores/",
+  ],
+  ...["test/e2e/servers", "test/e2e/secure", "test/e2e/", "test/netns/", "test/contract/kernel-linux"],
+  ...["test/contract/store", "test/contract/cluster", "test/contract/"],
 ]
 const WRITABLE = Object.values(SAVED_RUNS)
 /** USER_HZ, the unit of times in /proc (proc(5)). */

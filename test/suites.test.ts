@@ -13,10 +13,12 @@ const read = (path: string) => readFileSync(join(ROOT, path), "utf8")
 
 test("a file in no suite or in two, and a pattern without a file, are reported", () => {
   const suites = [
-    { name: "a", files: ["test/*", "test/e2e/one"] },
-    { name: "b", files: ["test/e2e/{one,two}", "test/e2e/gone"] },
+    { name: "a", files: ["test/*", "test/e2e/one"], except: ["test/slow"] },
+    { name: "b", files: ["test/e2e/{one,two}", "test/e2e/gone", "test/slow"] },
   ]
-  const files = ["test/top", "test/e2e/one", "test/e2e/two", "test/e2e/new"].map((path) => `${path}.test.ts`)
+  const files = ["test/top", "test/slow", "test/e2e/one", "test/e2e/two", "test/e2e/new"].map(
+    (path) => `${path}.test.ts`,
+  )
   expect(suiteProblems(suites, files)).toEqual([
     "test/e2e/one.test.ts: in several suites: a, b",
     "test/e2e/new.test.ts: in no suite: add it to test/suites.ts",

@@ -11,6 +11,8 @@ export interface Suite {
   level: "quick" | "ci" | "long"
   /** Glob patterns of its files, without `.test.ts`. */
   files: string[]
+  /** Patterns of those among them that are in another suite. */
+  except?: string[]
   /** Refused without root. The other suites skip the tests that need it. */
   needsRoot: boolean
   /** Shell commands that install or build what the tests need. They run as root, outside the sandbox. */
@@ -31,6 +33,12 @@ function named(folder: string, names: string): string[] {
   return names.split(/\s+/).map((name) => `${folder}/${name}`)
 }
 
+/** In folders of `quick`, but too expensive for it. */
+const EXPENSIVE = [
+  "test/packages",
+  ...named("test/contract", "cluster-embedded cluster-follower store-kill store-stage-kill store-verbs-property"),
+]
+
 export const SUITES: readonly Suite[] = [
   {
     name: "quick",
@@ -40,40 +48,50 @@ export const SUITES: readonly Suite[] = [
     files: [
       "{src,bench}/**/*",
       "test/*",
-      "test/{contract,linearize,sim,soak,support}/*",
-      ...named("test/compat", "data data-format surface tenant-data"),
+      "test/{contract,linearize,soak,support}/*",
+      ...named("test/compat", "surface tenant-data"),
       ...named(
         "test/netns",
-        `anti-spoof attach-anything attach-together attack attack-node crash-reboot crash-steps delete-links dns
-        dns-listener dns-resolvers egress egress-uplinks firewall first-packet full-bridge host idle-daemon
-        inside-changes kernel-notifications linux mounts netlink network-ipv6 network-multicast node-address
-        overlapping-requests overlay owned-table port-map repair-kernel source-filter tracking-rules tunnel-filter`,
+        `anti-spoof attach-anything attach-together crash-reboot delete-links dns-listener dns-resolvers egress
+        egress-uplinks firewall host lab-routers lab-test-listeners linux mounts netlink network-ipv6
+        network-multicast overlapping-requests overlay owned-table port-map source-filter tracking-rules
+        tunnel-filter`,
       ),
       ...named(
         "test/e2e",
-        `backup capture closed-networks cni damaged-files docker-beside egress etcd flows guests host-member overlay
-        ports registry-dns routers secure service-ports services tenant-routes trace workloads`,
+        `closed-networks container-names damaged-files docker-beside flows full-disk guests host-member
+        inspect-kernel ports registry-dns service-ports services tenant-routes workloads`,
       ),
     ],
+    except: EXPENSIVE,
   },
   {
     name: "ci",
-    about: "the other end-to-end tests, container runtimes, mixed clusters, labs, short chaos, power cuts and chores",
+    about:
+      "the other end-to-end tests, container runtimes, mixed clusters, labs, short simulations, chaos, power cuts and chores",
     level: "ci",
     needsRoot: false,
     files: [
-      "test/{chaos,chores,powercut}/*",
-      ...named("test/compat", "containers firewall mixed-cluster mixed-tenants option-forms secure segments"),
-      ...named("test/netns", "lab lab-changes lab-faults lab-routers lab-sites lab-test-listeners"),
+      ...EXPENSIVE,
+      "test/{chaos,chores,powercut,sim}/*",
+      ...named(
+        "test/compat",
+        "containers data data-format firewall mixed-cluster mixed-tenants option-forms secure segments",
+      ),
+      ...named(
+        "test/netns",
+        `attack attack-node crash-steps dns first-packet full-bridge idle-daemon inside-changes
+        kernel-notifications lab lab-changes lab-faults node-address repair-kernel`,
+      ),
       ...named(
         "test/e2e",
-        `access bad-input bad-start client client-failover cni-chains cni-runtimes container-names docker
-        docker-life docker-names docker-networks docker-options doctor down egress-ipv6 failing-programs families
-        first-day full-disk guest-appliances health-checks inspect-kernel jumbo-frames membership nat neighbours
-        odd-hosts page page-changes paths ping podman probe reservations restart secure-replaced segments servers
-        servers-apart servers-move servers-recover servers-replace servers-restart servers-snapshot service
-        spare-supervisor stale subnets takeover trace-routers underlay untracked vtep6 vxlan-taken workload-files
-        workload-limits workload-restarts`,
+        `access backup bad-input bad-start capture client client-failover cni cni-chains cni-runtimes docker
+        docker-life docker-names docker-networks docker-options doctor down egress egress-ipv6 etcd
+        failing-programs families first-day guest-appliances health-checks jumbo-frames membership nat neighbours
+        odd-hosts overlay page page-changes paths ping podman probe reservations restart routers secure
+        secure-replaced segments servers servers-apart servers-move servers-recover servers-replace
+        servers-restart servers-snapshot service spare-supervisor stale subnets takeover trace trace-routers
+        underlay untracked vtep6 vxlan-taken workload-files workload-limits workload-restarts`,
       ),
     ],
   },
@@ -82,7 +100,7 @@ export const SUITES: readonly Suite[] = [
     about: "the sample labs; run it after a change of labs/ or src/lab",
     level: "long",
     needsRoot: true,
-    files: ["test/netns/lab-files"],
+    files: named("test/netns", "lab-files lab-sites"),
   },
   {
     name: "manual",
