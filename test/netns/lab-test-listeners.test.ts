@@ -23,6 +23,19 @@ describeAsRoot("test listeners", () => {
     expect([await readGreeting(HERE, "127.0.0.2", port, 2_000), opened.leftToOwner]).toEqual([null, []])
   })
 
+  test("the name in a greeting is read although this process was held up for longer than the timeout", async () => {
+    const server = createServer((peer) => {
+      Bun.sleepSync(400)
+      peer.end("web")
+    })
+    await new Promise<void>((listening) => server.listen(0, "127.0.0.1", listening))
+    try {
+      expect(await readGreeting(HERE, "127.0.0.1", (server.address() as AddressInfo).port, 300)).toBe("web")
+    } finally {
+      server.close()
+    }
+  })
+
   test("a server that waits for a request sees the connection closed, not reset", async () => {
     const { promise, resolve } = Promise.withResolvers<string>()
     const server = createServer((peer) => {

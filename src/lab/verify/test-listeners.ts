@@ -62,6 +62,10 @@ async function openTestListener(wanted: TestListener): Promise<Disposable | "in 
   }
 }
 
+/** The listener that greets may run in this process. So the wait has several turns, of which a stall uses only one. */
+const GREETING_TURNS = 5
+const GREETING_TURN_MS = REPLY_TIMEOUT_MS / 4 / GREETING_TURNS
+
 /** Connects to a TCP port and returns the first data, "" if the server sends nothing at once, null without a connection. It sends `request` first. */
 export function readGreeting(
   netns: string,
@@ -74,13 +78,17 @@ export function readGreeting(
   let text = ""
   let isOpen = false
   const finish = () => resolve(isOpen ? text.trim() : null)
-  const timer = setTimeout(finish, timeoutMs)
+  let timer = setTimeout(finish, timeoutMs)
+  const awaitGreeting = (turns: number): void => {
+    timer = setTimeout(() => (turns > 1 ? awaitGreeting(turns - 1) : finish()), GREETING_TURN_MS)
+  }
   const socket = {
     open: (peer: Bun.Socket) => {
       isOpen = true
       if (request) peer.write(request)
       // Many servers wait for a request: an accepted connection is enough.
-      setTimeout(finish, REPLY_TIMEOUT_MS / 4)
+      clearTimeout(timer)
+      awaitGreeting(GREETING_TURNS)
     },
     data: (_: Bun.Socket, chunk: Buffer) => {
       text += chunk.toString()
