@@ -3,7 +3,6 @@
  * node is upgraded in place and taken back, while a pair of workloads talks and keys are written.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { dirname } from "node:path"
 import { becomesTrue, until } from "../support/wait.ts"
 import type { ProbeView } from "../../src/model/diagnostics/probe.ts"
 import { knowsFeature } from "../../src/model/features.ts"
@@ -12,21 +11,17 @@ import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/host.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { allVote, dumpsEqual, joinServer, leaderOf, Load } from "../support/servers.ts"
+import { keepDataInMemory, withPriority } from "./busy-host.ts"
 import { nodesOf, readCluster } from "./cluster-data.ts"
 import { lostFrom } from "./json-fields.ts"
 import { type Release, RELEASES, releasedProgram } from "./released.ts"
 
 const SETTLE_TIMEOUT_MS = 20_000
-/**
- * On a busy host, servers up to 0.3.0 lose their leader: they wait in the run queue like any process, and flush the disk
- * on their event loop. So they get the priority that this build takes by itself, and all servers a disk in memory.
- */
-const WITH_PRIORITY = ["chrt", "--reset-on-fork", "--other", "0", "nice", "-n", "-15"]
 
 for (const release of RELEASES) {
   const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
   describeUnless("missing" in released ? released.missing : null)(`a cluster of ${release} and this build`, () =>
-    mixedCluster(release, "path" in released ? [...WITH_PRIORITY, released.path] : []),
+    mixedCluster(release, "path" in released ? withPriority(released.path) : []),
   )
 }
 
@@ -43,7 +38,7 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     for (const node of cluster.nodes) node.program = node.name.startsWith("old") ? before : now
     servers = nodesOf(cluster, ["old-1", "new-2", "old-3"]) as typeof servers
     clients = nodesOf(cluster, ["old-4", "new-5"]) as typeof clients
-    for (const { machine, dataDir } of servers) machine.run(`mount -t tmpfs -o mode=0700 data ${dirname(dataDir)}`)
+    for (const server of servers) keepDataInMemory(server)
     await servers[0].serve()
     await joinServer(servers[1], servers[0])
     await allVote(servers.slice(0, 2))

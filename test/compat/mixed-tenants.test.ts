@@ -4,6 +4,7 @@ import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { allVote, http, joinServer, leaderOf } from "../support/servers.ts"
 import { becomesTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { keepDataInMemory, withPriority } from "./busy-host.ts"
 import { lostFrom } from "./json-fields.ts"
 import { releasedProgram } from "./released.ts"
 import { callService, expectTenantWorks, put, readTenant, type TenantSite, writeTenant } from "./tenant-data.ts"
@@ -12,7 +13,7 @@ import { RELEASES_WITH_TENANTS } from "./tenant-fixture.ts"
 for (const release of RELEASES_WITH_TENANTS) {
   const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
   describeUnless("missing" in released ? released.missing : null)(`tenants on ${release} and this build`, () =>
-    mixedTenants("path" in released ? [released.path] : []),
+    mixedTenants("path" in released ? withPriority(released.path) : []),
   )
 }
 
@@ -35,6 +36,7 @@ function mixedTenants(before: readonly string[]): void {
     for (const node of cluster.nodes) node.program = node.name.startsWith("old") ? before : now
     old = cluster.node("old")
     current = cluster.node("new")
+    for (const server of [old, current]) keepDataInMemory(server)
     await old.serve()
     await joinServer(current, old)
     await allVote([old, current])

@@ -96,7 +96,8 @@ export async function expectTenantWorks({ tenant, writer, other, limited }: Tena
   await until(() => callService(limited, tenant, "dev") === 0, "dev reaches the service")
   expect(callService(other, tenant, "stranger")).toBe(CURL_TIMEOUT)
   expect(other.ovl(`apply - --tenant ${tenant}`, { input: FILE })).toBe("no changes")
-  expect(limited.try("token create").status).toBe(5)
+  const refused = limited.try("token create")
+  expect(refused.status, refused.stderr).toBe(5)
   for (const node of [writer, other]) {
     expect(node.ovl(`--api-url http://127.0.0.1:8500 --api-token ${token} tenant ls -q`)).toBe(tenant)
     const passing = await http(node, "GET", `/v1/health/service/billing-${tenant}?passing`)
