@@ -138,6 +138,8 @@ describeAsRoot("nodes behind NAT", () => {
     const address = "198.51.100.7"
     hub.machine.run(`iptables -t nat -A PREROUTING -d ${address} -j DNAT --to-destination ${hub.address}`)
     laptopRouter.run(`ip route add ${address} via ${hub.address}`)
+    // Packets over a TLS link would keep the server's session.
+    await laptop.launch(["join", "--no-fallback"])
     const noTunnel = "FORWARD -i lan -p udp -j DROP"
     laptopRouter.run(`iptables -A ${noTunnel}`)
     const stream = new PingStream(hub, "hub", "laptop")
