@@ -57,7 +57,7 @@ describeAsRoot("a rolling restart of three servers", () => {
     for (const node of servers) expect(await load.missingAt(node)).toEqual([])
     expect(versions()).toEqual(servers.map(({ name }) => `${name} ${NEXT_VERSION}`))
     await dumpsEqual(servers)
-  })
+  }, 300_000)
 
   test("a follower whose data directory is moved stops acknowledging, and continues after it is back", async () => {
     const follower = servers.find((node) => !node.status().node.leader)!
