@@ -23,7 +23,7 @@ describeAsRoot("every runtime on one network", () => {
 
   beforeAll(async () => {
     machine = await TestHost.start("everything")
-    machine.run("mount -t tmpfs lib /var/lib")
+    for (const dir of ["/var/lib", "/var/cache"]) machine.run(`mount -t tmpfs private ${dir}`)
     lab("up")
   }, TIMEOUT_MS)
   afterAll(async () => {
