@@ -42,7 +42,7 @@ const EXPENSIVE = [
 export const SUITES: readonly Suite[] = [
   {
     name: "quick",
-    about: "checks, unit and contract tests, the real kernel, stored data of releases, each feature end to end",
+    about: "checks, unit and contract tests, the real kernel, the surface of releases, the main features end to end",
     level: "quick",
     needsRoot: false,
     files: [
