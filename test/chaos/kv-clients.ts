@@ -120,21 +120,13 @@ class Client {
     const { recorder } = this.#options
     const { key } = request.call
     const { source } = this.#node
-    const invokedAt = recorder.line
+    const invokedAt = recorder.tick()
     const outcome = await this.#send(request, () => {})
     if (outcome.type !== "ok") return false
     // The node restarted meanwhile: the answer cannot be compared with earlier ones.
     if (source !== this.#node.source) return true
     const { value = null, revision = null } = outcome.answer
-    recorder.staleRead({
-      source,
-      key,
-      value,
-      revision,
-      index: outcome.index,
-      invokedAt,
-      returnedAt: recorder.line,
-    })
+    recorder.staleRead({ source, key, value, revision, index: outcome.index, invokedAt })
     return true
   }
 

@@ -7,7 +7,7 @@ import type { Outcome } from "./store-api.ts"
 
 const HEADER = JSON.stringify({ history: "kv", version: 1 })
 
-/** A read that a server answered from its own state. Positions are lines of the history. */
+/** A read that a server answered from its own state. Positions are those of `tick`. */
 export interface StaleRead {
   /** Node and run of its process. */
   source: string
@@ -19,6 +19,8 @@ export interface StaleRead {
   index: number
   invokedAt: number
   returnedAt: number
+  /** Line of the history at which it returned. */
+  line: number
 }
 
 /** The write request of a value. */
@@ -36,16 +38,17 @@ export class HistoryRecorder {
   readonly pairs = new Set<string>()
   /** Reasons of failed operations and of unknown outcomes, with their number. */
   readonly notes = new Map<string, number>()
+  #ticks = 0
 
-  /** Line of the next event. */
-  get line(): number {
-    return this.#lines.length + 1
+  /** A position after all earlier ones. Lines cannot order stale reads: any number of them fit between two lines. */
+  tick(): number {
+    return ++this.#ticks
   }
 
   /** Must be called before the request is sent. */
   invoke(process: string, call: KvCall, isPair = false): void {
     ;(isPair ? this.pairs : this.keys).add(call.key)
-    if ("value" in call) this.attempts.set(attemptOf(call.key, call.value), { invokedAt: this.line })
+    if ("value" in call) this.attempts.set(attemptOf(call.key, call.value), { invokedAt: this.tick() })
     this.#write({ process, type: "invoke", ...call, time: performance.now() })
   }
 
@@ -60,9 +63,10 @@ export class HistoryRecorder {
     }
   }
 
-  staleRead(read: StaleRead): void {
+  /** Must be called when the answer has arrived. */
+  staleRead(read: Omit<StaleRead, "returnedAt" | "line">): void {
     this.counts.stale++
-    this.stale.push(read)
+    this.stale.push({ ...read, returnedAt: this.tick(), line: this.#lines.length + 1 })
   }
 
   text(): string {

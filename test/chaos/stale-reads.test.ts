@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { attemptOf, type StaleRead } from "./recorder.ts"
+import { attemptOf, HistoryRecorder, type StaleRead } from "./recorder.ts"
 import { judgeStale } from "./stale-reads.ts"
 
 const attempts = new Map([
@@ -21,6 +21,7 @@ function read(
     index: revision ?? 0,
     invokedAt: at[0],
     returnedAt: at[1],
+    line: 2,
     ...more,
   }
 }
@@ -45,4 +46,15 @@ test("a missing key has the revision of the answering state", () => {
 test("a value that was not sent yet, or never, is a violation", () => {
   expect(verdict(read("new", 9, [2, 3]))[0]).toContain("before that write was sent")
   expect(verdict(read("odd", 9, [2, 3]))[0]).toContain("no client wrote that value")
+})
+
+test("reads between the same two lines of the history keep their order", () => {
+  const verdictOf = (...indexes: number[]) => {
+    const recorder = new HistoryRecorder()
+    for (const index of indexes)
+      recorder.staleRead({ source: "a#1", key: "k", value: null, revision: null, index, invokedAt: recorder.tick() })
+    return judgeStale(recorder)
+  }
+  expect(verdictOf(484, 486)).toEqual([])
+  expect(verdictOf(486, 484)).toHaveLength(1)
 })

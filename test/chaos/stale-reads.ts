@@ -26,7 +26,7 @@ function backwards(reads: readonly StaleRead[]): string[] {
   let newest: StaleRead | null = null
   let next = 0
   for (const read of byInvocation) {
-    for (; next < byReturn.length && byReturn[next]!.returnedAt <= read.invokedAt; next++) {
+    for (; next < byReturn.length && byReturn[next]!.returnedAt < read.invokedAt; next++) {
       const earlier = byReturn[next]!
       if (newest === null || stateRevision(earlier) > stateRevision(newest)) newest = earlier
     }
@@ -41,7 +41,7 @@ function stateRevision(read: StaleRead): number {
   return read.revision ?? read.index
 }
 
-function readText({ source, key, value, revision, index, returnedAt }: StaleRead): string {
+function readText({ source, key, value, revision, index, line }: StaleRead): string {
   const shown = value === null ? `no such key (state ${index})` : `${JSON.stringify(value)} of revision ${revision}`
-  return `stale read of ${key} by ${source} at line ${returnedAt}: ${shown}`
+  return `stale read of ${key} by ${source} at line ${line}: ${shown}`
 }
