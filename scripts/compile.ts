@@ -30,11 +30,14 @@ function lmdbAddonPath(root: string): string {
  * - msgpackr has an optional addon; here it falls back to plain JavaScript.
  * - ordered-binary compiles a function from the source text of another, which the bundler's renaming of top-level
  *   names breaks (`position4 is not defined`, for a key beyond ASCII). Its CommonJS form keeps its names.
+ *
+ * It also gives age the runtime's scrypt, which has the same results as the one in JavaScript and takes less time.
  */
 function embedPlugin(addon: string): BunPlugin {
   const modules: Record<string, string> = {
     "lmdb-addon": ADDON_LOADER,
     "no-msgpackr-addon": `throw new Error("msgpackr-extract is not part of this executable")`,
+    "native-scrypt": NATIVE_SCRYPT,
   }
   return {
     name: "embed",
@@ -47,6 +50,7 @@ function embedPlugin(addon: string): BunPlugin {
       build.onResolve({ filter: /^lmdb-addon-file$/ }, () => ({ path: "lmdb.node", namespace: "addon" }))
       build.onLoad({ filter: /.*/, namespace: "addon" }, () => ({ loader: "file", contents: readFileSync(addon) }))
       build.onResolve({ filter: /^msgpackr-extract$/ }, () => ({ path: "no-msgpackr-addon", namespace: "ovl" }))
+      build.onResolve({ filter: /^@noble\/hashes\/scrypt\.js$/ }, () => ({ path: "native-scrypt", namespace: "ovl" }))
       build.onResolve({ filter: /^ordered-binary$/ }, () => ({
         path: join(ROOT, "node_modules/ordered-binary/dist/index.cjs"),
       }))
@@ -54,6 +58,13 @@ function embedPlugin(addon: string): BunPlugin {
     },
   }
 }
+
+/** It needs 128 * N * r bytes and a little more (RFC 7914), and refuses to use more than `maxmem`. */
+const NATIVE_SCRYPT = `
+    import { scryptSync } from "node:crypto"
+    export function scrypt(passphrase, salt, { N, r, p, dkLen }) {
+      return new Uint8Array(scryptSync(passphrase, salt, dkLen, { N, r, p, maxmem: 256 * (N + p) * r }))
+    }`
 
 /**
  * The module that unpacks the addon and loads it. Bun's own loader reads its directory at the start of the process
