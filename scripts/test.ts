@@ -12,7 +12,8 @@
  * With texts, only the files whose path contains one, of any suite unless one is named. With a pattern, only the tests
  * whose title matches. Both leave out the checks.
  * SEED chooses other input for the property tests.
- * OVL_TEST_JOBS is how many processes run at a time: by default three for each processor, since they mostly wait.
+ * OVL_TEST_JOBS is how many processes run at a time at most: by default three for each processor, since they mostly wait.
+ * Beyond one for each processor, a further one starts only while a processor is idle.
  */
 import { mkdirSync, readFileSync } from "node:fs"
 import { availableParallelism, constants } from "node:os"
@@ -21,10 +22,10 @@ import { parseArgs } from "node:util"
 import { RELEASES, releasedProgram } from "../test/compat/released.ts"
 import { SUITES, type Suite } from "../test/suites.ts"
 import { ROOT, SAVED_RUNS, SHARED_MACHINE } from "../test/support/environment.ts"
-import { inParallel } from "../test/support/in-parallel.ts"
 import { allTestFiles, filesOf } from "./suite-files.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
 import { giveToTreeOwner } from "./tree-owner.ts"
+import { runWhenIdle } from "./when-idle.ts"
 
 /** Ends a test that hangs. No test sets a shorter limit, which would assert a time on a busy machine. */
 const TEST_TIMEOUT_MS = 120_000
@@ -216,7 +217,7 @@ async function main(): Promise<Tally> {
       interruption.abort(name)
       void exitInterrupted()
     })
-  await inParallel(tasks, JOBS)
+  await runWhenIdle(tasks, { least: availableParallelism(), most: JOBS })
   for (const group of groupsOf(alone)) await task(group)()
 
   if (whole) printCosts(whole, costs)

@@ -42,7 +42,8 @@ export class NetworkFilters {
 
   constructor(options: NetworkFiltersOptions) {
     this.#o = options
-    this.released = new ReleasedAddresses(options)
+    const { catalog, kernel, programmed, repairs, isAdditiveOnly, onFailed } = options
+    this.released = new ReleasedAddresses({ catalog, kernel, programmed, repairs, isAdditiveOnly, onFailed })
   }
 
   /** False while the kernel may lack a change that is in the catalog, although nothing has failed. */
