@@ -215,6 +215,20 @@ describeAsRoot("workloads", () => {
     one.ovl("rm --force web")
   })
 
+  test("a running member resolves its alias to a service, for as long as that exists", async () => {
+    const command = "while :; do getent ahostsv4 shop | head -1; sleep 0.1; done"
+    one.ovl(["run", "-d", "--network", "red", "--name", "member", "--alias", "shop", "--", "sh", "-c", command])
+    const own = one.endpoint("member").ip!.split("/")[0]!
+    const resolvesTo = (address: string) =>
+      until(() => one.ovl("logs member").split("\n").at(-1)!.startsWith(`${address} `), `shop is ${address}`)
+    await resolvesTo(own)
+    one.ovl("service create shop --network red --port 80 --check none --vip 10.65.10.222")
+    await resolvesTo("10.65.10.222")
+    one.ovl("service rm shop")
+    await resolvesTo(own)
+    one.ovl("rm --force member")
+  })
+
   test("names of workloads on all nodes appear and disappear in running commands", async () => {
     two.ovl("run -d --network red --name distant")
     expect(one.exec("home", "getent ahostsv4 distant.red")).toContain(two.endpoint("distant").ip!.split("/")[0]!)

@@ -8,6 +8,8 @@ import { bareIp } from "../../model/addresses/ip.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { readTextIfExists, rewriteInPlace } from "../host/atomic-files.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
+import { foldName } from "../../model/names.ts"
+import { hasGateway } from "../../model/network.ts"
 
 export interface EtcFilesOptions extends Pick<AgentContext, "runDir" | "catalog"> {
   /** The host's search domains. */
@@ -16,6 +18,8 @@ export interface EtcFilesOptions extends Pick<AgentContext, "runDir" | "catalog"
 
 export class EtcFiles {
   readonly #o: EtcFilesOptions
+  /** The hosts text that was last written. */
+  readonly #hosts = new WeakMap<WorkloadRecord, string>()
 
   constructor(options: EtcFilesOptions) {
     this.#o = options
@@ -28,11 +32,17 @@ export class EtcFiles {
     if (resolvConf === null) return
     const texts = { hosts: hostsText(catalog, record), hostname: record.hostname, resolvConf }
     writeEtcFiles(new WorkloadPaths(runDir, record), texts)
+    this.#hosts.set(record, texts.hosts)
   }
 
   /** As `write`, unless the workload has no files yet. */
   refresh(record: WorkloadRecord): void {
     if (existsSync(new WorkloadPaths(this.#o.runDir, record).hosts)) this.write(record)
+  }
+
+  /** As `refresh`, but reads no file unless the workload's own names have changed. */
+  refreshNames(record: WorkloadRecord): void {
+    if (hostsText(this.#o.catalog, record) !== this.#hosts.get(record)) this.refresh(record)
   }
 }
 
@@ -47,20 +57,36 @@ const HOSTNAME_LOOPBACK = "127.0.1.1"
 type EtcWorkload = Pick<WorkloadRecord, "name" | "tenant" | "hostname" | "networks" | "netns"> &
   Partial<Pick<WorkloadRecord, "aliases" | "addedHosts">>
 
-/** Localhost, and a line for each address of the workload: its names. The lines of `--add-host` follow. */
+/**
+ * Localhost, and a line for each address of the workload: its names. The lines of `--add-host` follow. A name that DNS
+ * answers with a service's address is left out, except for the host name, to which programs bind.
+ */
 export function hostsText(catalog: Catalog, workload: EtcWorkload): string {
   let own = ""
   let withoutAddress = ""
+  const isOfService = (name: string) => namesService(catalog, workload, name)
   for (const network of workload.networks) {
     const endpoint = endpointOn(catalog, workload, network.id)
     if (!endpoint) continue
     const qualified = `${endpoint.workload}.${network.name}`
-    const names = new Set([workload.hostname, endpoint.workload, qualified, ...(workload.aliases ?? [])])
+    const further = [endpoint.workload, qualified, ...(workload.aliases ?? [])].filter((name) => !isOfService(name))
+    const names = new Set([workload.hostname, ...further])
     for (const address of addressesOf(endpoint)) own += `${bareIp(address)}\t${[...names].join(" ")}\n`
     withoutAddress ||= `${HOSTNAME_LOOPBACK}\t${[...names].join(" ")}\n`
   }
   const added = (workload.addedHosts ?? []).map(({ name, address }) => `${address}\t${name}\n`)
   return LOCALHOST + (own || withoutAddress) + added.join("")
+}
+
+/** True for `<service>` and `<service>.<network>` on a network of the workload that has a name server. */
+function namesService(catalog: Catalog, { networks }: EtcWorkload, name: string): boolean {
+  return networks.some(({ id }) => {
+    const network = catalog.networks.get(id)
+    if (!network || !hasGateway(network)) return false
+    const suffix = foldName(`.${network.name}`)
+    const unqualified = foldName(name).endsWith(suffix) ? name.slice(0, -suffix.length) : name
+    return [name, unqualified].some((each) => catalog.serviceNamed(id, each) !== undefined)
+  })
 }
 
 /**

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test"
+import { serviceRecord } from "../../model/services/fixture.ts"
 import {
   catalogOf,
   endpointRecord,
@@ -44,6 +45,20 @@ test("aliases and the lines of --add-host are in hosts", () => {
   const addedHosts = [{ name: "licence", address: "198.51.100.9" }]
   const text = hostsText(catalog, { name: "a", hostname: "a", networks: [red], netns, aliases: ["db"], addedHosts })
   expect(text).toBe(`${LOCALHOST}10.65.10.2\ta a.red db\n198.51.100.9\tlicence\n`)
+})
+
+test("the names of services on its networks are left out, but for the host name", () => {
+  const withServices = catalogOf({
+    nodes: [...catalog.nodes.values()],
+    networks: [...catalog.networks.values()],
+    endpoints: [...catalog.endpoints.values()],
+  })
+  const services = [serviceRecord(1, RED, { name: "a" }), serviceRecord(2, GREEN, { name: "db" })]
+  withServices.applyUnversioned(services.map((value) => ({ type: "service", id: value.id, value })))
+  const lines = (hostname: string, networks: (typeof red)[]) =>
+    hostsText(withServices, { name: "a", hostname, networks, netns, aliases: ["DB"] }).replace(LOCALHOST, "")
+  expect(lines("a", [red])).toBe("10.65.10.2\ta DB\n")
+  expect(lines("www", [red, green])).toBe("10.65.10.2\twww\n10.65.11.2\twww a.green\nfd00:11::2\twww a.green\n")
 })
 
 test("--add-host takes a name and an address of either family", () => {

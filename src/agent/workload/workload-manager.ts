@@ -57,7 +57,11 @@ export class WorkloadManager {
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const hasLost = changes.some(({ type, value }) => type === "takeover" && value?.node === this.#options.nodeName)
     if (snapshot || hasLost || changes.some(({ type }) => type === "network")) this.lifecycle.networksChanged()
-    if (snapshot || hasLost || changes.some(({ type, value }) => type === "network" && !value)) this.#refreshEtcFiles()
+    // A start brings a snapshot, and an older version may have written the files differently.
+    if (snapshot || hasLost || changes.some(({ type, value }) => type === "network" && !value))
+      this.#updateEtcFiles((record) => this.#etcFiles.refresh(record))
+    else if (changes.some(({ type }) => type === "service"))
+      this.#updateEtcFiles((record) => this.#etcFiles.refreshNames(record))
     const mayEndTenant = ({ type, id }: Change) =>
       type === "tenant" || type === "network" || id === this.#options.nodeId
     if (snapshot || changes.some(mayEndTenant)) this.tenantsChanged()
@@ -231,10 +235,9 @@ export class WorkloadManager {
       if (result.status === "rejected") throw result.reason
   }
 
-  /** Call when a network was removed, and after a start: an older version may have written the files differently. */
-  #refreshEtcFiles(): void {
+  #updateEtcFiles(update: (record: WorkloadRecord) => void): void {
     try {
-      for (const record of this.#records.values()) if (record.status === "running") this.#etcFiles.refresh(record)
+      for (const record of this.#records.values()) if (record.status === "running") update(record)
     } catch (error) {
       this.#options.log.warn("cannot update /etc files of workloads", { why: messageOf(error) })
     }
