@@ -8,10 +8,12 @@ import { OwnedTable } from "../kernel/tables/owned-table.ts"
 
 export function gatewayListener(log: Log): OpenDnsListener {
   return async (options) => {
-    const { netns, address } = options
+    const { netns, address, gateways } = options
+    const family = familyOf(address)
+    const addresses = gateways.filter((each) => familyOf(each) === family)
     const listener = await openDnsListener(options)
     try {
-      new OwnedTable(netns, leaseTable(familyOf(address), DNS_PORT)).ensure()
+      new OwnedTable(netns, leaseTable(family, { port: DNS_PORT, addresses })).ensure()
       listener.holdLease()
     } catch (error) {
       log.warn("DNS queries will be refused while the daemon restarts", { address, why: messageOf(error) })

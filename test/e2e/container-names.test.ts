@@ -4,6 +4,7 @@ import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { addressesIn, ask, probeServers } from "../support/dns.ts"
 import { CniNetwork } from "../support/libcni.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { ServicePeer, targetsOf } from "../support/service-peer.ts"
 import { eventually, WAIT_TIMEOUT_MS, until } from "../support/wait.ts"
 
 setDefaultTimeout(120_000)
@@ -45,6 +46,25 @@ describeAsRoot("names of a CNI container", () => {
   test("every alias resolves, and status names the one that DNS cannot express", async () => {
     for (const alias of ALIASES) expect([alias, await resolve(alias)]).toEqual([alias, [ADDRESS]])
     expect(omissions()).toMatchObject([{ message: expect.stringContaining('1 of its aliases, such as "*.example"') }])
+  })
+
+  test("a service on port 53 gets its queries, also from the container, and refuses them without a member", async () => {
+    const vips = ["10.65.10.53", "fd00:65:10::53"]
+    const box = await ServicePeer.start(node, "box", "box", [])
+    const member = await ServicePeer.run(node, "member", "--network red", [53])
+    const answersFor = async (client: ServicePeer) => {
+      const answers: string[] = []
+      for (const target of targetsOf(vips, 53)) answers.push(...(await client.ask(target)))
+      return answers.map((answer) => answer.split(" ")[0])
+    }
+    node.ovl(`service create dns --network red --port 53 --port 53/udp --check none --vip ${vips.join(" --vip ")}`)
+    for (const client of [member, box]) expect(await answersFor(client)).toEqual(Array(4).fill("ECONNREFUSED"))
+    node.ovl("service update dns --select member")
+    expect(await answersFor(box)).toEqual(Array(4).fill("member"))
+    node.ovl("service rm dns")
+    expect(inside("nft list ruleset")).not.toContain(vips[0]!)
+    await Promise.all([box.stop(), member.stop()])
+    node.ovl("rm --force member")
   })
 
   test("the gateway refuses no query while the daemon restarts, but does when it stays down", async () => {

@@ -62,7 +62,8 @@ export interface DnsListener {
   close: () => void
 }
 
-export type OpenDnsListener = (options: DnsListenerOptions) => Promise<{ close: () => void }>
+/** `gateways` are all addresses on which the network has a listener. */
+export type OpenDnsListener = (options: DnsListenerOptions & { gateways: readonly string[] }) => Promise<{ close: () => void }>
 
 /** Throws the system's error, for example when the address does not exist yet. */
 export async function openDnsListener(options: DnsListenerOptions): Promise<DnsListener> {

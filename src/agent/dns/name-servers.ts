@@ -175,7 +175,8 @@ export class NameServers {
     served.listeners.set(address, { close: giveUp })
     try {
       const netns = hiddenNamespace(networkId)
-      const listener = await listen!({ netns, address, answer: this.#answerFor(networkId), clock })
+      const gateways = gatewaysOf(this.#o.catalog.networks.get(networkId) ?? { subnets: [] })
+      const listener = await listen!({ netns, address, gateways, answer: this.#answerFor(networkId), clock })
       if (!needed) return listener.close()
       served.listeners.set(address, listener)
       if (this.#failures.get(networkId)?.address === address) this.#failures.delete(networkId)

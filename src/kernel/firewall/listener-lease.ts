@@ -6,12 +6,12 @@
  * no transaction. When the daemon stays down, the element expires and the rules do nothing.
  */
 import { LISTENER_LEASE_MS } from "../../base/limits.ts"
-import type { Family } from "../../model/addresses/ip.ts"
+import { type Family, ipBytes } from "../../model/addresses/ip.ts"
 import { IP_PRIORITY, updateSet } from "../../netlink/nft-rules.ts"
 import { uint16 } from "../../packets/fields.ts"
-import { dport, icmpType, l4proto, memberOf, oif, payload } from "./matches.ts"
+import { dport, icmpType, l4proto, memberOf, oif, payload, saddr } from "./matches.ts"
 import type { Chain, Table } from "../tables/table.ts"
-import { type Action, DROP, rule } from "./rule.ts"
+import { type Action, DROP, type FirewallRule, rule } from "./rule.ts"
 
 /** The name of ovl's tables for DNS, in containers and in hidden namespaces. */
 export const DNS_TABLE = "ovl_dns"
@@ -22,24 +22,25 @@ const KEY = { meta: "protocol" } as const
 const RENEW: Action = { text: `update @${SET}`, netlink: () => updateSet([KEY], SET) }
 export const WHILE_LEASED = memberOf(SET, KEY)
 
-/** "Port unreachable" (RFC 792, RFC 4443), and the offset of the destination port in the datagram that it quotes. */
-const UNREACHABLE = { 4: { type: 3, code: 3, portAt: 30 }, 6: { type: 1, code: 4, portAt: 50 } }
+/** "Port unreachable" (RFC 792, RFC 4443), and the offsets of the destination in the datagram that it quotes. */
+const UNREACHABLE = {
+  4: { type: 3, code: 3, addressAt: 24, portAt: 30 },
+  6: { type: 1, code: 4, addressAt: 32, portAt: 50 },
+}
 /** A reset that answers a SYN has the sequence number 0 (RFC 9293 3.10.7.1) and the flags RST and ACK. */
 const REFUSED_SYN = [payload("transport", 4, [0, 0, 0, 0]), payload("transport", 13, [0x14])]
 
-/** The table for a listener on `port`. Rules of the further `chains` may match WHILE_LEASED. */
-export function leaseTable(family: Family, port: number, chains: readonly Chain[] = []): Table {
-  const { type, code, portAt } = UNREACHABLE[family]
-  const unreachable = [
-    icmpType(family, type),
-    payload("transport", 1, [code]),
-    payload("transport", portAt, uint16(port)),
-  ]
-  const reset = [l4proto("tcp"), payload("transport", 0, uint16(port)), ...REFUSED_SYN]
+interface Listener {
+  port: number
+  /** Of the table's family. Left out: the port is the listener's on every address. */
+  addresses?: readonly string[]
+}
+
+/** Rules of the further `chains` may match WHILE_LEASED. */
+export function leaseTable(family: Family, { port, addresses }: Listener, chains: readonly Chain[] = []): Table {
   const rules = [
     rule([oif("lo"), dport("udp", port)], RENEW, "renew the lease"),
-    rule([...unreachable, WHILE_LEASED], DROP, "no refusal of UDP while leased"),
-    rule([...reset, WHILE_LEASED], DROP, "no refusal of TCP while leased"),
+    ...(addresses?.flatMap((address) => noRefusals(family, port, address)) ?? noRefusals(family, port)),
   ]
   return {
     family: family === 4 ? "ip" : "ip6",
@@ -48,4 +49,24 @@ export function leaseTable(family: Family, port: number, chains: readonly Chain[
     // Before NAT, which rewrites the ports of queries and refusals.
     chains: [{ name: "listener", hook: "output", priority: IP_PRIORITY.raw, rules }, ...chains],
   }
+}
+
+function noRefusals(family: Family, port: number, address?: string): FirewallRule[] {
+  const { type, code, addressAt, portAt } = UNREACHABLE[family]
+  const unreachable = [
+    icmpType(family, type),
+    payload("transport", 1, [code]),
+    payload("transport", portAt, uint16(port)),
+  ]
+  const reset = [l4proto("tcp"), payload("transport", 0, uint16(port)), ...REFUSED_SYN]
+  if (address) {
+    // The error about a datagram to a service has the gateway as its source too.
+    unreachable.push(payload("transport", addressAt, ipBytes(address)))
+    reset.push(saddr(address))
+  }
+  const where = address ? ` to ${address}` : ""
+  return [
+    rule([...unreachable, WHILE_LEASED], DROP, `no refusal of UDP${where} while leased`),
+    rule([...reset, WHILE_LEASED], DROP, `no refusal of TCP${where} while leased`),
+  ]
 }

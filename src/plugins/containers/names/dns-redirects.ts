@@ -16,9 +16,11 @@ import type { Kernel } from "../../../kernel/kernel.ts"
 import { writeSysctl } from "../../../kernel/sysctl.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
+import type { ChangeBatch } from "../../../model/catalog.ts"
 import { kindOf } from "../../../model/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
 import type { Problem } from "../../../model/node.ts"
+import type { ServiceRecord } from "../../../model/services/service.ts"
 import { ContainerFiles } from "./container-files.ts"
 import { gatewayTables, LISTENER_PORT, NO_TABLES } from "./dns-tables.ts"
 import { OwnedTable } from "../../../kernel/tables/owned-table.ts"
@@ -56,6 +58,8 @@ export class DnsRedirects {
   readonly #timer: Timer
   /** Until then, the cached catalog may lack the newest endpoints. */
   #isSynced = false
+  /** The addresses of all services on port 53, as of the last batch. */
+  #dnsServices = ""
 
   constructor(options: Options) {
     this.#o = options
@@ -75,8 +79,20 @@ export class DnsRedirects {
     for (const [id, endpoints] of byNamespace) {
       const netns = endpoints.find((each) => kindOf(each) === "container")?.netns
       if (!netns || id === null || this.#redirects.all.has(id)) continue
-      const tables = gatewayTables(this.#gatewaysOf(endpoints))
+      const tables = this.#gatewayTables(endpoints)
       if (hasTables(netns, tables)) this.#remember(id, { netns, to: "gateway" })
+    }
+  }
+
+  /** A service on port 53 gets its queries from the moment that its creation is acknowledged. */
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    if (!snapshot && !changes.some(({ type }) => type === "service")) return
+    const before = this.#dnsServices
+    this.#dnsServices = dnsAddresses(this.#o.catalog.records("services").values()).join()
+    if (this.#dnsServices === before) return
+    for (const [id, endpoints] of this.#endpointsByNamespace()) {
+      if (id === null || this.#redirects.all.get(id)?.to !== "gateway") continue
+      if (!this.#isIntact(id, endpoints)) this.#repair(id, endpoints)
     }
   }
 
@@ -172,7 +188,12 @@ export class DnsRedirects {
   /** Empty while it is not known what an earlier daemon has written: those tables stay. */
   #tablesOf(id: string, { to }: Redirect, endpoints: readonly EndpointRecord[]): readonly Table[] {
     if (to === "listener") return this.#listeners.get(id)?.tables ?? []
-    return endpoints.length > 0 ? gatewayTables(this.#gatewaysOf(endpoints)) : []
+    return endpoints.length > 0 ? this.#gatewayTables(endpoints) : []
+  }
+
+  #gatewayTables(endpoints: readonly EndpointRecord[]): Table[] {
+    const services = endpoints.flatMap(({ networkId }) => [...this.#o.catalog.servicesOf(networkId)])
+    return gatewayTables(this.#gatewaysOf(endpoints), dnsAddresses(services))
   }
 
   /** Those of the oldest endpoint that has any: one network's gateway answers for all networks of a workload. */
@@ -197,6 +218,12 @@ export function removeDnsRedirects(stateFiles: StateFiles, kernel: Options["kern
     if (redirect.to === "listener" && tryOr(null, () => kernel.identify(redirect.netns)) === id)
       tryOr(undefined, () => forgetRedirectedQueries(redirect.netns))
   }
+}
+
+/** The addresses of those services that have port 53, sorted. */
+function dnsAddresses(services: Iterable<ServiceRecord>): string[] {
+  const onDnsPort = [...services].filter(({ ports }) => ports.some(({ port }) => port === DNS_PORT))
+  return onDnsPort.flatMap(({ vips }) => vips).sort()
 }
 
 /** False also if the container has ended. */

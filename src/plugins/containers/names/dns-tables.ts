@@ -4,6 +4,7 @@ import { DNS_TABLE, leaseTable, WHILE_LEASED } from "../../../kernel/firewall/li
 import { ADDRESS_FIELDS, daddr, dport, iif, not, payload, saddr } from "../../../kernel/firewall/matches.ts"
 import type { Chain, Table } from "../../../kernel/tables/table.ts"
 import {
+  ACCEPT,
   type Action,
   dnat,
   DROP,
@@ -46,13 +47,16 @@ function byFamily(addresses: readonly string[], tableOf: (family: Family, own: s
 }
 
 /**
- * Sends all queries to the gateway of their address family. Those to 127.0.0.1, the name server of a container without
- * resolv.conf, need route_localnet.
+ * Sends all queries to the gateway of their address family, except those to the addresses of `services`. Those to
+ * 127.0.0.1, the name server of a container without resolv.conf, need route_localnet.
  */
-export function gatewayTables(gateways: readonly string[]): Table[] {
+export function gatewayTables(gateways: readonly string[], services: readonly string[] = []): Table[] {
   return byFamily(gateways, (family, [gateway]) => ({
     ...absent(family),
-    chains: family === 4 ? [loopbackGuard(), ...natChains(gateway!)] : natChains(gateway!, [NOT_TO_IPV6_LOOPBACK]),
+    chains:
+      family === 4
+        ? [loopbackGuard(), ...natChains(gateway!, services)]
+        : natChains(gateway!, services, [NOT_TO_IPV6_LOOPBACK]),
   }))
 }
 
@@ -62,11 +66,13 @@ function loopbackGuard(): Chain {
   return { name: "loopback", hook: "prerouting", priority: IP_PRIORITY.raw, rules }
 }
 
-function natChains(gateway: string, only: Match[] = []): Chain[] {
+function natChains(gateway: string, services: readonly string[], only: Match[] = []): Chain[] {
   const queries = (action: Action) =>
     PROTOCOLS.map((name) => rule([dport(name, DNS_PORT), ...only], action, `${name} dport 53 ${action.text}`))
+  const exempt = services.filter((address) => familyOf(address) === familyOf(gateway))
+  const destinations = [...exempt.map((address) => rule([daddr(address)], ACCEPT)), ...queries(dnat(gateway))]
   return [
-    { name: "destination", type: "nat", hook: "output", priority: IP_PRIORITY.dnat, rules: queries(dnat(gateway)) },
+    { name: "destination", type: "nat", hook: "output", priority: IP_PRIORITY.dnat, rules: destinations },
     { name: "source", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: queries(MASQUERADE) },
   ]
 }
@@ -76,7 +82,7 @@ export function listenerTables(servers: readonly string[]): Table[] {
   return byFamily(servers, (family, own) => {
     const rules = own.flatMap((server) => PROTOCOLS.flatMap((protocol) => serverRules(server, protocol)))
     const chain: Chain = { name: "destination", type: "nat", hook: "output", priority: LISTENER_PRIORITY, rules }
-    return leaseTable(family, LISTENER_PORT, [chain])
+    return leaseTable(family, { port: LISTENER_PORT }, [chain])
   })
 }
 
