@@ -90,4 +90,18 @@ describeAsRoot("flows", () => {
     ])
     expect([status, one.status().kernel.repairs]).toEqual([0, 0])
   })
+
+  test("a port that seems chosen for one transfer gives a warning, whose hint allows the next", async () => {
+    const client = await ServicePeer.run(one, "client", at(4))
+    await ServicePeer.run(two, "files", at(5), [21, 40_001, 50_002])
+    const reach = (port: number) => client.ask([addressesAt(5)[0], port, "tcp"])
+    one.ovl("rule add red --from client --to files --port 21")
+    await reach(21)
+    await client.briefly(() => reach(40_001))
+    const { status, stderr } = one.try("rule suggest red --refused")
+    expect([status, stderr]).toEqual([0, expect.stringMatching(/warning: .*change.*client to files on 40001\/tcp/)])
+    one.ovl(/`ovl (rule add .*)`/.exec(stderr)![1]!)
+    expect(await reach(50_002)).toEqual(["files 10.65.10.4"])
+    expect(one.try("rule suggest red --refused").stderr).not.toContain("warning")
+  })
 })

@@ -1,6 +1,7 @@
 /** The flows of a network as the API shows them, and the rules that would allow them. */
 import { compareTexts } from "../../base/sort.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
+import { ChangingPortFinder, type ChangingPorts } from "../../model/flows/changing-ports.ts"
 import {
   type FlowQuery,
   type FlowReport,
@@ -66,7 +67,48 @@ export async function suggestRules(options: CollectOptions, query: FlowQuery): P
   const rules = joinRules(found)
   const [ruleOf, left] = [ends.judge([...existing, ...rules]), [] as SeenFlow[]]
   await forEachInSlices(seen, (flow) => ruleOf(flow) ?? left.push(flow))
-  return { ...coverage, problems: [...coverage.problems, ...(left.length > 0 ? [withoutRule(left)] : [])], rules }
+  const problems = [...coverage.problems]
+  if (left.length > 0) problems.push(withoutRule(left))
+  const changing = await changingPorts(ends, seen, existing)
+  if (changing.length > 0) problems.push(portsChange(changing, ends, network.name))
+  return { ...coverage, problems, rules }
+}
+
+async function changingPorts(ends: FlowEnds, flows: SeenFlow[], existing: RuleSettings[]): Promise<ChangingPorts[]> {
+  const [finder, ruleOf] = [new ChangingPortFinder(ends), ends.judge(existing)]
+  const needed = new Set<SeenFlow>()
+  await forEachInSlices(flows, (flow) => {
+    finder.add(flow)
+    if (!ruleOf(flow)) needed.add(flow)
+  })
+  const found: ChangingPorts[] = []
+  await forEachInSlices(
+    finder.find((flow) => needed.has(flow)),
+    (each) => each && found.push(each),
+  )
+  return found
+}
+
+function portsChange(changing: readonly ChangingPorts[], ends: FlowEnds, network: string): Problem {
+  const named = changing.slice(0, FLOWS_NAMED_MAX).map(({ flows }) => {
+    const others = flows.length > 1 ? ` and ${flows.length - 1} other ports` : ""
+    return flowText(flows[0]!) + others
+  })
+  const more = changing.length > named.length ? `, and ${changing.length - named.length} more` : ""
+  const { flows, range } = changing[0]!
+  const [rule] = ends.narrowestRules(flows[0]!)
+  const example = rule ? `ovl rule add ${network} --from ${rule.from} --to ${rule.to} --port ${range}` : `--port ${range}`
+  return {
+    code: "flows_ports_change",
+    message: `these ports seem to change with each transfer, and the rules allow only those seen: ${named.join(", ")}${more}`,
+    hint: `unless they are fixed, allow the program's whole range, such as \`${example}\``,
+    level: "warning",
+  }
+}
+
+function flowText(flow: SeenFlow): string {
+  const { from, to } = viewOf(flow)
+  return `${from} to ${to} on ${flowPortText(flow)}`
 }
 
 /** A flow that was both allowed and refused, at different times, is one. */
@@ -80,10 +122,7 @@ async function withoutVerdicts(flows: Iterable<SeenFlow>): Promise<SeenFlow[]> {
 }
 
 function withoutRule(flows: readonly SeenFlow[]): Problem {
-  const named = flows
-    .slice(0, FLOWS_NAMED_MAX)
-    .map(viewOf)
-    .map((flow) => `${flow.from} to ${flow.to} on ${flowPortText(flow)}`)
+  const named = flows.slice(0, FLOWS_NAMED_MAX).map(flowText)
   const more = flows.length > named.length ? `, and ${flows.length - named.length} more` : ""
   const message = `left out, since a rule would allow more than was seen: ${named.join(", ")}${more}`
   return {

@@ -88,6 +88,13 @@ export const RULE_CODES = {
     causes: "A port scan has filled the node's record, or another program has removed the table that records.",
     remedy: "With --since, ask only for the time after the loss.",
   },
+  flows_ports_change: {
+    kinds: [],
+    problem: "warning",
+    means: "The suggested rules have ports that seem to be chosen for each transfer, so they may not allow the next one.",
+    causes: "A protocol such as TFTP, FTP or RTP; or a fixed port from 32768 on that has had a single connection.",
+    remedy: "Allow the range from which the program chooses, with `ovl rule add --port FIRST-LAST`.",
+  },
   flows_without_rule: {
     kinds: [],
     problem: "warning",

@@ -4,6 +4,7 @@ import type { EndpointRecord } from "../endpoint.ts"
 import { describeRule, type RuleSettings } from "../rules/settings.ts"
 import { serviceRecord } from "../services/fixture.ts"
 import type { ServiceRecord } from "../services/service.ts"
+import { ChangingPortFinder } from "./changing-ports.ts"
 import type { FlowEnd, SeenFlow } from "./flow.ts"
 import { FlowEnds } from "./flow-ends.ts"
 import { joinRules, RuleFinder } from "./suggest.ts"
@@ -85,4 +86,27 @@ test("for every set of flows among three workloads, the rules allow exactly thos
     const possible = [1, 2].flatMap((port) => pairs.map((pair) => `${pair} ${port}`))
     expect(possible.filter((each) => ruleOf(flow(each)))).toEqual(seen)
   }
+})
+
+const once = (from: number, count: number) => Array.from({ length: count }, (_, at) => `web-1 db ${from + at} tcp 1`)
+
+test.each([
+  ["answers from a new port", ["web-1 db 69 udp 2", "db web-1 40001 udp 2"], ["40001 in 32768-65535/udp"]],
+  ["the same behind a service", ["web-1 @files 69 udp 1", "db web-1 40001 udp 1"], ["40001 in 32768-65535/udp"]],
+  ["a data connection to the server", ["web-1 db 21 tcp 1", ...once(50_000, 1)], ["50000 in 32768-65535/tcp"]],
+  ["a data connection to the client", ["db web-1 21 tcp 1", ...once(50_000, 1)], ["50000 in 32768-65535/tcp"]],
+  ["many lower ports", once(3_000, 5), ["3000,3001,3002,3003,3004 in 1024-65535/tcp"]],
+  ["a few lower ports", once(3_000, 4), []],
+  ["a high port without another flow", once(50_051, 1), []],
+  ["a high port that is used again", ["web-1 db 80 tcp 1", "web-1 db 50051 tcp 2"], []],
+  ["peers on one high port", ["web-1 db 51820 udp 1", "db web-1 51820 udp 1"], []],
+])("changing ports: %s", (_, flows, expected) => {
+  const services = [serviceRecord(1, NETWORK, { name: "files", select: "db" })]
+  const finder = new ChangingPortFinder(flowEndsOf(TIERS, services))
+  for (const text of flows) {
+    const [protocol, connections] = text.split(" ").slice(3)
+    finder.add({ ...flow(text), protocol: protocol!, connections: Number(connections) })
+  }
+  const found = [...finder.find(() => true)].filter((each) => each !== null)
+  expect(found.map((each) => `${each.flows.map(({ port }) => port)} in ${each.range}`)).toEqual(expected)
 })
