@@ -84,3 +84,8 @@ const LIFECYCLES: Record<EndpointKind, Lifecycle> = {
 export function lifecycleOf(endpoint: Stored): Lifecycle {
   return LIFECYCLES[kindOf(endpoint)]
 }
+
+/** True from the creation of an endpoint for Docker until its container, with aliases and labels, is stored in it. */
+export function isUnidentified({ owner }: Pick<EndpointRecord, "owner">): boolean {
+  return owner?.id === ""
+}

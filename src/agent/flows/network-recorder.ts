@@ -4,6 +4,7 @@ import { messageOf } from "../../base/errors.ts"
 import { forEachInSlices, takeTurn } from "../../linux/slices.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { hiddenNamespace, type NamespacePath } from "../../model/kernel/dataplane.ts"
+import { isUnidentified } from "../../model/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import {
   FLOWS_MAX,
@@ -92,7 +93,8 @@ export class NetworkRecorder {
     if ("vips" in record) history.setOwner({ ...owner, party: `service ${record.name}`, addresses: record.vips }, now)
     else {
       const addresses = addressesOf(record).map(bareIp)
-      history.setOwner({ ...owner, party: `workload ${record.workload}`, addresses }, now)
+      const identified = isUnidentified(record) ? null : undefined
+      history.setOwner({ ...owner, party: `workload ${record.workload}`, addresses, identified }, now)
       this.#endpoints.set(record.id, record)
     }
     this.#saveSoon()

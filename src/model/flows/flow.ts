@@ -127,7 +127,7 @@ export type Suggestion = z.infer<typeof suggestionSchema>
 
 /** An element of the kernel's sets. */
 export interface KernelFlow extends Omit<FlowRow, "from" | "to" | "last"> {
-  /** Identifies the element. */
+  /** Identifies the element: its verdict, a space, and a text that is the same for both verdicts. */
   key: string
   source: string
   destination: string
@@ -138,7 +138,7 @@ export interface KernelFlow extends Omit<FlowRow, "from" | "to" | "last"> {
 export interface KernelFlows {
   /** The table has not been read before, so its counters began at 0. */
   isNew: boolean
-  /** Decoded while they are read, which can be done once. */
+  /** The allowed ones first. Decoded while they are read, which can be done once. */
   flows: Iterable<KernelFlow>
   /** The time since a flow has last found its set full. */
   overflowAgesMs: Partial<Record<Verdict, number>>

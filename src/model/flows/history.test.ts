@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { FLOW_RETENTION_MS, FLOWS_MAX } from "./flow.ts"
+import { FLOW_RETENTION_MS, FLOWS_MAX, type Verdict } from "./flow.ts"
 import { FlowHistory } from "./history.ts"
 
 test("beyond the bound, the clients with the most flows lose their oldest, in small steps", () => {
@@ -41,4 +41,35 @@ test("a renamed workload keeps its flows, as client and as server", () => {
     ["workload new", "address 10.0.0.3", 2],
     ["address 10.0.0.3", "workload new", 1],
   ])
+})
+
+function startedContainer() {
+  const history = new FlowHistory({ began: 0, isLate: false })
+  const owner = { id: "e", party: "workload job" as const, addresses: ["10.0.0.2"], from: 0 }
+  history.setOwner({ ...owner, identified: null }, 0)
+  history.setOwner(owner, 200)
+  /** Takes a reading with these elements, and returns the rows. */
+  const read = (readAt: number, ...elements: [verdict: Verdict, last: number, connections?: number][]) => {
+    for (const [verdict, last, connections = 1] of elements) {
+      const tuple = { source: "10.0.0.2", destination: "10.0.0.3", family: 4, protocol: "tcp", port: 80 } as const
+      history.count({ ...tuple, key: `${verdict} 0a`, verdict, connections, ageMs: readAt - last }, readAt)
+    }
+    return history.saved().rows.map(({ verdict, connections }) => `${verdict} ${connections}`)
+  }
+  return { history, read }
+}
+
+test("a SYN from before rules select a container is no refusal if its repetition passes, but a later one is", () => {
+  const { read } = startedContainer()
+  expect(read(600, ["refused", 100])).toEqual([])
+  expect(read(5_000, ["allowed", 1_100], ["refused", 100])).toEqual(["allowed 1"])
+  expect(read(9_000, ["allowed", 8_500], ["refused", 8_000, 2])).toEqual(["allowed 1", "refused 1"])
+})
+
+test("such a SYN is a refusal if its repetition is dropped, if none comes, or if the container has ended", () => {
+  expect(startedContainer().read(1_200, ["refused", 1_100])).toEqual(["refused 1"])
+  expect(startedContainer().read(4_000, ["refused", 100])).toEqual(["refused 1"])
+  const { history, read } = startedContainer()
+  history.owners.end("e", 500)
+  expect(read(600, ["refused", 100])).toEqual(["refused 1"])
 })

@@ -24,6 +24,10 @@ import { AddressOwners, type Owner, ownerSchema } from "./owners.ts"
 
 /** The kernel gives the time of a packet in jiffies, which last up to 10 ms. */
 const KERNEL_TIME_ERROR_MS = 20
+/** From storing a container's aliases and labels until the rules in the kernel select it. */
+const RULES_DELAY_MS = 500
+/** TCP repeats a first SYN after a second, and again within two more. */
+const SYN_REPEATED_WITHIN_MS = 3_000
 
 export const savedHistorySchema = z.object({
   began: z.number(),
@@ -81,16 +85,36 @@ export class FlowHistory {
     return { began, isLate, isRecording, losses, rows, ...lists }
   }
 
-  /** Takes an element that was read at `readAt`. False if it has had no packet since the last reading. */
-  count({ key, source, destination, ageMs, connections: counter, ...rest }: KernelFlow, readAt: number): boolean {
+  /**
+   * Takes an element that was read at `readAt`. False if it has had no packet since the last reading, or is left to the
+   * next one. The allowed elements of a reading must come before the refused ones.
+   */
+  count(flow: KernelFlow, readAt: number): boolean {
+    const { key, source, destination, ageMs, connections: counter, ...rest } = flow
     const last = readAt - ageMs
     const [counted, before] = this.counters.get(key) ?? [0, 0]
     if (counter === counted && last - before <= KERNEL_TIME_ERROR_MS) return false
+    const outcome = this.#earlySynOutcome(flow, last)
+    if (outcome === "pending") return false
     this.counters.set(key, [counter, last])
+    if (outcome === "passed") return true
     const [from, to] = [this.owners.endAt(source, last), this.owners.endAt(destination, last)]
     // A lower counter is that of a new element.
     this.#add({ from, to, ...rest, connections: counter < counted ? counter : counter - counted, last })
     return true
+  }
+
+  /**
+   * A container's command starts before rules can select it. A SYN that is dropped in that time is no refused connection
+   * if its repetition passes. Null for every other element, and if no repetition has passed.
+   */
+  #earlySynOutcome({ key, source, verdict, protocol, ageMs }: KernelFlow, last: number): "passed" | "pending" | null {
+    if (verdict !== "refused" || protocol !== "tcp") return null
+    const client = this.owners.ownerAt(source, last)
+    if (client?.identified === undefined || last > (client.identified ?? last) + RULES_DELAY_MS) return null
+    const [, lastAllowed = 0] = this.counters.get(key.replace("refused", "allowed")) ?? []
+    if (lastAllowed > last) return "passed"
+    return client.until === undefined && ageMs < SYN_REPEATED_WITHIN_MS ? "pending" : null
   }
 
   /** A workload takes its flows along to a new name. Docker also gives the first one only after the attach. */

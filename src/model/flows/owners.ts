@@ -12,6 +12,8 @@ export const ownerSchema = z.object({
   addresses: z.array(z.string()),
   from: z.number(),
   until: z.number().optional(),
+  /** Only of a Docker container: when its aliases and labels were stored, so that rules select it. Null: not yet. */
+  identified: z.number().nullable().optional(),
 })
 export type Owner = z.infer<typeof ownerSchema>
 
@@ -30,11 +32,13 @@ export class AddressOwners {
     return this.#all
   }
 
-  /** An owner that keeps its addresses only gets the name. */
+  /** An owner that keeps its addresses only gets the name, and is identified now if it was not. */
   set(owner: Owner, now: number): void {
     const known = this.present.get(owner.id)
-    if (known?.addresses.join() === owner.addresses.join()) known.party = owner.party
-    else {
+    if (known?.addresses.join() === owner.addresses.join()) {
+      known.party = owner.party
+      if (known.identified === null && owner.identified !== null) known.identified = now
+    } else {
       this.end(owner.id, now)
       this.#add(known ? { ...owner, from: now } : owner)
     }
@@ -46,9 +50,13 @@ export class AddressOwners {
     this.present.delete(id)
   }
 
-  endAt(address: string, time: number): FlowEnd {
+  ownerAt(address: string, time: number): Owner | undefined {
     const owner = this.#byAddress.get(address)?.findLast(({ from }) => from <= time)
-    return owner && time <= (owner.until ?? time) + LATE_PACKETS_MS ? owner.party : `address ${address}`
+    return owner && time <= (owner.until ?? time) + LATE_PACKETS_MS ? owner : undefined
+  }
+
+  endAt(address: string, time: number): FlowEnd {
+    return this.ownerAt(address, time)?.party ?? `address ${address}`
   }
 
   /** Call when all packets up to `time` have been attributed. */

@@ -2,8 +2,10 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { type DockerHost, whyNoDocker } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../../support/docker-lab.ts"
+import { flowsOf } from "../../support/flows.ts"
 import { describeUnless } from "../../support/needs.ts"
 import { warningsOf } from "../../support/service-health.ts"
+import { ServicePeer } from "../../support/service-peer.ts"
 import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
@@ -35,6 +37,21 @@ describeUnless(whyNoDocker())("Docker's containers on a closed network", () => {
     expect([reaches("early", 5), reaches("followed", 5)]).toEqual([true, true])
     two.run("late", "--network red --label role=app")
     await until(() => reaches("late", 1))
+  })
+
+  test("a container's first connection is not listed as refused, and by name its first packet passes", async () => {
+    await ServicePeer.run(one.node, "api", "--network red --ip 10.65.10.101")
+    one.node.ovl("rule add red --from job --to api --port 8080 --port icmp")
+    const start = (name: string, command: string) =>
+      two.succeeds(`run --name ${name} --network red --network-alias job busybox ${command}`)
+    expect(start("by-name", "ping -c1 -W5 api")).toBe(true)
+    expect(start("by-address", "nc -w5 10.65.10.101 8080 -e true")).toBe(true)
+    expect(start("forbidden", "nc -w1 10.65.10.101 22 -e true")).toBe(false)
+    expect(flowsOf(one.node, "red").lines.filter((line) => line.includes(" api "))).toEqual([
+      "by-address api 8080/tcp allowed 1",
+      "by-name api icmp allowed 1",
+      "forbidden api 22/tcp refused 1",
+    ])
   })
 
   test("a label of the image allows nothing, and that is a warning", async () => {

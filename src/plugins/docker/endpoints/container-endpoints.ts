@@ -114,6 +114,8 @@ export class ContainerEndpoints {
       })
     this.#requireOneTenant(endpoint, sandbox)
     this.#setSandbox(dockerEndpoint, sandbox)
+    if (this.#c.node.catalog.networks.get(endpoint.networkId)?.closed)
+      this.resolvers.joinedClosedNetwork(sandbox, endpoint.id)
     void this.records.record(dockerEndpoint, null)
     return endpoint
   }

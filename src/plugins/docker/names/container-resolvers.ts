@@ -6,9 +6,12 @@
  * It stands before Docker's resolver, not behind it: that one forwards nothing on internal networks, and since Docker
  * 28 it forwards from the host's namespace, where the container cannot be identified (libnetwork/resolver.go).
  */
+import { waitAtMost } from "../../../base/clock.ts"
 import { tryOr } from "../../../base/errors.ts"
 import { lastAddress, type Query } from "../../../dns/message.ts"
+import { systemClock } from "../../../linux/system-clock.ts"
 import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
+import { isUnidentified } from "../../../model/endpoint-kind.ts"
 import type { Problem } from "../../../model/node.ts"
 import { qualifiedName } from "../../../model/tenant.ts"
 import { ContainerListeners, type ContainerQuery, LISTENER_HINT } from "../../containers/names/container-listeners.ts"
@@ -20,6 +23,8 @@ const DOCKER_RESOLVER = "127.0.0.11"
 /** The first queries of a container wait this long for Docker's API to show it. */
 const DESCRIBED_WITHIN_MS = 2_000
 const DESCRIBED_POLL_MS = 5
+/** On a closed network they also wait this long for the rules to apply to it. Resolvers repeat a query after 2 s or more. */
+const RULES_APPLY_WITHIN_MS = 1_500
 /** Docker's resolver answers for its own containers at once. */
 const OWN_ANSWER_WITHIN_MS = 250
 
@@ -29,6 +34,9 @@ interface Sandbox {
   /** On the monotonic clock. */
   describedBy: number
   waiting: Promise<void> | null
+  /** Ids of its endpoints on closed networks for which no query has waited yet. */
+  joinedClosed: string[]
+  rulesApply: Promise<unknown> | null
 }
 
 export class ContainerResolvers {
@@ -54,11 +62,19 @@ export class ContainerResolvers {
     const joined = bindings.values().filter(({ sandbox, dockerNetwork }) => sandbox && networks.has(dockerNetwork))
     const sandboxes = new Map<string, Sandbox>()
     for (const [path, own] of Map.groupBy(joined, ({ sandbox }) => sandbox!)) {
-      const known = this.#sandboxes.get(path) ?? { describedBy: performance.now() + DESCRIBED_WITHIN_MS, waiting: null }
+      const known = this.#sandboxes.get(path) ?? newSandbox()
       sandboxes.set(path, { ...known, dockerNetworks: own.map(({ dockerNetwork }) => dockerNetwork) })
     }
     this.#sandboxes = sandboxes
     this.#listeners.update(new Map(sandboxes.keys().map((path) => [path, [DOCKER_RESOLVER]])), running)
+  }
+
+  /**
+   * Call after `update` when a container has joined a closed network. Rules select it only once its aliases and labels are
+   * stored, which Docker shows after its command has started. Its next answers wait for that, and so does its first packet.
+   */
+  joinedClosedNetwork(netns: string, endpointId: string): void {
+    this.#sandboxes.get(netns)?.joinedClosed.push(endpointId)
   }
 
   problems(): Problem[] {
@@ -77,11 +93,13 @@ export class ContainerResolvers {
     const { netns, query } = asked
     const sandbox = this.#sandboxes.get(netns)
     if (!sandbox || !query) return null
+    if (sandbox.joinedClosed.length > 0) sandbox.rulesApply = this.#awaitRules(sandbox.joinedClosed.splice(0))
     await this.#c.names.catchingUp
     if (!this.#described(netns)) {
       sandbox.waiting ??= this.#awaitDescription(netns, sandbox)
       await sandbox.waiting
     }
+    await sandbox.rulesApply
     const described = this.#described(netns)
     const answer = this.#search(query, asked, this.#withJoined(described ?? [], sandbox))
     if (described || !answer || query.labels > 1) return answer
@@ -94,6 +112,21 @@ export class ContainerResolvers {
 
   async #awaitDescription(netns: string, { describedBy }: Sandbox): Promise<void> {
     while (!this.#described(netns) && performance.now() < describedBy) await Bun.sleep(DESCRIBED_POLL_MS)
+  }
+
+  /** Never rejects. */
+  async #awaitRules(endpointIds: readonly string[]): Promise<void> {
+    const { node, endpoints, contact } = this.#c
+    const deadline = performance.now() + RULES_APPLY_WITHIN_MS
+    const current = () => endpointIds.flatMap((id) => node.catalog.endpoints.get(id) ?? [])
+    while (current().some(isUnidentified)) {
+      if (performance.now() > deadline) return
+      await Bun.sleep(DESCRIBED_POLL_MS)
+    }
+    const stored = current()
+    if (stored.length === 0 || !contact.isUp) return
+    const programmed = endpoints.allocator.records.awaitOtherNodes(stored, node.catalog.revision)
+    await waitAtMost(systemClock, Math.max(0, deadline - performance.now()), programmed)
   }
 
   /** Adds the ovl networks that Docker's API does not show yet, and leaves out those that the container has left. */
@@ -138,4 +171,8 @@ export class ContainerResolvers {
   #recordOf(dockerNetwork: string) {
     return this.#c.node.catalog.networks.get(this.#c.state.networks.get(dockerNetwork) ?? "")
   }
+}
+
+function newSandbox(): Omit<Sandbox, "dockerNetworks"> {
+  return { describedBy: performance.now() + DESCRIBED_WITHIN_MS, waiting: null, joinedClosed: [], rulesApply: null }
 }
