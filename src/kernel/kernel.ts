@@ -354,6 +354,8 @@ export interface Kernel {
    * call or `close`. Null: none.
    */
   untrackVxlan(vxlan: OwnVxlan | null): void
+  /** Lets the open connections of the published ports outlast a flush of all rules, until the next call or `close`. */
+  keepTranslation(state: FirewallState): void
   /**
    * Deletes tracked connections that came in by the `changed` ports and lead elsewhere than `published` says now, so
    * that their next packet passes the NAT rules again. Returns how many; 0 if the kernel does not list connections.

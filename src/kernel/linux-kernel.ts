@@ -51,6 +51,7 @@ import { OwnedObjects } from "./owned-objects.ts"
 import { LinuxFirewall } from "./firewall/linux-firewall.ts"
 import { guardMembers } from "./firewall/member-guard.ts"
 import { RulesetCache } from "./firewall/ruleset-cache.ts"
+import { KeptTranslation } from "./firewall/kept-translation.ts"
 import { UntrackedVxlan } from "./firewall/untracked-vxlan.ts"
 import {
   changeAntiSpoofPorts,
@@ -123,6 +124,7 @@ export class LinuxKernel implements Kernel {
   private readonly owned: OwnedObjects
   private readonly firewall: LinuxFirewall
   private readonly untracked = new UntrackedVxlan()
+  private readonly translation = new KeptTranslation()
   private readonly spare = new SpareNamespace(setLoopbackUp)
   private watching: LinuxKernelWatch | null = null
   /** Identities of the paths that were found to be network namespaces. */
@@ -281,6 +283,10 @@ export class LinuxKernel implements Kernel {
     this.untracked.set(vxlan)
   }
 
+  keepTranslation(state: FirewallState): void {
+    this.translation.set(state)
+  }
+
   deleteStaleConnections(changed: readonly PublishedPort[], published: readonly PublishedPort[]): Steps<number> {
     return this.firewall.deleteStaleConnections(changed, published)
   }
@@ -314,6 +320,7 @@ export class LinuxKernel implements Kernel {
 
   purge(): string[] {
     this.untracked.set(null)
+    this.translation.set(null)
     return this.owned.purge((operations) => this.apply(operations, "best-effort"))
   }
 
@@ -334,6 +341,7 @@ export class LinuxKernel implements Kernel {
   close(): void {
     this.watching?.close()
     this.untracked.set(null)
+    this.translation.set(null)
     this.spare.close()
     this.namespaces.close()
   }

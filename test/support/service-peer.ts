@@ -1,6 +1,6 @@
 /** A client and server in a namespace. The server answers each message with its name and the client's address. */
 import type { TestNode } from "./cluster.ts"
-import type { Background } from "./host.ts"
+import type { Background, TestHost } from "./host.ts"
 import { until } from "./wait.ts"
 
 /** Arguments: its name, then the ports to serve. Each line of its input is an expression, whose value it prints. */
@@ -64,9 +64,18 @@ export class ServicePeer {
   ) {}
 
   /** In a named namespace of the node. It serves TCP and UDP of both families on the ports. */
-  static async start(node: TestNode, netns: string, name: string, ports = [8080]): Promise<ServicePeer> {
-    const command = ["ip", "netns", "exec", netns, "python3", "-Sc", PROGRAM, name, ...ports.map(String)]
-    const peer = new ServicePeer(name, node.machine.start(command))
+  static start(node: TestNode, netns: string, name: string, ports = [8080]): Promise<ServicePeer> {
+    return ServicePeer.#launch(node.machine, ["ip", "netns", "exec", netns], name, ports)
+  }
+
+  /** In the machine's own namespace. It serves no port. */
+  static clientOn(machine: TestHost): Promise<ServicePeer> {
+    return ServicePeer.#launch(machine, [], machine.name, [])
+  }
+
+  static async #launch(machine: TestHost, prefix: string[], name: string, ports: number[]): Promise<ServicePeer> {
+    const command = [...prefix, "python3", "-Sc", PROGRAM, name, ...ports.map(String)]
+    const peer = new ServicePeer(name, machine.start(command))
     await peer.#next()
     return peer
   }

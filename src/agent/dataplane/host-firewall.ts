@@ -262,6 +262,7 @@ export class HostFirewall {
     this.#written = { inputs, rules }
     this.#published = ports
     this.#o.kernel.untrackVxlan(ownVxlan(rules, this.#o.catalog.nodes.get(this.#o.nodeId)?.address))
+    this.#o.kernel.keepTranslation(rules)
     this.#o.onPublished?.(inputs.ingress ? [...ports, ...loopbackPorts(inputs.ingress)] : ports)
     this.#stale.ingressChanged(inputs.ingress, wasRepaired)
     if (before === null) return

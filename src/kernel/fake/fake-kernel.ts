@@ -230,6 +230,8 @@ export class FakeKernel extends FakeObserver implements Kernel {
 
   untrackVxlan(): void {}
 
+  keepTranslation(): void {}
+
   /** The fake kernel has no connections. */
   deleteStaleConnections(): Steps<number> {
     return atOnce(() => 0)

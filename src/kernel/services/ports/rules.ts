@@ -106,6 +106,12 @@ function baseChains(transits: readonly TransitState[], hasLimited: boolean): Cha
   ]
 }
 
+/** The marks of the chain `admit` alone, by which open connections are routed while the table is missing. */
+export function transitMarkChain(transits: readonly TransitState[]): Chain {
+  const rules = transits.flatMap((transit) => transit.families.flatMap((family) => admissions(transit, family)))
+  return { name: "marks", hook: "prerouting", priority: PRIORITIES.mark + 1, rules }
+}
+
 /** The daemon listens there. */
 const ON_IPV6_LOOPBACK = rule([daddr("::1")], ACCEPT)
 
