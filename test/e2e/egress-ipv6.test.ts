@@ -7,6 +7,8 @@ import { ethernet, routerAdvertisement } from "../support/frames.ts"
 import type { TestHost } from "../support/host.ts"
 import { until, untilSync } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { expectToOutlastFlush } from "../support/open-connections.ts"
+import { ServicePeer, targetsOf } from "../support/service-peer.ts"
 
 const NODE = "2001:db8:1::51"
 const OUTSIDE = "2001:db8:1::1"
@@ -170,6 +172,15 @@ describeAsRoot("egress by IPv6", () => {
     expect(refused("--network both -p [2001:db8:1::99]:81:81")).toEqual([2, "address_not_here"])
     expect(refused("--network both -p [::1]:8080:81")).toEqual([4, "port_taken"])
     expect(one.try("network create x --subnet fd6f:766c:6777:12::/64").status).toBe(4)
+  })
+
+  test("open connections to the ports of a workload and of a service outlast `nft flush ruleset`", async () => {
+    const echo = await ServicePeer.run(one, "echo", "--network both -p 8091:8080 -p 8091:8080/udp")
+    one.ovl("service create echo --network both --check none --port 8080 --port 8080/udp -p 8092:8080 -p 8092:8080/udp")
+    await expectToOutlastFlush(cluster.outside, [one], [...targetsOf([NODE], 8091), ...targetsOf([NODE], 8092)])
+    await echo.stop()
+    one.ovl("service rm echo")
+    one.ovl("rm --force echo")
   })
 
   test("removed rules, addresses, routes and sysctls are restored and reported", async () => {

@@ -2,9 +2,9 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
-import { ServicePeer, type Target, targetsOf } from "../support/service-peer.ts"
+import { expectToOutlastFlush } from "../support/open-connections.ts"
+import { ServicePeer, targetsOf } from "../support/service-peer.ts"
 import { ask, type Client, runMember } from "../support/service-ports.ts"
-import { until } from "../support/wait.ts"
 
 describeUnless(NOT_ROOT, notInstalled("python3"))("a port on every node", () => {
   let cluster: TestCluster
@@ -56,34 +56,13 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("a port on every node", () => 
     for (const node of cluster.nodes) expect(node.status()).toMatchObject({ health: "ok", kernel: { repairs: 0 } })
   })
 
-  /** The daemons are paused, so that packets surely pass between the flush and its repair. */
-  async function expectToOutlastFlush(nodes: TestNode[], targets: Target[]): Promise<void> {
-    const client = await ServicePeer.clientOn(cluster.outside)
-    const exchange = await client.open(targets)
-    const answered = targets.map(() => "echo")
-    expect(await exchange()).toEqual(answered)
-    const repairs = nodes.map((node) => node.status().kernel.repairs)
-    try {
-      for (const node of nodes) {
-        node.daemon!.signal("SIGSTOP")
-        node.machine.run("nft flush ruleset")
-      }
-      expect(await exchange()).toEqual(answered)
-    } finally {
-      for (const node of nodes) node.daemon!.signal("SIGCONT")
-    }
-    await until(() => nodes.every((node, at) => node.status().kernel.repairs > repairs[at]!), "the rules are back")
-    expect(await exchange()).toEqual(answered)
-    await client.stop()
-  }
-
   test("open connections to a workload's port outlast `nft flush ruleset`", async () => {
     await ServicePeer.run(busy, "echo", "--network red -p 8081:8080 -p 8081:8080/udp")
-    await expectToOutlastFlush([busy], targetsOf([busy.address], 8081))
+    await expectToOutlastFlush(cluster.outside, [busy], targetsOf([busy.address], 8081))
   })
 
   test("so do those to a service's port, by either node", async () => {
     busy.ovl("service create echo --network red --check none --port 8080 --port 8080/udp -p 8082:8080 -p 8082:8080/udp")
-    await expectToOutlastFlush([busy, empty], targetsOf([busy.address, empty.address], 8082))
+    await expectToOutlastFlush(cluster.outside, [busy, empty], targetsOf([busy.address, empty.address], 8082))
   })
 })

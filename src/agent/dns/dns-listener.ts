@@ -63,7 +63,9 @@ export interface DnsListener {
 }
 
 /** `gateways` are all addresses on which the network has a listener. */
-export type OpenDnsListener = (options: DnsListenerOptions & { gateways: readonly string[] }) => Promise<{ close: () => void }>
+export type OpenDnsListener = (
+  options: DnsListenerOptions & { gateways: readonly string[] },
+) => Promise<{ close: () => void }>
 
 /** Throws the system's error, for example when the address does not exist yet. */
 export async function openDnsListener(options: DnsListenerOptions): Promise<DnsListener> {

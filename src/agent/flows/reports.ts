@@ -97,7 +97,9 @@ function portsChange(changing: readonly ChangingPorts[], ends: FlowEnds, network
   const more = changing.length > named.length ? `, and ${changing.length - named.length} more` : ""
   const { flows, range } = changing[0]!
   const [rule] = ends.narrowestRules(flows[0]!)
-  const example = rule ? `ovl rule add ${network} --from ${rule.from} --to ${rule.to} --port ${range}` : `--port ${range}`
+  const example = rule
+    ? `ovl rule add ${network} --from ${rule.from} --to ${rule.to} --port ${range}`
+    : `--port ${range}`
   return {
     code: "flows_ports_change",
     message: `these ports seem to change with each transfer, and the rules allow only those seen: ${named.join(", ")}${more}`,

@@ -91,7 +91,8 @@ export const RULE_CODES = {
   flows_ports_change: {
     kinds: [],
     problem: "warning",
-    means: "The suggested rules have ports that seem to be chosen for each transfer, so they may not allow the next one.",
+    means:
+      "The suggested rules have ports that seem to be chosen for each transfer, so they may not allow the next one.",
     causes: "A protocol such as TFTP, FTP or RTP; or a fixed port from 32768 on that has had a single connection.",
     remedy: "Allow the range from which the program chooses, with `ovl rule add --port FIRST-LAST`.",
   },

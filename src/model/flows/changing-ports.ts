@@ -60,7 +60,9 @@ export class ChangingPortFinder {
 
   /** With those to the services of which `to` is a member. */
   #between(from: FlowEnd, to: FlowEnd, protocol: string): SeenFlow[] {
-    const services = this.ends.groupsOf(to).flatMap(({ service }): FlowEnd[] => (service ? [`service ${service.name}`] : []))
+    const services = this.ends
+      .groupsOf(to)
+      .flatMap(({ service }): FlowEnd[] => (service ? [`service ${service.name}`] : []))
     return [to, ...services].flatMap((end) => this.#flows.get(keyOf(from, end, protocol)) ?? [])
   }
 }

@@ -43,15 +43,20 @@ describeUnless(whyNoDocker())("Docker's containers on a closed network", () => {
     await ServicePeer.run(one.node, "api", "--network red --ip 10.65.10.101")
     one.node.ovl("rule add red --from job --to api --port 8080 --port icmp")
     const start = (name: string, command: string) =>
-      two.succeeds(`run --name ${name} --network red --network-alias job busybox ${command}`)
-    expect(start("by-name", "ping -c1 -W5 api")).toBe(true)
-    expect(start("by-address", "nc -w5 10.65.10.101 8080 -e true")).toBe(true)
-    expect(start("forbidden", "nc -w1 10.65.10.101 22 -e true")).toBe(false)
-    expect(flowsOf(one.node, "red").lines.filter((line) => line.includes(" api "))).toEqual([
+      two.succeeds(`run --name ${name} --network red --network-alias job busybox busybox ${command}`)
+    const passed = [
+      start("by-name", "ping -c1 -W5 api"),
+      start("by-address", "nc -w5 10.65.10.101 8080 -e busybox true"),
+      start("forbidden", "nc -w1 10.65.10.101 22 -e busybox true"),
+    ]
+    const listed = () => flowsOf(one.node, "red").lines.filter((line) => line.includes(" api "))
+    await until(() => listed().some((line) => line.startsWith("forbidden")), "the refusal is listed")
+    expect(listed()).toEqual([
       "by-address api 8080/tcp allowed 1",
       "by-name api icmp allowed 1",
       "forbidden api 22/tcp refused 1",
     ])
+    expect(passed).toEqual([true, true, false])
   })
 
   test("a label of the image allows nothing, and that is a warning", async () => {
