@@ -24,7 +24,7 @@ export function handleQueries(requests: NodeRequests, options: QueryHandlerOptio
     loaded ??= import("../agent/trace/trace-watches.ts").then((module) => new module.TraceWatches(options))
     return loaded
   }
-  for (const name of ["watchTrace", "watchLeg"] as const)
+  for (const name of ["watchTrace", "watchLeg", "watchUdp"] as const)
     requests.handle(name, async (task) => {
       ;(await watches()).watch(task)
       return null

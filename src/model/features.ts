@@ -25,6 +25,8 @@ export const FEATURES = {
   tunnel: "0.2.0",
   /** Traces and pings that follow routes through workloads. Older nodes take no part, the others do. */
   routed_traces: "0.3.0",
+  /** Traces of UDP. Older nodes take no part, the others do. */
+  udp_traces: "0.4.0",
   /** Addresses that stay with a node while its container is stopped. */
   reservations: "0.3.0",
   /** Endpoints with more and longer aliases than `--alias` allows, and with the health of their container. */

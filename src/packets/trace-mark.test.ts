@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import fc from "fast-check"
-import { encodeEchoMark, encodeSynMark, readMark } from "./trace-mark.ts"
+import { encodeDatagramMark, encodeEchoMark, encodeSynMark, readDatagramMark, readMark } from "./trace-mark.ts"
 
 const TOKEN = Buffer.from("ffffffff04050607", "hex")
 const OTHER = Buffer.from("0001020304050607", "hex")
@@ -21,12 +21,29 @@ test("recognises its requests, a reset and the shortest ICMP errors, and not tho
   expect(FRAMES.filter((each) => readMark(each, OTHER))).toEqual([])
 })
 
+const DATAGRAM = encodeDatagramMark({ token: TOKEN, from: "10.0.0.2", to: "10.0.0.3", port: 53 })
+const ECHOED = ipv4(17, DATAGRAM.subarray(2, 4), DATAGRAM.subarray(0, 2), DATAGRAM.subarray(4))
+const refusal = (packet: Buffer) => ipv4(1, Uint8Array.of(3, 3, 0, 0, 0, 0, 0, 0), packet)
+
+test("tells a datagram from its echo and its refusal, and ignores the refusal of the echo", () => {
+  const [request, masqueraded] = [ipv4(17, DATAGRAM), ipv4(17, Uint8Array.of(4, 0), DATAGRAM.subarray(2))]
+  const packets = [request, masqueraded, ECHOED, refusal(masqueraded), unreachable(request), refusal(ECHOED)]
+  const kinds = (token: Buffer) => packets.map((each) => readDatagramMark(frame(each), token)?.kind ?? "-").join(" ")
+  expect(kinds(TOKEN)).toBe("request request reply reset error -")
+  expect(kinds(OTHER)).toBe("- - - - - -")
+})
+
 test("a cut or damaged frame is no error", () => {
   const damage = fc.array(fc.tuple(fc.nat(70), fc.nat(255)))
-  const property = fc.property(fc.constantFrom(...FRAMES), fc.nat(120), damage, (whole, length, changes) => {
-    const bytes = Uint8Array.from(whole.subarray(0, length))
-    for (const [at, value] of changes) bytes[at] = value
-    expect(() => readMark(bytes, TOKEN)).not.toThrow()
-  })
+  const property = fc.property(
+    fc.constantFrom(...FRAMES, frame(refusal(ECHOED))),
+    fc.nat(120),
+    damage,
+    (whole, length, changes) => {
+      const bytes = Uint8Array.from(whole.subarray(0, length))
+      for (const [at, value] of changes) bytes[at] = value
+      expect(() => [readMark(bytes, TOKEN), readDatagramMark(bytes, TOKEN)]).not.toThrow()
+    },
+  )
   fc.assert(property, { numRuns: 2_000 })
 })

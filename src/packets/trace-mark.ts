@@ -5,6 +5,7 @@ import { ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL, readUint16 } from "./fields.
 
 const ICMP_HEADER_BYTES = 8
 const TCP_BYTES = 20
+const UDP_BYTES = 8
 const SYN = 2
 const RST = 4
 /** Smallest packet, IP header included. */
@@ -43,6 +44,33 @@ export function encodeSynMark(options: { token: Uint8Array; from: string; to: st
   return segment
 }
 
+/**
+ * A DNS query that asks only for a server cookie (RFC 7873, section 5.4), without its ID and the client's cookie. Most name
+ * servers answer it, and none has to look anything up.
+ */
+const COOKIE_QUERY = Uint8Array.fromHex("0000000000000000000100002904d000000000000c000a0008")
+/** The offset of the token from the UDP header. */
+export const DATAGRAM_TOKEN_AT = UDP_BYTES + 2 + COOKIE_QUERY.length
+
+/** A UDP datagram with the token as the cookie of a DNS query. */
+export function encodeDatagramMark(options: { token: Uint8Array; from: string; to: string; port: number }): Uint8Array {
+  const { token, port } = options
+  const datagram = new Uint8Array([...new Uint8Array(UDP_BYTES), ...token.subarray(0, 2), ...COOKIE_QUERY, ...token])
+  const view = viewOf(datagram)
+  view.setUint16(0, datagramPortOf(token))
+  view.setUint16(2, port)
+  view.setUint16(4, datagram.length)
+  const pseudoHeader = [...ipBytes(options.from), ...ipBytes(options.to), 0, PROTOCOL.udp, 0, datagram.length]
+  // RFC 768: 0 stands for no checksum.
+  view.setUint16(6, checksum(new Uint8Array([...pseudoHeader, ...datagram, 0])) || 0xffff)
+  return datagram
+}
+
+/** The source port of the datagram. An answer has no other mark, so the port is above Linux's ephemeral range. */
+export function datagramPortOf(token: Uint8Array): number {
+  return 61_000 + (readUint16(token, 0) % 4_536)
+}
+
 /** The identifier of the echo requests, and the source port of the TCP segment. */
 function identifierOf(token: Uint8Array): number {
   return 32_768 + (((token[0]! << 8) | token[1]!) >> 2)
@@ -50,7 +78,7 @@ function identifierOf(token: Uint8Array): number {
 
 export interface SeenMark {
   kind: "request" | "reply" | "reset" | "error"
-  /** Of the request; TRACE_SIZE_MIN_BYTES for TCP. */
+  /** Of the request; TRACE_SIZE_MIN_BYTES for TCP and UDP. */
   size: number
 }
 
@@ -60,13 +88,36 @@ const ICMP_KINDS: Record<number, Record<number, SeenMark["kind"]>> = {
   58: { 128: "request", 129: "reply", 1: "error", 2: "error", 3: "error" },
 }
 
-/** Null if the Ethernet frame is not a packet of this trace. */
+/** Type and code of "port unreachable", by IP protocol. */
+const PORT_UNREACHABLE: Record<number, number> = { 1: 0x0303, 58: 0x0104 }
+
+/** Null if the Ethernet frame is not a packet of this trace, which sends echo requests or TCP. */
 export function readMark(frame: Uint8Array, token: Uint8Array): SeenMark | null {
   const { protocol, payload } = payloadOf(frame.subarray(ETHERNET_BYTES))
   return readPayloadMark(protocol, payload, token)
 }
 
-/** The same for the payload of an IP packet. It uses neither ports nor the echo's identifier, which NAT may change. */
+/** The same for a trace that sends UDP. Behind a NAT that has changed the source port, answers are not recognised. */
+export function readDatagramMark(frame: Uint8Array, token: Uint8Array): SeenMark | null {
+  const { protocol, payload } = payloadOf(frame.subarray(ETHERNET_BYTES))
+  const [port, size] = [datagramPortOf(token), TRACE_SIZE_MIN_BYTES]
+  const hasToken = (udp: Uint8Array) => token.subarray(0, 4).every((byte, at) => byte === udp[DATAGRAM_TOKEN_AT + at])
+  if (payload.length < UDP_BYTES) return null
+  if (protocol === PROTOCOL.udp) {
+    // An echo server returns the token.
+    if (readUint16(payload, 2) === port && readUint16(payload, 0) !== port) return { kind: "reply", size }
+    return hasToken(payload) ? { kind: "request", size } : null
+  }
+  if (ICMP_KINDS[protocol]?.[payload[0]!] !== "error") return null
+  const quoted = payloadOf(payload.subarray(ICMP_HEADER_BYTES))
+  if (quoted.protocol !== PROTOCOL.udp || quoted.payload.length < UDP_BYTES) return null
+  // The sender has no socket, so its kernel refuses the answer.
+  const isAboutAnswer = readUint16(quoted.payload, 2) === port
+  if (readUint16(quoted.payload, 0) !== port && (isAboutAnswer || !hasToken(quoted.payload))) return null
+  return { kind: readUint16(payload, 0) === PORT_UNREACHABLE[protocol] ? "reset" : "error", size }
+}
+
+/** As `readMark`, for the payload of an IP packet. It uses neither ports nor the echo's identifier, which NAT may change. */
 export function readPayloadMark(protocol: number, payload: Uint8Array, token: Uint8Array): SeenMark | null {
   if (payload.length < TCP_BYTES) return null
   if (protocol === PROTOCOL.tcp) return readSegment(payload, token)
@@ -77,13 +128,13 @@ export function readPayloadMark(protocol: number, payload: Uint8Array, token: Ui
   return isOurs ? { kind, size: viewOf(payload).getUint16(6) } : null
 }
 
-/** The TTL or hop limit of the IP packet in an Ethernet frame, and its destination port if it is TCP. */
+/** The TTL or hop limit of the IP packet in an Ethernet frame, and its destination port if it is TCP or UDP. */
 export function readTtlAndPort(frame: Uint8Array): { ttl: number; port: number | null } {
   const packet = frame.subarray(ETHERNET_BYTES)
   const { protocol, payload } = payloadOf(packet)
   return {
     ttl: packet[packet[0]! >> 4 === 6 ? 7 : 8]!,
-    port: protocol === PROTOCOL.tcp ? readUint16(payload, 2) : null,
+    port: protocol === PROTOCOL.tcp || protocol === PROTOCOL.udp ? readUint16(payload, 2) : null,
   }
 }
 

@@ -149,6 +149,15 @@ function mixedCluster(release: Release, before: readonly string[]): void {
       expect(said.join()).not.toContain("route replace")
     })
 
+  if (!knowsFeature(release, "udp_traces"))
+    test("an older node takes no part in a trace of UDP, and sends no TCP instead", () => {
+      const [, current] = clients
+      expect(current.try("trace a b --port 53/udp").stderr).toContain(`cannot send from a: its version is ${release}`)
+      const { stderr } = current.try("trace b a --port 53/udp")
+      expect(stderr).toContain("refuses datagrams to UDP port 53")
+      expect(stderr).toContain(`its hops are not shown: its version is ${release}`)
+    })
+
   test("nodes of this build show who runs what, and refuse what older ones do not know", () => {
     const node = clients[1]
     const versions = node.json<{ nodes: { name: string; version: string }[] }>("version --cluster").nodes

@@ -113,7 +113,8 @@ const NF_TABLES: Record<string, () => unknown> = {
   "DNS of Docker": () => create(listenerTables(["127.0.0.11"])[0]!),
   "DNS of Podman, IPv6": () => create(listenerTables(["fd00:89::1"])[1]!),
   "trace of an echo": () => trace("10.65.10.3", null, null),
-  "trace of TCP over IPv6 in the tunnel": () => trace("fd00:65::3", { called: 80, inner: 80 }, "direct"),
+  "trace of TCP over IPv6 in the tunnel": () =>
+    trace("fd00:65::3", { called: 80, inner: 80, protocol: "tcp" }, "direct"),
 }
 
 /** The messages that create a table in a namespace without any. Nothing reaches the kernel. */

@@ -262,6 +262,7 @@ describe("requests between nodes", () => {
     ping: [(_, endpointId) => ({ a: [{ ...ping, endpointId }] })],
     watchTrace: [(_, sourceId) => ({ ...ends(), sourceId }), (_, targetId) => ({ ...ends(), targetId })],
     watchLeg: [(_, id) => ({ ...ends(), leg: leg(id) })],
+    watchUdp: [(_, targetId) => ({ ...ends(), targetId })],
     inside: [(_, id) => ({ endpointIds: [id], to: [] })],
     finishTrace: [() => round],
     kernel: [(networkId) => networkId],

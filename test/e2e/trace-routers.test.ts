@@ -75,7 +75,11 @@ describeAsRoot("routers on two hosts", () => {
       r2: sysctl -qw net.ipv6.conf.eth1.disable_ipv6=0; ip addr add fe80::2/64 dev eth1 nodad
       r1: ip route add fd02::/64 via fe80::2 dev eth1
       r2: ip route add fd01::/64 via fe80::1 dev eth1`)
-    const script = `Bun.listen({ hostname: "0.0.0.0", port: 80, socket: { data() {} } }); console.log("listens")`
+    const script = `Bun.listen({ hostname: "0.0.0.0", port: 80, socket: { data() {} } })
+      const echo = (socket, data, port, address) => socket.send(data, port, address)
+      await Bun.udpSocket({ hostname: "::", port: 7, socket: { data: echo, error() {} } })
+      await Bun.udpSocket({ hostname: "::", port: 9, socket: { data() {} } })
+      console.log("listens")`
     await nodeOf("pc2")
       .machine.start(["ip", "netns", "exec", "ovl-pc2", process.execPath, "-e", script])
       .waitForOutput("listens")
@@ -94,6 +98,15 @@ describeAsRoot("routers on two hosts", () => {
       "n2 eth0 r1 receives the frame for 10.1.0.254",
       "n2 eth1 r1 forwards: route 10.2.0.2 via 10.9.0.1 dev eth1 iif eth0 mtu 1450",
     ])
+  })
+
+  test("UDP is followed to an answer, a closed port, and a program that does not answer", async () => {
+    const udp = (port: number) => ({ port, protocol: "udp" }) as const
+    for (const to of ["pc2", "fd02::2"]) expect(await legs({ to, ...udp(7) })).toEqual([...THERE, ...BACK])
+    const [closed, silent] = await Promise.all([trace(udp(8)), trace(udp(9))])
+    expect(closed.hops.at(-1)).toMatchObject({ ok: false, detail: "no program in pc2 listens on UDP port 8" })
+    expect(silent).toMatchObject({ ok: true, warnings: [{ code: "trace_no_answer" }] })
+    expect(silent.hops.at(-1)).toMatchObject({ direction: "there", leg: THERE[2] })
   })
 
   test("another way back, a redirect, and a floating address", async () => {

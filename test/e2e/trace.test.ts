@@ -16,6 +16,12 @@ const PAGE = join(import.meta.dir, "../../docs/guide/trace.md")
 const TABLE = /(?<=\| break \|.*\n\| --- .*\n)(?:\|.*\n)*/
 const NO_REPAIRS = { env: { OVL_REPAIRS: "off" }, extra: ["--no-fallback"] }
 const MENDED_TIMEOUT_MS = 30_000
+/** Port 7 answers each datagram, port 9 none. */
+const UDP_PROGRAM = `
+  const answer = (socket, _, port, address) => socket.send("hello", port, address)
+  await Bun.udpSocket({ hostname: "0.0.0.0", port: 7, socket: { data: answer, error() {} } })
+  await Bun.udpSocket({ hostname: "0.0.0.0", port: 9, socket: { data() {} } })
+  console.log("listens")`
 
 describeAsRoot("two hosts that do not repair", () => {
   let cluster: TestCluster
@@ -29,13 +35,16 @@ describeAsRoot("two hosts that do not repair", () => {
     await one.join(two, NO_REPAIRS)
     for (const name of ["red", "green"]) one.ovl(`network create ${name} --subnet 10.65.10.0/24`)
     one.ovl("run -d --network red --name web")
-    two.ovl("run -d --network red --name db -p 8080:80")
+    two.ovl("run -d --network red --name db -p 8080:80 -p 7007:7/udp")
     two.ovl("run -d --network red --name near")
     two.ovl("run -d --network green --name twin --ip 10.65.10.3")
     await Promise.all([
       listen("ovl-db", "0.0.0.0", 80),
       listen("ovl-db", "127.0.0.1", 81),
       listen(null, "0.0.0.0", 9090),
+      two.machine
+        .start(["ip", "netns", "exec", "ovl-db", process.execPath, "-e", UDP_PROGRAM])
+        .waitForOutput("listens"),
     ])
     env = {
       RED: one.hidden("red"),
@@ -101,6 +110,55 @@ describeAsRoot("two hosts that do not repair", () => {
     const { hops } = await trace({ from: "both", to: "twin" })
     two.ovl("rm -f both")
     expect(hops).toMatchObject([{ ok: false, detail: expect.stringContaining("leads into red, not into green") }])
+  })
+
+  const udp = (port: number, to = "db") => ({ to, port, protocol: "udp" }) as const
+  const lastHop = async (request: Partial<TraceRequest>) => {
+    const { code, at, node, detail } = (await trace(request)).hops.at(-1)!
+    return masked(`${code} ${at}@${node}: ${detail}`)
+  }
+
+  test("a UDP datagram is answered, refused, or arrives without an answer", async () => {
+    expect(await wayThere(udp(7))).toBe(await wayThere({ port: 80 }))
+    expect(await wayThere(udp(7007, two.address))).toBe(await wayThere({ to: two.address, port: 8080 }))
+    expect(await wayThere(udp(53, "10.65.10.1"))).toBe("eth0 veth2 br0")
+    expect(await lastHop(udp(80))).toBe("trace_port_closed eth0@n2: no program in db listens on UDP port 80")
+    expect(await lastHop(udp(80, OUTSIDE))).toMatch(/^trace_port_closed outside@n1: .*port unreachable/)
+    const { status, stdout, stderr } = one.try("trace web db --port 9/udp")
+    expect([status, stdout.trim().split("\n").at(-1)]).toEqual([0, expect.stringMatching(/^ok +there +n2 +eth0 /)])
+    expect(stderr).toContain("the datagram arrives at db, where a program listens on UDP port 9; no answer leaves")
+    const others = ["80/tcp", "7", "0/udp", "7/sctp", "7-9/udp"]
+    expect(others.map((port) => one.try(`trace web db --port ${port}`).status)).toEqual([0, 1, 2, 2, 2])
+  })
+
+  test("a UDP datagram that is dropped has not arrived, and silence outside proves nothing", async () => {
+    const inDb = (words: string) => two.machine.run(`ip netns exec ovl-db iptables ${words}`)
+    inDb("-A INPUT -p udp --dport 9 -j DROP")
+    inDb("-A OUTPUT -p udp --sport 7 -j DROP")
+    const [request, answer] = await Promise.all([lastHop(udp(9)), lastHop(udp(7))])
+    inDb("-F")
+    expect(request).toMatch(/^trace_no_answer eth0@n2: .*INPUT.* drops udp 10.65.10.2 > 10.65.10.3 dport 9$/)
+    expect(answer).toMatch(/^trace_no_answer eth0@n2: .*OUTPUT.* drops udp 10.65.10.3 > 10.65.10.2 sport 7$/)
+    expect(await lastHop(udp(9, "203.0.113.9"))).toMatch(/^trace_silent outside@n1: .*may have arrived/)
+  })
+
+  test("UDP to a service, and the missing rule of a closed network", async () => {
+    one.ovl("network create shut --subnet 10.65.20.0/24 --closed")
+    one.ovl("network connect shut web")
+    two.ovl("network connect shut db")
+    one.ovl("service create echo --network shut --select db --port 70:7/udp --port 90:9/udp --check none")
+    const refused = await trace({ ...udp(7), network: "shut" })
+    expect(refused.hops.at(-1)).toMatchObject({ code: "rule_missing", hint: expect.stringMatching(/--port 7\/udp$/) })
+    one.ovl("rule add shut --from web --to echo")
+    const [answered, silent] = await Promise.all([trace({ to: "echo" }), trace(udp(90, "echo"))])
+    expect(answered.hops[2]!.detail).toMatch(/^echo at \S+ port 70 leads to db\S* at \S+ port 7$/)
+    expect([answered.ok, answered.hops.at(-1)!.direction, answered.warnings]).toEqual([true, "back", []])
+    expect(silent).toMatchObject({ ok: true, warnings: [{ code: "trace_no_answer" }] })
+    expect(await lastHop({ to: "echo", port: 70 })).toContain("70/tcp is not a port of echo")
+    one.ovl("service rm echo")
+    one.ovl("network disconnect shut web")
+    two.ovl("network disconnect shut db")
+    one.ovl("network rm shut")
   })
 
   /** Without ARP entries: a break must not depend on what the workload remembers. */

@@ -1,7 +1,7 @@
 /** Finds the first broken step of a trace and its cause. Pure. */
 import { VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../../base/limits.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
-import type { TraceFault } from "../../model/diagnostics/trace.ts"
+import { portText, type TraceFault, type TraceProtocol } from "../../model/diagnostics/trace.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { isTunnelDevice, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { commandInWorkload } from "../reachability/hint-commands.ts"
@@ -17,7 +17,12 @@ export interface Cause extends Pick<TraceFault, "code" | "detail" | "hint"> {
   faults?: readonly TraceFault[]
   /** What a second run can find out: the rule that drops the packet, or the largest size that passes. */
   open?: "rule" | "size"
+  /** Nothing is broken: a datagram has arrived at `step`, and has no answer. */
+  hasArrived?: true
 }
+
+/** The codes of the faults that stop a packet inside its target. */
+const REFUSALS = ["trace_port_closed", "trace_no_answer", "trace_dropped"]
 
 /** Null if all packets were answered. */
 export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | null {
@@ -30,6 +35,7 @@ export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | nu
   const there = steps.filter(({ isBack }) => !isBack)
   const isReset =
     steps.some(({ sighting }) => sighting?.kind === "reset") || facts.target?.onward?.packet.kind === "reset"
+  if (!isReset && isUnansweredDatagram(facts, there)) return afterArrival(facts, there)
   // A firewall may send the reset, and another holder of the address or the published port may answer.
   const mayBeOthers = isReset || facts.target !== null
   const small = (mayBeOthers ? lossOf(there, 0) : null) ?? lossOf(steps, 0)
@@ -40,6 +46,42 @@ export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | nu
   // A router that reports a smaller MTU is not a fault: the workload adapts its packets.
   if (!large || (plan.path === "egress" && !plan.hasSize && icmpError(facts))) return null
   return faultAround(steps, large, true) ?? withIcmpError(tooLarge(facts, steps, large), facts)
+}
+
+/** The datagram has reached the target's interface, and the target has neither answered it nor passed it on. */
+function isUnansweredDatagram({ plan, source, target }: TraceFacts, there: readonly Step[]): boolean {
+  if (plan.ports?.protocol !== "udp" || !target || !there.at(-1)?.sighting) return false
+  const hasAnswer = [source, target].some(({ sightings }) => sightings.some(({ kind }) => kind === "reply"))
+  const { onward } = target
+  // On a leg, a guest without `onward` may be a router.
+  return !hasAnswer && (onward ? onward.mac === null && !onward.packet.isForwarded : !plan.leg)
+}
+
+/** A UDP program need not answer, so only a closed port, a drop or an ICMP error is a break. */
+function afterArrival(facts: TraceFacts, there: readonly Step[]): Cause {
+  const [{ plan }, target, step] = [facts, facts.target!, there.length - 1]
+  const refusal = target.onward?.refusal ? { step, ...target.onward.refusal } : refusalIn(target, step)
+  if (refusal) return refusal
+  const { inner } = plan.ports!
+  const cause = { step, code: "trace_no_answer", hint: `ovl capture ${target.workload} port ${inner}` }
+  if (icmpError(facts))
+    return withIcmpError({ ...cause, detail: `${target.workload} rejects the datagram`, open: "rule" }, facts)
+  if (isGuest(plan.target!)) {
+    const detail = `the datagram reaches the guest ${target.workload}, whose sockets cannot be read, and no answer comes`
+    return { ...cause, code: "trace_silent", detail }
+  }
+  return { ...cause, detail: arrivalText(target.workload, inner), open: "rule", hasArrived: true }
+}
+
+function arrivalText(workload: string, port: number): string {
+  return `the datagram arrives at ${workload}, where a program listens on UDP port ${port}; no answer leaves, so the way back is not tested`
+}
+
+function refusalIn({ faults }: Side, step: number): Cause | null {
+  return ofFaults(
+    step,
+    faults.filter(({ code, place }) => place === "interface" && REFUSALS.includes(code)),
+  )
 }
 
 /**
@@ -161,7 +203,8 @@ function inFirewall(steps: readonly Step[], step: number): Cause {
   return { ...(held ?? { step, code: "path_blocked", detail, hint: "ovl doctor" }), open: "rule" }
 }
 
-function unanswered({ plan, source, silent }: TraceFacts, steps: readonly Step[]): Cause {
+function unanswered(facts: TraceFacts, steps: readonly Step[]): Cause {
+  const { plan, source, silent } = facts
   const step = steps.findIndex(({ isBack }) => isBack)
   if (silent) {
     const detail = `no answer comes, and ${silent.node} takes no part in the trace: ${silent.why}`
@@ -176,14 +219,12 @@ function unanswered({ plan, source, silent }: TraceFacts, steps: readonly Step[]
       hint: `ovl network inspect ${plan.network.name} --kernel`,
     }
   }
-  const detail = `the packet has left, and ${plan.to} does not answer`
-  return {
-    step,
-    beyond: { node: source.node, at: "outside" },
-    code: "trace_no_answer",
-    detail,
-    hint: `tracepath -n ${plan.to}`,
+  const outside = { step, beyond: { node: source.node, at: "outside" }, hint: `tracepath -n ${plan.to}` }
+  if (plan.ports?.protocol === "udp" && !icmpError(facts)) {
+    const detail = `the datagram has left, and neither an answer nor an ICMP error comes: it may have arrived at ${plan.to} or not`
+    return { ...outside, code: "trace_silent", detail }
   }
+  return { ...outside, code: "trace_no_answer", detail: `the packet has left, and ${plan.to} does not answer` }
 }
 
 function otherNetwork({ plan }: TraceFacts, steps: readonly Step[]): Cause {
@@ -201,22 +242,21 @@ function otherNetwork({ plan }: TraceFacts, steps: readonly Step[]): Cause {
 
 function refused({ plan, source, target }: TraceFacts, there: readonly Step[]): Cause {
   const to = plan.leg?.packet.to ?? plan.to
-  const detail = `${target?.workload ?? to} refuses connections to TCP port ${plan.ports?.inner}`
+  const { protocol, called, inner } = plan.ports!
   const cause = {
     step: there.length - 1,
     code: "trace_port_closed",
-    detail,
-    hint: `nc -vz ${to} ${plan.ports?.called}`,
+    detail: refusalText(target?.workload ?? to, protocol, inner),
+    hint: `nc -vz${protocol === "udp" ? "u" : ""} ${to} ${called}`,
   }
   if (!target) return { ...cause, step: there.length, beyond: { node: source.node, at: "outside" } }
-  const faults = target.faults.filter(({ code }) => [cause.code, "trace_no_answer", "trace_dropped"].includes(code))
-  return (
-    ofFaults(cause.step, faults) ?? {
-      ...cause,
-      hint: `ovl capture ${target.workload} port ${plan.ports?.inner}`,
-      open: "rule",
-    }
-  )
+  const hint = `ovl capture ${target.workload} port ${inner}`
+  return refusalIn(target, cause.step) ?? { ...cause, hint, open: "rule" }
+}
+
+function refusalText(receiver: string, protocol: TraceProtocol, port: number): string {
+  const what = `${receiver} refuses ${protocol === "udp" ? "datagrams" : "connections"} to ${portText(protocol, port)}`
+  return protocol === "udp" ? `${what} with ICMP "port unreachable"` : what
 }
 
 function tooLarge({ plan, source, target }: TraceFacts, steps: readonly Step[], { last, next }: Loss): Cause {

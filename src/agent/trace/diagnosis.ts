@@ -6,6 +6,8 @@ import { addressesIn, type Step, stepsOf, type TraceFacts } from "./steps.ts"
 
 export interface Diagnosis extends Pick<TraceView, "hops" | "warnings"> {
   open: Cause["open"]
+  /** The hops end where a datagram has arrived without an answer. */
+  hasArrived?: true
 }
 
 /** For packets from the workload, and to it. */
@@ -79,7 +81,11 @@ export function diagnose(facts: TraceFacts): Diagnosis {
   const cause = findCause(facts, stepsOf(facts))
   const hops = hopsOf(facts)
   if (!cause) return { hops, warnings: warningsOf(facts, null), open: undefined }
-  const { step, code, detail, hint, beyond, open } = cause
+  const { step, code, detail, hint, beyond, open, hasArrived } = cause
+  if (hasArrived) {
+    const warnings = [{ node: hops[step]!.node, code, detail, hint }, ...warningsOf(facts, cause)]
+    return { hops: hops.slice(0, step + 1), warnings, open, hasArrived }
+  }
   const place = beyond && {
     ...beyond,
     direction: "there" as const,

@@ -3,7 +3,7 @@ import type { Diagnostics } from "../../kernel/kernel.ts"
 import { antiSpoofText } from "../../model/diagnostics/drop-causes.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import type { TraceFault } from "../../model/diagnostics/trace.ts"
+import { portText, type TraceFault, type TraceProtocol } from "../../model/diagnostics/trace.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { formatExposedPort } from "../../model/host-member.ts"
@@ -110,12 +110,13 @@ function neighbourFault(diagnostics: Diagnostics, end: LocalEnd, netns: string):
 }
 
 function unexposedPortFault({ role, task, endpoint, network }: LocalEnd): TraceFault | null {
-  const [{ host, name, workload }, port] = [endpoint, task.ports?.inner]
-  if (role !== "target" || !host || port === undefined) return null
-  if (host.expose.some((each) => each.protocol === "tcp" && each.port === port)) return null
-  const expose = [...host.expose.map(formatExposedPort), port].join()
+  const { host, name, workload } = endpoint
+  if (role !== "target" || !host || task.ports === null) return null
+  const { protocol, inner: port } = task.ports
+  if (host.expose.some((each) => each.protocol === protocol && each.port === port)) return null
+  const expose = [...host.expose.map(formatExposedPort), protocol === "udp" ? `${port}/udp` : port].join()
   const hint = `\`ovl network disconnect ${network.name} ${workload}\`, then attach it as before with --expose ${expose}`
-  const detail = `${name} is a host, and does not expose TCP port ${port}`
+  const detail = `${name} is a host, and does not expose ${portText(protocol, port)}`
   return { place: "interface", stops: "all", code: "trace_port_closed", detail, hint }
 }
 
@@ -128,18 +129,32 @@ function closedPortFault(
   const to = task.leg?.packet.to ?? task.to
   // A router passes the connection on.
   if (task.leg && task.way === "overlay" && diagnostics.route(netns, to, null)?.device !== "lo") return null
-  const { inner } = task.ports
+  const called = task.way === "egress" && endpoint.egress ? addressesOf(endpoint.egress).map(bareIp) : [to]
+  const { protocol, inner: port } = task.ports
+  return listenerFault(diagnostics, { workload: endpoint.workload, netns, called, protocol, port })
+}
+
+/** Null if a program of the workload listens on the port at one of the `called` addresses. */
+function listenerFault(
+  diagnostics: Diagnostics,
+  wanted: { workload: string; netns: string; called: string[]; protocol: TraceProtocol; port: number },
+): TraceFault | null {
+  const { workload, netns, called, protocol, port } = wanted
   const bound = diagnostics
     .listeningPorts(netns)
-    .filter(({ protocol, port }) => protocol === "tcp" && port === inner)
+    .filter((each) => each.protocol === protocol && each.port === port)
     .map(({ address }) => address)
-  const called = task.way === "egress" && endpoint.egress ? addressesOf(endpoint.egress).map(bareIp) : [to]
   if (bound.some((address) => address === null || called.includes(address))) return null
   const detail =
     bound.length === 0
-      ? `no program in ${endpoint.workload} listens on TCP port ${inner}`
-      : `${endpoint.workload} listens on TCP port ${inner} only at ${bound.join(", ")}, not at ${called[0]}`
-  return { place: "interface", stops: "none", code: "trace_port_closed", detail, hint: commandIn(netns, "ss -ltnp") }
+      ? `no program in ${workload} listens on ${portText(protocol, port)}`
+      : `${workload} listens on ${portText(protocol, port)} only at ${bound.join(", ")}, not at ${called[0]}`
+  const hint = commandIn(netns, listSockets(protocol))
+  return { place: "interface", stops: "none", code: "trace_port_closed", detail, hint }
+}
+
+function listSockets(protocol: TraceProtocol): string {
+  return protocol === "udp" ? "ss -lunp" : "ss -ltnp"
 }
 
 function hostRouteFault({ nextHost, hostRoute, tunnelPath }: LocalEnd): TraceFault | null {
@@ -163,10 +178,16 @@ function conntrackFault(diagnostics: Diagnostics): TraceFault | null {
 /** Reports a host process that listens on a published port: it receives connections that bypass the NAT rule. */
 function heldPortFault(diagnostics: Diagnostics, { role, task, endpoint }: LocalEnd): TraceFault | null {
   if (role !== "target" || task.way !== "egress" || task.ports === null) return null
-  const { called } = task.ports
-  const holder = diagnostics.listeningProcesses("tcp", called).find(({ pid }) => pid !== process.pid)
+  const { protocol, called } = task.ports
+  const holder = diagnostics.listeningProcesses(protocol, called).find(({ pid }) => pid !== process.pid)
   if (!holder) return null
   const name = holder.pid === null ? "another program" : `${holder.program} (pid ${holder.pid})`
-  const detail = `${name} listens on TCP port ${called} of the host, which ${endpoint.workload} has published`
-  return { place: "firewall", stops: "none", code: "port_taken", detail, hint: `ss -ltnp sport = :${called}` }
+  const detail = `${name} listens on ${portText(protocol, called)} of the host, which ${endpoint.workload} has published`
+  return {
+    place: "firewall",
+    stops: "none",
+    code: "port_taken",
+    detail,
+    hint: `${listSockets(protocol)} sport = :${called}`,
+  }
 }

@@ -80,7 +80,9 @@ class LegWalk {
     const facts = await this.#watch(leg)
     facts.source.places.interface.outbound = position.onward.detail
     const waitMs = Math.max(this.#waitMs, SECOND_WAIT_MS)
-    this.#add(leg, this.#isWorking ? diagnose(facts) : await refined(this.#journey, facts, waitMs))
+    const diagnosis = this.#isWorking ? diagnose(facts) : await refined(this.#journey, facts, waitMs)
+    this.#add(leg, diagnosis)
+    if (diagnosis.hasArrived) return null
     const last = this.#path.hops.at(-1)!
     const { at, onward, isHome } = receiverOf(facts, this.#journey)
     if (!last.ok && !this.#isWorking) return null
@@ -95,7 +97,9 @@ class LegWalk {
     const facts = await run(this.#journey, leg, { waitMs, withRules: false })
     const { onward, isHome } = receiverOf(facts, this.#journey)
     const isPassedOn = isHome || (onward && (onward.mac !== null || !this.#isWorking))
-    const isCrossed = isPassedOn && diagnose(facts).hops.every(({ ok, code }) => ok || code === "trace_port_closed")
+    const { hops, hasArrived } = diagnose(facts)
+    // The answer to a datagram may need the longer time.
+    const isCrossed = isPassedOn && !hasArrived && hops.every(({ ok, code }) => ok || code === "trace_port_closed")
     if (isCrossed) this.#waitMs = waitMs
     const longer = WAITS_MS.find((each) => each > waitMs)
     return isCrossed || facts.silent || longer === undefined ? facts : this.#watch(leg, longer)

@@ -38,7 +38,8 @@ export async function nextLeg(journey: Journey, at: EndpointRecord, onward: Trac
   const network = catalog.networks.get(source.networkId)!
   const { from, kind, port } = packet
   // Destination NAT may have changed the port.
-  const ports = kind === "request" && port !== null ? { called: port, inner: port } : journey.plan.ports
+  const planned = journey.plan.ports
+  const ports = planned && kind === "request" && port !== null ? { ...planned, called: port, inner: port } : planned
   const leg = { ...journey.plan, source, network, from, to: packet.to, ports, twin: null, leg: { origin, packet } }
   if (exit.way === "egress") return byEgress(catalog, leg)
   const to = via ?? packet.to

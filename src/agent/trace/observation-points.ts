@@ -7,12 +7,13 @@ import {
   type NamespacePath,
   VXLAN_NAME,
 } from "../../model/kernel/dataplane.ts"
-import type { TraceEnd, TracePacket, TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"
+import type { TraceEnd, TracePacket, TracePlace, TraceSighting, TraceTask } from "../../model/diagnostics/trace.ts"
 import { decodeFrame, decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
-import { any, inTransportHeader, isProtocol, match, vxlanCondition } from "../../packets/filter/condition.ts"
-import { readMark, readTtlAndPort } from "../../packets/trace-mark.ts"
+import { any, vxlanCondition } from "../../packets/filter/condition.ts"
+import { readTtlAndPort } from "../../packets/trace-mark.ts"
 import type { LocalEnd } from "./local-end.ts"
+import { MarkReader } from "./mark-reader.ts"
 
 const SNAPLEN_BYTES = 256
 /** Frames of one socket in one reading. */
@@ -30,6 +31,7 @@ export interface WorkloadFrame extends Omit<TracePacket, "isForwarded"> {
 
 export class ObservationPoints {
   readonly #captures = new Map<NamespacePath, FrameCapture>()
+  readonly #marks: MarkReader
   /** For each end, by place, direction and kind. */
   readonly #sightings: Map<LocalEnd, Map<string, TraceSighting>>
   /** The latest of each interface, direction, kind and TTL, in the order of the first. */
@@ -37,7 +39,8 @@ export class ObservationPoints {
   /** Where the first request has left the network's bridge for, if that is not the address that it was sent to. */
   translated: TraceEnd["translated"]
 
-  constructor(sockets: PacketSockets, ends: readonly LocalEnd[]) {
+  constructor(sockets: PacketSockets, task: TraceTask, ends: readonly LocalEnd[]) {
+    this.#marks = new MarkReader(task.token, task.ports?.protocol)
     this.#sightings = new Map(ends.map((end) => [end, new Map()]))
     try {
       for (const end of ends)
@@ -76,7 +79,7 @@ export class ObservationPoints {
 
   #open(sockets: PacketSockets, netns: NamespacePath | null, end: LocalEnd): void {
     if (netns === null || this.#captures.has(netns)) return
-    const capture = sockets.captureFrames(netns, filterOf(end))
+    const capture = sockets.captureFrames(netns, filterOf(end, this.#marks))
     if (capture) this.#captures.set(netns, capture)
   }
 
@@ -84,7 +87,7 @@ export class ObservationPoints {
     const { bytes, outgoing, interfaceIndex, isForOtherHost = false } = captured
     const vxlan = decodeVxlan(bytes, end.vxlanPort)
     const inner = bytes.subarray(vxlan?.innerAt ?? 0)
-    const mark = readMark(inner, Buffer.from(end.task.token, "hex"))
+    const mark = this.#marks.read(inner, netns === HOST_NAMESPACE && !vxlan)
     if (!mark || (vxlan && end.task.way === "egress")) return
     const [{ kind }, { ttl, port }, packet] = [mark, readTtlAndPort(inner), end.task.leg?.packet]
     if (packet?.kind === kind && ttl > packet.ttl) return
@@ -124,11 +127,8 @@ function placeOf({ netns: own, bridge, task }: LocalEnd, netns: NamespacePath, d
   return isEgress || device === "lo" ? null : "underlay"
 }
 
-/** ICMP, and TCP by the trace's sequence or acknowledgement number: NAT changes addresses and ports. */
-function filterOf({ task, network, vxlanPort }: LocalEnd): Uint8Array {
-  const sequence = Buffer.from(task.token, "hex").readUInt32BE(0)
-  const numbers = [match(4, 4, sequence), match(8, 4, (sequence + 1) >>> 0)]
-  const inner = (at: number) => any([isProtocol("icmp", at), isProtocol("icmp6", at), inTransportHeader(numbers, at)])
+function filterOf({ network, vxlanPort }: LocalEnd, marks: MarkReader): Uint8Array {
+  const inner = (at: number) => marks.condition(at)
   const tunnels = ([4, 6] as const).map((family) =>
     vxlanCondition({ family, port: vxlanPort, vnis: [network.vni], inner }),
   )

@@ -4,7 +4,7 @@ import { ruleDropText, ruleName } from "../../model/diagnostics/drop-causes.ts"
 import type { Diagnostics, RuleTrace, RuleVerdict, TransportMark } from "../../kernel/kernel.ts"
 import { familyOf, formatIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
-import type { TraceFault } from "../../model/diagnostics/trace.ts"
+import { portText, type TraceFault } from "../../model/diagnostics/trace.ts"
 import {
   CHAIN_PREFIX,
   MEMBER_TABLE,
@@ -14,7 +14,7 @@ import {
   USER_CHAIN,
 } from "../../model/kernel/firewall.ts"
 import { isLinkEndpoint, isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
-import { readPayloadMark } from "../../packets/trace-mark.ts"
+import { DATAGRAM_TOKEN_AT, datagramPortOf, readPayloadMark } from "../../packets/trace-mark.ts"
 import { commandIn } from "../reachability/hint-commands.ts"
 import type { LocalEnd } from "./local-end.ts"
 
@@ -30,6 +30,8 @@ interface Packet {
   to: string
   /** The port that stays the same between connections: `dport 80`. */
   port: string | null
+  /** VXLAN or WireGuard, which carries the packet of the trace. */
+  isOuter?: true
 }
 
 export class RuleWatch {
@@ -63,17 +65,21 @@ export class RuleWatch {
   }
 }
 
-/** Matches a trace's packets, also inside VXLAN: echoes by token, TCP by sequence or acknowledgement number. */
+/** Matches a trace's packets, also inside VXLAN: echoes by token, TCP by sequence or acknowledgement number, UDP by token or port. */
 function marksOf({ task, tunnelPath }: LocalEnd): TransportMark[] {
-  const word = Buffer.from(task.token, "hex").readUInt32BE(0)
+  const token = Buffer.from(task.token, "hex")
+  const word = token.readUInt32BE(0)
   const at = (offset: number, number: number, bytes = 4): TransportMark => {
     const value = Buffer.alloc(bytes)
     value.writeUIntBE(number >>> 0, 0, bytes)
     return { offset, value }
   }
-  const marked = [0, INNER_TRANSPORT_AT[familyOf((task.leg?.packet ?? task).to)]].flatMap((base) =>
-    task.ports ? [at(base + 4, word), at(base + 8, word + 1)] : [at(base + 8, word)],
-  )
+  const marked = [0, INNER_TRANSPORT_AT[familyOf((task.leg?.packet ?? task).to)]].flatMap((base) => {
+    if (!task.ports) return [at(base + 8, word)]
+    if (task.ports.protocol === "udp")
+      return [at(base + DATAGRAM_TOKEN_AT, word), at(base + 2, datagramPortOf(token), 2)]
+    return [at(base + 4, word), at(base + 8, word + 1)]
+  })
   // Encrypted packets have no mark.
   return tunnelPath === null ? marked : [...marked, at(0, TUNNEL_PORT, 2), at(2, TUNNEL_PORT, 2)]
 }
@@ -87,13 +93,18 @@ function packetOf({ network, transport }: RuleVerdict, { task, vxlanPort }: Loca
   const ip = (at: number) => formatIp({ family, value: BigInt(`0x${network.toString("hex", at, at + bytes)}`) })
   const packet = { family, protocol, from: ip(fromAt), to: ip(fromAt + bytes) } as const
   const [sport, dport] = [0, 2].map((at) => transport.readUInt16BE(at))
+  const token = Buffer.from(task.token, "hex")
   if (protocol === "udp") {
+    // The kernel reports too little of a datagram for its token.
+    const own = task.ports?.protocol === "udp" ? datagramPortOf(token) : null
+    if (sport === own) return { ...packet, port: `dport ${dport}` }
+    if (dport === own) return { ...packet, port: `sport ${sport}` }
     const port = [`dport ${dport}`, `sport ${sport}`].find((each) =>
       [`dport ${vxlanPort}`, ...TUNNEL_PORTS].includes(each),
     )
-    return port ? { ...packet, port } : null
+    return port ? { ...packet, port, isOuter: true } : null
   }
-  const kind = readPayloadMark(network[protocolAt]!, transport, Buffer.from(task.token, "hex"))?.kind
+  const kind = readPayloadMark(network[protocolAt]!, transport, token)?.kind
   if (kind === undefined) return null
   return { ...packet, port: protocol !== "tcp" ? null : kind === "request" ? `dport ${dport}` : `sport ${sport}` }
 }
@@ -124,11 +135,10 @@ function dropFault(
 
 /** Accepts only such packets, in the chain that drops them: an accept elsewhere does not outweigh a drop. */
 function acceptCommand({ family, table, chain }: RuleVerdict, packet: Packet): string {
-  const { protocol, from, to, port } = packet
+  const { protocol, from, to, port, isOuter } = packet
   if (table === MEMBER_TABLE) return "ovl endpoint ls"
   // ovl's own guards of VXLAN and of the tunnel must not be opened.
-  if ([TUNNEL_TABLE, SENDERS_TABLE].includes(table) || (protocol === "udp" && chain.startsWith(CHAIN_PREFIX)))
-    return "ovl doctor"
+  if ([TUNNEL_TABLE, SENDERS_TABLE].includes(table) || (isOuter && chain.startsWith(CHAIN_PREFIX))) return "ovl doctor"
   const ip = packet.family === 4 ? "ip" : "ip6"
   if (family !== ip || !TABLES.some((name) => name === table)) {
     const what = port ? `${protocol} ${port}` : `meta l4proto ${protocol}`
@@ -146,11 +156,12 @@ function isDiverted({ table, chain, handle }: RuleVerdict, { role, task }: Local
 
 function divertFault(verdict: RuleVerdict, { task, endpoint }: LocalEnd): TraceFault {
   const { family, table, chain, handle } = verdict
+  const port = task.ports ? portText(task.ports.protocol, task.ports.called) : "the packet"
   return {
     place: "firewall",
     stops: "all",
     code: "port_taken",
-    detail: `${ruleName(verdict)} takes TCP port ${task.ports?.called} before the rule that leads to ${endpoint.workload}`,
+    detail: `${ruleName(verdict)} takes ${port} before the rule that leads to ${endpoint.workload}`,
     hint: `nft delete rule ${family} ${shellWord(table)} ${shellWord(chain)} handle ${handle}`,
   }
 }

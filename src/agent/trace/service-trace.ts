@@ -39,7 +39,7 @@ interface Selection {
 type ServiceTrace = Selection & { facts: TraceFacts }
 type Fault = [detail: string, hint: string, code?: string]
 
-/** `traceAddress` is an ordinary trace. Errors: service_not_probed, options_conflict (usage), and those of `run`. */
+/** `traceAddress` is an ordinary trace. Errors: options_conflict (usage), and those of `run`. */
 export async function traceService(
   context: RunContext,
   target: ServiceTarget,
@@ -50,11 +50,8 @@ export async function traceService(
   const network = catalog.nameOf("networks", service.networkId)
   const inspect = `ovl service inspect ${service.name}.${network}`
   const members = membersOf(catalog, service)
-  const port = tcpPortOf(service, request)
-  const called = findPort(service, {
-    port: port ?? request.port ?? service.ports[0]!.port,
-    protocol: port ? "tcp" : "udp",
-  })
+  const { port, protocol } = portOf(service, request)
+  const called = findPort(service, { port, protocol })
   const selection = {
     service,
     members,
@@ -62,14 +59,13 @@ export async function traceService(
     inspect,
     refusal: called && refusalOf(catalog, target, called, members),
   }
-  if (port === null) return withoutProbe(selection, catalog.nameOf("nodes", source.nodeId), request)
-  const toVip = { from: source.id, to: vip, port }
+  const toVip = { from: source.id, to: vip, port, protocol }
   const plan = { ...planTrace(catalog, toVip, pairOf(catalog, toVip, "trace"), null), twin: null }
   const facts = await run(context, plan, { waitMs: WAIT_MS, withRules: false })
   const trace = { ...selection, facts }
   const { translated } = facts.source
   if (!translated) return { ...withoutMember(trace), to: service.name }
-  return throughMember(trace, translated, await traceAddress({ from: source.id, ...translated }))
+  return throughMember(trace, translated, await traceAddress({ from: source.id, ...translated, protocol }))
 }
 
 function refusalOf(
@@ -87,26 +83,14 @@ function refusalOf(
   return undefined
 }
 
-/** Null if only a UDP port is meant. */
-function tcpPortOf({ name, ports }: ServiceRecord, { port, size }: TraceRequest): number | null {
+function portOf({ name, ports }: ServiceRecord, request: TraceRequest): Pick<ServicePort, "port" | "protocol"> {
+  const { port, protocol = "tcp", size } = request
   if (size !== undefined)
     throw new OvlError("options_conflict", `trace: --size cannot be used with service ${name}`, {
       hint: "leave it out, or trace one of its members",
     })
-  const meant = ports.filter((each) => each.port === (port ?? each.port))
-  return meant.length === 0 ? port! : (meant.find(({ protocol }) => protocol === "tcp")?.port ?? null)
-}
-
-/** A trace sends no UDP, so only the lack of members or of a rule is a result. */
-function withoutProbe(selection: Selection, node: string, { from }: TraceRequest): Path {
-  const { service, members } = selection
-  const fault = whyNonePasses(selection) ?? selection.refusal
-  if (fault) return { to: service.name, hops: [broken(node, fault)], warnings: [] }
-  const names = members.flatMap(({ endpoint, health }) => (health === "passing" ? endpoint.name : []))
-  const why = `${service.name} has ${service.ports.map(formatServicePort).join(", ")}, and UDP cannot be followed`
-  throw new OvlError("service_not_probed", `cannot trace: ${why}; its passing members are ${listed(names)}`, {
-    hint: `trace the way to one of them: ovl trace ${from} ${names[0]}`,
-  })
+  if (port !== undefined) return { port, protocol }
+  return ports.find((each) => each.protocol === protocol) ?? ports[0]!
 }
 
 function throughMember(trace: ServiceTrace, { to, port }: { to: string; port: number }, rest: Path): Path {
@@ -125,7 +109,8 @@ function throughMember(trace: ServiceTrace, { to, port }: { to: string; port: nu
   const isAnswered = source.sightings.some(
     ({ place, inbound, kind }) => place === "interface" && inbound && kind === "reply",
   )
-  if (!isAnswered && later.every(({ ok }) => ok))
+  const isAnsweredDirectly = later.every(({ ok }) => ok) && later.at(-1)?.direction === "back"
+  if (!isAnswered && isAnsweredDirectly)
     hops.push({
       ...broken(source.node, [`${chosen} answers, but not through ${plan.to}`, "ovl status"]),
       direction: "back",
@@ -163,9 +148,12 @@ function withoutMember(trace: ServiceTrace): Omit<Path, "to"> {
 function whyNoMember(trace: ServiceTrace, hasLeft: boolean): Fault {
   const { name, ports } = trace.service
   const { to, source } = trace.facts.plan
-  const port = trace.facts.plan.ports!.called
-  if (!findPort({ ports }, { port, protocol: "tcp" }))
-    return [`${port}/tcp is not a port of ${name}, which has ${ports.map(formatServicePort).join(", ")}`, trace.inspect]
+  const { called: port, protocol } = trace.facts.plan.ports!
+  if (!findPort({ ports }, { port, protocol }))
+    return [
+      `${port}/${protocol} is not a port of ${name}, which has ${ports.map(formatServicePort).join(", ")}`,
+      trace.inspect,
+    ]
   if (hasLeft && trace.refusal) return trace.refusal
   const what = hasLeft ? `does not translate ${to}` : `does not resolve ${to}, or ${source.workload} drops the packet`
   return whyNonePasses(trace) ?? [`${name} has passing members, but the kernel ${what}`, "ovl status"]

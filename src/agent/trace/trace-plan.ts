@@ -37,9 +37,10 @@ export function planTrace(
   const owner = sides.to.name === null ? null : (catalog.findEndpoint(sides.to.name) ?? null)
   const twin = namedTwin ?? (onLink && !owner ? ownerOf(catalog.endpoints.values(), to) : null)
   const large = request.port === undefined ? [request.size ?? networkMtu(catalog, network)] : []
+  const { protocol = "tcp" } = request
   const plan: TracePlan = {
     ...{ source, target: owner, network, path: "overlay", from: sides.from.ip, to, isOwnHost: false },
-    ports: request.port === undefined ? null : { called: request.port, inner: request.port },
+    ports: request.port === undefined ? null : { called: request.port, inner: request.port, protocol },
     sizes: [...new Set([TRACE_SIZE_MIN_BYTES, ...large])],
     hasSize: request.size !== undefined,
     twin: twin && { endpoint: twin, network: catalog.nameOf("networks", twin.networkId), isNamed: namedTwin !== null },
@@ -51,7 +52,7 @@ export function planTrace(
 export function byEgress(catalog: Catalog, plan: TracePlan): TracePlan {
   const { source, to, ports } = plan
   const vtep = catalog.nodes.get(source.nodeId)?.address ?? ""
-  const published = ports && publishedAt(catalog, source, to, ports.called)
+  const published = ports && publishedAt(catalog, source, to, ports)
   return {
     ...{ ...plan, path: "egress", from: vtep, target: published?.endpoint ?? null },
     ports: ports && { ...ports, inner: published?.port ?? ports.called },
@@ -65,7 +66,7 @@ export function verdictOn(catalog: Catalog, plan: TracePlan): Verdict | undefine
   if (plan.path !== "overlay" || !target || target.id === source.id || isWayBack(plan)) return undefined
   const { from, to, port } = leg?.packet ?? { ...plan, port: plan.ports?.called ?? null }
   const endOf = (address: string) => ({ address, endpoint: ownerOf([source, target], address) ?? undefined })
-  const kind = port === null ? ({ protocol: "icmp" } as const) : ({ protocol: "tcp", port } as const)
+  const kind = port === null || !plan.ports ? ({ protocol: "icmp" } as const) : { protocol: plan.ports.protocol, port }
   return judgeOf(catalog, network)?.({ from: endOf(from), to: endOf(to), ...kind })
 }
 
@@ -78,12 +79,18 @@ export function ownerOf(endpoints: Iterable<EndpointRecord>, ip: string): Endpoi
   return [...endpoints].find((endpoint) => addressesOf(endpoint).some((each) => bareIp(each) === ip)) ?? null
 }
 
-/** The endpoint that has published this TCP port at a node's address, and its own port. */
-function publishedAt(catalog: Catalog, source: EndpointRecord, address: string, hostPort: number) {
+/** The endpoint that has published this port at a node's address, and its own port. */
+function publishedAt(
+  catalog: Catalog,
+  source: EndpointRecord,
+  address: string,
+  ports: NonNullable<TracePlan["ports"]>,
+) {
+  const { protocol, called: hostPort } = ports
   const owners = [...catalog.nodes.values()].filter((each) => each.state === "member" && each.address === address)
   // The address of a node behind NAT is not unique, and identifies it only to itself.
   const node = owners.find(({ id }) => id === source.nodeId) ?? owners.find(({ nat }) => !nat)
-  const called = { protocol: "tcp", address, hostPort, count: 1 } as const
+  const called = { protocol, address, hostPort, count: 1 }
   for (const endpoint of node ? catalog.endpointsOfNode(node.id) : []) {
     const mapping = endpoint.ports?.find((each) => mappingsOverlap(each, called))
     if (mapping) return { endpoint, port: mapping.port + hostPort - mapping.hostPort }

@@ -25,7 +25,7 @@ export interface RunContext extends RouteContext {
   hidesHosts?: boolean
 }
 
-/** Only a loss that nothing explains adds a table to the hosts' firewalls, or sends more packets. */
+/** Only a loss or a silence that nothing explains adds a table to the hosts' firewalls, or sends more packets. */
 export async function refined(context: RunContext, facts: TraceFacts, waitMs = SECOND_WAIT_MS): Promise<Diagnosis> {
   const first = diagnose(facts)
   if (first.open === undefined || facts.silent) return first
@@ -60,8 +60,9 @@ export async function run(
   const nodeIds = [...new Set([origin, source, target ?? source].map(({ nodeId }) => nodeId))]
   const failures = new Map<string, string>()
   const ends: TraceEnd[] = []
+  const watch = ports?.protocol === "udp" ? "watchUdp" : leg ? "watchLeg" : "watchTrace"
   // One after the other: the other nodes watch until the first has sent everything.
-  for (const [id, watching] of await requests.call(nodeIds, leg ? "watchLeg" : "watchTrace", task)) {
+  for (const [id, watching] of await requests.call(nodeIds, watch, task)) {
     const finish = () => requests.call([id], "finishTrace", token, { timeoutMs: REQUEST_TIMEOUT_MS + task.waitMs })
     const result = "failure" in watching ? watching : (await finish()).get(id)!
     if ("failure" in result) failures.set(id, result.failure)

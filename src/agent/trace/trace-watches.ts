@@ -3,9 +3,16 @@ import { sleep } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { PacketSockets } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
-import type { TraceEnd, TraceFault, TraceLeg, TraceSighting, TraceTask } from "../../model/diagnostics/trace.ts"
+import type {
+  TraceEnd,
+  TraceFault,
+  TraceLeg,
+  TraceOnward,
+  TraceSighting,
+  TraceTask,
+} from "../../model/diagnostics/trace.ts"
 import { isGuest, managedNamespace } from "../../model/endpoint-kind.ts"
-import { encodeEchoMark, encodeSynMark } from "../../packets/trace-mark.ts"
+import { encodeDatagramMark, encodeEchoMark, encodeSynMark } from "../../packets/trace-mark.ts"
 import { driftFaults } from "./drift-faults.ts"
 import { onwardOf } from "./forwarding.ts"
 import { hostFaults } from "./host-faults.ts"
@@ -46,10 +53,17 @@ export class TraceWatches {
   }
 }
 
+interface WatchedEnd {
+  end: LocalEnd
+  faults: TraceFault[]
+  /** The count of the target of a datagram before the first one; null for any other end. */
+  delivered: number | null
+}
+
 class Watch {
   readonly #host: TraceHost
   readonly #task: TraceTask
-  readonly #ends: { end: LocalEnd; faults: TraceFault[] }[]
+  readonly #ends: WatchedEnd[]
   readonly #points: ObservationPoints
   readonly #rules: Map<LocalEnd, RuleWatch>
   readonly #sender: Sender | null
@@ -63,10 +77,14 @@ class Watch {
     this.#task = task
     const ends = localEnds(host, task)
     // Collect faults before the first packet is sent, since the daemon may repair them at any moment.
-    this.#ends = ends.map((end) => ({ end, faults: [...driftFaults(host, end), ...hostFaults(host, end)] }))
+    this.#ends = ends.map((end) => ({
+      end,
+      faults: [...driftFaults(host, end), ...hostFaults(host, end)],
+      delivered: this.#countAtTarget(end),
+    }))
     this.#sender = senderOf(host, task, ends)
     this.#delivered = this.#countDelivered()
-    this.#points = new ObservationPoints(host.kernel.sockets, ends)
+    this.#points = new ObservationPoints(host.kernel.sockets, task, ends)
     this.#rules = new Map(task.withRules ? ends.map((end) => [end, new RuleWatch(host.kernel.diagnostics, end)]) : [])
     this.#closeAt = host.clock.monotonic() + WATCH_MAX_MS
     void this.#readUntilClosed().finally(onClosed)
@@ -83,12 +101,13 @@ class Watch {
   async #sendAndReport(): Promise<TraceEnd[]> {
     await this.#send()
     this.#points.read()
-    return this.#ends.map(({ end, faults }) => {
+    return this.#ends.map((watched) => {
+      const { end, faults } = watched
       const onward = onwardOf(this.#host.kernel, end, this.#points.frames(end))
       return {
         role: end.role,
         watched: this.#points.watched(end),
-        sightings: onward?.refusal ? this.#points.sightings(end) : this.#accepted(end),
+        sightings: this.#reported(watched, onward),
         places: placeDetails(end),
         onward,
         translated: this.#points.translated,
@@ -98,6 +117,19 @@ class Watch {
           .slice(0, FAULTS_MAX),
       }
     })
+  }
+
+  /** A datagram may have no answer. It has not passed the target's firewall if the target has received nothing. */
+  #reported({ end, delivered }: WatchedEnd, onward: TraceOnward | null): TraceSighting[] {
+    if (onward?.refusal) return this.#points.sightings(end)
+    const isUnanswered = onward?.mac === null && !onward.packet.isForwarded
+    const isDropped = isUnanswered && delivered !== null && delivered === this.#countAtTarget(end)
+    return this.#accepted(end).filter(({ place, inbound }) => !(isDropped && place === "interface" && inbound))
+  }
+
+  #countAtTarget({ role, netns, task }: LocalEnd): number | null {
+    if (role !== "target" || netns === null || task.ports?.protocol !== "udp") return null
+    return this.#host.kernel.diagnostics.deliveredPackets(netns, familyOf((task.leg?.packet ?? task).to))
   }
 
   /** Frames are read before the workload's firewall. An answer has not passed it if the sender has received nothing. */
@@ -157,7 +189,11 @@ function senderOf({ catalog, nodeId }: TraceHost, task: TraceTask, [end]: readon
  */
 function sendMarks(sockets: PacketSockets, { netns, from, to, port }: Sender, task: TraceTask): void {
   const [token, family] = [Buffer.from(task.token, "hex"), familyOf(to)]
-  if (port !== null) return sockets.sendIp(netns, to, PROTOCOL.tcp, [encodeSynMark({ token, from, to, port })])
+  if (port !== null) {
+    const protocol = task.ports?.protocol ?? "tcp"
+    const encode = protocol === "udp" ? encodeDatagramMark : encodeSynMark
+    return sockets.sendIp(netns, to, PROTOCOL[protocol], [encode({ token, from, to, port })])
+  }
   const echoes = task.sizes.map((size) => encodeEchoMark(family, token, size))
   sockets.sendIp(netns, to, family === 4 ? PROTOCOL.icmp : PROTOCOL.icmp6, echoes)
 }

@@ -34,7 +34,9 @@ export async function trace(own: TracerOptions, request: TraceRequest): Promise<
   const context = { ...own, catalog: await catalogFor(own, request), flow: randomHex(own.random, 8) }
   const target = serviceTarget(context.catalog, request)
   if (!target) return traceAddress(context, request)
-  const { to, hops, warnings } = await traceService(context, target, request, (each) => traceAddress(context, each))
+  // With the ports of the first flow, the second would clash with its conntrack entry, and get another source port.
+  const toMember = (each: TraceRequest) => traceAddress({ ...context, flow: randomHex(own.random, 8) }, each)
+  const { to, hops, warnings } = await traceService(context, target, request, toMember)
   return { from: target.source.name, to, ok: hops.every(({ ok }) => ok), hops, warnings }
 }
 

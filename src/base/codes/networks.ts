@@ -201,14 +201,15 @@ export const NETWORK_CODES = {
   trace_no_answer: {
     kinds: ["failed"],
     means: "The packet reaches its destination, or leaves the cluster, and no answer comes.",
-    causes: "A firewall inside the workload, or outside of the cluster.",
+    causes:
+      "A firewall inside the workload, or outside of the cluster. A UDP program need not answer: that is a warning.",
     remedy: "`ovl exec NAME nft list ruleset` shows its rules.",
   },
   trace_port_closed: {
     kinds: ["failed"],
-    means: "The packet arrives, and the connection is refused.",
+    means: "The packet arrives, and the connection or datagram is refused.",
     causes: "No program listens on the port, or it listens only at 127.0.0.1.",
-    remedy: "Start the program, or let it listen at 0.0.0.0; `ovl exec NAME ss -ltnp` lists the ports.",
+    remedy: "Start the program, or let it listen at 0.0.0.0; `ovl exec NAME ss -lntup` lists the ports.",
   },
   trace_service: {
     kinds: ["failed"],
@@ -218,14 +219,15 @@ export const NETWORK_CODES = {
   },
   service_not_probed: {
     kinds: ["usage"],
-    means: "The address of a service answers only on its ports, and ovl can test only TCP ports.",
-    causes: "`ovl ping` to a service, or `ovl trace` to a UDP port of one.",
-    remedy: "Use `ovl trace` for a TCP port, or ping one of the members.",
+    means: "The address of a service answers only on its ports.",
+    causes: "`ovl ping` to a service.",
+    remedy: "Use `ovl trace`, or ping one of the members.",
   },
   trace_silent: {
     kinds: ["failed"],
     means: "A part of the way cannot be observed.",
-    causes: "A node is down, or its version is older; or a router sends the packet by an interface that is not ovl's.",
+    causes:
+      "A node is down, or its version is older; a router sends the packet by an interface that is not ovl's; or a UDP datagram to a guest or to the outside gets no answer.",
     remedy: "`ovl node ls` shows the state and version of the nodes.",
   },
   conntrack_full: {

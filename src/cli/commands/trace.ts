@@ -1,5 +1,6 @@
 import { OvlError } from "../../base/errors.ts"
-import type { TraceHop } from "../../model/diagnostics/trace.ts"
+import { PORT_MAX } from "../../base/limits.ts"
+import type { TraceHop, TraceRequest } from "../../model/diagnostics/trace.ts"
 import { defineCommand } from "../command.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
@@ -13,10 +14,11 @@ export const trace = defineCommand({
   task: "Inspect and troubleshoot",
   summary: "Follow packets from one workload to another, hop by hop",
   details:
-    "Sends a small and a full-size packet from FROM's own namespace and watches them at each interface on the way, there and back, also through workloads that are routers. The last line is the arrival of the answer, or the first hop that is broken, with the reason and a command that mends it. Exits 0 if the answer came back, 1 if a hop is broken, 3 for an unknown name, 4 if the two workloads share no network and FROM has no route to TO by a router.",
+    "Sends a small and a full-size packet from FROM's own namespace and watches them at each interface on the way, there and back, also through workloads that are routers. The last line is the arrival of the answer, or the first hop that is broken, with the reason and a command that mends it. Exits 0 if the answer came back or a UDP datagram arrived at a listening program, 1 if a hop is broken or cannot be observed, 3 for an unknown name, 4 if the two workloads share no network and FROM has no route to TO by a router.",
   examples: [
     { what: "Why web cannot reach db", line: "ovl trace web db" },
     { what: "A connection to a port", line: "ovl trace web db --port 5432" },
+    { what: "A UDP datagram", line: "ovl trace web dns --port 53/udp" },
     { what: "Which member of a service gets a connection, or why none", line: "ovl trace web api" },
     { what: "The way out of the cluster", line: "ovl trace web 203.0.113.1" },
     { what: "A port that is published on another host", line: "ovl trace web 192.168.1.52 --port 8080" },
@@ -31,12 +33,11 @@ export const trace = defineCommand({
   },
   options: {
     port: {
-      kind: "integer",
+      kind: "text",
       value: "PORT",
       config: NO_CONFIG_KEY,
-      min: 1,
-      max: 65_535,
-      description: "Ask for a TCP connection to this port instead of sending pings (default for a service: its first)",
+      description:
+        "Instead of pings, ask for a TCP connection to N or N/tcp, or send a datagram to N/udp (default for a service: its first)",
     },
     size: {
       kind: "integer",
@@ -59,8 +60,9 @@ export const trace = defineCommand({
     const { port, size, network } = context.options
     if (port !== undefined && size !== undefined)
       throw usageError("options_conflict", "trace: --port and --size exclude each other", "give one of them")
+    const called = port === undefined ? {} : parsePort(port)
     const client = await context.client()
-    const view = await withProgress(context, client.trace({ from, to, port, size, network }), "tracing")
+    const view = await withProgress(context, client.trace({ from, to, ...called, size, network }), "tracing")
     context.writeResult(view, () => table(COLUMNS, view.hops).replace(/^broken.*/m, (line) => context.style.bad(line)))
     if (!context.settings.json)
       for (const { node, detail, hint } of view.warnings)
@@ -73,6 +75,15 @@ export const trace = defineCommand({
   },
 })
 
+/** TCP is left out, since the daemon may be of a release that refuses `protocol`. */
+function parsePort(text: string): Pick<TraceRequest, "port" | "protocol"> {
+  const [, digits, protocol] = /^(\d+)(?:\/(tcp|udp))?$/.exec(text.toLowerCase()) ?? []
+  const port = Number(digits)
+  if (port >= 1 && port <= PORT_MAX) return protocol === "udp" ? { port, protocol } : { port }
+  const message = `--port: ${JSON.stringify(text)} is not a port from 1 to ${PORT_MAX}`
+  throw usageError("option_value_invalid", message, "write N[/tcp|udp], such as 5432 or 53/udp")
+}
+
 const COLUMNS: readonly Column<TraceHop>[] = [
   { title: "STATE", text: ({ ok }) => (ok ? "ok" : "broken") },
   { title: "WAY", text: ({ direction }) => direction },
@@ -82,7 +93,8 @@ const COLUMNS: readonly Column<TraceHop>[] = [
 ]
 
 function traceBroken(from: string, to: string, { node, at, detail, code, hint }: TraceHop): OvlError {
-  const message = `trace: ${from} cannot reach ${to}: ${at} on ${node}: ${detail} (${code})`
+  const result = code === "trace_silent" ? `cannot follow the path from ${from} to ${to}` : `${from} cannot reach ${to}`
+  const message = `trace: ${result}: ${at} on ${node}: ${detail} (${code})`
   // The commands of a lab run on the machine, not on one of its hosts. A rule is added on any node.
   const options = { hint: code === "lab_fault" || code === "rule_missing" ? `${hint}` : `on ${node}: ${hint}` }
   if (code === "no_shared_network") return new OvlError(code, message, options)

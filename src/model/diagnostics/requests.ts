@@ -129,6 +129,8 @@ export const REQUESTS = {
   watchTrace: request({ ...traceRequest, since: "capture" }),
   /** The same for a task with `leg`, which an older node would take for a whole trace. */
   watchLeg: request({ ...traceRequest, since: "routed_traces" }),
+  /** The same for a whole trace or a leg of UDP, which an older node would take for TCP. */
+  watchUdp: request({ ...traceRequest, since: "udp_traces" }),
   /** Addresses and routes inside the workloads of those endpoints that are on the node. */
   inside: request({
     requires: "tenant",

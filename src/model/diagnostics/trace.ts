@@ -2,14 +2,19 @@
 import * as z from "zod"
 import { pathViewSchema } from "../node.ts"
 
+const protocolSchema = z.enum(["tcp", "udp"])
+export type TraceProtocol = z.infer<typeof protocolSchema>
+
 export const traceRequestSchema = z.strictObject({
   /** A workload or endpoint. */
   from: z.string(),
   /** A service or workload of the same network, a workload behind a router, or any address. */
   to: z.string(),
   network: z.string().optional(),
-  /** Left out: an echo request, or a service's first TCP port. */
+  /** Left out: an echo request, or a service's first TCP port, or else its first UDP port. */
   port: z.int().min(1).max(65_535).optional(),
+  /** Of `port`; left out: TCP. */
+  protocol: protocolSchema.optional(),
   /** Size of the large packet, IP header included; left out: the network's MTU. */
   size: z.int().min(84).max(65_535).optional(),
 })
@@ -96,8 +101,8 @@ export const traceTaskSchema = z.object({
   way: waySchema,
   from: addressSchema,
   to: addressSchema,
-  /** The TCP port that is called, and the one at which the target listens; null: echo requests. */
-  ports: z.object({ called: portSchema, inner: portSchema }).nullable(),
+  /** The port that is called, and the one at which the target listens; null: echo requests. */
+  ports: z.object({ called: portSchema, inner: portSchema, protocol: protocolSchema.default("tcp") }).nullable(),
   /** Of the echo requests, ascending. */
   sizes: z.array(z.int().min(84).max(65_535)).min(1).max(TRACE_SIZES_MAX),
   /** Time for the answers. */
@@ -109,11 +114,16 @@ export const traceTaskSchema = z.object({
 })
 export type TraceTask = z.infer<typeof traceTaskSchema>
 
+/** `UDP port 53`. */
+export function portText(protocol: TraceProtocol, port: number): string {
+  return `${protocol.toUpperCase()} port ${port}`
+}
+
 const sightingSchema = z.object({
   place: placeSchema,
   /** Towards the workload. */
   inbound: z.boolean(),
-  /** `reset`: a refused connection. `error`: an ICMP error about the request. */
+  /** `reset`: a refusal, for UDP by ICMP "port unreachable". `error`: any other ICMP error about the request. */
   kind: z.enum(["request", "reply", "reset", "error"]),
   /** The largest of the task's sizes that was seen. */
   size: z.int(),

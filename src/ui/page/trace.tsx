@@ -81,6 +81,8 @@ const KEYS: Record<string, number> = { ArrowLeft: -1, ArrowRight: 1 }
 function Journey({ trace: { hops, ok, from, to, warnings } }: { trace: TraceView }) {
   const { at, isPlaying, go, play } = usePlayback(hops, ok)
   const hop = hops[at]!
+  // A UDP datagram may arrive without an answer.
+  const success = hops.at(-1)?.direction === "there" ? `${from} reaches ${to}` : `${to} answers ${from}`
   return (
     <section
       class="journey"
@@ -89,7 +91,7 @@ function Journey({ trace: { hops, ok, from, to, warnings } }: { trace: TraceView
     >
       <div class="toolbar">
         <strong class={ok ? "verdict ok" : "verdict bad"} role="status">
-          {ok ? `${to} answers ${from}` : `${from} cannot reach ${to}`}
+          {ok ? success : `${from} cannot reach ${to}`}
         </strong>
         <span class="count">{`${hop.direction === "there" ? "The way there" : "The way back"}, hop ${at + 1} of ${hops.length}`}</span>
         <div class="row">

@@ -91,10 +91,8 @@ describeAsRoot("the lab with services", () => {
       /passes: web-1 is critical \(.*refused.*\), web-2 is drained, web-3/,
     )
     await ovl("service update other --port 53/udp --check none")
-    for (const port of ["", "--port 53"])
-      expect(done(await ovl(`trace client other ${port}`))).toMatch(
-        /^status 2: .*53\/udp.* are web-1, web-3\n.*client web-1/,
-      )
+    expect(await brokenHop("client other")).toMatch(/no program in web-[13] listens on UDP port 53$/)
+    expect(await brokenHop("client other --port 53")).toContain("53/tcp is not a port of other, which has 53/udp")
     await ovl("service update other --select nobody")
     expect(await brokenHop("client other")).toContain("other has no members: nobody selects no endpoint")
     await ovl("service rm other")

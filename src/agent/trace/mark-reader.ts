@@ -1,0 +1,46 @@
+/** Picks the frames of one trace from what a packet socket reads. */
+import type { TraceProtocol } from "../../model/diagnostics/trace.ts"
+import { decodeFrame } from "../../packets/decode.ts"
+import { any, type Condition, inTransportHeader, isProtocol, match } from "../../packets/filter/condition.ts"
+import {
+  DATAGRAM_TOKEN_AT,
+  datagramPortOf,
+  readDatagramMark,
+  readMark,
+  type SeenMark,
+} from "../../packets/trace-mark.ts"
+
+export class MarkReader {
+  readonly #token: Buffer
+  readonly #isUdp: boolean
+  /** The source and destination address of each datagram so far. */
+  readonly #requests = new Set<string>()
+
+  /** `protocol` is undefined for echo requests. */
+  constructor(token: string, protocol: TraceProtocol | undefined) {
+    this.#token = Buffer.from(token, "hex")
+    this.#isUdp = protocol === "udp"
+  }
+
+  /** For the socket's filter, of a frame at the offset `at`. NAT changes addresses and ports, so requests match by token. */
+  condition(at: number): Condition {
+    const word = this.#token.readUInt32BE(0)
+    const marks = this.#isUdp
+      ? [match(2, 2, datagramPortOf(this.#token)), match(DATAGRAM_TOKEN_AT, 4, word)]
+      : [match(4, 4, word), match(8, 4, (word + 1) >>> 0)]
+    return any([isProtocol("icmp", at), isProtocol("icmp6", at), inTransportHeader(marks, at)])
+  }
+
+  /**
+   * `isOfHost`: the frame is among the traffic of the host and of all its tenants. There a UDP answer must also have the
+   * addresses of an earlier request.
+   */
+  read(frame: Uint8Array, isOfHost: boolean): SeenMark | null {
+    if (!this.#isUdp) return readMark(frame, this.#token)
+    const mark = readDatagramMark(frame, this.#token)
+    const ips = mark && decodeFrame(frame).ips
+    if (!ips) return null
+    if (mark.kind === "request") this.#requests.add(`${ips.from} ${ips.to}`)
+    return mark.kind === "reply" && isOfHost && !this.#requests.has(`${ips.to} ${ips.from}`) ? null : mark
+  }
+}
