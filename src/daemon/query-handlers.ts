@@ -29,6 +29,11 @@ export function handleQueries(requests: NodeRequests, options: QueryHandlerOptio
       ;(await watches()).watch(task)
       return null
     })
+  requests.handle("watchPort", async (task) => {
+    ;(await watches()).watchPort(task)
+    return null
+  })
+  requests.handle("finishPort", async (token) => (await watches()).finishPort(token))
   requests.handle("inside", async (request) => readInside(options, request))
   requests.handle("finishTrace", async (token) => (await watches()).finish(token))
   requests.handle("kernel", async (networkId) => dataplane.kernelView(networkId))

@@ -27,6 +27,8 @@ export const FEATURES = {
   routed_traces: "0.3.0",
   /** Traces of UDP. Older nodes take no part, the others do. */
   udp_traces: "0.4.0",
+  /** Traces that follow the published port of a service. Older nodes take no part, the others do. */
+  port_traces: "0.4.0",
   /** Addresses that stay with a node while its container is stopped. */
   reservations: "0.3.0",
   /** Endpoints with more and longer aliases than `--alias` allows, and with the health of their container. */

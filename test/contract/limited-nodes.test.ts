@@ -265,6 +265,18 @@ describe("requests between nodes", () => {
     watchUdp: [(_, targetId) => ({ ...ends(), targetId })],
     inside: [(_, id) => ({ endpointIds: [id], to: [] })],
     finishTrace: [() => round],
+    watchPort: [
+      (networkId, id) => ({
+        token: round,
+        networkId,
+        serviceId: id,
+        entryId: id,
+        address: "",
+        protocol: "tcp",
+        port: 1,
+      }),
+    ],
+    finishPort: [() => round],
     kernel: [(networkId) => networkId],
     release: [(networkId) => ({ id: "f".repeat(32), networkId, addresses: [] })],
     flows: [(networkId) => ({ networkId, withinMs: 1, rowsMax: 1, cursors: {} })],
@@ -335,6 +347,7 @@ describe("requests between nodes", () => {
     for (const [name, params, answer] of [
       ["activity", {}, { readAtMs: 1, traffic: [], events: [], problems }],
       ["finishTrace", round, [{ role: "source", watched: [], sightings: [], places, faults }]],
+      ["finishPort", round, [{ seen: {}, memberId: null, faults }]],
     ] as const) {
       expect((await ask("client", "other", name, params, answer)).report?.answer).toEqual(answer)
       const { report } = await ask("limited", "other", name, params, answer)

@@ -161,6 +161,50 @@ describeAsRoot("two hosts that do not repair", () => {
     one.ovl("network rm shut")
   })
 
+  test("a workload's published port is named, and so is a port that is not published there", async () => {
+    const { hops } = await trace({ to: two.address, port: 8080 })
+    expect(hops[6]!.detail).toBe(
+      "8080/tcp leads to db port 80; NAT 192.168.1.51 > 192.168.1.52 becomes 192.168.1.51 > 172.18.0.2",
+    )
+    expect(await lastHop({ from: "near", to: one.address, port: 8080 })).toEndWith(
+      "no workload or service that publishes 8080/tcp at this address of n1; db publishes 8080/tcp on n2",
+    )
+  })
+
+  test("a service's published port is followed to the member, or to the reason why not", async () => {
+    const ports = "--port 80 --port 82 --port 7/udp --port 9/udp -p 8000:80 -p 8002:82 -p 8007:7/udp -p 8009:9/udp"
+    // n2 has a program on port 9090.
+    one.ovl(`service create site --network red --select db --check none ${ports} -p 9090:80`)
+    const viaOne = { from: "near", to: one.address }
+    const { ok, hops } = await trace({ ...viaOne, port: 8000 })
+    expect([ok, ...hops.slice(5, 13).map(({ direction, node, at }) => masked(`${direction} ${node} ${at}`))]).toEqual([
+      true,
+      ...["n1 underlay", "n1 service", "n2 ovl_ingress", "n2 service", "n2 ovlID"].map((hop) => `there ${hop}`),
+      ...["n2 ovlID", "n2 ovl_ingress", "n1 ovl_ingress"].map((hop) => `back ${hop}`),
+    ])
+    expect(hops[6]!.detail).toStartWith("8000/tcp of service site leads to node n2; NAT 192.168.1.52 > 192.168.1.51 ")
+    expect(hops[8]!.detail).toBe("site leads to db at 172.18.0.2 port 80")
+    for (const request of [udp(8007, one.address), { from: "db", to: two.address, port: 8000 }]) {
+      const view = await trace(request)
+      expect([view.ok, view.warnings, view.hops.at(-1)]).toMatchObject([true, [], { direction: "back", at: "eth1" }])
+    }
+    expect(await trace(udp(8009, two.address))).toMatchObject({ ok: true, warnings: [{ code: "trace_no_answer" }] })
+    expect(await lastHop({ ...viaOne, port: 8002 })).toBe(
+      "trace_port_closed ovlID@n2: no program in db listens on TCP port 82",
+    )
+    expect(await lastHop({ to: two.address, port: 9090 })).toMatch(/^port_taken service@n2: .*\(pid \d+\) listens/)
+    const blocked = "INPUT -p udp --dport 4789 -j DROP"
+    two.machine.run(`iptables -I ${blocked}`)
+    const lost = await lastHop({ to: one.address, port: 8000 })
+    two.machine.run(`iptables -D ${blocked}`)
+    expect(lost).toStartWith("path_blocked ovl_ingress@n2: ")
+    one.ovl("service drain site db")
+    expect(await lastHop({ ...viaOne, port: 8000 })).toBe(
+      "trace_service service@n1: no member of site passes: db is drained",
+    )
+    one.ovl("service rm site")
+  })
+
   /** Without ARP entries: a break must not depend on what the workload remembers. */
   const freshTrace = ({ to = "db", port }: Break) => {
     one.machine.run("ip -n ovl-web neigh flush all")

@@ -73,7 +73,7 @@ function afterArrival(facts: TraceFacts, there: readonly Step[]): Cause {
   return { ...cause, detail: arrivalText(target.workload, inner), open: "rule", hasArrived: true }
 }
 
-function arrivalText(workload: string, port: number): string {
+export function arrivalText(workload: string, port: number): string {
   return `the datagram arrives at ${workload}, where a program listens on UDP port ${port}; no answer leaves, so the way back is not tested`
 }
 
@@ -254,7 +254,7 @@ function refused({ plan, source, target }: TraceFacts, there: readonly Step[]): 
   return refusalIn(target, cause.step) ?? { ...cause, hint, open: "rule" }
 }
 
-function refusalText(receiver: string, protocol: TraceProtocol, port: number): string {
+export function refusalText(receiver: string, protocol: TraceProtocol, port: number): string {
   const what = `${receiver} refuses ${protocol === "udp" ? "datagrams" : "connections"} to ${portText(protocol, port)}`
   return protocol === "udp" ? `${what} with ICMP "port unreachable"` : what
 }

@@ -103,6 +103,10 @@ export function hopsOf(facts: TraceFacts): TraceHop[] {
   const hops = steps.map((_, index) => hopAt(steps, index, sentences))
   const bridge = facts.verdict && hops[steps.findIndex(({ place }) => place === "bridge")]
   if (bridge) Object.assign(bridge, { detail: `${facts.verdict!.detail}; ${bridge.detail}`, why: IN_CLOSED_NETWORK })
+  const { path, ports, target } = facts.plan
+  const entry = hops[steps.findIndex(({ side, place }) => side === facts.target && place === "firewall")]
+  if (path === "egress" && ports && target && entry)
+    entry.detail = `${ports.called}/${ports.protocol} leads to ${target.workload} port ${ports.inner}; ${entry.detail}`
   return hops
 }
 

@@ -135,7 +135,7 @@ function closedPortFault(
 }
 
 /** Null if a program of the workload listens on the port at one of the `called` addresses. */
-function listenerFault(
+export function listenerFault(
   diagnostics: Diagnostics,
   wanted: { workload: string; netns: string; called: string[]; protocol: TraceProtocol; port: number },
 ): TraceFault | null {
@@ -178,16 +178,19 @@ function conntrackFault(diagnostics: Diagnostics): TraceFault | null {
 /** Reports a host process that listens on a published port: it receives connections that bypass the NAT rule. */
 function heldPortFault(diagnostics: Diagnostics, { role, task, endpoint }: LocalEnd): TraceFault | null {
   if (role !== "target" || task.way !== "egress" || task.ports === null) return null
-  const { protocol, called } = task.ports
-  const holder = diagnostics.listeningProcesses(protocol, called).find(({ pid }) => pid !== process.pid)
+  return hostListenerFault(diagnostics, { ...task.ports, port: task.ports.called }, endpoint.workload)
+}
+
+/** Null unless another program than the daemon listens on the port of the host that `publisher` has published. */
+export function hostListenerFault(
+  diagnostics: Diagnostics,
+  { protocol, port }: { protocol: TraceProtocol; port: number },
+  publisher: string,
+): TraceFault | null {
+  const holder = diagnostics.listeningProcesses(protocol, port).find(({ pid }) => pid !== process.pid)
   if (!holder) return null
   const name = holder.pid === null ? "another program" : `${holder.program} (pid ${holder.pid})`
-  const detail = `${name} listens on ${portText(protocol, called)} of the host, which ${endpoint.workload} has published`
-  return {
-    place: "firewall",
-    stops: "none",
-    code: "port_taken",
-    detail,
-    hint: `${listSockets(protocol)} sport = :${called}`,
-  }
+  const detail = `${name} listens on ${portText(protocol, port)} of the host, which ${publisher} has published`
+  const hint = `${listSockets(protocol)} sport = :${port}`
+  return { place: "firewall", stops: "none", code: "port_taken", detail, hint }
 }

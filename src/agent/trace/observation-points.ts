@@ -15,9 +15,9 @@ import { readTtlAndPort } from "../../packets/trace-mark.ts"
 import type { LocalEnd } from "./local-end.ts"
 import { MarkReader } from "./mark-reader.ts"
 
-const SNAPLEN_BYTES = 256
+export const SNAPLEN_BYTES = 256
 /** Frames of one socket in one reading. */
-const FRAMES_MAX = 2_048
+export const FRAMES_MAX = 2_048
 
 /** A frame of the trace at an interface inside a workload. */
 export interface WorkloadFrame extends Omit<TracePacket, "isForwarded"> {

@@ -159,7 +159,9 @@ function whyNoMember(trace: ServiceTrace, hasLeft: boolean): Fault {
   return whyNonePasses(trace) ?? [`${name} has passing members, but the kernel ${what}`, "ovl status"]
 }
 
-function whyNonePasses({ service: { name, select }, members, network, inspect }: Selection): Fault | null {
+export function whyNonePasses(selection: Omit<Selection, "refusal">): Fault | null {
+  const { members, network, inspect } = selection
+  const { name, select } = selection.service
   if (members.length === 0)
     return [`${name} has no members: ${select} selects no endpoint`, `ovl endpoint ls --network ${network}`]
   if (members.some(({ health }) => health === "passing")) return null

@@ -1,12 +1,14 @@
 /** The two ends of a trace, or of one leg of it, and the path between them. Pure. */
-import { bareIp } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { TraceRequest, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import type { NodeRecord } from "../../model/node.ts"
 import { mappingsOverlap } from "../../model/port-mapping.ts"
 import { judgeOf, type Verdict } from "../../model/rules/verdict.ts"
 import { networkMtu } from "../../model/views.ts"
+import { interfaceAddresses } from "../../overlay/services/ports.ts"
 import { TRACE_SIZE_MIN_BYTES } from "../../packets/trace-mark.ts"
 import type { PingPair } from "../reachability/ping-pairs.ts"
 
@@ -15,7 +17,9 @@ export interface TracePlan extends Pick<TraceTask, "from" | "to" | "ports" | "si
   source: EndpointRecord
   target: EndpointRecord | null
   network: NetworkRecord
-  /** The address is one of the source's own node: its VTEP, or the gateway on the egress bridge. */
+  /** The node that has the address, on the way by the egress bridge. */
+  host?: NodeRecord | undefined
+  /** That node is the source's own. */
   isOwnHost: boolean
   /** The size is the user's choice. */
   hasSize: boolean
@@ -51,12 +55,14 @@ export function planTrace(
 /** The plan for the same source and address, by the egress bridge. */
 export function byEgress(catalog: Catalog, plan: TracePlan): TracePlan {
   const { source, to, ports } = plan
-  const vtep = catalog.nodes.get(source.nodeId)?.address ?? ""
-  const published = ports && publishedAt(catalog, source, to, ports)
+  const own = catalog.nodes.get(source.nodeId)
+  const from = (own && interfaceAddresses(own).find((each) => familyOf(each) === familyOf(to))) ?? own?.address ?? ""
+  const host = [source.egress?.gateway, source.egress?.gateway6].includes(to) ? own : nodeAt(catalog, source, to)
+  const published = host && ports && publishedAt(catalog, host, to, ports)
   return {
-    ...{ ...plan, path: "egress", from: vtep, target: published?.endpoint ?? null },
+    ...{ ...plan, path: "egress", from, host, target: published?.endpoint ?? null },
     ports: ports && { ...ports, inner: published?.port ?? ports.called },
-    isOwnHost: [vtep, source.egress?.gateway, source.egress?.gateway6].includes(to),
+    isOwnHost: host?.id === source.nodeId,
   }
 }
 
@@ -79,21 +85,21 @@ export function ownerOf(endpoints: Iterable<EndpointRecord>, ip: string): Endpoi
   return [...endpoints].find((endpoint) => addressesOf(endpoint).some((each) => bareIp(each) === ip)) ?? null
 }
 
-/** The endpoint that has published this port at a node's address, and its own port. */
-function publishedAt(
-  catalog: Catalog,
-  source: EndpointRecord,
-  address: string,
-  ports: NonNullable<TracePlan["ports"]>,
-) {
-  const { protocol, called: hostPort } = ports
-  const owners = [...catalog.nodes.values()].filter((each) => each.state === "member" && each.address === address)
+function nodeAt(catalog: Catalog, source: EndpointRecord, address: string): NodeRecord | undefined {
+  const members = [...catalog.nodes.values()].filter(({ state }) => state === "member")
+  const owners = members.filter((each) => interfaceAddresses(each).includes(address))
   // The address of a node behind NAT is not unique, and identifies it only to itself.
-  const node = owners.find(({ id }) => id === source.nodeId) ?? owners.find(({ nat }) => !nat)
+  return owners.find(({ id }) => id === source.nodeId) ?? owners.find(({ nat }) => !nat)
+}
+
+/** The endpoint that has published this port at a node's address, and its own port. */
+function publishedAt(catalog: Catalog, node: NodeRecord, address: string, ports: NonNullable<TracePlan["ports"]>) {
+  const { protocol, called: hostPort } = ports
   const called = { protocol, address, hostPort, count: 1 }
-  for (const endpoint of node ? catalog.endpointsOfNode(node.id) : []) {
+  for (const endpoint of catalog.endpointsOfNode(node.id)) {
     const mapping = endpoint.ports?.find((each) => mappingsOverlap(each, called))
-    if (mapping) return { endpoint, port: mapping.port + hostPort - mapping.hostPort }
+    const hasFamily = familyOf(address) === 4 || endpoint.egress?.ip6
+    if (mapping && hasFamily) return { endpoint, port: mapping.port + hostPort - mapping.hostPort }
   }
   return null
 }

@@ -4,6 +4,8 @@ import { OvlError } from "../../base/errors.ts"
 import type { PacketSockets } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type {
+  PortReport,
+  PortTask,
   TraceEnd,
   TraceFault,
   TraceLeg,
@@ -18,6 +20,7 @@ import { onwardOf } from "./forwarding.ts"
 import { hostFaults } from "./host-faults.ts"
 import { type LocalEnd, localEnds, placeDetails, type TraceHost } from "./local-end.ts"
 import { ObservationPoints } from "./observation-points.ts"
+import { PortWatch } from "./port-watch.ts"
 import { RuleWatch } from "./rule-watch.ts"
 import { isAnswered } from "./steps.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
@@ -35,6 +38,7 @@ const FAULTS_MAX = 16
 export class TraceWatches {
   readonly #host: TraceHost
   readonly #watches = new Map<string, Watch>()
+  readonly #portWatches = new Map<string, PortWatch>()
 
   constructor(host: TraceHost) {
     this.#host = host
@@ -43,7 +47,7 @@ export class TraceWatches {
   /** Idempotent. Errors: trace_busy (unavailable). */
   watch(task: TraceTask): void {
     if (this.#watches.has(task.token)) return
-    if (this.#watches.size >= WATCHES_MAX) throw new OvlError("trace_busy", `${WATCHES_MAX} traces are running there`)
+    requireRoom(this.#watches)
     this.#watches.set(task.token, new Watch(this.#host, task, () => this.#watches.delete(task.token)))
   }
 
@@ -51,6 +55,25 @@ export class TraceWatches {
   async finish(token: string): Promise<TraceEnd[]> {
     return this.#watches.get(token)?.finish() ?? []
   }
+
+  /** Idempotent. Errors: trace_busy (unavailable), and those of `PortWatch`. */
+  watchPort(task: PortTask): void {
+    if (this.#portWatches.has(task.token)) return
+    requireRoom(this.#portWatches)
+    const watch = new PortWatch(this.#host, task)
+    this.#portWatches.set(task.token, watch)
+    void watch.readUntilFinished(WATCH_MAX_MS).finally(() => this.#portWatches.delete(task.token))
+  }
+
+  /** Empty if the watch has ended. */
+  finishPort(token: string): PortReport[] {
+    const watch = this.#portWatches.get(token)
+    return watch ? [watch.finish()] : []
+  }
+}
+
+function requireRoom(watches: ReadonlyMap<string, unknown>): void {
+  if (watches.size >= WATCHES_MAX) throw new OvlError("trace_busy", `${WATCHES_MAX} traces are running there`)
 }
 
 interface WatchedEnd {

@@ -14,9 +14,10 @@ import { routedPairOf } from "../reachability/routed-pairs.ts"
 import { serviceTarget } from "../reachability/service-target.ts"
 import { firstHop, leadsToRouter, type RouteContext } from "../reachability/workload-routes.ts"
 import { followLegs } from "./legs.ts"
+import { traceHostPort } from "./port-trace.ts"
 import { traceService } from "./service-trace.ts"
 import { isAnswered, type Side, type TraceFacts } from "./steps.ts"
-import { ownerOf, planTrace } from "./trace-plan.ts"
+import { ownerOf, planTrace, type TracePlan } from "./trace-plan.ts"
 import { type RunContext, refined, run, SECOND_WAIT_MS, WAIT_MS } from "./trace-run.ts"
 
 /** An ICMP redirect can change each direction of a path once while it is followed. */
@@ -45,15 +46,24 @@ async function traceAddress(context: TracerOptions & RunContext, request: TraceR
   const plan = planTrace(context.catalog, request, pair, twin)
   const to = twin?.name ?? pair.sides.to.name ?? plan.to
   const named = context.catalog.endpointsNamed(request.to).find(({ name }) => name === to) ?? null
-  const view = ({ hops, warnings }: Pick<TraceView, "hops" | "warnings">) => {
-    return { from: plan.source.name, to, ok: hops.every(({ ok }) => ok), hops, warnings }
-  }
+  const follow = () => followPlan(context, plan, named, twin ? SECOND_WAIT_MS : WAIT_MS)
+  const isHostPort = plan.host && plan.ports && !plan.target
+  const { hops, warnings } = await (isHostPort ? traceHostPort(context, plan, follow) : follow())
+  return { from: plan.source.name, to, ok: hops.every(({ ok }) => ok), hops, warnings }
+}
+
+async function followPlan(
+  context: TracerOptions & RunContext,
+  plan: TracePlan,
+  named: EndpointRecord | null,
+  waitMs: number,
+): Promise<Pick<TraceView, "hops" | "warnings">> {
   for (let attempt = 1; ; attempt++) {
-    const facts = await run(context, plan, { waitMs: twin ? SECOND_WAIT_MS : WAIT_MS, withRules: false })
-    if (!isRouted(context.catalog, facts)) return view(await refined(context, withOlderNodes(context.catalog, facts)))
+    const facts = await run(context, plan, { waitMs, withRules: false })
+    if (!isRouted(context.catalog, facts)) return refined(context, withOlderNodes(context.catalog, facts))
     const catalog = await context.completeCatalog().catch(() => context.catalog)
     const path = await followLegs({ ...context, catalog }, facts, named)
-    if (!path.hasChanged || attempt === ATTEMPTS_MAX) return view(path)
+    if (!path.hasChanged || attempt === ATTEMPTS_MAX) return path
   }
 }
 

@@ -214,7 +214,8 @@ export const NETWORK_CODES = {
   trace_service: {
     kinds: ["failed"],
     means: "A connection to a service gets to no member, or its answer does not return.",
-    causes: "The service lacks the port or passing members, or the client's node does not translate its address.",
+    causes:
+      "The service lacks the port or passing members, or a node does not translate its address or its published port.",
     remedy: "`ovl service inspect NAME` shows the members and their checks, `ovl status` the faults of the node.",
   },
   service_not_probed: {

@@ -21,7 +21,10 @@ export const trace = defineCommand({
     { what: "A UDP datagram", line: "ovl trace web dns --port 53/udp" },
     { what: "Which member of a service gets a connection, or why none", line: "ovl trace web api" },
     { what: "The way out of the cluster", line: "ovl trace web 203.0.113.1" },
-    { what: "A port that is published on another host", line: "ovl trace web 192.168.1.52 --port 8080" },
+    {
+      what: "A port of a host, to the workload or the member of a service behind it",
+      line: "ovl trace web 192.168.1.52 --port 8080",
+    },
   ],
   arguments: {
     from: { name: "FROM", description: "Workload that sends", format: "endpoint" },

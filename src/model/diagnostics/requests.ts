@@ -12,6 +12,8 @@ import { pingResultSchema, pingTaskSchema } from "./ping.ts"
 import {
   insideRequestSchema,
   insideSchema,
+  portReportSchema,
+  portTaskSchema,
   traceEndSchema,
   type TraceTask,
   traceTaskSchema,
@@ -147,6 +149,25 @@ export const REQUESTS = {
     atOnceMax: 32,
     params: traceTokenSchema,
     answer: z.array(traceEndSchema),
+    about: noRecord,
+    redact: withoutHostDetails,
+  }),
+  /** Begins to watch for the packets of a trace at the published port of a service. */
+  watchPort: request({
+    requires: "tenant",
+    since: "port_traces",
+    atOnceMax: 32,
+    params: portTaskSchema,
+    answer: z.null(),
+    about: ({ networkId }) => ({ networks: [networkId] }),
+  }),
+  /** Ends that watch. The answer is empty if it has ended before. */
+  finishPort: request({
+    requires: "tenant",
+    since: "port_traces",
+    atOnceMax: 32,
+    params: traceTokenSchema,
+    answer: z.array(portReportSchema).max(1),
     about: noRecord,
     redact: withoutHostDetails,
   }),

@@ -177,8 +177,46 @@ export const traceEndSchema = z.object({
 })
 export type TraceEnd = z.infer<typeof traceEndSchema>
 
+/** For the node whose address is called, and the nodes of the members of the service that publishes the port. */
+export const portTaskSchema = z.object({
+  token: traceTokenSchema,
+  networkId: idSchema,
+  serviceId: idSchema,
+  /** The node that has `address`. */
+  entryId: idSchema,
+  address: addressSchema,
+  protocol: protocolSchema,
+  port: portSchema,
+})
+export type PortTask = z.infer<typeof portTaskSchema>
+
+/** What a connection to the published port of a service passes on the entry node and the member's node, in order. */
+const portStepSchema = z.enum([
+  "arrival",
+  "toTransit",
+  "fromTransit",
+  "delivery",
+  "answer",
+  "answerToTransit",
+  "answerFromTransit",
+])
+export type PortStep = z.infer<typeof portStepSchema>
+
+const portSightingSchema = sightingSchema
+  .pick({ kind: true, device: true, headers: true })
+  .extend({ from: addressSchema, to: addressSchema, port: portSchema.nullable() })
+export type PortSighting = z.infer<typeof portSightingSchema>
+
+export const portReportSchema = z.object({
+  seen: z.partialRecord(portStepSchema, portSightingSchema),
+  /** The endpoint that has the address of `delivery`. */
+  memberId: idSchema.nullable(),
+  faults: z.array(faultSchema),
+})
+export type PortReport = z.infer<typeof portReportSchema>
+
 /** The firewall and the egress bridge of a host serve all its tenants, so their faults may name any workload. */
-export function withoutHostDetails(ends: TraceEnd[]): TraceEnd[] {
+export function withoutHostDetails<Report extends { faults: TraceFault[] }>(ends: Report[]): Report[] {
   const shown = (fault: TraceFault): TraceFault =>
     fault.place === "firewall" || (fault.place === "bridge" && fault.stops === "none")
       ? {

@@ -1,0 +1,82 @@
+/**
+ * Traces a port of a node that no workload publishes. If a service does, the node and those of the members watch the
+ * packets of the ordinary trace, and their hops are added between its way there and its way back.
+ */
+import { randomHex } from "../../base/random.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
+import { type PortReport, type PortTask, withoutHostDetails } from "../../model/diagnostics/trace.ts"
+import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
+import { servicesOn } from "../../model/services/ingress.ts"
+import { membersOf } from "../../model/services/members.ts"
+import type { ServiceRecord } from "../../model/services/service.ts"
+import { familiesOf } from "../../overlay/services/ports.ts"
+import { type Path, type PortFacts, throughPort } from "./port-hops.ts"
+import type { TracePlan } from "./trace-plan.ts"
+import type { RunContext } from "./trace-run.ts"
+
+/** The plan has `host` and `ports`. `follow` is its ordinary trace, with the flow of `context`. Errors: those of `follow`. */
+export async function traceHostPort(context: RunContext, plan: TracePlan, follow: () => Promise<Path>): Promise<Path> {
+  const { catalog, flow, random } = context
+  const [entry, { protocol, called: port }] = [plan.host!, plan.ports!]
+  const service = servicesOn(catalog, entry).find((each) => publishes(each, plan))
+  if (!service) return withoutPublisher(catalog, plan, await follow())
+  const ids = { networkId: service.networkId, serviceId: service.id, entryId: entry.id }
+  const task = { token: flow + randomHex(random, 8), ...ids, address: plan.to, protocol, port }
+  const members = membersOf(catalog, service)
+  const usable = members.filter(({ health }) => health !== "critical")
+  const nodeIds = new Set([entry.id, ...[...usable, ...members].map(({ endpoint }) => endpoint.nodeId)])
+  const finish = await watch(context, [...nodeIds].slice(0, REQUEST_NODES_MAX), task)
+  const reports: PortFacts["reports"] = new Map()
+  const outer = await follow().finally(() => finish(reports))
+  return throughPort({ catalog, service, members, task, sourceNodeId: plan.source.nodeId, outer, reports })
+}
+
+/** Returns a function that ends the watch, and adds each node's report or failure. */
+async function watch({ requests, hidesHosts }: RunContext, nodeIds: string[], task: PortTask) {
+  const started = await requests.call(nodeIds, "watchPort", task)
+  const watching = nodeIds.filter((id) => "answer" in started.get(id)!)
+  const shown = (answer: PortReport[]) => (hidesHosts ? withoutHostDetails(answer) : answer)[0] ?? "its watch has ended"
+  return async (reports: PortFacts["reports"]) => {
+    for (const [id, result] of started) if ("failure" in result) reports.set(id, result.failure)
+    for (const [id, result] of await requests.call(watching, "finishPort", task.token))
+      reports.set(id, "failure" in result ? result.failure : shown(result.answer))
+  }
+}
+
+function publishes(service: ServiceRecord, { to, ports }: TracePlan): boolean {
+  const called = { protocol: ports!.protocol, address: to, hostPort: ports!.called, count: 1 }
+  return service.publish.some(
+    (each) => mappingsOverlap(each, called) && familiesOf(service, each).includes(familyOf(to)),
+  )
+}
+
+/** A program of the host may have the port, so the lack of a publisher only explains a refusal or a loss at the host. */
+function withoutPublisher(catalog: Catalog, plan: TracePlan, path: Path): Path {
+  const last = path.hops.at(-1)!
+  const isAtHost = last.at === "outside" || (plan.isOwnHost && last.at === "firewall")
+  if (last.ok || !isAtHost) return path
+  const { protocol, called } = plan.ports!
+  const missing = `ovl finds no workload or service that publishes ${called}/${protocol} at this address of ${plan.host!.name}`
+  const detail = [last.detail, missing, ...otherPublishers(catalog, plan).slice(0, 1)].join("; ")
+  return { ...path, hops: path.hops.with(-1, { ...last, detail }) }
+}
+
+/** Those with the port's number on another node, at another address, or in the other protocol. */
+function otherPublishers(catalog: Catalog, { ports }: TracePlan): string[] {
+  const { called } = ports!
+  const describe = (publisher: string, mappings: readonly PortMapping[] = [], where = "") =>
+    mappings
+      .filter(({ hostPort, count }) => hostPort <= called && called < hostPort + count)
+      .map(
+        ({ protocol, address }) =>
+          `${publisher} publishes ${called}/${protocol}${address ? ` at ${address}` : ""}${where}`,
+      )
+  return [
+    ...catalog.endpoints
+      .values()
+      .flatMap(({ workload, ports, nodeId }) => describe(workload, ports, ` on ${catalog.nameOf("nodes", nodeId)}`)),
+    ...catalog.publishedServices.values().flatMap(({ name, publish }) => describe(`service ${name}`, publish)),
+  ]
+}
