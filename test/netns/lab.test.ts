@@ -1,5 +1,6 @@
 /** The red/green lab on the real kernel: created, verified, damaged, repaired, interrupted, and removed without a trace. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
+import { writeFileSync } from "node:fs"
 import { basename, join, resolve } from "node:path"
 import type { LabVerify } from "../../src/lab/verify/check.ts"
 import type { NetworkView } from "../../src/model/network.ts"
@@ -244,6 +245,63 @@ describeAsRoot("verify detects", () => {
     const [only = "", ...others] = await verify()
     expect(others).toEqual([])
     expect(only).toContain("the daemon of swarm-02 does not run")
+  })
+})
+
+describeAsRoot("a dual-stack lab", () => {
+  const FILE = `name: dual
+nodes: { n1: }
+networks:
+  both: { subnet: [10.7.0.0/24, "fd00:7::/64"] }
+  six: { subnet: "fd00:8::/64" }
+workloads:
+  a: { node: n1, network: both }
+  b: { node: n1, network: both, ip: 10.7.0.9, ip6: "fd00:7::9" }
+  c: { node: n1, network: six }
+  d: { node: n1, network: six }
+expect: [a reaches b, all of both reach each other]
+`
+  const up = (text: string, ...options: string[]) => {
+    writeFileSync(machine.host.file("/var/lib/dual.yaml"), text)
+    return machine.ovl("lab", "up", "/var/lib/dual.yaml", ...options)
+  }
+  const inside = async (workload: string, script: string) =>
+    expect(done(await machine.on("n1", `ovl exec ${workload} sh -ec '${script}'`))).toBe("done")
+
+  beforeAll(async () => {
+    machine = new LabCommands(await TestHost.start("machine"))
+    expect(done(await up(FILE))).toBe("done")
+  })
+  afterAll(() => machine.host.close())
+
+  test("is verified in each family", async () => {
+    const checks = await verify()
+    expect(checks.filter((line) => !line.startsWith("ok "))).toEqual([])
+    expect(checks.filter((line) => line.includes("IPv")).sort()).toEqual([
+      "ok both: pairs in IPv6",
+      "ok nothing crosses by IPv6 address",
+      "ok six: pairs in IPv6",
+    ])
+  })
+
+  test("fails if a workload drops all IPv6, and does not pass behind a firewall that drops everything", async () => {
+    for (const name of ["b", "d"]) await inside(name, "ip6tables -P INPUT DROP")
+    const { status, stdout } = await machine.ovl("lab", "verify")
+    expect([status, ...stdout.split("\n").filter((line) => /^(FAIL|\?|lab)/.test(line))]).toEqual([
+      7,
+      expect.stringMatching(/^FAIL +both: pairs in IPv6: .*a to b \(fd00:7::9\): no reply, but there is one in IPv4/),
+      expect.stringMatching(/^\? +six: pairs in IPv6: .*no reply, and d has a firewall/),
+      "FAIL  a reaches b: a to fd00:7::9: no reply",
+      expect.stringMatching(/^FAIL +all of both reach each other: .*a to fd00:7::9: no reply/),
+      expect.stringMatching(/ 3 failed, 1 unknown$/),
+    ])
+  })
+
+  test("passes if the file expects the silence", async () => {
+    await inside("d", "ip6tables -P INPUT ACCEPT")
+    const expectations = 'expect: [a reaches 10.7.0.9, "a does not reach fd00:7::9"]'
+    expect(done(await up(FILE.replace(/^expect.*/m, expectations)))).toBe("done")
+    expect((await machine.ovl("lab", "verify")).stdout).toEndWith(" 0 failed\n")
   })
 })
 

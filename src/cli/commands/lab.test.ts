@@ -15,7 +15,11 @@ test("verify prints each check, then the totals", () => {
     { name: "red and green are apart", ok: false, detail: "10.65.10.9 answered" },
   ]
   const text = (evidence: boolean) =>
-    verifyText({ lab: "red-green", passed: 1, failed: 1, checks }, styleFor(false, false, {}), evidence).split("\n")
+    verifyText(
+      { lab: "red-green", passed: 1, failed: 1, unknown: 0, checks },
+      styleFor(false, false, {}),
+      evidence,
+    ).split("\n")
   expect(text(false)).toEqual([
     "ok    red: namespace_01 reaches namespace_03",
     "FAIL  red and green are apart: 10.65.10.9 answered",
@@ -24,6 +28,13 @@ test("verify prints each check, then the totals", () => {
     "",
   ])
   expect(text(true)[0]).toBe("ok    red: namespace_01 reaches namespace_03: 3 of 3 answered")
+})
+
+test("verify does not print a check with an unknown result as passed", () => {
+  const checks = [{ name: "red: pairs in IPv6", ok: true, detail: "", unknown: "b has a firewall" }]
+  expect(verifyText({ lab: "mine", passed: 0, failed: 0, unknown: 1, checks }, styleFor(false, false, {}), false)).toBe(
+    "?     red: pairs in IPv6: b has a firewall\n\nlab mine: 0 passed, 0 failed, 1 unknown\n",
+  )
 })
 
 test("ls shows each host with its daemon", () => {

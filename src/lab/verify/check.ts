@@ -5,14 +5,19 @@ import { asOvlError } from "../../base/errors.ts"
 
 export interface LabCheck {
   name: string
+  /** Nothing wrong was found. */
   ok: boolean
   detail: string
+  /** What the check could not find out. With it, a check that is `ok` has not passed. */
+  unknown?: string
 }
 
 export interface LabVerify {
   lab: string
   passed: number
   failed: number
+  /** The checks that have neither passed nor failed. */
+  unknown: number
   checks: LabCheck[]
 }
 
@@ -25,6 +30,7 @@ export interface Check {
 export class Findings {
   readonly #pass: string[] = []
   readonly #fail: string[] = []
+  readonly #unknown: string[] = []
 
   pass(fact: string): void {
     this.#pass.push(fact)
@@ -32,6 +38,11 @@ export class Findings {
 
   fail(fact: string): void {
     this.#fail.push(fact)
+  }
+
+  /** Records what cannot be found out, and why. */
+  unknown(what: string): void {
+    this.#unknown.push(what)
   }
 
   /** Records `fact` if `holds`, else the failure `failure`. */
@@ -54,6 +65,8 @@ export class Findings {
 
   result(name: string): LabCheck {
     if (this.#fail.length > 0) return { name, ok: false, detail: this.#fail.join("; ") }
+    if (this.#unknown.length > 0)
+      return { name, ok: true, detail: this.#pass.join("; "), unknown: this.#unknown.join("; ") }
     if (this.#pass.length === 0) return { name, ok: false, detail: "nothing to check was found" }
     return { name, ok: true, detail: this.#pass.join("; ") }
   }

@@ -3,7 +3,7 @@ import type { RuleView } from "../../model/rules/rule.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import { BRIDGE_NAME, hiddenNamespace, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
-import type { Egress, EndpointView } from "../../model/endpoint.ts"
+import { addressesOf, type Egress, type EndpointView } from "../../model/endpoint.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { PathView, StatusView } from "../../model/node.ts"
 import type { ServiceView } from "../../model/services/service.ts"
@@ -13,7 +13,7 @@ import { clientOf, pathInsideHost } from "../host/daemon.ts"
 import { hasFirewall, type Inside, readInside } from "../host/inside.ts"
 import type { LabPaths } from "../paths.ts"
 import { areConnected, type LabHost, type LabWorkload, hostsWithLeader, type Topology } from "../topology.ts"
-import { bareIp, parseIp, subnetContains, subnetOfInterface } from "../../model/addresses/ip.ts"
+import { bareIp, type Family, familyOf, parseIp, subnetContains, subnetOfInterface } from "../../model/addresses/ip.ts"
 import type { Route } from "../../netlink/index.ts"
 import { mayLeave, siteOf } from "../sites/reach.ts"
 import { onePort } from "../sites/site.ts"
@@ -221,17 +221,39 @@ export function workloadsOfOtherNetworks(context: VerifyContext, from: VerifiedW
   return context.workloads.filter((to) => to.network.id !== from.network.id)
 }
 
+/** None for a wire. */
+export function familiesOf({ subnets }: Pick<NetworkView, "subnets">): Family[] {
+  return ([4, 6] as const).filter((family) => subnets.some(({ subnet }) => familyOf(subnet) === family))
+}
+
+/** The address that ovl has given the endpoint, without prefix length. */
+export function givenAddress(endpoint: EndpointView, family: Family): string | undefined {
+  return addressesOf(endpoint)
+    .map(bareIp)
+    .find((each) => familyOf(each) === family)
+}
+
+/** Whether one of the workload's interfaces has the address. */
+export function hasAddress({ inside }: VerifiedWorkload, address: string): boolean {
+  return inside.links.some(({ addresses }) => addresses.map(bareIp).includes(address))
+}
+
 /**
- * Restricts the context to workloads on one IPv4 network without multicast and spoofing, which have no firewall and whose
- * `exec` has left the link up. For these the expected traffic follows from the records; all others are covered by the
- * expectations of the file.
+ * Restricts the context to workloads on one network of the family without multicast and spoofing, which have no firewall
+ * and whose `exec` has left the link up. For these the expected traffic follows from the records. Their `ip` is of the family.
  */
-export function withPlainWorkloads(context: VerifyContext): VerifyContext {
-  const isPlain = ({ endpoints, network, ip }: VerifiedWorkload) =>
-    endpoints.length === 1 && !network.multicast && !network.allowSpoof && !ip.includes(":")
+export function withPlainWorkloads(context: VerifyContext, family: Family = 4): VerifyContext {
+  const isPlain = ({ endpoints, network }: VerifiedWorkload) =>
+    endpoints.length === 1 && !network.multicast && !network.allowSpoof
   const isOpen = ({ hasFirewall, wanted, inside, endpoint }: VerifiedWorkload) =>
     !hasFirewall && !(wanted.exec && inside.links.some(({ name, up }) => name === endpoint.ifname && !up))
-  return { ...context, workloads: context.workloads.filter((each) => isPlain(each) && isOpen(each)) }
+  const plain = context.workloads.filter((each) => isPlain(each) && isOpen(each))
+  if (family === 4) return { ...context, workloads: plain.filter(({ ip }) => !ip.includes(":")) }
+  const workloads = plain.flatMap((each) => {
+    const ip = givenAddress(each.endpoint, 6)
+    return ip !== undefined && hasAddress(each, ip) ? { ...each, ip } : []
+  })
+  return { ...context, workloads }
 }
 
 /** Restricts it further to workloads whose route to the outside host is the egress interface, and is not cut or blocked. */
@@ -245,10 +267,11 @@ export function withEgressWorkloads(context: VerifyContext): VerifyContext {
   return { ...context, workloads: withPlainWorkloads(context).workloads.filter(goesOut) }
 }
 
-/** Whether the workload has a route to the IPv4 address by another workload. */
+/** Whether the workload has a route to the address by another workload. */
 export function isRouted({ inside, egress }: VerifiedWorkload, address: string): boolean {
   const ip = parseIp(address)!
+  const gateway = ip.family === 4 ? egress?.gateway : egress?.gateway6
   const covers = (dst: string) => dst === "default" || subnetContains(subnetOfInterface(dst), ip)
-  const isByRouter = ({ via, paths }: Route) => paths.length > 0 || (via !== null && via !== egress?.gateway)
-  return inside.routes.some((route) => route.family === 4 && isByRouter(route) && covers(route.dst))
+  const isByRouter = ({ via, paths }: Route) => paths.length > 0 || (via !== null && via !== gateway)
+  return inside.routes.some((route) => route.family === ip.family && isByRouter(route) && covers(route.dst))
 }

@@ -187,12 +187,12 @@ export async function askByUdp(
   }
 }
 
-/** Sends datagrams from a namespace without waiting for replies. */
+/** Sends datagrams from a namespace without waiting for replies. Their addresses are of one family. */
 export async function sendDatagrams(
   netns: string,
   datagrams: { address: string; port: number; data: string | Uint8Array }[],
 ): Promise<void> {
-  const socket = await openSocket(netns, "", () => {})
+  const socket = await openSocket(netns, datagrams[0]?.address ?? "", () => {})
   try {
     for (const { address, port, data } of datagrams) trySend(socket, data, address, port)
   } finally {

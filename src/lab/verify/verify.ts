@@ -12,6 +12,7 @@ import { disturbsProbes, faultChecks, waitForCluster, withSuspects } from "./che
 import { egressChecks } from "./checks/egress.ts"
 import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
+import { checkPairs } from "./checks/pairs.ts"
 import { loadSettledContext, pathChecks } from "./checks/paths.ts"
 import { checkRules } from "./checks/rules.ts"
 import { checkServices } from "./checks/services.ts"
@@ -31,7 +32,8 @@ export async function labVerify(lab: string | undefined, progress: CheckProgress
   using _lock = lockLab(paths)
   const checks = [...(await runChecks(faultChecks(paths))), ...withSuspects(paths, await allChecks(paths, progress))]
   const failed = checks.filter((check) => !check.ok).length
-  return { lab: paths.lab, passed: checks.length - failed, failed, checks }
+  const unknown = checks.filter((check) => check.unknown !== undefined).length
+  return { lab: paths.lab, passed: checks.length - failed - unknown, failed, unknown, checks }
 }
 
 async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabCheck[]> {
@@ -58,9 +60,10 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
     const services = topology.services ? await run("services", () => checkServices(context)) : []
     // The next checks open their own, one for each address.
     responders.dispose()
+    const pairs = await run("other pairs and IPv6", () => checkPairs(context))
     const isAnyClosed = [...topology.networks, ...context.hosts[0]!.networks].some(({ closed }) => closed)
     const rules = isAnyClosed ? await run("rules", () => checkRules(context)) : []
-    const checks = [...wire, ...kernel, ...records, ...services, ...rules]
+    const checks = [...wire, ...kernel, ...records, ...services, ...pairs, ...rules]
     if (context.topology.expect.length === 0) return checks
     return [...checks, ...(await run("expectations of the file", () => checkExpectations(context)))]
   } catch (error) {

@@ -9,7 +9,8 @@ export const labVerify = defineCommand({
   path: ["lab", "verify"],
   task: "Labs on this machine",
   summary: "Test a running lab: connectivity, isolation, kernel state, packets",
-  details: "Exits 7 if a check fails.",
+  details:
+    "Exits 7 if a check fails. A check that cannot know its result is marked with ?, and neither passes nor fails.",
   examples: [
     { what: "All checks", line: "ovl lab verify" },
     { what: "With the evidence of each check", line: "ovl lab verify -v" },
@@ -36,10 +37,16 @@ export const labVerify = defineCommand({
 
 /** A line for each check, then the totals. With `evidence`, passed checks have their details too. */
 export function verifyText(result: LabVerify, style: Style, evidence: boolean): string {
-  const lines = result.checks.map(({ name, ok, detail }) => {
+  const lines = result.checks.map(({ name, ok, detail, unknown }) => {
+    if (unknown !== undefined) {
+      const facts = evidence && detail ? `${unknown}; ${detail}` : unknown
+      return `${style.warn("?   ")}  ${name}: ${escapeControls(facts)}`
+    }
     const line = ok && !evidence ? name : `${name}: ${escapeControls(detail)}`
     return `${ok ? style.good("ok  ") : style.bad("FAIL")}  ${line}`
   })
-  const sum = `lab ${result.lab}: ${result.passed} passed, ${result.failed} failed`
-  return `${[...lines, "", result.failed === 0 ? style.good(sum) : style.bad(sum)].join("\n")}\n`
+  const { lab, passed, failed, unknown } = result
+  const sum = `lab ${lab}: ${passed} passed, ${failed} failed${unknown > 0 ? `, ${unknown} unknown` : ""}`
+  const colored = failed > 0 ? style.bad(sum) : unknown > 0 ? style.warn(sum) : style.good(sum)
+  return `${[...lines, "", colored].join("\n")}\n`
 }

@@ -26,7 +26,7 @@ import { runsPrograms } from "../../topology.ts"
 import { waitUntil } from "../../wait-until.ts"
 import { CaptureSet, newMarkers } from "../capture.ts"
 import { type Findings, type LabCheck, runChecks } from "../check.ts"
-import type { VerifiedWorkload, VerifyContext } from "../context.ts"
+import { familiesOf, type VerifiedWorkload, type VerifyContext } from "../context.ts"
 import { groupMac, udpFrame } from "../frames.ts"
 import { ping } from "../ping.ts"
 import { askByUdp, ECHO_PORT, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
@@ -39,6 +39,7 @@ import {
   type Participant,
   participant,
   publishedPort,
+  sharedFamilies,
   type Target,
   targetsOf,
 } from "./targets.ts"
@@ -130,14 +131,46 @@ async function checkReach(context: Round, expectation: ReachExpectation, finding
   // Without routes, this form says that a network lacks the address. With them, silence would prove nothing.
   if (!holds && hasRoutes(context) && targets[0]!.owners.length === 0)
     return findings.fail(`nothing in the lab has the address ${to}`)
-  const attemptAll = (some: Target[]) => Promise.all(some.map((each) => attempt(context, expectation, each)))
-  const attempts = await attemptAll(holds ? targets.slice(0, 1) : targets)
+  if (holds) await checkEachFamily(context, expectation, targets, findings)
+  else {
+    const { isReached, fact } = await attemptAny(context, expectation, targets)
+    findings.expect(!isReached, fact, fact)
+  }
+  const hostOf = (name: string) => participant(context, name).workload!.host
+  if (expectation.by) await checkPathKind(hostOf(expectation.from), hostOf(to), expectation.by, findings)
+}
+
+/**
+ * One family must not hide the faults of the other. Those of a shared network must be reached, or else the first that both
+ * have. Routers need not carry the other.
+ */
+async function checkEachFamily(
+  context: Round,
+  expectation: ReachExpectation,
+  targets: readonly Target[],
+  findings: Findings,
+): Promise<void> {
+  const { from, to } = expectation
+  const byFamily = Map.groupBy(targets, ({ address }) => familyOf(address))
+  const shared = sharedFamilies(context, expectation)
+  const required = shared.length > 0 ? shared : [byFamily.has(4) ? 4 : 6]
+  for (const family of ([4, 6] as const).filter((each) => byFamily.has(each) || required.includes(each))) {
+    const own = byFamily.get(family)
+    if (!own) return findings.fail(`${from} or ${to} has no IPv${family} address`)
+    const { isReached, fact } = await attemptAny(context, expectation, own)
+    if (isReached || required.includes(family)) findings.expect(isReached, fact, fact)
+    else findings.unknown(`${fact}, but the lab may not route IPv${family}`)
+  }
+}
+
+/** An expectation that holds tries the most likely address alone first. */
+async function attemptAny(context: Round, expectation: ReachExpectation, targets: readonly Target[]) {
+  const attemptAll = (some: readonly Target[]) => Promise.all(some.map((each) => attempt(context, expectation, each)))
+  const attempts = await attemptAll(expectation.holds ? targets.slice(0, 1) : targets)
   if (!attempts[0]!.isReached) attempts.push(...(await attemptAll(targets.slice(attempts.length))))
   const reached = attempts.find(({ isReached }) => isReached)
   const fact = `${expectation.from} to ${(reached ? [reached] : attempts).map(({ text }) => text).join(", to ")}`
-  findings.expect((reached !== undefined) === holds, fact, fact)
-  const hostOf = (name: string) => participant(context, name).workload!.host
-  if (expectation.by) await checkPathKind(hostOf(expectation.from), hostOf(to), expectation.by, findings)
+  return { isReached: reached !== undefined, fact }
 }
 
 async function attempt(
@@ -271,16 +304,21 @@ async function checkAllPairs(context: VerifyContext, network: string, findings: 
       findings.fail(`${name} has exited`)
   const members = membersOf(context, network)
   const marker = newMarkers("all")
-  const pairs = members.flatMap((from) => members.filter((to) => to !== from).map((to) => ({ from, to })))
-  await runLimited(
-    pairs,
-    PARALLEL_REQUESTS_MAX,
-    async ({ from: { workload: from }, to: { workload: to, address } }) => {
-      if (address === undefined) return findings.fail(`${from.name} to ${to.name}: it has no address on ${network}`)
-      const ask = (ms: number) => askByUdp(from.netns, address, marker(`${from.name}>${to.name}`), ms)
-      const answer = await askDespiteFaults(context, REPLY_TIMEOUT_MS, ask)
-      const fact = `${from.name} to ${address}: ${answer?.name ?? "no reply"}`
-      findings.expect(answer?.name === to.name, fact, fact)
-    },
+  const given = familiesOf(context.hosts[0]!.networks.find(({ name }) => name === network) ?? { subnets: [] })
+  // On a wire, the workloads choose the families.
+  const families = given.length > 0 ? given : [...new Set(members.flatMap(({ addresses }) => addresses.map(familyOf)))]
+  if (families.length === 0) return findings.fail(`no workload has an address on ${network}`)
+  const pairs = members.flatMap((from) =>
+    members
+      .filter((to) => to !== from)
+      .flatMap((to) => families.map((family) => ({ from: from.workload, to, family }))),
   )
+  await runLimited(pairs, PARALLEL_REQUESTS_MAX, async ({ from, to: { workload: to, addresses }, family }) => {
+    const address = addresses.find((each) => familyOf(each) === family)
+    if (!address) return findings.fail(`${from.name} to ${to.name}: it has no IPv${family} address on ${network}`)
+    const ask = (ms: number) => askByUdp(from.netns, address, marker(`${from.name}>${to.name}`), ms)
+    const answer = await askDespiteFaults(context, REPLY_TIMEOUT_MS, ask)
+    const fact = `${from.name} to ${address}: ${answer?.name ?? "no reply"}`
+    findings.expect(answer?.name === to.name, fact, fact)
+  })
 }

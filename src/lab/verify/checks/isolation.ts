@@ -23,18 +23,25 @@ import { addressFrom } from "../../sites/reach.ts"
 type Marker = (name: string) => string
 type CaptureByWorkload = Map<VerifiedWorkload, Capture>
 
-/** The crossing checks need two networks, and two connected workloads on one of them for the control frames. */
 export function isolationChecks(fullContext: VerifyContext): Check[] {
-  const context = withPlainWorkloads(fullContext)
+  const [context, ipv6] = [withPlainWorkloads(fullContext), withPlainWorkloads(fullContext, 6)]
+  const checks: Check[] = []
+  if (canCross(context))
+    checks.push(
+      { name: "nothing crosses by address", run: (findings) => checkPackets(context, findings) },
+      { name: "nothing crosses by MAC", run: (findings) => checkFrames(context, findings) },
+    )
+  if (canCross(ipv6))
+    checks.push({ name: "nothing crosses by IPv6 address", run: (findings) => checkPackets(ipv6, findings) })
+  if (context.workloads.length > 0)
+    checks.push({ name: "forged VXLAN is dropped", run: (findings) => checkForgedVxlan(context, findings) })
+  return checks
+}
+
+/** The crossing checks need two networks, and two connected workloads on one of them for the control frames. */
+function canCross(context: VerifyContext): boolean {
   const networks = new Set(context.workloads.map((each) => each.network.id))
-  const hasPeers = context.workloads.some((each) => networkPeers(context, each).length > 0)
-  const forged = { name: "forged VXLAN is dropped", run: (findings: Findings) => checkForgedVxlan(context, findings) }
-  if (networks.size < 2 || !hasPeers) return context.workloads.length > 0 ? [forged] : []
-  return [
-    { name: "nothing crosses by address", run: (findings) => checkPackets(context, findings) },
-    { name: "nothing crosses by MAC", run: (findings) => checkFrames(context, findings) },
-    forged,
-  ]
+  return networks.size > 1 && context.workloads.some((each) => networkPeers(context, each).length > 0)
 }
 
 function captureWorkloads(context: VerifyContext, captures: CaptureSet): CaptureByWorkload {

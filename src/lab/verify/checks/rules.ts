@@ -90,7 +90,7 @@ async function checkNetwork(context: VerifyContext, network: string, findings: F
   const all = context.workloads.filter(({ wanted }) => wanted.networks.includes(network))
   const members = all.filter(({ hasFirewall }) => !hasFirewall)
   for (const { name } of all.filter(({ hasFirewall }) => hasFirewall))
-    findings.pass(`${name} has a firewall: not checked`)
+    findings.unknown(`${name} has a firewall: not checked`)
   const targets = members.flatMap((to) =>
     addressesOn(to, network).flatMap((address) => ports.map((port) => ({ ...port, to, address }))),
   )
@@ -100,7 +100,7 @@ async function checkNetwork(context: VerifyContext, network: string, findings: F
     protocol === "udp" &&
     listeners.leftToOwner.some((each) => each.name === to.name && each.protocol === protocol && each.port === port)
   for (const { address, port } of targets.filter(isMute))
-    findings.pass(`${address} udp ${port} is a program's: not checked`)
+    findings.unknown(`${address} udp ${port} is a program's: not checked`)
   const probes = targets
     .filter((target) => !isMute(target))
     .flatMap((target) =>

@@ -177,9 +177,11 @@ export async function checkServiceReach(
   findings: Findings,
 ): Promise<void> {
   const service = serviceNamed(context, name!)
-  const address = to === service.vip6 ? to : service.vip
-  const destination = { protocol: port!.protocol, port: port!.number, address }
-  const reached = await receivers(context, service, netns, destination, holds ? REPLY_TIMEOUT_MS : SILENCE_MS)
-  const fact = `${from} to ${address} at ${port!.protocol} ${port!.number}: ${reached.join(", ") || "no member"}`
-  findings.expect(reached.length > 0 === holds, fact, fact)
+  const vips = vipsOf(service)
+  for (const address of vips.includes(to) ? [to] : vips) {
+    const destination = { protocol: port!.protocol, port: port!.number, address }
+    const reached = await receivers(context, service, netns, destination, holds ? REPLY_TIMEOUT_MS : SILENCE_MS)
+    const fact = `${from} to ${address} at ${port!.protocol} ${port!.number}: ${reached.join(", ") || "no member"}`
+    findings.expect(reached.length > 0 === holds, fact, fact)
+  }
 }

@@ -1,10 +1,10 @@
 /** Finds the addresses that an expectation tests, and the listeners that must answer there. */
 import { OvlError } from "../../../base/errors.ts"
-import { bareIp, canonicalIp, familyOf } from "../../../model/addresses/ip.ts"
+import { bareIp, canonicalIp, type Family, familyOf } from "../../../model/addresses/ip.ts"
 import { addressesOf } from "../../../model/endpoint.ts"
 import { parsePortMapping } from "../../../model/port-mapping.ts"
 import type { Expectation, ReachExpectation } from "../../expectation.ts"
-import type { VerifiedWorkload, VerifyContext } from "../context.ts"
+import { familiesOf, type VerifiedWorkload, type VerifyContext } from "../context.ts"
 import { ECHO_PORT, type TestListener } from "../test-listeners.ts"
 import type { Topology } from "../../topology.ts"
 import { addressFrom, isForwardedTo, outerAddress, siteOf } from "../../sites/reach.ts"
@@ -35,10 +35,7 @@ export function participant({ workloads, hosts, outside }: VerifyContext, name: 
   return { name, netns, workload }
 }
 
-/**
- * The most likely address first. Empty for a workload without an address. `reaches` tests IPv4 only if both workloads
- * have it, so that IPv6 does not hide its faults.
- */
+/** The most likely address first. Empty for a workload without an address. `reaches` tests the families that both have. */
 export function targetsOf(context: VerifyContext, { from, to, holds, port }: ReachExpectation): Target[] {
   const { topology, outside } = context
   const source = participant(context, from).workload
@@ -58,13 +55,20 @@ export function targetsOf(context: VerifyContext, { from, to, holds, port }: Rea
     ...shared.flatMap((network) => addressesOn(owner.workload!, network)),
     ...addressesIn(owner.workload),
   ]
-  const isIpv4 = (each: string) => familyOf(each) === 4
-  const isIpv4Only = holds && addresses.some(isIpv4) && (!source || addressesIn(source).some(isIpv4))
-  return [...new Set(isIpv4Only ? addresses.filter(isIpv4) : addresses)].map((each) => {
+  const families = source ? addressesIn(source).map(familyOf) : [4]
+  const common = addresses.filter((each) => families.includes(familyOf(each)))
+  return [...new Set(holds && common.length > 0 ? common : addresses)].map((each) => {
     const names = ownersOf(context, each, source, nodesAt(each)).map(({ name }) => name)
     const [isShadowed, isAmbiguous] = [!names.includes(to), names.some((name) => name !== to)]
     return { address: each, owners: [owner], isShadowed, isAmbiguous }
   })
+}
+
+/** The families of the networks that two workloads share. Empty unless both names are those of workloads. */
+export function sharedFamilies({ workloads }: VerifyContext, { from, to }: ReachExpectation): Family[] {
+  const [source, target] = [from, to].map((name) => workloads.find((each) => each.name === name))
+  const shared = source?.endpoints.filter(({ network }) => target?.wanted.networks.includes(network.name)) ?? []
+  return [...new Set(shared.flatMap(({ network }) => familiesOf(network)))]
 }
 
 /** The nodes that receive `traffic` from the host `origin` to this address; else all whose private address it is. */
@@ -111,19 +115,22 @@ function ownersOf(
   ].map(({ name }) => participant(context, name))
 }
 
-/** The workloads of a network, each with its first address there. */
+/** The workloads of a network, each with its first address of each family there. */
 export function membersOf({ workloads }: VerifyContext, network: string) {
   return workloads
     .filter(({ wanted }) => wanted.networks.includes(network))
-    .map((workload) => ({ workload, address: addressesOn(workload, network)[0] }))
+    .map((workload) => {
+      const byFamily = Map.groupBy(addressesOn(workload, network), familyOf)
+      return { workload, addresses: [...byFamily.values()].map(([first]) => first!) }
+    })
 }
 
 /** Listeners on the nodes themselves are not among them: there a published port or a service must answer. */
 export function listenersFor(context: VerifyContext, expectation: Expectation): TestListener[] {
   if (expectation.kind === "hear" || (expectation.kind === "reach" && expectation.service)) return []
   if (expectation.kind === "all")
-    return membersOf(context, expectation.network).flatMap(({ workload: { netns, name }, address }) =>
-      address ? [{ netns, name, protocol: "udp", address, port: ECHO_PORT }] : [],
+    return membersOf(context, expectation.network).flatMap(({ workload: { netns, name }, addresses }) =>
+      addresses.map((address): TestListener => ({ netns, name, protocol: "udp", address, port: ECHO_PORT })),
     )
   const { protocol, number } = expectation.port ?? { protocol: "udp", number: ECHO_PORT }
   return targetsOf(context, expectation).flatMap(({ address, owners }) =>

@@ -23,9 +23,9 @@ import { hasMarker, newMarkers, type Capture, CaptureSet } from "../capture.ts"
 
 const IP_AND_UDP_BYTES = 28
 /** Leaves room in a datagram for what the reply adds. */
-const FULL_SIZE_MAX_BYTES = 65_000
+export const FULL_SIZE_MAX_BYTES = 65_000
 /** As many jumbo frames fit into a responder's receive buffer. */
-const PARALLEL_FULL_SIZE_MAX = 16
+export const PARALLEL_FULL_SIZE_MAX = 16
 
 interface Exchange {
   from: VerifiedWorkload
@@ -97,10 +97,10 @@ export function wireChecks(fullContext: VerifyContext): Check[] {
   ]
 }
 
-/** Names the members of the network that are not among the `checked` workloads. */
+/** Names the members of the network that are not among the `checked` workloads; `pairs.ts` has those. */
 function leftOut({ workloads }: VerifyContext, checked: VerifyContext, network: string): string {
   const others = workloads.filter((each) => each.wanted.networks.includes(network) && !checked.workloads.includes(each))
-  return others.length === 0 ? "" : ` (not checked: ${others.map(({ name }) => name).join(", ")})`
+  return others.length === 0 ? "" : ` (without ${others.map(({ name }) => name).join(", ")})`
 }
 
 function isPlain({ from, to }: Pair): boolean {

@@ -71,8 +71,11 @@ function checkStartup(observed: ObservedWorkload, findings: Findings): void {
   const inside = readInside(netns)
   for (const route of workload.routes ?? [])
     findings.pass(`${routeWords(route).join(" ")}: ${routeState(route, inside)}`)
-  for (const key of Object.keys(workload.sysctls ?? {}))
-    findings.pass(`${key}: ${sysctlOf(netns, key) ?? "cannot be read, not checked"}`)
+  for (const key of Object.keys(workload.sysctls ?? {})) {
+    const value = sysctlOf(netns, key)
+    if (value === null) findings.unknown(`${key} cannot be read`)
+    else findings.pass(`${key}: ${value}`)
+  }
 }
 
 function checkInterfaces(context: VerifyContext, workload: VerifiedWorkload, findings: Findings): void {

@@ -1,0 +1,142 @@
+/**
+ * Checks the pairs of open networks that `wire.ts` leaves out: all in IPv6, and in IPv4 those with a workload that is not
+ * plain. A workload's own firewall or routes may explain a silence, but not one in only one of two families.
+ */
+import { canonicalIp, type Family } from "../../../model/addresses/ip.ts"
+import type { NetworkView } from "../../../model/network.ts"
+import { hasTentativeAddress } from "../../host/inside.ts"
+import { DAD_MS, PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS } from "../../limits.ts"
+import { runLimited } from "../../run-limited.ts"
+import { waitUntil } from "../../wait-until.ts"
+import { newMarkers } from "../capture.ts"
+import { type Findings, type LabCheck, runChecks } from "../check.ts"
+import {
+  areInTouch,
+  familiesOf,
+  givenAddress,
+  hasAddress,
+  type VerifiedWorkload,
+  type VerifyContext,
+  withPlainWorkloads,
+} from "../context.ts"
+import { ping } from "../ping.ts"
+import { askByUdp, ECHO_PORT, openTestListeners } from "../test-listeners.ts"
+import { padToPacketSize } from "./expectations.ts"
+import { FULL_SIZE_MAX_BYTES, PARALLEL_FULL_SIZE_MAX } from "./wire.ts"
+
+interface Member {
+  workload: VerifiedWorkload
+  addresses: Partial<Record<Family, string>>
+}
+
+interface Pair {
+  network: NetworkView
+  from: Member
+  to: Member
+  /** The families that `wire.ts` does not check. */
+  families: Family[]
+  /** Of each family of the network in which the right workload has replied. */
+  replies: Map<Family, "UDP" | "ping">
+}
+
+/** One network after the other: a workload on two of them may need the same listener. */
+export async function checkPairs(context: VerifyContext): Promise<LabCheck[]> {
+  const results: LabCheck[] = []
+  for (const network of context.hosts[0]!.networks.filter(({ closed }) => !closed)) {
+    const members = membersOn(context, network)
+    const pairs = pairsOf(context, network, members)
+    if (pairs.length === 0) continue
+    if (familiesOf(network).includes(6))
+      await waitUntil(() => !members.some(({ workload }) => hasTentativeAddress(workload.netns)), DAD_MS)
+    using _listeners = await openTestListeners(members.flatMap(listenersOf))
+    await runLimited(pairs, PARALLEL_REQUESTS_MAX, ask)
+    for (const family of familiesOf(network)) {
+      const own = pairs.filter(({ families }) => families.includes(family))
+      const run = (findings: Findings) =>
+        runLimited(own, PARALLEL_FULL_SIZE_MAX, (pair) => report(context, pair, family, findings))
+      if (own.length > 0) results.push(...(await runChecks([{ name: `${network.name}: pairs in IPv${family}`, run }])))
+    }
+  }
+  return results
+}
+
+function membersOn({ workloads }: VerifyContext, { id }: NetworkView): Member[] {
+  return workloads.flatMap((workload) => {
+    const endpoint = workload.endpoints.find(({ network }) => network.id === id)?.endpoint
+    return endpoint ? { workload, addresses: { 4: givenAddress(endpoint, 4), 6: givenAddress(endpoint, 6) } } : []
+  })
+}
+
+function pairsOf(context: VerifyContext, network: NetworkView, members: readonly Member[]): Pair[] {
+  const plain = new Set(withPlainWorkloads(context).workloads)
+  return members.flatMap((from) =>
+    members.flatMap((to) => {
+      const isPlain = plain.has(from.workload) && plain.has(to.workload)
+      const families = familiesOf(network).filter((family) => family === 6 || !isPlain)
+      const isTested = to !== from && families.length > 0 && areInTouch(context, from.workload, to.workload)
+      return isTested ? { network, from, to, families, replies: new Map() } : []
+    }),
+  )
+}
+
+function listenersOf({ workload: { netns, name }, addresses }: Member) {
+  const own = Object.values(addresses).filter((address) => address !== undefined)
+  return own.map((address) => ({ netns, name, protocol: "udp" as const, address, port: ECHO_PORT }))
+}
+
+/** A firewall often passes ping and drops unknown UDP ports. */
+async function ask({ network, from, to, replies }: Pair): Promise<void> {
+  const { netns } = from.workload
+  const hasFirewall = from.workload.hasFirewall || to.workload.hasFirewall
+  for (const family of familiesOf(network)) {
+    const address = to.addresses[family]
+    if (address === undefined) continue
+    const answer = await askByUdp(netns, address, newMarkers("pairs")("probe"), REPLY_TIMEOUT_MS)
+    if (answer?.name === to.workload.name) replies.set(family, "UDP")
+    else if (!answer && hasFirewall && (await ping(netns, address, REPLY_TIMEOUT_MS))) replies.set(family, "ping")
+  }
+}
+
+async function report(context: VerifyContext, pair: Pair, family: Family, findings: Findings): Promise<void> {
+  const { network, from, to, replies } = pair
+  const address = to.addresses[family]
+  const question = `${from.workload.name} to ${to.workload.name} (${address ?? "no address"})`
+  const excuse = excuseOf(from) ?? excuseOf(to)
+  const reply = replies.get(family)
+  if (reply) {
+    const isWhole = excuse !== null || (await passesFullSize(pair, address!))
+    const lost = `${question}: packets of ${network.mtu} bytes are lost, small ones pass`
+    return findings.expect(isWhole, `${question}: a reply to ${reply}`, lost)
+  }
+  if (isIntended(context, pair, family)) return findings.pass(`${question}: no reply, as the file expects`)
+  const isReaddressed = ({ workload, addresses }: Member) =>
+    network.allowSpoof && !hasAddress(workload, addresses[family] ?? "")
+  const [other] = replies.keys()
+  if (other && ![from, to].some(isReaddressed)) findings.fail(`${question}: no reply, but there is one in IPv${other}`)
+  else if (excuse) findings.unknown(`${question}: no reply, and ${excuse}`)
+  else findings.fail(`${question}: no reply`)
+}
+
+/** Why the traffic of a workload need not follow from the records; null if it must. */
+function excuseOf({ workload: { name, hasFirewall, endpoints, wanted } }: Member): string | null {
+  if (hasFirewall) return `${name} has a firewall`
+  const isOwnSetup = wanted.exec || wanted.routes || endpoints.some(({ network }) => network.allowSpoof)
+  if (isOwnSetup) return `${name} may have set its own addresses and routes`
+  return endpoints.length > 1 ? `${name} may route by another of its networks` : null
+}
+
+/** The file says that one of the two does not reach the other, by its name or by its address of the family. */
+function isIntended({ topology }: VerifyContext, { from, to }: Pair, family: Family): boolean {
+  const isCutOff = (source: Member, { workload, addresses }: Member) =>
+    topology.expect.some((each) => {
+      if (each.kind !== "reach" || each.holds || each.port || each.bytes || each.from !== source.workload.name)
+        return false
+      return each.to === workload.name || canonicalIp(each.to) === addresses[family]
+    })
+  return isCutOff(from, to) || isCutOff(to, from)
+}
+
+async function passesFullSize({ network, from }: Pair, address: string): Promise<boolean> {
+  const question = padToPacketSize(newMarkers("pairs")("full"), Math.min(network.mtu, FULL_SIZE_MAX_BYTES), address)
+  return (await askByUdp(from.workload.netns, address, question, REPLY_TIMEOUT_MS)) !== null
+}
