@@ -8,6 +8,7 @@ import { usedAddresses } from "./cluster/addresses.ts"
 import type { ClusterStep } from "./cluster/steps.ts"
 import { finishWorkloads } from "./cluster/startup.ts"
 import { type NodePlan, type ObservedCluster, planCluster, planNodes } from "./cluster/plan.ts"
+import { openedWarnings } from "./cluster/plan-rules.ts"
 import { exemptCluster, inspectFaults, isClusterExempt, setFaults } from "./faults/enforce.ts"
 import { type Fault, type FaultView, faultsAfterUp, faultText, isSameKindAndEnds } from "./faults/fault.ts"
 import { checkLimits } from "./faults/members.ts"
@@ -17,7 +18,7 @@ import { ensureHostNamespaces, mountNamespaceDir } from "./host/namespaces.ts"
 import { lockLab } from "./lock.ts"
 import { LabPaths } from "./paths.ts"
 import { readCurrentState } from "./current-state.ts"
-import type { Progress } from "./progress.ts"
+import type { Progress, UpProgress } from "./progress.ts"
 import { type LabState, savedNetworks, savedNodes, savedWorkloads, mergeByName } from "./saved-state.ts"
 import { faultsOfFile, hostsWithLeader, type LabHost, qualifiedName, ruleName, type Topology } from "./topology.ts"
 import { applySteps, removeHost } from "./underlay/apply.ts"
@@ -44,7 +45,7 @@ export interface LabUp {
  * (conflict), lab_inside, lab_host_failed, lab_node_failed, lab_not_ready, lab_rate_refused, lab_exec_failed,
  * lab_command_failed, wireguard_missing, and those of `setFaults` and of the API.
  */
-export async function labUp(topology: Topology, progress: Progress): Promise<LabUp> {
+export async function labUp(topology: Topology, progress: UpProgress): Promise<LabUp> {
   const paths = new LabPaths(checkName(topology.name, "lab"))
   if (topology.sites && availableImplementation() === null) throw wireguardMissing(`lab ${paths.lab} has sites`)
   using _lock = lockLab(paths)
@@ -58,7 +59,7 @@ export async function labUp(topology: Topology, progress: Progress): Promise<Lab
   paths.createDirectories()
   if (before) rememberAddresses(paths, before.topology, live)
   mountNamespaceDir(paths)
-  progress("namespaces and links")
+  progress.step("namespaces and links")
   const kept = current.filter((fault) => faults.some((each) => isSameKindAndEnds(each, fault)))
   const undone = current.filter((fault) => fault.source === "command" && !kept.includes(fault))
   const notices = undone.map((fault) => `${faultText(fault)}: has ended; a partition would stay`)
@@ -82,9 +83,9 @@ async function makeLab(
   topology: Topology,
   nodes: NodePlan,
   kept: readonly Fault[],
-  progress: Progress,
+  progress: UpProgress,
 ): Promise<boolean> {
-  if (nodes.removed.length > 0) await removeNodes(paths, before!.topology, nodes, progress)
+  if (nodes.removed.length > 0) await removeNodes(paths, before!.topology, nodes, progress.step)
   // Before the state is saved: afterwards, the next `up` would not find these differences.
   await Promise.all(nodes.restarted.map((name) => stopDaemon(paths, name)))
   const gone = (before?.topology.sites ?? []).filter(({ name }) => !topology.sites?.some((site) => site.name === name))
@@ -101,7 +102,7 @@ async function makeLab(
   // Before commands can fail: the next `up` must not take the new workloads for the old ones.
   paths.saveState(stateOf(topology, null))
   const started = (steps ?? []).flatMap((step) => (step.do === "workload-run" ? [step.workload.name] : []))
-  const changed = (await finishWorkloads(paths, topology, started, progress)) || steps !== null
+  const changed = (await finishWorkloads(paths, topology, started, progress.step)) || steps !== null
   return nodes.removed.length + gone.length > 0 || hostsChanged || faultsChanged || changed
 }
 
@@ -160,11 +161,11 @@ async function makeCluster(
   topology: Topology,
   { server }: NodePlan,
   before: LabState | null,
-  progress: Progress,
+  progress: UpProgress,
 ): Promise<ClusterStep[] | null> {
   removeUnlistedHosts(paths, topology)
   const missing = topology.hosts.filter((host) => findDaemon(paths, host.name) === null)
-  if (missing.length > 0) progress(`nodes ${missing.map((host) => host.name).join(", ")}`)
+  if (missing.length > 0) progress.step(`nodes ${missing.map((host) => host.name).join(", ")}`)
   // A lab that needs no change keeps its partitions meanwhile, if one of its nodes has a leader.
   const informed = hostsWithLeader(topology, loadFaults(paths)).map(({ name }) => name)
   const reconnect = () => exemptCluster(paths)
@@ -174,11 +175,13 @@ async function makeCluster(
   else if (hasStarted) await waitDespiteFaults(paths, clients, informed)
   const observe = async () =>
     rememberAddresses(paths, topology, await observeCluster(clients, informed[0] ?? server.name))
-  const steps = planCluster(before, topology, await observe(), [])
+  const live = await observe()
+  const steps = planCluster(before, topology, live, [])
+  progress.widens(openedWarnings(topology, live))
   if (!hasStarted && steps.length === 0) return null
   if (steps.length > 0) reconnect()
   else if (informed.length < clients.size) return steps
-  await applyCluster(clients, server.name, topology, steps, progress)
+  await applyCluster(clients, server.name, topology, steps, progress.step)
   await observe()
   return steps
 }

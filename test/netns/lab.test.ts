@@ -303,6 +303,14 @@ expect: [a reaches b, all of both reach each other]
     expect(done(await up(FILE.replace(/^expect.*/m, expectations)))).toBe("done")
     expect((await machine.ovl("lab", "verify")).stdout).toEndWith(" 0 failed\n")
   })
+
+  test("a file that opens a closed network warns, also with -q", async () => {
+    const warning = /^warning: network six was closed, and the file opens it: everything passes there\nhint: .*\n$/
+    expect(done(await machine.on("n1", "ovl network update six --closed"))).toBe("done")
+    expect((await up(FILE, "-q", "--dry-run")).stderr).toMatch(warning)
+    expect(await up(FILE, "-q")).toMatchObject({ status: 0, stderr: expect.stringMatching(warning) })
+    expect(await up(FILE, "-q")).toMatchObject({ status: 0, stderr: "" })
+  })
 })
 
 describeAsRoot("lab up repairs", () => {

@@ -1,5 +1,6 @@
 /** Plans the changes of a lab's rules, and of the settings that a network changes in place. Pure. */
 import type { NetworkSpec } from "../../model/network.ts"
+import type { Problem } from "../../model/node.ts"
 import type { LabState } from "../saved-state.ts"
 import { type LabRule, ruleName, type Topology } from "../topology.ts"
 import type { ClusterStep } from "./steps.ts"
@@ -7,6 +8,18 @@ import type { ClusterStep } from "./steps.ts"
 export interface ObservedRules {
   rules?: readonly (LabRule & { id: string; tenant?: string })[]
   switches?: readonly Pick<NetworkSpec, "name" | "closed" | "flows">[]
+}
+
+/** A warning for each closed network that the file opens, in place or by replacing it. */
+export function openedWarnings(wanted: Topology, live: ObservedRules): Problem[] {
+  const wasClosed = new Set(live.switches?.flatMap(({ name, closed }) => (closed ? name : [])))
+  const opened = wanted.networks.filter(({ name, closed }) => !closed && wasClosed.has(name))
+  return opened.map(({ name }) => ({
+    code: "network_open",
+    message: `network ${name} was closed, and the file opens it: everything passes there`,
+    hint: "to keep it closed, add `closed: true` to its entry, and run `ovl lab up` with the file",
+    level: "warning",
+  }))
 }
 
 /**

@@ -3,6 +3,8 @@
  * reads the current state like `up`; without root it plans a new lab.
  */
 import { existsSync } from "node:fs"
+import type { Problem } from "../../model/node.ts"
+import { openedWarnings } from "../cluster/plan-rules.ts"
 import { type NodePlan, planCluster, planNodes } from "../cluster/plan.ts"
 import { type ClusterStep, renderClusterStep } from "../cluster/steps.ts"
 import { observeWorkloads, pendingSteps, stepsOfNew } from "../cluster/startup-state.ts"
@@ -24,6 +26,8 @@ export interface DryRun {
   lines: string[]
   /** Notes for the user, printed beside the plan. */
   notices: string[]
+  /** Of access that the file would widen. */
+  warnings: Problem[]
 }
 
 /** Errors: lab_differs, lab_network_in_use (conflict), lab_inside: the same as `up`. */
@@ -64,7 +68,8 @@ export async function dryRun(topology: Topology, isRoot: boolean): Promise<DryRu
     ...section("Faults", faults),
   ]
   const changes = leave.length + build.length + start.length + cluster.length + startup.length + faults.length
-  return { changes, lines, notices: noticesOf(topology, changes, isRoot) }
+  const warnings = openedWarnings(topology, present.cluster)
+  return { changes, lines, notices: noticesOf(topology, changes, isRoot), warnings }
 }
 
 /** All steps for the workloads that are `started`, and what the others lack. */

@@ -1,3 +1,4 @@
+import type { Problem } from "../../../model/node.ts"
 import { defineCommand } from "../../command.ts"
 import { noticeOnInterrupt } from "../../io/interrupt.ts"
 import { LAB_OPTIONS, labOfFile, noticeFaults, noticePage, requireRootForLab, tryNext } from "../../lab/options.ts"
@@ -40,6 +41,7 @@ export const labUp = defineCommand({
       const { dryRun } = await import("../../../lab/dry-run/dry-run.ts")
       const plan = await dryRun(topology, io.isRoot)
       for (const notice of plan.notices) context.notice(notice)
+      context.warnOf(plan.warnings, { evenIfQuiet: true })
       context.writeResult({ lab: topology.name, changes: plan.changes, lines: plan.lines }, () =>
         plan.lines.map((line) => `${line}\n`).join(""),
       )
@@ -48,13 +50,18 @@ export const labUp = defineCommand({
     requireRootForLab(io, "up")
     const { labUp: bringUp } = await import("../../../lab/up.ts")
     const progress = progressOf(context)
-    const result = await noticeOnInterrupt(progress.track(bringUp(topology, progress.step)), () => {
+    // They follow the progress lines, also after a failure or an interruption.
+    const warnings: Problem[] = []
+    const warn = () => context.warnOf(warnings.splice(0), { evenIfQuiet: true })
+    const running = bringUp(topology, { step: progress.step, widens: (found) => warnings.push(...found) })
+    const result = await noticeOnInterrupt(progress.track(running).finally(warn), () => {
       const down = `${io.programName()} lab down --name ${topology.name}`
       // Start a new line after the progress line and the terminal's ^C.
       const begin = io.stderrIsTerminal ? "\n" : ""
       context.notice(
         `${begin}lab ${topology.name} is incomplete: run the same command again to finish it, or \`${down}\` to remove it`,
       )
+      warn()
     })
     const { isChanged, faults, notices } = result
     if (settings.json) context.writeJson({ lab: topology.name, changed: isChanged })
