@@ -266,11 +266,11 @@ describe("requests between nodes", () => {
     inside: [(_, id) => ({ endpointIds: [id], to: [] })],
     finishTrace: [() => round],
     watchPort: [
-      (networkId, id) => ({
+      (networkId) => ({
         token: round,
         networkId,
-        serviceId: id,
-        entryId: id,
+        serviceId: round,
+        entryId: round,
         address: "",
         protocol: "tcp",
         port: 1,

@@ -105,13 +105,6 @@ describeAsRoot("two hosts that do not repair", () => {
     expect(lines.map((line) => one.try(`trace ${line}`).status)).toEqual([1, 3, 4])
   })
 
-  test("an answer of the same address on another network is not taken for the target's", async () => {
-    two.ovl("run -d --network red,green --name both")
-    const { hops } = await trace({ from: "both", to: "twin" })
-    two.ovl("rm -f both")
-    expect(hops).toMatchObject([{ ok: false, detail: expect.stringContaining("leads into red, not into green") }])
-  })
-
   const udp = (port: number, to = "db") => ({ to, port, protocol: "udp" }) as const
   const lastHop = async (request: Partial<TraceRequest>) => {
     const { code, at, node, detail } = (await trace(request)).hops.at(-1)!
@@ -203,6 +196,13 @@ describeAsRoot("two hosts that do not repair", () => {
       "trace_service service@n1: no member of site passes: db is drained",
     )
     one.ovl("service rm site")
+  })
+
+  test("an answer of the same address on another network is not taken for the target's", async () => {
+    two.ovl("run -d --network red,green --name both")
+    const { hops } = await trace({ from: "both", to: "twin" })
+    two.ovl("rm -f both")
+    expect(hops).toMatchObject([{ ok: false, detail: expect.stringContaining("leads into red, not into green") }])
   })
 
   /** Without ARP entries: a break must not depend on what the workload remembers. */

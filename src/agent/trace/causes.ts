@@ -284,7 +284,8 @@ export function icmpError({ source }: TraceFacts) {
 
 function withIcmpError(cause: Cause, facts: TraceFacts): Cause {
   const error = icmpError(facts)
-  if (!error) return cause
+  // The sender's own kernel reports an unresolved neighbour after three seconds, which only a slow trace sees.
+  if (!error || cause.code === "trace_neighbour") return cause
   const sender = addressesIn(error)?.split(" ")[0]
   return { ...cause, detail: `${cause.detail}; ${sender} reports: ${error.headers.at(-1)?.text}` }
 }
