@@ -301,7 +301,9 @@ expect: [a reaches b, all of both reach each other]
     await inside("d", "ip6tables -P INPUT ACCEPT")
     const expectations = 'expect: [a reaches 10.7.0.9, "a does not reach fd00:7::9"]'
     expect(done(await up(FILE.replace(/^expect.*/m, expectations)))).toBe("done")
-    expect((await machine.ovl("lab", "verify")).stdout).toEndWith(" 0 failed\n")
+    const { stdout } = await machine.ovl("lab", "verify")
+    expect(stdout).toContain("ok    both: pairs in IPv6\n")
+    expect(stdout).toEndWith(" 0 failed\n")
   })
 
   test("a file that opens a closed network warns, also with -q", async () => {
