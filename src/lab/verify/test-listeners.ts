@@ -114,6 +114,7 @@ export const ECHO_PORT = 27_946
 
 /** Number of pending ICMP errors that a send may have to clear first. */
 const SEND_ATTEMPTS = 8
+const ICMP_ERRORS = ["ECONNREFUSED", "ENETUNREACH", "EHOSTUNREACH", "EACCES"] as const
 
 /**
  * Replies to every datagram with `<name> <source address> <datagram>`. `address` is also the source of the replies: give
@@ -214,8 +215,8 @@ function wildcardOf(address: string): string {
 }
 
 /**
- * Sends a datagram and ignores errors. After an ICMP "port unreachable" for an earlier datagram, the next send fails with
- * ECONNREFUSED without sending anything: so it is repeated.
+ * Sends a datagram and ignores errors. After an ICMP error for an earlier datagram, the next send fails with that error
+ * without sending anything: so it is repeated.
  */
 function trySend(socket: Socket, data: string | Uint8Array, address: string, port: number): void {
   for (let attempt = 0; attempt < SEND_ATTEMPTS; attempt++) {
@@ -223,7 +224,7 @@ function trySend(socket: Socket, data: string | Uint8Array, address: string, por
       socket.send(data, port, address)
       return
     } catch (error) {
-      if (!isErrno(error, "ECONNREFUSED")) return
+      if (!ICMP_ERRORS.some((name) => isErrno(error, name))) return
     }
   }
 }
