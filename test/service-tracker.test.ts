@@ -126,7 +126,7 @@ test("after random changes the tracker has what the catalog says, and has report
       if (after) reported.set(after.service.id, after)
       else reported.delete(before!.service.id)
     const expected = [...catalog.records("services")].map(
-      ([id, each]) => [id, { service: each, members: membersOf(catalog, each) }] as const,
+      ([id, each]) => [id, { service: each, members: membersOf(catalog, each), standbys: [] }] as const,
     )
     expect(reported, `step ${step}`).toEqual(new Map(expected))
   }

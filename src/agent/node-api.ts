@@ -8,6 +8,7 @@ import type { AttachSpec, EndpointRecord } from "../model/endpoint.ts"
 import type { FlowQuery, FlowReport, Suggestion } from "../model/flows/flow.ts"
 import type { Role, StatusView } from "../model/node.ts"
 import type { RaftView, RecoveryPreview } from "../model/raft.ts"
+import type { Findings } from "../model/services/findings.ts"
 import type { ReplicationStatus } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
 import type { Capturer } from "./capture/capturer.ts"
@@ -78,6 +79,8 @@ export interface LocalNode {
   forwardRequest: ForwardRequest
   /** What is registered on this node through Consul's agent API. */
   readonly registry: LocalRegistry
+  /** What this node knows about members of services beyond the catalog. Left out: nothing. */
+  readonly findings?: Findings
 }
 
 /** Replication on a server, available without a leader too. */

@@ -87,6 +87,7 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   "node ls": async () => (await import("./commands/node/resource.ts")).nodeLs,
   "node inspect": async () => (await import("./commands/node/resource.ts")).nodeInspect,
   "node update": async () => (await import("./commands/node/update.ts")).nodeUpdate,
+  "node drain": async () => (await import("./commands/node/update.ts")).nodeDrain,
   "node rm": async () => (await import("./commands/node/resource.ts")).nodeRm,
   "node rotate-key": async () => (await import("./commands/node/rotate-key.ts")).nodeRotateKey,
   "raft ls": async () => (await import("./commands/raft/ls.ts")).raftLs,

@@ -3,7 +3,15 @@ import type { ApplyRequest, ApplyView } from "../model/file/apply.ts"
 import type { ClusterFile } from "../model/file/schema.ts"
 import type { NetworkUpdate, NetworkView } from "../model/network.ts"
 import type { AttachSpec, ConnectSpec, EndpointView } from "../model/endpoint.ts"
-import type { NodeUpdate, NodeUpdated, Problem, StatusView, TokenCreated, TokenSpec } from "../model/node.ts"
+import type {
+  NodeUpdate,
+  NodeDrained,
+  NodeUpdated,
+  Problem,
+  StatusView,
+  TokenCreated,
+  TokenSpec,
+} from "../model/node.ts"
 import type { PingLine, PingNetworkView, PingNetworkOptions, PingView, PingOptions } from "../model/diagnostics/ping.ts"
 import type { CaptureOptions } from "../model/diagnostics/capture.ts"
 import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
@@ -107,6 +115,11 @@ export class Client {
   /** Resolves when no live node sends new connections to the member. */
   drainMember(service: string, request: { member: string; undo?: boolean }): Promise<ServiceView> {
     return this.#post(`/api/v1/services/${encode(service)}/drain`, request)
+  }
+
+  /** Resolves when no live node sends new connections to the node's members. */
+  drainNode(reference: string, request: { undo?: boolean }): Promise<NodeDrained> {
+    return this.#post(`/api/v1/nodes/${encode(reference)}/drain`, request)
   }
 
   applyFile(request: ApplyRequest): Promise<ApplyView> {

@@ -12,3 +12,5 @@ export const MEMBER_CHANGE_WAIT_MS = 3_000
 export const REPORTS_PER_CALL_MAX = 4_096
 /** How long the change of a service waits for the first checks of its members. */
 export const FIRST_CHECKS_WAIT_MS = 1_000
+/** How long it waits for a new selector or target to take effect: the longest check, and the commit. */
+export const STAGE_WAIT_MS = 12_000

@@ -37,8 +37,9 @@ import { registryCalls } from "./registry/calls.ts"
 import { completeRecovery, recoveryPreview } from "./servers/recovery.ts"
 import { currentRaftView, localRaftView, removeServer, transferLeader } from "./servers/servers.ts"
 import { addRule, removeRule } from "./rules/rules.ts"
-import { drainMember, reportChecks } from "./services/members.ts"
+import { drainMember, drainNode, reportChecks } from "./services/members.ts"
 import { createService, removeService, updateService } from "./services/services.ts"
+import { ServiceStager } from "./services/stager.ts"
 import { ServiceSweeper } from "./services/sweeper.ts"
 import { CatalogStream } from "./stream/catalog-stream.ts"
 import { StreamPacer } from "./stream/stream-pacer.ts"
@@ -135,6 +136,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const removed = new Set<string>()
   const sessions = new SessionInvalidator({ store, replication, clock, log })
   const sweeper = new ServiceSweeper(context, catalog)
+  const stager = new ServiceStager(context, convergence)
   const subscription = stream.subscribe(
     0,
     (batch) => {
@@ -142,6 +144,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       rememberRemoved(removed, batch)
       sessions.apply(batch)
       sweeper.apply(batch)
+      stager.apply(batch)
     },
     (error) => log.error("the stream of catalog changes ended", { why: error.message }),
   )
@@ -192,6 +195,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       subscription.close()
       sessions.close()
       sweeper.close()
+      stager.close()
       unlisten()
       requests.close()
     },
@@ -235,6 +239,7 @@ function storedCalls(context: ClusterContext) {
     updateService: (params) => updateService(context, params),
     reportChecks: (reports) => reportChecks(context, reports),
     drainMember: (params) => drainMember(context, params),
+    drainNode: (params) => drainNode(context, params),
     addRule: (params) => addRule(context, params),
     removeRule: (params) => removeRule(context, params),
     updateNode: (params) => updateNode(context, params),

@@ -4,9 +4,7 @@ import { StateFiles } from "../agent/host/state-file.ts"
 import { ServiceReporter } from "../agent/services/service-reporter.ts"
 import { DataPlane } from "../agent/dataplane/dataplane.ts"
 import { LabelServices } from "../agent/services/label-services.ts"
-import { MemberChecks } from "../agent/services/member-checks.ts"
 import { Checker } from "../agent/checks/checker.ts"
-import { probe } from "../agent/checks/probes.ts"
 import { DriftWatch } from "../agent/dataplane/drift-watch.ts"
 import type { OpenDnsListener } from "../agent/dns/dns-listener.ts"
 import { HostResolvers } from "../agent/dns/host-resolvers.ts"
@@ -67,11 +65,11 @@ import type { LogHistory } from "../model/log-position.ts"
 import { clusterUsesTunnel } from "../model/paths.ts"
 import { narrowsRules } from "../overlay/network-rules.ts"
 import { ServiceTracker } from "../model/services/tracker.ts"
-import type { EndpointRecord } from "../model/endpoint.ts"
 import { ContainerLabels } from "../plugins/containers/container-labels.ts"
 import { ContainerAliases } from "../plugins/containers/names/container-aliases.ts"
 import { DnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import type { Store } from "../store/store.ts"
+import { assembleServiceHealth } from "./assemble-services.ts"
 import { downgradeGuard } from "../agent/host/downgrade-guard.ts"
 
 /** Matches no cluster's recovery epoch. */
@@ -122,12 +120,14 @@ type CatalogParts = ReturnType<typeof openCatalog>
 type KernelParts = ReturnType<typeof createKernelParts>
 type EndpointParts = ReturnType<typeof createEndpointParts>
 type CheckParts = ReturnType<typeof createCheckParts>
+type ServiceHealth = ReturnType<typeof assembleServiceHealth>
 type DiagnosticParts = ReturnType<typeof createDiagnostics>
 
 export interface Agent extends CatalogParts, KernelParts, EndpointParts, DiagnosticParts, CheckParts {
   acknowledger: Acknowledger
   components: Components
   events: EventBus
+  serviceHealth: ServiceHealth
   stateFiles: StateFiles
   /** Resolves when the first catalog has been received and applied to the kernel. */
   synced: Promise<void>
@@ -154,7 +154,11 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const { replica } = catalogParts
   const { catalog, synced } = replica
   const sources = { clock: systemClock, random: systemRandom }
-  const serviceTracker = new ServiceTracker(catalog)
+  const serviceTracker = new ServiceTracker(catalog, {
+    verdictOf: (id) => serviceHealth.findings.verdictOf(id),
+    reachOf: (endpoint) => serviceHealth.findings.reachOf(endpoint),
+    mayBeOutdated: (endpoint) => serviceHealth.findings.mayBeOutdated(endpoint),
+  })
   const context = { ...options, ...sources, nodeId, clusterId, replica, catalog, serviceTracker, events, stateFiles }
   const common: Common = { ...context, requests: new NodeRequests(context), fallback: options.fallback ?? true }
   const kernelParts = createKernelParts(common, {
@@ -180,13 +184,21 @@ export function assembleAgent(options: AgentOptions, components = new Components
     kernelParts,
     (ids): Promise<void> => agent.paths.settle(ids),
   )
-  const diagnostics = createDiagnostics(common, kernelParts, endpointParts)
+  const checkParts = createCheckParts(common)
+  const serviceHealth: ServiceHealth = assembleServiceHealth(common, {
+    dataplane: kernelParts.dataplane,
+    checker: checkParts.checker,
+    contact: catalogParts.contact,
+    components,
+  })
+  const diagnostics = createDiagnostics(common, kernelParts, endpointParts, serviceHealth)
   const agent: Agent = {
     ...catalogParts,
     ...kernelParts,
     ...endpointParts,
     ...diagnostics,
-    ...createCheckParts(common),
+    ...checkParts,
+    serviceHealth,
     ...{ acknowledger: createAcknowledger(common, kernelParts), components, events, stateFiles, synced },
   }
   addComponents(common, agent)
@@ -225,7 +237,9 @@ function addComponents(common: Common, agent: Agent): void {
     taken: agent.taken,
     workloads: agent.workloads,
     foreignRecords: createForeignRecords(common, agent),
-    ...createMemberParts(common, agent),
+    checker: agent.checker,
+    ...agent.serviceHealth.components,
+    labelServices: new LabelServices(common),
     registry: agent.registry,
     underlay: agent.underlay,
     prober: agent.prober,
@@ -269,13 +283,6 @@ function createCheckParts(common: Common) {
   const mayHaveEntries = hasMark(common.identity, "records")
   const registry = new LocalRegistry({ ...common, checker, mayHaveEntries, onStored: guard.registryChanged })
   return { checker, registry, downgradeGuard: guard }
-}
-
-/** The health of this node's members of services, and the services that their labels define. */
-function createMemberParts(common: Common, { dataplane, checker }: Agent) {
-  const isAttaching = (endpoint: EndpointRecord) => dataplane.presence.isAttaching(endpoint)
-  const memberChecks = new MemberChecks({ ...common, checker, probe, isAttaching })
-  return { checker, memberChecks, labelServices: new LabelServices(common) }
 }
 
 /** When off, changes by other programs stay in the kernel, so that they can be studied or traced. */
@@ -394,9 +401,14 @@ function createEndpointParts(
 }
 
 /** Probes, pings, captures, traces, and the answers to other nodes' requests. */
-function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: KernelParts, { names }: EndpointParts) {
+function createDiagnostics(
+  common: Common,
+  { dataplane, tunnel, underlay }: KernelParts,
+  { names }: EndpointParts,
+  { onHealth, findings }: ServiceHealth,
+) {
   const { requests, log } = common
-  const prober = new Prober({ ...common, requests, openWire: (onPacket) => openProbeSocket(onPacket, log) })
+  const prober = new Prober({ ...common, requests, onHealth, openWire: (onPacket) => openProbeSocket(onPacket, log) })
   const paths = new Paths({ ...common, prober, tunnel })
   const probes = new ProbeCalls({ ...common, prober, paths })
   const pinger = new Pinger({ ...common, requests, echo: sendEchoRequests })
@@ -408,7 +420,7 @@ function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: Kern
   handleQueries(requests, { ...common, dataplane, tunnel, paths, problems })
   const trace: NodeApi["trace"] = async (request, { tenant, hidesHosts }) => {
     const tracer = await import("../agent/trace/tracer.ts")
-    return tracer.trace({ ...common, ...catalogsOf(common, tenant), requests, hidesHosts }, request)
+    return tracer.trace({ ...common, ...catalogsOf(common, tenant), requests, hidesHosts, findings }, request)
   }
   return { prober, probes, paths, pinger, capturer, requests, trace, ...createFlowParts(common, dataplane) }
 }

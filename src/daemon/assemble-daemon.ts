@@ -5,7 +5,7 @@ import type { Component } from "../agent/components.ts"
 import { type DnsListener, openDnsListener } from "../agent/dns/dns-listener.ts"
 import { followCatalog } from "../agent/servers/server-directory.ts"
 import { leaveCluster } from "./leave.ts"
-import { socketPath } from "../agent/host/run-dir.ts"
+import { goingDownFile, socketPath } from "../agent/host/run-dir.ts"
 import { requestForwarder } from "../agent/servers/monotonic-reads.ts"
 import type { Endpoints, LocalNode, NodeApi } from "../agent/node-api.ts"
 import { nodeHealth } from "../agent/status/status.ts"
@@ -106,6 +106,10 @@ function addComponents(parts: Parts): NodeApi {
     tcpListener: http && listening(() => listenTcp(app, http, { tls, requiresToken: options.httpRequiresToken })),
     socketListener: listening(() => listenUnix(app, socket)),
     backups,
+    // Closed first, while all that it needs still runs.
+    goingDown: {
+      close: () => (existsSync(goingDownFile(options.runDir)) ? agent.serviceHealth.withdrawMembers() : undefined),
+    },
   })
   return nodeApi
 }
@@ -127,6 +131,7 @@ function localNode({ identity, cluster, server, link }: Opened, agent: Agent): L
     server: server?.localServer ?? null,
     forwardRequest: requestForwarder(link, clock),
     registry,
+    findings: agent.serviceHealth.findings,
   }
 }
 

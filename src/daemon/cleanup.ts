@@ -8,6 +8,7 @@ import { DATA_FILES, lifetimeOf } from "../agent/host/data-files.ts"
 import {
   cleanUpFailureFile,
   dataDirFile,
+  goingDownFile,
   isLocked,
   kernelStateFile,
   pidFile,
@@ -31,8 +32,8 @@ import { localName } from "../model/workload-name.ts"
 import { removeDnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import { removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
 
-/** Time for the daemon to exit after SIGTERM, and again after SIGKILL. */
-const DAEMON_STOP_TIMEOUT_MS = 5_000
+/** Time for the daemon to exit after SIGTERM, with the withdrawal of its members, and again after SIGKILL. */
+const DAEMON_STOP_TIMEOUT_MS = 8_000
 /** Killed processes take a moment to leave their control groups. */
 const CGROUP_TRIES_MAX = 100
 
@@ -120,7 +121,7 @@ function removeKernelState(runDir: string, stateFiles: StateFiles, kernel: Kerne
 function removeRunFiles(runDir: string): void {
   removeEntries(runDir, (name) => /^capture-[0-9a-f]{16}\.sock$/.test(name))
   const own = [socketPath(runDir), kernelStateFile(runDir), dataDirFile(runDir), cleanUpFailureFile(runDir)]
-  for (const path of [join(runDir, "workloads"), join(runDir, "tmp"), ...own, pidFile(runDir)])
+  for (const path of [join(runDir, "workloads"), join(runDir, "tmp"), goingDownFile(runDir), ...own, pidFile(runDir)])
     rmSync(path, { recursive: true, force: true })
   removeIfEmpty(runDir)
 }
@@ -152,14 +153,23 @@ async function stopDaemon(runDir: string, progress: (step: string) => void): Pro
     })
   if (pid === null) return
   progress(`daemon ${pid}`)
-  kill(pid, SIGTERM)
-  if (await hasExited(pid)) return
-  kill(pid, SIGKILL)
-  if (await hasExited(pid)) return
+  if (await whileGoingDown(runDir, () => endsBy(pid, SIGTERM))) return
+  if (await endsBy(pid, SIGKILL)) return
   throw new OvlError("daemon_unstoppable", `cannot stop the daemon: process ${pid} does not exit`)
 }
 
-async function hasExited(pid: number): Promise<boolean> {
+/** A daemon that is stopped meanwhile first withdraws its members from their services. */
+async function whileGoingDown<T>(runDir: string, stop: () => Promise<T>): Promise<T> {
+  nullOnErrno(["ENOENT", "ENOSPC", "EROFS"], () => writeFileSync(goingDownFile(runDir), ""))
+  try {
+    return await stop()
+  } finally {
+    rmSync(goingDownFile(runDir), { force: true })
+  }
+}
+
+async function endsBy(pid: number, signal: number): Promise<boolean> {
+  kill(pid, signal)
   const until = performance.now() + DAEMON_STOP_TIMEOUT_MS
   while (performance.now() < until) {
     if (!pidAlive(pid)) return true

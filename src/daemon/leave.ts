@@ -5,19 +5,20 @@ import type { EndpointManager } from "../agent/endpoints/endpoint-manager.ts"
 import type { LocalNode } from "../agent/node-api.ts"
 import type { WorkloadManager } from "../agent/workload/workload-manager.ts"
 
+interface Parts {
+  workloads: Pick<WorkloadManager, "removeAll">
+  endpoints: Pick<EndpointManager, "withdrawAll">
+  serviceHealth: { withdrawMembers(): Promise<void> }
+}
+
 /**
  * Asks the cluster first, and removes nothing before it has agreed. Errors: last_server, quorum_would_be_lost
  * (conflict), and those of the cluster.
  */
-export async function leaveCluster(
-  node: LocalNode,
-  {
-    workloads,
-    endpoints,
-  }: { workloads: Pick<WorkloadManager, "removeAll">; endpoints: Pick<EndpointManager, "withdrawAll"> },
-): Promise<void> {
+export async function leaveCluster(node: LocalNode, { workloads, endpoints, serviceHealth }: Parts): Promise<void> {
   if (node.role === "server") await checkServerMayLeave(node)
   else await node.cluster.info()
+  await serviceHealth.withdrawMembers()
   await workloads.removeAll()
   await endpoints.withdrawAll()
   await node.cluster.removeNode({ id: node.id, leave: true }).catch(async (thrown) => {

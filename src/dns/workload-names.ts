@@ -3,7 +3,7 @@
  * changes together with the kernel. Only an index of addresses is kept beside it.
  */
 import type { Clock } from "../base/clock.ts"
-import { bareIp, canonicalIp, ipBytes, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
+import { bareIp, canonicalIp, ipBytes, familyOf, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import { aliasesOf } from "../model/aliases.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import { isGuest, isHost, kindOf } from "../model/endpoint-kind.ts"
@@ -11,8 +11,9 @@ import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { nodesWithout } from "../model/features.ts"
 import { foldName } from "../model/names.ts"
 import { hasGateway, namesOfNetwork, type NetworkRecord } from "../model/network.ts"
-import { membersOf } from "../model/services/members.ts"
+import { healthIn, type Member, membersOf, NOT_CHECKED } from "../model/services/members.ts"
 import type { ServiceRecord } from "../model/services/service.ts"
+import type { ServiceTracker } from "../model/services/tracker.ts"
 import { localName, workloadOf } from "../model/workload-name.ts"
 import { RecentKeys } from "./recent-keys.ts"
 
@@ -50,6 +51,7 @@ type AddressIndex = Map<string, EndpointRecord>
 export class WorkloadNames {
   readonly #catalog: Catalog
   readonly #nodeId: string
+  readonly #membersOf: (service: ServiceRecord) => readonly Member[]
   /** By network; null until the first query, as some networks are very large. */
   readonly #indexes = new Map<string, AddressIndex | null>()
   /** The endpoints of all served networks as they were before the next batch. */
@@ -59,7 +61,8 @@ export class WorkloadNames {
   /** The number of answers, by `<network id>/<type>/<name>`. By type, as clients ask for A and AAAA in pairs. */
   readonly #turns = new Map<string, number>()
 
-  constructor(catalog: Catalog, nodeId: string, clock: Clock) {
+  constructor(catalog: Catalog, nodeId: string, clock: Clock, tracker?: Pick<ServiceTracker, "services">) {
+    this.#membersOf = (service) => tracker?.services.get(service.id)?.members ?? membersOf(catalog, service)
     this.#catalog = catalog
     this.#nodeId = nodeId
     this.#ended = new RecentKeys(clock, ENDED_NAME_KEPT_MS, ENDED_NAMES_MAX)
@@ -131,13 +134,14 @@ export class WorkloadNames {
    */
   exactAddresses(networks: readonly NetworkRecord[], name: string, type: number): LookupResult<string[]> {
     const service = this.#service(name, networks)
-    if (service) return { known: service.vips }
+    if (service && !this.#leavesNameToWorkloads(service, name, networks)) return { known: service.vips }
     const tasks = this.#passingMembers(name, networks)
-    const found = tasks ?? this.#onNetworks(name, networks)
-    if (found.length <= 1) return found[0] || tasks ? { known: found.flatMap(bareAddresses) } : "elsewhere"
+    const found = tasks ? [...tasks.keys()] : this.#onNetworks(name, networks)
+    const addressesOf = (endpoint: EndpointRecord) => tasks?.get(endpoint) ?? bareAddresses(endpoint)
+    if (found.length <= 1) return found[0] || tasks ? { known: found.flatMap(addressesOf) } : "elsewhere"
     const groups = [...Map.groupBy(found, ({ networkId }) => networkId)]
     return {
-      known: groups.flatMap(([id, each]) => this.#rotated(`${id}/${type}/${name}`, each)).flatMap(bareAddresses),
+      known: groups.flatMap(([id, each]) => this.#rotated(`${id}/${type}/${name}`, each)).flatMap(addressesOf),
     }
   }
 
@@ -146,11 +150,25 @@ export class WorkloadNames {
     return networks.flatMap(({ id }) => this.#catalog.serviceNamed(id, name) ?? [])[0]
   }
 
-  /** Undefined unless the name is `tasks.<service>`. */
-  #passingMembers(name: string, networks: readonly NetworkRecord[]): EndpointRecord[] | undefined {
+  /** A new service takes a name that is in use only when its members have been checked. */
+  #leavesNameToWorkloads(service: ServiceRecord, name: string, networks: readonly NetworkRecord[]): boolean {
+    const members = this.#membersOf(service)
+    const awaitsCheck = ({ endpoint, output }: Member) =>
+      output === NOT_CHECKED && endpoint.created <= service.created && this.#catalog.alive.has(endpoint.nodeId)
+    if (members.some(({ health }) => health === "passing") || !members.some(awaitsCheck)) return false
+    return this.#onNetworks(name, networks).length > 0
+  }
+
+  /** With the addresses at which they pass. Undefined unless the name is `tasks.<service>`. */
+  #passingMembers(name: string, networks: readonly NetworkRecord[]): Map<EndpointRecord, string[]> | undefined {
     const service = name.startsWith(TASKS_PREFIX) ? this.#service(name.slice(TASKS_PREFIX.length), networks) : undefined
-    const members = service && membersOf(this.#catalog, service)
-    return members?.filter(({ health }) => health === "passing").map(({ endpoint }) => endpoint)
+    if (!service) return undefined
+    const passing = new Map<EndpointRecord, string[]>()
+    for (const member of this.#membersOf(service)) {
+      const addresses = bareAddresses(member.endpoint).filter((each) => healthIn(member, familyOf(each)) === "passing")
+      if (addresses.length > 0) passing.set(member.endpoint, addresses)
+    }
+    return passing
   }
 
   #rotated(key: string, endpoints: EndpointRecord[]): EndpointRecord[] {

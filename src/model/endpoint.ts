@@ -223,6 +223,8 @@ export const endpointViewSchema = z.object({
   owner: endpointOwnerSchema.optional(),
   /** Left out unless the endpoint is the host itself. */
   host: hostSettingsSchema.optional(),
+  /** Only while its node has failed. `state` is then the last one that the node reported. */
+  nodeFailed: z.boolean().optional(),
   state: endpointStateSchema,
   created: z.string(),
 })

@@ -59,6 +59,8 @@ export const FEATURES = {
   tenants: "0.3.0",
   /** `apply --adopt`. */
   adoption: "0.4.0",
+  /** Services with affinity, preference or further checks; health by address family; changes in stages; drained nodes. */
+  service_options: "0.4.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -41,6 +41,8 @@ export function nameKeysOfNetwork(network: { tenant: string; name: string }): st
 export const lastEndpointKey = (tenant: string): string => `ovl/cursors/tenants/${tenant}`
 export const vniKey = (vni: number): string => `ovl/vnis/${vni}`
 export const addressCursorKey = (networkId: string): string => `ovl/cursors/addresses/${networkId}`
+/** The addresses of the services that were removed last. */
+export const formerVipsKey = (networkId: string): string => `ovl/cursors/vips/${networkId}`
 export const addressesPrefix = (networkId: string): string => `ovl/addresses/${networkId}/`
 /** `address` is canonical text, without a prefix length. */
 export const addressKey = (networkId: string, address: string): string => `${addressesPrefix(networkId)}${address}`

@@ -26,6 +26,8 @@ export function servesFamily(nodes: readonly NodeRecord[], selfId: string, famil
 
 /** What an older node would get wrong in this record. */
 export function featureOfNode(node: NodeRecord): FeatureUse | undefined {
+  if (node.state === "member" && node.drained)
+    return { feature: "service_options", what: `the drained node ${node.name}` }
   if (node.state === "member" && node.tenants) return { feature: "tenants", what: `the limited node ${node.name}` }
   const what = node.state === "member" && newerUse(node)
   return what ? { feature: "paths", what } : undefined

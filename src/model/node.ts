@@ -73,6 +73,8 @@ export const nodeRecordSchema = z.object({
   tunnel: tunnelRecordSchema.nullish(),
   /** Present on a limited node: the tenants whose workloads it runs. Needs the feature `tenants`. */
   tenants: z.array(z.string()).optional(),
+  /** Its members of services get no new connections. Needs the feature `service_options`. */
+  drained: z.literal(true).optional(),
   joined: z.string(),
   /** SHA-256 of the node's certificate request: a join that is repeated after a lost answer is recognised by it. */
   joinHash: z.string().nullish(),
@@ -91,6 +93,8 @@ export const nodeViewSchema = z.object({
   /** Only for a limited node, as is `tenants`, which has those that the reader may see. */
   access: z.literal("limited").optional(),
   tenants: z.array(z.string()).optional(),
+  /** Only for a node whose members of services get no new connections. */
+  drained: z.literal(true).optional(),
   /** Only for a node behind NAT. */
   nat: z.boolean().optional(),
   /** Only for a node whose address another one has reported later. */
@@ -185,6 +189,9 @@ export const nodeUpdatedSchema = nodeViewSchema.extend({
   problems: z.array(problemSchema).optional(),
 })
 export type NodeUpdated = z.infer<typeof nodeUpdatedSchema>
+
+export const nodeDrainedSchema = nodeViewSchema.extend({ problems: z.array(problemSchema).optional() })
+export type NodeDrained = z.infer<typeof nodeDrainedSchema>
 
 /** What makes a token other than one that joins an administrator. Needs the feature `tenants`. */
 const tokenLimitsSchema = z

@@ -19,6 +19,7 @@ import { ruleRecordSchema, ruleSpecSchema, ruleViewSchema } from "./rules/rule.t
 import { describeRule } from "./rules/settings.ts"
 import { featureOfNetwork } from "./network-settings.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceSpecSchema, serviceViewSchema } from "./services/service.ts"
+import { featureOfService } from "./services/settings.ts"
 import { takenText, takeoverRecordSchema, takeoverViewSchema } from "./takeover.ts"
 import { tenantRecordSchema, tenantSpecSchema, tenantViewSchema } from "./tenant.ts"
 
@@ -183,6 +184,7 @@ export const RESOURCES = {
   services: resource({
     kind: "service",
     since: "services",
+    needs: featureOfService,
     record: serviceRecordSchema,
     view: serviceViewSchema,
     spec: serviceSpecSchema,
@@ -252,8 +254,8 @@ export function resourceOf<P extends Plural>(plural: P): Resource<RecordOf<P>, V
 /** What a node must know to have the record, or with null its removal, in its catalog. Undefined: every release can. */
 export function featureOfRecord(plural: Plural, record: Identified | null): FeatureUse | undefined {
   const { kind, since, needs } = RESOURCES[plural] as Resource
-  if (since) return { feature: since, what: `a ${kind}` }
-  return record ? needs?.(record) : undefined
+  const ofRecord = record ? needs?.(record) : undefined
+  return ofRecord ?? (since && { feature: since, what: `a ${kind}` })
 }
 
 export function plurals(): Plural[] {

@@ -179,6 +179,7 @@ export function endpointView(catalog: Catalog, endpoint: EndpointRecord): Endpoi
     ...(endpoint.labels ? { labels: endpoint.labels } : {}),
     ...(endpoint.owner ? { owner: endpoint.owner } : {}),
     ...(endpoint.host ? { host: endpoint.host } : {}),
+    ...(!catalog.alive.has(endpoint.nodeId) && { nodeFailed: true }),
     state: endpoint.state,
     created: endpoint.created,
   }
@@ -199,6 +200,7 @@ export function nodeView(catalog: Catalog, node: NodeRecord, leaderId: string | 
     state: nodeState(catalog, node),
     version: node.version,
     ...(node.tenants && { access: "limited" as const, tenants: node.tenants }),
+    ...(node.drained && { drained: true }),
     ...(node.nat && { nat: true }),
     ...(node.displaced && { displaced: true }),
     ...(node.tunnel && { tunnel: { address: node.tunnel.address, publicKey: node.tunnel.publicKey } }),

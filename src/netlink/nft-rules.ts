@@ -150,6 +150,31 @@ export function dnatInTurn(turns: { map: string; count: number; offset: number }
   return [expression("numgen", next), ...dnatByMap([], turns.map, family)]
 }
 
+/** A number from `offset` to `offset` + `count` - 1 that depends only on the field and the seed. */
+export interface Hash {
+  field: Field
+  count: number
+  offset: number
+  seed: number
+}
+
+/** As `dnatByMap`, with the hash as the key. */
+export function dnatByHash(hash: Hash, map: string, family: 4 | 6): Attribute[] {
+  return [...jhash(hash), ...dnatByMap([], map, family)]
+}
+
+export function markByHash(hash: Hash): Attribute[] {
+  return [...jhash(hash), storeMark()]
+}
+
+function jhash({ field, count, offset, seed }: Hash): Attribute[] {
+  const registers = [number(1, REGISTER_0), number(2, REGISTER_0), number(3, widthOf(field))]
+  return [
+    load(field, REGISTER_0),
+    expression("hash", [...registers, number(4, count), number(5, seed), number(6, offset)]),
+  ]
+}
+
 /** To the address in the first register. With `hasPort`, to the port in the one behind it. */
 function nat(type: number, family: 4 | 6, hasPort = false): Attribute {
   const address = [number(1, type), number(2, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]

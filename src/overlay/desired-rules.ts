@@ -21,6 +21,7 @@ import { subnetsOf } from "./desired-network.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
 import { clusterUsesTunnel, isNeverPlain, usesOnlyTunnel } from "../model/paths.ts"
 import { checkOf } from "../model/services/settings.ts"
+import { IN_FORCE } from "../model/services/stages.ts"
 import type { IngressState } from "../model/services/ingress.ts"
 import { vxlanPortOf } from "../model/tunnel/usage.ts"
 
@@ -44,7 +45,7 @@ export function networkAntiSpoof(
 }
 
 export function hasChecks(catalog: Catalog, networkId: string): boolean {
-  return [...catalog.servicesOf(networkId)].some((service) => checkOf(service) !== null)
+  return [...catalog.servicesOf(networkId)].some((service) => checkOf(service) ?? checkOf(IN_FORCE(service)))
 }
 
 /** The frames that the egress bridge's ports may send. */

@@ -21,9 +21,11 @@ import {
 import { addressesOf } from "../model/endpoint.ts"
 import type { KernelRow } from "../model/kernel/kernel-view.ts"
 import type { Operation } from "../model/kernel/operation.ts"
+import { portsInForce } from "../model/services/stages.ts"
 import type { TrackedService } from "../model/services/tracker.ts"
 import { disableIpv6, enableIpv6, MULTICAST_PORT_FLAGS, setSysctl } from "./operations.ts"
 import { serviceMac } from "./service-networks.ts"
+import { preferring, targetsIn } from "./services/targets.ts"
 
 export type ServiceNetwork = Pick<NetworkState, "networkId" | "netns" | "ipv6" | "multicast" | "isClosed">
 /** Null if the kernel has no such key. */
@@ -38,19 +40,21 @@ export interface ServiceObject extends Pick<KernelRow, "object" | "device"> {
   remove: Operation[]
 }
 
-export function virtualAddresses({ service, members }: TrackedService): VirtualAddress[] {
-  const all = members.flatMap(({ endpoint, health }) => addressesOf(endpoint).map((ip) => ({ ip: bareIp(ip), health })))
-  return service.vips.map((vip) => ({
-    vip,
-    mac: serviceMac(service),
-    ports: service.ports,
-    members: all.filter(({ ip }) => familyOf(ip) === familyOf(vip)),
-  }))
+export function virtualAddresses(tracked: TrackedService, nodeId: string): VirtualAddress[] {
+  const { service } = tracked
+  return service.vips.map((vip) => {
+    const family = familyOf(vip)
+    const members = preferring(service, targetsIn(tracked, family), nodeId).flatMap(({ endpoint, health }) =>
+      addressesOf(endpoint).flatMap((ip) => (familyOf(bareIp(ip)) === family ? { ip: bareIp(ip), health } : [])),
+    )
+    const ports = portsInForce(service)
+    return { vip, mac: serviceMac(service), ports, members, ...(service.affinity && { hasAffinity: true }) }
+  })
 }
 
 /** Whatever their health, since open connections go on. */
-export function memberAddresses({ members }: TrackedService, nodeId: string): MemberAddress[] {
-  return members.flatMap(({ endpoint }) =>
+export function memberAddresses({ members, standbys }: TrackedService, nodeId: string): MemberAddress[] {
+  return [...members, ...standbys].flatMap(({ endpoint }) =>
     addressesOf(endpoint).map((ip) => ({ ip: bareIp(ip), mac: endpoint.mac, isLocal: endpoint.nodeId === nodeId })),
   )
 }

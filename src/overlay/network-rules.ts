@@ -3,7 +3,7 @@ import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import type { RulesChange, RulesState, SelectedAddress } from "../model/rules/tables.ts"
-import { type ResolvedRule, resolveRule } from "../model/rules/resolve.ts"
+import { type ResolvedRule, resolvedText, resolveForKernel } from "../model/rules/resolve.ts"
 import { selectEndpoints, selects } from "../model/services/members.ts"
 import { formatSelector, type Selector } from "../model/services/selector.ts"
 import { keyOf, keysOf } from "../model/services/tracker.ts"
@@ -30,7 +30,7 @@ export class NetworkRules {
   readonly #families: Family[]
   /** Both by id, as of the last batch. */
   readonly #endpoints = new Map<string, EndpointRecord>()
-  readonly #rules = new Map<string, ResolvedRule>()
+  readonly #rules = new Map<string, ResolvedRule[]>()
   #groups: RulesState["groups"] = Array.from({ length: GROUPS }, () => [])
   /** By `keyOf` of the selector, and by its text. */
   readonly #sets = new Map<string, Map<string, SelectorSet>>()
@@ -113,13 +113,13 @@ export class NetworkRules {
     const changedGroups = new Set<number>()
     for (const id of ids) {
       const record = this.#ownRecord(this.#catalog.records("rules").get(id))
-      const [before, after] = [this.#rules.get(id), record && resolveRule(this.#catalog, record)]
-      if (before && after ? textOf(before) === textOf(after) : before === after) continue
+      const [before, after] = [this.#rules.get(id), record && resolveForKernel(this.#catalog, record)]
+      if (before?.map(resolvedText).join() === after?.map(resolvedText).join()) continue
       changedGroups.add(groupOf(id))
-      if (before) former.push(before)
+      if (before) former.push(...before)
       if (after) this.#rules.set(id, after)
       else this.#rules.delete(id)
-      for (const selector of after ? selectorsOf(after) : []) this.#useSet(selector, added)
+      for (const selector of after?.flatMap(selectorsOf) ?? []) this.#useSet(selector, added)
     }
     for (const selector of former.flatMap(selectorsOf)) this.#releaseSet(selector, removed)
     if (changedGroups.size > 0) this.#regroup(changedGroups)
@@ -129,7 +129,7 @@ export class NetworkRules {
   /** In the order of ids, so that a restart finds the same table. */
   #regroup(changed: ReadonlySet<number>): void {
     const ids = Map.groupBy(this.#rules.keys(), groupOf)
-    const rulesOf = (at: number) => (ids.get(at) ?? []).sort().map((id) => this.#rules.get(id)!)
+    const rulesOf = (at: number) => (ids.get(at) ?? []).sort().flatMap((id) => this.#rules.get(id)!)
     this.#groups = this.#groups.map((group, at) => (changed.has(at) ? rulesOf(at) : group))
   }
 
@@ -180,11 +180,6 @@ function selectedBy({ text, addresses }: SelectorSet): SelectedAddress[] {
 
 function selectorsOf({ from, to }: ResolvedRule): Selector[] {
   return [from, to].flatMap((side) => (side.kind === "endpoints" ? side.selector : []))
-}
-
-function textOf({ from, to, ports }: ResolvedRule): string {
-  const sides = [from, to].map((side) => [side.kind, formatSelector(side.kind === "endpoints" ? side.selector : side)])
-  return JSON.stringify([sides, ports])
 }
 
 /** An id is a hash. */

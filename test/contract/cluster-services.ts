@@ -43,6 +43,24 @@ export function servicesContract(harness: () => Harness): void {
     expect((await attach("z")).ip).toBe("10.1.0.4/29")
   })
 
+  test("a service that returns has its former addresses, and others get them last", async () => {
+    const { cluster, create } = await withNetwork(harness())
+    const [shop, admin] = [await create("shop"), await create("admin")]
+    for (const { id } of [shop, admin]) await cluster.removeService({ id })
+    expect((await create("ADMIN")).vips).toEqual(admin.vips)
+    const others = [await create("a"), await create("b"), await create("c"), await create("d")]
+    expect(others.map(({ vips }) => vips[0])).toEqual(["10.1.0.4", "10.1.0.3", "10.1.0.2", shop.vips[0]])
+  })
+
+  test("the options of 0.4.0 and a node's drain are refused beside an older node", async () => {
+    const { cluster, node, create } = await withNetwork(harness())
+    for (const given of [{ affinity: "client" }, { checkPort: 81 }, { check: "https:/" }] as const)
+      expect(await outcome(create("web", given))).toContain("nodes_too_old")
+    expect(await outcome(cluster.drainNode({ id: node, draining: true }))).toContain("nodes_too_old")
+    const { id } = await create("web")
+    expect((await cluster.updateService({ id, select: "other" })).service.previous).toBeUndefined()
+  })
+
   test("a service's name is unique on its network, and keeps that network unless it is forced", async () => {
     const { cluster, red, create, stored } = await withNetwork(harness())
     const green = (await cluster.createNetwork(networkSpec("green"))).network.id

@@ -97,6 +97,7 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
     params: ({ service, endpoints }) => ({ serviceId: service, endpointId: endpoints.other, draining: true }),
     limited: REFUSED,
   },
+  drainNode: { params: ({ ids }) => ({ id: ids.other, draining: false }), limited: REFUSED },
   addRule: { params: ({ networkId }) => ({ networkId, from: "a", to: "b" }), limited: REFUSED },
   removeRule: { params: ({ rule: id }) => ({ id }), limited: REFUSED },
   applyFile: {

@@ -5,6 +5,7 @@ import { join } from "node:path"
 import { createServer, type Socket } from "node:net"
 import { selfSigned } from "./api-certificate.ts"
 import type { HttpProbe } from "../../src/model/registry/records.ts"
+import { probe } from "../../src/agent/checks/probes.ts"
 import { probeRegistered } from "../../src/agent/checks/registered-probes.ts"
 
 const seen: { method: string; path: string; headers: Record<string, string>; body: string }[] = []
@@ -125,4 +126,17 @@ test("a TCP probe passes if the connection opens, and leaves no descriptor", asy
   const before = readdirSync("/proc/self/fd").length
   for (let n = 0; n < 20; n++) expect((await tcp(`${hostname}:${port}`)).output).toMatch(/refused/i)
   expect(readdirSync("/proc/self/fd").length).toBeLessThanOrEqual(before)
+})
+
+test("a member's check by HTTPS accepts any certificate, and sends the host that is given", async () => {
+  const check = (port: number | undefined, path: string) =>
+    probe({ address: hostname, port: port!, path, isTls: true, host: "shop.example" }, AbortSignal.timeout(60_000))
+  seen.length = 0
+  expect(await check(secure.port, "/up")).toEqual({ isPassing: true, output: `https ${secure.url.host}: 200 OK` })
+  expect(seen).toMatchObject([{ path: "/up", headers: { host: "shop.example" } }])
+  expect(await check(secure.port, "/?status=503")).toMatchObject({
+    isPassing: false,
+    output: expect.stringContaining(": 503"),
+  })
+  expect((await check(web!.port, "/"))?.isPassing).toBe(false)
 })

@@ -90,6 +90,9 @@ describeAsRoot("the address of a service", () => {
     const exchange = await client.open(TARGETS)
     expect(await exchange()).toEqual(["b", "b", "b", "b"])
     two.ovl("service update web --select a")
+    const hasLeft = () => !inRed("ip neigh show dev br0").includes(`${addressesAt(4)[0]} `)
+    await until(() => hasLeft() && !inRed("cat /proc/net/nf_conntrack").includes(`src=${addressesAt(4)[0]} `))
+    await until(() => !inRed("cat /proc/net/nf_conntrack").includes("0000:0004 "))
     expect(await exchange()).toEqual(["ECONNRESET", "a", "ECONNRESET", "a"])
   })
 

@@ -11,7 +11,7 @@ def background(run, *args): threading.Thread(target=run, args=args, daemon=True)
 def answer(peer, size): return (name + " " + peer[0].removeprefix("::ffff:")).encode().ljust(size)
 def talk(stream, peer):
     try:
-        while stream.recv(65536): stream.sendall(answer(peer, 0))
+        while stream.recv(65536): stream.sendall(answer(peer, 0) + b"\\n")
     except OSError: pass
     stream.close()
 def accept(listener):

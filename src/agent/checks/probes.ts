@@ -1,8 +1,11 @@
-/** TCP and HTTP probes from a network namespace. */
+/** TCP, HTTP and HTTPS probes from a network namespace. */
+import { connect as connectTls } from "node:tls"
+import { messageOf } from "../../base/errors.ts"
 import { errnoText, isErrno, LinuxError } from "../../linux/errno.ts"
 import { TcpClient } from "../../linux/tcp-client.ts"
-import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { familyOf, ipBytes, parseIp } from "../../model/addresses/ip.ts"
 import type { ProbeResult } from "./checker.ts"
+import { streamOf, untilAborted } from "./tcp-stream.ts"
 
 /** Up to the end of the status line, with any interim responses. */
 const HEAD_MAX_BYTES = 8_192
@@ -24,36 +27,72 @@ export interface ProbeTarget {
   port: number
   /** Of an HTTP GET. Left out: the probe only opens a connection. */
   path?: string
+  /** The certificate is not verified: a check asks whether the member serves, at an address that ovl has given it. */
+  isTls?: boolean
+  /** For the header `Host`, and as the server's name in TLS. Left out: the address. */
+  host?: string
 }
+
+type Connection = Pick<TcpClient, "read" | "write" | "close">
 
 /** 2xx and 3xx pass. The output is one line of ASCII. Null if this host lacks the resources for a probe. */
 export async function probe(target: ProbeTarget, signal: AbortSignal): Promise<ProbeResult | null> {
-  const { namespace, address, port, path } = target
-  const host = familyOf(address) === 6 ? `[${address}]:${port}` : `${address}:${port}`
-  const what = path === undefined ? `tcp ${host}` : `http ${host}`
-  let client: TcpClient | undefined
+  const { namespace, address, port, path, isTls } = target
+  const place = familyOf(address) === 6 ? `[${address}]:${port}` : `${address}:${port}`
+  const what = `${path === undefined ? "tcp" : isTls ? "https" : "http"} ${place}`
+  let connection: Connection | undefined
   try {
-    client = new TcpClient(ipBytes(address), port, namespace)
+    const client = new TcpClient(ipBytes(address), port, namespace)
+    connection = client
     await client.connect(signal)
     if (path === undefined) return { isPassing: true, output: `${what}: connected` }
-    client.write(Buffer.from(`GET ${path} HTTP/1.1\r\nHost: ${host}\r\nAccept: */*\r\nConnection: close\r\n\r\n`))
-    const [, status, reason = ""] = STATUS_LINE.exec(await readHead(client, signal)) ?? []
+    if (isTls) connection = overTls(client, target.host, signal)
+    const headers = `Host: ${target.host ?? place}\r\nAccept: */*\r\nConnection: close`
+    connection.write(Buffer.from(`GET ${path} HTTP/1.1\r\n${headers}\r\n\r\n`))
+    const [, status, reason = ""] = STATUS_LINE.exec(await readHead(connection, signal)) ?? []
     if (status === undefined) return { isPassing: false, output: `${what}: no HTTP response` }
-    await discardRest(client, AbortSignal.any([signal, AbortSignal.timeout(REST_MAX_MS)])).catch(() => {})
-    const plainReason = reason.replace(/[^ -~]/g, "?").slice(0, REASON_MAX_CHARS)
-    return { isPassing: /^[23]/.test(status), output: `${what}: ${status}${plainReason}`.trimEnd() }
+    await discardRest(connection, AbortSignal.any([signal, AbortSignal.timeout(REST_MAX_MS)])).catch(() => {})
+    return { isPassing: /^[23]/.test(status), output: `${what}: ${status}${plainText(reason)}`.trimEnd() }
   } catch (error) {
-    if (!(error instanceof LinuxError)) throw error
     if (isErrno(error, ...OWN_ERRORS)) return null
-    const why = client ? errnoText(error.errno) : `cannot open a socket in ${namespace}: ${error.errnoName}`
+    if (!(error instanceof LinuxError)) {
+      if (!isTls) throw error
+      return { isPassing: false, output: `${what}: TLS: ${plainText(messageOf(error))}` }
+    }
+    const why = connection ? errnoText(error.errno) : `cannot open a socket in ${namespace}: ${error.errnoName}`
     return { isPassing: false, output: `${what}: ${why}` }
   } finally {
-    client?.close()
+    connection?.close()
+  }
+}
+
+function plainText(text: string): string {
+  return text.replace(/[^ -~]/g, "?").slice(0, REASON_MAX_CHARS)
+}
+
+/** Takes over the client. */
+function overTls(client: TcpClient, host: string | undefined, signal: AbortSignal): Connection {
+  const name = host?.replace(/:\d+$/, "")
+  // RFC 6066, section 3: an address is not sent as the server's name.
+  const servername = name === undefined || parseIp(name) ? undefined : name
+  const socket = streamOf(client, signal)
+  const stream = connectTls({ socket, servername, rejectUnauthorized: false })
+  const { promise: failed, reject } = Promise.withResolvers<never>()
+  failed.catch(() => {})
+  for (const each of [socket, stream]) each.on("error", reject)
+  const chunks: AsyncIterator<Buffer> = stream[Symbol.asyncIterator]()
+  return {
+    write: (bytes) => void stream.write(bytes),
+    read: async (until) => (await untilAborted(Promise.race([chunks.next(), failed]), until)).value ?? Buffer.alloc(0),
+    close() {
+      stream.destroy()
+      socket.destroy()
+    },
   }
 }
 
 /** At least the first line after the interim responses, unless the stream ends or the bound is reached. */
-async function readHead(client: TcpClient, signal: AbortSignal): Promise<string> {
+async function readHead(client: Connection, signal: AbortSignal): Promise<string> {
   let text = ""
   for (let bytes = 0; bytes < HEAD_MAX_BYTES; ) {
     const chunk = await client.read(signal)
@@ -65,7 +104,7 @@ async function readHead(client: TcpClient, signal: AbortSignal): Promise<string>
   return text
 }
 
-async function discardRest(client: TcpClient, signal: AbortSignal): Promise<void> {
+async function discardRest(client: Connection, signal: AbortSignal): Promise<void> {
   for (let bytes = 0; bytes < REST_MAX_BYTES; ) {
     const { length } = await client.read(signal)
     if (length === 0) return

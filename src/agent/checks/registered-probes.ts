@@ -3,7 +3,7 @@
  * proxy, cookie or credential takes part, and the address that was allowed is the one that is connected.
  */
 import { lookup } from "node:dns/promises"
-import { Duplex } from "node:stream"
+import type { Duplex } from "node:stream"
 import { connect as connectTls, createSecureContext, getCACertificates, type SecureContext } from "node:tls"
 import { messageOf } from "../../base/errors.ts"
 import { errnoText, isErrno, LinuxError } from "../../linux/errno.ts"
@@ -16,6 +16,7 @@ import { parseAddress } from "../../transport/address.ts"
 import type { ProbeResult } from "./checker.ts"
 import { type HttpResponse, parseResponse } from "./http-response.ts"
 import { OWN_ERRORS } from "./probes.ts"
+import { streamOf, untilAborted } from "./tcp-stream.ts"
 
 const REDIRECTS_MAX = 5
 const REDIRECTS = [301, 302, 303, 307, 308]
@@ -74,14 +75,6 @@ async function connect(host: string, port: number, signal: AbortSignal): Promise
   throw failure
 }
 
-function untilAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
-  return new Promise((resolve, reject) => {
-    if (signal.aborted) reject(new Error("timed out"))
-    signal.addEventListener("abort", () => reject(new Error("timed out")))
-    promise.then(resolve, reject)
-  })
-}
-
 const portOf = (url: URL): number => Number(url.port || (url.protocol === "https:" ? 443 : 80))
 
 async function followRedirects(probe: HttpProbe, signal: AbortSignal): Promise<HttpResponse> {
@@ -126,29 +119,6 @@ async function exchange(url: URL, probe: HttpProbe, signal: AbortSignal): Promis
     stream.destroy()
     plain.destroy()
   })
-}
-
-/** Closes the client when it is destroyed. */
-function streamOf(client: TcpClient, signal: AbortSignal): Duplex {
-  const destroyed = new AbortController()
-  const ended = AbortSignal.any([signal, destroyed.signal])
-  let reading: Promise<unknown> = Promise.resolve()
-  let writing: Promise<unknown> = Promise.resolve()
-  const stream = new Duplex({
-    read() {
-      const push = (chunk: Buffer) => stream.push(chunk.length > 0 ? chunk : null)
-      reading = client.read(ended).then(push, (error) => stream.destroy(error))
-    },
-    write(chunk: Buffer, _encoding, done) {
-      writing = client.writeAll(chunk, ended).then(() => done(), done)
-    },
-    destroy(error, done) {
-      destroyed.abort()
-      void Promise.allSettled([reading, writing]).then(() => client.close())
-      done(error)
-    },
-  })
-  return stream
 }
 
 let trusted: Promise<SecureContext> | undefined

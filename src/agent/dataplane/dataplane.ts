@@ -24,6 +24,7 @@ import { notFound } from "../../model/lookup.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
+import type { TransitState } from "../../model/services/ingress.ts"
 import type { ObservedInterface } from "../../model/kernel/observed.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
@@ -113,6 +114,11 @@ export class DataPlane {
   /** Errors: port_taken (conflict), if a program of this host listens on one of the ports. */
   requireFreePorts(mappings: readonly PortMapping[]): void {
     this.#parts.ingress.listeners.requireFree(mappings)
+  }
+
+  /** Of published ports of services. */
+  get transits(): readonly TransitState[] {
+    return this.#parts.ingress.transits
   }
 
   /** Ids of the networks that are in this kernel. */

@@ -28,6 +28,8 @@ export const REPORT_FAILURE_AFTER_MS = 3_000
 
 export interface NameServersOptions extends Pick<AgentContext, "nodeId" | "catalog" | "clock" | "random" | "log"> {
   kernel: Pick<Kernel, "identify">
+  /** Left out: the health of members is that of the catalog. */
+  serviceTracker?: AgentContext["serviceTracker"]
   /** Ids of the networks that are in this node's kernel. */
   localNetworks: () => Iterable<string>
   /** Null: DNS is disabled. */
@@ -68,7 +70,7 @@ export class NameServers {
   constructor(options: NameServersOptions) {
     this.#o = options
     this.#retry = new Timer(options.clock, () => this.#listenAgain())
-    this.#names = new WorkloadNames(options.catalog, options.nodeId, options.clock)
+    this.#names = new WorkloadNames(options.catalog, options.nodeId, options.clock, options.serviceTracker)
     this.#search = new SearchListQueries(options.clock, () => options.upstreams.searchDomains())
     this.#forwarder = new Forwarder(options)
     if (options.synced && options.listen)

@@ -16,6 +16,11 @@ export function pidFile(runDir: string): string {
   return join(runDir, "ovl.pid")
 }
 
+/** Exists while `ovl down` stops the daemon, whose workloads then end too. */
+export function goingDownFile(runDir: string): string {
+  return join(runDir, "going-down")
+}
+
 /** Holds the error with which the clean-up after `ovl leave` has failed. */
 export function cleanUpFailureFile(runDir: string): string {
   return join(runDir, "cleanup-failure")

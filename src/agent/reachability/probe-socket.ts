@@ -1,7 +1,7 @@
 /** Sends and receives probes by raw sockets; an interface, so that tests can replace it. */
 import { asOvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
-import { openUdpCapture, sendUnfragmented } from "../../linux/ip-sockets.ts"
+import { openUdpCapture, sendUnfragmented, type UdpCaptureOptions } from "../../linux/ip-sockets.ts"
 import { PROBE_BUFFER_BYTES } from "./limits.ts"
 import type { Log } from "../../base/log.ts"
 import { type Family, familyOf, ipBytes, ipText } from "../../model/addresses/ip.ts"
@@ -18,8 +18,24 @@ export interface ProbeSocket {
 
 export type OnProbePacket = (payload: Uint8Array, source: string) => void
 
+type Filter = Pick<UdpCaptureOptions, "port" | "words">
+
+/** As `ProbeSocket.send`. */
+export function sendProbe(from: string, to: string, payload: Uint8Array, port = VXLAN_PORT): string | null {
+  if (familyOf(from) !== familyOf(to)) return "EAFNOSUPPORT"
+  try {
+    return sendUnfragmented({ from: ipBytes(from), to: ipBytes(to), port, payload })
+  } catch (error) {
+    return asOvlError(error).message
+  }
+}
+
 /** Never throws: without IPv6 or raw sockets, probes of that family are not received, and the log says so. */
-export function openProbeSocket(onPacket: OnProbePacket, log: Log): ProbeSocket {
+export function openProbeSocket(
+  onPacket: OnProbePacket,
+  log: Pick<Log, "info">,
+  filter: Filter = { port: VXLAN_PORT, words: PROBE_WORDS },
+): ProbeSocket {
   const unavailable = new Set<Family>()
   const captures = ([4, 6] as const).flatMap((family): DatagramReader[] => {
     const failed = (error: unknown) => {
@@ -30,8 +46,7 @@ export function openProbeSocket(onPacket: OnProbePacket, log: Log): ProbeSocket 
       return [
         openUdpCapture({
           family,
-          port: VXLAN_PORT,
-          words: PROBE_WORDS,
+          ...filter,
           bufferBytes: PROBE_BUFFER_BYTES,
           onPacket: (payload, { source }) => onPacket(payload, ipText(source)),
           onFailed: failed,
@@ -43,14 +58,7 @@ export function openProbeSocket(onPacket: OnProbePacket, log: Log): ProbeSocket 
     }
   })
   return {
-    send: (from, to, payload) => {
-      if (familyOf(from) !== familyOf(to)) return "EAFNOSUPPORT"
-      try {
-        return sendUnfragmented({ from: ipBytes(from), to: ipBytes(to), port: VXLAN_PORT, payload })
-      } catch (error) {
-        return asOvlError(error).message
-      }
-    },
+    send: sendProbe,
     canReceive: (address) => !unavailable.has(familyOf(address)),
     close: () => {
       for (const capture of captures) capture.close()

@@ -18,6 +18,7 @@ import {
   probeNodeTag,
 } from "../../model/diagnostics/probe-packet.ts"
 import { mayBePlain } from "../../model/paths.ts"
+import { decodeHealth, type HealthPacket } from "../../model/services/health-packet.ts"
 import { isInTunnelRange } from "../../model/tunnel/addresses.ts"
 import { overlayMtu } from "../../model/views.ts"
 import type { AgentContext } from "../components.ts"
@@ -37,6 +38,8 @@ export interface ProberOptions
   extends Pick<AgentContext, "nodeId" | "clusterId" | "catalog" | "clock" | "random" | "log"> {
   requests: NodeRequests
   openWire: (onPacket: OnProbePacket) => ProbeSocket
+  /** Called with the probes about the health of members, which share the socket. `sender` is a member of the cluster. */
+  onHealth?: (packet: HealthPacket, sender: NodeRecord, source: string) => void
 }
 
 export interface ProbeOptions {
@@ -54,10 +57,16 @@ export interface ProbeOptions {
 const SEARCH_TRIES = 2
 const CONFIRM_TRIES = 8
 
+/** The address of this node from which it sends to a VTEP. */
+export function probeSource(self: NodeRecord, to: string): string {
+  return isInTunnelRange(to) && self.tunnel ? self.tunnel.address : self.address
+}
+
 export class Prober {
   readonly #o: ProberOptions
   readonly #socket: ProbeSocket
   readonly #answerRate: AnswerRateLimit
+  readonly #healthRate: AnswerRateLimit
   readonly #received = new ReceivedProbes(REMEMBERED_ROUNDS_MAX)
   readonly #attempts = new Map<string, ProbeAttempt>()
   readonly #waits = new Set<() => void>()
@@ -70,6 +79,7 @@ export class Prober {
   constructor(options: ProberOptions) {
     this.#o = options
     this.#answerRate = new AnswerRateLimit(options.clock)
+    this.#healthRate = new AnswerRateLimit(options.clock)
     this.#socket = options.openWire((payload, source) => this.#receive(payload, source))
     options.requests.handle("probe", (_, { requester, round }) => this.#joinRound(requester, round))
   }
@@ -201,13 +211,17 @@ export class Prober {
   }
 
   #receive(payload: Uint8Array, source: string): void {
-    const { clusterId, nodeId, clock } = this.#o
-    const probe = decodeProbe(payload)
-    if (probe === null || this.#closed) return
-    if (probe.cluster !== probeClusterTag(clusterId) || probe.to !== probeNodeTag(nodeId)) return
+    const { clusterId, nodeId, clock, onHealth } = this.#o
+    const probe = decodeProbe(payload) ?? decodeHealth(payload)
+    if (probe === null || this.#closed || probe.to !== probeNodeTag(nodeId)) return
     const node = this.#member(probe.from)
     if (!node || node.id === nodeId) return
     if (source !== node.tunnel?.address && (source !== node.address || node.tenants)) return
+    if ("entries" in probe) {
+      if (probe.kind === "healthAnswer" || this.#healthRate.take()) onHealth?.(probe, node, source)
+      return
+    }
+    if (probe.cluster !== probeClusterTag(clusterId)) return
     if (probe.kind === "answer") {
       this.#attempts.get(attemptKey(probe.round, probe.from))?.take(probe, clock.monotonic(), clock.now())
       return
@@ -236,8 +250,7 @@ export class Prober {
     if (!self) return "this node's record has not arrived yet"
     const probe = { ...what, cluster: clusterId, from: nodeId, to: node.id, time: clock.now() }
     if ((self.tenants || node.tenants) && node.address !== node.tunnel?.address) return "one of the nodes is limited"
-    const from = isInTunnelRange(node.address) && self.tunnel ? self.tunnel.address : self.address
-    return this.#socket.send(from, node.address, encodeProbe(probe))
+    return this.#socket.send(probeSource(self, node.address), node.address, encodeProbe(probe))
   }
 
   /** The MTU of a network on which only this node and the other one have endpoints. */

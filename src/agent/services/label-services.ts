@@ -17,6 +17,7 @@ import {
   MEMBERSHIP_LABEL,
   requestOfLabels,
 } from "../../model/services/from-labels.ts"
+import { featureOfOptions, withDefaults } from "../../model/services/settings.ts"
 import { problemOfTenant } from "../../model/tenant.ts"
 import { workloadKey, type WorkloadName, workloadOf } from "../../model/workload-name.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
@@ -104,8 +105,10 @@ export class LabelServices {
     const request = requestOfLabels(catalog, member)
     if (service && hasSettings(service, request)) return
     requireFeature(catalog, "services", `service ${name}`)
+    const use = featureOfOptions(request)
+    if (use) requireFeature(catalog, use.feature, use.what)
     const { revision } = await (service
-      ? cluster.updateService({ ...request, id: service.id })
+      ? cluster.updateService({ ...(featureOfOptions(service) ? withDefaults(request) : request), id: service.id })
       : cluster.createService({ ...request, name, networkId, fromLabels: true }))
     await replica.waitForRevision(revision)
   }

@@ -53,6 +53,7 @@ function world(...first: Change[]) {
   const checks = new MemberChecks({
     ...{ nodeId: NODE_1, catalog, serviceTracker, clock, log: { debug() {} } as unknown as Log },
     ...{ cluster: { reportChecks }, checker: new Checker(clock), isAttaching: () => state.isAttaching },
+    onFinding: () => {},
     probe: async () => {
       state.probes++
       return { isPassing: state.isPassing, output: state.output }

@@ -3,28 +3,32 @@ import { Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
-import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
-import { hasGateway } from "../../model/network.ts"
-import { whyNotReady } from "../../model/services/members.ts"
-import { memberId, OUTPUT_MAX_CHARS, type ServiceRecord } from "../../model/services/service.ts"
-import { checkOf } from "../../model/services/settings.ts"
+import { nodesWithout } from "../../model/features.ts"
+import { isSameVerdict, type Verdict } from "../../model/services/findings.ts"
+import { selectorOf, selects, whyNotReady } from "../../model/services/members.ts"
+import {
+  type CheckResult,
+  memberId,
+  type MemberSettings,
+  OUTPUT_MAX_CHARS,
+  type ServiceRecord,
+} from "../../model/services/service.ts"
+import { checkOf, checkTimeoutMs } from "../../model/services/settings.ts"
+import { IN_FORCE } from "../../model/services/stages.ts"
 import type { ServiceChange, TrackedService } from "../../model/services/tracker.ts"
-import type { Check, Checker, ProbeResult } from "../checks/checker.ts"
+import type { Check, Checker } from "../checks/checker.ts"
 import type { probe } from "../checks/probes.ts"
-import type { AgentContext } from "../components.ts"
+import type { AgentContext, BatchSource } from "../components.ts"
+import { probeAll, probeTargets } from "./member-probe.ts"
 
 /** Every write makes all nodes read the service's members, so a wave of results is sent in few calls. */
 export const REPORT_PAUSE_MS = 50
 export const REPORT_RETRY_MS = 250
 /** Of the outputs of a member that keeps failing, so many are written: `refused` may be followed by `404`. */
 export const REASONS_MAX = 4
-/** With a longer interval, a silent member would keep a probe's socket for all of it. */
-const PROBE_MAX_MS = 10_000
-const GUEST_UNCHECKED = "a guest cannot be checked on a network without a gateway: use --check none"
+const WITHDRAWN: Verdict = { isPassing: false, output: "its node is going down" }
 
 export interface MemberChecksOptions
   extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "clock" | "log"> {
@@ -33,15 +37,29 @@ export interface MemberChecksOptions
   probe: typeof probe
   /** True while the endpoint's interface is being created. */
   isAttaching: (endpoint: EndpointRecord) => boolean
+  /** Called when `verdictOf` may have changed for a member of this service. */
+  onFinding: (serviceId: string) => void
 }
 
-interface LocalMember {
+interface Selected {
   service: ServiceRecord
   endpoint: EndpointRecord
-  /** Null until it is known. The record stands meanwhile, so that a restart changes nothing. */
-  result: ProbeResult | null
-  unwatch?: () => void
+  /** During a change of the service, one of these may be false. */
+  isInForce: boolean
+  isRequested: boolean
 }
+
+interface LocalMember extends Selected {
+  /** Null until it is known. The record stands meanwhile, so that a restart changes nothing. */
+  result: Verdict | null
+  /** That of the former check, which other nodes are told meanwhile. */
+  earlier: Verdict | null
+  /** As `CheckResult.next`. */
+  next: Verdict | null
+  unwatch: (() => void)[]
+}
+
+export type PassingMember = Pick<Selected, "service" | "endpoint"> & Pick<Verdict, "failsIn">
 
 export class MemberChecks {
   readonly #o: MemberChecksOptions
@@ -49,91 +67,159 @@ export class MemberChecks {
   readonly #members = new Map<string, LocalMember>()
   /** Ids of the members whose records may differ from their results. */
   readonly #unreported = new Set<string>()
+  /** Ids of endpoints. */
+  readonly #withdrawn = new Set<string>()
   readonly #timer: Timer
+  #passing: readonly PassingMember[] | null = null
+  #isStarted = false
   #isSynced = false
   #isReporting = false
+  /** True until a server has answered, and after a report that has failed. */
+  #isCutOff = true
+  /** An older leader would store a member that fails in one family as passing in both. */
+  #checksBothFamilies = false
 
   constructor(options: MemberChecksOptions) {
     this.#o = options
     this.#timer = new Timer(options.clock, () => void this.#report())
   }
 
-  /** Before that, the kernel may not admit the replies yet. */
+  /** Results are reported from now on. Those for the catalog on the disk may be of outdated settings. */
   catalogSynced(): void {
     this.#isSynced = true
-    for (const after of this.#o.serviceTracker.services.values()) this.#follow({ before: undefined, after })
+    this.#isCutOff = false
+    this.#followAll()
+    for (const id of this.#members.keys()) this.#compare(id)
   }
 
-  applyBatch({ changes }: ChangeBatch): void {
-    if (!this.#isSynced) return
+  /** The checks also begin with the catalog on the disk, for which the kernel has got what it lacked. */
+  applyBatch({ changes }: ChangeBatch, source?: BatchSource): void {
+    if (!this.#isStarted && source !== "disk") return
+    const hasNode = changes.some(({ type }) => type === "node")
+    if (!this.#isStarted || (hasNode && this.#allKnowFamilies() !== this.#checksBothFamilies)) this.#followAll()
     for (const change of this.#o.serviceTracker.changes) this.#follow(change)
     for (const { type, id } of changes) if (type === "member") this.#compare(id)
+  }
+
+  /** A result that the store lacks. A failure counts at once; a success waits for the other nodes while a server answers. */
+  verdictOf(id: string): Verdict | undefined {
+    const result = this.#isUnreported(id) ? this.#members.get(id)!.result! : undefined
+    return result && (!result.isPassing || this.#isCutOff) ? result : undefined
+  }
+
+  /** The same array until it changes. Null before the checks have begun. */
+  passing(): readonly PassingMember[] | null {
+    if (!this.#isStarted) return null
+    this.#passing ??= [...this.#members.values()].flatMap(({ service, endpoint, result, earlier }) => {
+      const { isPassing, failsIn } = result ?? earlier ?? {}
+      return isPassing && whyNotReady(endpoint) === null ? { service, endpoint, failsIn } : []
+    })
+    return this.#passing
+  }
+
+  /** The present members fail from now on. Resolves with the revision that has this. Errors: those of the cluster. */
+  async withdraw(): Promise<number> {
+    for (const { endpoint } of this.#members.values()) this.#withdrawn.add(endpoint.id)
+    for (const [id, member] of [...this.#members]) this.#update(id, member)
+    const reports = [...this.#members.values()].map(reportOf)
+    let { revision } = this.#o.catalog
+    while (reports.length > 0)
+      revision = (await this.#o.cluster.reportChecks(reports.splice(0, ENDPOINTS_PER_CALL_MAX))).revision
+    return revision
   }
 
   close(): void {
     this.#timer.close()
   }
 
+  #allKnowFamilies(): boolean {
+    return nodesWithout(this.#o.catalog.nodes.values(), "service_options").length === 0
+  }
+
+  #followAll(): void {
+    this.#isStarted = true
+    this.#checksBothFamilies = this.#allKnowFamilies()
+    for (const tracked of this.#o.serviceTracker.services.values())
+      for (const [id, selected] of this.#ownOf(tracked)) this.#update(id, selected)
+  }
+
   #follow({ before, after }: ServiceChange): void {
     const own = this.#ownOf(after)
-    for (const [id, endpoint] of own) this.#update(id, after!.service, endpoint)
-    for (const id of this.#ownOf(before).keys()) {
-      if (own.has(id)) continue
-      this.#members.get(id)?.unwatch?.()
+    for (const [id, selected] of own) {
+      const known = this.#members.get(id)
+      const keys = ["service", "endpoint", "isInForce", "isRequested"] as const
+      if (keys.some((key) => known?.[key] !== selected[key])) this.#update(id, selected)
+    }
+    for (const { endpoint } of before ? [...before.members, ...before.standbys] : []) {
+      const id = memberId(before!.service.id, endpoint.id)
+      if (endpoint.nodeId !== this.#o.nodeId || own.has(id)) continue
+      for (const unwatch of this.#members.get(id)?.unwatch ?? []) unwatch()
       this.#members.delete(id)
+      this.#passing = null
     }
   }
 
-  #ownOf(tracked: TrackedService | undefined): Map<string, EndpointRecord> {
-    const own = tracked?.members.filter(({ endpoint }) => endpoint.nodeId === this.#o.nodeId) ?? []
-    return new Map(own.map(({ endpoint }) => [memberId(tracked!.service.id, endpoint.id), endpoint]))
+  /** The members, and the endpoints that a change is about to select. */
+  #ownOf(tracked: TrackedService | undefined): Map<string, Selected> {
+    const own = new Map<string, Selected>()
+    if (!tracked) return own
+    const { service, members, standbys } = tracked
+    const requested = selectorOf(this.#o.catalog, service)
+    const add = (endpoint: EndpointRecord, isInForce: boolean) => {
+      const isRequested = endpoint.nodeId === this.#o.nodeId && selects(requested, endpoint)
+      if (endpoint.nodeId === this.#o.nodeId && (isInForce || isRequested))
+        own.set(memberId(service.id, endpoint.id), { service, endpoint, isInForce, isRequested })
+    }
+    for (const { endpoint } of members) add(endpoint, true)
+    for (const { endpoint } of standbys) add(endpoint, false)
+    return own
   }
 
-  #update(id: string, service: ServiceRecord, endpoint: EndpointRecord): void {
+  #update(id: string, selected: Selected): void {
+    const { service, endpoint, isInForce, isRequested } = selected
     const before = this.#members.get(id)
-    if (before?.service === service && before.endpoint === endpoint) return
-    const member: LocalMember = { service, endpoint, result: null }
+    const earlier = before?.endpoint.netnsId === endpoint.netnsId ? (before.result ?? before.earlier) : null
+    const member: LocalMember = { ...selected, result: null, earlier, next: null, unwatch: [] }
     this.#members.set(id, member)
+    this.#passing = null
     let reasons = 0
-    const onResult = (result: ProbeResult) => {
+    this.#watch(member, isInForce ? IN_FORCE(service) : service, (result) => {
+      const last = member.result
       if (result.isPassing) reasons = 0
-      else if (member.result?.isPassing !== false || result.output !== member.result.output) reasons++
+      else if (last?.isPassing !== false || result.output !== last.output) reasons++
       if (reasons <= REASONS_MAX) member.result = result
       this.#compare(id)
-    }
-    const check = this.#checkOf(service, endpoint)
-    if ("probe" in check) member.unwatch = this.#o.checker.watch(check, onResult)
-    else onResult(check)
+      if (isSameVerdict(last ?? undefined, result)) return
+      this.#passing = null
+      this.#o.onFinding(service.id)
+    })
+    if (service.previous && isRequested)
+      this.#watch(member, service, (result) => {
+        member.next = result
+        this.#compare(id)
+      })
     // Last, so that an unchanged check keeps its schedule.
-    before?.unwatch?.()
+    for (const unwatch of before?.unwatch ?? []) unwatch()
   }
 
-  /** Or the result, where no probe is needed for it. */
-  #checkOf(service: ServiceRecord, endpoint: EndpointRecord): Check | ProbeResult {
-    const { catalog, probe, isAttaching } = this.#o
-    const check = checkOf(service)
-    // Stored, so that the member stays while a check that is added later has its first probe.
-    if (!check) return { isPassing: true, output: "" }
-    // A container that is starting or unhealthy is probed, so that the result is there when it is healthy.
-    const absence = whyNotReady({ ...endpoint, starting: undefined, unhealthy: undefined })
-    if (absence) return { isPassing: false, output: absence }
-    // Without a gateway the network's namespace has no address, so the member's own is used. A guest has none.
-    const network = catalog.networks.get(endpoint.networkId)
-    const isFromGateway = network !== undefined && hasGateway(network)
-    if (!isFromGateway && isGuest(endpoint)) return { isPassing: false, output: GUEST_UNCHECKED }
-    const namespace = isFromGateway ? hiddenNamespace(network.id) : endpoint.netns || undefined
-    const target = { ...check, namespace, address: bareIp(endpoint.ip!) }
+  #watch({ service, endpoint, unwatch }: LocalMember, settings: MemberSettings, onResult: (result: Verdict) => void) {
+    const { catalog, checker, probe, isAttaching } = this.#o
+    if (this.#withdrawn.has(endpoint.id)) return onResult(WITHDRAWN)
+    const all = probeTargets(checkOf(settings), endpoint, catalog.networks.get(endpoint.networkId))
+    if (!Array.isArray(all)) return onResult(all)
+    const targets = this.#checksBothFamilies ? all : all.slice(0, 1)
     const { intervalMs } = service
-    return {
-      key: JSON.stringify([endpoint.id, endpoint.netnsId, check, intervalMs]),
+    const check: Check = {
+      key: JSON.stringify([endpoint.id, endpoint.netnsId, targets, intervalMs]),
       intervalMs,
-      timeoutMs: Math.min(intervalMs, PROBE_MAX_MS),
-      probe: async (signal) => (isAttaching(endpoint) ? null : probe(target, signal)),
+      timeoutMs: checkTimeoutMs(service),
+      probe: async (signal) => (isAttaching(endpoint) ? null : probeAll(probe, targets, signal)),
     }
+    unwatch.push(checker.watch(check, onResult))
   }
 
   #compare(id: string): void {
-    if (!this.#isUnreported(id)) return
+    if (!this.#isSynced || !this.#isUnreported(id)) return
     this.#unreported.add(id)
     this.#timer.setUnlessPending(0)
   }
@@ -143,9 +229,10 @@ export class MemberChecks {
     const member = this.#members.get(id)
     if (!member?.result) return false
     const stored = this.#o.catalog.records("members").get(id)?.result
-    const { isPassing, output, netnsId } = reportOf(member).result
-    if (stored?.isPassing !== isPassing || stored.netnsId !== netnsId) return true
-    return isPassing ? stored.isStale === true : stored.output !== output
+    const { result } = reportOf(member)
+    if (!stored || !isSameVerdict(stored, result) || stored.netnsId !== result.netnsId) return true
+    if (stored.next?.change !== result.next?.change || !isSameVerdict(stored.next, result.next)) return true
+    return result.isPassing ? stored.isStale === true : stored.output !== result.output
   }
 
   /** One call at a time; results that change meanwhile share the next. */
@@ -158,10 +245,13 @@ export class MemberChecks {
     this.#isReporting = true
     try {
       if (reports.length > 0) await this.#o.cluster.reportChecks(reports)
+      this.#isCutOff = false
       this.#timer.set(ids.length < ENDPOINTS_PER_CALL_MAX ? REPORT_PAUSE_MS : 0)
     } catch (error) {
       this.#o.log.debug("cannot report the health of members, will retry", { why: messageOf(error) })
       for (const id of ids) this.#unreported.add(id)
+      if (!this.#isCutOff) for (const { service } of this.#members.values()) this.#o.onFinding(service.id)
+      this.#isCutOff = true
       this.#timer.set(REPORT_RETRY_MS)
     } finally {
       this.#isReporting = false
@@ -169,8 +259,15 @@ export class MemberChecks {
   }
 }
 
-function reportOf({ service, endpoint, result }: LocalMember) {
-  const { isPassing, output } = result!
-  const stored = { isPassing, output: output.slice(0, OUTPUT_MAX_CHARS), netnsId: endpoint.netnsId }
+function reportOf({ service, endpoint, result, next }: LocalMember) {
+  const stored: CheckResult = {
+    ...storedVerdict(result!),
+    netnsId: endpoint.netnsId,
+    ...(next && { next: { ...storedVerdict(next), change: service.updated ?? "" } }),
+  }
   return { serviceId: service.id, endpointId: endpoint.id, result: stored }
+}
+
+function storedVerdict({ isPassing, output, failsIn }: Verdict): Verdict {
+  return { isPassing, output: output.slice(0, OUTPUT_MAX_CHARS), ...(failsIn && { failsIn }) }
 }

@@ -33,7 +33,9 @@ export class ServiceReporter implements Component {
   }
 
   #emitService({ before, after }: ServiceChange): void {
-    if (before?.service === after?.service) return
+    const isNextStage =
+      (before?.service.previous ?? before?.service.leaving) && before?.service.updated === after?.service.updated
+    if (before?.service === after?.service || isNextStage) return
     const { service } = (after ?? before)!
     const verb = after ? (before ? "updated" : "created") : "removed"
     const fields = { ...this.#names(service), vip: service.vips[0]!, id: service.id }

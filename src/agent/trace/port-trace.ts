@@ -24,8 +24,8 @@ export async function traceHostPort(context: RunContext, plan: TracePlan, follow
   if (!service) return withoutPublisher(catalog, plan, await follow())
   const ids = { networkId: service.networkId, serviceId: service.id, entryId: entry.id }
   const task = { token: flow + randomHex(random, 8), ...ids, address: plan.to, protocol, port }
-  const members = membersOf(catalog, service)
-  const usable = members.filter(({ health }) => health !== "critical")
+  const members = membersOf(catalog, service, context.findings)
+  const usable = members.filter(({ health, isTried }) => health !== "critical" || isTried)
   const nodeIds = new Set([entry.id, ...[...usable, ...members].map(({ endpoint }) => endpoint.nodeId)])
   const finish = await watch(context, [...nodeIds].slice(0, REQUEST_NODES_MAX), task)
   const reports: PortFacts["reports"] = new Map()

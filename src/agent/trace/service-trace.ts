@@ -49,7 +49,7 @@ export async function traceService(
   const [{ catalog }, { service, source, vip }] = [context, target]
   const network = catalog.nameOf("networks", service.networkId)
   const inspect = `ovl service inspect ${service.name}.${network}`
-  const members = membersOf(catalog, service)
+  const members = membersOf(catalog, service, context.findings)
   const { port, protocol } = portOf(service, request)
   const called = findPort(service, { port, protocol })
   const selection = {

@@ -3,6 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import { TRACE_SIZES_MAX, type TraceEnd, type TraceTask, withoutHostDetails } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import type { Findings } from "../../model/services/findings.ts"
 import type { RouteContext } from "../reachability/workload-routes.ts"
 import { REQUEST_TIMEOUT_MS } from "../requests/node-requests.ts"
 import { type Diagnosis, diagnose } from "./diagnosis.ts"
@@ -18,6 +19,8 @@ const SIZE_STEP_BYTES = 10
 const SIZE_SEARCH_FROM_BYTES = 1_450
 
 export interface RunContext extends RouteContext {
+  /** Left out: the health of members is that of the catalog. */
+  findings?: Findings
   random: Random
   /** The first half of each run's token. It sets the packets' ports, so routers treat all runs as one flow. */
   flow: string

@@ -23,7 +23,7 @@ import { type RunContext, refined, run, SECOND_WAIT_MS, WAIT_MS } from "./trace-
 /** An ICMP redirect can change each direction of a path once while it is followed. */
 const ATTEMPTS_MAX = 3
 
-export interface TracerOptions extends RouteContext, Pick<RunContext, "hidesHosts"> {
+export interface TracerOptions extends RouteContext, Pick<RunContext, "hidesHosts" | "findings"> {
   /** This node's own; a client has only the endpoints of its networks. */
   catalog: Catalog
   completeCatalog(): Promise<Catalog>

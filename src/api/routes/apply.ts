@@ -13,7 +13,7 @@ import { fileOfCatalog } from "../../model/file/entries.ts"
 import { clusterFileSchema } from "../../model/file/schema.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { admitVni } from "./networks.ts"
-import { checkNewPorts } from "./services.ts"
+import { changeWarnings, checkNewPorts } from "./services.ts"
 import { settle, withProblems } from "./settle.ts"
 
 /** JSON may be longer than the YAML of a file. */
@@ -36,6 +36,7 @@ export const applyRoutes: Route[] = [
       // The leader checks too, but an older one does not know the call.
       requireFeatures(call.node.catalog, body)
       checkOwnHost(call, body)
+      const earlier = new Map(call.node.catalog.records("services"))
       const request = { ...body, tenant: call.node.catalog.tenant }
       const {
         changes,
@@ -54,7 +55,10 @@ export const applyRoutes: Route[] = [
         tenant,
         ifUnconfirmed: stopsTraffic ? hint : undefined,
       })
-      return withProblems({ changes, foreign, unlisted }, [...lags, ...problems])
+      const losses = []
+      for (const before of stored.serviceIds.flatMap((id) => earlier.get(id) ?? []))
+        losses.push(...(await changeWarnings(call, before)))
+      return withProblems({ changes, foreign, unlisted }, [...lags, ...problems, ...losses])
     },
   }),
   route({

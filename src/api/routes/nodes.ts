@@ -1,12 +1,22 @@
 /** `/api/v1/nodes`, and `/api/v1/leave`, which ends this node's membership. */
+import * as z from "zod"
 import type { LocalNode } from "../../agent/node-api.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
-import { type NodeRecord, nodeUpdatedSchema, nodeUpdateSchema, type NodeView, type Problem } from "../../model/node.ts"
+import {
+  type NodeRecord,
+  nodeDrainedSchema,
+  nodeUpdatedSchema,
+  nodeUpdateSchema,
+  type NodeView,
+  type Problem,
+} from "../../model/node.ts"
+import { serviceView } from "../../model/services/members.ts"
 import { DEFAULT_TENANT, withTenantsAmong } from "../../model/tenant.ts"
 import { nodeView } from "../../model/views.ts"
 import { reachableClusterInfo } from "../cluster-info.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
+import { lastMemberWarning } from "./services.ts"
 import { settle, withProblems } from "./settle.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
@@ -109,6 +119,40 @@ function cutOff(name: string): Problem {
   return { code: "wireguard_missing", message, hint: `see \`ovl status\` on ${name}`, level: "warning" }
 }
 
+const drainRoute: Route = route({
+  method: "POST",
+  path: "/api/v1/nodes/:ref/drain",
+  operationId: "drainNode",
+  summary: "Stop new connections to a node's members of all services, or with undo resume them; open connections stay",
+  requirement: "full",
+  body: z.strictObject({ undo: z.boolean().optional() }),
+  answer: { status: 200, schema: nodeDrainedSchema },
+  change: "node drain",
+  spansTenants: true,
+  object: ({ params, body }) => `${params.ref}${body.undo ? " --undo" : ""}`,
+  async handle({ body: { undo }, ...call }) {
+    const { node, params } = call
+    // The leader checks too, but an older one does not know the call.
+    requireFeature(node.catalog, "service_options", "node drain")
+    const { id, name } = node.catalog.get("nodes", params.ref!)
+    const { revision } = await node.cluster.drainNode({ id, draining: !undo })
+    const ifUnconfirmed = undo ? undefined : "the node stays drained; see `ovl status` there, then repeat the command"
+    const problems = await settle(call, { what: `node ${name}`, revision, networkIds: null, ifUnconfirmed })
+    if (!undo) problems.push(...(await emptiedServices(node, name)))
+    const [view] = await nodeViews(call, [node.catalog.get("nodes", id)])
+    return withProblems(view!, problems)
+  },
+})
+
+async function emptiedServices(node: LocalNode, name: string): Promise<Problem[]> {
+  const services = [...node.catalog.records("services").values()]
+  const catalog = await node.completeCatalog([...new Set(services.map(({ networkId }) => networkId))])
+  return services
+    .map((service) => serviceView(catalog, service, node.findings))
+    .filter(({ members }) => members.some((member) => member.node === name))
+    .flatMap((view) => lastMemberWarning(view, `ovl node drain ${name} --undo`))
+}
+
 const { list, get, remove } = standardRoutes("nodes")
 
 export const nodeRoutes: Route[] = [
@@ -138,6 +182,7 @@ export const nodeRoutes: Route[] = [
     },
   }),
   updateRoute,
+  drainRoute,
   keyRotationRoute,
   route({
     method: "POST",

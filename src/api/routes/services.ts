@@ -9,10 +9,17 @@ import { requireFeature } from "../../model/features.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
 import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
+import { cutOffWarnings } from "../../model/rules/cut-off.ts"
 import { hostPortKey } from "../../model/services/ingress.ts"
 import { listingView } from "../../model/services/listing.ts"
-import { membersOf, serviceView } from "../../model/services/members.ts"
-import { type ServiceRecord, serviceUpdateSchema, type ServiceView } from "../../model/services/service.ts"
+import { membersOf, selectedEndpoints, serviceView } from "../../model/services/members.ts"
+import {
+  type ServiceRecord,
+  type ServiceUpdate,
+  serviceUpdateSchema,
+  type ServiceView,
+} from "../../model/services/service.ts"
+import { featureOfOptions } from "../../model/services/settings.ts"
 import { admit } from "../access.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
@@ -34,7 +41,7 @@ export const serviceRoutes: Route[] = [
         ...(only ? catalog.servicesOf(only) : catalog.records("services").values()),
       ]
       const catalog = await node.completeCatalog([...new Set(servicesIn(node.catalog).map((each) => each.networkId))])
-      const views = servicesIn(catalog).map((service) => serviceView(catalog, service))
+      const views = servicesIn(catalog).map((service) => serviceView(catalog, service, node.findings))
       return views.sort((a, b) => (`${a.name} ${a.network}` < `${b.name} ${b.network}` ? -1 : 1))
     },
   }),
@@ -46,6 +53,7 @@ export const serviceRoutes: Route[] = [
       const { catalog, cluster } = call.node
       // The leader checks too, but an older one does not know the call.
       requireFeature(catalog, "services", "service create")
+      requireOptions(catalog, request)
       const networkId = catalog.get("networks", network).id
       checkNewPorts(call, request.publish)
       const { service, revision } = await cluster.createService({ ...request, networkId })
@@ -70,9 +78,11 @@ export const serviceRoutes: Route[] = [
     change: "service update",
     async handle(call) {
       const before = userService(call)
+      requireOptions(call.node.catalog, call.body)
       checkNewPorts(call, call.body.publish, before.publish)
       const { service, revision } = await call.node.cluster.updateService({ id: before.id, ...call.body })
-      return show(call, service, await settleService(call, [service, before], revision))
+      const lags = await settleService(call, [service, before], revision)
+      return show(call, service, [...lags, ...(await changeWarnings(call, before))])
     },
   }),
   route({
@@ -90,7 +100,8 @@ export const serviceRoutes: Route[] = [
       const { revision } = await node.cluster.drainMember({ serviceId: service.id, endpointId, draining: !undo })
       const hint = "the member stays drained; see `ovl status` there, then repeat the command"
       const view = await show(call, service, await settleService(call, [service], revision, undo ? undefined : hint))
-      return undo ? view : withProblems(view, [...(view.problems ?? []), ...lastMemberWarning(view, member)])
+      const remedy = `ovl service drain ${view.name}.${view.network} ${shellWord(member)} --undo`
+      return undo ? view : withProblems(view, [...(view.problems ?? []), ...lastMemberWarning(view, remedy)])
     },
   }),
   route({
@@ -121,15 +132,36 @@ export function checkNewPorts(
   dataplane.requireFreePorts(added)
 }
 
-function lastMemberWarning({ name, network, members }: ServiceView, drained: string): Problem[] {
+/** An older leader does not know the fields. Errors: nodes_too_old. */
+function requireOptions(catalog: Catalog, request: ServiceUpdate): void {
+  const use = featureOfOptions(request)
+  if (use) requireFeature(catalog, use.feature, use.what)
+}
+
+export function lastMemberWarning({ name, members }: ServiceView, hint: string): Problem[] {
   if (members.some(({ health }) => health === "passing")) return []
   const message = `service ${name} has no passing member left: new connections are refused`
-  const hint = `ovl service drain ${name}.${network} ${shellWord(drained)} --undo`
   return [{ code: "service_unavailable", message, hint, level: "warning" }]
 }
 
+/** What the change of a service has taken from its clients, or has not done yet. Call after `settle`. */
+export async function changeWarnings({ node }: Pick<Call, "node">, before: ServiceRecord): Promise<Problem[]> {
+  const after = node.catalog.records("services").get(before.id)
+  if (!after || (after.select === before.select && Bun.deepEquals(after.ports, before.ports))) return []
+  const catalog = await node.completeCatalog([after.networkId])
+  const view = serviceView(catalog, after, node.findings)
+  const hint = `ovl service inspect ${view.name}.${view.network}`
+  const message = `service ${view.name}: the change is stored, but has not taken effect yet`
+  const pending: Problem[] = after.previous ? [{ code: "service_change_pending", message, hint, level: "warning" }] : []
+  const hadMembers = selectedEndpoints(catalog, before).length > 0
+  return [...pending, ...(hadMembers ? lastMemberWarning(view, hint) : []), ...cutOffWarnings(catalog, before, after)]
+}
+
+/** The catalog's record may be at a later stage of a change than `service`. */
 async function show({ node }: Call, service: ServiceRecord, problems: Problem[] = []): Promise<ServiceView> {
-  return withProblems(serviceView(await node.completeCatalog([service.networkId]), service), problems)
+  const catalog = await node.completeCatalog([service.networkId])
+  const present = catalog.records("services").get(service.id) ?? service
+  return withProblems(serviceView(catalog, present, node.findings), problems)
 }
 
 /** Waits for the nodes that translate the address or a published port of any of these versions of a service. */

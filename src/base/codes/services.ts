@@ -82,6 +82,28 @@ export const SERVICE_CODES = {
     causes: "Its kernel lacks NAT or `fib` in nf_tables, or policy routing.",
     remedy: "Install the modules that `ovl doctor` names, and restart the daemon.",
   },
+  service_cut_off: {
+    kinds: [],
+    problem: "warning",
+    means: "After a change of a service, the rules of its closed network no longer admit a client.",
+    causes: "A rule names the former members or the former port, and not the service and its present port.",
+    remedy: "Add the rule of the hint.",
+  },
+  service_change_pending: {
+    kinds: [],
+    problem: "warning",
+    means: "A change of a service is stored, but its former members still get the connections.",
+    causes: "The leader has changed before the new members were checked.",
+    remedy: "Wait: the next leader completes the change.",
+  },
+  service_host_silent: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "Neither the daemon nor the kernel of a host answers this node, so its members get no new connections from here.",
+    causes: "The host has failed, `ovl down` has run there, or the path to it drops VXLAN.",
+    remedy: "Start the host, or remove it with `ovl node rm`. `ovl doctor` probes the path.",
+  },
   service_member_unreachable: {
     kinds: [],
     problem: "warning",

@@ -1,4 +1,5 @@
 /** `service create`, `update`, `drain`, `ls`, `inspect` and `rm`. */
+import { PORT_MAX } from "../../base/limits.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import type { ServiceUpdate, ServiceView } from "../../model/services/service.ts"
 import {
@@ -31,8 +32,8 @@ const SETTINGS = {
   check: {
     kind: "text",
     value: "CHECK",
-    description: "tcp, http:/PATH or none, on the first TCP port (default: tcp, or none without a TCP port)",
-    suggests: ["tcp", "http:/", "none"],
+    description: "tcp, http:/PATH, https:/PATH or none (default: tcp, or none without a TCP port)",
+    suggests: ["tcp", "http:/", "https:/", "none"],
   },
   interval: {
     kind: "duration",
@@ -56,10 +57,57 @@ const SETTINGS = {
   },
 } as const satisfies OptionTable
 
-function requestOf({ port, select, check, interval, vip, publish }: OptionValues<typeof SETTINGS>): ServiceUpdate {
+/** Options that released versions of the command lack, so they have variables of their own. */
+function laterSettings(command: "CREATE" | "UPDATE") {
+  return {
+    "check-host": {
+      kind: "text",
+      value: "NAME",
+      variable: `OVL_SERVICE_${command}_CHECK_HOST`,
+      description: "The name that a check sends by HTTP and TLS; none: the member's address (default: none)",
+    },
+    "check-port": {
+      kind: "integer",
+      value: "PORT",
+      min: 0,
+      max: PORT_MAX,
+      variable: `OVL_SERVICE_${command}_CHECK_PORT`,
+      description: "The members' port for checks; 0: the target of the first TCP port (default: 0)",
+    },
+    affinity: {
+      kind: "text",
+      value: "AFFINITY",
+      choices: ["client", "none"],
+      variable: `OVL_SERVICE_${command}_AFFINITY`,
+      description: "With client, each client address keeps its member while that passes (default: none)",
+    },
+    prefer: {
+      kind: "text",
+      value: "PLACE",
+      choices: ["local", "none"],
+      variable: `OVL_SERVICE_${command}_PREFER`,
+      description: "With local, a node uses its own members while one of them passes (default: none)",
+    },
+  } as const satisfies OptionTable
+}
+
+function requestOf(options: OptionValues<typeof SETTINGS & ReturnType<typeof laterSettings>>): ServiceUpdate {
+  const { port, select, check, interval, vip, publish } = options
   if (vip.length > 2) throw usageError("address_invalid", "--vip: more than two addresses", "give one of each family")
   const given = (list: string[]) => (list.length > 0 ? list : undefined)
-  return { ports: given(port), select, check, intervalMs: interval, vip: vip[0], vip6: vip[1], publish: given(publish) }
+  return {
+    ports: given(port),
+    select,
+    check,
+    checkHost: options["check-host"],
+    checkPort: options["check-port"],
+    intervalMs: interval,
+    affinity: options.affinity as ServiceUpdate["affinity"],
+    prefer: options.prefer as ServiceUpdate["prefer"],
+    vip: vip[0],
+    vip6: vip[1],
+    publish: given(publish),
+  }
 }
 
 export const serviceCreate = defineCommand({
@@ -84,6 +132,7 @@ export const serviceCreate = defineCommand({
   options: {
     network: { kind: "text", value: "NET", description: "The network of the service", format: "network" },
     ...SETTINGS,
+    ...laterSettings("CREATE"),
   },
   async run(context) {
     const [{ name }, { network, port }] = [context.arguments, context.options]
@@ -102,13 +151,14 @@ export const serviceUpdate = defineCommand({
   path: ["service", "update"],
   task: "Networks",
   summary: "Change a service",
-  details: "Settings that are not given keep their values. --port and -p replace all ports of their kind.",
+  details:
+    "Settings that are not given keep their values. --port and -p replace all ports of their kind. A new selector or target takes effect when the new members have been checked.",
   examples: [
     { what: "Switch to other members", line: "ovl service update web --select label:version=2" },
     { what: "No longer on the ports of the nodes", line: "ovl service update web --unpublish" },
   ],
   arguments: { name: referenceTo(SERVICES, "one") },
-  options: { ...SETTINGS, unpublish: { kind: "flag", description: "Publish no ports" } },
+  options: { ...SETTINGS, ...laterSettings("UPDATE"), unpublish: { kind: "flag", description: "Publish no ports" } },
   async run(context) {
     const { name } = context.arguments
     const request = requestOf(context.options)
@@ -121,7 +171,7 @@ export const serviceUpdate = defineCommand({
       throw optionMissing(
         "service update",
         "an option",
-        "give --port, --select, --check, --interval, --vip, -p or --unpublish",
+        "give one such as --port, --select, --check, --interval, --vip, -p or --unpublish",
       )
     const client = await context.client()
     context.writeChanged(await withProgress(context, client.updateService(name, request), `updating ${name}`), name)
@@ -157,11 +207,14 @@ const COLUMNS: readonly Column<ServiceView>[] = [
   { title: "PORTS", text: ({ ports }) => ports.map(formatServicePort).join(", ") },
   { title: "PUBLISHED", text: ({ publish }) => publish.map(formatPortMapping).join(", ") || "-" },
   { title: "CHECK", text: ({ check }) => check },
-  {
-    title: "PASSING",
-    text: ({ members }) => `${members.filter(({ health }) => health === "passing").length}/${members.length}`,
-  },
+  { title: "PASSING", text: passingText },
 ]
+
+function passingText({ members }: ServiceView): string {
+  const passing = members.filter(({ health }) => health === "passing")
+  const unverified = passing.filter((each) => each.unverified).length
+  return `${passing.length - unverified}/${members.length}${unverified > 0 ? ` (${unverified} unknown)` : ""}`
+}
 
 export const serviceLs = listCommand(SERVICES, {
   summary: "List the cluster's services",

@@ -118,6 +118,8 @@ async function network(client: Client, name: string, wanted: string): Promise<Se
 async function endpoint(client: Client, name: string, wanted: string): Promise<Seen> {
   const found = await client.get("endpoints", name).catch(nullIfNotFound)
   if (!found) return { met: wanted === "gone", now: `there is no endpoint ${name}` }
+  if (found.nodeFailed)
+    return { met: wanted === "present", now: `the state of endpoint ${name} is unknown: node ${found.node} has failed` }
   return { met: wanted === "present" || found.state === wanted, now: `endpoint ${name} is ${found.state}` }
 }
 
@@ -135,8 +137,10 @@ async function workload(client: Client, name: string, wanted: string): Promise<S
 async function service(client: Client, name: string, wanted: string): Promise<Seen> {
   const found = await client.get("services", name).catch(nullIfNotFound)
   if (!found) return { met: wanted === "gone", now: `there is no service ${name}` }
-  const passing = found.members.filter(({ health }) => health === "passing").length
-  const now = `${passing} of ${found.members.length} members of service ${name} are passing`
+  const passing = found.members.filter(({ health, unverified }) => health === "passing" && !unverified).length
+  const unknown = found.members.find(({ unverified }) => unverified)
+  const doubt = unknown ? `; the health of ${unknown.name} is unknown: ${unknown.output}` : ""
+  const now = `${passing} of ${found.members.length} members of service ${name} are passing${doubt}`
   return { met: wanted === "present" || (wanted === "passing" && passing > 0), now }
 }
 
@@ -147,6 +151,6 @@ async function member(client: Client, path: string, wanted: string): Promise<See
   const names = [name, `${name}.${network}`].map((each) => each.toLowerCase())
   const found = members.find((each) => names.includes(each.name.toLowerCase()))
   if (!found) return { met: wanted === "gone", now: `service ${of} has no member ${name}` }
-  const { health, output } = found
+  const [health, { output }] = [found.unverified ? "of unknown health" : found.health, found]
   return { met: health === wanted, now: `member ${name} of service ${of} is ${health}${output && `: ${output}`}` }
 }

@@ -2,7 +2,7 @@
 import { OvlError, SubjectError } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
-import { vipsOf } from "../../model/services/settings.ts"
+import { vipsOf, withDefaults } from "../../model/services/settings.ts"
 import { networkStays, type Step } from "../../model/file/plan.ts"
 import { titleOf } from "../../model/file/apply.ts"
 import * as keys from "../../model/keys.ts"
@@ -64,7 +64,7 @@ export function* stagesOf(
     return decideNetwork(draft, { ...wanted!, secure, tenant }, fields(), vnis)
   })
   yield* each("service", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
-    if (action === "update") return decideServiceUpdate(draft, { ...wanted!, id: found!.id }, now)
+    if (action === "update") return decideServiceUpdate(draft, { ...withDefaults(wanted!), id: found!.id }, now)
     return decideService(draft, newService({ ...wanted!, networkId: idOf(network) }, fields()), wanted!)
   })
   yield* each("rule", ["create", "replace"], ({ network, wanted }) =>

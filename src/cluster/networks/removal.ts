@@ -89,6 +89,7 @@ function networkRemoval(store: Records, network: NetworkRecord): { compare: Comp
     operations: [
       ...deleteRecord("networks", network),
       remove(keys.addressCursorKey(network.id)),
+      remove(keys.formerVipsKey(network.id)),
       remove(keys.formerGuestsKey(network.id)),
       put(keys.NETWORKS_CURSOR_KEY, { ...cursor, count: cursor.count - 1 }),
       remove(keys.dockerKey(kvPrefix, network.id)),

@@ -4,7 +4,7 @@ import type { Catalog } from "../../model/catalog.ts"
 import { membersOf, NOT_CHECKED } from "../../model/services/members.ts"
 import { mayServe } from "../../model/tenant.ts"
 import type { ClusterContext } from "../context.ts"
-import { FIRST_CHECKS_WAIT_MS } from "../limits.ts"
+import { FIRST_CHECKS_WAIT_MS, STAGE_WAIT_MS } from "../limits.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import type { ConvergenceTracker } from "./convergence.ts"
 
@@ -19,9 +19,13 @@ export async function awaitChange(
   if (store.revision < revision) await store.barrier()
   const isExempt = (id: string) => tenant !== undefined && !mayServe(current().nodes.get(id) ?? {}, tenant)
   let lagging = await convergence.wait(networkIds, revision, timeoutMs, isExempt)
-  const deadline = clock.monotonic() + FIRST_CHECKS_WAIT_MS
-  while (serviceIds.some((id) => awaitsCheck(current(), id)) && clock.monotonic() < deadline)
-    await sleep(clock, FIRST_CHECKS_POLL_MS)
+  const waitWhile = async (isPending: (catalog: Catalog, id: string) => boolean, ms: number) => {
+    const deadline = clock.monotonic() + ms
+    while (serviceIds.some((id) => isPending(current(), id)) && clock.monotonic() < deadline)
+      await sleep(clock, FIRST_CHECKS_POLL_MS)
+  }
+  await waitWhile((catalog, id) => catalog.records("services").get(id)?.previous !== undefined, STAGE_WAIT_MS)
+  await waitWhile(awaitsCheck, FIRST_CHECKS_WAIT_MS)
   // The nodes have now stored what follows from the change: the labels that it selects, and the results of checks.
   const latest = current().revision
   if (lagging.length === 0) lagging = await convergence.wait(networkIds, latest, timeoutMs, isExempt)

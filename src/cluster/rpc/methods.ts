@@ -6,7 +6,13 @@
 import { applyRequestSchema, applyViewSchema } from "../../model/file/apply.ts"
 import * as z from "zod"
 import { ENDPOINTS_PER_CALL_MAX, NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
-import { FIRST_CHECKS_WAIT_MS, MEMBER_CHANGE_WAIT_MS, NETWORKS_MAX, REPORTS_PER_CALL_MAX } from "../limits.ts"
+import {
+  FIRST_CHECKS_WAIT_MS,
+  STAGE_WAIT_MS,
+  MEMBER_CHANGE_WAIT_MS,
+  NETWORKS_MAX,
+  REPORTS_PER_CALL_MAX,
+} from "../limits.ts"
 import {
   endpointOwnerSchema,
   endpointRecordSchema,
@@ -234,6 +240,14 @@ export const METHODS = {
     decidedBy: "leader",
     repeatable: true,
   }),
+  /** Needs the feature `service_options`. Errors: node_not_found, not_member. */
+  drainNode: method({
+    requires: "admin",
+    params: z.strictObject({ id, draining: z.boolean() }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+  }),
   /** Needs the feature `rules`. Errors: network_not_found, rule_invalid, selector_invalid, records_exhausted. */
   addRule: method({
     requires: "admin",
@@ -279,7 +293,8 @@ export const METHODS = {
     answer: z.object({ lagging: z.array(z.string()), failed: z.array(z.string()), revision }),
     decidedBy: "leader",
     repeatable: true,
-    durationMs: ({ timeoutMs }) => FIRST_CHECKS_WAIT_MS + 2 * timeoutMs,
+    durationMs: ({ serviceIds, timeoutMs }) =>
+      (serviceIds.length > 0 ? STAGE_WAIT_MS : 0) + FIRST_CHECKS_WAIT_MS + 2 * timeoutMs,
   }),
   /**
    * Resolves when every live node that has one of the networks has programmed `revision` into its kernel; `lagging`

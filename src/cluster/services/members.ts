@@ -1,12 +1,15 @@
-/** Writes the records of members: the results that their nodes report, and whether they are drained. */
+/** Writes the records of members: the results that their nodes report, and whether they or their nodes are drained. */
+import { requireFeature } from "../../model/features.ts"
 import { notFound } from "../../model/lookup.ts"
 import { recordKey } from "../../model/resources.ts"
 import { memberId, type MemberRecord } from "../../model/services/service.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
-import { put, readRecord, versionedRecord } from "../records.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
+import { memberNode } from "../nodes/nodes.ts"
+import { put, readRecord, versionedRecord, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
-import { type Decision, endpointLock } from "../transactions.ts"
+import { type Decision, endpointLock, NODES_LOCK } from "../transactions.ts"
 
 type MemberChange = Pick<MemberRecord, "serviceId" | "endpointId" | "result" | "draining" | "unreachable">
 
@@ -28,6 +31,20 @@ export function drainMember(
     if (!store.get(recordKey("services", serviceId))) throw notFound("service", serviceId)
     if (!store.get(recordKey("endpoints", endpointId))) throw notFound("endpoint", endpointId)
     return decideChanges(store, [{ serviceId, endpointId, draining: draining || undefined }])
+  })
+}
+
+/** Errors: node_not_found, not_member, nodes_too_old. */
+export function drainNode(
+  { store, transactions }: ClusterContext,
+  { id, draining }: Params<"drainNode">,
+): Promise<Answer<"drainNode">> {
+  return transactions.change([NODES_LOCK], () => {
+    requireFeature({ nodes: nodeRecords(store) }, "service_options", "node drain")
+    const { node, modRevision } = memberNode(store, id)
+    const wanted = { ...node, drained: draining || undefined }
+    const operations = wanted.drained === node.drained ? [] : writeRecord("nodes", wanted, node)
+    return { compare: [{ key: recordKey("nodes", id), modRevision }], operations, result: null }
   })
 }
 

@@ -2,14 +2,21 @@
 import { type OvlError, SubjectError } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
-import { requireFeature } from "../../model/features.ts"
+import { nodesWithout, requireFeature } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { checkName } from "../../model/name-rule.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
 import { recordKey } from "../../model/resources.ts"
 import type { ServiceRecord, ServiceUpdate } from "../../model/services/service.ts"
-import { changedSettings, newSettings, serviceInvalid, SERVICES_MAX } from "../../model/services/settings.ts"
+import {
+  changedSettings,
+  featureOfOptions,
+  newSettings,
+  serviceInvalid,
+  SERVICES_MAX,
+} from "../../model/services/settings.ts"
+import { staged } from "../../model/services/stages.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
@@ -27,7 +34,7 @@ import {
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, networkLock, NODES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import { checkPublishable, chooseTransit } from "./published-ports.ts"
-import { chooseVips } from "./vips.ts"
+import { chooseVips, rememberVips } from "./vips.ts"
 import type { Records } from "../draft.ts"
 
 /** Errors: those of `newSettings`, `chooseVips` and `checkPublishable`; network_not_found, service_name_taken, records_exhausted, nodes_too_old. */
@@ -85,7 +92,10 @@ export function decideServiceUpdate(
 ): Decision<ServiceRecord> {
   const { value: before, modRevision } = versionedRecord(store, "services", id)
   if (!before) throw notFound("service", id)
-  const service = { ...before, ...changedSettings(before.name, before, request), updated }
+  const changed = { ...before, ...changedSettings(before.name, before, request), updated }
+  // An older node would use the new members at once, and as the leader never end the stages.
+  const knowsStages = nodesWithout(nodeRecords(store).values(), "service_options").length === 0
+  const service = knowsStages ? staged(before, changed) : changed
   const decision = decideWrite(store, service, request, before)
   if (Bun.deepEquals({ ...decision.result, updated: before.updated }, before))
     return { compare: [], operations: [], result: before }
@@ -101,6 +111,8 @@ function decideWrite(
   const network = networkOf(store, wanted)
   if (isWire(network))
     throw serviceInvalid(`service ${wanted.name}`, `network ${network.name} has no subnet`, "choose another network")
+  const use = featureOfOptions(wanted)
+  if (use) requireFeature({ nodes: nodeRecords(store) }, use.feature, use.what)
   checkPublishable(store, network, wanted)
   const service = {
     ...wanted,
@@ -133,9 +145,10 @@ export function serviceRemoval(store: Records, services: readonly ServiceRecord[
     const key = recordKey("services", id)
     return { key, modRevision: store.get(key)?.modRevision ?? 0 }
   }
+  const vips = rememberVips(store, services)
   return {
-    compare: [...services.map(unchanged), count.compare],
-    operations: [...services.flatMap((each) => deleteRecord("services", each)), count.operation],
+    compare: [...services.map(unchanged), count.compare, ...vips.compare],
+    operations: [...services.flatMap((each) => deleteRecord("services", each)), count.operation, ...vips.operations],
   }
 }
 
@@ -144,7 +157,7 @@ export function someServicesOn(store: Records, networkId: string): ServiceRecord
   return recordsByIndex(store, "services", keys.serviceNamesPrefix(networkId)).take(ENDPOINTS_PER_CALL_MAX).toArray()
 }
 
-function locksOf(store: Records, id: string): string[] {
+export function locksOf(store: Records, id: string): string[] {
   const service = readRecord(store, "services", id)
   return service ? [SERVICES_LOCK, networkLock(service.networkId)] : [SERVICES_LOCK]
 }

@@ -8,8 +8,9 @@ import { messageOf } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import { recordKey } from "../../model/resources.ts"
-import { selectEndpoints, selectorOf } from "../../model/services/members.ts"
+import { selectedEndpoints, standbysOf } from "../../model/services/members.ts"
 import { memberId } from "../../model/services/service.ts"
+import { IN_FORCE } from "../../model/services/stages.ts"
 import type { ClusterContext } from "../context.ts"
 import { remove } from "../records.ts"
 import { type Decision, NO_CHANGE, SERVICES_LOCK } from "../transactions.ts"
@@ -73,7 +74,8 @@ export class ServiceSweeper {
     const orphans = new Set(catalog.records("members").keys())
     this.#hasRecords = orphans.size + catalog.records("services").size > 0
     const ended = [...catalog.records("services").values()].filter((service) => {
-      const endpoints = selectEndpoints(catalog, service.networkId, selectorOf(catalog, service))
+      const standbys = standbysOf(catalog, service).map(({ endpoint }) => endpoint)
+      const endpoints = [...selectedEndpoints(catalog, service, IN_FORCE), ...standbys]
       for (const { id } of endpoints) orphans.delete(memberId(service.id, id))
       return service.fromLabels && endpoints.length === 0
     })

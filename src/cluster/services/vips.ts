@@ -3,17 +3,40 @@ import { OvlError } from "../../base/errors.ts"
 import { type Family, familyOf, firstHostIp, formatIp, lastHostIp } from "../../model/addresses/ip.ts"
 import { type AddressPool, addressPools, NEW_CURSOR, poolFor, reserve } from "../../model/addresses/ipam.ts"
 import * as keys from "../../model/keys.ts"
+import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isRouter } from "../../model/routes.ts"
 import type { ServiceRecord, ServiceUpdate } from "../../model/services/service.ts"
 import { requestedAddresses } from "../endpoints/endpoints.ts"
 import { addressOutsideSubnets, addressTaken, stoppedContainer } from "../endpoints/errors.ts"
+import type { Changes } from "../endpoints/removal.ts"
 import { reservationAt } from "../endpoints/reservations.ts"
-import { recordByIndex } from "../records.ts"
+import { put, readVersioned, recordByIndex } from "../records.ts"
 import type { Records } from "../draft.ts"
 
+/** Of one network. */
+const FORMER_VIPS_MAX = 256
+
+/** The removed services of a network, the earliest first. */
+type FormerVips = { name: string; vips: string[] }[]
+
+/** Clients may keep an address for longer than its service lasts. Call with the removal. */
+export function rememberVips(store: Records, removed: readonly ServiceRecord[]): Changes {
+  const changes: Changes = { compare: [], operations: [] }
+  for (const [networkId, services] of Map.groupBy(removed, (each) => each.networkId)) {
+    const key = keys.formerVipsKey(networkId)
+    const { value: earlier = [], modRevision } = readVersioned<FormerVips>(store, key)
+    const added = services.map(({ name, vips }) => ({ name: foldName(name), vips }))
+    const [names, vips] = [new Set(added.map(({ name }) => name)), new Set(added.flatMap(({ vips }) => vips))]
+    const kept = earlier.filter((each) => !names.has(each.name) && !each.vips.some((vip) => vips.has(vip)))
+    changes.compare.push({ key, modRevision })
+    changes.operations.push(put(key, [...kept, ...added].slice(-FORMER_VIPS_MAX)))
+  }
+  return changes
+}
+
 /**
- * One address of each family: the requested one, else the one that the service has, else the last free one.
+ * One address of each family: the requested one, else the one that the service has or had, else the last free one.
  * Errors: address_invalid, address_taken, addresses_exhausted.
  */
 export function chooseVips(
@@ -33,18 +56,27 @@ export function chooseVips(
     if (holder) throw addressTaken(address, network, holder, "leave --vip out to get a free one")
   }
   const known = [...requested, ...service.vips]
+  const free = (family: Family, own: AddressPool[]) => freeVip(store, network, service.name, family, own)
   return [...Map.groupBy(pools, ({ subnet }) => subnet.family)]
     .sort(([a], [b]) => a - b)
-    .map(([family, own]) => known.find((each) => familyOf(each) === family) ?? lastFree(store, network, family, own))
+    .map(([family, own]) => known.find((each) => familyOf(each) === family) ?? free(family, own))
 }
 
-function lastFree(store: Records, network: NetworkRecord, family: Family, pools: readonly AddressPool[]): string {
+/** That of another removed service only if nothing else is free, and then the earliest. */
+function freeVip(store: Records, network: NetworkRecord, name: string, family: Family, pools: AddressPool[]): string {
+  const former = readVersioned<FormerVips>(store, keys.formerVipsKey(network.id)).value ?? []
+  const isFree = (address: string) =>
+    familyOf(address) === family && !store.get(keys.vipKey(network.id, address)) && !holderOf(store, network, address)
+  const own = former.find((each) => each.name === foldName(name))?.vips.find(isFree)
+  if (own) return own
+  const remembered = new Set(former.flatMap(({ vips }) => vips))
   for (const { subnet, gateway } of pools)
     for (let value = lastHostIp(subnet); value >= firstHostIp(subnet); value--) {
       const address = formatIp({ family, value })
-      if (address === gateway || store.get(keys.vipKey(network.id, address))) continue
-      if (!holderOf(store, network, address)) return address
+      if (address !== gateway && !remembered.has(address) && isFree(address)) return address
     }
+  const earliest = remembered.values().find(isFree)
+  if (earliest) return earliest
   throw new OvlError("addresses_exhausted", `network ${network.name}: no free IPv${family} address for a service`, {
     hint: "remove a service or an endpoint, or create a network with a larger subnet",
   })

@@ -62,6 +62,7 @@ const CHANGES: Partial<Record<MethodName, Change>> = {
   createService: change("service create", "name"),
   updateService: change("service update"),
   drainMember: change("service drain", "endpointId"),
+  drainNode: change("node drain"),
   removeService: change("service rm"),
   addRule: change("rule add", "networkId"),
   removeRule: change("rule rm"),

@@ -8,7 +8,18 @@ import type { ResolvedRule, RuleSide } from "../../model/rules/resolve.ts"
 import type { RulePort } from "../../model/rules/settings.ts"
 import { formatSelector } from "../../model/services/selector.ts"
 import { addressHex } from "../firewall/conntrack.ts"
-import { ADDRESS_FIELDS, daddr, dport, l4proto, memberOf, network, saddr, sport } from "../firewall/matches.ts"
+import {
+  ADDRESS_FIELDS,
+  ctMark,
+  daddr,
+  dport,
+  l4proto,
+  memberOf,
+  network,
+  not,
+  saddr,
+  sport,
+} from "../firewall/matches.ts"
 import { goto, jump, type Match, type FirewallRule, rule } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
 import { DIRECTIONS, type Direction, directionChains, epochChains } from "./connection-chains.ts"
@@ -63,13 +74,16 @@ function ruleChains({ families, groups }: RulesState, unchanged: RulesState["gro
   })
 }
 
-function lines({ from, to, ports }: ResolvedRule, family: Family, direction: Direction): FirewallRule[] {
+function lines({ from, to, ports, isForOpen }: ResolvedRule, family: Family, direction: Direction): FirewallRule[] {
   if ([from, to].some((side) => side.kind === "addresses" && side.subnet.family !== family)) return []
   const [source, destination] = direction === "request" ? [from, to] : [to, from]
   const addresses = [...sideMatches(source, "saddr", family), ...sideMatches(destination, "daddr", family)]
   const portMatches = ports.length > 0 ? ports.map((port) => [portMatch(port, family, direction)]) : [[]]
+  const wasAllowed = isForOpen ? [not(ctMark(0))] : []
   // The port first: it is cheaper than a set.
-  return portMatches.map((port) => rule([network(family), ...port, ...addresses], goto(DIRECTIONS[direction].allowed)))
+  return portMatches.map((port) =>
+    rule([network(family), ...port, ...wasAllowed, ...addresses], goto(DIRECTIONS[direction].allowed)),
+  )
 }
 
 function sideMatches(side: RuleSide, field: "saddr" | "daddr", family: Family): Match[] {

@@ -194,7 +194,13 @@ function networkWords(spec: NetworkSpec): string[] {
 
 function serviceWords(spec: ServiceSpec): string[] {
   const { ports: port, select, check, intervalMs, publish } = spec
-  const options = { port, select, check, interval: `${intervalMs}ms`, vip: vipsOf(spec), publish }
+  const further = {
+    "check-host": spec.checkHost,
+    "check-port": spec.checkPort,
+    affinity: spec.affinity,
+    prefer: spec.prefer,
+  }
+  const options = { port, select, check, interval: `${intervalMs}ms`, vip: vipsOf(spec), publish, ...further }
   return Object.entries(options).flatMap(([name, values = []]) =>
     [values].flat().flatMap((each) => [`--${name}`, `${each}`]),
   )

@@ -7,14 +7,16 @@ import { hex } from "../../base/random.ts"
 
 /** Valid by RFC 7348; ovl's networks have VNIs from 1. */
 export const PROBE_VNI = 0
-const VXLAN_FLAGS = 0x08000000
-const VXLAN_BYTES = 8
+export const VXLAN_FLAGS = 0x08000000
+export const VXLAN_BYTES = 8
 const ETHERNET_BYTES = 14
-const PAYLOAD_AT = VXLAN_BYTES + ETHERNET_BYTES
+export const PAYLOAD_AT = VXLAN_BYTES + ETHERNET_BYTES
 const ETHERTYPE = 0x88b5
 /** "ovlp" */
 const PROBE_MAGIC = 0x6f766c70
 const VERSION = 1
+/** The last two are those of `services/health-packet.ts`. */
+export const PROBE_KINDS = { ask: 1, answer: 2, healthAsk: 3, healthAnswer: 4 } as const
 /** Locally administered, with ovl's prefix 06 (see `addresses/mac.ts`). */
 const TO_MAC = [0x06, 0x6f, 0x76, 0x6c, 0x70, 0x01]
 const FROM_MAC = [0x06, 0x6f, 0x76, 0x6c, 0x70, 0x02]
@@ -61,9 +63,9 @@ export function probeClusterTag(clusterId: string): string {
   return clusterId.replaceAll("-", "").slice(0, CLUSTER_DIGITS).padEnd(CLUSTER_DIGITS, "0")
 }
 
-/** The UDP payload. */
-export function encodeProbe(probe: Probe): Uint8Array {
-  const bytes = new Uint8Array(PAYLOAD_AT + probe.size)
+/** A UDP payload for a probe of this kind and size. Its fields begin at `PAYLOAD_AT + 6`. */
+export function emptyProbe(kind: number, size: number): Uint8Array {
+  const bytes = new Uint8Array(PAYLOAD_AT + size)
   const view = new DataView(bytes.buffer)
   view.setUint32(0, VXLAN_FLAGS)
   view.setUint32(4, PROBE_VNI << 8)
@@ -72,7 +74,22 @@ export function encodeProbe(probe: Probe): Uint8Array {
   view.setUint16(VXLAN_BYTES + 12, ETHERTYPE)
   view.setUint32(PAYLOAD_AT, PROBE_MAGIC)
   view.setUint8(PAYLOAD_AT + 4, VERSION)
-  view.setUint8(PAYLOAD_AT + 5, probe.kind === "ask" ? 1 : 2)
+  view.setUint8(PAYLOAD_AT + 5, kind)
+  return bytes
+}
+
+/** Null for a UDP payload that is no probe of this version. Nodes ignore the kinds that they do not know. */
+export function kindOfProbe(bytes: Uint8Array): number | null {
+  if (bytes.length < PAYLOAD_AT + 6) return null
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  const isProbe = PROBE_WORDS.every(({ offset, value }) => view.getUint32(offset) === value)
+  return isProbe && view.getUint8(PAYLOAD_AT + 4) === VERSION ? view.getUint8(PAYLOAD_AT + 5) : null
+}
+
+/** The UDP payload. */
+export function encodeProbe(probe: Probe): Uint8Array {
+  const bytes = emptyProbe(PROBE_KINDS[probe.kind], probe.size)
+  const view = new DataView(bytes.buffer)
   view.setUint16(PAYLOAD_AT + 6, probe.size)
   view.setUint16(PAYLOAD_AT + 8, probe.other)
   view.setFloat64(PAYLOAD_AT + 16, probe.time)
@@ -87,17 +104,16 @@ export function encodeProbe(probe: Probe): Uint8Array {
 export function decodeProbe(bytes: Uint8Array): Probe | null {
   if (bytes.length < PAYLOAD_AT + PROBE_SMALL_BYTES || bytes.length > PAYLOAD_AT + PROBE_PAYLOAD_MAX_BYTES) return null
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  for (const { offset, value } of PROBE_WORDS) if (view.getUint32(offset) !== value) return null
-  const kind = view.getUint8(PAYLOAD_AT + 5)
+  const kind = kindOfProbe(bytes)
   const size = view.getUint16(PAYLOAD_AT + 6)
   const other = view.getUint16(PAYLOAD_AT + 8)
   const time = view.getFloat64(PAYLOAD_AT + 16)
-  if (view.getUint8(PAYLOAD_AT + 4) !== VERSION || (kind !== 1 && kind !== 2)) return null
+  if (kind !== PROBE_KINDS.ask && kind !== PROBE_KINDS.answer) return null
   if (size !== bytes.length - PAYLOAD_AT || other < PROBE_SMALL_BYTES || other > PROBE_PAYLOAD_MAX_BYTES) return null
   if (!Number.isFinite(time)) return null
   const digits = (at: number, count: number) => hex(bytes.subarray(PAYLOAD_AT + at, PAYLOAD_AT + at + count / 2))
   return {
-    kind: kind === 1 ? "ask" : "answer",
+    kind: kind === PROBE_KINDS.ask ? "ask" : "answer",
     size,
     other,
     time,
@@ -108,6 +124,6 @@ export function decodeProbe(bytes: Uint8Array): Probe | null {
   }
 }
 
-function putHex(bytes: Uint8Array, at: number, digits: string): void {
+export function putHex(bytes: Uint8Array, at: number, digits: string): void {
   for (let i = 0; i < digits.length; i += 2) bytes[at + i / 2] = Number.parseInt(digits.slice(i, i + 2), 16)
 }

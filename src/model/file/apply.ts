@@ -3,6 +3,7 @@ import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { requireFeature } from "../features.ts"
 import { problemSchema } from "../node.ts"
+import { featureOfOptions } from "../services/settings.ts"
 import { type ClusterFile, clusterFileSchema } from "./schema.ts"
 
 const FILE_NETWORKS_MAX = 256
@@ -73,9 +74,16 @@ export function checkNamed({ name, prune, adopt }: ApplyRequest): void {
 }
 
 /** Errors: nodes_too_old. */
-export function requireFeatures(catalog: Parameters<typeof requireFeature>[0], { adopt }: ApplyRequest): void {
+export function requireFeatures(
+  catalog: Parameters<typeof requireFeature>[0],
+  { adopt, networks = {} }: ApplyRequest,
+): void {
   requireFeature(catalog, "rules", "apply")
   if (adopt) requireFeature(catalog, "adoption", "apply --adopt")
+  for (const entry of Object.values(networks).flatMap(({ services = {} }) => Object.values(services))) {
+    const use = featureOfOptions({ ...entry, checkHost: entry["check-host"], checkPort: entry["check-port"] })
+    if (use) requireFeature(catalog, use.feature, use.what)
+  }
 }
 
 const PARTICIPLES = {

@@ -43,7 +43,10 @@ export function ruleOfEntry({ from, to, port = [] }: RuleEntry): RuleSettings {
   return ruleSettings({ from, to, ports: [port].flat() })
 }
 
-/** The request with all defaults, so that as an update it also resets what the entry lacks. Errors: those of `newSettings`. */
+/**
+ * The request with all defaults but those of `withDefaults`, so that as an update it also resets what the entry lacks. Errors:
+ * those of `newSettings`.
+ */
 export function serviceOfEntry(name: string, network: string, entry: ServiceEntry): ServiceSpec {
   const intervalMs = entry.interval === undefined ? undefined : durationMs(`${entry.interval}`)
   if (intervalMs === null)
@@ -51,7 +54,15 @@ export function serviceOfEntry(name: string, network: string, entry: ServiceEntr
       correction: "write 500ms or 2s",
     })
   const publish = [entry.publish ?? []].flat().map(String)
-  const settings = newSettings(name, { ...entry, ports: [entry.port].flat(), intervalMs, publish })
+  const { "check-host": checkHost, "check-port": checkPort } = entry
+  const settings = newSettings(name, {
+    ...entry,
+    ports: [entry.port].flat(),
+    checkHost,
+    checkPort,
+    intervalMs,
+    publish,
+  })
   const [vip, vip6] = [entry.vip ?? []].flat()
   const addresses = { ...(vip && { vip }), ...(vip6 && { vip6 }) }
   const ports = settings.ports.map(formatServicePort)
@@ -105,7 +116,11 @@ export function entryOfService(service: ServiceSettings & { vips: readonly strin
     port: oneOrList(ports.map(formatServicePort).map(shortPort))!,
     select: formatSelector(parseSelector(select)),
     check: checkText(service),
+    "check-host": service.checkHost,
+    "check-port": service.checkPort,
     interval: intervalMs % 1_000 === 0 ? `${intervalMs / 1_000}s` : `${intervalMs}ms`,
+    affinity: service.affinity,
+    prefer: service.prefer,
     vip: oneOrList(vips),
     publish: oneOrList(publish.map(publishText).map(shortPort)),
   }

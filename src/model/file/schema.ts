@@ -22,8 +22,12 @@ const values = z.union([text, z.int(), z.array(value)])
 const serviceEntrySchema = z.strictObject({
   port: values.describe("One port or a list, each PORT[:TARGET][/udp]"),
   select: text.describe("Members: a name, label:KEY=VALUE, an address or CIDR, or any; default: its name").optional(),
-  check: text.describe("tcp, http:/PATH or none; default tcp, or none without a TCP port").optional(),
+  check: text.describe("tcp, http:/PATH, https:/PATH or none; default tcp, or none without a TCP port").optional(),
+  "check-host": text.describe("The name that a check by HTTP sends; default: the member's address").optional(),
+  "check-port": z.int().describe("The members' port for checks; default: the target of the first TCP port").optional(),
   interval: value.describe("Time between checks; default 2s").optional(),
+  affinity: z.enum(["client", "none"]).describe("client: each client address keeps its member").optional(),
+  prefer: z.enum(["local", "none"]).describe("local: members of the client's own node first").optional(),
   vip: z
     .union([text, z.array(text).max(2)])
     .describe("Its address, or one of each family; default: the last free one")

@@ -2,8 +2,9 @@
 import type { Subnet } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import { type Selectable, selectorOf, selects } from "../services/members.ts"
-import { containsAny, parseSelector, type Selector } from "../services/selector.ts"
-import type { ServiceRecord } from "../services/service.ts"
+import { containsAny, formatSelector, parseSelector, type Selector } from "../services/selector.ts"
+import type { MemberSettings, ServiceRecord } from "../services/service.ts"
+import { REQUESTED, type Stage, STAGES } from "../services/stages.ts"
 import type { RuleRecord } from "./rule.ts"
 import { mergePorts, parseRulePort, type RulePort, type RuleSettings } from "./settings.ts"
 
@@ -20,30 +21,55 @@ export interface ResolvedRule {
   to: RuleSide
   /** Empty: every protocol and port. */
   ports: RulePort[]
+  /** It only keeps connections that a rule has allowed before. */
+  isForOpen?: true
 }
 
+type NetworkRule = RuleSettings & { networkId: string }
+type Side = { side: RuleSide; service?: ServiceRecord }
+
 /** Depends on the services of the network, and not on its endpoints. */
-export function resolveRule(catalog: Catalog, rule: RuleSettings & { networkId: string }): ResolvedRule {
-  const [from, to] = [resolveSide(catalog, rule.networkId, rule.from), resolveSide(catalog, rule.networkId, rule.to)]
+export function resolveRule(catalog: Catalog, rule: NetworkRule, stage = REQUESTED): ResolvedRule {
+  const sideOf = (text: string) => resolveSide(catalog, rule.networkId, text, stage)
+  const [from, to] = [sideOf(rule.from), sideOf(rule.to)]
   const ports = rule.ports.map(parseRulePort)
-  const { service } = to
-  return { from: from.side, to: to.side, ports: service ? mergePorts(ports.flatMap(targetsIn(service))) : ports }
+  const targets = to.service ? mergePorts(ports.flatMap(targetsIn(stage(to.service)))) : ports
+  return { from: from.side, to: to.side, ports: targets }
+}
+
+/**
+ * What the kernel allows: the nodes follow a change of a service one after the other, so the rule holds for all its
+ * stages. Open connections to a former target stay.
+ */
+export function resolveForKernel(catalog: Catalog, rule: NetworkRule): ResolvedRule[] {
+  const all = STAGES.map((stage) => resolveRule(catalog, rule, stage))
+  const distinct = [...new Map(all.map((each) => [resolvedText(each), each])).values()]
+  const { formerTargets = [] } = resolveSide(catalog, rule.networkId, rule.to, REQUESTED).service ?? {}
+  const former = formerTargets.filter(({ protocol, port }) => hasPort(rule.ports.map(parseRulePort), protocol, port))
+  const ports = mergePorts(former.map(({ protocol, target }) => ({ protocol, first: target, last: target })))
+  return ports.length > 0 ? [...distinct, { ...all[0]!, ports, isForOpen: true }] : distinct
+}
+
+/** Equal for rules that allow the same. */
+export function resolvedText({ from, to, ports, isForOpen }: ResolvedRule): string {
+  const sides = [from, to].map((side) => [side.kind, formatSelector(side.kind === "endpoints" ? side.selector : side)])
+  return JSON.stringify([sides, ports, isForOpen])
 }
 
 /** A service's name or address stands for its members. Its name wins over that of a workload. */
-function resolveSide(catalog: Catalog, networkId: string, text: string): { side: RuleSide; service?: ServiceRecord } {
+function resolveSide(catalog: Catalog, networkId: string, text: string, stage: Stage): Side {
   const selector = parseSelector(text)
   if (selector.kind === "any") return { side: selector }
   const service =
     selector.kind === "addresses"
       ? [...catalog.servicesOf(networkId)].find(({ vips }) => vips.includes(text))
       : selector.kind === "name" && catalog.serviceNamed(networkId, selector.name)
-  if (service) return { side: { kind: "endpoints", selector: selectorOf(catalog, service) }, service }
+  if (service) return { side: { kind: "endpoints", selector: selectorOf(catalog, service, stage) }, service }
   return { side: selector.kind === "addresses" ? selector : { kind: "endpoints", selector } }
 }
 
 /** Replaces each port of the service by its target. Other ports stay, for connections to a member's own address. */
-function targetsIn({ ports }: ServiceRecord): (range: RulePort) => RulePort[] {
+function targetsIn({ ports }: MemberSettings): (range: RulePort) => RulePort[] {
   return (range) => {
     if (range.protocol === "icmp") return [range]
     const { protocol, last } = range
@@ -75,9 +101,14 @@ export interface Connection {
 }
 
 export function allows(rule: ResolvedRule, { from, to, protocol, port = 0 }: Connection): boolean {
-  const hasPort = (each: RulePort) =>
-    each.protocol === protocol && (each.protocol === "icmp" || (each.first <= port && port <= each.last))
-  return (rule.ports.length === 0 || rule.ports.some(hasPort)) && includes(rule.from, from) && includes(rule.to, to)
+  const isAllowedPort = rule.ports.length === 0 || hasPort(rule.ports, protocol, port)
+  return isAllowedPort && includes(rule.from, from) && includes(rule.to, to)
+}
+
+function hasPort(ports: readonly RulePort[], protocol: RulePort["protocol"], port: number): boolean {
+  return ports.some(
+    (each) => each.protocol === protocol && (each.protocol === "icmp" || (each.first <= port && port <= each.last)),
+  )
 }
 
 function includes(side: RuleSide, { address, endpoint }: ConnectionEnd): boolean {

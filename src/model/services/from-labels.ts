@@ -17,7 +17,7 @@ import { CHECK_INTERVAL_DEFAULT_MS, checkText, newSettings, serviceInvalid } fro
 export const MEMBERSHIP_LABEL = "ovl.service"
 const PREFIX = `${MEMBERSHIP_LABEL}.`
 /** Labels below the prefix. A workload with only `name` and `network` joins a service that others define. */
-const SETTINGS = ["port", "check", "interval", "publish", "vip"]
+const SETTINGS = ["port", "check", "check-host", "check-port", "interval", "affinity", "prefer", "publish", "vip"]
 const KNOWN = ["name", "network", ...SETTINGS]
 
 export function isServiceLabel(key: string): boolean {
@@ -61,7 +61,7 @@ export function definingMember(catalog: Catalog, networkId: string, name: string
 }
 
 /**
- * All settings, so that a label which is gone restores its default. The catalog must have all endpoints of the member's
+ * All settings but those of `withDefaults`, so that a label which is gone restores its default. The catalog must have all endpoints of the member's
  * workload. Errors: name_invalid, and those of `newSettings`.
  */
 export function requestOfLabels(catalog: Catalog, member: EndpointRecord): ServiceUpdate {
@@ -76,10 +76,30 @@ export function requestOfLabels(catalog: Catalog, member: EndpointRecord): Servi
   const intervalMs = interval === undefined ? CHECK_INTERVAL_DEFAULT_MS : durationMs(interval)
   if (intervalMs === null) throw invalid(`the interval ${JSON.stringify(interval)} is no duration`, "write 2s or 500ms")
   const select = labelSelectorText(MEMBERSHIP_LABEL, name)
-  const check = labels[`${PREFIX}check`] ?? checkText(newSettings(name, { ports, select }))
+  const options = optionsOfLabels(labels, invalid)
+  const { checkPort } = options
+  const check = labels[`${PREFIX}check`] ?? checkText(newSettings(name, { ports, select, checkPort }))
   const { publish, vips } = shareOfNetwork(catalog, member)
   if (vips.length > 2) throw invalid("more than two addresses", "give one of each family")
-  return { ports, select, check, intervalMs, publish, vip: vips[0], vip6: vips[1] }
+  return { ports, select, check, intervalMs, publish, vip: vips[0], vip6: vips[1], ...options }
+}
+
+function optionsOfLabels(labels: Labels, invalid: (why: string, hint: string) => Error): ServiceUpdate {
+  const choice = <Value extends string>(setting: string, value: Value): Value | undefined => {
+    const given = labels[PREFIX + setting] ?? "none"
+    if (given !== value && given !== "none")
+      throw invalid(`the label ${PREFIX}${setting} is ${JSON.stringify(given)}`, `write ${value} or none`)
+    return given === value ? value : undefined
+  }
+  const port = labels[`${PREFIX}check-port`]
+  if (port !== undefined && !/^\d+$/.test(port))
+    throw invalid(`the check's port ${JSON.stringify(port)} is no number`, "write one such as 8081")
+  return {
+    checkHost: labels[`${PREFIX}check-host`],
+    checkPort: port === undefined ? undefined : Number(port),
+    affinity: choice("affinity", "client"),
+    prefer: choice("prefer", "local"),
+  }
 }
 
 /**

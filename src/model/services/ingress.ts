@@ -86,6 +86,8 @@ export interface IngressPort extends Pick<PortMapping, "protocol" | "address" | 
   nodes: readonly string[]
   /** Addresses of the local members that get new connections. */
   members: readonly string[]
+  /** `nodes` and `members` have an address for each bucket of clients instead. */
+  hasAffinity?: true
   /** A local member may pass in a moment, and an entry node may learn that before this one. */
   awaitsCheck: boolean
   /** The addresses of pairs and of local members: of all members, and of those that pass or are drained. */

@@ -1,29 +1,39 @@
-/** The members of a service and their health, as a function of the catalog. */
-import { bareIp, familyOf } from "../addresses/ip.ts"
+/** The members of a service and their health, as a function of the catalog and of a node's findings. */
+import { bareIp, type Family, familyOf } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import { addressesOf, type EndpointRecord } from "../endpoint.ts"
 import { aliasesOf } from "../aliases.ts"
 import { DEFAULT_TENANT, foldName } from "../names.ts"
-import { labelSelectorText, parseSelector, type Selector, containsAny } from "./selector.ts"
+import { type Findings, NO_FINDINGS, type Verdict } from "./findings.ts"
+import { formatSelector, labelSelectorText, parseSelector, type Selector, containsAny } from "./selector.ts"
 import { type Health, memberId, type MemberRecord, type ServiceRecord, type ServiceView } from "./service.ts"
 import { checkOf, checkText } from "./settings.ts"
+import { IN_FORCE, LEAVING, REQUESTED } from "./stages.ts"
 
 export interface Member {
   endpoint: EndpointRecord
-  /** Only a member that is `passing` gets new connections. One that is `draining` keeps those that it has. */
+  /** As it is reported. `healthIn` tells what the member gets. */
   health: Health
   /** The reason, or the output of the last check that changed the health. */
   output: string
+  /** It passes only in the other family. */
+  failsIn?: Family
+  /** It passed its last check, and nothing checks it now. */
+  isUnverified?: boolean
+  /** Its host does not answer, but no other member passes. */
+  isTried?: boolean
+  /** Its host has failed: open connections are reset. */
+  isLost?: boolean
 }
 
 export const NOT_CHECKED = "not checked yet"
 
 /** A service that selects the name of another one has its members. */
-export function selectorOf(catalog: Catalog, service: ServiceRecord): Selector {
+export function selectorOf(catalog: Catalog, service: ServiceRecord, stage = REQUESTED): Selector {
   const seen = new Set<ServiceRecord>()
   for (let current = service; ; ) {
     seen.add(current)
-    const selector = parseSelector(current.select)
+    const selector = parseSelector(stage(current).select)
     const named = selector.kind === "name" ? catalog.serviceNamed(service.networkId, selector.name) : undefined
     if (!named || seen.has(named)) return selector
     current = named
@@ -56,35 +66,72 @@ export function selectEndpoints(catalog: Catalog, networkId: string, selector: S
   return [...found].filter((each) => each.networkId === networkId)
 }
 
-/**
- * By name. The catalog must have the endpoints of the service's network. Nobody checks the members of a failed node,
- * but they may still work: until their next check they are left out only while a member of another node passes.
- */
-export function membersOf(catalog: Catalog, service: ServiceRecord): Member[] {
-  const recordOf = ({ id }: EndpointRecord) => catalog.records("members").get(memberId(service.id, id))
-  const members = selectEndpoints(catalog, service.networkId, selectorOf(catalog, service))
-    .sort((a, b) => (a.name < b.name ? -1 : 1))
-    .map((endpoint) => memberOf(service, endpoint, recordOf(endpoint)))
-  const isWatched = ({ endpoint }: Member) => catalog.alive.has(endpoint.nodeId) && !recordOf(endpoint)?.result?.isStale
-  const hasOthers = members.some((each) => each.health === "passing" && isWatched(each))
-  return members.map((member) => {
-    if (member.health !== "passing" || isWatched(member)) return member
-    const output = `not checked since node ${catalog.nameOf("nodes", member.endpoint.nodeId)} failed`
-    return { ...member, health: hasOthers ? "critical" : "passing", output }
+export function selectedEndpoints(catalog: Catalog, service: ServiceRecord, stage = REQUESTED): EndpointRecord[] {
+  return selectEndpoints(catalog, service.networkId, selectorOf(catalog, service, stage))
+}
+
+/** By name. The catalog must have the endpoints of the service's network. */
+export function membersOf(catalog: Catalog, service: ServiceRecord, findings = NO_FINDINGS): Member[] {
+  const endpoints = selectedEndpoints(catalog, service, IN_FORCE).sort((a, b) => (a.name < b.name ? -1 : 1))
+  const members = endpoints.map((endpoint) => memberOf(catalog, service, endpoint, findings))
+  const reachOf = ({ endpoint }: Member) => findings.reachOf(endpoint)
+  const isSilent = (member: Member) => reachOf(member) === "nothing" || reachOf(member) === "lost"
+  // Its node has failed, and this one cannot tell whether the host has too.
+  const isInDoubt = (member: Member) => member.isUnverified === true && reachOf(member) !== "kernel"
+  const reachable = members.filter((each) => each.health === "passing" && !isSilent(each))
+  const hasCertain = reachable.some((each) => !isInDoubt(each))
+  return members.map((member): Member => {
+    if (!isSilent(member)) return isInDoubt(member) && hasCertain ? withoutTraffic(member, member.output) : member
+    const why = `node ${catalog.nameOf("nodes", member.endpoint.nodeId)} does not answer`
+    if (member.health === "passing" && reachable.length === 0)
+      return { ...withoutTraffic(member, `${why}; it is tried, as no other member passes`), isTried: true }
+    return { ...withoutTraffic(member, why), isLost: reachOf(member) === "lost" }
   })
 }
 
-function memberOf(service: ServiceRecord, endpoint: EndpointRecord, record: MemberRecord | undefined): Member {
-  const { isPassing, output } = checkResultOf(service, endpoint, record)
-  return { endpoint, health: record?.draining ? "draining" : isPassing ? "passing" : "critical", output }
+function withoutTraffic(member: Member, output: string): Member {
+  return member.health === "passing" ? { ...member, health: "critical", output, isUnverified: false } : member
 }
 
-/** Whether or not the member is drained. */
-export function checkResultOf(service: ServiceRecord, endpoint: EndpointRecord, record: MemberRecord | undefined) {
+/** The endpoints that a change is about to select, or has just left. They get no new connections. */
+export function standbysOf(catalog: Catalog, service: ServiceRecord): Member[] {
+  const inForce = selectorOf(catalog, service, IN_FORCE)
+  const others = [REQUESTED, LEAVING]
+    .map((stage) => selectorOf(catalog, service, stage))
+    .filter((selector) => formatSelector(selector) !== formatSelector(inForce))
+  const endpoints = new Set(others.flatMap((selector) => selectEndpoints(catalog, service.networkId, selector)))
+  return [...endpoints]
+    .filter((endpoint) => !selects(inForce, endpoint))
+    .map((endpoint) => memberOf(catalog, service, endpoint, NO_FINDINGS))
+}
+
+function memberOf(catalog: Catalog, service: ServiceRecord, endpoint: EndpointRecord, findings: Findings): Member {
+  const [id, { nodeId }] = [memberId(service.id, endpoint.id), endpoint]
+  const record = catalog.records("members").get(id)
+  const found = whyNotReady(endpoint) ? undefined : findings.verdictOf(id)
+  const { isPassing, output, failsIn } = found ?? checkResultOf(service, endpoint, record)
+  if (record?.draining || catalog.nodes.get(nodeId)?.drained) return { endpoint, health: "draining", output }
+  if (!isPassing) return { endpoint, health: "critical", output }
+  const member = { endpoint, health: "passing", output, ...(failsIn && { failsIn }) } as const
+  // A daemon that answers also tells which of its members fail.
+  const isChecked = found !== undefined || findings.reachOf(endpoint) === "daemon"
+  if (isChecked || (catalog.alive.has(nodeId) && !record?.result?.isStale)) return member
+  return { ...member, isUnverified: true, output: `not checked since node ${catalog.nameOf("nodes", nodeId)} failed` }
+}
+
+/** Only `passing` gets new connections. `draining` keeps those that it has, and `critical` those of TCP. */
+export function healthIn({ health, failsIn, isTried }: Member, family: Family): Health {
+  if (failsIn === family) return "critical"
+  return isTried ? "passing" : health
+}
+
+/** As the catalog has it, whether or not the member is drained. */
+export function checkResultOf(service: ServiceRecord, endpoint: EndpointRecord, record?: MemberRecord): Verdict {
   const result = record?.result && record.result.netnsId === endpoint.netnsId ? record.result : undefined
   const unchecked = checkOf(service) ? { isPassing: false, output: NOT_CHECKED } : { isPassing: true, output: "" }
   const why = whyNotReady(endpoint)
-  return why ? { isPassing: false, output: why } : (result ?? unchecked)
+  const next = !service.previous && result?.next?.change === service.updated ? result?.next : undefined
+  return why ? { isPassing: false, output: why } : (next ?? result ?? unchecked)
 }
 
 /** What the endpoint's own record says against it. */
@@ -96,17 +143,36 @@ export function whyNotReady({ netns, state, owner, unhealthy, starting }: Endpoi
   return unhealthy ? "the container is unhealthy" : null
 }
 
-export function serviceView(catalog: Catalog, service: ServiceRecord): ServiceView {
+export function serviceView(catalog: Catalog, service: ServiceRecord, findings = NO_FINDINGS): ServiceView {
   const { id, name, networkId, vips, ports, publish, select, intervalMs, fromLabels, origin, created } = service
+  const { checkHost, checkPort, affinity, prefer } = service
   const [vip, vip6] = firstAndIpv6(vips)
-  const members = membersOf(catalog, service).map(({ endpoint, health, output }) => {
-    const [ip, ip6] = firstAndIpv6(addressesOf(endpoint).map(bareIp))
-    return { name: endpoint.name, node: catalog.nameOf("nodes", endpoint.nodeId), ip, ip6, health, output }
-  })
+  const members = membersOf(catalog, service, findings).map((member) => memberView(catalog, member, findings))
   const network = catalog.nameOf("networks", networkId)
   const tenant = catalog.networks.get(networkId)?.tenant ?? DEFAULT_TENANT
-  const settings = { ports, publish, select, check: checkText(service), intervalMs }
+  const settings = {
+    ports,
+    publish,
+    select,
+    check: checkText(service),
+    intervalMs,
+    checkHost,
+    checkPort,
+    affinity,
+    prefer,
+  }
   return { id, name, network, tenant, vip, vip6, ...settings, fromLabels, origin, members, created }
+}
+
+function memberView(catalog: Catalog, member: Member, findings: Findings): ServiceView["members"][number] {
+  const { endpoint, health, failsIn } = member
+  const [ip, ip6] = firstAndIpv6(addressesOf(endpoint).map(bareIp))
+  const node = catalog.nameOf("nodes", endpoint.nodeId)
+  const view = { name: endpoint.name, node, ip, ip6, health, output: member.output, ...(failsIn && { failsIn }) }
+  if (member.isUnverified) return { ...view, unverified: true }
+  const isKnown = findings.reachOf(endpoint) === "daemon" || !findings.mayBeOutdated(endpoint)
+  if (health !== "passing" || isKnown) return view
+  return { ...view, unverified: true, output: `neither a server nor the daemon of node ${node} answers` }
 }
 
 function firstAndIpv6(addresses: readonly string[]): [string, string | null] {

@@ -20,7 +20,13 @@ export const serviceUpdateSchema = z.strictObject({
   ports: z.array(z.union([z.string(), z.int(), portRequestSchema])).optional(),
   select: z.string().optional(),
   check: z.string().optional(),
+  /** The name that a check sends. `none`: the member's address. */
+  checkHost: z.string().optional(),
+  /** 0: the target of the first TCP port. */
+  checkPort: z.int().optional(),
   intervalMs: z.int().optional(),
+  affinity: z.enum(["client", "none"]).optional(),
+  prefer: z.enum(["local", "none"]).optional(),
   /** An IPv6 address here counts as `vip6`. */
   vip: z.string().optional(),
   vip6: z.string().optional(),
@@ -38,17 +44,35 @@ export const serviceSpecSchema = z.strictObject({
 })
 export type ServiceSpec = z.infer<typeof serviceSpecSchema>
 
+/** The settings that decide who the members are, and where they are called and checked. */
+const memberSettingsSchema = z.object({
+  ports: z.array(servicePortSchema),
+  select: z.string(),
+  /** `tcp`, `http:/PATH`, `https:/PATH` or `none`. Left out: the default, which follows the ports; read it with `checkOf`. */
+  check: z.string().optional(),
+  checkHost: z.string().optional(),
+  checkPort: z.int().optional(),
+})
+export type MemberSettings = z.infer<typeof memberSettingsSchema>
+
 export const serviceRecordSchema = z.object({
   id: z.string().length(64),
   name: nameSchema,
   networkId: z.string(),
   /** One of each family of the network, IPv4 first, without prefix length. */
   vips: z.array(z.string()),
-  ports: z.array(servicePortSchema),
-  select: z.string(),
-  /** `tcp`, `http:/PATH` or `none`. Left out: the default, which follows the ports; read it with `checkOf`. */
-  check: z.string().optional(),
+  ...memberSettingsSchema.shape,
   intervalMs: z.int(),
+  /** A client's address chooses its member. */
+  affinity: z.literal("client").optional(),
+  /** Members of the client's own node get its connections, while one of them passes. */
+  prefer: z.literal("local").optional(),
+  /** Stay in force after a change of the selector or of a target, until the new members have been checked. */
+  previous: memberSettingsSchema.optional(),
+  /** Those of `previous` for some seconds after that, so that their members can finish their requests. */
+  leaving: memberSettingsSchema.optional(),
+  /** TCP ports with an earlier target. On a closed network, open connections to it stay allowed. */
+  formerTargets: z.array(servicePortSchema).optional(),
   /** Ports of every node. `port` is one of the service's, and `count` is 1. */
   publish: z.array(portMappingSchema),
   /** With published ports: the VNI that all such services share, and by `hostPortKey` the transit ports that are not the host's port. */
@@ -62,15 +86,23 @@ export const serviceRecordSchema = z.object({
 })
 export type ServiceRecord = z.infer<typeof serviceRecordSchema>
 
-/** What the member's node reports. */
-const checkResultSchema = z.object({
+const verdictSchema = z.object({
   isPassing: z.boolean(),
   output: z.string().max(OUTPUT_MAX_CHARS),
+  /** It passes only in the other family. */
+  failsIn: z.literal([4, 6]).optional(),
+})
+
+/** What the member's node reports. */
+const checkResultSchema = verdictSchema.extend({
   /** The endpoint's at the time of the check. A member in a new namespace has to pass again. */
   netnsId: z.string().nullable(),
   /** Set by the leader when the node has failed. It may return from a reboot, without the member. */
   isStale: z.literal(true).optional(),
+  /** Of the check with a changed service's new settings. It counts when they do. `change` is the service's `updated`. */
+  next: verdictSchema.extend({ change: z.string().max(OUTPUT_MAX_CHARS) }).optional(),
 })
+export type CheckResult = z.infer<typeof checkResultSchema>
 
 export const memberRecordSchema = z.object({
   /** `memberId`. */
@@ -114,6 +146,11 @@ export const serviceViewSchema = z.object({
   select: z.string(),
   check: z.string(),
   intervalMs: z.int(),
+  /** These four are left out where they have their default. */
+  checkHost: z.string().optional(),
+  checkPort: z.int().optional(),
+  affinity: z.literal("client").optional(),
+  prefer: z.literal("local").optional(),
   /** Left out unless the labels of its members define the service. */
   fromLabels: z.boolean().optional(),
   /** The `name` of the file of `ovl apply` that created it. */
@@ -127,6 +164,10 @@ export const serviceViewSchema = z.object({
       ip6: z.string().nullable(),
       health: healthSchema,
       output: z.string(),
+      /** Only for a member that gets no connections in this address family. */
+      failsIn: z.literal([4, 6]).optional(),
+      /** Only for a member that passed its last known check, and may have failed since. */
+      unverified: z.literal(true).optional(),
     }),
   ),
   created: z.string(),

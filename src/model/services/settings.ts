@@ -2,11 +2,12 @@
 import { type Hint, type OvlError, SubjectError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { canonicalIp } from "../addresses/ip.ts"
+import type { FeatureUse } from "../features.ts"
 import { formatPortMapping } from "../port-mapping-text.ts"
 import { mappingsOverlap, parsePortMapping } from "../port-mapping.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "../tunnel/addresses.ts"
 import { isNameSelector, parseSelector } from "./selector.ts"
-import type { ServiceRecord, ServiceUpdate } from "./service.ts"
+import type { MemberSettings, ServiceRecord, ServiceUpdate } from "./service.ts"
 
 export const SERVICES_MAX = 10_000
 /** Of one service: its ports, and its published ports. */
@@ -14,7 +15,11 @@ const SERVICE_PORTS_MAX = 64
 export const CHECK_INTERVAL_DEFAULT_MS = 2_000
 export const CHECK_INTERVAL_MIN_MS = 100
 export const CHECK_INTERVAL_MAX_MS = 3_600_000
+/** With a longer interval, a silent member would keep a probe's socket for all of it. */
+export const CHECK_TIMEOUT_MAX_MS = 10_000
 const CHECK_PATH_MAX_CHARS = 1_024
+/** It becomes a header. RFC 1035, 2.3.4, and a port. */
+const CHECK_HOST = /^[\w.-]{1,253}(:\d{1,5})?$/
 const TUNNEL_PORTS = {
   protocol: "udp",
   address: null,
@@ -22,23 +27,64 @@ const TUNNEL_PORTS = {
   count: HELLO_PORT - TUNNEL_PORT + 1,
 } as const
 
-export type ServiceSettings = Pick<ServiceRecord, "ports" | "select" | "check" | "intervalMs" | "publish">
+export type ServiceSettings = MemberSettings & Pick<ServiceRecord, "intervalMs" | "publish" | "affinity" | "prefer">
 export type ServicePort = ServiceRecord["ports"][number]
 export type SettingsRequest = Omit<ServiceUpdate, "vip" | "vip6">
 
+/** The values that end these settings. Older versions refuse a request that has one of the keys. */
+const OPTION_DEFAULTS = { checkHost: "none", checkPort: 0, affinity: "none", prefer: "none" } as const
+const OPTIONS = Object.keys(OPTION_DEFAULTS) as (keyof typeof OPTION_DEFAULTS)[]
+
+/** As an update, it also ends the options that the request lacks. */
+export function withDefaults<Request extends SettingsRequest>(request: Request): Request {
+  return { ...request, ...Object.fromEntries(OPTIONS.map((key) => [key, request[key] ?? OPTION_DEFAULTS[key]])) }
+}
+
 /** A probe of a member's port. */
-export type Check = { kind: "tcp"; port: number } | { kind: "http"; port: number; path: string }
+export interface Check {
+  kind: "tcp" | "http"
+  port: number
+  /** These three only for HTTP. */
+  path?: string
+  isTls?: boolean
+  host?: string
+}
+
+type CheckSettings = Omit<MemberSettings, "select">
 
 /** Null: members are not probed. */
-export function checkOf({ check = "tcp", ports }: Pick<ServiceSettings, "check" | "ports">): Check | null {
-  const port = ports.find(({ protocol }) => protocol === "tcp")?.target
+export function checkOf({ check = "tcp", checkHost, checkPort, ports }: CheckSettings): Check | null {
+  const port = checkPort ?? ports.find(({ protocol }) => protocol === "tcp")?.target
   if (check === "none" || port === undefined) return null
-  return check === "tcp" ? { kind: "tcp", port } : { kind: "http", port, path: check.slice("http:".length) }
+  if (check === "tcp") return { kind: "tcp", port }
+  const path = check.slice(check.indexOf(":") + 1)
+  return { kind: "http", port, path, ...(check.startsWith("https:") && { isTls: true }), host: checkHost }
 }
 
 /** With the default resolved. */
-export function checkText(settings: Pick<ServiceSettings, "check" | "ports">): string {
+export function checkText(settings: CheckSettings): string {
   return checkOf(settings) ? (settings.check ?? "tcp") : "none"
+}
+
+export function checkTimeoutMs({ intervalMs }: Pick<ServiceSettings, "intervalMs">): number {
+  return Math.min(intervalMs, CHECK_TIMEOUT_MAX_MS)
+}
+
+/** What version 0.3.0 does not know of a request, or of settings. */
+export function featureOfOptions(
+  settings: Pick<SettingsRequest, "check" | (typeof OPTIONS)[number]>,
+): FeatureUse | undefined {
+  const key = OPTIONS.find((each) => settings[each] !== undefined)
+  const option = key?.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`)
+  const what = option ?? (settings.check?.startsWith("https:") ? "check https" : undefined)
+  return what === undefined ? undefined : { feature: "service_options", what: `a service with --${what}` }
+}
+
+export function featureOfService(service: ServiceRecord): FeatureUse | undefined {
+  const isChanging = service.previous ?? service.leaving
+  return isChanging
+    ? { feature: "service_options", what: "a service that is being changed" }
+    : featureOfOptions(service)
 }
 
 /** The settings of a new service. Errors: those of `changedSettings`. */
@@ -54,11 +100,25 @@ export function changedSettings(name: string, before: ServiceSettings, request: 
   const { select = before.select, check = before.check, intervalMs = before.intervalMs } = request
   const ports = request.ports?.map((each) => parseServicePort(portText(each))) ?? before.ports
   const publish = request.publish?.map(parsePortMapping) ?? before.publish
-  const settings = { ports, select, ...(check !== undefined && { check }), intervalMs, publish }
+  const options = changedOptions(before, request)
+  const settings = { ports, select, ...(check !== undefined && { check }), intervalMs, publish, ...options }
   parseSelector(select)
-  const fault = portsFault(ports) ?? checkFault(settings) ?? publishFault(settings)
+  const fault = portsFault(ports) ?? checkFault(settings) ?? checkTargetFault(settings) ?? publishFault(settings)
   if (fault) throw serviceInvalid(`service ${name}`, ...fault)
   return settings
+}
+
+/** Each is undefined where it has its default. A new check ends those of the former one that it has no use for. */
+function changedOptions(before: ServiceSettings, request: SettingsRequest) {
+  const keptHost = request.check === "tcp" || request.check === "none" ? undefined : before.checkHost
+  const keptPort = request.check === "none" ? undefined : before.checkPort
+  const { checkHost = keptHost, checkPort = keptPort, affinity = before.affinity, prefer = before.prefer } = request
+  return {
+    checkHost: checkHost === OPTION_DEFAULTS.checkHost ? undefined : checkHost,
+    checkPort: checkPort === OPTION_DEFAULTS.checkPort ? undefined : checkPort,
+    affinity: affinity === OPTION_DEFAULTS.affinity ? undefined : affinity,
+    prefer: prefer === OPTION_DEFAULTS.prefer ? undefined : prefer,
+  }
 }
 
 function portText(port: NonNullable<SettingsRequest["ports"]>[number]): string {
@@ -103,17 +163,34 @@ function portsFault(ports: ServicePort[]): Fault {
   return twice && [`port ${twice.port}/${twice.protocol} is given twice`, "a port has one target"]
 }
 
-function checkFault({ check, ports, intervalMs }: ServiceSettings): Fault {
+function checkFault(settings: ServiceSettings): Fault {
+  const { check, intervalMs } = settings
   if (intervalMs < CHECK_INTERVAL_MIN_MS || intervalMs > CHECK_INTERVAL_MAX_MS)
     return [`the interval ${intervalMs}ms is out of range`, "choose one from 100ms to 1h"]
   if (check === undefined || check === "none") return undefined
   // The path becomes part of a request line.
-  if (!/^(tcp|http:\/(?!\/)[!-~]*)$/.test(check) || check.length > CHECK_PATH_MAX_CHARS)
+  if (!/^(tcp|https?:\/(?!\/)[!-~]*)$/.test(check) || check.length > CHECK_PATH_MAX_CHARS)
     return [
       `check ${JSON.stringify(check)}: malformed`,
-      { correction: "write tcp, none, or http:/PATH such as http:/healthz" },
+      { correction: "write tcp, none, or http:/PATH such as http:/healthz, also with https" },
     ]
-  return checkOf({ check, ports }) ? undefined : [`check ${check} needs a TCP port`, "add one, or use --check none"]
+  if (checkOf(settings)) return undefined
+  return [`check ${check} needs a TCP port`, "add one, give --check-port, or use --check none"]
+}
+
+function checkTargetFault(settings: ServiceSettings): Fault {
+  const { checkHost, checkPort } = settings
+  const check = checkOf(settings)
+  if (checkPort !== undefined && (checkPort < 1 || checkPort > PORT_MAX))
+    return [`the check's port ${checkPort} is out of range`, `choose one from 1 to ${PORT_MAX}`]
+  if (checkPort !== undefined && !check) return ["--check-port has no effect with --check none", "leave one out"]
+  if (checkHost === undefined) return undefined
+  if (!CHECK_HOST.test(checkHost))
+    return [
+      `the check's host ${JSON.stringify(checkHost)} is malformed`,
+      { correction: "write a name such as example.org" },
+    ]
+  return check?.path ? undefined : ["--check-host needs a check by HTTP", "add --check http:/PATH or https:/PATH"]
 }
 
 function publishFault(settings: ServiceSettings): Fault {

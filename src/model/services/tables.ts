@@ -13,6 +13,7 @@ export interface VirtualAddress {
   mac: string
   ports: ServicePort[]
   members: readonly { ip: string; health: Health }[]
+  hasAffinity?: true
 }
 
 export interface MemberAddress {

@@ -15,10 +15,13 @@ import {
   type TransitState,
 } from "../../model/services/ingress.ts"
 import { nodeAddress, pairAddress, transitMac } from "../../model/services/transit.ts"
-import { type Member, NOT_CHECKED } from "../../model/services/members.ts"
+import { bucketsOf } from "../../model/services/affinity.ts"
+import { NOT_CHECKED } from "../../model/services/members.ts"
 import { memberId, type ServiceRecord } from "../../model/services/service.ts"
 import { findPort } from "../../model/services/settings.ts"
+import { portsInForce } from "../../model/services/stages.ts"
 import type { TrackedService } from "../../model/services/tracker.ts"
+import { preferring, type Target, targetsIn } from "./targets.ts"
 
 export interface PortsView {
   nodeId: string
@@ -36,9 +39,10 @@ export function familiesOf({ vips }: ServiceRecord, { address }: PortMapping): F
   return vips.some((vip) => familyOf(vip) === 6) ? [4, 6] : [4]
 }
 
-export function ingressPorts({ service, members }: TrackedService, view: PortsView): IngressPort[] {
+export function ingressPorts(tracked: TrackedService, view: PortsView): IngressPort[] {
+  const { service } = tracked
   return view.transit.families.flatMap((family) => {
-    const targets = targetsOf(service, members, family, view)
+    const targets = preferring(service, reachableTargets(tracked, family, view), view.nodeId)
     const mappings = service.publish.filter((mapping) => familiesOf(service, mapping).includes(family))
     return mappings.map((mapping) => {
       const { protocol, address, hostPort } = mapping
@@ -47,8 +51,8 @@ export function ingressPorts({ service, members }: TrackedService, view: PortsVi
         isOpen: view.isOpen(mapping),
         device: view.transit.device,
         transitPort: transitPortOf(service, mapping),
-        target: findPort(service, mapping)!.target,
-        ...chosen(targets),
+        target: findPort({ ports: portsInForce(service) }, mapping)!.target,
+        ...chosen(service, targets),
         present: addressesOf(targets),
         usable: addressesOf(targets.filter(({ health }) => health !== "critical")),
       }
@@ -106,16 +110,16 @@ export function loopbackPorts({ transits, ports }: IngressState): PublishedPort[
   })
 }
 
-interface Target extends Member {
+interface PortTarget extends Target {
   pair: string
   /** Null for a member of another node. */
   local: string | null
 }
 
 /** The members that connections can reach from this node. */
-function targetsOf(service: ServiceRecord, members: readonly Member[], family: Family, view: PortsView): Target[] {
-  const { nodeId, catalog, transit, numbers } = view
-  return members.flatMap((member): Target[] => {
+function reachableTargets(tracked: TrackedService, family: Family, view: PortsView): PortTarget[] {
+  const [{ service }, { nodeId, catalog, transit, numbers }] = [tracked, view]
+  return targetsIn(tracked, family).flatMap((member): PortTarget[] => {
     const { endpoint } = member
     const number = numbers.get(endpoint.nodeId)
     if (number === undefined) return []
@@ -131,18 +135,24 @@ function targetsOf(service: ServiceRecord, members: readonly Member[], family: F
 }
 
 /** Entry nodes learn of a drain one after the other, so a node without passing members still serves them. */
-function chosen(targets: readonly Target[]): Pick<IngressPort, "nodes" | "members" | "awaitsCheck"> {
-  const localsThatAre = (wanted: Member["health"]) =>
-    targets.flatMap(({ health, local }) => (health === wanted && local) || [])
-  const passing = localsThatAre("passing")
+function chosen(
+  { affinity }: ServiceRecord,
+  targets: readonly PortTarget[],
+): Pick<IngressPort, "nodes" | "members" | "hasAffinity" | "awaitsCheck"> {
+  const spread = (some: PortTarget[]) => (affinity ? bucketsOf(some, ({ endpoint }) => endpoint.id) : some)
+  const locals = targets.filter(({ local }) => local !== null)
+  const passing = locals.filter(({ health }) => health === "passing")
   return {
-    nodes: targets.flatMap(({ health, pair }) => (health === "passing" ? pair : [])),
-    members: passing.length > 0 ? passing : localsThatAre("draining"),
+    nodes: spread(targets.filter(({ health }) => health === "passing")).map(({ pair }) => pair),
+    members: spread(passing.length > 0 ? passing : locals.filter(({ isReserve }) => isReserve)).map(
+      ({ local }) => local!,
+    ),
+    ...(affinity && { hasAffinity: true }),
     awaitsCheck: targets.some(({ local, output }) => local !== null && output === NOT_CHECKED),
   }
 }
 
-function addressesOf(targets: readonly Target[]): string[] {
+function addressesOf(targets: readonly PortTarget[]): string[] {
   return [...new Set(targets.flatMap(({ pair, local }) => (local === null ? pair : [pair, local])))]
 }
 

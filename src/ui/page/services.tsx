@@ -96,9 +96,9 @@ function Summary({ service: { vip, ports, publish, check, members } }: { service
       {[vip, ...ports.map(formatServicePort), ...publish.map(formatPortMapping), `check ${check}`].join(" · ")}
       <span class="members">
         {members.length === 0 && <small>no members</small>}
-        {passingLast.slice(0, SHOWN_MAX).map(({ name, health, output }) => (
-          <span key={name} class={health === "passing" ? "pill ok" : "pill bad"} title={output}>
-            {name} {health}
+        {passingLast.slice(0, SHOWN_MAX).map(({ name, health, output, unverified }) => (
+          <span key={name} class={health === "passing" && !unverified ? "pill ok" : "pill bad"} title={output}>
+            {name} {unverified ? "unknown" : health}
           </span>
         ))}
         {members.length > SHOWN_MAX && <small>and {members.length - SHOWN_MAX} more</small>}

@@ -28,7 +28,8 @@ export class NetworkServices {
       changes.flatMap(({ after }) => after ?? []),
     ]
     // Counted up first, so that a member that stays is in neither list.
-    const after = { members: this.#count(present, 1), addresses: present.flatMap(virtualAddresses) }
+    const wanted = present.flatMap((each) => virtualAddresses(each, this.#nodeId))
+    const after = { members: this.#count(present, 1), addresses: wanted }
     const addresses = former.flatMap(({ service }) => service.vips.flatMap((vip) => this.addresses.get(vip) ?? []))
     const before = { members: this.#count(former, -1), addresses }
     for (const { vip } of before.addresses) this.addresses.delete(vip)

@@ -14,7 +14,7 @@ const COLUMNS: readonly Column<NodeView>[] = [
   { title: "NAME", text: (node) => node.name },
   { title: "ADDRESS", text: (node) => (node.nat ? `${node.address} (NAT)` : node.address) },
   { title: "ROLE", text: roleOf },
-  { title: "STATE", text: (node) => node.state },
+  { title: "STATE", text: (node) => (node.drained ? `${node.state} (drained)` : node.state) },
   { title: "VERSION", text: (node) => node.version },
 ]
 

@@ -1,3 +1,4 @@
+/** `node update` and `drain`. */
 import { defineCommand } from "../../command.ts"
 import { withProgress } from "../../render/progress.ts"
 import { plural } from "../../render/text.ts"
@@ -42,5 +43,24 @@ export const nodeUpdate = defineCommand({
     if (access === "admin" || context.settings.json) return
     context.notice(`removed ${plural(updated.removedEndpoints, "endpoint")} of other tenants`)
     context.notice(`root on ${updated.name} may have copies of what it could read, and tokens: see \`ovl token ls\``)
+  },
+})
+
+export const nodeDrain = defineCommand({
+  path: ["node", "drain"],
+  task: "Nodes",
+  summary: "Stop new connections to a node's members of all services",
+  details:
+    "Returns when no node sends them new connections; open ones stay, and the workloads keep running. Members that start there later are drained too, until --undo. Warns of each service that has no other passing member.",
+  examples: [
+    { what: "Before a host is rebooted", line: "ovl node drain swarm-02" },
+    { what: "Send connections to it again", line: "ovl node drain swarm-02 --undo" },
+  ],
+  arguments: { name: { name: "NAME", description: "The node's name or id", format: "node" } },
+  options: { undo: { kind: "flag", description: "End the drain" } },
+  async run(context) {
+    const drain = (await context.client()).drainNode(context.arguments.name, { undo: context.options.undo })
+    const node = await withProgress(context, drain, "waiting for the nodes")
+    context.writeChanged(node, node.name)
   },
 })

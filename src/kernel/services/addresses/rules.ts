@@ -6,6 +6,7 @@
  * validate all of them for every rule and element.
  */
 import { type Family, familyOf } from "../../../model/addresses/ip.ts"
+import { bucketsOf } from "../../../model/services/affinity.ts"
 import type { BalancerState, VirtualAddress } from "../../../model/services/tables.ts"
 import { jumpValue, keyPart, markPart } from "../../../netlink/nft-elements.ts"
 import * as nft from "../../../netlink/nft-rules.ts"
@@ -24,6 +25,7 @@ import {
 import type { Chain, Table } from "../../tables/table.ts"
 import { ACCEPT, type Action, REJECT_TCP, REJECT_UDP, type FirewallRule, rule, setMark } from "../../firewall/rule.ts"
 import { type Contents, setOf } from "../../tables/contents.ts"
+import { clientHash } from "../client-hash.ts"
 
 const FAMILIES = [4, 6] as const
 const ICMP_UNREACHABLE = 3
@@ -122,7 +124,7 @@ export function contentsOf({ addresses, members }: BalancerState): Contents {
   return contents
 }
 
-function addAddress(contents: Contents, { vip, ports, members }: VirtualAddress): void {
+function addAddress(contents: Contents, { vip, ports, members, hasAffinity }: VirtualAddress): void {
   const [key, family] = [addressHex(vip), familyOf(vip)]
   setOf(contents, `vips${family}`).set(key, "")
   for (const { protocol, port, target } of ports)
@@ -130,16 +132,26 @@ function addAddress(contents: Contents, { vip, ports, members }: VirtualAddress)
       key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2),
       Buffer.from(uint16(target)).toHex(),
     )
-  const targets = members.filter(({ health }) => health === "passing")
+  const passing = members.flatMap(({ ip, health }) => (health === "passing" ? addressHex(ip) : []))
+  const targets = hasAffinity && passing.length > 1 ? bucketsOf(passing, (address) => address) : passing
   const numbered = setOf(contents, `members${family}`)
-  for (const [at, { ip }] of targets.entries()) numbered.set(key + markPart(at), addressHex(ip))
+  for (const [at, address] of targets.entries()) numbered.set(key + markPart(at), address)
   if (targets.length < 2) return
   const chain = `vip-${vip.replaceAll(":", "-")}`
-  const next = { text: `meta mark set numgen inc mod ${targets.length}`, netlink: () => nft.markInTurn(targets.length) }
+  const next = hasAffinity ? markByClient(family) : markInTurn(targets.length)
   // Each port has its own counter, or clients that alternate between two ports would always get the same members.
   contents.chains.set(
     chain,
     ports.map(({ protocol, port }) => rule([dport(protocol, port)], next)),
   )
   setOf(contents, `counters${family}`).set(key, jumpValue(chain))
+}
+
+function markInTurn(count: number): Action {
+  return { text: `meta mark set numgen inc mod ${count}`, netlink: () => nft.markInTurn(count) }
+}
+
+function markByClient(family: Family): Action {
+  const { hash, text } = clientHash(family)
+  return { text: `meta mark set ${text}`, netlink: () => nft.markByHash(hash), network: family }
 }

@@ -9,11 +9,12 @@ import {
 } from "../../../model/services/ingress.ts"
 import { UNSUPPORTED } from "../../../netlink/nfnetlink.ts"
 import { jumpValue, keyPart, markPart } from "../../../netlink/nft-elements.ts"
-import { deviceNameBytes, dnatInTurn } from "../../../netlink/nft-rules.ts"
+import { deviceNameBytes, dnatByHash, dnatInTurn } from "../../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../../packets/fields.ts"
 import { addressHex } from "../../firewall/conntrack.ts"
 import { DROP, type FirewallRule, rule } from "../../firewall/rule.ts"
 import { type Contents, setOf } from "../../tables/contents.ts"
+import { clientHash } from "../client-hash.ts"
 import { baseTable } from "./rules.ts"
 import { OwnedTable } from "../../tables/owned-table.ts"
 import { nullOnErrno } from "../../../linux/errno.ts"
@@ -81,7 +82,7 @@ function addEntry(contents: Contents, port: IngressPort): void {
   setOf(contents, `${prefix}ports${family}`).set(portKey, "")
   if (nodes.length === 0) return
   const chain = `nodes${family}-${protocol}-${transitPort}`
-  contents.chains.set(chain, inTurn(contents, port, { stage: 0, addresses: nodes, port: transitPort }))
+  contents.chains.set(chain, choose(contents, port, { stage: 0, addresses: nodes, port: transitPort }))
   setOf(contents, `${prefix}entries${family}`).set(portKey, jumpValue(chain))
 }
 
@@ -91,7 +92,7 @@ function addTransitPort(contents: Contents, port: IngressPort): void {
   if (members.length === 0 && !awaitsCheck) return
   const chain = `members${family}-${protocol}-${transitPort}`
   const targets = { stage: 1, addresses: members, port: target }
-  contents.chains.set(chain, members.length > 0 ? inTurn(contents, port, targets) : [rule([], DROP)])
+  contents.chains.set(chain, members.length > 0 ? choose(contents, port, targets) : [rule([], DROP)])
   const key = deviceNameBytes(device).toHex() + keyPart(PROTOCOL[protocol], 1) + keyPart(transitPort, 2)
   setOf(contents, `slots${family}`).set(key, jumpValue(chain))
 }
@@ -103,13 +104,20 @@ interface Targets {
 }
 
 /** Adds the targets to their map, and returns the rules that choose among them. */
-function inTurn(contents: Contents, { family, protocol, transitPort }: IngressPort, targets: Targets): FirewallRule[] {
+function choose(contents: Contents, port: IngressPort, targets: Targets): FirewallRule[] {
+  const { family, protocol, transitPort, hasAffinity } = port
   const map = `targets${family}`
   // A key has a bit each for the stage and the protocol, 16 for the transit port, and the rest for the turn.
   const offset = ((2 * targets.stage + (protocol === "udp" ? 1 : 0)) * 2 ** 16 + transitPort) * INGRESS_TARGETS_MAX
   const addresses = targets.addresses.slice(0, INGRESS_TARGETS_MAX)
   for (const [turn, address] of addresses.entries())
     setOf(contents, map).set(markPart(offset + turn), addressHex(address) + keyPart(targets.port, 2))
+  if (hasAffinity) {
+    const { hash, text } = clientHash(family, offset)
+    return [
+      rule([], { text: `dnat to ${text} map @${map}`, netlink: () => dnatByHash(hash, map, family), network: family }),
+    ]
+  }
   // A packet that has met a change of the targets may have a turn that is gone by now.
   return [addresses.length, 1].map((count) => {
     const text = `dnat to numgen inc mod ${count} offset ${offset} map @${map}`

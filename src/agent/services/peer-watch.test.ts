@@ -1,0 +1,102 @@
+import { expect, test } from "bun:test"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { Catalog, type Change } from "../../model/catalog.ts"
+import { serviceRecord } from "../../model/services/fixture.ts"
+import { decodeHealth, PART_MAX_ENTRIES } from "../../model/services/health-packet.ts"
+import { memberId } from "../../model/services/service.ts"
+import { ServiceTracker } from "../../model/services/tracker.ts"
+import { endpointRecord, networkRecord, NODE_1, NODE_2, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { HealthAnswers } from "./health-answers.ts"
+import { ASK_TURNS, LOST_TURNS, SILENT_TURNS, TURN_MS } from "./peer-state.ts"
+import { PeerWatch } from "./peer-watch.ts"
+
+const web = serviceRecord(1, RED, { select: "any" })
+const SECOND_MS = ASK_TURNS * TURN_MS
+
+/** This node has one member, and the other one `count`. */
+function world(count: number) {
+  const [clock, catalog] = [new ManualClock(), new Catalog()]
+  const serviceTracker = new ServiceTracker(catalog)
+  const [self, other] = [nodeRecord(NODE_1, "192.0.2.1"), nodeRecord(NODE_2, "192.0.2.2")]
+  const remote = Array.from({ length: count }, (_, at) => endpointRecord(2 + at, RED, NODE_2, `10.65.10.${3 + at}/24`))
+  const state = {
+    runs: true,
+    hasServer: true,
+    sent: 0,
+    passing: remote.map((endpoint) => ({ service: web, endpoint })),
+  }
+  const answers = new HealthAnswers({
+    nodeId: NODE_2,
+    catalog,
+    memberChecks: { passing: () => state.passing },
+    send: (_, payload) => watch.receive(decodeHealth(payload)!, other.address),
+  })
+  const watch: PeerWatch = new PeerWatch({
+    ...{ nodeId: NODE_1, catalog, serviceTracker, clock, transits: () => [], onFinding: () => {} },
+    random: { bytes: (length: number) => new Uint8Array(length).fill(7) },
+    hasServer: () => state.hasServer,
+    capture: () => ({ close() {} }),
+    send(_, payload) {
+      state.sent++
+      const ask = decodeHealth(payload)
+      if (ask && state.runs) answers.answer(ask, self, self.address)
+    },
+  })
+  const endpoints = [endpointRecord(1, RED, NODE_1, "10.65.10.2/24"), ...remote]
+  const changes: Change[] = [
+    ...[self, other].flatMap((value): Change[] => [
+      { type: "node", id: value.id, value },
+      { type: "alive", id: value.id, value: true },
+    ]),
+    { type: "network", id: RED, value: networkRecord(RED, 256) },
+    { type: "service", id: web.id, value: web },
+    ...endpoints.map((value): Change => ({ type: "endpoint", id: value.id, value })),
+  ]
+  const batch = { revision: 1, snapshot: true, changes }
+  for (const apply of [
+    () => catalog.apply(batch),
+    () => serviceTracker.applyBatch(batch),
+    () => watch.applyBatch(batch),
+  ])
+    apply()
+  const pass = (ms: number) => {
+    for (let turn = 0; turn < ms / TURN_MS; turn++) clock.advance(TURN_MS)
+  }
+  pass(SECOND_MS)
+  const failing = () => remote.filter(({ id }) => watch.verdictOf(memberId(web.id, id))?.isPassing === false)
+  return { state, remote, pass, failing, reach: () => watch.reachOf(remote[0]!) }
+}
+
+test("a host costs one probe a second, whatever the number of its members", () => {
+  const { state, pass, reach, failing } = world(2 * PART_MAX_ENTRIES + 1)
+  state.sent = 0
+  pass(10 * SECOND_MS)
+  expect([state.sent, reach(), failing()]).toEqual([10, "daemon", []])
+})
+
+test("a list that contradicts the catalog counts from the second answer on, and outlasts the daemon", () => {
+  const { state, remote, pass, failing } = world(PART_MAX_ENTRIES + 2)
+  state.passing = state.passing.slice(0, -1)
+  pass(SECOND_MS)
+  expect(failing()).toEqual([])
+  pass(SECOND_MS)
+  expect(failing()).toEqual([remote.at(-1)!])
+  state.runs = false
+  pass(10 * SECOND_MS)
+  expect(failing()).toEqual([remote.at(-1)!])
+})
+
+test("a silent host is lost only if no server says that it lives, and after its return its list counts at once", () => {
+  const { state, remote, pass, reach, failing } = world(1)
+  state.runs = false
+  pass(SILENT_TURNS * TURN_MS)
+  expect(reach()).toBe("nothing")
+  pass(LOST_TURNS * TURN_MS)
+  expect(reach()).toBe("nothing")
+  state.hasServer = false
+  pass(TURN_MS)
+  expect(reach()).toBe("lost")
+  Object.assign(state, { runs: true, passing: [] })
+  pass(SECOND_MS)
+  expect([reach(), failing()]).toEqual(["daemon", remote])
+})

@@ -1,0 +1,163 @@
+/**
+ * Watches the hosts of the members that this node sends connections to, without any server: one probe a second for each
+ * host. Its daemon answers with the members that pass. While it does not, its kernel is asked whether the host lives.
+ */
+import { Timer } from "../../base/clock.ts"
+import { randomHex } from "../../base/random.ts"
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import type { Problem } from "../../model/node.ts"
+import type { Reach, Verdict } from "../../model/services/findings.ts"
+import { encodeHealth, type HealthPacket } from "../../model/services/health-packet.ts"
+import type { TransitState } from "../../model/services/ingress.ts"
+import { encodeKernelProbe, resetWords, tokenOfReset } from "../../packets/kernel-probe.ts"
+import type { AgentContext, Component } from "../components.ts"
+import { peerPaths } from "./peer-paths.ts"
+import { ASK_TURNS, PeerState, TURN_MS } from "./peer-state.ts"
+
+/** Hosts that the status names. */
+const NAMED_MAX = 5
+
+export interface PeerWatchOptions
+  extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "clock" | "random"> {
+  transits: () => readonly TransitState[]
+  hasServer: () => boolean
+  /** To a VTEP; by default to the port of probes. Never throws. */
+  send: (to: string, payload: Uint8Array, port?: number) => void
+  /** Receives the UDP payloads with these words. Never throws. */
+  capture: (
+    filter: { port: number; words: readonly { offset: number; value: number }[] },
+    onPacket: (payload: Uint8Array) => void,
+  ) => { close(): void }
+  /** Called when `reachOf` or `verdictOf` has changed for a member of this service. */
+  onFinding: (serviceId: string) => void
+}
+
+export class PeerWatch implements Component {
+  readonly #o: PeerWatchOptions
+  readonly #timer: Timer
+  /** By the key of the path. */
+  #peers = new Map<string, PeerState>()
+  #byRound = new Map<string, PeerState>()
+  #byToken = new Map<number, PeerState>()
+  /** By `<node id> <network id>`. */
+  #byPlace = new Map<string, PeerState>()
+  /** Those of all peers. */
+  readonly #verdicts = new Map<string, Verdict>()
+  /** By port and family. They see every UDP packet of the host, so they are open only while a daemon is silent. */
+  readonly #captures = new Map<string, { close(): void }>()
+  #isOutdated = false
+  #turnsSinceUpdate = 0
+
+  constructor(options: PeerWatchOptions) {
+    this.#o = options
+    this.#timer = new Timer(options.clock, () => this.#turn())
+  }
+
+  reachOf({ nodeId, networkId }: EndpointRecord): Reach | undefined {
+    return this.#byPlace.get(`${nodeId} ${networkId}`)?.reach
+  }
+
+  verdictOf(id: string): Verdict | undefined {
+    return this.#verdicts.get(id)
+  }
+
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    if ((!snapshot && changes.length === 0) || this.#o.serviceTracker.services.size + this.#peers.size === 0) return
+    this.#isOutdated = true
+    this.#timer.setUnlessPending(TURN_MS)
+  }
+
+  receive(answer: HealthPacket, source: string): void {
+    const peer = this.#byRound.get(answer.round)
+    if (peer?.path.vtep === source) this.#following(peer, () => peer.daemonAnswered(answer, this.#o.catalog))
+  }
+
+  problems(): Problem[] {
+    const silent = this.#peers.values().filter(({ isSilent }) => isSilent)
+    const names = [...new Set(silent.map(({ path }) => this.#o.catalog.nameOf("nodes", path.nodeId)))].sort()
+    if (names.length === 0) return []
+    const more = names.length > NAMED_MAX ? `, and ${names.length - NAMED_MAX} more` : ""
+    const message = `hosts with members of services do not answer this node: ${names.slice(0, NAMED_MAX).join(", ")}${more}`
+    return [{ code: "service_host_silent", message, hint: "ovl service ls", level: "warning" }]
+  }
+
+  close(): void {
+    this.#timer.close()
+    this.#closeCaptures()
+  }
+
+  #turn(): void {
+    const { catalog, hasServer } = this.#o
+    // It reads all members, so the changes of a second share one.
+    if (++this.#turnsSinceUpdate >= ASK_TURNS || this.#peers.size === 0) this.#updatePeers()
+    for (const peer of this.#peers.values()) {
+      const hasFailed = !catalog.alive.has(peer.path.nodeId) || !hasServer()
+      const asked = this.#following(peer, () => peer.turn(hasFailed))
+      if (asked) this.#askDaemon(peer)
+      if (asked === "both") this.#askKernel(peer)
+    }
+    if (!this.#peers.values().some(({ lacksDaemon }) => lacksDaemon)) this.#closeCaptures()
+    if (this.#peers.size > 0) this.#timer.set(TURN_MS)
+  }
+
+  #updatePeers(): void {
+    const { nodeId, catalog, serviceTracker, transits, random } = this.#o
+    const self = catalog.nodes.get(nodeId)
+    if (!this.#isOutdated || !self) return
+    this.#isOutdated = false
+    this.#turnsSinceUpdate = 0
+    const [before, placed] = [this.#peers, this.#byPlace]
+    const paths = peerPaths({ catalog, self, services: serviceTracker.services.values(), transits: transits() })
+    const peers = paths.map((path, at) => before.get(path.key) ?? new PeerState(path, randomHex(random, 16), at))
+    for (const [at, peer] of peers.entries()) this.#following(peer, () => peer.catalogChanged(paths[at]!, catalog))
+    this.#peers = new Map(peers.map((peer) => [peer.path.key, peer]))
+    this.#byRound = new Map(peers.map((peer) => [peer.round, peer]))
+    this.#byToken = new Map(peers.map((peer) => [peer.token, peer]))
+    this.#byPlace = new Map()
+    for (const peer of peers)
+      for (const networkId of peer.path.kernelProbes.keys()) this.#byPlace.set(`${peer.path.nodeId} ${networkId}`, peer)
+    for (const peer of before.values())
+      if (!this.#peers.has(peer.path.key)) for (const id of peer.verdicts.keys()) this.#verdicts.delete(id)
+    const moved = [...placed.keys(), ...this.#byPlace.keys()].some((key) => placed.get(key) !== this.#byPlace.get(key))
+    if (moved) for (const id of serviceTracker.services.keys()) this.#o.onFinding(id)
+  }
+
+  /** Runs `change`, and reports what it has changed of the findings. */
+  #following<T>(peer: PeerState, change: () => T): T {
+    const { reach, verdicts, path } = peer
+    const result = change()
+    if (peer.verdicts !== verdicts) {
+      for (const id of verdicts.keys()) this.#verdicts.delete(id)
+      for (const [id, verdict] of peer.verdicts) this.#verdicts.set(id, verdict)
+    }
+    if (peer.reach !== reach || peer.verdicts !== verdicts)
+      for (const { service } of path.members) this.#o.onFinding(service.id)
+    return result
+  }
+
+  #askDaemon({ path, round, version }: PeerState): void {
+    const ask = { from: this.#o.nodeId, to: path.nodeId, round, version, part: 0, parts: 0, entries: [] }
+    this.#o.send(path.vtep, encodeHealth({ kind: "healthAsk", ...ask }))
+  }
+
+  #askKernel(peer: PeerState): void {
+    const [{ vtep, port }, probe] = [peer.path, peer.kernelProbe()]
+    const family = familyOf(probe.destination.ip)
+    this.#captures.getOrInsertComputed(`${port} ${family}`, () =>
+      this.#o.capture({ port, words: resetWords(family) }, (payload) => this.#receiveReset(payload, family)),
+    )
+    this.#o.send(vtep, encodeKernelProbe(probe, peer.token), port)
+  }
+
+  #receiveReset(payload: Uint8Array, family: Family): void {
+    const peer = this.#byToken.get(tokenOfReset(payload, family) ?? -1)
+    if (peer) this.#following(peer, () => peer.kernelAnswered())
+  }
+
+  #closeCaptures(): void {
+    for (const capture of this.#captures.values()) capture.close()
+    this.#captures.clear()
+  }
+}

@@ -1,0 +1,67 @@
+/** Connects the parts that know the health of the members of services, and lets the kernel follow what they find. */
+import type { Checker } from "../agent/checks/checker.ts"
+import { probe } from "../agent/checks/probes.ts"
+import type { AgentContext, Components } from "../agent/components.ts"
+import type { DataPlane } from "../agent/dataplane/dataplane.ts"
+import { openProbeSocket, sendProbe } from "../agent/reachability/probe-socket.ts"
+import { probeSource, type ProberOptions } from "../agent/reachability/prober.ts"
+import type { LeaderContact } from "../agent/servers/leader-contact.ts"
+import { HealthAnswers } from "../agent/services/health-answers.ts"
+import { MemberChecks } from "../agent/services/member-checks.ts"
+import { PeerWatch } from "../agent/services/peer-watch.ts"
+import { withdrawMembers } from "../agent/services/withdrawal.ts"
+import { Timer } from "../base/clock.ts"
+import type { Findings } from "../model/services/findings.ts"
+
+interface Parts {
+  dataplane: Pick<DataPlane, "presence" | "transits">
+  checker: Checker
+  contact: Pick<LeaderContact, "isUp">
+  components: Pick<Components, "applyBatch">
+}
+
+export function assembleServiceHealth(context: AgentContext, { dataplane, checker, contact, components }: Parts) {
+  const { nodeId, catalog, serviceTracker, cluster, clock, random, log } = context
+  const concerned = new Set<string>()
+  // Findings also arise while a batch is applied, and many at once.
+  const refresh = new Timer(clock, () => {
+    serviceTracker.refresh([...concerned])
+    concerned.clear()
+    const batch = { revision: catalog.revision, snapshot: false, changes: [] }
+    if (serviceTracker.changes.length > 0) components.applyBatch(batch, "here")
+  })
+  const onFinding = (serviceId: string) => {
+    concerned.add(serviceId)
+    refresh.setUnlessPending(0)
+  }
+  const send = (to: string, payload: Uint8Array, port?: number) => {
+    const self = catalog.nodes.get(nodeId)
+    if (self) sendProbe(probeSource(self, to), to, payload, port)
+  }
+  const common = { nodeId, catalog, serviceTracker, clock, onFinding }
+  const isAttaching: DataPlane["presence"]["isAttaching"] = (endpoint) => dataplane.presence.isAttaching(endpoint)
+  const memberChecks = new MemberChecks({ ...common, cluster, log, checker, probe, isAttaching })
+  const peerWatch = new PeerWatch({
+    ...common,
+    random,
+    send,
+    transits: () => dataplane.transits,
+    hasServer: () => contact.isUp,
+    // The socket of the prober has logged why one cannot be opened.
+    capture: (filter, onPacket) => openProbeSocket(onPacket, { info: () => {} }, filter),
+  })
+  const answers = new HealthAnswers({ nodeId, catalog, memberChecks, send })
+  const onHealth: ProberOptions["onHealth"] = (packet, sender, source) =>
+    packet.kind === "healthAsk" ? answers.answer(packet, sender, source) : peerWatch.receive(packet, source)
+  const findings: Findings = {
+    verdictOf: (id) => memberChecks.verdictOf(id) ?? peerWatch.verdictOf(id),
+    reachOf: (endpoint) => peerWatch.reachOf(endpoint),
+    mayBeOutdated: (endpoint) => endpoint.nodeId !== nodeId && !contact.isUp,
+  }
+  return {
+    components: { memberChecks, peerWatch, findings: { close: () => refresh.close() } },
+    findings,
+    onHealth,
+    withdrawMembers: () => withdrawMembers({ nodeId, catalog, cluster, clock, log, memberChecks }),
+  }
+}

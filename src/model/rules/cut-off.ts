@@ -1,0 +1,70 @@
+/** Finds the clients of a service that the rules of its closed network no longer admit after a change. */
+import { bareIp } from "../addresses/ip.ts"
+import type { Catalog } from "../catalog.ts"
+import { addressesOf, type EndpointRecord } from "../endpoint.ts"
+import type { Problem } from "../node.ts"
+import { selectedEndpoints, selectEndpoints } from "../services/members.ts"
+import { isNameSelector } from "../services/selector.ts"
+import type { ServiceRecord } from "../services/service.ts"
+import { findPort, type ServicePort } from "../services/settings.ts"
+import type { Stage } from "../services/stages.ts"
+import { allows, type ConnectionEnd, resolveRule, type RuleSide, sortedRules } from "./resolve.ts"
+import { describeRule, ruleAddCommand, ruleSettings } from "./settings.ts"
+
+const WARNINGS_MAX = 10
+
+/** A warning for each rule that has admitted a client. The catalog must have the endpoints of the network. */
+export function cutOffWarnings(catalog: Catalog, before: ServiceRecord, after: ServiceRecord): Problem[] {
+  const network = catalog.networks.get(after.networkId)
+  if (!network?.closed) return []
+  const rules = sortedRules(catalog.rulesOf(network.id))
+  const under = (version: ServiceRecord) => {
+    const stage: Stage = (service) => (service.id === version.id ? version : service)
+    const resolved = rules.map((rule) => resolveRule(catalog, rule, stage))
+    return { resolved, members: selectedEndpoints(catalog, version, stage).map(endOf) }
+  }
+  const [former, present] = [under(before), under(after)]
+  const warnings = rules.values().flatMap((rule, at) => {
+    const resolved = former.resolved[at]!
+    const from = clientOf(catalog, network.id, resolved.from)
+    if (!from) return []
+    const used = before.ports.filter(({ protocol, target: port }) =>
+      former.members.some((to) => allows(resolved, { from, to, protocol, port })),
+    )
+    const lost = used
+      .flatMap((port) => successorOf(port, before, after) ?? [])
+      .filter(({ protocol, target: port }) =>
+        present.members.some((to) => !present.resolved.some((each) => allows(each, { from, to, protocol, port }))),
+      )
+    if (lost.length === 0) return []
+    const ports = lost.map(({ port, protocol }) => `${port}/${protocol}`)
+    const missing = ruleSettings({
+      from: rule.from,
+      to: isNameSelector(after.name) ? after.name : after.vips[0]!,
+      ports,
+    })
+    const why = `network ${network.name} is closed, and its rule ${rule.id} (${describeRule(rule)}) no longer applies`
+    const message = `service ${after.name}: ${rule.from} is cut off: ${why}`
+    return [
+      { code: "service_cut_off", message, hint: ruleAddCommand(network.name, missing), level: "warning" } as const,
+    ]
+  })
+  return warnings.take(WARNINGS_MAX).toArray()
+}
+
+/** A port that is gone was replaced by a new one, if there is any. */
+function successorOf(port: ServicePort, before: ServiceRecord, after: ServiceRecord): ServicePort | undefined {
+  return findPort(after, port) ?? after.ports.find((each) => each.protocol === port.protocol && !findPort(before, each))
+}
+
+/** One stands for all that the side selects. */
+function clientOf(catalog: Catalog, networkId: string, side: RuleSide): ConnectionEnd | undefined {
+  // Only another rule from `any` replaces one.
+  if (side.kind === "any") return { address: "0.0.0.0" }
+  const [endpoint] = selectEndpoints(catalog, networkId, side.kind === "endpoints" ? side.selector : side)
+  return endpoint && endOf(endpoint)
+}
+
+function endOf(endpoint: EndpointRecord): ConnectionEnd {
+  return { endpoint, address: bareIp(addressesOf(endpoint)[0]!) }
+}

@@ -1,0 +1,35 @@
+/** Affinity: the kernel hashes a client's address to a bucket, and each bucket has a member. Nothing is stored for a client. */
+
+export const AFFINITY_BUCKETS = 1_024
+/** The same on every node, so that a client gets its member by any of them. */
+export const AFFINITY_SEED = 0x6f766c
+
+/**
+ * The member of each bucket, by rendezvous hashing: when a member comes or goes, only its own buckets change. Among any
+ * subset that has a bucket's member, it wins that bucket too.
+ */
+export function bucketsOf<T>(members: readonly T[], keyOf: (member: T) => string): T[] {
+  const hashes = members.map((member) => hashOf(keyOf(member)))
+  return Array.from({ length: members.length > 0 ? AFFINITY_BUCKETS : 0 }, (_, bucket) => {
+    const salt = mixed(bucket)
+    let [winner, highest] = [0, -1]
+    for (let at = 0; at < hashes.length; at++) {
+      const weight = mixed(hashes[at]! ^ salt)
+      if (weight <= highest) continue
+      winner = at
+      highest = weight
+    }
+    return members[winner]!
+  })
+}
+
+function hashOf(key: string): number {
+  return [...key].reduce((hash, character) => mixed(hash ^ character.charCodeAt(0)), 0)
+}
+
+/** The finaliser of MurmurHash3. */
+function mixed(value: number): number {
+  const first = Math.imul(value ^ (value >>> 16), 0x85ebca6b)
+  const second = Math.imul(first ^ (first >>> 13), 0xc2b2ae35)
+  return (second ^ (second >>> 16)) >>> 0
+}

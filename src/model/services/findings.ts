@@ -1,0 +1,30 @@
+/** What a node knows about members without a server. It wins over the catalog. */
+import type { EndpointRecord } from "../endpoint.ts"
+import type { CheckResult } from "./service.ts"
+
+export type Verdict = Pick<CheckResult, "isPassing" | "output" | "failsIn">
+
+/**
+ * What answers at the host of a member. `kernel`: its daemon does not. `nothing`: for some seconds. `lost`: for so long
+ * that open connections are given up.
+ */
+export type Reach = "daemon" | "kernel" | "nothing" | "lost"
+
+export interface Findings {
+  /** Of the member's check, where the store lacks it. By `memberId`. */
+  verdictOf(id: string): Verdict | undefined
+  /** Undefined for this node's own endpoints, and for hosts that it does not watch. */
+  reachOf(endpoint: EndpointRecord): Reach | undefined
+  /** True for an endpoint of another node while no server answers: its records may be outdated. */
+  mayBeOutdated(endpoint: EndpointRecord): boolean
+}
+
+export const NO_FINDINGS: Findings = {
+  verdictOf: () => undefined,
+  reachOf: () => undefined,
+  mayBeOutdated: () => false,
+}
+
+export function isSameVerdict(a: Verdict | undefined, b: Verdict | undefined): boolean {
+  return a?.isPassing === b?.isPassing && a?.failsIn === b?.failsIn
+}

@@ -1,0 +1,41 @@
+/**
+ * A new selector or target takes effect in stages, so that no request is lost. While the record has `previous`, those
+ * settings are in force and the new members are checked. Then they become `leaving` for some seconds.
+ */
+import type { MemberSettings, ServiceRecord } from "./service.ts"
+import { findPort, type ServicePort } from "./settings.ts"
+
+/** Of one service, the newest ones. */
+const FORMER_TARGETS_MAX = 16
+
+/** Chooses among the settings of a service. */
+export type Stage = (service: ServiceRecord) => MemberSettings
+
+export const REQUESTED: Stage = (service) => service
+export const IN_FORCE: Stage = (service) => service.previous ?? service
+export const LEAVING: Stage = (service) => service.leaving ?? IN_FORCE(service)
+export const STAGES = [IN_FORCE, REQUESTED, LEAVING]
+
+/** Ports come and go at once; only a new target waits. */
+export function portsInForce({ ports, previous }: ServiceRecord): ServicePort[] {
+  return previous ? ports.map((port) => findPort(previous, port) ?? port) : ports
+}
+
+/** The first stage of the change from `before` to `after`, if it needs any. */
+export function staged(before: ServiceRecord, after: ServiceRecord): ServiceRecord {
+  const { select, ports, check, checkHost, checkPort } = IN_FORCE(before)
+  const previous = { select, ports, check, checkHost, checkPort }
+  const isNeeded = select !== after.select || replacedTargets(previous, after).length > 0
+  return { ...after, previous: isNeeded ? previous : undefined }
+}
+
+export function nextStage(service: ServiceRecord): ServiceRecord {
+  const { previous, formerTargets = [] } = service
+  const replaced = previous ? replacedTargets(previous, service).filter(({ protocol }) => protocol === "tcp") : []
+  const kept = [...formerTargets, ...replaced].filter((each) => findPort(service, each)).slice(-FORMER_TARGETS_MAX)
+  return { ...service, previous: undefined, leaving: previous, formerTargets: kept.length > 0 ? kept : undefined }
+}
+
+function replacedTargets(before: MemberSettings, after: MemberSettings): ServicePort[] {
+  return before.ports.filter((each) => (findPort(after, each) ?? each).target !== each.target)
+}

@@ -1,0 +1,111 @@
+/** Services while members fail, daemons stop and hosts die, with and without a server. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { healthBecomes, healthOf, serviceOf, warningsOf } from "../support/service-health.ts"
+import { ServicePeer, type Target } from "../support/service-peer.ts"
+import { ask } from "../support/service-ports.ts"
+import { eventually, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+
+const WEB: Target = ["10.65.10.100", 80, "tcp"]
+const WEB6: Target = ["fd00:65::100", 80, "tcp"]
+const VAULT: Target = ["fd00:66::100", 80, "tcp"]
+const PUBLISHED = 8000
+
+describeAsRoot("the health of members", () => {
+  let cluster: TestCluster
+  /** `far` has the members that fail. `near` has the client and the other members, and `server` no endpoint. */
+  let [server, near, far] = [] as unknown as [TestNode, TestNode, TestNode]
+  let client: ServicePeer
+  let remote: ServicePeer
+
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["server", "near", "far"] })
+    ;[server, near, far] = cluster.nodes as [TestNode, TestNode, TestNode]
+    near.ovl("network create red --subnet 10.65.10.0/24 --subnet fd00:65::/64")
+    near.ovl("network create safe --subnet fd00:66::/64 --secure --internal --closed")
+    near.ovl("rule add safe --from client --to vault")
+    client = await ServicePeer.run(near, "client", "--network red,safe")
+    await ServicePeer.run(near, "a", "--network red --alias web")
+    remote = await ServicePeer.run(far, "b", "--network red,safe --alias web --restart always")
+    const common = "--port 80:8080 --interval 1s"
+    near.ovl(`service create web --network red ${common} --vip ${WEB[0]} --vip ${WEB6[0]} -p ${PUBLISHED}:80`)
+    near.ovl(`service create vault --network safe ${common} --vip ${VAULT[0]} --select b`)
+    await healthBecomes(near, "web", "a passing, b passing")
+    await healthBecomes(near, "vault", "b.safe passing")
+  })
+  afterAll(() => cluster.close())
+
+  const membersAt = async (target: Target) => (await client.ask(target, 4)).map((each) => each.split(" ")[0]).join("")
+  const published = (entry: TestNode) =>
+    Array.from({ length: 2 }, () => ask({ machine: cluster.outside, source: OUTSIDE }, entry.address, PUBLISHED))
+      .map((answer) => answer.split(" ")[0])
+      .sort()
+      .join("")
+  const inFar = (command: string) => far.machine.run(`ip netns exec ovl-b ${command}`)
+
+  test("a member that fails in one family loses only that one, and stays passing", async () => {
+    inFar("ip6tables -A INPUT -p tcp -j REJECT --reject-with tcp-reset")
+    await until(() => serviceOf(near, "web")!.members[1]!.failsIn === 6)
+    expect([healthOf(near, "web"), await membersAt(WEB), await membersAt(WEB6)]).toEqual([
+      "a passing, b passing",
+      "aabb",
+      "aaaa",
+    ])
+    inFar("ip6tables -F")
+    await until(() => serviceOf(near, "web")!.members[1]!.failsIn === undefined)
+    await healthBecomes(near, "vault", "b.safe passing")
+  })
+
+  test("the members of a stopped daemon keep their traffic, and are reported as unknown", async () => {
+    // A firewall must not make the host look dead.
+    far.machine.run("iptables -I INPUT -p icmp -j DROP")
+    const exchange = await client.open([WEB, WEB, VAULT])
+    const before = await exchange()
+    await far.stop("SIGKILL")
+    await until(() => serviceOf(near, "web")!.members[1]!.unverified === true, "far counts as failed")
+    expect([await membersAt(WEB), await membersAt(VAULT), published(server)]).toEqual(["aabb", "bbbb", "ab"])
+    expect(await exchange()).toEqual(before)
+    expect([near, server].flatMap((node) => warningsOf(node, "service_host_silent"))).toEqual([])
+    expect(near.ovl("service ls")).toContain("1/2 (1 unknown)")
+    for (const condition of ["service=vault", "member=web/b", "endpoint=b.red:up"])
+      expect(near.try(`wait --for ${condition} --timeout 1s`).stderr).toContain("unknown")
+    await far.resume()
+    await until(() => !serviceOf(near, "web")!.members[1]!.unverified)
+  })
+
+  test("down returns when no node sends new connections to its members", async () => {
+    far.ovl("down")
+    expect([await membersAt(WEB), published(server)]).toEqual(["aaaa", "aa"])
+    expect(serviceOf(near, "web")!.members[1]!.output).toBe("its node is going down")
+    await far.resume()
+    await until(() => far.try("exec b -- true").status === 0, "b runs again")
+    remote = await ServicePeer.start(far, "ovl-b", "b")
+    await healthBecomes(near, "web", "a passing, b passing")
+  })
+
+  test("without a server, a member that fails its check is left out by all nodes, and returns", async () => {
+    await server.stop()
+    await remote.stop()
+    for (const node of [near, far]) await healthBecomes(node, "web", "a passing, b critical")
+    expect([await membersAt(WEB), published(far)]).toEqual(["aaaa", "aa"])
+    await ServicePeer.start(far, "ovl-b", "b")
+    await healthBecomes(near, "web", "a passing, b passing")
+    await healthBecomes(near, "vault", "b.safe passing")
+    expect(await membersAt(WEB)).toBe("aabb")
+  })
+
+  test("without a server, a dead host's members are left out and their connections reset; the last one is tried", async () => {
+    const exchange = await client.open([WEB, WEB])
+    expect((await exchange()).sort()).toEqual(["a", "b"])
+    await cluster.powerOff(far)
+    await healthBecomes(near, "web", "a passing, b critical")
+    expect([await membersAt(WEB), await membersAt(WEB6), published(near)]).toEqual(["aaaa", "aaaa", "aa"])
+    expect(warningsOf(near, "service_host_silent")).toEqual([expect.stringMatching(/: far$/)])
+    await healthBecomes(near, "vault", "b.safe critical")
+    expect(await client.briefly(() => client.ask(VAULT))).toEqual(["timeout"])
+    expect(near.try("wait --for service=vault --timeout 1s").stderr).toContain("0 of 1 members")
+    const isReset = async () => (await client.briefly(exchange)).sort().join() === "ECONNRESET,a"
+    await eventually("the connection to b is reset", isReset, 2 * WAIT_TIMEOUT_MS)
+  })
+})
