@@ -142,7 +142,7 @@ async function checkReach(context: Round, expectation: ReachExpectation, finding
 
 /**
  * One family must not hide the faults of the other. Those of a shared network must be reached, or else the first that both
- * have. Routers need not carry the other.
+ * have. Routers need not carry the other, and a program need not listen in it.
  */
 async function checkEachFamily(
   context: Round,
@@ -153,13 +153,16 @@ async function checkEachFamily(
   const { from, to } = expectation
   const byFamily = Map.groupBy(targets, ({ address }) => familyOf(address))
   const shared = sharedFamilies(context, expectation)
-  const required = shared.length > 0 ? shared : [byFamily.has(4) ? 4 : 6]
+  const required = shared.length > 0 && expectation.port === null ? shared : [byFamily.has(4) ? 4 : 6]
   for (const family of ([4, 6] as const).filter((each) => byFamily.has(each) || required.includes(each))) {
     const own = byFamily.get(family)
     if (!own) return findings.fail(`${from} or ${to} has no IPv${family} address`)
     const { isReached, fact } = await attemptAny(context, expectation, own)
     if (isReached || required.includes(family)) findings.expect(isReached, fact, fact)
-    else findings.unknown(`${fact}, but the lab may not route IPv${family}`)
+    else
+      findings.unknown(
+        `${fact}, but ${shared.length > 0 ? `${to} may not listen in` : "the lab may not route"} IPv${family}`,
+      )
   }
 }
 
