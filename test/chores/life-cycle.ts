@@ -161,6 +161,7 @@ export function startWaiting(model: Model): void {
 /** The host is no longer a member. Containers and namespaces of `ip netns` stay, without interfaces. */
 export function endMembership(model: Model, host: Host): void {
   host.role = null
+  model.drainedHosts = model.drainedHosts.filter((name) => name !== host.name)
   host.tenants = null
   host.formerLinks = {}
   model.hostMembers = model.hostMembers.filter((each) => each.host !== host.name)

@@ -11,6 +11,7 @@ import { programsOf } from "./programs.ts"
 import { describeFailure, listOf, saveFailure, shorten } from "./report.ts"
 import { parseSteps, type Step } from "./step.ts"
 import { walk } from "./walk.ts"
+import { Watch } from "./watch/watch.ts"
 import { whyNoDocker } from "../support/docker-host.ts"
 import {
   count,
@@ -66,10 +67,11 @@ async function run(settings: Settings, name: string, plan: Step[]): Promise<bool
   const seconds = (ms: number) => `${(ms / 1_000).toFixed(1)} s`
   const programs = programsOf(program)
   const started = performance.now()
-  const delays = new LoopDelays()
+  const [delays, watch] = [new LoopDelays(), new Watch()]
   const { steps, failure } = await walk(plan, {
     programs,
     delays,
+    watch,
     onStep(step, ms) {
       if (verbose) print(`${seconds(ms).padStart(6)}  ${step.line}`)
     },
@@ -77,7 +79,9 @@ async function run(settings: Settings, name: string, plan: Step[]): Promise<bool
   print(delays.describe())
   if (failure === null) {
     const left = steps.length < plan.length ? `; ${plan.length - steps.length} were not possible` : ""
-    print(`passed ${steps.length} steps in ${seconds(performance.now() - started)}${left}`)
+    print(
+      `passed ${steps.length} steps in ${seconds(performance.now() - started)}, with ${watch.requests} requests during them${left}`,
+    )
     return true
   }
   const folder = name.replace(" ", "-")

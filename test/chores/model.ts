@@ -146,7 +146,16 @@ export interface Fault {
   hasMetOld: boolean
 }
 
-type Saved = "networks" | "services" | "rules" | "closed" | "hostMembers" | "keys" | "registrations" | "tokens"
+type Saved =
+  | "networks"
+  | "services"
+  | "drainedHosts"
+  | "rules"
+  | "closed"
+  | "hostMembers"
+  | "keys"
+  | "registrations"
+  | "tokens"
 
 export interface Model {
   /** The number of steps so far. */
@@ -159,6 +168,8 @@ export interface Model {
   networks: Network[]
   workloads: Workload[]
   services: Service[]
+  /** Of `node drain`. */
+  drainedHosts: string[]
   hostMembers: HostMember[]
   rules: Rule[]
   /** The names of the closed networks. */
@@ -202,6 +213,7 @@ export function emptyModel(): Model {
     networks: [],
     workloads: [],
     services: [],
+    drainedHosts: [],
     hostMembers: [],
     rules: [],
     closed: [],
@@ -239,9 +251,11 @@ export const sysctlsOf = (workload: Workload) => ({ ...workload.sysctls, ...work
 export const hasOldMember = (model: Model) => members(model).some((host) => host.isOld)
 export const isUnknownToOld = (network: Network) => network.router !== null || !network.hasGateway
 /** The cluster has a record that `OLD_RELEASE` does not know. */
-export const keepsOldOut = ({ networks, services, rules, closed, hostMembers, registrations, tenants }: Model) =>
-  networks.some(isUnknownToOld) ||
-  [services, rules, closed, hostMembers, registrations, tenants].some(({ length }) => length > 0)
+export function keepsOldOut(model: Model): boolean {
+  const { networks, services, drainedHosts, rules, closed, hostMembers, registrations, tenants } = model
+  const records = [services, drainedHosts, rules, closed, hostMembers, registrations, tenants]
+  return networks.some(isUnknownToOld) || records.some(({ length }) => length > 0)
+}
 export const linkTo = (workload: Workload, network: string | undefined) =>
   workload.links.find((link) => link.network.name === network)
 export const isOn = (workload: Workload, network: string) => linkTo(workload, network)?.hasEndpoint === true

@@ -6,6 +6,7 @@ import { shrink } from "./shrink.ts"
 import type { Programs } from "./site.ts"
 import type { Step } from "./step.ts"
 import { type Failure, PATIENCE_MS, walk } from "./walk.ts"
+import { Watch } from "./watch/watch.ts"
 import { saveFiles } from "../support/harness.ts"
 
 /** A replay waits this long for the failure. The result is confirmed with the full time. */
@@ -31,7 +32,7 @@ export async function shorten(failed: Failed, programs: Programs, seconds: numbe
   const { isAtEnd, problems } = failed.failure
   const { kind } = problems[0]!
   const repeat = async (plan: Step[], lastPatienceMs: number): Promise<Failed | null> => {
-    const { steps, failure } = await walk(plan, { programs, lastPatienceMs, skipsEnd: !isAtEnd })
+    const { steps, failure } = await walk(plan, { programs, lastPatienceMs, skipsEnd: !isAtEnd, watch: new Watch() })
     return failure?.problems.some((each) => each.kind === kind) ? { steps, failure } : null
   }
   // Health takes its time also when it is right.

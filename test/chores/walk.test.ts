@@ -17,6 +17,8 @@ const STEPS = 27
 const SLOW_STEPS = ["take-over", "endpoint rm", "block-", "-path", "move-hosts", "rotate-key"]
 /** So short a walk seldom reaches rules, the registry and damaged files: they have lists of their own. */
 const LISTED_STEPS = ["rule", "network update", "apply-", "-instance", "update-check", "damage-file"]
+/** `make test SUITE=services` has a list of these. */
+const SERVICE_STEPS = ["node drain", "choose-members"]
 /** `make test SUITE=tenants` has a list of these. */
 const TENANT_STEPS = ["tenant", "-token", "node update", "join-limited"]
 const TIMEOUT_MS = 600_000
@@ -39,7 +41,11 @@ async function expectToPass(name: string, plan: Step[]): Promise<void> {
 test(
   `${STEPS} steps of seed ${SEED} agree with the model`,
   async () => {
-    const plan = planSteps(SEED, STEPS, choresWithout(["docker", ...LISTED_STEPS, ...SLOW_STEPS, ...TENANT_STEPS]))
+    const plan = planSteps(
+      SEED,
+      STEPS,
+      choresWithout(["docker", ...LISTED_STEPS, ...SLOW_STEPS, ...SERVICE_STEPS, ...TENANT_STEPS]),
+    )
     // On a busy machine, several servers would hold elections that no step has caused: choose another seed.
     expect(plan.filter((step) => step.has("server"))).toEqual([])
     await expectToPass(`seed-${SEED}`, plan)

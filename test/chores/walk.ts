@@ -20,6 +20,7 @@ import type { LoopDelays } from "./loop-delays.ts"
 import { emptyModel, HOSTS, type Model } from "./model.ts"
 import { type Programs, Site } from "./site.ts"
 import type { Step } from "./step.ts"
+import type { Watch } from "./watch/watch.ts"
 
 /** In this order: the listings tell the model the addresses that the probes use. */
 const CHECKS: Check[] = [
@@ -51,6 +52,8 @@ export interface WalkOptions {
   onStep?(step: Step, ms: number): void
   /** Reads the daemons' metrics after each step. */
   delays?: LoopDelays
+  /** Keeps clients calling during each step. */
+  watch?: Watch
   /** Less patience after the last step, for replays that expect a failure there. */
   lastPatienceMs?: number
   /** Leaves out the final `ovl down --all` and its check. */
@@ -92,6 +95,7 @@ export async function walk(plan: readonly Step[], options: WalkOptions): Promise
         models,
         step,
         step === plan.at(-1) ? options.lastPatienceMs : undefined,
+        options.watch,
       )
       if (verdict.models.length === 0) return failed(verdict.problems)
       models = verdict.models
@@ -116,10 +120,17 @@ export async function performAndCheck(
   models: Model[],
   step: Step,
   patienceMs = PATIENCE_MS,
+  watch?: Watch,
 ): Promise<Verdict> {
-  const result = await perform(site, models[0]!, step)
+  const before = models[0]!
+  const act = () => perform(site, before, step)
+  const { result, problems: losses } =
+    watch && models.length === 1
+      ? await watch.during(site, { before, after: advance(before, step), step }, act)
+      : { result: await act(), problems: [] }
   const successors = models.flatMap((model) => successorsOf(model, step, result))
   if (successors.length === 0) return { models: [], problems: resultProblems(models[0]!, step, result) }
+  if (losses.length > 0) return { models: [], problems: losses }
   return settle(site, successors, performance.now() + patienceMs)
 }
 

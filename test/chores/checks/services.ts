@@ -44,7 +44,7 @@ function expectationsOf(site: Site, model: Model, service: Service): Expectation
   const selected = selectedBy(model, service)
   const isUsable = (each: Workload) => live.includes(each) && each.links.every(({ lost }) => lost.length === 0)
   if (selected.some((each) => !isUsable(each) || isDrained(service, each) === null)) return []
-  const targets = selected.filter((each) => !isDrained(service, each))
+  const targets = selected.filter((each) => !isDrained(service, each) && !model.drainedHosts.includes(each.host))
   const both = (from: string, address: string, port: number) =>
     (["udp", "tcp"] as const).map((protocol) => ({ from, protocol, address, port, receivers: targets.map(placeOf) }))
   const clients = live.filter((each) => isOn(each, service.network) && isUsable(each))

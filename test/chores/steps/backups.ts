@@ -23,8 +23,8 @@ const saveBackup: Chore = {
   weight: 2,
   possible: ({ model, host }) => isReady(model, host),
   apply({ model }) {
-    const { services, rules, closed, hostMembers, keys, registrations, tokens } = structuredClone(model)
-    const saved = { services, rules, closed, hostMembers, keys, registrations, tokens }
+    const { services, drainedHosts, rules, closed, hostMembers, keys, registrations, tokens } = structuredClone(model)
+    const saved = { services, drainedHosts, rules, closed, hostMembers, keys, registrations, tokens }
     model.backup = { savedAt: model.now, networks: [...model.networks], ...saved }
   },
   // With a key, since a passphrase takes a second of processor time.
@@ -69,6 +69,7 @@ const restoreBackup: Chore = {
   apply({ model, host }) {
     const { networks, services, rules, closed, hostMembers, keys, registrations, tokens } = model.backup!
     model.services = structuredClone(services)
+    model.drainedHosts = [...model.backup!.drainedHosts]
     model.networks = [...networks, ...usedByOthers(model, host).filter(({ name }) => !named(networks, name))]
     // A network that only the clients have returns as they had it, without its rules.
     const isReported = (name: string) => !named(networks, name) && named(model.networks, name)

@@ -3,9 +3,20 @@
  * only during a round of probes.
  */
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
-import { allRun, hasOldMember, isOn, isReady, type Model, named, type Service, type Workload } from "../model.ts"
+import {
+  allRun,
+  hasOldMember,
+  isOn,
+  isReady,
+  type Model,
+  members,
+  named,
+  type Service,
+  type Workload,
+} from "../model.ts"
 import { noteServiceChange, VIP_PORT } from "../rules.ts"
 import { SERVICE_PORT } from "../service.ts"
+import { Step } from "../step.ts"
 import { ALIASES } from "./workloads.ts"
 import { bareName, nameIn, TENANTS, tenantOf } from "../tenancy.ts"
 
@@ -96,6 +107,37 @@ const drain: Chore = {
   },
 }
 
+const drainNode: Chore = {
+  command: "ovl node drain",
+  weight: 1,
+  isFavoured: (model) => model.drainedHosts.length > 0,
+  draw: (random, model) =>
+    model.drainedHosts.length > 0 ? [random.pick(model.drainedHosts), "--undo"] : [anyName(random, members(model))],
+  possible: ({ model, host, operands: [name] }) =>
+    isReady(model, host) &&
+    !!named(members(model), name) &&
+    allRun(model) &&
+    model.fault === null &&
+    !hasOldMember(model),
+  apply({ model, step, operands: [name = ""] }) {
+    const others = model.drainedHosts.filter((each) => each !== name)
+    model.drainedHosts = step.has("undo") ? others : [...others, name]
+  },
+}
+
+/** The checks accept any member that may answer, so the model has neither option. */
+const choose: Chore = {
+  command: "choose-members",
+  weight: 1,
+  draw: (random, model) => [
+    anyName(random, model.services),
+    `--affinity=${random.pick(["client", "none"])}`,
+    `--prefer=${random.pick(["local", "none"])}`,
+  ],
+  possible: (situation) => exists(situation) && !hasOldMember(situation.model),
+  perform: async (site, { step }) => site.run(new Step(step.line.replace("choose-members", "ovl service update"))),
+}
+
 const remove: Chore = {
   command: "ovl service rm",
   weight: 0.7,
@@ -107,4 +149,4 @@ const remove: Chore = {
   },
 }
 
-export const SERVICE_CHORES = [create, update, drain, remove]
+export const SERVICE_CHORES = [create, update, drain, drainNode, choose, remove]

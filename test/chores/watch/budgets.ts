@@ -1,0 +1,161 @@
+/**
+ * The clients that keep calling during a step, and what each may lose. Written from what an operator expects: nothing,
+ * unless the step takes away what the client uses. docs/development/chores.md has the table.
+ */
+import { choreOf } from "../chore-table.ts"
+import {
+  allRun,
+  endpointsOf,
+  hasOldMember,
+  hasOpenEgress,
+  hostOf,
+  isContainer,
+  isOn,
+  isRunning,
+  liveWorkloads,
+  type Model,
+  members,
+  named,
+  type Service,
+  type Workload,
+} from "../model.ts"
+import { receiverOf } from "../reachability.ts"
+import { hasEgress, hasEgressInterface } from "../routing.ts"
+import { isAllowed, VIP_PORT } from "../rules.ts"
+import { SERVICE_PORT } from "../service.ts"
+import type { Step } from "../step.ts"
+import { selectedBy } from "../steps/services.ts"
+import { bareName, serves } from "../tenancy.ts"
+
+/** A member that ends without notice, or a flushed firewall, may fail new connections for so long. */
+export const OUTAGE_MS = 5_000
+/** They change the addresses of hosts, or go back in time. */
+const UNWATCHED = ["move-hosts", "restore-backup"]
+const ENDS_ALL_WORKLOADS = ["reboot", "power-off", "ovl down", "ovl down --all", "ovl leave"]
+const WITHDRAWS = ["ovl down", "ovl down --all", "ovl leave"]
+const ENDS_DAEMON = ["restart-daemon", "upgrade", "damage-file"]
+
+export interface Client {
+  /** Null: the outside. */
+  from: Workload | null
+  /** An address, or the name of a host. */
+  to: string
+  port: number
+  /** For a query instead of connections. */
+  name?: string
+  /** Those that may answer. */
+  receivers: Workload[]
+  /** Those whose open connections must last. */
+  lasting: Workload[]
+  /** New connections may fail during this time. */
+  budgetMs: number
+}
+
+export interface Change {
+  before: Model
+  after: Model
+  step: Step
+}
+
+export function clientsOf(change: Change): Client[] {
+  const { before, after, step } = change
+  const isDefined = (model: Model) => model.fault === null && !hasOldMember(model)
+  if (![before, after].every(isDefined) || UNWATCHED.includes(choreOf(step).command)) return []
+  const lasting = liveWorkloads(before).filter((each) => lasts(change, each))
+  return [
+    ...before.services.flatMap((service) => ofService(change, service, lasting)),
+    ...lasting.flatMap((each) => [
+      ...ofPort(change, each),
+      ...ofNeighbour(change, each, lasting),
+      ...ofName(change, each),
+    ]),
+  ]
+}
+
+const twinIn = (model: Model, { name, host }: Workload) =>
+  liveWorkloads(model).find((each) => each.name === name && each.host === host)
+const isUsable = (workload: Workload) => !workload.isUnreported && workload.links.every(({ lost }) => lost.length === 0)
+const hasPorts = (workload: Workload) => hasEgress(workload) && hasEgressInterface(workload) && !hasOpenEgress(workload)
+const isCommandOn = ({ step }: Change, host: string, commands: string[]) =>
+  step.host === host && commands.includes(choreOf(step).command)
+const firewallBudget = (change: Change) => (choreOf(change.step).command === "nft flush ruleset" ? OUTAGE_MS : 0)
+
+/** Whether the step leaves the workload alone. */
+function lasts(change: Change, workload: Workload): boolean {
+  const { after, step } = change
+  const twin = twinIn(after, workload)
+  const isNamed = step.words.includes(workload.name) && !step.line.includes("service drain")
+  const isOfDockerd = isContainer(workload) && isCommandOn(change, workload.host, ["restart-dockerd"])
+  if (!twin || isNamed || isOfDockerd || isCommandOn(change, workload.host, ENDS_ALL_WORKLOADS)) return false
+  return twin.changedAt === workload.changedAt && isUsable(workload) && isUsable(twin)
+}
+
+/** The first other workload that it reaches directly. */
+function ofNeighbour({ before, after }: Change, from: Workload, lasting: Workload[]): Client[] {
+  for (const to of lasting.filter((each) => each !== from))
+    for (const { network, ip } of endpointsOf(to)) {
+      const reaches = (model: Model) =>
+        receiverOf(model, twinIn(model, from)!, ip!) === twinIn(model, to) &&
+        isAllowed(model, { network: network.name, from, to, protocol: "tcp" }) === true
+      if (ip !== null && isOn(from, network.name) && [before, after].every(reaches))
+        return [{ from, to: ip, port: SERVICE_PORT, receivers: [to], lasting: [to], budgetMs: 0 }]
+    }
+  return []
+}
+
+function ofPort(change: Change, owner: Workload): Client[] {
+  const isPublished = (each: Workload) => each.port !== null && !each.mayLackPort && hasPorts(each)
+  if (![owner, twinIn(change.after, owner)!].every(isPublished)) return []
+  const budgetMs = firewallBudget(change)
+  return [{ from: null, to: owner.host, port: owner.port!, receivers: [owner], lasting: [owner], budgetMs }]
+}
+
+/** Its own name. The name server is its node's daemon. */
+function ofName(change: Change, from: Workload): Client[] {
+  const [link] = endpointsOf(from)
+  const runs = [change.before, change.after].every((model) => isRunning(hostOf(model, from)))
+  if (isContainer(from) || !link?.network.hasGateway || !runs || isCommandOn(change, from.host, ENDS_DAEMON)) return []
+  const to = link.network.subnet!.replace("0/24", "1")
+  return [{ from, to, port: 53, name: bareName(from.name), receivers: [], lasting: [], budgetMs: 0 }]
+}
+
+function ofService(change: Change, service: Service, lasting: Workload[]): Client[] {
+  const { before, after } = change
+  const later = named(after.services, service.name)
+  if (!later || !allRun(before) || [service, later].some(({ drained }) => Object.values(drained).includes(null)))
+    return []
+  const [selected, selectedLater] = [selectedBy(before, service), selectedBy(after, later)]
+  const staying = lasting.filter((each) => selectedLater.includes(twinIn(after, each)!))
+  const ended = selected.filter((each) => !lasting.includes(each))
+  // One that comes or returns with the step has no listener here.
+  const hasNewcomer = selectedLater.some(
+    (each) => liveWorkloads(after).includes(each) && !staying.some((one) => twinIn(after, one) === each),
+  )
+  const isOpen = ended.some((each) => each.kind !== "command" || !twinIn(before, each) || !isUsable(each))
+  const serving = (some: Workload[], { drained }: Service, { drainedHosts }: Model) =>
+    some.some(({ name, host }) => !(name in drained) && !drainedHosts.includes(host))
+  if (hasNewcomer || isOpen || !serving(selected, service, before) || !serving(staying, later, after)) return []
+
+  const receivers = [...new Set([...selected, ...staying])]
+  const isAnnounced = ended.every(({ host }) => isCommandOn(change, host, WITHDRAWS))
+  const common = { receivers, lasting: staying, budgetMs: isAnnounced ? 0 : OUTAGE_MS }
+  const mayCall = (from: Workload) => (model: Model, to: Workload) =>
+    isAllowed(model, { network: service.network, from, to, protocol: "tcp" }) === true
+  const inside = lasting
+    .filter((from) => isOn(from, service.network))
+    .filter(
+      (from) => selected.every((to) => mayCall(from)(before, to)) && staying.every((to) => mayCall(from)(after, to)),
+    )
+    .map((from) => ({ ...common, from, to: service.vip, port: VIP_PORT }))
+  if (service.hostPort === null || !receivers.every(hasPorts)) return inside
+  const entries = members(after).filter(
+    (host) =>
+      [host, named(before.hosts, host.name)!].every((each) => each.role !== null && serves(each, service.name)) &&
+      !isCommandOn(change, host.name, ENDS_ALL_WORKLOADS),
+  )
+  const budgetMs = Math.max(common.budgetMs, firewallBudget(change))
+  return [
+    ...inside,
+    ...entries.map(({ name }) => ({ ...common, budgetMs, from: null, to: name, port: service.hostPort! })),
+  ]
+}

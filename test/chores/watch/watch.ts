@@ -1,0 +1,77 @@
+/** Keeps clients calling while a step is performed, and compares what they lose with their budgets. */
+import { join } from "node:path"
+import { namespaceOf, type Problem } from "../checks/check.ts"
+import { placeOf } from "../checks/services.ts"
+import { SERVICE_PORT } from "../service.ts"
+import type { Site } from "../site.ts"
+import { type Change, type Client, clientsOf, OUTAGE_MS } from "./budgets.ts"
+
+/** Those of services come first. */
+const CLIENTS_MAX = 12
+/** After the step. With a budget, the clients go on until it is certainly used up. */
+const LINGER_MS = { plain: 300, withBudget: OUTAGE_MS + 2_000 }
+
+interface Seen {
+  requests: number
+  failures: { atMs: number; why: string }[]
+  startFailure?: string
+  /** The receiver of the open connection, and how that ended. */
+  openTo?: string
+  openFailure?: string
+}
+
+export class Watch {
+  /** Of all steps so far. */
+  requests = 0
+
+  async during<T>(site: Site, change: Change, perform: () => Promise<T>): Promise<{ result: T; problems: Problem[] }> {
+    const clients = clientsOf(change).slice(0, CLIENTS_MAX)
+    if (clients.length === 0) return { result: await perform(), problems: [] }
+    const command = ["python3", "-S", join(import.meta.dir, "clients.py"), JSON.stringify(planOf(site, clients))]
+    await using program = Bun.spawn(command, { stdin: "pipe", stdout: "pipe", stderr: "inherit" })
+    const reader = program.stdout.getReader()
+    if ((await reader.read()).done) throw new Error("the clients of the step did not start")
+    reader.releaseLock()
+    const result = await perform()
+    await Bun.sleep(clients.some(({ budgetMs }) => budgetMs > 0) ? LINGER_MS.withBudget : LINGER_MS.plain)
+    await program.stdin.end()
+    const text = Buffer.concat(await Array.fromAsync(program.stdout)).toString()
+    const seen = JSON.parse(text) as Seen[]
+    this.requests += seen.reduce((sum, { requests }) => sum + requests, 0)
+    return { result, problems: clients.flatMap((client, at) => lossesOf(client, seen[at]!)) }
+  }
+}
+
+function planOf(site: Site, clients: readonly Client[]) {
+  const servers = clients.flatMap(({ receivers }) => receivers).map((each) => [placeOf(each), namespaceOf(site, each)])
+  return {
+    port: SERVICE_PORT,
+    servers: Object.fromEntries(servers),
+    clients: clients.map(({ from, to, port, name }) => ({
+      namespace: from ? namespaceOf(site, from) : site.cluster.outside.netns,
+      address: from ? to : site.node(to).address,
+      port,
+      name,
+    })),
+  }
+}
+
+function lossesOf(client: Client, { requests, failures, startFailure, openTo, openFailure }: Seen): Problem[] {
+  const { from, to, port, lasting, budgetMs } = client
+  const loss = (kind: string, what: string) => ({
+    kind,
+    text: `${from ? placeOf(from) : "outside"} to ${to} port ${port}: ${what}`,
+  })
+  if (startFailure) return [loss("request before the step", startFailure)]
+  const times = failures.map(({ atMs }) => atMs)
+  const failingMs = Math.max(...times) - Math.min(...times)
+  const losses: Problem[] = []
+  if (failures.length > 0 && (budgetMs === 0 || failingMs > budgetMs)) {
+    const reasons = [...new Set(failures.map(({ why }) => why))].join(", ")
+    const what = `${failures.length} of ${requests} failed during ${failingMs} ms (${reasons}); the budget is ${budgetMs} ms`
+    losses.push(loss("failed requests", what))
+  }
+  if (openFailure && lasting.some((each) => placeOf(each) === openTo))
+    losses.push(loss("open connection", `the one to ${openTo} has ended with ${openFailure}`))
+  return losses
+}
