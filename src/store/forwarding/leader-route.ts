@@ -48,6 +48,8 @@ interface Pending {
   nodeId: string
   /** The server lost leadership: the call waits only a little longer. */
   leadershipLost(): void
+  /** It leads after all: a follower that misses a few heartbeats has no leader until the next one. */
+  leadershipKept(): void
 }
 
 /** Errors after which the request was certainly not done. */
@@ -120,6 +122,10 @@ export class LeaderRoute {
         leadershipLost: () => {
           cancel ??= clock.after(LEADER_GRACE_MS, late)
         },
+        leadershipKept: () => {
+          cancel?.()
+          cancel = null
+        },
       }
       this.#pending.add(pending)
       answer.finally(cleanUp).then(resolve, reject)
@@ -151,7 +157,10 @@ export class LeaderRoute {
     for (const wake of [...this.#waiting]) wake()
     if (this.#pending.size === 0) return
     const { leader } = this.#options.replication.status()
-    for (const pending of this.#pending) if (this.#closed || pending.nodeId !== leader) pending.leadershipLost()
+    for (const pending of this.#pending) {
+      if (this.#closed || pending.nodeId !== leader) pending.leadershipLost()
+      else pending.leadershipKept()
+    }
   }
 
   /** Resolves when the leader, role or members change, or after `ms`. */
