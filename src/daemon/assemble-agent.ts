@@ -190,6 +190,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     checker: checkParts.checker,
     contact: catalogParts.contact,
     components,
+    canReceive: (address) => agent.prober.canReceive(address),
   })
   const diagnostics = createDiagnostics(common, kernelParts, endpointParts, serviceHealth)
   const agent: Agent = {

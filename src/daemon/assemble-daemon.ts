@@ -1,5 +1,5 @@
 /** Connects the agent to the API, the plugins and the cluster. A new component gets its line in `addComponents`. */
-import { existsSync } from "node:fs"
+import { existsSync, rmSync } from "node:fs"
 import { catchUp } from "../agent/catalog/catch-up.ts"
 import type { Component } from "../agent/components.ts"
 import { type DnsListener, openDnsListener } from "../agent/dns/dns-listener.ts"
@@ -108,6 +108,8 @@ function addComponents(parts: Parts): NodeApi {
     backups,
     // Closed first, while all that it needs still runs.
     goingDown: {
+      // Left by a command that was killed.
+      start: () => rmSync(goingDownFile(options.runDir), { force: true }),
       close: () => (existsSync(goingDownFile(options.runDir)) ? agent.serviceHealth.withdrawMembers() : undefined),
     },
   })

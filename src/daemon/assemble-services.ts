@@ -16,11 +16,14 @@ import type { Findings } from "../model/services/findings.ts"
 interface Parts {
   dataplane: Pick<DataPlane, "presence" | "transits">
   checker: Checker
-  contact: Pick<LeaderContact, "isUp">
+  contact: Pick<LeaderContact, "isCatalogCurrent">
   components: Pick<Components, "applyBatch">
+  /** As `Prober.canReceive`. */
+  canReceive: (address: string) => boolean
 }
 
-export function assembleServiceHealth(context: AgentContext, { dataplane, checker, contact, components }: Parts) {
+export function assembleServiceHealth(context: AgentContext, parts: Parts) {
+  const { dataplane, checker, contact, components, canReceive } = parts
   const { nodeId, catalog, serviceTracker, cluster, clock, random, log } = context
   const concerned = new Set<string>()
   // Findings also arise while a batch is applied, and many at once.
@@ -45,8 +48,9 @@ export function assembleServiceHealth(context: AgentContext, { dataplane, checke
     ...common,
     random,
     send,
+    canReceive,
     transits: () => dataplane.transits,
-    hasServer: () => contact.isUp,
+    hasServer: () => contact.isCatalogCurrent,
     // The socket of the prober has logged why one cannot be opened.
     capture: (filter, onPacket) => openProbeSocket(onPacket, { info: () => {} }, filter),
   })
@@ -56,7 +60,7 @@ export function assembleServiceHealth(context: AgentContext, { dataplane, checke
   const findings: Findings = {
     verdictOf: (id) => memberChecks.verdictOf(id) ?? peerWatch.verdictOf(id),
     reachOf: (endpoint) => peerWatch.reachOf(endpoint),
-    mayBeOutdated: (endpoint) => endpoint.nodeId !== nodeId && !contact.isUp,
+    mayBeOutdated: (endpoint) => endpoint.nodeId !== nodeId && !contact.isCatalogCurrent,
   }
   return {
     components: { memberChecks, peerWatch, findings: { close: () => refresh.close() } },

@@ -97,10 +97,14 @@ function startHeartbeats({ node, agent, announcement, log }: ClusterSyncOptions)
     announcement
       .heartbeat(node.cluster)
       .then((pending) => {
+        agent.contact.hasHeartbeat = true
         agent.requests.receive(pending)
         agent.requests.poll()
       })
-      .catch((error) => log.debug("heartbeat failed", { why: messageOf(error) })),
+      .catch((error) => {
+        agent.contact.hasHeartbeat = false
+        log.debug("heartbeat failed", { why: messageOf(error) })
+      }),
   )
   timer.repeat(NODE_HEARTBEAT_MS)
   return () => {

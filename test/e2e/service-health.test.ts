@@ -97,6 +97,9 @@ describeAsRoot("the health of members", () => {
 
   test("without a server, a dead host's members are left out and their connections reset; the last one is tried", async () => {
     const exchange = await client.open([WEB, WEB])
+    // It now has only the catalog on its disk.
+    await near.stop()
+    await near.resume()
     expect((await exchange()).sort()).toEqual(["a", "b"])
     await cluster.powerOff(far)
     await healthBecomes(near, "web", "a passing, b critical")

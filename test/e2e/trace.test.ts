@@ -160,7 +160,7 @@ describeAsRoot("two hosts that do not repair", () => {
       "8080/tcp leads to db port 80; NAT 192.168.1.51 > 192.168.1.52 becomes 192.168.1.51 > 172.18.0.2",
     )
     expect(await lastHop({ from: "near", to: one.address, port: 8080 })).toEndWith(
-      "no workload or service that publishes 8080/tcp at this address of n1; db publishes 8080/tcp on n2",
+      "no workload or service of ovl publishes 8080/tcp at this address of n1; db publishes 8080/tcp on n2",
     )
   })
 

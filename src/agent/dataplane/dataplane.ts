@@ -276,7 +276,8 @@ export class DataPlane {
     if (batch.snapshot && !reconciler.additiveOnly) this.#followRemoteEndpoints()
     const needsReconcile = batch.snapshot || programmed.needsReconcile(batch.changes)
     if (!needsReconcile) this.#applyChanges(batch)
-    this.#reconcileChanged([...refiltered, ...services.applyChanges()])
+    const isFinding = source === "here" && batch.changes.length === 0
+    this.#reconcileChanged([...refiltered, ...services.applyChanges(isFinding)])
     if (this.#tenants !== tenantsBefore) repairs.unreported(() => this.reconcile())
     else if (needsReconcile) this.reconcile()
     else transits.applyBatch(batch)

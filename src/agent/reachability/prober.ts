@@ -90,6 +90,10 @@ export class Prober {
     for (const wake of [...this.#waits]) wake()
   }
 
+  canReceive(address: string): boolean {
+    return this.#socket.canReceive(address)
+  }
+
   /** Takes milliseconds if all is well, seconds if not. Never rejects. Views are in the order of the nodes. */
   async probe(all: readonly NodeRecord[], options: ProbeOptions = {}): Promise<ProbeView[]> {
     // The tunnel checks its own paths.

@@ -14,6 +14,8 @@ const SERIES_GAP_MS = 30_000
 export class LeaderContact {
   /** The first and the last of the calls that have failed in a row, on the monotonic clock. */
   #failures: { first: number; last: number } | null = null
+  /** Whether the leader has answered this node's last heartbeat. */
+  hasHeartbeat = true
 
   constructor(
     private readonly clock: Clock,
@@ -22,6 +24,11 @@ export class LeaderContact {
 
   get isUp(): boolean {
     return this.isFollowing() && this.#sinceFailureMs() >= LOST_FOR_MS
+  }
+
+  /** False also while a server without a majority keeps the stream open. The catalog then shows no failure of a node. */
+  get isCatalogCurrent(): boolean {
+    return this.isFollowing() && this.hasHeartbeat
   }
 
   /** True if waiting a few seconds for a leader has not helped a moment ago. */

@@ -47,7 +47,7 @@ export class HealthAnswers {
     const { catalog, memberChecks } = this.#o
     const passing = memberChecks.passing()
     if (!passing) return null
-    return this.#lists.getOrInsert(passing, new Map()).getOrInsertComputed(asker.tenants?.join() ?? "", () => {
+    return this.#lists.getOrInsert(passing, new Map()).getOrInsertComputed(asker.tenants?.join() ?? "*", () => {
       const entries = passing
         .filter(({ service }) => mayServe(asker, catalog.networks.get(service.networkId)?.tenant ?? DEFAULT_TENANT))
         .map(({ service, endpoint, failsIn }): PassingEntry => [memberTag(service.id, endpoint.id), failsIn])

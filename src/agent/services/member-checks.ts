@@ -7,7 +7,7 @@ import type { ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { nodesWithout } from "../../model/features.ts"
 import { isSameVerdict, type Verdict } from "../../model/services/findings.ts"
-import { selectorOf, selects, whyNotReady } from "../../model/services/members.ts"
+import { GOING_DOWN, selectorOf, selects, whyNotReady } from "../../model/services/members.ts"
 import {
   type CheckResult,
   memberId,
@@ -28,7 +28,9 @@ export const REPORT_PAUSE_MS = 50
 export const REPORT_RETRY_MS = 250
 /** Of the outputs of a member that keeps failing, so many are written: `refused` may be followed by `404`. */
 export const REASONS_MAX = 4
-const WITHDRAWN: Verdict = { isPassing: false, output: "its node is going down" }
+const WITHDRAWN: Verdict = { isPassing: false, output: GOING_DOWN }
+/** A node that still runs by then has not gone down after all. */
+const WITHDRAWN_MAX_MS = 60_000
 
 export interface MemberChecksOptions
   extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "clock" | "log"> {
@@ -70,8 +72,10 @@ export class MemberChecks {
   /** Ids of endpoints. */
   readonly #withdrawn = new Set<string>()
   readonly #timer: Timer
+  readonly #withdrawalEnd: Timer
   #passing: readonly PassingMember[] | null = null
   #isStarted = false
+  #hasFirstResults = false
   #isSynced = false
   #isReporting = false
   /** True until a server has answered, and after a report that has failed. */
@@ -82,6 +86,10 @@ export class MemberChecks {
   constructor(options: MemberChecksOptions) {
     this.#o = options
     this.#timer = new Timer(options.clock, () => void this.#report())
+    this.#withdrawalEnd = new Timer(options.clock, () => {
+      this.#withdrawn.clear()
+      this.#followAll()
+    })
   }
 
   /** Results are reported from now on. Those for the catalog on the disk may be of outdated settings. */
@@ -107,9 +115,10 @@ export class MemberChecks {
     return result && (!result.isPassing || this.#isCutOff) ? result : undefined
   }
 
-  /** The same array until it changes. Null before the checks have begun. */
+  /** The same array until it changes. Null until the members of the start have their first results. */
   passing(): readonly PassingMember[] | null {
-    if (!this.#isStarted) return null
+    this.#hasFirstResults ||= this.#isStarted && this.#members.values().every(({ result }) => result !== null)
+    if (!this.#hasFirstResults) return null
     this.#passing ??= [...this.#members.values()].flatMap(({ service, endpoint, result, earlier }) => {
       const { isPassing, failsIn } = result ?? earlier ?? {}
       return isPassing && whyNotReady(endpoint) === null ? { service, endpoint, failsIn } : []
@@ -120,6 +129,7 @@ export class MemberChecks {
   /** The present members fail from now on. Resolves with the revision that has this. Errors: those of the cluster. */
   async withdraw(): Promise<number> {
     for (const { endpoint } of this.#members.values()) this.#withdrawn.add(endpoint.id)
+    this.#withdrawalEnd.set(WITHDRAWN_MAX_MS)
     for (const [id, member] of [...this.#members]) this.#update(id, member)
     const reports = [...this.#members.values()].map(reportOf)
     let { revision } = this.#o.catalog
@@ -130,6 +140,7 @@ export class MemberChecks {
 
   close(): void {
     this.#timer.close()
+    this.#withdrawalEnd.close()
   }
 
   #allKnowFamilies(): boolean {

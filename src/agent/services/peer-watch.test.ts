@@ -35,6 +35,7 @@ function world(count: number) {
     ...{ nodeId: NODE_1, catalog, serviceTracker, clock, transits: () => [], onFinding: () => {} },
     random: { bytes: (length: number) => new Uint8Array(length).fill(7) },
     hasServer: () => state.hasServer,
+    canReceive: () => true,
     capture: () => ({ close() {} }),
     send(_, payload) {
       state.sent++

@@ -23,6 +23,8 @@ export interface PeerWatchOptions
   extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "clock" | "random"> {
   transits: () => readonly TransitState[]
   hasServer: () => boolean
+  /** False if answers from this VTEP cannot be received, so that silence says nothing. */
+  canReceive: (vtep: string) => boolean
   /** To a VTEP; by default to the port of probes. Never throws. */
   send: (to: string, payload: Uint8Array, port?: number) => void
   /** Receives the UDP payloads with these words. Never throws. */
@@ -103,13 +105,14 @@ export class PeerWatch implements Component {
   }
 
   #updatePeers(): void {
-    const { nodeId, catalog, serviceTracker, transits, random } = this.#o
+    const { nodeId, catalog, serviceTracker, transits, canReceive, random } = this.#o
     const self = catalog.nodes.get(nodeId)
     if (!this.#isOutdated || !self) return
     this.#isOutdated = false
     this.#turnsSinceUpdate = 0
     const [before, placed] = [this.#peers, this.#byPlace]
-    const paths = peerPaths({ catalog, self, services: serviceTracker.services.values(), transits: transits() })
+    const all = peerPaths({ catalog, self, services: serviceTracker.services.values(), transits: transits() })
+    const paths = all.filter(({ vtep }) => canReceive(vtep))
     const peers = paths.map((path, at) => before.get(path.key) ?? new PeerState(path, randomHex(random, 16), at))
     for (const [at, peer] of peers.entries()) this.#following(peer, () => peer.catalogChanged(paths[at]!, catalog))
     this.#peers = new Map(peers.map((peer) => [peer.path.key, peer]))

@@ -58,7 +58,7 @@ function withoutPublisher(catalog: Catalog, plan: TracePlan, path: Path): Path {
   const isAtHost = last.at === "outside" || (plan.isOwnHost && last.at === "firewall")
   if (last.ok || !isAtHost) return path
   const { protocol, called } = plan.ports!
-  const missing = `ovl finds no workload or service that publishes ${called}/${protocol} at this address of ${plan.host!.name}`
+  const missing = `no workload or service of ovl publishes ${called}/${protocol} at this address of ${plan.host!.name}`
   const detail = [last.detail, missing, ...otherPublishers(catalog, plan).slice(0, 1)].join("; ")
   return { ...path, hops: path.hops.with(-1, { ...last, detail }) }
 }

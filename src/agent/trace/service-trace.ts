@@ -8,7 +8,7 @@ import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { judgeOf } from "../../model/rules/verdict.ts"
 import type { TraceHop, TraceRequest, TraceView } from "../../model/diagnostics/trace.ts"
-import { type Member, membersOf } from "../../model/services/members.ts"
+import { healthIn, type Member, membersOf } from "../../model/services/members.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { findPort, formatServicePort, type ServicePort } from "../../model/services/settings.ts"
 import { addressOf, pairOf } from "../reachability/ping-pairs.ts"
@@ -49,7 +49,10 @@ export async function traceService(
   const [{ catalog }, { service, source, vip }] = [context, target]
   const network = catalog.nameOf("networks", service.networkId)
   const inspect = `ovl service inspect ${service.name}.${network}`
-  const members = membersOf(catalog, service, context.findings)
+  const members = membersOf(catalog, service, context.findings).map((member) => ({
+    ...member,
+    health: healthIn(member, familyOf(vip)),
+  }))
   const { port, protocol } = portOf(service, request)
   const called = findPort(service, { port, protocol })
   const selection = {

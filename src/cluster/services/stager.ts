@@ -16,7 +16,9 @@ import { type Decision, NO_CHANGE } from "../transactions.ts"
 import { locksOf } from "./services.ts"
 
 /** For the requests that former members are serving. */
-export const LEAVING_MS = 3_000
+const LEAVING_MS = 3_000
+/** For the result of a check that has taken all of its time. */
+const REPORT_MS = 500
 const POLL_MS = 10
 const RETRY_MS = 500
 
@@ -81,7 +83,7 @@ export class ServiceStager {
   /** The nodes first: they store the labels of containers that the new selector names. */
   async #awaitChecks(service: ServiceRecord): Promise<void> {
     const { catalog, clock } = this.#context
-    const waitMs = Math.max(checkTimeoutMs(service), FIRST_CHECKS_WAIT_MS)
+    const waitMs = Math.max(checkTimeoutMs(service) + REPORT_MS, FIRST_CHECKS_WAIT_MS)
     const deadline = clock.monotonic() + waitMs
     await this.#convergence.wait([service.networkId], catalog().revision, waitMs)
     while (this.#isDue(service) && !isChecked(catalog(), service) && clock.monotonic() < deadline)

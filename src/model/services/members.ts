@@ -27,6 +27,7 @@ export interface Member {
 }
 
 export const NOT_CHECKED = "not checked yet"
+export const GOING_DOWN = "its node is going down"
 
 /** A service that selects the name of another one has its members. */
 export function selectorOf(catalog: Catalog, service: ServiceRecord, stage = REQUESTED): Selector {

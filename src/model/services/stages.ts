@@ -21,6 +21,11 @@ export function portsInForce({ ports, previous }: ServiceRecord): ServicePort[] 
   return previous ? ports.map((port) => findPort(previous, port) ?? port) : ports
 }
 
+/** With the targets of the members that a change is about to select, or has left. */
+export function portsOfStandbys({ ports, previous, leaving }: ServiceRecord): ServicePort[] {
+  return leaving && !previous ? ports.map((port) => findPort(leaving, port) ?? port) : ports
+}
+
 /** The first stage of the change from `before` to `after`, if it needs any. */
 export function staged(before: ServiceRecord, after: ServiceRecord): ServiceRecord {
   const { select, ports, check, checkHost, checkPort } = IN_FORCE(before)

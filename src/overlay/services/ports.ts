@@ -19,7 +19,7 @@ import { bucketsOf } from "../../model/services/affinity.ts"
 import { NOT_CHECKED } from "../../model/services/members.ts"
 import { memberId, type ServiceRecord } from "../../model/services/service.ts"
 import { findPort } from "../../model/services/settings.ts"
-import { portsInForce } from "../../model/services/stages.ts"
+import { portsInForce, portsOfStandbys } from "../../model/services/stages.ts"
 import type { TrackedService } from "../../model/services/tracker.ts"
 import { preferring, type Target, targetsIn } from "./targets.ts"
 
@@ -44,6 +44,8 @@ export function ingressPorts(tracked: TrackedService, view: PortsView): IngressP
   return view.transit.families.flatMap((family) => {
     const targets = preferring(service, reachableTargets(tracked, family, view), view.nodeId)
     const mappings = service.publish.filter((mapping) => familiesOf(service, mapping).includes(family))
+    const locals = localsAmong(targets)
+    const ports = locals[0]?.isStandby ? portsOfStandbys(service) : portsInForce(service)
     return mappings.map((mapping) => {
       const { protocol, address, hostPort } = mapping
       return {
@@ -51,8 +53,8 @@ export function ingressPorts(tracked: TrackedService, view: PortsView): IngressP
         isOpen: view.isOpen(mapping),
         device: view.transit.device,
         transitPort: transitPortOf(service, mapping),
-        target: findPort({ ports: portsInForce(service) }, mapping)!.target,
-        ...chosen(service, targets),
+        target: findPort({ ports }, mapping)!.target,
+        ...chosen(service, targets, family),
         present: addressesOf(targets),
         usable: addressesOf(targets.filter(({ health }) => health !== "critical")),
       }
@@ -134,19 +136,27 @@ function reachableTargets(tracked: TrackedService, family: Family, view: PortsVi
   })
 }
 
-/** Entry nodes learn of a drain one after the other, so a node without passing members still serves them. */
+/** Entry nodes learn of a change one after the other, so a node without passing members still serves them. */
+function localsAmong(targets: readonly PortTarget[]): PortTarget[] {
+  const locals = targets.filter(({ local }) => local !== null)
+  const choices = [
+    locals.filter(({ health }) => health === "passing"),
+    locals.filter(({ isReserve, isStandby }) => isReserve && !isStandby),
+  ]
+  return choices.find(({ length }) => length > 0) ?? locals.filter(({ isReserve }) => isReserve)
+}
+
 function chosen(
   { affinity }: ServiceRecord,
   targets: readonly PortTarget[],
+  family: Family,
 ): Pick<IngressPort, "nodes" | "members" | "hasAffinity" | "awaitsCheck"> {
-  const spread = (some: PortTarget[]) => (affinity ? bucketsOf(some, ({ endpoint }) => endpoint.id) : some)
-  const locals = targets.filter(({ local }) => local !== null)
-  const passing = locals.filter(({ health }) => health === "passing")
+  // As for the service's address.
+  const keyOf = ({ endpoint }: PortTarget) => bareIp((family === 6 && endpoint.ip6) || endpoint.ip!)
+  const spread = (some: PortTarget[]) => (affinity ? bucketsOf(some, keyOf) : some)
   return {
     nodes: spread(targets.filter(({ health }) => health === "passing")).map(({ pair }) => pair),
-    members: spread(passing.length > 0 ? passing : locals.filter(({ isReserve }) => isReserve)).map(
-      ({ local }) => local!,
-    ),
+    members: spread(localsAmong(targets)).map(({ local }) => local!),
     ...(affinity && { hasAffinity: true }),
     awaitsCheck: targets.some(({ local, output }) => local !== null && output === NOT_CHECKED),
   }

@@ -1,20 +1,22 @@
 /** What each member gets from this node, by the service's address and by its published ports alike. */
 import type { Family } from "../../model/addresses/ip.ts"
-import { healthIn, type Member } from "../../model/services/members.ts"
+import { GOING_DOWN, healthIn, type Member } from "../../model/services/members.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import type { TrackedService } from "../../model/services/tracker.ts"
 
 export interface Target extends Pick<Member, "endpoint" | "health" | "output"> {
   /** It takes what other nodes send here, which may follow a change earlier or later than this one. */
   isReserve: boolean
+  isStandby: boolean
 }
 
 /** Connections to an endpoint that is not among them are reset. */
 export function targetsIn({ members, standbys }: TrackedService, family: Family): Target[] {
   const targetOf = (member: Member, isStandby: boolean): Target => {
     const health = healthIn(member, family)
-    const isReserve = health === (isStandby ? "passing" : "draining")
-    return { endpoint: member.endpoint, output: member.output, health: isStandby ? "critical" : health, isReserve }
+    const { endpoint, output } = member
+    const isReserve = isStandby ? health === "passing" : health === "draining" || output === GOING_DOWN
+    return { endpoint, output, health: isStandby ? "critical" : health, isReserve, isStandby }
   }
   return [
     ...members.filter(({ isLost }) => !isLost).map((member) => targetOf(member, false)),

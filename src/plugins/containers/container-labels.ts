@@ -9,6 +9,7 @@ import type { Labels } from "../../model/labels.ts"
 import type { Problem } from "../../model/node.ts"
 import { hasServiceLabels, isServiceLabel, MEMBERSHIP_LABEL, withMembership } from "../../model/services/from-labels.ts"
 import { labelSelectorText, parseSelector } from "../../model/services/selector.ts"
+import { STAGES } from "../../model/services/stages.ts"
 import { problemOfTenant } from "../../model/tenant.ts"
 import type { DockerContainer } from "../docker/docker-api.ts"
 
@@ -67,7 +68,10 @@ export class ContainerLabels {
     const { catalog, clock } = this.#o
     const [before, ofBoth] = [this.#selected.union(this.#ofRules), this.#ofBoth]
     const rules = [...catalog.records("rules").values()]
-    const services = [...catalog.records("services").values()]
+    // The members of each stage of a change keep their labels.
+    const services = [...catalog.records("services").values()].flatMap((service) =>
+      STAGES.map((stage) => ({ networkId: service.networkId, select: stage(service).select })),
+    )
     this.#selected = new Set(services.flatMap(({ select }) => labelKeyOf(select)))
     this.#ofRules = new Set(
       rules.flatMap(({ networkId, from, to }) => [from, to].flatMap(labelKeyOf).map((key) => `${networkId} ${key}`)),

@@ -2,8 +2,10 @@
 import type * as real from "../../../src/agent/catalog/catalog-cache.ts"
 import type { ProbeSocket } from "../../../src/agent/reachability/probe-socket.ts"
 
+export const sendProbe = () => null
+
 export function openProbeSocket(): ProbeSocket {
-  return { send: () => null, canReceive: () => false, close: () => {} }
+  return { send: sendProbe, canReceive: () => false, close: () => {} }
 }
 
 export class CatalogCache implements Pick<real.CatalogCache, keyof real.CatalogCache> {

@@ -61,6 +61,13 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
     expect(["aa", "cc"].map(labelsOf)).toEqual([{ app: "web" }, { app: "web", given: "1" }])
   })
 
+  test("a switch to another label keeps the labels of the former members until they have left", async () => {
+    one.node.ovl("service update web --select label:private=1")
+    expect(healthOf(one.node, "web")).toBe("aa passing")
+    one.node.ovl("service update web --select label:app=web")
+    expect(labelsOf("aa")).toEqual({ app: "web", private: "1" })
+  })
+
   test("an attached container that is created again brings its own labels, and those of attach stay", async () => {
     two.docker("rm -f cc")
     two.run("cc", "--network none --label ovl.tags=new")

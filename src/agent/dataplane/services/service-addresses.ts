@@ -76,21 +76,22 @@ export class ServiceAddresses {
 
   /**
    * Writes what the current batch has changed. Returns the namespaces that need a reconcile instead: those of networks
-   * with their first service, or without their last. Never throws.
+   * with their first service, or without their last. `isFinding`: the health of members has changed without the catalog,
+   * which is newer than the kernel's state also if the catalog is not. Never throws.
    */
-  applyChanges(): NamespacePath[] {
+  applyChanges(isFinding = false): NamespacePath[] {
     const { catalog, serviceTracker, programmed } = this.#o
     this.#forgetRemoved()
     const byNetwork = Map.groupBy(serviceTracker.changes, ({ before, after }) => (before ?? after)!.service.networkId)
     return [...byNetwork].flatMap(([id, changes]) => {
       const balanced = this.#networks.get(id)
       if (!balanced || !hasServices(catalog, id)) return programmed.networks.get(id)?.netns ?? []
-      this.#change(balanced, changes)
+      this.#change(balanced, changes, !isFinding && this.#o.isAdditiveOnly())
       return []
     })
   }
 
-  #change(balanced: Balanced, changes: readonly ServiceChange[]): void {
+  #change(balanced: Balanced, changes: readonly ServiceChange[], isAdditiveOnly: boolean): void {
     const { kernel } = this.#o
     const { network, services } = balanced
     const { before, after } = services.apply(changes)
@@ -99,20 +100,20 @@ export class ServiceAddresses {
       kernel.apply(operationsOf(rows.filter(({ row }) => row.state !== "foreign")), "best-effort")
       kernel.balancer.change(network.netns, before, after)
       kernel.apply(operationsOf(rows.filter(({ row }) => row.state === "foreign")), "best-effort")
-      if (mayStrandConnections(before, after)) this.#sweep(network)
+      if (mayStrandConnections(before, after)) this.#sweep(network, isAdditiveOnly)
     } catch {
       // Another program may have changed the table. Any other cause fails the repair too, and is reported there.
       balanced.isCurrent = false
-      this.check(network.networkId)
+      this.check(network.networkId, isAdditiveOnly)
     }
   }
 
   /** Compares and repairs the services of a network that is in the kernel. A failure is kept in `repairs`. */
-  check(id: string): void {
+  check(id: string, isAdditiveOnly = this.#o.isAdditiveOnly()): void {
     const { programmed, catalog, repairs, onFailed } = this.#o
     if (!programmed.networks.has(id) || !hasServices(catalog, id)) return
     const hadProblems = repairs.problems.length > 0
-    repairs.attempt(stepOf(id), () => this.#repair(id))
+    repairs.attempt(stepOf(id), () => this.#repair(id, false, isAdditiveOnly))
     if (!hadProblems && repairs.problems.length > 0) onFailed()
   }
 
@@ -152,9 +153,9 @@ export class ServiceAddresses {
     return { network: networkBase(catalog, nodeId, id)!, services, isCurrent: false }
   }
 
-  #repair(id: string, isNewNamespace = false): void {
+  #repair(id: string, isNewNamespace = false, isAdditiveOnly = this.#o.isAdditiveOnly()): void {
     const { kernel, repairs } = this.#o
-    const [known, isAdditiveOnly] = [this.#networks.get(id), this.#o.isAdditiveOnly()]
+    const known = this.#networks.get(id)
     const balanced = known ?? this.#desired(id)
     const { network, services } = balanced
     const { state } = services
@@ -173,7 +174,7 @@ export class ServiceAddresses {
     const rows = [...(isWritten ? [table] : []), ...wrong.map(({ row }) => row)]
     const plan = `${isWritten ? `nft -f: table ${BALANCER_TABLE}\n` : ""}${renderPlan(operationsOf(wrong))}`
     if (known && rows.length > 0) repairs.record({ findings: rows.map((row) => findingOf(network, row)), plan })
-    if (!isNewNamespace && (isWritten || !balanced.isCurrent)) this.#sweep(network)
+    if (!isNewNamespace && (isWritten || !balanced.isCurrent)) this.#sweep(network, isAdditiveOnly)
     balanced.isCurrent = !isAdditiveOnly
   }
 
@@ -189,8 +190,8 @@ export class ServiceAddresses {
     for (const id of this.#networks.keys()) if (!this.#o.programmed.networks.has(id)) this.#networks.delete(id)
   }
 
-  #sweep(network: ServiceNetwork): void {
-    if (this.#o.isAdditiveOnly()) return
+  #sweep(network: ServiceNetwork, isAdditiveOnly = this.#o.isAdditiveOnly()): void {
+    if (isAdditiveOnly) return
     this.#toSweep.set(network.networkId, network)
     void this.#job.request()
   }

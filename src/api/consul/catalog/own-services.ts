@@ -11,6 +11,7 @@ import { listingOf, publishedAddress } from "../../../model/services/listing.ts"
 import { checkResultOf, type Member } from "../../../model/services/members.ts"
 import { type Listing, memberId, type ServiceRecord } from "../../../model/services/service.ts"
 import { checkOf } from "../../../model/services/settings.ts"
+import { portsInForce } from "../../../model/services/stages.ts"
 import { ServiceTracker, type TrackedService } from "../../../model/services/tracker.ts"
 import type { Store } from "../../../store/store.ts"
 import { type Check, checkFields, type Instance, indexesOf, type ServiceJson, serviceJson } from "./formats.ts"
@@ -87,11 +88,11 @@ export class OwnServices {
   }
 
   #ofMember(record: ServiceRecord, member: Member): OwnInstance {
-    const { endpoint, health, output } = member
+    const { endpoint, health, output, failsIn } = member
     const service = this.#service(record, [member], {
       ID: `ovl:${record.name}:${endpoint.name}`,
-      Address: bareIp(addressesOf(endpoint)[0]!),
-      Port: record.ports[0]!.target,
+      Address: bareIp(addressesOf(endpoint).at(failsIn === 4 ? -1 : 0)!),
+      Port: portsInForce(record)[0]!.target,
     })
     const stored = this.#catalog.records("members").get(memberId(record.id, endpoint.id))
     const isPassing = health === "draining" ? checkResultOf(record, endpoint, stored).isPassing : health === "passing"

@@ -132,10 +132,11 @@ function addAddress(contents: Contents, { vip, ports, members, hasAffinity }: Vi
       key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2),
       Buffer.from(uint16(target)).toHex(),
     )
-  const passing = members.flatMap(({ ip, health }) => (health === "passing" ? addressHex(ip) : []))
+  const passing = members.flatMap(({ ip, health }) => (health === "passing" ? ip : []))
   const targets = hasAffinity && passing.length > 1 ? bucketsOf(passing, (address) => address) : passing
   const numbered = setOf(contents, `members${family}`)
-  for (const [at, address] of targets.entries()) numbered.set(key + markPart(at), address)
+  const hexOf = new Map(passing.map((ip) => [ip, addressHex(ip)]))
+  for (const [at, ip] of targets.entries()) numbered.set(key + markPart(at), hexOf.get(ip)!)
   if (targets.length < 2) return
   const chain = `vip-${vip.replaceAll(":", "-")}`
   const next = hasAffinity ? markByClient(family) : markInTurn(targets.length)
