@@ -57,24 +57,27 @@ const PASS = sequence(setMark(ALLOWED_MARK), ACCEPT)
 const AS_REQUEST = goto(DIRECTIONS.request.rules)
 const TRY_AS_REPLY = jump(DIRECTIONS.reply.rules)
 
-/** `forward` gets its rules from `epochChains`. */
+/** Its chains get their rules from `epochChains` and `refusalChain`. */
 export function baseTable(): Table {
   const chains = [
     { name: "forward", hook: "forward", priority: nft.IP_PRIORITY.filter, rules: [] },
-    { name: "refuse", hook: "forward", priority: REFUSAL_PRIORITY, rules: refusals() },
+    { name: "refuse", hook: "forward", priority: REFUSAL_PRIORITY, rules: [] },
   ] as const
   return { family: "inet", name: "ovl_rules", chains }
 }
 
+export const NO_REFUSALS: [string, FirewallRule[]] = ["refuse", []]
+
 /** It drops as the gate does, so that either table closes the network. A connection that was allowed is reset. */
-function refusals(): FirewallRule[] {
+export function refusalChain(): [string, FirewallRule[]] {
   const hasEnded = [metaMark(REFUSED_MARK), not(ctMark(0)), TCP_ANSWER]
-  return [
+  const rules = [
     rule([metaMark(ALLOWED_MARK)], ACCEPT),
     ...([4, 6] as const).map((family) => restoreDestination(family, hasEnded)),
     rule(hasEnded, REJECT_TCP),
     rule([], DROP),
   ]
+  return ["refuse", rules]
 }
 
 /** The client of a service accepts a reset only from the service's address and port. */

@@ -22,16 +22,16 @@ import {
 } from "../firewall/matches.ts"
 import { goto, jump, type Match, type FirewallRule, rule } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
-import { DIRECTIONS, type Direction, directionChains, epochChains } from "./connection-chains.ts"
+import { DIRECTIONS, type Direction, directionChains, epochChains, refusalChain } from "./connection-chains.ts"
 
 const SET_NAME_READABLE_CHARS = 24
 const SET_NAME_HASH_CHARS = 20
 
 type Chains = [name: string, rules: FirewallRule[]][]
 
-export function contentsOf(state: RulesState, epoch: number): Contents {
+export function contentsOf(state: RulesState, epoch: number, refusal = refusalChain()): Contents {
   const { allowed, forward } = epochChains(epoch)
-  return withSets(state, [...allowed, ...ruleChains(state, []), ...directionChains(), ...forward])
+  return withSets(state, [...allowed, ...ruleChains(state, []), ...directionChains(), ...forward, refusal])
 }
 
 /** Only the parts that differ. `epoch` is used if the change is narrower. */

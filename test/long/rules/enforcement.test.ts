@@ -24,7 +24,7 @@ for line in sys.stdin: exec(line); print("done", line, flush=True)`
 const COUNT_LOSSES = `import select, socket, sys
 flow, sent, lost = socket.socket(type=socket.SOCK_DGRAM), 0, 0
 flow.connect((sys.argv[1], 8080))
-while not select.select([sys.stdin], [], [], 0.0005)[0]:
+while not select.select([sys.stdin], [], [], 0)[0]:
     sent += flow.send(b"?")
     lost += not (select.select([flow], [], [], 5)[0] and flow.recv(99))
     if sent == 1: print("sending", flush=True)
