@@ -67,7 +67,7 @@ export class Draft {
   *operations(): Generator<Operation> {
     for (const key of this.#changed) {
       const entry = this.#entries.get(key) ?? null
-      if (!entry || this.#isStored(key, entry)) yield { op: "delete", key }
+      if (entry ? this.#isStored(key, entry) : this.base.get(key)) yield { op: "delete", key }
       if (entry) yield { op: "put", key, value: entry.value, flags: entry.flags }
     }
   }

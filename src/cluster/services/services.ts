@@ -145,10 +145,10 @@ export function serviceRemoval(store: Records, services: readonly ServiceRecord[
     const key = recordKey("services", id)
     return { key, modRevision: store.get(key)?.modRevision ?? 0 }
   }
-  const vips = rememberVips(store, services)
+  const deletions = services.flatMap((each) => deleteRecord("services", each))
   return {
-    compare: [...services.map(unchanged), count.compare, ...vips.compare],
-    operations: [...services.flatMap((each) => deleteRecord("services", each)), count.operation, ...vips.operations],
+    compare: [...services.map(unchanged), count.compare],
+    operations: [...deletions, count.operation, ...rememberVips(store, services)],
   }
 }
 

@@ -7,9 +7,9 @@ import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isRouter } from "../../model/routes.ts"
 import type { ServiceRecord, ServiceUpdate } from "../../model/services/service.ts"
+import type { Operation } from "../../store/store.ts"
 import { requestedAddresses } from "../endpoints/endpoints.ts"
 import { addressOutsideSubnets, addressTaken, stoppedContainer } from "../endpoints/errors.ts"
-import type { Changes } from "../endpoints/removal.ts"
 import { reservationAt } from "../endpoints/reservations.ts"
 import { put, readVersioned, recordByIndex } from "../records.ts"
 import type { Records } from "../draft.ts"
@@ -20,19 +20,16 @@ const FORMER_VIPS_MAX = 256
 /** The removed services of a network, the earliest first. */
 type FormerVips = { name: string; vips: string[] }[]
 
-/** Clients may keep an address for longer than its service lasts. Call with the removal. */
-export function rememberVips(store: Records, removed: readonly ServiceRecord[]): Changes {
-  const changes: Changes = { compare: [], operations: [] }
-  for (const [networkId, services] of Map.groupBy(removed, (each) => each.networkId)) {
+/** Clients may keep an address for longer than its service lasts. The removal's comparison of the count guards these keys. */
+export function rememberVips(store: Records, removed: readonly ServiceRecord[]): Operation[] {
+  return [...Map.groupBy(removed, (each) => each.networkId)].map(([networkId, services]) => {
     const key = keys.formerVipsKey(networkId)
-    const { value: earlier = [], modRevision } = readVersioned<FormerVips>(store, key)
+    const earlier = readVersioned<FormerVips>(store, key).value ?? []
     const added = services.map(({ name, vips }) => ({ name: foldName(name), vips }))
     const [names, vips] = [new Set(added.map(({ name }) => name)), new Set(added.flatMap(({ vips }) => vips))]
     const kept = earlier.filter((each) => !names.has(each.name) && !each.vips.some((vip) => vips.has(vip)))
-    changes.compare.push({ key, modRevision })
-    changes.operations.push(put(key, [...kept, ...added].slice(-FORMER_VIPS_MAX)))
-  }
-  return changes
+    return put(key, [...kept, ...added].slice(-FORMER_VIPS_MAX))
+  })
 }
 
 /**
