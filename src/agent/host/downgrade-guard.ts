@@ -27,11 +27,14 @@ export function downgradeGuard(options: Options): Component & { registryChanged(
   let wait: Wait | undefined
   /** Ids of the endpoints that older versions do not know. */
   const endpoints = new Set<string>()
+  /** Ids of the services and nodes that version 0.3 does not know. */
+  const withOptions = new Set<string>()
   const update = () => {
     try {
       const isNeeded = catalog.networks.values().some(featureOfNetwork) || catalog.nodes.values().some(featureOfNode)
       const hasUnknown = endpoints.size > 0 || NEWER_RESOURCES.some((plural) => catalog.records(plural).size > 0)
       setMark(dataDir, identity, "records", isNeeded || hasUnknown || (usesRegistry ?? hasMark(identity, "records")))
+      setMark(dataDir, identity, "serviceOptions", withOptions.size > 0)
     } catch (error) {
       log.warn("cannot record which versions may use the data directory", { why: messageOf(error) })
     }
@@ -58,10 +61,14 @@ export function downgradeGuard(options: Options): Component & { registryChanged(
     },
     applyBatch({ snapshot, changes }) {
       const before = endpoints.size
-      if (snapshot) endpoints.clear()
+      if (snapshot) for (const ids of [endpoints, withOptions]) ids.clear()
       for (const change of changes.filter(({ type }) => type === "endpoint")) {
         if (featureOf(change)) endpoints.add(change.id)
         else endpoints.delete(change.id)
+      }
+      for (const change of changes.filter(({ type }) => type === "service" || type === "node")) {
+        if (featureOf(change)?.feature === "service_options") withOptions.add(change.id)
+        else withOptions.delete(change.id)
       }
       const isMarked = hasMark(identity, "records")
       const mayChange = changes.some((change) => WATCHED_KINDS.has(change.type) && (isMarked || featureOf(change)))

@@ -20,12 +20,14 @@ const MARKS = {
   records: 2,
   /** The store is in etcd. Version 0.2 would continue alone on this server's copy. */
   etcd: 4,
+  /** A record needs the feature `service_options`. Version 0.3 would ignore it, and as the leader end no stage. */
+  serviceOptions: 8,
 }
 type Mark = keyof typeof MARKS
 
 const identitySchema = z.object({
   /** 1, plus the `MARKS` that are set. */
-  format: z.literal([1, 2, 3, 4, 5, 6, 7, 8]),
+  format: z.int().min(1).max(16),
   nodeId: z.string(),
   name: z.string(),
   role: roleSchema,
@@ -77,7 +79,7 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
 
 /** `url` is that of a store in etcd. */
 export function withStore(identity: Identity, url: string): Identity {
-  return { ...identity, format: (((identity.format - 1) | MARKS.etcd) + 1) as Identity["format"], store: url }
+  return { ...identity, format: ((identity.format - 1) | MARKS.etcd) + 1, store: url }
 }
 
 export function hasMark({ format }: Identity, mark: Mark): boolean {
@@ -86,7 +88,7 @@ export function hasMark({ format }: Identity, mark: Mark): boolean {
 
 export function setMark(dataDir: string, identity: Identity, mark: Mark, isSet: boolean): void {
   if (hasMark(identity, mark) === isSet) return
-  const format = (identity.format + (isSet ? MARKS[mark] : -MARKS[mark])) as Identity["format"]
+  const format = identity.format + (isSet ? MARKS[mark] : -MARKS[mark])
   saveIdentity(dataDir, { ...identity, format })
   identity.format = format
 }

@@ -12,6 +12,7 @@ import { until } from "../../support/wait.ts"
 
 const VIP = ["10.65.10.254", 80, "tcp"] as const
 const release = releasedProgram("0.2.0")
+const lastRelease = releasedProgram("0.3.0")
 
 describeAsRoot("services in operation", () => {
   let cluster: TestCluster
@@ -101,6 +102,29 @@ describeAsRoot("services in operation", () => {
     expect(await answering()).toEqual(["a"])
     expect(await exchange()).toEqual(before)
   })
+
+  testUnless("missing" in lastRelease ? lastRelease.missing : null)(
+    "0.3.0 does not start on a server's directory while a service or a node has what it lacks",
+    async () => {
+      const [current, old] = [server.program, ["path" in lastRelease ? lastRelease.path : ""]]
+      for (const [change, undo] of [
+        ["service update web --affinity client", "service update web --affinity none"],
+        ["node drain far", "node drain far --undo"],
+      ] as const) {
+        server.ovl(change)
+        await server.stop()
+        expect(server.machine.try([...old, "serve", "--json"]).stderr).toContain("identity_corrupt")
+        await server.resume()
+        server.ovl(undo)
+      }
+      for (const program of [old, current]) {
+        await server.stop()
+        server.program = program
+        await server.resume()
+        expect(await answering()).toEqual(["a"])
+      }
+    },
+  )
 
   testUnless("missing" in release ? release.missing : null)(
     "0.2.0 joins only without services, and then prevents them",
