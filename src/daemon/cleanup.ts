@@ -14,6 +14,7 @@ import {
   pidFile,
   runningDaemon,
   socketPath,
+  whileGoingDown,
 } from "../agent/host/run-dir.ts"
 import { StateFiles } from "../agent/host/state-file.ts"
 import { processesInCgroups, removeCgroups } from "../agent/workload/cgroup.ts"
@@ -156,16 +157,6 @@ async function stopDaemon(runDir: string, progress: (step: string) => void): Pro
   if (await whileGoingDown(runDir, () => endsBy(pid, SIGTERM))) return
   if (await endsBy(pid, SIGKILL)) return
   throw new OvlError("daemon_unstoppable", `cannot stop the daemon: process ${pid} does not exit`)
-}
-
-/** A daemon that is stopped meanwhile first withdraws its members from their services. */
-async function whileGoingDown<T>(runDir: string, stop: () => Promise<T>): Promise<T> {
-  nullOnErrno(["ENOENT", "ENOSPC", "EROFS"], () => writeFileSync(goingDownFile(runDir), ""))
-  try {
-    return await stop()
-  } finally {
-    rmSync(goingDownFile(runDir), { force: true })
-  }
 }
 
 async function endsBy(pid: number, signal: number): Promise<boolean> {

@@ -70,8 +70,17 @@ describeAsRoot("the health of members", () => {
     expect(near.ovl("service ls")).toContain("1/2 (1 unknown)")
     for (const condition of ["service=vault", "member=web/b", "endpoint=b.red:up"])
       expect(near.try(`wait --for ${condition} --timeout 1s`).stderr).toContain("unknown")
+
+    // The kernel of `far` cannot answer an endpoint that is newer.
+    for (const node of [near, server]) node.ovl(`run -d --network red --name late-${node.name}`)
+    for (const node of [near, server]) await healthBecomes(node, "web", "a passing, b critical")
+    expect(serviceOf(near, "web")!.members[1]!.output).toContain("cannot answer the newer endpoints")
+    expect([await membersAt(WEB), await exchange()]).toEqual(["aaaa", before])
+    expect([near, server].flatMap((node) => warningsOf(node, "service_host_silent"))).toEqual([])
     await far.resume()
     await until(() => !serviceOf(near, "web")!.members[1]!.unverified)
+    for (const node of [near, server]) await healthBecomes(node, "web", "a passing, b passing")
+    for (const node of [near, server]) node.ovl(`rm -f late-${node.name}`)
   })
 
   test("down returns when no node sends new connections to its members", async () => {

@@ -1,7 +1,8 @@
 /** The run directory: socket, lock, workloads and the host's saved state. It does not survive a reboot. */
-import { chmodSync, chownSync, ftruncateSync, mkdirSync, rmSync, writeSync } from "node:fs"
+import { chmodSync, chownSync, ftruncateSync, mkdirSync, rmSync, writeFileSync, writeSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { OvlError, tryOr } from "../../base/errors.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
 import { groupId } from "../../linux/group-id.ts"
 import { close, O_CLOEXEC, O_CREAT, O_RDWR, open, tryLock } from "../../linux/libc.ts"
 import { readTextIfExists, writeFileAtomic } from "./atomic-files.ts"
@@ -16,9 +17,19 @@ export function pidFile(runDir: string): string {
   return join(runDir, "ovl.pid")
 }
 
-/** Exists while `ovl down` stops the daemon, whose workloads then end too. */
+/** Exists while `ovl down` or `ovl uninstall` stops the daemon, whose workloads then end too. */
 export function goingDownFile(runDir: string): string {
   return join(runDir, "going-down")
+}
+
+/** A daemon that is stopped meanwhile first withdraws its members from their services. */
+export async function whileGoingDown<T>(runDir: string, stop: () => Promise<T>): Promise<T> {
+  nullOnErrno(["ENOENT", "ENOSPC", "EROFS"], () => writeFileSync(goingDownFile(runDir), ""))
+  try {
+    return await stop()
+  } finally {
+    rmSync(goingDownFile(runDir), { force: true })
+  }
 }
 
 /** Holds the error with which the clean-up after `ovl leave` has failed. */

@@ -1,6 +1,7 @@
 /** The paths from this node to the hosts of the members that it sends connections to. Pure. */
 import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import type { NetworkRecord } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { vtepOf } from "../../model/paths.ts"
 import { transitOfNetwork, type TransitState } from "../../model/services/ingress.ts"
@@ -19,8 +20,12 @@ export interface PeerPath {
   /** Where the frames go. */
   vtep: string
   port: number
-  /** By the id of each network whose members the path leads to. */
-  kernelProbes: Map<string, KernelProbe>
+  /** Those whose members the path leads to. */
+  networkIds: Set<string>
+  /** By VNI. From the oldest endpoint there, which a kernel without a daemon is most likely to have. */
+  kernelProbes: Map<number, KernelProbe>
+  /** From this node's newest endpoint on these networks. */
+  newest: { probe: KernelProbe; created: string } | undefined
   members: { service: ServiceRecord; endpoint: EndpointRecord }[]
 }
 
@@ -32,45 +37,59 @@ export interface PathsView {
   transits: readonly TransitState[]
 }
 
-type Way = { secure: boolean; vtep: string | null; probe: KernelProbe }
+type Way = Pick<PeerPath, "newest"> & { secure: boolean; vtep: string | null; probes: KernelProbe[] }
 
 export function peerPaths(view: PathsView): PeerPath[] {
   const paths = new Map<string, PeerPath>()
   const wayTo = wayFinder(view)
-  // A kernel without a daemon is most likely to have the oldest service of a network, and the oldest endpoint.
+  // A kernel without a daemon is most likely to have the oldest service of a network.
   for (const { service, members } of [...view.services].sort((a, b) => byAge(a.service, b.service)))
     for (const { endpoint } of members) {
       const { nodeId } = endpoint
       const way = nodeId === view.self.id ? undefined : wayTo(service, nodeId)
       if (!way?.vtep) continue
       const key = `${nodeId} ${way.secure}`
-      const fresh = { key, nodeId, vtep: way.vtep, port: vxlanPortOf(way), kernelProbes: new Map(), members: [] }
-      const path = paths.getOrInsert(key, fresh)
-      path.kernelProbes.getOrInsert(service.networkId, way.probe)
+      const path = paths.getOrInsertComputed(key, () => emptyPath(key, nodeId, way))
+      path.networkIds.add(service.networkId)
+      for (const probe of way.probes) path.kernelProbes.getOrInsert(probe.vni, probe)
+      if (way.newest && way.newest.created > (path.newest?.created ?? "")) path.newest = way.newest
       path.members.push({ service, endpoint })
     }
   return [...paths.values()]
 }
 
-/** By the service's network if this node has an endpoint there, else by the transit of its published ports. */
+function emptyPath(key: string, nodeId: string, way: Way): PeerPath {
+  const place = { key, nodeId, vtep: way.vtep!, port: vxlanPortOf(way) }
+  return { ...place, networkIds: new Set(), kernelProbes: new Map(), newest: undefined, members: [] }
+}
+
+/** By the service's network if this node has an endpoint there, and by the transit of its published ports. */
 function wayFinder({ catalog, self, transits }: PathsView) {
   const own = Map.groupBy(catalog.endpointsOfNode(self.id).toSorted(byAge), ({ networkId }) => networkId)
   const numbers = transits.length > 0 ? nodeNumbers(catalog) : new Map<string, number>()
-  return (service: ServiceRecord, nodeId: string): Way | undefined => {
-    const [network, node] = [catalog.networks.get(service.networkId), catalog.nodes.get(nodeId)]
-    if (!network || node?.state !== "member") return undefined
-    const mac = own.get(network.id)?.[0]?.mac
-    if (mac) {
-      const ip = service.vips[0]!
-      const probe = { vni: network.vni, source: { mac, ip }, destination: { mac: serviceMac(service), ip } }
-      return { secure: network.secure, vtep: vtepOf(catalog, network, self, node), probe }
-    }
+  const byTransit = (service: ServiceRecord, network: NetworkRecord, node: NodeRecord): Way | undefined => {
     // The other nodes drop what a limited node sends to any but its tenants' ports.
     if (service.publish.length === 0 || self.tenants) return undefined
     const transit = transits.find(({ id }) => id === transitOfNetwork(catalog, network).id)
-    const number = numbers.get(nodeId)
+    const number = numbers.get(node.id)
     if (!transit || number === undefined) return undefined
-    return { secure: transit.secure, vtep: vtepOf(catalog, transit, self, node), probe: transitProbe(transit, number) }
+    const vtep = vtepOf(catalog, transit, self, node)
+    return { secure: transit.secure, vtep, probes: [transitProbe(transit, number)], newest: undefined }
+  }
+  return (service: ServiceRecord, nodeId: string): Way | undefined => {
+    const [network, node] = [catalog.networks.get(service.networkId), catalog.nodes.get(nodeId)]
+    if (!network || node?.state !== "member") return undefined
+    const [endpoints, published] = [own.get(network.id), byTransit(service, network, node)]
+    if (!endpoints) return published
+    const [ip, vtep] = [service.vips[0]!, vtepOf(catalog, network, self, node)]
+    const probeFrom = ({ mac }: EndpointRecord): KernelProbe => ({
+      vni: network.vni,
+      source: { mac, ip },
+      destination: { mac: serviceMac(service), ip },
+    })
+    const probes = [probeFrom(endpoints[0]!), ...(published?.secure === network.secure ? published.probes : [])]
+    const last = endpoints.at(-1)!
+    return { secure: network.secure, vtep, probes, newest: { probe: probeFrom(last), created: last.created } }
   }
 }
 

@@ -5,6 +5,7 @@ import { isSameVerdict, type Reach, type Verdict } from "../../model/services/fi
 import { type HealthPacket, memberTag } from "../../model/services/health-packet.ts"
 import { checkResultOf } from "../../model/services/members.ts"
 import { memberId } from "../../model/services/service.ts"
+import type { KernelProbe } from "../../packets/kernel-probe.ts"
 import type { PeerPath } from "./peer-paths.ts"
 
 export const TURN_MS = 250
@@ -14,6 +15,8 @@ export const ASK_TURNS = 4
 export const SILENT_TURNS = 12
 /** As long as a node takes to count as failed. */
 export const LOST_TURNS = 40
+/** The last of them may still be under way. */
+const OUTDATED_MISSES = 3
 
 export class PeerState {
   path: PeerPath
@@ -26,6 +29,8 @@ export class PeerState {
   verdicts = new Map<string, Verdict>()
   #silentTurns: number
   #turnsWithoutDaemon = SILENT_TURNS
+  /** Questions to the kernel since it has answered the newest endpoint. */
+  #missesOfNewest = 0
   #passing = new Map<string, Family | undefined>()
   #parts = new Map<number, HealthPacket>()
   /** Contradictions of the last comparison. One counts when the next has it too: a report to the leader takes a moment. */
@@ -39,8 +44,9 @@ export class PeerState {
     this.#silentTurns = ASK_TURNS - 1 - (offset % ASK_TURNS)
   }
 
+  /** Even. The probe from the newest endpoint has the next number. */
   get token(): number {
-    return Number.parseInt(this.round.slice(0, 7), 16)
+    return 2 * Number.parseInt(this.round.slice(0, 7), 16)
   }
 
   /** True while an answer of the kernel may come. */
@@ -61,22 +67,30 @@ export class PeerState {
     return turns === ASK_TURNS ? "daemon" : "both"
   }
 
-  /** One of the path's, each in turn. */
-  kernelProbe() {
-    const probes = [...this.path.kernelProbes.values()]
+  /** What to send now, with the tokens: one of the path's probes, each in turn, and that from the newest endpoint. */
+  kernelProbes(): [KernelProbe, number][] {
+    const { kernelProbes, newest } = this.path
     const tries = this.#silentTurns > SILENT_TURNS ? this.#silentTurns / ASK_TURNS : this.#silentTurns
-    return probes[Math.floor(tries) % probes.length]!
+    const probes: [KernelProbe, number][] = [
+      [[...kernelProbes.values()][Math.floor(tries) % kernelProbes.size]!, this.token],
+    ]
+    if (newest) probes.push([newest.probe, this.token + 1])
+    this.#missesOfNewest = newest ? this.#missesOfNewest + 1 : 0
+    return probes
   }
 
-  kernelAnswered(): void {
+  kernelAnswered(token: number): void {
     this.#silentTurns = 0
-    if (this.#turnsWithoutDaemon >= SILENT_TURNS) this.reach = "kernel"
+    if (token !== this.token) this.#missesOfNewest = 0
+    if (this.#turnsWithoutDaemon >= SILENT_TURNS)
+      this.reach = this.#missesOfNewest >= OUTDATED_MISSES ? "outdated" : "kernel"
   }
 
   daemonAnswered(answer: HealthPacket, catalog: Catalog): void {
     if (answer.version !== this.version && !this.#completesList(answer)) return
     this.#silentTurns = 0
     this.#turnsWithoutDaemon = 0
+    this.#missesOfNewest = 0
     // After a reboot the catalog has members that are gone.
     const isBack = this.reach !== undefined && this.reach !== "daemon"
     if (this.#needsComparison || isBack) this.#compare(catalog, isBack ? "all" : "confirmed")

@@ -120,7 +120,7 @@ export class PeerWatch implements Component {
     this.#byToken = new Map(peers.map((peer) => [peer.token, peer]))
     this.#byPlace = new Map()
     for (const peer of peers)
-      for (const networkId of peer.path.kernelProbes.keys()) this.#byPlace.set(`${peer.path.nodeId} ${networkId}`, peer)
+      for (const networkId of peer.path.networkIds) this.#byPlace.set(`${peer.path.nodeId} ${networkId}`, peer)
     for (const peer of before.values())
       if (!this.#peers.has(peer.path.key)) for (const id of peer.verdicts.keys()) this.#verdicts.delete(id)
     const moved = [...placed.keys(), ...this.#byPlace.keys()].some((key) => placed.get(key) !== this.#byPlace.get(key))
@@ -146,17 +146,20 @@ export class PeerWatch implements Component {
   }
 
   #askKernel(peer: PeerState): void {
-    const [{ vtep, port }, probe] = [peer.path, peer.kernelProbe()]
-    const family = familyOf(probe.destination.ip)
-    this.#captures.getOrInsertComputed(`${port} ${family}`, () =>
-      this.#o.capture({ port, words: resetWords(family) }, (payload) => this.#receiveReset(payload, family)),
-    )
-    this.#o.send(vtep, encodeKernelProbe(probe, peer.token), port)
+    const { vtep, port } = peer.path
+    for (const [probe, token] of peer.kernelProbes()) {
+      const family = familyOf(probe.destination.ip)
+      this.#captures.getOrInsertComputed(`${port} ${family}`, () =>
+        this.#o.capture({ port, words: resetWords(family) }, (payload) => this.#receiveReset(payload, family)),
+      )
+      this.#o.send(vtep, encodeKernelProbe(probe, token), port)
+    }
   }
 
   #receiveReset(payload: Uint8Array, family: Family): void {
-    const peer = this.#byToken.get(tokenOfReset(payload, family) ?? -1)
-    if (peer) this.#following(peer, () => peer.kernelAnswered())
+    const token = tokenOfReset(payload, family) ?? -1
+    const peer = this.#byToken.get(token & ~1)
+    if (peer) this.#following(peer, () => peer.kernelAnswered(token))
   }
 
   #closeCaptures(): void {

@@ -1,6 +1,7 @@
 /** `ovl uninstall`: removes what `ovl install` recorded and what the daemon created in the kernel. */
 import { existsSync, rmSync } from "node:fs"
 import { join } from "node:path"
+import { whileGoingDown } from "../../agent/host/run-dir.ts"
 import type { ChangedFile } from "../../plugins/containers/network-files.ts"
 import { uninstallAllIntegrations } from "./integrations.ts"
 import {
@@ -58,7 +59,7 @@ export async function uninstall(options: UninstallOptions): Promise<Uninstalled>
     dataDir,
   }
   if (dryRun) return answer
-  if (ofService) await stopService(systemd)
+  if (ofService) await whileGoingDown(runDir, () => stopService(systemd))
   if (clear) await options.cleanUp({ dataDir, runDir, all: purge })
   for (const path of [JOIN_TOKEN_PATH, RESTART_NEEDED_PATH]) rmSync(join(root, path), { force: true })
   removeFiles(root, files)

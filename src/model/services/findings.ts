@@ -5,10 +5,10 @@ import type { CheckResult } from "./service.ts"
 export type Verdict = Pick<CheckResult, "isPassing" | "output" | "failsIn">
 
 /**
- * What answers at the host of a member. `kernel`: its daemon does not. `nothing`: for some seconds. `lost`: for so long
- * that open connections are given up.
+ * What answers at the host of a member. `kernel`: its daemon does not. `outdated`: and the kernel lacks an endpoint of this
+ * node. `nothing`: for some seconds. `lost`: for so long that open connections are given up.
  */
-export type Reach = "daemon" | "kernel" | "nothing" | "lost"
+export type Reach = "daemon" | "kernel" | "outdated" | "nothing" | "lost"
 
 export interface Findings {
   /** Of the member's check, where the store lacks it. By `memberId`. */

@@ -78,12 +78,17 @@ export function membersOf(catalog: Catalog, service: ServiceRecord, findings = N
   const reachOf = ({ endpoint }: Member) => findings.reachOf(endpoint)
   const isSilent = (member: Member) => reachOf(member) === "nothing" || reachOf(member) === "lost"
   // Its node has failed, and this one cannot tell whether the host has too.
-  const isInDoubt = (member: Member) => member.isUnverified === true && reachOf(member) !== "kernel"
+  const mayBeDead = (member: Member) => member.isUnverified === true && reachOf(member) !== "kernel"
+  const isInDoubt = (member: Member) => mayBeDead(member) || reachOf(member) === "outdated"
   const reachable = members.filter((each) => each.health === "passing" && !isSilent(each))
   const hasCertain = reachable.some((each) => !isInDoubt(each))
   return members.map((member): Member => {
-    if (!isSilent(member)) return isInDoubt(member) && hasCertain ? withoutTraffic(member, member.output) : member
-    const why = `node ${catalog.nameOf("nodes", member.endpoint.nodeId)} does not answer`
+    if (!isSilent(member) && !(isInDoubt(member) && hasCertain)) return member
+    const node = catalog.nameOf("nodes", member.endpoint.nodeId)
+    if (reachOf(member) === "outdated")
+      return withoutTraffic(member, `node ${node} has no daemon, and cannot answer the newer endpoints of this node`)
+    if (!isSilent(member)) return withoutTraffic(member, member.output)
+    const why = `node ${node} does not answer`
     if (member.health === "passing" && reachable.length === 0)
       return { ...withoutTraffic(member, `${why}; it is tried, as no other member passes`), isTried: true }
     return { ...withoutTraffic(member, why), isLost: reachOf(member) === "lost" }
