@@ -26,6 +26,9 @@ describeAsRoot("health checks and labels", () => {
   })
   afterAll(() => cluster.close())
 
+  const filterWeb = (rule: string) => {
+    for (const program of ["iptables", "ip6tables"]) two.machine.run(`ip netns exec ovl-web ${program} ${rule}`)
+  }
   const outputOf = (service: string) => serviceOf(one, service)!.members[0]!.output
 
   testUnless("missing" in released ? released.missing : null)("labels wait for an older node", async () => {
@@ -95,14 +98,14 @@ describeAsRoot("health checks and labels", () => {
   test("a silent member fails, and a deleted rule for the replies comes back", async () => {
     two.ovl(`run -d --network red --name web --restart always --label ovl.service.port=80 -- ${HTTPD}`)
     await healthBecomes(one, "web", "web passing")
-    two.machine.run("ip netns exec ovl-web iptables -A INPUT -p tcp -j DROP")
+    filterWeb("-A INPUT -p tcp -j DROP")
     await healthBecomes(one, "web", "web critical")
     expect(outputOf("web")).toEndWith("connection timed out")
     const nft = `ip netns exec ${two.hidden("red")} nft`
     const rules = two.machine.run(`${nft} list chain bridge ovl host`)
     two.machine.run(`${nft} flush chain bridge ovl host`)
     await until(() => two.machine.run(`${nft} list chain bridge ovl host`) === rules, "the chain is repaired")
-    two.machine.run("ip netns exec ovl-web iptables -F")
+    filterWeb("-F")
     await healthBecomes(one, "web", "web passing")
   })
 
@@ -118,7 +121,7 @@ describeAsRoot("health checks and labels", () => {
     const identity = await generateIdentity()
     await Bun.write(key, identity)
     one.ovl(`backup save ${file} --recipient ${await identityToRecipient(identity)}`)
-    two.machine.run("ip netns exec ovl-web iptables -A INPUT -p tcp -j REJECT --reject-with tcp-reset")
+    filterWeb("-A INPUT -p tcp -j REJECT --reject-with tcp-reset")
     two.ovl(`run -d --network red --name late --label ovl.service.port=80 -- ${HTTPD}`)
     await healthBecomes(one, "web", "web critical")
     await one.stop("SIGKILL")

@@ -134,6 +134,8 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
     const compose = ({ node }: DockerHost, line: string) =>
       node.machine.run(`${COMPOSE} -f ${file} ${line}`, { timeoutMs: DOCKER_TEST_MS })
     const passing = () => serviceOf(one.node, "web")?.members.filter(({ health }) => health === "passing").length
+    const updates = () => one.node.ovl("events").match(/service web .* updated/g)?.length ?? 0
+    const earlierUpdates = updates()
     one.node.ovl("service rm web")
     writeFileSync(file, text)
     compose(one, "up -d")
@@ -148,7 +150,7 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
     compose(two, "up -d")
     await until(() => passing() === 4 && serviceOf(one.node, "web")!.intervalMs === 1_000, "the new labels count")
     expect(serviceOf(one.node, "web")).toMatchObject({ id, vip, fromLabels: true, members: { length: 4 } })
-    expect(one.node.ovl("events").match(/service web .* updated/g)).toHaveLength(1)
+    expect(updates() - earlierUpdates).toBe(1)
     compose(one, "down")
     compose(two, "down --remove-orphans")
     await until(() => one.node.try("network inspect shop_default").status !== 0, "the network is gone")
