@@ -6,7 +6,7 @@ import { choresWithout, simulate } from "./chore-table.ts"
 import { mayUseControlGroups } from "./control-groups.ts"
 import { LoopDelays } from "./loop-delays.ts"
 import { OLD_RELEASE, STORE } from "./model.ts"
-import { planSteps } from "./plan.ts"
+import { APPLICATION, planSteps } from "./plan.ts"
 import { programsOf } from "./programs.ts"
 import { describeFailure, listOf, saveFailure, shorten } from "./report.ts"
 import { parseSteps, type Step } from "./step.ts"
@@ -45,7 +45,10 @@ function plansOf({ seed, seeds, steps, without, replay, etcd }: Settings): [stri
   try {
     const chores = choresWithout([...(without?.split(",") ?? []), ...(etcd ? [`install-${OLD_RELEASE}`] : [])])
     if (replay !== undefined) return [["replay", readSteps(replay)]]
-    return Array.from({ length: seeds }, (_, at) => [`seed ${seed + at}`, planSteps(seed + at, steps, chores)])
+    return Array.from({ length: seeds }, (_, at) => [
+      `seed ${seed + at}`,
+      planSteps(seed + at, steps, chores, APPLICATION),
+    ])
   } catch (error) {
     throw new UsageError(messageOf(error))
   }
@@ -79,9 +82,9 @@ async function run(settings: Settings, name: string, plan: Step[]): Promise<bool
   print(delays.describe())
   if (failure === null) {
     const left = steps.length < plan.length ? `; ${plan.length - steps.length} were not possible` : ""
-    print(
-      `passed ${steps.length} steps in ${seconds(performance.now() - started)}, with ${watch.requests} requests during them${left}`,
-    )
+    const { watched, withService } = watch.steps
+    print(`clients made ${watch.requests} requests during ${watched} steps, and called a service during ${withService}`)
+    print(`passed ${steps.length} steps in ${seconds(performance.now() - started)}${left}`)
     return true
   }
   const folder = name.replace(" ", "-")

@@ -1,9 +1,9 @@
 /** The steps of a seed. They depend on the model only, never on what the daemons do. */
 import { SeededRandom } from "../support/seeded-random.ts"
 import { type Chore, EXIT } from "./chore.ts"
-import { advance, CHORES, isPossible, simulate, statusOf } from "./chore-table.ts"
+import { advance, CHORES, choreOf, isPossible, simulate, statusOf } from "./chore-table.ts"
 import { HOSTS, hasQuorum, type Model, OLD_RELEASE } from "./model.ts"
-import { Step } from "./step.ts"
+import { parseSteps, Step } from "./step.ts"
 import { TENANTS } from "./tenancy.ts"
 
 const DRAWS_PER_HOST = 3
@@ -11,10 +11,20 @@ const FAVOUR_FACTOR = 5
 /** How often a step that must fail is accepted. */
 const REFUSAL_PROBABILITY = { withQuorum: 0.1, without: 0.5 }
 
-/** Ends early only if `chores` has no possible step. */
-export function planSteps(seed: number, count: number, chores: readonly Chore[] = CHORES): Step[] {
+/** Something for the clients to call from the beginning. A cluster with the old release refuses the service. */
+export const APPLICATION = parseSteps(`
+  h1: ovl network create red --subnet=10.65.1.0/24
+  h1: ovl run -d --name=w1 --network=red --alias=web --restart=always --publish=8001:7 --publish=8001:7/udp -- chores-service w1
+  h2: ovl run -d --name=w2 --network=red --alias=web --restart=always -- chores-service w2
+  h3: ovl run -d --name=w3 --network=red --alias=db --restart=always -- chores-service w3
+  h1: ovl service create s1 --network=red --select=web --check=none --port=70:7,70:7/udp --vip=10.65.1.191 --publish=9001:70,9001:70/udp
+`)
+
+/** `first` follows the opening. Ends early only if `chores` has no possible step. */
+export function planSteps(seed: number, count: number, chores: readonly Chore[] = CHORES, first: Step[] = []): Step[] {
   const random = new SeededRandom(seed).fork("plan")
-  let { possible: steps, model } = simulate(opening(random, chores))
+  const allowed = first.filter((step) => chores.includes(choreOf(step)))
+  let { possible: steps, model } = simulate([...opening(random, chores), ...allowed])
   while (steps.length < count) {
     const step = nextStep(random, model, chores)
     if (step === null) break

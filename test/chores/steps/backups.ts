@@ -56,7 +56,10 @@ const restoreBackup: Chore = {
       .filter((each) => isContainer(each) && each.host !== host.name)
       .flatMap((each) => each.links)
     const limited = model.hosts.filter(({ tenants }) => tenants !== null)
+    const hasOldDocker = model.hosts.some((each) => each !== host && each.isOld && each.hasDocker)
+    const losesDockerNetwork = model.networks.some(({ name, isOfDocker }) => isOfDocker && !named(kept, name))
     return (
+      !(hasOldDocker && losesDockerNetwork) &&
       limited.flatMap((each) => networksUsedBy(model, each)).every(({ name }) => named(backup.networks, name)) &&
       links.every((link) => link.wasRemoved || kept.some((network) => isLinkTo(link, network))) &&
       !backup.networks.some((network) => lacksRequestedAddress(model, network)) &&

@@ -4,12 +4,11 @@
  */
 import { choreOf } from "../chore-table.ts"
 import {
-  allRun,
   endpointsOf,
-  hasOldMember,
   hasOpenEgress,
   hostOf,
   isContainer,
+  isCurrentOn,
   isOn,
   isRunning,
   liveWorkloads,
@@ -43,6 +42,7 @@ export interface Client {
   port: number
   /** For a query instead of connections. */
   name?: string
+  isOfService?: true
   /** Those that may answer. */
   receivers: Workload[]
   /** Those whose open connections must last. */
@@ -59,8 +59,7 @@ export interface Change {
 
 export function clientsOf(change: Change): Client[] {
   const { before, after, step } = change
-  const isDefined = (model: Model) => model.fault === null && !hasOldMember(model)
-  if (![before, after].every(isDefined) || UNWATCHED.includes(choreOf(step).command)) return []
+  if (before.fault || after.fault || UNWATCHED.includes(choreOf(step).command)) return []
   const lasting = liveWorkloads(before).filter((each) => lasts(change, each))
   return [
     ...before.services.flatMap((service) => ofService(change, service, lasting)),
@@ -70,6 +69,13 @@ export function clientsOf(change: Change): Client[] {
       ...ofName(change, each),
     ]),
   ]
+}
+
+/** How long the clients go on after the step. Other nodes take some seconds to judge a host or a daemon that is silent. */
+export function lingerMsOf({ before, after }: Change, clients: readonly Client[]): number {
+  const falls = after.hosts.some((host) => !isRunning(host) && host.state !== named(before.hosts, host.name)!.state)
+  const isSlow = clients.some(({ budgetMs }) => budgetMs > 0) || (falls && after.services.length > 0)
+  return isSlow ? OUTAGE_MS + 2_000 : clients.length > 0 ? 300 : 0
 }
 
 const twinIn = (model: Model, { name, host }: Workload) =>
@@ -122,9 +128,9 @@ function ofName(change: Change, from: Workload): Client[] {
 function ofService(change: Change, service: Service, lasting: Workload[]): Client[] {
   const { before, after } = change
   const later = named(after.services, service.name)
-  if (!later || !allRun(before) || [service, later].some(({ drained }) => Object.values(drained).includes(null)))
-    return []
-  const [selected, selectedLater] = [selectedBy(before, service), selectedBy(after, later)]
+  if (!later || [service, later].some(({ drained }) => Object.values(drained).includes(null))) return []
+  const isOnLiveHost = (each: Workload) => ["running", "stopped"].includes(hostOf(before, each).state)
+  const [selected, selectedLater] = [selectedBy(before, service).filter(isOnLiveHost), selectedBy(after, later)]
   const staying = lasting.filter((each) => selectedLater.includes(twinIn(after, each)!))
   const ended = selected.filter((each) => !lasting.includes(each))
   // One that comes or returns with the step has no listener here.
@@ -138,19 +144,23 @@ function ofService(change: Change, service: Service, lasting: Workload[]): Clien
 
   const receivers = [...new Set([...selected, ...staying])]
   const isAnnounced = ended.every(({ host }) => isCommandOn(change, host, WITHDRAWS))
-  const common = { receivers, lasting: staying, budgetMs: isAnnounced ? 0 : OUTAGE_MS }
+  const common = { receivers, lasting: staying, budgetMs: isAnnounced ? 0 : OUTAGE_MS, isOfService: true } as const
+  // A kernel without a daemon follows no change.
+  const follows = (workload: Workload) => isRunning(hostOf(before, workload))
   const mayCall = (from: Workload) => (model: Model, to: Workload) =>
+    [from, to].every((each) => isCurrentOn(hostOf(model, to), each)) &&
     isAllowed(model, { network: service.network, from, to, protocol: "tcp" }) === true
   const inside = lasting
-    .filter((from) => isOn(from, service.network))
+    .filter((from) => isOn(from, service.network) && follows(from))
     .filter(
       (from) => selected.every((to) => mayCall(from)(before, to)) && staying.every((to) => mayCall(from)(after, to)),
     )
     .map((from) => ({ ...common, from, to: service.vip, port: VIP_PORT }))
-  if (service.hostPort === null || !receivers.every(hasPorts)) return inside
+  if (service.hostPort === null || !receivers.every((each) => hasPorts(each) && follows(each))) return inside
   const entries = members(after).filter(
     (host) =>
       [host, named(before.hosts, host.name)!].every((each) => each.role !== null && serves(each, service.name)) &&
+      isRunning(named(before.hosts, host.name)!) &&
       !isCommandOn(change, host.name, ENDS_ALL_WORKLOADS),
   )
   const budgetMs = Math.max(common.budgetMs, firewallBudget(change))

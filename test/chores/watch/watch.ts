@@ -4,12 +4,10 @@ import { namespaceOf, type Problem } from "../checks/check.ts"
 import { placeOf } from "../checks/services.ts"
 import { SERVICE_PORT } from "../service.ts"
 import type { Site } from "../site.ts"
-import { type Change, type Client, clientsOf, OUTAGE_MS } from "./budgets.ts"
+import { type Change, type Client, clientsOf, lingerMsOf } from "./budgets.ts"
 
 /** Those of services come first. */
 const CLIENTS_MAX = 12
-/** After the step. With a budget, the clients go on until it is certainly used up. */
-const LINGER_MS = { plain: 300, withBudget: OUTAGE_MS + 2_000 }
 
 interface Seen {
   requests: number
@@ -23,17 +21,25 @@ interface Seen {
 export class Watch {
   /** Of all steps so far. */
   requests = 0
+  /** The steps with a client, and those with one of a service. */
+  readonly steps = { watched: 0, withService: 0 }
 
   async during<T>(site: Site, change: Change, perform: () => Promise<T>): Promise<{ result: T; problems: Problem[] }> {
     const clients = clientsOf(change).slice(0, CLIENTS_MAX)
-    if (clients.length === 0) return { result: await perform(), problems: [] }
+    const performAndLinger = async () => {
+      const result = await perform()
+      await Bun.sleep(lingerMsOf(change, clients))
+      return result
+    }
+    if (clients.length === 0) return { result: await performAndLinger(), problems: [] }
+    this.steps.watched++
+    if (clients.some(({ isOfService }) => isOfService)) this.steps.withService++
     const command = ["python3", "-S", join(import.meta.dir, "clients.py"), JSON.stringify(planOf(site, clients))]
     await using program = Bun.spawn(command, { stdin: "pipe", stdout: "pipe", stderr: "inherit" })
     const reader = program.stdout.getReader()
     if ((await reader.read()).done) throw new Error("the clients of the step did not start")
     reader.releaseLock()
-    const result = await perform()
-    await Bun.sleep(clients.some(({ budgetMs }) => budgetMs > 0) ? LINGER_MS.withBudget : LINGER_MS.plain)
+    const result = await performAndLinger()
     await program.stdin.end()
     const text = Buffer.concat(await Array.fromAsync(program.stdout)).toString()
     const seen = JSON.parse(text) as Seen[]
