@@ -50,7 +50,7 @@ export class HealthAnswers {
     return this.#lists.getOrInsert(passing, new Map()).getOrInsertComputed(asker.tenants?.join() ?? "*", () => {
       const entries = passing
         .filter(({ service }) => mayServe(asker, catalog.networks.get(service.networkId)?.tenant ?? DEFAULT_TENANT))
-        .map(({ service, endpoint, failsIn }): PassingEntry => [memberTag(service.id, endpoint.id), failsIn])
+        .map(({ service, endpoint, failsIn }): PassingEntry => [memberTag(service.id, endpoint), failsIn])
       const count = Math.max(1, Math.ceil(entries.length / PART_MAX_ENTRIES))
       const parts = Array.from({ length: count }, (_, at) =>
         entries.slice(at * PART_MAX_ENTRIES, (at + 1) * PART_MAX_ENTRIES),

@@ -121,7 +121,7 @@ export class PeerState {
     for (const { service, endpoint } of this.path.members) {
       const id = memberId(service.id, endpoint.id)
       const record = catalog.records("members").get(id)
-      const verdict = this.#verdictOf(memberTag(service.id, endpoint.id))
+      const verdict = this.#verdictOf(memberTag(service.id, endpoint))
       if (isSameVerdict(verdict, checkResultOf(service, endpoint, record))) continue
       suspects.add(id)
       const isConfirmed = this.#suspects.has(id) || record?.result?.isStale === true

@@ -87,6 +87,13 @@ test("a list that contradicts the catalog counts from the second answer on, and 
   expect(failing()).toEqual([remote.at(-1)!])
 })
 
+test("a member that has returned with its addresses in a new endpoint passes", () => {
+  const { state, remote, pass, failing } = world(1)
+  state.passing = [{ service: web, endpoint: { ...remote[0]!, id: "f".repeat(64) } }]
+  pass(3 * SECOND_MS)
+  expect(failing()).toEqual([])
+})
+
 test("a silent host is lost only if no server says that it lives, and after its return its list counts at once", () => {
   const { state, remote, pass, reach, failing } = world(1)
   state.runs = false

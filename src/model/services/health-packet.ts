@@ -29,8 +29,9 @@ export interface HealthPacket {
   entries: readonly PassingEntry[]
 }
 
-export function memberTag(serviceId: string, endpointId: string): string {
-  return serviceId.slice(0, TAG_BYTES) + endpointId.slice(0, TAG_BYTES)
+/** By the MAC: a container that restarts while no server answers has a new endpoint, which the other nodes lack. */
+export function memberTag(serviceId: string, { mac }: { mac: string }): string {
+  return serviceId.slice(0, TAG_BYTES) + mac.replaceAll(":", "").slice(-TAG_BYTES)
 }
 
 export function encodeHealth({ kind, from, to, round, version, part, parts, entries }: HealthPacket): Uint8Array {
