@@ -27,11 +27,13 @@ export class EtcFiles {
 
   write(record: WorkloadRecord): void {
     const { catalog, searchDomains, runDir } = this.#o
-    const resolvConf = resolvConfText(catalog, record, searchDomains())
-    // The networks are not in the catalog yet, so the addresses are unknown too.
-    if (resolvConf === null) return
+    const paths = new WorkloadPaths(runDir, record)
+    const known = resolvConfText(catalog, record, searchDomains())
+    // The networks may not be in the catalog yet. A command that starts without the files would keep those of the host.
+    if (known === null && existsSync(paths.hosts)) return
+    const resolvConf = known ?? workloadResolvConf([], searchDomains())
     const texts = { hosts: hostsText(catalog, record), hostname: record.hostname, resolvConf }
-    writeEtcFiles(new WorkloadPaths(runDir, record), texts)
+    writeEtcFiles(paths, texts)
     this.#hosts.set(record, texts.hosts)
   }
 
