@@ -2,6 +2,7 @@
 import type { DockerHost } from "../../support/docker-host.ts"
 import { isStranded } from "../container-life.ts"
 import { containersOn, endpointsOf, type Host, hasQuorum, isRemoved, isRunning, type Model } from "../model.ts"
+import { serves } from "../tenancy.ts"
 import { type Check, differences, type Problem } from "./check.ts"
 
 interface DockerNetwork {
@@ -32,7 +33,8 @@ function networkProblems(model: Model, host: Host, listed: DockerNetwork[]): Pro
   if (host.role !== null && !(isRunning(host) && hasQuorum(model))) return []
   const line = (name: string, subnets: (string | null)[], internal: boolean) =>
     [name, ...subnets, internal && "internal"].filter(Boolean).join(" ")
-  const networks = host.role === null ? [] : model.networks.filter(({ hasGateway }) => hasGateway)
+  const networks =
+    host.role === null ? [] : model.networks.filter(({ name, hasGateway }) => hasGateway && serves(host, name))
   return differences(
     "Docker's networks",
     host.name,
