@@ -1,4 +1,5 @@
 /** IP sockets that Bun does not offer. Packets are never fragmented: they are sent whole or not at all. */
+import { tryOr } from "../base/errors.ts"
 import { errnoName, LinuxError } from "./errno.ts"
 import { close } from "./libc.ts"
 import {
@@ -12,6 +13,7 @@ import {
   SOCK_DGRAM,
   SOCK_NONBLOCK,
   SOCK_RAW,
+  type SocketSpec,
   SOL_SOCKET,
 } from "./sockets.ts"
 import type { NamespaceRef } from "./namespaces.ts"
@@ -20,6 +22,7 @@ import { type DatagramReader, readDatagrams, whenReadable } from "./readable.ts"
 const IPPROTO_IP = 0
 const IPPROTO_UDP = 17
 const IPPROTO_IPV6 = 41
+const IPPROTO_RAW = 255
 /** include/uapi/linux/in.h and in6.h. PMTUDISC_PROBE sets DF and ignores path MTUs that the kernel has learned. */
 const IP_TTL = 2
 const IP_MTU_DISCOVER = 10
@@ -94,17 +97,28 @@ export function sendRaw(
   })
 }
 
+/** Sends packets that have their IP header, each to its address. Those that the kernel refuses are left out. */
+export function sendIpPackets(
+  namespace: NamespaceRef | undefined,
+  packets: readonly { to: Uint8Array; bytes: Uint8Array }[],
+): void {
+  for (const [family, some] of Map.groupBy(packets, ({ to }) => (to.length === 4 ? AF_INET : AF_INET6)))
+    withSocket({ family, type: SOCK_RAW, protocol: IPPROTO_RAW, namespace }, (fd) => {
+      for (const { to, bytes } of some) tryOr(0, () => sendto(fd, bytes, socketAddress(to)))
+    })
+}
+
 function forbidFragments(fd: number, family: number): void {
   if (family === AF_INET) setsockopt(fd, IPPROTO_IP, IP_MTU_DISCOVER, PMTUDISC_PROBE)
   else setsockopt(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, PMTUDISC_PROBE)
 }
 
 function withSocket(
-  { family, type, namespace }: { family: number; type: number; namespace?: NamespaceRef },
+  { family, type, protocol = IPPROTO_UDP, namespace }: Omit<SocketSpec, "protocol"> & { protocol?: number },
   use: (fd: number) => void,
 ): string | null {
   try {
-    const spec = { family, type: type | SOCK_NONBLOCK, protocol: IPPROTO_UDP, namespace }
+    const spec = { family, type: type | SOCK_NONBLOCK, protocol, namespace }
     openSocket(spec, (fd) => {
       use(fd)
       close(fd)

@@ -45,6 +45,10 @@ def keep(target):
     flows.append(connect(*target))
     return len(flows) - 1
 def exchange(ids): return [attempt(lambda: talk_on(flows[each])) for each in ids]
+def receive_on(flow):
+    flow.settimeout(limit[0])
+    return flow.recv(65536).decode() or "closed"
+def receive(ids): return [attempt(lambda: receive_on(flows[each])) for each in ids]
 print("null", flush=True)
 for line in sys.stdin: print(json.dumps(eval(line)), flush=True)`
 
@@ -93,9 +97,20 @@ export class ServicePeer {
 
   /** Opens a flow to each target. The returned function sends a message on each, and returns the first words of the answers. */
   async open(targets: readonly Target[]): Promise<() => Promise<string[]>> {
+    const ids = await this.#keep(targets)
+    return async () => (await this.#call<string[]>("exchange", ids)).map((answer) => answer.split(" ")[0]!)
+  }
+
+  /** The same for flows that stay idle. The returned function only reads. */
+  async openIdle(targets: readonly Target[]): Promise<() => Promise<string[]>> {
+    const ids = await this.#keep(targets)
+    return () => this.#call<string[]>("receive", ids)
+  }
+
+  async #keep(targets: readonly Target[]): Promise<number[]> {
     const ids: number[] = []
     for (const target of targets) ids.push(await this.#call<number>("keep", target))
-    return async () => (await this.#call<string[]>("exchange", ids)).map((answer) => answer.split(" ")[0]!)
+    return ids
   }
 
   /** For calls that are expected to get no answer: they give up soon. */

@@ -20,8 +20,10 @@ export class StaleConnections {
   readonly #timer: Timer
   readonly #changed = new Set<PublishedPort>()
   #published: readonly PublishedPort[] = []
-  /** The ports of services as last written from a current catalog; null: none yet. */
+  /** The ports of services as last written; null: none yet. */
   #ingress: readonly IngressPort[] | null = null
+  /** False until all connections have been compared with the ports of a current catalog. */
+  #hasListedAll = false
   /** Those whose connections have to be listed; null: all connections. */
   #changedIngress: IngressPort[] | null = []
   /** Resolves when the deletions that an operation must wait for are done; null if they are. */
@@ -46,11 +48,13 @@ export class StaleConnections {
 
   /** Call when the rules for `state` are in force. With `wasRepaired`, connections may have begun without them. */
   ingressChanged(state: IngressState | null, wasRepaired: boolean): void {
-    if (state?.isCached) return
     const [before, now] = [this.#ingress, state?.ports ?? []]
     this.#ingress = now
-    if (state && (wasRepaired || before === null)) this.#changedIngress = null
+    // The catalog from the disk may be older than the connections. Its ports change only by what this node finds.
+    if (state?.isCached && before === null) return
+    if (state && !state.isCached && (wasRepaired || !this.#hasListedAll)) this.#changedIngress = null
     else this.#changedIngress?.push(...portsWithStaleConnections(before ?? [], now))
+    this.#hasListedAll = !state?.isCached
     if (this.#changedIngress?.length !== 0) this.#deleteNow()
   }
 

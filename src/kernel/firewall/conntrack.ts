@@ -35,6 +35,7 @@ const PROTOCOLS: ReadonlyMap<number, TrackedConnection["protocol"]> = new Map([
 const TUPLE_ORIGINAL = 1
 const TUPLE_REPLY = 2
 const STATUS = 3
+const PROTOCOL_INFO = 4
 const ID = 12
 const ZONE = 18
 const FILTER = 25
@@ -47,6 +48,11 @@ const SOURCE_PORT = 2
 const DESTINATION_PORT = 3
 /** IPS_SEEN_REPLY of enum ip_conntrack_status. */
 const SEEN_REPLY = 2
+/** enum ctattr_protoinfo and ctattr_protoinfo_tcp. */
+const INFO_TCP = 1
+const TCP_STATE = 1
+/** ESTABLISHED, FIN_WAIT and CLOSE_WAIT of enum tcp_conntrack: at least one end still reads. */
+const OPEN_STATES = [3, 4, 5]
 /** Flags of a filter: the parts of the tuple that must be equal. */
 const FILTER_BY_PROTOCOL = 1 << 3
 const FILTER_BY_DESTINATION_PORT = 1 << 5
@@ -100,7 +106,7 @@ export function flushConnections(socket: NetfilterSocket): boolean {
 }
 
 /** Lets the event loop do other work. */
-function nextTurn(): Steps<void> {
+export function nextTurn(): Steps<void> {
   return slowCall({ blocking() {}, background: () => new Promise((resolve) => setImmediate(resolve)) })
 }
 
@@ -165,7 +171,13 @@ function decode(attributes: Map<number, Buffer>): TrackedConnection | null {
     replyPort: replyTuple.sourcePort,
     replyDestination: replyTuple.destination,
     isAnswered: ((attributes.get(STATUS)?.readUInt32BE(0) ?? 0) & SEEN_REPLY) !== 0,
+    openFromPort: isOpenTcp(attributes.get(PROTOCOL_INFO)) ? originalTuple.sourcePort : undefined,
   }
+}
+
+function isOpenTcp(info: Buffer | undefined): boolean {
+  const tcp = info && attributesOf(info).get(INFO_TCP)
+  return OPEN_STATES.includes((tcp && attributesOf(tcp).get(TCP_STATE)?.readUInt8(0)) ?? 0)
 }
 
 function tupleOf(tuple: Buffer) {
@@ -197,6 +209,8 @@ export interface TrackedConnection {
   /** Where replies go: the original source, or the address that it was translated to. */
   replyDestination: string
   isAnswered?: boolean
+  /** The client's port, only of a TCP connection that is open. */
+  openFromPort?: number
 }
 
 export function addressHex(address: string): string {

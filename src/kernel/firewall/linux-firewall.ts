@@ -6,6 +6,7 @@ import { type FirewallState, portsOfFamily, type PublishedPort } from "../../mod
 import type { IngressPort, IngressState } from "../../model/services/ingress.ts"
 import { PAIR_RANGES } from "../../model/services/transit.ts"
 import { addr, link, type NetlinkSocket } from "../../netlink/index.ts"
+import { endConnections } from "../services/end-connections.ts"
 import { staleIngressConnections } from "../services/ports/stale-connections.ts"
 import { IngressTable } from "../services/ports/table.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
@@ -110,7 +111,7 @@ export class LinuxFirewall {
       })),
     )
     const filters = ports ? connectionFilters(ports) : allConnections([4, 6])
-    return deleteConnections(filters, staleIngressConnections(current, this.ownAddresses()))
+    return endConnections(filters, staleIngressConnections(current, this.ownAddresses()))
   }
 
   /** Without the table, the packets of a connection that is still translated would leave by the default route. */

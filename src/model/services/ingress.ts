@@ -114,7 +114,7 @@ export interface IngressState {
   limited?: readonly LimitedEntry[]
   /** The host's devices that lead to local members. */
   bridges: readonly string[]
-  /** From the catalog on disk, which may lack members: no connection is ended. */
+  /** From the catalog on disk, which may lack members: only a change of it ends connections. */
   isCached: boolean
 }
 

@@ -3,9 +3,10 @@ import type { ObservedBalancer } from "../../../model/services/tables.ts"
 import { BRIDGE_NAME, HOST_NAMESPACE, RESPONDER_NAME } from "../../../model/kernel/dataplane.ts"
 import { link, neigh, type NetlinkSocket, route } from "../../../netlink/index.ts"
 import { NetfilterSocket } from "../../../netlink/nfnetlink.ts"
-import { allConnections, deleteConnections, flushConnections } from "../../firewall/conntrack.ts"
+import { allConnections, flushConnections } from "../../firewall/conntrack.ts"
 import type { BalancerDriver } from "../../kernel.ts"
 import { namesOf } from "../../observe/links.ts"
+import { endConnections } from "../end-connections.ts"
 import { requireBridgeFilter } from "./bridge-filter.ts"
 import { baseTable, contentsOf } from "./rules.ts"
 import { staleServiceConnections } from "./stale-connections.ts"
@@ -27,7 +28,7 @@ export function linuxBalancer(context: TableContext): BalancerDriver {
     write: (ns, state) => table(ns).replace(state && contentsOf(state)),
     change: (ns, before, after) => table(ns).change(contentsOf(before), contentsOf(after)),
     deleteStaleConnections: (ns, families, current) =>
-      deleteConnections(allConnections(families), staleServiceConnections(current), ns),
+      endConnections(allConnections(families), staleServiceConnections(current), ns),
   }
 }
 
