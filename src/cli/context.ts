@@ -8,6 +8,9 @@ import { errorText } from "./render/error.ts"
 import { escapeLines } from "./render/text.ts"
 import { withTenant } from "../model/tenant-hints.ts"
 
+/** Warnings that the command has taken a service from its clients. `-q` does not hide them. */
+const OUTAGES = ["service_unavailable", "service_cut_off"]
+
 /** The values of the global options. */
 export interface Settings {
   socket: string
@@ -167,9 +170,13 @@ export class BaseContext {
   }
 
   /** The problems in the answer to a request that has succeeded. `evenIfQuiet` is for access that has widened. */
-  warnOf(problems: readonly { message: string; hint: string }[] = [], { evenIfQuiet = false } = {}): void {
-    if (this.settings.quiet && !evenIfQuiet) return
-    for (const { message, hint } of problems) this.#writeNotice(`warning: ${message}\nhint: ${hint}`)
+  warnOf(
+    problems: readonly { code?: string; message: string; hint: string }[] = [],
+    { evenIfQuiet = false } = {},
+  ): void {
+    for (const { code = "", message, hint } of problems)
+      if (!this.settings.quiet || evenIfQuiet || OUTAGES.includes(code))
+        this.#writeNotice(`warning: ${message}\nhint: ${hint}`)
   }
 
   /** The answer to a change: with `--json` the view, else `word` and the view's problems. */

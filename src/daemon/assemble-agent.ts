@@ -186,6 +186,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
   )
   const checkParts = createCheckParts(common)
   const serviceHealth: ServiceHealth = assembleServiceHealth(common, {
+    stateFiles,
     dataplane: kernelParts.dataplane,
     checker: checkParts.checker,
     contact: catalogParts.contact,

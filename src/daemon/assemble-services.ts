@@ -1,8 +1,11 @@
 /** Connects the parts that know the health of the members of services, and lets the kernel follow what they find. */
+import * as z from "zod"
 import type { Checker } from "../agent/checks/checker.ts"
 import { probe } from "../agent/checks/probes.ts"
 import type { AgentContext, Components } from "../agent/components.ts"
 import type { DataPlane } from "../agent/dataplane/dataplane.ts"
+import { STATE_FILES } from "../agent/host/data-files.ts"
+import type { StateFiles } from "../agent/host/state-file.ts"
 import { openProbeSocket, sendProbe } from "../agent/reachability/probe-socket.ts"
 import { probeSource, type ProberOptions } from "../agent/reachability/prober.ts"
 import type { LeaderContact } from "../agent/servers/leader-contact.ts"
@@ -16,6 +19,7 @@ import type { Findings } from "../model/services/findings.ts"
 interface Parts {
   dataplane: Pick<DataPlane, "presence" | "transits">
   checker: Checker
+  stateFiles: StateFiles
   contact: Pick<LeaderContact, "isCatalogCurrent">
   components: Pick<Components, "applyBatch">
   /** As `Prober.canReceive`. */
@@ -23,7 +27,7 @@ interface Parts {
 }
 
 export function assembleServiceHealth(context: AgentContext, parts: Parts) {
-  const { dataplane, checker, contact, components, canReceive } = parts
+  const { dataplane, checker, stateFiles, contact, components, canReceive } = parts
   const { nodeId, catalog, serviceTracker, cluster, clock, random, log } = context
   const concerned = new Set<string>()
   // Findings also arise while a batch is applied, and many at once.
@@ -49,6 +53,7 @@ export function assembleServiceHealth(context: AgentContext, parts: Parts) {
     random,
     send,
     canReceive,
+    file: stateFiles.open(STATE_FILES.silentHosts, z.array(z.string())),
     transits: () => dataplane.transits,
     hasServer: () => contact.isCatalogCurrent,
     // The socket of the prober has logged why one cannot be opened.
@@ -60,7 +65,7 @@ export function assembleServiceHealth(context: AgentContext, parts: Parts) {
   const findings: Findings = {
     verdictOf: (id) => memberChecks.verdictOf(id) ?? peerWatch.verdictOf(id),
     reachOf: (endpoint) => peerWatch.reachOf(endpoint),
-    mayBeOutdated: (endpoint) => endpoint.nodeId !== nodeId && !contact.isCatalogCurrent,
+    mayBeOutdated: (place) => place.nodeId !== nodeId && !contact.isCatalogCurrent,
   }
   return {
     components: { memberChecks, peerWatch, findings: { close: () => refresh.close() } },

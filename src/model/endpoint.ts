@@ -225,6 +225,8 @@ export const endpointViewSchema = z.object({
   host: hostSettingsSchema.optional(),
   /** Only while its node has failed. `state` is then the last one that the node reported. */
   nodeFailed: z.boolean().optional(),
+  /** Only while its host does not answer the node that was asked, or no server does. `state` is the last one known. */
+  unverified: z.boolean().optional(),
   state: endpointStateSchema,
   created: z.string(),
 })

@@ -89,6 +89,8 @@ export const nodeViewSchema = z.object({
   voter: z.boolean(),
   leader: z.boolean(),
   state: z.enum(["alive", "failed", "left"]),
+  /** Only for another node while no server answers. `state` is the last one known. */
+  unverified: z.boolean().optional(),
   version: z.string(),
   /** Only for a limited node, as is `tenants`, which has those that the reader may see. */
   access: z.literal("limited").optional(),

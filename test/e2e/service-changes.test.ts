@@ -85,12 +85,44 @@ describeAsRoot("a service in use", () => {
   })
 
   test("a change that the rules cut off is named, and its hint restores the access", async () => {
-    const { stderr } = one.try(`service update web --port 81:9090 -p ${PUBLISHED}:81`)
+    const file = (port: number) => ({
+      networks: {
+        red: {
+          subnet: "10.65.10.0/24",
+          closed: true,
+          services: { web: { port: "81:9090", select: "label:v=2" } },
+          rules: [{ from: "client", to: "web", port }],
+        },
+      },
+    })
+    const dryRun = (port: number) =>
+      one.try("apply --adopt --dry-run -", { input: JSON.stringify({ name: "mine", ...file(port) }) })
+    expect([80, 81].map(dryRun).map(({ status, stderr }) => [status, stderr.includes("client is cut off")])).toEqual([
+      [0, true],
+      [0, false],
+    ])
+    const { stderr } = one.try(`service update -q web --port 81:9090 -p ${PUBLISHED}:81`)
     const [, hint] = /client is cut off: network red is closed.*\nhint: ovl (.*)/.exec(stderr) ?? []
     expect(hint, stderr).toBe("rule add red --from client --to web --port 81/tcp")
     one.ovl(hint!)
     expect((await client.ask([WEB[0], 81, "tcp"]))[0]).toMatch(/^(green|half) /)
     expect(one.try(`service update web --port 80:9090 -p ${PUBLISHED}:80 --select all`).stderr).toBe("")
+  })
+
+  test("a new service names the ports of its name that a rule allows and it lacks", async () => {
+    one.ovl("rule add red --from client --to blue --port 8080,9090")
+    const { stderr } = one.try("service create blue --network red --port 8080")
+    const [, hint] = /client is cut off: rule .* allows 9090.*\nhint: ovl (.*)/.exec(stderr) ?? []
+    expect(hint, stderr).toBeDefined()
+    one.ovl(hint!)
+    expect((await client.ask([one.get<ServiceView>("services/blue").vip, 9090, "tcp"]))[0]).toMatch(/^blue /)
+    one.ovl("service rm blue")
+  })
+
+  test("a new check that no member passes is named when update returns", () => {
+    expect(one.try("service update -q web --check-port 1").stderr).toContain("no passing member left")
+    expect(one.try("service update web --check-port 0").stderr).toBe("")
+    expect(healthOf(one, "web")).toBe("blue passing, green passing, half passing")
   })
 
   const outsideMembers = (entry: TestNode) =>

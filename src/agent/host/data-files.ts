@@ -99,6 +99,13 @@ export const STATE_FILES = {
     lost: "warnings about options of running containers",
     safeSide: "they return when a container starts again",
   },
+  silentHosts: {
+    path: "silent-hosts.json",
+    lifetime: "host",
+    lost: "which hosts with members of services did not answer",
+    safeSide: "the node asks them again",
+    isVolatile: true,
+  },
   flows: {
     path: "flows",
     lifetime: "host",

@@ -1,7 +1,7 @@
 /** What this node has heard on the path to one host. Time is counted in turns, so a stall of this process is no silence. */
 import type { Family } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { isSameVerdict, type Reach, type Verdict } from "../../model/services/findings.ts"
+import { isSameVerdict, isSilent, type Reach, type Verdict } from "../../model/services/findings.ts"
 import { type HealthPacket, memberTag } from "../../model/services/health-packet.ts"
 import { checkResultOf } from "../../model/services/members.ts"
 import { memberId } from "../../model/services/service.ts"
@@ -38,10 +38,11 @@ export class PeerState {
   #needsComparison = false
 
   /** `offset` spreads the probes of many paths over the turns. */
-  constructor(path: PeerPath, round: string, offset: number) {
+  constructor(path: PeerPath, round: string, offset: number, wasSilent: boolean) {
     this.path = path
     this.round = round
-    this.#silentTurns = ASK_TURNS - 1 - (offset % ASK_TURNS)
+    this.#silentTurns = (wasSilent ? SILENT_TURNS + ASK_TURNS : ASK_TURNS) - 1 - (offset % ASK_TURNS)
+    if (wasSilent) this.reach = "nothing"
   }
 
   /** Even. The probe from the newest endpoint has the next number. */
@@ -55,7 +56,7 @@ export class PeerState {
   }
 
   get isSilent(): boolean {
-    return this.reach === "nothing" || this.reach === "lost"
+    return isSilent(this.reach)
   }
 
   /** Returns what to ask now. `hasFailed`: no server says that the node is alive. */

@@ -14,13 +14,14 @@ const web = serviceRecord(1, RED, { select: "any" })
 const SECOND_MS = ASK_TURNS * TURN_MS
 
 /** This node has one member, and the other one `count`. */
-function world(count: number) {
+function world(count: number, saved: string[] | null = null) {
   const [clock, catalog] = [new ManualClock(), new Catalog()]
   const serviceTracker = new ServiceTracker(catalog)
   const [self, other] = [nodeRecord(NODE_1, "192.0.2.1"), nodeRecord(NODE_2, "192.0.2.2")]
   const remote = Array.from({ length: count }, (_, at) => endpointRecord(2 + at, RED, NODE_2, `10.65.10.${3 + at}/24`))
   const state = {
-    runs: true,
+    runs: saved === null,
+    saved,
     hasServer: true,
     sent: 0,
     passing: remote.map((endpoint) => ({ service: web, endpoint })),
@@ -35,6 +36,7 @@ function world(count: number) {
     ...{ nodeId: NODE_1, catalog, serviceTracker, clock, transits: () => [], onFinding: () => {} },
     random: { bytes: (length: number) => new Uint8Array(length).fill(7) },
     hasServer: () => state.hasServer,
+    file: { load: () => saved, trySave: (ids) => void Object.assign(state, { saved: ids }) },
     canReceive: () => true,
     capture: () => ({ close() {} }),
     send(_, payload) {
@@ -107,4 +109,16 @@ test("a silent host is lost only if no server says that it lives, and after its 
   Object.assign(state, { runs: true, passing: [] })
   pass(SECOND_MS)
   expect([reach(), failing()]).toEqual(["daemon", remote])
+})
+
+test("a host that was silent stays so after a restart, until it answers", () => {
+  const first = world(1)
+  first.state.runs = false
+  first.pass(SILENT_TURNS * TURN_MS)
+  expect(first.state.saved).toEqual([NODE_2])
+  const { state, pass, reach } = world(1, first.state.saved)
+  expect(reach()).toBe("nothing")
+  state.runs = true
+  pass(SECOND_MS)
+  expect([reach(), state.saved]).toEqual(["daemon", null])
 })

@@ -13,7 +13,8 @@ import { encodeHealth, type HealthPacket } from "../../model/services/health-pac
 import type { TransitState } from "../../model/services/ingress.ts"
 import { encodeKernelProbe, resetWords, tokenOfReset } from "../../packets/kernel-probe.ts"
 import type { AgentContext, Component } from "../components.ts"
-import { peerPaths } from "./peer-paths.ts"
+import type { StateFile } from "../host/state-file.ts"
+import { type PeerPath, peerPaths } from "./peer-paths.ts"
 import { ASK_TURNS, PeerState, TURN_MS } from "./peer-state.ts"
 
 /** Hosts that the status names. */
@@ -23,6 +24,8 @@ export interface PeerWatchOptions
   extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "clock" | "random"> {
   transits: () => readonly TransitState[]
   hasServer: () => boolean
+  /** The ids of the nodes that are silent, for the next daemon. */
+  file: Pick<StateFile<string[]>, "load" | "trySave">
   /** False if answers from this VTEP cannot be received, so that silence says nothing. */
   canReceive: (vtep: string) => boolean
   /** To a VTEP; by default to the port of probes. Never throws. */
@@ -49,15 +52,20 @@ export class PeerWatch implements Component {
   readonly #verdicts = new Map<string, Verdict>()
   /** By port and family. They see every UDP packet of the host, so they are open only while a daemon is silent. */
   readonly #captures = new Map<string, { close(): void }>()
+  /** As in the file. */
+  #silentIds: ReadonlySet<string>
+  #hasPeersOfCatalog = false
   #isOutdated = false
   #turnsSinceUpdate = 0
 
   constructor(options: PeerWatchOptions) {
     this.#o = options
     this.#timer = new Timer(options.clock, () => this.#turn())
+    this.#silentIds = new Set(options.file.load())
   }
 
   reachOf({ nodeId, networkId }: EndpointRecord): Reach | undefined {
+    if (!this.#hasPeersOfCatalog) return this.#silentIds.has(nodeId) ? "nothing" : undefined
     return this.#byPlace.get(`${nodeId} ${networkId}`)?.reach
   }
 
@@ -101,7 +109,15 @@ export class PeerWatch implements Component {
       if (asked === "both") this.#askKernel(peer)
     }
     if (!this.#peers.values().some(({ lacksDaemon }) => lacksDaemon)) this.#closeCaptures()
+    if (this.#hasPeersOfCatalog) this.#saveSilent()
     if (this.#peers.size > 0) this.#timer.set(TURN_MS)
+  }
+
+  #saveSilent(): void {
+    const ids = new Set(this.#peers.values().flatMap(({ isSilent, path }) => (isSilent ? [path.nodeId] : [])))
+    if (Bun.deepEquals(ids, this.#silentIds)) return
+    this.#silentIds = ids
+    this.#o.file.trySave(ids.size > 0 ? [...ids] : null)
   }
 
   #updatePeers(): void {
@@ -113,7 +129,11 @@ export class PeerWatch implements Component {
     const [before, placed] = [this.#peers, this.#byPlace]
     const all = peerPaths({ catalog, self, services: serviceTracker.services.values(), transits: transits() })
     const paths = all.filter(({ vtep }) => canReceive(vtep))
-    const peers = paths.map((path, at) => before.get(path.key) ?? new PeerState(path, randomHex(random, 16), at))
+    const isFirst = !this.#hasPeersOfCatalog
+    this.#hasPeersOfCatalog = true
+    const newPeer = (path: PeerPath, at: number) =>
+      new PeerState(path, randomHex(random, 16), at, isFirst && this.#silentIds.has(path.nodeId))
+    const peers = paths.map((path, at) => before.get(path.key) ?? newPeer(path, at))
     for (const [at, peer] of peers.entries()) this.#following(peer, () => peer.catalogChanged(paths[at]!, catalog))
     this.#peers = new Map(peers.map((peer) => [peer.path.key, peer]))
     this.#byRound = new Map(peers.map((peer) => [peer.round, peer]))
@@ -124,7 +144,7 @@ export class PeerWatch implements Component {
     for (const peer of before.values())
       if (!this.#peers.has(peer.path.key)) for (const id of peer.verdicts.keys()) this.#verdicts.delete(id)
     const moved = [...placed.keys(), ...this.#byPlace.keys()].some((key) => placed.get(key) !== this.#byPlace.get(key))
-    if (moved) for (const id of serviceTracker.services.keys()) this.#o.onFinding(id)
+    if (moved || isFirst) for (const id of serviceTracker.services.keys()) this.#o.onFinding(id)
   }
 
   /** Runs `change`, and reports what it has changed of the findings. */

@@ -2,6 +2,7 @@
 import type { Measure } from "../../base/measures.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
+import { lostFamily } from "../../model/services/families.ts"
 import { type Member, NOT_CHECKED } from "../../model/services/members.ts"
 import { healthSchema, type ServiceRecord } from "../../model/services/service.ts"
 import type { ServiceChange, TrackedService } from "../../model/services/tracker.ts"
@@ -63,14 +64,11 @@ export class ServiceReporter implements Component {
   }
 
   problems(): Problem[] {
-    const unavailable = this.#followed().filter(
-      ({ members }) => members.length > 0 && !members.some(({ health }) => health === "passing"),
-    )
-    return unavailable.slice(0, PROBLEMS_MAX).map(({ service, members: [first] }, at) => {
+    const unavailable = this.#followed().filter(({ members }) => whyUnavailable(members))
+    return unavailable.slice(0, PROBLEMS_MAX).map(({ service, members }, at) => {
       const { network } = this.#names(service)
-      const why = `${first!.endpoint.name}: ${first!.health === "draining" ? "drained" : first!.output}`
       const others = at === PROBLEMS_MAX - 1 ? unavailable.length - PROBLEMS_MAX : 0
-      const message = `service ${service.name} on ${network}: no member is passing (${why})`
+      const message = `service ${service.name} on ${network}: ${whyUnavailable(members)}`
       return {
         code: "service_unavailable",
         message: others > 0 ? `${message}; the same holds for ${others} more` : message,
@@ -104,4 +102,13 @@ export class ServiceReporter implements Component {
   #names({ name, networkId }: ServiceRecord) {
     return { service: name, network: this.#o.catalog.nameOf("networks", networkId) }
   }
+}
+
+/** Many programs listen only in IPv4, and clients fall back to it, so the loss of IPv6 alone is no problem. */
+function whyUnavailable(members: readonly Member[]): string | null {
+  const passing = members.find(({ health }) => health === "passing")
+  const shown = passing ?? members[0]
+  if (!shown || (passing && lostFamily(members) !== 4)) return null
+  const why = `${shown.endpoint.name}: ${shown.health === "draining" ? "drained" : shown.output}`
+  return `no member is passing${passing ? " in IPv4" : ""} (${why})`
 }

@@ -13,7 +13,7 @@ import { fileOfCatalog } from "../../model/file/entries.ts"
 import { clusterFileSchema } from "../../model/file/schema.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { admitVni } from "./networks.ts"
-import { changeWarnings, checkNewPorts } from "./services.ts"
+import { changeWarnings, checkNewPorts, creationWarnings } from "./services.ts"
 import { settle, withProblems } from "./settle.ts"
 
 /** JSON may be longer than the YAML of a file. */
@@ -56,8 +56,11 @@ export const applyRoutes: Route[] = [
         ifUnconfirmed: stopsTraffic ? hint : undefined,
       })
       const losses = []
-      for (const before of stored.serviceIds.flatMap((id) => earlier.get(id) ?? []))
-        losses.push(...(await changeWarnings(call, before)))
+      for (const id of stored.serviceIds) {
+        const [before, after] = [earlier.get(id), call.node.catalog.records("services").get(id)]
+        if (before) losses.push(...(await changeWarnings(call, before)))
+        else if (after) losses.push(...(await creationWarnings(call, after)))
+      }
       return withProblems({ changes, foreign, unlisted }, [...lags, ...problems, ...losses])
     },
   }),

@@ -5,6 +5,9 @@ import { requireFeature } from "../../model/features.ts"
 import { notFound } from "../../model/lookup.ts"
 import { takeoverViewSchema } from "../../model/takeover.ts"
 import { endpointView, endpointViews } from "../../model/views.ts"
+import type { LocalNode } from "../../agent/node-api.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { isSilent, NO_FINDINGS } from "../../model/services/findings.ts"
 import { type Route, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 
@@ -18,7 +21,8 @@ export const endpointRoutes: Route[] = [
     async handle({ node, query }) {
       const network = query.network === undefined ? null : node.catalog.get("networks", query.network)
       const catalog = await node.completeCatalog(network && [network.id])
-      return endpointViews(catalog, network ? catalog.endpointsOf(network.id) : catalog.endpoints.values())
+      const views = endpointViews(catalog, network ? catalog.endpointsOf(network.id) : catalog.endpoints.values())
+      return views.map((view) => withDoubt(node, catalog, view))
     },
   }),
   route({
@@ -41,7 +45,7 @@ export const endpointRoutes: Route[] = [
     summary: "Show an endpoint by id, name or <workload>.<network>",
     async handle({ node, params }) {
       const catalog = node.catalog.findEndpoint(params.ref!) ? node.catalog : await node.completeCatalog(null)
-      return endpointView(catalog, catalog.get("endpoints", params.ref!))
+      return withDoubt(node, catalog, endpointView(catalog, catalog.get("endpoints", params.ref!)))
     },
   }),
   route({
@@ -82,3 +86,8 @@ export const endpointRoutes: Route[] = [
       [...node.catalog.records("takeovers").values()].map((each) => takeoverViewSchema.parse(each)),
   }),
 ]
+
+function withDoubt({ findings = NO_FINDINGS }: LocalNode, catalog: Catalog, view: EndpointView): EndpointView {
+  const endpoint = catalog.endpoints.get(view.id)!
+  return findings.mayBeOutdated(endpoint) || isSilent(findings.reachOf(endpoint)) ? { ...view, unverified: true } : view
+}

@@ -208,7 +208,12 @@ async function nodeViews(
   const pairs = new Map(paths.views().map((path) => [path.node, path]))
   return [...records].map((record) => {
     const path = pairs.get(record.name)
-    const view = { ...nodeView(node.catalog, withTenantsAmong(record, caller.tenants), leader), ...(path && { path }) }
+    const isInDoubt = record.state === "member" && node.findings?.mayBeOutdated({ nodeId: record.id })
+    const view = {
+      ...nodeView(node.catalog, withTenantsAmong(record, caller.tenants), leader),
+      ...(path && { path }),
+      ...(isInDoubt && { unverified: true }),
+    }
     const peer = peers.get(record.name)
     return view.tunnel && peer
       ? { ...view, tunnel: { ...view.tunnel, path: peer.path, relay: peer.relay, tls: peer.tls } }

@@ -9,7 +9,7 @@ import { requireFeature } from "../../model/features.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
 import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
-import { cutOffWarnings } from "../../model/rules/cut-off.ts"
+import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
 import { hostPortKey } from "../../model/services/ingress.ts"
 import { listingView } from "../../model/services/listing.ts"
 import { membersOf, selectedEndpoints, serviceView } from "../../model/services/members.ts"
@@ -19,6 +19,7 @@ import {
   serviceUpdateSchema,
   type ServiceView,
 } from "../../model/services/service.ts"
+import { memberSettings } from "../../model/services/stages.ts"
 import { featureOfOptions } from "../../model/services/settings.ts"
 import { admit } from "../access.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
@@ -57,7 +58,8 @@ export const serviceRoutes: Route[] = [
       const networkId = catalog.get("networks", network).id
       checkNewPorts(call, request.publish)
       const { service, revision } = await cluster.createService({ ...request, networkId })
-      return show(call, service, await settleService(call, [service], revision))
+      const lags = await settleService(call, [service], revision)
+      return show(call, service, [...lags, ...(await creationWarnings(call, service))])
     },
   }),
   route({
@@ -144,10 +146,16 @@ export function lastMemberWarning({ name, members }: ServiceView, hint: string):
   return [{ code: "service_unavailable", message, hint, level: "warning" }]
 }
 
+/** What a new service has taken from the clients of its name. */
+export async function creationWarnings({ node }: Pick<Call, "node">, service: ServiceRecord): Promise<Problem[]> {
+  if (!node.catalog.networks.get(service.networkId)?.closed) return []
+  return missingPortWarnings(await node.completeCatalog([service.networkId]), service)
+}
+
 /** What the change of a service has taken from its clients, or has not done yet. Call after `settle`. */
 export async function changeWarnings({ node }: Pick<Call, "node">, before: ServiceRecord): Promise<Problem[]> {
   const after = node.catalog.records("services").get(before.id)
-  if (!after || (after.select === before.select && Bun.deepEquals(after.ports, before.ports))) return []
+  if (!after || Bun.deepEquals(memberSettings(after), memberSettings(before))) return []
   const catalog = await node.completeCatalog([after.networkId])
   const view = serviceView(catalog, after, node.findings)
   const hint = `ovl service inspect ${view.name}.${view.network}`

@@ -3,7 +3,7 @@ import type { EndpointView } from "../../model/endpoint.ts"
 import { formatExposedPort } from "../../model/host-member.ts"
 import { defineCommand } from "../command.ts"
 import { forEachName } from "../for-each-name.ts"
-import type { Column } from "../render/text.ts"
+import { type Column, escapeControls } from "../render/text.ts"
 import { inspectCommand, listCommand, referenceTo } from "../resource-commands.ts"
 
 const ENDPOINTS = { plural: "endpoints", kind: "endpoint", task: "Networks" } as const
@@ -42,6 +42,13 @@ export const endpointLs = listCommand(ENDPOINTS, {
   },
   columns: (endpoints) => (endpoints.some(({ owner, host }) => owner ?? host) ? [...COLUMNS, OWNER] : COLUMNS),
   word: ({ name }) => name,
+  notes(endpoints) {
+    const nodes = new Set(
+      endpoints.flatMap(({ node, nodeFailed, unverified }) => (nodeFailed || unverified ? node : [])),
+    )
+    const text = `warning: the states on these nodes are the last ones known: ${[...nodes].join(", ")}; see \`ovl status\``
+    return nodes.size > 0 ? [escapeControls(text)] : []
+  },
 })
 
 export const endpointInspect = inspectCommand(ENDPOINTS, {

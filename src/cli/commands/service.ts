@@ -1,6 +1,7 @@
 /** `service create`, `update`, `drain`, `ls`, `inspect` and `rm`. */
 import { PORT_MAX } from "../../base/limits.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
+import { lostFamily } from "../../model/services/families.ts"
 import type { ServiceUpdate, ServiceView } from "../../model/services/service.ts"
 import {
   CHECK_INTERVAL_MAX_MS,
@@ -152,7 +153,7 @@ export const serviceUpdate = defineCommand({
   task: "Networks",
   summary: "Change a service",
   details:
-    "Settings that are not given keep their values. --port and -p replace all ports of their kind. A new selector or target takes effect when the new members have been checked.",
+    "Settings that are not given keep their values. --port and -p replace all ports of their kind. A new selector, target or check takes effect when the new members have been checked.",
   examples: [
     { what: "Switch to other members", line: "ovl service update web --select label:version=2" },
     { what: "No longer on the ports of the nodes", line: "ovl service update web --unpublish" },
@@ -213,7 +214,9 @@ const COLUMNS: readonly Column<ServiceView>[] = [
 function passingText({ members }: ServiceView): string {
   const passing = members.filter(({ health }) => health === "passing")
   const unverified = passing.filter((each) => each.unverified).length
-  return `${passing.length - unverified}/${members.length}${unverified > 0 ? ` (${unverified} unknown)` : ""}`
+  const family = lostFamily(members)
+  const notes = [...(unverified > 0 ? [`${unverified} unknown`] : []), ...(family ? [`none in IPv${family}`] : [])]
+  return `${passing.length - unverified}/${members.length}${notes.length > 0 ? ` (${notes.join(", ")})` : ""}`
 }
 
 export const serviceLs = listCommand(SERVICES, {

@@ -1,6 +1,7 @@
 /** The conditions of `wait --for`: their syntax, `word` or `noun=NAME:state`, and how each is checked. */
 import { nullIfNotFound } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
+import { lostFamily } from "../../model/services/families.ts"
 import { nearest, usageError } from "../usage-error.ts"
 
 /** The result of a check. */
@@ -100,12 +101,14 @@ async function inSync(client: Client): Promise<Seen> {
 
 async function nodes(client: Client, wanted: string): Promise<Seen> {
   const all = await client.list("nodes")
-  const alive = all.filter(({ state }) => state === "alive").length
-  return { met: alive >= Number(wanted), now: `${alive} of ${all.length} nodes are alive` }
+  const alive = all.filter(({ state, unverified }) => state === "alive" && !unverified).length
+  const doubt = all.some(({ unverified }) => unverified) ? "; the others are unknown: no server answers" : ""
+  return { met: alive >= Number(wanted), now: `${alive} of ${all.length} nodes are alive${doubt}` }
 }
 
 async function node(client: Client, name: string, wanted: string): Promise<Seen> {
   const found = await client.get("nodes", name).catch(nullIfNotFound)
+  if (found?.unverified) return { met: false, now: `the state of node ${name} is unknown: no server answers` }
   const state = found?.state ?? "gone"
   return { met: state === wanted, now: found ? `node ${name} is ${state}` : `there is no node ${name}` }
 }
@@ -118,8 +121,10 @@ async function network(client: Client, name: string, wanted: string): Promise<Se
 async function endpoint(client: Client, name: string, wanted: string): Promise<Seen> {
   const found = await client.get("endpoints", name).catch(nullIfNotFound)
   if (!found) return { met: wanted === "gone", now: `there is no endpoint ${name}` }
-  if (found.nodeFailed)
-    return { met: wanted === "present", now: `the state of endpoint ${name} is unknown: node ${found.node} has failed` }
+  if (found.nodeFailed || found.unverified) {
+    const why = found.nodeFailed ? `node ${found.node} has failed` : `node ${found.node} or the servers do not answer`
+    return { met: wanted === "present", now: `the state of endpoint ${name} is unknown: ${why}` }
+  }
   return { met: wanted === "present" || found.state === wanted, now: `endpoint ${name} is ${found.state}` }
 }
 
@@ -140,7 +145,9 @@ async function service(client: Client, name: string, wanted: string): Promise<Se
   const passing = found.members.filter(({ health, unverified }) => health === "passing" && !unverified).length
   const unknown = found.members.find(({ unverified }) => unverified)
   const doubt = unknown ? `; the health of ${unknown.name} is unknown: ${unknown.output}` : ""
-  const now = `${passing} of ${found.members.length} members of service ${name} are passing${doubt}`
+  const family = lostFamily(found.members)
+  const lost = family ? `, none in IPv${family}` : ""
+  const now = `${passing} of ${found.members.length} members of service ${name} are passing${lost}${doubt}`
   return { met: wanted === "present" || (wanted === "passing" && passing > 0), now }
 }
 

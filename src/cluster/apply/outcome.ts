@@ -6,6 +6,8 @@ import type { ClusterFile } from "../../model/file/schema.ts"
 import { differenceText, settingTexts } from "../../model/file/differences.ts"
 import type { Step } from "../../model/file/plan.ts"
 import type { Problem } from "../../model/node.ts"
+import { cutOffWarnings } from "../../model/rules/cut-off.ts"
+import { changedSettings, withDefaults } from "../../model/services/settings.ts"
 import { ruleWarnings } from "../../model/rules/view.ts"
 import { networkProblems, spoofWithoutMulticast } from "../../model/views.ts"
 import { newRule } from "../rules/rules.ts"
@@ -66,6 +68,28 @@ export function openedWarnings(file: ClusterFile, steps: readonly Step[]): Probl
     const message = `network ${step.name} was closed, and the file opens it: everything passes there`
     return { code: "network_open", message, hint: "add `closed: true` to its entry, and apply again", level: "warning" }
   })
+}
+
+/** For a dry run: the clients that the changes of services would cut off, under the rules that the file leaves. */
+export async function expectedCutOffs(catalog: Catalog, file: ClusterFile, steps: readonly Step[]): Promise<Problem[]> {
+  const warnings: Problem[] = []
+  const ruleSteps = Map.groupBy(
+    steps.filter((step) => step.kind === "rule"),
+    ({ network }) => network,
+  )
+  const visit = (step: Step) => {
+    if (step.kind !== "service" || step.action !== "update" || !file.networks![step.network]!.closed) return
+    const [before, own] = [step.found!, ruleSteps.get(step.network) ?? []]
+    const after = { ...before, ...changedSettings(before.name, before, withDefaults(step.wanted!)) }
+    const removed = new Set(own.flatMap(({ action, found }) => (action === "remove" ? found!.id : [])))
+    const added = own.flatMap(({ action, wanted }) =>
+      action === "create" ? newRule(before.networkId, wanted!, "") : [],
+    )
+    const kept = [...catalog.rulesOf(before.networkId)].filter(({ id }) => !removed.has(id))
+    warnings.push(...cutOffWarnings(catalog, before, after, [...kept, ...added]))
+  }
+  await forEachInSlices(steps, visit, 1)
+  return warnings
 }
 
 /** What to wait for: the nodes of all networks of the file, so that a second run confirms the first. */

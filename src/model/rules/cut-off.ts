@@ -2,22 +2,27 @@
 import { bareIp } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import { addressesOf, type EndpointRecord } from "../endpoint.ts"
+import { foldName } from "../names.ts"
 import type { Problem } from "../node.ts"
 import { selectedEndpoints, selectEndpoints } from "../services/members.ts"
 import { isNameSelector } from "../services/selector.ts"
 import type { ServiceRecord } from "../services/service.ts"
-import { findPort, type ServicePort } from "../services/settings.ts"
+import { findPort, formatServicePort, type ServicePort } from "../services/settings.ts"
 import type { Stage } from "../services/stages.ts"
 import { allows, type ConnectionEnd, resolveRule, type RuleSide, sortedRules } from "./resolve.ts"
-import { describeRule, ruleAddCommand, ruleSettings } from "./settings.ts"
+import { describeRule, parseRulePort, ruleAddCommand, ruleSettings } from "./settings.ts"
 
 const WARNINGS_MAX = 10
 
-/** A warning for each rule that has admitted a client. The catalog must have the endpoints of the network. */
-export function cutOffWarnings(catalog: Catalog, before: ServiceRecord, after: ServiceRecord): Problem[] {
+/** A warning for each of `rules` that has admitted a client. The catalog must have the endpoints of the network. */
+export function cutOffWarnings(
+  catalog: Catalog,
+  before: ServiceRecord,
+  after: ServiceRecord,
+  rules = sortedRules(catalog.rulesOf(after.networkId)),
+): Problem[] {
   const network = catalog.networks.get(after.networkId)
   if (!network?.closed) return []
-  const rules = sortedRules(catalog.rulesOf(network.id))
   const under = (version: ServiceRecord) => {
     const stage: Stage = (service) => (service.id === version.id ? version : service)
     const resolved = rules.map((rule) => resolveRule(catalog, rule, stage))
@@ -50,6 +55,31 @@ export function cutOffWarnings(catalog: Catalog, before: ServiceRecord, after: S
     ]
   })
   return warnings.take(WARNINGS_MAX).toArray()
+}
+
+/** For a new service: the ports at which rules admit clients to the workloads whose name it takes, and which it lacks. */
+export function missingPortWarnings(catalog: Catalog, service: ServiceRecord): Problem[] {
+  const [name, network] = [foldName(service.name), catalog.nameOf("networks", service.networkId)]
+  if (selectEndpoints(catalog, service.networkId, { kind: "name", name }).length === 0) return []
+  const rules = sortedRules(catalog.rulesOf(service.networkId)).filter(({ to }) => foldName(to) === name)
+  const warnings = rules.values().flatMap((rule): Problem[] => {
+    const single = rule.ports.flatMap(singlePortOf).filter((port) => !findPort(service, port))
+    if (single.length === 0) return []
+    const missing = single.map((port) => formatServicePort({ ...port, target: port.port }))
+    const all = [...service.ports.map(formatServicePort), ...missing]
+    const why = `rule ${rule.id} allows ${missing.join(", ")}, but the name now leads to the service, which lacks that`
+    const message = `service ${service.name}: ${rule.from} is cut off: ${why}`
+    const hint = `ovl service update ${service.name}.${network} --port ${all.join(",")}`
+    return [{ code: "service_cut_off", message, hint, level: "warning" }]
+  })
+  return warnings.take(WARNINGS_MAX).toArray()
+}
+
+function singlePortOf(text: string): Pick<ServicePort, "port" | "protocol">[] {
+  const range = parseRulePort(text)
+  return range.protocol !== "icmp" && range.first === range.last
+    ? [{ port: range.first, protocol: range.protocol }]
+    : []
 }
 
 /** A port that is gone was replaced by a new one, if there is any. */

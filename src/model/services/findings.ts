@@ -15,14 +15,18 @@ export interface Findings {
   verdictOf(id: string): Verdict | undefined
   /** Undefined for this node's own endpoints, and for hosts that it does not watch. */
   reachOf(endpoint: EndpointRecord): Reach | undefined
-  /** True for an endpoint of another node while no server answers: its records may be outdated. */
-  mayBeOutdated(endpoint: EndpointRecord): boolean
+  /** True for another node while no server answers: its records may be outdated. */
+  mayBeOutdated(place: { nodeId: string }): boolean
 }
 
 export const NO_FINDINGS: Findings = {
   verdictOf: () => undefined,
   reachOf: () => undefined,
   mayBeOutdated: () => false,
+}
+
+export function isSilent(reach: Reach | undefined): boolean {
+  return reach === "nothing" || reach === "lost"
 }
 
 export function isSameVerdict(a: Verdict | undefined, b: Verdict | undefined): boolean {

@@ -4,7 +4,7 @@ import type { Catalog } from "../catalog.ts"
 import { addressesOf, type EndpointRecord } from "../endpoint.ts"
 import { aliasesOf } from "../aliases.ts"
 import { DEFAULT_TENANT, foldName } from "../names.ts"
-import { type Findings, NO_FINDINGS, type Verdict } from "./findings.ts"
+import { type Findings, isSilent, NO_FINDINGS, type Verdict } from "./findings.ts"
 import { formatSelector, labelSelectorText, parseSelector, type Selector, containsAny } from "./selector.ts"
 import { type Health, memberId, type MemberRecord, type ServiceRecord, type ServiceView } from "./service.ts"
 import { checkOf, checkText } from "./settings.ts"
@@ -76,18 +76,18 @@ export function membersOf(catalog: Catalog, service: ServiceRecord, findings = N
   const endpoints = selectedEndpoints(catalog, service, IN_FORCE).sort((a, b) => (a.name < b.name ? -1 : 1))
   const members = endpoints.map((endpoint) => memberOf(catalog, service, endpoint, findings))
   const reachOf = ({ endpoint }: Member) => findings.reachOf(endpoint)
-  const isSilent = (member: Member) => reachOf(member) === "nothing" || reachOf(member) === "lost"
+  const isOnSilentHost = (member: Member) => isSilent(reachOf(member))
   // Its node has failed, and this one cannot tell whether the host has too.
   const mayBeDead = (member: Member) => member.isUnverified === true && reachOf(member) !== "kernel"
   const isInDoubt = (member: Member) => mayBeDead(member) || reachOf(member) === "outdated"
-  const reachable = members.filter((each) => each.health === "passing" && !isSilent(each))
+  const reachable = members.filter((each) => each.health === "passing" && !isOnSilentHost(each))
   const hasCertain = reachable.some((each) => !isInDoubt(each))
   return members.map((member): Member => {
-    if (!isSilent(member) && !(isInDoubt(member) && hasCertain)) return member
+    if (!isOnSilentHost(member) && !(isInDoubt(member) && hasCertain)) return member
     const node = catalog.nameOf("nodes", member.endpoint.nodeId)
     if (reachOf(member) === "outdated")
       return withoutTraffic(member, `node ${node} has no daemon, and cannot answer the newer endpoints of this node`)
-    if (!isSilent(member)) return withoutTraffic(member, member.output)
+    if (!isOnSilentHost(member)) return withoutTraffic(member, member.output)
     const why = `node ${node} does not answer`
     if (member.health === "passing" && reachable.length === 0)
       return { ...withoutTraffic(member, `${why}; it is tried, as no other member passes`), isTried: true }

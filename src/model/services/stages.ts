@@ -1,5 +1,5 @@
 /**
- * A new selector or target takes effect in stages, so that no request is lost. While the record has `previous`, those
+ * A new selector, target or check takes effect in stages, so that no request is lost. While the record has `previous`, those
  * settings are in force and the new members are checked. Then they become `leaving` for some seconds.
  */
 import type { MemberSettings, ServiceRecord } from "./service.ts"
@@ -26,11 +26,15 @@ export function portsOfStandbys({ ports, previous, leaving }: ServiceRecord): Se
   return leaving && !previous ? ports.map((port) => findPort(leaving, port) ?? port) : ports
 }
 
+export function memberSettings({ select, ports, check, checkHost, checkPort }: MemberSettings): MemberSettings {
+  return { select, ports, check, checkHost, checkPort }
+}
+
 /** The first stage of the change from `before` to `after`, if it needs any. */
 export function staged(before: ServiceRecord, after: ServiceRecord): ServiceRecord {
-  const { select, ports, check, checkHost, checkPort } = IN_FORCE(before)
-  const previous = { select, ports, check, checkHost, checkPort }
-  const isNeeded = select !== after.select || replacedTargets(previous, after).length > 0
+  const previous = memberSettings(IN_FORCE(before))
+  const keys = ["select", "check", "checkHost", "checkPort"] as const
+  const isNeeded = keys.some((key) => previous[key] !== after[key]) || replacedTargets(previous, after).length > 0
   return { ...after, previous: isNeeded ? previous : undefined }
 }
 

@@ -49,6 +49,8 @@ function roleOf({ role, leader, voter, state }: NodeView): string {
   return leader ? "server (leader)" : voter ? "server" : "server (learner)"
 }
 
+const LAST_KNOWN = "warning: no server answers: the states of the other nodes are the last ones known"
+
 export const nodeLs = listCommand(NODES, {
   summary: "List the cluster's nodes",
   examples: [
@@ -60,7 +62,10 @@ export const nodeLs = listCommand(NODES, {
   ],
   columns: columnsOf,
   word: ({ name }) => name,
-  notes: (nodes) => nodes.flatMap(({ name, path }) => (path?.why ? escapeControls(`${name}: ${path.why}`) : [])),
+  notes: (nodes) => [
+    ...nodes.flatMap(({ name, path }) => (path?.why ? escapeControls(`${name}: ${path.why}`) : [])),
+    ...(nodes.some(({ unverified }) => unverified) ? [LAST_KNOWN] : []),
+  ],
 })
 
 export const nodeInspect = inspectCommand(NODES, {
