@@ -1,4 +1,7 @@
 import { expect, test } from "bun:test"
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
 import { serviceRecord } from "../../model/services/fixture.ts"
 import {
   catalogOf,
@@ -11,7 +14,8 @@ import {
   RED,
 } from "../../overlay/fixture.ts"
 import { parseAddedHost } from "./create-record.ts"
-import { hostsText, resolvConfText } from "./etc-files.ts"
+import { EtcFiles, hostsText, resolvConfText } from "./etc-files.ts"
+import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
 
 const netns = "/run/netns/ovl-a"
 const red = { id: RED, name: "red" }
@@ -109,4 +113,23 @@ test("--add-host takes names as long as those of DNS", () => {
   const name = `${"a".repeat(60)}.eu-central-1.example.com`
   expect(parseAddedHost(`${name}:10.0.0.1`).name).toBe(name)
   expect(() => parseAddedHost(`${name.repeat(3)}:10.0.0.1`)).toThrow("--add-host")
+})
+
+test("a workload that starts without a network has files of its own, which follow a later one", () => {
+  const runDir = mkdtempSync(join(tmpdir(), "ovl-etc-"))
+  try {
+    const record = { name: "a", hostname: "a", netns, networks: [] } as unknown as WorkloadRecord
+    const [paths, files] = [
+      new WorkloadPaths(runDir, record),
+      new EtcFiles({ runDir, catalog, searchDomains: () => [] }),
+    ]
+    const servers = () => readFileSync(paths.resolvConf, "utf8").match(/^nameserver .*/gm)
+    mkdirSync(paths.dir, { recursive: true })
+    files.write(record)
+    expect(servers()).toBeNull()
+    files.refresh(Object.assign(record, { networks: [green] }))
+    expect(servers()).toEqual(["nameserver 10.65.11.1"])
+  } finally {
+    rmSync(runDir, { recursive: true })
+  }
 })
