@@ -54,6 +54,7 @@ describeAsRoot("health checks", () => {
     await healthBecomes(one, "web", "a passing, b passing")
     expect([hostChain(), two.status().kernel.repairs]).toEqual([before, 0])
     two.ovl("service update web --check tcp")
+    await until(() => serviceOf(one, "web")!.members[1]!.output.endsWith("connected"), "the output is the new check's")
   })
 
   test("a member cannot connect to a port of the gateway that replies may reach", async () => {
@@ -85,11 +86,19 @@ describeAsRoot("health checks", () => {
 
   test("a restart of the daemon and steady checks write nothing", async () => {
     const probes = () => Number(/probes_total\{result="passing"\} (\d+)/.exec(two.ovl("metrics"))![1])
+    const member = () => serviceOf(one, "web")!.members[1]!
+    writeFileSync(page("b"), "")
+    two.ovl("service update web --check http:/up")
+    await until(() => member().output.endsWith("200 OK"), "the new check passes")
+    const before = probes()
+    await until(() => probes() >= before + 4, "the change is over")
+    // A directory is answered with a redirect, which passes too: any write would store that output.
+    rmSync(page("b"))
+    mkdirSync(page("b"))
     await two.stop("SIGKILL")
     await two.resume()
     await until(() => probes() >= 4, "each check has had a probe, and one a second")
-    // The output is still that of --check none.
-    expect(serviceOf(one, "web")!.members[1]).toMatchObject({ name: "b", health: "passing", output: "" })
+    expect(member()).toMatchObject({ name: "b", health: "passing", output: "http 10.65.10.3:8080: 200 OK" })
   })
 
   test("labels define a service: the newest member's count, and it ends with the last", async () => {
