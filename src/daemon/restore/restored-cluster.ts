@@ -74,7 +74,8 @@ export async function adjustRestoredCluster(store: Store, options: AdjustOptions
 
 /**
  * This node's endpoints on plain networks stay only if the kernel still has their ports. The workload of any other may
- * have moved to a secure network since the backup, and the daemon would connect it to the plain one again.
+ * have moved to a secure network since the backup, and the daemon would connect it to the plain one again. The host's own
+ * endpoint stays: nothing else would bring it back.
  */
 export async function removeUnpluggedEndpoints(
   store: Store,
@@ -85,8 +86,8 @@ export async function removeUnpluggedEndpoints(
   const networks = [...allRecords(store, "networks")]
   const plain = new Set(networks.flatMap(({ id, secure }) => (secure ? [] : id)))
   for (const endpoint of [...allRecords(store, "endpoints")]) {
-    const { id, nodeId, networkId } = endpoint
-    if (nodeId !== self || !plain.has(networkId)) continue
+    const { id, nodeId, networkId, host } = endpoint
+    if (nodeId !== self || host || !plain.has(networkId)) continue
     if (!kernel.observeMarked(hiddenNamespace(networkId), mark(id), hostVethMac(id)))
       await store.transact(removal(store, [endpoint]))
   }

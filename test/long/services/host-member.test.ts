@@ -1,6 +1,6 @@
 /** A host that is a member, through the life of its node and beside other firewalls. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { writeFileSync } from "node:fs"
+import { rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { loadIdentity } from "../../../src/agent/host/identity.ts"
 import { readGreeting } from "../../../src/lab/verify/test-listeners.ts"
@@ -187,6 +187,19 @@ describeAsRoot("a host that is a member", () => {
     await one.serve({ extra: ["--restore", join(cluster.scratch, "before"), "--passphrase-file", keyFile()] })
     await until(() => one.ovl("endpoint ls").includes("host 9100/tcp"), "the node has reported its endpoint")
     await expectMember()
+  })
+
+  test("a server is a member again after the restore of its backup on a new machine", async () => {
+    const backup = join(cluster.scratch, "with-server")
+    one.ovl("attach --network red --host --ip 10.65.10.8")
+    one.ovl(`backup save ${backup} --passphrase-file ${keyFile()}`)
+    await cluster.powerOff(one)
+    rmSync(one.dataDir, { recursive: true })
+    await cluster.powerOn(one)
+    await one.serve({ extra: ["--restore", backup, "--passphrase-file", keyFile()] })
+    await until(() => one.machine.try(`ping -c1 -W1 ${OWN[0]}`).status === 0, "the hosts reach each other")
+    one.ovl("detach one")
+    one.ovl(`run -d --network red --name far --ip ${FAR[0]} --ip6 ${FAR[1]}`)
   })
 
   test("down removes the interface and the guard until the next start, and leave for good", async () => {
