@@ -109,8 +109,21 @@ describeAsRoot("a service in use", () => {
     expect(one.try(`service update web --port 80:9090 -p ${PUBLISHED}:80 --select all`).stderr).toBe("")
   })
 
+  const dryRunOf = (red: object) =>
+    one.try("apply --adopt --dry-run -", { input: JSON.stringify({ name: "mine", networks: { red } }) }).stderr
+
+  test("a dry run names a selector without members, and cut-offs on a network that the file closes", () => {
+    const entry = (web: object) => ({ subnet: "10.65.10.0/24", closed: true, services: { web } })
+    expect(dryRunOf(entry({ port: "80:9090", select: "label:v=typo" }))).toContain("selects no endpoint")
+    one.ovl("network update red --open")
+    expect(dryRunOf(entry({ port: "82:9090", select: "all" }))).toContain("client is cut off")
+    one.ovl("network update red --closed")
+  })
+
   test("a new service names the ports of its name that a rule allows and it lacks", async () => {
     one.ovl("rule add red --from client --to blue --port 8080,9090")
+    const red = { subnet: "10.65.10.0/24", closed: true, services: { blue: { port: 8080 } } }
+    expect(dryRunOf(red)).toMatch(/client is cut off: rule .* allows 9090/)
     const { stderr } = one.try("service create blue --network red --port 8080")
     const [, hint] = /client is cut off: rule .* allows 9090.*\nhint: ovl (.*)/.exec(stderr) ?? []
     expect(hint, stderr).toBeDefined()

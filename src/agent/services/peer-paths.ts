@@ -26,6 +26,8 @@ export interface PeerPath {
   kernelProbes: Map<number, KernelProbe>
   /** From this node's newest endpoint on these networks. */
   newest: { probe: KernelProbe; created: string } | undefined
+  /** When this node's newest endpoint on each was created. */
+  newestOfNetwork: Map<string, string>
   members: { service: ServiceRecord; endpoint: EndpointRecord }[]
 }
 
@@ -52,6 +54,7 @@ export function peerPaths(view: PathsView): PeerPath[] {
       const path = paths.getOrInsertComputed(key, () => emptyPath(key, nodeId, way))
       path.networkIds.add(service.networkId)
       for (const probe of way.probes) path.kernelProbes.getOrInsert(probe.vni, probe)
+      if (way.newest) path.newestOfNetwork.set(service.networkId, way.newest.created)
       if (way.newest && way.newest.created > (path.newest?.created ?? "")) path.newest = way.newest
       path.members.push({ service, endpoint })
     }
@@ -60,7 +63,14 @@ export function peerPaths(view: PathsView): PeerPath[] {
 
 function emptyPath(key: string, nodeId: string, way: Way): PeerPath {
   const place = { key, nodeId, vtep: way.vtep!, port: vxlanPortOf(way) }
-  return { ...place, networkIds: new Set(), kernelProbes: new Map(), newest: undefined, members: [] }
+  return {
+    ...place,
+    networkIds: new Set(),
+    kernelProbes: new Map(),
+    newest: undefined,
+    newestOfNetwork: new Map(),
+    members: [],
+  }
 }
 
 /** By the service's network if this node has an endpoint there, and by the transit of its published ports. */

@@ -31,6 +31,8 @@ export class PeerState {
   #turnsWithoutDaemon = SILENT_TURNS
   /** Questions to the kernel since it has answered the newest endpoint. */
   #missesOfNewest = 0
+  /** When the endpoint was created that was the newest at the daemon's last answer. */
+  #createdWithDaemon = ""
   #passing = new Map<string, Family | undefined>()
   #parts = new Map<number, HealthPacket>()
   /** Contradictions of the last comparison. One counts when the next has it too: a report to the leader takes a moment. */
@@ -57,6 +59,13 @@ export class PeerState {
 
   get isSilent(): boolean {
     return isSilent(this.reach)
+  }
+
+  /** The kernel of an outdated host still has the endpoints that its daemon has seen. */
+  reachOn(networkId: string): Reach | undefined {
+    if (this.reach !== "outdated") return this.reach
+    const created = this.path.newestOfNetwork.get(networkId) ?? ""
+    return created > this.#createdWithDaemon || created === this.path.newest?.created ? "outdated" : "kernel"
   }
 
   /** Returns what to ask now. `hasFailed`: no server says that the node is alive. */
@@ -92,6 +101,7 @@ export class PeerState {
     this.#silentTurns = 0
     this.#turnsWithoutDaemon = 0
     this.#missesOfNewest = 0
+    this.#createdWithDaemon = this.path.newest?.created ?? ""
     // After a reboot the catalog has members that are gone.
     const isBack = this.reach !== undefined && this.reach !== "daemon"
     if (this.#needsComparison || isBack) this.#compare(catalog, isBack ? "all" : "confirmed")

@@ -2,19 +2,20 @@ import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { Catalog, type Change } from "../../model/catalog.ts"
 import { serviceRecord } from "../../model/services/fixture.ts"
-import { decodeHealth, PART_MAX_ENTRIES } from "../../model/services/health-packet.ts"
+import { decodeHealth, type HealthPacket, memberTag, PART_MAX_ENTRIES } from "../../model/services/health-packet.ts"
 import { memberId } from "../../model/services/service.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 import { endpointRecord, networkRecord, NODE_1, NODE_2, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { HealthAnswers } from "./health-answers.ts"
-import { ASK_TURNS, LOST_TURNS, SILENT_TURNS, TURN_MS } from "./peer-state.ts"
+import type { PeerPath } from "./peer-paths.ts"
+import { ASK_TURNS, LOST_TURNS, PeerState, SILENT_TURNS, TURN_MS } from "./peer-state.ts"
 import { PeerWatch } from "./peer-watch.ts"
 
 const web = serviceRecord(1, RED, { select: "any" })
 const SECOND_MS = ASK_TURNS * TURN_MS
 
 /** This node has one member, and the other one `count`. */
-function world(count: number, saved: string[] | null = null) {
+function world(count: number, saved: string[] | null = null, services = [web]) {
   const [clock, catalog] = [new ManualClock(), new Catalog()]
   const serviceTracker = new ServiceTracker(catalog)
   const [self, other] = [nodeRecord(NODE_1, "192.0.2.1"), nodeRecord(NODE_2, "192.0.2.2")]
@@ -52,7 +53,7 @@ function world(count: number, saved: string[] | null = null) {
       { type: "alive", id: value.id, value: true },
     ]),
     { type: "network", id: RED, value: networkRecord(RED, 256) },
-    { type: "service", id: web.id, value: web },
+    ...services.map((value): Change => ({ type: "service", id: value.id, value })),
     ...endpoints.map((value): Change => ({ type: "endpoint", id: value.id, value })),
   ]
   const batch = { revision: 1, snapshot: true, changes }
@@ -121,4 +122,33 @@ test("a host that was silent stays so after a restart, until it answers", () => 
   state.runs = true
   pass(SECOND_MS)
   expect([reach(), state.saved]).toEqual(["daemon", null])
+})
+
+test("a silent host is forgotten by a daemon that has no service", () => {
+  const { state, reach } = world(1, [NODE_2], [])
+  expect([reach(), state.saved]).toEqual([undefined, null])
+})
+
+test("members whose MACs differ in the first byte are told apart", () => {
+  const tags = ["02", "06"].map((first) => memberTag(web.id, { mac: `${first}:00:00:00:00:01` }))
+  expect(tags[0]).not.toBe(tags[1])
+})
+
+test("a kernel without a daemon is outdated only on the networks that have got an endpoint since", () => {
+  const probe = { vni: 1, source: { mac: "", ip: "" }, destination: { mac: "", ip: "" } }
+  const pathWith = (red: string): PeerPath => ({
+    ...{ key: "", nodeId: NODE_2, vtep: "", port: 0, members: [], kernelProbes: new Map([[1, probe]]) },
+    networkIds: new Set(["red", "green", "blue", "published"]),
+    newest: { probe, created: "4" },
+    newestOfNetwork: new Map(Object.entries({ red, green: red, blue: "1" })),
+  })
+  const peer = new PeerState({ ...pathWith("2"), newest: { probe, created: "2" } }, "0".repeat(16), 0, false)
+  peer.daemonAnswered({ version: 0 } as HealthPacket, new Catalog())
+  peer.catalogChanged(pathWith("4"), new Catalog())
+  for (let turn = 0; turn < 2 * SILENT_TURNS; turn++) {
+    if (peer.turn(false) !== "both") continue
+    peer.kernelProbes()
+    peer.kernelAnswered(peer.token)
+  }
+  expect([...peer.path.networkIds].map((id) => peer.reachOn(id))).toEqual(["outdated", "outdated", "kernel", "kernel"])
 })

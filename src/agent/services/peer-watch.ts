@@ -66,7 +66,7 @@ export class PeerWatch implements Component {
 
   reachOf({ nodeId, networkId }: EndpointRecord): Reach | undefined {
     if (!this.#hasPeersOfCatalog) return this.#silentIds.has(nodeId) ? "nothing" : undefined
-    return this.#byPlace.get(`${nodeId} ${networkId}`)?.reach
+    return this.#byPlace.get(`${nodeId} ${networkId}`)?.reachOn(networkId)
   }
 
   verdictOf(id: string): Verdict | undefined {
@@ -74,7 +74,8 @@ export class PeerWatch implements Component {
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    if ((!snapshot && changes.length === 0) || this.#o.serviceTracker.services.size + this.#peers.size === 0) return
+    const isIdle = this.#o.serviceTracker.services.size + this.#peers.size + this.#silentIds.size === 0
+    if (isIdle || (!snapshot && changes.length === 0)) return
     this.#isOutdated = true
     this.#timer.setUnlessPending(TURN_MS)
   }
@@ -155,7 +156,8 @@ export class PeerWatch implements Component {
       for (const id of verdicts.keys()) this.#verdicts.delete(id)
       for (const [id, verdict] of peer.verdicts) this.#verdicts.set(id, verdict)
     }
-    if (peer.reach !== reach || peer.verdicts !== verdicts)
+    const isMoreOutdated = reach === "outdated" && peer.path.newest?.created !== path.newest?.created
+    if (peer.reach !== reach || peer.verdicts !== verdicts || isMoreOutdated)
       for (const { service } of path.members) this.#o.onFinding(service.id)
     return result
   }

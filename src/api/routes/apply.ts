@@ -13,7 +13,7 @@ import { fileOfCatalog } from "../../model/file/entries.ts"
 import { clusterFileSchema } from "../../model/file/schema.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { admitVni } from "./networks.ts"
-import { changeWarnings, checkNewPorts, creationWarnings } from "./services.ts"
+import { checkNewPorts, lossWarnings } from "./services.ts"
 import { settle, withProblems } from "./settle.ts"
 
 /** JSON may be longer than the YAML of a file. */
@@ -55,12 +55,7 @@ export const applyRoutes: Route[] = [
         tenant,
         ifUnconfirmed: stopsTraffic ? hint : undefined,
       })
-      const losses = []
-      for (const id of stored.serviceIds) {
-        const [before, after] = [earlier.get(id), call.node.catalog.records("services").get(id)]
-        if (before) losses.push(...(await changeWarnings(call, before)))
-        else if (after) losses.push(...(await creationWarnings(call, after)))
-      }
+      const losses = await lossWarnings(call, stored.serviceIds, earlier)
       return withProblems({ changes, foreign, unlisted }, [...lags, ...problems, ...losses])
     },
   }),

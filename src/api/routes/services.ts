@@ -1,6 +1,6 @@
 /** `/api/v1/services`. */
 import * as z from "zod"
-import { OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import { nameHint } from "../../base/nearest.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -10,6 +10,7 @@ import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
 import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
 import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
+import type { Findings } from "../../model/services/findings.ts"
 import { hostPortKey } from "../../model/services/ingress.ts"
 import { listingView } from "../../model/services/listing.ts"
 import { membersOf, selectedEndpoints, serviceView } from "../../model/services/members.ts"
@@ -59,7 +60,7 @@ export const serviceRoutes: Route[] = [
       checkNewPorts(call, request.publish)
       const { service, revision } = await cluster.createService({ ...request, networkId })
       const lags = await settleService(call, [service], revision)
-      return show(call, service, [...lags, ...(await creationWarnings(call, service))])
+      return show(call, service, [...lags, ...(await lossWarnings(call, [service.id]))])
     },
   }),
   route({
@@ -84,7 +85,7 @@ export const serviceRoutes: Route[] = [
       checkNewPorts(call, call.body.publish, before.publish)
       const { service, revision } = await call.node.cluster.updateService({ id: before.id, ...call.body })
       const lags = await settleService(call, [service, before], revision)
-      return show(call, service, [...lags, ...(await changeWarnings(call, before))])
+      return show(call, service, [...lags, ...(await lossWarnings(call, [before.id], new Map([[before.id, before]])))])
     },
   }),
   route({
@@ -146,23 +147,42 @@ export function lastMemberWarning({ name, members }: ServiceView, hint: string):
   return [{ code: "service_unavailable", message, hint, level: "warning" }]
 }
 
-/** What a new service has taken from the clients of its name. */
-export async function creationWarnings({ node }: Pick<Call, "node">, service: ServiceRecord): Promise<Problem[]> {
-  if (!node.catalog.networks.get(service.networkId)?.closed) return []
-  return missingPortWarnings(await node.completeCatalog([service.networkId]), service)
+/**
+ * What the creation or change of these services has taken from their clients, or has not done yet. `before`: the earlier
+ * records by id. Call after `settle`.
+ */
+export async function lossWarnings(
+  { node }: Pick<Call, "node">,
+  ids: readonly string[],
+  before: ReadonlyMap<string, ServiceRecord> = new Map(),
+): Promise<Problem[]> {
+  const mayLose = (after: ServiceRecord) => {
+    const earlier = before.get(after.id)
+    if (!earlier) return node.catalog.networks.get(after.networkId)?.closed
+    return !Bun.deepEquals(memberSettings(after), memberSettings(earlier))
+  }
+  const services = ids.flatMap((id) => node.catalog.records("services").get(id) ?? []).filter(mayLose)
+  let catalog: Catalog
+  try {
+    catalog = await node.completeCatalog([...new Set(services.map(({ networkId }) => networkId))])
+  } catch (error) {
+    const message = `the change is stored, but it is unknown whether it cuts clients off: ${messageOf(error)}`
+    return [{ code: "service_cut_off", message, hint: "ovl service ls", level: "warning" }]
+  }
+  return services.flatMap((after) => {
+    const earlier = before.get(after.id)
+    return earlier ? changeWarnings(catalog, earlier, after, node.findings) : missingPortWarnings(catalog, after)
+  })
 }
 
-/** What the change of a service has taken from its clients, or has not done yet. Call after `settle`. */
-export async function changeWarnings({ node }: Pick<Call, "node">, before: ServiceRecord): Promise<Problem[]> {
-  const after = node.catalog.records("services").get(before.id)
-  if (!after || Bun.deepEquals(memberSettings(after), memberSettings(before))) return []
-  const catalog = await node.completeCatalog([after.networkId])
-  const view = serviceView(catalog, after, node.findings)
+function changeWarnings(catalog: Catalog, before: ServiceRecord, after: ServiceRecord, findings?: Findings): Problem[] {
+  const view = serviceView(catalog, after, findings)
   const hint = `ovl service inspect ${view.name}.${view.network}`
   const message = `service ${view.name}: the change is stored, but has not taken effect yet`
   const pending: Problem[] = after.previous ? [{ code: "service_change_pending", message, hint, level: "warning" }] : []
   const hadMembers = selectedEndpoints(catalog, before).length > 0
-  return [...pending, ...(hadMembers ? lastMemberWarning(view, hint) : []), ...cutOffWarnings(catalog, before, after)]
+  const cutOffs = catalog.networks.get(after.networkId)?.closed ? cutOffWarnings(catalog, before, after) : []
+  return [...pending, ...(hadMembers ? lastMemberWarning(view, hint) : []), ...cutOffs]
 }
 
 /** The catalog's record may be at a later stage of a change than `service`. */

@@ -19,7 +19,7 @@ import { type Decision, networkLock, NETWORKS_LOCK, NODES_LOCK, RULES_LOCK, SERV
 import {
   changesOf,
   concernedBy,
-  expectedCutOffs,
+  expectedLosses,
   keptWarning,
   openedWarnings,
   unlistedOf,
@@ -63,7 +63,7 @@ export async function applyFile(context: ClusterContext, request: Params<"applyF
     ...openedWarnings(request, steps),
     ...keptWarning(answer.changes),
     ...unlistedWarning(request, sorted),
-    ...(await (request.dryRun ? expectedCutOffs(current(), request, steps) : warningsOf(current(), steps))),
+    ...(await (request.dryRun ? expectedLosses(current(), request, steps) : warningsOf(current(), steps))),
   ]
   return { ...answer, ...(sorted.length > 0 && { unlisted: sorted }), problems }
 }

@@ -6,11 +6,15 @@ import type { ClusterFile } from "../../model/file/schema.ts"
 import { differenceText, settingTexts } from "../../model/file/differences.ts"
 import type { Step } from "../../model/file/plan.ts"
 import type { Problem } from "../../model/node.ts"
-import { cutOffWarnings } from "../../model/rules/cut-off.ts"
+import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
+import type { RuleRecord } from "../../model/rules/rule.ts"
+import { selectedEndpoints } from "../../model/services/members.ts"
+import type { ServiceRecord } from "../../model/services/service.ts"
 import { changedSettings, withDefaults } from "../../model/services/settings.ts"
 import { ruleWarnings } from "../../model/rules/view.ts"
 import { networkProblems, spoofWithoutMulticast } from "../../model/views.ts"
 import { newRule } from "../rules/rules.ts"
+import { newService } from "../services/services.ts"
 
 /** Selectors without a match that one answer names. */
 const SELECTOR_WARNINGS_MAX = 10
@@ -70,26 +74,45 @@ export function openedWarnings(file: ClusterFile, steps: readonly Step[]): Probl
   })
 }
 
-/** For a dry run: the clients that the changes of services would cut off, under the rules that the file leaves. */
-export async function expectedCutOffs(catalog: Catalog, file: ClusterFile, steps: readonly Step[]): Promise<Problem[]> {
+/** For a dry run: what the changes of services would take from their clients, under the rules that the file leaves. */
+export async function expectedLosses(catalog: Catalog, file: ClusterFile, steps: readonly Step[]): Promise<Problem[]> {
   const warnings: Problem[] = []
-  const ruleSteps = Map.groupBy(
-    steps.filter((step) => step.kind === "rule"),
-    ({ network }) => network,
-  )
+  const stepsOf = Map.groupBy(steps, ({ network }) => network)
+  const rulesLeft = new Map<string, RuleRecord[]>()
   const visit = (step: Step) => {
-    if (step.kind !== "service" || step.action !== "update" || !file.networks![step.network]!.closed) return
-    const [before, own] = [step.found!, ruleSteps.get(step.network) ?? []]
-    const after = { ...before, ...changedSettings(before.name, before, withDefaults(step.wanted!)) }
-    const removed = new Set(own.flatMap(({ action, found }) => (action === "remove" ? found!.id : [])))
-    const added = own.flatMap(({ action, wanted }) =>
-      action === "create" ? newRule(before.networkId, wanted!, "") : [],
+    const networkId = catalog.findNetwork(step.network)?.id
+    if (step.kind !== "service" || networkId === undefined) return
+    const rules = rulesLeft.getOrInsertComputed(networkId, () =>
+      rulesAfter(catalog, networkId, stepsOf.get(step.network)!),
     )
-    const kept = [...catalog.rulesOf(before.networkId)].filter(({ id }) => !removed.has(id))
-    warnings.push(...cutOffWarnings(catalog, before, after, [...kept, ...added]))
+    const isClosed = file.networks?.[step.network]?.closed
+    if (step.action === "create" && isClosed) {
+      const service = newService({ ...step.wanted!, networkId }, { id: "", created: "" })
+      warnings.push(...missingPortWarnings(catalog, service, rules))
+    }
+    if (step.action !== "update") return
+    const before = step.found!
+    const after = { ...before, ...changedSettings(before.name, before, withDefaults(step.wanted!)) }
+    warnings.push(...emptySelectorWarning(catalog, before, after))
+    if (isClosed) warnings.push(...cutOffWarnings(catalog, before, after, rules))
   }
   await forEachInSlices(steps, visit, 1)
   return warnings
+}
+
+function rulesAfter(catalog: Catalog, networkId: string, steps: readonly Step[]): RuleRecord[] {
+  const own = steps.filter((step) => step.kind === "rule")
+  const removed = new Set(own.flatMap(({ action, found }) => (action === "remove" ? found!.id : [])))
+  const added = own.flatMap(({ action, wanted }) => (action === "create" ? newRule(networkId, wanted!, "") : []))
+  return [...[...catalog.rulesOf(networkId)].filter(({ id }) => !removed.has(id)), ...added]
+}
+
+function emptySelectorWarning(catalog: Catalog, before: ServiceRecord, after: ServiceRecord): Problem[] {
+  const hasMembers = (service: ServiceRecord) => selectedEndpoints(catalog, service).length > 0
+  if (before.select === after.select || !hasMembers(before) || hasMembers(after)) return []
+  const message = `service ${after.name}: ${after.select} selects no endpoint now, so new connections would be refused`
+  const hint = "check the selector; labels of containers count only once a service or rule names their key"
+  return [{ code: "service_unavailable", message, hint, level: "warning" }]
 }
 
 /** What to wait for: the nodes of all networks of the file, so that a second run confirms the first. */

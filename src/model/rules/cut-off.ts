@@ -10,11 +10,12 @@ import type { ServiceRecord } from "../services/service.ts"
 import { findPort, formatServicePort, type ServicePort } from "../services/settings.ts"
 import type { Stage } from "../services/stages.ts"
 import { allows, type ConnectionEnd, resolveRule, type RuleSide, sortedRules } from "./resolve.ts"
+import type { RuleRecord } from "./rule.ts"
 import { describeRule, parseRulePort, ruleAddCommand, ruleSettings } from "./settings.ts"
 
 const WARNINGS_MAX = 10
 
-/** A warning for each of `rules` that has admitted a client. The catalog must have the endpoints of the network. */
+/** For a closed network: a warning for each of `rules` that has admitted a client. The catalog must have its endpoints. */
 export function cutOffWarnings(
   catalog: Catalog,
   before: ServiceRecord,
@@ -22,7 +23,8 @@ export function cutOffWarnings(
   rules = sortedRules(catalog.rulesOf(after.networkId)),
 ): Problem[] {
   const network = catalog.networks.get(after.networkId)
-  if (!network?.closed) return []
+  const reach = ({ select, ports }: ServiceRecord) => `${select} ${ports.map(formatServicePort)}`
+  if (!network || reach(before) === reach(after)) return []
   const under = (version: ServiceRecord) => {
     const stage: Stage = (service) => (service.id === version.id ? version : service)
     const resolved = rules.map((rule) => resolveRule(catalog, rule, stage))
@@ -58,11 +60,15 @@ export function cutOffWarnings(
 }
 
 /** For a new service: the ports at which rules admit clients to the workloads whose name it takes, and which it lacks. */
-export function missingPortWarnings(catalog: Catalog, service: ServiceRecord): Problem[] {
+export function missingPortWarnings(
+  catalog: Catalog,
+  service: ServiceRecord,
+  rules: Iterable<RuleRecord> = catalog.rulesOf(service.networkId),
+): Problem[] {
   const [name, network] = [foldName(service.name), catalog.nameOf("networks", service.networkId)]
   if (selectEndpoints(catalog, service.networkId, { kind: "name", name }).length === 0) return []
-  const rules = sortedRules(catalog.rulesOf(service.networkId)).filter(({ to }) => foldName(to) === name)
-  const warnings = rules.values().flatMap((rule): Problem[] => {
+  const toName = sortedRules([...rules].filter(({ to }) => foldName(to) === name))
+  const warnings = toName.values().flatMap((rule): Problem[] => {
     const single = rule.ports.flatMap(singlePortOf).filter((port) => !findPort(service, port))
     if (single.length === 0) return []
     const missing = single.map((port) => formatServicePort({ ...port, target: port.port }))

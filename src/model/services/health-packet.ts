@@ -31,7 +31,8 @@ export interface HealthPacket {
 
 /** By the MAC: a container that restarts while no server answers has a new endpoint, which the other nodes lack. */
 export function memberTag(serviceId: string, { mac }: { mac: string }): string {
-  return serviceId.slice(0, TAG_BYTES) + mac.replaceAll(":", "").slice(-TAG_BYTES)
+  const digits = mac.replaceAll(":", "")
+  return serviceId.slice(0, 2 * TAG_BYTES - digits.length) + digits
 }
 
 export function encodeHealth({ kind, from, to, round, version, part, parts, entries }: HealthPacket): Uint8Array {

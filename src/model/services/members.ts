@@ -81,9 +81,11 @@ export function membersOf(catalog: Catalog, service: ServiceRecord, findings = N
   const mayBeDead = (member: Member) => member.isUnverified === true && reachOf(member) !== "kernel"
   const isInDoubt = (member: Member) => mayBeDead(member) || reachOf(member) === "outdated"
   const reachable = members.filter((each) => each.health === "passing" && !isOnSilentHost(each))
-  const hasCertain = reachable.some((each) => !isInDoubt(each))
+  const certain = reachable.filter((each) => !isInDoubt(each))
+  const uncovered = ([4, 6] as const).filter((family) => certain.every(({ failsIn }) => failsIn === family))
+  const isNeeded = ({ failsIn }: Member) => uncovered.some((family) => family !== failsIn)
   return members.map((member): Member => {
-    if (!isOnSilentHost(member) && !(isInDoubt(member) && hasCertain)) return member
+    if (!isOnSilentHost(member) && (!isInDoubt(member) || isNeeded(member))) return member
     const node = catalog.nameOf("nodes", member.endpoint.nodeId)
     if (reachOf(member) === "outdated")
       return withoutTraffic(member, `node ${node} has no daemon, and cannot answer the newer endpoints of this node`)

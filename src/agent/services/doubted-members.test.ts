@@ -1,0 +1,39 @@
+import { expect, test } from "bun:test"
+import { endpointRecord, networkRecord, NODE_1, NODE_2, nodeRecord, RED } from "../../overlay/fixture.ts"
+import type { Family } from "../../model/addresses/ip.ts"
+import { Catalog, type Change } from "../../model/catalog.ts"
+import { type Findings, NO_FINDINGS } from "../../model/services/findings.ts"
+import { serviceRecord } from "../../model/services/fixture.ts"
+import { healthIn, membersOf } from "../../model/services/members.ts"
+import { memberId } from "../../model/services/service.ts"
+
+const web = serviceRecord(1, RED, { select: "any" })
+const [own, far] = [endpointRecord(1, RED, NODE_1, "10.65.10.2/24"), endpointRecord(2, RED, NODE_2, "10.65.10.3/24")]
+
+/** The health of the member whose host lacks an endpoint of this node, in IPv4 and IPv6. */
+function healthOfOutdated(ownFailsIn?: Family): string[] {
+  const catalog = new Catalog()
+  const nodes = [nodeRecord(NODE_1, "192.0.2.1"), nodeRecord(NODE_2, "192.0.2.2")]
+  const changes: Change[] = [
+    ...nodes.map((value): Change => ({ type: "node", id: value.id, value })),
+    { type: "network", id: RED, value: networkRecord(RED, 256) },
+    ...[own, far].map((value): Change => ({ type: "endpoint", id: value.id, value })),
+  ]
+  catalog.apply({ revision: 1, snapshot: true, changes })
+  const findings: Findings = {
+    ...NO_FINDINGS,
+    verdictOf: (id) => ({
+      isPassing: true,
+      output: "",
+      failsIn: id === memberId(web.id, own.id) ? ownFailsIn : undefined,
+    }),
+    reachOf: ({ nodeId }) => (nodeId === NODE_2 ? "outdated" : undefined),
+  }
+  const member = membersOf(catalog, web, findings).find(({ endpoint }) => endpoint.id === far.id)!
+  return [healthIn(member, 4), healthIn(member, 6)]
+}
+
+test("a member in doubt is left out only if others pass in each family", () => {
+  expect(healthOfOutdated()).toEqual(["critical", "critical"])
+  expect(healthOfOutdated(6)).toEqual(["passing", "passing"])
+})
