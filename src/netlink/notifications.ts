@@ -47,6 +47,8 @@ export interface Notification {
   nsid: number | null
   /** Index of the device that the link, address, row or sysctl belongs to. */
   index: number
+  /** For `neigh`: a program has asked for the change. False for what the kernel learns and forgets by itself. */
+  isRequested: boolean
 }
 
 const ROUTE_GROUPS = [
@@ -89,6 +91,8 @@ export interface ElementsTable {
 }
 const TABLE_ATTRIBUTE = 1
 
+/** Offset of `nlmsg_pid`: the socket whose request caused the message, or 0. */
+const SENDER_AT = 12
 /**
  * Offset in `ifinfomsg`, `ifaddrmsg` and `ndmsg`. After `netconfmsg` the index is the first attribute,
  * NETCONFA_IFINDEX.
@@ -180,7 +184,8 @@ export class NotificationSocket {
     if (kind === "route" && (type & ~3) !== NEXTHOP && this.view.getUint8(at + ROUTE_TABLE_AT) === RT_TABLE_LOCAL)
       return
     const nsid = this.headers.controlInt(slot, SOL_NETLINK, NETLINK_LISTEN_ALL_NSID)
-    visit({ kind, nsid, index: this.view.getInt32(at + (kind === "sysctl" ? NETCONF_INDEX_AT : INDEX_AT), true) })
+    const index = this.view.getInt32(at + (kind === "sysctl" ? NETCONF_INDEX_AT : INDEX_AT), true)
+    visit({ kind, nsid, index, isRequested: this.view.getUint32(at + SENDER_AT, true) !== 0 })
   }
 
   private rulesKind(at: number, type: number): NotificationKind | undefined {

@@ -515,9 +515,11 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
 
       const W1_END: Operation = { op: "addr-del", ns: W1, name: "eth0", address: "10.65.10.2/24" }
       const EGRESS_PORT = { op: "port-set", ns: "", name: "ovl0001eeeeeeee" } as const
+      const BRIDGE_ROW = { ns: HIDDEN, name: "br0", ip: "10.65.10.9", mac: "02:42:0a:41:0a:09" }
       const changes: [string, string, Operation][] = [
         ...damages.map(([what, damage]): [string, string, Operation] => [what, damage.ns, damage]),
         ["a workload's address is gone", W1, W1_END],
+        ["a neighbour row is added to the bridge", HIDDEN, { op: "neigh-replace", ...BRIDGE_ROW }],
         ["the egress bridge is gone", "", { op: "link-del", ns: "", name: "ovl_gwbridge" }],
         ["a port reaches its neighbours", "", { ...EGRESS_PORT, learning: false, flood: false, isolated: false }],
         [
@@ -530,6 +532,18 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
         const watch = begin()
         harness.disturb(change)
         expect([...watch.read().byOthers]).toContain(ns)
+      })
+
+      test("reports the removal of a bridge's neighbour row by others, and not the own changes of such rows", () => {
+        const watch = begin()
+        const [write, remove] = [
+          { op: "neigh-replace", ...BRIDGE_ROW } as const,
+          { op: "neigh-del", ...BRIDGE_ROW } as const,
+        ]
+        kernel.apply([write, remove, write], "best-effort")
+        expect([plain(watch.read()), plain(watch.read())]).toEqual([noChanges, noChanges])
+        harness.disturb(remove)
+        expect([...watch.read().byOthers]).toEqual([HIDDEN])
       })
 
       test("wakes its reader for each change, also if another call has taken the notification", async () => {

@@ -9,8 +9,8 @@ function scrubberOf({ host = [] as Comparison[], endpoints = [] as string[], pee
   const scrubber = new Scrubber({
     clock,
     host,
-    networks: { ids: () => Object.keys(peers), peerCount: (id) => peers[id]!, matches },
-    endpoints: { ids: () => endpoints, matches },
+    networks: { ids: () => Object.keys(peers), has: (id) => id in peers, peerCount: (id) => peers[id] ?? 0, matches },
+    endpoints: { ids: () => endpoints, has: (id) => endpoints.includes(id), matches },
   })
   return () => {
     compared = []
@@ -41,6 +41,14 @@ test("of many endpoints each has its turn, also while others are added", () => {
   expect(all.sort()).toEqual(expected)
 })
 
+test("removed objects do not delay the turn of the others", () => {
+  const peers = Object.fromEntries(Array.from({ length: 20 }, (_, n) => [`net${n}`, 0]))
+  const scrub = scrubberOf({ peers })
+  expect(scrub().compared).not.toContain("net0")
+  for (let n = 1; n < 20; n++) delete peers[`net${n}`]
+  expect(scrub().compared).toEqual(["net0"])
+})
+
 test("a large network is compared as rarely as its size demands", () => {
   const scrub = scrubberOf({ peers: { large: 20 * ROWS_PER_SCRUB } })
   expect(Array.from({ length: 100 }, () => scrub().compared).flat()).toHaveLength(5)
@@ -58,7 +66,7 @@ test("other work runs between slow comparisons, and may cancel the rest", () => 
   const timers = new ManualClock()
   let count = 0
   const clock = { now: () => 0, monotonic: () => count * 5, after: timers.after.bind(timers) }
-  const none = { ids: () => [], matches: () => true, peerCount: () => 0 }
+  const none = { ids: () => [], has: () => true, matches: () => true, peerCount: () => 0 }
   const slow = () => ++count > 0
   const cancel = new Scrubber({ clock, host: [slow, slow, slow], networks: none, endpoints: none }).start(() => {})
   timers.advance(1)

@@ -37,6 +37,7 @@ export type Comparison = () => boolean
 /** One kind of object that is compared round-robin. An object may be removed before it is compared. */
 export interface ScrubbedObjects {
   ids: () => Iterable<string>
+  has: (id: string) => boolean
   matches: (id: string) => boolean
 }
 
@@ -127,6 +128,7 @@ class Rotation {
     const comparisons: Comparison[] = []
     while (this.#credit > 0 && this.#waiting.length > 0) {
       const id = this.#waiting.pop()!
+      if (!this.objects.has(id)) continue
       this.#credit -= this.costOf(id)
       comparisons.push(() => this.objects.matches(id))
     }
@@ -167,11 +169,13 @@ export function scrubComparisons(node: ScrubbedNode): Omit<ScrubberOptions, "clo
     },
     networks: {
       ids: () => programmed.networks.keys(),
+      has: (id) => programmed.networks.has(id),
       peerCount: (id) => (programmed.networks.get(id)?.peers.size ?? 0) + [...catalog.servicesOf(id)].length,
       matches: (id) => !programmed.networks.has(id) || networkMatches(id, node),
     },
     endpoints: {
       ids: () => catalog.endpointsOfNode(nodeId).map(({ id }) => id),
+      has: (id) => catalog.endpoints.has(id),
       matches: (id) => endpointMatches(id, node),
     },
   }

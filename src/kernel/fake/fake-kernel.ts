@@ -22,7 +22,7 @@ import type {
   HostMember,
 } from "../../model/kernel/firewall.ts"
 import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/kernel/observed.ts"
-import { isVxlanRow, type Operation, undoOperation } from "../../model/kernel/operation.ts"
+import { isRow, type Operation, undoOperation } from "../../model/kernel/operation.ts"
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
 import { FakeBalancer, FakeFilter } from "./fake-tables.ts"
@@ -168,9 +168,9 @@ export class FakeKernel extends FakeObserver implements Kernel {
     return null
   }
 
-  /** The creation of a port is not reported for its bridge's namespace, nor are the rows of a vxlan device. */
+  /** The creation of a port is not reported for its bridge's namespace, nor are rows. */
   private notifiedNamespaces(operation: Operation): NamespacePath[] {
-    if (isVxlanRow(operation)) return []
+    if (isRow(operation)) return []
     if (operation.op !== "veth-add")
       return "name" in operation && this.newPorts.has(`${operation.ns} ${operation.name}`) ? [] : [operation.ns]
     this.newPorts.add(`${operation.ns} ${operation.name}`)

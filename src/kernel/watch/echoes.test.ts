@@ -15,5 +15,11 @@ test("a notification about a row beyond those of the own operations is a change 
     sockets,
   )
   const kinds = ["neigh", "neigh", "fdb", "fdb", "neigh"] as const
-  expect(kinds.map((kind) => isEcho(ns, { kind, index, nsid: 1 }))).toEqual([true, true, true, false, false])
+  expect(kinds.map((kind) => isEcho(ns, { kind, index, nsid: 1, isRequested: true }))).toEqual([
+    true,
+    true,
+    true,
+    false,
+    false,
+  ])
 })

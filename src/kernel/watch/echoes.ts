@@ -1,5 +1,5 @@
 /**
- * Identifies the notifications of ovl's everyday changes: ports that come and go, and the rows of remote endpoints.
+ * Identifies the notifications of ovl's everyday changes: ports that come and go, and the rows of endpoints and members.
  * Each would cause a comparison of the whole bridge, whose cost grows with its ports and rows.
  */
 import {
@@ -10,7 +10,7 @@ import {
   type NamespacePath,
   VXLAN_NAME,
 } from "../../model/kernel/dataplane.ts"
-import { isVxlanRow, type Operation } from "../../model/kernel/operation.ts"
+import { isRow, type Operation } from "../../model/kernel/operation.ts"
 import { link, type Notification, type NotificationKind } from "../../netlink/index.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 
@@ -19,25 +19,33 @@ const DEVICE_KINDS: ReadonlySet<NotificationKind> = new Set(["link", "addr", "fd
 
 export type IsEcho = (path: NamespacePath, notification: Notification) => boolean
 
-/** Of the ports that `operations` add, and of the rows that they change on vxlan devices. */
+/** Of the ports that `operations` add, and of the rows that they change. */
 export function operationEchoes(operations: readonly Operation[], sockets: NamespaceSockets): IsEcho {
   const ports = operations.filter((each) => each.op === "veth-add")
   const isOfPort = portEchoes(ports, sockets)
-  const isOfRow = rowEchoes(operations.filter(isVxlanRow), sockets)
+  const isOfRow = rowEchoes(operations, sockets)
   return (path, notification) => isOfRow(path, notification) || isOfPort(path, notification)
 }
 
 /** A notification does not say which row it is about, so they are counted: one more is a change by others. */
-function rowEchoes(rows: readonly Operation[], sockets: NamespaceSockets): IsEcho {
-  const vxlans = new Map<NamespacePath, { index: number | null; echoesLeft: number }>()
-  for (const { op, ns } of rows) {
-    const vxlan = vxlans.getOrInsertComputed(ns, () => ({ index: indexOf(sockets, ns, VXLAN_NAME), echoesLeft: 0 }))
-    // A neighbour is first marked as failed, and then removed (neigh_delete in net/core/neighbour.c).
-    vxlan.echoesLeft += op === "neigh-del" ? 2 : 1
+function rowEchoes(operations: readonly Operation[], sockets: NamespaceSockets): IsEcho {
+  const devices = new Map<NamespacePath, Map<string, { index: number | null; echoesLeft: number }>>()
+  for (const operation of operations) {
+    if (!isRow(operation) || !("name" in operation)) continue
+    const { op, ns, name } = operation
+    const byName = devices.getOrInsertComputed(ns, () => new Map())
+    const device = byName.getOrInsertComputed(name, () => ({ index: indexOf(sockets, ns, name), echoesLeft: 0 }))
+    // A neighbour is first marked as failed, and then removed (neigh_delete in net/core/neighbour.c). The second
+    // notification names no request, so the watch reads it only from a vxlan device.
+    device.echoesLeft += op === "neigh-del" && name === VXLAN_NAME ? 2 : 1
   }
   return (path, { kind, index }) => {
-    const vxlan = vxlans.get(path)
-    return (kind === "fdb" || kind === "neigh") && index === vxlan?.index && vxlan.echoesLeft-- > 0
+    if (kind !== "fdb" && kind !== "neigh") return false
+    const device = devices
+      .get(path)
+      ?.values()
+      .find((each) => each.index === index)
+    return device !== undefined && device.echoesLeft-- > 0
   }
 }
 

@@ -296,7 +296,7 @@ export class LinuxKernelWatch implements KernelWatch {
   }
 
   private namespacesOf(notice: Notification): readonly NamespacePath[] {
-    const { kind, nsid: number, index } = notice
+    const { kind, nsid: number, index, isRequested } = notice
     if (number === null || number === this.hostNsid) return kind === "neigh" ? [] : [HOST_NAMESPACE]
     const paths = this.byNsid.get(number) ?? []
     if (kind === "link") for (const path of paths) this.followed.get(path)!.vxlan = undefined
@@ -305,7 +305,7 @@ export class LinuxKernelWatch implements KernelWatch {
       return paths
     }
     // ovl does not manage neighbour entries in workloads, nor those that the kernel learns on a bridge.
-    return paths.filter((path) => isHiddenPath(path) && (kind === "fdb" || index === this.vxlanOf(path)))
+    return paths.filter((path) => isHiddenPath(path) && (kind === "fdb" || isRequested || index === this.vxlanOf(path)))
   }
 
   private vxlanOf(path: NamespacePath): number | null {

@@ -252,7 +252,8 @@ function onOff(on: boolean): string {
   return on ? "on" : "off"
 }
 
-/** True for a change of the rows that lead to remote endpoints. */
-export function isVxlanRow(operation: Operation): boolean {
-  return "name" in operation && operation.name === VXLAN_NAME && /^(fdb|neigh|flood)-/.test(operation.op)
+/** True for a change of the rows that lead to remote endpoints and to the members of services. */
+export function isRow(operation: Operation): boolean {
+  if (!("name" in operation)) return false
+  return operation.op.startsWith("neigh-") || (operation.name === VXLAN_NAME && /^(fdb|flood)-/.test(operation.op))
 }

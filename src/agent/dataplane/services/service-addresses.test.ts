@@ -97,7 +97,7 @@ test("a change that meets a damaged table repairs it", () => {
   expect(kernel.balancer.swept).toEqual([NS])
 })
 
-test("the scrub finds a missing row of the bridge, which inspect shows", () => {
+test("the scrub finds a row of the bridge that went unreported, which inspect shows", () => {
   apply(service(100, "w2"))
   kernel.watch()
   dataplane.reconcile()
