@@ -47,7 +47,8 @@ export function assembleServiceHealth(context: AgentContext, parts: Parts) {
   }
   const common = { nodeId, catalog, serviceTracker, clock, onFinding }
   const isAttaching: DataPlane["presence"]["isAttaching"] = (endpoint) => dataplane.presence.isAttaching(endpoint)
-  const memberChecks = new MemberChecks({ ...common, cluster, log, checker, probe, isAttaching })
+  const hasNamespace: DataPlane["presence"]["hasNamespace"] = (endpoint) => dataplane.presence.hasNamespace(endpoint)
+  const memberChecks = new MemberChecks({ ...common, cluster, log, checker, probe, isAttaching, hasNamespace })
   const peerWatch = new PeerWatch({
     ...common,
     random,

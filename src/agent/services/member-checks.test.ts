@@ -35,6 +35,7 @@ function world(...first: Change[]) {
   const state = {
     isPassing: true,
     isAttaching: false,
+    hasNamespace: true,
     hasLeader: true,
     probes: 0,
     output: "",
@@ -53,6 +54,7 @@ function world(...first: Change[]) {
   const checks = new MemberChecks({
     ...{ nodeId: NODE_1, catalog, serviceTracker, clock, log: { debug() {} } as unknown as Log },
     ...{ cluster: { reportChecks }, checker: new Checker(clock), isAttaching: () => state.isAttaching },
+    hasNamespace: () => state.hasNamespace,
     onFinding: () => {},
     probe: async () => {
       state.probes++
@@ -77,7 +79,7 @@ function world(...first: Change[]) {
     clock.advance(end - clock.now())
     return state.calls.splice(0)
   }
-  return { state, change, pass, clock }
+  return { state, change, pass, clock, checks }
 }
 
 test("own members are reported in one call, and again only when passing changes", async () => {
@@ -148,4 +150,17 @@ test("services with equal checks share a probe, and nothing runs after the last"
   change({ ...service(web), value: null }, { ...service(other), value: null })
   await pass(REPORT_PAUSE_MS)
   expect(clock.timers).toBe(0)
+})
+
+test("a member without a check does not pass while its namespace is gone, as after a reboot", async () => {
+  const { state, change, pass, checks } = world(service(serviceRecord(1, RED, { select: "any", check: "none" })))
+  Object.assign(state, { hasNamespace: false, hasLeader: false })
+  change(endpoint(own))
+  await pass(1)
+  expect(checks.passing()).toEqual([])
+  expect(checks.verdictOf(memberId(web.id, own.id))).toEqual({ isPassing: false, output: "its namespace is gone" })
+  state.hasNamespace = true
+  await pass(INTERVAL_MS)
+  expect(checks.passing()).toHaveLength(1)
+  expect(state.probes).toBe(0)
 })

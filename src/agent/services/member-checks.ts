@@ -29,6 +29,7 @@ export const REPORT_RETRY_MS = 250
 /** Of the outputs of a member that keeps failing, so many are written: `refused` may be followed by `404`. */
 export const REASONS_MAX = 4
 const WITHDRAWN: Verdict = { isPassing: false, output: GOING_DOWN }
+const VANISHED: Verdict = { isPassing: false, output: "its namespace is gone" }
 /** A node that still runs by then has not gone down after all. */
 const WITHDRAWN_MAX_MS = 60_000
 
@@ -39,6 +40,7 @@ export interface MemberChecksOptions
   probe: typeof probe
   /** True while the endpoint's interface is being created. */
   isAttaching: (endpoint: EndpointRecord) => boolean
+  hasNamespace: (endpoint: EndpointRecord) => boolean
   /** Called when `verdictOf` may have changed for a member of this service. */
   onFinding: (serviceId: string) => void
 }
@@ -214,19 +216,27 @@ export class MemberChecks {
   }
 
   #watch({ service, endpoint, unwatch }: LocalMember, settings: MemberSettings, onResult: (result: Verdict) => void) {
-    const { catalog, checker, probe, isAttaching } = this.#o
+    const { catalog, checker, probe, isAttaching, hasNamespace } = this.#o
     if (this.#withdrawn.has(endpoint.id)) return onResult(WITHDRAWN)
-    const all = probeTargets(checkOf(settings), endpoint, catalog.networks.get(endpoint.networkId))
-    if (!Array.isArray(all)) return onResult(all)
-    const targets = this.#checksBothFamilies ? all : all.slice(0, 1)
     const { intervalMs } = service
-    const check: Check = {
-      key: JSON.stringify([endpoint.id, endpoint.netnsId, targets, intervalMs]),
-      intervalMs,
-      timeoutMs: checkTimeoutMs(service),
-      probe: async (signal) => (isAttaching(endpoint) ? null : probeAll(probe, targets, signal)),
+    const watch = (subject: unknown, probeOnce: Check["probe"]) => {
+      const check: Check = {
+        key: JSON.stringify([endpoint.id, endpoint.netnsId, subject, intervalMs]),
+        intervalMs,
+        timeoutMs: checkTimeoutMs(service),
+        probe: async (signal) => (isAttaching(endpoint) ? null : probeOnce(signal)),
+      }
+      unwatch.push(checker.watch(check, onResult))
     }
-    unwatch.push(checker.watch(check, onResult))
+    const all = probeTargets(checkOf(settings), endpoint, catalog.networks.get(endpoint.networkId))
+    if (Array.isArray(all)) {
+      const targets = this.#checksBothFamilies ? all : all.slice(0, 1)
+      return watch(targets, (signal) => probeAll(probe, targets, signal))
+    }
+    // After a reboot the catalog has the members of the last boot, until a server has stored their removal.
+    const hasVanished = all.isPassing && endpoint.netns !== null && !isAttaching(endpoint) && !hasNamespace(endpoint)
+    if (hasVanished) watch("namespace", async () => (hasNamespace(endpoint) ? all : VANISHED))
+    else onResult(all)
   }
 
   #compare(id: string): void {
