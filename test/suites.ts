@@ -85,7 +85,7 @@ export const SUITES: readonly Suite[] = [
       ),
       ...named(
         "test/e2e",
-        `access backup bad-input bad-start capture client client-failover cni cni-chains cni-runtimes docker
+        `access authority backup bad-input bad-start capture client client-failover cni cni-chains cni-runtimes docker
         docker-life docker-names docker-networks docker-options doctor down egress egress-ipv6 etcd
         failing-programs families first-day guest-appliances health-checks jumbo-frames membership nat neighbours
         odd-hosts overlay page page-changes paths ping podman probe reservations restart routers secure

@@ -1,4 +1,5 @@
 /** The client of ovl's API, with generic methods for the resources. Every command loads it, so it imports nothing large. */
+import type { RotationRequest, RotationView } from "../model/authority.ts"
 import type { ApplyRequest, ApplyView } from "../model/file/apply.ts"
 import type { ClusterFile } from "../model/file/schema.ts"
 import type { NetworkUpdate, NetworkView } from "../model/network.ts"
@@ -148,6 +149,11 @@ export class Client {
   /** Resolves when the node's old key is out of use. */
   rotateKey(reference: string): Promise<KeyRotationView> {
     return this.#post(`/api/v1/nodes/${encode(reference)}/rotate-key`, {})
+  }
+
+  /** Resolves when every node has a certificate of the new authority. */
+  rotateAuthority(request: RotationRequest = {}): Promise<RotationView> {
+    return this.#post("/api/v1/authority/rotate", request)
   }
 
   /** Removes the daemon's own node from the cluster. The daemon then stops. */

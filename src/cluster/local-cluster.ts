@@ -9,6 +9,9 @@ import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { Replication } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
 import { applyFile } from "./apply/apply.ts"
+import { recordedKey, reportKey } from "./authority/node-keys.ts"
+import { rotationDriver } from "./authority/rotation-driver.ts"
+import { renewCertificate, rotateAuthority, rotationProgress } from "./authority/rotation.ts"
 import type { CatalogSubscription, Cluster, ClusterInfo, Interest } from "./cluster.ts"
 import { type ClusterContext, type ClusterRecord, clusterRecord } from "./context.ts"
 import { createEndpoints, removeEndpoints, updateEndpoints } from "./endpoints/endpoints.ts"
@@ -77,6 +80,8 @@ export interface LocalCluster extends Cluster {
    * have joined through another server a moment ago; each call of it is then checked against the newest state.
    */
   mayConnect(nodeId: string): boolean
+  /** The hash of a member's public key, as far as this server's store says. */
+  keyOfNode(nodeId: string): string | null
   /** As far as this server's store says. */
   isSecureByDefault(): boolean
   /** What keeps a node of this version from following the catalog, as far as this server's store says. */
@@ -137,6 +142,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const sessions = new SessionInvalidator({ store, replication, clock, log })
   const sweeper = new ServiceSweeper(context, catalog)
   const stager = new ServiceStager(context, convergence)
+  const rotation = rotationDriver(context)
   const subscription = stream.subscribe(
     0,
     (batch) => {
@@ -145,6 +151,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       sessions.apply(batch)
       sweeper.apply(batch)
       stager.apply(batch)
+      rotation.storeChanged()
     },
     (error) => log.error("the stream of catalog changes ended", { why: error.message }),
   )
@@ -184,6 +191,10 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       const node = readRecord(store, "nodes", nodeId)
       return node ? node.state === "member" : !cluster.isLeader() && !removed.has(nodeId)
     },
+    keyOfNode: (nodeId) => {
+      const node = readRecord(store, "nodes", nodeId)
+      return node ? recordedKey(store, node) : null
+    },
     nodeOfEndpoint: (endpointId) => readRecord(store, "endpoints", endpointId)?.nodeId,
     programmedRevisions: () => convergence.programmedRevisions(),
     isLeader: () => replication.status().role === "leader",
@@ -196,6 +207,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       sessions.close()
       sweeper.close()
       stager.close()
+      rotation.close()
       unlisten()
       requests.close()
     },
@@ -203,8 +215,11 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   return cluster
 }
 
-/** Both answer with what other nodes have requested of the caller. */
-function livenessCalls(context: ClusterContext, requests: RequestRelay): Pick<Cluster, "heartbeat" | "announceNode"> {
+/** The calls that need the heartbeats. The first two answer with what other nodes have requested of the caller. */
+function livenessCalls(
+  context: ClusterContext,
+  requests: RequestRelay,
+): Pick<Cluster, "heartbeat" | "announceNode" | "rotateAuthority"> {
   const heartbeats = new Heartbeats(context)
   const instances = new NodeInstances(context.clock)
   return {
@@ -217,6 +232,7 @@ function livenessCalls(context: ClusterContext, requests: RequestRelay): Pick<Cl
       await heartbeats.receive(params.nodeId)
       return requests.pendingFor(params.nodeId)
     },
+    rotateAuthority: (params) => rotateAuthority(context, heartbeats, params),
   }
 }
 
@@ -255,6 +271,9 @@ function storedCalls(context: ClusterContext) {
     localRaftView: () => localRaftView(context),
     recoveryPreview: () => recoveryPreview(context),
     completeRecovery: (epoch) => completeRecovery(context, epoch),
+    rotationProgress: () => rotationProgress(context),
+    reportKey: (params) => reportKey(context, params),
+    renewCertificate: (params) => renewCertificate(context, params),
     createToken: (spec) => createToken(context, spec),
     listTokens: async () => listTokens(context),
     removeToken: ({ id }) => removeToken(context, id),

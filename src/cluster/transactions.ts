@@ -22,6 +22,7 @@ export const RECOVERY_LOCK = "recovery"
 export const networkLock = (networkId: string): string => `network/${networkId}`
 export const tenantLock = (name: string): string => `tenant/${name}`
 export const endpointLock = (endpointId: string): string => `endpoint/${endpointId}`
+export const nodeKeyLock = (nodeId: string): string => `key/${nodeId}`
 export const livenessLock = (nodeId: string): string => `alive/${nodeId}`
 
 /** How often a transaction is repeated after conflicts. */

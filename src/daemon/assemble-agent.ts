@@ -251,7 +251,7 @@ function addComponents(common: Common, agent: Agent): void {
     serviceReporter: new ServiceReporter(common),
     unusedTaps: common.listenForNames && { catalogSynced: () => guests.removeUnused() },
     traffic: { measures: () => trafficMeasures(readTraffic(catalog, nodeId)) },
-    host: { problems: hostProblems(common.dataDir, common.identity.caPem, common.clock) },
+    host: { problems: hostProblems(common.dataDir, common.identity, common.clock) },
     damagedFiles: agent.stateFiles.damaged,
     withdrawals: agent.withdrawals,
     lostRecords: agent.lostRecords,

@@ -3,6 +3,7 @@ import { existsSync, rmSync } from "node:fs"
 import { catchUp } from "../agent/catalog/catch-up.ts"
 import type { Component } from "../agent/components.ts"
 import { type DnsListener, openDnsListener } from "../agent/dns/dns-listener.ts"
+import { RotationFollower } from "../agent/servers/rotation-follower.ts"
 import { followCatalog } from "../agent/servers/server-directory.ts"
 import { leaveCluster } from "./leave.ts"
 import { goingDownFile, socketPath } from "../agent/host/run-dir.ts"
@@ -71,7 +72,7 @@ export function assembleDaemon(opened: Opened): NodeApi {
 }
 
 function addComponents(parts: Parts): NodeApi {
-  const { options, components, agent, node, identity, kernel, server, http } = parts
+  const { options, components, agent, node, kernel, server, http } = parts
   const { log, docker = null, secureByDefault } = options
   const socket = socketPath(options.runDir)
   const plugins = { ...agent, node, kernel, log, usable: agent.replica.usable }
@@ -81,8 +82,7 @@ function addComponents(parts: Parts): NodeApi {
   const { app, audit, labPage, optionWarnings } = createApi(parts, nodeApi)
   const observed = server?.observed ?? null
   const facts = new NodeFactsReporter({ ...options, ...parts, peerPort: parts.bind.port, observed, clock })
-  // The chain has the authority, which a remote command finds by the fingerprint in its token.
-  const tls = http?.loopback ? undefined : { cert: identity.certPem + identity.caPem, key: identity.keyPem }
+  const tcpListener = http && apiListener(parts, app, http)
   // A lab host shares the machine's files.
   const isLabHost = existsSync(HOST_MARKER_FILE)
   components.add({
@@ -103,7 +103,8 @@ function addComponents(parts: Parts): NodeApi {
     egressSubnet: { start: () => warnAboutEgressSubnet(options, parts) },
     registryDns: parts.dns && listening(() => listenForRegistryNames(app, node.name, parts.dns!)),
     // The TCP listener first: once the socket accepts requests, the daemon is ready.
-    tcpListener: http && listening(() => listenTcp(app, http, { tls, requiresToken: options.httpRequiresToken })),
+    tcpListener,
+    rotation: rotationFollower(parts, tcpListener),
     socketListener: listening(() => listenUnix(app, socket)),
     backups,
     // Closed first, while all that it needs still runs.
@@ -200,6 +201,44 @@ function listening(listen: () => Listener | Promise<Listener>): Component {
     },
     close: () => listener?.close(),
   }
+}
+
+/** `useCertificate` opens a TLS listener again if the node's certificate has changed: Bun cannot replace it. */
+function apiListener({ identity, options }: Parts, app: Application, http: HttpAddress) {
+  let certPem: string | null = null
+  const listener = listening(() => {
+    // The chain has the authority, which a remote command finds by the fingerprint in its token.
+    const tls = http.loopback ? undefined : { cert: identity.certPem + identity.caPem, key: identity.keyPem }
+    const opened = listenTcp(app, http, { tls, requiresToken: options.httpRequiresToken })
+    certPem = identity.certPem
+    return opened
+  })
+  const useCertificate = async () => {
+    if (http.loopback || certPem === identity.certPem) return
+    await listener.close?.()
+    await listener.start?.()
+  }
+  return { ...listener, useCertificate }
+}
+
+function rotationFollower(parts: Parts, api: { useCertificate(): Promise<void> } | null): RotationFollower {
+  const { options, identity, node, server, dialled } = parts
+  return new RotationFollower({
+    identity,
+    dataDir: options.dataDir,
+    catalog: node.catalog,
+    cluster: node.cluster,
+    useCredentials: async () => {
+      server?.useCredentials()
+      await api?.useCertificate()
+    },
+    recheckConnections: () => {
+      dialled.recheck()
+      server?.sockets.recheck()
+    },
+    clock,
+    log: options.log,
+  })
 }
 
 function disconnectRemovedNodes(server: NonNullable<Parts["server"]>, { events }: Agent): Component {

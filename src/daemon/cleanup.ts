@@ -2,7 +2,7 @@
  * `ovl down`: removes everything that ovl created on this host, whether or not the daemon is running. The node remains a
  * member of the cluster: its next start withdraws vanished endpoints and restores namespaces that still exist.
  */
-import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
+import { existsSync, readdirSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { DATA_FILES, lifetimeOf } from "../agent/host/data-files.ts"
 import {
@@ -38,6 +38,9 @@ const DAEMON_STOP_TIMEOUT_MS = 8_000
 /** Killed processes take a moment to leave their control groups. */
 const CGROUP_TRIES_MAX = 100
 
+/** Where `ovl leave` of 0.3.0 and before has kept a server's store, with the authority's key. */
+const RETIRED_STORE = "store.left"
+
 export interface CleanUpOptions {
   runDir: string
   dataDir: string
@@ -68,15 +71,13 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   } finally {
     kernel.close()
   }
-  if (!options.all) return
-  rmSync(join(dataDir, RETIRED_STORE), { recursive: true, force: true })
-  removeNodeData(dataDir)
+  if (options.all) removeNodeData(dataDir)
 }
 
 /**
- * The last step of `ovl leave`, inside the stopping daemon: like `down --all`, but a server's store is kept under another
- * name. It resolves as soon as the files are removed, without another turn of the event loop. The command waits
- * for the pid file to go, or for the file that reports a failure.
+ * The last step of `ovl leave`, inside the stopping daemon: like `down --all`. It resolves as soon as the files are
+ * removed, without another turn of the event loop. The command waits for the pid file to go, or for the file that reports
+ * a failure.
  */
 export async function cleanUpAfterLeave(
   options: Pick<CleanUpOptions, "runDir" | "dataDir" | "warn"> & { kernel: Kernel },
@@ -88,7 +89,6 @@ export async function cleanUpAfterLeave(
     if (warning) options.warn(warning)
     removeDnsRedirects(stateFiles, kernel)
     removeKernelState(runDir, stateFiles, kernel)
-    retireStore(dataDir)
     removeNodeData(dataDir)
     removeRunFiles(runDir)
   } catch (error) {
@@ -132,7 +132,7 @@ function removeNodeData(dataDir: string): void {
   // The identity first: a start after an interruption must not find it without its store.
   rmSync(join(dataDir, DATA_FILES.identity.path), { recursive: true, force: true })
   // Temporary files and damaged copies count as their original, as they may hold a private key.
-  removeEntries(dataDir, (name) => (lifetimeOf(name) ?? "always") !== "always")
+  removeEntries(dataDir, (name) => name === RETIRED_STORE || (lifetimeOf(name) ?? "always") !== "always")
   removeIfEmpty(dataDir)
 }
 
@@ -167,18 +167,4 @@ async function endsBy(pid: number, signal: number): Promise<boolean> {
     await Bun.sleep(10)
   }
   return false
-}
-
-/** Directory of the retired store; a later one replaces it. */
-const RETIRED_STORE = "store.left"
-
-/**
- * Keeps the store of a server whose membership has ended under a name that no start uses, for inspection. Starting from
- * it would bring back a removed voter with an outdated log. Idempotent. The caller must remove the identity afterwards.
- */
-export function retireStore(dataDir: string): void {
-  const store = join(dataDir, "store")
-  if (!existsSync(store)) return
-  rmSync(join(dataDir, RETIRED_STORE), { recursive: true, force: true })
-  renameSync(store, join(dataDir, RETIRED_STORE))
 }

@@ -17,6 +17,7 @@ import { bootId } from "../linux/process.ts"
 import { systemClock as clock, systemRandom as random } from "../linux/system-clock.ts"
 import { type HostPort, withPort } from "../transport/address.ts"
 import { fingerprint } from "../transport/tls/certificates.ts"
+import type { CheckedSockets } from "../transport/tls/checked-sockets.ts"
 import { type Host, inBothFamilies, warnAboutHost } from "./prepare-host.ts"
 import { finishRestore, restoreBackup } from "./restore/restore-backup.ts"
 import { removeUnpluggedEndpoints } from "./restore/restored-cluster.ts"
@@ -34,6 +35,8 @@ export interface Membership {
   cluster: Cluster
   directory: ServerDirectory
   connectServer: ConnectServer
+  /** The connections that this node has opened. */
+  dialled: CheckedSockets
   /** Null on a client. */
   server: Server | null
   /** Null on a server. */
@@ -75,6 +78,7 @@ export async function openMembership(startup: Startup, host: Host): Promise<Memb
     cluster: server.cluster,
     directory: dialer.directory,
     connectServer: dialer.toServer,
+    dialled: dialer.sockets,
     server,
     link: null,
   }
@@ -119,7 +123,7 @@ export function openClientAccess(options: ClientAccessOptions, components: Compo
   components.add({ link })
   const movedServers = listenForMovedServers({
     bind,
-    authority: fingerprint(identity.caPem),
+    authority: () => fingerprint(identity.caPem),
     servers: () => identity.servers,
     candidates: () => dialer.directory.addresses(),
     onCandidates: (addresses) => link.tryAddresses(addresses),
@@ -136,7 +140,7 @@ export function openClientAccess(options: ClientAccessOptions, components: Compo
     switchServer: (connection) => link.switchServer(connection),
     clock,
   })
-  return { cluster, link, directory: dialer.directory, connectServer: dialer.toServer }
+  return { cluster, link, directory: dialer.directory, connectServer: dialer.toServer, dialled: dialer.sockets }
 }
 
 function openDialer(options: Pick<ClientAccessOptions, "identity" | "dataDir" | "servers" | "log">): ServerDialer {

@@ -91,8 +91,9 @@ async function start(startup: Startup) {
 async function readyLine(identity: Identity, cluster: Cluster, toTerminal: boolean): Promise<string> {
   const self = `node ${identity.name} (${identity.role}) is ready`
   if (identity.role !== "server") return self
-  if (!toTerminal) return `${self}; \`ovl token create\` creates a token for \`ovl join ${identity.servers[0]}\``
-  const { token } = await cluster.createToken({})
+  // A server that fails to start for want of a token could cost the quorum, or hold up a rotation.
+  const { token } = (toTerminal && (await cluster.createToken({}).catch(() => null))) || {}
+  if (!token) return `${self}; \`ovl token create\` creates a token for \`ovl join ${identity.servers[0]}\``
   return `${self}; on another host: ovl join ${identity.servers[0]} --token ${token}`
 }
 

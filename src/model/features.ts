@@ -61,6 +61,8 @@ export const FEATURES = {
   adoption: "0.4.0",
   /** Services with affinity, preference or further checks; health by address family; changes in stages; drained nodes. */
   service_options: "0.4.0",
+  /** `authority rotate`, and the recorded keys of nodes. */
+  authority_rotation: "0.4.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

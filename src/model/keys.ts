@@ -20,6 +20,8 @@ export const KV_PREFIX = "kv/"
 export const CLUSTER_KEY = "ovl/cluster"
 /** The cluster authority's certificate and private key. */
 export const AUTHORITY_KEY = "ovl/authority"
+/** The same of its successor, during a rotation. */
+export const NEXT_AUTHORITY_KEY = "ovl/next-authority"
 /** A `NetworksCursor`. */
 export const NETWORKS_CURSOR_KEY = "ovl/cursors/networks"
 /** The number of the tunnel address that was assigned last. */
@@ -94,6 +96,8 @@ export const addressKeyOfNode = ({ id, address, nat, displaced, tenants }: NodeR
   nodeAddressKey(nat || displaced || tenants ? `${address}%${id}` : address)
 /** Written whenever the access of a member changes. Its catalog of an earlier revision has other tenants. */
 export const nodeAccessKey = (nodeId: string): string => `ovl/node-access/${nodeId}`
+/** The hash of a member's public key, and its part in a rotation of the authority. */
+export const nodeKeyKey = (nodeId: string): string => `ovl/node-keys/${nodeId}`
 export const aliveKey = (nodeId: string): string => `${ALIVE_PREFIX}${nodeId}`
 
 const NODE_LEASE_PREFIX = "ovl-node-"

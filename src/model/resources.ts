@@ -5,6 +5,7 @@
 import type * as z from "zod"
 import type { EventType } from "../base/event-types.ts"
 import { bareIp } from "./addresses/ip.ts"
+import { rotationRecordSchema } from "./authority.ts"
 import { addressesOf, endpointRecordSchema, endpointViewSchema } from "./endpoint.ts"
 import { isHost } from "./endpoint-kind.ts"
 import type { Feature, FeatureUse } from "./features.ts"
@@ -228,6 +229,16 @@ export const RESOURCES = {
       const fields = { network: nameOfNetwork(rule.networkId), from: rule.from, to: rule.to, id }
       return { type: "rule_added", message: `${what} on ${fields.network} allows ${describeRule(rule)}`, fields }
     },
+  }),
+  // At most one. The API shows it as a problem in the status.
+  rotations: resource({
+    kind: "rotation",
+    since: "authority_rotation",
+    record: rotationRecordSchema,
+    view: rotationRecordSchema,
+    indexKeys: () => [],
+    replicate: "all",
+    rights: USUAL_RIGHTS,
   }),
   tokens: resource({
     kind: "token",

@@ -8,8 +8,8 @@ type Explanation = [code: ErrorCode, why: string, hint: string, kind?: ErrorKind
 const CHECK_ADDRESS = "check the address, and that a firewall lets TCP through to it"
 const WRONG_CLUSTER: Explanation = [
   "peer_wrong_cluster",
-  "its certificate was not signed by this cluster's authority",
-  "check the address: another cluster answers there",
+  "its certificate was not signed by this cluster's authority, or that was replaced without this node",
+  "another cluster answers there: check the address; or this node was left out of `ovl authority rotate`: join it again with a new token",
   "forbidden",
 ]
 
@@ -80,7 +80,9 @@ export function certificateRefused(reason: string): OvlError {
   const expired = reason === "CERT_HAS_EXPIRED" || reason === "CERT_NOT_YET_VALID"
   const why = expired ? "it is expired or not valid yet" : "it was not signed by this cluster's authority"
   return new OvlError("certificate_refused", `the certificate of this node was refused: ${why}`, {
-    hint: expired ? "check the clocks of both nodes" : "check the server's address: it may belong to another cluster",
+    hint: expired
+      ? "check the clocks of both nodes"
+      : "check the server's address: it may belong to another cluster; a node that `ovl authority rotate` has left out joins again with a new token",
     cause: reason,
   })
 }

@@ -38,6 +38,8 @@ export interface NodeCredentials {
   cert: string
   key: string
   ca: string
+  /** Further authorities whose certificates are accepted, during a rotation. */
+  alsoTrusted?: string[]
 }
 
 export interface Subscription {

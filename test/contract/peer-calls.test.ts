@@ -173,6 +173,18 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
     limited: OK,
   },
   requestKeyRotation: { params: ({ ids }) => ({ id: ids.other }), limited: REFUSED, admin: "tunnel_missing" },
+  rotateAuthority: {
+    params: ({ ids }) => ({ without: [ids.server], dryRun: false }),
+    limited: REFUSED,
+    admin: "rotation_refused",
+  },
+  rotationProgress: { params: none, limited: REFUSED },
+  reportKey: { params: ({ nodeId }) => ({ nodeId, key: "a".repeat(64), round: null }), limited: OK },
+  renewCertificate: {
+    params: ({ nodeId }) => ({ nodeId, csrPem: "" }),
+    limited: ["rotation_refused", "rotation_refused"],
+    admin: "rotation_refused",
+  },
   setSecureByDefault: { params: () => ({ enabled: true }), limited: REFUSED },
   sourceAddress: { params: none, limited: OK },
   removeNode: [
@@ -272,7 +284,7 @@ describe.each(rows)("%s", (name, cases) => {
 
     if (Bun.deepEquals(params(givenOf(own, "client")), params(givenOf(own, "other")))) return
     expect(await call("client", own, "other")).toMatchObject({ code: "forbidden", changed: false })
-    const code = onOwn.code === "ok" ? "forbidden" : onOwn.code
+    const code = onOwn.code === "ok" || METHODS[name].requires === "member" ? "forbidden" : onOwn.code
     expect(await call("limited", own, "other")).toMatchObject({ code, changed: false })
     const forOther = await call("limited", foreign, "other")
     expect(forOther).toMatchObject({ changed: false, leaks: [], text: (await call("limited", missing, "other")).text })

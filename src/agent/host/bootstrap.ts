@@ -7,8 +7,8 @@ import { isIPv6 } from "node:net"
 import { join } from "node:path"
 import { assert } from "../../base/assert.ts"
 import type { Clock } from "../../base/clock.ts"
-import { OvlError, tryOr } from "../../base/errors.ts"
-import { NODE_CERTIFICATE_DAYS, PEER_PORT } from "../../base/limits.ts"
+import { asOvlError, OvlError, tryOr } from "../../base/errors.ts"
+import { JOIN_SERVERS_MAX, NODE_CERTIFICATE_DAYS, PEER_PORT } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import { checkName, foldName } from "../../model/names.ts"
@@ -22,7 +22,14 @@ import { fingerprint } from "../../transport/tls/certificates.ts"
 import { parseToken } from "../../transport/tls/join-token.ts"
 import { requestJoin } from "../../transport/tls/request-join.ts"
 import type { StoreChoice } from "./etcd-store.ts"
-import { type Identity, loadIdentity, saveIdentity, withStore } from "./identity.ts"
+import {
+  changeIdentity,
+  formerAuthoritiesWith,
+  type Identity,
+  loadIdentity,
+  saveIdentity,
+  withStore,
+} from "./identity.ts"
 import { localAddresses } from "./host-facts.ts"
 
 export interface BootstrapOptions {
@@ -74,7 +81,7 @@ async function resume(options: BootstrapOptions, identity: Identity): Promise<Bo
         hint: `omit --name, or use another --data-dir for a new node`,
       },
     )
-  if (options.mode === "join" && options.token !== null) warnOfOtherCluster(options.token, identity, options.log)
+  if (options.mode === "join" && isOfUnknownAuthority(options.token, identity)) await joinAgain(options, identity)
   options.log.info("resuming", { node: identity.name, cluster: identity.clusterId })
   if (identity.role === "client") return { identity, embedded: null }
   const url = options.store?.url ?? identity.store ?? EMBEDDED
@@ -166,8 +173,11 @@ async function joinCluster(options: BootstrapOptions): Promise<BootstrapResult> 
   }
 }
 
-/** Sends the token and a certificate request to a server. `url` is that of a new server's store in etcd. */
-async function requestIdentity(options: BootstrapOptions, url: string | null): Promise<Identity> {
+/**
+ * Sends the token and a certificate request to a server. `url` is that of a new server's store in etcd. `member` is the
+ * identity of a node that joins again.
+ */
+async function requestIdentity(options: BootstrapOptions, url: string | null, member?: Identity): Promise<Identity> {
   if (options.token === null)
     throw new OvlError("token_missing", "cannot join: a token is required", {
       kind: "usage",
@@ -187,13 +197,15 @@ async function requestIdentity(options: BootstrapOptions, url: string | null): P
     version: options.version,
     underlayMtu: options.underlayMtu,
     bootId: options.bootId,
-    hasNoStore: options.server && !existsSync(join(options.dataDir, "store")),
+    nodeId: member?.nodeId,
+    hasNoStore: options.server && !member && !existsSync(join(options.dataDir, "store")),
     ...(url !== null && { etcd: await (await import("./etcd-store.ts")).findCluster(url, options.store) }),
   }
   const answer = (await requestJoin({
     servers: options.servers.map(withPeerPort),
     token: options.token,
     request: { ...request },
+    clusterId: member?.clusterId,
     clock: options.clock,
   })) as JoinAnswer
   // Servers before version 0.3 ignore `etcd`.
@@ -226,16 +238,43 @@ function identityOf(answer: Omit<JoinAnswer, "servers">, keyPem: string, address
   }
 }
 
-/** The token may be left over in a configuration, or the user may expect to join its cluster. */
-function warnOfOtherCluster(token: string, { name, caPem }: Identity, log: Log): void {
-  const authority = tryOr(null, () => parseToken(token).authority)
-  if (authority === null || authority === fingerprint(caPem)) return
-  log.warn("the token of another cluster is ignored: this node stays in its own", {
-    code: "other_cluster",
-    node: name,
-    hint: "to join that cluster, first run `ovl leave`, or `ovl down --all`, which deletes this node's data",
-  })
+/** A token of a replaced authority may be left over in a configuration, and its key is not trusted. */
+function isOfUnknownAuthority(token: string | null, { caPem, formerAuthorities = [] }: Identity): boolean {
+  const authority = tryOr(null, () => parseToken(token ?? "").authority)
+  return authority !== null && authority !== fingerprint(caPem) && !formerAuthorities.includes(authority)
 }
+
+/** The token is either of this cluster's new authority, after a rotation without this node, or of another cluster. */
+async function joinAgain(options: BootstrapOptions, identity: Identity): Promise<void> {
+  const { dataDir, log } = options
+  const servers = options.servers.length > 0 ? options.servers : identity.servers.slice(0, JOIN_SERVERS_MAX)
+  const asMember = { ...options, name: identity.name, server: identity.role === "server", servers }
+  try {
+    const { certPem, keyPem, caPem } = await requestIdentity(asMember, null, identity)
+    const replaced = [identity.rotation?.oldCaPem, identity.caPem].flatMap((each) => each ?? [])
+    const formerAuthorities = formerAuthoritiesWith(identity, replaced)
+    changeIdentity(dataDir, identity, { certPem, keyPem, caPem, rotation: undefined, formerAuthorities })
+    log.info("joined again, with a certificate of the new authority", { node: identity.name })
+  } catch (thrown) {
+    const { code, kind, message } = asOvlError(thrown)
+    if (kind !== "unavailable" && !NO_SERVER_OF_TOKEN.has(code)) throw thrown
+    log.warn("the token of another cluster is ignored: this node stays in its own", {
+      code: "other_cluster",
+      node: identity.name,
+      why: message,
+      hint: "to join that cluster, first run `ovl leave`, or `ovl down --all`, which deletes this node's data; after `ovl authority rotate`, repeat this at a server that runs",
+    })
+  }
+}
+
+const NO_SERVER_OF_TOKEN = new Set([
+  "wrong_cluster",
+  "token_wrong_cluster",
+  "join_failed",
+  "peer_not_server",
+  "address_malformed",
+  "servers_invalid",
+])
 
 /** Adds the default peer port where there is none. */
 export function withPeerPort(server: string): string {

@@ -11,7 +11,12 @@ import type { AgentContext, Component } from "../components.ts"
 import { hasMark, type Identity, setMark } from "./identity.ts"
 
 const NEWER_RESOURCES = ["services", "rules", "tenants"] as const
-const WATCHED_KINDS = new Set(["network", "node", ...NEWER_RESOURCES.map((plural) => RESOURCES[plural].kind)])
+const WATCHED_KINDS = new Set([
+  "network",
+  "node",
+  "rotation",
+  ...NEWER_RESOURCES.map((plural) => RESOURCES[plural].kind),
+])
 
 type Options = Pick<AgentContext, "dataDir" | "catalog" | "clock" | "log"> & {
   identity: Identity
@@ -34,7 +39,7 @@ export function downgradeGuard(options: Options): Component & { registryChanged(
       const isNeeded = catalog.networks.values().some(featureOfNetwork) || catalog.nodes.values().some(featureOfNode)
       const hasUnknown = endpoints.size > 0 || NEWER_RESOURCES.some((plural) => catalog.records(plural).size > 0)
       setMark(dataDir, identity, "records", isNeeded || hasUnknown || (usesRegistry ?? hasMark(identity, "records")))
-      setMark(dataDir, identity, "serviceOptions", withOptions.size > 0)
+      setMark(dataDir, identity, "newerRecords", withOptions.size + catalog.records("rotations").size > 0)
     } catch (error) {
       log.warn("cannot record which versions may use the data directory", { why: messageOf(error) })
     }

@@ -9,6 +9,7 @@ import { OvlError } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import { roleSchema } from "../../model/node.ts"
 import type { ClusterIdentity, NodeCredentials } from "../../transport/peer.ts"
+import { fingerprint } from "../../transport/tls/certificates.ts"
 import { writeFileAtomic } from "./atomic-files.ts"
 import { DATA_FILES } from "./data-files.ts"
 
@@ -20,10 +21,15 @@ const MARKS = {
   records: 2,
   /** The store is in etcd. Version 0.2 would continue alone on this server's copy. */
   etcd: 4,
-  /** A record needs the feature `service_options`. Version 0.3 would ignore it, and as the leader end no stage. */
-  serviceOptions: 8,
+  /** A record needs version 0.4. Version 0.3 would ignore it, and as the leader end no stage or rotation. */
+  newerRecords: 8,
 }
 type Mark = keyof typeof MARKS
+
+/** Fingerprints of replaced authorities that a node remembers. */
+const FORMER_AUTHORITIES_MAX = 64
+
+const certifiedKeySchema = z.object({ certPem: z.string(), keyPem: z.string(), caPem: z.string() })
 
 const identitySchema = z.object({
   /** 1, plus the `MARKS` that are set. */
@@ -44,11 +50,17 @@ const identitySchema = z.object({
     )
     .optional(),
   joinAddresses: z.array(z.string()).optional(),
+  /** Of a client: the servers that were removed, each with the recovery epoch of that time. */
+  removedServers: z.array(z.object({ id: z.string(), recoveryEpoch: z.int() })).optional(),
   /** Of a server whose store is not embedded: its URL. */
   store: z.string().optional(),
-  certPem: z.string(),
-  keyPem: z.string(),
-  caPem: z.string(),
+  ...certifiedKeySchema.shape,
+  /** While the authority is being replaced. `serverKeys` is that of the rotation's record; `next` is not in use yet. */
+  rotation: z
+    .object({ oldCaPem: z.string(), serverKeys: z.record(z.string(), z.string()), next: certifiedKeySchema.optional() })
+    .optional(),
+  /** Fingerprints. A token of one of these may be left over in a configuration. */
+  formerAuthorities: z.array(z.string()).optional(),
 })
 export type Identity = z.infer<typeof identitySchema>
 
@@ -77,6 +89,20 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
   }
 }
 
+/** Changes the object only after the file. Returns whether anything differs. */
+export function changeIdentity(dataDir: string, identity: Identity, fields: Partial<Identity>): boolean {
+  const changed = { ...identity, ...fields }
+  if (Bun.deepEquals(changed, identity)) return false
+  saveIdentity(dataDir, changed)
+  Object.assign(identity, fields)
+  return true
+}
+
+/** `replaced` has certificates of authorities. */
+export function formerAuthoritiesWith({ formerAuthorities = [] }: Identity, replaced: readonly string[]): string[] {
+  return [...new Set([...formerAuthorities, ...replaced.map(fingerprint)])].slice(-FORMER_AUTHORITIES_MAX)
+}
+
 /** `url` is that of a store in etcd. */
 export function withStore(identity: Identity, url: string): Identity {
   return { ...identity, format: ((identity.format - 1) | MARKS.etcd) + 1, store: url }
@@ -88,9 +114,7 @@ export function hasMark({ format }: Identity, mark: Mark): boolean {
 
 export function setMark(dataDir: string, identity: Identity, mark: Mark, isSet: boolean): void {
   if (hasMark(identity, mark) === isSet) return
-  const format = identity.format + (isSet ? MARKS[mark] : -MARKS[mark])
-  saveIdentity(dataDir, { ...identity, format })
-  identity.format = format
+  changeIdentity(dataDir, identity, { format: identity.format + (isSet ? MARKS[mark] : -MARKS[mark]) })
 }
 
 /** Creates the directory with mode 0700. Throws `dir_unusable`. */
@@ -130,8 +154,9 @@ export function dataDirError(dir: string, cause: unknown): OvlError {
 }
 
 /** Credentials and cluster identity for connections to other nodes. */
-export function credentialsOf({ certPem, keyPem, caPem }: Identity): NodeCredentials {
-  return { cert: certPem, key: keyPem, ca: caPem }
+export function credentialsOf({ certPem, keyPem, caPem, rotation }: Identity): NodeCredentials {
+  const others = [rotation?.oldCaPem, rotation?.next?.caPem].flatMap((each) => (each && each !== caPem ? [each] : []))
+  return { cert: certPem, key: keyPem, ca: caPem, ...(others.length > 0 && { alsoTrusted: others }) }
 }
 
 /** Reads the recovery epoch at each use, because a recovery may increment it while the daemon is running. */

@@ -5,6 +5,7 @@
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import { callServer } from "../../cluster/rpc/remote-cluster.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import type { ServerDialer } from "./server-dialer.ts"
 import { rotated, SERVERS_MAX } from "./server-directory.ts"
@@ -17,6 +18,8 @@ const SEARCH_PAUSE_MS = 2_000
 const SERVER_SWITCH_PAUSE_MS = 2_000
 /** Candidate addresses tried at the same time. */
 const CANDIDATES_AT_ONCE_MAX = 8
+/** Time for the present server to say whether it has a leader. */
+const LEADER_QUESTION_MS = 2_000
 /** After a round without an answer, callers are refused at once for this time. */
 const RETRY_PAUSE_MS = 200
 
@@ -46,6 +49,8 @@ export class ServerConnector {
   readonly #candidates = new Set<string>()
   /** Set from a change of this host's address until a server answers: other nodes may have moved too. */
   #searchAfter: number | null = null
+  /** The address that was last logged as ignored. */
+  #splitOff: string | null = null
   #closed = false
 
   constructor(options: ServerConnectorOptions) {
@@ -112,7 +117,7 @@ export class ServerConnector {
     dialer
       .toAny(addresses.slice(0, ADDRESSES_PER_ROUND_MAX))
       .then(
-        (found) => (this.#closed ? found.close() : void this.#use(found)),
+        async (found) => ((await this.#isSplitOff(found)) || this.#closed ? found.close() : void this.#use(found)),
         (error) => this.#options.log.debug("no server at the candidate address", { why: asOvlError(error).message }),
       )
       .finally(() => {
@@ -133,6 +138,20 @@ export class ServerConnector {
   close(): void {
     this.#closed = true
     this.#connection?.close()
+  }
+
+  /** Whether the server is that of a recovery or a restore, although the cluster that this client follows has a leader. */
+  async #isSplitOff({ remote }: PeerConnection): Promise<boolean> {
+    const present = this.#connection
+    if (!present || remote.cluster.recoveryEpoch <= present.remote.cluster.recoveryEpoch) return false
+    const info = await callServer(present, "info", null, LEADER_QUESTION_MS).catch(() => null)
+    if (!info?.leader) return false
+    if (this.#splitOff !== remote.address)
+      this.#options.log.warn("a recovered or restored server is ignored: the cluster has a leader", {
+        address: remote.address,
+      })
+    this.#splitOff = remote.address
+    return true
   }
 
   async #connect(): Promise<PeerConnection> {

@@ -1,10 +1,13 @@
 /** Opens every connection of a member to a server, at the addresses of the directory, and notes which one worked. */
 import type { Clock } from "../../base/clock.ts"
+import { OvlError } from "../../base/errors.ts"
 import { connectFirst, resolveAddress } from "../../transport/connect-first.ts"
 import type { ClusterIdentity, ConnectOptions, PeerConnection } from "../../transport/peer.ts"
 import { resolveHost } from "../../transport/resolve.ts"
+import { CheckedSockets } from "../../transport/tls/checked-sockets.ts"
 import { connectTls } from "../../transport/tls/connect-tls.ts"
 import { clusterIdentity, credentialsOf, type Identity } from "../host/identity.ts"
+import { pinnedKeys } from "./key-pins.ts"
 import type { ServerDirectory } from "./server-directory.ts"
 
 const CONNECT_TIMEOUT_MS = 2_000
@@ -27,11 +30,14 @@ export class ServerDialer {
   readonly directory: ServerDirectory
   /** Has the current recovery epoch at each use. */
   readonly cluster: ClusterIdentity
+  readonly sockets: CheckedSockets
   readonly #options: Required<ServerDialerOptions>
 
   constructor(options: ServerDialerOptions) {
     const { identity } = options
-    const connect = (to: ConnectOptions) => connectTls({ ...to, credentials: credentialsOf(identity) })
+    const sockets = new CheckedSockets(pinnedKeys(identity, () => null))
+    const connect = (to: ConnectOptions) => connectTls({ ...to, credentials: credentialsOf(identity), sockets })
+    this.sockets = sockets
     this.#options = { connect, resolve: resolveHost, ...options }
     this.directory = options.directory
     this.cluster = clusterIdentity(identity)
@@ -48,10 +54,26 @@ export class ServerDialer {
     return this.#first(addresses, {})
   }
 
-  /** One attempt, of which the directory learns nothing. Errors: those of `connectTls`. */
-  at(address: string, options: Limits & { nodeId?: string }): Promise<PeerConnection> {
+  /** One attempt, of which the directory learns nothing. Errors: peer_removed, and those of `connectTls`. */
+  async at(address: string, options: Limits & { nodeId?: string }): Promise<PeerConnection> {
     const { connect, clock } = this.#options
-    return connect({ timeoutMs: CONNECT_TIMEOUT_MS, ...options, address, expect: this.cluster, clock })
+    const connection = await connect({
+      timeoutMs: CONNECT_TIMEOUT_MS,
+      ...options,
+      address,
+      expect: this.cluster,
+      clock,
+    })
+    const { identity, cluster } = connection.remote
+    if (!this.directory.isRemoved(identity.nodeId, cluster.recoveryEpoch)) return connection
+    connection.close()
+    throw new OvlError(
+      "peer_removed",
+      `connecting to ${address}: server ${identity.name} was removed from the cluster`,
+      {
+        hint: `run \`ovl down --all\` on ${identity.name}`,
+      },
+    )
   }
 
   /** Empty if the name cannot be resolved. */

@@ -17,6 +17,8 @@ export const SERVERS_MAX = 32
 export const CANDIDATES_MAX = 24
 /** Remembered arguments of `join`. Those of the current start are always used. */
 const JOIN_ADDRESSES_MAX = 8
+/** Removed servers that a client remembers. */
+const REMOVED_SERVERS_MAX = 256
 /** Addresses that one call of `nextClientAddresses` returns. */
 const CLIENT_ADDRESSES_AT_ONCE = 8
 
@@ -42,12 +44,14 @@ export class ServerDirectory {
   readonly #servers = new Map<string, KnownServer>()
   /** Addresses and names given to `join`, at this start or an earlier one. */
   readonly joinAddresses: readonly string[]
+  #removed: NonNullable<Identity["removedServers"]>
   #nodes: () => Iterable<NodeRecord> = () => []
   #nextClient = 0
 
   constructor(options: ServerDirectoryOptions) {
     const { identity, given, log } = options
     this.#options = options
+    this.#removed = identity.removedServers ?? []
     for (const { id, name, addresses, working } of identity.knownServers ?? [])
       this.#servers.set(id, { name, recorded: addresses, working, told: new Map() })
     // Only the first `join` refuses such an argument.
@@ -69,6 +73,14 @@ export class ServerDirectory {
 
   nameOf(nodeId: string): string {
     return this.#servers.get(nodeId)?.name || nodeId.slice(0, 12)
+  }
+
+  /**
+   * Whether this client has seen the removal of the server, which has this recovery epoch now. `ovl raft recover` raises
+   * the epoch by one. A restore, which may continue as a server that was removed after the backup, sets it to the time.
+   */
+  isRemoved(nodeId: string, recoveryEpoch: number): boolean {
+    return this.#removed.some((each) => each.id === nodeId && recoveryEpoch <= each.recoveryEpoch + 1)
   }
 
   /** `HOST:PORT`, the likeliest first. `firstHand`: without what third servers have told, which could circle for ever. */
@@ -110,6 +122,7 @@ export class ServerDirectory {
     const records = servers.filter(({ peerAddress }) => peerAddress !== null).slice(0, SERVERS_MAX)
     this.#nodes = nodes
     if (records.length === 0) return
+    if (this.#options.identity.role === "client") this.#noteRemoved(servers)
     for (const id of this.#servers.keys()) if (!records.some((record) => record.id === id)) this.#servers.delete(id)
     for (const record of records) {
       const server = this.#servers.get(record.id) ?? unknownServer()
@@ -151,6 +164,13 @@ export class ServerDirectory {
     if (addresses.length > 0) this.#save(addresses.toSorted())
   }
 
+  #noteRemoved(servers: readonly NodeRecord[]): void {
+    const { recoveryEpoch } = this.#options.identity
+    const isGone = ({ id }: { id: string }) => !servers.some((server) => server.id === id)
+    const known = this.ids().map((id) => ({ id, recoveryEpoch }))
+    this.#removed = [...this.#removed, ...known].filter(isGone).slice(-REMOVED_SERVERS_MAX)
+  }
+
   #entry(nodeId: string): KnownServer | undefined {
     const isAccepted = !this.#servers.has(nodeId) && !this.hasRecords && this.#servers.size < SERVERS_MAX
     if (isAccepted) this.#servers.set(nodeId, unknownServer())
@@ -165,8 +185,14 @@ export class ServerDirectory {
       addresses: recorded,
       working: working === recorded[0] ? null : working,
     }))
-    const next = { servers, knownServers, joinAddresses: this.joinAddresses.slice(0, JOIN_ADDRESSES_MAX) }
-    const before = [identity.servers, identity.knownServers ?? [], identity.joinAddresses ?? []]
+    const joinAddresses = this.joinAddresses.slice(0, JOIN_ADDRESSES_MAX)
+    const next = { servers, knownServers, joinAddresses, removedServers: this.#removed }
+    const before = [
+      identity.servers,
+      identity.knownServers ?? [],
+      identity.joinAddresses ?? [],
+      identity.removedServers ?? [],
+    ]
     if (Bun.deepEquals(Object.values(next), before)) return
     Object.assign(identity, next)
     try {

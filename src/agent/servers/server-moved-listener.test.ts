@@ -14,7 +14,7 @@ test("names the servers to a node that knows the cluster's authority, and to nob
   const servers = ["10.0.0.1:8300", "[fd00::1]:8300"]
   const listener = listenForMovedServers({
     bind: { host: "127.0.0.1", port },
-    authority: AUTHORITY,
+    authority: () => AUTHORITY,
     servers: () => servers,
     candidates: () => servers,
     onCandidates: () => {},
@@ -47,7 +47,7 @@ test("a connection is reported and closed; a port in use does no harm", async ()
   const bind = { host: "127.0.0.1", port: taken.port }
   const options = {
     bind,
-    authority: AUTHORITY,
+    authority: () => AUTHORITY,
     servers: () => ["10.0.0.1:8300"],
     candidates: () => ["10.0.0.1:8300"],
     onCandidates: (all: string[]) => received.push(...all),

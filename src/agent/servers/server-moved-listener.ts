@@ -20,7 +20,7 @@ export interface MovedServerListenerOptions {
   servers: () => readonly string[]
   candidates: () => readonly string[]
   /** Fingerprint of the cluster's authority. */
-  authority: string
+  authority: () => string
   /** Called with addresses where a server may be. */
   onCandidates: (addresses: string[]) => void
   clock: Clock
@@ -49,7 +49,7 @@ export function listenForMovedServers({
           onCandidates(candidateAddresses(socket.remoteAddress, candidates()))
         },
         data: (socket, request) => {
-          const answer = referralAnswer(request, authority, servers())
+          const answer = referralAnswer(request, authority(), servers())
           if (answer === null) socket.terminate()
           else socket.end(answer)
         },

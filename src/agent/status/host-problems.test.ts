@@ -5,7 +5,7 @@ import { hostProblems } from "./host-problems.ts"
 const { certPem } = await createAuthority()
 
 function messagesAfter(years: number, dataDir = import.meta.dir): string {
-  const problems = hostProblems(dataDir, certPem, { now: () => Date.now() + years * 365 * 86_400_000 })
+  const problems = hostProblems(dataDir, { caPem: certPem }, { now: () => Date.now() + years * 365 * 86_400_000 })
   return problems()
     .map(({ code, message }) => `${code}: ${message}`)
     .join()

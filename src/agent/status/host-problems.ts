@@ -7,14 +7,13 @@ import type { Problem } from "../../model/node.ts"
 
 /** Above the free space from which a full store accepts writes again. */
 const DISK_FULL_BYTES = 4_194_304
-/** A year: the authority cannot be renewed, and moving to a new cluster takes planning. */
 const CERTIFICATE_WARNING_MS = 365 * 86_400_000
 
 /** The returned function lists the present problems. No certificate of a node ends before that of the authority. */
-export function hostProblems(dataDir: string, caPem: string, clock: Pick<Clock, "now">): () => Problem[] {
-  let end: Date | undefined
+export function hostProblems(dataDir: string, identity: { caPem: string }, clock: Pick<Clock, "now">): () => Problem[] {
+  const ends = new Map<string, Date>()
   return () => {
-    end ??= new Date(new X509Certificate(caPem).validTo)
+    const end = ends.getOrInsertComputed(identity.caPem, (pem) => new Date(new X509Certificate(pem).validTo))
     return [...diskProblems(dataDir), ...certificateProblems(end, clock.now())]
   }
 }
@@ -39,7 +38,7 @@ function certificateProblems(end: Date, now: number): Problem[] {
     {
       code: "certificate_expiring",
       message: `the cluster's certificates ${when}; after that day, nodes cannot connect to servers`,
-      hint: "check this host's clock; if it is right: `ovl explain certificate_expiring`",
+      hint: "check this host's clock; if it is right: `ovl authority rotate`",
       level: "warning",
     },
   ]

@@ -1,12 +1,12 @@
 /** `ovl status`: this node's and the cluster's health first, then facts. */
-import { asOvlError } from "../../base/errors.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Problem, StatusView } from "../../model/node.ts"
 import { networkUsesTunnel } from "../../model/paths.ts"
 import { EMBEDDED } from "../../model/store-url.ts"
 import { narrowestOf, nodeView, overlayMtu } from "../../model/views.ts"
 import { encryptionProblems, overlapProblems, versionProblems } from "./catalog-problems.ts"
 import type { StatusFacts } from "./status-facts.ts"
-import { serverProblems, isReportedAsServer } from "./server-problems.ts"
+import { isReportedAsServer, MEMBERSHIP_ENDED, serverProblems } from "./server-problems.ts"
 import type { Components } from "../components.ts"
 import type { Identity } from "../host/identity.ts"
 import type { Health, LocalNode } from "../node-api.ts"
@@ -34,13 +34,8 @@ export function nodeHealth(options: HealthOptions): Health {
 }
 
 async function gatherFacts({ node, identity, components, sections }: HealthOptions): Promise<StatusFacts> {
-  const { name, role, version, catalog, cluster, server } = node
-  const { info, refusal } = await cluster.info().then(
-    (info) => ({ info, refusal: null }),
-    (error) => ({ info: null, refusal: asOvlError(error) }),
-  )
-  // Prefer the leader's view of the servers; without a leader, use this server's own.
-  const atLeader = info?.leader ? await cluster.raft().catch(() => null) : null
+  const { name, role, version, catalog, server } = node
+  const { info, atLeader, refusal } = await askCluster(node)
   return {
     nodeId: node.id,
     self: { name, address: identity.address, role, version },
@@ -53,6 +48,17 @@ async function gatherFacts({ node, identity, components, sections }: HealthOptio
     components: components.problems(),
     refusal: refusal ?? server?.refusal() ?? null,
   }
+}
+
+/** `atLeader` is the leader's view of the servers. */
+async function askCluster({ cluster, server }: LocalNode) {
+  const info = await cluster.info().catch(asOvlError)
+  if (info instanceof OvlError) return { info: null, atLeader: null, refusal: info }
+  const view = info.leader ? await cluster.raft().catch(asOvlError) : null
+  if (!(view instanceof OvlError)) return { info, atLeader: view, refusal: null }
+  // A server without a vote never campaigns, so it goes on naming a leader that it has lost, or that has removed it.
+  const isLost = server !== null && (view.kind === "unavailable" || MEMBERSHIP_ENDED.has(view.code))
+  return { info: isLost ? { ...info, leader: null } : info, atLeader: null, refusal: null }
 }
 
 function inOrder<T>(first: readonly string[], bySource: Record<string, T[]>): T[] {

@@ -5,6 +5,7 @@
 import * as z from "zod"
 import type { LocalNode } from "../../agent/node-api.ts"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
+import { refuseDuringRotation } from "../../cluster/authority/rotation-guard.ts"
 import type { Store } from "../../store/store.ts"
 import { bodyOnDemand } from "../body.ts"
 import { forward } from "../forward.ts"
@@ -43,6 +44,7 @@ function askServer(
 /** Errors: `no_leader` (unavailable), `store_busy` where too many backups are being read. */
 async function save(store: Store, isStale: boolean): Promise<Response> {
   if (!isStale) await store.barrier()
+  refuseDuringRotation(store, "save a backup")
   const { chunks } = store.exportSnapshot(BACKUP_SCOPE)
   return new Response(bodyOnDemand(chunks), { headers: { "Content-Type": "application/octet-stream" } })
 }

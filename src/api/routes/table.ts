@@ -1,5 +1,6 @@
 /** All routes of ovl's own API, in the order of the documentation. */
 import { applyRoutes } from "./apply.ts"
+import { authorityRoutes } from "./authority.ts"
 import { backupRoutes } from "./backup.ts"
 import { diagnosticRoutes } from "./diagnostics.ts"
 import { endpointRoutes } from "./endpoints.ts"
@@ -34,6 +35,7 @@ export const ROUTES: Route[] = [
   ...diagnosticRoutes,
   ...raftRoutes,
   ...backupRoutes,
+  ...authorityRoutes,
   ...eventRoutes,
   ...metricsRoutes,
 ]

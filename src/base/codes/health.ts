@@ -125,8 +125,7 @@ export const HEALTH_CODES = {
     means:
       "The cluster's certificates end within a year, or have ended. Afterwards traffic continues, but nodes cannot connect to servers.",
     causes: "This host's clock is wrong, or the cluster is 19 years old.",
-    remedy:
-      "Correct the clock. The authority cannot be renewed: start a new cluster, create the networks there, and move keys with `ovl snapshot save` and `ovl snapshot restore`.",
+    remedy: "Correct the clock. If it is right, run `ovl authority rotate` before the certificates end.",
   },
   versions_differ: {
     kinds: [],

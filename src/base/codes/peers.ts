@@ -47,8 +47,9 @@ export const PEER_CODES = {
   peer_wrong_cluster: {
     kinds: ["forbidden"],
     means: "Another cluster answers at this address.",
-    causes: "A wrong address, or a server that was set up again.",
-    remedy: "Check the address.",
+    causes: "A wrong address, a server that was set up again, or an `ovl authority rotate` without this node.",
+    remedy:
+      "Check the address. After a rotation, start this node with `ovl join SERVER --token TOKEN` and a new token.",
   },
   peer_wrong_node: {
     kinds: ["forbidden"],
@@ -83,8 +84,24 @@ export const PEER_CODES = {
   certificate_refused: {
     kinds: ["forbidden"],
     means: "The other node rejected this node's certificate.",
-    causes: "It belongs to another cluster, or a clock is wrong.",
-    remedy: "Check the server's address and the clocks.",
+    causes: "It belongs to another cluster, a clock is wrong, or `ovl authority rotate` has left this node out.",
+    remedy: "Check the server's address and the clocks. A node that was left out joins again with a new token.",
+  },
+  node_key_differs: {
+    kinds: ["conflict"],
+    problem: "warning",
+    means:
+      "The cluster has recorded another public key for this node, so it cannot take part in `ovl authority rotate`.",
+    causes: "Something has used the authority's key to act as this node, or `node.json` is from before a rotation.",
+    remedy:
+      "Run `ovl authority rotate --without NODE` on another node, then start this one with `ovl join SERVER --token TOKEN`.",
+  },
+  peer_removed: {
+    kinds: ["unavailable"],
+    means: "The server at this address was removed from the cluster, and this node does not follow it.",
+    causes: "Its daemon still runs, or `ovl raft recover` was run on it.",
+    remedy:
+      "Run `ovl down --all` on that server. If no other is left, save a backup there with `--stale` and restore it.",
   },
   certificate_required: {
     kinds: ["unauthorized"],

@@ -67,15 +67,20 @@ export const TUNNEL_CODES = {
   },
   rotation_refused: {
     kinds: ["conflict"],
-    means: "A node's key cannot be changed now.",
-    causes: "The node is down, or another live node is changing its key.",
-    remedy: "Try again in a moment. Start the daemon of a node that is down, or remove the node.",
+    means: "A node's WireGuard key, or the cluster's authority, cannot be changed now. Nothing was changed.",
+    causes:
+      "A node is down, or another live node is changing its key. Or `--without` names the leader, or half of the servers.",
+    remedy:
+      "Try again in a moment. Start the daemon of a node that is down, or remove the node. `ovl authority rotate --without NODE` leaves it out.",
   },
   rotation_unfinished: {
     kinds: ["unavailable"],
-    means: "A node has not finished changing its key in time.",
-    causes: "Its daemon has stopped, or the cluster has no leader.",
-    remedy: "The rotation continues automatically. `ovl node inspect` shows the node's key.",
+    problem: "warning",
+    means:
+      "A node has not finished changing its key in time. Or the authority is being replaced, and no token or backup can be made until that has ended.",
+    causes: "A daemon has stopped, or the cluster has no leader.",
+    remedy:
+      "The rotation continues automatically. `ovl node inspect` shows a node's WireGuard key. `ovl authority rotate` names the nodes that it waits for.",
   },
   nat_unsupported: {
     kinds: ["conflict"],

@@ -7,10 +7,10 @@ export const leave = defineCommand({
   task: "Nodes",
   summary: "Remove this node from its cluster and stop its daemon",
   details:
-    "Stops its workloads as `ovl stop` does, withdraws its endpoints and removes its kernel state. A server transfers leadership first and gives up its vote; refused if the remaining servers would lose quorum. The store is renamed to `store.left` and not used again.",
+    "Stops its workloads as `ovl stop` does, withdraws its endpoints and removes its kernel state. A server transfers leadership first and gives up its vote; refused if the remaining servers would lose quorum. The node's data is deleted, and with a server's store its copy of the authority's key.",
   examples: [
     { what: "Before a host is decommissioned", line: "ovl leave" },
-    { what: "Remove its data too", line: "ovl leave && ovl down --all" },
+    { what: "Move the host to another cluster", line: "ovl leave && ovl join 192.168.1.61 --token-file token" },
   ],
   async run(context) {
     const { socket, isRemote } = context.settings

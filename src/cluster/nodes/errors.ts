@@ -6,7 +6,7 @@ export function notMember(name: string): OvlError {
   })
 }
 
-export function nodeIsSelf(name: string, action: "remove" | "limit" = "remove"): OvlError {
+export function nodeIsSelf(name: string, action: "remove" | "limit" | "leave out" = "remove"): OvlError {
   return new OvlError("node_is_self", `cannot ${action} node ${name}: it is this node`, {
     hint: action === "remove" ? "run `ovl leave`, or remove it from another node" : "run the command on another node",
   })

@@ -1,4 +1,5 @@
 /** A node is alive while it holds its lease, to which the key `ovl/alive/<id>` is tied. */
+import { waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { NODE_LEASE_TTL_MS } from "../limits.ts"
 import type { Operation, Store } from "../../store/store.ts"
@@ -17,6 +18,8 @@ const HEARTBEAT_GROUP_MS = 20
 export class Heartbeats {
   readonly #context: ClusterContext
   #group: Promise<void> | null = null
+  /** Called with the node of each heartbeat. */
+  readonly #listeners = new Set<(nodeId: string) => void>()
 
   constructor(context: ClusterContext) {
     this.#context = context
@@ -29,11 +32,25 @@ export class Heartbeats {
   async receive(nodeId: string): Promise<void> {
     const { store } = this.#context
     memberRecord(store, nodeId)
+    for (const listener of this.#listeners) listener(nodeId)
     if (nodeRecords(store).size > UNGROUPED_NODES_MAX) await this.#nextGroup()
     const lease = keys.nodeLease(nodeId)
     const isAlive = store.get(keys.aliveKey(nodeId))?.lease === lease
     const isRenewed = isAlive && (await store.renewLease(lease).then(() => true, ignoreUnknownLease))
     if (!isRenewed) await markAlive(this.#context, nodeId, lease)
+  }
+
+  /** Waits for a heartbeat of each of the nodes. Returns those that have sent none within `timeoutMs`. */
+  async silentAmong(nodeIds: readonly string[], timeoutMs: number): Promise<Set<string>> {
+    const silent = new Set(nodeIds)
+    const { promise: allHeard, resolve } = Promise.withResolvers<void>()
+    const listener = (nodeId: string) => {
+      if (silent.delete(nodeId) && silent.size === 0) resolve()
+    }
+    this.#listeners.add(listener)
+    if (silent.size > 0) await waitAtMost(this.#context.clock, timeoutMs, allHeard)
+    this.#listeners.delete(listener)
+    return silent
   }
 
   #nextGroup(): Promise<void> {

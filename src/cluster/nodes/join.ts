@@ -43,7 +43,7 @@ export async function join(context: ClusterContext, request: JoinRequest): Promi
   const known = joinedBefore(context.store, request)
   if (known) return answer(context, known, await sign(context, request, known))
   const { tenants } = checkToken(context, request).token
-  if (request.role === "server") checkSameStore(context, request)
+  if (request.role === "server" && !request.nodeId) checkSameStore(context, request)
   checkName(request.name, "node")
   checkNodeAddress(request.address)
   const node = { ...newNode(context, request), ...(tenants && { tenants }) }
@@ -63,7 +63,7 @@ async function readmit(context: ClusterContext, request: JoinRequest, returning:
   const { id, name } = returning
   const { result: node } = await transactions.run([NODES_LOCK], () => {
     const { token, modRevision } = checkToken(context, request)
-    const result = readmitted(store, request, returning)
+    const result = readmitted(store, request, { ...returning, tenants: token.tenants })
     if (result?.id !== id) throw nameTaken(name)
     checkKnowsRecords(store, result)
     const compare = [
@@ -72,7 +72,7 @@ async function readmit(context: ClusterContext, request: JoinRequest, returning:
     ]
     return { compare, operations: [put(recordKey("nodes", id), result), ...countUse(token)], result }
   })
-  log.info("server joined again after a restore", { node: name })
+  log.info("node joined again", { node: name })
   return answer(context, node, await sign(context, request, node))
 }
 

@@ -1,18 +1,50 @@
-/**
- * A restore leaves the other servers in the cluster without a peer address. One that joins again under its name and address
- * keeps its id, and so its endpoints. It cannot vote twice: the restore has begun a new log, and the server has no store.
- */
+/** Members that join again, and keep their ids and so their endpoints. */
+import { OvlError } from "../../base/errors.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { nodeNameKey } from "../../model/keys.ts"
 import type { Store } from "../../store/store.ts"
+import { isLeftOut } from "../authority/node-keys.ts"
 import type { JoinRequest } from "../cluster.ts"
 import { recordByIndex } from "../records.ts"
 
-/** The record of the server that `joining` continues as, with the facts of the request. Null for a new node. */
+/**
+ * The record of the member that `joining` continues as, with the facts of the request. Null for a new node. `joining` has
+ * the tenants of the token. Errors: not_member, token_role (forbidden).
+ */
 export function readmitted(store: Store, request: JoinRequest, joining: NodeRecord): NodeRecord | null {
   const node = recordByIndex(store, "nodes", nodeNameKey(request.name))
-  const isLeftBehind = node?.role === "server" && node.state === "member" && node.peerAddress === null
-  if (!isLeftBehind || !request.hasNoStore || request.role !== "server" || node.address !== request.address) return null
   const { peerAddress, voter, version, joinHash } = joining
-  return { ...node, peerAddress, voter, version, joinHash }
+  if (node?.state === "member" && node.role === request.role) {
+    if (returnsAfterRestore(node, request)) return { ...node, peerAddress, voter, version, joinHash }
+    if (isLeftOut(store, node) && returnsAfterRotation(node, request)) {
+      checkTokenCovers(node, joining.tenants)
+      return { ...node, version, joinHash }
+    }
+  }
+  if (!request.nodeId) return null
+  throw new OvlError("not_member", `node ${request.name}: not a member that \`ovl authority rotate\` has left out`, {
+    hint: "`ovl down --all` ends the workloads here and deletes this node's data; then `ovl join` again",
+  })
+}
+
+/**
+ * A restore leaves the other servers without a peer address. Such a server cannot vote twice: the restore has begun a new
+ * log, and the server has no store.
+ */
+function returnsAfterRestore(node: NodeRecord, { hasNoStore, address }: JoinRequest): boolean {
+  return node.role === "server" && node.peerAddress === null && hasNoStore === true && node.address === address
+}
+
+/** A server has kept its vote, so it needs its data directory. */
+function returnsAfterRotation(node: NodeRecord, { nodeId, address }: JoinRequest): boolean {
+  if (node.role === "server") return nodeId === node.id && node.peerAddress !== null
+  return nodeId ? nodeId === node.id : node.address === address
+}
+
+function checkTokenCovers({ name, tenants }: NodeRecord, ofToken: readonly string[] | undefined): void {
+  if (!ofToken || tenants?.every((tenant) => ofToken.includes(tenant))) return
+  const options = tenants ? ` --limited ${tenants.map((tenant) => `--tenant ${tenant}`).join(" ")}` : ""
+  throw new OvlError("token_role", `token: allows less than node ${name} may do`, {
+    hint: `create one: ovl token create${options}`,
+  })
 }

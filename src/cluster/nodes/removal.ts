@@ -50,7 +50,10 @@ function decideLeaving(store: Store, id: string): Decision<NodeRecord> {
   const left: NodeRecord = { ...node, state: "left", voter: false, tunnel: undefined }
   return {
     compare: [{ key: recordKey("nodes", id), modRevision }],
-    operations: [...writeRecord("nodes", left, node), remove(keys.aliveKey(id)), remove(keys.nodeAccessKey(id))],
+    operations: [
+      ...writeRecord("nodes", left, node),
+      ...[keys.aliveKey(id), keys.nodeAccessKey(id), keys.nodeKeyKey(id)].map(remove),
+    ],
     result: node,
   }
 }

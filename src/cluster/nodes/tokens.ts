@@ -24,6 +24,7 @@ import { type ClusterContext, noCluster, timestamp } from "../context.ts"
 import { type Decision, TOKENS_LOCK } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
 import { requireFeature } from "../../model/features.ts"
+import { refuseDuringRotation } from "../authority/rotation-guard.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { storedTenants } from "../tenants/tenants.ts"
 import { nodeRecords } from "./node-records.ts"
@@ -88,6 +89,7 @@ const TOKENS_USED_UP_KEPT = 256
 const LAST_MOMENT_MS = 253_402_300_799_999
 
 function decideToken({ store, clock }: ClusterContext, record: TokenRecord): Decision<null> {
+  refuseDuringRotation(store, "create a token")
   const expired: string[] = []
   let valid = 0
   let usedUp = 0

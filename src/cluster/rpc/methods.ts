@@ -30,6 +30,7 @@ import { tenantNameSchema, tenantRecordSchema, tenantSpecSchema } from "../../mo
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
+import { AUTHORITY_METHODS } from "../authority/methods.ts"
 import { REGISTRY_METHODS } from "../registry/methods.ts"
 import { pendingRequestsSchema, REQUEST_METHODS } from "../requests/methods.ts"
 import * as schemas from "./schemas.ts"
@@ -365,6 +366,7 @@ export const METHODS = {
   }),
   ...REQUEST_METHODS,
   ...REGISTRY_METHODS,
+  ...AUTHORITY_METHODS,
   /** Errors: node_not_found, not_member (forbidden), address_taken, address_family. */
   updateNode: method({
     requires: "tenant",

@@ -195,6 +195,8 @@ export const joinRequestSchema = z.object({
   source: textSchema.nullish(),
   /** For a server: its data directory has no store, so it may continue as one that a restore has left behind. */
   hasNoStore: z.boolean().nullish(),
+  /** For a member that a rotation of the authority has left out: its id. */
+  nodeId: idSchema.nullish(),
   /** For a server with `--store etcd://...`: its prefix, and the cluster that it has found there. */
   etcd: z.object({ prefix: textSchema, clusterId: textSchema }).nullish(),
 })

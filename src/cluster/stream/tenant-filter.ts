@@ -23,7 +23,7 @@ export class TenantFilter {
   }
 
   #shown(change: Change): Change | null {
-    if (change.type === "alive") return change
+    if (change.type === "alive" || change.type === "rotation") return change
     if (change.type === "node")
       return { ...change, value: change.value && withTenantsAmong(change.value, this.#tenants) }
     if (change.value === null) return this.#sent.delete(keyOf(change)) ? change : null

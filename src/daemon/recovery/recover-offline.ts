@@ -1,14 +1,21 @@
 /** `ovl raft recover` without a running daemon, on the data directory of a server. */
 import { existsSync } from "node:fs"
 import { join } from "node:path"
-import { loadIdentity } from "../../agent/host/identity.ts"
-import { OvlError } from "../../base/errors.ts"
+import { clusterIdentity, credentialsOf, type Identity, loadIdentity } from "../../agent/host/identity.ts"
+import { MEMBERSHIP_ENDED } from "../../agent/status/server-problems.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import { type Log, silentLog } from "../../base/log.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import type { RecoveryPreview } from "../../model/raft.ts"
 import { openCluster } from "../../cluster/local-cluster.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
-import { recoverAlone, requireEmbeddedStore } from "./recover.ts"
+import { serverRecords } from "../../cluster/nodes/node-records.ts"
+import type { NodeRecord } from "../../model/node.ts"
+import type { Store } from "../../store/store.ts"
+import { connectTls } from "../../transport/tls/connect-tls.ts"
+import { isUnfinished, recoverAlone, requireEmbeddedStore, supersededError } from "./recover.ts"
+
+const CONNECT_TIMEOUT_MS = 2_000
 
 export interface OfflineOptions {
   dataDir: string
@@ -18,7 +25,7 @@ export interface OfflineOptions {
 }
 
 /**
- * Errors: data_missing, store_missing (not_found), not_a_server, store_external, data_in_use (conflict), and those of
+ * Errors: data_missing, store_missing (not_found), not_a_server, store_external, data_in_use, superseded (conflict), and those of
  * the store.
  */
 export async function recoverOffline({ dataDir, confirm, log = silentLog }: OfflineOptions): Promise<RecoveryPreview> {
@@ -45,10 +52,27 @@ export async function recoverOffline({ dataDir, confirm, log = silentLog }: Offl
   try {
     const cluster = openCluster({ ...dependencies, store, replication, self })
     close = () => cluster.close()
+    if (!isUnfinished({ identity, cluster })) await refuseIfSuperseded(identity, store)
     if (!confirm) return cluster.recoveryPreview()
     return await recoverAlone({ identity, dataDir, cluster, replication, onEpoch: () => {} })
   } finally {
     close()
     await store.close()
   }
+}
+
+/** Asks the other servers, as a running daemon does. Errors: superseded (conflict). */
+async function refuseIfSuperseded(identity: Identity, store: Store): Promise<void> {
+  const common = {
+    credentials: credentialsOf(identity),
+    expect: clusterIdentity(identity),
+    timeoutMs: CONNECT_TIMEOUT_MS,
+  }
+  const ask = async ({ id: nodeId, peerAddress: address }: NodeRecord) => {
+    if (nodeId === identity.nodeId || address === null) return
+    const answer = await connectTls({ ...common, address, nodeId }).catch(asOvlError)
+    if (!(answer instanceof OvlError)) answer.close()
+    else if (MEMBERSHIP_ENDED.has(answer.code)) throw supersededError(answer)
+  }
+  await Promise.all(serverRecords(store).map(ask))
 }

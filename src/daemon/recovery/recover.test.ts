@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs"
+import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { type Identity, loadIdentity, saveIdentity } from "../../agent/host/identity.ts"
@@ -11,7 +11,6 @@ import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
 import { FakeReplication } from "../../cluster/servers/replication-fake.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import { finishRecovery, recoverAlone } from "./recover.ts"
-import { retireStore } from "../cleanup.ts"
 
 const SELF = "a".repeat(64)
 
@@ -79,14 +78,4 @@ test("an interrupted recovery is completed by the next start or by repeating it"
   replication.members.delete("b".repeat(64))
   await finishRecovery({ identity, cluster, replication })
   expect(epochs()).toEqual([1, 1])
-})
-
-test("the store of a server that has left is renamed", () => {
-  for (let n = 0; n < 2; n++) {
-    mkdirSync(join(dataDir, "store"))
-    retireStore(dataDir)
-    expect(readdirSync(dataDir).sort()).toEqual(["node.json", "store.left"])
-  }
-  retireStore(dataDir)
-  expect(readdirSync(dataDir).sort()).toEqual(["node.json", "store.left"])
 })

@@ -77,6 +77,12 @@ export function requireEmbeddedStore({ store }: Identity): void {
   })
 }
 
+export function supersededError(refusal: OvlError): OvlError {
+  return new OvlError("superseded", `cannot recover: the cluster continues without this server: ${refusal.message}`, {
+    hint: "run `ovl down --all`, then `ovl join --server` with a new token",
+  })
+}
+
 function quorumNotLost(self: boolean): OvlError {
   return new OvlError(
     "quorum_not_lost",

@@ -3,7 +3,7 @@ import { statSync } from "node:fs"
 import { join } from "node:path"
 import type { LocalServer } from "../../agent/node-api.ts"
 import { MEMBERSHIP_ENDED } from "../../agent/status/server-problems.ts"
-import { messageOf, OvlError } from "../../base/errors.ts"
+import { messageOf, type OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { counter, gauge, type Measure } from "../../base/measures.ts"
 import type { LocalCluster } from "../../cluster/local-cluster.ts"
@@ -18,6 +18,7 @@ import {
   recoverAlone,
   type RecoveryContext,
   requireEmbeddedStore,
+  supersededError,
 } from "../recovery/recover.ts"
 
 export interface LocalServerOptions extends RecoveryContext {
@@ -85,12 +86,6 @@ function storeProblems({ replication, replacedError }: LocalServerOptions): Prob
 function problemsOf({ lastError }: RaftPeerState): Problem[] {
   if (lastError?.code !== "node_cannot_encrypt" && lastError?.code !== "nodes_too_old") return []
   return [{ code: lastError.code, message: lastError.message, hint: lastError.hint, level: "error" }]
-}
-
-function supersededError(refusal: OvlError): OvlError {
-  return new OvlError("superseded", `cannot recover: the cluster continues without this server: ${refusal.message}`, {
-    hint: "run `ovl down --all`, then `ovl join --server` with a new token",
-  })
 }
 
 export function peerMetrics(peers: readonly RaftPeerState[]): Measure[] {

@@ -17,9 +17,9 @@ import type { StoreHandler } from "../../store/forwarding/handler.ts"
 import { LINK_METHOD, LINK_POST_KIND } from "../../transport/links/packet-link.ts"
 import type { CallContext, PeerHandler, PeerIdentity } from "../../transport/peer.ts"
 import { type RaftInbound, withRaft } from "../../transport/raft/raft-transport.ts"
-import type { AdoptingListener } from "../../transport/session/connection-manager.ts"
 import { serverStarting } from "../../transport/session/session-errors.ts"
-import { listenTls } from "../../transport/tls/listen-tls.ts"
+import type { CheckedSockets } from "../../transport/tls/checked-sockets.ts"
+import { listenTls, type TlsListener } from "../../transport/tls/listen-tls.ts"
 import { auditPeerCalls } from "../audit/audit.ts"
 import type { ObservedAddresses } from "./observed-addresses.ts"
 import { withAccessCheck } from "./peer-access.ts"
@@ -41,6 +41,7 @@ export interface PeerListenerOptions {
   bind: { host: string; port: number }
   identity: Identity
   handlers: PeerHandlers
+  sockets: CheckedSockets
   observed: ObservedAddresses
   mesh: Pick<ServerMesh, "serve">
   log: Log
@@ -51,15 +52,17 @@ export function listenForPeers({
   bind,
   identity,
   handlers,
+  sockets,
   observed,
   mesh,
   log,
-}: PeerListenerOptions): Promise<AdoptingListener> {
+}: PeerListenerOptions): Promise<TlsListener> {
   const ofCluster = handlerOf(handlers)
   const handler = mesh.serve(withLinks(handlers.raft ? withRaft(ofCluster, handlers.raft) : ofCluster, handlers))
   return listenTls({
     ...bind,
     credentials: credentialsOf(identity),
+    sockets,
     cluster: clusterIdentity(identity),
     handler: withAccessCheck(handler, () => handlers.cluster?.usesTenants() ?? false),
     isMember: (nodeId, role) => isMember(handlers, nodeId, role),

@@ -5,7 +5,8 @@
 import type { AnswerForwardedRequest } from "../../agent/servers/http-forwarding.ts"
 import type { ServerDialer } from "../../agent/servers/server-dialer.ts"
 import type { AttachedStore } from "../../agent/host/etcd-store.ts"
-import type { Identity } from "../../agent/host/identity.ts"
+import { credentialsOf, type Identity } from "../../agent/host/identity.ts"
+import { pinnedKeys } from "../../agent/servers/key-pins.ts"
 import type { LocalServer } from "../../agent/node-api.ts"
 import type { Components } from "../../agent/components.ts"
 import type { Audit } from "../../api/audit.ts"
@@ -26,6 +27,7 @@ import type { Store } from "../../store/store.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { PeerListener } from "../../transport/peer.ts"
 import type { AdoptingListener } from "../../transport/session/connection-manager.ts"
+import { CheckedSockets } from "../../transport/tls/checked-sockets.ts"
 import { KnownServers } from "./known-servers.ts"
 import { checkMembership } from "./membership-check.ts"
 import { ObservedAddresses } from "./observed-addresses.ts"
@@ -75,6 +77,10 @@ export interface Server {
   serveLinks(links: PeerHandlers["links"]): void
   /** Closes the connections of a removed node. */
   disconnect(nodeId: string): void
+  /** The connections that the listener has accepted. */
+  sockets: CheckedSockets
+  /** Call when the identity has another certificate or other authorities. */
+  useCredentials(): void
 }
 
 /**
@@ -87,7 +93,7 @@ export async function openServer(options: ServerOptions, components: Components)
   const etcd = etcdOf(options)
   prioritizeEventLoop(log)
   components.add({ storeWatch: { close: replication.onChange(() => endOnFailure(options)) } })
-  const { peers, handlers, listener, observed, mesh } = await connectServers(options, components)
+  const { peers, handlers, listener, sockets, observed, mesh } = await connectServers(options, components)
   const { store, local, cluster } = openLeaderAccess(options, mesh, components)
   handlers.cluster = cluster
   handlers.store = storeHandler({ local: opened.store, isMember: (id) => cluster.isMember(id), clock })
@@ -128,6 +134,8 @@ export async function openServer(options: ServerOptions, components: Components)
       handlers.links = links
     },
     disconnect: (nodeId) => listener.disconnect(nodeId),
+    sockets,
+    useCredentials: () => listener.setCredentials(credentialsOf(identity)),
   }
 }
 
@@ -168,12 +176,13 @@ async function connectServers(options: ServerOptions, components: Components) {
   components.add({ raftPeers: raftPeers && { close: () => raftPeers.close() }, knownServers })
   const raft = raftPeers?.transport
   const handlers: PeerHandlers = { raft: raft?.inbound, store: null, cluster: null, answer: null, audit: null }
-  const listener = await listenForPeers({ bind, identity, handlers, observed, mesh, log })
+  const sockets = new CheckedSockets(pinnedKeys(identity, (nodeId) => handlers.cluster?.keyOfNode(nodeId) ?? null))
+  const listener = await listenForPeers({ bind, identity, handlers, sockets, observed, mesh, log })
   onListening(listener)
   components.add({ peerListener: listener })
   knownServers?.update()
   await raftPeers?.start(options.stopped)
-  return { peers: () => raft?.peers() ?? [], handlers, listener, observed, mesh }
+  return { peers: () => raft?.peers() ?? [], handlers, listener, sockets, observed, mesh }
 }
 
 /** `store` and `cluster` forward to the leader; `local` decides on this server. */

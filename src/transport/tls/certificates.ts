@@ -12,6 +12,7 @@ import {
   randomBytes,
   sign,
   verify,
+  X509Certificate,
 } from "node:crypto"
 import { assert } from "../../base/assert.ts"
 import { OvlError } from "../../base/errors.ts"
@@ -35,7 +36,7 @@ import {
 } from "./der.ts"
 import type { PeerIdentity } from "../peer.ts"
 
-/** Validity of the cluster's authority. It cannot be renewed: all nodes would have to join again. */
+/** Validity of the cluster's authority. `ovl authority rotate` makes a new one. */
 const AUTHORITY_DAYS = 7_300
 /** Certificates are backdated for nodes whose clocks are behind; a hardware clock in local time makes that up to 14 hours. */
 const CERTIFICATE_BACKDATE_MS = 86_400_000
@@ -146,6 +147,18 @@ export async function signRequest(authority: Authority, csrPem: string, subject:
 /** SHA-256 of a certificate (its DER form), as 64 hexadecimal digits. */
 export function fingerprint(certPem: string): string {
   return createHash("sha256").update(derOf("CERTIFICATE", certPem)).digest("hex")
+}
+
+/** SHA-256 of a certificate's SubjectPublicKeyInfo, as 64 hexadecimal digits. The certificate is in PEM or DER. */
+export function keyHash(certificate: string | Uint8Array): string {
+  return createHash("sha256")
+    .update(spkiOf(new X509Certificate(certificate).publicKey))
+    .digest("hex")
+}
+
+/** Whether the authority's own key has signed the certificate, which is in DER. */
+export function isSignedBy(certificate: Uint8Array, caPem: string): boolean {
+  return new X509Certificate(certificate).verify(new X509Certificate(caPem).publicKey)
 }
 
 /** The public key of a request as SubjectPublicKeyInfo. */

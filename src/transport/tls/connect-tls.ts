@@ -11,6 +11,7 @@ import { parseAddress } from "../address.ts"
 import { resolveHost } from "../resolve.ts"
 import { openSession } from "../session/client-session.ts"
 import { identityOf } from "./certificates.ts"
+import type { CheckedSockets } from "./checked-sockets.ts"
 import { peerLimits, PEER_CONNECT_TIMEOUT_MS } from "../session/peer-limits.ts"
 import type { ClusterIdentity, ConnectOptions, NodeCredentials, PeerConnection } from "../peer.ts"
 import { connectError, connectTimeout, wrongNode } from "../connection-errors.ts"
@@ -18,6 +19,7 @@ import { tlsWire } from "./tls-wire.ts"
 
 export interface ConnectTlsOptions extends ConnectOptions {
   credentials: NodeCredentials
+  sockets?: CheckedSockets
 }
 
 /**
@@ -38,15 +40,20 @@ export function connectWithoutCertificate(
 }
 
 async function connectWithCredentials(
-  options: Omit<ConnectOptions, "expect">,
-  credentials: Partial<NodeCredentials> & { ca: string },
+  options: Omit<ConnectTlsOptions, "expect" | "credentials">,
+  { cert, key, ca, alsoTrusted = [] }: Partial<NodeCredentials> & { ca: string },
   expect: ClusterIdentity | null,
 ): Promise<PeerConnection> {
   const { address, clock = systemClock, timeoutMs = PEER_CONNECT_TIMEOUT_MS } = options
-  return await dial({ address, timeoutMs, clock, tls: { ...credentials, rejectUnauthorized: true } }, (socket) => {
-    const peer = identityOf(socket.getPeerCertificate())
+  const tls = { cert, key, ca: [ca, ...alsoTrusted], rejectUnauthorized: true }
+  return await dial({ address, timeoutMs, clock, tls }, (socket) => {
+    const certificate = socket.getPeerCertificate()
+    const peer = identityOf(certificate)
     if (peer?.role !== "server") throw connectError(address, { code: "INVALID_PURPOSE" })
     if (options.nodeId !== undefined && options.nodeId !== peer.nodeId) throw wrongNode(address, peer.name)
+    // Not a refusal of this node: another address may have the right server.
+    if (options.sockets?.admit(socket, peer, certificate.raw))
+      throw connectError(address, { code: "CERT_SIGNATURE_FAILURE" })
     const limits = peerLimits(options.limits)
     return openSession({ wire: tlsWire(socket, address), identity: peer, expect, limits, clock })
   })

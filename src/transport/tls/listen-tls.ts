@@ -11,6 +11,7 @@ import { unmapped } from "../../model/node-addresses.ts"
 import { formatAddress } from "../address.ts"
 import { type AdoptingListener, type IncomingConnection, ConnectionManager } from "../session/connection-manager.ts"
 import { identityOf } from "./certificates.ts"
+import type { CheckedSockets } from "./checked-sockets.ts"
 import type { ListenOptions, NodeCredentials } from "../peer.ts"
 import { certificateRefused, listenError } from "../connection-errors.ts"
 import { tlsWire } from "./tls-wire.ts"
@@ -20,22 +21,20 @@ export interface ListenTlsOptions extends ListenOptions {
   /** 0: any free port. */
   port: number
   credentials: NodeCredentials
+  sockets?: CheckedSockets
+}
+
+export interface TlsListener extends AdoptingListener {
+  /** For new connections. Open ones stay. */
+  setCredentials(credentials: NodeCredentials): void
 }
 
 /** Listens for peers. Rejects with `port_in_use`, `address_not_local`, `port_forbidden` or `listen_failed`. */
-export async function listenTls(options: ListenTlsOptions): Promise<AdoptingListener> {
+export async function listenTls(options: ListenTlsOptions): Promise<TlsListener> {
   const { host, port, credentials } = options
   const connections = new ConnectionManager(options, options.clock ?? systemClock)
   const arrivals = new WeakMap<object, IncomingConnection>()
-  const server = createServer({
-    // The chain includes the authority, so that a joining node can compare it with its token.
-    cert: `${credentials.cert.trim()}\n${credentials.ca.trim()}\n`,
-    key: credentials.key,
-    ca: credentials.ca,
-    requestCert: true,
-    rejectUnauthorized: false,
-    minVersion: "TLSv1.3",
-  })
+  const server = createServer({ ...secureContextOf(credentials), requestCert: true, rejectUnauthorized: false })
   server.on("connection", (socket) => {
     const arrival = connections.accept(() => socket.destroy())
     if (arrival === null) return socket.destroy()
@@ -45,7 +44,7 @@ export async function listenTls(options: ListenTlsOptions): Promise<AdoptingList
   server.on("secureConnection", (socket) => {
     const arrival = arrivals.get(socket)
     if (arrival === undefined) socket.destroy()
-    else startConnection(socket, arrival)
+    else startConnection(socket, arrival, options.sockets)
   })
   server.on("tlsClientError", (error, socket) => {
     options.log?.debug("handshake failed", { address: remoteOf(socket), reason: error.message })
@@ -59,6 +58,7 @@ export async function listenTls(options: ListenTlsOptions): Promise<AdoptingList
     port: typeof bound === "object" && bound !== null ? bound.port : port,
     adopt: (wire, peer) => connections.adopt(wire, peer),
     disconnect: (nodeId) => connections.disconnect(nodeId),
+    setCredentials: (changed) => server.setSecureContext(secureContextOf(changed)),
     close: () => {
       closed ??= new Promise((resolve) => {
         server.close(() => resolve())
@@ -67,6 +67,11 @@ export async function listenTls(options: ListenTlsOptions): Promise<AdoptingList
       return closed
     },
   }
+}
+
+function secureContextOf({ cert, key, ca, alsoTrusted = [] }: NodeCredentials) {
+  // The chain includes the authority, so that a joining node can compare it with its token.
+  return { cert: `${cert.trim()}\n${ca.trim()}\n`, key, ca: [ca, ...alsoTrusted], minVersion: "TLSv1.3" as const }
 }
 
 /**
@@ -99,14 +104,15 @@ async function listen(server: Server, host: string, port: number): Promise<void>
   }
 }
 
-function startConnection(socket: TLSSocket, arrival: IncomingConnection): void {
+function startConnection(socket: TLSSocket, arrival: IncomingConnection, sockets?: CheckedSockets): void {
   const wire = tlsWire(socket, remoteOf(socket))
   const certificate = socket.getPeerCertificate()
   const shown = certificate !== null && certificate !== undefined && Object.keys(certificate).length > 0
   const peer = shown ? identityOf(certificate) : null
-  if (!shown) arrival.start(wire, null)
-  else if (!socket.authorized) arrival.refuse(wire, certificateRefused(String(socket.authorizationError)))
-  else if (peer === null) arrival.refuse(wire, foreignCertificate())
+  if (!shown) return arrival.start(wire, null)
+  if (!socket.authorized) return arrival.refuse(wire, certificateRefused(String(socket.authorizationError)))
+  const refusal = peer === null ? foreignCertificate() : sockets?.admit(socket, peer, certificate.raw)
+  if (refusal) arrival.refuse(wire, refusal)
   else arrival.start(wire, peer)
 }
 

@@ -26,6 +26,8 @@ export interface JoinOptions {
   token: string
   /** The params of the `join` call; the token is added to them as `token`. */
   request: Record<string, unknown>
+  /** For a member that joins again: a server of another cluster gets no request (`wrong_cluster`). */
+  clusterId?: string
   clock?: Clock
   /** For each attempt to connect. Default PEER_CONNECT_TIMEOUT_MS. */
   connectTimeoutMs?: number
@@ -54,6 +56,8 @@ export async function requestJoin(options: JoinOptions): Promise<unknown> {
     })
     if (connection === null) continue
     try {
+      if (options.clusterId && options.clusterId !== connection.remote.cluster.clusterId)
+        throw new OvlError("wrong_cluster", `joining at ${address}: another cluster answers there`)
       return await connection.call(
         JOIN_METHOD,
         { ...options.request, token: options.token.trim() },

@@ -9,7 +9,7 @@ const EXPOSED = [`${SERVICE_PORT}`, `${SERVICE_PORT}/udp`, `${SERVICE_PORT},${SE
 const FIRST_BYTE = 181
 
 function addressOn(subnet: string | null | undefined, host: string): string | undefined {
-  return subnet?.replace("0/24", `${FIRST_BYTE + HOSTS.findIndex((each) => each === host)}`)
+  return subnet?.replace("0/24", `${FIRST_BYTE + (HOSTS as readonly string[]).indexOf(host)}`)
 }
 
 const membershipOf = ({ model, host }: Situation) => model.hostMembers.find((each) => each.host === host.name)

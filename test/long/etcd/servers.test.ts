@@ -1,6 +1,6 @@
 /** The life of servers on etcd: joining, the commands of `ovl raft`, removal, and nodes of version 0.2.0. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { cpSync, readdirSync, rmSync } from "node:fs"
+import { cpSync, existsSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { releasedProgram } from "../../compat/released.ts"
 import { ovlCommand, type TestNode } from "../../support/cluster.ts"
@@ -151,7 +151,7 @@ describeUnless(
     await s3.launch(joinWords(s3, s1, STORE))
     await until(() => c1.nodes().some(({ name }) => name === "s3"))
     s1.ovl("leave")
-    expect(readdirSync(s1.dataDir)).toEqual(["store.left"])
+    expect(existsSync(s1.dataDir)).toBe(false)
     await succeeds(c1, "network create blue")
     expect(raftOf(s3).servers.map(({ name }) => name)).toEqual(["s3"])
   })

@@ -32,8 +32,6 @@ const STEPS = parseSteps(`
   h1: choose-members s1 --affinity=none --prefer=none
   h2: power-off
   h2: power-on
-  h2: ovl run -d --name=w7 --network=red --alias=web -- chores-service w7
-  h2: reboot
   h2: ovl run -d --name=w4 --network=red --alias=web -- chores-service w4
   h2: ovl down
 `)

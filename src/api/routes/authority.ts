@@ -1,0 +1,59 @@
+/** `/api/v1/authority/rotate`: replaces the cluster's certificate authority. */
+import type { LocalNode } from "../../agent/node-api.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
+import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
+import { rotationRequestSchema, rotationViewSchema } from "../../model/authority.ts"
+import { requireFeature } from "../../model/features.ts"
+import { type Route, route } from "../route.ts"
+
+const POLL_MS = 100
+/** The request ends when no node has confirmed anything for so long. It outlasts an election and the restart of a daemon. */
+const STALL_MS = 20_000
+
+export const authorityRoutes: Route[] = [
+  route({
+    method: "POST",
+    path: "/api/v1/authority/rotate",
+    operationId: "rotateAuthority",
+    summary: "Replace the certificate authority and end all tokens; answers when every node has its new certificate",
+    // It would end the caller's token.
+    requirement: "socket",
+    body: rotationRequestSchema,
+    answer: { status: 200, schema: rotationViewSchema },
+    change: "authority rotate",
+    object: ({ body }) => (body.dryRun ? null : (body.without ?? []).map((name) => `--without ${name}`).join(" ")),
+    async handle({ node, body: { dryRun = false, ...body } }) {
+      // The leader checks too, but an older one does not know the call.
+      requireFeature(node.catalog, "authority_rotation", "authority rotate")
+      const leftOut = [...new Set(body.without?.map((reference) => node.catalog.get("nodes", reference)))]
+      if (leftOut.some(({ id }) => id === node.id)) throw nodeIsSelf(node.name, "leave out")
+      const { tokens } = await node.cluster.rotateAuthority({ without: leftOut.map(({ id }) => id), dryRun })
+      const { waiting: _, ...state } = await (dryRun ? node.cluster.rotationProgress() : awaitEnd(node))
+      const without = [...new Set([...state.without, ...leftOut.map(({ name }) => name)])].sort()
+      const nodes = state.nodes.filter((name) => !without.includes(name))
+      return { ...state, rotated: !dryRun, nodes, without, tokens }
+    },
+  }),
+]
+
+/** Errors: rotation_unfinished (unavailable). */
+async function awaitEnd({ cluster, catalog }: LocalNode) {
+  let waiting: string[] = []
+  let failure: OvlError | null = null
+  for (let end = performance.now() + STALL_MS; performance.now() < end; await Bun.sleep(POLL_MS)) {
+    const progress = await cluster.rotationProgress().catch(asOvlError)
+    failure = progress instanceof OvlError ? progress : null
+    if (progress instanceof OvlError) continue
+    if (progress.waiting === null) return progress
+    if (!Bun.deepEquals(progress.waiting, waiting)) end = performance.now() + STALL_MS
+    waiting = progress.waiting
+  }
+  const names = waiting.map((id) => catalog.nameOf("nodes", id)).sort()
+  const why = failure?.message ?? `it waits for ${names.join(", ")}`
+  const options = failure ? "" : names.map((name) => ` --without ${name}`).join("")
+  throw new OvlError("rotation_unfinished", `the authority is not replaced yet, and all tokens have ended: ${why}`, {
+    hint: failure
+      ? "it continues by itself when the cluster has a leader; `ovl status` warns until it has ended"
+      : `it continues by itself when their daemons run; or leave them out: ovl authority rotate${options}`,
+  })
+}

@@ -1,0 +1,50 @@
+/** The calls that replace the certificate authority: rows of `METHODS`. They need the feature `authority_rotation`. */
+import * as z from "zod"
+import { UNAUTHENTICATED_FRAME_MAX_BYTES } from "../../base/limits.ts"
+import { LEFT_OUT_MAX, rotationRecordSchema, rotationViewSchema } from "../../model/authority.ts"
+import { idSchema, method } from "../rpc/schemas.ts"
+
+/** Longer than the time between two heartbeats of a node. */
+export const ROLL_CALL_MS = 5_000
+
+const ofNode = {
+  requires: "member",
+  decidedBy: "leader",
+  repeatable: true,
+  nodes: ({ nodeId }: { nodeId: string }) => [nodeId],
+} as const
+
+export const AUTHORITY_METHODS = {
+  /** Begins a rotation, or leaves further nodes out of the present one. Errors: nodes_too_old, rotation_refused. */
+  rotateAuthority: method({
+    requires: "admin",
+    params: z.strictObject({ without: z.array(idSchema).max(LEFT_OUT_MAX), dryRun: z.boolean() }),
+    answer: z.object({ tokens: z.int() }),
+    decidedBy: "leader",
+    repeatable: true,
+    durationMs: () => ROLL_CALL_MS,
+  }),
+  /** `waiting`: the ids of the nodes that have not confirmed the present step. Null without a rotation. */
+  rotationProgress: method({
+    requires: "admin",
+    params: z.null(),
+    answer: rotationViewSchema.omit({ rotated: true, tokens: true }).extend({ waiting: z.array(idSchema).nullable() }),
+    decidedBy: "leader",
+    repeatable: true,
+  }),
+  /**
+   * Records the hash of the node's public key, unless one is recorded, and confirms `round` of a rotation. The answer
+   * has the fingerprint of the authority in force. Errors: node_key_differs (conflict).
+   */
+  reportKey: method({
+    ...ofNode,
+    params: z.strictObject({ nodeId: idSchema, key: z.hash("sha256"), round: z.string().max(64).nullable() }),
+    answer: z.object({ authority: z.string(), rotation: rotationRecordSchema.nullable() }),
+  }),
+  /** A certificate of the new authority. Errors: rotation_refused (conflict), request_invalid. */
+  renewCertificate: method({
+    ...ofNode,
+    params: z.strictObject({ nodeId: idSchema, csrPem: z.string().max(UNAUTHENTICATED_FRAME_MAX_BYTES) }),
+    answer: z.object({ certPem: z.string(), caPem: z.string() }),
+  }),
+}

@@ -1,0 +1,13 @@
+/** What must wait until a rotation has ended. */
+import { OvlError } from "../../base/errors.ts"
+import { ROTATION_ID } from "../../model/authority.ts"
+import type { Store } from "../../store/store.ts"
+import { readRecord } from "../records.ts"
+
+/** `action` follows "cannot". Errors: rotation_unfinished (unavailable). */
+export function refuseDuringRotation(store: Store, action: string): void {
+  if (!readRecord(store, "rotations", ROTATION_ID)) return
+  throw new OvlError("rotation_unfinished", `cannot ${action}: the certificate authority is being replaced`, {
+    hint: "`ovl authority rotate` waits for the end, and names the nodes that hold it up",
+  })
+}

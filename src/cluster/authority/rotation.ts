@@ -1,0 +1,173 @@
+/**
+ * The transactions of a rotation. The new key is created only when no server accepts a forged certificate any more, since
+ * every server has it from then on.
+ */
+import { OvlError } from "../../base/errors.ts"
+import { NODE_CERTIFICATE_DAYS } from "../../base/limits.ts"
+import { randomHex } from "../../base/random.ts"
+import { ROTATION_ID, type RotationRecord } from "../../model/authority.ts"
+import { requireFeature } from "../../model/features.ts"
+import { AUTHORITY_KEY, NEXT_AUTHORITY_KEY } from "../../model/keys.ts"
+import type { NodeRecord } from "../../model/node.ts"
+import { recordKey, recordsPrefix } from "../../model/resources.ts"
+import type { Operation, Store } from "../../store/store.ts"
+import { type Authority, createAuthority, fingerprint, signRequest } from "../../transport/tls/certificates.ts"
+import { type ClusterContext, timestamp } from "../context.ts"
+import type { Heartbeats } from "../nodes/heartbeat.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
+import { memberRecord } from "../nodes/nodes.ts"
+import { clusterAuthority, listTokens } from "../nodes/tokens.ts"
+import { storedMembers } from "../nodes/tunnels.ts"
+import { put, read, readRecord, remove, versionedRecord } from "../records.ts"
+import type { Answer, Params } from "../rpc/methods.ts"
+import { type Decision, NO_CHANGE, NODES_LOCK, TOKENS_LOCK } from "../transactions.ts"
+import { ROLL_CALL_MS } from "./methods.ts"
+import { isLeftOut, nodeKeyOf, recordedKey, writeNodeKey } from "./node-keys.ts"
+
+const ROTATION_KEY = recordKey("rotations", ROTATION_ID)
+/** Joins and new tokens hold one of these, and are refused during a rotation. */
+const LOCKS = [NODES_LOCK, TOKENS_LOCK]
+
+export async function rotateAuthority(
+  context: ClusterContext,
+  heartbeats: Pick<Heartbeats, "silentAmong">,
+  { without, dryRun }: Params<"rotateAuthority">,
+): Promise<Answer<"rotateAuthority">> {
+  const { store, transactions, log } = context
+  await store.barrier()
+  const { staying } = divideMembers(context, without)
+  // A lease outlasts its node by many seconds, and a rotation that has begun cannot be taken back.
+  const ids = readRecord(store, "rotations", ROTATION_ID) ? [] : staying.map(({ id }) => id)
+  const silent = await heartbeats.silentAmong(ids, ROLL_CALL_MS)
+  const { result: tokens } = await transactions.run(LOCKS, () => {
+    const decision = decideStart(context, without, silent)
+    return dryRun ? { ...decision, operations: [] } : decision
+  })
+  if (!dryRun) log.warn("replacing the certificate authority", { tokensEnded: tokens, nodesLeftOut: without.length })
+  return { tokens }
+}
+
+/** Errors: nodes_too_old, node_not_found, not_member, rotation_refused. */
+function divideMembers({ store, replication, etcd }: ClusterContext, without: readonly string[]) {
+  requireFeature({ nodes: nodeRecords(store) }, "authority_rotation", "authority rotate")
+  const leaving = without.map((id) => memberRecord(store, id))
+  const isRunning = readRecord(store, "rotations", ROTATION_ID) !== undefined
+  const staying = (isRunning ? participants(store) : storedMembers(store)).filter(({ id }) => !without.includes(id))
+  const { self, members } = replication.status()
+  const leader = leaving.find(({ id }) => id === self)
+  if (leader) throw refused(`${leader.name} is the leader`, "let another server lead first: ovl raft transfer")
+  const voters = members.filter(({ voter }) => voter)
+  const remaining = voters.filter(({ nodeId }) => staying.some(({ id }) => id === nodeId))
+  if (!etcd && 2 * remaining.length <= voters.length)
+    throw refused("the remaining servers are no majority", "remove servers first: ovl raft rm NAME")
+  return { staying, leaving }
+}
+
+/** The result is the number of tokens that end. */
+function decideStart(
+  context: ClusterContext,
+  without: readonly string[],
+  silent: ReadonlySet<string>,
+): Decision<number> {
+  const { store, clock, random } = context
+  const { staying, leaving } = divideMembers(context, without)
+  const { value: running, modRevision } = versionedRecord(store, "rotations", ROTATION_ID)
+  if (running && leaving.every((node) => isLeftOut(store, node))) return { ...NO_CHANGE, result: 0 }
+  const absent = running ? [] : staying.filter((node) => silent.has(node.id) || recordedKey(store, node) === null)
+  if (absent.length > 0) throw nodesAbsent(absent, leaving)
+  const servers = staying.filter(({ role }) => role === "server")
+  const keyOf = (node: NodeRecord) => running?.serverKeys[node.id] ?? recordedKey(store, node)!
+  const rotation: RotationRecord = {
+    id: ROTATION_ID,
+    step: "pin",
+    from: fingerprint(clusterAuthority(store).certPem),
+    started: timestamp(clock),
+    ...running,
+    round: randomHex(random, 16),
+    serverKeys: Object.fromEntries(servers.map((node) => [node.id, keyOf(node)])),
+  }
+  const operations: Operation[] = [
+    put(ROTATION_KEY, rotation),
+    ...leaving.map((node) => writeNodeKey(store, node, null, null)),
+    { op: "deletePrefix", prefix: recordsPrefix("tokens") },
+  ]
+  return { compare: [{ key: ROTATION_KEY, modRevision }], operations, result: listTokens(context).length }
+}
+
+function nodesAbsent(absent: readonly NodeRecord[], leaving: readonly NodeRecord[]): OvlError {
+  const options = namesOf([...leaving, ...absent]).map((name) => `--without ${name}`)
+  return refused(
+    `nodes do not respond: ${namesOf(absent).join(", ")}`,
+    `start their daemons; remove those that are lost; or leave them out, to join again later: ovl authority rotate ${options.join(" ")}`,
+  )
+}
+
+function refused(why: string, hint: string): OvlError {
+  return new OvlError("rotation_refused", `cannot replace the authority: ${why}`, { hint })
+}
+
+function namesOf(nodes: readonly NodeRecord[]): string[] {
+  return nodes.map(({ name }) => name).sort()
+}
+
+function participants(store: Store): NodeRecord[] {
+  return storedMembers(store).filter((node) => !isLeftOut(store, node))
+}
+
+function waitingNodes(store: Store, { round }: RotationRecord): NodeRecord[] {
+  return participants(store).filter((node) => nodeKeyOf(store, node)?.round !== round)
+}
+
+export async function rotationProgress({ store, etcd }: ClusterContext): Promise<Answer<"rotationProgress">> {
+  await store.barrier()
+  const rotation = readRecord(store, "rotations", ROTATION_ID)
+  return {
+    authority: fingerprint(clusterAuthority(store).certPem),
+    nodes: namesOf(participants(store)),
+    without: namesOf(storedMembers(store).filter((node) => isLeftOut(store, node))),
+    waiting: rotation ? waitingNodes(store, rotation).map(({ id }) => id) : null,
+    ...(etcd && { store: etcd.url }),
+  }
+}
+
+/** Ends the present step if every node has confirmed it. */
+export async function advanceRotation(context: ClusterContext): Promise<void> {
+  const { result: ended } = await context.transactions.run(LOCKS, () => decideNextStep(context))
+  if (ended)
+    context.log.info(ended === "use" ? "certificate authority replaced" : "rotation continues", { after: ended })
+}
+
+async function decideNextStep({ store, random }: ClusterContext): Promise<Decision<RotationRecord["step"] | null>> {
+  const { value: rotation, modRevision } = versionedRecord(store, "rotations", ROTATION_ID)
+  if (!rotation || waitingNodes(store, rotation).length > 0) return NO_CHANGE
+  const decided = (...operations: Operation[]) => ({
+    compare: [{ key: ROTATION_KEY, modRevision }],
+    operations,
+    result: rotation.step,
+  })
+  const changed = (fields: Partial<RotationRecord>) =>
+    put(ROTATION_KEY, { ...rotation, ...fields, round: randomHex(random, 16) })
+  if (rotation.step === "trust") return decided(changed({ step: "use" }))
+  if (rotation.step === "use")
+    return decided(
+      put(AUTHORITY_KEY, read(store, NEXT_AUTHORITY_KEY)),
+      remove(NEXT_AUTHORITY_KEY),
+      remove(ROTATION_KEY),
+    )
+  const next = await createAuthority()
+  return decided(put(NEXT_AUTHORITY_KEY, next), changed({ step: "trust", to: fingerprint(next.certPem) }))
+}
+
+/** The server that has accepted the caller's connection has compared its key with the recorded one. */
+export async function renewCertificate(
+  { store }: ClusterContext,
+  { nodeId, csrPem }: Params<"renewCertificate">,
+): Promise<Answer<"renewCertificate">> {
+  await store.barrier()
+  const node = memberRecord(store, nodeId)
+  const next = read<Authority>(store, NEXT_AUTHORITY_KEY)
+  if (!next || isLeftOut(store, node))
+    throw new OvlError("rotation_refused", `node ${node.name}: no new certificate is due`, { hint: "see ovl status" })
+  const subject = { nodeId, name: node.name, role: node.role, days: NODE_CERTIFICATE_DAYS }
+  return { certPem: await signRequest(next, csrPem, subject), caPem: next.certPem }
+}

@@ -1,0 +1,33 @@
+/** A further check of certificates that the TLS library has verified, which can be repeated for open connections. */
+import type { TLSSocket } from "node:tls"
+import type { OvlError } from "../../base/errors.ts"
+import type { PeerIdentity } from "../peer.ts"
+
+/** `certificate` is in DER. Returns the refusal, or null. */
+export type CertificateCheck = (peer: PeerIdentity, certificate: Uint8Array) => OvlError | null
+
+export class CheckedSockets {
+  readonly #check: CertificateCheck
+  readonly #open = new Map<TLSSocket, PeerIdentity>()
+
+  constructor(check: CertificateCheck) {
+    this.#check = check
+  }
+
+  /** `certificate` is that of the socket's peer. Returns the refusal, or null. */
+  admit(socket: TLSSocket, peer: PeerIdentity, certificate: Uint8Array): OvlError | null {
+    const refusal = this.#check(peer, certificate)
+    if (refusal) return refusal
+    this.#open.set(socket, peer)
+    socket.once("close", () => this.#open.delete(socket))
+    return null
+  }
+
+  /** Closes the connections that would be refused now. */
+  recheck(): void {
+    for (const [socket, peer] of [...this.#open]) {
+      const certificate = socket.getPeerCertificate()?.raw
+      if (!certificate || this.#check(peer, certificate)) socket.destroy()
+    }
+  }
+}
