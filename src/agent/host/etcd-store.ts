@@ -6,8 +6,11 @@ import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import type { Log } from "../../base/log.ts"
+import { isLeftOut } from "../../cluster/authority/node-keys.ts"
 import type { ClusterRecord } from "../../cluster/context.ts"
+import { clusterAuthority } from "../../cluster/nodes/tokens.ts"
 import { read, readRecord } from "../../cluster/records.ts"
+import { ROTATION_ID } from "../../model/authority.ts"
 import { CLUSTER_KEY } from "../../model/keys.ts"
 import { parseStoreUrl, storeDiffers } from "../../model/store-url.ts"
 import { type EtcdStore, openEtcdStore } from "../../store/etcd/open.ts"
@@ -85,7 +88,7 @@ export interface AttachedStore extends EtcdStore {
   refusal(): OvlError | null
   /**
    * As `ready`, but with a local copy it resolves also while etcd fails: the data plane is restored from that copy.
-   * Errors also: not_member, wrong_recovery_epoch (forbidden).
+   * Errors also: not_member, wrong_recovery_epoch, certificate_refused (forbidden).
    */
   usable(): Promise<void>
 }
@@ -109,7 +112,22 @@ export async function attachStore(url: string, options: EtcdOptions, identity: I
   return { ...opened, url, refusal, usable }
 }
 
-function refusalOf(store: Store, { nodeId, name, recoveryEpoch }: Identity): OvlError | null {
+function refusalOf(store: Store, identity: Identity): OvlError | null {
+  return membershipEnded(store, identity) ?? leftOut(store, identity)
+}
+
+/** As the leader it would stop the cluster: no node accepts its certificate. */
+function leftOut(store: Store, { nodeId, name, caPem }: Identity): OvlError | null {
+  const self = readRecord(store, "nodes", nodeId)
+  if (!self || !isLeftOut(store, self)) return null
+  // It may have got its new certificate just before it was left out.
+  if (!readRecord(store, "rotations", ROTATION_ID) && clusterAuthority(store).certPem === caPem) return null
+  return new OvlError("certificate_refused", `server ${name}: the authority was replaced without this node`, {
+    hint: "start it with `ovl join SERVER --token TOKEN`, and a token of `ovl token create --role server`",
+  })
+}
+
+function membershipEnded(store: Store, { nodeId, name, recoveryEpoch }: Identity): OvlError | null {
   const cluster = read<ClusterRecord>(store, CLUSTER_KEY)
   const isRestored = cluster?.recoveryEpoch !== recoveryEpoch
   if (!cluster || (!isRestored && readRecord(store, "nodes", nodeId)?.voter)) return null

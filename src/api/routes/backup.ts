@@ -5,7 +5,10 @@
 import * as z from "zod"
 import type { LocalNode } from "../../agent/node-api.ts"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
+import { OvlError } from "../../base/errors.ts"
+import { isLeftOut } from "../../cluster/authority/node-keys.ts"
 import { refuseDuringRotation } from "../../cluster/authority/rotation-guard.ts"
+import { readRecord } from "../../cluster/records.ts"
 import type { Store } from "../../store/store.ts"
 import { bodyOnDemand } from "../body.ts"
 import { forward } from "../forward.ts"
@@ -28,7 +31,9 @@ export const backupRoutes: Route[] = [
     async handle({ nodeApi: { node }, request, bindings, caller }) {
       const query = querySchema.safeParse(Object.fromEntries(new URLSearchParams(queryOf(bindings.target))))
       bindings.disableIdleTimeout()
-      return node.store ? save(node.store, query.data?.stale === true) : askServer(node, { request, bindings, caller })
+      return node.store
+        ? save(node.store, node.id, query.data?.stale === true)
+        : askServer(node, { request, bindings, caller })
     },
   },
 ]
@@ -42,9 +47,15 @@ function askServer(
 }
 
 /** Errors: `no_leader` (unavailable), `store_busy` where too many backups are being read. */
-async function save(store: Store, isStale: boolean): Promise<Response> {
+async function save(store: Store, nodeId: string, isStale: boolean): Promise<Response> {
   if (!isStale) await store.barrier()
   refuseDuringRotation(store, "save a backup")
+  // On etcd its copy may have the new key, while it still trusts the old one.
+  const self = readRecord(store, "nodes", nodeId)
+  if (self && isLeftOut(store, self))
+    throw new OvlError("certificate_refused", `cannot save a backup: the authority was replaced without ${self.name}`, {
+      hint: "save it on another server",
+    })
   const { chunks } = store.exportSnapshot(BACKUP_SCOPE)
   return new Response(bodyOnDemand(chunks), { headers: { "Content-Type": "application/octet-stream" } })
 }

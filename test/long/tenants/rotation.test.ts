@@ -4,6 +4,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { Identity } from "../../../src/agent/host/identity.ts"
 import type { RotationView } from "../../../src/model/authority.ts"
+import type { EndpointView } from "../../../src/model/endpoint.ts"
 import { releasedProgram } from "../../compat/released.ts"
 import { authorityOf, identityOf, rejoinWords } from "../../support/authority.ts"
 import { ovlCommand, TestCluster, type TestNode, withCluster } from "../../support/cluster.ts"
@@ -16,6 +17,7 @@ import { until } from "../../support/wait.ts"
 setDefaultTimeout(180_000)
 const NAMES = ["s1", "s2", "s3", "c1", "laptop"]
 
+const RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 const STORES = [
   { name: "the embedded store", extra: [], obstacle: null },
   { name: "etcd", extra: storeAt("/ovl"), obstacle: NO_ETCD },
@@ -62,7 +64,8 @@ for (const { name, extra, obstacle } of STORES)
     afterAll(() => close())
 
     test("loses no packet, fails no write and causes no election", async () => {
-      const addressOf = (node: TestNode) => node.endpoint(`on-${node.name}`).ip!.split("/")[0]!
+      const addressOf = (node: TestNode) =>
+        node.get<EndpointView>(`endpoints/on-${node.name}?tenant=acme`).ip!.split("/")[0]!
       const pairs = nodes.map((node, at) => [node, nodes[(at + 1) % nodes.length]!] as const)
       for (const [from, to] of pairs)
         await succeeds(from, `exec --tenant acme on-${from.name} ping -c1 -W1 ${addressOf(to)}`)
@@ -107,7 +110,10 @@ for (const { name, extra, obstacle } of STORES)
       client.ovl(`authority rotate --without ${out.name} --without laptop`)
       client.ovl("kv put after rotation")
       for (const node of [out, laptop]) await until(() => node.try("status").status === 7)
-      expect(laptop.try("status").stdout).toContain("authority")
+      await until(() => out.try("status").stdout.includes("replaced without this node"))
+      // Without a leader the embedded store has only what it had before the new key.
+      if (extra.length > 0)
+        expect(out.try(`backup save - --stale --recipient ${RECIPIENT}`).stderr).toContain("cannot save a backup")
       await out.launch(rejoinWords(out, leader, client.ovl("token create --role server")))
       await laptop.launch(rejoinWords(laptop, leader, client.ovl("token create --limited --tenant acme")))
       await allVote(servers)
