@@ -2,6 +2,7 @@
 import { type Chore, EXIT, type Situation } from "./chore.ts"
 import { emptyModel, hostOf, type Model } from "./model.ts"
 import type { Step } from "./step.ts"
+import { AUTHORITY_CHORES } from "./steps/authority.ts"
 import { BACKUP_CHORES } from "./steps/backups.ts"
 import { CONTAINER_CHORES } from "./steps/containers.ts"
 import { DAMAGE_CHORES } from "./steps/damaged-files.ts"
@@ -40,6 +41,7 @@ export const CHORES: readonly Chore[] = [
   ...MEMBERSHIP_CHORES,
   ...TENANT_CHORES,
   ...BACKUP_CHORES,
+  ...AUTHORITY_CHORES,
   ...FAULT_CHORES,
   ...DAMAGE_CHORES,
   ...LISTING_CHORES,

@@ -182,6 +182,9 @@ export interface Model {
   fault: Fault | null
   /** The last step that changed the members, their access, or the tenants. */
   membersChangedAt: number
+  /** The last steps that replaced the authority, and that restored a backup. */
+  rotatedAt: number
+  restoredAt: number
   backup: ({ savedAt: number } & Pick<Model, Saved>) | null
   snapshot: Record<string, string> | null
   /** About the last step only. */
@@ -222,6 +225,8 @@ export function emptyModel(): Model {
     registrations: [],
     fault: null,
     membersChangedAt: 0,
+    rotatedAt: 0,
+    restoredAt: 0,
     backup: null,
     snapshot: null,
     last: { doneOn: null, terminated: [] },

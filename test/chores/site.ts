@@ -9,6 +9,7 @@ import { inventory } from "../support/inventory.ts"
 import type { CommandResult } from "../support/host.ts"
 import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { HostGroup, mayUseControlGroups } from "./control-groups.ts"
+import { KeptIdentities } from "./kept-identities.ts"
 import { STORE } from "./model.ts"
 import { installService, journalOf, runningServices } from "./service.ts"
 import type { Step } from "./step.ts"
@@ -38,6 +39,7 @@ export class Site {
   readonly hasLimits = mayUseControlGroups()
   /** By the step that created each, also after its removal. */
   readonly tokens = new Map<number, TokenCreated>()
+  readonly identities: KeptIdentities
   /** The output of daemons that have ended. */
   readonly #logs = new Map<string, string>()
   readonly #groups = new Map<string, HostGroup>()
@@ -51,7 +53,9 @@ export class Site {
   private constructor(
     readonly cluster: TestCluster,
     private readonly programs: Programs,
-  ) {}
+  ) {
+    this.identities = new KeptIdentities(cluster)
+  }
 
   /** Starts the hosts, without daemons. */
   static async start(hosts: string[], programs: Programs): Promise<Site> {

@@ -2,6 +2,7 @@
 import type { CommandResult } from "../support/host.ts"
 import { type Check, differences, type Problem } from "./checks/check.ts"
 import { docker } from "./checks/docker.ts"
+import { endedAccess } from "./checks/ended-access.ts"
 import { health, leader, warnings } from "./checks/health.ts"
 import { hostMembers } from "./checks/host-members.ts"
 import { inside } from "./checks/inside.ts"
@@ -32,6 +33,7 @@ const CHECKS: Check[] = [
   leader,
   warnings,
   health,
+  endedAccess,
   inside,
   rules,
   packets,
@@ -89,6 +91,7 @@ export async function walk(plan: readonly Step[], options: WalkOptions): Promise
     for (const step of plan) {
       if (!models.every((model) => isPossible(model, step))) continue
       steps.push(step)
+      site.identities.keep(models[0]!)
       const started = performance.now()
       const verdict = await performAndCheck(
         site,

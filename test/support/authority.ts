@@ -26,7 +26,7 @@ export async function forgeIdentity(node: TestNode, authority: Authority, server
 }
 
 /** The command of `peer-program.ts`. */
-export function peerCommand(server: TestNode, file: string, action: "renew" | "confirm" | "stay"): string[] {
+export function peerCommand(server: TestNode, file: string, action: "read" | "renew" | "confirm" | "stay"): string[] {
   return [process.execPath, join(import.meta.dir, "peer-program.ts"), `${server.address}:8300`, file, action]
 }
 

@@ -1,6 +1,6 @@
 /**
  * Connects to a server as the node of a `node.json`, and prints what happens: `bun peer-program.ts ADDRESS FILE ACTION`.
- * `renew` asks for a new certificate, `confirm` confirms the present step of a rotation, `stay` waits for the end.
+ * `read` lists the servers, `renew` asks for a new certificate, `confirm` confirms the present step of a rotation, `stay` waits for the end.
  */
 import { readFileSync } from "node:fs"
 import { clusterIdentity, credentialsOf, type Identity } from "../../src/agent/host/identity.ts"
@@ -24,6 +24,7 @@ async function act(): Promise<string> {
       console.log("connected")
       return await new Promise((resolve) => connection.onClose(() => resolve("closed")))
     }
+    if (action === "read") return await callServer(connection, "raft", null).then(() => "read")
     if (action === "renew") {
       await callServer(connection, "renewCertificate", { nodeId, csrPem: (await createKeyAndRequest(identity)).csrPem })
       return "certified"

@@ -26,6 +26,8 @@ let manners: Record<string, Manner>
 let epochs: number[]
 let closed: string[]
 let epoch: number
+/** What the servers answer to `info`. */
+let leader: string | null
 /** The servers to which every name resolves. */
 let named: string[]
 const ends = new Map<string, (error?: OvlError) => void>()
@@ -37,6 +39,7 @@ beforeEach(() => {
   epochs = []
   closed = []
   epoch = 0
+  leader = null
   named = []
 })
 
@@ -60,6 +63,7 @@ function connect({ address }: ConnectOptions): Promise<PeerConnection> {
     remote: { address, identity, cluster: { clusterId: "c", recoveryEpoch: epoch } },
     onClose: (callback: () => void) => ends.set(server, callback),
     close: () => closed.push(server),
+    call: async () => ({ id: "c", kvPrefix: "", leader, term: 1, index: 1, servers: [] }),
   } as unknown as PeerConnection)
 }
 
@@ -79,6 +83,36 @@ function link(servers: string[], start = 0, more: { given?: string[]; clients?: 
 }
 
 const address = async (connection: Promise<PeerConnection>) => serverAt((await connection).remote.address)
+
+test("follows a recovered server that calls only when the present one has no leader", async () => {
+  manners = { a: "accepts", b: "accepts" }
+  const one = link(["a"])
+  await one.connection()
+  epoch = 1
+  leader = "a"
+  one.tryAddresses([at("b")])
+  await settle()
+  expect([await address(one.connection()), closed, epochs]).toEqual(["a", ["b"], []])
+  leader = null
+  await turn(1_000)
+  one.tryAddresses([at("b")])
+  await settle()
+  expect([await address(one.connection()), epochs]).toEqual(["b", [1]])
+})
+
+test("refuses a server whose removal it has seen, also after its recovery, but follows a restore as that server", async () => {
+  const [a, b] = ["a", "b"].map((id) => serverRecord(id, hostOf(id), { peerAddress: at(id) }))
+  const opened = openDirectory("self", "client", [a!, b!])
+  opened.directory.update([a!], () => [])
+  manners = { b: "accepts" }
+  const dialer = new ServerDialer({ ...opened, clock, connect })
+  const outcomes: string[] = []
+  for (epoch of [0, 1, Math.floor(Date.now() / 1_000)])
+    outcomes.push(await address(dialer.at(at("b"), {})).catch(({ code }) => code))
+  expect(outcomes).toEqual(["peer_removed", "peer_removed", "b"])
+  opened.directory.update([a!, b!], () => [])
+  expect(opened.identity.removedServers).toEqual([])
+})
 
 test("tries a candidate address and switches to a server that answers there", async () => {
   manners = { a: "accepts", b: "forbids", c: "accepts" }

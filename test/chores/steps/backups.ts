@@ -80,6 +80,7 @@ const restoreBackup: Chore = {
     model.rules = [...rules]
     model.keys = { ...keys }
     model.tokens = [...tokens]
+    model.restoredAt = model.now
     forget(model, workloadsOn(model, host))
     const isOwn = (each: { host: string }) => each.host === host.name
     model.hostMembers = [...model.hostMembers.filter((each) => !isOwn(each)), ...hostMembers.filter(isOwn)]

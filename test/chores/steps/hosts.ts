@@ -39,7 +39,7 @@ const stop: Chore = {
   perform: (site, situation) => site.stopDaemon(situation.host.name, signalOf(situation)),
 }
 
-const start: Chore = {
+export const start: Chore = {
   command: "start-daemon",
   weight: 10,
   possible: (situation) => canStart(situation) && ["stopped", "down"].includes(situation.host.state),

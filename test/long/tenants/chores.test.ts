@@ -65,6 +65,29 @@ const UPGRADE = parseSteps(`
   h1: ovl node update h2 --access=admin
   h2: ovl run -d --name=w2 --network=red -- chores-service w2`)
 
+const ENDED = parseSteps(`
+  h1: ovl serve
+  h2: ovl join
+  h1: ovl tenant create acme
+  h3: join-limited --tenant=acme
+  h4: ovl join
+  h1: ovl network create red@acme --subnet=10.65.1.0/24
+  h2: ovl run -d --name=w1@acme --network=red@acme --restart=always -- chores-service w1@acme
+  h3: ovl run -d --name=w2@acme --network=red@acme --restart=always -- chores-service w2@acme
+  h2: create-token t1 --access=read --tenant=acme
+  h4: power-off
+  h2: ovl authority rotate
+  h1: ovl node rm h4
+  h1: ovl backup save
+  h1: restore-backup
+  h2: ovl authority rotate
+  h2: create-token t1 --access=read --tenant=acme
+  h3: stop-daemon
+  h3: rotate-without
+  h1: ovl backup save
+  h1: restore-backup
+  h2: ovl leave`)
+
 const release = isRoot ? releasedProgram(OLD_RELEASE) : null
 
 async function expectToPass(plan: Step[]): Promise<void> {
@@ -82,5 +105,11 @@ testUnless(NOT_ROOT, notInstalled("curl"))(
 testUnless(NOT_ROOT, release !== null && "missing" in release ? release.missing : null)(
   "an upgraded cluster gets a tenant after its last old node, keeps old nodes out, and narrows an upgraded one",
   () => expectToPass(UPGRADE),
+  TIMEOUT_MS,
+)
+
+testUnless(NOT_ROOT, notInstalled("curl"))(
+  "removed nodes, ended tokens and replaced certificates stay refused over rotations and restores",
+  () => expectToPass(ENDED),
   TIMEOUT_MS,
 )

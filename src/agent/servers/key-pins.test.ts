@@ -1,0 +1,38 @@
+import { X509Certificate } from "node:crypto"
+import { expect, test } from "bun:test"
+import type { Role } from "../../model/node.ts"
+import {
+  type Authority,
+  createAuthority,
+  createKeyAndRequest,
+  fingerprint,
+  keyHash,
+  signRequest,
+} from "../../transport/tls/certificates.ts"
+import type { Identity } from "../host/identity.ts"
+import { pinnedKeys } from "./key-pins.ts"
+
+const [old, next] = [await createAuthority(), await createAuthority()]
+
+async function certify(authority: Authority, role: Role) {
+  const peer = { nodeId: role, name: role, role }
+  const pem = await signRequest(authority, (await createKeyAndRequest(peer)).csrPem, { ...peer, days: 1 })
+  return { peer, pem }
+}
+
+test.each(["server", "client"] as const)("a %s's real, forged and new certificate in each step", async (role) => {
+  const all = [await certify(old, role), await certify(old, role), await certify(next, role)]
+  const recorded = keyHash(all[0]!.pem)
+  const accepted = (fields: Partial<Identity>, clientKey: string | null = recorded) => {
+    const check = pinnedKeys({ certPem: "", keyPem: "", caPem: old.certPem, ...fields } as Identity, () => clientKey)
+    return all.map(({ peer, pem }) => check(peer, new X509Certificate(pem).raw) === null)
+  }
+  const rotation = { oldCaPem: old.certPem, serverKeys: { server: recorded } }
+  const trusting = { ...rotation, next: { certPem: "", keyPem: "", caPem: next.certPem } }
+  expect(accepted({ rotation })).toEqual([true, false, false])
+  expect(accepted({ rotation: trusting })).toEqual([true, false, true])
+  expect(accepted({ rotation, caPem: next.certPem })).toEqual([true, false, true])
+  expect(accepted({ rotation: { ...trusting, serverKeys: {} } }, null)).toEqual([false, false, true])
+  // A handshake may have begun before the end.
+  expect(accepted({ caPem: next.certPem, formerAuthorities: [fingerprint(old.certPem)] })).toEqual([false, false, true])
+})
