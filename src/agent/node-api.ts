@@ -46,6 +46,8 @@ export interface NodeApi {
     report(query: FlowQuery, tenant: string): Promise<FlowReport>
     suggest(query: FlowQuery, tenant: string): Promise<Suggestion>
   }
+  /** `--stale-backup socket`. */
+  staleBackupNeedsSocket?: boolean
   /** Removes this node from the cluster and its state from the kernel, then ends the daemon. */
   leave(): Promise<void>
 }

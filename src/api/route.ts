@@ -34,6 +34,8 @@ export interface RouteCall<Body, Query> extends NodeApi {
   /** Aborted when the client disconnects. */
   signal: AbortSignal
   disableIdleTimeout(): void
+  /** The user that is connected to the Unix socket, if it is certain. */
+  user(): string | undefined
   /** Like `node.waitFor`; also records the revision in the audit. */
   waitFor(revision: number): Promise<void>
 }
@@ -125,7 +127,8 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
       }
       nameIt(null)
       const requested = definition.tenantIn?.(body) ?? inQuery ?? request.headers.get("x-ovl-tenant") ?? undefined
-      const call = { ...nodeApi, log, caller, params, body, query, signal, disableIdleTimeout, waitFor }
+      const user = () => bindings.user?.()
+      const call = { ...nodeApi, log, caller, params, body, query, signal, disableIdleTimeout, user, waitFor }
       const result = await withCurrentCatalog(nodeApi.node, () => {
         const tenant = chooseTenant(nodeApi.node, caller, requested, unnamedTenant)
         if (tenant !== ALL_TENANTS) record.tenant = tenant

@@ -38,26 +38,28 @@ export interface BackupInfo extends Counts {
   scope: SnapshotScope
   /** Size before encryption. */
   bytes: number
-  /** The servers that were members. */
+  members: NodeRecord[]
+  /** The servers among them. */
   servers: NodeRecord[]
 }
 
 /** Checks the whole content. Errors: `backup_invalid`, also for a snapshot without a cluster. */
 export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promise<BackupInfo> {
   const counts = Object.fromEntries(KINDS.map((kind) => [kind, 0])) as Counts
-  const servers: NodeRecord[] = []
+  const members: NodeRecord[] = []
   let cluster: ClusterRecord | null = null
   const count = (entry: Entry) => {
     if (entry.key === CLUSTER_KEY) cluster = decode<ClusterRecord>(entry)
     for (const kind of KINDS) if (entry.key.startsWith(COUNTED[kind])) counts[kind]++
     if (!entry.key.startsWith(recordsPrefix("nodes"))) return
     const node = decode<NodeRecord>(entry)
-    if (node.role === "server" && node.state === "member") servers.push(node)
+    if (node.state === "member") members.push(node)
   }
   const { revision, time, sessions, bytes, scope: held } = await inspectSnapshot(chunks, count)
   const areas = BACKUP_SCOPE.areas.filter((area) => area !== REGISTRY_PREFIX || held.areas.includes(area))
+  const servers = members.filter(({ role }) => role === "server")
   if (cluster === null || servers.length === 0) throw backupInvalid("it contains no cluster")
-  return { ...counts, cluster, revision, time, sessions, bytes, servers, scope: { ...BACKUP_SCOPE, areas } }
+  return { ...counts, cluster, revision, time, sessions, bytes, members, servers, scope: { ...BACKUP_SCOPE, areas } }
 }
 
 /** JSON form of a backup's content. */

@@ -15,6 +15,7 @@ const NODES = [
 const READS = {
   "list nodes": async () => NODES,
   "list endpoints": async () => [ENDPOINT],
+  "list tokens": async () => [],
   status: async () => ({ node: NODES[2] }),
   raft: async () => ({ servers: [{ id: "d".repeat(64) }] }),
 }
@@ -56,17 +57,21 @@ for (const [command, method] of [
     expect(await ovl(line(`${command} swarm-01 --dry-run`), { client })).toEqual({
       status: 0,
       stdout: "",
-      stderr: `${command} would end: ${ended}\n`,
+      stderr: expect.stringContaining(`${command} would end: ${ended}\nwarning: server swarm-01: its disk`),
     })
     expect(calls).toEqual([])
     expect(await ovl(line(`${command} swarm-01`), { client })).toEqual({
       status: 0,
       stdout: "swarm-01\n",
-      stderr: `${command} ends: ${ended}\n`,
+      stderr: expect.stringContaining(`${command} ends: ${ended}\nwarning: server swarm-01: its disk`),
     })
     expect(calls).toEqual(["swarm-01"])
     const json = JSON.parse((await ovl(line(`${command} swarm-02 --dry-run --json`), { client })).stdout)
-    expect(json).toEqual({ dryRun: true, ends: ["node swarm-02 (alive)"] })
+    expect(json).toEqual({
+      dryRun: true,
+      ends: ["node swarm-02 (alive)"],
+      problems: [expect.objectContaining({ code: "authority_key_remains" })],
+    })
   })
 
 test("down --dry-run names workloads and data, and changes nothing", async () => {

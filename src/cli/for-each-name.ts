@@ -8,6 +8,12 @@ import { escapeControls } from "./render/text.ts"
 /** Parallel requests of `detach` and `rm`: the daemon combines them into few transactions. */
 export const NAMES_AT_ONCE_MAX = 128
 
+/** For a command that ends access. `-q` does not hide the warnings of its `act`, which name where the access goes on. */
+export interface EndOfAccess {
+  /** Called once after all names, with the successful ones. Resolves with further warnings; must not reject. */
+  remaining(done: readonly string[]): Promise<Problem[]>
+}
+
 /**
  * Calls `act` for each name, `atOnce` at a time, and prints the successful names in the given order, like docker; with
  * `--json` one document. `act` may resolve with warnings. Resolves to the exit status.
@@ -20,6 +26,7 @@ export async function forEachName(
   names: readonly string[],
   act: (name: string) => Promise<unknown>,
   atOnce = 1,
+  access?: EndOfAccess,
 ): Promise<number> {
   const done: string[] = []
   const problems: Problem[] = []
@@ -44,12 +51,15 @@ export async function forEachName(
       problems.push(...warnings)
       if (context.settings.json) continue
       context.writeLine(name)
-      context.warnOf(warnings)
+      context.warnOf(warnings, { evenIfQuiet: access !== undefined })
     } catch (thrown) {
       failed.push({ name, error: asOvlError(thrown) })
       context.reportError(thrown)
     }
   }
+  const remaining = (await access?.remaining(done)) ?? []
+  problems.push(...remaining)
+  if (!context.settings.json) context.warnOf(remaining)
   const errors = failed.map(({ name, error }) => ({ name, ...error.toJSON() }))
   if (context.settings.json) context.writeJson({ done, failed: errors, ...(problems.length > 0 && { problems }) })
   return failed[0]?.error.exitStatus ?? 0

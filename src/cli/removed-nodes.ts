@@ -1,4 +1,4 @@
-/** `node rm` and `raft rm`: lists the nodes with their state and their endpoints, and removes them. */
+/** `node rm` and `raft rm`: lists the nodes with their state and their endpoints, removes them, and warns of the access that stays. */
 import type { OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
 import { nodeIsSelf, notAServer } from "../cluster/nodes/errors.ts"
@@ -7,6 +7,8 @@ import { announceEnd } from "./ended-objects.ts"
 import { forEachName } from "./for-each-name.ts"
 import { notFound } from "../model/lookup.ts"
 import { ALL_TENANTS } from "../model/name-rule.ts"
+import type { NodeView } from "../model/node.ts"
+import { accessOfNodes, tokensUnknown } from "./remaining-access.ts"
 import { localName } from "../model/workload-name.ts"
 
 type Kind = "node" | "server"
@@ -15,6 +17,10 @@ interface Preview {
   objects: string[]
   /** For the names that the daemon would refuse. */
   refusals: OvlError[]
+  /** The others that have a record, by the name as it was given. */
+  found: Map<string, NodeView>
+  /** Why the nodes could not be listed. */
+  failure?: unknown
 }
 
 /** Resolves to the exit status. A dry run reports the names that would be refused, like the removal. */
@@ -25,15 +31,18 @@ export async function removeNodes(
   dryRun: boolean,
 ): Promise<number> {
   const client = await context.client()
-  const { objects, refusals } = await preview(client, kind, names).catch((thrown): Preview => {
+  const { objects, refusals, found, failure } = await preview(client, kind, names).catch((thrown): Preview => {
     if (dryRun) throw thrown
     // The removal itself reports the error.
-    return { objects: [], refusals: [] }
+    return { objects: [], refusals: [], found: new Map(), failure: thrown }
   })
-  if (announceEnd(context, dryRun, objects))
-    return forEachName(context, names, (name) =>
-      kind === "node" ? client.remove("nodes", name) : client.removeServer(name),
-    )
+  const remaining = async (removed: readonly string[]) => {
+    if (failure && removed.length > 0) return tokensUnknown(failure)
+    return accessOfNodes(client, [...new Set(removed.flatMap((name) => found.get(name) ?? []))])
+  }
+  const remove = (name: string) => (kind === "node" ? client.remove("nodes", name) : client.removeServer(name))
+  if (announceEnd(context, dryRun, objects, { problems: dryRun ? await remaining(names) : [] }))
+    return forEachName(context, names, remove, 1, { remaining })
   for (const refusal of refusals) context.reportError(refusal)
   return refusals[0]?.exitStatus ?? 0
 }
@@ -44,7 +53,7 @@ async function preview(client: Client, kind: Kind, names: readonly string[]): Pr
     client.of(ALL_TENANTS).list("endpoints"),
     client.status(),
   ])
-  const { objects, refusals }: Preview = { objects: [], refusals: [] }
+  const { objects, refusals, found }: Preview = { objects: [], refusals: [], found: new Map() }
   for (const name of names) {
     const node =
       nodes.find(({ id }) => id === name) ?? nodes.find((each) => each.name.toLowerCase() === name.toLowerCase())
@@ -63,6 +72,7 @@ async function preview(client: Client, kind: Kind, names: readonly string[]): Pr
     } else if (node.id === status.node.id) refusals.push(nodeIsSelf(node.name))
     else if (kind === "server" && node.role !== "server") refusals.push(notAServer(node.name))
     else {
+      found.set(name, node)
       const own = endpoints.filter((endpoint) => endpoint.node === node.name)
       objects.push(
         `node ${node.name} (${node.state})`,
@@ -70,5 +80,5 @@ async function preview(client: Client, kind: Kind, names: readonly string[]): Pr
       )
     }
   }
-  return { objects, refusals }
+  return { objects, refusals, found }
 }

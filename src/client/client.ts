@@ -71,10 +71,8 @@ export class Client {
   }
 
   /** Resolves with warnings, if there are any. `networks` takes the query `force`, which removes its endpoints too. */
-  async remove(plural: Plural, reference: string, query: Query = {}): Promise<Problem[] | undefined> {
-    const target = `/api/v1/${plural}/${encode(reference)}${queryText(query)}`
-    const text = await this.#text({ method: "DELETE", target })
-    return text ? (JSON.parse(text) as { problems: Problem[] }).problems : undefined
+  remove(plural: Plural, reference: string, query: Query = {}): Promise<Problem[] | undefined> {
+    return this.#deleteWithWarnings(`/api/v1/${plural}/${encode(reference)}${queryText(query)}`)
   }
 
   /** Creates an interface in an existing namespace of the daemon's node. */
@@ -171,9 +169,9 @@ export class Client {
     return this.#post("/api/v1/raft/transfer", { node })
   }
 
-  /** Ends a server's membership. */
-  removeServer(reference: string): Promise<void> {
-    return this.#delete(`/api/v1/raft/servers/${encode(reference)}`)
+  /** Ends a server's membership. Resolves with warnings, if there are any. */
+  removeServer(reference: string): Promise<Problem[] | undefined> {
+    return this.#deleteWithWarnings(`/api/v1/raft/servers/${encode(reference)}`)
   }
 
   /** Shows the effect of continuing with the daemon's node as the only server; `confirm` does it. */
@@ -324,6 +322,11 @@ export class Client {
 
   #delete(target: string): Promise<void> {
     return this.#done({ method: "DELETE", target })
+  }
+
+  async #deleteWithWarnings(target: string): Promise<Problem[] | undefined> {
+    const text = await this.#text({ method: "DELETE", target })
+    return text ? (JSON.parse(text) as { problems: Problem[] }).problems : undefined
   }
 
   async #done(question: HttpRequest): Promise<void> {

@@ -33,6 +33,7 @@ import { withLimitedNodes } from "./requests/limited-requests.ts"
 import { isMember, nodeName, updateNode } from "./nodes/nodes.ts"
 import { removeNode } from "./nodes/removal.ts"
 import { SessionInvalidator } from "./nodes/session-invalidator.ts"
+import { TokenUses } from "./nodes/token-uses.ts"
 import { checkApiToken, createToken, listTokens, removeToken } from "./nodes/tokens.ts"
 import { requestKeyRotation, setSecureByDefault, updateTunnel } from "./nodes/tunnels.ts"
 import { readRecord } from "./records.ts"
@@ -143,6 +144,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const sweeper = new ServiceSweeper(context, catalog)
   const stager = new ServiceStager(context, convergence)
   const rotation = rotationDriver(context)
+  const tokenUses = new TokenUses(context)
   const subscription = stream.subscribe(
     0,
     (batch) => {
@@ -164,6 +166,8 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     pacer: new StreamPacer(clock),
     ...storedCalls(context),
     ...registryCalls(context),
+    listTokens: async () => listTokens(context, tokenUses),
+    checkToken: async (params) => checkApiToken(context, tokenUses, params),
     removeService: (params) => removeService(context, params).finally(() => sweeper.sweepAfterLast()),
     applyFile: (params) => applyFile(context, params).finally(() => params.dryRun || sweeper.sweepAfterLast()),
     awaitChange: (params) => awaitChange(context, { catalog, convergence }, params),
@@ -208,6 +212,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       sweeper.close()
       stager.close()
       rotation.close()
+      tokenUses.close()
       unlisten()
       requests.close()
     },
@@ -275,9 +280,7 @@ function storedCalls(context: ClusterContext) {
     reportKey: (params) => reportKey(context, params),
     renewCertificate: (params) => renewCertificate(context, params),
     createToken: (spec) => createToken(context, spec),
-    listTokens: async () => listTokens(context),
     removeToken: ({ id }) => removeToken(context, id),
-    checkToken: async (params) => checkApiToken(context, params),
     createTenant: (spec) => createTenant(context, spec),
     updateTenant: (spec) => updateTenant(context, spec),
     removeTenant: (params) => removeTenant(context, params),

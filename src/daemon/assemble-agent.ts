@@ -463,9 +463,10 @@ function acknowledgeBatch(batch: ChangeBatch, { catalog, events }: Common, agent
   const changed = batch.changes.flatMap(({ type, value }) => (type === "service" && value?.publish.length ? value : []))
   const published = batch.opening ? [...catalog.publishedNetworks()] : changed.map(({ networkId }) => networkId)
   const paths = published.length > 0 ? awaitPaths(agent, published) : null
-  // A host that boots without a server must not open a network again, bring back a removed rule, or widen a node.
+  // A host that boots without a server must not open a network again, bring back a removed rule or node, or widen a node.
   const narrows = agent.tunnel?.hasNewLimits || narrowsRules(batch, catalog, agent.dataplane.localNetworks())
-  const saved = narrows ? agent.cache?.flush() : null
+  const removesNode = batch.changes.some(({ type, value }) => type === "node" && value === null)
+  const saved = narrows || removesNode ? agent.cache?.flush() : null
   acknowledger.applied(batch.revision, [containerLabels.catchingUp, paths, saved ?? null])
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)

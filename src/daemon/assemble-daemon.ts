@@ -46,6 +46,7 @@ import type { Membership } from "./cluster-access.ts"
 import { clusterSync, secureDefault } from "./cluster-sync.ts"
 import { NodeFactsReporter } from "./node-facts-reporter.ts"
 import { type Host, warnAboutEgressSubnet } from "./prepare-host.ts"
+import { restoreWarnings } from "./restore/restored-access.ts"
 import { ServerMovedNotifier } from "./server/server-moved-notifier.ts"
 import { auditTakeovers } from "./audit/audit.ts"
 import { gatewayListener } from "./gateway-listener.ts"
@@ -89,6 +90,7 @@ function addComponents(parts: Parts): NodeApi {
     audit,
     auditedTakeovers: auditTakeovers(audit, node),
     labPage,
+    restoreWarnings: server && restoreWarnings(server.store, clock),
     removedNodes: server && disconnectRemovedNodes(server, agent),
     networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
     docker: startDockerPlugin({ ...plugins, socket: docker }),
@@ -162,7 +164,8 @@ function nodeApiOf(parts: Parts, followed: FollowedContainers, backups: BackupSc
   const trace: NodeApi["trace"] = async (request, scope) =>
     withFaults(await agent.trace(request, scope), faultsOfOwnLab(), node.catalog.of(scope.tenant))
   const diagnostics = { health, events, paths, probes, pinger, capturer, trace, flows, requests: agent.requests }
-  return { node, endpoints, connections, workloads, dataplane, tunnel, ...diagnostics, leave }
+  const { staleBackupNeedsSocket } = parts.options
+  return { node, endpoints, connections, workloads, dataplane, tunnel, ...diagnostics, staleBackupNeedsSocket, leave }
 }
 
 /** A server answers forwarded requests from here on. */

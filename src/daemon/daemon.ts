@@ -9,11 +9,11 @@ import type { LocalNode, NodeApi } from "../agent/node-api.ts"
 import { jumboAdvice } from "../agent/underlay/jumbo-frames.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
-import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { loopDelay } from "../linux/loop-delay.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { probeFaults, withWorkaround } from "../model/diagnostics/probe.ts"
+import { creatorField } from "../model/tokens.ts"
 import { assembleDaemon } from "./assemble-daemon.ts"
 import { cleanUpAfterLeave } from "./cleanup.ts"
 import { openMembership } from "./cluster-access.ts"
@@ -38,10 +38,10 @@ export async function startDaemon(options: DaemonOptions): Promise<Daemon> {
   }
   try {
     const started = await start({ options, components, stop, stopped })
-    const { identity, address, cluster } = started
+    const { identity, address, node } = started
     manager.ready(`${identity.role} ${identity.name} at ${address}`)
     components.add({ watchdog: { close: manager.watch(systemClock) } })
-    options.out(await readyLine(identity, cluster, process.stdout.isTTY === true))
+    options.out(await readyLine(identity, node, process.stdout.isTTY === true))
     if (options.mode === "join") void warnBlockedPaths(started, log)
   } catch (error) {
     // After a stop request, errors of the interrupted start are expected.
@@ -88,11 +88,12 @@ async function start(startup: Startup) {
  * On a server the line contains the complete join command if it goes to a terminal. Otherwise it names the command that
  * creates a token, because tokens must not be written to logs.
  */
-async function readyLine(identity: Identity, cluster: Cluster, toTerminal: boolean): Promise<string> {
+async function readyLine(identity: Identity, node: LocalNode, toTerminal: boolean): Promise<string> {
   const self = `node ${identity.name} (${identity.role}) is ready`
   if (identity.role !== "server") return self
+  const creator = creatorField(node.catalog.nodes, { nodeId: node.id, node: node.name })
   // A server that fails to start for want of a token could cost the quorum, or hold up a rotation.
-  const { token } = (toTerminal && (await cluster.createToken({}).catch(() => null))) || {}
+  const { token } = (toTerminal && (await node.cluster.createToken(creator).catch(() => null))) || {}
   if (!token) return `${self}; \`ovl token create\` creates a token for \`ovl join ${identity.servers[0]}\``
   return `${self}; on another host: ovl join ${identity.servers[0]} --token ${token}`
 }

@@ -45,6 +45,8 @@ export interface DaemonOptions {
   restore?: RestoreRequest | null
   /** Scheduled backups; null: none. */
   backups?: BackupSchedule | null
+  /** A backup without a leader is saved only through this node's Unix socket. */
+  staleBackupNeedsSocket?: boolean
   /** Docker's API socket, which need not exist; null or left out: no networks for Docker. */
   docker?: string | null
   /** Settings of the Consul-compatible API. */

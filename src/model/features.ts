@@ -57,6 +57,8 @@ export const FEATURES = {
   rules: "0.3.0",
   /** Tenants, tokens for the API alone, and limited nodes. */
   tenants: "0.3.0",
+  /** Tokens with a name, a creator and a last use, and nodes that name the token of their join. */
+  token_tracking: "0.4.0",
   /** `apply --adopt`. */
   adoption: "0.4.0",
   /** Services with affinity, preference or further checks; health by address family; changes in stages; drained nodes. */

@@ -22,6 +22,8 @@ export const CLUSTER_KEY = "ovl/cluster"
 export const AUTHORITY_KEY = "ovl/authority"
 /** The same of its successor, during a rotation. */
 export const NEXT_AUTHORITY_KEY = "ovl/next-authority"
+/** When a backup was last restored, and as which server. */
+export const RESTORED_KEY = "ovl/restored"
 /** A `NetworksCursor`. */
 export const NETWORKS_CURSOR_KEY = "ovl/cursors/networks"
 /** The number of the tunnel address that was assigned last. */

@@ -78,6 +78,8 @@ export const nodeRecordSchema = z.object({
   joined: z.string(),
   /** SHA-256 of the node's certificate request: a join that is repeated after a lost answer is recognised by it. */
   joinHash: z.string().nullish(),
+  /** The id of the token that it joined with. Left out for the first server, and by servers before 0.4.0. */
+  joinToken: z.string().optional(),
 })
 export type NodeRecord = z.infer<typeof nodeRecordSchema>
 
@@ -97,6 +99,8 @@ export const nodeViewSchema = z.object({
   tenants: z.array(z.string()).optional(),
   /** Only for a node whose members of services get no new connections. */
   drained: z.literal(true).optional(),
+  /** The id of the token that it joined with, if that is known. Only for readers of all tenants. */
+  joinToken: z.string().optional(),
   /** Only for a node behind NAT. */
   nat: z.boolean().optional(),
   /** Only for a node whose address another one has reported later. */
@@ -207,7 +211,23 @@ const tokenLimitsSchema = z
   })
   .partial()
 
+export const TOKEN_NAME_MAX_CHARS = 128
+
+/** The node that received the request for a token, and the caller there. */
+export const tokenCreatorSchema = z.object({
+  nodeId: z.string().max(64),
+  /** The node's name. */
+  node: z.string().max(NAME_MAX_CHARS),
+  /** The id of the token that the request presented. */
+  token: z.string().max(64).optional(),
+  /** The user on the node's socket, if it is certain. */
+  user: z.string().max(256).optional(),
+})
+export type TokenCreator = z.infer<typeof tokenCreatorSchema>
+
 export const tokenSpecSchema = z.strictObject({
+  /** Any text; it need not be unique. Needs the feature `token_tracking`. */
+  name: z.string().optional(),
   role: roleSchema.optional(),
   ttlMs: z.int().positive().optional(),
   uses: z.int().positive().nullable().optional(),
@@ -224,18 +244,29 @@ export const tokenRecordSchema = z.object({
   expires: z.string(),
   usesLeft: z.int().nullable(),
   created: z.string(),
+  name: z.string().optional(),
+  /** Left out: unknown, because a server was older than 0.4.0. */
+  createdBy: tokenCreatorSchema.optional(),
+  /** It may have been used for up to an hour after that. Null: never. Left out: unknown. */
+  lastUsed: z.string().nullish(),
   ...tokenLimitsSchema.shape,
 })
 export type TokenRecord = z.infer<typeof tokenRecordSchema>
 
 /** `token ls`. */
-export const tokenViewSchema = tokenRecordSchema.omit({ hash: true })
+export const tokenViewSchema = tokenRecordSchema.omit({ hash: true }).extend({
+  /** The names of the nodes that joined with it and were not removed. Older daemons do not send it. */
+  nodes: z.array(z.string()).optional(),
+  /** Further nodes may have joined with it, through a server that did not record their token. */
+  nodesIncomplete: z.literal(true).optional(),
+})
 export type TokenView = z.infer<typeof tokenViewSchema>
 
 /** `token create`. The token itself is never shown again. */
 export const tokenCreatedSchema = z.object({
   id: z.string(),
   token: z.string(),
+  name: z.string().optional(),
   role: roleSchema,
   expires: z.string(),
   ...tokenLimitsSchema.shape,

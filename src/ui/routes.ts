@@ -8,6 +8,7 @@ import { shownEvent, shownProblems, type Viewer } from "../api/visibility.ts"
 import { OvlError } from "../base/errors.ts"
 import { type Activity, REQUEST_NODES_MAX, REQUESTS, type RequestResult } from "../model/diagnostics/requests.ts"
 import { mayServe, tenantOf } from "../model/tenant.ts"
+import { creatorField } from "../model/tokens.ts"
 import { formatAddress } from "../transport/address.ts"
 import { faultViewText } from "../lab/faults/fault.ts"
 import { faultsOfOwnLab } from "../lab/faults/own-lab.ts"
@@ -119,7 +120,9 @@ function loginRoutes({ http, lab, now }: PageOptions): Route[] {
       object: ({ result }) => (result as { id: string } | null)?.id ?? "",
       async handle({ node, body }) {
         logins.use(body.code)
-        return node.cluster.createToken({ role: "server", ttlMs: SESSION_TTL_MS })
+        const creator = creatorField(node.catalog.nodes, { nodeId: node.id, node: node.name })
+        const name = creator.createdBy && { name: "login of ovl ui" }
+        return node.cluster.createToken({ role: "server", ttlMs: SESSION_TTL_MS, ...name, ...creator })
       },
     }),
   ]

@@ -21,6 +21,19 @@ test.each(["server", "client"] as const)("a %s node gives a backup to a token of
   ])
 })
 
+test.each(["server", "client"] as const)("a stale backup on a %s is audited, and can be forbidden", async (role) => {
+  const api = await openFixture({ role })
+  const statusOf = async (query: string, unix?: string) =>
+    (await fetch(`${api.url}/api/v1/backup${query}`, { headers: { "X-Consul-Token": api.tokens.server }, unix })).status
+  const allowed = await statusOf("?stale")
+  // Only the server has the option.
+  api.nodeApi.staleBackupNeedsSocket = true
+  const restricted = [await statusOf("?stale"), await statusOf(""), await statusOf("?stale", api.socket)]
+  await api.close()
+  expect([allowed, ...restricted]).toEqual([200, 403, 200, role === "server" ? 200 : 403])
+  expect(api.audit.lines[0]).toMatchObject({ who: expect.stringMatching(/^token\//), object: "--stale" })
+})
+
 describe("a backup from a follower", () => {
   let all: ScriptedServers
   let api: Fixture

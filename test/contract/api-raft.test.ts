@@ -7,12 +7,18 @@ import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
 let fixture: Fixture
 beforeAll(async () => {
   fixture = await openFixture()
-  await fixture.node.cluster.heartbeat({ nodeId: SELF })
+  await runs(SELF)
 })
 afterAll(async () => {
   await fixture.close()
   expect(fixture.internalErrors).toEqual([])
 })
+
+/** The node is alive, and confirms every change. */
+async function runs(nodeId: string): Promise<void> {
+  await fixture.node.cluster.heartbeat({ nodeId })
+  fixture.node.cluster.reportProgrammed({ nodeId, revision: Number.MAX_SAFE_INTEGER })
+}
 
 /** A server that has joined and votes; its id. */
 async function addServer(name: string, address: string): Promise<string> {
@@ -22,7 +28,7 @@ async function addServer(name: string, address: string): Promise<string> {
   const facts = { version: "0.1.0", underlayMtu: 1500, bootId: "b", peerPort: 8300 }
   const joined = await node.cluster.join({ token, csrPem, name, address, role: "server", ...facts })
   const { id } = joined.node
-  await node.cluster.heartbeat({ nodeId: id })
+  await runs(id)
   await node.replication.addLearner(id)
   await node.replication.promote(id)
   node.replication.setProgress(id, { state: "replicate", lag: 3, lastContactMs: 25, match: 39 })

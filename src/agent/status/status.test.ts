@@ -131,6 +131,14 @@ test("no server: degraded, with the reason", () => {
   expect(status.problems[0]?.message).toContain("connection refused")
 })
 
+test("only a server without a leader warns of its tokens", () => {
+  const warns = (leader: string | null) =>
+    statusView(facts({ here: { leader } as StatusFacts["here"] })).problems.some(
+      ({ code }) => code === "tokens_outdated",
+    )
+  expect([warns(null), warns("s1")]).toEqual([true, false])
+})
+
 test("before the first contact the node shows its own facts", () => {
   const status = statusView(facts({ catalog: new Catalog(), info: null }))
   expect(status.node).toMatchObject({ name: "c1", address: "192.168.1.52", role: "client", state: "failed" })

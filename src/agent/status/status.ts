@@ -74,7 +74,7 @@ export function statusView(facts: StatusFacts): StatusView {
   const { catalog, info } = facts
   const problems = inOrder(PROBLEM_ORDER, {
     ...facts.components,
-    quorum: serverProblems(facts),
+    quorum: [...serverProblems(facts), ...tokenProblems(facts)],
     kernel: kernelProblems(facts),
     networkMtus: mtuProblems(facts),
     catalog: [
@@ -116,6 +116,19 @@ export function statusView(facts: StatusFacts): StatusView {
       leader === null || !facts.kernel.inSync || problems.some(({ level }) => level === "error") ? "degraded" : "ok",
     problems,
   }
+}
+
+/** A server without a leader checks tokens against its own copy of the store. */
+function tokenProblems({ here }: StatusFacts): Problem[] {
+  if (!here || here.leader !== null) return []
+  return [
+    {
+      code: "tokens_outdated",
+      message: "without a leader this server's tokens may be outdated: it accepts those that were revoked since",
+      hint: "if a token is exposed, stop this daemon until it can reach the other servers",
+      level: "warning",
+    },
+  ]
 }
 
 export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {

@@ -28,15 +28,23 @@ export const backupRoutes: Route[] = [
     answer: { status: 200, type: "application/octet-stream" },
     change: "backup save",
     servedToClients: true,
-    async handle({ nodeApi: { node }, request, bindings, caller }) {
+    async handle({ nodeApi: { node, staleBackupNeedsSocket }, request, bindings, caller, audit }) {
       const query = querySchema.safeParse(Object.fromEntries(new URLSearchParams(queryOf(bindings.target))))
+      const isStale = query.data?.stale === true
+      if (isStale) audit.object = "--stale"
+      // Also for a request that a client forwards: this server may not know that the client was removed.
+      if (isStale && staleBackupNeedsSocket && bindings.listener.kind !== "unix") throw staleRefused(node)
       bindings.disableIdleTimeout()
-      return node.store
-        ? save(node.store, node.id, query.data?.stale === true)
-        : askServer(node, { request, bindings, caller })
+      return node.store ? save(node.store, node.id, isStale) : askServer(node, { request, bindings, caller })
     },
   },
 ]
+
+function staleRefused({ name }: LocalNode): OvlError {
+  return new OvlError("socket_only", `not permitted: ${name} saves a backup with --stale only through its own socket`, {
+    hint: "it runs with --stale-backup socket; leave --stale out, or run the command on a server",
+  })
+}
 
 function askServer(
   node: LocalNode,

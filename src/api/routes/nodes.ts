@@ -17,7 +17,7 @@ import { reachableClusterInfo } from "../cluster-info.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { lastMemberWarning } from "./services.ts"
-import { settle, withProblems } from "./settle.ts"
+import { settle, settleRemoval, withProblems } from "./settle.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
 import { requireFeature } from "../../model/features.ts"
@@ -153,6 +153,15 @@ async function emptiedServices(node: LocalNode, name: string): Promise<Problem[]
     .flatMap((view) => lastMemberWarning(view, `ovl node drain ${name} --undo`))
 }
 
+/** Returns warnings that name the nodes without the removal. */
+export function settleNodeRemoval(
+  call: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
+  name: string,
+  revision: number,
+): Promise<Problem[]> {
+  return settleRemoval(call, { what: `node ${name}`, revision, risk: `those that run may still accept ${name}` })
+}
+
 const { list, get, remove } = standardRoutes("nodes")
 
 export const nodeRoutes: Route[] = [
@@ -174,11 +183,13 @@ export const nodeRoutes: Route[] = [
   route({
     ...remove,
     summary: "Remove another node from the cluster: its vote and its endpoints are removed, its certificate is refused",
-    async handle({ node, params, waitFor }) {
+    answer: { status: 204, mayWarn: true },
+    async handle(call) {
+      const { node, params } = call
       const { id, name } = node.catalog.get("nodes", params.ref!)
       if (id === node.id) throw nodeIsSelf(name)
       const { revision } = await node.cluster.removeNode({ id, leave: false })
-      await waitFor(revision)
+      return settleNodeRemoval(call, name, revision)
     },
   }),
   updateRoute,
@@ -212,6 +223,7 @@ async function nodeViews(
     const view = {
       ...nodeView(node.catalog, withTenantsAmong(record, caller.tenants), leader),
       ...(path && { path }),
+      ...(caller.tenants === null && record.joinToken && { joinToken: record.joinToken }),
       ...(isInDoubt && { unverified: true }),
     }
     const peer = peers.get(record.name)

@@ -8,6 +8,7 @@ import { OvlError } from "../../base/errors.ts"
 import { type RaftView, raftViewSchema, recoveryPreviewSchema } from "../../model/raft.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
 import { type Route, route } from "../route.ts"
+import { settleNodeRemoval } from "./nodes.ts"
 import { notFound } from "../../model/lookup.ts"
 
 export const raftRoutes: Route[] = [
@@ -42,9 +43,10 @@ export const raftRoutes: Route[] = [
     operationId: "removeServer",
     summary: "Remove a server: its vote, its membership and its endpoints",
     requirement: "full",
-    answer: { status: 204 },
+    answer: { status: 204, mayWarn: true },
     change: "raft rm",
-    async handle({ node, params, waitFor }) {
+    async handle(call) {
+      const { node, params } = call
       const reference = params.ref!
       const known = node.catalog.find("nodes", reference)
       if (known?.id === node.id) throw nodeIsSelf(known.name)
@@ -52,7 +54,7 @@ export const raftRoutes: Route[] = [
       const id = known?.id ?? (await knownServers(node)).servers.find((server) => server.id === reference)?.id
       if (id === undefined) throw notFound("node", reference)
       const { revision } = await node.cluster.removeServer({ id })
-      await waitFor(revision)
+      return settleNodeRemoval(call, known?.name ?? id, revision)
     },
   }),
   route({

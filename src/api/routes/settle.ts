@@ -1,5 +1,5 @@
 /** A change of a network, rule or service is answered when the nodes have it in their kernels, or names those that do not. */
-import { OvlError } from "../../base/errors.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
 import type { Problem } from "../../model/node.ts"
 import { hasLimitedNodes } from "../../model/paths.ts"
@@ -42,6 +42,26 @@ export async function settle(
   if (!ifUnconfirmed || lagging.length === 0) return problems
   const message = problems.map((each) => each.message).join("; ")
   throw new OvlError("nodes_lagging", message, { hint: ifUnconfirmed })
+}
+
+/**
+ * As `settle` for all nodes, after the removal of a node or a token. Never rejects: the removal is stored, and a repetition
+ * would not find its object. `risk` says what holds on a node that lacks the change.
+ */
+export async function settleRemoval(
+  call: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
+  { what, revision, risk }: Pick<StoredChange, "what" | "revision"> & { risk: string },
+): Promise<Problem[]> {
+  const problems = await settle(call, { what, revision, networkIds: null }).catch((error): Problem[] => {
+    const { nodes, alive } = call.node.catalog
+    const failed = [...nodes.values()].filter(({ id, state }) => state === "member" && !alive.has(id))
+    const named = failed.length > 0 ? `; failed nodes: ${failed.map(({ name }) => name).join(", ")}` : ""
+    const { code, message } = asOvlError(error)
+    const why = code === "method_unknown" ? "a server is older than 0.3.0" : message
+    const text = `${what}: removed, but no node has confirmed the change: ${why}${named}`
+    return [{ code: "nodes_lagging", message: text, hint: "see `ovl status` on each", level: "warning" }]
+  })
+  return problems.map((problem) => ({ ...problem, hint: `${risk}; ${problem.hint}` }))
 }
 
 /** The field is left out without any. */

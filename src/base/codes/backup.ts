@@ -51,6 +51,13 @@ export const BACKUP_CODES = {
     causes: "The restore has succeeded before, or the directory belongs to a node.",
     remedy: "Start without --restore to continue with the data there, or choose another --data-dir.",
   },
+  access_restored: {
+    kinds: [],
+    problem: "warning",
+    means: "Tokens and nodes of a restored backup have access, also those that were removed or narrowed after it.",
+    causes: "A backup was restored in the last 24 hours.",
+    remedy: "Repeat `ovl token rm`, `ovl node rm` and `ovl node update` where they were run after the backup.",
+  },
   cluster_running: {
     kinds: ["conflict"],
     means: "A server of the cluster in the backup is still running, so a restore would split the cluster in two.",

@@ -260,14 +260,15 @@ export const NETWORK_CODES = {
   nodes_lagging: {
     kinds: ["unavailable"],
     problem: "warning",
-    means: "The change of a network, rule or service is stored, but live nodes have not confirmed it in their kernels.",
+    means: "The change is stored, but live nodes have not confirmed that they apply it.",
     causes: "A node is overloaded, has lost its servers, or cannot change its kernel.",
     remedy: "See `ovl status` on those nodes. Repeat `ovl service drain` before you stop the member.",
   },
   nodes_failed: {
     kinds: [],
     problem: "warning",
-    means: "Failed nodes lack the change. If such a host still runs, its former rules and services hold there.",
+    means:
+      "Failed nodes lack the change. If such a host still runs, its former rules, services, nodes and tokens hold there.",
     causes: "A host or its daemon is down.",
     remedy: "Start its daemon, or remove the node with `ovl node rm`.",
   },

@@ -125,8 +125,8 @@ export const VALUE_CODES = {
   },
   token_spec_invalid: {
     kinds: ["usage"],
-    means: "The validity or the number of uses of a token is out of range.",
-    causes: "--ttl or --uses.",
+    means: "The validity, the number of uses or the name of a token is out of range.",
+    causes: "--ttl, --uses or --name.",
     remedy: "Use values such as --ttl 24h --uses 3.",
   },
   servers_invalid: {

@@ -111,12 +111,13 @@ test("token create checks its numbers", async () => {
 })
 
 test("token ls", async () => {
-  const client = { "list tokens": () => [TOKEN, { ...TOKEN, usesLeft: 2, role: "server" }] }
+  const tracked = { name: "ci", createdBy: { nodeId: "a", node: "s1", user: "root" }, lastUsed: null, nodes: [] }
+  const client = { "list tokens": () => [TOKEN, { ...TOKEN, usesLeft: 2, role: "server", ...tracked }] }
   expect((await ovl(line("token ls"), { client })).stdout).toBe(
     [
-      "ID     ROLE     USES LEFT   EXPIRES       CREATED",
-      "3f9c   client   any         in 23 hours   1 hour ago",
-      "3f9c   server   2           in 23 hours   1 hour ago",
+      "ID     ROLE     USES LEFT   EXPIRES       CREATED      BY        LAST USED   NODES     NAME",
+      "3f9c   client   any         in 23 hours   1 hour ago   unknown   unknown     unknown   -",
+      "3f9c   server   2           in 23 hours   1 hour ago   root@s1   never       -         ci",
       "",
     ].join("\n"),
   )

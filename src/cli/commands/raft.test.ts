@@ -84,7 +84,11 @@ test("raft rm of several servers", async () => {
     },
   }
   const outcome = await ovl(line("raft rm s2 s3"), { client })
-  expect([outcome.status, outcome.stdout, outcome.stderr]).toEqual([4, "s3\n", "ovl: cannot take s2 out: no\n"])
+  expect([outcome.status, outcome.stdout, outcome.stderr]).toEqual([
+    4,
+    "s3\n",
+    expect.stringMatching(/^ovl: cannot take s2 out: no\nwarning: cannot list the tokens/),
+  ])
 })
 
 const PREVIEW: RecoveryPreview = {

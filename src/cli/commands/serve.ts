@@ -34,13 +34,29 @@ export const serve = defineCommand({
       description: "Restore the cluster from this backup; the data directory must be empty",
     },
     "passphrase-file": { ...PASSPHRASE_FILE_OPTION, config: NO_CONFIG_KEY },
+    "revoke-tokens": {
+      kind: "flag",
+      variable: "OVL_SERVE_REVOKE_TOKENS",
+      config: NO_CONFIG_KEY,
+      description: "With --restore: revoke all tokens of the backup, before any request is accepted",
+    },
+    "remove-node": {
+      kind: "list",
+      value: "NAME",
+      format: "node",
+      variable: "OVL_SERVE_REMOVE_NODE",
+      config: NO_CONFIG_KEY,
+      description: "With --restore: remove this node of the backup, before it can connect",
+    },
   },
   async run(context) {
     const { options } = context
     const kvPrefix = options["kv-prefix"]
     checkKvPrefix(kvPrefix, context.sources)
-    if (options.restore === undefined) context.warnIgnored(["passphrase-file"], "it belongs to --restore")
-    const restore = await restoreRequest(context.io, options.restore, options["passphrase-file"])
+    if (options.restore === undefined)
+      context.warnIgnored(["passphrase-file", "revoke-tokens", "remove-node"], "it belongs to --restore")
+    const backup = await restoreRequest(context.io, options.restore, options["passphrase-file"])
+    const restore = backup && { ...backup, revokeTokens: options["revoke-tokens"], removeNodes: options["remove-node"] }
     return runDaemon(context, { mode: "serve", options, kvPrefix, servers: [], token: null, server: true, restore })
   },
 })

@@ -1,11 +1,16 @@
 /** `token create`, `ls` and `rm`. */
 import { TOKEN_TTL_DEFAULT_MS } from "../../base/limits.ts"
+import { listOf } from "../../base/name-list.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../../model/name-rule.ts"
 import type { TokenSpec, TokenView } from "../../model/node.ts"
+import { tokenIdOf, tokenKind } from "../../model/tokens.ts"
+import { forEachName } from "../for-each-name.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
+import { accessOfTokens } from "../remaining-access.ts"
 import { usageError } from "../usage-error.ts"
 import { defineCommand } from "../command.ts"
 import { relativeTime } from "../render/text.ts"
-import { listCommand, removeCommand } from "../resource-commands.ts"
+import { listCommand, referenceTo } from "../resource-commands.ts"
 
 const TOKENS = { plural: "tokens", kind: "token", task: "Nodes" } as const
 
@@ -21,10 +26,20 @@ export const tokenCreate = defineCommand({
   examples: [
     { what: "Join a second host", line: 'ovl join 192.168.1.51 --token "$(ssh swarm-01 ovl token create)"' },
     { what: "For one node, within ten minutes", line: "ovl token create --ttl 10m --uses 1" },
-    { what: "For a team that manages its own networks", line: "ovl token create --access write --tenant acme" },
+    {
+      what: "For a team that manages its own networks",
+      line: "ovl token create --access write --tenant acme --name alice",
+    },
     { what: "For a laptop that runs only their workloads", line: "ovl token create --limited --tenant acme" },
   ],
   options: {
+    name: {
+      kind: "text",
+      value: "TEXT",
+      variable: "OVL_TOKEN_CREATE_NAME",
+      config: NO_CONFIG_KEY,
+      description: "Whose it is or what it is for, as `ovl token ls` shows it",
+    },
     role: {
       kind: "text",
       value: "ROLE",
@@ -62,11 +77,12 @@ export const tokenCreate = defineCommand({
     },
   },
   async run(context) {
-    const { role, ttl, uses, access, limited, tenant } = context.options
+    const { name, role, ttl, uses, access, limited, tenant } = context.options
     if (tenant.length > 1 && !limited)
       throw usageError("token_spec_invalid", "token create: several tenants need --limited", "give --tenant once")
     const client = await context.client()
     const created = await client.createToken({
+      name,
       role: role === "server" ? "server" : "client",
       ttlMs: ttl,
       uses: uses ?? null,
@@ -88,29 +104,72 @@ const TENANTS_COLUMN = {
   text: ({ tenant, tenants }: TokenView) => tenant ?? tenants?.join(",") ?? ALL_TENANTS,
 }
 
+const NAME_COLUMN = { title: "NAME", text: ({ name }: TokenView) => name ?? "-" }
+/** Nodes in one cell of the table. */
+const NODES_SHOWN_MAX = 3
+
+function creatorText({ createdBy }: TokenView): string {
+  if (!createdBy) return "unknown"
+  const caller = createdBy.token ? `token/${createdBy.token}` : createdBy.user
+  return caller ? `${caller}@${createdBy.node}` : createdBy.node
+}
+
+function lastUseText({ lastUsed }: TokenView, nowMs: number): string {
+  if (lastUsed === undefined) return "unknown"
+  return lastUsed === null ? "never" : relativeTime(lastUsed, nowMs)
+}
+
+function nodesText({ nodes, nodesIncomplete }: TokenView): string {
+  if (nodes?.length) return `${listOf(nodes, NODES_SHOWN_MAX)}${nodesIncomplete ? ", perhaps others" : ""}`
+  return !nodes || nodesIncomplete ? "unknown" : "-"
+}
+
 export const tokenLs = listCommand(TOKENS, {
   summary: "List tokens, without their secrets",
+  details:
+    "The last use is recorded once an hour, so a token may have been used for an hour after it. NODES are those that joined with the token. What a server before 0.4.0 has not recorded is unknown.",
   examples: [
     { what: "All valid tokens", line: "ovl token ls" },
     { what: "Revoke all of them", line: "ovl token rm $(ovl token ls -q)" },
   ],
   columns: (tokens, nowMs) => [
     { title: "ID", text: (token) => token.id },
-    { title: "ROLE", text: ({ role, access, tenants }) => (access ? `api ${access}` : tenants ? "limited" : role) },
+    { title: "ROLE", text: tokenKind },
     ...(tokens.some(({ tenant, tenants }) => tenant ?? tenants) ? [TENANTS_COLUMN] : []),
     { title: "USES LEFT", text: (token) => (token.usesLeft === null ? "any" : String(token.usesLeft)) },
     { title: "EXPIRES", text: (token) => relativeTime(token.expires, nowMs) },
     { title: "CREATED", text: (token) => relativeTime(token.created, nowMs) },
+    { title: "BY", text: creatorText },
+    { title: "LAST USED", text: (token) => lastUseText(token, nowMs) },
+    { title: "NODES", text: nodesText },
+    ...(tokens.some(({ name }) => name) ? [NAME_COLUMN] : []),
   ],
   word: ({ id }) => id,
 })
 
-export const tokenRm = removeCommand(TOKENS, {
+export const tokenRm = defineCommand({
+  path: ["token", "rm"],
+  task: "Nodes",
   summary: "Revoke tokens",
-  details: "Nodes that have already joined with them stay members.",
+  details:
+    "Waits for the live nodes, and names those that lack the removal. Nodes that have joined with a token stay members, and tokens that were created with it stay valid; both are listed.",
   examples: [
-    { what: "One token", line: "ovl token rm 3f9c2a7e" },
+    { what: "One token", line: "ovl token rm 3f9c2a7e01bd" },
+    { what: "A token that has leaked", line: 'ovl token rm "$LEAKED"' },
     { what: "All tokens", line: "ovl token rm $(ovl token ls -q)" },
   ],
-  argument: { name: "ID", description: "A token's id, as `ovl token ls` shows it" },
+  arguments: {
+    names: {
+      ...referenceTo(TOKENS, "many"),
+      name: "ID",
+      description: "A token's id, as `ovl token ls` shows it, or the token itself, of which only the id is sent",
+    },
+  },
+  options: {},
+  async run(context) {
+    const client = await context.client()
+    const remaining = (ids: readonly string[]) => accessOfTokens(client, ids)
+    const ids = context.arguments.names.map(tokenIdOf)
+    return forEachName(context, ids, (id) => client.remove("tokens", id), 1, { remaining })
+  },
 })

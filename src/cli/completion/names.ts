@@ -111,7 +111,7 @@ async function resourceLister(format: ValueFormat): Promise<Lister | undefined> 
   if (!plural) return undefined
   return async ({ client }) =>
     (await (await client()).list(plural)).map((view) => ({
-      word: "name" in view ? view.name : view.id,
+      word: ("name" in view && view.name) || view.id,
       description: "",
     }))
 }

@@ -156,6 +156,15 @@ export const DAEMON_OPTIONS = {
     canBeOff: true,
     description: "Also write these lines to a file, as JSON, for root only; rotated to FILE.1 to FILE.4; off for none",
   },
+  "stale-backup": {
+    kind: "text",
+    value: "WHO",
+    config: "stale-backup",
+    variable: "OVL_DAEMON_STALE_BACKUP",
+    default: "any",
+    choices: ["any", "socket"],
+    description: "Who may use `backup save --stale` here: any administrator, or only this node's socket",
+  },
   ...BACKUP_OPTIONS,
   ...STORE_OPTIONS,
 } as const satisfies OptionTable

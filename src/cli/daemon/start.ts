@@ -74,6 +74,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     store,
     restore: request.restore,
     backups: backupSchedule(options),
+    staleBackupNeedsSocket: options["stale-backup"] === "socket",
     token: (isFirstJoin ? request.token?.read(context.io) : request.token?.peek(context.io)) ?? null,
     docker: options.docker === "off" ? null : options.docker,
     consul: { valueMaxBytes: options["kv-max-value"], sessionTtlMinMs: options["session-ttl-min"] },

@@ -29,6 +29,7 @@ const CHECKS: Partial<Record<ValueFormat, (text: string) => unknown>> = {
   "new tenant": checkTenantName,
   quota: checkQuota,
   code: () => {},
+  token: async (text) => checkReference((await import("../../model/tokens.ts")).tokenIdOf(text), "token"),
   address: async (text) => (await import("./check-addresses.ts")).checkAddress(text),
   ipv6: async (text) => (await import("./check-addresses.ts")).checkIpv6(text),
   mac: async (text) => (await import("../../model/addresses/mac.ts")).parseMac(text),

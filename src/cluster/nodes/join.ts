@@ -42,11 +42,11 @@ const MEMBER_ID_ATTEMPTS_MAX = 8
 export async function join(context: ClusterContext, request: JoinRequest): Promise<JoinAnswer> {
   const known = joinedBefore(context.store, request)
   if (known) return answer(context, known, await sign(context, request, known))
-  const { tenants } = checkToken(context, request).token
+  const { id: tokenId, tenants } = checkToken(context, request).token
   if (request.role === "server" && !request.nodeId) checkSameStore(context, request)
   checkName(request.name, "node")
   checkNodeAddress(request.address)
-  const node = { ...newNode(context, request), ...(tenants && { tenants }) }
+  const node = { ...newNode(context, request), joinToken: tokenId, ...(tenants && { tenants }) }
   const returning = readmitted(context.store, request, node)
   if (returning) return readmit(context, request, returning)
   checkFree(context, request, node)
@@ -70,7 +70,8 @@ async function readmit(context: ClusterContext, request: JoinRequest, returning:
       { key: recordKey("tokens", token.id), modRevision },
       { key: recordKey("nodes", id), modRevision: versionedRecord(store, "nodes", id).modRevision },
     ]
-    return { compare, operations: [put(recordKey("nodes", id), result), ...countUse(token)], result }
+    const record = put(recordKey("nodes", id), { ...result, joinToken: token.id })
+    return { compare, operations: [record, ...countUse(context, token)], result }
   })
   log.info("node joined again", { node: name })
   return answer(context, node, await sign(context, request, node))
@@ -237,12 +238,13 @@ function decideJoin(context: ClusterContext, request: JoinRequest, node: NodeRec
   ]
   const operations = [...claim.operations, ...writeRecord("nodes", claim.node)]
   if (former) operations.push(remove(recordKey("nodes", former.id)))
-  return { compare, operations: [...operations, ...countUse(token)], result: null }
+  return { compare, operations: [...operations, ...countUse(context, token)], result: null }
 }
 
 /** The record of a used-up token is kept, so that a further use is refused with the reason. */
-function countUse(token: TokenRecord): Operation[] {
-  return token.usesLeft === null ? [] : writeRecord("tokens", { ...token, usesLeft: token.usesLeft - 1 })
+function countUse({ clock }: ClusterContext, token: TokenRecord): Operation[] {
+  const usesLeft = token.usesLeft === null ? null : token.usesLeft - 1
+  return writeRecord("tokens", { ...token, usesLeft, lastUsed: timestamp(clock) })
 }
 
 /** `ADDR:PORT` of every server that is a member, voters first: a new learner's store may still be empty. */

@@ -1,10 +1,17 @@
 /**
- * Tokens for joins and for the API. The store has a hash of each secret, the role, the expiry and the remaining uses. Expired tokens are
- * deleted when the next one is created.
+ * Tokens for joins and for the API. The store has a hash of each secret, the role, the expiry, the remaining uses, the
+ * creator and the last use. Expired tokens are deleted when the next one is created.
  */
 import { OvlError } from "../../base/errors.ts"
 import { TOKEN_TTL_DEFAULT_MS } from "../../base/limits.ts"
-import type { TokenCreated, TokenRecord, TokenSpec, TokenView } from "../../model/node.ts"
+import {
+  TOKEN_NAME_MAX_CHARS,
+  type TokenCreated,
+  type TokenRecord,
+  type TokenSpec,
+  type TokenView,
+} from "../../model/node.ts"
+import { containsToken } from "../../model/tokens.ts"
 import type { Store } from "../../store/store.ts"
 import type { Authority } from "../../transport/tls/certificates.ts"
 import { makeToken, parseToken, secretMatches } from "../../transport/tls/join-token.ts"
@@ -28,6 +35,7 @@ import { refuseDuringRotation } from "../authority/rotation-guard.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { storedTenants } from "../tenants/tenants.ts"
 import { nodeRecords } from "./node-records.ts"
+import type { TokenUses } from "./token-uses.ts"
 import { recordsPrefix } from "../../model/resources.ts"
 
 /** Valid tokens of one cluster. */
@@ -45,23 +53,36 @@ export function clusterAuthority(store: Store): Authority {
 }
 
 /** Default: role client, 24 h, any number of uses. Errors: `token_spec_invalid` (usage), `tokens_exhausted`. */
-export async function createToken(context: ClusterContext, spec: TokenSpec): Promise<TokenCreated> {
-  const { role = "client", ttlMs = TOKEN_TTL_DEFAULT_MS, uses = null } = spec
+export async function createToken(context: ClusterContext, spec: Params<"createToken">): Promise<TokenCreated> {
+  const { name, createdBy, role = "client", ttlMs = TOKEN_TTL_DEFAULT_MS, uses = null } = spec
   const expires = context.clock.now() + ttlMs
   if (!(ttlMs > 0) || !(expires <= LAST_MOMENT_MS))
     throw specInvalid("ttl", "must be above zero, and the expiry before the year 10000")
   if (uses !== null && !(Number.isInteger(uses) && uses > 0))
     throw specInvalid("uses", "must be a whole number above zero")
   checkKind(spec)
+  if (name !== undefined) checkTokenName(name)
+  const named = name === undefined ? {} : { name }
+  // Without a creator, an older server may come to lead, and would not record a use.
+  const tracking = { ...named, ...(createdBy && { createdBy, lastUsed: null }) }
   const isRestricted = spec.access !== undefined || spec.tenants !== undefined
   const { id, hash, token } = makeToken(clusterAuthority(context.store).certPem, context.random, isRestricted)
   const record = { id, hash, role, expires: new Date(expires).toISOString(), usesLeft: uses }
   const { result: limits } = await context.transactions.run([TOKENS_LOCK], () => {
     const { compare, ...result } = isRestricted ? limitsOf(context.store, spec) : { compare: [] }
-    const decision = decideToken(context, { ...record, created: timestamp(context.clock), ...result })
+    const decision = decideToken(context, { ...record, created: timestamp(context.clock), ...tracking, ...result })
     return { ...decision, compare: [...decision.compare, ...compare], result }
   })
-  return { id, token, role, expires: record.expires, ...limits }
+  return { id, token, ...named, role, expires: record.expires, ...limits }
+}
+
+/** Names are listed and logged. Errors: token_spec_invalid (usage). */
+function checkTokenName(name: string): void {
+  const refuse = (why: string) =>
+    new OvlError("token_spec_invalid", `token: the name ${why}`, { hint: 'for example: --name "CI of acme"' })
+  if (containsToken(name)) throw refuse("contains a token")
+  if (name.trim() === "" || name.length > TOKEN_NAME_MAX_CHARS || /\p{Cc}/u.test(name))
+    throw refuse(`must be one line of 1 to ${TOKEN_NAME_MAX_CHARS} characters`)
 }
 
 /** Errors: token_spec_invalid (usage). */
@@ -111,9 +132,14 @@ function decideToken({ store, clock }: ClusterContext, record: TokenRecord): Dec
 }
 
 /** The valid tokens, newest last. */
-export function listTokens({ store, clock }: ClusterContext): TokenView[] {
-  const valid = [...allRecords(store, "tokens")].filter((token) => whyExpired(token, clock.now()) === null)
-  return valid.sort((a, b) => (a.created < b.created ? -1 : 1)).map(({ hash: _, ...view }) => view)
+export function validTokens(store: Store, now: number): TokenRecord[] {
+  const valid = [...allRecords(store, "tokens")].filter((token) => whyExpired(token, now) === null)
+  return valid.sort((a, b) => (a.created < b.created ? -1 : 1))
+}
+
+export function listTokens({ store, clock }: ClusterContext, uses: TokenUses): TokenView[] {
+  const tokens = validTokens(store, clock.now()).map((token) => uses.current(token))
+  return tokens.map(({ hash: _, ...view }) => view)
 }
 
 /** Errors: `token_unknown` (not_found). */
@@ -126,10 +152,16 @@ export async function removeToken({ store, transactions }: ClusterContext, id: s
 }
 
 /** Errors: those of `validToken`, token_role (forbidden). */
-export function checkApiToken(context: ClusterContext, params: Params<"checkToken">): Answer<"checkToken"> {
-  const { id, role, expires, access, tenant, tenants } = validToken(context, params.token).token
+export function checkApiToken(
+  context: ClusterContext,
+  uses: TokenUses,
+  params: Params<"checkToken">,
+): Answer<"checkToken"> {
+  const { token } = validToken(context, params.token)
+  const { id, role, expires, access, tenant, tenants } = token
   if (tenants) throw wrongKind(id, "only joins limited nodes", "create one for the API: ovl token create --access read")
   if (access && !params.knowsAccess) throw wrongKind(id, "this node is too old for it", "upgrade this node")
+  uses.record(token)
   return { role, expires, ...(access && { access }), ...(tenant && { tenant }) }
 }
 

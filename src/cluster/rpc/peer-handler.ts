@@ -4,6 +4,7 @@
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { type Change, featureOf } from "../../model/catalog.ts"
+import { creatorField } from "../../model/tokens.ts"
 import { hostOf } from "../../transport/address.ts"
 import type { CallContext, PeerHandler, PeerIdentity, Publisher } from "../../transport/peer.ts"
 import type { LocalCluster } from "../local-cluster.ts"
@@ -79,6 +80,12 @@ async function execute(cluster: LocalCluster, name: MethodName, params: AnyParam
     // A client of version 0.2 repeats this call until it succeeds.
     if (!cluster.isSecureByDefault()) return { revision: 0 }
     throw defaultStaysSecure(peer)
+  }
+  if (name === "createToken" && peer.role === "client") {
+    // The certificate names the creator, whatever the client says.
+    const { createdBy, ...spec } = params as Params<typeof name>
+    const creator = { ...createdBy, nodeId: peer.nodeId, node: peer.name }
+    return cluster.createToken({ ...spec, ...creatorField(cluster.storedCatalog().nodes, creator) })
   }
   if (name === "awaitProgrammed") return cluster[name]({ asker: peer.nodeId, ...(params as Params<typeof name>) })
   // The table ties the schema that checked the parameters to the method of the same name.

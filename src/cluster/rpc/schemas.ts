@@ -19,7 +19,14 @@ import { logPositionSchema } from "../../model/log-position.ts"
 import { networkSpecSchema } from "../../model/network.ts"
 import { ADDRESSES_MAX, OBSERVED_MAX } from "../../model/node-addresses.ts"
 import { LISTED_PATHS_MAX } from "../../model/paths.ts"
-import { nodeRecordSchema, pathFaultSchema, problemSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
+import {
+  nodeRecordSchema,
+  pathFaultSchema,
+  problemSchema,
+  roleSchema,
+  tokenCreatorSchema,
+  tokenSpecSchema,
+} from "../../model/node.ts"
 import { portMappingSchema } from "../../model/port-mapping-schema.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
@@ -72,6 +79,8 @@ export const networkRequestSchema = networkSpecSchema.extend({
 export const tokenRequestSchema = tokenSpecSchema.extend({
   ttlMs: z.number().optional(),
   uses: z.number().nullish(),
+  /** See `creatorField`. */
+  createdBy: tokenCreatorSchema.optional(),
 })
 
 export const endpointSpecSchema = z.strictObject({

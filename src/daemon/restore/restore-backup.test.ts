@@ -17,6 +17,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import { finishRestore, restoreBackup } from "./restore-backup.ts"
+import { RESTORE_WARNING_MS, restoreWarnings } from "./restored-access.ts"
 import { recordKey } from "../../model/resources.ts"
 
 const [S1, S2] = ["a".repeat(64), "b".repeat(64)]
@@ -25,6 +26,7 @@ const secret = { passphrase: "correct horse" }
 
 let file: Blob
 let cluster: ClusterRecord
+let tokenId: string
 /** The peer port of the backup's second server. Nothing listens there, unless a test does. */
 let secondPort: number
 let dir: string
@@ -52,6 +54,7 @@ beforeAll(async () => {
   const open = openCluster({ ...where, store, replication: new FakeReplication(S1), self: S1 })
   const { network } = await open.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
   await open.createEndpoints([endpoint(network.id, "w1")])
+  tokenId = (await open.createToken({ name: "ci", ttlMs: 2 * RESTORE_WARNING_MS })).id
   const pieces: Uint8Array[] = []
   const { chunks } = store.exportSnapshot(BACKUP_SCOPE)
   const keep = async (piece: Uint8Array) => void pieces.push(piece)
@@ -127,6 +130,42 @@ test("the restored server does not take the address of another node", async () =
   const found = [read<string>(store, nodeAddressKey("127.0.0.52")), readRecord(store, "nodes", S1)?.address]
   await store.close()
   expect(found).toEqual([S2, "127.0.0.51"])
+})
+
+test("the tokens and nodes that return are logged, and are a warning for a day", async () => {
+  const logged: string[] = []
+  await restore({ log: { ...silentLog, warn: (message) => void logged.push(message) } })
+  const { store, replication } = await openEmbeddedStore({ ...where, dir: dataDir, self: S1, joined: false })
+  const after = (ms: number) =>
+    restoreWarnings(store, { now: () => Date.now() + ms }).problems!().map(({ message }) => message)
+  const open = openCluster({ ...where, store, replication, self: S1 })
+  await Bun.sleep(2)
+  await open.createToken({ name: "later" })
+  const [atOnce, nextDay] = [after(0), after(RESTORE_WARNING_MS)]
+  await open.removeToken({ id: tokenId })
+  const revoked = after(0)
+  open.close()
+  await store.close()
+  expect(atOnce.map((text) => text.replace(/.* back /, ""))).toEqual([
+    `tokens: ${tokenId} ("ci", client)`,
+    "nodes: s2 (server)",
+  ])
+  expect([logged.slice(0, 2), nextDay, revoked]).toEqual([atOnce, [], atOnce.slice(1)])
+})
+
+test("a restore revokes the tokens and removes nodes on request", async () => {
+  await expect(restore({ removeNodes: ["s3"] })).rejects.toMatchObject({ code: "node_not_found" })
+  await expect(restore({ removeNodes: ["s1"] })).rejects.toMatchObject({ code: "node_is_self" })
+  expect(readdirSync(dataDir)).toEqual([])
+  await restore({ revokeTokens: true, removeNodes: ["S2", "s2"] })
+  const { store } = await openEmbeddedStore({ ...where, dir: dataDir, self: S1, joined: false })
+  const left = [
+    readRecord(store, "tokens", tokenId),
+    readRecord(store, "nodes", S2),
+    read(store, nodeAddressKey("127.0.0.52")),
+  ]
+  await store.close()
+  expect(left).toEqual([undefined, undefined, undefined])
 })
 
 test("an interrupted restore is repeated", async () => {

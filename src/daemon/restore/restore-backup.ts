@@ -18,9 +18,11 @@ import { foldName } from "../../model/names.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { etcdUrl } from "../../model/store-url.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
+import type { Replication } from "../../store/replication.ts"
 import { withHigherRevision } from "../../store/snapshot/header.ts"
 import type { Store } from "../../store/store.ts"
 import { parseAddress } from "../../transport/address.ts"
+import { type EndedAccess, nodesToRemove, reviewRestoredAccess } from "./restored-access.ts"
 import { type AdjustOptions, adjustRestoredCluster } from "./restored-cluster.ts"
 
 /** The store while it is built. It exists until the node has its identity. */
@@ -33,7 +35,7 @@ const isIgnored = (entry: string) => entry === "lost+found" || (lifetimeOf(entry
 /** Estimate of the revisions that the lost cluster made after the backup: a minimum, and a rate per millisecond. */
 const REVISIONS_AHEAD_MIN = 1_000_000
 
-export interface RestoreRequest {
+export interface RestoreRequest extends EndedAccess {
   file: Blob
   secret: Secret
 }
@@ -68,25 +70,29 @@ export function requireEmptyDataDir(dataDir: string): void {
 
 /**
  * Leaves a store in the data directory, with this node as the only server. Call `finishRestore` when the node has its
- * identity. Errors: data_not_empty, passphrase_wrong, backup_invalid, cluster_running, node_not_found, and the store's.
+ * identity. Errors: data_not_empty, passphrase_wrong, backup_invalid, cluster_running, node_not_found, node_is_self, and
+ * the store's.
  */
 export async function restoreBackup(options: RestoreOptions): Promise<void> {
-  const { dataDir, file, secret, clock, log } = options
+  const { dataDir, file, secret, revokeTokens = false, clock, random, log } = options
   requireEmptyDataDir(dataDir)
   // Loaded only here: the ciphers would slow down every start of the daemon.
   const { openBackup } = await import("../../backup/encryption.ts")
   const content = await openBackup(file, secret)
   const info = await inspectContents(content())
   const self = chooseServer(info.servers, options)
+  const removed = nodesToRemove(info.members, self, options.removeNodes)
   await requireNoServerRuns(info.servers, options)
   const building = join(dataDir, UNFINISHED)
   rmSync(building, { recursive: true, force: true })
   mkdirSync(building, { mode: 0o700 })
   rmSync(join(dataDir, "store"), { recursive: true, force: true })
-  const { store } = await openEmptyStore({ ...options, dataDir: building }, info.cluster.id, self.id)
+  const { store, replication } = await openEmptyStore({ ...options, dataDir: building }, info.cluster.id, self.id)
   try {
     await importContent(store, content(), { info, now: clock.now() })
     await adjustRestoredCluster(store, { ...options, self, now: clock.now() })
+    const opened = { store, replication, clock, random, log, self: self.id }
+    await reviewRestoredAccess({ ...opened, revokeTokens, removed, backupTime: info.time })
   } finally {
     await store.close()
   }
@@ -99,7 +105,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
     networks: info.networks,
     endpoints: info.endpoints,
   })
-  const others = info.servers.filter(({ id }) => id !== self.id).map(({ name }) => name)
+  const others = info.servers.filter((server) => server !== self && !removed.includes(server)).map(({ name }) => name)
   if (others.length > 0)
     log.warn(
       "the other servers must join again: delete node.json and store in their data directories, then ovl join --server",
@@ -110,7 +116,11 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
 }
 
 /** In etcd, an earlier state of the same cluster is replaced. Errors: etcd_prefix_used, cluster_running (conflict). */
-async function openEmptyStore(options: RestoreOptions, clusterId: string, self: string): Promise<{ store: Store }> {
+async function openEmptyStore(
+  options: RestoreOptions,
+  clusterId: string,
+  self: string,
+): Promise<{ store: Store; replication: Replication }> {
   const url = etcdUrl(options.store?.url)
   if (url === null) return openEmbeddedStore({ ...options, dir: options.dataDir, self, joined: false })
   const { claimStore } = await import("../../agent/host/etcd-store.ts")

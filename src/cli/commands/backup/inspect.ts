@@ -41,12 +41,14 @@ export const backupInspect = defineCommand({
     const { backupDocument, inspectContents } = await import("../../../backup/contents.ts")
     const content = await openBackup(blob, await readSecret(context.io, secretFile))
     const info = await inspectContents(content())
+    const clients = info.members.filter(({ role }) => role === "client").map(({ name }) => name)
     context.writeResult({ ...sealed, ...backupDocument(info) }, () =>
       alignedFacts([
         ["cluster", info.cluster.id],
         ["revision", String(info.revision)],
         ["made", ago(new Date(info.time).toISOString())],
         ["servers", info.servers.map(({ name }) => name).join(", ")],
+        ["clients", clients.sort().join(", ") || "none"],
         ...(["nodes", "networks", "endpoints", "services", "rules", "tokens", "keys", "sessions"] as const).map(
           (kind): [string, string] => [kind, String(info[kind])],
         ),

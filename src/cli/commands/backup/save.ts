@@ -48,6 +48,8 @@ export const backupSave = defineCommand({
     const info = await withProgress(context, saving, "reading the store").catch((error) => {
       throw options.stale ? error : withCause(error, cluster)
     })
+    if (options.stale && cluster.leader === null)
+      context.warn("no leader: the backup may lack the last changes, and have tokens and nodes that were removed")
     const { backupDocument } = await import("../../../backup/contents.ts")
     if (settings.json) context.writeJson({ file, ...backupDocument(info) })
     else

@@ -81,7 +81,7 @@ export const nodeRm = defineCommand({
   task: "Nodes",
   summary: "Remove failed nodes from the cluster",
   details:
-    "Withdraws the node's endpoints, rejects its certificate from then on, and frees its name. A server also loses its vote; refused if the remaining servers would lose quorum, which --dry-run does not check. To remove a running node, use `ovl leave` on it.",
+    "Withdraws the node's endpoints, rejects its certificate from then on, and frees its name. A server also loses its vote; refused if the remaining servers would lose quorum, which --dry-run does not check. Waits for the live nodes, and names those that lack the removal. Lists the tokens that the node has created, which stay valid. To remove a running node, use `ovl leave` on it.",
   examples: [
     { what: "A host that has failed permanently", line: "ovl node rm swarm-02" },
     { what: "Two of them", line: "ovl node rm swarm-02 swarm-03" },

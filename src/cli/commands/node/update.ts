@@ -1,5 +1,6 @@
 /** `node update` and `drain`. */
 import { defineCommand } from "../../command.ts"
+import { accessOfNodes } from "../../remaining-access.ts"
 import { withProgress } from "../../render/progress.ts"
 import { plural } from "../../render/text.ts"
 import { optionMissing, usageError } from "../../usage-error.ts"
@@ -9,7 +10,7 @@ export const nodeUpdate = defineCommand({
   task: "Nodes",
   summary: "Limit a node to tenants, or make it an administrator",
   details:
-    "A limited node runs workloads of its tenants and nothing else. Its endpoints and reservations of other tenants are removed at once, and its daemon removes their workloads and erases their records. A node that does not cooperate keeps what it has read, and the tokens that it has created stay valid. A server cannot be limited.",
+    "A limited node runs workloads of its tenants and nothing else. Its endpoints and reservations of other tenants are removed at once, and its daemon removes their workloads and erases their records. A node that does not cooperate keeps what it has read, and the tokens that it has created stay valid; the command lists them. A server cannot be limited.",
   examples: [
     { what: "Only for one tenant", line: "ovl node update swarm-02 --access limited --tenant acme" },
     { what: "An administrator again", line: "ovl node update swarm-02 --access admin" },
@@ -37,10 +38,16 @@ export const nodeUpdate = defineCommand({
       throw optionMissing("node update", "--access", "give --access admin or --access limited")
     if (access === "admin" && tenant.length > 0)
       throw usageError("options_conflict", "node update: an administrator has all tenants", "leave --tenant out")
-    const update = (await context.client()).updateNode(name, { access, ...(tenant.length > 0 && { tenants: tenant }) })
+    const client = await context.client()
+    const update = client.updateNode(name, { access, ...(tenant.length > 0 && { tenants: tenant }) })
     const updated = await withProgress(context, update, "waiting for the nodes")
-    context.writeChanged(updated, updated.name)
-    if (access === "admin" || context.settings.json) return
+    if (access === "admin") return context.writeChanged(updated, updated.name)
+    const tokens = await accessOfNodes(client, [updated])
+    const problems = [...(updated.problems ?? []), ...tokens]
+    context.writeResult({ ...updated, ...(problems.length > 0 && { problems }) }, () => `${updated.name}\n`)
+    if (context.settings.json) return
+    context.warnOf(updated.problems, { evenIfQuiet: true })
+    context.warnOf(tokens)
     context.notice(`removed ${plural(updated.removedEndpoints, "endpoint")} of other tenants`)
     context.notice(`root on ${updated.name} may have copies of what it could read, and tokens: see \`ovl token ls\``)
   },

@@ -1,0 +1,117 @@
+/** A backup also has the tokens and nodes that were removed after it was saved. A restore names them, and can end them. */
+import type { Component } from "../../agent/components.ts"
+import type { Clock } from "../../base/clock.ts"
+import { OvlError } from "../../base/errors.ts"
+import { listOf } from "../../base/name-list.ts"
+import { type OpenClusterOptions, openCluster } from "../../cluster/local-cluster.ts"
+import { nodeRecords } from "../../cluster/nodes/node-records.ts"
+import { validTokens } from "../../cluster/nodes/tokens.ts"
+import { put, read } from "../../cluster/records.ts"
+import { RESTORED_KEY } from "../../model/keys.ts"
+import { foldName } from "../../model/names.ts"
+import type { NodeRecord, Problem } from "../../model/node.ts"
+import { recordsPrefix } from "../../model/resources.ts"
+import { describeToken } from "../../model/tokens.ts"
+import type { Store } from "../../store/store.ts"
+
+/** How long `ovl status` warns after a restore. */
+export const RESTORE_WARNING_MS = 86_400_000
+/** Tokens or nodes in one line of the restore's output. */
+const LOGGED_MAX = 1_000
+
+/** The value of RESTORED_KEY. */
+interface LastRestore {
+  /** RFC 3339; not before the time of the backup. */
+  time: string
+  /** The server that was restored. */
+  nodeId: string
+}
+
+export interface EndedAccess {
+  revokeTokens?: boolean
+  /** Names of members of the backup. */
+  removeNodes?: readonly string[]
+}
+
+/** The members with these names. Errors: node_not_found, node_is_self (conflict). */
+export function nodesToRemove(members: readonly NodeRecord[], self: NodeRecord, names: readonly string[] = []) {
+  const nodes = names.map((name) => {
+    const node = members.find((each) => foldName(each.name) === foldName(name))
+    if (node) return node
+    const known = members.map((each) => each.name)
+    const hint = `the backup has: ${listOf(known)}`
+    throw new OvlError("node_not_found", `cannot restore: --remove-node ${name}: the backup has no such member`, {
+      hint,
+    })
+  })
+  if (!nodes.some(({ id }) => id === self.id)) return [...new Set(nodes)]
+  throw new OvlError("node_is_self", `cannot restore: --remove-node ${self.name}: this node continues as that server`, {
+    hint: "continue as another server with --name, or leave the option out",
+  })
+}
+
+interface ReviewOptions extends OpenClusterOptions {
+  revokeTokens: boolean
+  removed: readonly NodeRecord[]
+  backupTime: number
+}
+
+/** Call before any listener opens. Ends the access that the options name, and logs what remains. */
+export async function reviewRestoredAccess(options: ReviewOptions): Promise<void> {
+  const { store, clock, log, self, removed } = options
+  if (options.revokeTokens) {
+    const count = validTokens(store, clock.now()).length
+    await store.transact({ operations: [{ op: "deletePrefix", prefix: recordsPrefix("tokens") }] })
+    log.info("revoked the tokens of the backup", { count })
+  }
+  const cluster = openCluster(options)
+  try {
+    for (const { id } of removed) await cluster.removeNode({ id, leave: false })
+  } finally {
+    cluster.close()
+  }
+  const servers = removed.filter(({ role }) => role === "server").map(({ name }) => name)
+  if (servers.length > 0)
+    log.warn("the disks of removed servers have the key of the cluster's authority", {
+      servers: servers.join(", "),
+      hint: "unless they are wiped, run `ovl authority rotate`",
+    })
+  const restore: LastRestore = { time: new Date(Math.max(clock.now(), options.backupTime)).toISOString(), nodeId: self }
+  await store.transact({ operations: [put(RESTORED_KEY, restore)] })
+  for (const { code, message, hint } of restoredAccess(store, clock.now(), LOGGED_MAX))
+    log.warn(message, { code, hint })
+}
+
+/** For the status of a server. */
+export function restoreWarnings(store: Store, clock: Pick<Clock, "now">): Component {
+  return { problems: () => restoredAccess(store, clock.now()) }
+}
+
+function restoredAccess(store: Store, now: number, namedMax?: number): Problem[] {
+  const restore = read<LastRestore>(store, RESTORED_KEY)
+  if (!restore || now - Date.parse(restore.time) >= RESTORE_WARNING_MS) return []
+  const tokens = validTokens(store, now).filter(({ created }) => created <= restore.time)
+  const nodes = [...nodeRecords(store).values()].filter(
+    ({ id, state, joined }) => id !== restore.nodeId && state === "member" && joined <= restore.time,
+  )
+  const warning = (what: string, texts: string[], hint: string): Problem[] => {
+    const message = `the restore of ${restore.time} brought back ${what}: ${listOf(texts, namedMax)}`
+    return texts.length === 0 ? [] : [{ code: "access_restored", message, hint, level: "warning" }]
+  }
+  return [
+    ...warning(
+      "tokens",
+      tokens.map(describeToken),
+      "revoke those that were revoked after the backup: `ovl token rm ID`",
+    ),
+    ...warning(
+      "nodes",
+      nodes.map(describeNode).sort(),
+      "repeat each `ovl node rm` and `ovl node update` that was run after the backup",
+    ),
+  ]
+}
+
+function describeNode({ name, role, tenants }: NodeRecord): string {
+  return `${name} (${tenants ? `limited to ${tenants.join(" ")}` : role === "server" ? role : "administrator"})`
+}

@@ -1,0 +1,106 @@
+/** Where tokens come from, and the access that outlasts the removal of a node or a token. */
+import { LISTED_MAX, listOf } from "../base/name-list.ts"
+import { knowsFeature } from "./features.ts"
+import type { NodeRecord, NodeView, Problem, TokenCreator, TokenView } from "./node.ts"
+
+/** The id in a token of `transport/tls/join-token.ts`, also in one that is truncated or has text around it. */
+const ID_IN_TOKEN = /ovl[12]\.[\w-]{43}\.([0-9a-f]{12})/
+/** A shorter text cannot be the secret of a token. */
+const SECRET_CHARS = 32
+
+export function containsToken(text: string): boolean {
+  return ID_IN_TOKEN.test(text)
+}
+
+/** The id for a text that is an id or a token. The result is never a secret, so it may be sent, shown and logged. */
+export function tokenIdOf(text: string): string {
+  return ID_IN_TOKEN.exec(text)?.[1] ?? (text.length < SECRET_CHARS ? text : "REDACTED")
+}
+
+/** Whether every server accepts a token's creator and records its uses. */
+export function serversTrackTokens(nodes: ReadonlyMap<string, NodeRecord>): boolean {
+  const servers = nodes.values().filter(({ role, state }) => role === "server" && state === "member")
+  return servers.every(({ version }) => knowsFeature(version, "token_tracking"))
+}
+
+/** The field `createdBy` of a request for a token. Left out while an older server would refuse it. */
+export function creatorField(nodes: ReadonlyMap<string, NodeRecord>, creator: TokenCreator) {
+  return serversTrackTokens(nodes) ? { createdBy: creator } : {}
+}
+
+/** Adds the nodes that joined with each token, and leaves out what an older server may not have recorded. */
+export function tokenViews(tokens: readonly TokenView[], nodes: ReadonlyMap<string, NodeRecord>): TokenView[] {
+  const byToken = Map.groupBy(nodes.values(), ({ joinToken }) => joinToken)
+  const isTracked = serversTrackTokens(nodes)
+  return tokens.map(({ lastUsed, ...token }) => {
+    const mayHaveJoined = ({ role, joined }: NodeRecord) => role === token.role && joined > token.created
+    const hasUnknownNodes = token.access === undefined && byToken.get(undefined)?.some(mayHaveJoined)
+    return {
+      ...token,
+      ...((lastUsed || (lastUsed === null && isTracked)) && { lastUsed }),
+      nodes: (byToken.get(token.id) ?? []).map(({ name }) => name).sort(),
+      ...(hasUnknownNodes && { nodesIncomplete: true as const }),
+    }
+  })
+}
+
+/** What the token is for: `client`, `server`, `limited`, `api read` or `api write`. */
+export function tokenKind({ role, access, tenants }: TokenView): string {
+  return access ? `api ${access}` : tenants ? "limited" : role
+}
+
+/** `3f9c2a7e01bd ("ci", api write)`. */
+export function describeToken(token: TokenView): string {
+  return `${token.id} (${token.name === undefined ? "" : `${JSON.stringify(token.name)}, `}${tokenKind(token)})`
+}
+
+/** Warns of the valid tokens that a node has created, and of those that it may have created. */
+export function tokensOfNode({ id, name }: Pick<NodeView, "id" | "name">, tokens: readonly TokenView[]): Problem[] {
+  const own = tokens.filter(({ createdBy }) => createdBy?.nodeId === id)
+  const derived = createdWith(idsOf(own), tokens).filter((token) => !own.includes(token))
+  const unknown = tokens.filter(({ createdBy }) => createdBy === undefined)
+  return [
+    ...tokensRemain(`node ${name}: tokens that it created stay valid`, own),
+    ...tokensRemain(`node ${name}: tokens that were created with its tokens stay valid`, derived),
+    ...tokensRemain(`node ${name}: tokens of an unknown creator stay valid, and may be its own`, unknown),
+  ]
+}
+
+/** Warns of the valid tokens and the members that came from revoked tokens. */
+export function accessFromTokens(
+  revoked: readonly string[],
+  tokens: readonly TokenView[],
+  nodes: readonly NodeView[],
+): Problem[] {
+  const what = `token ${listOf(revoked)}`
+  const derived = createdWith(revoked, tokens)
+  const problems = tokensRemain(`${what}: tokens that were created with it stay valid`, derived)
+  const joined = nodes.filter(({ state, joinToken }) => state !== "left" && joinToken && revoked.includes(joinToken))
+  if (joined.length === 0) return problems
+  const message = `${what}: nodes that joined with it stay members: ${listOf(joined.map(({ name }) => name))}`
+  const hint = "remove a node that should not have joined: `ovl node rm NAME`"
+  return [...problems, { code: "nodes_remain", message, hint, level: "warning" }]
+}
+
+/** The tokens that were created with one of `ids`, directly or through other tokens of the list. */
+function createdWith(ids: readonly string[], tokens: readonly TokenView[]): TokenView[] {
+  const byParent = Map.groupBy(tokens, ({ createdBy }) => createdBy?.token)
+  const found = new Set(ids.flatMap((id) => byParent.get(id) ?? []))
+  // The iteration includes what it adds.
+  for (const { id } of found) for (const child of byParent.get(id) ?? []) found.add(child)
+  return [...found]
+}
+
+function tokensRemain(what: string, tokens: readonly TokenView[]): Problem[] {
+  if (tokens.length === 0) return []
+  const message = `${what}: ${listOf(tokens.map(describeToken))}`
+  const hint =
+    tokens.length > LISTED_MAX
+      ? "`ovl token ls` lists all, and `ovl token rm ID` revokes one"
+      : `if they may be exposed: \`ovl token rm ${idsOf(tokens).join(" ")}\``
+  return [{ code: "tokens_remain", message, hint, level: "warning" }]
+}
+
+function idsOf(tokens: readonly TokenView[]): string[] {
+  return tokens.map(({ id }) => id)
+}
