@@ -51,6 +51,8 @@ describe.each(["server", "client"] as const)("on a %s", (role) => {
     const { id, token } = await newToken()
     const nodes = await send(token, "/api/v1/nodes")
     expect(nodes.headers.get("content-length")).toBe(String((await nodes.bytes()).length))
+    await f.node.cluster.heartbeat({ nodeId: f.node.id })
+    f.node.cluster.reportProgrammed({ nodeId: f.node.id, revision: Number.MAX_SAFE_INTEGER })
     expect((await send(token, `/api/v1/tokens/${id}`, { method: "DELETE" })).status).toBe(204)
   })
 

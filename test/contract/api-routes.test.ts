@@ -159,7 +159,7 @@ test("tokens: shown once, listed without secret, revoked", async () => {
   const made = await client.createToken({ role: "server", uses: 3 })
   expect(made.role).toBe("server")
   const listed = (await client.list("tokens")).find(({ id }) => id === made.id)
-  expect(Object.keys(listed!).sort()).toEqual(["created", "expires", "id", "role", "usesLeft"])
+  expect(Object.keys(listed!).sort()).toEqual(["created", "expires", "id", "nodes", "role", "usesLeft"])
   await client.remove("tokens", made.id)
   expect(await refusal(client.remove("tokens", made.id))).toBe("404 token_unknown")
   expect((await client.createToken()).role).toBe("client")
