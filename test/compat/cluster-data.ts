@@ -33,6 +33,11 @@ type Row = Record<string, unknown>
 
 /** What says how a node is doing, not what the store holds. */
 const CONDITION = new Set(["state", "leader", "version", "local", "path", "relay"])
+/** By route: fields that no release has, so that its answer cannot agree in them with that of this build. */
+const UNRELEASED: Record<string, string[]> = {
+  "/api/v1/tokens": ["createdBy", "lastUsed", "nodes", "nodesIncomplete"],
+  "/api/v1/nodes": ["joinToken"],
+}
 
 /** Everything that the cluster keeps, as this node says it by itself. */
 export async function readCluster(node: TestNode): Promise<ClusterData> {
@@ -54,12 +59,12 @@ export async function readCluster(node: TestNode): Promise<ClusterData> {
   }
 }
 
-/** The response to a GET, without the fields of CONDITION and those that are `ignored`. */
+/** The response to a GET, without the fields of CONDITION and UNRELEASED, and those that are `ignored`. */
 export async function readStored(node: TestNode, target: string, ignored: readonly string[] = []): Promise<unknown> {
   const text = await http(node, "GET", target)
   if (text === null) throw new Error(`${node.name}: GET ${target} failed`)
   const withoutCondition = (name: string, field: unknown) =>
-    CONDITION.has(name) || ignored.includes(name) ? undefined : field
+    CONDITION.has(name) || ignored.includes(name) || UNRELEASED[target]?.includes(name) ? undefined : field
   // Flags have 64 bits, more than a number holds.
   return JSON.parse(text.replace(/"Flags":(\d+)/g, '"Flags":"$1"'), withoutCondition)
 }

@@ -72,7 +72,7 @@ test("the page of a command", async () => {
   ovl token create --ttl 10m --uses 1
 
   # For a team that manages its own networks
-  ovl token create --access write --tenant acme
+  ovl token create --access write --tenant acme --name alice
 
   # For a laptop that runs only their workloads
   ovl token create --limited --tenant acme
@@ -86,6 +86,8 @@ It joins nodes, or with --access opens the API. It cannot be shown again, since
 the cluster stores only its hash.
 
 Options:
+      --name TEXT       Whose it is or what it is for, as \`ovl token ls\` shows
+                        it [OVL_TOKEN_CREATE_NAME]
       --role ROLE       Role of the nodes that join with it: client or server
                         [default client; OVL_ROLE]
       --ttl DURATION    Period of validity [default 24h; OVL_TTL]

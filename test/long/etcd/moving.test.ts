@@ -105,4 +105,23 @@ describeUnless(NOT_ROOT, NO_ETCD)("moving between stores", () => {
     await other.stop()
     expect(refusal(other.try([...joinWords(other, s1, STORE), ...elsewhere]))).toBe("4 name_taken")
   })
+
+  test(
+    "a restore ends tokens and nodes on request, and a new token's use is recorded",
+    async () => {
+      s1.ovl("token create")
+      s1.ovl(save)
+      await s1.stop()
+      forget(s1)
+      await s1.serve({ extra: [...restore, ...STORE, "--revoke-tokens", "--remove-node", "s2"] })
+      expect([s1.ovl("token ls -q"), s1.ovl("node ls -q")]).toEqual(["", "c1\ns1"])
+      const token = s1.ovl("token create --access read")
+      s1.ovl(`--api-url http://127.0.0.1:8500 --api-token ${token} node ls`)
+      await s1.resume()
+      expect(s1.json("token ls")).toMatchObject([{ lastUsed: expect.any(String) }])
+      await healthy(s1, c1)
+      expect(s1.try(`token rm ${token}`)).toMatchObject({ status: 0, stderr: "" })
+    },
+    MOVE_TIMEOUT_MS,
+  )
 })
