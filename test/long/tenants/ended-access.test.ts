@@ -40,7 +40,7 @@ testAsRoot("a server that is cut off is named, warns, and audits or refuses a st
     expect(removal).toMatchObject({ status: 0, stderr: expect.stringMatching(/the change: s3\n/) })
     await until(() => problemsOf(s3).join().includes("tokens_outdated"), "s3 warns of its tokens")
     expect([statusOf(s3, early), statusOf(s3, kept), statusOf(s3, leaked, "backup?stale")]).toEqual([403, 200, 200])
-    await s3.daemon!.waitForOutput("object=--stale")
+    await until(() => s3.daemon!.stderr.includes("object=--stale"), "the backup is audited")
     expect(s3.daemon!.stderr).toMatch(new RegExp(`who=token/${leaked.id} .*what="backup save" object=--stale`))
     expect(s3.daemon!.stderr).toContain(`accepted a token without a leader; it may have been revoked id=${leaked.id}`)
 
