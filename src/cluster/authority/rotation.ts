@@ -16,7 +16,7 @@ import { type ClusterContext, timestamp } from "../context.ts"
 import type { Heartbeats } from "../nodes/heartbeat.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { memberRecord } from "../nodes/nodes.ts"
-import { clusterAuthority, listTokens } from "../nodes/tokens.ts"
+import { clusterAuthority, validTokens } from "../nodes/tokens.ts"
 import { storedMembers } from "../nodes/tunnels.ts"
 import { put, read, readRecord, remove, versionedRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
@@ -91,7 +91,11 @@ function decideStart(
     ...leaving.map((node) => writeNodeKey(store, node, null, null)),
     { op: "deletePrefix", prefix: recordsPrefix("tokens") },
   ]
-  return { compare: [{ key: ROTATION_KEY, modRevision }], operations, result: listTokens(context).length }
+  return {
+    compare: [{ key: ROTATION_KEY, modRevision }],
+    operations,
+    result: validTokens(store, context.clock.now()).length,
+  }
 }
 
 function nodesAbsent(absent: readonly NodeRecord[], leaving: readonly NodeRecord[]): OvlError {
