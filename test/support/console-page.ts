@@ -65,6 +65,7 @@ const PAGES: Record<string, PageKind> = {
   "docs/guide/sites.md": "tutorial",
   "docs/guide/apply.md": "tutorial",
   "docs/guide/tenants.md": "tutorial",
+  "docs/operate/lost-access.md": "tutorial",
   "docs/operate/troubleshooting.md": "examples",
   "docs/operate/install.md": "examples",
   "docs/operate/configuration.md": "examples",
