@@ -63,7 +63,7 @@ function connect({ address }: ConnectOptions): Promise<PeerConnection> {
     remote: { address, identity, cluster: { clusterId: "c", recoveryEpoch: epoch } },
     onClose: (callback: () => void) => ends.set(server, callback),
     close: () => closed.push(server),
-    call: async () => ({ id: "c", kvPrefix: "", leader, term: 1, index: 1, servers: [] }),
+    call: async () => ({ id: "c", kvPrefix: "", leader, term: 1, index: 1, servers: [], endpoints: 0 }),
   } as unknown as PeerConnection)
 }
 
@@ -235,7 +235,7 @@ test("another cluster at a server's address is no refusal, and the error names w
   manners = { a: "foreign", b: "refuses" }
   await expect(link(["a", "b"]).connection()).rejects.toMatchObject({
     code: "no_server",
-    message: expect.stringMatching(/fd00::a.*not signed by this cluster's authority; refused$/),
+    message: expect.stringMatching(/fd00::a.*not signed by this cluster's authority, .*; refused$/),
   })
 })
 

@@ -57,7 +57,7 @@ test("a server audits every change that needs an administrator", async () => {
     if (METHODS[name].requires === "admin" && lines.length === 0) unaudited.push(name)
   }
   // They read, or follow a restore.
-  expect(unaudited.join(" ")).toBe("restoreNetwork awaitChange openCapture readCapture listTokens")
+  expect(unaudited.join(" ")).toBe("restoreNetwork awaitChange openCapture readCapture rotationProgress listTokens")
 })
 
 test("a server's line names the tenants that a call is about", async () => {

@@ -76,6 +76,10 @@ const CHANGES: Partial<Record<MethodName, Change>> = {
   removeNode: change("node rm"),
   setNodeAccess: change("node update"),
   requestKeyRotation: change("node rotate-key"),
+  rotateAuthority: {
+    what: "authority rotate",
+    object: (params) => (field(params, "dryRun") === "true" ? "--dry-run" : ""),
+  },
   setSecureByDefault: change("secure-by-default set", "enabled"),
   removeServer: change("raft rm"),
   transferLeader: change("raft transfer", "nodeId"),
