@@ -47,7 +47,8 @@ import { ServiceStager } from "./services/stager.ts"
 import { ServiceSweeper } from "./services/sweeper.ts"
 import { CatalogStream } from "./stream/catalog-stream.ts"
 import { StreamPacer } from "./stream/stream-pacer.ts"
-import { createTenant, removeTenant, updateTenant } from "./tenants/tenants.ts"
+import { removeTenant } from "./tenants/removal.ts"
+import { createTenant, tenantUsage, updateTenant } from "./tenants/tenants.ts"
 import { OptimisticTransactions } from "./transactions.ts"
 import type { FeatureUse } from "../model/features.ts"
 
@@ -284,6 +285,7 @@ function storedCalls(context: ClusterContext) {
     createTenant: (spec) => createTenant(context, spec),
     updateTenant: (spec) => updateTenant(context, spec),
     removeTenant: (params) => removeTenant(context, params),
+    tenantUsage: (params) => tenantUsage(context, params),
     join: (request) => join(context, request),
   } satisfies Partial<LocalCluster>
 }

@@ -53,7 +53,8 @@ import { TlsLinkManager } from "../agent/tunnel/tls-link-manager.ts"
 import { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
 import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
 import { WorkloadManager } from "../agent/workload/workload-manager.ts"
-import { messageOf } from "../base/errors.ts"
+import { messageOf, OvlError } from "../base/errors.ts"
+import { localName } from "../model/workload-name.ts"
 import type { Log } from "../base/log.ts"
 import type { Cluster, EndpointSpec } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
@@ -275,6 +276,14 @@ function createForeignRecords(common: Common, agent: Agent): ForeignRecords {
   const records = new ForeignRecords({ ...common, synced: agent.synced, erasers })
   const hasWireguard = () => agent.tunnel?.hasWireguard() ?? true
   common.requests.handle("erase", async () => ({ failure: await records.erase(), hasWireguard: hasWireguard() }))
+  common.requests.handle("endTenant", async ({ revision }) => {
+    await common.replica.waitForRevision(revision)
+    await agent.workloads.removeOfLostTenants()
+    const [left] = agent.workloads.ofLostTenants()
+    const failure = left ? `it still has the workload ${localName(left)}` : await records.erase()
+    if (failure !== null) throw new OvlError("records_not_erased", failure)
+    return null
+  })
   return records
 }
 

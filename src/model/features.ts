@@ -65,6 +65,8 @@ export const FEATURES = {
   service_options: "0.4.0",
   /** `authority rotate`, and the recorded keys of nodes. */
   authority_rotation: "0.4.0",
+  /** Quotas of services and keys, a tenant's share of sessions, and `tenant rm --force`. */
+  tenant_limits: "0.4.0",
 } as const
 
 export type Feature = keyof typeof FEATURES
@@ -75,8 +77,10 @@ export interface FeatureUse {
   what: string
 }
 
+type Versioned = Pick<NodeRecord, "name" | "state" | "version">
+
 /** The members that do not support the feature. Nodes that have left do not count. */
-export function nodesWithout(nodes: Iterable<NodeRecord>, feature: Feature): NodeRecord[] {
+export function nodesWithout<Node extends Versioned>(nodes: Iterable<Node>, feature: Feature): Node[] {
   return [...nodes].filter((node) => node.state === "member" && !knowsFeature(node.version, feature))
 }
 
@@ -110,7 +114,7 @@ const NAMED_MAX = 3
  * such as `--alias`. Errors: `nodes_too_old` (conflict), naming the members that lack it.
  */
 export function requireFeature(
-  catalog: { nodes: ReadonlyMap<string, NodeRecord> },
+  catalog: { nodes: ReadonlyMap<string, Versioned> },
   feature: Feature,
   what: string,
 ): void {

@@ -22,7 +22,7 @@ import { featureOfNetwork } from "./network-settings.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceSpecSchema, serviceViewSchema } from "./services/service.ts"
 import { featureOfService } from "./services/settings.ts"
 import { takenText, takeoverRecordSchema, takeoverViewSchema } from "./takeover.ts"
-import { tenantRecordSchema, tenantSpecSchema, tenantViewSchema } from "./tenant.ts"
+import { featureOfQuotas, type TenantRecord, tenantRecordSchema, tenantSpecSchema, tenantViewSchema } from "./tenant.ts"
 
 export interface Identified {
   id: string
@@ -87,6 +87,7 @@ export const RESOURCES = {
   tenants: resource({
     kind: "tenant",
     since: "tenants",
+    needs: (tenant: TenantRecord) => featureOfQuotas(tenant),
     record: tenantRecordSchema,
     view: tenantViewSchema,
     spec: tenantSpecSchema,
@@ -95,7 +96,12 @@ export const RESOURCES = {
     rights: USUAL_RIGHTS,
     event(id, tenant): ResourceEvent {
       if (!tenant) return { type: "tenant_removed", message: `tenant ${id} removed`, fields: { id } }
-      const quotas = `${tenant.maxNetworks ?? "any number of"} networks, ${tenant.maxEndpoints ?? "any number of"} endpoints`
+      const quotas = [
+        `${tenant.maxNetworks ?? "any number of"} networks`,
+        `${tenant.maxEndpoints ?? "any number of"} endpoints`,
+        ...(tenant.maxServices === undefined ? [] : [`${tenant.maxServices} services`]),
+        ...(tenant.maxKvBytes === undefined ? [] : [`${tenant.maxKvBytes} bytes of keys`]),
+      ].join(", ")
       return { type: "tenant_changed", message: `tenant ${tenant.name} may have ${quotas}`, fields: { id } }
     },
   }),

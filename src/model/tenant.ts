@@ -1,5 +1,6 @@
 /** A tenant owns networks with all that is on them, and the keys below `tenants/<name>/`. `default` has no record. */
 import * as z from "zod"
+import type { FeatureUse } from "./features.ts"
 import { DEFAULT_TENANT, TENANT_PATTERN, TENANT_RULE } from "./name-rule.ts"
 import type { Problem } from "./node.ts"
 
@@ -13,8 +14,22 @@ export const tenantNameSchema = z.string().regex(TENANT_PATTERN, TENANT_RULE)
 const quotaSchema = z.int().min(0).nullable()
 
 /** The body of `POST /api/v1/tenants/{ref}/update`. What is left out keeps its value. */
-export const quotasSchema = z.strictObject({ maxNetworks: quotaSchema, maxEndpoints: quotaSchema }).partial()
+export const quotasSchema = z
+  .strictObject({
+    maxNetworks: quotaSchema,
+    maxEndpoints: quotaSchema,
+    maxServices: quotaSchema,
+    /** Of the names and values of its keys. */
+    maxKvBytes: quotaSchema,
+  })
+  .partial()
 export type Quotas = z.infer<typeof quotasSchema>
+
+/** What a node must know of these quotas. A request needs it even to remove one. */
+export function featureOfQuotas({ maxServices, maxKvBytes }: Quotas): FeatureUse | undefined {
+  if (maxServices === undefined && maxKvBytes === undefined) return undefined
+  return { feature: "tenant_limits", what: `a quota of ${maxServices === undefined ? "key bytes" : "services"}` }
+}
 
 export const tenantSpecSchema = quotasSchema.extend({ name: tenantNameSchema })
 export type TenantSpec = z.infer<typeof tenantSpecSchema>
@@ -25,15 +40,28 @@ export const tenantRecordSchema = z.object({
   name: z.string(),
   maxNetworks: quotaSchema,
   maxEndpoints: quotaSchema,
+  /** This and the next need the feature `tenant_limits`, so they are left out instead of null. */
+  maxServices: z.int().min(0).optional(),
+  maxKvBytes: z.int().min(0).optional(),
   created: z.string(),
 })
 export type TenantRecord = z.infer<typeof tenantRecordSchema>
 
+/** What only the servers have of a tenant. */
+export const storedUsageSchema = z.object({ keys: z.int(), kvBytes: z.int(), sessions: z.int() })
+export type StoredUsage = z.infer<typeof storedUsageSchema>
+
 export const tenantViewSchema = tenantRecordSchema.extend({
+  maxServices: quotaSchema,
+  maxKvBytes: quotaSchema,
   /** Null for `default`. */
   created: z.string().nullable(),
   networks: z.int(),
   endpoints: z.int(),
+  services: z.int(),
+  rules: z.int(),
+  /** Left out for `default`, and while no server of version 0.4 or later answers. */
+  ...storedUsageSchema.partial().shape,
 })
 export type TenantView = z.infer<typeof tenantViewSchema>
 

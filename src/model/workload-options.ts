@@ -22,12 +22,21 @@ export const PIDS_MAX = 4_194_304
 const UNITS = ["", "k", "m", "g", "t", "p"]
 const SIZE_PATTERN = /^(\d{1,15}(?:\.\d{1,9})?)(?:([kmgtp])i?)?b?$/i
 
-/** `512m`, `1.5g`, `512Mi`, `6291456`: bytes, with units of 1,024. Errors: `limit_invalid` (usage). */
-export function parseMemory(text: string): number {
+/** `512m`, `1.5g`, `512Mi`, `6291456`: bytes, with units of 1,024. NaN for any other text. */
+export function parseSize(text: string): number {
   const match = SIZE_PATTERN.exec(text)
-  const bytes = match ? Math.floor(Number(match[1]) * 1024 ** UNITS.indexOf(match[2]?.toLowerCase() ?? "")) : Number.NaN
+  return match ? Math.floor(Number(match[1]) * 1024 ** UNITS.indexOf(match[2]?.toLowerCase() ?? "")) : Number.NaN
+}
+
+/** As `parseSize`. Errors: `limit_invalid` (usage). */
+export function parseMemory(text: string): number {
+  const bytes = parseSize(text)
   if (Number.isSafeInteger(bytes) && bytes >= MEMORY_MIN_BYTES) return bytes
-  throw limitInvalid(`memory ${text}`, match ? "not between 6m and 8191t" : "not a size", "for example: 512m or 2g")
+  throw limitInvalid(
+    `memory ${text}`,
+    Number.isNaN(bytes) ? "not a size" : "not between 6m and 8191t",
+    "for example: 512m or 2g",
+  )
 }
 
 /** Errors: `limit_invalid` (usage). */

@@ -36,6 +36,17 @@ test("takes a subnet inside a larger route if every private subnet has one", () 
   expect(chooseEgressAddress({ ...facts, addresses }, EMPTY, null)).toBe("172.19.0.1/16")
 })
 
+test("a tenant that has every private subnet leaves the bridge one, which spares the other tenants", () => {
+  const network = (tenant: string, ...texts: string[]) =>
+    [tenant, networkRecord(RED, 256, { tenant, subnets: texts.map((subnet) => ({ subnet, gateway: null })) })] as const
+  const all = ["172.16.0.0/12", "10.0.0.0/8", "192.168.0.0/16"]
+  const networks = new Map([network("acme", ...all), network("blue", "172.18.0.0/24")])
+  const facts = { routes: [], addresses: [] }
+  expect(chooseEgressAddress(facts, { networks }, null)).toBe("172.19.0.1/16")
+  expect(chooseEgressAddress(facts, { networks }, null, "10.9.0.0/20")).toBe("10.9.0.1/20")
+  expect(() => chooseEgressAddress(facts, { networks: new Map([network("default", ...all)]) }, null)).toThrow("every")
+})
+
 test("takes the chosen subnet unless the host has an address in it", () => {
   const facts = { routes: [route("10.0.0.0/8")], addresses: [{ device: "eth0", address: "10.1.0.9/24" }] }
   expect(chooseEgressAddress(facts, EMPTY, null, "10.9.0.0/20")).toBe("10.9.0.1/20")

@@ -19,6 +19,7 @@ import { EGRESS_BRIDGE_NAME } from "../model/kernel/dataplane.ts"
 import { nextFit } from "../model/addresses/ipam.ts"
 import type { EgressSource } from "../model/kernel/firewall.ts"
 import type { HostFacts } from "../model/kernel/observed.ts"
+import { DEFAULT_TENANT, tenantOf } from "../model/name-rule.ts"
 
 const EGRESS_PREFIX = 16
 /** Rules for single destinations with a source address of their own. */
@@ -36,8 +37,9 @@ export const CATCH_ALL_PREFIX_MAX = 1
  * The gateway address of the egress bridge, such as `172.18.0.1/16`. Keeps `current`, the bridge's present address,
  * because workloads use it; otherwise it is in `chosen`, the subnet that the user asked for. Without one it takes the
  * first candidate that does not overlap a route or address of the host or a network of the cluster, or else the first
- * one that only lies inside larger routes: part of those routes is then unreachable from this host. Errors:
- * `egress_subnet_taken` (conflict) if none is free.
+ * one that only lies inside larger routes: part of those routes is then unreachable from this host. Networks of
+ * other tenants than `default` cannot take the bridge away: if they leave no subnet, it overlaps those of the fewest
+ * tenants. Errors: `egress_subnet_taken` (conflict) if none is free.
  *
  * At a boot, other programs have not added their routes yet. So the subnets that they have `stored` count as routes, and
  * the bridge's `former` subnet, which they have avoided, is the first candidate.
@@ -53,8 +55,8 @@ export function chooseEgressAddress(
   const main = facts.routes.filter(({ device }) => device !== EGRESS_BRIDGE_NAME).map(({ dst }) => dst)
   const routes = [...main, ...(facts.policyDestinations ?? []), ...stored].flatMap(subnetsIn)
   const addresses = facts.addresses.filter(({ device }) => device !== EGRESS_BRIDGE_NAME)
-  const networks = [...catalog.networks.values()].flatMap((network) => network.subnets.map(({ subnet }) => subnet))
-  const taken = [...addresses.map(({ address }) => address), ...networks].flatMap(subnetsIn)
+  const ofTenants = subnetsByTenant(catalog)
+  const taken = [...addresses.flatMap(({ address }) => subnetsIn(address)), ...(ofTenants.get(DEFAULT_TENANT) ?? [])]
   const isFree = (subnet: Cidr, others: readonly Cidr[]) => !others.some((other) => overlaps(subnet, other))
   if (chosen !== null) {
     const [subnet] = subnetsIn(chosen)
@@ -64,11 +66,20 @@ export function chooseEgressAddress(
   const used = routes.filter(({ prefix }) => prefix > CATCH_ALL_PREFIX_MAX)
   const exact = used.filter(({ prefix }) => prefix >= EGRESS_PREFIX)
   const candidates = [...CANDIDATES.filter((subnet) => formatCidr(subnet) === former), ...CANDIDATES]
-  const found =
-    candidates.find((subnet) => isFree(subnet, [...taken, ...used])) ??
-    candidates.find((subnet) => isFree(subnet, [...taken, ...exact]))
+  const possible = [used, exact].flatMap((avoided) =>
+    candidates.filter((subnet) => isFree(subnet, taken) && isFree(subnet, avoided)),
+  )
+  const overlapped = possible.map((subnet) => [...ofTenants.values()].filter((own) => !isFree(subnet, own)).length)
+  const found = possible[overlapped.indexOf(Math.min(...overlapped))]
   if (found !== undefined) return gatewayOf(found)
   throw egressSubnetTaken("egress bridge: every private subnet overlaps a route of this host")
+}
+
+function subnetsByTenant({ networks }: Pick<Catalog, "networks">): Map<string, Cidr[]> {
+  const subnets = new Map<string, Cidr[]>()
+  for (const network of networks.values())
+    subnets.getOrInsert(tenantOf(network), []).push(...network.subnets.flatMap(({ subnet }) => subnetsIn(subnet)))
+  return subnets
 }
 
 function egressSubnetTaken(message: string): OvlError {

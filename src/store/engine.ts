@@ -20,6 +20,9 @@ import {
   transactionCommand,
 } from "./state/commands.ts"
 import type { Consensus } from "./consensus.ts"
+import { isWithinShare } from "../model/fair-share.ts"
+import type { StoredUsage } from "../model/tenant.ts"
+import { KeyQuotas } from "./key-quotas.ts"
 import { LeaseManager } from "./leases/lease-manager.ts"
 import type { AppliedCommand } from "./state/applied-command.ts"
 import type { ExpiredLeases } from "./leases/lease-timers.ts"
@@ -28,8 +31,8 @@ import type {
   KvResult,
   KvVerb,
   Lease,
+  NewSession,
   Session,
-  SessionSpec,
   SnapshotExport,
   SnapshotInfo,
   SnapshotScope,
@@ -72,6 +75,7 @@ export class StoreEngine extends StateQueries implements Store {
   readonly #watches: Watches
   readonly #waits = new Waits()
   readonly #views: Views
+  readonly #keyQuotas: KeyQuotas
   readonly #leaseManager: LeaseManager
   readonly #revisionWaiter: RevisionWaiter
   #closing: Promise<void> | null = null
@@ -85,6 +89,7 @@ export class StoreEngine extends StateQueries implements Store {
     this.#log = log
     this.#watches = new Watches(this.revision)
     this.#views = new Views(consensus.state, clock)
+    this.#keyQuotas = new KeyQuotas(this.reader, () => this.#views.open(this.revision))
     this.#leaseManager = new LeaseManager(clock, (expired) => void this.#expire(expired))
     this.#consensus = consensus
     this.#loadLeases()
@@ -133,7 +138,17 @@ export class StoreEngine extends StateQueries implements Store {
     return { succeeded: true, revision, failed: -1, changed: outcome.changed }
   }
 
-  async kv(verbs: KvVerb[], { root = "" }: KvOptions = {}): Promise<KvResult> {
+  async usageOf(tenant: string): Promise<StoredUsage> {
+    this.checkOpen()
+    const sessions = this.reader.countSessionsOfTenant(tenant)
+    return { ...(await this.#keyQuotas.sizesOf(tenant)), sessions }
+  }
+
+  async kv(verbs: KvVerb[], { root = "", quotas }: KvOptions = {}): Promise<KvResult> {
+    if (quotas) {
+      this.checkOpen()
+      return this.#keyQuotas.within(quotas, verbs, () => this.kv(verbs, { root }))
+    }
     const empty = emptyKeyProblems(verbs, root)
     if (empty.length > 0) return refusedResult(empty, this.revision, root)
     const proposal = kvCommand(verbs, this.#now())
@@ -197,8 +212,10 @@ export class StoreEngine extends StateQueries implements Store {
     return this.#leaseManager.listLeases()
   }
 
-  async createSession(spec: SessionSpec): Promise<Session> {
-    if (this.#leaseManager.sessions >= SESSIONS_MAX) throw storeBusy(`there are already ${SESSIONS_MAX} sessions`)
+  async createSession({ share = 0, ...spec }: NewSession): Promise<Session> {
+    const own = () => this.reader.countSessionsOfTenant(spec.tenant) + 1
+    if (!isWithinShare({ total: this.#leaseManager.sessions + 1, limit: SESSIONS_MAX, own, share }))
+      throw storeBusy(`there are already ${SESSIONS_MAX} sessions`)
     const { outcome } = await this.#consensus.propose(openCommand(spec, this.#now()))
     if (outcome.type === "session") return outcome.session
     throw new OvlError("session_exists", `session ${spec.id} exists already`)
@@ -272,6 +289,7 @@ export class StoreEngine extends StateQueries implements Store {
     for (const applied of batch) {
       if (!applied.changed) continue
       this.#leaseManager.applied(applied)
+      this.#keyQuotas.applied(applied)
       if (applied.isBulk) {
         this.#watches.endAllCompacted(applied.revision)
         this.#waits.wakeAll()
@@ -287,6 +305,7 @@ export class StoreEngine extends StateQueries implements Store {
   /** A snapshot has replaced the state: watches and blocking queries must read again. */
   #handleInstalled(): void {
     this.reader.tablesReplaced()
+    this.#keyQuotas.clear()
     const { revision } = this.reader.header()
     this.#revisionWaiter.set(revision)
     this.#loadLeases()

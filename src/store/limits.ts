@@ -16,7 +16,7 @@ export const WATCH_HISTORY_MAX_EVENTS = 16_384
 export const WATCHERS_MAX = 100_000
 /** Length of a lease or session id. */
 export const LEASE_ID_MAX_BYTES = 128
-/** Sessions in the store. */
+/** Sessions in the store. A tenant within its share may exceed it. */
 export const SESSIONS_MAX = 100_000
 /** Interval of `RaftDriver.tick`. */
 export const RAFT_TICK_MS = 50

@@ -7,6 +7,7 @@
  * their bytes. An ASCII key is written as it is.
  */
 import type { OvlError } from "../base/errors.ts"
+import type { StoredUsage } from "../model/tenant.ts"
 
 export interface Entry {
   key: string
@@ -111,6 +112,11 @@ export interface SessionSpec {
   tenant?: string
 }
 
+export interface NewSession extends SessionSpec {
+  /** How many sessions its owner may have when the store has SESSIONS_MAX. Needs the feature `tenant_limits`. */
+  share?: number
+}
+
 export interface Session extends SessionSpec {
   createRevision: number
   modRevision: number
@@ -171,6 +177,8 @@ export function isRefusal(code: KvProblemCode): boolean {
 export interface KvOptions {
   /** Common prefix of all keys that Consul's messages must not show. */
   root?: string
+  /** By tenant: the most bytes of the names and values of its keys. Needs the feature `tenant_limits`. */
+  quotas?: ReadonlyMap<string, number>
 }
 
 /**
@@ -301,9 +309,12 @@ export interface Store extends StoreReads {
   transact(transaction: Transaction): Promise<TransactionResult>
   /**
    * Evaluates Consul's verbs in order, each on the effects of those before it. Without a problem all changes are made
-   * in one revision, otherwise none. Rejects like `transact`. For verbs that only read, `read` is cheaper.
+   * in one revision, otherwise none. Rejects like `transact`, and with `quota_exceeded` (conflict) if they make a tenant's
+   * keys grow beyond its quota. For verbs that only read, `read` is cheaper.
    */
   kv(verbs: KvVerb[], options?: KvOptions): Promise<KvResult>
+  /** The keys below `kv/tenants/<tenant>/` and the sessions of a tenant. Only the first call reads them. */
+  usageOf(tenant: string): Promise<StoredUsage>
   /**
    * Calls `onBatch` once for each revision after `fromRevision` that touches the prefix, in order and without gaps.
    * Calls `onEnd` with `compacted` if the history does not reach back so far, after a restore, and after a change of
@@ -340,7 +351,7 @@ export interface Store extends StoreReads {
    * locked for `lockDelayMs`. Only the present leader knows of lock-delays. Rejects with `session_exists` (conflict),
    * `session_invalid`, `store_busy` (SESSIONS_MAX), and like `transact`.
    */
-  createSession(spec: SessionSpec): Promise<Session>
+  createSession(spec: NewSession): Promise<Session>
   /** Does nothing if the session does not exist. */
   destroySession(id: string): Promise<void>
   /** Restarts the TTL; writes nothing. Rejects with `session_unknown` (not_found). */

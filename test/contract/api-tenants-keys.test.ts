@@ -54,6 +54,31 @@ test("a tenant that writes elsewhere is told its folder", async () => {
   expect((await put(token, "kv/tenants/ACME/a")).text).toEndWith(`its keys are below ${acme.folder}`)
 })
 
+async function upgrade(): Promise<void> {
+  const { node } = world.fixture
+  await node.waitForRevision((await node.cluster.updateNode({ id: node.id, facts: { version: "0.4.0" } })).revision)
+}
+
+test("the quota of keys holds for every writer and kind of write, and the tenant's view has the usage", async () => {
+  const { client } = world.fixture
+  await expect(client.updateTenant("acme", { maxKvBytes: 100 })).rejects.toMatchObject({ code: "nodes_too_old" })
+  await upgrade()
+  const kvBytes = acme.key.length + acme.secret.length
+  const usage = { networks: 1, endpoints: 1, services: 1, rules: 0, keys: 1, kvBytes, sessions: 1 }
+  expect(await client.updateTenant("acme", { maxKvBytes: 100 })).toMatchObject({ ...usage, maxKvBytes: 100 })
+  const [key, value] = [`${acme.folder}large`, "v".repeat(60)]
+  const refusal = `tenant acme: its quota of keys is 100 bytes, of which ${kvBytes} are in use`
+  for (const as of [token, "socket"])
+    for (const query of ["", "?cas=0", `?acquire=${acme.session}`])
+      expect(await put(as, `kv/${key}${query}`, value)).toMatchObject({ status: 409, text: refusal })
+  const { status, text } = await put(token, "txn", [{ KV: { Verb: "set", Key: key, Value: btoa(value) } }])
+  expect([status, JSON.parse(text).Errors]).toEqual([409, [{ OpIndex: 0, What: refusal }]])
+  for (const other of [beta.folder, "tenants/Acme/"])
+    expect((await put("socket", `kv/${other}large`, value)).text).toBe("true")
+  await remove(acme.key)
+  expect((await put(token, `kv/${key}`, value)).text).toBe("true")
+})
+
 test("only a valid token for the API allows a foreign Host", async () => {
   const status = async (as: string, query = "") =>
     (await world.send(as, { target: `/v1/kv/${query}` }, { Host: "ovl.example.org" })).status

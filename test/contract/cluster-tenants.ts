@@ -1,6 +1,11 @@
 /** The contract of `Cluster`: tenants, their quotas and their tokens. */
 import { expect, test } from "bun:test"
-import { put, remove } from "../../src/cluster/records.ts"
+import { NETWORKS_MAX } from "../../src/cluster/limits.ts"
+import { allRecords, put, read, remove, writeRecord } from "../../src/cluster/records.ts"
+import { aliveKey, NETWORKS_CURSOR_KEY, vniKey } from "../../src/model/keys.ts"
+import { RULES_MAX } from "../../src/model/rules/settings.ts"
+import { SERVICES_MAX } from "../../src/model/services/settings.ts"
+import { TAKEOVERS_MAX } from "../../src/model/takeover.ts"
 import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
 
 async function withTenants(harness: Harness) {
@@ -114,6 +119,104 @@ export function tenantsContract(harness: () => Harness): void {
     await cluster.createTenant({ name: "acme" })
     expect(await outcome(check())).toContain("token_unknown")
     expect(await outcome(cluster.removeTenant({ name: "default" }))).toContain("tenant_is_default")
+  })
+
+  test("a tenant that has the pool of subnets and the lowest VNIs leaves the others networks and published ports", async () => {
+    const { cluster, store } = await withTenants(harness())
+    await cluster.createNetwork(networkSpec("all", "10.0.0.0/8", { tenant: "acme" }))
+    expect(await outcome(cluster.createNetwork({ name: "more", tenant: "acme" }))).toContain("subnets_exhausted")
+    const { network } = await cluster.createNetwork({ name: "red", tenant: "Blue" })
+    const { network: ofDefault } = await cluster.createNetwork({ name: "red" })
+    expect([network, ofDefault].map(({ subnets }) => subnets[0]!.subnet)).toEqual(["10.0.1.0/24", "10.0.2.0/24"])
+    await store.transact({ operations: Array.from({ length: 255 }, (_, at) => put(vniKey(at + 1), "taken")) })
+    const { service } = await cluster.createService({
+      name: "web",
+      networkId: network.id,
+      ports: [80],
+      publish: ["80:80"],
+    })
+    expect(await outcome(cluster.createNetwork({ name: "x", vni: service.transit!.vni }))).toContain(
+      "ports of services",
+    )
+  })
+
+  test("at the cluster's limits a tenant still gets its share of networks, services and rules, and no more", async () => {
+    const { cluster, store, network } = await withTenants(harness())
+    const networkId = await network("red", "Blue")
+    const cursor = { ...read<object>(store, NETWORKS_CURSOR_KEY), count: NETWORKS_MAX }
+    // Each share of services and rules is 2.
+    const tenant = { maxNetworks: null, maxEndpoints: null, created: "" }
+    const others = Array.from({ length: 4_000 }, (_, at) =>
+      writeRecord("tenants", { ...tenant, id: `t${at}`, name: `t${at}` }),
+    )
+    const counts = [
+      put(NETWORKS_CURSOR_KEY, cursor),
+      put("ovl/counts/services", SERVICES_MAX),
+      put("ovl/counts/rules", RULES_MAX),
+    ]
+    await store.transact({ operations: [...others.flat(), ...counts] })
+    expect(await outcome(network("green", "Blue"))).toBe("ok")
+    const services = [..."abc"].map((name) => outcome(cluster.createService({ name, networkId, ports: [80] })))
+    const rules = [..."abc"].map((to) => outcome(cluster.addRule({ networkId, from: "web", to })))
+    for (const outcomes of [await Promise.all(services), await Promise.all(rules)])
+      expect(outcomes.sort()).toEqual([expect.stringContaining("records_exhausted"), "ok", "ok"])
+  })
+
+  test("the takeovers of one tenant leave room for those of another", async () => {
+    const { cluster, store, node, otherNode, network, attach } = await withTenants(harness())
+    const [ofAcme, ofBlue] = [await network("red", "acme"), await network("red", "Blue")]
+    const lost = [
+      await attach(ofAcme, "a", otherNode),
+      await attach(ofAcme, "b", otherNode),
+      await attach(ofBlue, "c", otherNode),
+    ]
+    await store.transact({ operations: [remove(aliveKey(otherNode))] })
+    const free = (at: number) => outcome(cluster.freeEndpoints({ ids: [lost[at]!.id], by: node }))
+    expect(await free(0)).toBe("ok")
+    await store.barrier()
+    const [first] = allRecords(store, "takeovers")
+    const copies = Array.from({ length: TAKEOVERS_MAX - 1 }, (_, at) => ({ ...first!, id: `${at}`, addresses: [] }))
+    await store.transact({ operations: copies.flatMap((each) => writeRecord("takeovers", each)) })
+    expect([await free(1), await free(2)]).toEqual([expect.stringContaining("takeovers_exhausted"), "ok"])
+  })
+
+  test("the quota of services counts all networks and files, waits for every node, and keeps older ones out", async () => {
+    const { cluster, local, network } = await withTenants(harness())
+    expect(await outcome(cluster.updateTenant({ name: "acme", maxServices: 2 }))).toContain("nodes_too_old")
+    expect(await outcome(cluster.createTenant({ name: "new", maxKvBytes: 2 }))).toContain("nodes_too_old")
+    for (const id of local.storedCatalog().nodes.keys()) await local.updateNode({ id, facts: { version: "0.4.0" } })
+    await cluster.updateTenant({ name: "acme", maxServices: 2 })
+    const networkId = await network("red", "acme")
+    const create = (name: string) => outcome(cluster.createService({ name, networkId, ports: [80] }))
+    const apply = (...names: string[]) => {
+      const services = Object.fromEntries(names.map((name) => [name, { port: 80 }]))
+      return outcome(
+        cluster.applyFile({ name: "shop", tenant: "acme", prune: true, networks: { green: { services } } }),
+      )
+    }
+    expect([await create("a"), await apply("b", "c")]).toEqual([
+      "ok",
+      expect.stringContaining("quota of services is 2"),
+    ])
+    expect([await apply("b"), await apply("c"), await create("d")]).toEqual([
+      "ok",
+      "ok",
+      expect.stringContaining("quota"),
+    ])
+    const join = async () =>
+      outcome(local.join(await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.3.0" })))
+    expect(await join()).toContain("nodes_too_old")
+    await cluster.updateTenant({ name: "acme", maxServices: null })
+    expect([await create("d"), await join()]).toEqual(["ok", "ok"])
+  })
+
+  test("force needs every node to know it, and changes nothing before", async () => {
+    const { cluster, network } = await withTenants(harness())
+    await network("red", "acme")
+    await cluster.createToken({ access: "write", tenant: "acme" })
+    const tokens = await cluster.listTokens()
+    expect(await outcome(cluster.removeTenant({ name: "acme", force: true }))).toMatch(/nodes_too_old.*swarm-02/)
+    expect(await cluster.listTokens()).toEqual(tokens)
   })
 
   test("each kind of token is good for its purpose alone", async () => {

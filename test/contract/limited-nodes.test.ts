@@ -282,6 +282,7 @@ describe("requests between nodes", () => {
     flows: [(networkId) => ({ networkId, withinMs: 1, rowsMax: 1, cursors: {} })],
     activity: [() => ({})],
     erase: [() => null],
+    endTenant: [() => ({ revision: 1 })],
   }
   const rows = (Object.keys(REQUESTS) as RequestName[]).flatMap((name) =>
     CASES[name].map((each) => [name, each] as const),

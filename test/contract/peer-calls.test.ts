@@ -196,7 +196,11 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
   removeServer: { params: ({ ids }) => ({ id: ids.other }), limited: REFUSED, admin: "not_a_server" },
   createTenant: { params: () => ({ name: "new" }), limited: REFUSED },
   updateTenant: { params: ({ tenant: name }) => ({ name, maxEndpoints: 99 }), limited: REFUSED },
-  removeTenant: { params: ({ tenant: name }) => ({ name }), limited: REFUSED, admin: "tenant_in_use" },
+  removeTenant: [
+    { params: ({ tenant: name }) => ({ name }), limited: REFUSED, admin: "tenant_in_use" },
+    { params: ({ tenant: name }) => ({ name, force: true }), limited: REFUSED },
+  ],
+  tenantUsage: { params: ({ tenant }) => ({ names: [tenant] }), limited: OK },
   createToken: { params: ({ tenant }) => ({ tenants: [tenant] }), limited: REFUSED },
   listTokens: { params: none, limited: REFUSED },
   removeToken: { params: ({ token }) => ({ id: token.id }), limited: REFUSED },

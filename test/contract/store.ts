@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe } from "bun:test"
 import { dataContract } from "./store-data.ts"
 import { StoreFixture, type StoreHarness } from "./store-fixture.ts"
 import { liveContract } from "./store-live.ts"
+import { quotaContract } from "./store-quotas.ts"
 import { sessionContract } from "./store-sessions.ts"
 import { snapshotContract } from "./store-snapshots.ts"
 import { verbContract } from "./store-verbs.ts"
@@ -17,6 +18,7 @@ export function storeContract(name: string, makeHarness: () => StoreHarness): vo
     dataContract(at)
     liveContract(at)
     verbContract(at)
+    quotaContract(at)
     sessionContract(at)
     waitContract(at)
     snapshotContract(at)

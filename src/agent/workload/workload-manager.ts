@@ -223,15 +223,19 @@ export class WorkloadManager {
     this.removeOfLostTenants().catch((error) => log.error("cannot remove a workload", { why: messageOf(error) }))
   }
 
+  /** The workloads that `removeOfLostTenants` has yet to remove. */
+  ofLostTenants(): WorkloadRecord[] {
+    return [...this.#records.values()].filter((record) => hasLostTenant(record, this.#options))
+  }
+
   async #removeOfLostTenants(): Promise<void> {
-    const lost = () => [...this.#records.values()].filter((record) => hasLostTenant(record, this.#options))
-    if (lost().length === 0 || !(await this.lifecycle.networks.catchUp())) return
+    if (this.ofLostTenants().length === 0 || !(await this.lifecycle.networks.catchUp())) return
     const discard = (record: WorkloadRecord) => {
       const message = "removing a workload: its tenant was removed, or is not this node's any more"
       this.#options.log.warn(message, { workload: localName(record) })
       return this.#discard(record)
     }
-    for (const result of await Promise.allSettled(lost().map(discard)))
+    for (const result of await Promise.allSettled(this.ofLostTenants().map(discard)))
       if (result.status === "rejected") throw result.reason
   }
 

@@ -1,11 +1,33 @@
 /** `/api/v1/tenants`. A tenant's token sees only its own, and a limited node only those that it serves. */
+import * as z from "zod"
+import { OvlError } from "../../base/errors.ts"
+import { STOP_GRACE_MS } from "../../base/limits.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { requireFeature } from "../../model/features.ts"
+import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
+import { knowsFeature, requireFeature } from "../../model/features.ts"
 import { notFound } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
-import { ALL_TENANTS, DEFAULT_TENANT, mayServe, quotasSchema, type TenantView } from "../../model/tenant.ts"
-import { type Route, type RouteCall, route } from "../route.ts"
+import type { NodeRecord, Problem } from "../../model/node.ts"
+import {
+  ALL_TENANTS,
+  DEFAULT_TENANT,
+  featureOfQuotas,
+  mayServe,
+  type Quotas,
+  quotasSchema,
+  type StoredUsage,
+  type TenantRecord,
+  type TenantView,
+} from "../../model/tenant.ts"
+import { flagSchema, type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
+import { settle } from "./settle.ts"
+
+/** A workload may ignore SIGTERM. */
+const END_WAIT_MS = STOP_GRACE_MS + 8_000
+const UNCONFIRMED_HINT =
+  "the tenant is removed, but these nodes may still run its workloads, and a server among them may accept its tokens; see `ovl status` there"
+const NO_RECORDS = { networks: 0, endpoints: 0, services: 0, rules: 0 }
 
 const { list, create, get, remove } = standardRoutes("tenants")
 
@@ -14,7 +36,7 @@ export const tenantRoutes: Route[] = [
     ...list,
     summary: "List the tenants by name, with their quotas and what they have",
     spansTenants: true,
-    handle: tenantViews,
+    handle: (call) => tenantViews(call, tenantsOf(call)),
   }),
   route({
     ...create,
@@ -23,9 +45,10 @@ export const tenantRoutes: Route[] = [
     async handle({ node, body, waitFor }) {
       // The leader checks too, but an older one does not know the call.
       requireFeature(node.catalog, "tenants", "tenant create")
+      requireQuotas({ node }, body)
       const { tenant, revision } = await node.cluster.createTenant(body)
       await waitFor(revision)
-      return { ...tenant, networks: 0, endpoints: 0 }
+      return { ...withAllQuotas(tenant), ...NO_RECORDS, keys: 0, kvBytes: 0, sessions: 0 }
     },
   }),
   route({
@@ -45,48 +68,139 @@ export const tenantRoutes: Route[] = [
     answer: get.answer,
     change: "tenant update",
     async handle(call) {
-      const { name } = await tenantView(call, call.params.ref!)
+      const { name } = tenantNamed(call, call.params.ref!)
+      requireQuotas(call, call.body)
       await call.waitFor((await call.node.cluster.updateTenant({ name, ...call.body })).revision)
       return tenantView(call, name)
     },
   }),
   route({
     ...remove,
-    summary: "Remove a tenant that owns nothing, and revoke its tokens",
+    summary: "Remove a tenant that owns nothing, and revoke its tokens; with force, remove all that it has too",
+    query: z.strictObject({ force: flagSchema }),
+    answer: { status: 204, mayWarn: true },
     spansTenants: true,
-    async handle(call) {
-      const { name } = await tenantView(call, call.params.ref!)
-      await call.waitFor((await call.node.cluster.removeTenant({ name })).revision)
+    async handle({ query: { force }, ...call }) {
+      const { node, params } = call
+      const { name } = tenantNamed(call, params.ref!)
+      // The leader checks too, but an older one does not know the field.
+      if (force) requireFeature(node.catalog, "tenant_limits", "tenant rm --force")
+      const serving = [...node.catalog.nodes.values()].filter((each) => each.state === "member" && mayServe(each, name))
+      const { revision } = await node.cluster.removeTenant({ name, ...(force && { force }) })
+      const change = { what: `tenant ${name}`, revision, networkIds: null, tenant: name }
+      const problems = await settle(call, { ...change, ifUnconfirmed: UNCONFIRMED_HINT })
+      return [...problems, ...(await awaitWorkloadsEnd(call, change, serving)), ...withoutTenant(serving)]
     },
   }),
 ]
 
-type Call = Pick<RouteCall<unknown, unknown>, "node" | "tenant">
+type Call = Pick<RouteCall<unknown, unknown>, "node" | "tenant" | "requests">
+type Tenant = Omit<TenantRecord, "created"> & Pick<TenantView, "created">
 
-async function tenantView(call: Call, reference: string): Promise<TenantView> {
-  const views = await tenantViews(call)
-  const view = views.find(({ id }) => id === foldName(reference))
-  if (view) return view
-  const names = views.map(({ name }) => name)
-  throw notFound("tenant", reference, names)
+/** The leader checks too, but an older one does not know the fields. Errors: nodes_too_old (conflict). */
+function requireQuotas({ node }: Pick<Call, "node">, quotas: Quotas): void {
+  const use = featureOfQuotas(quotas)
+  if (use) requireFeature(node.catalog, use.feature, use.what)
 }
 
-async function tenantViews({ node, tenant }: Call): Promise<TenantView[]> {
-  const catalog = await node.completeCatalog(null)
+/**
+ * Older nodes remove the workloads too, but cannot be asked. Returns a warning for the limited nodes that are down, which
+ * `settle` leaves out: they no longer serve the tenant. Errors: records_not_erased (unavailable).
+ */
+async function awaitWorkloadsEnd(
+  { node, requests }: Call,
+  { what, revision }: { what: string; revision: number },
+  serving: NodeRecord[],
+): Promise<Problem[]> {
+  const ids = serving.filter(({ version }) => knowsFeature(version, "tenant_limits")).map(({ id }) => id)
+  const asked = []
+  while (ids.length > 0)
+    asked.push(requests.call(ids.splice(0, REQUEST_NODES_MAX), "endTenant", { revision }, { timeoutMs: END_WAIT_MS }))
+  const { catalog } = node
+  const failures = (await Promise.all(asked))
+    .flatMap((results) => [...results])
+    .flatMap(([id, result]) =>
+      "failure" in result && catalog.alive.has(id) ? `${catalog.nameOf("nodes", id)} (${result.failure})` : [],
+    )
+  const down = serving.filter(({ id, tenants }) => tenants && !catalog.alive.has(id)).map(({ name }) => name)
+  const ofDown = `${what}: nodes that are down still have its workloads and records: ${down.join(", ")}`
+  if (failures.length > 0) {
+    const message = `${what}: nodes have not confirmed the end of its workloads: ${failures.join(", ")}`
+    throw new OvlError("records_not_erased", down.length > 0 ? `${message}; ${ofDown}` : message, {
+      hint: UNCONFIRMED_HINT,
+    })
+  }
+  const hint = "each erases them when its daemon reaches a server; if it never will, wipe its disk"
+  return down.length > 0 ? [{ code: "records_not_erased", message: ofDown, hint, level: "warning" }] : []
+}
+
+/** `serving` has the records from before the removal. */
+function withoutTenant(serving: NodeRecord[]): Problem[] {
+  const names = serving.filter(({ tenants }) => tenants?.length === 1).map(({ name }) => name)
+  if (names.length === 0) return []
+  const message = `limited nodes are still members, without any tenant: ${names.join(", ")}`
+  const hint = `to end their membership: \`ovl node rm ${names.join(" ")}\``
+  return [{ code: "node_without_tenant", message, hint, level: "warning" }]
+}
+
+function tenantsOf({ node, tenant }: Call): Tenant[] {
+  const { catalog } = node
   const byDefault = { id: DEFAULT_TENANT, name: DEFAULT_TENANT, maxNetworks: null, maxEndpoints: null, created: null }
   const isAsked = tenant === ALL_TENANTS || tenant === DEFAULT_TENANT
   const hasDefault = isAsked && mayServe(catalog.nodes.get(node.id) ?? {}, DEFAULT_TENANT)
-  const records = [...catalog.records("tenants").values(), ...(hasDefault ? [byDefault] : [])]
-  const usage = usageByTenant(catalog)
-  const views = records.map((record) => ({ ...record, ...(usage.get(record.name) ?? { networks: 0, endpoints: 0 }) }))
-  return views.sort((a, b) => (a.id < b.id ? -1 : 1))
+  return [...catalog.records("tenants").values(), ...(hasDefault ? [byDefault] : [])].sort((a, b) =>
+    a.id < b.id ? -1 : 1,
+  )
 }
 
-function usageByTenant(catalog: Catalog): Map<string, Pick<TenantView, "networks" | "endpoints">> {
-  const usage = new Map<string, Pick<TenantView, "networks" | "endpoints">>()
-  for (const { id, tenant } of catalog.networks.values()) {
-    const { networks = 0, endpoints = 0 } = usage.get(tenant) ?? {}
-    usage.set(tenant, { networks: networks + 1, endpoints: endpoints + catalog.endpointCount(id) })
+/** Errors: tenant_not_found. */
+function tenantNamed(call: Call, reference: string): Tenant {
+  const tenants = tenantsOf(call)
+  const tenant = tenants.find(({ id }) => id === foldName(reference))
+  if (tenant) return tenant
+  const names = tenants.map(({ name }) => name)
+  throw notFound("tenant", reference, names)
+}
+
+async function tenantView(call: Call, reference: string): Promise<TenantView> {
+  const [view] = await tenantViews(call, [tenantNamed(call, reference)])
+  return view!
+}
+
+async function tenantViews({ node }: Call, tenants: Tenant[]): Promise<TenantView[]> {
+  const names = tenants.map(({ name }) => name).filter((name) => name !== DEFAULT_TENANT)
+  const [catalog, stored] = await Promise.all([node.completeCatalog(null), storedUsage(node, names)])
+  const counts = countsByTenant(catalog)
+  return tenants.map((tenant) => ({
+    ...withAllQuotas(tenant),
+    ...(counts.get(tenant.name) ?? NO_RECORDS),
+    ...stored.get(tenant.name),
+  }))
+}
+
+function withAllQuotas(tenant: Tenant) {
+  return { ...tenant, maxServices: tenant.maxServices ?? null, maxKvBytes: tenant.maxKvBytes ?? null }
+}
+
+/** Empty if no server answers, or an older one does. */
+async function storedUsage({ cluster }: Call["node"], names: string[]): Promise<Map<string, StoredUsage>> {
+  try {
+    const answer = names.length > 0 ? await cluster.tenantUsage({ names }) : []
+    return new Map(answer.map(({ name, ...usage }) => [name, usage]))
+  } catch (error) {
+    if (error instanceof OvlError && (error.kind === "unavailable" || error.code === "method_unknown")) return new Map()
+    throw error
   }
-  return usage
+}
+
+function countsByTenant(catalog: Catalog): Map<string, typeof NO_RECORDS> {
+  const counts = new Map<string, typeof NO_RECORDS>()
+  for (const { id, tenant } of catalog.networks.values()) {
+    const own = counts.getOrInsert(tenant, { ...NO_RECORDS })
+    own.networks++
+    own.endpoints += catalog.endpointCount(id)
+    own.services += [...catalog.servicesOf(id)].length
+    own.rules += [...catalog.rulesOf(id)].length
+  }
+  return counts
 }

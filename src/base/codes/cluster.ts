@@ -121,7 +121,7 @@ export const CLUSTER_CODES = {
   records_not_erased: {
     kinds: ["unavailable"],
     problem: "warning",
-    means: "A narrowed node has not confirmed that it has erased the records of other tenants.",
+    means: "A node has not confirmed that it has erased what it had of a tenant that it has lost, or that was removed.",
     causes: "Its daemon is down, does not reach a server, or cannot write to its data directory.",
     remedy: "Start its daemon or repair its disk, then repeat `ovl node update`. Or wipe its data directory.",
   },
@@ -185,13 +185,20 @@ export const CLUSTER_CODES = {
     kinds: ["conflict"],
     means: "A tenant is only removed when it owns nothing.",
     causes: "It has networks or keys, or a node is limited to it.",
-    remedy: "Remove what the message names, then repeat the command.",
+    remedy: "Remove what the message names, or all at once with `ovl tenant rm --force`.",
   },
   tenant_is_default: {
     kinds: ["conflict"],
     means: "The tenant `default` always exists and has no quotas.",
     causes: "`tenant rm default` or `tenant update default`.",
     remedy: "Create a tenant for what needs quotas.",
+  },
+  node_without_tenant: {
+    kinds: [],
+    problem: "warning",
+    means: "A limited node has lost its last tenant. It is still a member, and sees the other nodes.",
+    causes: "`ovl tenant rm --force`.",
+    remedy: "Remove it with `ovl node rm`, or give it a tenant with `ovl node update`.",
   },
   tenant_keys_exist: {
     kinds: ["conflict"],
@@ -201,8 +208,8 @@ export const CLUSTER_CODES = {
   },
   quota_exceeded: {
     kinds: ["conflict"],
-    means: "The tenant has as many networks or endpoints as its quota allows.",
-    causes: "--max-networks or --max-endpoints of the tenant.",
+    means: "The tenant has as many networks, endpoints, services or bytes of keys as its quota allows.",
+    causes: "--max-networks, --max-endpoints, --max-services or --max-kv-bytes of the tenant.",
     remedy: "`ovl tenant ls` shows quotas and use; `ovl tenant update` changes a quota.",
   },
   record_exists: {

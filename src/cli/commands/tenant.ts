@@ -1,26 +1,44 @@
 /** `tenant create`, `ls`, `inspect`, `update` and `rm`. */
 import { OvlError } from "../../base/errors.ts"
 import type { Quotas } from "../../model/tenant.ts"
+import { formatMemory, parseSize } from "../../model/workload-options.ts"
 import { defineCommand } from "../command.ts"
+import { DRY_RUN_OPTION } from "../ended-objects.ts"
 import type { OptionValues } from "../option.ts"
 import { relativeTime } from "../render/text.ts"
-import { inspectCommand, listCommand, referenceTo, removeCommand } from "../resource-commands.ts"
+import { inspectCommand, listCommand, referenceTo } from "../resource-commands.ts"
 
 const TENANTS = { plural: "tenants", kind: "tenant", task: "Networks" } as const
 
-const QUOTA_OPTIONS = {
-  "max-networks": { kind: "text", value: "N", format: "quota", description: "Most networks of the tenant, or none" },
-  "max-endpoints": {
-    kind: "text",
-    value: "N",
-    format: "quota",
-    description: "Most endpoints on all its networks, or none",
-  },
-} as const
+function quotaOptions(verb: "CREATE" | "UPDATE") {
+  const count = { kind: "text", value: "N", format: "quota" } as const
+  return {
+    "max-networks": { ...count, description: "Most networks of the tenant, or none" },
+    "max-endpoints": { ...count, description: "Most endpoints on all its networks, or none" },
+    "max-services": {
+      ...count,
+      variable: `OVL_TENANT_${verb}_MAX_SERVICES`,
+      description: "Most services on all its networks, or none",
+    },
+    "max-kv-bytes": {
+      kind: "text",
+      value: "SIZE",
+      format: "size quota",
+      variable: `OVL_TENANT_${verb}_MAX_KV_BYTES`,
+      description: "Most bytes of the names and values of its keys, such as 10m, or none",
+    },
+  } as const
+}
 
-function quotasOf(options: OptionValues<typeof QUOTA_OPTIONS>): Quotas {
-  const quota = (text: string | undefined) => (text === undefined ? undefined : text === "none" ? null : Number(text))
-  return { maxNetworks: quota(options["max-networks"]), maxEndpoints: quota(options["max-endpoints"]) }
+function quotasOf(options: OptionValues<ReturnType<typeof quotaOptions>>): Quotas {
+  const quota = (text: string | undefined) =>
+    text === undefined ? undefined : text === "none" ? null : parseSize(text)
+  return {
+    maxNetworks: quota(options["max-networks"]),
+    maxEndpoints: quota(options["max-endpoints"]),
+    maxServices: quota(options["max-services"]),
+    maxKvBytes: quota(options["max-kv-bytes"]),
+  }
 }
 
 export const tenantCreate = defineCommand({
@@ -30,9 +48,9 @@ export const tenantCreate = defineCommand({
   details: "A tenant owns networks with all that is on them, and the keys below tenants/NAME/.",
   examples: [
     { what: "Without quotas", line: "ovl tenant create acme" },
-    { what: "For a student", line: "ovl tenant create s17 --max-networks 3 --max-endpoints 20" },
+    { what: "For a student", line: "ovl tenant create s17 --max-networks 3 --max-endpoints 20 --max-kv-bytes 10m" },
   ],
-  options: QUOTA_OPTIONS,
+  options: quotaOptions("CREATE"),
   arguments: { name: { name: "NAME", description: "The tenant's name, without a dot", format: "new tenant" } },
   async run(context) {
     const client = await context.client()
@@ -50,12 +68,12 @@ export const tenantUpdate = defineCommand({
     { what: "Raise a quota", line: "ovl tenant update s17 --max-endpoints 50" },
     { what: "Remove one", line: "ovl tenant update s17 --max-networks none" },
   ],
-  options: QUOTA_OPTIONS,
+  options: quotaOptions("UPDATE"),
   arguments: { name: referenceTo(TENANTS, "one") },
   async run(context) {
     const quotas = quotasOf(context.options)
     if (Object.values(quotas).every((quota) => quota === undefined))
-      throw new OvlError("option_missing", "tenant update: --max-networks or --max-endpoints is required", {
+      throw new OvlError("option_missing", "tenant update: a quota such as --max-networks is required", {
         hint: "see `ovl tenant update --help`",
       })
     const tenant = await (await context.client()).updateTenant(context.arguments.name, quotas)
@@ -63,7 +81,15 @@ export const tenantUpdate = defineCommand({
   },
 })
 
-const usage = (count: number, max: number | null) => (max === null ? `${count}` : `${count} of ${max}`)
+/** An older daemon leaves out the count and the quota. */
+function usage(
+  count: number | undefined,
+  max: number | null = null,
+  format: (value: number) => string = String,
+): string {
+  const used = count === undefined ? "-" : format(count)
+  return max === null ? used : `${used} of ${format(max)}`
+}
 
 export const tenantLs = listCommand(TENANTS, {
   summary: "List tenants, with their quotas and what they have",
@@ -75,6 +101,11 @@ export const tenantLs = listCommand(TENANTS, {
     { title: "NAME", text: ({ name }) => name },
     { title: "NETWORKS", text: ({ networks, maxNetworks }) => usage(networks, maxNetworks) },
     { title: "ENDPOINTS", text: ({ endpoints, maxEndpoints }) => usage(endpoints, maxEndpoints) },
+    { title: "SERVICES", text: ({ services, maxServices }) => usage(services, maxServices) },
+    { title: "RULES", text: ({ rules }) => usage(rules) },
+    { title: "KEYS", text: ({ keys }) => usage(keys) },
+    { title: "KV BYTES", text: ({ kvBytes, maxKvBytes }) => usage(kvBytes, maxKvBytes, formatMemory) },
+    { title: "SESSIONS", text: ({ sessions }) => usage(sessions) },
     { title: "CREATED", text: ({ created }) => (created === null ? "-" : relativeTime(created, nowMs)) },
   ],
   word: ({ name }) => name,
@@ -88,10 +119,29 @@ export const tenantInspect = inspectCommand(TENANTS, {
   ],
 })
 
-export const tenantRm = removeCommand(TENANTS, {
-  summary: "Remove tenants that own nothing, and revoke their tokens",
+export const tenantRm = defineCommand({
+  path: ["tenant", "rm"],
+  task: "Networks",
+  summary: "Remove tenants, and revoke their tokens",
+  details:
+    "Refused while a tenant has a network or a key, or a node is limited to it, unless --force is given. Returns when the live nodes have removed its workloads, and names the other nodes. Repeat the command if it was interrupted.",
   examples: [
-    { what: "One tenant", line: "ovl tenant rm acme" },
-    { what: "Several", line: "ovl tenant rm s17 s18" },
+    { what: "Two that own nothing", line: "ovl tenant rm s17 s18" },
+    { what: "Show what would be lost", line: "ovl tenant rm acme --force --dry-run" },
+    { what: "With all that it has", line: "ovl tenant rm acme --force" },
   ],
+  arguments: { names: referenceTo(TENANTS, "many") },
+  options: {
+    force: {
+      kind: "flag",
+      commandLineOnly: true,
+      description: "Also remove its networks with all that is on them and its keys, and take it from limited nodes",
+    },
+    "dry-run": { ...DRY_RUN_OPTION, variable: "OVL_TENANT_RM_DRY_RUN" },
+  },
+  async run(context) {
+    const { removeTenants } = await import("../removed-tenants.ts")
+    const { force, "dry-run": dryRun } = context.options
+    return removeTenants(context, context.arguments.names, { force, dryRun })
+  },
 })

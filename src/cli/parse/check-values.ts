@@ -18,6 +18,14 @@ function checkQuota(text: string): void {
   })
 }
 
+async function checkSizeQuota(text: string): Promise<void> {
+  const { parseSize } = await import("../../model/workload-options.ts")
+  if (text === "none" || Number.isSafeInteger(parseSize(text))) return
+  throw new OvlError("option_value_invalid", `${JSON.stringify(text)} is not a quota`, {
+    hint: "give a size such as 512k or 10m, or none",
+  })
+}
+
 /**
  * Each parser is imported when a value needs it. Formats that are not listed are names: of something new, or a reference
  * to something that exists.
@@ -28,6 +36,7 @@ const CHECKS: Partial<Record<ValueFormat, (text: string) => unknown>> = {
   ifname: checkIfname,
   "new tenant": checkTenantName,
   quota: checkQuota,
+  "size quota": checkSizeQuota,
   code: () => {},
   token: async (text) => checkReference((await import("../../model/tokens.ts")).tokenIdOf(text), "token"),
   address: async (text) => (await import("./check-addresses.ts")).checkAddress(text),

@@ -61,14 +61,19 @@ export function* stagesOf(
     checkNetworkSpec(wanted!)
     // An entry without `secure` shows no difference in it, so the replacement must not get the cluster's default.
     const secure = wanted!.secure ?? found?.secure
-    return decideNetwork(draft, { ...wanted!, secure, tenant }, fields(), vnis)
+    return decideNetwork(draft, context.catalog(), { ...wanted!, secure, tenant }, fields(), vnis)
   })
   yield* each("service", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
     if (action === "update") return decideServiceUpdate(draft, { ...withDefaults(wanted!), id: found!.id }, now)
-    return decideService(draft, newService({ ...wanted!, networkId: idOf(network) }, fields()), wanted!)
+    return decideService(
+      draft,
+      context.catalog(),
+      newService({ ...wanted!, networkId: idOf(network) }, fields()),
+      wanted!,
+    )
   })
   yield* each("rule", ["create", "replace"], ({ network, wanted }) =>
-    decideRule(draft, { ...newRule(idOf(network), wanted!, now), origin }),
+    decideRule(draft, context.catalog(), { ...newRule(idOf(network), wanted!, now), origin }),
   )
   for (const { kind, found, isAdopted } of steps)
     if (isAdopted) yield () => draft.add(adoption(draft, `${kind}s`, found!.id, { origin, updated: now }))

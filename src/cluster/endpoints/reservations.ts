@@ -10,7 +10,7 @@ import type { ReservationRecord } from "../../model/reservation.ts"
 import { recordKey, recordsPrefix } from "../../model/resources.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
+import { nodeRecords, tenantsOfNode } from "../nodes/node-records.ts"
 import { memberNode, servesNetwork } from "../nodes/nodes.ts"
 import {
   decode,
@@ -27,6 +27,8 @@ import { type Decision, networkLock, RESERVATIONS_LOCK } from "../transactions.t
 import type { Records } from "../draft.ts"
 
 const LIST_PAGE_MAX = 1_024
+/** Far more than a host has containers. No quota of its tenants keeps such a node from filling the store with them. */
+export const LIMITED_NODE_RESERVATIONS_MAX = 16_384
 
 type Request = Params<"reserveAddresses">
 
@@ -45,7 +47,9 @@ export async function reserveAddresses(
 function decideReserving(store: Store, { nodeId, add, remove }: Request): Decision<string[]> {
   const { modRevision } = memberNode(store, nodeId)
   const wanted = add.map((each): ReservationRecord => ({ ...each, nodeId }))
-  const refused = wanted.filter((each) => !mayReserve(store, each))
+  const isFull = add.length > 0 && isAtLimit(store, nodeId)
+  const isNew = ({ id }: ReservationRecord) => !store.get(recordKey("reservations", id))
+  const refused = wanted.filter((each) => !mayReserve(store, each) || (isFull && isNew(each)))
   const added = wanted.filter((each) => !refused.includes(each) && !isStored(store, each))
   const own = [...remove, ...[...added, ...refused].map(({ id }) => id)]
     .flatMap((id) => readRecord(store, "reservations", id) ?? [])
@@ -70,6 +74,11 @@ function decideReserving(store: Store, { nodeId, add, remove }: Request): Decisi
     ],
     result: refused.map(({ id }) => id),
   }
+}
+
+function isAtLimit(store: Store, nodeId: string): boolean {
+  if (!tenantsOfNode(store, nodeId)) return false
+  return store.keys(keys.nodeReservationsPrefix(nodeId), "", { limit: LIMITED_NODE_RESERVATIONS_MAX - 1 }).more
 }
 
 function isStored(store: Store, reservation: ReservationRecord): boolean {

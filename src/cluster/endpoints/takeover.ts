@@ -5,19 +5,21 @@ import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import { macOfAddress } from "../../model/addresses/mac.ts"
 import { addressesOf, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
+import { fairShare, isWithinShare } from "../../model/fair-share.ts"
 import { requireFeature } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
 import { tenantOf } from "../../model/tenant.ts"
 import type { ReservationRecord } from "../../model/reservation.ts"
-import { recordKey, recordsPrefix } from "../../model/resources.ts"
+import { recordKey } from "../../model/resources.ts"
 import { isRouter } from "../../model/routes.ts"
 import { TAKEOVERS_MAX, type TakeoverRecord } from "../../model/takeover.ts"
 import type { Store } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
+import { nodeRecords, tenantsOfNode } from "../nodes/node-records.ts"
 import { hasFailed, memberNode, nodeName } from "../nodes/nodes.ts"
+import { changeCount } from "../record-limits.ts"
 import { allRecords, deleteRecord, read, readRecord, recordByIndex, versionedRecord, writeRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { networkLock, NODES_LOCK, RESERVATIONS_LOCK } from "../transactions.ts"
@@ -83,7 +85,7 @@ export function takeover(store: Store, taken: Taken, created: string): Changes {
   const alive = records.find(({ nodeId }) => !hasFailed(store, nodeId))
   if (alive) throw nodeNotFailed(alive)
   requireFeature({ nodes: nodeRecords(store) }, "takeovers", `taking over ${records[0]!.workload}`)
-  checkRoom(store, records.length)
+  checkRoom(store, records)
   const { compare, operations } = removal(store, taken.endpoints)
   for (const id of new Set(records.map(({ nodeId }) => nodeId)))
     compare.push(
@@ -115,12 +117,18 @@ function recordsOf(store: Store, { endpoints, reservations, by }: Taken, created
   }))
 }
 
-function checkRoom(store: Store, added: number): void {
-  const { entries } = store.range(recordsPrefix("takeovers"), { limit: TAKEOVERS_MAX })
-  if (entries.length + added <= TAKEOVERS_MAX) return
-  const [first] = allRecords(store, "takeovers")
-  throw new OvlError("takeovers_exhausted", `cannot take over: failed nodes have lost ${entries.length} endpoints`, {
-    hint: `start those nodes again, or remove them: \`ovl node rm ${first!.node}\``,
+function checkRoom(store: Store, added: TakeoverRecord[]): void {
+  const present = [...allRecords(store, "takeovers")]
+  const tenantOfLost = ({ networkId }: TakeoverRecord) => readRecord(store, "networks", networkId)?.tenant
+  const tenant = tenantOfLost(added[0]!) ?? ""
+  // A takeover outlasts its network. It then counts for the tenants of its node, if that is limited.
+  const isOwn = (each: TakeoverRecord) =>
+    (tenantOfLost(each) ?? tenantsOfNode(store, each.nodeId)?.find((served) => served === tenant)) === tenant
+  const own = () => present.filter(isOwn).length + added.length
+  const share = fairShare(TAKEOVERS_MAX, changeCount(store, "tenants", 0).value)
+  if (isWithinShare({ total: present.length + added.length, limit: TAKEOVERS_MAX, own, share })) return
+  throw new OvlError("takeovers_exhausted", `cannot take over: failed nodes have lost ${present.length} endpoints`, {
+    hint: `start those nodes again, or remove them: \`ovl node rm ${present[0]!.node}\``,
   })
 }
 

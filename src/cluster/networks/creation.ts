@@ -11,12 +11,12 @@ import {
   validateSubnets,
   withDefaultSubnet,
 } from "../../model/addresses/network-subnets.ts"
-import { VNI_FIRST } from "../../base/limits.ts"
 import { transitVni } from "../services/published-ports.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec, nextVni } from "./validate.ts"
+import type { Catalog } from "../../model/catalog.ts"
 import { DOCKER_RECORD_FLAGS, dockerRecordValue } from "../../model/docker-record.ts"
 import { tenantOf } from "../../model/tenant.ts"
-import { admitNetwork } from "../tenants/quotas.ts"
+import { admitRecord, hasRoom } from "../tenants/quotas.ts"
 import { restoreTenant, storedTenants } from "../tenants/tenants.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
@@ -65,7 +65,7 @@ export async function createNetwork(
   checkNetworkSpec(spec)
   const fields = { id: randomHex(context.random, 64), created: timestamp(context.clock) }
   const decided = await context.transactions.run([NETWORKS_LOCK, NODES_LOCK], () =>
-    decideNetwork(context.store, spec, fields),
+    decideNetwork(context.store, context.catalog(), spec, fields),
   )
   return { network: decided.result, revision: decided.revision }
 }
@@ -73,6 +73,7 @@ export async function createNetwork(
 /** Call `checkNetworkSpec` first. `reservedVnis` are not chosen: later networks of the transaction ask for them. */
 export function decideNetwork(
   store: Records,
+  catalog: Catalog,
   spec: NetworkSpec,
   { id, ...fields }: NewFields,
   reservedVnis: ReadonlySet<number> = new Set(),
@@ -82,12 +83,12 @@ export function decideNetwork(
   if (secure) requireTunnelFeature(store, "--secure")
   const tenant = tenantOf(spec)
   checkNameFree(store, { name: spec.name, tenant })
-  const admitted = admitNetwork(store, tenant)
+  const admitted = admitRecord({ store, catalog, tenant }, "networks")
   const { value: cursor = NEW_NETWORKS_CURSOR, modRevision } = readVersioned<NetworksCursor>(
     store,
     keys.NETWORKS_CURSOR_KEY,
   )
-  if (cursor.count >= NETWORKS_MAX) throw networksExhausted()
+  if (!hasRoom({ store, catalog, tenant }, "networks", NETWORKS_MAX)) throw networksExhausted()
   const nodes = [...nodeRecords(store).values()].filter((node) => mayServe(node, tenant))
   checkMtuFits(spec.mtu, nodes, secure)
   const { addresses, number } = chooseSubnets(store, spec, cursor, nodes)
@@ -142,7 +143,10 @@ function checkNameFree(store: Records, network: Pick<NetworkRecord, "name" | "te
   }
 }
 
-/** The requested subnets, or the next one of the default pool that overlaps no network, VTEP or egress bridge. */
+/**
+ * The requested subnets, or the next one of the default pool that overlaps no network, VTEP or egress bridge. Where other
+ * tenants have the rest of the pool, it overlaps their networks: no workload is on networks of two tenants.
+ */
 function chooseSubnets(
   store: Records,
   spec: NetworkSpec,
@@ -151,13 +155,14 @@ function chooseSubnets(
 ): { addresses: SubnetSettings; number: number | null } {
   const requested = validateSubnets(spec)
   if (requested) return { addresses: requested, number: cursor.subnet }
-  const used: Cidr[] = []
+  const [used, ofOtherTenants]: [Cidr[], Cidr[]] = [[], []]
   for (const network of allRecords(store, "networks")) {
-    for (const { subnet } of network.subnets) if (familyOf(subnet) === 4) used.push(parseCidr(subnet))
+    const list = network.tenant === tenantOf(spec) ? used : ofOtherTenants
+    for (const { subnet } of network.subnets) if (familyOf(subnet) === 4) list.push(parseCidr(subnet))
   }
   for (const node of nodes) if (node.egressSubnet) used.push(parseCidr(node.egressSubnet))
   const underlay = nodes.map((node) => parseIpv4(node.address)).filter((address) => address !== null)
-  const { subnet, number } = nextDefaultSubnet(cursor.subnet, used, underlay)
+  const { subnet, number } = nextDefaultSubnet(cursor.subnet, used, underlay, ofOtherTenants)
   return { addresses: withDefaultSubnet(spec, subnet), number }
 }
 
@@ -172,8 +177,8 @@ function chooseVni(
   nodes: NodeRecord[],
   reserved: ReadonlySet<number>,
 ): { vni: number; last: number | null } {
-  const isTaken = (vni: number) =>
-    store.get(keys.vniKey(vni)) !== undefined || (vni < VNI_FIRST && vni === transitVni(store))
+  const ofTransit = transitVni(store)
+  const isTaken = (vni: number) => store.get(keys.vniKey(vni)) !== undefined || vni === ofTransit
   // Where another program's device has a VNI, the kernel refuses a second one.
   const used = new Set(nodes.flatMap((node) => (node.state === "member" ? (node.usedVnis ?? []) : [])))
   const next = nextVni(cursor.vni, (vni) => used.has(vni) || isTaken(vni) || (vni !== spec.vni && reserved.has(vni)))

@@ -16,7 +16,7 @@ import { put, recordsByIndex, writeRecord } from "../records.ts"
 import { removeAllEntries } from "../registry/stored-entries.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { storedTenants } from "../tenants/tenants.ts"
-import { catalogRevision, type Decision, NODES_LOCK } from "../transactions.ts"
+import { catalogRevision, type Decision, NO_CHANGE, NODES_LOCK } from "../transactions.ts"
 import { claimOfMember } from "./address-claims.ts"
 import { limitedNode } from "./errors.ts"
 import { nodeRecords } from "./node-records.ts"
@@ -36,23 +36,36 @@ export async function setNodeAccess(
   return { removedEndpoints, revision: catalogRevision(store) }
 }
 
+/** Takes one tenant from a limited member, which stays one even without any. Its records go with the tenant's networks. */
+export async function withdrawTenant({ store, transactions }: ClusterContext, id: string, name: string): Promise<void> {
+  await transactions.run<unknown>([NODES_LOCK], () => {
+    const { state, tenants } = nodeRecords(store).get(id) ?? {}
+    if (state !== "member" || !tenants) return NO_CHANGE
+    const others = tenants.filter((each) => each !== name)
+    return decideTenants(store, id, others)
+  })
+}
+
 function decideAccess(store: Store, { id, tenants, by }: Params<"setNodeAccess">): Decision<NodeRecord> {
-  const { node: before, modRevision } = memberNode(store, id)
   // It may have sent the call while it was being narrowed.
   const caller = memberNode(store, by)
   if (caller.node.tenants) throw limitedNode(caller.node.name, "change nodes")
+  const decision = decideTenants(store, id, tenants)
+  return {
+    ...decision,
+    compare: [...decision.compare, { key: recordKey("nodes", by), modRevision: caller.modRevision }],
+  }
+}
+
+function decideTenants(store: Store, id: string, tenants: string[] | null): Decision<NodeRecord> {
+  const { node: before, modRevision } = memberNode(store, id)
   const { tenants: _, ...admin } = before
   const wanted: NodeRecord = tenants ? { ...admin, tenants: storedTenants(store, tenants).names } : admin
   if (Bun.deepEquals(wanted.tenants, before.tenants)) return { compare: [], operations: [], result: before }
   const existing = checkLimits(store, wanted)
   const { node, compare, operations } = claimOfMember(store, before, wanted, false)
   return {
-    compare: [
-      { key: recordKey("nodes", id), modRevision },
-      { key: recordKey("nodes", by), modRevision: caller.modRevision },
-      ...existing,
-      ...compare,
-    ],
+    compare: [{ key: recordKey("nodes", id), modRevision }, ...existing, ...compare],
     operations: [...operations, ...writeRecord("nodes", node, before), put(keys.nodeAccessKey(id), tenants)],
     result: node,
   }

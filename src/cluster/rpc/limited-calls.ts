@@ -73,6 +73,7 @@ export const LIMITED_CALLS: { [N in MethodName]?: LimitedCall<N> } = {
     if (!params.leave) throw limitedNode(name, "remove nodes")
     return call(params)
   },
+  tenantUsage: ({ names }, { scope }, call) => call({ names: names.filter((name) => scope.tenants.includes(name)) }),
   checkToken: async (params, { name, scope }, call) => {
     const answer = await call(params)
     if (answer.tenant === undefined || scope.tenants.includes(answer.tenant)) return answer

@@ -26,7 +26,13 @@ import { raftViewSchema } from "../../model/raft.ts"
 import { RESERVATIONS_PER_CALL_MAX, reservationRecordSchema } from "../../model/reservation.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceUpdateSchema } from "../../model/services/service.ts"
 import { SERVICES_MAX } from "../../model/services/settings.ts"
-import { tenantNameSchema, tenantRecordSchema, tenantSpecSchema } from "../../model/tenant.ts"
+import {
+  storedUsageSchema,
+  tenantNameSchema,
+  tenantRecordSchema,
+  TENANTS_MAX,
+  tenantSpecSchema,
+} from "../../model/tenant.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
@@ -42,6 +48,8 @@ const PROGRAMMED_WAIT_MAX_MS = 60_000
 const ANNOUNCE_MAX_MS = 4_000
 /** The largest file takes seconds, and may wait for another one. */
 const APPLY_MAX_MS = 60_000
+/** Each network of the tenant takes a commit or more. */
+const TENANT_REMOVAL_MAX_MS = 120_000
 
 const { idSchema: id, method, revisionSchema: revision, textSchema: text } = schemas
 const nothing = z.null()
@@ -462,7 +470,7 @@ export const METHODS = {
     decidedBy: "leader",
     durationMs: memberChangeMs,
   }),
-  /** This and the next two calls need the feature `tenants`. Errors: see `tenants/tenants.ts`. */
+  /** This and the next two calls need the feature `tenants`. Errors: see `tenants/`. */
   createTenant: method({ requires: "admin", params: tenantSpecSchema, answer: tenantAnswer, decidedBy: "leader" }),
   updateTenant: method({
     requires: "admin",
@@ -473,9 +481,19 @@ export const METHODS = {
   }),
   removeTenant: method({
     requires: "admin",
-    params: tenantSpecSchema.pick({ name: true }),
+    /** `force` removes all that the tenant has, and needs the feature `tenant_limits`. */
+    params: z.strictObject({ name: tenantNameSchema, force: z.boolean().optional() }),
     answer: revisionAnswer,
     decidedBy: "leader",
+    durationMs: ({ force }) => (force ? TENANT_REMOVAL_MAX_MS : 0),
+  }),
+  /** The keys and sessions of tenants. Servers before 0.4.0 do not know it. */
+  tenantUsage: method({
+    requires: "tenant",
+    params: z.strictObject({ names: z.array(tenantNameSchema).max(TENANTS_MAX) }),
+    answer: z.array(storedUsageSchema.extend({ name: z.string() })),
+    decidedBy: "any",
+    repeatable: true,
   }),
   createToken: method({
     requires: "admin",

@@ -1,6 +1,7 @@
 /** Adds and removes rules. */
 import { createHash } from "node:crypto"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
+import type { Catalog } from "../../model/catalog.ts"
 import { requireFeature } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -14,6 +15,7 @@ import { nodeRecords } from "../nodes/node-records.ts"
 import { changeCount, recordsExhausted } from "../record-limits.ts"
 import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
+import { hasRoom } from "../tenants/quotas.ts"
 import { type Decision, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
 import type { Records } from "../draft.ts"
 
@@ -28,23 +30,26 @@ export function newRule(networkId: string, { from, to, ports }: RuleSettings, cr
 
 /** Returns an equal rule that exists. Errors: those of `ruleSettings`; network_not_found, records_exhausted, nodes_too_old. */
 export async function addRule(
-  { store, transactions, clock }: ClusterContext,
+  { store, catalog, transactions, clock }: ClusterContext,
   { networkId, ...request }: Params<"addRule">,
 ): Promise<Answer<"addRule">> {
   const rule = newRule(networkId, ruleSettings(request), timestamp(clock))
   // Under the first lock no older node joins between the check and the commit.
-  const { result, revision } = await transactions.run([NODES_LOCK, RULES_LOCK], () => decideRule(store, rule))
+  const { result, revision } = await transactions.run([NODES_LOCK, RULES_LOCK], () =>
+    decideRule(store, catalog(), rule),
+  )
   return { rule: result, revision }
 }
 
-export function decideRule(store: Records, rule: RuleRecord): Decision<RuleRecord> {
+export function decideRule(store: Records, catalog: Catalog, rule: RuleRecord): Decision<RuleRecord> {
   requireFeature({ nodes: nodeRecords(store) }, "rules", "rule add")
   const network = readRecord(store, "networks", rule.networkId)
   if (!network) throw notFound("network", rule.networkId)
   const present = readRecord(store, "rules", rule.id)
   if (present) return { compare: [], operations: [], result: present }
   const count = changeCount(store, "rules", 1)
-  if (count.value > RULES_MAX) throw recordsExhausted("rule", `${RULES_MAX} rules`)
+  if (!hasRoom({ store, catalog, tenant: network.tenant }, "rules", RULES_MAX))
+    throw recordsExhausted("rule", `${RULES_MAX} rules`)
   if (count.value > NETWORK_RULES_MAX && isFull(store, network.id))
     throw recordsExhausted("rule", `${NETWORK_RULES_MAX} rules`, `network ${network.name}`)
   if (network.tenant !== DEFAULT_TENANT && portsWith(store, rule) > TENANT_RULE_PORTS_MAX)

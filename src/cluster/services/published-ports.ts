@@ -2,7 +2,7 @@
  * A service's published port is on every node, so it excludes that port for other services and for all endpoints. A
  * limited node has only the ports of its tenants.
  */
-import { PORT_MAX, VNI_FIRST } from "../../base/limits.ts"
+import { PORT_MAX, VNI_FIRST, VNI_MAX } from "../../base/limits.ts"
 import * as keys from "../../model/keys.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isIpv6Only, mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
@@ -93,9 +93,13 @@ export function chooseTransit(store: Records, { id, name, publish }: ServiceReco
   return { vni: transitVni(store) ?? freeVni(store), slots: Object.fromEntries(moved) }
 }
 
-/** Below those that ovl gives to networks. All tenants share it, so no limited node has a say. */
+/**
+ * Below those that ovl gives to networks, or from the end if networks have asked for all of these. All tenants share it,
+ * so no limited node has a say.
+ */
 function freeVni(store: Records): number {
   const foreign = new Set([...nodeRecords(store).values()].flatMap((node) => (!node.tenants && node.usedVnis) || []))
-  for (let vni = VNI_FIRST - 1; vni > 0; vni--) if (!foreign.has(vni) && !store.get(keys.vniKey(vni))) return vni
+  for (const last of [VNI_FIRST - 1, VNI_MAX])
+    for (let vni = last; vni > 0; vni--) if (!foreign.has(vni) && !store.get(keys.vniKey(vni))) return vni
   throw vnisExhausted()
 }

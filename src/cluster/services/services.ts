@@ -2,6 +2,7 @@
 import { type OvlError, SubjectError } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
+import type { Catalog } from "../../model/catalog.ts"
 import { nodesWithout, requireFeature } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -32,20 +33,21 @@ import {
   writeRecord,
 } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
+import { admitRecord, hasRoom } from "../tenants/quotas.ts"
 import { type Decision, networkLock, NODES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import { checkPublishable, chooseTransit } from "./published-ports.ts"
 import { chooseVips, rememberVips } from "./vips.ts"
 import type { Records } from "../draft.ts"
 
-/** Errors: those of `newSettings`, `chooseVips` and `checkPublishable`; network_not_found, service_name_taken, records_exhausted, nodes_too_old. */
+/** Errors: those of `newSettings`, `chooseVips` and `checkPublishable`; network_not_found, service_name_taken, records_exhausted, quota_exceeded, nodes_too_old. */
 export async function createService(
-  { store, transactions, random, clock }: ClusterContext,
+  { store, catalog, transactions, random, clock }: ClusterContext,
   request: Params<"createService">,
 ): Promise<Answer<"createService">> {
   const service = newService(request, { id: randomHex(random, 64), created: timestamp(clock) })
   // Under the first lock no older node joins between the check and the commit.
   const { result, revision } = await transactions.run([NODES_LOCK, SERVICES_LOCK, networkLock(service.networkId)], () =>
-    decideService(store, service, request),
+    decideService(store, catalog(), service, request),
   )
   return { service: result, revision }
 }
@@ -59,15 +61,23 @@ export function newService(
   return { ...fields, name, networkId, vips: [], ...newSettings(name, request), ...(fromLabels && { fromLabels }) }
 }
 
-export function decideService(store: Records, service: ServiceRecord, request: ServiceUpdate): Decision<ServiceRecord> {
+export function decideService(
+  store: Records,
+  catalog: Catalog,
+  service: ServiceRecord,
+  request: ServiceUpdate,
+): Decision<ServiceRecord> {
   requireFeature({ nodes: nodeRecords(store) }, "services", "service create")
   const key = keys.serviceNameKey(service.networkId, service.name)
-  if (store.get(key)) throw nameTaken(service.name, networkOf(store, service))
+  const network = networkOf(store, service)
+  if (store.get(key)) throw nameTaken(service.name, network)
+  const added = { store, catalog, tenant: network.tenant }
+  const admitted = admitRecord(added, "services")
   const count = changeCount(store, "services", 1)
-  if (count.value > SERVICES_MAX) throw recordsExhausted("service", `${SERVICES_MAX} services`)
+  if (!hasRoom(added, "services", SERVICES_MAX)) throw recordsExhausted("service", `${SERVICES_MAX} services`)
   const { compare, operations, result } = decideWrite(store, service, request)
   return {
-    compare: [...compare, { key, exists: false }, count.compare],
+    compare: [...compare, ...admitted, { key, exists: false }, count.compare],
     operations: [...operations, count.operation],
     result,
   }

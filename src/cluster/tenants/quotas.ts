@@ -1,25 +1,55 @@
-/** The quotas of tenants, as parts of the transactions that create networks and endpoints. */
+/** The quotas of tenants and their shares of the cluster's limits, as parts of the transactions that create records. */
 import { OvlError } from "../../base/errors.ts"
+import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import { fairShare, isWithinShare } from "../../model/fair-share.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { DEFAULT_TENANT, tenantOf } from "../../model/tenant.ts"
 import type { Compare } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
-import type { Records } from "../draft.ts"
-import { put, readVersioned } from "../records.ts"
+import { Draft, type Records } from "../draft.ts"
+import { changeCount } from "../record-limits.ts"
+import { put, read, readVersioned } from "../records.ts"
 import type { Decision } from "../transactions.ts"
 import { storedTenant } from "./tenants.ts"
 
-/** The caller compares the cursor of networks, which every creation changes. Errors: tenant_not_found, quota_exceeded. */
-export function admitNetwork(store: Records, name: string): Compare[] {
+type Counted = "networks" | "services" | "rules"
+
+/** A record that is about to be created. The caller compares the count of its kind, which every creation changes. */
+export interface NewRecord {
+  store: Records
+  /** All records, as the store has them before a draft. */
+  catalog: Catalog
+  tenant: string
+}
+
+/** Errors: tenant_not_found, quota_exceeded (conflict). */
+export function admitRecord(added: NewRecord, plural: "networks" | "services"): Compare[] {
+  const { store, tenant: name } = added
   if (name === DEFAULT_TENANT) return []
   const { tenant, compare } = storedTenant(store, name)
   if (tenant.name !== name) throw notFound("tenant", name)
-  const { maxNetworks: max } = tenant
-  if (max !== null && store.range(keys.networkNamesPrefix(name), { limit: max + 1 }).entries.length >= max)
-    throw quotaExceeded(name, max, "networks")
+  const max = (plural === "networks" ? tenant.maxNetworks : tenant.maxServices) ?? null
+  if (max !== null && ownCount(added, plural) > max) throw quotaExceeded(name, max, plural)
   return [compare]
+}
+
+/** Whether the record is within the cluster's limit, or else within its tenant's share of it. */
+export function hasRoom(added: NewRecord, plural: Counted, limit: number): boolean {
+  const share = fairShare(limit, added.catalog.records("tenants").size)
+  return isWithinShare({ total: countOf(added.store, plural) + 1, limit, own: () => ownCount(added, plural), share })
+}
+
+/** With the new one. A draft changes the records of only one tenant. */
+function ownCount({ store, catalog, tenant }: NewRecord, plural: Counted): number {
+  const staged = store instanceof Draft ? countOf(store, plural) - countOf(store.base, plural) : 0
+  return catalog.of(tenant).records(plural).size + staged + 1
+}
+
+function countOf(store: Records, plural: Counted): number {
+  if (plural !== "networks") return changeCount(store, plural, 0).value
+  return read<{ count: number }>(store, keys.NETWORKS_CURSOR_KEY)?.count ?? 0
 }
 
 /**
@@ -45,7 +75,7 @@ export function admitEndpoints(
   return decision
 }
 
-function quotaExceeded(name: string, max: number, what: "networks" | "endpoints"): OvlError {
+function quotaExceeded(name: string, max: number, what: string): OvlError {
   return new OvlError("quota_exceeded", `tenant ${name}: its quota of ${what} is ${max}`, {
     hint: "remove some, or have an administrator raise it with `ovl tenant update`",
   })

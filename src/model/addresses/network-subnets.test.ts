@@ -160,6 +160,13 @@ test("the default subnet is the next free one of 10.0.0.0/8", () => {
   expect(next(null, ["10.0.0.0/16"], ["10.1.0.7"])).toBe("10.1.1.0/24")
   expect(next(65_535, [])).toBe("10.0.1.0/24")
   expect(() => next(null, ["10.0.0.0/8"])).toThrow("no free subnet")
+  expect(() => next(null, ["8.0.0.0/5"])).toThrow("no free subnet")
+})
+
+test("the default subnet overlaps an avoided one only if no other is left", () => {
+  const next = (avoided: string) =>
+    formatCidr(nextDefaultSubnet(null, [parseCidr("10.0.1.0/24")], [], [parseCidr(avoided)]).subnet)
+  expect([next("10.0.0.0/9"), next("10.0.0.0/8")]).toEqual(["10.128.0.0/24", "10.0.2.0/24"])
 })
 
 test("a network has a gateway in all subnets or in none", () => {

@@ -19,7 +19,7 @@ import {
   subnetsOverlap,
   whyNotAssignable,
 } from "./ip.ts"
-import { type Cidr, cidrSize, containsAddress, formatCidr, overlaps, parseCidr } from "./ipv4.ts"
+import { type Cidr, cidrSize, formatCidr, overlaps, parseCidr } from "./ipv4.ts"
 import { addressPools, nextFit, poolCapacity } from "./ipam.ts"
 import type { NetworkRecord, NetworkSpec } from "../network.ts"
 
@@ -30,29 +30,37 @@ export const NONE = "none"
 const DEFAULT_POOL = parseCidr("10.0.0.0/8")
 const DEFAULT_PREFIX = 24
 const DEFAULT_FIRST = 1
+const DEFAULT_SIZE = cidrSize({ address: 0, prefix: DEFAULT_PREFIX })
+const DEFAULT_COUNT = cidrSize(DEFAULT_POOL) / DEFAULT_SIZE
 
 /**
  * The next default subnet after number `last` (null: from the start) that overlaps none of `used` and contains none of
- * the `underlay` addresses. Errors: `subnets_exhausted` (conflict).
+ * the `underlay` addresses. It overlaps one of `avoided` only if no other is left. Errors: `subnets_exhausted` (conflict).
  */
 export function nextDefaultSubnet(
   last: number | null,
   used: Cidr[],
   underlay: number[],
+  avoided: Cidr[] = [],
 ): { subnet: Cidr; number: number } {
-  const size = cidrSize({ address: 0, prefix: DEFAULT_PREFIX })
-  const subnetNumber = (n: number): Cidr => ({ address: DEFAULT_POOL.address + n * size, prefix: DEFAULT_PREFIX })
-  const interval = { first: DEFAULT_FIRST, last: cidrSize(DEFAULT_POOL) / size - 1 }
-  const relevant = used.filter((subnet) => overlaps(subnet, DEFAULT_POOL))
-  const small = new Set(relevant.filter((s) => s.prefix === DEFAULT_PREFIX).map((s) => s.address))
-  const others = relevant.filter((subnet) => subnet.prefix !== DEFAULT_PREFIX)
-  const found = nextFit(interval, last, (n) => {
-    const subnet = subnetNumber(n)
-    if (small.has(subnet.address) || underlay.some((address) => containsAddress(subnet, address))) return true
-    return others.some((other) => overlaps(other, subnet))
-  })
-  if (found !== null) return { subnet: subnetNumber(found), number: found }
+  const interval = { first: DEFAULT_FIRST, last: DEFAULT_COUNT - 1 }
+  const taken = defaultSubnetsOverlapping([...used, ...underlay.map((address) => ({ address, prefix: 32 }))])
+  const shared = defaultSubnetsOverlapping(avoided)
+  const number =
+    nextFit(interval, last, (n) => taken[n] === 1 || shared[n] === 1) ?? nextFit(interval, last, (n) => taken[n] === 1)
+  if (number !== null)
+    return { subnet: { address: DEFAULT_POOL.address + number * DEFAULT_SIZE, prefix: DEFAULT_PREFIX }, number }
   throw new OvlError("subnets_exhausted", "no free subnet: 10.0.0.0/8 is used up", { hint: "choose one with --subnet" })
+}
+
+/** By the number of a default subnet: 1 if it overlaps one of `subnets`. */
+function defaultSubnetsOverlapping(subnets: readonly Cidr[]): Uint8Array {
+  const marks = new Uint8Array(DEFAULT_COUNT)
+  for (const subnet of subnets.filter((each) => overlaps(each, DEFAULT_POOL))) {
+    const start = (subnet.address - DEFAULT_POOL.address) / DEFAULT_SIZE
+    marks.fill(1, Math.max(0, Math.floor(start)), Math.ceil(start + cidrSize(subnet) / DEFAULT_SIZE))
+  }
+  return marks
 }
 
 /**

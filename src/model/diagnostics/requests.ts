@@ -207,6 +207,15 @@ export const REQUESTS = {
     answer: z.object({ failure: z.string().nullable(), hasWireguard: z.boolean() }),
     about: noRecord,
   }),
+  /** Answered when the node has the removal of a tenant at this revision, and none of its workloads is left. */
+  endTenant: request({
+    requires: "admin",
+    since: "tenant_limits",
+    atOnceMax: 32,
+    params: z.object({ revision: z.int() }),
+    answer: z.null(),
+    about: noRecord,
+  }),
   /** A limited node only learns that the node's daemon answers. */
   activity: request({
     requires: "tenant",

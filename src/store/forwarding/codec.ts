@@ -57,10 +57,16 @@ export function decodeTransaction(bytes: unknown): Transaction {
   })
 }
 
-export function encodeKv({ command, bytes }: ValidatedCommand, { root = "" }: KvOptions): Uint8Array {
+export function encodeKv({ command, bytes }: ValidatedCommand, { root = "", quotas }: KvOptions): Uint8Array {
   const to = new ByteWriter(bytes + ANSWER_BYTES)
   to.byteString(root)
   to.bytes(encodeCommand(command, bytes))
+  // Without quotas the request ends here, as older servers expect.
+  if (quotas)
+    to.list([...quotas], (_, [tenant, maxBytes]) => {
+      to.byteString(tenant)
+      to.uint64(BigInt(maxBytes))
+    })
   return to.done()
 }
 
@@ -69,9 +75,10 @@ export function decodeKv(bytes: unknown): { verbs: KvVerb[]; options: KvOptions 
     const from = new ByteReader(input, truncated)
     const root = from.byteString()
     const command = decodeCommand(from.bytes())
+    const quotas = from.isAtEnd ? undefined : from.list(1, () => [from.byteString(), Number(from.uint64())] as const)
     if (!from.isAtEnd) throw malformed("unexpected data at the end")
     if (command.type !== "kv") throw malformed(`unexpected command ${command.type}`)
-    return { verbs: command.verbs, options: { root } }
+    return { verbs: command.verbs, options: { root, ...(quotas && { quotas: new Map(quotas) }) } }
   })
 }
 

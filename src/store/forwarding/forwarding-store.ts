@@ -24,8 +24,8 @@ import type {
   KvResult,
   KvVerb,
   Lease,
+  NewSession,
   Session,
-  SessionSpec,
   SnapshotInfo,
   SnapshotScope,
   Store,
@@ -48,6 +48,7 @@ const SERVED_LOCALLY = [
   "session",
   "sessions",
   "sessionsOfTenant",
+  "usageOf",
   "lastSessionChange",
   "read",
   "status",
@@ -142,7 +143,7 @@ class ForwardedWrites {
   }
 
   /** Session ids are unique, so if a retry finds the session, an earlier attempt has created it. */
-  async createSession(spec: SessionSpec): Promise<Session> {
+  async createSession(spec: NewSession): Promise<Session> {
     openCommand(spec, 0)
     return this.#callForId(
       "createSession",

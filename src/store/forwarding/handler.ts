@@ -64,6 +64,7 @@ const sessionSpec = byId.extend({
   checks: z.array(z.string()),
   serviceChecks: z.array(z.string()).optional(),
   tenant: z.string().optional(),
+  share: z.int().optional(),
 })
 const restoreStart = z.strictObject({
   id: z.string().max(64),

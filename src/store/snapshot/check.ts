@@ -23,6 +23,9 @@ import {
   type SnapshotTotals,
 } from "./format.ts"
 
+/** More than a store admits, with the shares of tenants and concurrent requests. */
+const SNAPSHOT_SESSIONS_MAX = 3 * SESSIONS_MAX
+
 /**
  * Validates a snapshot that must contain all of `scope`, and appends it to `scratch`. Throws `snapshot_invalid`, and
  * like `scratch`.
@@ -173,7 +176,7 @@ class SnapshotCheck {
     }
     if (!isRevision(session.createRevision, this.#header!) || !isRevision(session.modRevision, this.#header!))
       throw snapshotInvalid("a session has a revision above the snapshot's")
-    if (this.#sessions.has(session.id) || this.#sessions.size >= SESSIONS_MAX)
+    if (this.#sessions.has(session.id) || this.#sessions.size >= SNAPSHOT_SESSIONS_MAX)
       throw snapshotInvalid("a session occurs twice, or there are too many")
     this.#sessions.add(session.id)
   }

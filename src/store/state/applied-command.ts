@@ -2,6 +2,7 @@
  * The result of an applied command: for its proposer, for watches and blocking queries, and for the timers of leases.
  */
 import type { Entry, Session, WatchEvent } from "../store.ts"
+import type { KeySizes } from "./key-sizes.ts"
 import type { Problem } from "./verbs.ts"
 
 /** First all conditions are checked, then the leases that operations name; then all operations are done. */
@@ -34,6 +35,8 @@ export interface AppliedCommand {
   events: WatchEvent[]
   /** More keys changed than WATCH_HISTORY_MAX_EVENTS: `events` is empty, and watches must read again. */
   isBulk: boolean
+  /** By tenant: how much its keys have grown or shrunk. Null if no such key has changed. */
+  growth: Map<string, KeySizes> | null
   leaseChanges: LeaseChange[]
   /** Keys released by sessions that ended, with the time for which they cannot be locked. */
   released: { key: string; lockDelayMs: number }[]

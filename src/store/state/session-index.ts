@@ -27,6 +27,10 @@ export class SessionIndex {
     this.#idsOf.set(name, (this.#idsOf.get(name) ?? new Set<string>()).add(id))
   }
 
+  countOf(name: string): number {
+    return this.#idsOf.get(foldName(name))?.size ?? 0
+  }
+
   /** In byte order. */
   idsOf(name: string): string[] {
     return [...(this.#idsOf.get(foldName(name)) ?? [])].sort()

@@ -9,6 +9,7 @@ import { DELETE_SLICE_KEYS, WATCH_HISTORY_MAX_EVENTS } from "../limits.ts"
 import type { AppliedCommand, LeaseChange, Outcome } from "./applied-command.ts"
 import { encodeEntry, encodeHeader, encodeLease, encodeRevision, encodeSession, type Header } from "./rows.ts"
 import type { Command } from "./commands.ts"
+import { countEntry, tenantOfKey } from "./key-sizes.ts"
 import { LongKeyTable } from "../tables/long-keys.ts"
 import type { Compare, Entry, KvVerb, Operation, Session, SessionSpec, WatchEvent } from "../store.ts"
 import { HEADER_KEY, heldPrefix, StateReader, SESSIONS_KEY } from "./state-reader.ts"
@@ -44,6 +45,7 @@ export class StateMachine extends StateReader {
   #headerChanged = false
   #events = new Map<string, Entry | null>()
   #isBulk = false
+  #growth: AppliedCommand["growth"] = null
   #leaseChanges: LeaseChange[] = []
   #released: { key: string; lockDelayMs: number }[] = []
 
@@ -83,6 +85,7 @@ export class StateMachine extends StateReader {
   #begin(command: Command): number {
     this.#events = new Map()
     this.#isBulk = false
+    this.#growth = null
     this.#leaseChanges = []
     this.#released = []
     return this.#nextRevision(command)
@@ -106,6 +109,7 @@ export class StateMachine extends StateReader {
       outcome,
       events,
       isBulk: this.#isBulk,
+      growth: this.#growth,
       leaseChanges,
       released: this.#released,
     }
@@ -187,7 +191,7 @@ export class StateMachine extends StateReader {
     for (const [key, entry] of staged.changes) {
       // Keys are distinct, so applying one does not affect the others; a prefix deletion may.
       const before = staged.prefixDeletions.length > 0 ? this.entry(key) : staged.committedEntry(key)
-      if (entry) this.#write(entry, before?.lease ?? null)
+      if (entry) this.#write(entry, before)
       else if (before) this.#remove(before, revision)
     }
     return { type: "kv", results, problems }
@@ -227,12 +231,15 @@ export class StateMachine extends StateReader {
     }
     const createRevision = before?.createRevision ?? revision
     const entry: Entry = { key, value, flags, createRevision, modRevision: revision, lockIndex: 0, lease }
-    this.#write(entry, before?.lease ?? null)
+    this.#write(entry, before)
     return 1
   }
 
-  #write(entry: Entry, leaseBefore: string | null): void {
+  #write(entry: Entry, before: Entry | undefined): void {
     const { key, lease } = entry
+    const leaseBefore = before?.lease ?? null
+    if (before) this.#count(before, -1)
+    this.#count(entry, 1)
     this.#entries.put(key, encodeEntry(entry))
     if (leaseBefore !== lease) {
       if (leaseBefore !== null) this.#held.delete(heldPrefix(leaseBefore) + key)
@@ -243,10 +250,18 @@ export class StateMachine extends StateReader {
   }
 
   #remove(entry: Entry, revision: number): void {
+    this.#count(entry, -1)
     this.#entries.delete(entry.key)
     if (entry.lease !== null) this.#held.delete(heldPrefix(entry.lease) + entry.key)
     this.#history.recordDeletion(entry.key, revision)
     this.#event(entry.key, null)
+  }
+
+  #count(entry: Entry, sign: 1 | -1): void {
+    const tenant = tenantOfKey(entry.key)
+    if (tenant === undefined) return
+    this.#growth ??= new Map()
+    countEntry(this.#growth.getOrInsert(tenant, { keys: 0, kvBytes: 0 }), entry, sign)
   }
 
   #event(key: string, entry: Entry | null): void {
@@ -304,7 +319,7 @@ export class StateMachine extends StateReader {
   *#endSession({ id, behavior, lockDelayMs }: Session, revision: number): Generator<void, void> {
     yield* this.#releaseKeys(id, (entry) => {
       if (behavior === "delete") this.#remove(entry, revision)
-      else this.#write({ ...entry, lease: null, modRevision: revision }, id)
+      else this.#write({ ...entry, lease: null, modRevision: revision }, entry)
       if (lockDelayMs > 0) this.#released.push({ key: entry.key, lockDelayMs })
     })
     this.#tables.leases.delete(id)
@@ -342,7 +357,7 @@ export class StateMachine extends StateReader {
       this.#history.finish()
       const source = sourceOf(() => this.#restoreChunks.read(), scope)
       yield* restoreSteps(this, source, revision, {
-        write: (entry, before) => this.#write(entry, before?.lease ?? null),
+        write: (entry, before) => this.#write(entry, before),
         remove: (entry) => this.#remove(entry, revision),
         putSession: (session) => this.#putSession(session),
         endSession: (session) => this.#endSession(session, revision),

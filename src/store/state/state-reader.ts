@@ -108,8 +108,17 @@ export class StateReader {
 
   /** Like `sessionsOf`. */
   sessionsOfTenant(tenant = ""): Session[] {
+    const ids = this.#tenantIndex().idsOf(tenant)
+    return ids.flatMap((id) => this.session(id) ?? [])
+  }
+
+  countSessionsOfTenant(tenant = ""): number {
+    return this.#tenantIndex().countOf(tenant)
+  }
+
+  #tenantIndex(): SessionIndex {
     this.#sessionsByTenant ??= new SessionIndex(this.sessions(), (session) => session.tenant ?? "")
-    return this.#sessionsByTenant.idsOf(tenant).flatMap((id) => this.session(id) ?? [])
+    return this.#sessionsByTenant
   }
 
   sessionChanged(id: string): void {

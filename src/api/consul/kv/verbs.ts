@@ -1,8 +1,11 @@
 /** Runs the verbs of a request within the caller's keys and sessions. Errors of both functions: forbidden. */
 import { OvlError } from "../../../base/errors.ts"
+import { readRecord } from "../../../cluster/records.ts"
 import { KV_PREFIX, kvKey, protectedPrefix, tenantKeysPrefix, TENANTS_CHANGED_KEY } from "../../../model/keys.ts"
+import { foldName } from "../../../model/names.ts"
 import { ALL_TENANTS, DEFAULT_TENANT, tenantOf } from "../../../model/tenant.ts"
 import { storeBusy } from "../../../store/errors.ts"
+import { tenantOfKey } from "../../../store/state/key-sizes.ts"
 import { refusedResult } from "../../../store/state/queries.ts"
 import type { KvResult, KvVerb } from "../../../store/store.ts"
 import { reaches } from "../../access.ts"
@@ -39,12 +42,22 @@ export async function writeVerbs(call: ConsulCall, verbs: KvVerb[]): Promise<KvR
     if (index >= 0)
       return refusedResult([{ index, code: "session_unknown", verb: verbs[index]! }], store.revision, KV_PREFIX)
     const guard = verbs.some((verb) => dependsOnTenants(call, verb)) ? [tenantsUnchanged(call)] : []
-    const result = await store.kv([...plan.verbs, ...guard], KV_OPTIONS)
+    const result = await store.kv([...plan.verbs, ...guard], { ...KV_OPTIONS, quotas: quotasOf(call, verbs) })
     if (result.ok || result.problems.every(({ index }) => index < plan.verbs.length))
       return resultOf(call, plan, result)
     await store.barrier()
   }
   throw storeBusy("tenants keep being created or removed")
+}
+
+/** Those of the tenants whose keys get a value, whoever writes them. Undefined if there are none. */
+function quotasOf({ store }: ConsulCall, verbs: KvVerb[]): Map<string, number> | undefined {
+  const quotas = new Map<string, number>()
+  for (const name of new Set(verbs.flatMap((verb) => ("value" in verb && tenantOfKey(verb.key)) || []))) {
+    const tenant = readRecord(store, "tenants", foldName(name))
+    if (tenant?.name === name && tenant.maxKvBytes !== undefined) quotas.set(name, tenant.maxKvBytes)
+  }
+  return quotas.size > 0 ? quotas : undefined
 }
 
 /** The error for a key that the caller does not reach. It is the same whether or not the key exists. */

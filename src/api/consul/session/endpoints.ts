@@ -1,8 +1,11 @@
 /** Consul's `/v1/session/`: sessions hold locks on keys, which are released or deleted when the session ends. */
 import { OvlError } from "../../../base/errors.ts"
+import { fairShare } from "../../../model/fair-share.ts"
+import { nodesWithout } from "../../../model/features.ts"
 import { foldName } from "../../../model/names.ts"
 import { SERF_HEALTH } from "../../../model/registry/records.ts"
 import { DEFAULT_TENANT } from "../../../model/tenant.ts"
+import { SESSIONS_MAX } from "../../../store/limits.ts"
 import type { Session, WaitTarget } from "../../../store/store.ts"
 import { reaches } from "../../access.ts"
 import { consulText } from "../../errors.ts"
@@ -77,11 +80,23 @@ async function create(call: ConsulCall): Promise<Response> {
   if (spec.checks.some((check) => check !== SERF_HEALTH)) await store.barrier()
   const refusal = refuseChecks(call, spec)
   if (refusal) return refusal
-  const { id } = await store.createSession({ ...spec, id: crypto.randomUUID() })
+  const { id } = await store.createSession({ ...spec, id: crypto.randomUUID(), ...shareOf(call) })
   // A check that failed just before this commit has not ended the session. One that fails after it does.
   const lateRefusal = refuseChecks(call, spec)
   if (lateRefusal) await store.destroySession(id)
   return lateRefusal ?? consulJson({ ID: id }, call.pretty)
+}
+
+/** An older server does not know the field, and restores no snapshot with more than SESSIONS_MAX sessions. */
+function shareOf({ node: { catalog } }: ConsulCall): { share?: number } {
+  const share = fairShare(SESSIONS_MAX, catalog.records("tenants").size)
+  return share > 0 &&
+    nodesWithout(
+      catalog.nodes.values().filter(({ role }) => role === "server"),
+      "tenant_limits",
+    ).length === 0
+    ? { share }
+    : {}
 }
 
 /** Whether other tenants have sessions that the caller must not see. */

@@ -1,4 +1,5 @@
 /** Consul's `/v1/txn`: carries out all operations with one index, or none. */
+import { ERROR_CODE_HEADER, OvlError } from "../../../base/errors.ts"
 import type { KvResult, KvVerb } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
@@ -39,10 +40,16 @@ function parse({ body, node, settings }: ConsulCall): Parsed {
 
 async function write(call: ConsulCall, verbs: KvVerb[]): Promise<Response> {
   const { pretty } = call
-  const result = await writeVerbs(call, verbs)
-  return result.ok
-    ? jsonText(`{"Results":${results(result)},"Errors":null}`, pretty)
-    : errorResponse(problems(result), pretty)
+  try {
+    const result = await writeVerbs(call, verbs)
+    return result.ok
+      ? jsonText(`{"Results":${results(result)},"Errors":null}`, pretty)
+      : errorResponse(problems(result), pretty)
+  } catch (error) {
+    if (!(error instanceof OvlError) || error.code !== "quota_exceeded") throw error
+    // Consul's clients read every answer with status 409 as JSON.
+    return errorResponse([{ OpIndex: 0, What: error.message }], pretty, { [ERROR_CODE_HEADER]: error.code })
+  }
 }
 
 /** A read-only transaction creates no log entry and has freshness headers. */

@@ -9,9 +9,13 @@ const red = { name: "red", subnets: [{ subnet: "10.0.1.0/24", gateway: "10.0.1.1
 
 /** A cluster with `red` and a node at 10.0.2.7. Routes are written as `DST` or `DST via GATEWAY`. */
 function onHost(...lines: string[]): FreeSubnets {
+  return withNetworks([red], lines)
+}
+
+function withNetworks(records: NetworkRecord[], lines: string[] = []): FreeSubnets {
   const routes = lines.map((line) => line.split(" via ")).map(([dst, via]) => ({ dst: dst!, via: via ?? null }))
   const kernel = new FakeKernel({ facts: { routes: routes.map((route) => ({ ...route, device: "e0" })) } })
-  const catalog = { networks: new Map([["r", red]]), nodes: new Map([["n", { address: "10.0.2.7" }]]) }
+  const catalog = { networks: new Map(records.entries()), nodes: new Map([["n", { address: "10.0.2.7" }]]) }
   const api = new DockerApi("")
   api.version = async () => ({ Version: "29.0.0", ApiVersion: "1.52" })
   return new FreeSubnets({ kernel, api, node: { catalog } as unknown as PluginHost["node"] })
@@ -30,6 +34,15 @@ test.each([
   ["10.0.1.0/24", ["10.0.0.0/8"], "10.0.1.0/24"],
 ])("a request for %p beside the routes %p gets %s", async (pool, routes, expected) => {
   expect(await offer(onHost(...routes), pool)).toBe(expected)
+})
+
+test("a tenant's network is avoided, unless it has the whole pool", async () => {
+  const beside = (subnet: string) =>
+    withNetworks([red, { ...red, tenant: "acme", subnets: [{ subnet, gateway: null }] }])
+  expect([await offer(beside("10.0.0.0/9")), await offer(beside("10.0.0.0/8"))]).toEqual([
+    "10.128.0.0/24",
+    "10.0.3.0/24",
+  ])
 })
 
 test("IPv6 subnets are unique local ones, and differ between hosts", async () => {

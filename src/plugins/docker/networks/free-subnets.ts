@@ -13,6 +13,7 @@ import {
   subnetSize,
   subnetsOverlap,
 } from "../../../model/addresses/ip.ts"
+import { DEFAULT_TENANT, tenantOf } from "../../../model/name-rule.ts"
 import type { NetworkRecord } from "../../../model/network.ts"
 import type { PluginContext } from "../host.ts"
 import type { ChosenSubnet } from "../saved-state.ts"
@@ -91,15 +92,21 @@ export class FreeSubnets {
     return !this.#usedInCluster().some((each) => subnetsOverlap(each, parsed))
   }
 
-  /** A subnet that is free in the cluster, and outside this host's routes if possible. Errors: subnets_exhausted. */
+  /**
+   * A subnet that is free in the cluster, and outside this host's routes if possible. If tenants have the rest of the
+   * pool, it only avoids the networks of `default`. Errors: subnets_exhausted.
+   */
   choose(family: Family, prefix: number): string {
     const pool = family === 4 ? IPV4_POOL : IPV6_POOL
     if (prefix < pool.prefix) throw exhausted(`/${prefix} is larger than ${formatSubnet(pool)}`)
     if (family === 6) return formatSubnet(randomIpv6(prefix))
     const routes = this.#c.kernel.hostFacts().routes.filter(({ dst }) => dst !== "default")
     // A route through a gateway may cover the whole pool, as a VPN's does. Current engines accept that overlap.
-    for (const avoided of [routes, routes.filter(({ via }) => via === null)]) {
-      const taken = [...this.#usedInCluster(), ...avoided.map(({ dst }) => asSubnet(dst))]
+    const ofHost = [routes, routes.filter(({ via }) => via === null)].map((some) =>
+      some.map(({ dst }) => asSubnet(dst)),
+    )
+    const ofCluster = [this.#usedInCluster(), this.#usedInCluster(DEFAULT_TENANT)]
+    for (const taken of ofCluster.flatMap((used) => ofHost.map((avoided) => [...used, ...avoided]))) {
       const found = firstFree(this.#nextIpv4, prefix, taken) ?? firstFree(IPV4_FIRST, prefix, taken)
       if (!found) continue
       this.#nextIpv4 = lastAddress(found) + 1n
@@ -116,11 +123,13 @@ export class FreeSubnets {
       })
   }
 
-  #usedInCluster(): Subnet[] {
+  /** With `tenant`, the networks of other tenants are left out. */
+  #usedInCluster(tenant?: string): Subnet[] {
     const { networks, nodes } = this.#c.node.catalog
+    const counted = [...networks.values()].filter((network) => tenant === undefined || tenantOf(network) === tenant)
     const unlimited = [...nodes.values()].filter(({ tenants }) => !tenants)
     const ofNodes = unlimited.flatMap(({ address, egressSubnet }) => [address, egressSubnet || []].flat())
-    return [...[...networks.values()].flatMap(subnetsOf), ...ofNodes].map(asSubnet)
+    return [...counted.flatMap(subnetsOf), ...ofNodes].map(asSubnet)
   }
 }
 

@@ -1,0 +1,79 @@
+/** `tenant rm`: lists what ends with the tenants, and removes them. */
+import { asOvlError, type OvlError } from "../base/errors.ts"
+import type { Client } from "../client/client.ts"
+import { requireFeature } from "../model/features.ts"
+import { tenantKeysPrefix } from "../model/keys.ts"
+import type { NodeView } from "../model/node.ts"
+import type { TenantView } from "../model/tenant.ts"
+import { checkOwnsNothing, isTokenOf, refuseDefault } from "../model/tenant-removal.ts"
+import { localName } from "../model/workload-name.ts"
+import type { Context } from "./context.ts"
+import { announceEnd } from "./ended-objects.ts"
+import { forEachName } from "./for-each-name.ts"
+import { plural } from "./render/text.ts"
+
+/** Resolves to the exit status. A dry run reports the names that would be refused, like the removal. */
+export async function removeTenants(
+  context: Omit<Context, "options" | "arguments">,
+  names: readonly string[],
+  { force, dryRun }: { force: boolean; dryRun: boolean },
+): Promise<number> {
+  const client = await context.client()
+  const [objects, refusals]: [string[][], OvlError[]] = [[], []]
+  for (const name of dryRun || force ? names : [])
+    try {
+      objects.push(await preview(client, name, force))
+    } catch (thrown) {
+      refusals.push(asOvlError(thrown))
+    }
+  if (announceEnd(context, dryRun, objects.flat()))
+    return forEachName(context, names, (name) => client.remove("tenants", name, { force }))
+  for (const refusal of refusals) context.reportError(refusal)
+  return refusals[0]?.exitStatus ?? 0
+}
+
+/** Errors: those with which the daemon would refuse the removal. */
+async function preview(client: Client, reference: string, force: boolean): Promise<string[]> {
+  refuseDefault(reference, "cannot be removed")
+  const tenant = await client.get("tenants", reference)
+  const { name } = tenant
+  const own = client.of(name)
+  const [nodes, tokens, networks, endpoints, services, rules] = await Promise.all([
+    client.list("nodes"),
+    client.list("tokens"),
+    own.list("networks"),
+    own.list("endpoints"),
+    own.list("services"),
+    own.list("rules"),
+  ])
+  const members = nodes.filter(({ state }) => state !== "left")
+  const limited = members.filter(({ tenants }) => tenants?.includes(name))
+  const keys = tenant.keys ? tenantKeysPrefix(name) : undefined
+  if (force) requireVersions(members)
+  else checkOwnsNothing(name, { network: networks[0]?.name, keys, node: limited[0]?.name })
+  return [
+    `tenant ${name} with its workloads on every node`,
+    ...storedOf(tenant),
+    ...limited.map((node) => `access of node ${node.name} to ${name}`),
+    ...tokens.filter((token) => isTokenOf(token, name)).map(({ id }) => `token ${id}`),
+    ...networks.map((network) => `network ${network.name}.${name}`),
+    ...endpoints.map((endpoint) => `endpoint ${localName(endpoint)} on ${endpoint.node}`),
+    ...services.map((service) => `service ${service.name} on ${service.network}.${name}`),
+    ...rules.map((rule) => `rule ${rule.id} on ${rule.network}.${name}`),
+  ]
+}
+
+/** Errors: nodes_too_old (conflict). */
+function requireVersions(members: NodeView[]): void {
+  const nodes = new Map(members.map((node) => [node.id, { ...node, state: "member" as const }]))
+  requireFeature({ nodes }, "tenant_limits", "tenant rm --force")
+}
+
+function storedOf({ name, keys, sessions }: TenantView): string[] {
+  if (keys === undefined || sessions === undefined)
+    return [`any keys and sessions of ${name} (no server has counted them)`]
+  return [
+    ...(keys > 0 ? [`${plural(keys, "key")} below ${tenantKeysPrefix(name)}`] : []),
+    ...(sessions > 0 ? [`${plural(sessions, "session")} of ${name}`] : []),
+  ]
+}

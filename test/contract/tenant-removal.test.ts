@@ -1,0 +1,91 @@
+/** What a tenant and its limited nodes leave in the store, and `tenant rm --force`, interrupted at each of its commits. */
+import { beforeAll, expect, spyOn, test } from "bun:test"
+import { LIMITED_NODE_RESERVATIONS_MAX } from "../../src/cluster/endpoints/reservations.ts"
+import { allRecords, entriesWithPrefix, put, readRecord } from "../../src/cluster/records.ts"
+import { nodeReservationsPrefix } from "../../src/model/keys.ts"
+import { storeBusy } from "../../src/store/errors.ts"
+import { outcome } from "./cluster-harness.ts"
+import { openWorld, type Seed, seed, type World } from "./limited-fixture.ts"
+
+let seeded: Seed
+beforeAll(async () => {
+  seeded = await seed()
+})
+
+const SESSION = {
+  name: "",
+  node: "server",
+  behavior: "release" as const,
+  lockDelayMs: 0,
+  ttl: "",
+  ttlMs: 0,
+  checks: [],
+}
+
+/** Both tenants have a key and a session, and the node `limited` serves both. */
+async function openFullWorld(): Promise<World> {
+  const world = await openWorld(seeded)
+  const { local, store, ids } = world
+  for (const tenant of ["acme", "zebra"]) {
+    await store.transact({ operations: [put(`kv/tenants/${tenant}/a`, 1)] })
+    await store.createSession({ ...SESSION, id: tenant, tenant })
+  }
+  await local.setNodeAccess({ id: ids.limited, tenants: ["acme", "zebra"], by: ids.server })
+  return world
+}
+
+function expectOnlyAcme({ store, local, ids, own, foreign, leaks }: World): void {
+  const texts = [...entriesWithPrefix(store, "")].map(({ key, value }) => `${key} ${Buffer.from(value)}`)
+  expect(texts.filter((text) => leaks(text).length > 0)).toEqual(['ovl/tenants-changed "-zebra"'])
+  expect(store.sessions().map(({ id }) => id)).toEqual(["acme"])
+  expect([ids.limited, ids.foreign].map((id) => readRecord(store, "nodes", id)!.tenants)).toEqual([["acme"], []])
+  const acme = local.storedCatalog().of("acme")
+  expect([acme.endpoints.size, acme.records("services").size, acme.records("rules").size]).toEqual([6, 3, 1])
+  expect([own, foreign].map(({ token }) => readRecord(store, "tokens", token.id) !== undefined)).toEqual([true, false])
+  expect([store.get("kv/tenants/acme/a"), ...allRecords(store, "reservations")]).toMatchObject([
+    {},
+    { id: own.reservation },
+  ])
+}
+
+test("force leaves nothing of a tenant and all of another, also when it is repeated after any failed commit", async () => {
+  let commits = 0
+  for (let first = ""; first !== "ok"; commits++) {
+    await using world = await openFullWorld()
+    const { store, local } = world
+    const transact = store.transact.bind(store)
+    let left = commits
+    spyOn(store, "transact").mockImplementation((each) =>
+      left-- === 0 ? Promise.reject(storeBusy("test")) : transact(each),
+    )
+    const remove = () => outcome(local.removeTenant({ name: "Zebra", force: true }))
+    first = await remove()
+    if (first !== "ok")
+      expect([first, await remove()], `commit ${commits}`).toEqual([expect.stringContaining("store_busy"), "ok"])
+    expectOnlyAcme(world)
+  }
+  expect(commits).toBeGreaterThan(6)
+})
+
+test("a limited node has a bounded number of reservations", async () => {
+  await using world = await openWorld(seeded)
+  const { store, local, ids, own } = world
+  const reserve = async (nodeId: string, digit: string) => {
+    const add = [{ id: digit.repeat(32), networkId: own.network.id, container: "box", addresses: [], fixed: false }]
+    return (await local.reserveAddresses({ nodeId, add, remove: [], list: false })).refused.length
+  }
+  for (const id of [ids.limited, ids.client]) {
+    const keys = Array.from({ length: LIMITED_NODE_RESERVATIONS_MAX - 1 }, (_, at) => nodeReservationsPrefix(id) + at)
+    await store.transact({ operations: keys.map((key) => put(key, "")) })
+  }
+  const requests = [
+    [ids.limited, "a"],
+    [ids.limited, "b"],
+    [ids.limited, "a"],
+    [ids.client, "c"],
+    [ids.client, "d"],
+  ] as const
+  const refused = []
+  for (const [id, digit] of requests) refused.push(await reserve(id, digit))
+  expect(refused).toEqual([0, 1, 0, 0, 0])
+})
