@@ -66,12 +66,14 @@ export function chooseEgressAddress(
   const used = routes.filter(({ prefix }) => prefix > CATCH_ALL_PREFIX_MAX)
   const exact = used.filter(({ prefix }) => prefix >= EGRESS_PREFIX)
   const candidates = [...CANDIDATES.filter((subnet) => formatCidr(subnet) === former), ...CANDIDATES]
-  const possible = [used, exact].flatMap((avoided) =>
-    candidates.filter((subnet) => isFree(subnet, taken) && isFree(subnet, avoided)),
-  )
-  const overlapped = possible.map((subnet) => [...ofTenants.values()].filter((own) => !isFree(subnet, own)).length)
-  const found = possible[overlapped.indexOf(Math.min(...overlapped))]
-  if (found !== undefined) return gatewayOf(found)
+  let found: { subnet: Cidr; tenants: number } | undefined
+  for (const avoided of [used, exact])
+    for (const subnet of candidates.values().filter((each) => isFree(each, taken) && isFree(each, avoided))) {
+      const tenants = [...ofTenants.values()].filter((own) => !isFree(subnet, own)).length
+      if (tenants === 0) return gatewayOf(subnet)
+      if (!found || tenants < found.tenants) found = { subnet, tenants }
+    }
+  if (found !== undefined) return gatewayOf(found.subnet)
   throw egressSubnetTaken("egress bridge: every private subnet overlaps a route of this host")
 }
 

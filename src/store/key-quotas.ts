@@ -56,7 +56,7 @@ export class KeyQuotas {
 
   /** Errors: those of views. */
   async sizesOf(tenant: string): Promise<KeySizes> {
-    while (this.#hasKeys(tenant)) {
+    while (this.#tallies.has(tenant) || this.#hasKeys(tenant)) {
       const tally = this.#tallies.getOrInsertComputed(tenant, () => this.#count(tenant))
       await tally.counted
       if (this.#tallies.get(tenant) === tally) return { ...tally.sizes }

@@ -1,10 +1,7 @@
 /** The contract of `Cluster`: tenants, their quotas and their tokens. */
 import { expect, test } from "bun:test"
-import { NETWORKS_MAX } from "../../src/cluster/limits.ts"
-import { allRecords, put, read, remove, writeRecord } from "../../src/cluster/records.ts"
-import { aliveKey, NETWORKS_CURSOR_KEY, vniKey } from "../../src/model/keys.ts"
-import { RULES_MAX } from "../../src/model/rules/settings.ts"
-import { SERVICES_MAX } from "../../src/model/services/settings.ts"
+import { allRecords, put, remove, writeRecord } from "../../src/cluster/records.ts"
+import { aliveKey } from "../../src/model/keys.ts"
 import { TAKEOVERS_MAX } from "../../src/model/takeover.ts"
 import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
 
@@ -119,47 +116,6 @@ export function tenantsContract(harness: () => Harness): void {
     await cluster.createTenant({ name: "acme" })
     expect(await outcome(check())).toContain("token_unknown")
     expect(await outcome(cluster.removeTenant({ name: "default" }))).toContain("tenant_is_default")
-  })
-
-  test("a tenant that has the pool of subnets and the lowest VNIs leaves the others networks and published ports", async () => {
-    const { cluster, store } = await withTenants(harness())
-    await cluster.createNetwork(networkSpec("all", "10.0.0.0/8", { tenant: "acme" }))
-    expect(await outcome(cluster.createNetwork({ name: "more", tenant: "acme" }))).toContain("subnets_exhausted")
-    const { network } = await cluster.createNetwork({ name: "red", tenant: "Blue" })
-    const { network: ofDefault } = await cluster.createNetwork({ name: "red" })
-    expect([network, ofDefault].map(({ subnets }) => subnets[0]!.subnet)).toEqual(["10.0.1.0/24", "10.0.2.0/24"])
-    await store.transact({ operations: Array.from({ length: 255 }, (_, at) => put(vniKey(at + 1), "taken")) })
-    const { service } = await cluster.createService({
-      name: "web",
-      networkId: network.id,
-      ports: [80],
-      publish: ["80:80"],
-    })
-    expect(await outcome(cluster.createNetwork({ name: "x", vni: service.transit!.vni }))).toContain(
-      "ports of services",
-    )
-  })
-
-  test("at the cluster's limits a tenant still gets its share of networks, services and rules, and no more", async () => {
-    const { cluster, store, network } = await withTenants(harness())
-    const networkId = await network("red", "Blue")
-    const cursor = { ...read<object>(store, NETWORKS_CURSOR_KEY), count: NETWORKS_MAX }
-    // Each share of services and rules is 2.
-    const tenant = { maxNetworks: null, maxEndpoints: null, created: "" }
-    const others = Array.from({ length: 4_000 }, (_, at) =>
-      writeRecord("tenants", { ...tenant, id: `t${at}`, name: `t${at}` }),
-    )
-    const counts = [
-      put(NETWORKS_CURSOR_KEY, cursor),
-      put("ovl/counts/services", SERVICES_MAX),
-      put("ovl/counts/rules", RULES_MAX),
-    ]
-    await store.transact({ operations: [...others.flat(), ...counts] })
-    expect(await outcome(network("green", "Blue"))).toBe("ok")
-    const services = [..."abc"].map((name) => outcome(cluster.createService({ name, networkId, ports: [80] })))
-    const rules = [..."abc"].map((to) => outcome(cluster.addRule({ networkId, from: "web", to })))
-    for (const outcomes of [await Promise.all(services), await Promise.all(rules)])
-      expect(outcomes.sort()).toEqual([expect.stringContaining("records_exhausted"), "ok", "ok"])
   })
 
   test("the takeovers of one tenant leave room for those of another", async () => {

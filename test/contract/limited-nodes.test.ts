@@ -303,7 +303,7 @@ describe("requests between nodes", () => {
   test.each(rows)("%s from and to a limited node is only about its tenants", async (name, paramsOf) => {
     const [own, foreign] = [base.own, base.foreign].map((each) => paramsOf(each.network.id, each.endpoints.other))
     const asked = { code: "ok", wasAsked: true }
-    const ofLimited = name === "erase" ? { code: "node_limited", wasAsked: false } : asked
+    const ofLimited = ["erase", "endTenant"].includes(name) ? { code: "node_limited", wasAsked: false } : asked
     expect(await ask("limited", "other", name, own)).toMatchObject(ofLimited)
     expect(await ask("client", "limited", name, own)).toMatchObject(asked)
     expect(await ask("client", "other", name, foreign)).toMatchObject(asked)

@@ -6,6 +6,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import { checkOwnsNothing, isTokenOf, refuseDefault } from "../../model/tenant-removal.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
+import { removeReservations } from "../endpoints/reservations.ts"
 import { removeNetwork } from "../networks/removal.ts"
 import { withdrawTenant } from "../nodes/node-access.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
@@ -52,10 +53,13 @@ async function removeOwned(context: ClusterContext, reference: string): Promise<
       operations: someRevocations(store, name).operations,
     }))
   for (const { id } of limitedNodesOf(store, name)) await withdrawTenant(context, id, name)
-  for (let id = someNetworkId(store, name); id !== undefined; id = someNetworkId(store, name))
+  for (let id = someNetworkId(store, name); id !== undefined; id = someNetworkId(store, name)) {
+    // `removeNetwork` removes them after the network, where a repeated call would not find them.
+    await removeReservations(context, keys.networkReservationsPrefix(id))
     await removeNetwork(context, { id, force: true }).catch((error) => {
       if (asOvlError(error).code !== "network_not_found") throw error
     })
+  }
   await endSessions(store, name)
 }
 

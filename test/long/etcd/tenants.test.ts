@@ -63,4 +63,21 @@ describeUnless(
     expect(laptop.ovl("tenant ls -q")).toBe("globex")
     expect(s1.ovl("endpoint ls --tenant acme -q").split("\n")).toHaveLength(1)
   })
+
+  test("a quota of keys holds through each server and after the loss of one, and force ends the tenant", async () => {
+    const put = (node: TestNode) => node.try("kv put tenants/globex/b v").status
+    s1.ovl("tenant update globex --max-kv-bytes 30")
+    s1.ovl("kv put tenants/globex/a v")
+    expect([s1, s2, laptop].map(put)).toEqual([4, 4, 4])
+    const leader = s1.nodes().find((node) => node.leader)!.name
+    const [lost, left] = leader === s1.name ? [s1, s2] : [s2, s1]
+    await lost.stop()
+    await succeeds(left, "kv put tenants/globex/a w")
+    expect(put(left)).toBe(4)
+    await lost.resume()
+    await healthy(s1, s2, laptop)
+    lost.ovl("tenant rm globex --force")
+    expect(s2.machine.run("ls /run/netns").match(/ovl-\S+/g)).toEqual(["ovl-db@acme"])
+    expect([left.try("kv get tenants/globex/a").status, laptop.ovl("tenant ls -q")]).toEqual([3, ""])
+  })
 })

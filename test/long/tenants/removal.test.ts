@@ -1,6 +1,9 @@
 /** Quotas and `tenant rm` with daemons: a server, a client, and two limited nodes. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { writeFileSync } from "node:fs"
+import { join } from "node:path"
 import type { TenantView } from "../../../src/model/tenant.ts"
+import { WATCH_HISTORY_MAX_EVENTS } from "../../../src/store/limits.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { describeAsRoot } from "../../support/needs.ts"
 import { untilFailed } from "../../support/takeover.ts"
@@ -27,9 +30,9 @@ describeAsRoot("the end of a class", () => {
     server.ovl("tenant create class --max-services 1 --max-kv-bytes 1k")
     server.ovl("tenant create other")
     for (const tenant of ["class", "other"]) server.ovl(`network create red --tenant ${tenant}`)
-    const join = server.ovl("token create --limited --tenant class")
+    const limited = server.ovl("token create --limited --tenant class")
     for (const node of [laptop, absent])
-      await node.launch(["join", server.address, "--token", join, "--name", node.name, "--advertise", node.address])
+      await node.launch(["join", server.address, "--token", limited, "--name", node.name, "--advertise", node.address])
     for (const node of [laptop, absent]) node.ovl(`run -d --network red --name ${node.name}-job`)
     client.ovl("run -d --tenant other --network red --name kept")
     const slowToEnd = ["sh", "-c", "trap 'sleep 2; exit' TERM; while sleep 0.2; do :; done"]
@@ -95,11 +98,24 @@ describeAsRoot("the end of a class", () => {
     await until(() => namespaces(absent).length === 0, "the node has removed the workload")
     for (const node of [laptop, absent]) {
       expect(node.ovl("tenant ls -q")).toBe("")
+      await until(() => node.try("status").status === 0, `${node.name} is healthy`)
       expect(node.try("run -d --tenant class --network red").status).toBe(3)
       expect(node.try("kv put tenants/class/a b").status).toBe(5)
     }
     server.ovl("node update laptop --access limited --tenant class")
     laptop.ovl("run -d --network red --name again")
+  })
+
+  test("force also removes more keys than the watches of a store can deliver", () => {
+    const file = join(cluster.scratch, "keys.json")
+    const keys = Array.from({ length: WATCH_HISTORY_MAX_EVENTS + 1 }, (_, at) => `tenants/class/${at}`)
+    writeFileSync(file, JSON.stringify(keys.map((key) => ({ key, flags: 0, value: "" }))))
+    server.ovl(`kv import ${file}`)
+    expect(usage(client).keys).toBe(keys.length)
+    server.ovl("tenant rm class --force")
+    expect(namespaces(laptop)).toEqual([])
+    server.ovl("tenant create class")
+    expect(usage(client)).toMatchObject({ networks: 0, keys: 0, kvBytes: 0 })
   })
 
   test("without force, a node whose daemon has just stopped is waited for and named", async () => {

@@ -1,10 +1,13 @@
-/** What a tenant and its limited nodes leave in the store, and `tenant rm --force`, interrupted at each of its commits. */
+/** Tenants in a store whose pools are used up, and `tenant rm --force`, interrupted at each of its commits. */
 import { beforeAll, expect, spyOn, test } from "bun:test"
 import { LIMITED_NODE_RESERVATIONS_MAX } from "../../src/cluster/endpoints/reservations.ts"
-import { allRecords, entriesWithPrefix, put, readRecord } from "../../src/cluster/records.ts"
-import { nodeReservationsPrefix } from "../../src/model/keys.ts"
+import { NETWORKS_MAX } from "../../src/cluster/limits.ts"
+import { allRecords, entriesWithPrefix, put, read, readRecord, writeRecord } from "../../src/cluster/records.ts"
+import { NETWORKS_CURSOR_KEY, nodeReservationsPrefix, vniKey } from "../../src/model/keys.ts"
+import { RULES_MAX } from "../../src/model/rules/settings.ts"
+import { SERVICES_MAX } from "../../src/model/services/settings.ts"
 import { storeBusy } from "../../src/store/errors.ts"
-import { outcome } from "./cluster-harness.ts"
+import { networkSpec, outcome } from "./cluster-harness.ts"
 import { openWorld, type Seed, seed, type World } from "./limited-fixture.ts"
 
 let seeded: Seed
@@ -88,4 +91,46 @@ test("a limited node has a bounded number of reservations", async () => {
   const refused = []
   for (const [id, digit] of requests) refused.push(await reserve(id, digit))
   expect(refused).toEqual([0, 1, 0, 0, 0])
+})
+
+test("a tenant that has the pool of subnets leaves the others default subnets", async () => {
+  await using world = await openWorld(seeded)
+  const create = async (tenant: string) =>
+    (await world.local.createNetwork({ name: "new", tenant })).network.subnets[0]!.subnet
+  await world.local.createNetwork(networkSpec("all", "10.0.0.0/8", { tenant: "acme" }))
+  expect(await outcome(create("acme"))).toContain("subnets_exhausted")
+  expect([await create("zebra"), await create("default")]).toEqual(["10.0.1.0/24", "10.0.2.0/24"])
+})
+
+test("networks that have the lowest VNIs leave one for published ports, which no network gets afterwards", async () => {
+  await using world = await openWorld(seeded)
+  const { store, local, own, foreign } = world
+  for (const { publishedService: id } of [own, foreign]) await local.removeService({ id })
+  await store.transact({ operations: Array.from({ length: 255 }, (_, at) => put(vniKey(at + 1), "taken")) })
+  const { service } = await local.createService({
+    name: "web",
+    networkId: own.network.id,
+    ports: [80],
+    publish: ["80:80"],
+  })
+  expect(await outcome(local.createNetwork({ name: "x", vni: service.transit!.vni }))).toContain("ports of services")
+})
+
+test("at the cluster's limits a tenant still gets its share of networks, services and rules, and no more", async () => {
+  await using world = await openWorld(seeded)
+  const { store, local, own } = world
+  // Each share of services and rules is 4, and the tenant has three services and one rule.
+  const tenant = { maxNetworks: null, maxEndpoints: null, created: "" }
+  const others = Array.from({ length: 2_200 }, (_, at) =>
+    writeRecord("tenants", { ...tenant, id: `t${at}`, name: `t${at}` }),
+  )
+  const cursor = put(NETWORKS_CURSOR_KEY, { ...read<object>(store, NETWORKS_CURSOR_KEY), count: NETWORKS_MAX })
+  const counts = [cursor, put("ovl/counts/services", SERVICES_MAX), put("ovl/counts/rules", RULES_MAX)]
+  await store.transact({ operations: [...others.flat(), ...counts] })
+  expect(await outcome(local.createNetwork({ name: "new", tenant: "acme" }))).toBe("ok")
+  const networkId = own.network.id
+  const services = [..."ab"].map((name) => outcome(local.createService({ name, networkId, ports: [80] })))
+  const rules = [..."abcd"].map((to) => outcome(local.addRule({ networkId, from: "web", to })))
+  const refused = expect.stringContaining("records_exhausted")
+  expect(await Promise.all([...services, ...rules])).toEqual(["ok", refused, "ok", "ok", "ok", refused])
 })
