@@ -18,6 +18,9 @@ for (const release of RELEASES_WITH_TENANTS) {
 }
 
 const CURL_REFUSED = 7
+/** The API of a release shows no field that was added later. */
+const LATER_TENANT_FIELD =
+  /\/tenants\/[\w-]+\.(maxServices|maxKvBytes|services|rules|keys|kvBytes|sessions) is missing$/
 
 interface Written {
   site: TenantSite
@@ -49,7 +52,8 @@ function mixedTenants(before: readonly string[]): void {
   }
 
   const expectRecords = async (node: TestNode, tenant: string, records: Record<string, unknown>) => {
-    const lost = async () => lostFrom(records, await readTenant(node, tenant))
+    const isExpected = (line: string) => node.program !== before || !LATER_TENANT_FIELD.test(line)
+    const lost = async () => lostFrom(records, await readTenant(node, tenant)).filter(isExpected)
     // Changes made on one node reach the others a moment later.
     await becomesTrue(async () => (await lost()).length === 0, WAIT_TIMEOUT_MS)
     expect(await lost(), node.name).toEqual([])
@@ -82,6 +86,18 @@ function mixedTenants(before: readonly string[]): void {
         await expectRecords(server, site.tenant, records[at]!)
       }
       await expectTenantWorks(site, token)
+    }
+  }, 180_000)
+
+  test("this build lists and removes tenants under either leader, and names the older nodes for what is new", async () => {
+    const [older, newer] = old.program === before ? [old, current] : [current, old]
+    for (const leader of [older, newer]) {
+      await lead(leader)
+      newer.ovl("tenant create brief --max-networks 1")
+      for (const node of cluster.nodes) expect(node.try("tenant ls").status, node.name).toBe(0)
+      for (const line of ["tenant update brief --max-kv-bytes 1m", "tenant rm brief --force"])
+        expect(newer.try(line)).toMatchObject({ status: 4, stderr: expect.stringContaining(`${older.name} (0.3`) })
+      expect(newer.try("tenant rm brief")).toMatchObject({ status: 0, stderr: "" })
     }
   }, 180_000)
 
