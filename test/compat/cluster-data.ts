@@ -37,6 +37,7 @@ const CONDITION = new Set(["state", "leader", "version", "local", "path", "relay
 const UNRELEASED: Record<string, string[]> = {
   "/api/v1/tokens": ["createdBy", "lastUsed", "nodes", "nodesIncomplete"],
   "/api/v1/nodes": ["joinToken"],
+  "/api/v1/tenants": ["maxServices", "maxKvBytes", "services", "rules", "keys", "kvBytes", "sessions"],
 }
 
 /** Everything that the cluster keeps, as this node says it by itself. */
@@ -63,8 +64,9 @@ export async function readCluster(node: TestNode): Promise<ClusterData> {
 export async function readStored(node: TestNode, target: string, ignored: readonly string[] = []): Promise<unknown> {
   const text = await http(node, "GET", target)
   if (text === null) throw new Error(`${node.name}: GET ${target} failed`)
+  const unreleased = UNRELEASED[target.split("/", 4).join("/")]
   const withoutCondition = (name: string, field: unknown) =>
-    CONDITION.has(name) || ignored.includes(name) || UNRELEASED[target]?.includes(name) ? undefined : field
+    CONDITION.has(name) || ignored.includes(name) || unreleased?.includes(name) ? undefined : field
   // Flags have 64 bits, more than a number holds.
   return JSON.parse(text.replace(/"Flags":(\d+)/g, '"Flags":"$1"'), withoutCondition)
 }

@@ -18,9 +18,6 @@ for (const release of RELEASES_WITH_TENANTS) {
 }
 
 const CURL_REFUSED = 7
-/** The API of a release shows no field that was added later. */
-const LATER_TENANT_FIELD =
-  /\/tenants\/[\w-]+\.(maxServices|maxKvBytes|services|rules|keys|kvBytes|sessions) is missing$/
 
 interface Written {
   site: TenantSite
@@ -52,8 +49,7 @@ function mixedTenants(before: readonly string[]): void {
   }
 
   const expectRecords = async (node: TestNode, tenant: string, records: Record<string, unknown>) => {
-    const isExpected = (line: string) => node.program !== before || !LATER_TENANT_FIELD.test(line)
-    const lost = async () => lostFrom(records, await readTenant(node, tenant)).filter(isExpected)
+    const lost = async () => lostFrom(records, await readTenant(node, tenant))
     // Changes made on one node reach the others a moment later.
     await becomesTrue(async () => (await lost()).length === 0, WAIT_TIMEOUT_MS)
     expect(await lost(), node.name).toEqual([])
