@@ -116,7 +116,7 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
 
 const OF_OTHERS = {
   readAll: ["GET /api/v1/tokens", "GET /api/v1/raft"],
-  socket: ["POST /api/v1/raft/recover", "POST /ui/logins"],
+  socket: ["POST /api/v1/raft/recover", "POST /api/v1/authority/rotate", "POST /ui/logins"],
   /** They look at no token. */
   public: ["GET /ui", "POST /ui/sessions"],
 }
