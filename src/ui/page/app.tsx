@@ -12,9 +12,10 @@ import { Keys } from "./keys.tsx"
 import { Lesson } from "./lesson.tsx"
 import { networkHues } from "./map-model.ts"
 import { ClusterMap } from "./map.tsx"
-import { Networks, Tokens, Workloads } from "./manage.tsx"
+import { Networks, Workloads } from "./manage.tsx"
 import { Command, ErrorNote, type Failure, Shell } from "./parts.tsx"
 import { Services } from "./services.tsx"
+import { Tokens } from "./tokens.tsx"
 import { type Ends, Trace } from "./trace.tsx"
 
 const TITLES = {
@@ -88,7 +89,7 @@ function Page({ logOut }: { logOut(why: Failure | null): void }) {
             <Networks cluster={cluster} refresh={follower.refresh} />
             <Workloads cluster={cluster} refresh={follower.refresh} />
             <Services cluster={cluster} refresh={follower.refresh} />
-            {cluster.isAdministrator && <Tokens />}
+            {cluster.isAdministrator && <Tokens tenant={cluster.tenant} />}
           </div>
         )}
         {screen === "flows" && <Flows networks={cluster.networks} />}

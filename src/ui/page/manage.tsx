@@ -1,9 +1,8 @@
 /** @jsxImportSource hono/jsx/dom */
-/** The screen Manage: networks, workloads and tokens. */
-import { useEffect, useState } from "hono/jsx/dom"
+/** The screen Manage: networks and workloads. */
+import { useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import type { NetworkView } from "../../model/network.ts"
-import type { TokenCreated, TokenView } from "../../model/node.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { removeById, request } from "./api.ts"
@@ -23,7 +22,7 @@ interface RemovableRowsProps<Item> {
   remove(item: Item): void
 }
 
-function RemovableRows<Item extends { id: string; name: string }>(props: RemovableRowsProps<Item>) {
+export function RemovableRows<Item extends { id: string; name: string }>(props: RemovableRowsProps<Item>) {
   const { noun, items, cells, label = "", action, remove } = props
   const row = (item: Item) => {
     const [description, remark] = cells(item)
@@ -166,56 +165,6 @@ export function Workloads({ cluster, refresh }: { cluster: Cluster; refresh(): v
       {cluster.isAdministrator && <Command line={last ?? runLine(spec)} host={cluster.status.node.name} />}
       <ErrorNote failure={action.failure} />
       <RemovableRows noun="workloads" items={cluster.workloads} cells={workloadCells} action={action} remove={remove} />
-    </section>
-  )
-}
-
-/** Creates and revokes tokens. */
-export function Tokens() {
-  const [tokens, setTokens] = useState<TokenView[]>([])
-  const [created, setCreated] = useState<TokenCreated | null>(null)
-  const [servers, setServers] = useState<string[]>([])
-  const [line, setLine] = useState("ovl token create")
-  const action = useAction()
-  const load = async () => setTokens(await request<TokenView[]>("GET", "/api/v1/tokens"))
-  useEffect(() => void action.run(load), [])
-  const create = () => {
-    setLine("ovl token create")
-    void action.run(async () => {
-      setServers(await request<string[]>("GET", "/v1/status/peers"))
-      setCreated(await request<TokenCreated>("POST", "/api/v1/tokens", {}))
-      await load()
-    })
-  }
-  const remove = ({ id }: TokenView) => {
-    setLine(`ovl token rm ${id}`)
-    void action.run(async () => {
-      await request("DELETE", `/api/v1/tokens/${id}`)
-      await load()
-    })
-  }
-  return (
-    <section class="panel" aria-label="Tokens">
-      <h2>Tokens to join</h2>
-      <button type="button" class="primary once" onClick={create} disabled={action.busy}>
-        Create a token
-      </button>
-      <Command line={line} />
-      <ErrorNote failure={action.failure} />
-      {created && (
-        <div class="note ok">
-          <strong>Run this on the new host. The token is not shown again.</strong>
-          <Command line={`ovl join ${servers.join(",")} --token ${created.token}`} host={null} />
-        </div>
-      )}
-      <RemovableRows<TokenView & { name: string }>
-        noun="tokens"
-        items={tokens.map((token) => ({ ...token, name: token.id }))}
-        cells={({ role, expires }) => [role, `until ${new Date(expires).toLocaleString()}`]}
-        label="token "
-        action={action}
-        remove={remove}
-      />
     </section>
   )
 }
