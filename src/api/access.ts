@@ -47,27 +47,39 @@ export interface AccessRequest {
 /**
  * Refuses requests that a web page of another site could have sent through a local browser: a Host that is a name other
  * than `localhost` (DNS rebinding), or an Origin other than the listener's own. Any Host is accepted where `authorize`
- * insists on a valid token: over TLS, and with a token for the API. Errors: host_refused, origin_refused (forbidden).
+ * insists on a valid token: over TLS, behind a proxy, and with a token for the API.
+ * Errors: host_refused, origin_refused (forbidden).
  */
 export function refuseCrossSite(listener: Listener, target: string, headers: Headers): void {
   if (listener.kind !== "tcp") return
   const host = headers.get("host") ?? ""
+  const mayBeProxied = listener.scheme === "https" || listener.mayBeProxied
   if (host === acceptedHost || isAddressOrLoopbackName(host)) acceptedHost = host
-  else if (listener.scheme !== "https" && !isRestrictedToken(presentedToken({ target, headers }) ?? "")) {
+  else if (!mayBeProxied && !isRestrictedToken(presentedToken({ target, headers }) ?? "")) {
     throw new OvlError(
       "host_refused",
       `request refused: Host ${JSON.stringify(host)} is neither an address nor localhost`,
       {
-        hint: "use an address, such as http://127.0.0.1:8500, or the Unix socket",
+        hint: "use an address, such as http://127.0.0.1:8500; behind a proxy, start the daemon with --http-auth required",
       },
     )
   }
   const origin = headers.get("origin")
-  if (origin !== null && !isOwnOrigin(origin, listener.scheme, host)) {
-    throw new OvlError("origin_refused", `request refused: Origin ${JSON.stringify(origin)} is not this host`, {
-      hint: "pages of other sites cannot use this API",
-    })
-  }
+  if (origin === null || isOwnOrigin(origin, listener.scheme, host)) return
+  if (mayBeProxied && isOriginOfProxy(origin, host, headers)) return
+  throw new OvlError("origin_refused", `request refused: Origin ${JSON.stringify(origin)} is not this host`, {
+    hint: "pages of other sites cannot use this API",
+  })
+}
+
+/**
+ * A proxy ends TLS, and may replace the Host. A page cannot set Sec-Fetch-Site, and a page of another site can set
+ * X-Forwarded-Host only after a preflight request, which is refused.
+ */
+function isOriginOfProxy(origin: string, host: string, headers: Headers): boolean {
+  if (headers.get("sec-fetch-site") === "same-origin") return true
+  const forwarded = headers.get("x-forwarded-host")?.split(",")[0]?.trim()
+  return [host, forwarded ?? host].some((each) => isOwnOrigin(origin, "https", each))
 }
 
 /** The last accepted Host, to skip the check for the next request with the same one. */

@@ -7,10 +7,12 @@ import { messageOf, OvlError } from "../base/errors.ts"
 import { groupId } from "../linux/group-id.ts"
 import { loopDelay } from "../linux/loop-delay.ts"
 import { userOfSocket } from "../linux/socket-user.ts"
+import { systemClock } from "../linux/system-clock.ts"
 import { formatAddress } from "../transport/address.ts"
 import type { HttpAddress } from "./http-address.ts"
 import { type Application, type Listener, targetOf } from "./request-context.ts"
 import { consulText } from "./errors.ts"
+import { withKeepAlive } from "./keep-alive.ts"
 
 /** Idle timeout of API requests, except for blocking ones. */
 const API_IDLE_TIMEOUT_S = 30
@@ -38,6 +40,8 @@ export interface TcpOptions {
   tls?: TlsIdentity
   /** A loopback address has the access rules of any other. */
   requiresToken?: boolean
+  /** See `Listener`. Default: as `requiresToken`. */
+  mayBeProxied?: boolean
 }
 
 /** Practically unlimited, because Bun would close the connection without a response: the application checks the size. */
@@ -80,7 +84,7 @@ export async function listenUnix(app: Application, path: string): Promise<ApiLis
 export function listenTcp(
   app: Application,
   address: HttpAddress,
-  { tls, requiresToken }: TcpOptions = {},
+  { tls, requiresToken, mayBeProxied = requiresToken }: TcpOptions = {},
 ): ApiListener {
   const { hostname, port, loopback } = address
   if (!loopback && !tls) {
@@ -92,7 +96,8 @@ export function listenTcp(
       },
     )
   }
-  const listener: Listener = { kind: "tcp", loopback: loopback && !requiresToken, scheme: tls ? "https" : "http" }
+  const scheme = tls ? "https" : "http"
+  const listener: Listener = { kind: "tcp", loopback: loopback && !requiresToken, scheme, mayBeProxied }
   try {
     // With `development: false`, Bun sets SO_REUSEPORT by default: two daemons could share a port.
     const shared = { idleTimeout: API_IDLE_TIMEOUT_S, reusePort: false, ...serveOptions(app, listener) }
@@ -104,13 +109,14 @@ export function listenTcp(
 }
 
 function serveOptions(app: Application, listener: Listener, user?: () => string | undefined) {
+  const served = listener.kind === "tcp" ? withKeepAlive(app, systemClock) : app
   return {
     maxRequestBodySize: SERVER_BODY_MAX_BYTES,
     development: false,
     routes: dotSegmentRoutes(),
     fetch: (request: Request, server: Bun.Server<undefined>) => {
       loopDelay.observeTurn()
-      return app.fetch(request, {
+      return served.fetch(request, {
         listener,
         target: targetOf(request.url),
         remote: () => remoteOf(server.requestIP(request)),

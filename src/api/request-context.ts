@@ -3,10 +3,13 @@
  * influence them otherwise.
  */
 
-/** `peer` is a request that the named node forwarded over mutual TLS; it reaches only `tenants`, if there are any. */
+/**
+ * `mayBeProxied`: a listener without TLS is reached under any name, as one with TLS is; it must require a token.
+ * `peer` is a request that the named node forwarded over mutual TLS; it reaches only `tenants`, if there are any.
+ */
 export type Listener =
   | { kind: "unix" }
-  | { kind: "tcp"; loopback: boolean; scheme: "http" | "https" }
+  | { kind: "tcp"; loopback: boolean; scheme: "http" | "https"; mayBeProxied?: boolean | undefined }
   | { kind: "peer"; node: string; tenants?: readonly string[] | undefined }
 
 export interface Bindings {

@@ -1,5 +1,6 @@
 /** HTTP requests to a daemon over its Unix socket or TCP, with errors that name the cause. */
 import { type ErrorBody, OvlError } from "../base/errors.ts"
+import { isProxyFailure, KEEP_ALIVE_HEADER, unframed } from "./keep-alive.ts"
 
 /** The Unix socket, or a URL. Most requests over TCP require a token, and other hosts require TLS. */
 export type DaemonAddress = ({ socket: string } | { url: string; token?: string; trust?: () => Promise<Trust> }) & {
@@ -85,13 +86,18 @@ async function transmit(
   if ("socket" in address) options.unix = address.socket
   else {
     if (address.token !== undefined) headers.Authorization = `Bearer ${address.token}`
+    headers[KEEP_ALIVE_HEADER] = "1"
     // Neither HTTP_PROXY nor NODE_TLS_REJECT_UNAUTHORIZED may lead the token elsewhere.
     options.proxy = false
     options.tls = { ...(await address.trust?.()), rejectUnauthorized: true }
   }
   const base = "socket" in address ? "http://localhost" : address.url.replace(/\/$/, "")
-  return fetch(base + target + query, options).catch((thrown) => {
+  const response = await fetch(base + target + query, options).catch((thrown) => {
     throw signal?.aborted ? thrown : connectionError(address, thrown)
+  })
+  if ("url" in address && isProxyFailure(response)) throw proxyFailure(address.url, response.status)
+  return unframed(response).catch((thrown) => {
+    throw signal?.aborted ? thrown : connectionLost(address, thrown)
   })
 }
 
@@ -200,6 +206,14 @@ function connectionError(address: DaemonAddress, thrown: unknown): OvlError {
         : "start it with `ovl serve` or `ovl join`, or check the address",
     cause: thrown,
   })
+}
+
+/** With 503 a proxy has not passed the request on. With 502 and 504 it has lost the answer, or never connected. */
+function proxyFailure(url: string, status: number): OvlError {
+  const message = `the proxy at ${url} got no answer from the daemon (HTTP status ${status})`
+  const hint = "check that the daemon runs, and that the proxy forwards to its --http"
+  if (status === 503) return new OvlError("no_daemon", message, { hint })
+  return new OvlError("connection_lost", message, { hint: `the request may have been carried out; ${hint}` })
 }
 
 /** The codes of OpenSSL's X509_verify_cert(3), and of Node.js for a wrong host name. */

@@ -39,7 +39,8 @@ export class LabListener {
   #listen([port = 0, ...others]: readonly number[]): ApiListener {
     try {
       // The machine's users need a token for the KV store too.
-      return listenTcp(this.app, { hostname: "127.0.0.1", port, loopback: true }, { requiresToken: true })
+      const options = { requiresToken: true, mayBeProxied: false }
+      return listenTcp(this.app, { hostname: "127.0.0.1", port, loopback: true }, options)
     } catch (error) {
       if (port === 0 || asOvlError(error).code !== "port_in_use") throw error
       return this.#listen(others)

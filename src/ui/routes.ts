@@ -76,7 +76,8 @@ export function pageRoutes(options: PageOptions): Route[] {
       summary: "Redirect to the page",
       requirement: "public",
       answer: { status: 200, type: "text/html" },
-      handle: async () => new Response(null, { status: 308, headers: { Location: "/ui/" } }),
+      // Relative, for a proxy that serves the daemon below a path.
+      handle: async () => new Response(null, { status: 308, headers: { Location: "ui/" } }),
     }),
     ...loginRoutes(options),
     route({

@@ -1,9 +1,10 @@
-/** Finds the options of `serve`, `join` and `install` that have no effect on a node. */
+/** Finds the options of `serve`, `join` and `install` that have no effect on a node, or an unexpected one. */
 import { existsSync } from "node:fs"
 import { resolve } from "node:path"
 import type { Identity } from "../../agent/host/identity.ts"
 import type { Context, Settings } from "../context.ts"
 import type { Origin } from "../option.ts"
+import { parseHttpAddress } from "../../api/http-address.ts"
 import { KV_VALUE_MAX_BYTES } from "../../base/limits.ts"
 import { etcdUrl } from "../../model/store-url.ts"
 import { isHostPort } from "../../transport/address.ts"
@@ -38,6 +39,7 @@ export function ignoredOptions({ mode, options, origins }: GivenOptions, node: N
     ignored("kv-prefix", `the cluster keeps its prefix ${node.kvPrefix}`)
   if (options.nat && options["public-address"] !== undefined)
     ignored("public-address", "other nodes do not connect to a node with --nat")
+  if (parseHttpAddress(options.http)?.loopback === false) warnings.push(noLoopbackListener(options.http))
   for (const name of Object.keys(BACKUP_OPTIONS)) {
     if (isClient) ignored(name, "only servers save backups, and this node is a client")
     else if (options["backup-every"] === undefined) ignored(name, "no backups are scheduled without --backup-every")
@@ -56,6 +58,11 @@ export function ignoredOptions({ mode, options, origins }: GivenOptions, node: N
   if (node.servers?.every((server) => portOf(server) !== portOf(options.bind)))
     ignored("bind", "a client only listens for servers that have moved, and they connect to their own port")
   return warnings
+}
+
+function noLoopbackListener(http: string): string {
+  const lost = "local clients of Consul's API, /metrics and /healthz now need TLS and a token, or the Unix socket"
+  return `--http ${http} replaces the loopback listener http://127.0.0.1:8500: ${lost}`
 }
 
 /** The same for options that depend on the host or on each other. */

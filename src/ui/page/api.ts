@@ -1,4 +1,6 @@
 /** Requests of the page to its own node. The token stays in this tab's sessionStorage and is sent as a header. */
+import { isProxyFailure, KEEP_ALIVE_HEADER, unframed } from "../../client/keep-alive.ts"
+
 const TOKEN_KEY = "ovl-token"
 /** Id of a token that the login created; missing for a token that the user entered. */
 const TOKEN_ID_KEY = "ovl-token-id"
@@ -70,7 +72,7 @@ export async function logOut(): Promise<void> {
 
 /** Rejects with an ApiError unless the status is 2xx. */
 export async function send(method: string, target: string, body?: unknown, signal?: AbortSignal): Promise<Response> {
-  const headers: Record<string, string> = {}
+  const headers: Record<string, string> = { [KEEP_ALIVE_HEADER]: "1" }
   const token = sessionStorage.getItem(TOKEN_KEY)
   if (token !== null) headers.Authorization = `Bearer ${token}`
   const tenant = sessionStorage.getItem(TENANT_KEY)
@@ -78,14 +80,20 @@ export async function send(method: string, target: string, body?: unknown, signa
   if (tenant !== null && target !== "/api/v1/tenants") headers["X-Ovl-Tenant"] = tenant
   const isText = typeof body === "string"
   if (body !== undefined && !isText) headers["Content-Type"] = "application/json"
-  const response = await fetch(target, { method, headers, body: isText ? body : JSON.stringify(body), signal }).catch(
-    (error) => {
-      throw method === "GET" ? error : refusal("The daemon did not answer. The request may have been carried out.")
-    },
-  )
+  const options = { method, headers, body: isText ? body : JSON.stringify(body), signal }
+  const response = await fromDaemon(target, options).catch((error) => {
+    throw method === "GET" ? error : refusal("The daemon did not answer. The request may have been carried out.")
+  })
   if (response.ok) return response
   const text = await response.text()
   throw errorOf(response.status, text)
+}
+
+/** The target is taken relative to `/ui/`, since a proxy may serve the daemon below a path. */
+async function fromDaemon(target: string, options: RequestInit): Promise<Response> {
+  const response = await fetch(`..${target}`, options)
+  if (isProxyFailure(response)) throw new Error(`a proxy answered ${response.status}`)
+  return unframed(response)
 }
 
 /** Consul's paths answer errors as plain text, ovl's own as JSON. */
