@@ -22,6 +22,7 @@ import type { ProbeCalls } from "./reachability/probe-calls.ts"
 import type { LocalRegistry } from "./registry/local-registry.ts"
 import type { ForwardRequest } from "./servers/monotonic-reads.ts"
 import type { TunnelManager } from "./tunnel/tunnel-manager.ts"
+import type { RemoteWorkloads } from "./workload/remote-workloads.ts"
 import type { WorkloadManager } from "./workload/workload-manager.ts"
 
 export interface NodeApi {
@@ -29,6 +30,7 @@ export interface NodeApi {
   endpoints: Endpoints
   connections: Pick<NetworkConnections, "connect" | "disconnect">
   workloads: Workloads
+  remoteWorkloads: Pick<RemoteWorkloads, "list" | "perform">
   dataplane: Pick<DataPlane, "localNetwork" | "kernelView" | "requireFreePorts" | "closingPorts">
   /** Left out with a fake kernel. */
   tunnel?: Pick<TunnelManager, "view" | "requireWireguard">

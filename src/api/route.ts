@@ -97,7 +97,9 @@ interface Definition<Body extends z.ZodType, Query extends z.ZodObject>
    * The changed object for the audit; default: the first path parameter. Called before the change with `result` null, and
    * after it. Returns null when the request changes nothing.
    */
-  object?(given: { params: Record<string, string>; body: z.infer<Body>; result: unknown }): string | null
+  object?(
+    given: Pick<RouteCall<z.infer<Body>, z.infer<Query>>, "params" | "body" | "query"> & { result: unknown },
+  ): string | null
   /** Returns the JSON of the response, a Response for other media types, or nothing for 204. */
   handle(call: RouteCall<z.infer<Body>, z.infer<Query>>): Promise<unknown>
 }
@@ -112,7 +114,7 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
     ...definition,
     async handle({ nodeApi, log, request, params, caller, bindings, audit: record }) {
       const nameIt = (result: unknown) => {
-        if (definition.object) record.object = definition.object({ params, body, result })
+        if (definition.object) record.object = definition.object({ params, body, query, result })
       }
       const { tenant: inQuery, ...parameters } = parametersOf(bindings.target)
       const query = checkQuery(parameters, querySchema) as z.infer<Query>

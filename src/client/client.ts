@@ -19,6 +19,7 @@ import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
 import type { ProbeView } from "../model/diagnostics/probe.ts"
 import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../model/workload.ts"
+import type { WorkloadList } from "../model/workload-task.ts"
 import { bodyChunks, type DaemonAddress, type HttpRequest, readBody, request, splitStream, streamBody } from "./http.ts"
 import type { EventView } from "../model/event.ts"
 import type { FlowReport, Suggestion } from "../model/flows/flow.ts"
@@ -32,6 +33,11 @@ export type { DaemonAddress } from "./http.ts"
 
 /** Parameters that are undefined or false are not sent. */
 export type Query = Readonly<Record<string, string | number | boolean | undefined>>
+
+/** The name or id of the workload's node. Default: the daemon's. */
+interface OnNode {
+  node?: string | undefined
+}
 
 export interface PageLogin {
   code: string
@@ -235,6 +241,11 @@ export class Client {
     return this.#get("/api/v1/workloads")
   }
 
+  /** Of all nodes, or of `node`. */
+  clusterWorkloads(node?: string): Promise<WorkloadList> {
+    return this.#get(`/api/v1/cluster-workloads${queryText({ node })}`)
+  }
+
   /** Creates a workload. With `detach` the daemon starts its command; otherwise the caller does, with `enter`. */
   run(spec: RunSpec): Promise<{ workload: WorkloadView; enter: EnterSpec; problems?: Problem[] }> {
     return this.#post("/api/v1/workloads", spec)
@@ -249,12 +260,12 @@ export class Client {
   }
 
   /** Sends SIGTERM, then SIGKILL after `graceMs` (default: the daemon's). */
-  stopWorkload(name: string, options: { graceMs?: number } = {}): Promise<void> {
-    return this.#done({ method: "POST", target: `/api/v1/workloads/${encode(name)}/stop`, body: options })
+  stopWorkload(name: string, { node, ...body }: OnNode & { graceMs?: number } = {}): Promise<void> {
+    return this.#done({ method: "POST", target: `/api/v1/workloads/${encode(name)}/stop${queryText({ node })}`, body })
   }
 
-  removeWorkload(name: string, options: { force?: boolean } = {}): Promise<void> {
-    return this.#delete(`/api/v1/workloads/${encode(name)}${queryText(options)}`)
+  removeWorkload(name: string, { node, force }: OnNode & { force?: boolean } = {}): Promise<void> {
+    return this.#delete(`/api/v1/workloads/${encode(name)}${queryText({ node, force })}`)
   }
 
   /** The namespaces and settings with which a process enters the workload. */
@@ -265,7 +276,7 @@ export class Client {
   /** The workload's output, or its last `tail` lines. `follow` continues until the workload ends. */
   logs(
     name: string,
-    options: { follow?: boolean; tail?: number; signal?: AbortSignal } = {},
+    options: OnNode & { follow?: boolean; tail?: number; signal?: AbortSignal } = {},
   ): AsyncGenerator<Uint8Array> {
     const { signal, ...query } = options
     const target = `/api/v1/workloads/${encode(name)}/logs${queryText(query)}`

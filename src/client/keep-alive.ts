@@ -16,7 +16,7 @@ export interface Head {
   headers: [string, string][]
 }
 
-export function encodeFrame(kind: number, content: Uint8Array = new Uint8Array()): Uint8Array {
+export function encodeFrame(kind: number, content: Uint8Array = new Uint8Array()): Uint8Array<ArrayBuffer> {
   const frame = new Uint8Array(FRAME_HEADER_BYTES + content.length)
   frame[0] = kind
   new DataView(frame.buffer).setUint32(1, content.length)

@@ -11,6 +11,7 @@ import { requestForwarder } from "../agent/servers/monotonic-reads.ts"
 import type { Endpoints, LocalNode, NodeApi } from "../agent/node-api.ts"
 import { nodeHealth } from "../agent/status/status.ts"
 import { VtepMonitor } from "../agent/underlay/vtep-monitor.ts"
+import { RemoteWorkloads } from "../agent/workload/remote-workloads.ts"
 import { createApp } from "../api/app.ts"
 import { Audit } from "../api/audit.ts"
 import { catalogLookup } from "../api/consul/catalog/lookup.ts"
@@ -18,12 +19,13 @@ import { answerForwarded } from "../api/forward.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type ApiListener, listenTcp, listenUnix } from "../api/http-listeners.ts"
 import type { Application } from "../api/request-context.ts"
+import { serveOtherNodes } from "../api/workload-actions.ts"
 import { VERSION } from "../base/version.ts"
 import { faultKeeper, faultsOfOwnLab } from "../lab/faults/own-lab.ts"
 import { withFaults } from "../lab/faults/trace-faults.ts"
 import { HOST_MARKER_FILE } from "../lab/paths.ts"
 import { OWN_NETWORK } from "../linux/namespaces.ts"
-import { systemClock as clock } from "../linux/system-clock.ts"
+import { systemClock as clock, systemRandom as random } from "../linux/system-clock.ts"
 import { canonicalIp } from "../model/addresses/ip.ts"
 import { servesFamily } from "../model/node-addresses.ts"
 import { cniRoute } from "../plugins/cni/commands.ts"
@@ -89,6 +91,7 @@ function addComponents(parts: Parts): NodeApi {
   components.add({
     audit,
     auditedTakeovers: auditTakeovers(audit, node),
+    workloadTasks: serveOtherNodes(nodeApi, { requests: agent.requests, audit, clock }),
     labPage,
     restoreWarnings: server && restoreWarnings(server.store, clock),
     removedNodes: server && disconnectRemovedNodes(server, agent),
@@ -165,7 +168,9 @@ function nodeApiOf(parts: Parts, followed: FollowedContainers, backups: BackupSc
     withFaults(await agent.trace(request, scope), faultsOfOwnLab(), node.catalog.of(scope.tenant))
   const diagnostics = { health, events, paths, probes, pinger, capturer, trace, flows, requests: agent.requests }
   const { staleBackupNeedsSocket } = parts.options
-  return { node, endpoints, connections, workloads, dataplane, tunnel, ...diagnostics, staleBackupNeedsSocket, leave }
+  const remoteWorkloads = new RemoteWorkloads({ ...diagnostics, nodeId: node.id, catalog: node.catalog, clock, random })
+  const ofWorkloads = { endpoints, connections, workloads, remoteWorkloads }
+  return { node, ...ofWorkloads, dataplane, tunnel, ...diagnostics, staleBackupNeedsSocket, leave }
 }
 
 /** A server answers forwarded requests from here on. */

@@ -29,6 +29,8 @@ export const FEATURES = {
   udp_traces: "0.4.0",
   /** Traces that follow the published port of a service. Older nodes take no part, the others do. */
   port_traces: "0.4.0",
+  /** `ps --all-nodes`, and `--node` of the commands on workloads. The servers and the workload's node need it. */
+  remote_workloads: "0.4.0",
   /** Addresses that stay with a node while its container is stopped. */
   reservations: "0.3.0",
   /** Endpoints with more and longer aliases than `--alias` allows, and with the health of their container. */

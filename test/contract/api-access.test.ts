@@ -234,6 +234,31 @@ describe("Host and Origin", () => {
     expect(await get("/v1/kv/none", `Host: ${host}`, `Origin: ${origin}`)).toBe(status)
   })
 
+  test.each([
+    [["Host: ovl.example"], 404],
+    [["Host: ovl.example", "Origin: https://ovl.example"], 404],
+    [["Host: ovl.example:8443", "Origin: https://ovl.example:8443"], 404],
+    [["Host: 127.0.0.1:8500", "Origin: https://ovl.example", "Sec-Fetch-Site: same-origin"], 404],
+    [["Host: 127.0.0.1:8500", "Origin: https://ovl.example", "X-Forwarded-Host: ovl.example, inner"], 404],
+    [["Host: ovl.example", "Origin: https://other.example"], 403],
+    [["Host: ovl.example", "Origin: https://ovl.example:8443", "Sec-Fetch-Site: same-site"], 403],
+    [["Host: 127.0.0.1:8500", "Origin: https://other.example", "X-Forwarded-Host: ovl.example"], 403],
+    [["Host: ovl.example", "Origin: null"], 403],
+  ])("%j is %d where a token is required, and refused elsewhere", async (headers, status) => {
+    const app = createApp(fixture.nodeApi, { log: silentLog })
+    const listener = listenTcp(app, parseHttpAddress("127.0.0.1:0")!, { requiresToken: true })
+    const lines = ["GET /v1/kv/none HTTP/1.1", ...headers, `X-Consul-Token: ${fixture.tokens.server}`]
+    const statusOf = async (url: string, sent: string[]) => (await rawRequest(url, sent)).status
+    const url = `http://${listener.address}`
+    const got = [
+      await statusOf(url, lines),
+      await statusOf(url, lines.slice(0, -1)),
+      await statusOf(fixture.url, lines),
+    ]
+    await listener.close()
+    expect(got).toEqual([status, 403, 403])
+  })
+
   test("the socket checks neither", async () => {
     const headers = { Host: "evil.com", Origin: "http://evil.com" }
     const response = await fetch("http://evil.com/api/v1/status", { headers, unix: fixture.socket })

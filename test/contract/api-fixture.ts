@@ -9,6 +9,7 @@ import { forwardRequest } from "../../src/agent/servers/http-forwarding.ts"
 import { MonotonicReads, type ServerSender } from "../../src/agent/servers/monotonic-reads.ts"
 import { pairOf, pairsOf } from "../../src/agent/reachability/ping-pairs.ts"
 import type { LocalNode, NodeApi } from "../../src/agent/node-api.ts"
+import { RemoteWorkloads } from "../../src/agent/workload/remote-workloads.ts"
 import { Audit, type AuditLine, type AuditScope } from "../../src/api/audit.ts"
 import { parseHttpAddress } from "../../src/api/http-address.ts"
 import type { EventView } from "../../src/model/event.ts"
@@ -286,8 +287,12 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     const { name, created } = catalog.get("networks", reference)
     return { network: name, since: created, complete: true, problems: [] }
   }
+  const requests: NodeApi["requests"] = {
+    call: async (nodeIds) => new Map(nodeIds.map((id) => [id, { failure: "it is down" }])),
+  }
   const nodeApi: NodeApi = {
     node,
+    remoteWorkloads: new RemoteWorkloads({ nodeId: SELF, catalog, clock: systemClock, random: systemRandom, requests }),
     paths: { views: () => [] },
     probes: { probe: async () => [] },
     flows: {
@@ -318,7 +323,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       const hop = { node: "n1", at: "eth0", ok: true, detail: "10.0.0.2 > 10.0.0.3", code: null, hint: null }
       return { from, to, ok: true, hops: [{ ...hop, direction: "there", why: "", headers: [] }], warnings: [] }
     },
-    requests: { call: async (nodeIds) => new Map(nodeIds.map((id) => [id, { failure: "it is down" }])) },
+    requests,
     capturer: {
       capture: async ({ targets }) => {
         if (targets[0] !== "red") throw new OvlError("capture_target_unknown", `capture: ${targets[0]}`)

@@ -256,7 +256,10 @@ describe("requests between nodes", () => {
   })
   const ping = { task: 0, to: "10.9.9.9", onLink: false, count: 1, intervalMs: 1_000 }
   const ends = () => ({ ...trace, sourceId: base.own.endpoints.other, targetId: null })
-  /** Each way in which a request names a network or an endpoint. */
+  const tenantOf = (networkId: string) => (networkId === base.own.network.id ? base.own : base.foreign).tenant
+  const action = { verb: "rm", force: true } as const
+  const task = { id: round, step: "start", received: 0, name: "web", action, caller: { who: "socket" } } as const
+  /** Each way in which a request names a tenant, a network or an endpoint. */
   const CASES: { [N in RequestName]: ((networkId: string, id: string) => RequestParams<N>)[] } = {
     probe: [() => null],
     ping: [(_, endpointId) => ({ a: [{ ...ping, endpointId }] })],
@@ -283,6 +286,8 @@ describe("requests between nodes", () => {
     activity: [() => ({})],
     erase: [() => null],
     endTenant: [() => ({ revision: 1 })],
+    workloads: [(networkId) => ({ tenant: tenantOf(networkId) })],
+    workloadTask: [(networkId) => ({ ...task, tenant: tenantOf(networkId) })],
   }
   const rows = (Object.keys(REQUESTS) as RequestName[]).flatMap((name) =>
     CASES[name].map((each) => [name, each] as const),
@@ -303,13 +308,15 @@ describe("requests between nodes", () => {
   test.each(rows)("%s from and to a limited node is only about its tenants", async (name, paramsOf) => {
     const [own, foreign] = [base.own, base.foreign].map((each) => paramsOf(each.network.id, each.endpoints.other))
     const asked = { code: "ok", wasAsked: true }
-    const ofLimited = ["erase", "endTenant"].includes(name) ? { code: "node_limited", wasAsked: false } : asked
+    const isForAdministrators = ["erase", "endTenant", "workloads", "workloadTask"].includes(name)
+    const refused = { code: "node_limited", wasAsked: false }
+    const ofLimited = isForAdministrators ? refused : asked
     expect(await ask("limited", "other", name, own)).toMatchObject(ofLimited)
     expect(await ask("client", "limited", name, own)).toMatchObject(asked)
     expect(await ask("client", "other", name, foreign)).toMatchObject(asked)
     if (Bun.deepEquals(own, foreign)) return
     const notFound = { code: expect.stringMatching(/_not_found$/), wasAsked: false }
-    expect(await ask("limited", "other", name, foreign)).toMatchObject(notFound)
+    expect(await ask("limited", "other", name, foreign)).toMatchObject(isForAdministrators ? refused : notFound)
     const report = { failure: "it is limited to other tenants" }
     expect(await ask("client", "limited", name, foreign)).toMatchObject({ wasAsked: false, report })
     const ofHost = paramsOf(base.own.network.id, base.own.host)

@@ -196,6 +196,7 @@ describeUnless(
     await screenshot(page, "manage")
     await button("Create a token").click()
     await see(/^ovl join 192.168.1.51\S* --token \S+$/)
+    await see(/^It joins a client that administers all tenants\./)
     for (const name of ["mine", "made"]) {
       await button(`Remove ${name}`).click()
       await button(`Confirm: remove ${name}`).click()
@@ -243,6 +244,20 @@ describeUnless(
     await button(/^anvil/).click()
     await see("ovl --tenant acme endpoint inspect anvil")
     expect(await page.locator("body").textContent()).not.toMatch(/namespace_0|green/)
+
+    const newestToken = async (says: RegExp) => {
+      await button("Create a token").click()
+      await see(says)
+      const all = JSON.parse(on(1, "ovl token ls --json")) as { created: string }[]
+      return all.sort((a, b) => a.created.localeCompare(b.created)).at(-1)
+    }
+    await go("Manage")
+    await see("ovl token create --limited --tenant acme")
+    expect(await newestToken(/^It joins a node that is limited to acme\./)).toMatchObject({ tenants: ["acme"] })
+    await page.getByLabel("The new token").selectOption("reads acme through the API")
+    expect(await newestToken(/^export OVL_API_TOKEN=\S+$/)).toMatchObject({ access: "read", tenant: "acme" })
+    await screenshot(page, "tenant-tokens")
+    await go("Map")
 
     const tenant = await browser.open()
     const answers: Promise<string>[] = []

@@ -78,6 +78,7 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
   "GET /api/v1/networks/:ref/flows": ["read", "/api/v1/networks/{network}/flows"],
   "GET /api/v1/networks/:ref/suggested-rules": ["read", "/api/v1/networks/{network}/suggested-rules"],
   "GET /api/v1/workloads": ["read", "/api/v1/workloads"],
+  "GET /api/v1/cluster-workloads": ["read", "/api/v1/cluster-workloads"],
   "GET /ui/lab": ["read", "/ui/lab"],
   "GET /ui/changes": ["read", null],
   "GET /ui/kernel/:node/:network": ["read", "/ui/kernel/n1/{network}"],

@@ -34,8 +34,11 @@ export interface TestBrowser {
   close(): Promise<void>
 }
 
-/** Only the browser's network is the machine's; Playwright talks to it through a pipe. */
-export async function startBrowser(machine: TestHost): Promise<TestBrowser> {
+/**
+ * Only the browser's network is the machine's; Playwright talks to it through a pipe. `hostname` is that of the page:
+ * Chromium takes every name below `localhost` for loopback. Any certificate is accepted.
+ */
+export async function startBrowser(machine: TestHost, hostname = "127.0.0.1"): Promise<TestBrowser> {
   const { path, remove } = scratchDirectory()
   const program = join(path, "chromium")
   writeFileSync(program, `#!/bin/sh\nexec nsenter -t ${machine.pid} -n "${CHROMIUM}" "$@"\n`)
@@ -45,11 +48,11 @@ export async function startBrowser(machine: TestHost): Promise<TestBrowser> {
   return {
     faults,
     async open() {
-      const page = await browser.newPage({ viewport: WIDE, reducedMotion: "reduce" })
+      const page = await browser.newPage({ viewport: WIDE, reducedMotion: "reduce", ignoreHTTPSErrors: true })
       page.setDefaultTimeout(WAIT_MS)
       page.on("pageerror", (error) => faults.push(String(error)))
       page.on("console", (message) => /Content.Security.Policy/.test(message.text()) && faults.push(message.text()))
-      page.on("request", (request) => new URL(request.url()).hostname !== "127.0.0.1" && faults.push(request.url()))
+      page.on("request", (request) => new URL(request.url()).hostname !== hostname && faults.push(request.url()))
       return page
     },
     async close() {

@@ -1,13 +1,24 @@
-/** `/api/v1/workloads`: the workloads of this node, for `ovl run`, `exec`, `ps`, `logs`, `stop` and `rm`. */
+/** `/api/v1/workloads`: the workloads of `ovl run`. They are those of this node, unless the query names another. */
 import { problemSchema } from "../../model/node.ts"
 import * as z from "zod"
 import type { LocalNode } from "../../agent/node-api.ts"
+import { waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"
-import type { WorkloadName } from "../../model/workload-name.ts"
+import { systemClock } from "../../linux/system-clock.ts"
+import { type WorkloadName, workloadsNamed } from "../../model/workload-name.ts"
+import { type WorkloadAction, workloadListSchema, type WorkloadTask } from "../../model/workload-task.ts"
 import { enterSpecSchema, runSpecSchema, type WorkloadView, workloadViewSchema } from "../../model/workload.ts"
-import { logStream } from "../log-stream.ts"
-import { type Route, route, flagSchema } from "../route.ts"
+import { parseToken } from "../../transport/tls/join-token.ts"
+import { type Route, type RouteCall, route, flagSchema } from "../route.ts"
+import { performHere } from "../workload-actions.ts"
+
+/** How long the error about a missing workload waits for the other nodes to say whether they have it. */
+const SEARCH_MAX_MS = 1_500
+
+/** A node's name or id. */
+const onNodeSchema = z.strictObject({ node: z.string().optional() })
+type OnNode = z.infer<typeof onNodeSchema>
 
 /** The response to `run`: the workload, and what a program needs to enter its namespaces. */
 const runAnswerSchema = z.object({
@@ -38,6 +49,22 @@ export const workloadRoutes: Route[] = [
     handle: async ({ workloads, tenant }) => workloads.list(tenant),
   }),
   route({
+    method: "GET",
+    path: "/api/v1/cluster-workloads",
+    operationId: "listClusterWorkloads",
+    summary:
+      "List the workloads of all nodes, or with node of that one; the problems name nodes that have not answered",
+    requirement: "read",
+    query: onNodeSchema,
+    answer: { status: 200, schema: workloadListSchema },
+    async handle({ node, workloads, remoteWorkloads, tenant, query, disableIdleTimeout }) {
+      const target = query.node === undefined ? undefined : node.catalog.get("nodes", query.node)
+      if (target?.id === node.id) return { workloads: workloads.list(tenant), problems: [] }
+      disableIdleTimeout()
+      return remoteWorkloads.list(tenant, target)
+    },
+  }),
+  route({
     method: "POST",
     path: "/api/v1/workloads",
     operationId: "runWorkload",
@@ -53,25 +80,26 @@ export const workloadRoutes: Route[] = [
     method: "DELETE",
     path: "/api/v1/workloads/:name",
     operationId: "removeWorkload",
-    summary: "Remove a workload; with force, even if it is running",
+    summary: "Remove a workload of this node or of `node`; with force, even if it is running",
     requirement: "write",
-    query: z.strictObject({ force: flagSchema }),
+    query: onNodeSchema.extend({ force: flagSchema }),
     answer: { status: 204 },
     change: "rm",
-    handle: ({ node, dataplane, workloads, params, query }) =>
-      dataplane.closingPorts(() => withNodeHint(node, params, (workload) => workloads.remove(workload, query))),
+    object: objectOnNode,
+    handle: (call) => perform(call, { verb: "rm", force: call.query.force }),
   }),
   route({
     method: "POST",
     path: "/api/v1/workloads/:name/stop",
     operationId: "stopWorkload",
-    summary: "Stop a workload: SIGTERM, and SIGKILL after graceMs milliseconds",
+    summary: "Stop a workload of this node or of `node`: SIGTERM, and SIGKILL after graceMs milliseconds",
     requirement: "write",
+    query: onNodeSchema,
     body: stopSchema,
     answer: { status: 204 },
     change: "stop",
-    handle: ({ node, dataplane, workloads, params, body }) =>
-      dataplane.closingPorts(() => withNodeHint(node, params, (workload) => workloads.stop(workload, body))),
+    object: objectOnNode,
+    handle: (call) => perform(call, { verb: "stop", ...call.body }),
   }),
   route({
     method: "POST",
@@ -105,20 +133,20 @@ export const workloadRoutes: Route[] = [
     // The environment may contain secrets, so a reading token is not enough.
     requirement: "full",
     answer: { status: 200, schema: enterSpecSchema },
-    handle: ({ node, workloads, params }) => withNodeHint(node, params, (workload) => workloads.enter(workload)),
+    handle: (call) => withNodeHint(call, false, () => call.workloads.enter(workloadIn(call.node, call.params))),
   }),
   route({
     method: "GET",
     path: "/api/v1/workloads/:name/logs",
     operationId: "getWorkloadLogs",
-    summary: "Output of a workload, or its last `tail` lines; with follow, also further output until the workload ends",
+    summary:
+      "Output of a workload of this node or of `node`, or its last `tail` lines; with follow, also further output until the workload ends",
     requirement: "write",
-    query: z.strictObject({ follow: flagSchema, tail: tailSchema }),
+    query: onNodeSchema.extend({ follow: flagSchema, tail: tailSchema }),
     answer: { status: 200, type: "text/plain" },
-    async handle({ node, workloads, params, query, disableIdleTimeout, signal }) {
-      const { path, isGrowing } = await withNodeHint(node, params, async (workload) => workloads.log(workload))
-      disableIdleTimeout()
-      const body = logStream(path, { tail: query.tail, more: () => query.follow && isGrowing(), signal })
+    async handle(call) {
+      call.disableIdleTimeout()
+      const body = await perform(call, { verb: "logs", follow: call.query.follow, tail: call.query.tail })
       return new Response(body, { headers: { "Content-Type": "text/plain; charset=utf-8" } })
     },
   }),
@@ -130,23 +158,53 @@ function workloadIn(node: LocalNode, params: Params): WorkloadName {
   return { name: params.name!, tenant: node.catalog.tenant }
 }
 
-/** When the workload runs on another node, the error names that node, if it can be found out. */
+function objectOnNode({ params, query }: { params: Params; query: OnNode }): string {
+  return query.node === undefined ? params.name! : `${params.name} on node ${query.node}`
+}
+
+/** Carries out the action on the node that the query names, else on this one. Resolves with its output, if it has one. */
+async function perform(call: RouteCall<unknown, OnNode>, action: WorkloadAction) {
+  const { node, remoteWorkloads, params, query, signal } = call
+  const task = { name: params.name!, tenant: node.catalog.tenant, action, caller: identityOf(call) }
+  const target = query.node === undefined ? null : node.catalog.get("nodes", query.node)
+  if (target && target.id !== node.id) return remoteWorkloads.perform(target, task, signal)
+  return withNodeHint(call, true, () => performHere(call, task, signal))
+}
+
+function identityOf({ caller: { grant }, user, query }: RouteCall<unknown, OnNode>): WorkloadTask["caller"] {
+  if (grant) return { who: `token/${parseToken(grant.token).id}` }
+  // The user of the socket costs a look into the kernel, and only another node needs it.
+  return { who: "socket", user: query.node === undefined ? undefined : user() }
+}
+
+/** When the workload is on other nodes, the error names them, if they can be found out. */
 async function withNodeHint<T>(
-  node: LocalNode,
-  params: Params,
-  work: (workload: WorkloadName) => Promise<T>,
+  call: RouteCall<unknown, unknown>,
+  takesNode: boolean,
+  work: () => Promise<T>,
 ): Promise<T> {
-  const name = params.name!
   try {
-    return await work(workloadIn(node, params))
+    return await work()
   } catch (error) {
     if (!(error instanceof OvlError) || error.code !== "workload_not_found") throw error
-    const catalog = await node.completeCatalog(null).catch(() => node.catalog)
-    const [endpoint] = catalog.endpointsOfWorkload(name)
-    const owner = endpoint && catalog.nodes.get(endpoint.nodeId)
-    if (!owner || owner.id === node.id) throw error
-    throw new OvlError(error.code, `no workload ${name} on this node: it runs on ${owner.name}`, {
-      hint: `run the same command on ${owner.name}`,
+    const { node, params } = call
+    const { state, names } = await otherNodesWith(call, params.name!)
+    const [first] = names
+    if (first === undefined) throw error
+    const isLimited = node.catalog.nodes.get(node.id)?.tenants !== undefined
+    throw new OvlError(error.code, `no workload ${params.name} on this node: it ${state} on ${names.join(", ")}`, {
+      hint: takesNode && !isLimited ? `give --node ${first}` : `run the same command on ${first}`,
     })
   }
+}
+
+/** A workload that has exited has no endpoint, so only its node knows it. */
+async function otherNodesWith({ node, remoteWorkloads }: RouteCall<unknown, unknown>, name: string) {
+  const catalog = await node.completeCatalog(null).catch(() => node.catalog)
+  const [endpoint] = catalog.endpointsOfWorkload(name)
+  const owner = endpoint && catalog.nodes.get(endpoint.nodeId)
+  if (owner) return { state: "runs", names: owner.id === node.id ? [] : [owner.name] }
+  const list = await waitAtMost(systemClock, SEARCH_MAX_MS, remoteWorkloads.list(catalog.tenant)).catch(() => null)
+  const names = workloadsNamed(list?.workloads ?? [], name).map((each) => each.node)
+  return { state: "is", names: names.filter((each) => each !== node.name) }
 }

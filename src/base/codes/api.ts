@@ -73,7 +73,8 @@ export const API_CODES = {
     kinds: ["forbidden"],
     means: "The Host header is neither an address nor localhost.",
     causes: "A host name that resolves to this host. It is refused because a web page could use one (DNS rebinding).",
-    remedy: "Use the address, the socket, TLS, or a token for the API. Behind a proxy, start the daemon with `--http-auth required`.",
+    remedy:
+      "Use the address, the socket, TLS, or a token for the API. Behind a proxy, start the daemon with `--http-auth required`.",
   },
   origin_refused: {
     kinds: ["forbidden"],

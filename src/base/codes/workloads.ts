@@ -7,12 +7,25 @@ export const WORKLOAD_CODES = {
     means: "This node has no workload with this name.",
     causes: "It runs on another node, was removed, or was attached with `ovl attach`.",
     remedy:
-      "`ovl ps` lists the workloads of `ovl run` on this node; `ovl endpoint ls` lists the endpoints of all nodes.",
+      "`ovl ps --all-nodes` lists the workloads of `ovl run`, and `ovl endpoint ls` all endpoints. `logs`, `stop` and `rm` take --node.",
+  },
+  workload_node_silent: {
+    kinds: ["unavailable"],
+    problem: "error",
+    means: "A node has not answered a request about its workloads.",
+    causes: "Its daemon is down, has restarted or is older than 0.4.0, or no leader passes the request on.",
+    remedy: "`ovl node ls` shows the state and version of each node. Workloads go on while their daemon is down.",
+  },
+  workload_tasks_busy: {
+    kinds: ["unavailable"],
+    means: "A node carries out too many commands of this tenant for other nodes.",
+    causes: "Many `ovl logs -f` or `ovl stop` with --node run at the same time.",
+    remedy: "End some of them, or try again later.",
   },
   workload_elsewhere: {
     kinds: ["conflict"],
     means: "The workload is on another node.",
-    causes: "run, exec, ps, logs, stop, rm, attach and detach apply to the local node.",
+    causes: "run, exec, attach and detach apply to the local node.",
     remedy: "Run the command on the node in the message.",
   },
   workload_exited: {

@@ -1,6 +1,7 @@
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import type { WorkloadView } from "../../model/workload.ts"
-import { defineCommand } from "../command.ts"
+import { DEGRADED, defineCommand } from "../command.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
 import { relativeTime, shortId, table } from "../render/text.ts"
 import { TENANT_COLUMN } from "../resource-commands.ts"
 import { allTenantsOption } from "../tenant-option.ts"
@@ -9,29 +10,47 @@ export const ps = defineCommand({
   path: ["ps"],
   task: "Workloads on this node",
   summary: "List the workloads of `ovl run` on this node, including exited ones",
+  details: `With --all-nodes, a node that does not answer is named, and the exit status is ${DEGRADED}.`,
   examples: [
     { what: "All workloads of this node", line: "ovl ps" },
     { what: "Stop all of them", line: "ovl stop $(ovl ps -q)" },
+    { what: "Those of the whole cluster", line: "ovl ps --all-nodes" },
   ],
   options: {
     all: { kind: "flag", short: "a", commandLineOnly: true, hidden: true, description: "No effect: all are listed" },
+    "all-nodes": {
+      kind: "flag",
+      config: NO_CONFIG_KEY,
+      variable: "OVL_PS_ALL_NODES",
+      description: "Those of all nodes",
+    },
     ...allTenantsOption(["ps"]),
   },
   async run(context) {
-    const workloads = await (await context.client()).workloads()
+    const client = await context.client()
+    const { workloads, problems } = context.options["all-nodes"]
+      ? await client.clusterWorkloads()
+      : { workloads: await client.workloads(), problems: [] }
     context.writeResult(workloads, () => {
       if (context.settings.quiet) return workloads.map((workload) => `${workload.name}\n`).join("")
-      return workloadTable(workloads, context.now(), context.options["all-tenants"])
+      return workloadTable(workloads, context.now(), context.options)
     })
+    context.warnOf(problems, { evenIfQuiet: true })
+    return problems.length === 0 ? 0 : DEGRADED
   },
 })
 
-function workloadTable(workloads: readonly WorkloadView[], nowMs: number, isOfAll: boolean): string {
+function workloadTable(
+  workloads: readonly WorkloadView[],
+  nowMs: number,
+  scope: Record<"all-tenants" | "all-nodes", boolean>,
+): string {
   return table<WorkloadView>(
     [
-      ...(isOfAll ? [TENANT_COLUMN] : []),
+      ...(scope["all-tenants"] ? [TENANT_COLUMN] : []),
       { title: "WORKLOAD ID", text: (workload) => shortId(workload.id) },
       { title: "NAME", text: (workload) => workload.name },
+      ...(scope["all-nodes"] ? [{ title: "NODE", text: (workload: WorkloadView) => workload.node }] : []),
       { title: "NETWORKS", text: (workload) => workload.networks.join(",") },
       { title: "PORTS", text: ({ ports }) => ports.map(formatPortMapping).join(", ") || "-" },
       { title: "STATUS", text: statusText },

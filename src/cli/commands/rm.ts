@@ -1,5 +1,6 @@
 import { defineCommand } from "../command.ts"
 import { forEachName, NAMES_AT_ONCE_MAX } from "../for-each-name.ts"
+import { nodeOption } from "../node-option.ts"
 
 export const rm = defineCommand({
   path: ["rm"],
@@ -11,13 +12,13 @@ export const rm = defineCommand({
     { what: "All workloads, running ones too", line: "ovl rm --force $(ovl ps -q)" },
   ],
   arguments: {
-    names: { name: "NAME", description: "A workload of this node", takes: "many", format: "workload" },
+    names: { name: "NAME", description: "A workload of this node, or of --node", takes: "many", format: "workload" },
   },
-  options: { force: { kind: "flag", short: "f", description: "Kill a running workload first" } },
+  options: { force: { kind: "flag", short: "f", description: "Kill a running workload first" }, ...nodeOption("rm") },
   async run(context) {
     const client = await context.client()
-    const { force } = context.options
-    const remove = (name: string) => client.removeWorkload(name, { force })
+    const { force, node } = context.options
+    const remove = (name: string) => client.removeWorkload(name, { force, node })
     return forEachName(context, context.arguments.names, remove, NAMES_AT_ONCE_MAX)
   },
 })

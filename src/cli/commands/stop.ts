@@ -1,6 +1,7 @@
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"
 import { defineCommand } from "../command.ts"
 import { forEachName } from "../for-each-name.ts"
+import { nodeOption } from "../node-option.ts"
 
 export const stop = defineCommand({
   path: ["stop"],
@@ -9,9 +10,10 @@ export const stop = defineCommand({
   examples: [
     { what: "One", line: "ovl stop web" },
     { what: "Two, with a grace period of a minute", line: "ovl stop --grace 1m web db" },
+    { what: "On another node", line: "ovl stop --node swarm-02 web" },
   ],
   arguments: {
-    names: { name: "NAME", description: "A workload of this node", takes: "many", format: "workload" },
+    names: { name: "NAME", description: "A workload of this node, or of --node", takes: "many", format: "workload" },
   },
   options: {
     grace: {
@@ -22,10 +24,11 @@ export const stop = defineCommand({
       default: STOP_GRACE_MS,
       description: "Time between SIGTERM and SIGKILL",
     },
+    ...nodeOption("stop"),
   },
   async run(context) {
     const client = await context.client()
-    const graceMs = context.options.grace
-    return forEachName(context, context.arguments.names, (name) => client.stopWorkload(name, { graceMs }))
+    const { grace: graceMs, node } = context.options
+    return forEachName(context, context.arguments.names, (name) => client.stopWorkload(name, { graceMs, node }))
   },
 })

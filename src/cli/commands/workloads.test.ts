@@ -135,6 +135,40 @@ test.each([
   expect(await ovl(["logs", name], { client })).toEqual({ status: 0, stdout: "", stderr })
 })
 
+test("logs reads this node's workload, else the only one of the name, and says which nodes it could not ask", async () => {
+  const on = (node: string) => ({ ...WORKLOAD, command: ["httpd"], node })
+  const problems = [{ code: "workload_node_silent", message: "n9 is down", hint: "ovl node ls" }]
+  const logsWith = (own: object[], workloads: object[]) => {
+    const logs = (_: string, { node = "here" }) => [Buffer.from(node)]
+    return ovl(line("logs web"), {
+      client: { workloads: () => own, clusterWorkloads: () => ({ workloads, problems }), logs },
+    })
+  }
+  expect(await logsWith([on("n1")], [on("n2")])).toEqual({ status: 0, stdout: "here", stderr: "" })
+  expect(await logsWith([], [on("n2")])).toEqual({
+    status: 0,
+    stdout: "n2",
+    stderr: expect.stringContaining("n9 is down"),
+  })
+  expect(await logsWith([], [on("n2"), on("n3")])).toEqual({
+    status: 3,
+    stdout: "",
+    stderr: expect.stringContaining("each of n2, n3"),
+  })
+})
+
+test("ps --all-nodes has the node of each, and is degraded without the answer of one", async () => {
+  const psWith = (problems: object[]) =>
+    ovl(line("ps --all-nodes"), {
+      client: { clusterWorkloads: () => ({ workloads: [{ ...WORKLOAD, node: "n2" }], problems }) },
+    })
+  expect(await psWith([])).toEqual({ status: 0, stdout: expect.stringMatching(/NAME +NODE.*web +n2 /s), stderr: "" })
+  expect(await psWith([{ message: "n9 is down", hint: "" }])).toMatchObject({
+    status: 7,
+    stderr: expect.stringContaining("n9 is down"),
+  })
+})
+
 test("--json and --follow exclude each other", async () => {
   const outcome = await ovl(line("logs -f --json web"))
   expect([outcome.status, JSON.parse(outcome.stderr).error.code]).toEqual([2, "json_endless"])

@@ -48,6 +48,16 @@ test.each([
   expect(stderr).toContain("ovl: cannot install")
 })
 
+test.each([
+  ["0.0.0.0:8500", true],
+  ["192.168.1.51:8500", true],
+  ["[::1]:8500", false],
+  ["off", false],
+])("--http %s warns of the lost loopback listener: %p", async (http, warns) => {
+  const { stderr } = await ovl(["install", "serve", "--http", http, "--root", dir, "--dry-run"])
+  expect(stderr.includes("replaces the loopback listener")).toBe(warns)
+})
+
 test("a prefix in the environment does not reach the unit of a join", async () => {
   const words = ["install", "join", "10.0.0.1", "--root", dir, "--dry-run", "--json"]
   const { stderr } = await ovl(words, { env: { OVL_KV_PREFIX: "swarm" } })

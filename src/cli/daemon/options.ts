@@ -59,7 +59,8 @@ export const DAEMON_OPTIONS = {
     config: "http",
     default: "127.0.0.1:8500",
     canBeOff: true,
-    description: "TCP address of the HTTP API, besides the socket; off for none. One that is not loopback needs TLS and a token, also locally",
+    description:
+      "TCP address of the HTTP API, besides the socket; off for none. One that is not loopback needs TLS and a token, also locally",
   },
   "http-auth": {
     kind: "text",

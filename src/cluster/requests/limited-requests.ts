@@ -85,7 +85,9 @@ function covers(scope: TenantScope, subjects: Subjects | null): boolean {
 }
 
 function missingFrom(scope: TenantScope, subjects: Subjects): [kind: string, id: string] | null {
-  const { networks = [], endpoints = [], entered = [] } = subjects
+  const { tenants = [], networks = [], endpoints = [], entered = [] } = subjects
+  const tenant = tenants.find((name) => !scope.tenants.includes(name))
+  if (tenant !== undefined) return ["tenant", tenant]
   const network = networks.find((id) => !scope.hasNetwork(id))
   if (network !== undefined) return ["network", network]
   const endpoint = [...endpoints, ...entered].find((id) => !scope.endpoint(id))

@@ -7,6 +7,9 @@ import { flowsAnswerSchema, flowsRequestSchema } from "../flows/flow.ts"
 import { networkViewSchema } from "../network.ts"
 import { pathViewSchema, problemSchema } from "../node.ts"
 import { reservationRecordSchema } from "../reservation.ts"
+import { ALL_TENANTS } from "../tenant.ts"
+import { workloadViewSchema } from "../workload.ts"
+import { taskRequestSchema, taskStateSchema } from "../workload-task.ts"
 import { type CapturePart, capturePartSchema } from "./capture.ts"
 import { pingResultSchema, pingTaskSchema } from "./ping.ts"
 import {
@@ -66,6 +69,8 @@ export interface RequestRules {
 
 /** The records that a request names, by id. */
 export interface Subjects {
+  /** By name. */
+  tenants?: string[]
   networks?: string[]
   endpoints?: string[]
   /** Endpoints in whose network namespace the node reads or sends beyond their own link. */
@@ -90,6 +95,9 @@ function request<Params, Answer>(row: RequestRules & RequestAccess<Params, Answe
 }
 
 const noRecord = (): Subjects => ({})
+
+/** A limited node has the workloads of its own tenants only, so it may be asked about all. */
+const ofTenant = (tenant: string): Subjects => ({ tenants: tenant === ALL_TENANTS ? [] : [tenant] })
 
 const traceRequest = {
   requires: "tenant",
@@ -197,6 +205,24 @@ export const REQUESTS = {
     params: flowsRequestSchema,
     answer: flowsAnswerSchema.nullable(),
     about: ({ networkId }) => ({ networks: [networkId] }),
+  }),
+  /** The node's workloads of a tenant, or of ALL_TENANTS. */
+  workloads: request({
+    requires: "admin",
+    since: "remote_workloads",
+    atOnceMax: 32,
+    params: z.object({ tenant: z.string() }),
+    answer: z.array(workloadViewSchema),
+    about: ({ tenant }) => ofTenant(tenant),
+  }),
+  /** Starts an action on a workload of the node, or asks how it goes on. */
+  workloadTask: request({
+    requires: "admin",
+    since: "remote_workloads",
+    atOnceMax: 32,
+    params: taskRequestSchema,
+    answer: taskStateSchema,
+    about: ({ tenant }) => ofTenant(tenant),
   }),
   /** A limited node erases what it has of other tenants. `failure` says why something is left. */
   erase: request({

@@ -1,0 +1,175 @@
+/** Lists the workloads of other nodes, and has those nodes act on them. `ServedTasks` is the other end. */
+import { sleep } from "../../base/clock.ts"
+import { OvlError } from "../../base/errors.ts"
+import { coalesced, KeyedQueue } from "../../base/keyed-queue.ts"
+import { randomHex } from "../../base/random.ts"
+import { limitedNode } from "../../cluster/nodes/errors.ts"
+import { REQUEST_NODES_MAX, type RequestResult } from "../../model/diagnostics/requests.ts"
+import { requireFeature } from "../../model/features.ts"
+import type { NodeRecord, Problem } from "../../model/node.ts"
+import { ALL_TENANTS, mayServe, tenantOf } from "../../model/tenant.ts"
+import type { TaskRequest, TaskState, WorkloadList, WorkloadTask } from "../../model/workload-task.ts"
+import type { AgentContext } from "../components.ts"
+import type { NodeRequests } from "../requests/node-requests.ts"
+
+/** Pause before a task without progress is asked about again; doubled each time. */
+const POLL_MIN_MS = 20
+const POLL_MAX_MS = 500
+/** A task is given up when its node has not answered for this time. Outlasts an election. */
+const SILENCE_MAX_MS = 15_000
+
+export interface RemoteWorkloadsOptions extends Pick<AgentContext, "nodeId" | "catalog" | "clock" | "random"> {
+  requests: Pick<NodeRequests, "call">
+}
+
+/** Errors of all methods: node_limited (forbidden) on a limited node, nodes_too_old (conflict). */
+export class RemoteWorkloads {
+  readonly #o: RemoteWorkloadsOptions
+  /** The leader's rounds are few, so a tenant has one listing under way, and one other request for each node. */
+  readonly #listings = new Map<string, () => Promise<WorkloadList>>()
+  readonly #queue = new KeyedQueue()
+  /** By the key of the queue. */
+  readonly #lastFailures = new Map<string, { failure: string }>()
+
+  constructor(options: RemoteWorkloadsOptions) {
+    this.#o = options
+  }
+
+  /** Of this node too; with `node`, only of that one. `tenant` may be ALL_TENANTS. */
+  async list(tenant: string, node?: NodeRecord): Promise<WorkloadList> {
+    this.#requireSupport(node)
+    if (node) return this.#queue.run(`${tenant} ${node.id}`, () => this.#list(tenant, [node]))
+    const listing = this.#listings.get(tenant) ?? coalesced(() => this.#list(tenant, this.#members()))
+    this.#listings.set(tenant, listing)
+    return listing()
+  }
+
+  /**
+   * Resolves when a change is done, or with the output, which `signal` ends. Errors, also of the output: those of the
+   * action on that node; workload_node_silent, and for a change outcome_unknown (both unavailable).
+   */
+  async perform(node: NodeRecord, task: WorkloadTask, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
+    this.#requireSupport(node)
+    if (!servesTenant(node, task.tenant))
+      throw new OvlError("workload_not_found", `no workload ${task.name} on node ${node.name}`, { hint: LIST_HINT })
+    if (!this.#o.catalog.alive.has(node.id)) throw nodeSilent(node, "it is down")
+    const request: TaskRequest = { ...task, id: randomHex(this.#o.random, 16), step: "start", received: 0 }
+    const first = await this.#poll(node, request, ({ state }) => state !== "working" || signal.aborted)
+    if (first.state === "working") throw taskLost(node, task, "the caller has not waited for it")
+    if (first.state === "done") return new Blob().stream()
+    return this.#output(node, request, first, signal)
+  }
+
+  #output(node: NodeRecord, request: TaskRequest, first: TaskState, signal: AbortSignal): ReadableStream<Uint8Array> {
+    let isOver = false
+    const cancel = () => {
+      if (!isOver) void this.#send(node, { ...request, step: "cancel" })
+      isOver = true
+    }
+    if (signal.aborted) cancel()
+    signal.addEventListener("abort", cancel, { once: true })
+    const isNews = (each: TaskState) => isOver || each.state !== "output" || each.data !== ""
+    const pull = async (stream: ReadableStreamDefaultController<Uint8Array>) => {
+      const next = request.received === 0 && isNews(first) ? first : await this.#poll(node, request, isNews)
+      isOver ||= next.state !== "output"
+      if (isOver || next.state !== "output") return stream.close()
+      request.received++
+      stream.enqueue(Uint8Array.fromBase64(next.data))
+    }
+    return new ReadableStream({ pull, cancel }, { highWaterMark: 0 })
+  }
+
+  /** Asks until `isWanted` accepts the state. Rejects if the task has failed or is lost. */
+  async #poll(node: NodeRecord, request: TaskRequest, isWanted: (state: TaskState) => boolean): Promise<TaskState> {
+    const { clock } = this.#o
+    let answeredAt = clock.monotonic()
+    for (let pauseMs = POLL_MIN_MS; ; pauseMs = Math.min(2 * pauseMs, POLL_MAX_MS)) {
+      const result = await this.#send(node, request)
+      if ("answer" in result) {
+        const { answer } = result
+        answeredAt = clock.monotonic()
+        request.step = "continue"
+        if (answer.state === "failed") throw errorOn(node, answer.error)
+        if (answer.state === "unknown") throw taskLost(node, request, "its daemon has dropped the request")
+        if (isWanted(answer)) return answer
+      } else if (clock.monotonic() - answeredAt >= SILENCE_MAX_MS) throw taskLost(node, request, result.failure)
+      await sleep(clock, pauseMs)
+    }
+  }
+
+  /** Requests that have waited behind a failure share it, so that their time limits do not add up. */
+  #send(node: NodeRecord, request: TaskRequest): Promise<RequestResult<"workloadTask">> {
+    const key = `${request.tenant} ${node.id}`
+    const earlier = this.#lastFailures.get(key)
+    return this.#queue.run(key, async () => {
+      const last = this.#lastFailures.get(key)
+      if (last && last !== earlier) return last
+      const result = (await this.#o.requests.call([node.id], "workloadTask", { ...request })).get(node.id)!
+      if ("failure" in result) this.#lastFailures.set(key, result)
+      else this.#lastFailures.delete(key)
+      return result
+    })
+  }
+
+  async #list(tenant: string, nodes: readonly NodeRecord[]): Promise<WorkloadList> {
+    const list: WorkloadList = { workloads: [], problems: [] }
+    const asked = nodes.filter((node) => servesTenant(node, tenant))
+    for (let at = 0; at < asked.length; at += REQUEST_NODES_MAX) {
+      const batch = asked.slice(at, at + REQUEST_NODES_MAX)
+      const ids = batch.map(({ id }) => id)
+      const results = await this.#o.requests.call(ids, "workloads", { tenant })
+      for (const node of batch) {
+        const result = results.get(node.id)!
+        if ("failure" in result) list.problems.push(workloadsMissing(node, result.failure))
+        // A limited node speaks only for itself and its tenants.
+        for (const view of "answer" in result ? result.answer : [])
+          if ([ALL_TENANTS, tenantOf(view)].includes(tenant) && mayServe(node, tenantOf(view)))
+            list.workloads.push({ ...view, node: node.name })
+      }
+    }
+    return list
+  }
+
+  #members(): NodeRecord[] {
+    const members = [...this.#o.catalog.nodes.values()].filter(({ state }) => state === "member")
+    return members.sort((a, b) => a.name.localeCompare(b.name))
+  }
+
+  /** Any server may lead, and an older one cannot tell what a limited node may be asked. */
+  #requireSupport(target: NodeRecord | undefined): void {
+    const { catalog, nodeId } = this.#o
+    const self = catalog.nodes.get(nodeId)
+    if (self?.tenants) throw limitedNode(self.name, "reach the workloads of other nodes")
+    const involved = [...catalog.nodes].filter(([id, { role }]) => role === "server" || id === target?.id)
+    requireFeature({ nodes: new Map(involved) }, "remote_workloads", "workloads of other nodes")
+  }
+}
+
+const LIST_HINT = "`ovl ps --all-nodes` lists the workloads of all nodes"
+
+function servesTenant(node: NodeRecord, tenant: string): boolean {
+  return tenant === ALL_TENANTS || mayServe(node, tenant)
+}
+
+/** The node has written the error for a caller of its own, so the commands in its hint lack the node. */
+function errorOn({ name }: NodeRecord, error: Extract<TaskState, { state: "failed" }>["error"]): OvlError {
+  const hint = error.hint
+    .replace("`ovl ps` lists this node's workloads", LIST_HINT)
+    .replace(/`ovl (logs|stop|rm) /g, `$&--node ${name} `)
+  return OvlError.received({ ...error, message: `node ${name}: ${error.message}`, hint })
+}
+
+function nodeSilent({ name }: NodeRecord, why: string): OvlError {
+  return new OvlError("workload_node_silent", `no answer from node ${name}: ${why}`, { hint: "ovl node ls" })
+}
+
+function workloadsMissing({ name }: NodeRecord, why: string): Problem {
+  const message = `the workloads of node ${name} are not known: ${why}`
+  return { code: "workload_node_silent", message, hint: "ovl node ls", level: "error" }
+}
+
+function taskLost(node: NodeRecord, { action, name }: WorkloadTask, why: string): OvlError {
+  if (action.verb === "logs") return nodeSilent(node, why)
+  const message = `${action.verb} ${name}: no answer from node ${node.name}: ${why}; it may have been done`
+  return new OvlError("outcome_unknown", message, { hint: LIST_HINT })
+}

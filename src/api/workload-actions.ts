@@ -1,0 +1,53 @@
+/** Carries out an action on a workload of this node, for a caller of its own API or of another node's. */
+import type { Component } from "../agent/components.ts"
+import type { NodeApi } from "../agent/node-api.ts"
+import type { NodeRequests } from "../agent/requests/node-requests.ts"
+import { type Perform, ServedTasks } from "../agent/workload/served-tasks.ts"
+import type { Clock } from "../base/clock.ts"
+import type { WorkloadTask } from "../model/workload-task.ts"
+import { type Audit, outcomeOf } from "./audit.ts"
+import { logStream } from "./log-stream.ts"
+
+/** Resolves when a change is done, or with the output, which `signal` ends. */
+export async function performHere(
+  { workloads, dataplane }: Pick<NodeApi, "workloads" | "dataplane">,
+  { action, name, tenant }: WorkloadTask,
+  signal: AbortSignal,
+): Promise<ReadableStream<Uint8Array> | undefined> {
+  const workload = { name, tenant }
+  switch (action.verb) {
+    case "logs": {
+      const { path, isGrowing } = workloads.log(workload)
+      return logStream(path, { tail: action.tail, more: () => action.follow && isGrowing(), signal })
+    }
+    case "stop":
+      await dataplane.closingPorts(() => workloads.stop(workload, { graceMs: action.graceMs }))
+      return
+    case "rm":
+      await dataplane.closingPorts(() => workloads.remove(workload, { force: action.force }))
+      return
+  }
+}
+
+/** Answers the requests of other nodes. The audit record of a change has the caller, and the node that it came through. */
+export function serveOtherNodes(
+  nodeApi: Pick<NodeApi, "node" | "workloads" | "dataplane">,
+  { requests, audit, clock }: { requests: Pick<NodeRequests, "handle">; audit: Audit; clock: Clock },
+): Component {
+  const { catalog } = nodeApi.node
+  const perform: Perform = async (task, { requester, signal }) => {
+    const work = performHere(nodeApi, task, signal)
+    if (task.action.verb === "logs") return work
+    const caller = { ...task.caller, from: catalog.nameOf("nodes", requester), tenant: task.tenant }
+    const change = { what: task.action.verb, object: task.name }
+    await work.catch((error) => {
+      audit.write(caller, change, outcomeOf(error).outcome, null)
+      throw error
+    })
+    audit.write(caller, change, { revision: catalog.revision }, null)
+  }
+  const tasks = new ServedTasks(perform, clock)
+  requests.handle("workloads", async ({ tenant }) => nodeApi.workloads.list(tenant))
+  requests.handle("workloadTask", (request, { requester }) => tasks.answer(request, requester))
+  return tasks
+}
