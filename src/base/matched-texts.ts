@@ -6,9 +6,9 @@
 /** In `request_invalid`, followed by the names. */
 export const UNKNOWN_FIELD = "unknown field"
 
-/** Whether a daemon has refused a request for a field that its version does not know. */
+/** Whether a daemon has refused a request for a field or parameter that its version does not know. */
 export function isUnknownField({ code, message }: { code: string; message: string }): boolean {
-  return code === "request_invalid" && message.includes(UNKNOWN_FIELD)
+  return (code === "request_invalid" || code === "query_invalid") && message.includes(UNKNOWN_FIELD)
 }
 
 /** The message of `addresses_exhausted` for an endpoint. */

@@ -73,7 +73,7 @@ describe("errors", () => {
 
   test("a closed pipe is not an error", async () => {
     const client = {
-      workloads: () => [],
+      workloads: () => [{ id: "1", name: "web", command: ["httpd"] }],
       logs: () => {
         throw new BrokenPipe()
       },

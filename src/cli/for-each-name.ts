@@ -4,6 +4,7 @@ import type { Problem } from "../model/node.ts"
 import type { Context } from "./context.ts"
 import { withProgress } from "./render/progress.ts"
 import { escapeControls } from "./render/text.ts"
+import { withVersionHint } from "./version-hint.ts"
 
 /** Parallel requests of `detach` and `rm`: the daemon combines them into few transactions. */
 export const NAMES_AT_ONCE_MAX = 128
@@ -21,7 +22,16 @@ export interface EndOfAccess {
 export async function forEachName(
   context: Pick<
     Context,
-    "commandName" | "settings" | "io" | "errorStyle" | "sleep" | "reportError" | "writeLine" | "writeJson" | "warnOf"
+    | "client"
+    | "commandName"
+    | "settings"
+    | "io"
+    | "errorStyle"
+    | "sleep"
+    | "reportError"
+    | "writeLine"
+    | "writeJson"
+    | "warnOf"
   >,
   names: readonly string[],
   act: (name: string) => Promise<unknown>,
@@ -52,7 +62,8 @@ export async function forEachName(
       if (context.settings.json) continue
       context.writeLine(name)
       context.warnOf(warnings, { evenIfQuiet: access !== undefined })
-    } catch (thrown) {
+    } catch (error) {
+      const thrown = await withVersionHint(error, context)
       failed.push({ name, error: asOvlError(thrown) })
       context.reportError(thrown)
     }

@@ -6,6 +6,7 @@ import { tokenSource } from "./daemon/join-token.ts"
 import type { GlobalValues } from "./global-options.ts"
 import type { Io } from "./io/io.ts"
 import { readInput } from "./io/read-input.ts"
+import { isLoopbackUrl } from "./loopback-url.ts"
 import type { ResolvedOptions } from "./parse/resolve-options.ts"
 import { usageError } from "./usage-error.ts"
 
@@ -75,8 +76,6 @@ function readCa(io: Io, file: string): string {
   throw usageError("option_value_invalid", `--api-ca: ${file} has no certificate`, "name a file in the PEM format")
 }
 
-const LOOPBACK_HOST = /^(localhost|127(\.\d+){3}|\[::1\])$/
-
 /** A path is allowed, for a proxy. The text is not repeated in errors: it may contain a password. */
 function parseUrl(source: string, text: string): string {
   const url = URL.parse(text)
@@ -84,7 +83,7 @@ function parseUrl(source: string, text: string): string {
     usageError("option_value_invalid", `${source}: ${why}`, "write it as https://192.168.1.51:8500")
   if (!url || !["http:", "https:"].includes(url.protocol)) throw invalid("not an https URL")
   if (url.username || url.password || url.search || url.hash) throw invalid("the URL has a user, a query or a fragment")
-  if (url.protocol === "http:" && !LOOPBACK_HOST.test(url.hostname))
+  if (url.protocol === "http:" && !isLoopbackUrl(text))
     throw invalid("http would send the token in the clear, and is allowed only for a loopback address")
   return url.origin + url.pathname.replace(/\/+$/, "")
 }

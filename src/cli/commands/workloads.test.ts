@@ -141,7 +141,7 @@ test("logs reads this node's workload, else the only one of the name, and says w
   const logsWith = (own: object[], workloads: object[]) => {
     const logs = (_: string, { node = "here" }) => [Buffer.from(node)]
     return ovl(line("logs web"), {
-      client: { workloads: () => own, clusterWorkloads: () => ({ workloads, problems }), logs },
+      client: { workloads: () => own, clusterWorkloads: async () => ({ workloads, problems }), logs },
     })
   }
   expect(await logsWith([on("n1")], [on("n2")])).toEqual({ status: 0, stdout: "here", stderr: "" })

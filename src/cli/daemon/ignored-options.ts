@@ -3,8 +3,8 @@ import { existsSync } from "node:fs"
 import { resolve } from "node:path"
 import type { Identity } from "../../agent/host/identity.ts"
 import type { Context, Settings } from "../context.ts"
+import { isLoopbackUrl } from "../loopback-url.ts"
 import type { Origin } from "../option.ts"
-import { parseHttpAddress } from "../../api/http-address.ts"
 import { KV_VALUE_MAX_BYTES } from "../../base/limits.ts"
 import { etcdUrl } from "../../model/store-url.ts"
 import { isHostPort } from "../../transport/address.ts"
@@ -39,7 +39,8 @@ export function ignoredOptions({ mode, options, origins }: GivenOptions, node: N
     ignored("kv-prefix", `the cluster keeps its prefix ${node.kvPrefix}`)
   if (options.nat && options["public-address"] !== undefined)
     ignored("public-address", "other nodes do not connect to a node with --nat")
-  if (parseHttpAddress(options.http)?.loopback === false) warnings.push(noLoopbackListener(options.http))
+  if (options.http !== "off" && !isLoopbackUrl(`http://${options.http}`))
+    warnings.push(noLoopbackListener(options.http))
   for (const name of Object.keys(BACKUP_OPTIONS)) {
     if (isClient) ignored(name, "only servers save backups, and this node is a client")
     else if (options["backup-every"] === undefined) ignored(name, "no backups are scheduled without --backup-every")

@@ -11,6 +11,7 @@ import { until } from "../../support/wait.ts"
 setDefaultTimeout(120_000)
 
 const IDLE_S = 5
+const CURL_PARTIAL_FILE = 18
 const DAEMON = { extra: ["--http-auth", "required"] }
 const PROXY = "https://ovl.localhost"
 /** Below a path, and with the daemon's address as Host, as nginx sends it by default. */
@@ -79,16 +80,16 @@ describeUnless(NOT_ROOT, notInstalled("haproxy", "openssl"))("behind a proxy", (
       far: start("logs -f far"),
       events: start("events -f --type network_created"),
       flows: start("flows red -f"),
-      capture: start("capture quiet --filter udp"),
+      capture: start("capture quiet udp"),
       wait: start("wait --for network=late --timeout 2m"),
     }
     const ping = start(`ping near far --count 2 --interval ${2 * IDLE_S}s`)
     const plain = node.machine.start([
-      ...words(`curl -s --noproxy * --cacert ${authority} -o /dev/null -w %{http_code} --oauth2-bearer ${token}`),
-      "https://127.0.0.1/v1/kv/tenants/acme/a?index=999999",
+      ...words(`curl -s --noproxy * --cacert ${authority} --oauth2-bearer ${token}`),
+      "https://127.0.0.1/api/v1/workloads/near/logs?follow",
     ])
     expect(await ping.ended).toMatchObject({ status: 0 })
-    expect((await plain.ended).stdout).toBe("504")
+    expect(await plain.ended).toMatchObject({ status: CURL_PARTIAL_FILE, stdout: "up\n" })
     expect(Object.entries(followers).flatMap(([name, each]) => (each.running ? [] : name + each.stderr))).toEqual([])
 
     node.ovl("kv put tenants/acme/a second")

@@ -144,10 +144,11 @@ describeAsRoot("workloads on other nodes", () => {
     expect(await follower.ended).toMatchObject({ status: 6, stderr: expect.stringContaining("on node laptop") })
     expect(user("ps --all-nodes -q")).toMatchObject({
       status: 7,
-      stdout: "job\ncounter\n",
+      stdout: client.try("ps -q --tenant acme").stdout,
       stderr: expect.stringContaining("the workloads of node laptop are not known"),
     })
     expect(user("stop dev --node laptop").status).toBe(6)
+    console.log(server.daemon!.stderr.slice(-3000))
     expect(server.try("ps --all-nodes --tenant blue").status).toBe(0)
   })
 
