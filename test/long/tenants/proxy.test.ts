@@ -41,9 +41,9 @@ describeUnless(NOT_ROOT, notInstalled("haproxy", "openssl"))("behind a proxy", (
   let token: string
   let authority: string
 
-  const remote = (line: string) => [
+  const remote = (line: string, as = token) => [
     ...ovlCommand(),
-    ...words(`--api-url https://127.0.0.1 --api-ca ${authority} --api-token ${token} ${line}`),
+    ...words(`--api-url https://127.0.0.1 --api-ca ${authority} --api-token ${as} ${line}`),
   ]
   const start = (line: string) => node.machine.start(remote(line))
   /** Says a line for SIGTERM, and goes on. */
@@ -103,6 +103,18 @@ describeUnless(NOT_ROOT, notInstalled("haproxy", "openssl"))("behind a proxy", (
       expect(await log.ended).toMatchObject({ status: 0, stdout: expect.stringMatching(/^up\n.*term\n$/s) })
     expect(followers.watch.stderr + followers.events.stderr).toBe("")
     for (const each of Object.values(followers)) each.signal("SIGKILL")
+  })
+
+  test("large bodies pass in both directions, and one that is too large is refused", () => {
+    const administrator = node.ovl("token create --access write")
+    const ovl = (line: string, input = "") => node.machine.try(remote(line, administrator), { input })
+    const value = crypto.getRandomValues(new Uint8Array(250_000)).toHex()
+    const snapshot = join(cluster.scratch, "snapshot")
+    expect(ovl("kv put large -", value).status).toBe(0)
+    expect(ovl("kv put large -", value + value).status).toBe(2)
+    for (const line of [`snapshot save ${snapshot}`, "kv del large", `snapshot restore ${snapshot}`])
+      expect({ line, ...ovl(line) }).toMatchObject({ line, status: 0 })
+    expect(ovl("kv get large").stdout.trim() === value).toBe(true)
   })
 
   test("while the daemon restarts, a command exits 6 and a watch waits", async () => {

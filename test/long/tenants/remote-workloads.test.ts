@@ -148,7 +148,6 @@ describeAsRoot("workloads on other nodes", () => {
       stderr: expect.stringContaining("the workloads of node laptop are not known"),
     })
     expect(user("stop dev --node laptop").status).toBe(6)
-    console.log(server.daemon!.stderr.slice(-3000))
     expect(server.try("ps --all-nodes --tenant blue").status).toBe(0)
   })
 
