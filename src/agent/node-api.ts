@@ -45,8 +45,8 @@ export interface NodeApi {
   trace(request: TraceRequest, scope: TraceScope): Promise<TraceView>
   /** Of all nodes. Errors: network_not_found, flows_not_recorded (conflict). */
   flows: {
-    report(query: FlowQuery, tenant: string): Promise<FlowReport>
-    suggest(query: FlowQuery, tenant: string): Promise<Suggestion>
+    report(query: FlowQuery, tenant: string, share: string): Promise<FlowReport>
+    suggest(query: FlowQuery, tenant: string, share: string): Promise<Suggestion>
   }
   /** `--stale-backup socket`. */
   staleBackupNeedsSocket?: boolean

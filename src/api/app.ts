@@ -5,6 +5,7 @@
 import { Hono } from "hono"
 import type { LocalNode, NodeApi } from "../agent/node-api.ts"
 import type { Log } from "../base/log.ts"
+import { ADMINISTRATORS } from "../base/shares.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { type Audit, callerOf, outcomeOf, TokenIdentifier } from "./audit.ts"
 import { type AccessRequest, authorize, type Caller, refuseCrossSite } from "./access.ts"
@@ -15,6 +16,7 @@ import { answerSimpleKey } from "./consul/kv/fast-path.ts"
 import { BlockingQueries } from "./consul/blocking-queries.ts"
 import { type AppEnv, type Application, type Bindings, pathOf } from "./request-context.ts"
 import { errorAnswer, methodNotAllowed, pathUnknown } from "./errors.ts"
+import { TenantQueues } from "./fair-use.ts"
 import { TokenWatch } from "./token-watch.ts"
 import { openApiRoute } from "./openapi.ts"
 import type { Route, AuditRecord } from "./route.ts"
@@ -40,8 +42,9 @@ export function createApp(
 ): Application {
   const { node } = nodeApi
   const tokenWatch = new TokenWatch(node.cluster, systemClock)
-  const context: ConsulContext = { node, settings: { ...DEFAULT_SETTINGS, ...consul }, blocking, tokenWatch }
-  const hono = createHono(nodeApi, tokenWatch, log, audit, [...ROUTES, openApiRoute, ...pluginRoutes])
+  const queues = new TenantQueues()
+  const context: ConsulContext = { node, settings: { ...DEFAULT_SETTINGS, ...consul }, blocking, queues, tokenWatch }
+  const hono = createHono(nodeApi, context, log, audit, [...ROUTES, openApiRoute, ...pluginRoutes])
   const tokens = new TokenIdentifier(node.cluster)
   return {
     fetch(request, bindings) {
@@ -62,7 +65,13 @@ export function createApp(
   }
 }
 
-function createHono(nodeApi: NodeApi, tokenWatch: TokenWatch, log: Log, audit: Audit | null, served: Route[]) {
+function createHono(
+  nodeApi: NodeApi,
+  { tokenWatch, queues }: ConsulContext,
+  log: Log,
+  audit: Audit | null,
+  served: Route[],
+) {
   const { node } = nodeApi
   // The undecoded path: Hono would decode parts of it, and names must be decoded exactly once.
   const app = new Hono<AppEnv>({ getPath: (_request, options) => pathOf(options!.env!.target) })
@@ -77,7 +86,7 @@ function createHono(nodeApi: NodeApi, tokenWatch: TokenWatch, log: Log, audit: A
         if (!route) return methodNotAllowed(method, pathOf(env.target), methodsOf(routes))
         const isChange = method !== "GET" && route.change !== undefined
         return tokenWatch.serve(caller.grant, req.raw, isChange, (request) =>
-          route.handle({ nodeApi, log, request, params, caller, bindings: env, audit: record }),
+          route.handle({ nodeApi, log, request, params, caller, bindings: env, queues, audit: record }),
         )
       }
       return audit && route?.change ? auditedRoute(audit, route.change, { node, env, record }, answer) : answer()
@@ -104,6 +113,7 @@ async function auditedRoute(
   try {
     const response = await answer((tokenId, tenant) => {
       caller.who = `token/${tokenId}`
+      caller.share = tenant ?? ADMINISTRATORS
       record.tenant = tenant
     })
     const { object, revision = node.catalog.revision } = record
@@ -111,7 +121,7 @@ async function auditedRoute(
     return response
   } catch (error) {
     const { object } = record
-    const { outcome, limitClass } = outcomeOf(error)
+    const { outcome, limitClass } = outcomeOf(error, Boolean(caller.share))
     if (object !== null) audit.write({ ...caller, tenant: record.tenant }, { what, object }, outcome, limitClass)
     throw error
   }

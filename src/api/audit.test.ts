@@ -1,7 +1,11 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../base/manual-clock.ts"
+import { ADMINISTRATORS } from "../base/shares.ts"
 import {
   Audit,
+  type AuditLine,
+  AUDIT_REPEAT_PERIOD_MS,
+  AUDIT_REPEATS_MAX,
   type RateLimitedClass,
   AUDIT_EVERYDAY_LINES_PER_SECOND_MAX as MAX,
   AUDIT_OBJECT_MAX_CHARS,
@@ -43,4 +47,36 @@ test("long names are truncated, and control characters escaped", () => {
   write("x".repeat(10_000))
   write("a\u001b[2J\u009b1m\nfake line")
   expect(told).toEqual([`${"x".repeat(AUDIT_OBJECT_MAX_CHARS)}...`, "a\\x1b[2J\\x9b1m\\x0afake line"])
+})
+
+test("a token is hidden before the name is truncated", () => {
+  const { told, write } = made()
+  write(`${"/".repeat(AUDIT_OBJECT_MAX_CHARS - 20)}Zq3-Xk9_PbT7vLw2RmC8yHd4NfJ6sGa1`)
+  expect(told[0]).toEndWith("/[secret]")
+})
+
+test("a tenant's flood of refusals does not displace those of others", () => {
+  const { told, audit } = made()
+  const refuse = (share: string | undefined, object: string) =>
+    audit.write({ ...ASKER, share }, { what: "network rm", object }, { error: "forbidden" }, "refused")
+  for (let n = 0; n < 1_000; n++) refuse("acme", `acme-${n}`)
+  for (const share of ["blue", undefined, ADMINISTRATORS]) refuse(share, `of ${share}`)
+  expect(told.slice(24)).toEqual(["acme-24", "of blue", "of undefined", "of "])
+})
+
+test("a refusal that is repeated is recorded a few times, and then counted", () => {
+  const lines: AuditLine[] = []
+  const clock = new ManualClock()
+  const sinks = [{ write: (line: AuditLine) => void lines.push(line), omitted() {} }]
+  const audit = new Audit({ scope: "changes", node: "n", clock, sinks })
+  const refuse = (port: number) =>
+    audit.write({ ...ASKER, from: `[::1]:${port}` }, { what: "rm", object: "a" }, { error: "forbidden" }, "refused")
+  for (let port = 0; port < 100; port++) {
+    refuse(port)
+    clock.advance(2_000)
+  }
+  expect(lines).toHaveLength(AUDIT_REPEATS_MAX)
+  clock.advance(AUDIT_REPEAT_PERIOD_MS)
+  refuse(1)
+  expect(lines.slice(AUDIT_REPEATS_MAX).map(({ repeated }) => repeated)).toEqual([100 - AUDIT_REPEATS_MAX, undefined])
 })

@@ -2,10 +2,13 @@
  * The audit: one line for every change requested from this node, done or refused. The caller is identified by the listener
  * and the verified token only; lines never contain values, tokens or keys of the cluster.
  * Changes of keys and sessions are recorded only with the scope `all`. Those and refused requests are limited per second;
- * lines beyond the limit are counted, and the count is recorded.
+ * lines beyond the limit are counted, and the count is recorded. Tenants share each limit fairly.
  */
 import { type Clock, Timer } from "../base/clock.ts"
+import type { ErrorKind } from "../base/error-kind.ts"
 import { asOvlError } from "../base/errors.ts"
+import { fieldsWithoutSecrets } from "../base/secrets.ts"
+import { ADMINISTRATORS, Shares } from "../base/shares.ts"
 import type { Bindings } from "./request-context.ts"
 import { createHash } from "node:crypto"
 import type { Cluster } from "../cluster/cluster.ts"
@@ -15,11 +18,17 @@ import { type AccessRequest, presentedToken } from "./access.ts"
 import { checkToken } from "./token-watch.ts"
 
 /**
- * Rate limits for changes of keys and sessions, and for refused requests: together below the 10,000 lines in 30 s at which
+ * Rate limits for changes of keys and sessions, and for refused requests: for one tenant, below the 10,000 lines in 30 s at which
  * journald starts to drop lines (RateLimitBurst in journald.conf(5)).
  */
 export const AUDIT_EVERYDAY_LINES_PER_SECOND_MAX = 250
 const AUDIT_REFUSED_LINES_PER_SECOND_MAX = 25
+/** Lines about the same refusal in one period, that period, and the number of refusals that are remembered in it. */
+export const AUDIT_REPEATS_MAX = 5
+export const AUDIT_REPEAT_PERIOD_MS = 600_000
+const REMEMBERED_REFUSALS_MAX = 1_024
+/** The share of callers without a valid token. No tenant has this name. */
+const STRANGERS = "-"
 /** Longer object names are truncated. */
 export const AUDIT_OBJECT_MAX_CHARS = 256
 
@@ -55,6 +64,8 @@ export type AuditLine = AuditedChange &
     tenant?: string
     /** The node that received the request. */
     node: string
+    /** The line stands for this number of further refusals of the same request. */
+    repeated?: number
   }
 
 /** A target of audit lines. `omitted` records the number of lines dropped by a rate limit. */
@@ -76,6 +87,8 @@ export interface AuditedCaller {
   from: string
   user?: string
   tenant?: string | undefined
+  /** Its part of the rate limits. Left out without a token. */
+  share?: string
 }
 
 /**
@@ -91,6 +104,7 @@ export class Audit {
   readonly #node: string
   readonly #sinks: readonly AuditSink[]
   readonly #bounds: Record<RateLimitedClass, RateLimit>
+  readonly #repeats: Repeats
 
   constructor({ scope, node, clock, sinks }: AuditOptions) {
     this.scope = scope
@@ -104,6 +118,7 @@ export class Audit {
       everyday: bound("everyday", AUDIT_EVERYDAY_LINES_PER_SECOND_MAX),
       refused: bound("refused", AUDIT_REFUSED_LINES_PER_SECOND_MAX),
     }
+    this.#repeats = new Repeats(clock, (line) => this.#record(line))
   }
 
   /** `limitClass` is null for changes of the cluster, which are always recorded. */
@@ -113,17 +128,66 @@ export class Audit {
     outcome: AuditedOutcome,
     limitClass: RateLimitedClass | null,
   ): void {
-    if (limitClass !== null && !this.#bounds[limitClass].allow()) return
-    const { who, from, user, tenant = DEFAULT_TENANT } = caller
+    const { who, from, user, tenant = DEFAULT_TENANT, share = who === "socket" ? ADMINISTRATORS : STRANGERS } = caller
     const optional = { ...(user && { user }), ...(tenant !== DEFAULT_TENANT && { tenant }) }
-    const line = { who, from, node: this.#node, what, object: printable(object), ...outcome, ...optional }
+    // Hidden before it is truncated, which would leave a part of a secret.
+    const shown = fieldsWithoutSecrets({ who, from, node: this.#node, what, object, ...outcome, ...optional })
+    const line = { ...shown, object: printable(shown.object) }
+    if (limitClass === "refused" && this.#repeats.absorb(line)) return
+    if (limitClass !== null && !this.#bounds[limitClass].allow(share)) return
+    if (limitClass === "refused") this.#repeats.remember(line)
+    this.#record(line)
+  }
+
+  #record(line: AuditLine): void {
     for (const sink of this.#sinks) sink.write(line)
   }
 
   /** Records the pending counts of omitted lines. */
   close(): void {
     for (const bound of Object.values(this.#bounds)) bound.close()
+    this.#repeats.flush()
   }
+}
+
+/** Counts the refusals of a program that keeps trying, and records each count at the end of the period. */
+class Repeats {
+  readonly #seen = new Map<string, { line: AuditLine; count: number }>()
+  readonly #record: (line: AuditLine) => void
+  readonly #period: Timer
+
+  constructor(clock: Clock, record: (line: AuditLine) => void) {
+    this.#record = record
+    this.#period = new Timer(clock, () => this.flush())
+  }
+
+  /** Whether the line was counted, because it has been written often enough. */
+  absorb(line: AuditLine): boolean {
+    const seen = this.#seen.get(refusalKey(line))
+    if (!seen || seen.count < AUDIT_REPEATS_MAX) return false
+    seen.count++
+    return true
+  }
+
+  /** Call for each line that is written. */
+  remember(line: AuditLine): void {
+    const key = refusalKey(line)
+    const count = this.#seen.get(key)?.count ?? 0
+    if (count > 0 || this.#seen.size < REMEMBERED_REFUSALS_MAX) this.#seen.set(key, { line, count: count + 1 })
+    this.#period.setUnlessPending(AUDIT_REPEAT_PERIOD_MS)
+  }
+
+  flush(): void {
+    this.#period.cancel()
+    for (const { line, count } of this.#seen.values())
+      if (count > AUDIT_REPEATS_MAX) this.#record({ ...line, repeated: count - AUDIT_REPEATS_MAX })
+    this.#seen.clear()
+  }
+}
+
+/** Each connection has another port. */
+function refusalKey(line: AuditLine): string {
+  return JSON.stringify({ ...line, from: line.from.replace(/:\d+$/, "") })
 }
 
 /** Allows `max` lines per second, and reports the number of the others at most a second after the first of them. */
@@ -132,24 +196,28 @@ class RateLimit {
   readonly #clock: Clock
   readonly #onOmitted: (count: number) => void
   #second = Number.NEGATIVE_INFINITY
-  #passed = 0
+  #passed: Shares
   #leftOut = 0
   readonly #report: Timer
 
   constructor(max: number, clock: Clock, onOmitted: (count: number) => void) {
     this.#max = max
+    this.#passed = new Shares(max)
     this.#clock = clock
     this.#onOmitted = onOmitted
     this.#report = new Timer(clock, () => this.#reportOmitted())
   }
 
-  allow(): boolean {
+  allow(share: string): boolean {
     const now = this.#clock.monotonic()
     if (now - this.#second >= SECOND_MS) {
       this.#second = now
-      this.#passed = 0
+      this.#passed = new Shares(this.#max)
     }
-    if (++this.#passed <= this.#max) return true
+    if (this.#passed.admits(share)) {
+      this.#passed.take(share)
+      return true
+    }
     this.#leftOut++
     this.#report.setUnlessPending(SECOND_MS)
     return false
@@ -173,14 +241,27 @@ export function callerOf({ listener, remote, user }: Pick<Bindings, "listener" |
     const name = user?.()
     return { who: "socket", from: "local", ...(name === undefined ? {} : { user: name }) }
   }
-  if (listener.kind === "peer") return { who: `node/${listener.node}`, from: listener.node }
+  if (listener.kind === "peer")
+    return {
+      who: `node/${listener.node}`,
+      from: listener.node,
+      share: listener.tenants?.join() ?? `node/${listener.node}`,
+    }
   return { who: "nobody", from: remote() }
 }
 
-/** The audit fields of an error. */
-export function outcomeOf(thrown: unknown): { outcome: AuditedOutcome; limitClass: RateLimitedClass | null } {
+/** Errors of requests that have changed nothing, and that a caller can cause at will. */
+const REJECTIONS: readonly ErrorKind[] = ["usage", "invalid", "too_large", "not_found", "conflict"]
+
+/** The audit fields of an error. With `limitsRejections`, for tenants and nodes, rejected requests count as refused. */
+export function outcomeOf(
+  thrown: unknown,
+  limitsRejections: boolean,
+): { outcome: AuditedOutcome; limitClass: RateLimitedClass | null } {
   const { code, kind } = asOvlError(thrown)
-  return { outcome: { error: code }, limitClass: kind === "unauthorized" || kind === "forbidden" ? "refused" : null }
+  const isRejected = REJECTIONS.includes(kind) || code === "capture_busy"
+  const isRefused = kind === "unauthorized" || kind === "forbidden" || (limitsRejections && isRejected)
+  return { outcome: { error: code }, limitClass: isRefused ? "refused" : null }
 }
 
 /** Untrusted text with a limited length and escaped control characters. */

@@ -6,9 +6,12 @@ import type { ForwardingNode, HttpRequestMessage, HttpResponseMessage } from "..
 import type { StaleRead } from "../agent/servers/monotonic-reads.ts"
 import type { LocalNode } from "../agent/node-api.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
+import { Shares } from "../base/shares.ts"
 import { isUnanswered } from "../store/errors.ts"
+import { peerBusy } from "../transport/session/session-errors.ts"
 import { type Caller, forwardedAuthorization } from "./access.ts"
 import { unansweredChange } from "./errors.ts"
+import { shareOf } from "./fair-use.ts"
 import { type Application, queryOf } from "./request-context.ts"
 
 /** Connection-specific headers (RFC 9110 section 7.6.1), and those that the next hop sets itself. */
@@ -28,6 +31,10 @@ const HOP_BY_HOP_HEADERS = new Set([
 /** Credentials are checked on this node and not forwarded; the server learns only the tenants of the caller. */
 const UNFORWARDED_HEADERS = new Set(["authorization", "x-consul-token", "cookie", "origin"])
 
+/** Requests that wait for the server's answer. Each is a subscription of the one connection. */
+const FORWARDED_MAX = 32_768
+const forwarded = new Shares(FORWARDED_MAX)
+
 interface Forwarded {
   caller: Caller
   method: string
@@ -38,16 +45,21 @@ interface Forwarded {
   stale?: StaleRead
 }
 
-/** Errors, all unavailable: no_server; for a change also outcome_unknown. */
+/** Errors, all unavailable: no_server, peer_busy; for a change also outcome_unknown. */
 export async function forward(
   node: LocalNode,
   { caller, method, target, headers, body, signal, stale }: Forwarded,
 ): Promise<Response> {
   const passed = [...headers].filter(([name]) => !HOP_BY_HOP_HEADERS.has(name) && !UNFORWARDED_HEADERS.has(name))
   const question = { method, target: withoutToken(target), headers: [...passed, forwardedAuthorization(caller)], body }
-  const answer = await node.forwardRequest(question, signal, stale ?? null).catch((error) => {
-    throw method === "GET" ? asNoServer(error) : unansweredChange(error, "outcome_unknown")
-  })
+  const share = shareOf(caller)
+  if (!forwarded.admits(share)) throw peerBusy(`${FORWARDED_MAX} requests are waiting for the server already`)
+  const answer = await node
+    .forwardRequest(question, signal, stale ?? null)
+    .finally(forwarded.take(share))
+    .catch((error) => {
+      throw method === "GET" ? asNoServer(error) : unansweredChange(error, "outcome_unknown")
+    })
   const hasBody = answer.status !== 204 && answer.status !== 304
   return new Response(hasBody ? ownBytes(answer.body) : null, { status: answer.status, headers: answer.headers })
 }

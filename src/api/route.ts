@@ -11,6 +11,7 @@ import { readJson, API_BODY_MAX_BYTES } from "./body.ts"
 import { withCurrentCatalog } from "./current-catalog.ts"
 import { type Bindings, queryOf } from "./request-context.ts"
 import { schemaError, unansweredChange } from "./errors.ts"
+import { fairTurn, type Requester, shareOf, type TenantQueues } from "./fair-use.ts"
 import { chooseTenant, memberOf } from "./tenant-scope.ts"
 
 /** A boolean query parameter: `?force`, `?force=true`, `?force=false`; default false. */
@@ -26,6 +27,8 @@ export const flagSchema = z
 export interface RouteCall<Body, Query> extends NodeApi {
   log: Log
   caller: Caller
+  /** The caller's part of limits that tenants share, whichever tenant the request is about. */
+  share: string
   /** A tenant's name, or ALL_TENANTS. */
   tenant: string
   params: Record<string, string>
@@ -72,6 +75,7 @@ export interface RouteRequest {
   params: Record<string, string>
   caller: Caller
   bindings: Bindings
+  queues: TenantQueues
   audit: AuditRecord
 }
 
@@ -91,6 +95,8 @@ interface Definition<Body extends z.ZodType, Query extends z.ZodObject>
   query?: Query
   /** Without a tenant in the request, it is about all tenants of the caller instead of `default`. */
   spansTenants?: true
+  /** The answer is computed in slices, so a tenant gets only a few at a time. */
+  isCostly?: true
   /** The tenant, if the body can name one. */
   tenantIn?(body: z.infer<Body>): string | undefined
   /**
@@ -112,7 +118,7 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
   const unnamedTenant = definition.spansTenants ? ALL_TENANTS : DEFAULT_TENANT
   return {
     ...definition,
-    async handle({ nodeApi, log, request, params, caller, bindings, audit: record }) {
+    async handle({ nodeApi, log, request, params, caller, bindings, queues, audit: record }) {
       const nameIt = (result: unknown) => {
         if (definition.object) record.object = definition.object({ params, body, query, result })
       }
@@ -130,12 +136,15 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
       nameIt(null)
       const requested = definition.tenantIn?.(body) ?? inQuery ?? request.headers.get("x-ovl-tenant") ?? undefined
       const user = () => bindings.user?.()
-      const call = { ...nodeApi, log, caller, params, body, query, signal, disableIdleTimeout, user, waitFor }
-      const result = await withCurrentCatalog(nodeApi.node, () => {
-        const tenant = chooseTenant(nodeApi.node, caller, requested, unnamedTenant)
-        if (tenant !== ALL_TENANTS) record.tenant = tenant
-        return definition.handle({ ...call, tenant, node: memberOf(nodeApi.node, tenant) })
-      }).catch((error) => {
+      const share = shareOf(caller)
+      const call = { ...nodeApi, log, caller, share, params, body, query, signal, disableIdleTimeout, user, waitFor }
+      const handle = () =>
+        withCurrentCatalog(nodeApi.node, () => {
+          const tenant = chooseTenant(nodeApi.node, caller, requested, unnamedTenant)
+          if (tenant !== ALL_TENANTS) record.tenant = tenant
+          return definition.handle({ ...call, tenant, node: memberOf(nodeApi.node, tenant) })
+        })
+      const result = await inTurn(definition, queues, call, handle).catch((error) => {
         throw definition.change && !answer.type ? unansweredChange(error) : error
       })
       nameIt(result)
@@ -145,6 +154,18 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
       return Response.json(result, { status: answer.status })
     },
   }
+}
+
+async function inTurn(
+  { change, isCostly }: { change?: string; isCostly?: true },
+  queues: TenantQueues,
+  requester: Requester,
+  handle: () => Promise<unknown>,
+): Promise<unknown> {
+  if (change) return queues.change(requester, handle)
+  if (isCostly) return queues.compute(requester, handle)
+  await fairTurn(requester)
+  return handle()
 }
 
 async function checkBody(request: Request, schema: z.ZodType, maxBytes: number): Promise<unknown> {

@@ -3,8 +3,10 @@
  * concern any of them, so it is for administrators.
  */
 import type { Labels } from "../base/measures.ts"
+import { fieldsWithoutSecrets, withoutSecrets } from "../base/secrets.ts"
 import type { EventView } from "../model/event.ts"
-import type { Problem, StatusView } from "../model/node.ts"
+import { healthOf, type Problem, type StatusView } from "../model/node.ts"
+import { sharedNetworks } from "../model/services/ingress.ts"
 import { withTenant } from "../model/tenant-hints.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
 import type { RouteCall } from "./route.ts"
@@ -15,23 +17,44 @@ function maySee({ caller, tenant }: Viewer, owner: string | undefined): boolean 
   return owner === undefined ? caller.tenants === null : tenant === ALL_TENANTS || tenant === owner
 }
 
-/** Null if the viewer may not see it. Every caller may list the nodes, so it gets their events. */
+/** Every caller may list the nodes, so it gets their events. */
+export function maySeeEvent(viewer: Viewer, { tenant, type }: EventView): boolean {
+  return maySee(viewer, tenant) || type.startsWith("node_")
+}
+
+/** Null if the viewer may not see it. Tokens in it are hidden. */
 export function shownEvent(viewer: Viewer, event: EventView): EventView | null {
-  const { tenant: owner, ...rest } = event
-  if (!maySee(viewer, owner) && !event.type.startsWith("node_")) return null
+  if (!maySeeEvent(viewer, event)) return null
+  const shown = { ...event, message: withoutSecrets(event.message), fields: fieldsWithoutSecrets(event.fields) }
+  const { tenant: owner, ...rest } = shown
   if (owner === undefined || owner === DEFAULT_TENANT) return rest
   // A former tenant may have had the same name.
   const since = viewer.caller.tenants && viewer.node.catalog.find("tenants", owner)?.created
-  return since && event.time < since ? null : event
+  return since && event.time < since ? null : { ...shown, tenant: withoutSecrets(owner) }
 }
 
-/** Of a problem that is not the viewer's, only the code is shown. Another tenant's warnings are left out. */
-export function shownProblems(viewer: Viewer, problems: readonly Problem[]): Problem[] {
+/** Says by a node's name whether the path from `nodeId` to it matters to the viewer: its tenant has frames on it. */
+function usedPaths({ node }: Viewer, nodeId: string): (peer: string) => boolean {
+  const { catalog } = node
+  // A client lacks the endpoints of networks that it does not take part in.
+  if (!catalog.isPart || (node.store === null && nodeId !== node.id)) return () => true
+  const peerIds = sharedNetworks(catalog, nodeId).flatMap(([, nodeIds]) => nodeIds)
+  const peers = new Set(peerIds.map((id) => catalog.nameOf("nodes", id)))
+  return (peer) => peers.has(peer)
+}
+
+/**
+ * Leaves out the problems of other tenants, and of paths that only they use. Of a problem of the node as a whole, a tenant
+ * sees only the code.
+ */
+export function shownProblems(viewer: Viewer, problems: readonly Problem[], nodeId = viewer.node.id): Problem[] {
+  const isUsed = usedPaths(viewer, nodeId)
   return problems.flatMap(({ tenant: owner, ...problem }): Problem[] => {
-    const { code, level } = problem
+    const { code, level, peer } = problem
+    if (peer !== undefined && !isUsed(peer)) return []
     if (!maySee(viewer, owner)) {
       const hint = `an administrator sees details in \`ovl status\`; \`ovl explain ${code}\``
-      return owner !== undefined && level === "warning" ? [] : [{ code, message: `problem ${code}`, hint, level }]
+      return owner !== undefined ? [] : [{ code, message: `problem ${code}`, hint, level }]
     }
     if (owner === undefined || owner === DEFAULT_TENANT) return [problem]
     return [
@@ -45,11 +68,18 @@ export function shownProblems(viewer: Viewer, problems: readonly Problem[]): Pro
   })
 }
 
+/** An error that is left out does not make the node degraded for the viewer. */
 export function shownStatus(viewer: Viewer, status: StatusView): StatusView {
   const problems = shownProblems(viewer, status.problems)
-  if (viewer.caller.tenants === null) return { ...status, problems }
-  const { backup: _backup, tunnel: _tunnel, ...rest } = status
-  return { ...rest, networks: viewer.node.catalog.networks.size, problems }
+  const shown = { ...status, problems, health: healthOf({ ...status, problems }) }
+  if (viewer.caller.tenants === null) return shown
+  const { backup: _backup, tunnel: _tunnel, ...rest } = shown
+  const isUsed = usedPaths(viewer, viewer.node.id)
+  return {
+    ...rest,
+    networks: viewer.node.catalog.networks.size,
+    paths: status.paths?.filter(({ node }) => isUsed(node)),
+  }
 }
 
 /** A value about a network has the label `tenant`, except in `default`, which also sees the values about the node. */

@@ -32,3 +32,14 @@ test("for programs, a JSON object a line, whatever the fields hold", () => {
     { time: "T", level: "error", message: "gone" },
   ])
 })
+
+test.each([lineLog, jsonLog])("a token is hidden in the message and in every field", (logOf) => {
+  const token = `ovl1.${"A".repeat(43)}.0123456789ab.${"s".repeat(32)}`
+  let written = ""
+  logOf(
+    (line) => (written += line),
+    "info",
+    () => "T",
+  ).warn(`no network ${token}`, { why: `${token}\n` })
+  expect([written.match(/\[token:0123456789ab\]/g)?.length, written.includes("sss")]).toEqual([2, false])
+})

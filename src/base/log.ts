@@ -1,4 +1,6 @@
-/** The daemon's log: one line on stderr for each event, with level, message and fields. It never contains user data. */
+/** The daemon's log: one line on stderr for each event, with level, message and fields. Tokens in them are hidden. */
+import { fieldsWithoutSecrets, withoutSecrets } from "./secrets.ts"
+
 export type LogLevel = "debug" | "info" | "warn" | "error"
 /** Every line has these fields already. */
 export type LogFields = Record<string, string | number | boolean | null | undefined> & {
@@ -39,7 +41,8 @@ function logOf(write: (line: string) => void, minLevel: LogLevel, now: () => str
   const at =
     (level: LogLevel) =>
     (message: string, fields: LogFields = {}) => {
-      if (ORDER.indexOf(level) >= ORDER.indexOf(minLevel)) write(`${lineOf(now(), level, message, fields)}\n`)
+      if (ORDER.indexOf(level) < ORDER.indexOf(minLevel)) return
+      write(`${lineOf(now(), level, withoutSecrets(message), fieldsWithoutSecrets(fields))}\n`)
     }
   return { debug: at("debug"), info: at("info"), warn: at("warn"), error: at("error") }
 }

@@ -51,6 +51,7 @@ import { removeTenant } from "./tenants/removal.ts"
 import { createTenant, tenantUsage, updateTenant } from "./tenants/tenants.ts"
 import { OptimisticTransactions } from "./transactions.ts"
 import type { FeatureUse } from "../model/features.ts"
+import { nodesWithout } from "../model/features.ts"
 
 /** Ids of removed nodes that a server remembers, to refuse their connections without asking the leader. */
 const REMOVED_NODES_MAX = 1_024
@@ -137,6 +138,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const context: ClusterContext = { ...options, catalog, transactions: new OptimisticTransactions(store, clock) }
   const convergence = new ConvergenceTracker(clock)
   const requests = new RequestRelay(clock)
+  const knowsShares = () => nodesWithout(catalog().nodes.values(), "tenant_shares").length === 0
   const unlisten = replication.onChange(() => {
     if (replication.status().role !== "leader") requests.endLongPolls()
   })
@@ -179,7 +181,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     },
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),
     ...livenessCalls(context, requests),
-    ...withLimitedNodes(requests.calls, { scopeOf, nameOf: (nodeId) => nodeName(store, nodeId) }),
+    ...withLimitedNodes(requests.calls, { scopeOf, nameOf: (nodeId) => nodeName(store, nodeId), knowsShares }),
     follow: (fromRevision, onBatch, onEnd, interest, position, nodeId) =>
       stream.subscribe(
         fromRevision,

@@ -429,27 +429,28 @@ function createDiagnostics(
     ...[underlay, paths, names, tunnel].flatMap((part) => part?.problems() ?? []),
   ]
   handleQueries(requests, { ...common, dataplane, tunnel, paths, problems })
-  const trace: NodeApi["trace"] = async (request, { tenant, hidesHosts }) => {
+  const trace: NodeApi["trace"] = async (request, { tenant, share, hidesHosts }) => {
     const tracer = await import("../agent/trace/tracer.ts")
-    return tracer.trace({ ...common, ...catalogsOf(common, tenant), requests, hidesHosts, findings }, request)
+    return tracer.trace({ ...common, ...scopeOf(common, tenant, share), hidesHosts, findings }, request)
   }
   return { prober, probes, paths, pinger, capturer, requests, trace, ...createFlowParts(common, dataplane) }
 }
 
-function catalogsOf({ catalog, replica }: Common, tenant: string) {
+/** What a request about the tenant works with. */
+function scopeOf({ catalog, replica, requests }: Common, tenant: string, share: string) {
   const completeCatalog = async (ids: readonly string[] | null = null) =>
     (await replica.completeCatalog(ids)).of(tenant)
-  return { catalog: catalog.of(tenant), completeCatalog }
+  return { catalog: catalog.of(tenant), completeCatalog, requests: requests.of(share) }
 }
 
 function createFlowParts(common: Common, dataplane: DataPlane) {
   const flowRecorder = new FlowRecorder({ ...common, isLocal: (id) => dataplane.localNetwork(id) !== null })
   common.requests.handle("flows", (request) => flowRecorder.answer(request))
-  const options = (tenant: string) => ({ ...common, ...catalogsOf(common, tenant) })
+  const options = (tenant: string, share: string) => ({ ...common, ...scopeOf(common, tenant, share) })
   const reports = () => import("../agent/flows/reports.ts")
   const flows: NodeApi["flows"] = {
-    report: async (query, tenant) => (await reports()).flowReport(options(tenant), query),
-    suggest: async (query, tenant) => (await reports()).suggestRules(options(tenant), query),
+    report: async (query, tenant, share) => (await reports()).flowReport(options(tenant, share), query),
+    suggest: async (query, tenant, share) => (await reports()).suggestRules(options(tenant, share), query),
   }
   return { flowRecorder, flows }
 }

@@ -9,7 +9,7 @@ import type { TraceWatches } from "../agent/trace/trace-watches.ts"
 import { readTraffic } from "../agent/traffic/traffic.ts"
 import type { NodeRequests } from "../agent/requests/node-requests.ts"
 
-/** The newest events in one answer. */
+/** The newest events of each tenant in one answer. */
 const EVENTS_MAX = 50
 
 export interface QueryHandlerOptions extends TraceHost {
@@ -25,12 +25,12 @@ export function handleQueries(requests: NodeRequests, options: QueryHandlerOptio
     return loaded
   }
   for (const name of ["watchTrace", "watchLeg", "watchUdp"] as const)
-    requests.handle(name, async (task) => {
-      ;(await watches()).watch(task)
+    requests.handle(name, async (task, { share }) => {
+      ;(await watches()).watch(task, share)
       return null
     })
-  requests.handle("watchPort", async (task) => {
-    ;(await watches()).watchPort(task)
+  requests.handle("watchPort", async (task, { share }) => {
+    ;(await watches()).watchPort(task, share)
     return null
   })
   requests.handle("finishPort", async (token) => (await watches()).finishPort(token))
@@ -44,6 +44,12 @@ export function handleQueries(requests: NodeRequests, options: QueryHandlerOptio
     const traffic = wanted?.traffic ? readTraffic(catalog, nodeId) : []
     const readAtMs = clock.monotonic()
     const paths = wanted?.traffic ? networkPaths(options.paths.pairs()) : []
-    return { readAtMs, traffic, events: events.slice(-EVENTS_MAX), problems: options.problems(), paths }
+    return { readAtMs, traffic, events: newestOfEachTenant(events), problems: options.problems(), paths }
   })
+}
+
+function newestOfEachTenant(events: EventView[]): EventView[] {
+  const byTenant = Map.groupBy(events, ({ tenant }) => tenant)
+  const newest = new Set(byTenant.values().flatMap((own) => own.slice(-EVENTS_MAX)))
+  return events.filter((event) => newest.has(event))
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { sortInSlices } from "./slices.ts"
+import { SLICE_MS, sortInSlices, takeSliceOf } from "./slices.ts"
 
 test("a long list is sorted in several turns of the event loop", async () => {
   const count = 5_003
@@ -10,4 +10,18 @@ test("a long list is sorted in several turns of the event loop", async () => {
   })
   expect(await sortInSlices(items, (a, b) => a - b)).toEqual(Array.from({ length: count }, (_, n) => n))
   expect(hasYielded).toBe(true)
+})
+
+test("shares are served in rotation, and the event loop turns after work that has used up a slice", async () => {
+  const order: string[] = []
+  const work = async (share: string) => {
+    await takeSliceOf(share)
+    // The work counts also where it follows further promises.
+    for (let n = 0; n < 10; n++) await null
+    Bun.sleepSync(SLICE_MS + 1)
+    order.push(share)
+    setImmediate(() => order.push("turn"))
+  }
+  await Promise.all(["acme", "acme", "acme", "blue"].map(work))
+  expect(order.join(" ")).toBe("acme turn blue turn acme turn acme")
 })

@@ -1,5 +1,6 @@
 /** Long computations in slices, between which the event loop does other work. */
 import { setImmediate as nextTurn } from "node:timers/promises"
+import { takeNext } from "../base/shares.ts"
 
 /** How long a computation keeps the event loop. */
 export const SLICE_MS = 2
@@ -14,6 +15,36 @@ let lastTurn: Promise<void> = Promise.resolve()
 export function takeTurn(): Promise<void> {
   lastTurn = lastTurn.then(() => nextTurn())
   return lastTurn
+}
+
+/** The callers of `takeSliceOf`, by share. */
+const sliceQueues = new Map<string, (() => void)[]>()
+let isServing = false
+
+/**
+ * Resolves at the end of this turn of the event loop, or of a later one. The shares are served in rotation, and a turn
+ * serves no further caller once their work has taken a slice.
+ */
+export function takeSliceOf(share: string): Promise<void> {
+  const queue = sliceQueues.get(share) ?? []
+  sliceQueues.set(share, queue)
+  if (!isServing) void serveSlices()
+  return new Promise((resolve) => queue.push(resolve))
+}
+
+async function serveSlices(): Promise<void> {
+  isServing = true
+  while (sliceQueues.size > 0) {
+    await nextTurn()
+    const end = performance.now() + SLICE_MS
+    for (const share of sliceQueues.keys()) {
+      takeNext(sliceQueues, share)()
+      // A tick runs after all promise callbacks, so the caller has done all that it can without waiting.
+      await new Promise((resolve) => process.nextTick(resolve))
+      if (performance.now() >= end) break
+    }
+  }
+  isServing = false
 }
 
 /** The first slice runs before this returns. Give `itemsPerReading` 1 if one item may take a millisecond. */

@@ -125,6 +125,11 @@ export class Catalog {
     this.#records.set("nodes", this.nodes)
   }
 
+  /** Whether `of` has made it, so that it lacks the records of other tenants. */
+  get isPart(): boolean {
+    return this.#ofTenant === null
+  }
+
   get revision(): number {
     return this.#common.revision
   }

@@ -69,6 +69,8 @@ export const FEATURES = {
   authority_rotation: "0.4.0",
   /** Quotas of services and keys, a tenant's share of sessions, and `tenant rm --force`. */
   tenant_limits: "0.4.0",
+  /** Requests between nodes name the tenant whose part of the limits they use. */
+  tenant_shares: "0.4.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

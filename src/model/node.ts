@@ -140,6 +140,8 @@ export const problemSchema = z.object({
   hint: z.string(),
   level: z.enum(["error", "warning"]),
   tenant: z.string().optional(),
+  /** Only for a problem of the path to another node: its name. */
+  peer: z.string().optional(),
 })
 export type Problem = z.infer<typeof problemSchema>
 
@@ -176,6 +178,11 @@ export const statusViewSchema = z.object({
   problems: z.array(problemSchema),
 })
 export type StatusView = z.infer<typeof statusViewSchema>
+
+export function healthOf(status: Pick<StatusView, "cluster" | "kernel" | "problems">): StatusView["health"] {
+  const hasError = status.problems.some(({ level }) => level === "error")
+  return status.cluster.leader === null || !status.kernel.inSync || hasError ? "degraded" : "ok"
+}
 
 /** Tenants of one limited node. */
 export const NODE_TENANTS_MAX = 64

@@ -120,9 +120,9 @@ export class StoreEngine extends StateQueries implements Store {
     return this.#revisionWaiter.wait(revision, timeoutMs)
   }
 
-  view(): View {
+  view(share?: string): View {
     this.checkOpen()
-    return this.#views.open(this.revision)
+    return this.#views.open(this.revision, share)
   }
 
   async transact(transaction: Transaction): Promise<TransactionResult> {

@@ -12,8 +12,8 @@ export const COMMIT_BATCH_MAX_COMMANDS = 256
 export const WRITE_AHEAD_BYTES = 1_048_576
 /** Events that the history of watches keeps. A command that changes more keys ends all watches with `compacted`. */
 export const WATCH_HISTORY_MAX_EVENTS = 16_384
-/** Watches, and blocking queries. */
-export const WATCHERS_MAX = 100_000
+/** Watches, and waits: more than the blocking queries of all tenants need together. */
+export const WATCHERS_MAX = 180_000
 /** Length of a lease or session id. */
 export const LEASE_ID_MAX_BYTES = 128
 /** Sessions in the store. A tenant within its share may exceed it. */

@@ -298,8 +298,8 @@ export interface Store extends StoreReads {
    * leader every acknowledged revision is shown at once; other servers may be behind.
    */
   reached(revision: number, timeoutMs: number): Promise<boolean>
-  /** Opens a view of the present state. Throws `store_busy` if STORE_VIEWS_MAX are open. */
-  view(): View
+  /** Opens a view of the present state. Throws `store_busy` if the share, by default that of administrators, has too many. */
+  view(share?: string): View
   /**
    * Resolves when the change is committed. Rejects with `store_busy` (queue full), `store_full` (no disk space;
    * deletions still work), `store_failed`, `store_closed`, `lease_unknown` (an operation names a missing lease),

@@ -199,7 +199,8 @@ function nodeRoutes(requests: Pick<NodeRequests, "call">): Route[] {
       }),
       answer: { status: 200 },
       async handle({ body, ...call }) {
-        const results = await requests.call(Object.keys(body), "activity", body, { timeoutMs: ACTIVITY_TIMEOUT_MS })
+        const options = { timeoutMs: ACTIVITY_TIMEOUT_MS, share: call.share }
+        const results = await requests.call(Object.keys(body), "activity", body, options)
         const shownOf = (id: string, result: RequestResult<"activity">) =>
           "failure" in result ? shown(result) : { answer: shownActivity(call, id, result.answer) }
         return Object.fromEntries([...results].map(([id, result]) => [id, shownOf(id, result)]))
@@ -211,9 +212,9 @@ function nodeRoutes(requests: Pick<NodeRequests, "call">): Route[] {
       summary: "The kernel objects of a network on a node",
       requirement: "read",
       answer: { status: 200 },
-      async handle({ node, params }) {
+      async handle({ node, share, params }) {
         const { id } = node.catalog.get("nodes", params.node!)
-        const results = await requests.call([id], "kernel", node.catalog.get("networks", params.network!).id)
+        const results = await requests.call([id], "kernel", node.catalog.get("networks", params.network!).id, { share })
         return shown(results.get(id)!)
       },
     }),
@@ -261,7 +262,7 @@ function shownActivity(viewer: Viewer, nodeId: string, activity: Activity): Acti
       (row) => tenantOf(row) === viewer.node.catalog.tenant && mayServe(node, tenantOf(row)),
     ),
     events: activity.events.filter(isOfNode).flatMap((event) => shownEvent(viewer, event) ?? []),
-    problems: shownProblems(viewer, activity.problems.filter(isOfNode)),
+    problems: shownProblems(viewer, activity.problems.filter(isOfNode), nodeId),
   }
 }
 

@@ -300,7 +300,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       suggest: async ({ network }) => ({ ...coverageOf(network), rules: [] }),
     },
     pinger: {
-      ping: async (request, _tenant, onLine = () => {}) => {
+      ping: async (request, _tenant, _share, onLine = () => {}) => {
         const { sides } = pairOf(catalog, request, "ping")
         onLine({ pair: sides })
         const reply = { seq: 1, ms: 0.5, why: null }

@@ -1,6 +1,7 @@
 /** Captures frames on this node and, through the leader, on others. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { CAPTURES_MAX } from "../../base/limits.ts"
+import { ADMINISTRATORS, Shares } from "../../base/shares.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { CapturePart, CaptureRequest } from "../../model/diagnostics/capture.ts"
 import { handoverSocket } from "../../model/diagnostics/capture-handover.ts"
@@ -32,10 +33,13 @@ export interface CapturerOptions extends Pick<AgentContext, "nodeId" | "runDir" 
 export class Capturer {
   readonly #o: CapturerOptions
   readonly #running = new Set<CaptureProcess>()
+  readonly #shares = new Shares(CAPTURES_MAX)
 
   constructor(options: CapturerOptions) {
     this.#o = options
-    options.requests.handleStream("capture", (parts) => this.#captureFor(parts[options.nodeId]!))
+    options.requests.handleStream("capture", (parts, { share = ADMINISTRATORS }) =>
+      this.#captureFor(parts[options.nodeId]!, share),
+    )
   }
 
   close(): void {
@@ -46,7 +50,12 @@ export class Capturer {
    * The frames as pcapng, until the request is fulfilled, `signal` is aborted or the stream cancelled. Errors:
    * capture_target_unknown, filter_invalid, capture_empty (conflict), capture_busy (unavailable), node_limited.
    */
-  async capture(request: CaptureRequest, tenant: string, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
+  async capture(
+    request: CaptureRequest,
+    tenant: string,
+    share: string,
+    signal: AbortSignal,
+  ): Promise<ReadableStream<Uint8Array>> {
     const { replica, nodeId, runDir, requests } = this.#o
     const { handover } = request
     // A node that is cut off from the servers still captures its own frames.
@@ -55,13 +64,15 @@ export class Capturer {
     const isEncrypted = request.outer && [...parts].some(([id, part]) => hasTunnelledFrames(catalog, id, part))
     const own = parts.get(nodeId)
     parts.delete(nodeId)
-    const { absent, reader } = await requests.stream([...parts.keys()], "capture", Object.fromEntries(parts))
+    // Before other nodes begin.
+    this.#requireRoom(share)
+    const { absent, reader } = await requests.stream([...parts.keys()], "capture", Object.fromEntries(parts), share)
     const comments = [...absent].map(([id, why]) => `node ${this.#nameOf(id)} is not captured: ${why}`)
     const sources = own ? captureSources(this.#here(), own) : []
     if (!own && parts.size > 0 && catalog.nodes.get(nodeId)?.tenants)
       throw limitedNode(this.#nameOf(nodeId), "capture on other nodes")
     if (sources.length === 0 && !reader) throw nothingToCapture(request, comments)
-    const process = this.#start({
+    const process = this.#start(share, {
       node: this.#nameOf(nodeId),
       sources,
       remotes: [...parts.keys()].filter((id) => !absent.has(id)).map((id) => this.#nameOf(id)),
@@ -79,11 +90,11 @@ export class Capturer {
   }
 
   /** This node's part of another node's capture. */
-  #captureFor(part: CapturePart): CaptureProcess {
+  #captureFor(part: CapturePart, share: string): CaptureProcess {
     try {
       const [node, sources] = [this.#nameOf(this.#o.nodeId), captureSources(this.#here(), part)]
       const limits = { snaplen: part.snaplen, count: null, forMs: null, handover: null }
-      return this.#start({ node, sources, remotes: [], comments: [], ...limits })
+      return this.#start(share, { node, sources, remotes: [], comments: [], ...limits })
     } catch (error) {
       this.#logFailure(error)
       throw error
@@ -125,9 +136,14 @@ export class Capturer {
     return this.#o.replica.catalog.nameOf("nodes", nodeId)
   }
 
-  #start(task: CaptureTask): CaptureProcess {
-    if (this.#running.size >= CAPTURES_MAX) throw tooManyCaptures()
+  #requireRoom(share: string): void {
+    if (!this.#shares.admits(share)) throw tooManyCaptures(this.#shares.total)
+  }
+
+  #start(share: string, task: CaptureTask): CaptureProcess {
+    this.#requireRoom(share)
     const process = this.#o.start(task)
+    const release = this.#shares.take(share)
     this.#running.add(process)
     const unsubscribe = this.#o.events.subscribe(({ type, fields, tenant = DEFAULT_TENANT }) => {
       const { catalog } = this.#o.replica
@@ -138,6 +154,7 @@ export class Capturer {
     })
     void process.ended.then((failure) => {
       unsubscribe()
+      release()
       this.#running.delete(process)
       if (failure !== null) this.#logFailure(failure)
     })
@@ -156,8 +173,8 @@ function nothingToCapture({ targets }: CaptureRequest, comments: readonly string
   })
 }
 
-function tooManyCaptures(): OvlError {
-  return new OvlError("capture_busy", `capture: ${CAPTURES_MAX} captures are running on this node`, {
+function tooManyCaptures(running: number): OvlError {
+  return new OvlError("capture_busy", `capture: ${running} captures are running on this node`, {
     hint: "end one of them, or try again later",
   })
 }

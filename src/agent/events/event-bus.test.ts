@@ -40,3 +40,13 @@ test("drops the oldest events first", () => {
   const { messages } = heard(0)
   expect([messages.length, messages[0]]).toEqual([EVENT_HISTORY_MAX_EVENTS, "h1 2"])
 })
+
+test("a busy tenant displaces only its own events", () => {
+  const { bus, heard } = setUp()
+  bus.emit("repaired", "of the node")
+  bus.emit("endpoint_up", "of blue", {}, "blue")
+  for (let n = 0; n < 2 * EVENT_HISTORY_MAX_EVENTS; n++) bus.emit("endpoint_up", String(n), {}, "acme")
+  const { messages } = heard(0)
+  expect(messages).toHaveLength(EVENT_HISTORY_MAX_EVENTS)
+  expect(messages.slice(0, 3)).toEqual(["h1 of the node", "h1 of blue", `h1 ${EVENT_HISTORY_MAX_EVENTS + 2}`])
+})

@@ -13,6 +13,8 @@ export class EventBus {
   readonly #listeners = new Set<(event: EventView) => void>()
   /** The latest events, oldest first. */
   #history: EventView[] = []
+  /** Their number, by tenant. */
+  readonly #counts = new Map<string | undefined, number>()
   readonly #clock: Clock
   readonly #log: Log
   readonly #node: string
@@ -36,13 +38,29 @@ export class EventBus {
     }
     this.#log.info(message, { event: type, ...fields, ...tenantField(tenant) })
     this.#history.push(event)
-    if (this.#history.length > EVENT_HISTORY_MAX_EVENTS) this.#history.shift()
+    this.#count(event, 1)
+    if (this.#history.length > EVENT_HISTORY_MAX_EVENTS) this.#dropOne()
     for (const listener of this.#listeners) listener(event)
   }
 
   /** Removes remembered events. The log keeps its lines. */
   forget(isMeant: (event: EventView) => boolean): void {
     this.#history = this.#history.filter((event) => !isMeant(event))
+    this.#counts.clear()
+    for (const event of this.#history) this.#count(event, 1)
+  }
+
+  /** Drops the oldest event of the tenant that has the most, so that a busy one displaces only its own. */
+  #dropOne(): void {
+    const most = Math.max(...this.#counts.values())
+    const at = this.#history.findIndex(({ tenant }) => this.#counts.get(tenant) === most)
+    this.#count(this.#history.splice(at, 1)[0]!, -1)
+  }
+
+  #count({ tenant }: EventView, change: number): void {
+    const count = (this.#counts.get(tenant) ?? 0) + change
+    if (count === 0) this.#counts.delete(tenant)
+    else this.#counts.set(tenant, count)
   }
 
   /**

@@ -81,7 +81,7 @@ export class Paths {
   }
 
   problems(): Problem[] {
-    return this.pairs().flatMap(pathProblems)
+    return this.pairs().flatMap((pair) => pathProblems(pair).map((problem) => ({ ...problem, peer: pair.peer.name })))
   }
 
   /** The nodes of shared networks that are alive. */

@@ -234,3 +234,18 @@ test("uses the shared network, or the named one", async () => {
     message: "endpoint a.blue: not on network red",
   })
 })
+
+test("a tenant's long pings do not make another one wait", async () => {
+  const { pinger, world, asked } = setUp([
+    ...base,
+    endpoint("a", "n1", "10.0.0.2/24"),
+    endpoint("b", "n1", "10.0.0.3/24"),
+  ])
+  const ping = (share: string) => pinger.ping({ from: "a", to: "b", ...pace }, "default", share)
+  world.echo = () => new Promise(() => {})
+  for (let n = 0; n <= PING_AT_ONCE_MAX; n++) void ping("acme")
+  await Bun.sleep(0)
+  expect(asked).toHaveLength(PING_AT_ONCE_MAX)
+  world.echo = async () => answered
+  expect((await ping("blue")).received).toBe(1)
+})

@@ -4,6 +4,7 @@
  */
 import { asOvlError } from "../../base/errors.ts"
 import { PING_ROUND_MAX_MS } from "../../base/limits.ts"
+import { ADMINISTRATORS, Shares } from "../../base/shares.ts"
 import type { AgentContext } from "../components.ts"
 import { PING_ANSWER_WAIT_MS } from "./limits.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -49,13 +50,13 @@ type Pace = Pick<PingTask, "count" | "intervalMs">
 export class Pinger {
   readonly #o: PingerOptions
   readonly #end = new AbortController()
-  /** Pings in flight, and the callers waiting for a free slot. */
-  #running = 0
-  readonly #waiting: (() => void)[] = []
+  readonly #inFlight = new Shares(PING_AT_ONCE_MAX)
 
   constructor(options: PingerOptions) {
     this.#o = options
-    options.requests.handle("ping", (tasks) => this.#runAll(tasks[options.nodeId] ?? []))
+    options.requests.handle("ping", (tasks, { share = ADMINISTRATORS }) =>
+      this.#runAll(tasks[options.nodeId] ?? [], share),
+    )
   }
 
   close(): void {
@@ -69,21 +70,22 @@ export class Pinger {
   async ping(
     request: PingRequest,
     tenant = DEFAULT_TENANT,
+    share = ADMINISTRATORS,
     onLine: (line: PingLine) => void = () => {},
   ): Promise<PingView> {
     const catalog = (await this.#allEndpoints()).of(tenant)
     refuseService(catalog, request)
-    const pair = await routedPairOf({ catalog, requests: this.#o.requests }, request, "ping")
+    const pair = await routedPairOf({ catalog, requests: this.#o.requests.of(share) }, request, "ping")
     onLine({ pair: pair.sides })
     const isHere = pair.source.nodeId === this.#o.nodeId
-    const [result] = await this.#pingPairs([pair], request, isHere ? (reply) => onLine({ reply }) : undefined)
-    const view = await this.#withPath(withVerdicts(catalog, pair.source.networkId, [result!])[0]!, pair)
+    const [result] = await this.#pingPairs([pair], request, share, isHere ? (reply) => onLine({ reply }) : undefined)
+    const view = await this.#withPath(withVerdicts(catalog, pair.source.networkId, [result!])[0]!, pair, share)
     onLine({ view })
     return view
   }
 
   /** Asks the source's node for the path on which packets were lost. Never rejects. */
-  async #withPath(view: PingView, { source: { nodeId, networkId } }: PingPair): Promise<PingView> {
+  async #withPath(view: PingView, { source: { nodeId, networkId } }: PingPair, share: string): Promise<PingView> {
     const { requests, replica } = this.#o
     const { network, from, to, problem } = view
     if (
@@ -96,7 +98,7 @@ export class Pinger {
     )
       return view
     const wanted = { [nodeId]: { since: Number.MAX_SAFE_INTEGER, traffic: true } }
-    const result = (await requests.call([nodeId], "activity", wanted, { timeoutMs: PATH_WAIT_MS })).get(nodeId)!
+    const result = (await requests.call([nodeId], "activity", wanted, { timeoutMs: PATH_WAIT_MS, share })).get(nodeId)!
     const { catalog } = replica
     const ends = [nodeId, to.node].flatMap((each) => catalog.find("nodes", each) ?? [])
     const isSecure = isSecureAmong(catalog, catalog.networks.get(networkId) ?? { secure: false }, ends)
@@ -106,10 +108,15 @@ export class Pinger {
   }
 
   /** Errors: network_not_found, those of `pairsOf`. */
-  async pingNetwork(reference: string, request: PingNetworkRequest, tenant = DEFAULT_TENANT): Promise<PingNetworkView> {
+  async pingNetwork(
+    reference: string,
+    request: PingNetworkRequest,
+    tenant = DEFAULT_TENANT,
+    share = ADMINISTRATORS,
+  ): Promise<PingNetworkView> {
     const network = this.#o.replica.catalog.of(tenant).get("networks", reference)
     const catalog = (await this.#o.replica.completeCatalog([network.id])).of(network.tenant)
-    const results = await this.#pingPairs(pairsOf(catalog, network.id, request.family ?? null), request)
+    const results = await this.#pingPairs(pairsOf(catalog, network.id, request.family ?? null), request, share)
     const pairs = withVerdicts(catalog, network.id, results)
     return { network: network.name, pairs, failed: pairs.filter((pair) => !isAnswered(pair)).length }
   }
@@ -124,14 +131,14 @@ export class Pinger {
   }
 
   /** Pings for another node. */
-  async #runAll(tasks: readonly PingTask[]): Promise<PingResult[]> {
-    const results = await Promise.all(tasks.map((task) => this.#run(task)))
+  async #runAll(tasks: readonly PingTask[], share: string): Promise<PingResult[]> {
+    const results = await Promise.all(tasks.map((task) => this.#run(task, share)))
     this.#end.signal.throwIfAborted()
     return results
   }
 
   /** Views in the order of the pairs. */
-  async #pingPairs(pairs: readonly PingPair[], pace: Pace, onReply?: OnReply): Promise<PingView[]> {
+  async #pingPairs(pairs: readonly PingPair[], pace: Pace, share: string, onReply?: OnReply): Promise<PingView[]> {
     const { nodeId } = this.#o
     const { count, intervalMs } = pace
     const tasks = pairs.map(({ source, to, onLink }, task) => {
@@ -139,8 +146,8 @@ export class Pinger {
     })
     const byNode = Map.groupBy(tasks, ({ task }) => pairs[task]!.source.nodeId)
     const [localResults, remoteResults] = await Promise.all([
-      Promise.all((byNode.get(nodeId) ?? []).map((task) => this.#run(task, onReply))),
-      this.#requestPings(byNode, pace),
+      Promise.all((byNode.get(nodeId) ?? []).map((task) => this.#run(task, share, onReply))),
+      this.#requestPings(byNode, pace, share),
     ])
     const results = new Map([...localResults, ...remoteResults].map((result) => [result.task, result]))
     return pairs.map(({ sides }, task) => {
@@ -150,13 +157,13 @@ export class Pinger {
   }
 
   /** Requests pings from other nodes. Never rejects: failures are in the results. */
-  async #requestPings(byNode: ReadonlyMap<string, PingTask[]>, pace: Pace): Promise<PingResult[]> {
+  async #requestPings(byNode: ReadonlyMap<string, PingTask[]>, pace: Pace, share: string): Promise<PingResult[]> {
     const { requests, replica, nodeId } = this.#o
     const others = [...byNode.keys()].filter((id) => id !== nodeId && replica.catalog.alive.has(id))
     const turns = Math.ceil(others.flatMap((id) => byNode.get(id)!).length / PING_AT_ONCE_MAX)
     const neededMs = turns * (pingDurationMs(pace) + PING_ANSWER_WAIT_MS) + PING_ROUND_SLACK_MS
     const timeoutMs = Math.min(neededMs, PING_ROUND_MAX_MS)
-    const results = await requests.call(others, "ping", Object.fromEntries(byNode), { timeoutMs })
+    const results = await requests.call(others, "ping", Object.fromEntries(byNode), { timeoutMs, share })
     return [...results].flatMap(([id, result]) => {
       const own = new Set(byNode.get(id)!.map(({ task }) => task))
       // A node's answer counts only for its own workloads.
@@ -167,9 +174,13 @@ export class Pinger {
   }
 
   /** Pings from an endpoint of this node. Never rejects. */
-  async #run({ task, endpointId, to, onLink, count, intervalMs }: PingTask, onReply?: OnReply): Promise<PingResult> {
+  async #run(
+    { task, endpointId, to, onLink, count, intervalMs }: PingTask,
+    share: string,
+    onReply?: OnReply,
+  ): Promise<PingResult> {
     const failed = (problem: string): PingResult => ({ task, replies: [], problem })
-    await this.#acquireSlot()
+    const release = await this.#inFlight.acquire(share)
     try {
       const { replica, nodeId, clock, random } = this.#o
       const endpoint = replica.catalog.endpoints.get(endpointId)
@@ -194,14 +205,8 @@ export class Pinger {
     } catch (error) {
       return failed(asOvlError(error).message)
     } finally {
-      this.#running--
-      this.#waiting.shift()?.()
+      release()
     }
-  }
-
-  async #acquireSlot(): Promise<void> {
-    while (this.#running >= PING_AT_ONCE_MAX) await new Promise<void>((resolve) => this.#waiting.push(resolve))
-    this.#running++
   }
 }
 

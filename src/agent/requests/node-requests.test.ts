@@ -1,7 +1,9 @@
 import { beforeEach, expect, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
+import { ADMINISTRATORS } from "../../base/shares.ts"
 import { RequestRelay } from "../../cluster/requests/adapter.ts"
+import { QUERY_ROUNDS } from "../../cluster/requests/rounds.ts"
 import { Catalog, type Change } from "../../model/catalog.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
 import { NodeRequests } from "./node-requests.ts"
@@ -15,8 +17,8 @@ let relay: RequestRelay
 let a: NodeRequests
 let b: NodeRequests
 
-function start(nodeId: string, cluster = relay.calls): NodeRequests {
-  const changes = Object.entries(VERSIONS).flatMap(([id, version]): Change[] => [
+function start(nodeId: string, cluster = relay.calls, versions: object = VERSIONS): NodeRequests {
+  const changes = Object.entries(versions).flatMap(([id, version]): Change[] => [
     { type: "node", id, value: nodeRecord(id, "192.168.1.51", { name: id, version }) },
     { type: "alive", id, value: id === "down" ? null : true },
   ])
@@ -93,4 +95,21 @@ test("a stream has the bytes of the nodes that take part, and names the others",
   clearInterval(ticking)
   await killed.promise
   expect(text).toBe("red")
+})
+
+test("a tenant's requests that hang hold up neither another tenant nor an administrator", async () => {
+  const versions = { a: "0.4.0", b: "0.4.0" }
+  relay = new RequestRelay(clock)
+  const [asker, target] = [start("a", relay.calls, versions), start("b", relay.calls, versions)]
+  target.handle("finishTrace", (_token, { share }) => (share === "acme" ? new Promise(() => {}) : Promise.resolve([])))
+  target.poll()
+  const finish = async (share: string) => (await asker.of(share).call(["b"], "finishTrace", TOKEN)).get("b")
+  for (let n = 0; n < QUERY_ROUNDS.perRequesterMax; n++) void finish("acme")
+  expect(await finish("acme")).toMatchObject({ atLeader: true })
+  expect([await finish("blue"), await finish(ADMINISTRATORS)]).toEqual([{ answer: [] }, { answer: [] }])
+})
+
+test("the share is not sent while an older node is a member", () => {
+  void a.of("acme").call(["b"], "ping", { b: [{} as never] })
+  expect(Object.keys(relay.pendingFor("b").pings[0]!).sort()).toEqual(["asker", "round", "tasks"])
 })

@@ -4,6 +4,7 @@
  */
 import { messageOf } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
+import { ADMINISTRATORS } from "../../base/shares.ts"
 import { type NodeRequest, type Outcome, RequestAdapter, type RequestCalls } from "../../cluster/requests/adapter.ts"
 import type { PendingRequests } from "../../cluster/requests/methods.ts"
 import {
@@ -30,14 +31,14 @@ export interface NodeRequestsOptions extends Pick<AgentContext, "nodeId" | "cata
   cluster: RequestCalls
 }
 
-type Handler<Params, Result> = (params: Params, request: Pick<NodeRequest, "requester" | "round">) => Result
+type Handler<Params, Result> = (params: Params, request: Pick<NodeRequest, "requester" | "round" | "share">) => Result
 
 export class NodeRequests {
   readonly #o: NodeRequestsOptions
   readonly #wire: RequestAdapter
   readonly #calls = new Map<string, (request: NodeRequest) => Promise<unknown>>()
   readonly #streams = new Map<string, (request: NodeRequest) => StreamSource>()
-  /** The names of the requests that are being answered, by requester and round. */
+  /** Name and share of the requests that are being answered, by requester and round. */
   readonly #running = new Map<string, string>()
   #isPolling = false
   #isClosed = false
@@ -68,13 +69,14 @@ export class NodeRequests {
     nodeIds: readonly string[],
     name: N,
     params: RequestParams<N>,
-    { timeoutMs = REQUEST_TIMEOUT_MS, round = randomHex(this.#o.random, 16) } = {},
+    { timeoutMs = REQUEST_TIMEOUT_MS, round = randomHex(this.#o.random, 16), share = ADMINISTRATORS } = {},
   ): Promise<Map<string, RequestResult<N>>> {
     const { nodeId: requester } = this.#o
     const rules: RequestRules = REQUESTS[name]
-    const request = { requester, round, name, params }
+    const request = { requester, round, name, params, share }
     const others = nodeIds.filter((id) => id !== requester && this.#absenceOf(id, rules) === null)
-    const relayed = others.length > 0 ? this.#relay(others, request, rules, timeoutMs) : null
+    const relayed =
+      others.length > 0 ? this.#relay(others, { ...request, share: this.#onWire(share) }, rules, timeoutMs) : null
     const own = nodeIds.includes(requester) ? await this.#answer(request) : undefined
     const { outcomes, leaderFailure } = (await relayed) ?? {}
     const resultOf = (id: string): RequestResult<N> => {
@@ -87,11 +89,17 @@ export class NodeRequests {
     return new Map(nodeIds.map((id) => [id, resultOf(id)]))
   }
 
+  /** For calls that count towards a tenant's part of the limits. */
+  of(share: string): Pick<NodeRequests, "call"> {
+    return { call: (nodeIds, name, params, options) => this.call(nodeIds, name, params, { ...options, share }) }
+  }
+
   /** Opens a stream from other nodes. `absent`: why nodes take no part; `reader` is null if none does. Never rejects. */
   async stream<N extends StreamName>(
     nodeIds: readonly string[],
     name: N,
     params: StreamParams<N>,
+    share = ADMINISTRATORS,
   ): Promise<{ absent: Map<string, string>; reader: StreamReader | null }> {
     const absent = new Map<string, string>()
     for (const id of nodeIds) {
@@ -100,7 +108,13 @@ export class NodeRequests {
     }
     const present = nodeIds.filter((id) => !absent.has(id))
     if (present.length === 0) return { absent, reader: null }
-    const reader = new StreamReader({ ...this.#o, wire: this.#wire, nodeIds: present, params })
+    const reader = new StreamReader({
+      ...this.#o,
+      wire: this.#wire,
+      nodeIds: present,
+      params,
+      share: this.#onWire(share),
+    })
     try {
       await reader.open()
       return { absent, reader }
@@ -155,12 +169,19 @@ export class NodeRequests {
     }
   }
 
-  /** A request beyond `atOnceMax` starts when it is repeated. */
-  #start({ requester, round, name }: NodeRequest, run: () => Promise<void>): void {
+  #onWire(share: string): string | undefined {
+    return share !== ADMINISTRATORS && nodesWithout(this.#o.catalog.nodes.values(), "tenant_shares").length === 0
+      ? share
+      : undefined
+  }
+
+  /** A request beyond `atOnceMax` of its share starts when it is repeated. */
+  #start({ requester, round, name, share }: NodeRequest, run: () => Promise<void>): void {
     const key = `${requester} ${round}`
-    const running = [...this.#running.values()].filter((each) => each === name).length
+    const kind = `${name} ${share}`
+    const running = [...this.#running.values()].filter((each) => each === kind).length
     if (this.#running.has(key) || running >= (RULES.get(name)?.atOnceMax ?? 1)) return
-    this.#running.set(key, name)
+    this.#running.set(key, kind)
     void run()
       .catch((error) => this.#o.log.debug("cannot answer a request", { name, why: messageOf(error) }))
       .finally(() => this.#running.delete(key))

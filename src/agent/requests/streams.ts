@@ -19,6 +19,7 @@ interface StreamReaderOptions extends Pick<AgentContext, "clock" | "random"> {
   wire: RequestAdapter
   nodeIds: readonly string[]
   params: StreamParams<StreamName>
+  share: string | undefined
 }
 
 /** The requester's end. */
@@ -32,9 +33,9 @@ export class StreamReader {
 
   /** Errors: those of the cluster; capture_busy (unavailable). */
   open(): Promise<void> {
-    const { wire, nodeIds, params, random } = this.#o
+    const { wire, nodeIds, params, share, random } = this.#o
     this.#round = randomHex(random, 16)
-    return wire.openStream(nodeIds, this.#round, params)
+    return wire.openStream(nodeIds, this.#round, params, share)
   }
 
   /**

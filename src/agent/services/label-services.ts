@@ -41,6 +41,8 @@ export class LabelServices {
   /** This node's endpoints with labels of a service, at the last pass. */
   #labelled: EndpointRecord[] = []
   #failures: Problem[] = []
+  /** By the defining member's id. A request that this node may not make is not sent again while nothing has changed. */
+  readonly #forbidden = new Map<string, { attempt: string; error: OvlError }>()
   #isSynced = false
 
   constructor(options: LabelServicesOptions) {
@@ -82,6 +84,7 @@ export class LabelServices {
     const services = new Map(
       this.#labelled.map((each) => [`${each.networkId} ${each.labels![MEMBERSHIP_LABEL]}`, each]),
     )
+    for (const id of this.#forbidden.keys()) if (!catalog.endpoints.has(id)) this.#forbidden.delete(id)
     const failures: Problem[] = []
     let result: JobResult = "done"
     for (const [at, { networkId, labels }] of [...services.values()].entries()) {
@@ -91,14 +94,14 @@ export class LabelServices {
       if (member?.nodeId !== nodeId || this.#passes.isClosed) continue
       const error = await this.#apply(name!, member).catch(asOvlError)
       if (error) failures.push(notApplied(member, error.message, error.hint))
-      if (error && error.kind !== "usage") result = "again"
+      if (error && error.kind !== "usage" && error.code !== "node_limited") result = "again"
     }
     this.#failures = failures
     return result
   }
 
   async #apply(name: string, member: EndpointRecord): Promise<undefined> {
-    const { catalog, cluster, replica } = this.#o
+    const { catalog, nodeId, cluster, replica } = this.#o
     const { networkId } = member
     const service = catalog.serviceNamed(networkId, name)
     if (service && !service.fromLabels) throw madeByUser(`${service.name}.${catalog.nameOf("networks", networkId)}`)
@@ -107,9 +110,17 @@ export class LabelServices {
     requireFeature(catalog, "services", `service ${name}`)
     const use = featureOfOptions(request)
     if (use) requireFeature(catalog, use.feature, use.what)
-    const { revision } = await (service
+    const attempt = JSON.stringify([request, service, catalog.nodes.get(nodeId)?.tenants])
+    const refused = this.#forbidden.get(member.id)
+    if (refused?.attempt === attempt) throw refused.error
+    const change = service
       ? cluster.updateService({ ...(featureOfOptions(service) ? withDefaults(request) : request), id: service.id })
-      : cluster.createService({ ...request, name, networkId, fromLabels: true }))
+      : cluster.createService({ ...request, name, networkId, fromLabels: true })
+    const { revision } = await change.catch((thrown) => {
+      const error = asOvlError(thrown)
+      if (error.code === "node_limited") this.#forbidden.set(member.id, { attempt, error })
+      throw error
+    })
     await replica.waitForRevision(revision)
   }
 }

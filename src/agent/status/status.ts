@@ -1,6 +1,6 @@
 /** `ovl status`: this node's and the cluster's health first, then facts. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import type { Problem, StatusView } from "../../model/node.ts"
+import { healthOf, type Problem, type StatusView } from "../../model/node.ts"
 import { networkUsesTunnel } from "../../model/paths.ts"
 import { EMBEDDED } from "../../model/store-url.ts"
 import { narrowestOf, nodeView, overlayMtu } from "../../model/views.ts"
@@ -87,7 +87,7 @@ export function statusView(facts: StatusFacts): StatusView {
   problems.sort((a, b) => Number(a.level === "warning") - Number(b.level === "warning"))
   const leader = info?.leader ? (catalog.nodes.get(info.leader)?.name ?? null) : null
   const self = catalog.nodes.get(facts.nodeId)
-  return {
+  const status: Omit<StatusView, "health" | "problems"> = {
     node: self
       ? nodeView(catalog, self, info?.leader ?? null)
       : { ...facts.self, id: facts.nodeId, voter: false, leader: false, state: "failed" },
@@ -112,10 +112,8 @@ export function statusView(facts: StatusFacts): StatusView {
     ...(facts.dns && { dns: facts.dns }),
     ...(facts.tunnel && { tunnel: facts.tunnel }),
     paths: facts.paths ?? [],
-    health:
-      leader === null || !facts.kernel.inSync || problems.some(({ level }) => level === "error") ? "degraded" : "ok",
-    problems,
   }
+  return { ...status, health: healthOf({ ...status, problems }), problems }
 }
 
 /** A server without a leader checks tokens against its own copy of the store. */

@@ -1,6 +1,7 @@
 /** This node's part of traces: watches the packets, and sends them if the source is here. */
 import { sleep } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
+import { ADMINISTRATORS, Shares } from "../../base/shares.ts"
 import type { PacketSockets } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type {
@@ -39,16 +40,23 @@ export class TraceWatches {
   readonly #host: TraceHost
   readonly #watches = new Map<string, Watch>()
   readonly #portWatches = new Map<string, PortWatch>()
+  readonly #shares = new Shares(WATCHES_MAX)
+  readonly #portShares = new Shares(WATCHES_MAX)
 
   constructor(host: TraceHost) {
     this.#host = host
   }
 
   /** Idempotent. Errors: trace_busy (unavailable). */
-  watch(task: TraceTask): void {
+  watch(task: TraceTask, share = ADMINISTRATORS): void {
     if (this.#watches.has(task.token)) return
-    requireRoom(this.#watches)
-    this.#watches.set(task.token, new Watch(this.#host, task, () => this.#watches.delete(task.token)))
+    requireRoom(this.#shares, share)
+    const watch = new Watch(this.#host, task, () => {
+      this.#watches.delete(task.token)
+      release()
+    })
+    const release = this.#shares.take(share)
+    this.#watches.set(task.token, watch)
   }
 
   /** The ends that are on this node; none if the watch has ended. */
@@ -57,12 +65,16 @@ export class TraceWatches {
   }
 
   /** Idempotent. Errors: trace_busy (unavailable), and those of `PortWatch`. */
-  watchPort(task: PortTask): void {
+  watchPort(task: PortTask, share = ADMINISTRATORS): void {
     if (this.#portWatches.has(task.token)) return
-    requireRoom(this.#portWatches)
+    requireRoom(this.#portShares, share)
     const watch = new PortWatch(this.#host, task)
     this.#portWatches.set(task.token, watch)
-    void watch.readUntilFinished(WATCH_MAX_MS).finally(() => this.#portWatches.delete(task.token))
+    const release = this.#portShares.take(share)
+    void watch.readUntilFinished(WATCH_MAX_MS).finally(() => {
+      this.#portWatches.delete(task.token)
+      release()
+    })
   }
 
   /** Empty if the watch has ended. */
@@ -72,8 +84,8 @@ export class TraceWatches {
   }
 }
 
-function requireRoom(watches: ReadonlyMap<string, unknown>): void {
-  if (watches.size >= WATCHES_MAX) throw new OvlError("trace_busy", `${WATCHES_MAX} traces are running there`)
+function requireRoom(shares: Shares, share: string): void {
+  if (!shares.admits(share)) throw new OvlError("trace_busy", `${shares.total} traces are running there`)
 }
 
 interface WatchedEnd {

@@ -119,10 +119,13 @@ export function peerProblems(
       message: `node ${name} cannot be reached: it has no WireGuard tunnel`,
       hint: `\`ovl status\` on ${name} names what it lacks`,
       level: "error",
+      peer: name,
     }),
   )
   const alive = statuses.filter(({ peer }) => peer.alive)
-  return [...missing, ...alive.flatMap((status) => problemsOf(topology, status, isCutOff(status.peer.id)))]
+  const ofPeer = (status: PeerStatus) =>
+    problemsOf(topology, status, isCutOff(status.peer.id)).map((problem) => ({ ...problem, peer: status.peer.name }))
+  return [...missing, ...alive.flatMap(ofPeer)]
 }
 
 function problemsOf(topology: Topology, status: PeerStatus, isCutOff: boolean): Problem[] {

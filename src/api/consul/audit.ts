@@ -1,4 +1,5 @@
 /** Audit of Consul's paths: which requests change something, and their audit lines, which never contain values. */
+import { ADMINISTRATORS } from "../../base/shares.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { tenantKeysPrefix } from "../../model/keys.ts"
 import { foldName } from "../../model/names.ts"
@@ -45,6 +46,7 @@ export async function audited(
   const response = await answer((tokenId, tenant) => {
     caller.who = `token/${tokenId}`
     caller.tenant = tenant
+    caller.share = tenant ?? ADMINISTRATORS
   })
   const { everyday } = change
   const refused = response.status === 401 || response.status === 403

@@ -4,6 +4,7 @@
  * readers than with one.
  */
 import { OvlError } from "../../base/errors.ts"
+import { Shares } from "../../base/shares.ts"
 import type { Store, Wait, WaitTarget, WatchEvent } from "../../store/store.ts"
 import type { ReadOptions } from "./read-options.ts"
 
@@ -18,6 +19,8 @@ const JITTER_PART = 16
 interface WaitGroup {
   waits: Wait[]
   waiters: Set<() => void>
+  /** Gives back the waits in the store beyond the first. */
+  release(): void
 }
 
 /** Some of the changes below a prefix after a revision. Where the store's history ends, any may have happened. */
@@ -36,6 +39,7 @@ export interface BlockingQuery {
   /** The index of a response at this moment. */
   index: () => number
   signal: AbortSignal
+  share: string
 }
 
 export interface SharedAnswer {
@@ -49,8 +53,9 @@ const SHARED_ANSWER_OVERHEAD_BYTES = 256
 
 export class BlockingQueries {
   readonly #groups = new Map<string, WaitGroup>()
+  readonly #shares = new Shares(HTTP_WAITERS_MAX)
   #waiting = 0
-  #answers = new Map<string, SharedAnswer>()
+  #answers = new Map<string, SharedAnswer | null>()
   #answersOf = 0
   #answersBytes = 0
 
@@ -65,17 +70,19 @@ export class BlockingQueries {
    * resolves immediately, so that the caller resets its index. Throws `store_busy` (unavailable) at the limit of waiting
    * queries.
    */
-  wait(store: Store, { target, options, index, signal }: BlockingQuery): Promise<void> | undefined {
+  wait(store: Store, { target, options, index, signal, share }: BlockingQuery): Promise<void> | undefined {
     const known = options.index
     if (known === 0n || signal.aborted || BigInt(index()) > known || known > BigInt(store.revision)) return
-    if (this.#waiting >= HTTP_WAITERS_MAX)
+    if (!this.#shares.admits(share))
       throw new OvlError("store_busy", `blocking query refused: ${HTTP_WAITERS_MAX} requests are waiting already`)
     const name = JSON.stringify(target)
     const { promise, resolve } = Promise.withResolvers<void>()
+    const release = this.#shares.take(share)
     const leave = () => {
       signal.removeEventListener("abort", leave)
       clearTimeout(timer)
       this.#waiting--
+      release()
       this.#leave(name, leave)
       resolve()
     }
@@ -83,7 +90,7 @@ export class BlockingQueries {
     signal.addEventListener("abort", leave)
     this.#waiting++
     try {
-      this.#join(store, name, target, leave)
+      this.#join(store, name, { target, share }, leave)
     } catch (error) {
       leave()
       throw error
@@ -91,7 +98,7 @@ export class BlockingQueries {
     return promise
   }
 
-  /** The response to this query at this revision, rendered once and shared by all queries that wake up together. */
+  /** The response to this query at this revision, rendered once and shared by all queries that wake up together. Null: too long. */
   sharedAnswer(query: string, revision: number, make: () => SharedAnswer | null): SharedAnswer | null {
     if (this.#answersOf !== revision) {
       this.#answers.clear()
@@ -99,25 +106,32 @@ export class BlockingQueries {
       this.#answersOf = revision
     }
     const known = this.#answers.get(query)
-    if (known) return known
+    if (known !== undefined) return known
     const answer = make()
     const bytes = SHARED_ANSWER_OVERHEAD_BYTES + query.length + (answer?.body.length ?? 0)
-    if (answer && this.#answersBytes + bytes <= SHARED_ANSWERS_MAX_BYTES) {
+    if (this.#answersBytes + bytes <= SHARED_ANSWERS_MAX_BYTES) {
       this.#answers.set(query, answer)
       this.#answersBytes += bytes
     }
     return answer
   }
 
-  #join(store: Store, name: string, target: BlockingQuery["target"], waiter: () => void): void {
+  #join(
+    store: Store,
+    name: string,
+    { target, share }: Pick<BlockingQuery, "target" | "share">,
+    waiter: () => void,
+  ): void {
     const known = this.#groups.get(name)
     if (known) return void known.waiters.add(waiter)
-    const group: WaitGroup = { waits: [], waiters: new Set([waiter]) }
+    const targets = [target].flat()
+    const release = this.#shares.take(share, Math.max(0, targets.length - 1))
+    const group: WaitGroup = { waits: [], waiters: new Set([waiter]), release }
     this.#groups.set(name, group)
     const wake = () => {
       for (const each of group.waiters) each()
     }
-    for (const each of [target].flat())
+    for (const each of targets)
       group.waits.push("counts" in each ? waitForChosen(store, each, wake) : store.waitFor(each, wake))
   }
 
@@ -125,6 +139,7 @@ export class BlockingQueries {
     const group = this.#groups.get(name)
     if (!group?.waiters.delete(waiter) || group.waiters.size > 0) return
     for (const wait of group.waits) wait.cancel()
+    group.release()
     this.#groups.delete(name)
   }
 }

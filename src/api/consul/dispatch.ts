@@ -10,7 +10,7 @@ import { declaredLength, readBody } from "../body.ts"
 import { type Bindings, pathOf, queryOf } from "../request-context.ts"
 import { consulErrorAnswer, consulText } from "../errors.ts"
 import { forward } from "../forward.ts"
-import type { ConsulCall, ConsulContext, ConsulEndpoint, LocalCall } from "./endpoint.ts"
+import type { ConsulCall, ConsulContext, ConsulEndpoint, ConsulMethod, LocalCall } from "./endpoint.ts"
 import { parseQuery, toText } from "./decode.ts"
 import { DATACENTER } from "./cluster/members.ts"
 import { NO_READ_OPTIONS, readOptions } from "./read-options.ts"
@@ -66,12 +66,13 @@ async function dispatch(
   const reads = method === "GET" || endpoint.path === "/v1/txn"
   const read = reads ? readOptions(query, headers.get("cache-control")) : NO_READ_OPTIONS
   if (read instanceof Response) return read
-  const { node, settings, blocking } = context
+  const { node, settings, blocking, queues } = context
   const call: Omit<Call, "request"> = {
     node,
     caller,
     settings,
     blocking,
+    queues,
     store: node.store,
     method,
     rest: path.slice(endpoint.path.length),
@@ -102,7 +103,11 @@ async function handle(endpoint: ConsulEndpoint, call: Call, target: string): Pro
     call.body = body
   }
   if (endpoint.local) return endpoint.handle(call)
-  if (!forwarded) return endpoint.handle(call as ConsulCall)
+  if (!forwarded) {
+    const answer = () => endpoint.handle(call as ConsulCall)
+    // The renewal of a session is no change, so it does not wait behind the tenant's writes.
+    return endpoint.changes?.[method as ConsulMethod] ? call.queues.write(call, call.body.length, answer) : answer()
+  }
   call.disableIdleTimeout()
   const stale = call.read.stale ? { index: Number(call.read.index) } : undefined
   const { headers, signal } = request

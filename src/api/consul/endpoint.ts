@@ -2,6 +2,7 @@
 import type { LocalNode } from "../../agent/node-api.ts"
 import type { Store } from "../../store/store.ts"
 import type { Caller } from "../access.ts"
+import type { TenantQueues } from "../fair-use.ts"
 import type { TokenWatch } from "../token-watch.ts"
 import type { ReadOptions } from "./read-options.ts"
 import type { BlockingQueries } from "./blocking-queries.ts"
@@ -30,6 +31,7 @@ export interface ConsulContext {
   node: LocalNode
   settings: ConsulSettings
   blocking: BlockingQueries
+  queues: TenantQueues
   tokenWatch: TokenWatch
 }
 

@@ -1,5 +1,6 @@
 /** Consul's common query parameters of reads: blocking queries and consistency modes. */
 import { consulText } from "../errors.ts"
+import { fairTurn, type Requester } from "../fair-use.ts"
 import { parseDuration, parseUint64, toText } from "./decode.ts"
 import type { Store } from "../../store/store.ts"
 
@@ -70,13 +71,16 @@ export const FRESH: Freshness = { knownLeader: true, lastContactMs: 0 }
  * Must be awaited before reading. A stale read needs no leader, unless the reader's index is ahead of this server: only
  * the leader can tell whether the server is behind or the index is from another history. Errors: `no_leader` (unavailable).
  */
-export async function beforeReading({ store, read }: Reading): Promise<void> {
+export async function beforeReading(call: Reading & Requester): Promise<void> {
+  const { store, read } = call
   if (!read.stale || read.index > BigInt(store.revision)) await store.barrier()
+  return fairTurn(call)
 }
 
 /** Must be awaited after a blocking query. Errors: `no_leader` (unavailable). */
-export async function afterWaiting({ store, read }: Reading): Promise<void> {
-  if (read.consistent) await store.barrier()
+export async function afterWaiting(call: Reading & Requester): Promise<void> {
+  if (call.read.consistent) await call.store.barrier()
+  return fairTurn(call)
 }
 
 export function freshness({ store, read }: Reading): Freshness {

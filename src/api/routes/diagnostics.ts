@@ -31,8 +31,8 @@ export const diagnosticRoutes: Route[] = [
     query: z.strictObject({ follow: flagSchema }),
     body: pingRequestSchema,
     answer: { status: 200, schema: pingViewSchema },
-    handle: ({ pinger, tenant, body, query }) =>
-      query.follow ? streamPing(pinger, body, tenant) : pinger.ping(body, tenant),
+    handle: ({ pinger, tenant, share, body, query }) =>
+      query.follow ? streamPing(pinger, body, tenant, share) : pinger.ping(body, tenant, share),
   }),
   route({
     method: "POST",
@@ -42,7 +42,7 @@ export const diagnosticRoutes: Route[] = [
     requirement: "write",
     body: pingNetworkRequestSchema,
     answer: { status: 200, schema: pingNetworkViewSchema },
-    handle: ({ pinger, tenant, params, body }) => pinger.pingNetwork(params.ref!, body, tenant),
+    handle: ({ pinger, tenant, share, params, body }) => pinger.pingNetwork(params.ref!, body, tenant, share),
   }),
   route({
     method: "POST",
@@ -66,11 +66,11 @@ export const diagnosticRoutes: Route[] = [
     // Changes nothing, but shows what workloads say to each other.
     change: "capture",
     object: ({ body }) => body.targets.join(" "),
-    async handle({ capturer, caller, tenant, body, signal }) {
+    async handle({ capturer, caller, tenant, share, body, signal }) {
       // The tunnel has the packets of all tenants, and a VNI may pass to another tenant during a capture.
       if (body.outer) admit(caller, "full", "a capture of the underlay")
       if (body.handover) admit(caller, "full", "a handover of the capture")
-      return new Response(await capturer.capture(body, tenant, signal), { headers: { "Content-Type": PCAPNG } })
+      return new Response(await capturer.capture(body, tenant, share, signal), { headers: { "Content-Type": PCAPNG } })
     },
   }),
   route({
@@ -81,12 +81,18 @@ export const diagnosticRoutes: Route[] = [
     requirement: "write",
     body: traceRequestSchema,
     answer: { status: 200, schema: traceViewSchema },
-    handle: ({ trace, caller, tenant, body }) => trace(body, { tenant, hidesHosts: caller.tenants !== null }),
+    handle: ({ trace, caller, tenant, share, body }) =>
+      trace(body, { tenant, share, hidesHosts: caller.tenants !== null }),
   }),
 ]
 
 /** Rejects with an error before the first line; later errors abort the stream. */
-async function streamPing(pinger: NodeApi["pinger"], request: PingRequest, tenant: string): Promise<Response> {
+async function streamPing(
+  pinger: NodeApi["pinger"],
+  request: PingRequest,
+  tenant: string,
+  share: string,
+): Promise<Response> {
   const encoder = new TextEncoder()
   const lines = new TransformStream<PingLine, Uint8Array>({
     transform: (line, controller) => controller.enqueue(encoder.encode(`${JSON.stringify(line)}\n`)),
@@ -95,7 +101,7 @@ async function streamPing(pinger: NodeApi["pinger"], request: PingRequest, tenan
   // Writing fails after the client has disconnected; the ping ends by itself.
   const ignore = () => {}
   const started = Promise.withResolvers<void>()
-  const work = pinger.ping(request, tenant, (line) => {
+  const work = pinger.ping(request, tenant, share, (line) => {
     writer.write(line).catch(ignore)
     started.resolve()
   })

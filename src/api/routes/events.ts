@@ -4,12 +4,14 @@
  */
 import * as z from "zod"
 import type { Events } from "../../agent/node-api.ts"
+import { takeSliceOf } from "../../linux/slices.ts"
 import type { EventView } from "../../model/event.ts"
 import { type Route, route } from "../route.ts"
-import { shownEvent, type Viewer } from "../visibility.ts"
+import { maySeeEvent, shownEvent, type Viewer } from "../visibility.ts"
 
-/** Queued events for one reader; beyond it the reader is disconnected. */
-const EVENT_QUEUE_MAX_EVENTS = 1_024
+/** Queued events for one reader; beyond it the reader is disconnected. One change of a tenant may cause thousands. */
+const EVENT_QUEUE_MAX_EVENTS = 16_384
+const EVENTS_PER_PIECE_MAX = 256
 /** Interval of keep-alive comments in an event stream. */
 const EVENT_KEEPALIVE_MS = 15_000
 
@@ -33,66 +35,76 @@ export const eventRoutes: Route[] = [
     query: eventQuerySchema,
     answer: { status: 200, type: "text/event-stream" },
     async handle(call) {
-      const { query, signal, disableIdleTimeout } = call
-      const events = eventsFor(call, call.events)
+      const { events, query, signal, disableIdleTimeout } = call
       const since = query.since === undefined ? undefined : Date.parse(query.since)
       if (query.follow) disableIdleTimeout()
-      return new Response(query.follow ? eventStream(events, signal, since) : pastEventsText(events, since), {
+      const body = query.follow ? eventStream(call, events, signal, since) : textOf(call, pastEvents(events, since))
+      return new Response(body, {
         headers: { "Content-Type": "text/event-stream; charset=utf-8", "Cache-Control": "no-store" },
       })
     },
   }),
 ]
 
-function eventsFor(viewer: Viewer, all: Events): Events {
-  return {
-    subscribe: (onEvent, options) =>
-      all.subscribe((event) => {
-        const shown = shownEvent(viewer, event)
-        if (shown) onEvent(shown)
-      }, options),
-  }
-}
-
-function textOf(event: EventView): string {
-  return `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`
+function textOf(viewer: Viewer, events: readonly EventView[]): string {
+  return events
+    .flatMap((event) => shownEvent(viewer, event) ?? [])
+    .map((event) => `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`)
+    .join("")
 }
 
 /** The remembered events since `since`; without it, all of them. */
-function pastEventsText(events: Events, since = 0): string {
-  const texts: string[] = []
-  events.subscribe((event) => void texts.push(textOf(event)), { since })()
-  return texts.join("")
+function pastEvents(events: Events, since = 0): EventView[] {
+  const past: EventView[] = []
+  events.subscribe((event) => void past.push(event), { since })()
+  return past
 }
 
-function eventStream(events: Events, signal: AbortSignal, since?: number): ReadableStream<Uint8Array> {
+/** Events are only queued when they happen. They are written in the reader's share of the daemon's time. */
+function eventStream(
+  viewer: Viewer & { share: string },
+  events: Events,
+  signal: AbortSignal,
+  since?: number,
+): ReadableStream<Uint8Array> {
   const encoder = new TextEncoder()
-  let stop = () => {}
-  return new ReadableStream<Uint8Array>(
-    {
-      start(controller) {
-        const send = (text: string) => {
-          if ((controller.desiredSize ?? 0) > 0) controller.enqueue(encoder.encode(text))
-          else end()
-        }
-        const end = () => {
-          stop()
-          controller.close()
-        }
-        const unsubscribe = events.subscribe((event) => send(textOf(event)), { since })
-        const keepAlive = setInterval(() => send(":\n\n"), EVENT_KEEPALIVE_MS)
-        stop = () => {
-          unsubscribe()
-          clearInterval(keepAlive)
-          signal.removeEventListener("abort", end)
-          stop = () => {}
-        }
-        signal.addEventListener("abort", end)
-        // The first bytes send the headers, so that the client knows that the subscription is active.
-        send(": from here on\n\n")
-      },
-      cancel: () => stop(),
+  const queue: EventView[] = []
+  let wake = () => {}
+  let isOver = false
+  let isKeepAliveDue = false
+  const end = () => {
+    isOver = true
+    unsubscribe()
+    clearInterval(keepAlive)
+    signal.removeEventListener("abort", end)
+    wake()
+  }
+  const onEvent = (event: EventView) => {
+    if (!maySeeEvent(viewer, event)) return
+    if (queue.push(event) >= EVENT_QUEUE_MAX_EVENTS) end()
+    wake()
+  }
+  const unsubscribe = events.subscribe(onEvent, { since })
+  const keepAlive = setInterval(() => {
+    isKeepAliveDue = true
+    wake()
+  }, EVENT_KEEPALIVE_MS)
+  signal.addEventListener("abort", end)
+  let isCancelled = false
+  return new ReadableStream<Uint8Array>({
+    // The first bytes send the headers, so that the client knows that the subscription is active.
+    start: (stream) => stream.enqueue(encoder.encode(`${textOf(viewer, queue.splice(0))}: from here on\n\n`)),
+    async pull(stream) {
+      if (queue.length === 0 && !isOver && !isKeepAliveDue) await new Promise<void>((resolve) => (wake = resolve))
+      await takeSliceOf(viewer.share)
+      if (isCancelled) return
+      if (isOver && queue.length === 0) return stream.close()
+      isKeepAliveDue = false
+      stream.enqueue(encoder.encode(textOf(viewer, queue.splice(0, EVENTS_PER_PIECE_MAX)) || ":\n\n"))
     },
-    new CountQueuingStrategy({ highWaterMark: EVENT_QUEUE_MAX_EVENTS }),
-  )
+    cancel() {
+      isCancelled = true
+      end()
+    },
+  })
 }

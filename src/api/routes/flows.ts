@@ -4,7 +4,7 @@ import { OvlError } from "../../base/errors.ts"
 import { flowReportSchema, flowViewSchema, suggestionSchema } from "../../model/flows/flow.ts"
 import { flagSchema, type Route, route } from "../route.ts"
 
-const read = { method: "GET", requirement: "read" } as const
+const read = { method: "GET", requirement: "read", isCostly: true } as const
 const query = z.strictObject({ refused: flagSchema, since: z.iso.datetime({ offset: true }).optional() })
 
 export const flowRoutes: Route[] = [
@@ -15,9 +15,9 @@ export const flowRoutes: Route[] = [
     summary: "List the flows of a network, or with refused only those; fails if some may be missing",
     query: query.extend({ network: z.string() }),
     answer: { status: 200, schema: z.array(flowViewSchema) },
-    async handle({ flows, tenant, query: { refused, ...rest }, disableIdleTimeout }) {
+    async handle({ flows, tenant, share, query: { refused, ...rest }, disableIdleTimeout }) {
       disableIdleTimeout()
-      const report = await flows.report({ ...rest, verdict: refused ? "refused" : undefined }, tenant)
+      const report = await flows.report({ ...rest, verdict: refused ? "refused" : undefined }, tenant, share)
       const errors = report.problems.filter(({ level }) => level === "error")
       if (errors.length === 0) return report.flows
       throw new OvlError(
@@ -36,9 +36,9 @@ export const flowRoutes: Route[] = [
     summary: "Show the known flows of a network, or with refused only those, and what may be missing",
     query,
     answer: { status: 200, schema: flowReportSchema },
-    handle({ flows, tenant, params, query: { refused, since }, disableIdleTimeout }) {
+    handle({ flows, tenant, share, params, query: { refused, since }, disableIdleTimeout }) {
       disableIdleTimeout()
-      return flows.report({ network: params.ref!, since, verdict: refused ? "refused" : undefined }, tenant)
+      return flows.report({ network: params.ref!, since, verdict: refused ? "refused" : undefined }, tenant, share)
     },
   }),
   route({
@@ -48,9 +48,9 @@ export const flowRoutes: Route[] = [
     summary: "Show the rules that a network lacks for its allowed flows, and with refused for those too",
     query,
     answer: { status: 200, schema: suggestionSchema },
-    handle({ flows, tenant, params, query: { refused, since }, disableIdleTimeout }) {
+    handle({ flows, tenant, share, params, query: { refused, since }, disableIdleTimeout }) {
       disableIdleTimeout()
-      return flows.suggest({ network: params.ref!, since, verdict: refused ? undefined : "allowed" }, tenant)
+      return flows.suggest({ network: params.ref!, since, verdict: refused ? undefined : "allowed" }, tenant, share)
     },
   }),
 ]

@@ -1,13 +1,14 @@
 /** Formats an error for stderr: two lines of text, or with `--json` one document. */
 import { AssertionError } from "../../base/assert.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import { withoutSecrets } from "../../base/secrets.ts"
 import type { Style } from "./style.ts"
 import { escapeLines } from "./text.ts"
 
-/** `ovl: <what failed>: <why>` and `hint: <what to do>`. With `verbose`, also the code and the causes. */
+/** `ovl: <what failed>: <why>` and `hint: <what to do>`. With `verbose`, also the code and the causes. Tokens are hidden: stderr may be a log. */
 export function errorText(thrown: unknown, json: boolean, verbose: boolean, style: Style): string {
   const error = withBugHint(thrown)
-  if (json) return `${JSON.stringify(error)}\n`
+  if (json) return `${withoutSecrets(JSON.stringify(error))}\n`
   const lines = [`${style.bad("ovl:")} ${escapeLines(error.message)}`]
   if (error.hint !== "") lines.push(`${style.dim("hint:")} ${escapeLines(error.hint)}`)
   if (verbose) lines.push(`${style.dim("more:")} \`ovl explain ${error.code}\``)
@@ -15,7 +16,7 @@ export function errorText(thrown: unknown, json: boolean, verbose: boolean, styl
     for (let at: unknown = error.cause; at instanceof Error; at = at.cause)
       lines.push(`cause: ${escapeLines(at.message)}`)
   if (verbose && error.code === "internal" && thrown instanceof Error) lines.push(thrown.stack ?? "")
-  return `${lines.join("\n")}\n`
+  return `${withoutSecrets(lines.join("\n"))}\n`
 }
 
 /** Adds a hint to unexpected errors. */

@@ -21,6 +21,8 @@ export interface NodeRequest {
   round: string
   name: string
   params: unknown
+  /** Left out for administrators. */
+  share?: string | undefined
 }
 
 export interface Outcome {
@@ -48,8 +50,8 @@ export class RequestAdapter {
 
   /** The outcomes that came within `timeoutMs`, by node. */
   async call(nodeIds: string[], request: NodeRequest, timeoutMs: number): Promise<Map<string, Outcome>> {
-    const { requester, round, name, params } = request
-    const header = { asker: requester, round, timeoutMs }
+    const { requester, round, name, params, share } = request
+    const header = { asker: requester, round, timeoutMs, ...(share && { share }) }
     if (name === "probe") {
       const { reports } = await this.#calls.probeRound({ ...header, others: nodeIds })
       return new Map(reports.map(({ nodeId, small, full }) => [nodeId, { answer: { small, full }, failure: null }]))
@@ -65,9 +67,14 @@ export class RequestAdapter {
   }
 
   /** Captures are the only streams that the wire has. */
-  openStream(nodeIds: readonly string[], round: string, params: StreamParams<"capture">): Promise<void> {
+  openStream(
+    nodeIds: readonly string[],
+    round: string,
+    params: StreamParams<"capture">,
+    share?: string,
+  ): Promise<void> {
     const parts = nodeIds.map((nodeId) => ({ nodeId, part: params[nodeId]! }))
-    return this.#calls.openCapture({ asker: this.#nodeId, round, parts })
+    return this.#calls.openCapture({ asker: this.#nodeId, round, parts, ...(share && { share }) })
   }
 
   /** Waits a moment for chunks. `last` ends the stream. */
@@ -90,21 +97,21 @@ export class RequestAdapter {
       }
       return { requester: asker, round, name: "probe", params: null, reply }
     })
-    const decodedPings = pings.map(({ asker, round, tasks }): IncomingCall => {
+    const decodedPings = pings.map(({ asker, round, share, tasks }): IncomingCall => {
       const reply = async ({ answer, failure }: Outcome) => {
         if (failure === null) await calls.reportPing({ nodeId, round, results: answer as RequestAnswer<"ping"> })
       }
-      return { requester: asker, round, name: "ping", params: { [nodeId]: tasks }, reply }
+      return { requester: asker, round, share, name: "ping", params: { [nodeId]: tasks }, reply }
     })
     // Probes and pings have calls and limits of their own.
     const others = queries.filter(({ name }) => name !== "probe" && name !== "ping")
-    const decodedQueries = others.map(({ asker, round, name, params }): IncomingCall => {
+    const decodedQueries = others.map(({ asker, round, share, name, params }): IncomingCall => {
       const reply = (outcome: Outcome) => calls.reportQuery({ nodeId, round, ...outcome })
-      return { requester: asker, round, name, params, reply }
+      return { requester: asker, round, share, name, params, reply }
     })
-    const streams = captures.map(({ asker, round, part }): IncomingStream => {
+    const streams = captures.map(({ asker, round, share, part }): IncomingStream => {
       const write: IncomingStream["write"] = (chunk) => calls.sendCapture({ nodeId, round, ...chunk })
-      return { requester: asker, round, name: "capture", params: { [nodeId]: part }, write }
+      return { requester: asker, round, share, name: "capture", params: { [nodeId]: part }, write }
     })
     return { calls: [...decodedProbes, ...decodedPings, ...decodedQueries], streams }
   }
@@ -137,28 +144,28 @@ export class RequestRelay {
     probeRound: async ({ asker, round, others, timeoutMs }) => {
       if (others.length > PROBE_PEERS_AT_ONCE_MAX) throw tooManyNodes()
       const requests = new Map(others.filter((id) => id !== asker).map((id) => [id, { asker, round }]))
-      return { reports: await this.#probes.start(asker, round, requests, timeoutMs) }
+      return { reports: await this.#probes.start({ asker, round }, requests, timeoutMs) }
     },
     reportProbe: async (report) => this.#probes.report(report, report.asker),
-    pingRound: async ({ asker, round, tasks, timeoutMs }) => {
+    pingRound: async ({ tasks, timeoutMs, ...header }) => {
       const requests = new Map<string, Pending<"pings">>()
       for (const [nodeId, own] of Map.groupBy(tasks, (task) => task.nodeId))
-        requests.set(nodeId, { asker, round, tasks: own.map(({ nodeId: _, ...task }) => task) })
-      const reports = this.#pings.start(asker, round, requests, timeoutMs)
+        requests.set(nodeId, { ...header, tasks: own.map(({ nodeId: _, ...task }) => task) })
+      const reports = this.#pings.start(header, requests, timeoutMs)
       this.#waiters.wake(requests.keys())
       return { reports: await reports }
     },
     reportPing: async (report) => this.#pings.report(report),
     queryRound: async ({ nodeIds, timeoutMs, ...query }) => {
       const requests = new Map(nodeIds.map((nodeId) => [nodeId, query]))
-      const reports = this.#queries.start(query.asker, query.round, requests, timeoutMs)
+      const reports = this.#queries.start(query, requests, timeoutMs)
       this.#waiters.wake(requests.keys())
       return { reports: await reports }
     },
     reportQuery: async (report) => this.#queries.report(report),
-    openCapture: async ({ asker, round, parts }) => {
-      const requests = new Map(parts.map(({ nodeId, part }) => [nodeId, { asker, round, part }]))
-      this.#captures.open(asker, round, requests)
+    openCapture: async ({ parts, ...header }) => {
+      const requests = new Map(parts.map(({ nodeId, part }) => [nodeId, { ...header, part }]))
+      this.#captures.open(header, requests)
       this.#waiters.wake(requests.keys())
     },
     readCapture: ({ asker, ...reading }) => this.#captures.read({ requester: asker, ...reading }),

@@ -8,6 +8,7 @@ import { notFound } from "../../model/lookup.ts"
 import { limitedNode } from "../nodes/errors.ts"
 import type { TenantScope } from "../nodes/tenant-scope.ts"
 import type { RequestCalls } from "./adapter.ts"
+import type { RoundHeader } from "./rounds.ts"
 
 const ACCESS = new Map(Object.entries(REQUESTS) as [string, RequestAccess<unknown, unknown>][])
 const NOT_ASKED = "it is limited to other tenants"
@@ -16,6 +17,8 @@ export interface Members {
   /** Null unless the node is limited. */
   scopeOf(nodeId: string): TenantScope | null
   nameOf(nodeId: string): string
+  /** Whether every node has the feature `tenant_shares`. */
+  knowsShares(): boolean
 }
 
 /** Further errors of the calls: node_limited (forbidden), network_not_found, endpoint_not_found. */
@@ -24,6 +27,13 @@ export function withLimitedNodes(calls: RequestCalls, members: Members): Request
     const scope = members.scopeOf(nodeId)
     return scope === null || covers(scope, subjects())
   }
+  // A limited node cannot choose its share.
+  const withShare = <Round extends RoundHeader>(round: Round): Round => {
+    const scope = members.scopeOf(round.asker)
+    if (scope === null) return round
+    const { share: _, ...rest } = round
+    return { ...rest, ...(members.knowsShares() && { share: scope.tenants.join() }) } as Round
+  }
   return {
     ...calls,
     pingRound: async (round) => {
@@ -31,13 +41,13 @@ export function withLimitedNodes(calls: RequestCalls, members: Members): Request
       const tasks = round.tasks.filter(({ nodeId, endpointId }) =>
         mayReceive(nodeId, () => ({ endpoints: [endpointId] })),
       )
-      return calls.pingRound({ ...round, tasks })
+      return calls.pingRound({ ...withShare(round), tasks })
     },
     queryRound: async (query) => {
       const { asker, round, name, params } = query
       const shown = checkRequester(members, asker, name, params)
       const nodeIds = query.nodeIds.filter((id) => mayReceive(id, () => subjectsOf(name, params)))
-      const { reports } = await calls.queryRound({ ...query, nodeIds })
+      const { reports } = await calls.queryRound({ ...withShare(query), nodeIds })
       const skipped = query.nodeIds.filter((id) => !nodeIds.includes(id))
       return {
         reports: [

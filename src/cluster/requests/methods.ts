@@ -14,11 +14,14 @@ export const REQUESTS_WAIT_MS = 60_000
 /** The longest wait of one reading call. */
 export const STREAM_READ_WAIT_MS = 1_000
 const STREAM_NODES_MAX = 1_024
+/** The tenants of a limited node, with commas. */
+const SHARE_MAX_CHARS = 4_096
 /** Version 0.2 accepts 10 s. */
 const QUERY_TIMEOUT_MAX_MS = 20_000
 
 const round = z.string().regex(/^[0-9a-f]{16}$/)
-const header = { asker: id, round }
+/** `share`: see `base/shares.ts`. Left out for administrators, and until every node has the feature `tenant_shares`. */
+const header = { asker: id, round, share: z.string().max(SHARE_MAX_CHARS).optional() }
 const upTo = (maxMs: number) => z.number().min(0).max(maxMs)
 const query = z.object({ ...header, name: z.string().max(64), params: z.unknown() })
 const chunk = z.object({ nodeId: id, data: z.string(), ended: z.boolean() })

@@ -5,12 +5,13 @@
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { PING_REQUESTS_PER_NODE_MAX } from "../../base/limits.ts"
+import { ADMINISTRATORS, Shares } from "../../base/shares.ts"
 
 interface RoundLimits {
-  /** Rounds at the same time, in total and for each node that starts them. */
+  /** Rounds at the same time, in total and for each share of a node that starts them. */
   roundsMax: number
   perRequesterMax: number
-  /** Requests in one response: as many as a node runs of one name at a time. This bounds the size of the response. */
+  /** Requests of one share in a response: as many as a node runs of one name at a time. This bounds the size of the response. */
   perResponseMax: number
   busy: () => OvlError
 }
@@ -39,8 +40,15 @@ export const QUERY_ROUNDS: RoundLimits = {
     new OvlError("trace_busy", "too many queries of other nodes are running, by traces or the web page", { hint }),
 }
 
+export interface RoundHeader {
+  asker: string
+  round: string
+  share?: string | undefined
+}
+
 interface Round<Request, Report> {
   requester: string
+  share: string
   /** By node; the requests that were not reported on. */
   pending: Map<string, Request>
   reports: Report[]
@@ -52,46 +60,46 @@ export class Rounds<Request, Report extends { nodeId: string; round: string }> {
   readonly #clock: Clock
   readonly #limits: RoundLimits
   readonly #rounds = new Map<string, Round<Request, Report>>()
+  readonly #shares: Shares
 
   constructor(clock: Clock, limits: RoundLimits) {
     this.#clock = clock
     this.#limits = limits
+    this.#shares = new Shares(limits.roundsMax)
   }
 
   /** Resolves with the reports: when all nodes have reported, or after `timeoutMs`. Throws where a limit is reached. */
   start(
-    requester: string,
-    round: string,
+    { asker: requester, round, share = ADMINISTRATORS }: RoundHeader,
     requests: ReadonlyMap<string, Request>,
     timeoutMs: number,
   ): Promise<Report[]> {
-    if (this.#rounds.has(round) || this.#isFull(requester)) throw this.#limits.busy()
+    if (this.#rounds.has(round) || this.#isFull(requester, share)) throw this.#limits.busy()
     if (requests.size === 0) return Promise.resolve([])
     return new Promise((resolve) => {
       const reports: Report[] = []
       const cancel = this.#clock.after(timeoutMs, () => finish())
+      const release = this.#shares.take(share)
       const finish = () => {
         cancel()
+        release()
         this.#rounds.delete(round)
         resolve(reports)
       }
-      this.#rounds.set(round, { requester, pending: new Map(requests), reports, finish })
+      this.#rounds.set(round, { requester, share, pending: new Map(requests), reports, finish })
     })
   }
 
-  #isFull(requester: string): boolean {
-    const own = [...this.#rounds.values()].filter((round) => round.requester === requester)
-    return this.#rounds.size >= this.#limits.roundsMax || own.length >= this.#limits.perRequesterMax
+  #isFull(requester: string, share: string): boolean {
+    const own = [...this.#rounds.values()].filter((round) => round.requester === requester && round.share === share)
+    return !this.#shares.admits(share) || own.length >= this.#limits.perRequesterMax
   }
 
   pendingFor(nodeId: string): Request[] {
-    const requests: Request[] = []
-    for (const { pending } of this.#rounds.values()) {
-      if (requests.length === this.#limits.perResponseMax) break
-      const request = pending.get(nodeId)
-      if (request) requests.push(request)
-    }
-    return requests
+    const open = this.#rounds.values().filter(({ pending }) => pending.has(nodeId))
+    return [...Map.groupBy(open, ({ share }) => share).values()].flatMap((rounds) =>
+      rounds.slice(0, this.#limits.perResponseMax).map(({ pending }) => pending.get(nodeId)!),
+    )
   }
 
   /** A report that comes late or twice is ignored. */

@@ -71,3 +71,14 @@ test("the number of captures is limited", async () => {
     relay.calls.openCapture({ asker: "a", round: `${n}`.padStart(16, "0"), parts })
   await expect(relay.calls.openCapture({ asker: "a", round: "f".repeat(16), parts })).rejects.toThrow("are running")
 })
+
+test("a tenant's captures leave room for those of others", async () => {
+  await read(true)
+  const open = (n: number, share?: string) =>
+    relay.calls.openCapture({ asker: "a", round: `${n}`.padStart(16, "0"), parts, share }).then(
+      () => "open",
+      (error) => asOvlError(error).code,
+    )
+  for (let n = 0; n < RELAYED_CAPTURES_MAX; n++) await open(n, "acme")
+  expect([await open(100, "acme"), await open(101, "blue"), await open(102)]).toEqual(["capture_busy", "open", "open"])
+})

@@ -4,7 +4,9 @@
  */
 import { type Clock, waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
+import { ADMINISTRATORS, Shares } from "../../base/shares.ts"
 import type { StreamChunk } from "../../model/diagnostics/requests.ts"
+import type { RoundHeader } from "./rounds.ts"
 
 /** Captures of several nodes at the same time. */
 export const RELAYED_CAPTURES_MAX = 16
@@ -25,6 +27,7 @@ interface Relayed<Request> {
   /** Wakes the reader, and the nodes that wait for space. */
   changed: PromiseWithResolvers<void>
   cancelExpiry: () => void
+  release: () => void
 }
 
 interface Reading {
@@ -38,17 +41,19 @@ interface Reading {
 export class StreamRelay<Request> {
   readonly #clock: Clock
   readonly #captures = new Map<string, Relayed<Request>>()
+  readonly #shares = new Shares(RELAYED_CAPTURES_MAX)
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
   /** Errors: `capture_busy` (unavailable). */
-  open(requester: string, round: string, requests: ReadonlyMap<string, Request>): void {
-    if (this.#captures.size >= RELAYED_CAPTURES_MAX) throw captureBusy()
+  open({ asker: requester, round, share = ADMINISTRATORS }: RoundHeader, requests: ReadonlyMap<string, Request>): void {
+    if (this.#captures.has(round) || !this.#shares.admits(share)) throw captureBusy()
+    const release = this.#shares.take(share)
     const pending = new Map(requests)
     const empty = { chunks: [], characters: 0, changed: Promise.withResolvers<void>(), cancelExpiry: () => {} }
-    this.#captures.set(round, { requester, pending, members: new Set(pending.keys()), ...empty })
+    this.#captures.set(round, { requester, pending, members: new Set(pending.keys()), release, ...empty })
     this.#expectReader(round)
   }
 
@@ -98,6 +103,7 @@ export class StreamRelay<Request> {
     const capture = this.#captures.get(round)
     if (!capture) return
     capture.cancelExpiry()
+    capture.release()
     this.#captures.delete(round)
     capture.changed.resolve()
   }

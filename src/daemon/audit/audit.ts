@@ -98,10 +98,16 @@ export function auditPeerCalls(handler: PeerHandler, audit: Audit, catalog: () =
       if (!change) return handler.call(method, params, context)
       const object = change.object(params)
       const peer = context.peer?.name
+      const tenant = peer && tenantsNamed(catalog(), params)
+      // A limited node can name any tenant.
+      const share =
+        catalog()
+          .nodes.get(context.peer?.nodeId ?? "")
+          ?.tenants?.join() ??
+        tenant ??
+        `node/${peer}`
       const caller =
-        peer === undefined
-          ? { who: "nobody", from: "unknown" }
-          : { who: `node/${peer}`, from: peer, tenant: tenantsNamed(catalog(), params) }
+        peer === undefined ? { who: "nobody", from: "unknown" } : { who: `node/${peer}`, from: peer, tenant, share }
       try {
         const answer = await handler.call(method, params, context)
         // The join succeeded, so the token is valid.
@@ -111,7 +117,7 @@ export function auditPeerCalls(handler: PeerHandler, audit: Audit, catalog: () =
         return answer
       } catch (error) {
         // Lines about refused joins are rate-limited: anybody can send them.
-        const { outcome, limitClass } = outcomeOf(error)
+        const { outcome, limitClass } = outcomeOf(error, true)
         audit.write(caller, { what: change.what, object }, outcome, peer === undefined ? "refused" : limitClass)
         throw error
       }

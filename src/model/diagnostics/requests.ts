@@ -61,7 +61,7 @@ export type Activity = z.infer<typeof activitySchema>
 export interface RequestRules {
   /** A node without this feature is not asked. Null: every release knows the request. */
   since: Feature | null
-  /** Requests of this name that a node answers at the same time. */
+  /** Requests of this name that a node answers at the same time, for each tenant. */
   atOnceMax: number
   /** The time limit begins when a leader has the request. Otherwise it includes the search for one. */
   awaitsElection?: boolean

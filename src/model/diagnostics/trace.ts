@@ -254,6 +254,8 @@ export type Inside = z.infer<typeof insideSchema>
 export interface TraceScope {
   /** In which the names are looked up, or ALL_TENANTS. */
   tenant: string
+  /** The caller's part of the limits on traces. */
+  share: string
   /** Leaves out what is wrong with the parts of a host that all tenants share. */
   hidesHosts: boolean
 }

@@ -1,13 +1,14 @@
 /** Views: pinned states for reading in pages, limited in number and idle time. */
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
+import { ADMINISTRATORS, Shares } from "../../base/shares.ts"
 import { storeBusy } from "../errors.ts"
 import type { PinnableTables } from "../tables/backend.ts"
 import type { View } from "../store.ts"
 import { StateReader } from "./state-reader.ts"
 import { StateQueries } from "./queries.ts"
 
-/** Open views, and how long one stays open without a read. */
+/** Open views, and how long one stays open without a read. With the reserve of `Shares`, fewer than LMDB's 126 readers. */
 const STORE_VIEWS_MAX = 64
 const STORE_VIEW_IDLE_MS = 60_000
 
@@ -15,6 +16,7 @@ export class Views {
   readonly #tables: PinnableTables
   readonly #clock: Clock
   readonly #open = new Set<PinnedView>()
+  readonly #shares = new Shares(STORE_VIEWS_MAX)
 
   /** `tables`: the tables that reads use. */
   constructor(tables: PinnableTables, clock: Clock) {
@@ -23,13 +25,15 @@ export class Views {
   }
 
   /** Pins the present state. Throws `store_busy`. */
-  open(revision: number): PinnedView {
-    if (this.#open.size >= STORE_VIEWS_MAX) throw storeBusy(`${STORE_VIEWS_MAX} long listings are already running`)
+  open(revision: number, share = ADMINISTRATORS): PinnedView {
+    if (!this.#shares.admits(share)) throw storeBusy(`${STORE_VIEWS_MAX} long listings are already running`)
     const { tables, release } = this.#tables.pin()
+    const giveBack = this.#shares.take(share)
     let cancel = (): void => {}
     const view = new PinnedView(new StateReader(tables), revision, () => {
       cancel()
       this.#open.delete(view)
+      giveBack()
       release()
     })
     const closeIfIdle = (): void => {

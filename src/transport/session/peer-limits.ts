@@ -12,7 +12,7 @@ const PRODUCT: PeerLimits = {
   queueMaxBytes: 67_108_864,
   /** Concurrent calls and subscriptions of one connection; further ones are refused as busy. */
   callsMax: 4_096,
-  subscriptionsMax: 32_768,
+  subscriptionsMax: 65_536,
   /** Connections to one listener, handshakes in progress included. */
   connectionsMax: 10_000,
   /** Number and duration of unauthenticated connections. */

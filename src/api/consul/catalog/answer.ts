@@ -1,5 +1,6 @@
 /** Answers a read of the catalog, after waiting for a change of its scope if it is a blocking query. */
 import { takeTurn } from "../../../linux/slices.ts"
+import { fairTurn, shareOf } from "../../fair-use.ts"
 import type { ConsulCall } from "../endpoint.ts"
 import { afterWaiting, beforeReading, freshness } from "../read-options.ts"
 import { JSON_TYPE, readHeaders } from "../respond.ts"
@@ -24,7 +25,8 @@ export async function answerRead(call: ConsulCall, what: CatalogRead): Promise<R
     revision = await waitForChange(call, what.scope)
     await afterWaiting(call)
   }
-  const { index, body } = await answerOf(call, what, read.consistent ? store.revision : revision)
+  const shown = read.consistent ? store.revision : revision
+  const { index, body } = await call.queues.compute(call, () => answerOf(call, what, shown))
   const headers = {
     "Content-Type": JSON_TYPE,
     ...readHeaders(index, freshness(call)),
@@ -44,9 +46,9 @@ async function waitForChange(call: ConsulCall, scope: Scope): Promise<number> {
   for (;;) {
     const target = selection.sources.map((prefix) => ({ prefix }))
     const options = { ...read, waitMs: end - performance.now() }
-    await blocking.wait(store, { target, options, index: () => index, signal })
+    await blocking.wait(store, { target, options, index: () => index, signal, share: shareOf(call.caller) })
     const { revision } = store
-    await takeTurn()
+    await (fairTurn(call) ?? takeTurn())
     if (signal.aborted || performance.now() >= end) return revision
     selection = new Selection(await CatalogReader.of(node, store), scope, askedNode)
     if (!isSame(selection.version, version)) return revision

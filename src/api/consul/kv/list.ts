@@ -1,8 +1,9 @@
 /**
  * Listings of Consul's KV API: entries or names below a prefix. A short listing is rendered at once. A long one is streamed
  * from a consistent view of the store, page by page and only as fast as the client reads, so that memory does not depend
- * on the number of keys.
+ * on the number of keys. Other requests are answered between its pieces.
  */
+import { takeSliceOf } from "../../../linux/slices.ts"
 import { kvKey } from "../../../model/keys.ts"
 import type { KeyScope, StoreReads, Store, View } from "../../../store/store.ts"
 import { toLosslessText, toText } from "../decode.ts"
@@ -31,21 +32,23 @@ export interface Listing {
 
 /** The whole listing as JSON, or null when it is longer than one piece and must be streamed. */
 export function listing(store: Store, what: Listing): string | null {
-  const pieces = render(store, what)
-  const first = pieces.next()
+  const first = render(store, what).next()
   if (first.done) return "[]"
-  const second = pieces.next()
-  return second.done ? first.value : null
+  // Only the last piece is shorter.
+  return first.value.length < LISTING_PIECE_BYTES ? first.value : null
 }
 
 /** Streams the listing. Throws `store_busy` (unavailable) when too many views of the store are open. */
-export function listingResponse(store: Store, what: Listing, headers: Record<string, string>): Response {
-  const { view, release } = shareView(store)
+export function listingResponse(store: Store, what: Listing, headers: Record<string, string>, share: string): Response {
+  const { view, release } = shareView(store, share)
   const pieces = render(view, what)
   const encoder = new TextEncoder()
+  let isCancelled = false
   const body = new ReadableStream<Uint8Array>(
     {
-      pull(stream) {
+      async pull(stream) {
+        await takeSliceOf(share)
+        if (isCancelled) return
         try {
           const { done, value } = pieces.next()
           if (!done) return stream.enqueue(encoder.encode(value))
@@ -57,7 +60,10 @@ export function listingResponse(store: Store, what: Listing, headers: Record<str
         release()
         stream.close()
       },
-      cancel: release,
+      cancel() {
+        isCancelled = true
+        release()
+      },
     },
     // Renders only on demand.
     new CountQueuingStrategy({ highWaterMark: 0 }),
@@ -128,22 +134,29 @@ function* entries(
   }
 }
 
-/** Listings that start at the same revision share a view, because the number of views is limited. */
-const views = new WeakMap<Store, { view: View; revision: number; readers: number }>()
+/** A tenant's listings that start at the same revision have one view, because the number of views is limited. */
+const views = new WeakMap<Store, Map<string, SharedView>>()
 
-function shareView(store: Store): { view: View; release: () => void } {
-  let shared = views.get(store)
-  if (!shared || shared.readers === 0 || shared.revision !== store.revision) {
-    shared = { view: store.view(), revision: store.revision, readers: 0 }
-    views.set(store, shared)
-  }
-  const acquired = shared
+interface SharedView {
+  view: View
+  revision: number
+  readers: number
+}
+
+function shareView(store: Store, share: string): { view: View; release: () => void } {
+  const newest = views.get(store) ?? new Map<string, SharedView>()
+  views.set(store, newest)
+  if (newest.get(share)?.revision !== store.revision)
+    newest.set(share, { view: store.view(share), revision: store.revision, readers: 0 })
+  const acquired = newest.get(share)!
   acquired.readers++
   let released = false
   const release = () => {
     if (released) return
     released = true
-    if (--acquired.readers === 0) acquired.view.close()
+    if (--acquired.readers > 0) return
+    acquired.view.close()
+    if (newest.get(share) === acquired) newest.delete(share)
   }
   return { view: acquired.view, release }
 }

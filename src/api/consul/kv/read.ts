@@ -4,6 +4,7 @@ import { DEFAULT_TENANT } from "../../../model/tenant.ts"
 import type { Entry, Store, WatchEvent } from "../../../store/store.ts"
 import { reaches } from "../../access.ts"
 import { consulText } from "../../errors.ts"
+import { shareOf } from "../../fair-use.ts"
 import type { ConsulCall } from "../endpoint.ts"
 import { afterWaiting, beforeReading, type Freshness, freshness } from "../read-options.ts"
 import { parseUint64 } from "../decode.ts"
@@ -32,7 +33,8 @@ async function answerRead(call: ConsulCall, key: string, wanted: Wanted | null):
   if (read.index > 0n) {
     refuseKeyOfTenant(call, key)
     disableIdleTimeout()
-    await blocking.wait(store, { ...awaited(call, key, wanted !== null), options: read, signal: request.signal })
+    const query = { options: read, signal: request.signal, share: shareOf(call.caller) }
+    await blocking.wait(store, { ...awaited(call, key, wanted !== null), ...query })
     await afterWaiting(call)
   }
   refuseKeyOfTenant(call, key)
@@ -143,5 +145,5 @@ function answerListing(call: ConsulCall, wanted: Wanted): Response {
     return new Response(null, { status: 404, headers: rest })
   }
   if (short) return response({ ...short, body: pretty ? `${short.body as string}\n` : short.body })
-  return listingResponse(store, what, headers)
+  return listingResponse(store, what, headers, shareOf(caller))
 }

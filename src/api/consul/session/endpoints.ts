@@ -9,6 +9,7 @@ import { SESSIONS_MAX } from "../../../store/limits.ts"
 import type { Session, WaitTarget } from "../../../store/store.ts"
 import { reaches } from "../../access.ts"
 import { consulText } from "../../errors.ts"
+import { fairTurn, shareOf } from "../../fair-use.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
 import { decodeSegment } from "../decode.ts"
 import { afterWaiting, beforeReading, freshness } from "../read-options.ts"
@@ -80,7 +81,7 @@ async function create(call: ConsulCall): Promise<Response> {
   if (spec.checks.some((check) => check !== SERF_HEALTH)) await store.barrier()
   const refusal = refuseChecks(call, spec)
   if (refusal) return refusal
-  const { id } = await store.createSession({ ...spec, id: crypto.randomUUID(), ...shareOf(call) })
+  const { id } = await store.createSession({ ...spec, id: crypto.randomUUID(), ...sessionShare(call) })
   // A check that failed just before this commit has not ended the session. One that fails after it does.
   const lateRefusal = refuseChecks(call, spec)
   if (lateRefusal) await store.destroySession(id)
@@ -88,7 +89,7 @@ async function create(call: ConsulCall): Promise<Response> {
 }
 
 /** An older server does not know the field, and restores no snapshot with more than SESSIONS_MAX sessions. */
-function shareOf({ node: { catalog } }: ConsulCall): { share?: number } {
+function sessionShare({ node: { catalog } }: ConsulCall): { share?: number } {
   const share = fairShare(SESSIONS_MAX, catalog.records("tenants").size)
   return share > 0 &&
     nodesWithout(
@@ -167,8 +168,9 @@ async function waitForChange(call: ConsulCall, target: WaitTarget, sessions: () 
   const before = isConfined(call) ? ids() : null
   for (;;) {
     const options = { ...read, waitMs: end - performance.now() }
-    const waiting = blocking.wait(store, { target, options, index: () => index, signal })
+    const waiting = blocking.wait(store, { target, options, index: () => index, signal, share: shareOf(call.caller) })
     await waiting
+    if (before !== null) await fairTurn(call)
     if (!waiting || before === null || performance.now() >= end || ids() !== before) return
   }
 }

@@ -1,0 +1,139 @@
+/** One tenant uses all that it can get of a daemon's API. Others are still served. */
+import { afterEach, beforeEach, expect, test } from "bun:test"
+import { BlockingQueries } from "../../src/api/consul/blocking-queries.ts"
+import { NO_READ_OPTIONS } from "../../src/api/consul/read-options.ts"
+import { ROUTES } from "../../src/api/routes/table.ts"
+import { ADMINISTRATORS } from "../../src/base/shares.ts"
+import type { KvVerb } from "../../src/store/store.ts"
+import { until } from "../support/wait.ts"
+import { openRequest } from "./api-fixture.ts"
+import { World } from "./api-tenants-world.ts"
+
+let world: World
+let acme: string
+let beta: string
+beforeEach(async () => {
+  world = await World.open({ audit: "all" })
+  acme = await world.token({ access: "write", tenant: "acme" })
+  beta = await world.token({ access: "write", tenant: "beta" })
+})
+afterEach(() => world.fixture.close())
+
+/** A listing of about four pieces. */
+async function fill(folder: string): Promise<void> {
+  const value = new Uint8Array(8_192)
+  const verbs = Array.from(
+    { length: 100 },
+    (_, n): KvVerb => ({ verb: "set", key: `kv/${folder}${n}`, value, flags: 0n }),
+  )
+  await world.fixture.store.kv(verbs)
+}
+
+test("another tenant is answered before most watchers of a long listing are", async () => {
+  const { store, url } = world.fixture
+  const watchers = 60
+  await fill("tenants/acme/app/")
+  const target = `/v1/kv/tenants/acme/app/?recurse&index=${store.revision}&token=${acme}`
+  // Different limits keep them from sharing an answer.
+  const open = await Promise.all(
+    Array.from({ length: watchers }, (_, n) => openRequest(url, `${target}&limit=${200 + n}`)),
+  )
+  await until(() => world.fixture.waiters === watchers, "all wait")
+  let begun = 0
+  const range = store.range.bind(store)
+  store.range = (prefix, options) => {
+    if (prefix.startsWith("kv/tenants/acme/") && options?.after === undefined) begun++
+    return range(prefix, options)
+  }
+  await store.kv([{ verb: "delete", key: "kv/tenants/acme/app/0" }])
+  expect((await world.send(beta, { target: "/v1/kv/tenants/beta/?recurse" })).status).toBe(200)
+  expect(begun).toBeLessThan(watchers / 2)
+  for (const { answer, close } of open) {
+    expect(await answer).toStartWith("HTTP/1.1 200")
+    close()
+  }
+})
+
+test("a tenant's views of the store leave room for other listings and for a snapshot", async () => {
+  const { store } = world.fixture
+  for (const tenant of ["acme", "beta"]) await fill(`tenants/${tenant}/`)
+  for (let n = 0; n < 64; n++) store.view("acme")
+  const status = async (as: string, target: string) => (await world.send(as, { target })).status
+  expect(await status(acme, "/v1/kv/tenants/acme/?recurse")).toBe(500)
+  expect([await status(beta, "/v1/kv/tenants/beta/?recurse"), await status("socket", "/v1/snapshot")]).toEqual([
+    200, 200,
+  ])
+})
+
+test("a tenant's blocking queries leave room for those of others", () => {
+  const [queries, { store }] = [new BlockingQueries(), world.fixture]
+  const stop = new AbortController()
+  const options = { ...NO_READ_OPTIONS, index: 1n }
+  const wait = (share: string, target: { key: string }[]) =>
+    void queries.wait(store, { target, options, index: () => 1, signal: stop.signal, share })
+  wait(
+    "acme",
+    Array.from({ length: 100_000 }, (_, n) => ({ key: `k${n}` })),
+  )
+  expect(() => wait("acme", [{ key: "a" }])).toThrow("waiting already")
+  for (const share of ["beta", ADMINISTRATORS]) wait(share, [{ key: "a" }])
+  expect(queries.size).toBe(3)
+  stop.abort()
+})
+
+test("a tenant's large writes wait in front of the store, and those of others pass them", async () => {
+  const { store } = world.fixture
+  const [kv, disk] = [store.kv.bind(store), Promise.withResolvers<void>()]
+  let stalled = 0
+  store.kv = async (verbs, options) => {
+    if (verbs[0]!.key.startsWith("kv/tenants/acme/")) {
+      stalled++
+      await disk.promise
+    }
+    return kv(verbs, options)
+  }
+  const put = (as: string, key: string) =>
+    world.send(as, { method: "PUT", target: `/v1/kv/tenants/${key}`, body: new Uint8Array(500_000) })
+  const writes = Array.from({ length: 48 }, (_, n) => put(acme, `acme/${n}`))
+  await until(() => stalled >= 32, "16 MiB are under way")
+  expect([(await put(beta, "beta/a")).text, stalled]).toEqual(["true", 32])
+  disk.resolve()
+  expect(new Set((await Promise.all(writes)).map(({ text }) => text))).toEqual(new Set(["true"]))
+})
+
+test("a burst of one tenant's events does not disconnect an administrator who follows them", async () => {
+  const { client, node } = world.fixture
+  const events = client.events()
+  const first = events.next()
+  await until(() => node.listeners === 1, "it follows")
+  const event = { time: new Date().toISOString(), node: "n", type: "endpoint_up", tenant: "acme", fields: {} }
+  for (let n = 0; n < 3_000; n++) node.emit({ ...event, message: String(n) })
+  let last = await first
+  while (!last.done && last.value.message !== "2999") last = await events.next()
+  expect(last.done).toBe(false)
+  await events.return(undefined)
+})
+
+test("a tenant's requests that are rejected count as refusals in the audit, and an administrator's do not", async () => {
+  const { lines } = world.fixture.audit
+  const recorded = async (as: string) => {
+    lines.length = 0
+    for (let n = 0; n < 20; n++) await world.send(as, { method: "DELETE", target: "/api/v1/networks/none" })
+    return lines.length
+  }
+  expect([await recorded(acme), await recorded("socket")]).toEqual([5, 20])
+})
+
+test("a token that is typed as a name or a key is neither in the audit nor in an event", async () => {
+  const { audit, node } = world.fixture
+  const secret = beta.slice(-32)
+  const changes = ROUTES.filter(({ change, path }) => change && path.includes(":"))
+  for (const typed of [beta, secret]) {
+    for (const { method, path } of changes) await world.send("socket", { method, target: path.replace(/:\w+/g, typed) })
+    await world.send("socket", { method: "PUT", target: `/v1/kv/a%2F${typed}` })
+    node.emit({ time: new Date().toISOString(), node: "n", type: "endpoint_up", message: typed, fields: { a: typed } })
+  }
+  const { text } = await world.send("socket", { target: "/api/v1/events?follow=false" })
+  expect(audit.lines.length).toBeGreaterThan(2 * changes.length)
+  expect([text.includes("[secret]"), (JSON.stringify(audit.lines) + text).includes(secret)]).toEqual([true, false])
+})
