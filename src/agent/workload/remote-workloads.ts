@@ -104,7 +104,8 @@ export class RemoteWorkloads {
     return this.#queue.run(key, async () => {
       const last = this.#lastFailures.get(key)
       if (last && last !== earlier) return last
-      const result = (await this.#o.requests.call([node.id], "workloadTask", { ...request })).get(node.id)!
+      const options = { share: request.tenant }
+      const result = (await this.#o.requests.call([node.id], "workloadTask", { ...request }, options)).get(node.id)!
       if ("failure" in result) this.#lastFailures.set(key, result)
       else this.#lastFailures.delete(key)
       return result
@@ -117,7 +118,7 @@ export class RemoteWorkloads {
     for (let at = 0; at < asked.length; at += REQUEST_NODES_MAX) {
       const batch = asked.slice(at, at + REQUEST_NODES_MAX)
       const ids = batch.map(({ id }) => id)
-      const results = await this.#o.requests.call(ids, "workloads", { tenant })
+      const results = await this.#o.requests.call(ids, "workloads", { tenant }, { share: tenant })
       for (const node of batch) {
         const result = results.get(node.id)!
         if ("failure" in result) list.problems.push(workloadsMissing(node, result.failure))
