@@ -4,6 +4,7 @@ import type { NodeApi } from "../agent/node-api.ts"
 import type { NodeRequests } from "../agent/requests/node-requests.ts"
 import { type Perform, ServedTasks } from "../agent/workload/served-tasks.ts"
 import type { Clock } from "../base/clock.ts"
+import { DEFAULT_TENANT } from "../model/tenant.ts"
 import type { WorkloadTask } from "../model/workload-task.ts"
 import { type Audit, outcomeOf } from "./audit.ts"
 import { logStream } from "./log-stream.ts"
@@ -41,7 +42,8 @@ export function serveOtherNodes(
     const caller = { ...task.caller, from: catalog.nameOf("nodes", requester), tenant: task.tenant }
     const change = { what: task.action.verb, object: task.name }
     await work.catch((error) => {
-      audit.write(caller, change, outcomeOf(error).outcome, null)
+      const { outcome, limitClass } = outcomeOf(error, task.tenant !== DEFAULT_TENANT)
+      audit.write({ ...caller, share: task.tenant }, change, outcome, limitClass)
       throw error
     })
     audit.write(caller, change, { revision: catalog.revision }, null)
