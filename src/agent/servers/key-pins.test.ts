@@ -25,7 +25,7 @@ test.each(["server", "client"] as const)("a %s's real, forged and new certificat
   const recorded = keyHash(all[0]!.pem)
   const accepted = (fields: Partial<Identity>, clientKey: string | null = recorded) => {
     const check = pinnedKeys({ certPem: "", keyPem: "", caPem: old.certPem, ...fields } as Identity, () => clientKey)
-    return all.map(({ peer, pem }) => check(peer, new X509Certificate(pem).raw) === null)
+    return all.map(({ peer, pem }) => check(peer, new X509Certificate(pem).raw, false) === null)
   }
   const rotation = { oldCaPem: old.certPem, serverKeys: { server: recorded } }
   const trusting = { ...rotation, next: { certPem: "", keyPem: "", caPem: next.certPem } }
@@ -35,4 +35,18 @@ test.each(["server", "client"] as const)("a %s's real, forged and new certificat
   expect(accepted({ rotation: { ...trusting, serverKeys: {} } }, null)).toEqual([false, false, true])
   // A handshake may have begun before the end.
   expect(accepted({ caPem: next.certPem, formerAuthorities: [fingerprint(old.certPem)] })).toEqual([false, false, true])
+})
+
+test.each(["server", "client"] as const)("a %s's connection from before the last rotation stays open", async (role) => {
+  const [earlier, forged] = [await certify(await createAuthority(), role), await certify(old, role)]
+  const accepted = (recorded: string | null, isOpen: boolean, { peer, pem } = earlier) => {
+    const rotation = { oldCaPem: old.certPem, serverKeys: Object.fromEntries(recorded ? [["server", recorded]] : []) }
+    const check = pinnedKeys({ certPem: "", keyPem: "", caPem: old.certPem, rotation } as Identity, () => recorded)
+    return check(peer, new X509Certificate(pem).raw, isOpen) === null
+  }
+  expect(accepted("its present key", true)).toBe(true)
+  expect(accepted("its present key", false)).toBe(false)
+  expect(accepted("its present key", true, forged)).toBe(false)
+  // The node is left out.
+  expect(accepted(null, true)).toBe(false)
 })

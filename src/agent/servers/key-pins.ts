@@ -9,13 +9,15 @@ import { credentialsOf, type Identity } from "../host/identity.ts"
  * even if its handshake began before. `keyOfClient` is null for an unknown one.
  */
 export function pinnedKeys(identity: Identity, keyOfClient: (nodeId: string) => string | null): CertificateCheck {
-  return ({ nodeId, name, role }, certificate) => {
+  return ({ nodeId, name, role }, certificate, isOpen) => {
     const { rotation, formerAuthorities } = identity
     if (!rotation && !formerAuthorities) return null
     const { ca, alsoTrusted = [] } = credentialsOf(identity)
     if ([ca, ...alsoTrusted].some((each) => each !== rotation?.oldCaPem && isSignedBy(certificate, each))) return null
     const recorded = rotation && (role === "server" ? rotation.serverKeys[nodeId] : keyOfClient(nodeId))
     if (recorded === keyHash(certificate)) return null
+    // It was opened before an earlier rotation, which has checked its key and recorded a new one.
+    if (isOpen && rotation && recorded && !isSignedBy(certificate, rotation.oldCaPem)) return null
     return new OvlError(
       "certificate_refused",
       `the certificate of ${name} was refused: its authority is being replaced`,

@@ -3,8 +3,8 @@ import type { TLSSocket } from "node:tls"
 import type { OvlError } from "../../base/errors.ts"
 import type { PeerIdentity } from "../peer.ts"
 
-/** `certificate` is in DER. Returns the refusal, or null. */
-export type CertificateCheck = (peer: PeerIdentity, certificate: Uint8Array) => OvlError | null
+/** `certificate` is in DER. `isOpen`: the connection was admitted before. Returns the refusal, or null. */
+export type CertificateCheck = (peer: PeerIdentity, certificate: Uint8Array, isOpen: boolean) => OvlError | null
 
 export class CheckedSockets {
   readonly #check: CertificateCheck
@@ -16,7 +16,7 @@ export class CheckedSockets {
 
   /** `certificate` is that of the socket's peer. Returns the refusal, or null. */
   admit(socket: TLSSocket, peer: PeerIdentity, certificate: Uint8Array): OvlError | null {
-    const refusal = this.#check(peer, certificate)
+    const refusal = this.#check(peer, certificate, false)
     if (refusal) return refusal
     this.#open.set(socket, peer)
     socket.once("close", () => this.#open.delete(socket))
@@ -27,7 +27,7 @@ export class CheckedSockets {
   recheck(): void {
     for (const [socket, peer] of [...this.#open]) {
       const certificate = socket.getPeerCertificate()?.raw
-      if (!certificate || this.#check(peer, certificate)) socket.destroy()
+      if (!certificate || this.#check(peer, certificate, true)) socket.destroy()
     }
   }
 }

@@ -63,7 +63,7 @@ for (const { name, extra, obstacle } of STORES)
     })
     afterAll(() => close())
 
-    test("loses no packet, fails no write and causes no election", async () => {
+    test("loses no packet, fails no write and causes no election, also when it is repeated", async () => {
       const addressOf = (node: TestNode) =>
         node.get<EndpointView>(`endpoints/on-${node.name}?tenant=acme`).ip!.split("/")[0]!
       const pairs = nodes.map((node, at) => [node, nodes[(at + 1) % nodes.length]!] as const)
@@ -71,11 +71,14 @@ for (const { name, extra, obstacle } of STORES)
         await succeeds(from, `exec --tenant acme on-${from.name} ping -c1 -W1 ${addressOf(to)}`)
       const pings = pairs.map(([from, to]) => keepTalking(from, `on-${from.name}@acme`, addressOf(to)))
       const load = new Load([...servers, client], "load")
-      const [before, { term }] = [authorityOf(client), raftOf(client)]
+      const { term } = raftOf(client)
       await load.writes(20, client)
-      expect(client.json<RotationView>("authority rotate").nodes).toEqual(NAMES.toSorted())
-      await hasEnded(before)
-      await load.writes(20, client)
+      for (let rotation = 1; rotation <= 2; rotation++) {
+        const before = authorityOf(client)
+        expect(client.json<RotationView>("authority rotate").nodes).toEqual(NAMES.toSorted())
+        await hasEnded(before)
+        await load.writes(20, client)
+      }
       expect((await load.stop()).failed).toBe(0)
       expect(await Promise.all(pings.map((each) => each.stop()))).toEqual(nodes.map(() => 0))
       for (const server of servers) expect(await load.missingAt(server)).toEqual([])
@@ -166,6 +169,7 @@ testUnless("missing" in released ? released.missing : null)(
       server.program = ovlCommand()
       await server.serve()
       await healthy(server, client)
+      await until(() => !client.ovl("node ls").includes("0.3.0"), "the client has seen the upgrade")
       const before = authorityOf(client)
       client.ovl("authority rotate")
       await until(
