@@ -107,9 +107,9 @@ test("refuses a server whose removal it has seen, also after its recovery, but f
   manners = { b: "accepts" }
   const dialer = new ServerDialer({ ...opened, clock, connect })
   const outcomes: string[] = []
-  for (epoch of [0, 1, Math.floor(Date.now() / 1_000)])
+  for (epoch of [0, 1, 2, Math.floor(Date.now() / 1_000)])
     outcomes.push(await address(dialer.at(at("b"), {})).catch(({ code }) => code))
-  expect(outcomes).toEqual(["peer_removed", "peer_removed", "b"])
+  expect(outcomes).toEqual(["peer_removed", "peer_removed", "peer_removed", "b"])
   opened.directory.update([a!, b!], () => [])
   expect(opened.identity.removedServers).toEqual([])
 })

@@ -19,6 +19,8 @@ export const CANDIDATES_MAX = 24
 const JOIN_ADDRESSES_MAX = 8
 /** Removed servers that a client remembers. */
 const REMOVED_SERVERS_MAX = 256
+/** A lower recovery epoch is no time in seconds, so no restore has set it. */
+const RESTORED_EPOCH_MIN = 1_000_000_000
 /** Addresses that one call of `nextClientAddresses` returns. */
 const CLIENT_ADDRESSES_AT_ONCE = 8
 
@@ -80,7 +82,8 @@ export class ServerDirectory {
    * the epoch by one. A restore, which may continue as a server that was removed after the backup, sets it to the time.
    */
   isRemoved(nodeId: string, recoveryEpoch: number): boolean {
-    return this.#removed.some((each) => each.id === nodeId && recoveryEpoch <= each.recoveryEpoch + 1)
+    const removal = this.#removed.findLast(({ id }) => id === nodeId)
+    return removal !== undefined && recoveryEpoch <= Math.max(removal.recoveryEpoch + 1, RESTORED_EPOCH_MIN)
   }
 
   /** `HOST:PORT`, the likeliest first. `firstHand`: without what third servers have told, which could circle for ever. */
