@@ -106,6 +106,8 @@ export class RotationFollower implements Component {
   /** Each step includes those before it, so that it can be repeated after a crash. */
   async #carryOut({ step, to, serverKeys }: RotationRecord): Promise<void> {
     const { identity, cluster } = this.#o
+    // This node has seen the end, which a recovery has lost.
+    if (!identity.rotation && fingerprint(identity.caPem) === to) return
     this.#change({ rotation: { oldCaPem: identity.caPem, ...identity.rotation, serverKeys } })
     await this.#useChanges()
     this.#o.recheckConnections()

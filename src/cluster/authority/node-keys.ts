@@ -43,6 +43,11 @@ export function isLeftOut(store: Store, node: NodeRecord): boolean {
   return nodeKeyOf(store, node)?.key === null
 }
 
+/** Also after the node has joined again, until it reports its new key: the answer to that join may have been lost. */
+export function mayJoinAgain(store: Store, nodeId: string): boolean {
+  return read<NodeKey>(store, nodeKeyKey(nodeId))?.key === null
+}
+
 export function writeNodeKey(store: Store, node: NodeRecord, key: string | null, round: string | null): Operation {
   const { recoveryEpoch } = clusterRecord(store)
   return put(nodeKeyKey(node.id), { key, joinHash: node.joinHash ?? null, recoveryEpoch, round } satisfies NodeKey)
@@ -75,8 +80,9 @@ function decideKey(store: Store, { nodeId, key, round }: Params<"reportKey">): D
   }
   const stored = nodeKeyOf(store, node)
   if (!stored?.key || round !== rotation.round || round === stored.round) return NO_CHANGE
-  // In the last step the node has its new key, and every server has checked the caller's.
-  if (rotation.step !== "use" && stored.key !== key) throw keyDiffers(node)
+  // After the first step every server has checked the caller's key. It is the new one in the last step, or earlier if a
+  // recovery has lost the beginning of that step.
+  if (rotation.step === "pin" && stored.key !== key) throw keyDiffers(node)
   return write(round)
 }
 

@@ -3,7 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { nodeNameKey } from "../../model/keys.ts"
 import type { Store } from "../../store/store.ts"
-import { isLeftOut } from "../authority/node-keys.ts"
+import { mayJoinAgain } from "../authority/node-keys.ts"
 import type { JoinRequest } from "../cluster.ts"
 import { recordByIndex } from "../records.ts"
 
@@ -16,7 +16,7 @@ export function readmitted(store: Store, request: JoinRequest, joining: NodeReco
   const { peerAddress, voter, version, joinHash } = joining
   if (node?.state === "member" && node.role === request.role) {
     if (returnsAfterRestore(node, request)) return { ...node, peerAddress, voter, version, joinHash }
-    if (isLeftOut(store, node) && returnsAfterRotation(node, request)) {
+    if (mayJoinAgain(store, node.id) && returnsAfterRotation(node, request)) {
       checkTokenCovers(node, joining.tenants)
       return { ...node, version, joinHash }
     }
