@@ -6,9 +6,11 @@ import { messageOf, OvlError } from "../base/errors.ts"
 type Explanation = [code: ErrorCode, why: string, hint: string, kind?: ErrorKind]
 
 const CHECK_ADDRESS = "check the address, and that a firewall lets TCP through to it"
+/** Part of the message of a failed connection. */
+export const OTHER_AUTHORITY = "its certificate was not signed by this cluster's authority"
 const WRONG_CLUSTER: Explanation = [
   "peer_wrong_cluster",
-  "its certificate was not signed by this cluster's authority, or that was replaced without this node",
+  `${OTHER_AUTHORITY}, or that was replaced without this node`,
   "another cluster answers there: check the address; or this node was left out of `ovl authority rotate`: join it again with a new token",
   "forbidden",
 ]

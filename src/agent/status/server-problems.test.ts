@@ -4,6 +4,7 @@ import { Catalog } from "../../model/catalog.ts"
 import type { RaftServerView, RaftView } from "../../model/raft.ts"
 import type { ClusterInfo } from "../../cluster/cluster.ts"
 import type { ReplicationStatus } from "../../store/replication.ts"
+import { connectError } from "../../transport/connection-errors.ts"
 import { serverProblems } from "./server-problems.ts"
 
 /** `s1* s2 s3!`: s1 leads, s3 has failed; `(s4)` is a learner. */
@@ -146,5 +147,29 @@ describe("with the store in etcd", () => {
       "hint: existing traffic continues; check etcd, and the servers' connections to it",
     ])
     expect(lines[0]).toBe("error no_server: etcd")
+  })
+})
+
+describe("a node that a rotation of the authority has left out", () => {
+  const { message } = connectError("10.0.0.2:8300", { code: "CERT_SIGNATURE_FAILURE" })
+  const unreachable = (text: string) => {
+    const raft = view(text)
+    return { ...raft, servers: raft.servers.map((server) => ({ ...server, unreachable: message })) }
+  }
+
+  test("a client is told to join again", () => {
+    const [, hint] = problemLines({ info: null, here: null, refusal: new OvlError("no_server", message) })
+    expect(hint).toContain("`ovl join SERVER --token TOKEN`")
+  })
+
+  test("so is a server, and not to recover", () => {
+    const [, hint] = problemLines({ info: { ...info, leader: null }, servers: unreachable("s1 s2! s3!") })
+    expect(hint).toContain("`ovl join SERVER --token TOKEN`")
+    expect(hint).not.toContain("raft recover")
+  })
+
+  test("the other servers do not advise to start its daemon", () => {
+    const [, hint] = problemLines({ servers: unreachable("s1* s2 s3!") })
+    expect(hint).toStartWith("hint: if `ovl authority rotate` has left s3 out")
   })
 })

@@ -2,6 +2,7 @@
 import { MEMBER_LAG_MAX_ENTRIES } from "../../base/limits.ts"
 import type { Problem } from "../../model/node.ts"
 import type { RaftServerView, RaftView } from "../../model/raft.ts"
+import { OTHER_AUTHORITY } from "../../transport/connection-errors.ts"
 import type { StatusFacts } from "./status-facts.ts"
 
 type ServerFacts = Pick<StatusFacts, "info" | "servers" | "here" | "refusal" | "catalog">
@@ -76,7 +77,7 @@ function voterProblem(
   // A server that runs may be unable to use etcd, or refuse to: then it may have changes that no other has.
   const [since, remedy] = etcdUrl
     ? ["has no lease in etcd", "start its daemon, or see `ovl status` there"]
-    : [silence, "start its daemon"]
+    : [silence, unreachable?.includes(OTHER_AUTHORITY) ? joinAgain(name) : "start its daemon"]
   const left =
     spare === null
       ? ""
@@ -88,6 +89,10 @@ function voterProblem(
     message: `server ${name} (${address}) ${since}${left}${tried([unreachable])}`,
     hint: `${remedy}; if it is permanently lost, \`ovl raft rm ${name}\` and add another with \`ovl join --server\``,
   }
+}
+
+function joinAgain(node: string): string {
+  return `if \`ovl authority rotate\` has left ${node} out, start it once with a new token: \`ovl join SERVER --token TOKEN\``
 }
 
 function tried(failures: readonly (string | undefined)[]): string {
@@ -152,8 +157,10 @@ function noLeader({ refusal, here, servers, catalog, info }: ServerFacts): Probl
     const message = `no leader: no server is known to hold the lease in ${info.etcd.url}`
     return { code, message, hint: "existing traffic continues; check etcd, and the servers' connections to it", level }
   }
+  const ifLeftOut = `existing traffic continues; ${joinAgain("this node")}; if the servers have moved: \`ovl join ADDR\``
   if (!here || !servers) {
     const message = refusal?.message ?? "the cluster has no leader"
+    if (message.includes(OTHER_AUTHORITY)) return { code, message, hint: ifLeftOut, level }
     return { code, message, hint: "existing traffic continues; start a server, or check the connection to it", level }
   }
   const otherVoters = votersOf(servers).filter(({ id }) => id !== here.self)
@@ -162,9 +169,11 @@ function noLeader({ refusal, here, servers, catalog, info }: ServerFacts): Probl
   const names = others.map(({ id, name }) => catalog.nodes.get(id)?.name ?? name).join(", ")
   const since = here.lastContactMs === null ? "" : `; last contact with a leader ${duration(here.lastContactMs)} ago`
   const voters = votersOf(servers).length
+  const message = `no leader: ${majority(voters)} of ${voters} servers must run and reach each other${since}${tried(others.map(({ unreachable }) => unreachable))}`
+  if (message.includes(OTHER_AUTHORITY)) return { code, message, hint: ifLeftOut, level }
   return {
     code,
-    message: `no leader: ${majority(voters)} of ${voters} servers must run and reach each other${since}${tried(others.map(({ unreachable }) => unreachable))}`,
+    message,
     hint:
       names === ""
         ? "this server waits for the server that it joins; check that it runs"
