@@ -89,7 +89,7 @@ describeAsRoot("the replacement of the authority", () => {
   })
 
   test("it goes on without a node when told to, and the old key and token are of no use", async () => {
-    const done = client.try("authority rotate --without c2")
+    const done = client.try("authority rotate --without c2 -q")
     expect(done).toMatchObject({ status: 0, stderr: expect.stringContaining("exposed backup stay exposed") })
     expect(done.stdout).toMatch(/new certificates +c1, s1\nleft out +c2\n/)
     await until(() => [server, client].every((node) => !problemsOf(node).includes("rotation_unfinished")))

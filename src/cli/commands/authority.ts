@@ -29,7 +29,9 @@ export const authorityRotate = defineCommand({
     const rotation = (await context.client()).rotateAuthority({ without, dryRun })
     const view = await withProgress(context, rotation, "waiting for the nodes")
     context.writeResult(view, () => rotationText(view))
-    for (const line of view.rotated ? consequences(view) : ["nothing was changed"]) context.notice(line)
+    if (!view.rotated) return context.notice("nothing was changed")
+    context.warnOf(remainingAccess(view), { evenIfQuiet: true })
+    context.notice("save a backup now: the nodes do not follow a server that is restored from an earlier one")
   },
 })
 
@@ -42,12 +44,18 @@ function rotationText({ rotated, authority, nodes, without, tokens }: RotationVi
   ])
 }
 
-function consequences({ without, store }: RotationView): string[] {
-  const leftOut = `warning: ${without.join(", ")}: still members, whose frames are accepted, and they trust the old authority and its tokens; join each again with \`ovl join SERVER --token TOKEN\`, or \`ovl node rm\` it`
-  return [
-    "warning: values in an exposed backup stay exposed: change the passwords and other secrets in its keys and checks",
-    ...(store ? [`warning: whatever can read ${store} has the new key too`] : []),
-    ...(without.length > 0 ? [leftOut] : []),
-    "save a backup now: the nodes do not follow a server that is restored from an earlier one",
-  ]
+function remainingAccess({ without, store }: RotationView): { message: string; hint: string }[] {
+  const exposed = {
+    message: "values in an exposed backup stay exposed",
+    hint: "change the passwords and other secrets in its keys and checks",
+  }
+  const inEtcd = {
+    message: `whatever can read ${store} has the new key too`,
+    hint: "if etcd's credentials are exposed, change them and rotate again",
+  }
+  const leftOut = {
+    message: `${without.join(", ")}: still members, whose frames are accepted, and they trust the old authority and its tokens`,
+    hint: "join each again with `ovl join SERVER --token TOKEN`, or `ovl node rm` it",
+  }
+  return [exposed, ...(store ? [inEtcd] : []), ...(without.length > 0 ? [leftOut] : [])]
 }
