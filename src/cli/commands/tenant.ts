@@ -134,6 +134,7 @@ export const tenantRm = defineCommand({
   options: {
     force: {
       kind: "flag",
+      short: "f",
       commandLineOnly: true,
       description: "Also remove its networks with all that is on them and its keys, and take it from limited nodes",
     },

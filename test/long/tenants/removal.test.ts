@@ -61,7 +61,7 @@ describeAsRoot("the end of a class", () => {
 
   test("a dry run names what would go or why it is refused, and no variable forces", () => {
     const before = usage(server)
-    const { ends } = JSON.parse(client.ovl("tenant rm class --force --dry-run --json")) as { ends: string[] }
+    const { ends } = JSON.parse(client.ovl("tenant rm class -f --dry-run --json")) as { ends: string[] }
     const named = [
       "1 key below",
       "node laptop",
