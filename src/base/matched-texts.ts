@@ -39,3 +39,13 @@ export function withoutSubject(line: string): string {
   const subject = [SNAPSHOT_SUBJECT, "Permission denied"].find((each) => line.startsWith(`${each}: `))
   return subject === undefined ? line : line.slice(`${subject}: `.length)
 }
+
+/** In the message of `peer_wrong_cluster`, and so in those that list failed connections. */
+export const OTHER_AUTHORITY = "its certificate was not signed by this cluster's authority"
+
+export function isOfOtherAuthority(message: string): boolean {
+  return message.includes(OTHER_AUTHORITY)
+}
+
+/** In the message of `quota_exceeded` for keys, which Consul's API sends as text. */
+export const KEY_QUOTA = "its quota of keys"

@@ -26,7 +26,8 @@ export async function removeTenants(
     } catch (thrown) {
       refusals.push(asOvlError(thrown))
     }
-  if (announceEnd(context, dryRun, objects.flat()))
+  const isAllRefused = dryRun && objects.length === 0
+  if (!isAllRefused && announceEnd(context, dryRun, objects.flat()))
     return forEachName(context, names, (name) => client.remove("tenants", name, { force }))
   for (const refusal of refusals) context.reportError(refusal)
   return refusals[0]?.exitStatus ?? 0

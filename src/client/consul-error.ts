@@ -2,7 +2,7 @@
 import type { ErrorCode } from "../base/codes/codes.ts"
 import type { ErrorKind } from "../base/error-kind.ts"
 import { OvlError } from "../base/errors.ts"
-import { withoutSubject } from "../base/matched-texts.ts"
+import { KEY_QUOTA, withoutSubject } from "../base/matched-texts.ts"
 
 interface Meaning {
   status: number
@@ -32,6 +32,13 @@ const MEANINGS: readonly Meaning[] = [
     hint: "check that the daemon has this version",
   },
   { status: 409, matches: /read-only/, code: "key_protected", kind: "forbidden" },
+  {
+    status: 409,
+    matches: new RegExp(KEY_QUOTA),
+    code: "quota_exceeded",
+    kind: "conflict",
+    hint: "delete some, or have an administrator raise it with `ovl tenant update`",
+  },
   { status: 409, matches: /^/, code: "conflict", kind: "conflict" },
   { status: 413, matches: /^/, code: "value_too_large", kind: "too_large" },
   {

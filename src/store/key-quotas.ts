@@ -3,6 +3,7 @@
  * once, in slices, and from then on each applied command brings its difference.
  */
 import { OvlError } from "../base/errors.ts"
+import { KEY_QUOTA } from "../base/matched-texts.ts"
 import { KeyedQueue } from "../base/keyed-queue.ts"
 import { forEachInSlices } from "../linux/slices.ts"
 import { kvKey, tenantKeysPrefix } from "../model/keys.ts"
@@ -151,7 +152,7 @@ function sumOf(tenant: string, entries: Pick<Entry, "key" | "value">[]): number 
 }
 
 function quotaExceeded(tenant: string, maxBytes: number, bytes: number): OvlError {
-  const message = `tenant ${tenant}: its quota of keys is ${maxBytes} bytes, of which ${bytes} are in use`
+  const message = `tenant ${tenant}: ${KEY_QUOTA} is ${maxBytes} bytes, of which ${bytes} are in use`
   return new OvlError("quota_exceeded", message, {
     hint: "delete some, or have an administrator raise it with `ovl tenant update`",
   })

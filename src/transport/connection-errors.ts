@@ -2,12 +2,11 @@
 import type { ErrorCode } from "../base/codes/codes.ts"
 import type { ErrorKind } from "../base/error-kind.ts"
 import { messageOf, OvlError } from "../base/errors.ts"
+import { OTHER_AUTHORITY } from "../base/matched-texts.ts"
 
 type Explanation = [code: ErrorCode, why: string, hint: string, kind?: ErrorKind]
 
 const CHECK_ADDRESS = "check the address, and that a firewall lets TCP through to it"
-/** Part of the message of a failed connection. */
-export const OTHER_AUTHORITY = "its certificate was not signed by this cluster's authority"
 const WRONG_CLUSTER: Explanation = [
   "peer_wrong_cluster",
   `${OTHER_AUTHORITY}, or that was replaced without this node`,

@@ -129,8 +129,13 @@ describe("without a daemon", () => {
   test("a path that is not a socket, and a server that is not ovl", async () => {
     writeFileSync(`${fixture.dir}/file`, "")
     expect(await refusal(createClient({ socket: `${fixture.dir}/file` }).status())).toBe("503 no_daemon")
-    const other = Bun.serve({ port: 0, hostname: "127.0.0.1", fetch: () => new Response("nginx", { status: 502 }) })
-    expect(await refusal(createClient({ url: `http://127.0.0.1:${other.port}` }).status())).toBe("500 answer_malformed")
+    let status = 500
+    const other = Bun.serve({ port: 0, hostname: "127.0.0.1", fetch: () => new Response("nginx", { status }) })
+    const outcome = () => refusal(createClient({ url: `http://127.0.0.1:${other.port}` }).status())
+    expect(await outcome()).toBe("500 answer_malformed")
+    // A proxy whose daemon is down.
+    status = 502
+    expect(await outcome()).toBe("503 connection_lost")
     await other.stop(true)
   })
 })

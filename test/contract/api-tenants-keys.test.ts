@@ -73,6 +73,10 @@ test("the quota of keys holds for every writer and kind of write, and the tenant
       expect(await put(as, `kv/${key}${query}`, value)).toMatchObject({ status: 409, text: refusal })
   const { status, text } = await put(token, "txn", [{ KV: { Verb: "set", Key: key, Value: btoa(value) } }])
   expect([status, JSON.parse(text).Errors]).toEqual([409, [{ OpIndex: 0, What: refusal }]])
+  await expect(client.kv.put({ key, value: Buffer.from(value), flags: 0n })).rejects.toMatchObject({
+    code: "quota_exceeded",
+    message: expect.stringContaining(refusal),
+  })
   for (const other of [beta.folder, "tenants/Acme/"])
     expect((await put("socket", `kv/${other}large`, value)).text).toBe("true")
   await remove(acme.key)

@@ -247,7 +247,8 @@ function isOfUnknownAuthority(token: string | null, { caPem, formerAuthorities =
 /** The token is either of this cluster's new authority, after a rotation without this node, or of another cluster. */
 async function joinAgain(options: BootstrapOptions, identity: Identity): Promise<void> {
   const { dataDir, log } = options
-  const servers = options.servers.length > 0 ? options.servers : identity.servers.slice(0, JOIN_SERVERS_MAX)
+  // The given server may have been left out too.
+  const servers = [...new Set([...options.servers.map(withPeerPort), ...identity.servers])].slice(0, JOIN_SERVERS_MAX)
   const asMember = { ...options, name: identity.name, server: identity.role === "server", servers }
   try {
     const { certPem, keyPem, caPem } = await requestIdentity(asMember, null, identity)

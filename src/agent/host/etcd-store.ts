@@ -6,7 +6,7 @@ import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import type { Log } from "../../base/log.ts"
-import { isLeftOut } from "../../cluster/authority/node-keys.ts"
+import { mayJoinAgain } from "../../cluster/authority/node-keys.ts"
 import type { ClusterRecord } from "../../cluster/context.ts"
 import { clusterAuthority } from "../../cluster/nodes/tokens.ts"
 import { read, readRecord } from "../../cluster/records.ts"
@@ -118,9 +118,8 @@ function refusalOf(store: Store, identity: Identity): OvlError | null {
 
 /** As the leader it would stop the cluster: no node accepts its certificate. */
 function leftOut(store: Store, { nodeId, name, caPem }: Identity): OvlError | null {
-  const self = readRecord(store, "nodes", nodeId)
-  if (!self || !isLeftOut(store, self)) return null
-  // It may have got its new certificate just before it was left out.
+  if (!mayJoinAgain(store, nodeId)) return null
+  // It has joined again, or got its new certificate just before it was left out.
   if (!readRecord(store, "rotations", ROTATION_ID) && clusterAuthority(store).certPem === caPem) return null
   return new OvlError("certificate_refused", `server ${name}: the authority was replaced without this node`, {
     hint: "start it with `ovl join SERVER --token TOKEN`, and a token of `ovl token create --role server`",

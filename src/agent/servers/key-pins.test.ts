@@ -41,7 +41,8 @@ test.each(["server", "client"] as const)("a %s's connection from before the last
   const [earlier, forged] = [await certify(await createAuthority(), role), await certify(old, role)]
   const accepted = (recorded: string | null, isOpen: boolean, { peer, pem } = earlier) => {
     const rotation = { oldCaPem: old.certPem, serverKeys: Object.fromEntries(recorded ? [["server", recorded]] : []) }
-    const check = pinnedKeys({ certPem: "", keyPem: "", caPem: old.certPem, rotation } as Identity, () => recorded)
+    const identity = { certPem: "", keyPem: "", caPem: old.certPem, rotation, formerAuthorities: ["earlier"] }
+    const check = pinnedKeys(identity as Identity, () => recorded)
     return check(peer, new X509Certificate(pem).raw, isOpen) === null
   }
   expect(accepted("its present key", true)).toBe(true)

@@ -17,7 +17,7 @@ export function pinnedKeys(identity: Identity, keyOfClient: (nodeId: string) => 
     const recorded = rotation && (role === "server" ? rotation.serverKeys[nodeId] : keyOfClient(nodeId))
     if (recorded === keyHash(certificate)) return null
     // It was opened before an earlier rotation, which has checked its key and recorded a new one.
-    if (isOpen && rotation && recorded && !isSignedBy(certificate, rotation.oldCaPem)) return null
+    if (isOpen && formerAuthorities && rotation && recorded && !isSignedBy(certificate, rotation.oldCaPem)) return null
     return new OvlError(
       "certificate_refused",
       `the certificate of ${name} was refused: its authority is being replaced`,

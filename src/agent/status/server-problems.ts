@@ -1,8 +1,8 @@
 /** Problems of the servers for `status`: no leader, lost or lagging servers, and how many more may be lost. Pure. */
 import { MEMBER_LAG_MAX_ENTRIES } from "../../base/limits.ts"
+import { isOfOtherAuthority } from "../../base/matched-texts.ts"
 import type { Problem } from "../../model/node.ts"
 import type { RaftServerView, RaftView } from "../../model/raft.ts"
-import { OTHER_AUTHORITY } from "../../transport/connection-errors.ts"
 import type { StatusFacts } from "./status-facts.ts"
 
 type ServerFacts = Pick<StatusFacts, "info" | "servers" | "here" | "refusal" | "catalog">
@@ -77,7 +77,7 @@ function voterProblem(
   // A server that runs may be unable to use etcd, or refuse to: then it may have changes that no other has.
   const [since, remedy] = etcdUrl
     ? ["has no lease in etcd", "start its daemon, or see `ovl status` there"]
-    : [silence, unreachable?.includes(OTHER_AUTHORITY) ? joinAgain(name) : "start its daemon"]
+    : [silence, isOfOtherAuthority(unreachable ?? "") ? joinAgain(name) : "start its daemon"]
   const left =
     spare === null
       ? ""
@@ -160,7 +160,7 @@ function noLeader({ refusal, here, servers, catalog, info }: ServerFacts): Probl
   const ifLeftOut = `existing traffic continues; ${joinAgain("this node")}; if the servers have moved: \`ovl join ADDR\``
   if (!here || !servers) {
     const message = refusal?.message ?? "the cluster has no leader"
-    if (message.includes(OTHER_AUTHORITY)) return { code, message, hint: ifLeftOut, level }
+    if (isOfOtherAuthority(message)) return { code, message, hint: ifLeftOut, level }
     return { code, message, hint: "existing traffic continues; start a server, or check the connection to it", level }
   }
   const otherVoters = votersOf(servers).filter(({ id }) => id !== here.self)
@@ -170,7 +170,7 @@ function noLeader({ refusal, here, servers, catalog, info }: ServerFacts): Probl
   const since = here.lastContactMs === null ? "" : `; last contact with a leader ${duration(here.lastContactMs)} ago`
   const voters = votersOf(servers).length
   const message = `no leader: ${majority(voters)} of ${voters} servers must run and reach each other${since}${tried(others.map(({ unreachable }) => unreachable))}`
-  if (message.includes(OTHER_AUTHORITY)) return { code, message, hint: ifLeftOut, level }
+  if (isOfOtherAuthority(message)) return { code, message, hint: ifLeftOut, level }
   return {
     code,
     message,

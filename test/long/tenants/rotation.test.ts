@@ -117,8 +117,9 @@ for (const { name, extra, obstacle } of STORES)
       // Without a leader the embedded store has only what it had before the new key.
       if (extra.length > 0)
         expect(out.try(`backup save - --stale --recipient ${RECIPIENT}`).stderr).toContain("cannot save a backup")
+      // At the server that is left out too, so it must try the others.
+      await laptop.launch(rejoinWords(laptop, out, client.ovl("token create --limited --tenant acme")))
       await out.launch(rejoinWords(out, leader, client.ovl("token create --role server")))
-      await laptop.launch(rejoinWords(laptop, leader, client.ovl("token create --limited --tenant acme")))
       await allVote(servers)
       await healthy(...nodes)
       expect([out.ovl("kv get after"), endpoints()]).toEqual(["rotation", before])
