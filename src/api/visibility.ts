@@ -33,13 +33,29 @@ export function shownEvent(viewer: Viewer, event: EventView): EventView | null {
   return since && event.time < since ? null : { ...shown, tenant: withoutSecrets(owner) }
 }
 
-/** Says by a node's name whether the path from `nodeId` to it matters to the viewer: its tenant has frames on it. */
-function usedPaths({ node }: Viewer, nodeId: string): (peer: string) => boolean {
+/** A caller without a token is the host's own monitoring, although it reaches only `default`. */
+function isMonitor({ caller }: Viewer): boolean {
+  return caller.grant === null && caller.tenants !== null
+}
+
+/** A limited node works only for its tenants, so their errors are its own. */
+function monitorsLimitedNode(viewer: Viewer): boolean {
+  return isMonitor(viewer) && viewer.node.catalog.nodes.get(viewer.node.id)?.tenants !== undefined
+}
+
+/**
+ * Says by a node's name whether the path from `nodeId` to it matters to the viewer: its tenant has frames on it. To a
+ * monitor also a path between nodes that are not limited, which no tenant can break.
+ */
+function usedPaths(viewer: Viewer, nodeId: string): (peer: string) => boolean {
+  const { node } = viewer
   const { catalog } = node
+  if (monitorsLimitedNode(viewer)) return () => true
   // A client lacks the endpoints of networks that it does not take part in.
   if (!catalog.isPart || (node.store === null && nodeId !== node.id)) return () => true
   const peerIds = sharedNetworks(catalog, nodeId).flatMap(([, nodeIds]) => nodeIds)
   const peers = new Set(peerIds.map((id) => catalog.nameOf("nodes", id)))
+  if (isMonitor(viewer)) for (const { name, tenants } of catalog.nodes.values()) if (!tenants) peers.add(name)
   return (peer) => peers.has(peer)
 }
 
@@ -54,7 +70,8 @@ export function shownProblems(viewer: Viewer, problems: readonly Problem[], node
     if (peer !== undefined && !isUsed(peer)) return []
     if (!maySee(viewer, owner)) {
       const hint = `an administrator sees details in \`ovl status\`; \`ovl explain ${code}\``
-      return owner !== undefined ? [] : [{ code, message: `problem ${code}`, hint, level }]
+      const isOfNode = owner === undefined || (level === "error" && monitorsLimitedNode(viewer))
+      return isOfNode ? [{ code, message: `problem ${code}`, hint, level }] : []
     }
     if (owner === undefined || owner === DEFAULT_TENANT) return [problem]
     return [

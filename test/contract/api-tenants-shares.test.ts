@@ -4,9 +4,11 @@ import { BlockingQueries } from "../../src/api/consul/blocking-queries.ts"
 import { NO_READ_OPTIONS } from "../../src/api/consul/read-options.ts"
 import { ROUTES } from "../../src/api/routes/table.ts"
 import { ADMINISTRATORS } from "../../src/base/shares.ts"
+import { writeRecord } from "../../src/cluster/records.ts"
+import type { Problem } from "../../src/model/node.ts"
 import type { KvVerb } from "../../src/store/store.ts"
 import { until } from "../support/wait.ts"
-import { openRequest } from "./api-fixture.ts"
+import { openRequest, SELF } from "./api-fixture.ts"
 import { World } from "./api-tenants-world.ts"
 
 let world: World
@@ -136,4 +138,24 @@ test("a token that is typed as a name or a key is neither in the audit nor in an
   const { text } = await world.send("socket", { target: "/api/v1/events?follow=false" })
   expect(audit.lines.length).toBeGreaterThan(2 * changes.length)
   expect([text.includes("[secret]"), (JSON.stringify(audit.lines) + text).includes(secret)]).toEqual([true, false])
+})
+
+test("a monitor without a token sees the faults that no tenant can cause, and all of a limited node", async () => {
+  const { node, nodeApi, store } = world.fixture
+  const healthy = await nodeApi.health.status()
+  const healthWith = async (about: Partial<Problem>, as = "") => {
+    const problem: Problem = { code: "path_blocked", message: "", hint: "", level: "error", ...about }
+    nodeApi.health.status = async () => ({ ...healthy, problems: [problem] })
+    return (await world.send(as, { target: "/healthz" })).status
+  }
+  // Without the published port, no tenant has frames on the path to it.
+  await world.send("socket", { method: "DELETE", target: "/api/v1/services/name-of-default" })
+  const peer = "far"
+  const far = { ...node.catalog.nodes.get(SELF)!, id: "f".repeat(64), name: peer }
+  await node.waitForRevision((await store.transact({ operations: writeRecord("nodes", far) })).revision)
+  expect([await healthWith({ peer }), await healthWith({ peer }, beta)]).toEqual([503, 200])
+  expect(await healthWith({ tenant: "acme" })).toBe(200)
+  await world.limit(["acme"])
+  await until(() => node.catalog.nodes.get(SELF)?.tenants !== undefined, "the node is limited")
+  expect(await healthWith({ tenant: "acme" })).toBe(503)
 })

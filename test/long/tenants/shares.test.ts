@@ -68,6 +68,8 @@ describeAsRoot("two tenants on the same nodes", () => {
       ["client"],
     ])
     expect(server.machine.sh("curl -s http://127.0.0.1:8500/healthz").trim()).toBe("ok")
+    await until(() => laptop.try("status").status === 7, "the laptop has no path", 60_000)
+    expect(laptop.machine.sh("curl -s http://127.0.0.1:8500/healthz")).toStartWith("degraded")
   })
 
   test("the laptop asks once for the port of its label, whatever changes meanwhile", () => {
