@@ -20,6 +20,8 @@ test("a secret alone is hidden wherever it stands", () => {
 test.each([
   "3f".repeat(32),
   "9b2e4c1a-77d0-4f3e-a1b2-0c9d8e7f6a5b",
+  "MyApp_production_backend_network",
+  "billing-serviceV2-production-eu1",
   "VeryLongServiceNameUnderTesting1",
   "PROD-EU-1234567890-backend_default-network",
   "OVL_TOKEN_CREATE_ACCESS_OF_TENANT",

@@ -10,13 +10,20 @@ const WORD = /%[0-9A-Fa-f]{2}|(?<![\w+/])[A-Za-z0-9+/]{43}=|([\w-]{32,})/g
 const STRAY_CAPITAL = /[A-Z](?![a-z]{3})/g
 /** In a longer word: a secret has 12 on average, a name such as `MyWebServer...` only a few. */
 const STRAY_CAPITALS_MIN = 4
+/** A part of a name such as `MyApp_production_backend_network`. A secret has far fewer characters in such parts. */
+const PLAIN_PART = /^[A-Z]?[a-z]{3,}(?:[A-Z]?\d+)?$/
+const PLAIN_CHARS_MIN = 16
 
 /** A token becomes `[token:ID]`, and a secret `[secret]`. So does a name of that length that looks as random. */
 export function withoutSecrets(text: string): string {
   if (text.length < SECRET_CHARS) return text
-  return text
-    .replace(TOKEN, "[token:$1]")
-    .replace(WORD, (match, word?: string) => (word !== undefined && looksRandom(word) ? "[secret]" : match))
+  const shown = (match: string, word?: string) => (word !== undefined && looksRandom(word) ? "[secret]" : match)
+  return withoutTokens(text).replace(WORD, shown)
+}
+
+/** Hides only whole tokens, so it changes no valid name. */
+export function withoutTokens(text: string): string {
+  return text.replace(TOKEN, "[token:$1]")
 }
 
 export function fieldsWithoutSecrets<Fields extends object>(fields: Fields): Fields {
@@ -28,5 +35,7 @@ function looksRandom(word: string): boolean {
   // Not the capitals of `PROD-EU-backend`.
   const withLowerCase = word.split(/[-_]/).filter((part) => /[a-z]/.test(part))
   const strayCapitals = withLowerCase.join().match(STRAY_CAPITAL)?.length ?? 0
-  return strayCapitals >= (word.length === SECRET_CHARS ? 1 : STRAY_CAPITALS_MIN)
+  const plainChars = withLowerCase.filter((part) => PLAIN_PART.test(part)).join("").length
+  const mayBeAlone = word.length === SECRET_CHARS && plainChars < PLAIN_CHARS_MIN
+  return strayCapitals >= (mayBeAlone ? 1 : STRAY_CAPITALS_MIN)
 }

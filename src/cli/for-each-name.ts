@@ -1,7 +1,9 @@
 /** Runs a command for several names. A failure does not stop the others; the exit status is that of the first failure. */
 import { asOvlError, type OvlError } from "../base/errors.ts"
+import { withoutTokens } from "../base/secrets.ts"
 import type { Problem } from "../model/node.ts"
 import type { Context } from "./context.ts"
+import { errorJson } from "./render/error.ts"
 import { withProgress } from "./render/progress.ts"
 import { escapeControls } from "./render/text.ts"
 import { withVersionHint } from "./version-hint.ts"
@@ -71,7 +73,7 @@ export async function forEachName(
   const remaining = (await access?.remaining(done)) ?? []
   problems.push(...remaining)
   if (!context.settings.json) context.warnOf(remaining)
-  const errors = failed.map(({ name, error }) => ({ name, ...error.toJSON() }))
+  const errors = failed.map(({ name, error }) => ({ name: withoutTokens(name), ...errorJson(error) }))
   if (context.settings.json) context.writeJson({ done, failed: errors, ...(problems.length > 0 && { problems }) })
   return failed[0]?.error.exitStatus ?? 0
 }

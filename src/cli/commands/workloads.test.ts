@@ -206,3 +206,16 @@ test("attach sends an absolute path or a bare name, and only given options", asy
     { network: "red", pid: 42, name: "h1", ifname: "eth3", ip: "10.65.10.9", egress: true },
   ])
 })
+
+test("with --json, a failure hides a token and is still JSON", async () => {
+  const secret = "zoekgl1-IJ6R4tLwuLXJHGyPCL4JPmJp"
+  const token = `ovl2.${"A".repeat(43)}.0123456789ab.${secret}`
+  const stopWorkload = (name: string) => {
+    throw new OvlError("workload_not_found", `no workload ${name}\n${secret}`)
+  }
+  const { stdout, stderr } = await ovl(["stop", "--json", token], { client: { stopWorkload } })
+  expect(stdout + stderr).not.toContain(secret)
+  const error = { message: "no workload [token:0123456789ab]\n[secret]" }
+  expect(JSON.parse(stderr)).toMatchObject({ error })
+  expect(JSON.parse(stdout).failed).toMatchObject([{ name: "[token:0123456789ab]", error }])
+})

@@ -1,14 +1,14 @@
 /** Formats an error for stderr: two lines of text, or with `--json` one document. */
 import { AssertionError } from "../../base/assert.ts"
-import { asOvlError, OvlError } from "../../base/errors.ts"
-import { withoutSecrets } from "../../base/secrets.ts"
+import { asOvlError, type ErrorBody, OvlError } from "../../base/errors.ts"
+import { fieldsWithoutSecrets, withoutSecrets } from "../../base/secrets.ts"
 import type { Style } from "./style.ts"
 import { escapeLines } from "./text.ts"
 
 /** `ovl: <what failed>: <why>` and `hint: <what to do>`. With `verbose`, also the code and the causes. Tokens are hidden: stderr may be a log. */
 export function errorText(thrown: unknown, json: boolean, verbose: boolean, style: Style): string {
   const error = withBugHint(thrown)
-  if (json) return `${withoutSecrets(JSON.stringify(error))}\n`
+  if (json) return `${JSON.stringify(errorJson(error))}\n`
   const lines = [`${style.bad("ovl:")} ${escapeLines(error.message)}`]
   if (error.hint !== "") lines.push(`${style.dim("hint:")} ${escapeLines(error.hint)}`)
   if (verbose) lines.push(`${style.dim("more:")} \`ovl explain ${error.code}\``)
@@ -17,6 +17,11 @@ export function errorText(thrown: unknown, json: boolean, verbose: boolean, styl
       lines.push(`cause: ${escapeLines(at.message)}`)
   if (verbose && error.code === "internal" && thrown instanceof Error) lines.push(thrown.stack ?? "")
   return `${withoutSecrets(lines.join("\n"))}\n`
+}
+
+/** Each text is hidden before it is encoded, since the letter of an escape would count as part of a secret. */
+export function errorJson(error: OvlError): ErrorBody {
+  return { error: fieldsWithoutSecrets(error.toJSON().error) }
 }
 
 /** Adds a hint to unexpected errors. */
