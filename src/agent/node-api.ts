@@ -30,7 +30,7 @@ export interface NodeApi {
   endpoints: Endpoints
   connections: Pick<NetworkConnections, "connect" | "disconnect">
   workloads: Workloads
-  remoteWorkloads: Pick<RemoteWorkloads, "list" | "perform">
+  remoteWorkloads: Pick<RemoteWorkloads, "list" | "perform" | "canReach">
   dataplane: Pick<DataPlane, "localNetwork" | "kernelView" | "requireFreePorts" | "closingPorts">
   /** Left out with a fake kernel. */
   tunnel?: Pick<TunnelManager, "view" | "requireWireguard">

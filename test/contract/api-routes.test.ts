@@ -3,7 +3,8 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { appendFileSync, writeFileSync } from "node:fs"
 import { readRecord, writeRecord } from "../../src/cluster/records.ts"
 import { answer, refusal } from "./api-answers.ts"
-import { type Fixture, openFixture } from "./api-fixture.ts"
+import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
+import { endpointSpec } from "./cluster-harness.ts"
 import { until } from "../support/wait.ts"
 
 let fixture: Fixture
@@ -163,6 +164,23 @@ test("tokens: shown once, listed without secret, revoked", async () => {
   await client.remove("tokens", made.id)
   expect(await refusal(client.remove("tokens", made.id))).toBe("404 token_unknown")
   expect((await client.createToken()).role).toBe("client")
+})
+
+test.each([
+  ["0.4.0", "0.4.0", "give --node far"],
+  ["0.4.0", "0.3.0", "run the same command on far"],
+  ["0.3.0", "0.4.0", "run the same command on far"],
+])("with a server of %s, the hint about a workload on a node of %s is: %s", async (ofServer, version, hint) => {
+  const { node, store, client, close } = await openFixture({ version: ofServer })
+  try {
+    const far = { ...readRecord(store, "nodes", SELF)!, id: "f".repeat(64), name: "far", role: "client" as const }
+    await store.transact({ operations: writeRecord("nodes", { ...far, version }) })
+    const { id } = await client.create("networks", { name: "red" })
+    await node.waitForRevision((await node.cluster.createEndpoints([endpointSpec(id, far.id, "web")])).revision)
+    await expect(client.stopWorkload("web")).rejects.toMatchObject({ code: "workload_not_found", hint })
+  } finally {
+    await close()
+  }
 })
 
 test("workloads: run, started, stop, ended, enter, remove", async () => {

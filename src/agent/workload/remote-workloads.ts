@@ -60,6 +60,16 @@ export class RemoteWorkloads {
     return this.#output(node, request, first, signal)
   }
 
+  /** Whether this node's access and the versions allow `perform`. */
+  canReach(node: NodeRecord | undefined): boolean {
+    try {
+      this.#requireSupport(node)
+      return true
+    } catch {
+      return false
+    }
+  }
+
   #output(node: NodeRecord, request: TaskRequest, first: TaskState, signal: AbortSignal): ReadableStream<Uint8Array> {
     let isOver = false
     const cancel = () => {

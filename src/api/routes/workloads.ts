@@ -191,9 +191,9 @@ async function withNodeHint<T>(
     const { state, names } = await otherNodesWith(call, params.name!)
     const [first] = names
     if (first === undefined) throw error
-    const isLimited = node.catalog.nodes.get(node.id)?.tenants !== undefined
+    const mayGiveNode = takesNode && call.remoteWorkloads.canReach(node.catalog.find("nodes", first))
     throw new OvlError(error.code, `no workload ${params.name} on this node: it ${state} on ${names.join(", ")}`, {
-      hint: takesNode && !isLimited ? `give --node ${first}` : `run the same command on ${first}`,
+      hint: mayGiveNode ? `give --node ${first}` : `run the same command on ${first}`,
     })
   }
 }
