@@ -147,11 +147,13 @@ test("the node ends the output when the caller leaves, or nobody asks any more",
   }
 })
 
-test("a tenant's followers do not use up the tasks of another", async () => {
+test("a tenant's followers do not use up the tasks of another, nor keep its workloads from being stopped", async () => {
   perform = async () => new ReadableStream()
   await Promise.all(Array.from({ length: TASKS_PER_TENANT_MAX }, () => run(FOLLOW)))
   expect((await errorOf(run(FOLLOW))).code).toBe("workload_tasks_busy")
   expect(await run(FOLLOW, { tenant: "blue" })).toBeInstanceOf(ReadableStream)
+  perform = async () => undefined
+  expect(await run(STOP)).toBeInstanceOf(ReadableStream)
 })
 
 test("nothing is sent to a node that is down, older or of other tenants, nor from a limited one", async () => {

@@ -3,7 +3,7 @@ import { type Clock, Timer, waitAtMost } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { TaskRequest, TaskState, WorkloadTask } from "../../model/workload-task.ts"
 
-/** Unfinished tasks of one tenant. Each holds at most one piece of a log. */
+/** Unfinished tasks of one tenant and verb, so that followers cannot hold up a `stop`. Each holds at most one piece of a log. */
 export const TASKS_PER_TENANT_MAX = 256
 /** An answer waits this long for progress. It occupies one of the leader's rounds meanwhile. */
 const ANSWER_WAIT_MS = 10
@@ -22,7 +22,7 @@ export class ServedTasks {
   readonly #perform: Perform
   readonly #clock: Clock
   /** By requester and id. */
-  readonly #tasks = new Map<string, { task: Task; tenant: string; expiry: Timer }>()
+  readonly #tasks = new Map<string, { task: Task; kind: string; expiry: Timer }>()
 
   constructor(perform: Perform, clock: Clock) {
     this.#perform = perform
@@ -32,9 +32,10 @@ export class ServedTasks {
   async answer(request: TaskRequest, requester: string): Promise<TaskState> {
     const key = `${requester} ${request.tenant} ${request.id}`
     if (request.step === "start" && !this.#tasks.has(key)) {
-      if (this.#isFull(request.tenant)) return failed(tooManyTasks())
+      const kind = `${request.tenant} ${request.action.verb}`
+      if (this.#isFull(kind)) return failed(tooManyTasks())
       const task = new Task((signal) => this.#perform(request, { requester, signal }))
-      this.#tasks.set(key, { task, tenant: request.tenant, expiry: new Timer(this.#clock, () => this.#drop(key)) })
+      this.#tasks.set(key, { task, kind, expiry: new Timer(this.#clock, () => this.#drop(key)) })
     }
     const { task, expiry } = this.#tasks.get(key) ?? {}
     if (!task || !expiry) return { state: "unknown" }
@@ -48,8 +49,8 @@ export class ServedTasks {
     for (const key of [...this.#tasks.keys()]) this.#drop(key)
   }
 
-  #isFull(tenant: string): boolean {
-    const unfinished = [...this.#tasks.values()].filter((each) => each.tenant === tenant && !each.task.hasEnded)
+  #isFull(kind: string): boolean {
+    const unfinished = [...this.#tasks.values()].filter((each) => each.kind === kind && !each.task.hasEnded)
     return unfinished.length >= TASKS_PER_TENANT_MAX
   }
 
@@ -117,6 +118,6 @@ function failed(thrown: unknown): TaskState {
 }
 
 function tooManyTasks(): OvlError {
-  const message = `the tenant has ${TASKS_PER_TENANT_MAX} commands from other nodes under way here`
+  const message = `the tenant has ${TASKS_PER_TENANT_MAX} such commands from other nodes under way here`
   return new OvlError("workload_tasks_busy", message, { hint: "end one that follows a log, or try again later" })
 }
