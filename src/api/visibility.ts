@@ -38,7 +38,12 @@ function isMonitor({ caller }: Viewer): boolean {
   return caller.grant === null && caller.tenants !== null
 }
 
-/** A limited node works only for its tenants, so their errors are its own. */
+/** Only the token of a tenant is spared the errors of others. */
+function isTenant({ caller }: Viewer): boolean {
+  return caller.grant !== null && caller.tenants !== null
+}
+
+/** A limited node works only for its tenants, so all its paths are theirs. */
 function monitorsLimitedNode(viewer: Viewer): boolean {
   return isMonitor(viewer) && viewer.node.catalog.nodes.get(viewer.node.id)?.tenants !== undefined
 }
@@ -50,7 +55,7 @@ function monitorsLimitedNode(viewer: Viewer): boolean {
 function usedPaths(viewer: Viewer, nodeId: string): (peer: string) => boolean {
   const { node } = viewer
   const { catalog } = node
-  if (monitorsLimitedNode(viewer)) return () => true
+  if (viewer.caller.tenants === null || monitorsLimitedNode(viewer)) return () => true
   // A client lacks the endpoints of networks that it does not take part in.
   if (!catalog.isPart || (node.store === null && nodeId !== node.id)) return () => true
   const peerIds = sharedNetworks(catalog, nodeId).flatMap(([, nodeIds]) => nodeIds)
@@ -60,8 +65,8 @@ function usedPaths(viewer: Viewer, nodeId: string): (peer: string) => boolean {
 }
 
 /**
- * Leaves out the problems of other tenants, and of paths that only they use. Of a problem of the node as a whole, a tenant
- * sees only the code.
+ * For a tenant, leaves out the problems of others, and of paths that only they use. Of a problem of the node as a whole it
+ * sees only the code, as other viewers do of another tenant's error.
  */
 export function shownProblems(viewer: Viewer, problems: readonly Problem[], nodeId = viewer.node.id): Problem[] {
   const isUsed = usedPaths(viewer, nodeId)
@@ -70,7 +75,7 @@ export function shownProblems(viewer: Viewer, problems: readonly Problem[], node
     if (peer !== undefined && !isUsed(peer)) return []
     if (!maySee(viewer, owner)) {
       const hint = `an administrator sees details in \`ovl status\`; \`ovl explain ${code}\``
-      const isOfNode = owner === undefined || (level === "error" && monitorsLimitedNode(viewer))
+      const isOfNode = owner === undefined || (level === "error" && !isTenant(viewer))
       return isOfNode ? [{ code, message: `problem ${code}`, hint, level }] : []
     }
     if (owner === undefined || owner === DEFAULT_TENANT) return [problem]

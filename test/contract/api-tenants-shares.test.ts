@@ -140,7 +140,7 @@ test("a token that is typed as a name or a key is neither in the audit nor in an
   expect([text.includes("[secret]"), (JSON.stringify(audit.lines) + text).includes(secret)]).toEqual([true, false])
 })
 
-test("a monitor without a token sees the faults that no tenant can cause, and all of a limited node", async () => {
+test("a monitor without a token and an administrator see the errors that the token of another tenant is spared", async () => {
   const { node, nodeApi, store } = world.fixture
   const healthy = await nodeApi.health.status()
   const healthWith = async (about: Partial<Problem>, as = "") => {
@@ -154,7 +154,10 @@ test("a monitor without a token sees the faults that no tenant can cause, and al
   const far = { ...node.catalog.nodes.get(SELF)!, id: "f".repeat(64), name: peer }
   await node.waitForRevision((await store.transact({ operations: writeRecord("nodes", far) })).revision)
   expect([await healthWith({ peer }), await healthWith({ peer }, beta)]).toEqual([503, 200])
-  expect(await healthWith({ tenant: "acme" })).toBe(200)
+  expect([await healthWith({ tenant: "acme" }), await healthWith({ tenant: "acme" }, beta)]).toEqual([503, 200])
+  expect(JSON.parse((await world.send("socket", { target: "/api/v1/status?tenant=beta" })).text).health).toBe(
+    "degraded",
+  )
   await world.limit(["acme"])
   await until(() => node.catalog.nodes.get(SELF)?.tenants !== undefined, "the node is limited")
   expect(await healthWith({ tenant: "acme" })).toBe(503)

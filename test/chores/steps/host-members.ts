@@ -39,6 +39,7 @@ const attach: Chore = {
 const detach: Chore = {
   command: "detach-host",
   weight: 1,
+  isFavoured: ({ hostMembers }) => hostMembers.length > 0,
   possible: (situation) => isReady(situation.model, situation.host) && !!membershipOf(situation),
   apply({ model, host }) {
     model.hostMembers = model.hostMembers.filter((each) => each.host !== host.name)

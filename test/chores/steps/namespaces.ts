@@ -52,6 +52,7 @@ const attach: Chore = {
 const detach: Chore = {
   command: "ovl detach",
   weight: 1.5,
+  isFavoured: ({ workloads }) => workloads.some(({ kind, links }) => kind === "namespace" && links.length > 0),
   draw: drawNamespace,
   possible: (situation) => namespaceOf(situation)?.links.some((link) => link.hasEndpoint) === true,
   apply(situation) {
