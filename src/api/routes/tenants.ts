@@ -80,6 +80,7 @@ export const tenantRoutes: Route[] = [
     query: z.strictObject({ force: flagSchema }),
     answer: { status: 204, mayWarn: true },
     spansTenants: true,
+    object: ({ params, query }) => `${params.ref}${query.force ? " --force" : ""}`,
     async handle({ query: { force }, ...call }) {
       const { node, params } = call
       const { name } = tenantNamed(call, params.ref!)
@@ -112,15 +113,19 @@ async function awaitWorkloadsEnd(
   { what, revision }: { what: string; revision: number },
   serving: NodeRecord[],
 ): Promise<Problem[]> {
-  const ids = serving.filter(({ version }) => knowsFeature(version, "tenant_limits")).map(({ id }) => id)
+  const { catalog } = node
+  // By its present record: a node that was taken back to an older release reports that only after the removal.
+  const canAnswer = (id: string) => knowsFeature(catalog.nodes.get(id)?.version ?? "0.0.0", "tenant_limits")
+  const ids = serving.map(({ id }) => id).filter(canAnswer)
   const asked = []
   while (ids.length > 0)
     asked.push(requests.call(ids.splice(0, REQUEST_NODES_MAX), "endTenant", { revision }, { timeoutMs: END_WAIT_MS }))
-  const { catalog } = node
   const failures = (await Promise.all(asked))
     .flatMap((results) => [...results])
     .flatMap(([id, result]) =>
-      "failure" in result && catalog.alive.has(id) ? `${catalog.nameOf("nodes", id)} (${result.failure})` : [],
+      "failure" in result && catalog.alive.has(id) && canAnswer(id)
+        ? `${catalog.nameOf("nodes", id)} (${result.failure})`
+        : [],
     )
   const down = serving.filter(({ id, tenants }) => tenants && !catalog.alive.has(id)).map(({ name }) => name)
   const ofDown = `${what}: nodes that are down still have its workloads and records: ${down.join(", ")}`

@@ -55,7 +55,10 @@ function change(what: string, objectField = "id"): Change {
 const CHANGES: Partial<Record<MethodName, Change>> = {
   createTenant: change("tenant create", "name"),
   updateTenant: change("tenant update", "name"),
-  removeTenant: change("tenant rm", "name"),
+  removeTenant: {
+    what: "tenant rm",
+    object: (params) => `${field(params, "name")}${field(params, "force") === "true" ? " --force" : ""}`,
+  },
   createNetwork: change("network create", "name"),
   updateNetwork: change("network update"),
   removeNetwork: change("network rm"),

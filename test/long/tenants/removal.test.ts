@@ -90,6 +90,7 @@ describeAsRoot("the end of a class", () => {
     expect(stderr).toMatch(/ovl node rm (laptop absent|absent laptop)/)
     expect(server.try(`--api-url http://127.0.0.1:8500 --api-token ${token} network ls`).status).toBe(5)
     expect(server.try("kv get tenants/class/a").status).toBe(3)
+    await until(() => server.daemon!.stderr.includes('object="class --force"'), "the audit log has the option")
   })
 
   test("a later tenant of the name gets neither the nodes nor their workloads", async () => {
