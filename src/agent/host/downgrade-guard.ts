@@ -3,6 +3,7 @@ import { Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { featureOfNetwork } from "../../model/network-settings.ts"
 import { featureOf } from "../../model/catalog.ts"
+import { knowsFeature } from "../../model/features.ts"
 import { featureOfNode } from "../../model/node-addresses.ts"
 import { REGISTRY_PREFIX } from "../../model/registry/keys.ts"
 import { RESOURCES, recordsPrefix } from "../../model/resources.ts"
@@ -11,12 +12,7 @@ import type { AgentContext, Component } from "../components.ts"
 import { hasMark, type Identity, setMark } from "./identity.ts"
 
 const NEWER_RESOURCES = ["services", "rules", "tenants"] as const
-const WATCHED_KINDS = new Set([
-  "network",
-  "node",
-  "rotation",
-  ...NEWER_RESOURCES.map((plural) => RESOURCES[plural].kind),
-])
+const WATCHED_KINDS = new Set(["network", "node", ...NEWER_RESOURCES.map((plural) => RESOURCES[plural].kind)])
 
 type Options = Pick<AgentContext, "dataDir" | "catalog" | "clock" | "log"> & {
   identity: Identity
@@ -32,14 +28,14 @@ export function downgradeGuard(options: Options): Component & { registryChanged(
   let wait: Wait | undefined
   /** Ids of the endpoints that older versions do not know. */
   const endpoints = new Set<string>()
-  /** Ids of the services and nodes that version 0.3 does not know. */
-  const withOptions = new Set<string>()
+  /** Kinds and ids of the records that version 0.3 does not know. */
+  const newerRecords = new Set<string>()
   const update = () => {
     try {
       const isNeeded = catalog.networks.values().some(featureOfNetwork) || catalog.nodes.values().some(featureOfNode)
       const hasUnknown = endpoints.size > 0 || NEWER_RESOURCES.some((plural) => catalog.records(plural).size > 0)
       setMark(dataDir, identity, "records", isNeeded || hasUnknown || (usesRegistry ?? hasMark(identity, "records")))
-      setMark(dataDir, identity, "newerRecords", withOptions.size + catalog.records("rotations").size > 0)
+      setMark(dataDir, identity, "newerRecords", newerRecords.size > 0)
     } catch (error) {
       log.warn("cannot record which versions may use the data directory", { why: messageOf(error) })
     }
@@ -65,19 +61,19 @@ export function downgradeGuard(options: Options): Component & { registryChanged(
       wait?.cancel()
     },
     applyBatch({ snapshot, changes }) {
-      const before = endpoints.size
-      if (snapshot) for (const ids of [endpoints, withOptions]) ids.clear()
-      for (const change of changes.filter(({ type }) => type === "endpoint")) {
-        if (featureOf(change)) endpoints.add(change.id)
+      const [endpointsBefore, newerBefore] = [endpoints.size, newerRecords.size]
+      if (snapshot) for (const ids of [endpoints, newerRecords]) ids.clear()
+      for (const change of changes) {
+        const use = change.value ? featureOf(change) : undefined
+        if (use && !knowsFeature("0.3.0", use.feature)) newerRecords.add(`${change.type}/${change.id}`)
+        else if (newerRecords.size > 0) newerRecords.delete(`${change.type}/${change.id}`)
+        if (change.type !== "endpoint") continue
+        if (use) endpoints.add(change.id)
         else endpoints.delete(change.id)
-      }
-      for (const change of changes.filter(({ type }) => type === "service" || type === "node")) {
-        if (featureOf(change)?.feature === "service_options") withOptions.add(change.id)
-        else withOptions.delete(change.id)
       }
       const isMarked = hasMark(identity, "records")
       const mayChange = changes.some((change) => WATCHED_KINDS.has(change.type) && (isMarked || featureOf(change)))
-      if (snapshot || mayChange || endpoints.size !== before) update()
+      if (snapshot || mayChange || endpoints.size !== endpointsBefore || newerRecords.size !== newerBefore) update()
     },
   }
 }
