@@ -10,7 +10,7 @@ export const LEFT_OUT_MAX = 1_024
  * A step ends when every node has confirmed it. `pin`: a certificate of the old authority counts only with the node's
  * recorded key. `trust`: a node gets a new certificate and trusts both authorities. `use`: it presents the new one.
  */
-export const ROTATION_STEPS = ["pin", "trust", "use"] as const
+const ROTATION_STEPS = ["pin", "trust", "use"] as const
 
 export const rotationRecordSchema = z.object({
   id: z.literal(ROTATION_ID),
@@ -22,7 +22,6 @@ export const rotationRecordSchema = z.object({
   to: z.string().optional(),
   /** By node id: the hash of the key of each server that takes part. */
   serverKeys: z.record(z.string(), z.string()),
-  started: z.string(),
 })
 export type RotationRecord = z.infer<typeof rotationRecordSchema>
 

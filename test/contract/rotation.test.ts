@@ -8,11 +8,12 @@ import { RotationFollower } from "../../src/agent/servers/rotation-follower.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { nodeRecords } from "../../src/cluster/nodes/node-records.ts"
 import { clusterAuthority } from "../../src/cluster/nodes/tokens.ts"
-import { put, readRecord } from "../../src/cluster/records.ts"
+import { put, readRecord, remove } from "../../src/cluster/records.ts"
 import { ROTATION_ID } from "../../src/model/authority.ts"
 import { recordKey } from "../../src/model/resources.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
 import { createKeyAndRequest } from "../../src/transport/tls/certificates.ts"
+import { openFixture } from "./api-fixture.ts"
 import { eventually, type Harness, joinRequest, localHarness, outcome, SERVER_ID, turn } from "./cluster-harness.ts"
 
 const VERSION = "0.4.0"
@@ -96,4 +97,16 @@ test("a node that has seen the end confirms the last step, and goes on trusting 
     follower.close()
     rmSync(dataDir, { recursive: true })
   }
+})
+
+test("the request fails if the store loses the rotation", async () => {
+  const { node, store, client, close } = await openFixture({ version: VERSION })
+  await node.cluster.reportKey({ nodeId: node.id, key: OLD_KEY, round: null })
+  const result = outcome(client.rotateAuthority())
+  while (!readRecord(store, "rotations", ROTATION_ID)) {
+    await node.cluster.heartbeat({ nodeId: node.id })
+    await Bun.sleep(10)
+  }
+  await store.transact({ operations: [remove(recordKey("rotations", ROTATION_ID))] })
+  expect(await result.finally(close)).toContain("rotation_unfinished: the authority is not replaced")
 })

@@ -27,8 +27,8 @@ export const authorityRoutes: Route[] = [
       requireFeature(node.catalog, "authority_rotation", "authority rotate")
       const leftOut = [...new Set(body.without?.map((reference) => node.catalog.get("nodes", reference)))]
       if (leftOut.some(({ id }) => id === node.id)) throw nodeIsSelf(node.name, "leave out")
-      const { tokens } = await node.cluster.rotateAuthority({ without: leftOut.map(({ id }) => id), dryRun })
-      const { waiting: _, ...state } = await (dryRun ? node.cluster.rotationProgress() : awaitEnd(node))
+      const { tokens, from } = await node.cluster.rotateAuthority({ without: leftOut.map(({ id }) => id), dryRun })
+      const { waiting: _, ...state } = await (dryRun ? node.cluster.rotationProgress() : awaitEnd(node, from))
       const without = [...new Set([...state.without, ...leftOut.map(({ name }) => name)])].sort()
       const nodes = state.nodes.filter((name) => !without.includes(name))
       return { ...state, rotated: !dryRun, nodes, without, tokens }
@@ -36,24 +36,31 @@ export const authorityRoutes: Route[] = [
   }),
 ]
 
-/** Errors: rotation_unfinished (unavailable). */
-async function awaitEnd({ cluster, catalog }: LocalNode) {
+/** `from` is the fingerprint of the old authority. Errors: rotation_unfinished (unavailable). */
+async function awaitEnd({ cluster, catalog }: LocalNode, from: string) {
   let waiting: string[] = []
   let failure: OvlError | null = null
   for (let end = performance.now() + STALL_MS; performance.now() < end; await Bun.sleep(POLL_MS)) {
     const progress = await cluster.rotationProgress().catch(asOvlError)
     failure = progress instanceof OvlError ? progress : null
     if (progress instanceof OvlError) continue
-    if (progress.waiting === null) return progress
+    if (progress.authority !== from) return progress
+    if (progress.waiting === null) throw rotationLost()
     if (!Bun.deepEquals(progress.waiting, waiting)) end = performance.now() + STALL_MS
     waiting = progress.waiting
   }
   const names = waiting.map((id) => catalog.nameOf("nodes", id)).sort()
   const why = failure?.message ?? `it waits for ${names.join(", ")}`
   const options = failure ? "" : names.map((name) => ` --without ${name}`).join("")
-  throw new OvlError("rotation_unfinished", `the authority is not replaced yet, and all tokens have ended: ${why}`, {
+  const state = failure ? "may not be replaced yet" : "is not replaced yet"
+  throw new OvlError("rotation_unfinished", `the authority ${state}, and all tokens have ended: ${why}`, {
     hint: failure
       ? "it continues by itself when the cluster has a leader; `ovl status` warns until it has ended"
       : `it continues by itself when their daemons run; or leave them out: ovl authority rotate${options}`,
   })
+}
+
+function rotationLost(): OvlError {
+  const why = "the store has gone back to a state before the rotation, with the tokens of that time"
+  return new OvlError("rotation_unfinished", `the authority is not replaced: ${why}`, { hint: "repeat the command" })
 }

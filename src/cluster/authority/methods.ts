@@ -15,11 +15,14 @@ const ofNode = {
 } as const
 
 export const AUTHORITY_METHODS = {
-  /** Begins a rotation, or leaves further nodes out of the present one. Errors: nodes_too_old, rotation_refused. */
+  /**
+   * Begins a rotation, or leaves further nodes out of the present one. `from` is the fingerprint of the authority that it
+   * replaces. Errors: nodes_too_old, rotation_refused.
+   */
   rotateAuthority: method({
     requires: "admin",
     params: z.strictObject({ without: z.array(idSchema).max(LEFT_OUT_MAX), dryRun: z.boolean() }),
-    answer: z.object({ tokens: z.int() }),
+    answer: z.object({ tokens: z.int(), from: z.string() }),
     decidedBy: "leader",
     repeatable: true,
     durationMs: () => ROLL_CALL_MS,

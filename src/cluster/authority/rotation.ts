@@ -12,7 +12,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import { recordKey, recordsPrefix } from "../../model/resources.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import { type Authority, createAuthority, fingerprint, signRequest } from "../../transport/tls/certificates.ts"
-import { type ClusterContext, timestamp } from "../context.ts"
+import type { ClusterContext } from "../context.ts"
 import type { Heartbeats } from "../nodes/heartbeat.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { memberRecord } from "../nodes/nodes.ts"
@@ -39,12 +39,13 @@ export async function rotateAuthority(
   // A lease outlasts its node by many seconds, and a rotation that has begun cannot be taken back.
   const ids = readRecord(store, "rotations", ROTATION_ID) ? [] : staying.map(({ id }) => id)
   const silent = await heartbeats.silentAmong(ids, ROLL_CALL_MS)
-  const { result: tokens } = await transactions.run(LOCKS, () => {
+  const { result } = await transactions.run(LOCKS, () => {
     const decision = decideStart(context, without, silent)
     return dryRun ? { ...decision, operations: [] } : decision
   })
-  if (!dryRun) log.warn("replacing the certificate authority", { tokensEnded: tokens, nodesLeftOut: without.length })
-  return { tokens }
+  if (!dryRun)
+    log.warn("replacing the certificate authority", { tokensEnded: result.tokens, nodesLeftOut: without.length })
+  return result
 }
 
 /** Errors: nodes_too_old, node_not_found, not_member, rotation_refused. */
@@ -63,16 +64,16 @@ function divideMembers({ store, replication, etcd }: ClusterContext, without: re
   return { staying, leaving }
 }
 
-/** The result is the number of tokens that end. */
 function decideStart(
   context: ClusterContext,
   without: readonly string[],
   silent: ReadonlySet<string>,
-): Decision<number> {
+): Decision<Answer<"rotateAuthority">> {
   const { store, clock, random } = context
   const { staying, leaving } = divideMembers(context, without)
   const { value: running, modRevision } = versionedRecord(store, "rotations", ROTATION_ID)
-  if (running && leaving.every((node) => isLeftOut(store, node))) return { ...NO_CHANGE, result: 0 }
+  if (running && leaving.every((node) => isLeftOut(store, node)))
+    return { ...NO_CHANGE, result: { tokens: 0, from: running.from } }
   const absent = running ? [] : staying.filter((node) => silent.has(node.id) || recordedKey(store, node) === null)
   if (absent.length > 0) throw nodesAbsent(absent, leaving)
   const servers = staying.filter(({ role }) => role === "server")
@@ -81,7 +82,6 @@ function decideStart(
     id: ROTATION_ID,
     step: "pin",
     from: fingerprint(clusterAuthority(store).certPem),
-    started: timestamp(clock),
     ...running,
     round: randomHex(random, 16),
     serverKeys: Object.fromEntries(servers.map((node) => [node.id, keyOf(node)])),
@@ -94,7 +94,7 @@ function decideStart(
   return {
     compare: [{ key: ROTATION_KEY, modRevision }],
     operations,
-    result: validTokens(store, context.clock.now()).length,
+    result: { tokens: validTokens(store, clock.now()).length, from: rotation.from },
   }
 }
 
