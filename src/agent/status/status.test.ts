@@ -132,11 +132,17 @@ test("no server: degraded, with the reason", () => {
 })
 
 test("only a server without a leader warns of its tokens", () => {
-  const warns = (leader: string | null) =>
-    statusView(facts({ here: { leader } as StatusFacts["here"] })).problems.some(
-      ({ code }) => code === "tokens_outdated",
-    )
-  expect([warns(null), warns("s1")]).toEqual([true, false])
+  const info = { ...facts().info!, leader: null }
+  const here = (leader: string | null) => ({ leader, lastContactMs: null }) as StatusFacts["here"]
+  const warns = (change: Partial<StatusFacts>) =>
+    statusView(facts(change)).problems.some(({ code }) => code === "tokens_outdated")
+  expect([warns({ here: here(null), info }), warns({ here: here("s1") }), warns({ info })]).toEqual([
+    true,
+    false,
+    false,
+  ])
+  // A server without a vote goes on naming the leader that it has lost.
+  expect(warns({ here: here("s1"), info })).toBe(true)
 })
 
 test("before the first contact the node shows its own facts", () => {

@@ -117,8 +117,8 @@ export function statusView(facts: StatusFacts): StatusView {
 }
 
 /** A server without a leader checks tokens against its own copy of the store. */
-function tokenProblems({ here }: StatusFacts): Problem[] {
-  if (!here || here.leader !== null) return []
+function tokenProblems({ here, info }: StatusFacts): Problem[] {
+  if (!here || info?.leader) return []
   return [
     {
       code: "tokens_outdated",
