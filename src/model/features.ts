@@ -88,6 +88,11 @@ export function nodesWithout<Node extends Versioned>(nodes: Iterable<Node>, feat
   return [...nodes].filter((node) => node.state === "member" && !knowsFeature(node.version, feature))
 }
 
+/** For what only the servers must support. */
+export function serversKnow(nodes: Iterable<NodeRecord>, feature: Feature): boolean {
+  return !nodesWithout(nodes, feature).some(({ role }) => role === "server")
+}
+
 export function knowsFeature(version: string, feature: Feature): boolean {
   return isAtLeast(version, FEATURES[feature])
 }

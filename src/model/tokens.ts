@@ -1,6 +1,6 @@
 /** Where tokens come from, and the access that outlasts the removal of a node or a token. */
 import { LISTED_MAX, listOf } from "../base/name-list.ts"
-import { knowsFeature } from "./features.ts"
+import { serversKnow } from "./features.ts"
 import type { NodeRecord, NodeView, Problem, TokenCreator, TokenView } from "./node.ts"
 
 /** The id in a token of `transport/tls/join-token.ts`, also in one that is truncated or has text around it. */
@@ -17,21 +17,15 @@ export function tokenIdOf(text: string): string {
   return ID_IN_TOKEN.exec(text)?.[1] ?? (text.length < SECRET_CHARS ? text : "REDACTED")
 }
 
-/** Whether every server accepts a token's creator and records its uses. */
-export function serversTrackTokens(nodes: ReadonlyMap<string, NodeRecord>): boolean {
-  const servers = nodes.values().filter(({ role, state }) => role === "server" && state === "member")
-  return servers.every(({ version }) => knowsFeature(version, "token_tracking"))
-}
-
 /** The field `createdBy` of a request for a token. Left out while an older server would refuse it. */
 export function creatorField(nodes: ReadonlyMap<string, NodeRecord>, creator: TokenCreator) {
-  return serversTrackTokens(nodes) ? { createdBy: creator } : {}
+  return serversKnow(nodes.values(), "token_tracking") ? { createdBy: creator } : {}
 }
 
 /** Adds the nodes that joined with each token, and leaves out what an older server may not have recorded. */
 export function tokenViews(tokens: readonly TokenView[], nodes: ReadonlyMap<string, NodeRecord>): TokenView[] {
   const byToken = Map.groupBy(nodes.values(), ({ joinToken }) => joinToken)
-  const isTracked = serversTrackTokens(nodes)
+  const isTracked = serversKnow(nodes.values(), "token_tracking")
   return tokens.map(({ lastUsed, ...token }) => {
     const mayHaveJoined = ({ role, joined }: NodeRecord) => role === token.role && joined > token.created
     const hasUnknownNodes = token.access === undefined && byToken.get(undefined)?.some(mayHaveJoined)

@@ -6,7 +6,7 @@ import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import { ROTATION_ID, type RotationRecord } from "../../model/authority.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
-import { knowsFeature } from "../../model/features.ts"
+import { serversKnow } from "../../model/features.ts"
 import type { Problem } from "../../model/node.ts"
 import { createKeyAndRequest, fingerprint, keyHash } from "../../transport/tls/certificates.ts"
 import type { AgentContext, Component } from "../components.ts"
@@ -74,7 +74,7 @@ export class RotationFollower implements Component {
 
   async #follow(): Promise<JobResult> {
     const { identity, cluster, catalog } = this.#o
-    if (!this.#isKnownToServers()) return "done"
+    if (catalog.nodes.size === 0 || !serversKnow(catalog.nodes.values(), "authority_rotation")) return "done"
     for (;;) {
       const { nodeId, certPem, recoveryEpoch } = identity
       const { authority, rotation } = await cluster.reportKey({ nodeId, key: keyHash(certPem), round: this.#round })
@@ -89,13 +89,6 @@ export class RotationFollower implements Component {
       await this.#carryOut(rotation)
       this.#round = rotation.round
     }
-  }
-
-  #isKnownToServers(): boolean {
-    const servers = [...this.#o.catalog.nodes.values()].filter(
-      ({ role, state }) => role === "server" && state === "member",
-    )
-    return servers.length > 0 && servers.every(({ version }) => knowsFeature(version, "authority_rotation"))
   }
 
   #oldAuthority(): string {

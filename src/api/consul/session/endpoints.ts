@@ -1,7 +1,7 @@
 /** Consul's `/v1/session/`: sessions hold locks on keys, which are released or deleted when the session ends. */
 import { OvlError } from "../../../base/errors.ts"
 import { fairShare } from "../../../model/fair-share.ts"
-import { nodesWithout } from "../../../model/features.ts"
+import { serversKnow } from "../../../model/features.ts"
 import { foldName } from "../../../model/names.ts"
 import { SERF_HEALTH } from "../../../model/registry/records.ts"
 import { DEFAULT_TENANT } from "../../../model/tenant.ts"
@@ -91,13 +91,7 @@ async function create(call: ConsulCall): Promise<Response> {
 /** An older server does not know the field, and restores no snapshot with more than SESSIONS_MAX sessions. */
 function sessionShare({ node: { catalog } }: ConsulCall): { share?: number } {
   const share = fairShare(SESSIONS_MAX, catalog.records("tenants").size)
-  return share > 0 &&
-    nodesWithout(
-      catalog.nodes.values().filter(({ role }) => role === "server"),
-      "tenant_limits",
-    ).length === 0
-    ? { share }
-    : {}
+  return share > 0 && serversKnow(catalog.nodes.values(), "tenant_limits") ? { share } : {}
 }
 
 /** Whether other tenants have sessions that the caller must not see. */
