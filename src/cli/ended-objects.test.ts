@@ -54,16 +54,19 @@ for (const [command, method] of [
       [method]: async (name: string) => calls.push(name),
     }
     const ended = "node swarm-01 (alive), endpoint namespace_01 on swarm-01"
+    const warning =
+      "warning: server swarm-01: its disk has the private key of the cluster's authority, which can sign a certificate for any node\n" +
+      "hint: unless that disk is wiped or destroyed, run `ovl authority rotate`; that also ends all tokens\n"
     expect(await ovl(line(`${command} swarm-01 --dry-run`), { client })).toEqual({
       status: 0,
       stdout: "",
-      stderr: expect.stringContaining(`${command} would end: ${ended}\nwarning: server swarm-01: its disk`),
+      stderr: `${command} would end: ${ended}\n${warning}`,
     })
     expect(calls).toEqual([])
     expect(await ovl(line(`${command} swarm-01`), { client })).toEqual({
       status: 0,
       stdout: "swarm-01\n",
-      stderr: expect.stringContaining(`${command} ends: ${ended}\nwarning: server swarm-01: its disk`),
+      stderr: `${command} ends: ${ended}\n${warning}`,
     })
     expect(calls).toEqual(["swarm-01"])
     const json = JSON.parse((await ovl(line(`${command} swarm-02 --dry-run --json`), { client })).stdout)

@@ -79,16 +79,16 @@ test("raft transfer prints the new leader", async () => {
 
 test("raft rm of several servers", async () => {
   const client = {
+    "list nodes": async () => [],
+    "list endpoints": async () => [],
+    status: async () => ({}),
+    raft: async () => ({ servers: [] }),
     removeServer: (name: string) => {
       if (name === "s2") throw new OvlError("quorum_would_be_lost", "cannot take s2 out: no")
     },
   }
   const outcome = await ovl(line("raft rm s2 s3"), { client })
-  expect([outcome.status, outcome.stdout, outcome.stderr]).toEqual([
-    4,
-    "s3\n",
-    expect.stringMatching(/^ovl: cannot take s2 out: no\nwarning: cannot list the tokens/),
-  ])
+  expect([outcome.status, outcome.stdout, outcome.stderr]).toEqual([4, "s3\n", "ovl: cannot take s2 out: no\n"])
 })
 
 const PREVIEW: RecoveryPreview = {
