@@ -16,7 +16,7 @@ import {
 } from "node:fs"
 import { tmpdir } from "node:os"
 import { delimiter, dirname, isAbsolute, join } from "node:path"
-import { FORGET_RUN, ROOT, SANDBOX_VARIABLE } from "../test/support/environment.ts"
+import { CALLER_HOME_VARIABLE, FORGET_RUN, ROOT, SANDBOX_VARIABLE } from "../test/support/environment.ts"
 
 export interface Tally {
   passed: number
@@ -173,6 +173,7 @@ async function spawnTests(options: TestProcess, temporary: string, report: strin
         ...options.env,
         TMPDIR: temporary,
         HOME: `${temporary}.home`,
+        [CALLER_HOME_VARIABLE]: process.env.HOME,
         PATH: [process.env.PATH, "/usr/local/sbin", "/usr/sbin", "/sbin"].join(delimiter),
       },
       stdin: "ignore",

@@ -4,7 +4,7 @@
  */
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { join } from "node:path"
-import { ROOT } from "../support/environment.ts"
+import { CALLER_HOME_VARIABLE, ROOT } from "../support/environment.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { run } from "../support/host.ts"
@@ -53,8 +53,12 @@ describeAsRoot("installed outside the checkout", () => {
     "npm from a clone",
     async () => {
       const prefix = join(cluster.scratch, "npm")
+      const [asCaller, cache] = [["env", `HOME=${process.env[CALLER_HOME_VARIABLE]}`], join(cluster.scratch, "cache")]
+      // npm writes to its cache, also when it is offline.
+      run([...asCaller, "sh", "-c", 'mkdir "$0" && cp -r "$(npm config get cache)/_cacache" "$0"', cache])
       const command = typed("npm install -g git").replace("/path/to/clone", ROOT)
-      run(["env", "-C", cluster.scratch, ...command.split(" "), "--offline", "--prefix", prefix])
+      const options = ["--offline", "--cache", cache, "--prefix", prefix]
+      run([...asCaller, "env", "-C", cluster.scratch, ...command.split(" "), ...options])
       node.machine.env.PATH = `${prefix}/bin:${node.machine.env.PATH}`
       await bringsLabUpAndServes()
     },

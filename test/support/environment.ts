@@ -15,6 +15,8 @@ export const FORGET_RUN =
 
 /** Set in the test runner's sandbox. */
 export const SANDBOX_VARIABLE = "TEST_SANDBOX"
+/** The home of whoever runs the tests. In the sandbox it is read-only, and HOME is an empty directory. */
+export const CALLER_HOME_VARIABLE = "TEST_CALLER_HOME"
 
 /**
  * Settings of the runtimes for processes that share the processors. Most of them live for seconds, so optimising their code
