@@ -15,8 +15,10 @@ const all = [...pages.values()].join("\n")
 test("every command, option, code and event has its place", () => {
   for (const command of COMMANDS) expect(all).toContain(`\n## ${invocationOf(command)}\n`)
   const options = COMMANDS.flatMap((command) => Object.entries(command.options))
-  for (const [name, option] of options)
-    expect(all).toContain(option.commandLineOnly ? `\`--${name}` : `\`${variableOf(name, option)}\``)
+  for (const [name, option] of options) {
+    const spelling = option.short ? `-${option.short}, --${name}` : `--${name}`
+    expect(all).toContain(option.commandLineOnly ? `\`${spelling}` : `\`${variableOf(name, option)}\``)
+  }
   for (const code of allCodes()) expect(pages.get("errors.md")).toContain(`\n| \`${code}\` |`)
   for (const type of EVENT_TYPES) expect(pages.get("events.md")).toContain(`\n| \`${type}\` |`)
 })
