@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { pidAlive } from "../../src/linux/process.ts"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { DAMAGES, removalIn } from "../support/damage.ts"
@@ -33,6 +32,8 @@ describeAsRoot("damaged state files", () => {
       .json<WorkloadView[]>("ps")
       .map(({ name, status, pid, networks }) => ({ name, status, pid, networks }))
       .sort((a, b) => a.name.localeCompare(b.name))
+  /** The host has pids of its own. */
+  const runs = (pid: number) => /^[^Z]/.test(c1.machine.try(`ps -o stat= -p ${pid}`).stdout)
   const reachesPeer = (name: string) => c1.try(`exec ${name} ping -c1 -W1 10.65.10.2`).status === 0
 
   test("are kept aside and reported over two restarts, and the workloads continue on their secure network", async () => {
@@ -55,8 +56,9 @@ describeAsRoot("damaged state files", () => {
 
   test("a workload with a rebuilt record can be removed, with its command", () => {
     const { pid } = workloads().find(({ name }) => name === "once")!
+    expect(runs(pid!)).toBe(true)
     c1.ovl("rm --force once")
-    expect([pidAlive(pid!), server.try("endpoint inspect once").status, reports().length]).toEqual([false, 3, 3])
+    expect([runs(pid!), server.try("endpoint inspect once").status, reports().length]).toEqual([false, 3, 3])
   })
 
   test("the hint ends a report without a restart", () => {
@@ -93,7 +95,8 @@ describeAsRoot("damaged state files", () => {
     const refused = c1.machine.try(["env", "-u", "OVL_DATA_DIR", ...c1.program, "down", "--all", "--json"])
     expect(refused.stderr).toContain("state_unreadable")
     expect(readdirSync(c1.dataDir)).toContain("wireguard.json.damaged")
+    expect(runs(pid)).toBe(true)
     c1.ovl(`down --all --data-dir ${c1.dataDir}`)
-    expect([pidAlive(pid), existsSync(c1.dataDir)]).toEqual([false, false])
+    expect([runs(pid), existsSync(c1.dataDir)]).toEqual([false, false])
   })
 })
