@@ -133,6 +133,13 @@ export const SUITES: readonly Suite[] = [
     files: ["test/long/rules/*"],
   },
   {
+    name: "limits",
+    about: "the stated limits on real daemons, while a client asks for names",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/limits/*"],
+  },
+  {
     name: "tenants",
     about: "tenants and limited nodes with every kind of caller",
     level: "long",
