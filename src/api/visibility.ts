@@ -93,7 +93,13 @@ export function shownProblems(viewer: Viewer, problems: readonly Problem[], node
 /** An error that is left out does not make the node degraded for the viewer. */
 export function shownStatus(viewer: Viewer, status: StatusView): StatusView {
   const problems = shownProblems(viewer, status.problems)
-  const shown = { ...status, problems, health: healthOf({ ...status, problems }) }
+  const forwarding = status.forwarding?.filter(({ tenant }) => viewer.caller.tenants === null || maySee(viewer, tenant))
+  const shown = {
+    ...status,
+    forwarding: forwarding?.length ? forwarding : undefined,
+    problems,
+    health: healthOf({ ...status, problems }),
+  }
   if (viewer.caller.tenants === null) return shown
   const { backup: _backup, tunnel: _tunnel, ...rest } = shown
   const isUsed = usedPaths(viewer, viewer.node.id)

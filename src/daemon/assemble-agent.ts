@@ -301,6 +301,12 @@ function repairsAreOff(): boolean {
   return process.env.OVL_REPAIRS === "off"
 }
 
+/** Without repairs, a shortcut would hide what is broken in the bridge, and miss the tables of other programs. */
+function shortcutOffBecause(): string | undefined {
+  if (repairsAreOff()) return "OVL_REPAIRS is off"
+  return process.env.OVL_SHORTCUT === "off" ? "OVL_SHORTCUT is off" : undefined
+}
+
 /** The parts that program the kernel and watch it. Without `listenForNames` there is no tunnel. */
 function createKernelParts(common: Common, { askDaemons, onReconciled, onRenamed, onAttached }: Callbacks) {
   const { listenForNames, connectServer, catalog, events } = common
@@ -320,6 +326,7 @@ function createKernelParts(common: Common, { askDaemons, onReconciled, onRenamed
     onRenamed,
     onAttached,
     repairsOff: repairsAreOff(),
+    shortcutOffBecause: shortcutOffBecause(),
     onRepair: (repair) => emitRepairEvents(repair, events),
     onPublished: (ports) => loopbackPorts?.update(ports, ports.length > 0 && clusterUsesTunnel(catalog)),
   })

@@ -32,6 +32,7 @@ import type {
   ObservedWorkload,
   PathMtu,
 } from "../model/kernel/observed.ts"
+import type { MemberPort, NeedsBridge, ShortcutPart, ShortcutState } from "../model/kernel/shortcut.ts"
 import type { Operation } from "../model/kernel/operation.ts"
 import type { Family, Ip } from "../model/addresses/ip.ts"
 import type { IngressPort, TransitState } from "../model/services/ingress.ts"
@@ -182,14 +183,38 @@ export interface FilterDriver {
   deleteFlows(ns: NamespacePath, families: readonly Family[], isGone: (address: Ip) => boolean): Steps<number>
 }
 
-/** The flows that the fixed table `flows` has recorded in a network's namespace. */
+/**
+ * The table that takes frames past a network's bridge. It ends with this process, and with a write that fails. Errors:
+ * netns_not_found, shortcut_refused.
+ */
+export interface ShortcutDriver {
+  /** Why a network cannot have the table now; null if it can. Never throws. */
+  obstacle(ns: NamespacePath, isClosed: boolean): string | null
+  /** As `BalancerDriver.difference`. */
+  difference(ns: NamespacePath, state: () => ShortcutState, isKnown: boolean): string[] | null
+  /** The table must not exist. The ports and `vxlan1` must. */
+  create(ns: NamespacePath, state: ShortcutState): void
+  /** One transaction. A port of `before` may be gone already. */
+  change(ns: NamespacePath, before: ShortcutPart, after: ShortcutPart): void
+  /** Sends the TCP of a closed network through the bridge again, until the rules have allowed it once more. */
+  forgetAllowed(ns: NamespacePath): void
+  /** Never throws. */
+  remove(ns: NamespacePath): void
+  /**
+   * Returns the servers of the connections that conntrack translates. With `needsBridge` it also deletes the entries of
+   * TCP connections that take the shortcut, whose end conntrack would miss.
+   */
+  sweep(ns: NamespacePath, families: readonly Family[], needsBridge: NeedsBridge | null): Steps<MemberPort[]>
+}
+
+/** The flows that the fixed table `flows` and the shortcut have recorded in a network's namespace. */
 export interface FlowDriver {
   /** Null without the namespace or the table. Errors: rules_refused. */
   read(ns: NamespacePath): KernelFlows | null
   /** Deletes all of these elements, or none. Errors: netns_not_found, rules_refused. */
   delete(ns: NamespacePath, flows: readonly KernelFlow[]): void
-  /** Called by `apply` before it deletes a namespace. Must not throw. */
-  beforeRemoval?: (ns: NamespacePath) => void
+  /** Called before a namespace is deleted, or only its shortcut. Must not throw. */
+  beforeRemoval?: (ns: NamespacePath, what: "namespace" | "shortcut") => void
 }
 
 /** Bytes that a packet has at an offset from its transport header. */
@@ -282,6 +307,7 @@ export interface Kernel {
   readonly guests: GuestDriver
   readonly balancer: BalancerDriver
   readonly filter: FilterDriver
+  readonly shortcut: ShortcutDriver
   readonly flows: FlowDriver
   readonly diagnostics: Diagnostics
   readonly sockets: PacketSockets

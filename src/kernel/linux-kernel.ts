@@ -63,6 +63,7 @@ import { ingressRefusal } from "./services/ports/probe.ts"
 import { ensureTransit } from "./services/ports/transit.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
 import { linuxFilter } from "./rules/linux-filter.ts"
+import { LinuxShortcut } from "./shortcut/linux-shortcut.ts"
 import { linuxFlows } from "./flows/linux-flows.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
 import type {
@@ -111,6 +112,7 @@ export class LinuxKernel implements Kernel {
   }
   readonly balancer: BalancerDriver
   readonly filter: FilterDriver
+  readonly shortcut: LinuxShortcut
   readonly flows: FlowDriver
   readonly diagnostics = linuxDiagnostics
   readonly sockets = linuxSockets
@@ -139,7 +141,8 @@ export class LinuxKernel implements Kernel {
     }
     this.balancer = linuxBalancer(this.tables)
     this.filter = linuxFilter(this.tables)
-    this.flows = linuxFlows(this.tables)
+    this.shortcut = new LinuxShortcut(this.tables, (ns) => this.flows.beforeRemoval?.(ns, "shortcut"))
+    this.flows = linuxFlows(this.tables, this.shortcut)
     this.workloads = new WorkloadInterfaces(this.namespaces)
     this.saved = new SavedHostState(options.stateFile)
     this.firewall = new LinuxFirewall(this.namespaces.host, this.saved, () => this.watching?.rulesWritten())
@@ -234,7 +237,7 @@ export class LinuxKernel implements Kernel {
 
   apply(operations: readonly Operation[], mode: ApplyMode): void {
     if (operations.length === 0) return
-    for (const { op, ns } of operations) if (op === "netns-del") this.flows.beforeRemoval?.(ns)
+    for (const { op, ns } of operations) if (op === "netns-del") this.flows.beforeRemoval?.(ns, "namespace")
     const run = () =>
       this.namespaces.keepOpenDuring(() =>
         new OperationRunner(this.namespaces, this.saved, mode, this.spare).run(operations),

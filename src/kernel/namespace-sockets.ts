@@ -10,7 +10,10 @@ import { NetlinkSocket } from "../netlink/index.ts"
 import { deleteMarkedLinks } from "./apply/delete-links.ts"
 import { Ruleset } from "./tables/ruleset.ts"
 
-/** Netlink sockets kept open, one for each hidden namespace; the least recently used one is closed. */
+/**
+ * Netlink sockets kept open, one for each hidden namespace; the least recently used one is closed. Those that own a
+ * table stay open, and do not count.
+ */
 const HIDDEN_SOCKETS_MAX = 256
 /** Namespaces of workloads kept open while one plan is applied. */
 const HELD_NAMESPACES_MAX = 64
@@ -120,10 +123,8 @@ export class NamespaceSockets {
     if (inode === null) return null
     const opened = tryOpen(ns)
     if (opened === null) return null
-    for (const oldest of this.kept.keys()) {
-      if (this.kept.size < HIDDEN_SOCKETS_MAX) break
-      this.forget(oldest)
-    }
+    const closable = [...this.kept].filter(([, { open }]) => !open.ruleset.hasOwner)
+    for (const [oldest] of closable.slice(0, 1 - HIDDEN_SOCKETS_MAX)) this.forget(oldest)
     this.kept.set(ns, { open: opened, inode })
     return opened
   }

@@ -145,6 +145,16 @@ export const problemSchema = z.object({
 })
 export type Problem = z.infer<typeof problemSchema>
 
+const forwardingViewSchema = z.object({
+  network: z.string(),
+  tenant: z.string(),
+  /** `bridge`: all frames pass connection tracking, which is slower. */
+  via: z.enum(["shortcut", "bridge"]),
+  /** Why the network has no shortcut. */
+  reason: z.string().nullable(),
+})
+export type ForwardingView = z.infer<typeof forwardingViewSchema>
+
 export const statusViewSchema = z.object({
   node: nodeViewSchema,
   cluster: z.object({
@@ -166,6 +176,8 @@ export const statusViewSchema = z.object({
     /** Processor time of the last full comparison of the kernel with the desired state. */
     reconcileCpuMs: z.number().nullable(),
   }),
+  /** The networks with services, rules or flows on this node, and the way of their frames. Left out if there are none. */
+  forwarding: z.array(forwardingViewSchema).optional(),
   /** Only on servers with scheduled backups: when the newest one was made. */
   backup: z.object({ newest: z.string().nullable() }).optional(),
   /** Only with `--dns`: its address. */

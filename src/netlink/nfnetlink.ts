@@ -64,6 +64,8 @@ const received = Buffer.alloc(RECEIVE_BYTES)
 /** NFPROTO_INET: IPv4 and IPv6. */
 export const FAMILY_INET = 1
 export const FAMILY_IPV4 = 2
+/** NFPROTO_NETDEV: frames as one device receives or sends them. */
+export const FAMILY_NETDEV = 5
 /** NFPROTO_BRIDGE: frames as a bridge sees them. */
 export const FAMILY_BRIDGE = 7
 export const FAMILY_IPV6 = 10
@@ -351,7 +353,8 @@ function message(type: number, flags: number, family: number, resource: number, 
   return Buffer.concat([header, body])
 }
 
-function nftType(type: number): number {
+/** For `NetfilterSocket.list`. */
+export function nftType(type: number): number {
   return (SUBSYSTEM_NFTABLES << 8) | type
 }
 

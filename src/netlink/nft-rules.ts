@@ -29,12 +29,16 @@ export interface BaseChain {
   name: string
   /** Default: `filter`. */
   type?: "filter" | "nat" | "route"
-  hook: "prerouting" | "input" | "forward" | "output" | "postrouting"
+  hook: keyof typeof HOOKS | keyof typeof DEVICE_HOOKS
+  /** Required for `ingress` and `egress`. */
+  device?: string
   priority: number
 }
 
 /** The hooks have the same numbers in all families (include/uapi/linux/netfilter.h, netfilter_bridge.h). */
 export const HOOKS = { prerouting: 0, input: 1, forward: 2, output: 3, postrouting: 4 } as const
+/** enum nf_dev_hooks: those of the family `netdev`. `egress` needs Linux 5.16. */
+const DEVICE_HOOKS = { ingress: 0, egress: 1 } as const
 /** enum nf_br_hook_priorities. */
 export const PRIORITY_FILTER_BRIDGED = -200
 /** enum nf_ip_hook_priorities. */
@@ -95,8 +99,9 @@ export function newTable(table: string, isOwned: boolean): NftChange {
   return { type: NEW_TABLE, attributes: [text(1, table), ...(isOwned ? [number(2, NFT_TABLE_F_OWNER)] : [])] }
 }
 
-export function newChain(table: string, { name, type = "filter", hook, priority }: BaseChain): NftChange {
-  const hookAttribute = nested(4, [number(1, HOOKS[hook]), number(2, priority)])
+export function newChain(table: string, { name, type = "filter", hook, device, priority }: BaseChain): NftChange {
+  const place = [number(1, { ...HOOKS, ...DEVICE_HOOKS }[hook]), number(2, priority)]
+  const hookAttribute = nested(4, device === undefined ? place : [...place, text(3, device)])
   const attributes = [text(1, table), text(3, name), hookAttribute, number(5, NF_ACCEPT), text(7, type)]
   return { type: NEW_CHAIN, attributes }
 }
@@ -119,6 +124,12 @@ export function equals(field: Field, value: Iterable<number>, not = false): Attr
 export function hasBits(field: Field, bits: Uint8Array, not: boolean): Attribute[] {
   const zero = new Uint8Array(bits.length)
   return [load(field, REGISTER_0), bitwise(bits, zero), compare(not ? COMPARE.equal : COMPARE.notEqual, zero)]
+}
+
+/** The bits of `mask` are as in `value`. Both have the field's length. */
+export function equalsMasked(field: Field, mask: Uint8Array, value: Uint8Array, not: boolean): Attribute[] {
+  const masked = bitwise(mask, new Uint8Array(mask.length))
+  return [load(field, REGISTER_0), masked, compare(not ? COMPARE.notEqual : COMPARE.equal, value)]
 }
 
 function bitwise(and: Uint8Array, xor: Iterable<number>): Attribute {
@@ -195,6 +206,16 @@ export function verdictByMap(key: readonly Field[], map: string): Attribute[] {
   return lookUp({ map, key }, REGISTER_0, REGISTER_VERDICT)
 }
 
+/** In a table of the family `netdev`: sends the frame out of the device with this index. */
+export function forward(index: number): Attribute[] {
+  return [immediate(REGISTER_0, hostOrder(index)), expression("fwd", [number(1, REGISTER_0)])]
+}
+
+/** As `forward`, with the index from a map. */
+export function forwardByMap(lookup: MapLookup): Attribute[] {
+  return [...lookUp(lookup, REGISTER_0), expression("fwd", [number(1, REGISTER_0)])]
+}
+
 function lookUp({ map, key }: MapLookup, register: number, result = register): Attribute[] {
   return [...loadKey(key, register), expression("lookup", [text(1, map), number(2, register), number(3, result)])]
 }
@@ -268,8 +289,15 @@ export function setConnectionMark(mark: number): Attribute[] {
 }
 
 export function setPriority(priority: number): Attribute[] {
-  const store = expression("meta", [number(2, META_KEYS.priority), number(3, REGISTER_0)])
-  return [immediate(REGISTER_0, hostOrder(priority)), store]
+  return [immediate(REGISTER_0, hostOrder(priority)), storePriority()]
+}
+
+export function setPriorityBits(bits: number): Attribute[] {
+  return [load({ meta: "priority" }, REGISTER_0), bitwise(hostOrder(~bits), hostOrder(bits)), storePriority()]
+}
+
+function storePriority(): Attribute {
+  return expression("meta", [number(2, META_KEYS.priority), number(3, REGISTER_0)])
 }
 
 /** Sets the packet's mark to 0, 1, ... `count` - 1, and begins again. */
@@ -366,6 +394,7 @@ const KEY_TYPES = {
   inet_proto: { id: 12, paddedBytes: 4 },
   inet_service: { id: 13, paddedBytes: 4 },
   mark: { id: 19, paddedBytes: 4 },
+  iface_index: { id: 20, paddedBytes: 4 },
   ifname: { id: 41, paddedBytes: 16 },
   /** NFT_DATA_VERDICT; only by itself, as the value of a map. */
   verdict: { id: 0xffffff00, paddedBytes: 0 },
@@ -374,6 +403,8 @@ const KEY_TYPES = {
 const TYPE_BITS = 6
 /** libnftnl's user data: NFTNL_UDATA_SET_KEYBYTEORDER, length, BYTEORDER_HOST_ENDIAN. */
 const HOST_BYTE_ORDER = Uint8Array.of(0, 4, 1, 0, 0, 0)
+/** The same for the values of a map: NFTNL_UDATA_SET_DATABYTEORDER. */
+const VALUES_IN_HOST_BYTE_ORDER = Uint8Array.of(1, 4, 1, 0, 0, 0)
 
 /** The parts of a concatenation. */
 export type SetKey = readonly (keyof typeof KEY_TYPES)[]
@@ -405,6 +436,7 @@ export function newMap(table: string, name: string, type: MapType, id: number): 
   if (type.value.join() === "inet_service") value.length = 2
   const types = [number(4, key.type), number(5, key.length), number(6, value.type), number(7, value.length)]
   const byteOrder = type.key.join() === "mark" ? [bytes(13, HOST_BYTE_ORDER)] : []
+  if (type.value.join() === "iface_index") byteOrder.push(bytes(13, VALUES_IN_HOST_BYTE_ORDER))
   return {
     type: NEW_SET,
     attributes: [text(1, table), text(2, name), number(3, NFT_SET_MAP), ...types, number(10, id), ...byteOrder],

@@ -47,6 +47,10 @@ export class NetworkRules {
     return this.#rules.size
   }
 
+  get groups(): RulesState["groups"] {
+    return this.#groups
+  }
+
   get state(): RulesState {
     const sets = [...this.#sets.values()].flatMap((each) => [...each.values()])
     const part = { selectors: sets.map(({ text }) => text), addresses: sets.flatMap(selectedBy) }

@@ -77,6 +77,7 @@ export class DataPlane {
     () => this.#parts.firewall.pendingConnections,
     () => this.#parts.services.pending,
     () => this.#parts.filters.released.pending,
+    () => this.#parts.shortcuts.pending,
   ]
 
   constructor(options: DataPlaneOptions) {
@@ -95,7 +96,7 @@ export class DataPlane {
   }
 
   health(): KernelHealth {
-    const { repairs, timer, reconciler } = this.#parts
+    const { repairs, timer, reconciler, shortcuts } = this.#parts
     const { problems, count } = repairs
     return {
       inSync: problems.length === 0,
@@ -104,6 +105,7 @@ export class DataPlane {
       repairs: count,
       problems,
       conflicts: reconciler.conflicts,
+      shortcuts: shortcuts.obstacles(),
     }
   }
 
@@ -138,8 +140,8 @@ export class DataPlane {
     const view = this.presence.viewpoint((endpoint) => endpoint.networkId === networkId)
     const observed = kernel.observeNetwork(hiddenNamespace(networkId))
     const desired = desiredNetwork(catalog, view, networkId)
-    const more =
-      desired && observed ? [...this.#parts.filters.rows(networkId), ...this.#parts.services.rows(networkId)] : []
+    const { filters, services, shortcuts } = this.#parts
+    const more = desired && observed ? [filters, services, shortcuts].flatMap((part) => part.rows(networkId)) : []
     const found = kernelView(desired, observed, catalog.endpointsOf(networkId), more)
     const kept = desired && observed ? keptValues(this.#o, desired.ports, observed.ports) : []
     return found && kept.length > 0 ? { ...found, kept } : found
@@ -191,11 +193,12 @@ export class DataPlane {
   }
 
   close(): Promise<void> | undefined {
-    const { timer, antiSpoof, firewall } = this.#parts
+    const { timer, antiSpoof, shortcuts, firewall } = this.#parts
     this.removals.finish()
     if (this.#vniWrite.isPending) this.#writeVnis()
     timer.close()
     antiSpoof.close()
+    shortcuts.close()
     return firewall.close()
   }
 
@@ -291,7 +294,7 @@ export class DataPlane {
   }
 
   #applyChanges(batch: ChangeBatch): void {
-    const { programmed, timer, changedEndpoints, secure, antiSpoof, firewall } = this.#parts
+    const { programmed, timer, changedEndpoints, secure, antiSpoof, shortcuts, firewall } = this.#parts
     const hasNewPaths = programmed.hasNewPaths(batch.changes)
     if (hasNewPaths) this.#followRemoteEndpoints()
     const isLocalNetwork = ({ type, id }: Change) => type === "network" && programmed.networks.has(id)
@@ -305,6 +308,7 @@ export class DataPlane {
     }
     this.#reconcileOnFailure(() => {
       const operations = programmed.operationsFor(batch.changes)
+      shortcuts.followEndpoints(batch.changes.flatMap(({ type, id }) => (type === "endpoint" ? id : [])))
       const teardown = operations.filter(isTeardown)
       const others = operations.filter((each) => !isTeardown(each))
       if (others.length > 0) this.#o.kernel.apply(others, "best-effort")
@@ -391,6 +395,7 @@ export class DataPlane {
     if (gone) throw notFound("endpoint", gone.name, [])
     if (endpoints.some(isHost)) this.#parts.guard.write()
     const writeServices = this.#parts.services.prepareAttach(endpoints)
+    const newNetworks = new Set(endpoints.map(({ networkId }) => networkId)).difference(this.#parts.programmed.networks)
     const absent = () => this.presence.othersAbsent(endpoints)
     this.#parts.filters.beforeAttach(endpoints, () => {
       const { nodeId, catalog, kernel } = this.#o
@@ -400,6 +405,8 @@ export class DataPlane {
       plan.recordProgrammed()
     })
     writeServices()
+    for (const id of newNetworks) this.#parts.shortcuts.check(id, true)
+    this.#parts.shortcuts.followEndpoints(endpoints.map(({ id }) => id))
     this.#parts.secure.containNew(endpoints)
     this.presence.attached(endpoints)
     this.#o.onAttached()

@@ -11,4 +11,6 @@ export interface KernelHealth {
   problems: string[]
   /** Conflicts with others on this host that ovl must not repair. */
   conflicts: Problem[]
+  /** By the id of each network with services, rules or flows here: why it has no shortcut, or null. */
+  shortcuts: ReadonlyMap<string, string | null>
 }

@@ -3,7 +3,13 @@ import { OvlError, tryOr } from "../../base/errors.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import { BRIDGE_NAME, hiddenNamespace, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { FIXED_TABLE_NAMES, type FixedTable, fixedTablesOf, RULES_TABLE } from "../../model/rules/tables.ts"
+import {
+  FIXED_TABLE_NAMES,
+  type FixedTable,
+  fixedTablesOf,
+  RULES_TABLE,
+  type RulesState,
+} from "../../model/rules/tables.ts"
 import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import { recordsFlows } from "../../model/network.ts"
 import { NetworkRules } from "../../overlay/network-rules.ts"
@@ -12,6 +18,7 @@ import type { AgentContext } from "../components.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 import { ReleasedAddresses } from "./released-addresses.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
+import type { Shortcuts } from "./shortcuts.ts"
 import { tableRow } from "./table-rows.ts"
 
 const FIXED_TABLES = Object.keys(FIXED_TABLE_NAMES) as FixedTable[]
@@ -19,6 +26,7 @@ const FIXED_TABLES = Object.keys(FIXED_TABLE_NAMES) as FixedTable[]
 export interface NetworkFiltersOptions extends Pick<AgentContext, "catalog" | "kernel"> {
   programmed: ProgrammedState
   repairs: RepairTracker
+  shortcuts: Pick<Shortcuts, "duringRulesWrite">
   /** True while the catalog may be older than the kernel's state. */
   isAdditiveOnly: () => boolean
   /** Called after a failure that a reconcile may repair. */
@@ -71,7 +79,8 @@ export class NetworkFilters {
   #change(id: string, rules: NetworkRules, batch: ChangeBatch): void {
     const { change, released } = rules.apply(batch)
     try {
-      if (change) this.#o.kernel.filter.change(hiddenNamespace(id), change)
+      const write = () => change && this.#o.kernel.filter.change(hiddenNamespace(id), change)
+      if (change) this.#o.shortcuts.duringRulesWrite(id, rules.groups, change.isNarrower, write)
     } catch {
       // Another program may have changed the table. Any other cause fails the repair too, and is reported there.
       this.#written.delete(id)
@@ -124,6 +133,11 @@ export class NetworkFilters {
     )
   }
 
+  /** The rules that the kernel has; null for an open network, and while that is unknown. */
+  writtenRules(id: string): RulesState["groups"] | null {
+    return this.#written.get(id)?.rules?.groups ?? null
+  }
+
   /** For `network inspect --kernel`. */
   rows(id: string): KernelRow[] {
     const network = this.#o.catalog.networks.get(id)
@@ -152,10 +166,13 @@ export class NetworkFilters {
 
   /** The gate comes after the rules and goes before them, so that no allowed packet is lost. It also comes if they fail. */
   #repairTables(id: string, { tables, rules }: Written, isDrift: boolean): void {
-    const { kernel } = this.#o
+    const { kernel, shortcuts } = this.#o
     const netns = hiddenNamespace(id)
+    // The shortcut may have learned from a table that was wrong.
     const repair = (table: string, row: KernelRow, write: () => void) =>
-      this.#repairTable(id, table, row, isDrift, write)
+      this.#repairTable(id, table, row, isDrift, () =>
+        rules ? shortcuts.duringRulesWrite(id, rules.groups, true, write) : write(),
+      )
     try {
       if (tables.length > 0) kernel.balancer.requireBridgeFilter()
       if (rules) repair(RULES_TABLE, this.#rulesRow(id, rules), () => kernel.filter.write(netns, rules.state))

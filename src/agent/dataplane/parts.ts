@@ -17,6 +17,7 @@ import { Removals } from "./removals.ts"
 import { RepairTracker } from "./repair-tracker.ts"
 import { Scrubber, scrubComparisons } from "./scrubber.ts"
 import { SecureSubnets } from "./secure-subnets.ts"
+import { Shortcuts } from "./shortcuts.ts"
 import { Ingress, type IngressOptions } from "./services/ingress.ts"
 import { ServiceAddresses } from "./services/service-addresses.ts"
 import { Transits } from "./services/transits.ts"
@@ -25,6 +26,8 @@ export interface PartsOptions
   extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "kernel" | "clock" | "log">,
     Pick<EgressBridgeOptions, "egressSubnet" | "storedSubnets">,
     Pick<IngressOptions, "cluster"> {
+  /** Why no network gets a shortcut. */
+  shortcutOffBecause?: string | undefined
   /** Called with each repaired difference. */
   onRepair: (repair: Repair) => void
   /** Called when the owner of a namespace has renamed an endpoint's interface. */
@@ -49,6 +52,7 @@ export interface Parts {
   egress: EgressBridge
   services: ServiceAddresses
   filters: NetworkFilters
+  shortcuts: Shortcuts
   ingress: Ingress
   secure: SecureSubnets
   antiSpoof: AntiSpoofSync
@@ -84,7 +88,19 @@ export function createParts(options: PartsOptions, calls: DataPlaneCalls): Parts
   const ingress = new Ingress({ nodeId, catalog, serviceTracker, cluster, kernel, log, isCached: isAdditiveOnly })
   const forwardsIpv6 = () => ingress.hasIpv6
   const egress = new EgressBridge({ nodeId, catalog, kernel, programmed, egressSubnet, storedSubnets, forwardsIpv6 })
-  const services = new ServiceAddresses({
+  const shortcuts = new Shortcuts({
+    catalog,
+    kernel,
+    clock,
+    log,
+    programmed,
+    offBecause: options.shortcutOffBecause,
+    isAdditiveOnly,
+    servicesOf: (id) => services.written(id),
+    rulesOf: (id) => filters.writtenRules(id),
+  })
+  const services: ServiceAddresses = new ServiceAddresses({
+    shortcuts,
     nodeId,
     catalog,
     serviceTracker,
@@ -94,7 +110,15 @@ export function createParts(options: PartsOptions, calls: DataPlaneCalls): Parts
     isAdditiveOnly,
     onFailed,
   })
-  const filters = new NetworkFilters({ catalog, kernel, programmed, repairs, isAdditiveOnly, onFailed })
+  const filters: NetworkFilters = new NetworkFilters({
+    catalog,
+    kernel,
+    programmed,
+    repairs,
+    shortcuts,
+    isAdditiveOnly,
+    onFailed,
+  })
   const secure = new SecureSubnets({ nodeId, catalog, kernel, presence, repairs })
   const antiSpoof = new AntiSpoofSync({ catalog, kernel, clock, repairs })
   const guard = new HostGuard({ nodeId, catalog, kernel, presence, repairs, onFailed })
@@ -128,6 +152,7 @@ export function createParts(options: PartsOptions, calls: DataPlaneCalls): Parts
     egress,
     services,
     filters,
+    shortcuts,
     ingress,
     secure,
     antiSpoof,
@@ -148,6 +173,7 @@ function createTimer(
   reconcile: () => void,
 ): ReconcileTimer {
   const { programmed, presence, egress, ingress, antiSpoof, services, filters, repairs, reconciler, transits } = parts
+  const { shortcuts } = parts
   const comparisons = scrubComparisons({
     nodeId,
     catalog,
@@ -159,6 +185,7 @@ function createTimer(
     antiSpoof,
     services,
     filters,
+    shortcuts,
     repairs,
     changed: parts.changedEndpoints,
     repairHost: () => {

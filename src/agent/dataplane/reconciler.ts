@@ -38,6 +38,7 @@ import type { ProgrammedState } from "./programmed-state.ts"
 import type { ObservedState } from "./repair-findings.ts"
 import { egressBridgeMatches } from "./scrubber.ts"
 import type { SecureSubnets } from "./secure-subnets.ts"
+import type { Shortcuts } from "./shortcuts.ts"
 
 /** An egress bridge with up to this many ports is compared whole after any change on the host. */
 export const ALWAYS_READ_PORTS_MAX = 16
@@ -55,6 +56,7 @@ export interface ReconcilerOptions extends Pick<AgentContext, "nodeId" | "catalo
   secure: SecureSubnets
   services: ServiceAddresses
   filters: NetworkFilters
+  shortcuts: Shortcuts
   removals: Removals
   /** Carries out the operations as one of `removals`. */
   remove: (operations: readonly Operation[]) => void
@@ -114,6 +116,7 @@ export class Reconciler {
     for (const id of networkIds) this.#reconcileNetwork(id, view, "all")
     // If the desired state is unknown, keep what is there.
     if (egress !== undefined) this.#reconcileEgress(egress, "all")
+    this.#o.shortcuts.followEndpoints([])
     this.#o.transits.repair()
     this.#o.programmed.recordNodes()
     this.#o.filters.released.resume()
@@ -200,6 +203,7 @@ export class Reconciler {
     this.#attempt(`network ${id.slice(0, 10)}`, () => this.#repairNetwork(id, view, workloads))
     if (!this.additiveOnly) this.#o.antiSpoof.checkNetwork(id, view)
     this.#o.services.check(id)
+    this.#o.shortcuts.check(id)
   }
 
   #reconcileEgress(desired: EgressState | null, workloads: ObservedWorkloads): void {
@@ -250,7 +254,10 @@ export class Reconciler {
     const ends = this.#observeEnds(ports, observed?.ports, workloads)
     for (const [id, end] of ends) if (end === null) this.#keepDefaultRoutes(ports.get(id)!)
     const observedState = { network: observed, workloadInterfaces: endsOf(ports, ends) }
-    this.#carryOut(planNetwork(desired, observed, ends), observedState, desired.netns, ports)
+    const operations = planNetwork(desired, observed, ends)
+    // Its chains are attached to the links.
+    if (operations.some(({ op }) => op === "veth-add" || op === "vxlan-add")) this.#o.shortcuts.remove(id)
+    this.#carryOut(operations, observedState, desired.netns, ports)
     projection.recordNetwork(desired)
   }
 

@@ -16,6 +16,7 @@ import type { EgressBridge } from "./egress-bridge.ts"
 import { type EndpointCheckOptions, isEndpointInSync } from "./endpoint-check.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
 import type { NetworkFilters } from "./network-filters.ts"
+import type { Shortcuts } from "./shortcuts.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 
 export const ENDPOINTS_PER_SCRUB = 8
@@ -145,6 +146,7 @@ export interface ScrubbedNode extends EndpointCheckOptions {
   antiSpoof: AntiSpoofSync
   services: ServiceAddresses
   filters: NetworkFilters
+  shortcuts: Shortcuts
   repairs: RepairTracker
   /** Ids of the local endpoints whose records have changed. The next scrub compares them and empties the set. */
   changed: Set<string>
@@ -200,13 +202,16 @@ function namespacesMatch({ kernel, ingress, programmed: { networks } }: Scrubbed
   return found.length === networks.size && found.every(({ networkId }) => networkId !== null && networks.has(networkId))
 }
 
-function networkMatches(id: string, { kernel, catalog, nodeId, antiSpoof, services, filters }: ScrubbedNode): boolean {
+function networkMatches(id: string, node: ScrubbedNode): boolean {
+  const { kernel, catalog, nodeId, antiSpoof, services, filters, shortcuts } = node
   const desired = networkWithoutPorts(catalog, nodeId, id)
   if (desired === null || planNetwork(desired, kernel.observeNetwork(desired.netns, "without-ports")).length > 0)
     return false
   antiSpoof.recheck(desired.netns)
   services.check(id)
-  return filters.check(id)
+  const hasGate = filters.check(id)
+  shortcuts.check(id)
+  return hasGate
 }
 
 /** A changed record may also need other anti-spoofing rules, or have lost its egress port. */

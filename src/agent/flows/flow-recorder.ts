@@ -23,11 +23,11 @@ export class FlowRecorder implements Component {
   constructor(options: NetworkRecorderOptions) {
     this.#o = options
     this.#timer = new Timer(options.clock, () => this.#readAll())
-    options.kernel.flows.beforeRemoval = (ns) =>
+    options.kernel.flows.beforeRemoval = (ns, what) =>
       this.#recorders
         .values()
         .find(({ netns }) => netns === ns)
-        ?.readLast()
+        ?.readLast(what)
     for (const name of options.stateFiles.list(STATE_FILES.flows)) {
       const id = /^([0-9a-f]{64})\.json$/.exec(name)?.[1]
       if (id) this.#add(id)

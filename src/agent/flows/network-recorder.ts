@@ -12,6 +12,7 @@ import {
   type FlowsAnswer,
   type FlowsRequest,
   type KernelFlows,
+  shortcutOf,
   traitsSchema,
   VERDICTS,
 } from "../../model/flows/flow.ts"
@@ -118,9 +119,11 @@ export class NetworkRecorder {
     return this.#counted
   }
 
-  /** Call before the namespace is removed. */
-  readLast(): void {
+  /** Call before the namespace is removed, or only its shortcut. */
+  readLast(of: "namespace" | "shortcut"): void {
+    if (this.#file.isClosed) return
     this.#read()
+    if (of === "shortcut") return
     this.#history.isRecording = false
     this.#saveSoon()
   }
@@ -160,15 +163,18 @@ export class NetworkRecorder {
       .finally(() => this.#pending--)
   }
 
-  async #count({ isNew, flows, overflowAgesMs }: KernelFlows, readAt: number): Promise<void> {
+  async #count({ isNew, shortcut, flows, overflowAgesMs }: KernelFlows, readAt: number): Promise<void> {
     const history = this.#history
-    if (isNew) history.counters.clear()
+    for (const key of history.counters.keys()) {
+      const owner = shortcutOf(key)
+      if (owner === undefined ? isNew : owner !== shortcut) history.counters.delete(key)
+    }
     for (const verdict of VERDICTS)
       if (overflowAgesMs[verdict] !== undefined) history.lose(verdict, readAt - overflowAgesMs[verdict])
     const sets = new Map<string, KernelFlow[]>()
     await forEachInSlices(flows, (flow) => {
       if (history.count(flow, readAt)) this.#file.changed()
-      sets.getOrInsert(`${flow.verdict}${flow.family}`, []).push(flow)
+      sets.getOrInsert(`${flow.verdict}${flow.family} ${shortcutOf(flow.key)}`, []).push(flow)
     })
     await forEachInSlices(history.trim(readAt), () => {})
     // Only this reading can tell that the table is new.

@@ -46,7 +46,7 @@ function facts(change: Partial<StatusFacts> = {}, alive: string[] = ["s1", "c1"]
     here: null,
     info: { id: "c", kvPrefix: "ovl", leader: nodes[0]!.id, term: 1, index: 9, servers: [], endpoints: 4 },
     clusterId: "c",
-    kernel: { inSync: true, lastReconcile: null, repairs: 0, reconcileCpuMs: null, problems: [], conflicts: [] },
+    kernel: { inSync: true, lastReconcile: null, repairs: 0, reconcileCpuMs: null, problems: [], conflicts: [], shortcuts: new Map() },
     components: {},
     refusal: null,
     ...change,

@@ -1,6 +1,6 @@
 /** `ovl status`: this node's and the cluster's health first, then facts. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { healthOf, type Problem, type StatusView } from "../../model/node.ts"
+import { type ForwardingView, healthOf, type Problem, type StatusView } from "../../model/node.ts"
 import { networkUsesTunnel } from "../../model/paths.ts"
 import { EMBEDDED } from "../../model/store-url.ts"
 import { narrowestOf, nodeView, overlayMtu } from "../../model/views.ts"
@@ -108,12 +108,23 @@ export function statusView(facts: StatusFacts): StatusView {
       reconcileCpuMs: facts.kernel.reconcileCpuMs,
       repairs: facts.kernel.repairs,
     },
+    ...(facts.kernel.shortcuts.size > 0 && { forwarding: forwardingViews(facts) }),
     ...(facts.backup && { backup: facts.backup }),
     ...(facts.dns && { dns: facts.dns }),
     ...(facts.tunnel && { tunnel: facts.tunnel }),
     paths: facts.paths ?? [],
   }
   return { ...status, health: healthOf({ ...status, problems }), problems }
+}
+
+function forwardingViews({ catalog, kernel }: StatusFacts): ForwardingView[] {
+  const views = [...kernel.shortcuts].flatMap(([id, reason]): ForwardingView[] => {
+    const network = catalog.networks.get(id)
+    return network
+      ? [{ network: network.name, tenant: network.tenant, via: reason ? "bridge" : "shortcut", reason }]
+      : []
+  })
+  return views.sort((a, b) => a.network.localeCompare(b.network))
 }
 
 /** A server without a leader checks tokens against its own copy of the store. */

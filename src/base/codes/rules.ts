@@ -48,6 +48,13 @@ export const RULE_CODES = {
     causes: "`ovl network rm` of a network with rules.",
     remedy: "Keep rules in a file for `ovl apply`; `ovl export` writes one.",
   },
+  shortcut_refused: {
+    kinds: ["failed"],
+    means:
+      "The kernel has refused the shortcut of a network with services or rules. Its frames pass the bridge, which is slower.",
+    causes: "A link of the network was removed at that moment, or the kernel is short of memory.",
+    remedy: "None is needed: the daemon tries again. `ovl status` shows the way of each network's frames.",
+  },
   rules_refused: {
     kinds: ["failed", "unavailable"],
     means:

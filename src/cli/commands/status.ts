@@ -1,9 +1,10 @@
-import type { PathView, StatusView } from "../../model/node.ts"
+import type { PathView, ForwardingView, StatusView } from "../../model/node.ts"
 import { defineCommand, DEGRADED } from "../command.ts"
 import { accessText } from "../render/node-access.ts"
 import type { Style } from "../render/style.ts"
 import { relativeTime, plural, alignedFacts, escapeControls } from "../render/text.ts"
 import { etcdUrl } from "../../model/store-url.ts"
+import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import { explainedPath, pairText, pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 
@@ -49,6 +50,7 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
     ["endpoints", String(view.endpoints)],
     ["kernel", `${inSync}, ${reconciled}, ${plural(kernel.repairs, "repair")}`],
   )
+  lines.push(...forwardingLines(view.forwarding ?? []))
   if (view.tunnel) lines.push(...tunnelLines(view.tunnel, node.nat === true))
   lines.push(...pathLines(view.paths ?? []))
   if (view.dns) lines.push(["dns", `consul. at ${view.dns}`])
@@ -63,6 +65,19 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
 function storeLines({ store }: StatusView["cluster"]): [string, string][] {
   const url = etcdUrl(store)
   return url === null ? [] : [["store", escapeControls(url)]]
+}
+
+const LISTED_NETWORKS_MAX = 5
+
+/** One line for the networks with a shortcut, and one for each reason against it. */
+function forwardingLines(networks: readonly ForwardingView[]): [string, string][] {
+  return [...Map.groupBy(networks, ({ reason }) => reason)].map(([reason, group], at) => {
+    const names = group.map(({ network, tenant }) => (tenant === DEFAULT_TENANT ? network : `${network} of ${tenant}`))
+    const more = names.length - LISTED_NETWORKS_MAX
+    const list = `${names.slice(0, LISTED_NETWORKS_MAX).join(", ")}${more > 0 ? ` and ${more} more` : ""}`
+    const text = reason === null ? `by the shortcut: ${list}` : `by the bridge, which is slower: ${list} (${reason})`
+    return [at === 0 ? "frames" : "", escapeControls(text)]
+  })
 }
 
 /** `ovl node ls` has the paths to further nodes. */

@@ -10,6 +10,8 @@ import {
   ADDRESS_FIELDS,
   daddr,
   dport,
+  ETHER_DESTINATION,
+  ETHER_SOURCE,
   etherType,
   ICMP,
   icmpType,
@@ -45,8 +47,6 @@ export function setsOf(state: AntiSpoofState): Readonly<Record<string, SetKey>> 
 
 const IIFNAME: Field = { meta: "iifname" }
 const OIFNAME: Field = { meta: "oifname" }
-const ETHER_DESTINATION: Field = { base: "link", offset: 0, bytes: 6 }
-const ETHER_SOURCE: Field = { base: "link", offset: 6, bytes: 6 }
 const SOURCE = ADDRESS_FIELDS.saddr
 /** RFC 826: address types and lengths, then the sender's MAC and address. */
 const ARP_FOR_IPV4 = payload("network", 0, [0, 1, 8, 0, 6, 4])

@@ -45,7 +45,7 @@ export interface FakeLink {
   neighbours: Map<string, { mac: string; permanent: boolean }>
 }
 
-export type FakeTableName = "services" | "rules" | FixedTable
+export type FakeTableName = "services" | "rules" | "shortcut" | FixedTable
 
 export interface FakeNamespace {
   /** Never reused. */

@@ -25,7 +25,7 @@ import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/kernel/observed.
 import { isRow, type Operation, undoOperation } from "../../model/kernel/operation.ts"
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
-import { FakeBalancer, FakeFilter } from "./fake-tables.ts"
+import { FakeBalancer, FakeFilter, FakeShortcut } from "./fake-tables.ts"
 import { fakeDiagnostics, fakeGuests, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import type { FakeLink } from "./fake-host.ts"
@@ -50,6 +50,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   readonly guests = fakeGuests(this.host)
   readonly balancer = new FakeBalancer(this.host)
   readonly filter = new FakeFilter(this.host)
+  readonly shortcut = new FakeShortcut(this.host)
   /** No packet passes a fake kernel. */
   readonly flows: Kernel["flows"] = { read: () => ({ isNew: false, flows: [], overflowAgesMs: {} }), delete() {} }
   readonly diagnostics = fakeDiagnostics(this.host)

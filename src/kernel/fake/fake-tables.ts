@@ -1,4 +1,4 @@
-/** The `BalancerDriver` and `FilterDriver` of `FakeKernel`. A table is a set of lines, and there are no connections. */
+/** The `BalancerDriver`, `FilterDriver` and `ShortcutDriver` of `FakeKernel`. A table is a set of lines, and there are no connections. */
 import { OvlError } from "../../base/errors.ts"
 import { atOnce, type Steps } from "../../base/steps.ts"
 import type { BalancerState, ObservedBalancer } from "../../model/services/tables.ts"
@@ -8,9 +8,11 @@ import {
   familyOfRoute,
   type NamespacePath,
   RESPONDER_NAME,
+  VXLAN_NAME,
 } from "../../model/kernel/dataplane.ts"
-import type { BalancerDriver, FilterDriver } from "../kernel.ts"
+import type { BalancerDriver, FilterDriver, ShortcutDriver } from "../kernel.ts"
 import type { FakeHost, FakeTableName } from "./fake-host.ts"
+import type { MemberPort, ShortcutPart, ShortcutState } from "../../model/kernel/shortcut.ts"
 import type { FixedTable, RulesChange, RulesState } from "../../model/rules/tables.ts"
 
 type Lines = Set<string>
@@ -22,7 +24,7 @@ class FakeTables {
 
   constructor(
     protected readonly host: FakeHost,
-    private readonly code: "service_rules_refused" | "rules_refused",
+    private readonly code: "service_rules_refused" | "rules_refused" | "shortcut_refused",
   ) {}
 
   protected compare(ns: NamespacePath, name: FakeTableName, wanted: Lines): string[] | null {
@@ -113,6 +115,57 @@ export class FakeFilter extends FakeTables implements FilterDriver {
   deleteFlows(): Steps<number> {
     return atOnce(() => 0)
   }
+}
+
+export class FakeShortcut extends FakeTables implements ShortcutDriver {
+  obstacleText: string | null = null
+  /** The result of `sweep`. */
+  translated: MemberPort[] = []
+  /** The namespace of each `forgetAllowed`. */
+  readonly forgotten: NamespacePath[] = []
+
+  constructor(host: FakeHost) {
+    super(host, "shortcut_refused")
+  }
+
+  obstacle(): string | null {
+    return this.obstacleText
+  }
+
+  difference(ns: NamespacePath, state: () => ShortcutState): string[] | null {
+    return this.compare(ns, "shortcut", shortcutLines(state()))
+  }
+
+  create(ns: NamespacePath, state: ShortcutState): void {
+    this.replace(ns, "shortcut", shortcutLines(state))
+  }
+
+  change(ns: NamespacePath, before: ShortcutPart, after: ShortcutPart): void {
+    this.replacePart(ns, "shortcut", shortcutLines(before), shortcutLines(after))
+  }
+
+  forgetAllowed(ns: NamespacePath): void {
+    this.change(ns, {}, {})
+    this.forgotten.push(ns)
+  }
+
+  remove(ns: NamespacePath): void {
+    const tables = this.host.namespaces.get(ns)?.tables
+    if (tables) tables.shortcut = undefined
+  }
+
+  sweep(): Steps<MemberPort[]> {
+    return atOnce(() => this.translated)
+  }
+}
+
+function shortcutLines({ endpoints = [], members = [], targets = [], keptPorts = [] }: ShortcutPart): Lines {
+  return new Set([
+    ...endpoints.flatMap(({ addresses, device }) => addresses.map((ip) => `${ip} -> ${device ?? VXLAN_NAME}`)),
+    ...members.map((ip) => `member ${ip}`),
+    ...targets.map(({ protocol, port }) => `target ${port}/${protocol}`),
+    ...keptPorts.map((port) => `kept ${port}`),
+  ])
 }
 
 function serviceLines({ addresses, members }: BalancerState): Lines {

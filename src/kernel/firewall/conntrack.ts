@@ -48,6 +48,8 @@ const SOURCE_PORT = 2
 const DESTINATION_PORT = 3
 /** IPS_SEEN_REPLY of enum ip_conntrack_status. */
 const SEEN_REPLY = 2
+/** IPS_SRC_NAT and IPS_DST_NAT: an address or a port is rewritten. */
+const NAT_BITS = 0x30
 /** enum ctattr_protoinfo and ctattr_protoinfo_tcp. */
 const INFO_TCP = 1
 const TCP_STATE = 1
@@ -162,15 +164,18 @@ function decode(attributes: Map<number, Buffer>): TrackedConnection | null {
   const reply = attributes.get(TUPLE_REPLY)
   if (original === undefined || reply === undefined) return null
   const [originalTuple, replyTuple] = [tupleOf(original), tupleOf(reply)]
+  const status = attributes.get(STATUS)?.readUInt32BE(0) ?? 0
   return {
     protocol: PROTOCOLS.get(originalTuple.protocol) ?? "other",
     originalSource: originalTuple.source,
+    originalSourcePort: originalTuple.sourcePort,
     originalAddress: originalTuple.destination,
     originalPort: originalTuple.destinationPort,
     replyAddress: replyTuple.source,
     replyPort: replyTuple.sourcePort,
     replyDestination: replyTuple.destination,
-    isAnswered: ((attributes.get(STATUS)?.readUInt32BE(0) ?? 0) & SEEN_REPLY) !== 0,
+    isAnswered: (status & SEEN_REPLY) !== 0,
+    isTranslated: (status & NAT_BITS) !== 0,
     openFromPort: isOpenTcp(attributes.get(PROTOCOL_INFO)) ? originalTuple.sourcePort : undefined,
   }
 }
@@ -202,6 +207,7 @@ export interface TrackedConnection {
   protocol: "tcp" | "udp" | "other"
   /** Addresses in hexadecimal: 8 digits for IPv4, 32 for IPv6. */
   originalSource: string
+  originalSourcePort?: number
   originalAddress: string
   originalPort: number
   replyAddress: string
@@ -209,6 +215,7 @@ export interface TrackedConnection {
   /** Where replies go: the original source, or the address that it was translated to. */
   replyDestination: string
   isAnswered?: boolean
+  isTranslated?: boolean
   /** The client's port, only of a TCP connection that is open. */
   openFromPort?: number
 }

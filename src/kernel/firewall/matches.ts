@@ -13,14 +13,16 @@ import {
   isLocalAddress,
 } from "../../netlink/nft-rules.ts"
 import { type Bytes, macBytes, uint16, PROTOCOL } from "../../packets/fields.ts"
-import { ETHER_TYPE, hex, type Match, type Network } from "./rule.ts"
+import { ETHER_TYPE, hex, type Match, type Network, priorityText } from "./rule.ts"
 
 export const ADDRESS_FIELDS = {
   saddr: { 4: { base: "network", offset: 12, bytes: 4 }, 6: { base: "network", offset: 8, bytes: 16 } },
   daddr: { 4: { base: "network", offset: 16, bytes: 4 }, 6: { base: "network", offset: 24, bytes: 16 } },
 } as const
+export const ETHER_DESTINATION = { base: "link", offset: 0, bytes: 6 } as const
+export const ETHER_SOURCE = { base: "link", offset: 6, bytes: 6 } as const
 export const DESTINATION_PORT = { base: "transport", offset: 2, bytes: 2 } as const
-const SOURCE_PORT = { base: "transport", offset: 0, bytes: 2 } as const
+export const SOURCE_PORT = { base: "transport", offset: 0, bytes: 2 } as const
 export const CHECKSUM_OFFSETS = { ipv4: 10, tcp: 16 } as const
 /** Behind the UDP header and VXLAN's flags (RFC 7348, section 5). */
 const VNI: Field = { base: "transport", offset: 12, bytes: 3 }
@@ -92,7 +94,7 @@ export function etherType(type: number): Match {
 export function etherSaddr(mac: string): Match {
   return {
     text: ["ether saddr", mac],
-    netlink: (not) => equals({ base: "link", offset: 6, bytes: 6 }, macBytes(mac), not),
+    netlink: (not) => equals(ETHER_SOURCE, macBytes(mac), not),
   }
 }
 
@@ -196,6 +198,11 @@ export function ctState(...states: ["DNAT"] | Exclude<keyof typeof CT_BITS, "DNA
 
 export function metaMark(mark: number): Match {
   return { text: ["meta mark", hex(mark)], netlink: (not) => equals({ meta: "mark" }, hostOrder(mark), not) }
+}
+
+export function metaPriority(priority: number): Match {
+  const netlink = (not: boolean) => equals({ meta: "priority" }, hostOrder(priority), not)
+  return { text: ["meta priority", priorityText(priority)], netlink }
 }
 
 /** Any of the bits. Like `ctMark`, it matches no packet without a tracked connection, even if it is negated. */

@@ -9,7 +9,7 @@ import * as nft from "../../netlink/nft-rules.ts"
 import { uint16, ETHERTYPE } from "../../packets/fields.ts"
 
 /** The families of nf_tables. */
-export type TableFamily = "inet" | "ip" | "ip6" | "bridge"
+export type TableFamily = "inet" | "ip" | "ip6" | "bridge" | "netdev"
 /** The protocol behind the Ethernet header. */
 export type Network = keyof typeof ETHERTYPE
 
@@ -73,7 +73,7 @@ export function toNetlink({ matches, action }: FirewallRule, family: TableFamily
 }
 
 function networkTest(network: Network, family: TableFamily): Attribute[] {
-  if (family === "bridge") return nft.equals(ETHER_TYPE, uint16(ETHERTYPE[network]))
+  if (family === "bridge" || family === "netdev") return nft.equals(ETHER_TYPE, uint16(ETHERTYPE[network]))
   if (family === (network === 4 ? "ip" : "ip6") && network !== "arp") return []
   assert(family === "inet" && network !== "arp", `a table of family ${family} sees no packets of protocol ${network}`)
   return nft.equals({ meta: "nfproto" }, [network === 4 ? FAMILY_IPV4 : FAMILY_IPV6])
@@ -142,6 +142,20 @@ export function clampMss(bytes: number): Action {
 
 export function setMark(mark: number): Action {
   return { text: `meta mark set ${mark}`, netlink: () => nft.setMark(mark) }
+}
+
+export function setPriority(priority: number): Action {
+  return { text: `meta priority set ${priorityText(priority)}`, netlink: () => nft.setPriority(priority) }
+}
+
+/** As tc(8) writes a class. */
+export function priorityText(priority: number): string {
+  return `${(priority >>> 16).toString(16)}:${(priority & 0xffff).toString(16)}`
+}
+
+/** If the set is full, the rest of the rule is skipped. */
+export function update(set: string, key: readonly nft.Field[], hasCounter = false): Action {
+  return { text: `update @${set}`, netlink: () => nft.updateSet(key, set, hasCounter) }
 }
 
 /** With a mask for iptables, without one for nf_tables. */

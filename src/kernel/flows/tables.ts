@@ -18,13 +18,23 @@ import {
   iif,
   memberOf,
   metaMark,
+  metaPriority,
   network,
   not,
   sport,
   TCP_ANSWER,
 } from "../firewall/matches.ts"
 import type { Chain, Table } from "../tables/table.ts"
-import { ACCEPT, type Action, type Match, type FirewallRule, rule, sequence } from "../firewall/rule.ts"
+import {
+  ACCEPT,
+  type Action,
+  type Match,
+  type FirewallRule,
+  rule,
+  sequence,
+  setPriority,
+  update,
+} from "../firewall/rule.ts"
 
 export const FLOWS_TABLE = "ovl_flows"
 /** Gets an element at the first reading, by which a table that was written again is told from the former one. */
@@ -42,6 +52,8 @@ const attemptsSet = (family: Family) => `attempts${family}`
 const ATTEMPT_TIMEOUT_MS = 70_000
 /** An expired element takes room until it is freed. */
 const ATTEMPT_GC_INTERVAL_MS = 30_000
+/** Of a set that tells a repeated first packet from a new one. */
+export const ATTEMPTS = { size: FLOWS_MAX, timeoutMs: ATTEMPT_TIMEOUT_MS, gcIntervalMs: ATTEMPT_GC_INTERVAL_MS }
 /** Before the rules drop the packet. */
 const REFUSED_PRIORITY = 10
 /** IPS_CONFIRMED. An entry is confirmed after postrouting. */
@@ -52,11 +64,8 @@ const CONFIRMED = 8
  */
 const NOT_FROM_WORKLOAD = 0x6f76_0000
 
-const EXCLUDE: Action = { text: "meta priority set 6f76:0", netlink: () => nft.setPriority(NOT_FROM_WORKLOAD) }
-const IS_EXCLUDED: Match = {
-  text: ["meta priority", "6f76:0"],
-  netlink: (not) => nft.equals({ meta: "priority" }, nft.hostOrder(NOT_FROM_WORKLOAD), not),
-}
+const EXCLUDE = setPriority(NOT_FROM_WORKLOAD)
+const IS_EXCLUDED = metaPriority(NOT_FROM_WORKLOAD)
 const IS_FIRST: Match = {
   text: ["ct status", "! confirmed"],
   netlink: (not) => nft.hasBits({ ct: "status" }, nft.hostOrder(CONFIRMED), !not),
@@ -70,11 +79,6 @@ const IS_FROM_SERVER = [sport("tcp", ...LOW_PORTS), dport("tcp", ...CLIENT_PORTS
 function flowKey(family: Family, direction: { isReply?: true } = {}): nft.Field[] {
   const tuple = (ct: `${"saddr" | "daddr"}${Family}` | "dport") => ({ ct, ...direction })
   return [tuple(`saddr${family}`), tuple(`daddr${family}`), { ct: "protocol" }, tuple("dport")]
-}
-
-/** If the set is full, the rest of the rule is skipped. */
-function update(set: string, key: nft.Field[], hasCounter = false): Action {
-  return { text: `update @${set}`, netlink: () => nft.updateSet(key, set, hasCounter) }
 }
 
 /** `isFirst` holds for one packet of a connection. `after` is done for each packet, after that test. */
@@ -118,17 +122,21 @@ function refusedRules(): FirewallRule[] {
   ]
 }
 
+/** Its key is client, server, protocol and the server's port. */
+export function flowSet(family: Family): nft.ExpiringSet {
+  const address = `ipv${family}_addr` as const
+  return { key: [address, address, "inet_proto", "inet_service"], size: FLOWS_MAX, timeoutMs: FLOW_RETENTION_MS }
+}
+
 export function flowsTable(): Table {
   const expiringSets: Record<string, nft.ExpiringSet> = {}
   for (const verdict of VERDICTS)
     expiringSets[overflowSet(verdict)] = { key: ["ether_type"], timeoutMs: FLOW_RETENTION_MS }
   for (const family of FAMILIES) {
-    const key = [`ipv${family}_addr`, `ipv${family}_addr`, "inet_proto", "inet_service"] as const
-    const set = { key, size: FLOWS_MAX, timeoutMs: FLOW_RETENTION_MS }
+    const set = flowSet(family)
     for (const verdict of VERDICTS)
       for (const nameOf of [seenSet, openedSet]) expiringSets[nameOf(verdict, family)] = set
-    const brief = { timeoutMs: ATTEMPT_TIMEOUT_MS, gcIntervalMs: ATTEMPT_GC_INTERVAL_MS }
-    expiringSets[attemptsSet(family)] = { ...set, ...brief, key: [...key, "inet_service"] }
+    expiringSets[attemptsSet(family)] = { ...ATTEMPTS, key: [...set.key, "inet_service"] }
   }
   const { filter } = nft.IP_PRIORITY
   const chains: Chain[] = [

@@ -52,6 +52,7 @@ export const DIRECTIONS = {
 export type Direction = keyof typeof DIRECTIONS
 
 const SWAPPED = 1
+export const IS_SWAPPED = ctMarkBits(SWAPPED)
 
 const PASS = sequence(setMark(ALLOWED_MARK), ACCEPT)
 const AS_REQUEST = goto(DIRECTIONS.request.rules)
@@ -123,7 +124,6 @@ export function epochChains(epoch: number): Record<"allowed" | "forward", [strin
 }
 
 function forward(epoch: number): FirewallRule[] {
-  const isSwapped = ctMarkBits(SWAPPED)
   return [
     // Nearly all packets.
     rule([ctMark(epoch)], PASS, "allowed in this epoch"),
@@ -139,8 +139,8 @@ function forward(epoch: number): FirewallRule[] {
     rule([l4proto("tcp"), ctState("INVALID")], goto("midstream")),
     // From before the closing. Both ends have sent, and the server's datagram may have been the first one tracked.
     rule([sport("udp", ...LOW_PORTS), dport("udp", ...CLIENT_PORTS), ctMark(0), ctState("ESTABLISHED")], TRY_AS_REPLY),
-    rule([not(isSwapped), IS_REPLY], goto("from-server")),
-    rule([isSwapped, not(IS_REPLY)], goto("from-server")),
+    rule([not(IS_SWAPPED), IS_REPLY], goto("from-server")),
+    rule([IS_SWAPPED, not(IS_REPLY)], goto("from-server")),
     rule([], AS_REQUEST),
   ]
 }

@@ -4,6 +4,7 @@ import { metaMark, network } from "../firewall/matches.ts"
 import type { Table } from "../tables/table.ts"
 import { ACCEPT, DROP, rule, sequence, setMark } from "../firewall/rule.ts"
 import { flowsTable, remoteFramesTable } from "../flows/tables.ts"
+import { handoverTable } from "../shortcut/handover.ts"
 import { ALLOWED_MARK } from "./marks.ts"
 
 /** After br_netfilter, which calls the IP hooks at -1. */
@@ -11,6 +12,7 @@ const GATE_PRIORITY = 100
 
 export const FIXED_TABLES: Record<FixedTable, Table> = {
   gate: gate(),
+  handover: handoverTable(),
   remoteFrames: remoteFramesTable(),
   flows: flowsTable(),
 }

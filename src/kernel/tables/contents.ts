@@ -11,19 +11,42 @@ import {
   text,
 } from "../../netlink/nfnetlink.ts"
 import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
-import { newSet, type SetKey } from "../../netlink/nft-rules.ts"
+import {
+  type BaseChain,
+  type ExpiringSet,
+  newChain,
+  newExpiringSet,
+  newSet,
+  type SetKey,
+} from "../../netlink/nft-rules.ts"
 import { FAMILY_NUMBERS, ruleComments, ruleCreations, type Table, wantedComments } from "./table.ts"
 import { type FirewallRule, toText } from "../firewall/rule.ts"
 
 export interface Contents {
   /** By name, a chain after those that it jumps to. A base chain must have no rules in its `Table`. */
   chains: Map<string, FirewallRule[]>
+  /** Makes some of the chains base chains. The hook of a name never changes. */
+  hooks?: Map<string, BaseChain>
+  /** As `sets`. Their elements are no part of a comparison. */
+  expiringSets?: Map<string, ExpiringSet>
   /** Beside those of the `Table`. One that is removed takes its elements with it. */
   sets?: Map<string, SetKey>
   elements: MapElements
 }
 
 export const NO_CONTENTS: Contents = { chains: new Map(), elements: new Map() }
+
+/** The chains of `second` may jump to those of `first`. No set may have elements in both. */
+export function merged(first: Contents, second: Contents): Contents {
+  const both = <K, V>(a: Map<K, V> | undefined, b: Map<K, V> | undefined) => new Map([...(a ?? []), ...(b ?? [])])
+  return {
+    chains: both(first.chains, second.chains),
+    hooks: both(first.hooks, second.hooks),
+    sets: both(first.sets, second.sets),
+    expiringSets: both(first.expiringSets, second.expiringSets),
+    elements: both(first.elements, second.elements),
+  }
+}
 
 /** The elements of a set or map, to be filled. */
 export function setOf({ elements }: Pick<Contents, "elements">, name: string): Map<string, string> {
@@ -38,19 +61,27 @@ export function contentChanges(table: Table, before: Contents, after: Contents):
     const former = before.chains.get(name) ?? table.chains.find((each) => each.name === name)?.rules
     if (former && textOf(former) === textOf(rules)) return []
     const emptied = former ? { type: DELETE_RULE, attributes: [text(1, table.name), text(2, name)] } : null
-    return [emptied ?? chainChange(NEW_CHAIN, name), ...ruleCreations(table, { name, rules })]
+    const hook = after.hooks?.get(name)
+    const created = hook ? newChain(table.name, hook) : chainChange(NEW_CHAIN, name)
+    return [emptied ?? created, ...ruleCreations(table, { name, rules })]
   })
   const unused = [...before.chains.keys()].filter((name) => !after.chains.has(name))
-  const setsOf = ({ sets = new Map() }: Contents, except: Contents) =>
-    [...sets].filter(([name]) => !except.sets?.has(name))
-  const firstId = Object.keys({ ...table.sets, ...table.maps }).length + 1
+  let id = Object.keys({ ...table.sets, ...table.maps, ...table.expiringSets }).length
+  const unusedSets = [...onlyIn(before.sets, after.sets), ...onlyIn(before.expiringSets, after.expiringSets)]
   return [
-    ...setsOf(after, before).map(([name, key], at) => newSet(table.name, name, key, firstId + at)),
+    ...onlyIn(after.sets, before.sets).map(([name, key]) => newSet(table.name, name, key, ++id)),
+    ...onlyIn(after.expiringSets, before.expiringSets).map(([name, set]) =>
+      newExpiringSet(table.name, name, set, ++id),
+    ),
     ...written,
     ...elementChanges(table, without(before.elements, after.elements), without(after.elements, before.elements)),
     ...unused.map((name) => chainChange(DELETE_CHAIN, name)),
-    ...setsOf(before, after).map(([name]) => ({ type: DELETE_SET, attributes: [text(1, table.name), text(2, name)] })),
+    ...unusedSets.map(([name]) => ({ type: DELETE_SET, attributes: [text(1, table.name), text(2, name)] })),
   ]
+}
+
+function onlyIn<T>(all: Map<string, T> | undefined, except: Map<string, T> | undefined): [string, T][] {
+  return [...(all ?? [])].filter(([name]) => !except?.has(name))
 }
 
 /** Deletes, then adds. */

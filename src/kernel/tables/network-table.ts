@@ -1,4 +1,4 @@
-/** The tables of services, rules and flows in a network's namespace, which have the same errors. */
+/** The tables of services, rules, flows and the shortcut in a network's namespace, which have the same errors. */
 import { OvlError } from "../../base/errors.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import { namespaceNotFound } from "../apply/errors.ts"
@@ -9,7 +9,7 @@ import type { Table } from "./table.ts"
 export function networkTable(
   context: TableContext,
   base: Table,
-  code: "service_rules_refused" | "rules_refused",
+  code: "service_rules_refused" | "rules_refused" | "shortcut_refused",
 ): (ns: NamespacePath) => OwnedTable {
   const hint = "`ovl doctor` names missing kernel modules"
   const refusal = (cause: Error) =>

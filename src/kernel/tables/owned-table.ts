@@ -157,7 +157,7 @@ export class OwnedTable {
   }
 
   #commit(ruleset: Ruleset, changes: readonly NftChange[]): void {
-    const commit = () => ruleset.commit(changes, FAMILY_NUMBERS[this.base.family])
+    const commit = () => ruleset.commit(changes, FAMILY_NUMBERS[this.base.family], this.base.endsWithProcess)
     if (this.options.context) this.options.context.duringWrite(this.ns, commit)
     else commit()
   }

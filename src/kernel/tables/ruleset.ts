@@ -1,9 +1,11 @@
-/** The nf_tables of one namespace: a socket that is opened at first use, and the tables that need no new comparison. */
+/** The nf_tables of one namespace: sockets that are opened at first use, and the tables that need no new comparison. */
 import type { NamespaceRef } from "../../linux/namespaces.ts"
 import { NetfilterSocket, type NftChange } from "../../netlink/nfnetlink.ts"
 
 export class Ruleset {
   #socket: NetfilterSocket | undefined
+  /** Tables that end with this process belong to it. */
+  #owner: NetfilterSocket | undefined
   /** By table: the generation of nf_tables at which it was as wanted, moved on by each `commit`. */
   readonly #verified = new Map<string, number>()
 
@@ -24,14 +26,24 @@ export class Ruleset {
     return this.#socket
   }
 
-  /** As `NetfilterSocket.commit`. Verified tables stay verified. */
-  commit(changes: readonly NftChange[], family: number): void {
+  /** True while `release` may remove a table. */
+  get hasOwner(): boolean {
+    return this.#owner !== undefined
+  }
+
+  /**
+   * As `NetfilterSocket.commit`. Verified tables stay verified. `asOwner`: for a table that ends with this process; if
+   * the kernel refuses, all such tables are gone.
+   */
+  commit(changes: readonly NftChange[], family: number, asOwner = false): void {
     const before = this.#verified.size > 0 ? this.socket.generation() : null
     try {
-      this.socket.commit(changes, family)
+      if (asOwner) this.#owner ??= NetfilterSocket.open(this.namespace)
+      ;(asOwner ? this.#owner! : this.socket).commit(changes, family)
     } catch (error) {
       // Further answers may wait in the socket.
-      this.release()
+      if (asOwner) this.closeOwner()
+      else this.#releaseSocket()
       throw error
     }
     if (before === null) return
@@ -49,8 +61,20 @@ export class Ruleset {
     return this.#verified.has(table) && this.#verified.get(table) === this.socket.generation()
   }
 
-  /** Closes the socket without blocking. */
+  /** Removes the tables that end with this process. It blocks for some ten milliseconds if there are any. */
+  closeOwner(): void {
+    this.#owner?.close()
+    this.#owner = undefined
+  }
+
+  /** Closes the sockets without blocking. */
   release(): void {
+    this.#owner?.release()
+    this.#owner = undefined
+    this.#releaseSocket()
+  }
+
+  #releaseSocket(): void {
     this.#socket?.release()
     this.#socket = undefined
     this.#verified.clear()

@@ -6,17 +6,25 @@ import {
   FAMILY_INET,
   FAMILY_IPV4,
   FAMILY_IPV6,
+  FAMILY_NETDEV,
   GET_RULE,
   GET_TABLE,
   type NetfilterSocket,
   type NftChange,
+  nftType,
   text,
   textOf,
 } from "../../netlink/nfnetlink.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import { type FirewallRule, type TableFamily, toNetlink, toText } from "../firewall/rule.ts"
 
-export const FAMILY_NUMBERS = { inet: FAMILY_INET, ip: FAMILY_IPV4, ip6: FAMILY_IPV6, bridge: FAMILY_BRIDGE }
+export const FAMILY_NUMBERS = {
+  inet: FAMILY_INET,
+  ip: FAMILY_IPV4,
+  ip6: FAMILY_IPV6,
+  bridge: FAMILY_BRIDGE,
+  netdev: FAMILY_NETDEV,
+}
 
 export interface RegularChain {
   name: string
@@ -37,10 +45,12 @@ export interface Table extends TableId {
   expiringSets?: Readonly<Record<string, nft.ExpiringSet>>
   /** The elements of its sets are no part of a comparison. Those of expiring sets never are. */
   ignoresElements?: true
+  /** It belongs to a socket of its `TableContext`, and ends with it. No other program can change it (Linux 5.12). */
+  endsWithProcess?: true
 }
 
 /** The changes that create the table. An owned one ends with the socket that commits them (Linux 5.12). */
-export function creationOf(table: Table, isOwned = false): NftChange[] {
+export function creationOf(table: Table, isOwned = table.endsWithProcess ?? false): NftChange[] {
   const { name, chains, sets = {}, maps = {}, expiringSets = {} } = table
   let id = 0
   return [
@@ -62,6 +72,21 @@ export function deletionOf({ name }: TableId): NftChange {
 
 export function hasTable(socket: NetfilterSocket, { family, name }: TableId): boolean {
   return socket.dump(GET_TABLE, [], FAMILY_NUMBERS[family]).some((table) => textOf(attributesOf(table).get(1)) === name)
+}
+
+/** Those of all families, as nft(8) names them. */
+export function tableNames(socket: NetfilterSocket): string[] {
+  const families = new Map(Object.entries(FAMILY_NUMBERS).map(([name, number]) => [number, name]))
+  const names: string[] = []
+  socket.list(nftType(GET_TABLE), 0, [], ({ family, attributes }) =>
+    names.push(`${families.get(family) ?? "arp"} ${textOf(attributesOf(attributes).get(1))}`),
+  )
+  return names
+}
+
+/** False also for a chain without rules. */
+export function hasChain(socket: NetfilterSocket, { family, name }: TableId, chain: string): boolean {
+  return socket.dump(GET_RULE, [text(1, name), text(2, chain)], FAMILY_NUMBERS[family]).length > 0
 }
 
 /** Chain and comment of each rule, with a space between them. */

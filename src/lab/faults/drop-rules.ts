@@ -4,9 +4,10 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { dport, etherSaddr, iif, l4proto, network, oif, payload } from "../../kernel/firewall/matches.ts"
-import { type Chain, ruleComments } from "../../kernel/tables/table.ts"
+import { type Chain, ruleComments, tableNames } from "../../kernel/tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "../../kernel/firewall/rule.ts"
 import { LinuxError } from "../../linux/errno.ts"
+import { SHORTCUT_TABLE } from "../../model/kernel/shortcut.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { uint16 } from "../../packets/fields.ts"
@@ -16,6 +17,8 @@ import { OwnedTable } from "../../kernel/tables/owned-table.ts"
 
 const TABLE = { family: "bridge", name: "ovl-lab" } as const
 const CHAIN = "cuts"
+const SHORTCUT_POLL_MS = 20
+const SHORTCUT_WAIT_MS = 10_000
 
 function clusterTraffic(ports: readonly number[]): FirewallRule[] {
   const tcp = ports.flatMap((port) => [
@@ -49,6 +52,7 @@ export function ensureDropRules(bridge: Bridge, paths: readonly FaultPath[], exe
   const chain: Chain = { name: CHAIN, hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules }
   try {
     new OwnedTable(bridge.netns, { ...TABLE, chains: rules.length > 0 ? [chain] : [] }).replace()
+    if (rules.length > 0) awaitBridgePath(bridge)
     return true
   } catch (error) {
     if (!(error instanceof LinuxError)) throw error
@@ -56,6 +60,21 @@ export function ensureDropRules(bridge: Bridge, paths: readonly FaultPath[], exe
       hint: "the kernel needs nf_tables for bridges (CONFIG_NF_TABLES_BRIDGE, module nf_tables)",
       cause: error,
     })
+  }
+}
+
+/** A daemon removes the shortcut of a network when it notices the table. Until then, frames miss the rules. */
+function awaitBridgePath({ netns }: Bridge): void {
+  for (
+    let waitedMs = 0;
+    NetfilterSocket.use(netns, tableNames).includes(SHORTCUT_TABLE);
+    waitedMs += SHORTCUT_POLL_MS
+  ) {
+    if (waitedMs >= SHORTCUT_WAIT_MS)
+      throw new OvlError("lab_cut_refused", `lab: cannot block a link: the daemon of ${netns} does not react`, {
+        hint: "its shortcut takes frames past the rules: check `ovl status` on that host, or restart it with `ovl lab up`",
+      })
+    Bun.sleepSync(SHORTCUT_POLL_MS)
   }
 }
 

@@ -127,7 +127,7 @@ export type Suggestion = z.infer<typeof suggestionSchema>
 
 /** An element of the kernel's sets. */
 export interface KernelFlow extends Omit<FlowRow, "from" | "to" | "last"> {
-  /** Identifies the element: its verdict, a space, and a text that is the same for both verdicts. */
+  /** Identifies the element: its verdict, a text that is the same for both verdicts, and the id of a shortcut that has it. */
   key: string
   source: string
   destination: string
@@ -135,7 +135,13 @@ export interface KernelFlow extends Omit<FlowRow, "from" | "to" | "last"> {
   ageMs: number
 }
 
+export function shortcutOf(key: KernelFlow["key"]): string | undefined {
+  return key.split(" ")[2]
+}
+
 export interface KernelFlows {
+  /** The id of the network's shortcut. The elements of an earlier one are gone. */
+  shortcut?: string | undefined
   /** The table has not been read before, so its counters began at 0. */
   isNew: boolean
   /** The allowed ones first. Decoded while they are read, which can be done once. */

@@ -9,6 +9,7 @@ export const RULES_TABLE = "inet ovl_rules"
 /** The tables whose rules are the same in every network, as nft(8) names them. They are written in this order. */
 export const FIXED_TABLE_NAMES = {
   gate: "bridge ovl_gate",
+  handover: "inet ovl_handover",
   remoteFrames: "bridge ovl_flows",
   flows: "inet ovl_flows",
 } as const
@@ -16,7 +17,7 @@ export type FixedTable = keyof typeof FIXED_TABLE_NAMES
 
 export function fixedTablesOf(network: NetworkRecord): FixedTable[] {
   const recording: FixedTable[] = recordsFlows(network) ? ["remoteFrames", "flows"] : []
-  return network.closed ? ["gate", ...recording] : recording
+  return network.closed ? ["gate", "handover", ...recording] : recording
 }
 
 /** An address in the set of a selector. */

@@ -1,6 +1,6 @@
 /** Keeps the translation of service addresses in the namespaces of this node's networks. */
 import { SerialJob, type Steps } from "../../../base/steps.ts"
-import { BALANCER_TABLE, type BalancerState } from "../../../model/services/tables.ts"
+import { BALANCER_TABLE, type BalancerState, type VirtualAddress } from "../../../model/services/tables.ts"
 import type { NamespacePath } from "../../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../../model/endpoint.ts"
 import type { KernelRow } from "../../../model/kernel/kernel-view.ts"
@@ -20,6 +20,7 @@ import { hasServices, needsBridgeFilter } from "../../../overlay/service-network
 import type { AgentContext } from "../../components.ts"
 import type { ProgrammedState } from "../programmed-state.ts"
 import type { RepairTracker } from "../repair-tracker.ts"
+import type { Shortcuts } from "../shortcuts.ts"
 import { tableRow } from "../table-rows.ts"
 import { mayStrandConnections, NetworkServices } from "./network-services.ts"
 
@@ -29,6 +30,7 @@ export interface ServiceAddressesOptions
   extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "kernel"> {
   programmed: ProgrammedState
   repairs: RepairTracker
+  shortcuts: Pick<Shortcuts, "addServices">
   /** True while the catalog may be older than the kernel's state. */
   isAdditiveOnly: () => boolean
   /** Called after a failure that a reconcile may repair. */
@@ -95,6 +97,7 @@ export class ServiceAddresses {
     const { kernel } = this.#o
     const { network, services } = balanced
     const { before, after } = services.apply(changes)
+    this.#o.shortcuts.addServices(network.networkId, after.addresses)
     const rows = compareObjects(changingObjects(network, after), changingObjects(network, before))
     try {
       kernel.apply(operationsOf(rows.filter(({ row }) => row.state !== "foreign")), "best-effort")
@@ -132,7 +135,13 @@ export class ServiceAddresses {
     if (hasTable) kernel.balancer.write(network.netns, null)
     kernel.apply(operationsOf(this.#compare(network, null)), "best-effort")
     this.#o.repairs.succeeded(stepOf(id))
+    if (wasKnown) this.#o.shortcuts.addServices(id, [])
     if (wasKnown || hasTable || !needsBridgeFilter(catalog, id)) this.#sweep(network)
+  }
+
+  /** The addresses that the kernel translates, by VIP; null while that is unknown. */
+  written(id: string): ReadonlyMap<string, VirtualAddress> | null {
+    return this.#networks.get(id)?.services.addresses ?? (hasServices(this.#o.catalog, id) ? null : NO_ADDRESSES)
   }
 
   /** For `network inspect --kernel`. */
@@ -164,6 +173,7 @@ export class ServiceAddresses {
     kernel.balancer.requireBridgeFilter()
     const table = balancerRow(state, kernel.balancer.difference(network.netns, state, balanced.isCurrent))
     const isWritten = table.state === "missing" || (table.state === "differs" && !isAdditiveOnly)
+    if (isWritten || !known) this.#o.shortcuts.addServices(id, state.addresses)
     // First, since it loads the module that has one of the sysctls.
     if (isWritten) kernel.balancer.write(network.netns, state)
     const wrong = this.#compare(network, state).filter(

@@ -1,0 +1,144 @@
+/**
+ * How the bridge of a closed network hands an allowed TCP connection to the shortcut, and the table `inet ovl_handover`,
+ * which is the bridge's part in that. Pure.
+ *
+ * The shortcut tags a segment that it does not know with a priority, as a candidate. This table approves the tag if the
+ * rules have allowed the segment in the role that its ports suggest. When the segment leaves the bridge, the shortcut
+ * learns its client, server and port.
+ *
+ * Conntrack then misses the connection, so this table also remembers what was handed over, and resets what the rules
+ * refuse of that later. Unlike the shortcut it outlasts the daemon.
+ */
+import type { Family } from "../../model/addresses/ip.ts"
+import * as nft from "../../netlink/nft-rules.ts"
+import {
+  ADDRESS_FIELDS,
+  CLIENT_PORTS,
+  ctMark,
+  ctState,
+  dport,
+  IS_REPLY,
+  LOW_PORTS,
+  memberOf,
+  metaMark,
+  network,
+  not,
+  sport,
+  TCP_ANSWER,
+} from "../firewall/matches.ts"
+import {
+  ACCEPT,
+  type Action,
+  type FirewallRule,
+  type Match,
+  REJECT_TCP,
+  rule,
+  sequence,
+  toText,
+  update,
+} from "../firewall/rule.ts"
+import { FAMILIES, flowSet } from "../flows/tables.ts"
+import { IS_SWAPPED } from "../rules/connection-chains.ts"
+import { ALLOWED_MARK, REFUSAL_PRIORITY, REFUSED_MARK } from "../rules/marks.ts"
+import type { Table } from "../tables/table.ts"
+
+export const HANDOVER_TABLE = "ovl_handover"
+export const handedSet = (family: Family) => `handed${family}`
+
+export const ROLES = ["request", "reply"] as const
+export type Role = (typeof ROLES)[number]
+
+/** The lower half of a tag is the generation of the shortcut. A veth clears the priority, so a workload cannot set it. */
+const CANDIDATE = 0x6f78_0000
+const APPROVED = 0x0001_0000
+export const GENERATIONS = 0x1_0000
+export const candidateTag = (generation: number) => CANDIDATE + generation
+export const approvedTag = (generation: number) => CANDIDATE + APPROVED + generation
+
+/** Longer than the shortcut keeps an element, plus the 5 days for which conntrack keeps a silent connection. */
+const HANDED_TIMEOUT_MS = 7 * 86_400_000
+/** After the rules and the recording of refused flows. */
+const PRIORITY = REFUSAL_PRIORITY / 2
+
+const IS_CANDIDATE: Match = {
+  text: ["meta priority & ffff:0", "6f78:0"],
+  netlink: (not) => nft.equalsMasked({ meta: "priority" }, nft.hostOrder(0xffff_0000), nft.hostOrder(CANDIDATE), not),
+}
+const APPROVE: Action = { text: "meta priority set meta priority | 1:0", netlink: () => nft.setPriorityBits(APPROVED) }
+
+/** Without an entry in conntrack, only these ports tell the rules and the recording of flows which end is the client. */
+export const PORTS_OF: Record<Role, Match[]> = {
+  request: [sport("tcp", ...CLIENT_PORTS), dport("tcp", ...LOW_PORTS)],
+  reply: [sport("tcp", ...LOW_PORTS), dport("tcp", ...CLIENT_PORTS), TCP_ANSWER],
+}
+
+export const PROTOCOL_FIELDS = {
+  4: { base: "network", offset: 9, bytes: 1 },
+  6: { base: "network", offset: 6, bytes: 1 },
+} as const
+
+/** A field of the TCP header, by its offset. */
+export type TcpField = (offset: number, bytes: number) => nft.Field
+const inTransportHeader: TcpField = (offset, bytes) => ({ base: "transport", offset, bytes })
+
+/** The key of `flowSet` for a segment. */
+export function connectionKey(family: Family, role: Role, tcp = inTransportHeader): nft.Field[] {
+  const [source, destination] = [ADDRESS_FIELDS.saddr[family], ADDRESS_FIELDS.daddr[family]]
+  return role === "request"
+    ? [source, destination, PROTOCOL_FIELDS[family], tcp(2, 2)]
+    : [destination, source, PROTOCOL_FIELDS[family], tcp(0, 2)]
+}
+
+export function handoverTable(): Table {
+  const sets = FAMILIES.map((family) => [handedSet(family), { key: flowSet(family).key, timeoutMs: HANDED_TIMEOUT_MS }])
+  return {
+    family: "inet",
+    name: HANDOVER_TABLE,
+    expiringSets: Object.fromEntries(sets),
+    chains: [
+      { name: "approve", hook: "forward", priority: PRIORITY, rules: approvals() },
+      { name: "reset", hook: "forward", priority: PRIORITY + 1, rules: resets() },
+    ],
+  }
+}
+
+/** A segment that has passed as part of a connection in the other direction must not open this one. */
+function approvals(): FirewallRule[] {
+  const hasRole: Record<Role, Match[][]> = {
+    request: [
+      [not(IS_SWAPPED), not(IS_REPLY)],
+      [IS_SWAPPED, IS_REPLY],
+    ],
+    reply: [
+      [not(IS_SWAPPED), IS_REPLY],
+      [IS_SWAPPED, not(IS_REPLY)],
+    ],
+  }
+  // The rules judge an invalid segment by its ports.
+  const approve = (family: Family, role: Role) =>
+    [...hasRole[role], [ctState("INVALID")]].map((tracked) =>
+      rule(
+        [network(family), ...PORTS_OF[role], ...tracked],
+        sequence(update(handedSet(family), connectionKey(family, role)), APPROVE, ACCEPT),
+        `approve ${role} of IPv${family} if ${toText(rule(tracked, ACCEPT))}`,
+      ),
+    )
+  return [
+    rule([not(IS_CANDIDATE)], ACCEPT),
+    rule([not(metaMark(ALLOWED_MARK))], ACCEPT),
+    ...FAMILIES.flatMap((family) => ROLES.flatMap((role) => approve(family, role))),
+  ]
+}
+
+function resets(): FirewallRule[] {
+  const reset = (family: Family, role: Role) => {
+    const wasHanded = memberOf(handedSet(family), ...connectionKey(family, role))
+    return rule([network(family), TCP_ANSWER, wasHanded], REJECT_TCP, `reset ${role} of @${handedSet(family)}`)
+  }
+  return [
+    rule([not(metaMark(REFUSED_MARK))], ACCEPT),
+    // The rules reset a connection that they remember.
+    rule([not(ctMark(0))], ACCEPT),
+    ...FAMILIES.flatMap((family) => ROLES.map((role) => reset(family, role))),
+  ]
+}

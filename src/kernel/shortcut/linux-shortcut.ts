@@ -1,0 +1,211 @@
+/** The `ShortcutDriver` of this machine. */
+import { randomBytes, randomInt } from "node:crypto"
+import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
+import type { Steps } from "../../base/steps.ts"
+import { LinuxError } from "../../linux/errno.ts"
+import { type Family, formatIp } from "../../model/addresses/ip.ts"
+import { type NamespacePath, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
+import {
+  type MemberPort,
+  type NeedsBridge,
+  SHORTCUT_TABLE,
+  type ShortcutPart,
+  type ShortcutState,
+} from "../../model/kernel/shortcut.ts"
+import { FIXED_TABLE_NAMES, RULES_TABLE } from "../../model/rules/tables.ts"
+import { BALANCER_TABLE } from "../../model/services/tables.ts"
+import { link } from "../../netlink/index.ts"
+import { FAMILY_INET } from "../../netlink/nfnetlink.ts"
+import { keyPart, readElements } from "../../netlink/nft-elements.ts"
+import { PROTOCOL } from "../../packets/fields.ts"
+import { namespaceNotFound } from "../apply/errors.ts"
+import { allConnections, deleteConnections, ipOfHex, type TrackedConnection } from "../firewall/conntrack.ts"
+import { DNS_TABLE } from "../firewall/listener-lease.ts"
+import type { ShortcutDriver } from "../kernel.ts"
+import type { OpenNamespace } from "../namespace-sockets.ts"
+import { type Contents, merged } from "../tables/contents.ts"
+import { networkTable } from "../tables/network-table.ts"
+import type { OwnedTable, TableContext } from "../tables/owned-table.ts"
+import type { Ruleset } from "../tables/ruleset.ts"
+import { hasChain, tableNames } from "../tables/table.ts"
+import { GENERATIONS, HANDOVER_TABLE, handedSet } from "./handover.ts"
+import { baseTable, contentsOf, type Settings, sharedContents } from "./rules.ts"
+
+/** They need not see the frames that take the shortcut. Any other table might. */
+const BYPASSED_TABLES: ReadonlySet<string> = new Set([
+  SHORTCUT_TABLE,
+  "bridge ovl",
+  BALANCER_TABLE,
+  RULES_TABLE,
+  ...Object.values(FIXED_TABLE_NAMES),
+  ...["ip", "ip6"].map((family) => `${family} ${DNS_TABLE}`),
+])
+
+interface Installed extends Settings {
+  /** Tells its counters from those of an earlier table. */
+  id: string
+  /** Of the ports, by device. */
+  indexes: Map<string, number>
+}
+
+export class LinuxShortcut implements ShortcutDriver {
+  readonly #context: TableContext
+  readonly #beforeRemoval: (ns: NamespacePath) => void
+  /** A namespace that is created again has another `Ruleset`. */
+  readonly #installed = new WeakMap<Ruleset, Installed>()
+  /** The kernel's refusal or null, by `isClosed`. */
+  readonly #refusals = new Map<boolean, string | null>()
+
+  /** `beforeRemoval` is called while the table's record of flows can still be read. */
+  constructor(context: TableContext, beforeRemoval: (ns: NamespacePath) => void) {
+    this.#context = context
+    this.#beforeRemoval = beforeRemoval
+  }
+
+  obstacle(ns: NamespacePath, isClosed: boolean): string | null {
+    try {
+      const other = this.#in(ns, ({ ruleset }) => tableNames(ruleset.socket)).find((name) => !BYPASSED_TABLES.has(name))
+      if (other) return `the table ${other} must see all frames`
+      return this.#refusals.getOrInsertComputed(isClosed, () => this.#try(ns, isClosed))
+    } catch (error) {
+      return messageOf(error)
+    }
+  }
+
+  /** On `lo`, which every namespace has. The empty table forwards nothing. */
+  #try(ns: NamespacePath, isClosed: boolean): string | null {
+    const table = networkTable(this.#context, baseTable(isClosed, "lo"), "shortcut_refused")(ns)
+    try {
+      table.replace(sharedContents({ isClosed, vxlanIndex: 1, generation: 0 }))
+      table.replace(null)
+      return null
+    } catch (error) {
+      if (!(error instanceof OvlError && error.cause instanceof LinuxError)) throw error
+      const needed = isClosed ? "Linux 5.16 with CONFIG_NETFILTER_EGRESS" : "Linux 5.12"
+      return `it needs ${needed} and the module nft_fwd_netdev (${error.cause.message})`
+    }
+  }
+
+  difference(ns: NamespacePath, state: () => ShortcutState, isKnown: boolean): string[] | null {
+    const installed = this.#find(ns)
+    if (!installed) return null
+    const table = this.#table(ns, installed)
+    if (isKnown && table.isVerified()) return []
+    return table.difference(merged(sharedContents(installed), this.#contents(ns, installed, state())))
+  }
+
+  create(ns: NamespacePath, state: ShortcutState): void {
+    const installed: Installed = {
+      id: randomBytes(4).toHex(),
+      isClosed: state.isClosed,
+      vxlanIndex: this.#indexOf(ns, VXLAN_NAME),
+      generation: randomInt(GENERATIONS),
+      indexes: new Map(),
+    }
+    this.#table(ns, installed).replace(merged(sharedContents(installed), this.#contents(ns, installed, state)))
+    this.#in(ns, ({ ruleset }) => this.#installed.set(ruleset, installed))
+  }
+
+  change(ns: NamespacePath, before: ShortcutPart, after: ShortcutPart): void {
+    const installed = this.#require(ns)
+    const gone = this.#contents(ns, installed, before)
+    // Before Linux 6.13, a chain ends with its device.
+    for (const chain of [...gone.chains.keys()])
+      if (!this.#in(ns, ({ ruleset }) => hasChain(ruleset.socket, baseTable(false), chain))) gone.chains.delete(chain)
+    for (const { device } of before.endpoints ?? []) if (device !== null) installed.indexes.delete(device)
+    this.#table(ns, installed).change(gone, this.#contents(ns, installed, after))
+  }
+
+  forgetAllowed(ns: NamespacePath): void {
+    const installed = this.#require(ns)
+    const before = sharedContents(installed)
+    installed.generation = (installed.generation + 1) % GENERATIONS
+    this.#table(ns, installed).change(before, sharedContents(installed))
+  }
+
+  remove(ns: NamespacePath): void {
+    const installed = tryOr(undefined, () => this.#find(ns))
+    if (!installed) return
+    if (installed.isClosed) this.#beforeRemoval(ns)
+    this.#context.namespaces.with(ns, ({ ruleset }) => {
+      this.#installed.delete(ruleset)
+      try {
+        this.#table(ns, installed).replace(null)
+      } catch {
+        ruleset.closeOwner()
+      }
+    })
+  }
+
+  /** The table of a closed network, which has sets of flows. */
+  recording(ns: NamespacePath): { id: string; table: OwnedTable } | undefined {
+    const installed = this.#find(ns)
+    return installed?.isClosed ? { id: installed.id, table: this.#table(ns, installed) } : undefined
+  }
+
+  *sweep(ns: NamespacePath, families: readonly Family[], needsBridge: NeedsBridge | null): Steps<MemberPort[]> {
+    const isBypassed = needsBridge ? this.#bypassed(ns, families, needsBridge) : () => false
+    const translated = new Map<string, MemberPort>()
+    const visit = (connection: TrackedConnection) => {
+      const { protocol, replyAddress, replyPort: port, isTranslated } = connection
+      if (protocol === "other") return false
+      if (!isTranslated) return protocol === "tcp" && isBypassed(connection)
+      translated.getOrInsertComputed(`${replyAddress} ${protocol} ${port}`, () => ({
+        ip: ipOf(replyAddress),
+        protocol,
+        port,
+      }))
+      return false
+    }
+    yield* deleteConnections(allConnections(families), visit, ns)
+    return [...translated.values()]
+  }
+
+  /** On a closed network, an entry is the only memory that a connection was allowed unless it was handed over. */
+  #bypassed(ns: NamespacePath, families: readonly Family[], needsBridge: NeedsBridge) {
+    const read = (family: Family) =>
+      this.#in(ns, ({ ruleset }) => readElements(ruleset.socket, FAMILY_INET, HANDOVER_TABLE, handedSet(family)))
+    const handed = this.#require(ns).isClosed ? families.map(read) : null
+    const wasHanded = (client: string, server: string, port: number) =>
+      handed?.some((set) => set.has(client + server + keyPart(PROTOCOL.tcp, 1) + keyPart(port, 2))) ?? true
+    return ({ originalSource: from, originalSourcePort = 0, originalAddress: to, originalPort }: TrackedConnection) =>
+      (wasHanded(from, to, originalPort) || wasHanded(to, from, originalSourcePort)) &&
+      !needsBridge(ipOf(from), originalSourcePort) &&
+      !needsBridge(ipOf(to), originalPort)
+  }
+
+  #contents(ns: NamespacePath, { isClosed, indexes }: Installed, part: ShortcutPart): Contents {
+    return contentsOf(part, isClosed, (device) => indexes.getOrInsertComputed(device, () => this.#indexOf(ns, device)))
+  }
+
+  #indexOf(ns: NamespacePath, device: string): number {
+    const index = this.#in(ns, ({ socket }) => link.indexOf(socket, device))
+    if (index === null) throw new OvlError("shortcut_refused", `table ${SHORTCUT_TABLE}: link ${device} is missing`)
+    return index
+  }
+
+  #table(ns: NamespacePath, { isClosed }: Settings): OwnedTable {
+    return networkTable(this.#context, baseTable(isClosed), "shortcut_refused")(ns)
+  }
+
+  #find(ns: NamespacePath): Installed | undefined {
+    const find = ({ ruleset }: OpenNamespace) => (ruleset.hasOwner ? this.#installed.get(ruleset) : undefined)
+    return this.#context.namespaces.with(ns, find) ?? undefined
+  }
+
+  #require(ns: NamespacePath): Installed {
+    const installed = this.#find(ns)
+    if (!installed) throw new OvlError("shortcut_refused", `table ${SHORTCUT_TABLE} is missing`)
+    return installed
+  }
+
+  #in<T>(ns: NamespacePath, use: (open: OpenNamespace) => T): T {
+    const result = this.#context.namespaces.with(ns, (open) => ({ value: use(open) }))
+    if (result === null) throw namespaceNotFound(ns)
+    return result.value
+  }
+}
+
+function ipOf(hex: string): string {
+  return formatIp(ipOfHex(hex))
+}

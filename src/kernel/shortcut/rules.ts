@@ -1,0 +1,266 @@
+/**
+ * The table `netdev ovl`, which sends frames between two endpoints from port to port. What it accepts goes to the bridge.
+ * Either way a frame has the same fate, so the table may come and go at any time. Pure.
+ */
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
+import { VXLAN_NAME } from "../../model/kernel/dataplane.ts"
+import type { ShortcutEndpoint, ShortcutPart } from "../../model/kernel/shortcut.ts"
+import { keyPart, markPart } from "../../netlink/nft-elements.ts"
+import * as nft from "../../netlink/nft-rules.ts"
+import { PROTOCOL, uint16 } from "../../packets/fields.ts"
+import { addressHex } from "../firewall/conntrack.ts"
+import {
+  ADDRESS_FIELDS,
+  CLIENT_PORTS,
+  DESTINATION_PORT,
+  ETHER_DESTINATION,
+  etherSaddr,
+  LOW_PORTS,
+  memberOf,
+  metaPriority,
+  network,
+  not,
+  payload,
+  saddr,
+  SOURCE_PORT,
+  TCP_ANSWER,
+} from "../firewall/matches.ts"
+import {
+  ACCEPT,
+  type Action,
+  type FirewallRule,
+  goto,
+  type Match,
+  rule,
+  sequence,
+  setPriority,
+  update,
+} from "../firewall/rule.ts"
+import { ATTEMPTS, FAMILIES, flowSet, openedSet, seenSet } from "../flows/tables.ts"
+import { type Contents, setOf } from "../tables/contents.ts"
+import type { Table } from "../tables/table.ts"
+import {
+  approvedTag,
+  candidateTag,
+  connectionKey,
+  PORTS_OF,
+  PROTOCOL_FIELDS,
+  ROLES,
+  type Role,
+  type TcpField,
+} from "./handover.ts"
+
+/** What the rules of one table have as constants. */
+export interface Settings {
+  isClosed: boolean
+  vxlanIndex: number
+  /** Each has its own sets of allowed connections, and learns only from segments that came in after it began. */
+  generation: number
+}
+
+export const SHORTCUT_NAME = "ovl"
+
+type Chains = [name: string, rules: FirewallRule[]][]
+
+/** Then a segment passes the rules again, which renews the memory of `inet ovl_handover`. */
+const ALLOWED_TIMEOUT_MS = 86_400_000
+const IP_HEADER_BYTES = { 4: 20, 6: 40 } as const
+const SEQUENCE_NUMBER: nft.Field = { base: "transport", offset: 4, bytes: 4 }
+const TCP_FLAGS: nft.Field = { base: "transport", offset: 13, bytes: 1 }
+
+/** "More fragments", or an offset. In IPv6 the next header of a fragment is neither TCP nor UDP. */
+const IS_FRAGMENT: Match = {
+  text: ["ip frag-off & 0x3fff", "!= 0"],
+  netlink: (not) => nft.hasBits({ base: "network", offset: 6, bytes: 2 }, Uint8Array.of(0x3f, 0xff), not),
+}
+/** The answer of a closed port, and the SYN of a scan, would only fill the sets. */
+const ACK_WITHOUT_RST: Match = {
+  text: ["tcp flags & (ack | rst)", "ack"],
+  netlink: (not) => nft.equalsMasked(TCP_FLAGS, Uint8Array.of(0x14), Uint8Array.of(0x10), not),
+}
+
+const allowedSet = (family: Family, generation: number) => `allowed${family}_${generation}`
+const destinationOf = (family: Family) => [ETHER_DESTINATION, ADDRESS_FIELDS.daddr[family]]
+const ingressChain = (device: string) => `from-${device}`
+const egressChain = (device: string) => `to-${device}`
+
+/** The chains of `vxlan` get their rules from `sharedContents`. `vxlan`: another device to try the hooks on. */
+export function baseTable(isClosed: boolean, vxlan = VXLAN_NAME): Table {
+  const sets: Record<string, nft.SetKey> = { targets: ["inet_proto", "inet_service"] }
+  const maps: Record<string, nft.MapType> = {}
+  const expiringSets: Record<string, nft.ExpiringSet> = {}
+  for (const family of FAMILIES) {
+    const address = `ipv${family}_addr` as const
+    sets[`members${family}`] = [address]
+    sets[`remote${family}`] = ["ether_addr", address]
+    maps[`local${family}`] = { key: ["ether_addr", address], value: ["iface_index"] }
+    if (isClosed) for (const nameOf of [seenSet, openedSet]) expiringSets[nameOf("allowed", family)] = flowSet(family)
+  }
+  if (isClosed) {
+    sets.kept = ["inet_proto", "inet_service"]
+    expiringSets.attempts = { ...ATTEMPTS, key: ["inet_service", "mark"] }
+  }
+  const chains = hooksOf(VXLAN_NAME, isClosed).map((hook) => ({ ...hook, device: vxlan, rules: [] }))
+  return { family: "netdev", name: SHORTCUT_NAME, endsWithProcess: true, sets, maps, expiringSets, chains }
+}
+
+function hooksOf(device: string, isClosed: boolean): nft.BaseChain[] {
+  const ingress = { name: ingressChain(device), hook: "ingress", device, priority: 0 } as const
+  return isClosed ? [ingress, { ...ingress, name: egressChain(device), hook: "egress" }] : [ingress]
+}
+
+/** The part that is the same whatever the endpoints and services are. */
+export function sharedContents(settings: Settings): Contents {
+  const { isClosed, generation } = settings
+  const chains: Chains = [
+    ...FAMILIES.flatMap((family) => (isClosed ? closedChains(family, settings) : openChains(family, settings))),
+    [ingressChain(VXLAN_NAME), FAMILIES.flatMap((family) => entries(family, isClosed, [], `remote-${family}`))],
+  ]
+  if (!isClosed) return { chains: new Map(chains), elements: new Map() }
+  chains.push(["learn", learning(generation)], [egressChain(VXLAN_NAME), TO_LEARNING])
+  const allowed = FAMILIES.map((family): [string, nft.ExpiringSet] => [
+    allowedSet(family, generation),
+    { key: flowSet(family).key, timeoutMs: ALLOWED_TIMEOUT_MS },
+  ])
+  return { chains: new Map(chains), expiringSets: new Map(allowed), elements: new Map() }
+}
+
+/** `indexOf`: of a port's device. */
+export function contentsOf(part: ShortcutPart, isClosed: boolean, indexOf: (device: string) => number): Contents {
+  const contents = { chains: new Map(), hooks: new Map(), elements: new Map() }
+  const portKey = (protocol: "tcp" | "udp", port: number) => keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2)
+  for (const ip of part.members ?? []) setOf(contents, `members${familyOf(ip)}`).set(addressHex(ip), "")
+  for (const { protocol, port } of part.targets ?? []) setOf(contents, "targets").set(portKey(protocol, port), "")
+  for (const port of part.keptPorts ?? []) setOf(contents, "kept").set(portKey("tcp", port), "")
+  for (const endpoint of part.endpoints ?? []) {
+    const { mac, addresses, device } = endpoint
+    const [set, value] = device === null ? ["remote", ""] : ["local", markPart(indexOf(device))]
+    // A part of a concatenation is padded to four bytes.
+    const macKey = `${mac.replaceAll(":", "").toLowerCase()}0000`
+    for (const ip of addresses) setOf(contents, `${set}${familyOf(ip)}`).set(macKey + addressHex(ip), value)
+    if (device === null) continue
+    contents.chains.set(ingressChain(device), portRules(endpoint, isClosed))
+    if (isClosed) contents.chains.set(egressChain(device), TO_LEARNING)
+    for (const hook of hooksOf(device, isClosed)) contents.hooks.set(hook.name, hook)
+  }
+  return contents
+}
+
+/** Frames with another source are left to the bridge's rules against spoofing. */
+function portRules({ mac, addresses }: ShortcutEndpoint, isClosed: boolean): FirewallRule[] {
+  return addresses.flatMap((ip) =>
+    entries(familyOf(ip), isClosed, [etherSaddr(mac), saddr(ip)], `local-${familyOf(ip)}`),
+  )
+}
+
+/** Only whole packets of TCP, and on an open network of UDP. */
+function entries(family: Family, isClosed: boolean, source: Match[], chain: string): FirewallRule[] {
+  const isWhole = family === 4 ? [not(IS_FRAGMENT)] : []
+  return (isClosed ? [PROTOCOL.tcp] : [PROTOCOL.tcp, PROTOCOL.udp]).map((protocol) =>
+    rule(
+      [network(family), payload("network", PROTOCOL_FIELDS[family].offset, [protocol]), ...source, ...isWhole],
+      goto(chain),
+    ),
+  )
+}
+
+function staysForMember(family: Family, end: "source" | "destination"): FirewallRule {
+  const [address, port] = end === "source" ? (["saddr", SOURCE_PORT] as const) : (["daddr", DESTINATION_PORT] as const)
+  const matches = [
+    memberOf(`members${family}`, ADDRESS_FIELDS[address][family]),
+    memberOf("targets", PROTOCOL_FIELDS[family], port),
+  ]
+  return rule(matches, ACCEPT, `${end} @members${family} @targets accept`)
+}
+
+function toRemote(family: Family, vxlanIndex: number): FirewallRule {
+  const action = { text: `fwd to ${VXLAN_NAME}`, netlink: () => nft.forward(vxlanIndex) }
+  return rule([memberOf(`remote${family}`, ...destinationOf(family))], action)
+}
+
+function toLocal(family: Family): Action {
+  const map = `local${family}`
+  return { text: `fwd to map @${map}`, netlink: () => nft.forwardByMap({ map, key: destinationOf(family) }) }
+}
+
+/**
+ * The node of a client translates the replies of a member back, and gives a direct connection another port if it would
+ * look the same. So it must see both directions. The member's node needs neither.
+ */
+function openChains(family: Family, { vxlanIndex }: Settings): Chains {
+  const inward = [staysForMember(family, "source"), rule([], toLocal(family))]
+  return [
+    [`local-${family}`, [staysForMember(family, "destination"), toRemote(family, vxlanIndex), ...inward]],
+    [`remote-${family}`, inward],
+  ]
+}
+
+/** A member's node judges its connections by their entries in conntrack too, so they stay in both bridges. */
+function closedChains(family: Family, settings: Settings): Chains {
+  const { generation, vxlanIndex } = settings
+  const ofMembers = [staysForMember(family, "destination"), staysForMember(family, "source")]
+  const isAllowed = (role: Role) => [
+    ...PORTS_OF[role],
+    memberOf(allowedSet(family, generation), ...connectionKey(family, role)),
+  ]
+  const [deliver, record, candidate] = [`deliver-${family}`, `record-${family}`, `candidate-${family}`] as const
+  return [
+    [deliver, [toRemote(family, vxlanIndex), rule([], toLocal(family))]],
+    [record, recording(family, goto(deliver))],
+    [candidate, candidates(family, generation)],
+    [
+      `local-${family}`,
+      [
+        ...ofMembers,
+        rule(isAllowed("request"), goto(record)),
+        rule(isAllowed("reply"), goto(deliver)),
+        rule([ACK_WITHOUT_RST], goto(candidate)),
+      ],
+    ],
+    [`remote-${family}`, [...ofMembers, ...ROLES.map((role) => rule(isAllowed(role), toLocal(family)))]],
+  ]
+}
+
+/** As `inet ovl_flows`. A flow for which the set has no room is left to that table. */
+function recording(family: Family, deliver: Action): FirewallRule[] {
+  const key = connectionKey(family, "request")
+  const [seen, opened] = [update(seenSet("allowed", family), key), update(openedSet("allowed", family), key, true)]
+  // A repeated SYN has the same sequence number.
+  const attempt = [SOURCE_PORT, SEQUENCE_NUMBER]
+  return [
+    rule([not(TCP_ANSWER), not(memberOf("attempts", ...attempt))], sequence(seen, opened, update("attempts", attempt))),
+    rule([], sequence(seen, deliver)),
+  ]
+}
+
+/** Only a workload's segments: the recording of flows uses the priority of those from other nodes. */
+function candidates(family: Family, generation: number): FirewallRule[] {
+  const hasOptions = family === 4 ? [rule([not(payload("network", 0, [0x45]))], ACCEPT)] : []
+  const isKept = (port: nft.Field, name: string) =>
+    rule([memberOf("kept", PROTOCOL_FIELDS[family], port)], ACCEPT, `${name} @kept accept`)
+  const tag = (set: string) =>
+    rule([memberOf(`${set}${family}`, ...destinationOf(family))], setPriority(candidateTag(generation)))
+  return [...hasOptions, isKept(DESTINATION_PORT, "dport"), isKept(SOURCE_PORT, "sport"), tag("remote"), tag("local")]
+}
+
+const TO_LEARNING = [rule([not(metaPriority(0))], goto("learn"))]
+
+/** In the hook `egress`, kernels before 6.11 may look for the transport header 14 bytes too early. */
+function learning(generation: number): FirewallRule[] {
+  const learn = (family: Family, role: Role) => {
+    const tcp: TcpField = (offset, bytes) => ({ base: "network", offset: IP_HEADER_BYTES[family] + offset, bytes })
+    const [client, server] = role === "request" ? [0, 2] : [2, 0]
+    const within = (offset: number, [first, last]: readonly [number, number]): Match => ({
+      text: [offset === 0 ? "sport" : "dport", `${first}-${last}`],
+      netlink: (not) => nft.inRange(tcp(offset, 2), uint16(first), uint16(last), not),
+    })
+    return rule(
+      [metaPriority(approvedTag(generation)), network(family), within(client, CLIENT_PORTS), within(server, LOW_PORTS)],
+      update(allowedSet(family, generation), connectionKey(family, role, tcp)),
+    )
+  }
+  return [
+    ...FAMILIES.flatMap((family) => ROLES.map((role) => learn(family, role))),
+    ...[approvedTag, candidateTag].map((tag) => rule([metaPriority(tag(generation))], setPriority(0))),
+  ]
+}
