@@ -90,7 +90,7 @@ export const SUITES: readonly Suite[] = [
         failing-programs families first-day guest-appliances health-checks jumbo-frames membership nat neighbours
         odd-hosts overlay page page-changes paths ping podman probe reservations restart routers secure
         secure-replaced segments servers servers-apart servers-move servers-recover servers-replace
-        servers-restart servers-snapshot service service-changes service-health spare-supervisor stale subnets takeover trace trace-routers
+        servers-restart servers-snapshot service service-changes service-health shortcut spare-supervisor stale subnets takeover trace trace-routers
         underlay untracked vtep6 vxlan-taken workload-files workload-limits workload-restarts`,
       ),
     ],

@@ -11,7 +11,7 @@ import { listings } from "./checks/listings.ts"
 import { names } from "./checks/names.ts"
 import { packets } from "./checks/packets.ts"
 import { processes, terminations } from "./checks/processes.ts"
-import { rules } from "./checks/rules.ts"
+import { rules, shortcuts } from "./checks/rules.ts"
 import { services } from "./checks/services.ts"
 import { tenants } from "./checks/tenants.ts"
 import { wires } from "./checks/wires.ts"
@@ -36,6 +36,7 @@ const CHECKS: Check[] = [
   endedAccess,
   inside,
   rules,
+  shortcuts,
   packets,
   services,
   hostMembers,

@@ -2,6 +2,7 @@
 import { expect } from "bun:test"
 import { type Client, createClient } from "../../src/client/client.ts"
 import type { KernelView } from "../../src/model/kernel/kernel-view.ts"
+import { SHORTCUT_TABLE } from "../../src/model/kernel/shortcut.ts"
 import type { TestNode } from "./cluster.ts"
 import { type MatrixMember, matrixPorts, passingConnections } from "./connection-matrix.ts"
 import type { SeededRandom } from "./seeded-random.ts"
@@ -80,6 +81,9 @@ export class RuleWalk {
     for (const node of new Set(this.#members.map(({ node }) => node))) {
       const { rows } = node.get<{ kernel: KernelView }>("networks/walk?kernel=true").kernel
       expect(rows.filter(({ state }) => state !== "ok")).toEqual([])
+      const hasShortcut = (this.#isClosed || this.#hasService) && node.machine.env.OVL_SHORTCUT !== "off"
+      expect(rows.some(({ found }) => found?.includes(SHORTCUT_TABLE))).toBe(hasShortcut)
+      expect(node.daemon!.stderr).not.toContain("shortcut removed")
     }
   }
 
@@ -152,8 +156,11 @@ export class RuleWalk {
           if (passes) expected.push(`${ends[0].name} ${address} ${port}`)
           this.counts[passes ? "passed" : "refused"]++
         }
-    const found = passingConnections(this.#members, PORT_NUMBERS, expected.length)
-    expect(found, this.#history.join("\n")).toEqual(expected.sort())
+    // The second time, a shortcut has learned from the first.
+    for (let round = 0; round < 2; round++) {
+      const found = passingConnections(this.#members, PORT_NUMBERS, expected.length)
+      expect(found, this.#history.join("\n")).toEqual(expected.sort())
+    }
   }
 }
 

@@ -17,3 +17,13 @@ export const rules: Check = (site, model) =>
         ...differences("closed networks", name, model.closed, closed),
       ]
     })
+
+/** In a walk nothing stands against the shortcut for long, but a guest on the network. */
+export const shortcuts: Check = (site, model) =>
+  model.hosts
+    .filter((host) => isRunning(host) && !host.isOld && hasQuorum(model))
+    .flatMap(({ name }) =>
+      (site.node(name).status().forwarding ?? [])
+        .filter(({ reason }) => reason !== null && !/ovl_guests|records flows/.test(reason))
+        .map(({ network, reason }) => ({ kind: "shortcut", text: `${name}: ${network} has none: ${reason}` })),
+    )

@@ -5,11 +5,13 @@ import { resolve } from "node:path"
 import { done, LabCommands } from "../../netns/lab-commands.ts"
 import { TestHost } from "../../support/host.ts"
 import { describeAsRoot } from "../../support/needs.ts"
+import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
 
 const SAMPLE = readFileSync(resolve(import.meta.dir, "../../../labs/three-tier.yaml"), "utf8")
 const FILE = "/var/lib/lab.yaml"
+const CURL_TIMEOUT = 28
 
 describeAsRoot("a lab with a closed network", () => {
   let machine: LabCommands
@@ -58,6 +60,23 @@ describeAsRoot("a lab with a closed network", () => {
     expect((await machine.ovl("lab", "verify", "--json")).stdout).toMatch(/web to 10.65.10.254 80:8080\/tcp: api-1[;"]/)
     expect(done(await machine.ovl("lab", "partition", "web,db", "api-1", "api-2"))).toBe("done")
     expect((await machine.failures()).join("\n")).toContain("no workload can call a member")
+  })
+
+  test("faults between workloads apply to connections that have taken the shortcut", async () => {
+    const fetch = (seconds: number) => machine.on("host-1", `ovl exec api-1 -- curl -s -m ${seconds} db:5432`)
+    const call = async (seconds: number) => (await fetch(seconds)).status
+    const fault = async (line: string) => expect(done(await machine.ovl("lab", ...line.split(" ")))).toBe("done")
+    const server = 'db: { node: host-2, network: shop, command: [python3, -m, http.server, "5432"] }'
+    expect(done(await up(SAMPLE.replace("db: { node: host-2, network: shop }", server)))).toBe("done")
+    for (const line of ["partition api-1 db", "link set api-1 db --delay 2s"]) {
+      await fault("heal")
+      for (const host of ["host-1", "host-2"])
+        await until(async () => (await machine.on(host, "ovl status")).stdout.includes("by the shortcut"))
+      await until(async () => (await call(5)) === 0)
+      await fault(line)
+      expect(await call(1), line).toBe(CURL_TIMEOUT)
+    }
+    await fault("heal")
   })
 
   test("the hint for a host's endpoint on a network that has to go works", async () => {

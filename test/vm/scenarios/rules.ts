@@ -34,7 +34,24 @@ export const rules: Scenario = {
         for (const address of ADDRESSES) assert.equal(await client.until(fetchFrom(address, 20)), "db")
         assert.match(await server.until("ovl flows shut"), /caller +db +80\/tcp +allowed/)
       },
-      "its removal refuses it again, and both nodes are healthy": async () => {
+      "the shortcut takes further connections, and counts them": async () => {
+        const entries =
+          "ip netns exec $(ovl network inspect shut --json | grep -o '1-[0-9a-f]\\{10\\}') sysctl -n net.netfilter.nf_conntrack_count"
+        const counted = async () => Number(/80\/tcp +allowed +(\d+)/.exec(await server.until("ovl flows shut"))![1])
+        await site.onHosts((host) => host.until("ovl status | grep 'by the shortcut: shut'"))
+        const [before, connections] = [Number(await client.sh(entries)), await counted()]
+        for (const address of ADDRESSES) await client.sh(`for n in 1 2 3 4 5; do ${fetchFrom(address, 20)}; done`)
+        assert.ok(Number(await client.sh(entries)) <= before, "conntrack has seen the connections")
+        assert.equal(await counted(), connections + 10)
+      },
+      "it follows ports that come and go, also with their namespace": async () => {
+        await client.sh(`ovl run -d --network shut --name brief; ovl rm -f brief
+          ip netns add own; ovl attach --network shut --netns own --name own; ip netns del own`)
+        await client.until("! ovl endpoint inspect own")
+        await client.until("ovl status | grep 'by the shortcut: shut'")
+        assert.doesNotMatch(await client.sh("journalctl -u ovl"), /shortcut removed/)
+      },
+      "the rule's removal refuses it again, and both nodes are healthy": async () => {
         await server.sh("ovl rule rm $(ovl rule ls -q)")
         await isRefused()
         await healthy(site)

@@ -67,6 +67,16 @@ export const services: Scenario = {
       await server.sh(`if ${OTHERS_PING}; then exit 1; fi`)
       await serviceAnswers(site)
     },
+    "the shortcut is in use, and takes a connection to another port of the member": async () => {
+      await site.onHosts((host) => host.until("ovl status | grep 'by the shortcut: red'"))
+      const entries =
+        "ip netns exec $(ovl network inspect red --json | grep -o '1-[0-9a-f]\\{10\\}') sysctl -n net.netfilter.nf_conntrack_count"
+      const member = /"ip": "([\d.]+)/.exec(await server.sh("ovl endpoint inspect web --json"))![1]
+      await server.sh("ip netns exec ovl-web busybox httpd -p 8001 -h /etc")
+      const before = Number(await client.sh(entries))
+      await client.sh(`for n in 1 2 3 4 5; do ip netns exec ovl-app curl -fsS -m 20 ${member}:8001/hostname; done`)
+      assert.ok(Number(await client.sh(entries)) <= before, "conntrack has seen the connections")
+    },
     "TCP and UDP to another port are refused": async () => {
       assert.match(await client.sh(`ip netns exec ovl-app curl -sS -m 20 ${VIP}:81 || true`), /\(7\)/)
       const datagram = `exec 3<>/dev/udp/${VIP}/81; echo >&3; read -t 20 <&3`

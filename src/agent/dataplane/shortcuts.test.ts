@@ -1,0 +1,197 @@
+/** The shortcut in a kernel in memory: when it exists, and in which order it follows the other tables. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
+import { silentLog } from "../../base/log.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { slowCall } from "../../base/steps.ts"
+import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
+import type { Catalog, Change } from "../../model/catalog.ts"
+import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
+import type { MemberPort } from "../../model/kernel/shortcut.ts"
+import type { NetworkRecord } from "../../model/network.ts"
+import { ServiceTracker } from "../../model/services/tracker.ts"
+import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { DataPlane } from "./dataplane.ts"
+import { SWEEP_DELAY_MS } from "./shortcuts.ts"
+
+const NS = hiddenNamespace(RED)
+const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
+const REMOTE = endpointRecord(2, RED, NODE_2, "10.65.10.3/24")
+const ENDPOINTS = ["10.65.10.2 -> veth2", "10.65.10.3 -> vxlan1"]
+
+let clock: ManualClock
+let kernel: FakeKernel
+let catalog: Catalog
+let serviceTracker: ServiceTracker
+let dataplane: DataPlane
+
+beforeEach(() => {
+  clock = new ManualClock()
+  kernel = new FakeKernel()
+  kernel.host.addNamespace(LOCAL.netns!)
+  const nodes = [nodeRecord(NODE_1, "192.168.1.51"), nodeRecord(NODE_2, "192.168.1.52")]
+  catalog = catalogOf({ nodes, networks: [networkRecord(RED, 256)], endpoints: [LOCAL, REMOTE] })
+  serviceTracker = new ServiceTracker(catalog)
+  startDaemon()
+  dataplane.reconcile()
+})
+afterEach(() => dataplane.close())
+
+function startDaemon(): void {
+  const callbacks = { onRepair() {}, onReconciled() {}, onRenamed() {}, onAttached() {} }
+  dataplane = new DataPlane({ kernel, catalog, serviceTracker, nodeId: NODE_1, clock, log: silentLog, ...callbacks })
+}
+
+function apply(change: Change): void {
+  const batch = { revision: catalog.revision + 1, snapshot: false, changes: [change] }
+  catalog.apply(batch)
+  serviceTracker.applyBatch(batch)
+  dataplane.applyBatch(batch)
+}
+
+function setService(select: string, target: number): void {
+  const id = "f".repeat(64)
+  const settings = { ports: [{ port: 80, target, protocol: "tcp" as const }], check: "none", intervalMs: 2_000 }
+  const value = { id, name: "api", networkId: RED, vips: ["10.65.10.100"], select, publish: [], created: "" }
+  apply({ type: "service", id, value: { ...value, ...settings } })
+}
+
+function setNetwork(settings: Partial<NetworkRecord>): void {
+  apply({ type: "network", id: RED, value: { ...networkRecord(RED, 256), ...settings } })
+}
+
+function setRule(isPresent: boolean): void {
+  const id = "a".repeat(64)
+  const value = { id, networkId: RED, from: "w1", to: "w2", ports: [], created: "" }
+  apply({ type: "rule", id, value: isPresent ? value : null })
+}
+
+const table = () => {
+  const lines = kernel.host.namespaceAt(NS).tables.shortcut
+  return lines && [...lines].sort()
+}
+const obstacle = () => dataplane.health().shortcuts.get(RED)
+
+/** The next listing of conntrack ends when the returned function is called. */
+function holdListing(): (found: MemberPort[]) => Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<MemberPort[]>()
+  spyOn(kernel.shortcut, "sweep").mockImplementationOnce(() =>
+    slowCall({ blocking: () => [], background: () => promise }),
+  )
+  return async (found) => {
+    resolve(found)
+    await new Promise(setImmediate)
+  }
+}
+
+test("it exists from the first service to the last, and not on an open network that records flows", () => {
+  expect([table(), obstacle()]).toEqual([undefined, undefined])
+  setService("w2", 8080)
+  expect([table(), obstacle()]).toEqual([[...ENDPOINTS, "member 10.65.10.3", "target 8080/tcp"], null])
+  setNetwork({ flows: true })
+  expect([table(), obstacle()]).toEqual([undefined, expect.stringContaining("records flows")])
+  setNetwork({})
+  expect(obstacle()).toBeNull()
+  apply({ type: "service", id: "f".repeat(64), value: null })
+  expect([table(), obstacle()]).toEqual([undefined, undefined])
+})
+
+test("a new member and target stay in the bridge before anything is translated to them", () => {
+  setService("w2", 8080)
+  let before: string[] | undefined
+  spyOn(kernel.balancer, "change").mockImplementationOnce(() => void (before = table()))
+  setService("w1", 8081)
+  expect(before).toEqual(expect.arrayContaining(["member 10.65.10.2", "target 8081/tcp"]))
+})
+
+test("a former target stays while conntrack has it, and so does one that came and went during the listing", async () => {
+  setService("w2", 8080)
+  setService("w2", 8081)
+  setService("w2", 8082)
+  const endListing = holdListing()
+  clock.advance(SWEEP_DELAY_MS)
+  setService("w2", 8083)
+  setService("w2", 8082)
+  await endListing([{ ip: "10.65.10.3", protocol: "tcp", port: 8080 }])
+  const targets = () => table()!.filter((line) => line.startsWith("target"))
+  expect(targets()).toEqual(["target 8080/tcp", "target 8082/tcp", "target 8083/tcp"])
+  clock.advance(SWEEP_DELAY_MS)
+  expect(targets()).toEqual(["target 8082/tcp"])
+})
+
+test("after a start it waits for the targets of older connections, and then conntrack is not listed for ever", async () => {
+  setService("w2", 8080)
+  await dataplane.close()
+  expect(table()).toBeUndefined()
+  const endListing = holdListing()
+  startDaemon()
+  dataplane.reconcile()
+  expect([table(), dataplane.settled() === null]).toEqual([undefined, false])
+  await endListing([{ ip: "10.65.10.9", protocol: "tcp", port: 99 }])
+  expect(table()).toEqual(expect.arrayContaining(["member 10.65.10.9", "target 99/tcp"]))
+  const sweep = spyOn(kernel.shortcut, "sweep")
+  sweep.mockClear()
+  for (let turn = 0; turn < 10; turn++) clock.advance(SWEEP_DELAY_MS)
+  expect(sweep).toHaveBeenCalledTimes(1)
+})
+
+test("it forgets what was allowed after the rules have narrowed, and only then", () => {
+  setNetwork({ closed: true })
+  setRule(true)
+  expect(kernel.shortcut.forgotten).toEqual([])
+  const change = kernel.filter.change.bind(kernel.filter)
+  spyOn(kernel.filter, "change").mockImplementationOnce((...args) => {
+    expect(kernel.shortcut.forgotten).toEqual([])
+    change(...args)
+  })
+  setRule(false)
+  expect(kernel.shortcut.forgotten).toEqual([NS])
+})
+
+test("that of an open network is gone before the rules of its closing are written", () => {
+  setService("w2", 8080)
+  const found: unknown[] = []
+  const write = kernel.filter.write.bind(kernel.filter)
+  spyOn(kernel.filter, "write").mockImplementation((...args) => {
+    found.push(table())
+    write(...args)
+  })
+  setNetwork({ closed: true })
+  expect([found, obstacle()]).toEqual([[undefined], null])
+})
+
+test("a refused write removes it, the node stays in sync, and a reconcile brings it back", () => {
+  setNetwork({ closed: true })
+  setRule(true)
+  kernel.shortcut.refused.add("shortcut")
+  setRule(false)
+  expect([table(), obstacle(), dataplane.health().inSync]).toEqual([undefined, "table shortcut: not supported", true])
+  kernel.shortcut.refused.clear()
+  dataplane.reconcile()
+  expect(table()).toEqual(ENDPOINTS)
+})
+
+test("a kernel without the hooks, and a catalog from the disk, leave the frames to the bridge", async () => {
+  kernel.shortcut.obstacleText = "no hooks"
+  setService("w2", 8080)
+  expect([table(), obstacle(), dataplane.health().inSync]).toEqual([undefined, "no hooks", true])
+  kernel.shortcut.obstacleText = null
+  await dataplane.close()
+  startDaemon()
+  dataplane.applyBatch({ revision: catalog.revision, snapshot: true, changes: [] }, "disk")
+  expect([table(), obstacle()]).toEqual([undefined, "no server has answered yet"])
+  dataplane.catalogSynced()
+  expect(obstacle()).toBeNull()
+})
+
+test("an endpoint is one change, whatever the size of the network", () => {
+  setService("w2", 8080)
+  const change = spyOn(kernel.shortcut, "change")
+  const third = endpointRecord(3, RED, NODE_2, "10.65.10.4/24")
+  apply({ type: "endpoint", id: third.id, value: third })
+  apply({ type: "endpoint", id: third.id, value: null })
+  const endpoints = [{ mac: third.mac, addresses: ["10.65.10.4"], device: null }]
+  expect(change.mock.calls).toEqual([
+    [NS, { endpoints: [] }, { endpoints }],
+    [NS, { endpoints }, { endpoints: [] }],
+  ])
+})
