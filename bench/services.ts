@@ -9,7 +9,7 @@ import { pairedRow } from "./rows.ts"
 import { inTurn } from "./turns.ts"
 
 const SERVICES = 1_000
-const MEMBER = "10.65.0.9"
+const [MEMBER, OTHER] = ["10.65.0.9", "10.65.0.10"]
 const ROUNDS = { rounds: 1_001, warmUp: 50 }
 /** Few, so that most rounds are not interrupted. */
 const REPEATS = 10
@@ -20,7 +20,10 @@ function run(): Promise<Row[]> {
     const direct = await pathOn(nodes, "plain", 0)
     const one = await pathOn(nodes, "one", 1)
     const many = await pathOn(nodes, "many", SERVICES)
+    nodes[1]!.ovl(`run -d --network one --name other --ip ${OTHER}`)
+    const beside = { ...one, receiver: workloadNamespace(nodes[1]!, "other"), to: OTHER }
     return [
+      ...(await comparePaths("beside a service", beside, "a network without services", direct)),
       ...(await comparePaths("through a service's address", one, "a network without services", direct)),
       ...(await comparePaths("to a member through its service", one, "its own address", { ...one, to: MEMBER })),
       ...(await comparePaths(`through one of ${grouped(SERVICES)} services`, many, "the only service", one)),
@@ -86,6 +89,6 @@ function repeated(work: () => void): number {
 
 export const services: Benchmark = {
   name: "services",
-  summary: "TCP through a service's address, beside a direct path; 1,000 services beside one",
+  summary: "TCP beside a service and through it, against a network without one; 1,000 services beside one",
   run,
 }

@@ -98,7 +98,9 @@ test("it exists from the first service to the last, and not on an open network t
 test("a new member and target stay in the bridge before anything is translated to them", () => {
   setService("w2", 8080)
   let before: string[] | undefined
-  spyOn(kernel.balancer, "change").mockImplementationOnce(() => void (before = table()))
+  spyOn(kernel.balancer, "change").mockImplementationOnce(() => {
+    before = table()
+  })
   setService("w1", 8081)
   expect(before).toEqual(expect.arrayContaining(["member 10.65.10.2", "target 8081/tcp"]))
 })

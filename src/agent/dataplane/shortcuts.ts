@@ -106,7 +106,7 @@ export class Shortcuts {
     this.#attempt(id, () => {
       const known = this.#networks.get(id)
       if (known?.isClosed === isClosed && !isNew && this.#isIntact(id, known))
-        return this.#follow(id, known, [...known.endpoints.keys(), ...this.#endpointIds(id)])
+        return this.#follow(id, known, new Set([...known.endpoints.keys(), ...this.#endpointIds(id)]))
       this.remove(id)
       this.#begin(id, isClosed, isNew)
     })
@@ -173,7 +173,7 @@ export class Shortcuts {
     }
   }
 
-  #follow(id: string, shortcut: Shortcut, endpointIds: readonly string[]): void {
+  #follow(id: string, shortcut: Shortcut, endpointIds: Iterable<string>): void {
     if (!shortcut.isWritten) return
     const [gone, added]: [ShortcutEndpoint[], ShortcutEndpoint[]] = [[], []]
     for (const endpointId of endpointIds) {
