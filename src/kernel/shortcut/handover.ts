@@ -97,7 +97,7 @@ export function handoverTable(): Table {
     expiringSets: Object.fromEntries(sets),
     chains: [
       { name: "approve", hook: "forward", priority: PRIORITY, rules: approvals() },
-      { name: "reset", hook: "forward", priority: PRIORITY + 1, rules: resets() },
+      { name: "resets", hook: "forward", priority: PRIORITY + 1, rules: resets() },
     ],
   }
 }

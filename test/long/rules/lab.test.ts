@@ -5,7 +5,7 @@ import { resolve } from "node:path"
 import { done, LabCommands } from "../../netns/lab-commands.ts"
 import { TestHost } from "../../support/host.ts"
 import { describeAsRoot } from "../../support/needs.ts"
-import { until } from "../../support/wait.ts"
+import { eventually, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
 
@@ -65,14 +65,16 @@ describeAsRoot("a lab with a closed network", () => {
   test("faults between workloads apply to connections that have taken the shortcut", async () => {
     const fetch = (seconds: number) => machine.on("host-1", `ovl exec api-1 -- curl -s -m ${seconds} db:5432`)
     const call = async (seconds: number) => (await fetch(seconds)).status
+    const hasShortcut = async (host: string) =>
+      (await machine.on(host, "ovl status")).stdout.includes("by the shortcut")
     const fault = async (line: string) => expect(done(await machine.ovl("lab", ...line.split(" ")))).toBe("done")
     const server = 'db: { node: host-2, network: shop, command: [python3, -m, http.server, "5432"] }'
     expect(done(await up(SAMPLE.replace("db: { node: host-2, network: shop }", server)))).toBe("done")
     for (const line of ["partition api-1 db", "link set api-1 db --delay 2s"]) {
       await fault("heal")
       for (const host of ["host-1", "host-2"])
-        await until(async () => (await machine.on(host, "ovl status")).stdout.includes("by the shortcut"))
-      await until(async () => (await call(5)) === 0)
+        await eventually(`${host} has the shortcut`, () => hasShortcut(host), WAIT_TIMEOUT_MS)
+      await eventually("db answers", async () => (await call(5)) === 0, WAIT_TIMEOUT_MS)
       await fault(line)
       expect(await call(1), line).toBe(CURL_TIMEOUT)
     }

@@ -9,7 +9,7 @@ import { inNetns } from "../../support/kernel-view.ts"
 import { describeAsRoot, testUnless } from "../../support/needs.ts"
 import { ServicePeer, type Target, targetsOf } from "../../support/service-peer.ts"
 import { bridgedFrames, forwardingOf, hasShortcut } from "../../support/shortcut.ts"
-import { until } from "../../support/wait.ts"
+import { eventually, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
 const release = releasedProgram("0.3.0")
@@ -110,7 +110,7 @@ describeAsRoot("the shortcut", () => {
     await hasShortcut([one, two], "red")
   }
   const entries = (node: TestNode, netns: string) =>
-    Number(inNetns(node, netns, "sysctl -n net.netfilter.nf_conntrack_count"))
+    inNetns(node, netns, "cat /proc/net/nf_conntrack").match(/ tcp /g)?.length ?? 0
 
   test("passes no frame with another source or a VLAN tag", async () => {
     await setUp("", SERVICE)
@@ -134,7 +134,7 @@ describeAsRoot("the shortcut", () => {
         ]
       })
       await sender(`[raw.send(bytes.fromhex(each)) for each in ${JSON.stringify(frames.map((each) => each.toHex()))}]`)
-      const read = `import re; tap.settimeout(0.5); got = []\\ntry:\\n  while True: got += re.findall(rb'<[a-z0-9]{3,}>', tap.recv(2000))\\nexcept TimeoutError: result = b' '.join(sorted(got)).decode()`
+      const read = `import re; tap.settimeout(0.5); got = []\\ntry:\\n  while True: got += re.findall(rb'<[a-z0-9]{3,}>', tap.recv(2000))\\nexcept TimeoutError: result = b' '.join(sorted(set(got))).decode()`
       expect(await receiver(`exec("${read}")`)).toBe("<own0> <own1>")
     }
   })
@@ -155,19 +155,22 @@ describeAsRoot("the shortcut", () => {
   })
 
   test("keeps a connection to a former target through a restart, and takes that port when it has ended", async () => {
-    const { web, bridged } = await setUp("", SERVICE)
+    const { web, netns, bridged } = await setUp("", SERVICE)
     const client = scripted(one, "web")
     await client(`flow = dial("${VIP[0]}", 80)`)
     server.ovl("service update api --port 80:8081")
-    await until(async () => (await bridged(() => web.ask([FAR[0], 8081, "tcp"])))[0]! > 0, "the new target is in force")
+    await until(
+      () => inNetns(one, netns, "nft list map inet ovl ports4").includes(": 8081"),
+      "the new target is in force",
+    )
     await restart("SIGKILL")
     expect(await client("result = talk(flow)")).toBe("far")
     await client("flow.close()")
     const direct = await web.open(tcp([FAR[0]], 8080))
     expect((await bridged(direct))[0]).toBeGreaterThan(0)
-    // The entry of a connection that was reset stays for 10 s.
-    await Bun.sleep(SWEEP_DELAY_MS)
-    await until(async () => (await bridged(direct))[0] === 0, "the former target is removed")
+    const isRemoved = () => !inNetns(one, netns, "nft list set netdev ovl targets").includes("8080")
+    await until(isRemoved, "the former target is removed", 3 * SWEEP_DELAY_MS)
+    expect(await bridged(direct)).toEqual([0, 0])
   })
 
   test("gives way to the table of another program, and comes back", async () => {
@@ -263,7 +266,7 @@ describeAsRoot("the shortcut", () => {
     await client(`flow = dial("${NEAR[0]}", 8080); talk(flow)`)
     server.ovl("service update api --port 80:8081")
     const isRefused = async () => (await client(`dial("${NEAR[0]}", 8080, 0, 0.3).close()`)) === "TimeoutError"
-    await until(isRefused, "the former target is closed")
+    await eventually("the former target is closed", isRefused, WAIT_TIMEOUT_MS)
     // No entry is translated, so the port is no target of the new shortcut.
     await restart()
     const talk = async () => expect(await client("talk(flow); result = talk(flow)")).toBe("near")

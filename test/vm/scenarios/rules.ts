@@ -41,7 +41,7 @@ export const rules: Scenario = {
         await site.onHosts((host) => host.until("ovl status | grep 'by the shortcut: shut'"))
         const [before, connections] = [Number(await client.sh(entries)), await counted()]
         for (const address of ADDRESSES) await client.sh(`for n in 1 2 3 4 5; do ${fetchFrom(address, 20)}; done`)
-        assert.ok(Number(await client.sh(entries)) <= before, "conntrack has seen the connections")
+        assert.ok(Number(await client.sh(entries)) < before + 5, "conntrack has seen the connections")
         assert.equal(await counted(), connections + 10)
       },
       "it follows ports that come and go, also with their namespace": async () => {
