@@ -120,7 +120,7 @@ export class Background {
       // Pid 0 would signal the process group of this test.
       if (pid !== null && pid > 1) process.kill(pid, name)
       // `nsenter` stops with its child, and must be continued too. It would miss a SIGCONT that came before its stop.
-      if (name === "SIGSTOP") awaitStop(this.#child.pid)
+      if (name === "SIGSTOP") awaitStop(this.#child.pid, pid)
       if (name === "SIGCONT") process.kill(this.#child.pid, name)
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error
@@ -318,10 +318,12 @@ function readIfExists(path: string): string {
 }
 
 /** Blocks until the process has stopped or ended. */
-function awaitStop(pid: number): void {
+function awaitStop(pid: number, child: number | null): void {
   const end = performance.now() + WAIT_TIMEOUT_MS
   while (/^State:\s+[RSD]/m.test(readIfExists(`/proc/${pid}/status`))) {
     if (performance.now() > end) throw new Error(`process ${pid} does not stop`)
+    // After an earlier SIGCONT, `nsenter` continues its child once more, which may undo this stop.
+    if (child !== null && child > 1) process.kill(child, "SIGSTOP")
     Bun.sleepSync(1)
   }
 }

@@ -12,8 +12,8 @@ const COUNTER = `table bridge counted {
  * they would remove the shortcut for the counter's table.
  */
 export async function bridgedFrames(nodes: TestNode[], netns: string, traffic: () => Promise<unknown>) {
-  for (const node of nodes) node.daemon?.signal("SIGSTOP")
   try {
+    for (const node of nodes) node.daemon?.signal("SIGSTOP")
     for (const node of nodes) node.machine.run(`ip netns exec ${netns} nft -f -`, { input: COUNTER })
     await traffic()
     return nodes.map((node) => Number(/packets (\d+)/.exec(inNetns(node, netns, "nft list table bridge counted"))![1]))
