@@ -64,14 +64,14 @@ export function ensureDropRules(bridge: Bridge, paths: readonly FaultPath[], exe
 }
 
 /** A daemon removes the shortcut of a network when it notices the table. Until then, frames miss the rules. */
-function awaitBridgePath({ netns }: Bridge): void {
+function awaitBridgePath({ host, netns }: Bridge): void {
   for (
     let waitedMs = 0;
     NetfilterSocket.use(netns, tableNames).includes(SHORTCUT_TABLE);
     waitedMs += SHORTCUT_POLL_MS
   ) {
     if (waitedMs >= SHORTCUT_WAIT_MS)
-      throw new OvlError("lab_cut_refused", `lab: cannot block a link: the daemon of ${netns} does not react`, {
+      throw new OvlError("lab_cut_refused", `lab: cannot block a link: the daemon of ${host} does not react`, {
         hint: "its shortcut takes frames past the rules: check `ovl status` on that host, or restart it with `ovl lab up`",
       })
     Bun.sleepSync(SHORTCUT_POLL_MS)
