@@ -86,6 +86,8 @@ export class Raft {
     if (current.role === "leader") {
       if (!current.reachesMajority) this.stepDown()
     } else if (current.ticksToTimeout <= 0) {
+      // A server that cannot campaign stays a follower, and must not go on naming the leader.
+      if (this.leader !== NONE && !mayCampaign(this.server)) this.leaderLost()
       this.campaign()
     }
   }

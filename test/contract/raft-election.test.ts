@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test"
 import type { MessageBody } from "../../src/raft/messages.ts"
+import { NONE } from "../../src/raft/types.ts"
 import { append, command, voters } from "../support/raft-messages.ts"
 import { ledBy1, loneFollower, Network } from "./raft-network.ts"
 
@@ -89,6 +90,18 @@ describe("elections", () => {
     for (const id of [2, 3]) net.at(id).raft.leaderLost()
     net.tick(2)
     expect(net.at(3).raft.leader).toBe(2)
+  })
+
+  test("a learner forgets a silent leader within an election timeout, and follows it again", () => {
+    const { net } = ledBy1({ voters: [1, 2, 3], learners: [4] })
+    net.connectOnly(1, 2, 3)
+    net.tick(5)
+    expect(net.at(4).raft.leader).toBe(1)
+    net.tick(6)
+    expect(net.at(4).raft).toMatchObject({ role: "follower", leader: NONE })
+    net.heal()
+    net.tick(1)
+    expect(net.at(4).raft.leader).toBe(1)
   })
 
   test("a leader steps down after 12 ticks in which only a learner answers", () => {

@@ -6,7 +6,7 @@ import { EMBEDDED } from "../../model/store-url.ts"
 import { narrowestOf, nodeView, overlayMtu } from "../../model/views.ts"
 import { encryptionProblems, overlapProblems, versionProblems } from "./catalog-problems.ts"
 import type { StatusFacts } from "./status-facts.ts"
-import { isReportedAsServer, MEMBERSHIP_ENDED, serverProblems } from "./server-problems.ts"
+import { isReportedAsServer, serverProblems } from "./server-problems.ts"
 import type { Components } from "../components.ts"
 import type { Identity } from "../host/identity.ts"
 import type { Health, LocalNode } from "../node-api.ts"
@@ -51,14 +51,11 @@ async function gatherFacts({ node, identity, components, sections }: HealthOptio
 }
 
 /** `atLeader` is the leader's view of the servers. */
-async function askCluster({ cluster, server }: LocalNode) {
+async function askCluster({ cluster }: LocalNode) {
   const info = await cluster.info().catch(asOvlError)
   if (info instanceof OvlError) return { info: null, atLeader: null, refusal: info }
-  const view = info.leader ? await cluster.raft().catch(asOvlError) : null
-  if (!(view instanceof OvlError)) return { info, atLeader: view, refusal: null }
-  // A server without a vote never campaigns, so it goes on naming a leader that it has lost, or that has removed it.
-  const isLost = server !== null && (view.kind === "unavailable" || MEMBERSHIP_ENDED.has(view.code))
-  return { info: isLost ? { ...info, leader: null } : info, atLeader: null, refusal: null }
+  const atLeader = info.leader ? await cluster.raft().catch(() => null) : null
+  return { info, atLeader, refusal: null }
 }
 
 function inOrder<T>(first: readonly string[], bySource: Record<string, T[]>): T[] {
