@@ -257,25 +257,37 @@ async function joinAgain(options: BootstrapOptions, identity: Identity): Promise
     changeIdentity(dataDir, identity, { certPem, keyPem, caPem, rotation: undefined, formerAuthorities })
     log.info("joined again, with a certificate of the new authority", { node: identity.name })
   } catch (thrown) {
-    const { code, kind, message } = asOvlError(thrown)
-    if (kind !== "unavailable" && !NO_SERVER_OF_TOKEN.has(code)) throw thrown
+    const error = asOvlError(thrown)
+    if (error.kind !== "unavailable" && !NO_SERVER_OF_TOKEN.has(error.code)) throw thrown
+    const fields = { node: identity.name, why: error.message }
+    if (!hasMetOtherCluster(error))
+      return log.warn("the token is ignored: no server has answered, and this node stays in its cluster", {
+        code: error.code,
+        ...fields,
+        hint: "after `ovl authority rotate`, repeat this at a server that runs",
+      })
     log.warn("the token of another cluster is ignored: this node stays in its own", {
       code: "other_cluster",
-      node: identity.name,
-      why: message,
+      ...fields,
       hint: "to join that cluster, first run `ovl leave`, or `ovl down --all`, which deletes this node's data; after `ovl authority rotate`, repeat this at a server that runs",
     })
   }
 }
 
+const OTHER_CLUSTER = new Set(["wrong_cluster", "token_wrong_cluster"])
 const NO_SERVER_OF_TOKEN = new Set([
-  "wrong_cluster",
-  "token_wrong_cluster",
+  ...OTHER_CLUSTER,
   "join_failed",
   "peer_not_server",
   "address_malformed",
   "servers_invalid",
 ])
+
+/** Whether a server has answered that is not of both the token's cluster and this node's. */
+function hasMetOtherCluster(error: OvlError): boolean {
+  const failures: OvlError[] = error.code === "join_failed" && Array.isArray(error.cause) ? error.cause : [error]
+  return failures.some(({ code }) => OTHER_CLUSTER.has(code))
+}
 
 /** Adds the default peer port where there is none. */
 export function withPeerPort(server: string): string {

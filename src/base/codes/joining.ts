@@ -25,7 +25,7 @@ export const JOINING_CODES = {
     kinds: ["conflict"],
     means: "The data directory belongs to a node of another cluster than the token. A warning: the node resumes.",
     causes:
-      "`ovl join` on a host that ran `ovl serve` or joined another cluster before. Or the authority was replaced, and no server answers.",
+      "`ovl join` on a host that ran `ovl serve` or joined another cluster before. Or the authority was replaced, and only servers that were left out answer.",
     remedy:
       "Take the node out of its old cluster first: `ovl leave`, or `ovl down --all` if that cluster is not needed.",
   },
