@@ -51,6 +51,8 @@ export const JOIN_TIMEOUT_MS = 10_000
 
 /** Time between SIGTERM and SIGKILL, as in Docker. */
 export const STOP_GRACE_MS = 10_000
+/** Time for another node to end workloads, which may ignore SIGTERM. */
+export const WORKLOADS_END_WAIT_MS = STOP_GRACE_MS + 8_000
 
 export const TOKEN_TTL_DEFAULT_MS = 86_400_000
 

@@ -19,7 +19,7 @@ import { standardRoutes } from "./resource.ts"
 import { lastMemberWarning } from "./services.ts"
 import { settle, settleRemoval, withProblems } from "./settle.ts"
 import { OvlError } from "../../base/errors.ts"
-import { STOP_GRACE_MS } from "../../base/limits.ts"
+import { WORKLOADS_END_WAIT_MS } from "../../base/limits.ts"
 import { requireFeature } from "../../model/features.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { keyRotationViewSchema } from "../../model/tunnel/schemas.ts"
@@ -28,8 +28,6 @@ import { notFound } from "../../model/lookup.ts"
 /** Longer than a rotation in which both steps time out. */
 const ROTATION_WAIT_MS = 40_000
 const POLL_MS = 50
-/** A workload may ignore SIGTERM. */
-const ERASE_WAIT_MS = STOP_GRACE_MS + 8_000
 
 /** `/api/v1/nodes/:ref/rotate-key`. */
 const keyRotationRoute: Route = route({
@@ -102,7 +100,7 @@ async function awaitErasure(
   id: string,
   name: string,
 ): Promise<Problem[]> {
-  const result = (await requests.call([id], "erase", null, { timeoutMs: ERASE_WAIT_MS })).get(id)!
+  const result = (await requests.call([id], "erase", null, { timeoutMs: WORKLOADS_END_WAIT_MS })).get(id)!
   if ("answer" in result && result.answer.failure === null) return result.answer.hasWireguard ? [] : [cutOff(name)]
   const { failure: why } = "answer" in result ? result.answer : result
   if (node.catalog.alive.has(id))

@@ -1,7 +1,7 @@
 /** `/api/v1/tenants`. A tenant's token sees only its own, and a limited node only those that it serves. */
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
-import { STOP_GRACE_MS } from "../../base/limits.ts"
+import { WORKLOADS_END_WAIT_MS } from "../../base/limits.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import { knowsFeature, requireFeature } from "../../model/features.ts"
@@ -23,8 +23,6 @@ import { flagSchema, type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle } from "./settle.ts"
 
-/** A workload may ignore SIGTERM. */
-const END_WAIT_MS = STOP_GRACE_MS + 8_000
 const UNCONFIRMED_HINT =
   "the tenant is removed, but these nodes may still run its workloads, and a server among them may accept its tokens; see `ovl status` there"
 const NO_RECORDS = { networks: 0, endpoints: 0, services: 0, rules: 0 }
@@ -119,7 +117,9 @@ async function awaitWorkloadsEnd(
   const ids = serving.map(({ id }) => id).filter(canAnswer)
   const asked = []
   while (ids.length > 0)
-    asked.push(requests.call(ids.splice(0, REQUEST_NODES_MAX), "endTenant", { revision }, { timeoutMs: END_WAIT_MS }))
+    asked.push(
+      requests.call(ids.splice(0, REQUEST_NODES_MAX), "endTenant", { revision }, { timeoutMs: WORKLOADS_END_WAIT_MS }),
+    )
   const failures = (await Promise.all(asked))
     .flatMap((results) => [...results])
     .flatMap(([id, result]) =>

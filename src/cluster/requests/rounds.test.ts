@@ -1,6 +1,12 @@
 import { expect, test } from "bun:test"
-import { PING_REQUESTS_PER_NODE_MAX, PROBE_PEERS_AT_ONCE_MAX } from "../../base/limits.ts"
+import {
+  PING_REQUESTS_PER_NODE_MAX,
+  PROBE_PEERS_AT_ONCE_MAX,
+  STOP_GRACE_MS,
+  WORKLOADS_END_WAIT_MS,
+} from "../../base/limits.ts"
 import { RequestRelay } from "./adapter.ts"
+import { REQUEST_METHODS } from "./methods.ts"
 import { PING_ROUNDS, REQUEST_WAITERS_MAX, RequestWaiters } from "./rounds.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { Params } from "../rpc/methods.ts"
@@ -110,4 +116,12 @@ test("a node has one wait, and nodes beyond the limit are left to their heartbea
   const [first] = Array.from({ length: REQUEST_WAITERS_MAX }, (_, n) => waiters.wait(`n${n}`, 1_000))
   void waiters.wait("n0", 1_000)
   expect([await first, await waiters.wait("further", 1_000)]).toEqual([false, false])
+})
+
+test("the wait for the end of another node's workloads outlasts their grace, and the leader accepts it", () => {
+  const query = { asker: "a".repeat(64), round: ROUND, name: "erase", params: null, nodeIds: [] }
+  expect(WORKLOADS_END_WAIT_MS).toBeGreaterThan(STOP_GRACE_MS)
+  expect(
+    REQUEST_METHODS.queryRound.params.safeParse({ ...query, timeoutMs: WORKLOADS_END_WAIT_MS }).error,
+  ).toBeUndefined()
 })
