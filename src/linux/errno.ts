@@ -19,10 +19,14 @@ export function errnoName(errno: number): string {
   return NAMES.get(errno) ?? `errno ${errno}`
 }
 
+/** By the negative number. Each call of `getSystemErrorMap` builds a new map. */
+let texts: Map<number, [name: string, text: string]> | undefined
+
 /** `file already exists` for 17; empty if the C library has no text. */
 export function errnoText(errno: number): string {
   // Loaded at the first error: the module adds 4 ms to the start of a command.
-  return process.getBuiltinModule("node:util").getSystemErrorMap().get(-errno)?.[1] ?? ""
+  texts ??= process.getBuiltinModule("node:util").getSystemErrorMap()
+  return texts.get(-errno)?.[1] ?? ""
 }
 
 const KINDS: Record<string, ErrorKind> = {

@@ -1,7 +1,7 @@
 /** The parts of src/linux that need no root. */
-import { describe, expect, test } from "bun:test"
+import { describe, expect, spyOn, test } from "bun:test"
 import { join } from "node:path"
-import { isErrno, LinuxError } from "./errno.ts"
+import { errnoText, isErrno, LinuxError } from "./errno.ts"
 import { close, O_RDONLY, open, tryLock } from "./libc.ts"
 import { bootId, pidAlive, pidfdOpen, processStartTime, watchExit } from "./process.ts"
 import { isMountPoint, parseMountinfo } from "./mounts.ts"
@@ -166,3 +166,10 @@ function catchError(body: () => unknown): unknown {
   }
   throw new Error("nothing was thrown")
 }
+
+test("the texts of error numbers are loaded once", () => {
+  errnoText(2)
+  const loads = spyOn(process.getBuiltinModule("node:util"), "getSystemErrorMap")
+  expect([errnoText(17), loads.mock.calls.length]).toEqual(["file already exists", 0])
+  loads.mockRestore()
+})
