@@ -41,7 +41,7 @@ export class DriverTransport {
   /** Takes a message of another server. The caller has checked the sender's certificate against `message.from`. */
   receive(message: Message): void {
     this.#driver.receive(message)
-    this.#consensus.scheduleMessages()
+    this.#consensus.scheduleMessage(message)
   }
 
   /** Sets the function that sends messages. Messages before that are lost, which Raft allows. */
@@ -78,8 +78,7 @@ export class DriverTransport {
 
   /** The leader's host reset its connection: a new election need not wait for the election timeout. */
   leaderReset(): void {
-    this.#driver.leaderConnectionReset()
-    this.#consensus.scheduleProcess()
+    this.#consensus.leaderConnectionReset()
   }
 
   async #fetchState(offer: SnapshotOffer): Promise<void> {

@@ -2,7 +2,7 @@
  * Connects the synchronous driver to promises, timers and the store engine. All calls of one turn of the event loop are
  * processed together at its end, so that they share messages and disk writes.
  */
-import { type Clock, sleep, Timer, waitAtMost } from "../../base/clock.ts"
+import { type Clock, sleep, waitAtMost } from "../../base/clock.ts"
 import { RAFT_TICK_MS } from "../limits.ts"
 import type { Log } from "../../base/log.ts"
 import type { Message } from "../../raft/messages.ts"
@@ -18,6 +18,7 @@ import { CommitAppends } from "./commit-appends.ts"
 import type { RaftRole, SnapshotOffer, StoreCounters } from "./driver-environment.ts"
 import type { BackendDisk } from "./backend-disk.ts"
 import { RaftDriver } from "./driver.ts"
+import { RaftTicks } from "./raft-ticks.ts"
 
 /** How long a server that is being closed waits for the results of its proposals. */
 const RAFT_CLOSE_TICKS = 20
@@ -48,8 +49,9 @@ export class RaftConsensus implements Consensus {
   #closed = false
   #onAllSettled: (() => void) | null = null
   #isScheduled = false
-  #hasMessages = false
-  readonly #ticks: Timer
+  /** Received and not processed yet. */
+  #messages = 0
+  readonly #ticks: RaftTicks
   send: (messages: readonly Message[]) => void = () => {}
   fetch: (offer: SnapshotOffer) => void = () => this.driver.snapshotFetched(null)
 
@@ -59,7 +61,7 @@ export class RaftConsensus implements Consensus {
     this.#backend = backend
     this.#clock = clock
     this.#log = log
-    this.#ticks = new Timer(this.#clock, () => {
+    this.#ticks = new RaftTicks(clock, random, () => {
       this.driver.tick()
       this.driver.process()
       this.#scheduleTick()
@@ -155,14 +157,22 @@ export class RaftConsensus implements Consensus {
   }
 
   /** Processes received messages as soon as those that arrived together are in: other servers wait for the answer. */
-  scheduleMessages(): void {
-    if (this.#hasMessages) return
-    this.#hasMessages = true
+  scheduleMessage({ type, from }: Message): void {
+    if (this.#messages++ > 0) return
     queueMicrotask(() => {
-      this.#hasMessages = false
+      const isHeartbeat = this.#messages === 1 && type === "heartbeat"
+      this.#messages = 0
       this.driver.process()
+      if (this.driver.needsTicks) this.#ticks.received(isHeartbeat && from === this.driver.role.leaderId)
       this.#scheduleTick()
     })
+  }
+
+  /** The leader is known to be gone. */
+  leaderConnectionReset(): void {
+    this.driver.leaderConnectionReset()
+    this.#ticks.timeoutRestarted()
+    this.scheduleProcess()
   }
 
   /** Processes the calls of this turn of the event loop at its end. */
@@ -211,7 +221,7 @@ export class RaftConsensus implements Consensus {
 
   /** A single server with nothing to write runs no timer. */
   #scheduleTick(): void {
-    if (!this.#ticks.isPending && this.driver.needsTicks) this.#ticks.set(RAFT_TICK_MS)
+    if (this.driver.needsTicks) this.#ticks.schedule()
   }
 
   #onRole({ isLeader: leader }: RaftRole): void {

@@ -1,0 +1,59 @@
+/**
+ * The timer of `RaftDriver.tick`. A follower that receives nothing but heartbeats ticks with them, which halves its
+ * wake-ups. Its election timeout keeps its length, and ends at a random time within a tick, so that the followers of a
+ * lost leader do not campaign together.
+ */
+import { type Clock, Timer } from "../../base/clock.ts"
+import { RAFT_TICK_MS } from "../limits.ts"
+
+/** A heartbeat counts as a tick only after this long without a message: reads cause further heartbeats. */
+const QUIET_MS = 0.8 * RAFT_TICK_MS
+
+export class RaftTicks {
+  readonly #timer: Timer
+  #lastMessageAt = Number.NEGATIVE_INFINITY
+  /** The timer leaves out one tick, which has run ahead of its time. */
+  #isAhead = false
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly random: (below: number) => number,
+    private readonly tick: () => void,
+  ) {
+    this.#timer = new Timer(clock, () => {
+      this.#isAhead = false
+      tick()
+    })
+  }
+
+  /** Asks for the next tick. */
+  schedule(): void {
+    this.#timer.setUnlessPending(RAFT_TICK_MS)
+  }
+
+  /** Call when messages have been processed. `isHeartbeat`: they were one heartbeat of this follower's leader. */
+  received(isHeartbeat: boolean): void {
+    const now = this.clock.monotonic()
+    const wasQuiet = now - this.#lastMessageAt >= QUIET_MS
+    this.#lastMessageAt = now
+    if (!isHeartbeat || !wasQuiet) return this.timeoutRestarted()
+    this.#isAhead = true
+    this.#timer.set(RAFT_TICK_MS + this.#withinTick())
+    this.tick()
+  }
+
+  /** Call when the election timeout may have been set again: it no longer includes the tick that ran ahead. */
+  timeoutRestarted(): void {
+    if (this.#isAhead) this.#timer.set(this.#withinTick())
+    this.#isAhead = false
+  }
+
+  cancel(): void {
+    this.#isAhead = false
+    this.#timer.cancel()
+  }
+
+  #withinTick(): number {
+    return 1 + this.random(RAFT_TICK_MS)
+  }
+}
