@@ -5,13 +5,10 @@
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { dirname, join, resolve } from "node:path"
 import type { BunPlugin } from "bun"
-import { HTTP_HEAD_MAX_BYTES } from "../src/base/limits.ts"
+import { HTTP_HEAD_MAX_BYTES, JIT_THRESHOLD_FACTOR } from "../src/base/limits.ts"
 import { stripElf } from "./strip-elf.ts"
 
 export const ROOT = resolve(import.meta.dir, "..")
-
-/** Code that runs only during the start is not worth compiling. The daemon returns to 1 when it is ready. */
-const JIT_THRESHOLD_FACTOR = 8
 
 const MODULES = { target: "bun", format: "esm", splitting: true, throw: false } as const
 

@@ -136,6 +136,8 @@ export const LEADER_GRACE_MS = 500
 /** How long a server waits until its own reads show a write that it forwarded. */
 export const FORWARD_READ_BACK_MS = 2_000
 
+/** Raises the thresholds of the JIT compiler during a start and in an idle daemon, whose code is not worth compiling. */
+export const JIT_THRESHOLD_FACTOR = 8
 /** DNS clients wait for a listener that has ended until its lease expires. A running one renews it at this interval. */
 export const LISTENER_LEASE_MS = 8_000
 export const LISTENER_RENEWAL_MS = 2_000

@@ -11,12 +11,14 @@ import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { loopDelay } from "../linux/loop-delay.ts"
+import { bunRuntime } from "../linux/runtime.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { probeFaults, withWorkaround } from "../model/diagnostics/probe.ts"
 import { creatorField } from "../model/tokens.ts"
 import { assembleDaemon } from "./assemble-daemon.ts"
 import { cleanUpAfterLeave } from "./cleanup.ts"
 import { openMembership } from "./cluster-access.ts"
+import { IdleRuntime } from "./idle-runtime.ts"
 import { prepareHost } from "./prepare-host.ts"
 import type { DaemonOptions, Startup } from "./startup.ts"
 
@@ -79,7 +81,10 @@ async function start(startup: Startup) {
     stop(0)
   }
   const nodeApi = assembleDaemon({ ...startup, ...host, ...membership, afterLeaving })
-  components.add({ loopDelay })
+  const { id: nodeId, server } = nodeApi.node
+  const mayPause = () => server?.status().role !== "leader" || server.status().members.length === 1
+  const idleRuntime = new IdleRuntime({ nodeId, runtime: bunRuntime, clock: systemClock, mayPause })
+  components.add({ loopDelay, idleRuntime })
   await components.start()
   return { ...host, ...membership, ...nodeApi }
 }

@@ -88,8 +88,6 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   const node = loadIdentity(options["data-dir"])
   const ignored = node ? ignoredOptions({ mode, options, origins: context.origins }, node) : []
   for (const warning of [...ignored, ...ignoredOnHost(context, options)]) log.warn(warning)
-  // The executable starts with raised thresholds of the JIT compiler (scripts/compile.ts).
-  Bun.unsafe.setJITPolicy(1)
   return output.deferDuring(daemon.done)
 }
 
