@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test"
-import { sleep, Timer, waitAtMost } from "./clock.ts"
+import { aligned, sleep, Timer, waitAtMost } from "./clock.ts"
 import { ManualClock } from "./manual-clock.ts"
 
 /** A timer that records the time of each run. */
@@ -12,6 +12,33 @@ function recording(task: (timer: Timer) => unknown = () => {}) {
   })
   return { clock, runs, timer }
 }
+
+describe("periodic timers", () => {
+  test("that began at any times wake the process once a second, and no interval is long or much too short", () => {
+    const clock = new ManualClock(0)
+    const intervals = [1_000, 1_000, 2_000, 3_000, 5_000, 10_000]
+    const runs = intervals.map((ms) => {
+      clock.advance(163)
+      const times = [clock.now()]
+      new Timer(clock, () => times.push(clock.now())).repeat(ms)
+      return times
+    })
+    clock.advance(80_000)
+    expect(new Set(runs.flat().filter((at) => at > 20_000 && at <= 80_000)).size).toBe(60)
+    const shares = runs.flatMap((times, n) => times.slice(1).map((at, run) => (at - times[run]!) / intervals[n]!))
+    expect([Math.min(...shares), Math.max(...shares)]).toEqual([0.9, 1])
+  })
+
+  test("follow the monotonic clock, which differs between nodes, and not the time of day", () => {
+    const at = (monotonic: number) => ({ now: () => 5_000, monotonic: () => monotonic, after: () => () => {} })
+    expect([aligned(at(120), 10_000), aligned(at(730), 10_000)]).toEqual([9_880, 9_270])
+  })
+
+  test("keep an interval that fits no alignment, and count from the given start", () => {
+    const clock = new ManualClock(1_040)
+    expect([aligned(clock, 375), aligned(clock, 2_000, 1_010), aligned(clock, 250, 0)]).toEqual([375, 1_960, 0])
+  })
+})
 
 describe("Timer", () => {
   test("set replaces a pending run", () => {

@@ -8,6 +8,22 @@ export interface Clock {
   after(ms: number, callback: () => void): () => void
 }
 
+/** Periodic timers meet at multiples of the first of these that divides their interval. */
+const ALIGNMENTS_MS = [1_000, 500, 250]
+/** Failure detectors count intervals, so none may be much shorter than the others. */
+const SHORTENED_SHARE_MAX = 0.1
+
+/**
+ * The delay until the next run of a periodic timer, so that all such timers wake the process together. That run is
+ * `intervalMs` after `since`, or up to a tenth less. The monotonic clock begins with the process, so nodes do not fall
+ * in step with each other.
+ */
+export function aligned(clock: Clock, intervalMs: number, since = clock.monotonic()): number {
+  const alignmentMs = ALIGNMENTS_MS.find((each) => intervalMs % each === 0)
+  const earlierMs = alignmentMs ? Math.min(since % alignmentMs, intervalMs * SHORTENED_SHARE_MAX) : 0
+  return Math.max(0, Math.ceil(since - earlierMs + intervalMs - clock.monotonic()))
+}
+
 /** Resolves after `ms`. */
 export function sleep(clock: Clock, ms: number): Promise<void> {
   return new Promise((resolve) => clock.after(ms, resolve))
@@ -49,9 +65,9 @@ export class Timer {
     if (!this.isPending) this.set(ms)
   }
 
-  /** Runs the task after `ms`, and again `ms` after it has returned or its promise has resolved, until `close`. */
+  /** Runs the task after `ms`, and again `ms` after it has returned or its promise has resolved, until `close`. See `aligned`. */
   repeat(ms: number): void {
-    this.#start(ms, () => {
+    this.#start(aligned(this.clock, ms), () => {
       const running = this.task()
       if (running instanceof Promise) void running.then(() => this.repeat(ms))
       else this.repeat(ms)

@@ -6,7 +6,7 @@ import { localAddresses } from "../agent/host/host-facts.ts"
 import { type Identity, saveIdentity } from "../agent/host/identity.ts"
 import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
 import type { LocalNode } from "../agent/node-api.ts"
-import { type Clock, Timer } from "../base/clock.ts"
+import { aligned, type Clock, Timer } from "../base/clock.ts"
 import { isIPv4 } from "node:net"
 import { asOvlError, OvlError, tryOr } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
@@ -91,7 +91,7 @@ export class NodeFactsReporter {
 
   /** Reports periodically. */
   start(): void {
-    this.#timer.set(Math.max(REPORT_INTERVAL_MS, REPORT_DUTY_FACTOR * this.#searchMs))
+    this.#timer.set(aligned(this.#o.clock, Math.max(REPORT_INTERVAL_MS, REPORT_DUTY_FACTOR * this.#searchMs)))
   }
 
   close(): void {

@@ -1,6 +1,13 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { type Check, Checker, type ProbeResult, PROBES_RUNNING_MAX, TURN_MAX_MS } from "./checker.ts"
+import {
+  ALIGNED_CHECKS_MAX,
+  type Check,
+  Checker,
+  type ProbeResult,
+  PROBES_RUNNING_MAX,
+  TURN_MAX_MS,
+} from "./checker.ts"
 
 const PASSING = { isPassing: true, output: "up" }
 const FAILING = { isPassing: false, output: "down" }
@@ -47,17 +54,18 @@ test("a target that falls silent after a probe fails within two intervals", asyn
 test("until a check has passed it is probed more often, less so with its age; afterwards at its interval", async () => {
   const { starts, target, watch, pass } = world()
   target.answer = FAILING
-  watch()
+  const stop = watch()
   await pass(60_000)
   expect(starts.slice(0, 3)).toEqual([0, 50, 100])
   expect(starts.at(-1)! - starts.at(-2)!).toBeCloseTo(2_000)
+  stop()
   target.answer = PASSING
   starts.length = 0
   watch("b")
   await pass(1)
   target.answer = FAILING
   await pass(3_999)
-  expect(starts.filter((at) => at % 2_000 === 0)).toEqual([60_000, 62_000, 64_000])
+  expect(starts).toEqual([60_000, 62_000, 64_000])
 })
 
 test("equal checks share their probes, which end with the last listener", async () => {
@@ -105,4 +113,19 @@ test("probes start a few in each turn, a bounded number runs, and the others fol
   await new Promise(setImmediate)
   while (turns.length > 0) turns.pop()!()
   expect(answers).toHaveLength(PROBES_RUNNING_MAX + 1)
+})
+
+test.each([
+  [ALIGNED_CHECKS_MAX - 5, 1],
+  [ALIGNED_CHECKS_MAX, 6],
+])("with %i checks and five that began later, probes start at %i moments of an interval", async (count, moments) => {
+  const { starts, watch, pass } = world()
+  for (let n = 0; n < count + 5; n++) {
+    if (n >= count) await pass(170)
+    watch(String(n))
+  }
+  await pass(12_000)
+  starts.length = 0
+  await pass(2_000)
+  expect([starts.length, new Set(starts).size]).toEqual([count + 5, moments])
 })

@@ -1,5 +1,5 @@
 /** Runs the probes of health checks: at once, then at their intervals, never two of one check at a time. */
-import { type Clock, Timer } from "../../base/clock.ts"
+import { aligned, type Clock, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
 
@@ -15,6 +15,8 @@ export const TURN_MAX_MS = 2
 /** Until a check has passed, its pause is this share of its age, from the minimum up to its interval. */
 const STARTING_PAUSE_SHARE = 0.1
 const STARTING_PAUSE_MIN_MS = 50
+/** So many checks wake the daemon together. More keep their own times, so that their probes come in no bursts. */
+export const ALIGNED_CHECKS_MAX = 32
 
 export interface ProbeResult {
   isPassing: boolean
@@ -150,10 +152,16 @@ export class Checker {
     if (timer.isClosed) return
     this.#counts[result ? (result.isPassing ? "passing" : "failing") : "skipped"]++
     if (result?.isPassing) entry.startingSince = null
-    timer.set(Math.max(0, startedAt + pauseMs(entry, startedAt) - this.#clock.monotonic()))
+    timer.set(this.#untilNextProbe(entry, startedAt))
     if (!result) return
     entry.last = result
     for (const listener of entry.listeners) listener(result)
+  }
+
+  #untilNextProbe(entry: Entry, startedAt: number): number {
+    const ms = pauseMs(entry, startedAt)
+    if (this.#entries.size <= ALIGNED_CHECKS_MAX) return aligned(this.#clock, ms, startedAt)
+    return Math.max(0, startedAt + ms - this.#clock.monotonic())
   }
 }
 

@@ -3,7 +3,7 @@
  * notifications wake it. Changes that arrive together are one check, done in slices so that other work runs
  * in between; after an expensive check it pauses, so that a busy host is not slowed down further.
  */
-import { Timer } from "../../base/clock.ts"
+import { aligned, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Kernel, KernelWatch, KernelChanges } from "../../kernel/kernel.ts"
 import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../../model/kernel/dataplane.ts"
@@ -133,7 +133,7 @@ export class DriftWatch {
     this.#follow(watch, now)
     this.#scheduleTouched(watch.read(), now)
     if (now < this.#nextPoll) return
-    this.#nextPoll = now + POLLED_STATE_INTERVAL_MS
+    this.#nextPoll = Math.floor(this.#o.clock.monotonic()) + aligned(this.#o.clock, POLLED_STATE_INTERVAL_MS)
     this.#scheduleTouched(watch.poll(), now)
   }
 

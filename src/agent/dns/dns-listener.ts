@@ -2,7 +2,7 @@
  * DNS listener, UDP and TCP. The sockets are created in a given namespace, such as the hidden one of a network for its
  * gateway address, and served by this process's event loop.
  */
-import { type Clock, Timer } from "../../base/clock.ts"
+import { aligned, type Clock, Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import { LISTENER_LEASE_MS, LISTENER_RENEWAL_MS } from "../../base/limits.ts"
 import type { DnsTransport } from "../../dns/answer.ts"
@@ -140,7 +140,7 @@ class LeaseRenewal {
     this.#renewedAt = this.#clock.monotonic()
     // A firewall in the namespace may refuse the datagram.
     tryOr(undefined, this.#send)
-    this.timer.set(LISTENER_RENEWAL_MS - (Math.floor(this.#renewedAt) % LISTENER_RENEWAL_MS))
+    this.timer.set(aligned(this.#clock, LISTENER_RENEWAL_MS))
   }
 }
 

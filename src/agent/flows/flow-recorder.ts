@@ -1,5 +1,5 @@
 /** Has a `NetworkRecorder` for each network that records flows and has, or had, an endpoint on this node. */
-import { Timer } from "../../base/clock.ts"
+import { aligned, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { FlowsAnswer, FlowsRequest } from "../../model/flows/flow.ts"
@@ -122,6 +122,6 @@ export class FlowRecorder implements Component {
       await recorder.flush()
       if (this.#isSynced && recorder.isUnused && !this.#hasEndpoint(id)) this.#tryDiscard(id)
     }
-    if (this.#recorders.size > 0) this.#timer.set(READ_INTERVAL_MS)
+    if (this.#recorders.size > 0) this.#timer.set(aligned(this.#o.clock, READ_INTERVAL_MS))
   }
 }

@@ -18,8 +18,8 @@ export const PATHS_PER_TURN_MAX = 32
 /** Time between two checks of a path. One with a fault is checked in every turn. */
 export const PATH_CHECK_INTERVAL_MS = 10_000
 
-/** A timer may fire slightly early, which must not cost a turn. */
-const TIMER_SLACK_MS = 100
+/** Turns may be a little closer than PATH_TURN_MS, which must not cost one. */
+const TIMER_SLACK_MS = PATH_TURN_MS / 4
 /** A pair that uses the tunnel is asked this often which direction is blocked; that takes a round through the leader. */
 const DIRECTION_INTERVAL_MS = 30_000
 

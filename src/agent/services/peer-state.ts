@@ -61,6 +61,18 @@ export class PeerState {
     return isSilent(this.reach)
   }
 
+  /** Turns until the next one that asks, while the daemon answers; otherwise 1. */
+  get turnsUntilAsked(): number {
+    return Math.max(1, ASK_TURNS - this.#turnsWithoutDaemon)
+  }
+
+  /** Counts turns that were left out, but never the one that asks. */
+  skip(turns: number): void {
+    const skipped = Math.min(turns, this.turnsUntilAsked - 1)
+    this.#silentTurns += skipped
+    this.#turnsWithoutDaemon += skipped
+  }
+
   /** The kernel of an outdated host still has the endpoints that its daemon has seen. */
   reachOn(networkId: string): Reach | undefined {
     if (this.reach !== "outdated") return this.reach

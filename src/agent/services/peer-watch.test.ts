@@ -68,14 +68,41 @@ function world(count: number, saved: string[] | null = null, services = [web]) {
   }
   pass(SECOND_MS)
   const failing = () => remote.filter(({ id }) => watch.verdictOf(memberId(web.id, id))?.isPassing === false)
-  return { state, remote, pass, failing, reach: () => watch.reachOf(remote[0]!) }
+  const change = () => watch.applyBatch({ ...batch, snapshot: false })
+  return { clock, change, state, remote, pass, failing, reach: () => watch.reachOf(remote[0]!) }
 }
 
 test("a host costs one probe a second, whatever the number of its members", () => {
   const { state, pass, reach, failing } = world(2 * PART_MAX_ENTRIES + 1)
+  pass(10 * SECOND_MS)
   state.sent = 0
   pass(10 * SECOND_MS)
   expect([state.sent, reach(), failing()]).toEqual([10, "daemon", []])
+})
+
+test("hosts that answer wake this node once a second", () => {
+  const { clock, pass } = world(1)
+  pass(10 * SECOND_MS)
+  const start = clock.next()!
+  for (let wakeUps = 0; wakeUps < 10; wakeUps++) clock.advance(clock.next()! - clock.now())
+  expect(clock.next()! - start).toBe(10 * SECOND_MS)
+})
+
+test.each([0, 1, 2, 3])("a change %i turns after a probe neither hastens nor delays probes and silence", (turns) => {
+  const { clock, change, state, pass, reach } = world(1)
+  pass(10 * SECOND_MS)
+  for (state.sent = 0; state.sent === 0; ) clock.advance(clock.next()! - clock.now())
+  Object.assign(state, { runs: false, sent: 0 })
+  pass(turns * TURN_MS)
+  change()
+  pass((ASK_TURNS - 1 - turns) * TURN_MS)
+  expect(state.sent).toBe(0)
+  pass(TURN_MS)
+  expect(state.sent).toBe(1)
+  pass((SILENT_TURNS - ASK_TURNS - 1) * TURN_MS)
+  expect(reach()).toBe("daemon")
+  pass(TURN_MS)
+  expect(reach()).toBe("nothing")
 })
 
 test("a list that contradicts the catalog counts from the second answer on, and outlasts the daemon", () => {

@@ -2,7 +2,7 @@
  * Watches the hosts of the members that this node sends connections to, without any server: one probe a second for each
  * host. Its daemon answers with the members that pass. While it does not, its kernel is asked whether the host lives.
  */
-import { Timer } from "../../base/clock.ts"
+import { aligned, Timer } from "../../base/clock.ts"
 import { randomHex } from "../../base/random.ts"
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
@@ -19,6 +19,8 @@ import { ASK_TURNS, PeerState, TURN_MS } from "./peer-state.ts"
 
 /** Hosts that the status names. */
 const NAMED_MAX = 5
+/** While so many hosts all answer, they are asked in one turn, and the turns between two probes are left out. */
+const ASKED_TOGETHER_MAX = 16
 
 export interface PeerWatchOptions
   extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "clock" | "random"> {
@@ -57,6 +59,10 @@ export class PeerWatch implements Component {
   #hasPeersOfCatalog = false
   #isOutdated = false
   #turnsSinceUpdate = 0
+  /** The end of the last turn, on the monotonic clock. */
+  #turnedAt = 0
+  /** The timer leaves out turns. */
+  #isResting = false
 
   constructor(options: PeerWatchOptions) {
     this.#o = options
@@ -77,12 +83,17 @@ export class PeerWatch implements Component {
     const isIdle = this.#o.serviceTracker.services.size + this.#peers.size + this.#silentIds.size === 0
     if (isIdle || (!snapshot && changes.length === 0)) return
     this.#isOutdated = true
-    this.#timer.setUnlessPending(TURN_MS)
+    if (!this.#isResting) return this.#timer.setUnlessPending(TURN_MS)
+    const restedMs = this.#o.clock.monotonic() - this.#turnedAt
+    this.#endRest(Math.floor(restedMs / TURN_MS))
+    this.#timer.set(TURN_MS - (restedMs % TURN_MS))
   }
 
   receive(answer: HealthPacket, source: string): void {
     const peer = this.#byRound.get(answer.round)
-    if (peer?.path.vtep === source) this.#following(peer, () => peer.daemonAnswered(answer, this.#o.catalog))
+    if (peer?.path.vtep !== source) return
+    this.#following(peer, () => peer.daemonAnswered(answer, this.#o.catalog))
+    this.#restIfAllAnswer()
   }
 
   problems(): Problem[] {
@@ -100,7 +111,8 @@ export class PeerWatch implements Component {
   }
 
   #turn(): void {
-    const { catalog, hasServer } = this.#o
+    const { catalog, hasServer, clock } = this.#o
+    this.#endRest(ASK_TURNS)
     // It reads all members, so the changes of a second share one.
     if (++this.#turnsSinceUpdate >= ASK_TURNS || this.#peers.size === 0) this.#updatePeers()
     for (const peer of this.#peers.values()) {
@@ -111,7 +123,22 @@ export class PeerWatch implements Component {
     }
     if (!this.#peers.values().some(({ lacksDaemon }) => lacksDaemon)) this.#closeCaptures()
     if (this.#hasPeersOfCatalog) this.#saveSilent()
-    if (this.#peers.size > 0) this.#timer.set(TURN_MS)
+    if (this.#peers.size === 0) return
+    this.#turnedAt = clock.monotonic()
+    this.#timer.set(aligned(clock, TURN_MS))
+    this.#restIfAllAnswer()
+  }
+
+  #restIfAllAnswer(): void {
+    if (this.#isOutdated || this.#peers.size > ASKED_TOGETHER_MAX) return
+    const turns = Math.min(...this.#peers.values().map((peer) => peer.turnsUntilAsked))
+    this.#isResting = turns > 1
+    if (this.#isResting) this.#timer.set(aligned(this.#o.clock, turns * TURN_MS, this.#turnedAt))
+  }
+
+  #endRest(turns: number): void {
+    if (this.#isResting) for (const peer of this.#peers.values()) peer.skip(turns)
+    this.#isResting = false
   }
 
   #saveSilent(): void {

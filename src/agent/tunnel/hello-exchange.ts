@@ -8,7 +8,8 @@ import type { DeviceSync } from "./device-sync.ts"
 import { decodeHello, encodeHello, type Hello, isCandidate } from "./messages.ts"
 import type { PathFinder } from "./path-finder.ts"
 
-const HELLO_INTERVAL_MS = 9_000
+/** Ticks are a second apart, so both intervals end shortly before one. */
+const HELLO_INTERVAL_MS = 8_900
 /** Hello interval after an unanswered hello, and during NAT traversal. */
 const HELLO_RETRY_MS = 900
 /** A path counts as broken after this many consecutive unanswered hellos. */

@@ -16,6 +16,8 @@ export const ANSWER_AGE_MAX_MS = 5_000
 const PATHS_MAX = 48
 /** A timer may fire slightly early. */
 const TIMER_SLACK_MS = 20
+/** Of a longer interval, which would otherwise take a round more whenever its first round was late. */
+const TIMER_SLACK_SHARE = 0.02
 
 export const RANK = { direct: 0, relay: 1, link: 2, relayOverLink: 3 }
 
@@ -129,7 +131,8 @@ export class PairPaths {
 
   #takeTurn(endpoint: string, now: number, intervalMs: number): boolean {
     const known = this.#paths.get(endpoint)
-    const isDue = known ? now - known.sentAt >= intervalMs - TIMER_SLACK_MS : this.#paths.size < PATHS_MAX
+    const slackMs = Math.max(TIMER_SLACK_MS, intervalMs * TIMER_SLACK_SHARE)
+    const isDue = known ? now - known.sentAt >= intervalMs - slackMs : this.#paths.size < PATHS_MAX
     if (!isDue || !Number.isFinite(intervalMs)) return false
     const path = known ?? { endpoint, sentAt: now, lost: 0, works: false, overLink: null, seen: null }
     this.#paths.set(endpoint, path)

@@ -2,7 +2,7 @@
  * Runs the node's tunnel while the cluster needs it (`clusterUsesTunnel`), and reports its keys to the cluster.
  * Otherwise it has no timer, socket or kernel object.
  */
-import { type Clock, sleep, Timer } from "../../base/clock.ts"
+import { aligned, type Clock, sleep, Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Measure } from "../../base/measures.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
@@ -323,6 +323,7 @@ export class TunnelManager {
 
 /** Runs a task one at a time: on request, and again after the milliseconds that it returns (null: only on request). */
 class PassLoop {
+  readonly #clock: Clock
   readonly #timer: Timer
   readonly #pass: () => Promise<number | null>
   #last: Promise<void> = Promise.resolve()
@@ -330,6 +331,7 @@ class PassLoop {
 
   /** `pass` must not reject. */
   constructor(clock: Clock, pass: () => Promise<number | null>) {
+    this.#clock = clock
     this.#timer = new Timer(clock, () => this.run())
     this.#pass = pass
   }
@@ -342,7 +344,7 @@ class PassLoop {
       this.#isQueued = false
       this.#timer.cancel()
       const nextMs = this.#timer.isClosed ? null : await this.#pass()
-      if (nextMs !== null) this.#timer.set(nextMs)
+      if (nextMs !== null) this.#timer.set(aligned(this.#clock, nextMs))
     })
     return this.#last
   }

@@ -49,7 +49,7 @@ beforeEach(() => {
     turn = then
     return () => {}
   }
-  const clock = { after } as unknown as Clock
+  const clock = { after, monotonic: () => 0 } as unknown as Clock
   underlay = new MtuMonitor({
     kernel: { hostFacts: () => FACTS, pathMtu: (_, to) => pathMtus.get(to) ?? null },
     catalog,

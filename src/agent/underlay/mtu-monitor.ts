@@ -2,7 +2,7 @@
  * Measures the underlay's MTU: the smallest one on the paths to all members, by the host's routes and devices. Changes
  * are reported to the cluster, whose networks use the smallest MTU of all nodes.
  */
-import { Timer } from "../../base/clock.ts"
+import { aligned, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
@@ -76,7 +76,7 @@ export class MtuMonitor {
     } catch (error) {
       this.#o.log.warn("cannot check the underlay's MTU", { why: asOvlError(error).message })
     }
-    this.#timer.set(MTU_CHECK_INTERVAL_MS)
+    this.#timer.set(aligned(this.#o.clock, MTU_CHECK_INTERVAL_MS))
   }
 
   #check(): void {

@@ -3,7 +3,7 @@
  * notification for a mount that is lost in another mount namespace, so the directories of the host's files are watched.
  */
 import { lstatSync, readdirSync, readlinkSync, realpathSync, statSync } from "node:fs"
-import { Timer } from "../../base/clock.ts"
+import { aligned, Timer } from "../../base/clock.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
 import { listMounts } from "../../linux/mounts.ts"
@@ -52,7 +52,8 @@ export class EtcMountKeeper {
     // Watch first: a replacement after the comparison must not be missed.
     const isWatched = this.#files.whenReplaced(() => this.#timer.set(CHECK_DELAY_MS))
     const state = stateOfHostFiles()
-    if (state === this.#seen) return this.#timer.set(isWatched ? CHECK_INTERVAL_MS : UNWATCHED_INTERVAL_MS)
+    if (state === this.#seen)
+      return this.#timer.set(aligned(this.#o.clock, isWatched ? CHECK_INTERVAL_MS : UNWATCHED_INTERVAL_MS))
     this.#seen = state
     this.#files.cancel()
     void this.#restore()

@@ -6,8 +6,10 @@
  * needs the state, and only while this process can notice a new rule: it belongs to a socket (Linux 5.12), and ends with
  * the daemon. A downgrade therefore finds nothing of it.
  */
+import { Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import { LinuxError } from "../../linux/errno.ts"
+import { systemClock } from "../../linux/system-clock.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { OwnVxlan } from "../../model/kernel/firewall.ts"
@@ -25,7 +27,7 @@ const DELETION = deletionOf({ family: "inet", name: TABLE })
 /** While packets are tracked, a changed rule set is read this much later: a firewall loads in many transactions. */
 const REREAD_DELAY_MS = 1_000
 /** The kernel does not report the rules of iptables-legacy, so tracking resumes as soon as it has any table. */
-const LEGACY_POLL_MS = 250
+const LEGACY_POLL_MS = 1_000
 
 export function untrackedTable({ local, port, firstVni, lastVni }: OwnVxlan): Table {
   const chain = (hook: "prerouting" | "output", address: typeof saddr) => {
@@ -37,7 +39,7 @@ export function untrackedTable({ local, port, firstVni, lastVni }: OwnVxlan): Ta
 
 export class UntrackedVxlan {
   #wanted: OwnVxlan | null = null
-  #installed: { vxlan: OwnVxlan; owner: NetfilterSocket; poll: NodeJS.Timeout } | null = null
+  #installed: { vxlan: OwnVxlan; owner: NetfilterSocket; poll: Timer } | null = null
   #stopWatching: (() => void) | null = null
   #reread: NodeJS.Timeout | undefined
 
@@ -75,8 +77,9 @@ export class UntrackedVxlan {
     this.#installed ??= {
       vxlan,
       owner: NetfilterSocket.open(HOST_NAMESPACE),
-      poll: setInterval(() => hasLegacyTables(this.#wanted!) && this.#stop(), LEGACY_POLL_MS).unref(),
+      poll: new Timer(systemClock, () => hasLegacyTables(this.#wanted!) && this.#stop()),
     }
+    if (!this.#installed.poll.isPending) this.#installed.poll.repeat(LEGACY_POLL_MS)
     this.#installed.vxlan = vxlan
     this.#installed.owner.commit([...deletion, ...creationOf(untrackedTable(vxlan), true)], FAMILY_INET)
   }
@@ -85,7 +88,7 @@ export class UntrackedVxlan {
     if (this.#installed === null) return
     const { owner, poll } = this.#installed
     this.#installed = null
-    clearInterval(poll)
+    poll.close()
     // Closing alone removes the table too, but only after a grace period.
     tryOr(undefined, () => owner.commit([DELETION], FAMILY_INET))
     owner.release()

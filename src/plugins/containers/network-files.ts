@@ -4,6 +4,8 @@
  */
 import { lstatSync, mkdirSync, readdirSync, readFileSync, rmSync } from "node:fs"
 import { join } from "node:path"
+import { systemClock } from "../../linux/system-clock.ts"
+import { Timer } from "../../base/clock.ts"
 import type { Component } from "../../agent/components.ts"
 import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
 import type { Events, LocalNode } from "../../agent/node-api.ts"
@@ -160,12 +162,13 @@ export function startNetworkFilesSync(options: NetworkFilesSyncOptions): Compone
   const unsubscribe = options.events.subscribe((event) => {
     if (COMPARED_EVENTS.includes(event.type)) compare()
   })
-  const interval = setInterval(() => void synced.then(compare), COMPARE_INTERVAL_MS)
+  const timer = new Timer(systemClock, () => synced.then(compare))
+  timer.repeat(COMPARE_INTERVAL_MS)
   return {
     problems: () => problems,
     close: () => {
       closed = true
-      clearInterval(interval)
+      timer.close()
       unsubscribe()
     },
   }

@@ -1,6 +1,8 @@
 /** Assembles the driver: handlers for Docker's calls, and the periodic comparison that makes up for missed calls. */
 import { networkNotSecure, plainSuccessor, problemOf } from "../../agent/endpoints/secure-successor.ts"
+import { Timer } from "../../base/clock.ts"
 import { messageOf, nullIfNotFound } from "../../base/errors.ts"
+import { systemClock } from "../../linux/system-clock.ts"
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
@@ -31,7 +33,7 @@ export class DockerDriver {
   readonly #stopped: StoppedContainers
   readonly #egress: ContainerEgress
   readonly #options: ContainerOptions
-  readonly #timer = setInterval(() => this.#tick(), UNSETTLED_INTERVAL_MS)
+  readonly #timer = new Timer(systemClock, () => this.#tick())
   readonly #unsubscribe: () => void
   readonly #unsubscribeLabels: () => void
   /** On the monotonic clock. */
@@ -56,6 +58,7 @@ export class DockerDriver {
       ...networkCalls(this.#mirror),
       ...endpointCalls(context, this.#mirror, this.#endpoints, { egress: this.#egress, options: this.#options }),
     }
+    this.#timer.repeat(UNSETTLED_INTERVAL_MS)
     this.#endpoints.resolvers.update({ running: true })
     void context.synced.then(() => {
       this.#isSynced = true
@@ -124,7 +127,7 @@ export class DockerDriver {
   }
 
   close(): void {
-    clearInterval(this.#timer)
+    this.#timer.close()
     this.#unsubscribe()
     this.#unsubscribeLabels()
     this.#egress.close()

@@ -1,5 +1,7 @@
 /** Starts Docker's driver where a Docker socket is found, also when Docker comes later, and follows the engine. */
 import { statSync } from "node:fs"
+import { systemClock } from "../../linux/system-clock.ts"
+import { aligned, waitAtMost } from "../../base/clock.ts"
 import { StateFiles } from "../../agent/host/state-file.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
@@ -126,9 +128,8 @@ class EngineConnection implements DockerPlugin {
     const { promise, resolve } = Promise.withResolvers<void>()
     const isWatched = this.#changes.whenReplaced(resolve)
     const isAbsent = identityOf(this.#socket) === this.#podmanFile
-    const timer = setTimeout(resolve, isWatched && isAbsent ? ABSENT_PAUSE_MS : CONNECT_PAUSE_MS)
-    await promise
-    clearTimeout(timer)
+    const pauseMs = isWatched && isAbsent ? ABSENT_PAUSE_MS : CONNECT_PAUSE_MS
+    await waitAtMost(systemClock, aligned(systemClock, pauseMs), promise)
   }
 }
 

@@ -7,7 +7,7 @@ import { existsSync, type FSWatcher, watch } from "node:fs"
 import { dirname } from "node:path"
 import type { AgentContext } from "../../agent/components.ts"
 import type { NameServers } from "../../agent/dns/name-servers.ts"
-import { Timer } from "../../base/clock.ts"
+import { aligned, Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import { reversedAddress, withoutPodmanDomain } from "../../dns/workload-names.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
@@ -96,7 +96,7 @@ export class MixedNetworks {
     const isUsed = endpoints.length > 0
     // The directory appears with the first container on a bridge network.
     this.#watch(isUsed ? [dirname(AARDVARK_DIRECTORY), AARDVARK_DIRECTORY].filter((path) => existsSync(path)) : [])
-    if (isUsed) this.#later.set(REREAD_INTERVAL_MS)
+    if (isUsed) this.#later.set(aligned(this.#o.clock, REREAD_INTERVAL_MS))
     const bridgeNetworks = isUsed ? readBridgeNetworks() : []
     const containers = new Map<string, MixedContainer>()
     for (const [netns, own] of Map.groupBy(endpoints, (each) => each.netns!)) {

@@ -2,7 +2,7 @@
 import * as z from "zod"
 import type { AgentContext, Component } from "../../agent/components.ts"
 import type { FormerAddresses } from "../../agent/reservations/former-addresses.ts"
-import { type Clock, Timer } from "../../base/clock.ts"
+import { aligned, type Clock, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -31,7 +31,7 @@ export function removedPodmanContainers({ node, former, clock, log }: RemovedCon
     isDueSoon = false
     known = new Set(stopped())
     if (known.size === 0) return
-    timer.set(INTERVAL_MS)
+    timer.set(aligned(clock, INTERVAL_MS))
     const networks = new Map((await listContainers()).map(({ Id, Networks }) => [Id, Networks ?? []]))
     const entries = new Set(stopped().filter((each) => known.has(each)))
     former.orphan((each) => entries.has(each) && !networks.has(each.containerId))

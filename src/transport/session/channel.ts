@@ -3,7 +3,7 @@
  * one write, limits the queue to a slow peer, sends and checks keep-alives, and closes with a reason.
  */
 import { assert } from "../../base/assert.ts"
-import { type Clock, Timer } from "../../base/clock.ts"
+import { aligned, type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { encodeFrame, type Frame, FrameDecoder, FrameType } from "./frames.ts"
 import type { PeerLimits } from "../peer.ts"
@@ -180,7 +180,7 @@ export class Channel {
     if (!this.#sentSinceTick) this.send(FrameType.keepAlive, 0, undefined)
     this.#receivedSinceTick = false
     this.#sentSinceTick = false
-    this.#ticks.set(this.#keepAliveMs)
+    this.#ticks.set(aligned(this.#options.clock, this.#keepAliveMs))
   }
 
   #wireGone(error?: OvlError): void {

@@ -6,10 +6,12 @@ import { Host } from "../host.ts"
 
 const START = Date.now()
 const random = new SeededRandom(1)
+/** The monotonic clock of a process begins with its start, and periodic timers are aligned to that clock. */
+const offsetsMs = new WeakMap<Host, number>()
 
 export const systemClock: Clock = {
   now: () => START + Host.current.now,
-  monotonic: () => Host.current.now,
+  monotonic: () => Host.current.now + offsetsMs.getOrInsertComputed(Host.current, () => random.below(1_000)),
   // As `setTimeout`, which waits for at least a millisecond.
   after: (ms, callback) => Host.current.after(Math.max(1, ms), callback),
 }
