@@ -253,6 +253,7 @@ export class DataPlane {
    */
   checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean, egressPorts = true): void {
     const { timer, transits, reconciler } = this.#parts
+    timer.noteChange()
     // Without a catalog there is no desired state to compare with.
     if (timer.last === null || this.#pendingRecords > 0 || transits.pendingChange) return
     this.removals.finish()
@@ -268,7 +269,8 @@ export class DataPlane {
 
   /** Call with each batch after the catalog has applied it. */
   applyBatch(batch: ChangeBatch, source: BatchSource = "cluster"): void {
-    const { filters, antiSpoof, reconciler, programmed, services, repairs, transits } = this.#parts
+    const { filters, antiSpoof, reconciler, programmed, services, repairs, transits, timer } = this.#parts
+    if (batch.changes.length > 0 || source === "here") timer.noteChange()
     const tenantsBefore = this.#tenants
     if (batch.snapshot) this.#tenants = this.#o.catalog.nodes.get(this.#o.nodeId)?.tenants?.join()
     if (source === "disk") return this.#restoreFromCache()

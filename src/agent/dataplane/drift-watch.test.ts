@@ -1,7 +1,7 @@
 /** The drift watch over a kernel in memory: changes by others are repaired within 2 s and reported. */
 import { afterEach, beforeEach, describe, expect, mock, spyOn, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { RECONCILE_INTERVAL_MS } from "./reconcile-timer.ts"
+import { QUIET_SCRUB_INTERVAL_MS, RECONCILE_INTERVAL_MS, SCRUBS_AFTER_CHANGE } from "./reconcile-timer.ts"
 import { silentLog } from "../../base/log.ts"
 import { snapshotOf } from "../../cluster/stream/interest-filter.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
@@ -11,6 +11,7 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import { type Operation, renderPlan } from "../../model/kernel/operation.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { serviceRecord } from "../../model/services/fixture.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 import { DataPlane } from "./dataplane.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
@@ -31,6 +32,7 @@ const ROUTES = [
 let clock: ManualClock
 let kernel: FakeKernel
 let catalog: Catalog
+let serviceTracker: ServiceTracker
 let dataplane: DataPlane
 let watch: DriftWatch
 let events: string[]
@@ -75,8 +77,9 @@ afterEach(() => {
 function newDataPlane(): DataPlane {
   const bus = new EventBus(clock, silentLog, "h1")
   bus.subscribe(({ type, message }) => events.push(`${type}: ${message.replaceAll(/1-[0-9a-f]{10}/g, "RED")}`))
+  serviceTracker = new ServiceTracker(catalog)
   return new DataPlane({
-    serviceTracker: new ServiceTracker(catalog),
+    serviceTracker,
     kernel,
     catalog,
     nodeId: NODE_1,
@@ -296,6 +299,47 @@ describe("the timer", () => {
     const { lastReconcile } = dataplane.health()
     expect(reconcilesOfThreeIntervals()).toBe(0)
     expect(dataplane.health().lastReconcile).not.toBe(lastReconcile)
+  })
+
+  const scrubsWithin = (ms: number) => {
+    const scrubs = spyOn(kernel, "listHiddenNamespaces").mockClear()
+    clock.advance(ms)
+    return scrubs.mock.calls.length
+  }
+
+  test("scrubs once a minute while nothing changes, which repairs an unreported change", () => {
+    expect(scrubsWithin(SCRUBS_AFTER_CHANGE * RECONCILE_INTERVAL_MS)).toBe(SCRUBS_AFTER_CHANGE)
+    expect(scrubsWithin(5 * QUIET_SCRUB_INTERVAL_MS)).toBe(5)
+    const before = world()
+    kernel.host.perform({ op: "link-del", ...VXLAN })
+    clock.advance(QUIET_SCRUB_INTERVAL_MS)
+    expect(world()).toEqual(before)
+  })
+
+  test.each([
+    ["catalog", () => change("f".repeat(64), null)],
+    ["kernel", () => kernel.watching!.changed([NS], false)],
+  ])("scrubs at the short interval again after a change of the %s", (_, makeChange) => {
+    clock.advance(2 * QUIET_SCRUB_INTERVAL_MS)
+    makeChange()
+    expect(scrubsWithin(SCRUBS_AFTER_CHANGE * RECONCILE_INTERVAL_MS)).toBe(SCRUBS_AFTER_CHANGE)
+  })
+
+  test("finds a program on a published port at the short interval on a quiet node too", () => {
+    const publish = [parsePortMapping("22:80")]
+    const value = serviceRecord(1, RED, { select: "any", publish, transit: { vni: 255, slots: {} } })
+    const batch = { revision: 2, snapshot: false, changes: [{ type: "service" as const, id: value.id, value }] }
+    catalog.apply(batch)
+    serviceTracker.applyBatch(batch)
+    dataplane.applyBatch(batch)
+    clock.advance(2 * QUIET_SCRUB_INTERVAL_MS)
+    expect(scrubsWithin(QUIET_SCRUB_INTERVAL_MS)).toBe(1)
+    for (let round = 0; round < 3; round++) {
+      const isListening = round % 2 === 0
+      kernel.diagnostics.listeningPorts = () => (isListening ? [{ protocol: "tcp", address: null, port: 22 }] : [])
+      clock.advance(RECONCILE_INTERVAL_MS)
+      expect(dataplane.problems().some(({ code }) => code === "service_port_taken")).toBe(isListening)
+    }
   })
 
   test("reconciles once after a repair", () => {

@@ -1,4 +1,5 @@
 /** Creates the parts of the data plane, and gives each what it uses. */
+import { tryOr } from "../../base/errors.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { PublishedPort } from "../../model/kernel/firewall.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
@@ -201,6 +202,7 @@ function createTimer(
     mustWait,
     scrubber: new Scrubber({ clock, mustWait, ...comparisons }),
     isScrubEnough: () => kernel.isWatched() && !reconciler.mayHoldMore,
+    isScrubNeeded: () => tryOr(true, () => ingress.listeners.haveChanged()),
     reconcile,
   })
 }

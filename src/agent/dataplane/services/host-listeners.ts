@@ -23,6 +23,8 @@ export class HostListeners {
   readonly #kernel: AgentContext["kernel"]
   /** By `hostPortKey`. */
   #uses = new Map<string, Use>()
+  /** The host's sockets, as of `#uses`. */
+  #listeners: HostPorts[] = []
 
   constructor(kernel: AgentContext["kernel"]) {
     this.#kernel = kernel
@@ -39,6 +41,7 @@ export class HostListeners {
   update(mappings: readonly PortMapping[], isDue: boolean): void {
     const before = this.#uses
     const listeners = mappings.some((each) => isDue || !before.has(hostPortKey(each))) ? this.#read() : null
+    this.#listeners = listeners ?? this.#listeners
     const useOf = (mapping: PortMapping): Use => {
       const known = before.get(hostPortKey(mapping))
       if (listeners === null) return known!
@@ -47,6 +50,11 @@ export class HostListeners {
       return cameLater && mapping.hostPort >= FIRST_UNPRIVILEGED_PORT ? "shadowed" : "kept"
     }
     this.#uses = new Map(mappings.map((mapping) => [hostPortKey(mapping), useOf(mapping)]))
+  }
+
+  /** True if an `update` is due. The kernel does not report new sockets. */
+  haveChanged(): boolean {
+    return this.#uses.size > 0 && !Bun.deepEquals(this.#read(), this.#listeners)
   }
 
   isOpen(mapping: PortMapping): boolean {
