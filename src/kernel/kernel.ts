@@ -417,6 +417,11 @@ export interface Kernel {
   watch(): KernelWatch
   /** True while a watch is open and receives the notifications of all namespaces. */
   isWatched(): boolean
+  /**
+   * Unchanged while the namespace and its rules of nf_tables are, apart from the elements of sets. Null unless the watch
+   * follows the namespace and would notice a change.
+   */
+  rulesVersion(ns: NamespacePath): number | null
   /** Closes all sockets. */
   close(): void
 }

@@ -337,6 +337,10 @@ export class LinuxKernel implements Kernel {
     return this.watching
   }
 
+  rulesVersion(ns: NamespacePath): number | null {
+    return this.watching?.rulesVersionOf(ns) ?? null
+  }
+
   isWatched(): boolean {
     return this.watching?.coversAllNamespaces ?? false
   }

@@ -126,6 +126,26 @@ describeAsRoot("kernel notifications", () => {
     expect(watch.read()).toMatchObject({ rules: "others", eventsLost: true })
   })
 
+  test("change the version of a workload's rules with each change of them, and with nothing else", async () => {
+    const [watch, workload] = [watchOf(await startHost("rules-host")), await startHost("rules-workload")]
+    expect(watch.rulesVersionOf(workload.netns)).toBeNull()
+    watch.follow(new Set([workload.netns]))
+    const changesVersion = (command: string) => {
+      const before = watch.rulesVersionOf(workload.netns)
+      workload.run(command)
+      return watch.rulesVersionOf(workload.netns) !== before
+    }
+    const changes = [
+      "add table ip t",
+      "add chain ip t c",
+      "add rule ip t c accept",
+      "flush table ip t",
+      "flush ruleset",
+    ]
+    expect(changes.filter((change) => !changesVersion(`nft ${change}`))).toEqual([])
+    expect(["nft list ruleset", "ip link set lo mtu 1400"].filter(changesVersion)).toEqual([])
+  })
+
   test("report any change in a workload", async () => {
     const [host, workload] = [await startHost("host"), await startHost("workload")]
     host.connect("port", workload, "eth0")

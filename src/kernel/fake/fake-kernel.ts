@@ -292,6 +292,10 @@ export class FakeKernel extends FakeObserver implements Kernel {
     return this.watching
   }
 
+  rulesVersion(): null {
+    return null
+  }
+
   isWatched(): boolean {
     return this.watching?.closed === false
   }

@@ -36,6 +36,8 @@ interface FollowedNamespace {
   vxlan: number | null | undefined
   /** Changes with each notification about its links, addresses and routes. */
   version: number
+  /** Changes with each notification about its tables, chains and rules of nf_tables. */
+  rulesVersion: number
 }
 
 export class LinuxKernelWatch implements KernelWatch {
@@ -143,6 +145,14 @@ export class LinuxKernelWatch implements KernelWatch {
     return followed && followed.nsid !== null && this.route.allNamespaces ? followed.version : null
   }
 
+  /** As `Kernel.rulesVersion`. */
+  rulesVersionOf(path: NamespacePath): number | null {
+    if (this.closed || !this.rules?.allNamespaces) return null
+    this.readPending()
+    const followed = this.followed.get(path)
+    return followed && followed.nsid !== null ? followed.rulesVersion : null
+  }
+
   /**
    * Runs `run`, which applies the operations. Notifications about the ports that they add and the rows that they
    * change are ignored, so that their bridges are not compared again.
@@ -204,7 +214,11 @@ export class LinuxKernelWatch implements KernelWatch {
     })
     const rulesLost = this.rules?.read((notice) => {
       const { kind, nsid: number } = notice
-      if (!this.isHost(number)) for (const path of this.byNsid.get(number!) ?? []) note(path, notice)
+      if (!this.isHost(number))
+        for (const path of this.byNsid.get(number!) ?? []) {
+          this.followed.get(path)!.rulesVersion = ++this.versions
+          note(path, notice)
+        }
       else if (kind === "elements") note(HOST_NAMESPACE, notice)
       else {
         // Other programs write the host's rules too, so even an echo leads to a comparison.
@@ -216,6 +230,7 @@ export class LinuxKernelWatch implements KernelWatch {
     // The anti-spoof tables of all networks are reported on the socket of the rules.
     taken.eventsLost ||= lost || rulesLost === true
     if (lost) for (const followed of this.followed.values()) followed.version = ++this.versions
+    if (rulesLost) for (const followed of this.followed.values()) followed.rulesVersion = ++this.versions
   }
 
   poll(): KernelChanges {
@@ -274,7 +289,8 @@ export class LinuxKernelWatch implements KernelWatch {
     const inode = namespaceInode(path)
     const number = inode === null ? null : this.nsidOf(path, true)
     if (inode !== null && isHiddenPath(path)) this.sysctls.add(path)
-    this.followed.set(path, { nsid: number, inode, vxlan: undefined, version: ++this.versions })
+    const version = ++this.versions
+    this.followed.set(path, { nsid: number, inode, vxlan: undefined, version, rulesVersion: version })
     if (!isPinnedByMount(path)) this.unpinned.add(path)
     if (number !== null) this.byNsid.set(number, [...(this.byNsid.get(number) ?? []), path])
   }

@@ -7,7 +7,7 @@ import type { AgentContext } from "../../../agent/components.ts"
 import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
 import { STATE_FILES } from "../../../agent/host/data-files.ts"
 import type { StateFiles } from "../../../agent/host/state-file.ts"
-import { Timer } from "../../../base/clock.ts"
+import { aligned, Timer } from "../../../base/clock.ts"
 import { messageOf, tryOr } from "../../../base/errors.ts"
 import { runBlocking } from "../../../base/steps.ts"
 import { deleteConnections } from "../../../kernel/firewall/conntrack.ts"
@@ -42,7 +42,7 @@ export interface ListenerRedirect {
 
 interface Options extends Pick<AgentContext, "nodeId" | "catalog" | "clock" | "log"> {
   stateFiles: StateFiles
-  kernel: Pick<Kernel, "identify">
+  kernel: Pick<Kernel, "identify" | "rulesVersion">
 }
 
 export class DnsRedirects {
@@ -55,6 +55,8 @@ export class DnsRedirects {
   #unchecked: string[] = []
   /** Repaired at the next check: the container may be in the middle of loading its own rules. */
   #damaged: string[] = []
+  /** The version of the rules that were found intact. They are not read again until it or the catalog changes. */
+  readonly #intactVersions = new Map<string, number>()
   readonly #timer: Timer
   /** Until then, the cached catalog may lack the newest endpoints. */
   #isSynced = false
@@ -74,6 +76,7 @@ export class DnsRedirects {
   /** Takes over the tables that 0.2.0 has written, which kept no list of them, and those of a damaged file. */
   catalogSynced(): void {
     this.#isSynced = true
+    this.#intactVersions.clear()
     const byNamespace = this.#endpointsByNamespace()
     this.#redirects.forgetDamaged((id) => !byNamespace.has(id) && !this.#listeners.has(id))
     for (const [id, endpoints] of byNamespace) {
@@ -86,6 +89,7 @@ export class DnsRedirects {
 
   /** A service on port 53 gets its queries from the moment that its creation is acknowledged. */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
+    if (snapshot || changes.length > 0) this.#intactVersions.clear()
     if (!snapshot && !changes.some(({ type }) => type === "service")) return
     const before = this.#dnsServices
     this.#dnsServices = dnsAddresses(this.#o.catalog.records("services").values()).join()
@@ -130,17 +134,19 @@ export class DnsRedirects {
 
   #remember(id: string, redirect: Redirect): void {
     this.#redirects.set(id, redirect)
+    this.#intactVersions.delete(id)
     this.#checkLater()
   }
 
   #checkLater(): void {
-    if (this.#redirects.all.size > 0) this.#timer.setUnlessPending(CHECK_INTERVAL_MS)
+    if (this.#redirects.all.size > 0) this.#timer.setUnlessPending(aligned(this.#o.clock, CHECK_INTERVAL_MS))
   }
 
   #remove(id: string): void {
     const redirect = this.#redirects.all.get(id)
     if (redirect) removeTables(this.#o.kernel, id, redirect)
-    for (const collection of [this.#redirects, this.#listeners, this.#failures]) collection.delete(id)
+    for (const collection of [this.#redirects, this.#listeners, this.#failures, this.#intactVersions])
+      collection.delete(id)
   }
 
   #check(): void {
@@ -155,8 +161,13 @@ export class DnsRedirects {
   #isIntact(id: string, endpoints: readonly EndpointRecord[]): boolean {
     const redirect = this.#redirects.all.get(id)
     if (!redirect) return true
+    // Read first: a change during the comparison has a higher version.
+    const version = tryOr(null, () => this.#o.kernel.rulesVersion(redirect.netns))
+    if (version === this.#intactVersions.get(id)) return true
     if (this.#isObsolete(id, redirect, endpoints)) return false
-    return hasTables(redirect.netns, this.#tablesOf(id, redirect, endpoints))
+    const isIntact = hasTables(redirect.netns, this.#tablesOf(id, redirect, endpoints))
+    if (isIntact && version !== null) this.#intactVersions.set(id, version)
+    return isIntact
   }
 
   #isObsolete(id: string, { netns }: Redirect, endpoints: readonly EndpointRecord[]): boolean {
