@@ -1,9 +1,10 @@
-/** A server, beside dockerd as a swarm manager on an equal machine: time from start to a first network, and memory. */
+/** A server, beside dockerd as a swarm manager on an equal machine: time from start to a first network, and idle cost. */
 import { readdirSync, readFileSync, rmSync } from "node:fs"
 import { ovlCommand, type TestNode, withCluster } from "../test/support/cluster.ts"
 import { DockerHost } from "../test/support/docker-host.ts"
 import type { Background } from "../test/support/host.ts"
-import type { Benchmark, Context, Row } from "./benchmark.ts"
+import { countUsage } from "../test/support/thread-usage.ts"
+import type { Benchmark, Context, Row, Unit } from "./benchmark.ts"
 import { clientOf, mebibytesOf } from "./nodes.ts"
 import { headline, type Pair, pairedRow } from "./rows.ts"
 import { postToDocker, requireDocker } from "./swarm.ts"
@@ -12,6 +13,9 @@ import { versioned } from "./versions.ts"
 const STARTS = 5
 const START_TIMEOUT_MS = 60_000
 const IDLE_MS = 10_000
+/** By then the daemon has shrunk, and its checks have become rare. */
+const QUIET_MS = 60_000
+const MINUTE_MS = 60_000
 const SETTLE_MS = 2_000
 const WORKLOADS = 20
 
@@ -20,9 +24,9 @@ async function run(context: Context): Promise<Row[]> {
   return withCluster({ nodes: ["ovl", "docker"], start: false }, async (cluster) => {
     const [node, other] = [cluster.node("ovl"), cluster.node("docker")]
     const starts = await startRows(node, other)
-    const idle = await withDocker(other, (docker) => idleRow(node, docker))
+    const idle = await withDocker(other, (docker) => idleRows(node, docker))
     if (context.profile) context.say(`daemon: heap and stacks: ${mebibytesOf(node.daemon!.pid!, "RssAnon")} MiB`)
-    return [...starts, headline(idle), await busyRow(node)]
+    return [...starts, ...idle, await busyRow(node)]
   })
 }
 
@@ -94,21 +98,33 @@ async function untilAnswer(name: string, daemon: Background, ask: () => Promise<
 }
 
 /** The daemon keeps running. */
-async function idleRow(node: TestNode, docker: DockerHost): Promise<Row> {
+async function idleRows(node: TestNode, docker: DockerHost): Promise<Row[]> {
   const { dockerd } = await startManager(docker, "first", { isNew: true })
   rmSync(node.dataDir, { recursive: true })
   await startOvl(node, "first")
   await Bun.sleep(IDLE_MS)
-  const pids = [dockerd.pid!, containerdOf(dockerd.pid!)]
-  return {
-    what: `resident memory of a server with one network, after ${IDLE_MS / 1_000} s idle`,
-    unit: "MiB",
-    ovl: mebibytesOf(node.daemon!.pid!, "VmRSS"),
-    reference: {
-      name: `${versioned("dockerd")} as a swarm manager + ${versioned("containerd")}`,
-      value: pids.reduce((sum, pid) => sum + mebibytesOf(pid, "VmRSS"), 0),
-    },
-  }
+  const sides = [[node.daemon!.pid!], [dockerd.pid!, containerdOf(dockerd.pid!)]]
+  const name = `${versioned("dockerd")} as a swarm manager + ${versioned("containerd")}`
+  const row = (what: string, unit: Unit, [ovl, value]: number[]): Row => ({
+    what,
+    unit,
+    ovl: ovl!,
+    reference: { name, value: value! },
+  })
+  const memory = (field: "VmRSS" | "RssAnon") =>
+    sides.map((pids) => pids.reduce((sum, pid) => sum + mebibytesOf(pid, field), 0))
+  const resident = memory("VmRSS")
+  await Bun.sleep(QUIET_MS - IDLE_MS)
+  const counters = sides.map(countUsage)
+  await Bun.sleep(MINUTE_MS)
+  const used = counters.map((count) => count())
+  const [processor, wakeUps] = [used.map((each) => each.processorMs), used.map((each) => each.wakeUps)]
+  return [
+    headline(row(`resident memory of a server with one network, after ${IDLE_MS / 1_000} s idle`, "MiB", resident)),
+    row("its processor time in the second idle minute", "ms", processor),
+    row("wake-ups of its threads in that minute", "count", wakeUps),
+    row("its anonymous memory after that minute", "MiB", memory("RssAnon")),
+  ]
 }
 
 /** Any thread of dockerd may have started it. */
@@ -131,4 +147,4 @@ async function busyRow(node: TestNode): Promise<Row> {
   return { what, unit: "MiB", ovl: mebibytesOf(node.daemon!.pid!, "VmRSS") }
 }
 
-export const daemon: Benchmark = { name: "daemon", summary: "start and memory, beside a swarm manager", run }
+export const daemon: Benchmark = { name: "daemon", summary: "start, memory and idle cost, beside a swarm manager", run }
