@@ -1,5 +1,5 @@
 /** A timer that is out of step with the others wakes an idle daemon, and with it the allocator's thread. */
-import { expect } from "bun:test"
+import { expect, setDefaultTimeout } from "bun:test"
 import { IDLE_AFTER_MS } from "../../../src/daemon/idle-runtime.ts"
 import { withCluster } from "../../support/cluster.ts"
 import { NOT_ROOT, testUnless } from "../../support/needs.ts"
@@ -11,6 +11,9 @@ import { countUsage } from "../../support/thread-usage.ts"
 const SETTLE_MS = IDLE_AFTER_MS + 20_000
 const COUNTED_SECONDS = 30
 const WAKE_UPS_PER_SECOND_MAX = 20
+
+// The waits alone take 80 s.
+setDefaultTimeout(240_000)
 
 testUnless(NOT_ROOT)("a server and a client with a service and recorded flows wake rarely", () =>
   withCluster({ nodes: ["s1", "c1"] }, async ({ nodes }) => {
