@@ -5,18 +5,10 @@
  */
 import { close as closeInThread, read, write } from "node:fs"
 import { promisify } from "node:util"
+import { assert } from "../base/assert.ts"
 import { LinuxError, nullOnErrno } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
-import {
-  forceReceiveBuffer,
-  MSG_DONTWAIT,
-  recv,
-  SO_SNDBUFFORCE,
-  SOL_SOCKET,
-  send,
-  setsockopt,
-  trySetsockopt,
-} from "../linux/sockets.ts"
+import { MSG_DONTWAIT, recv, SO_SNDBUFFORCE, SOL_SOCKET, send, setsockopt, trySetsockopt } from "../linux/sockets.ts"
 import { slowCall, type Steps } from "../base/steps.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
@@ -47,9 +39,7 @@ const NFGENMSG_BYTES = 4
 const RECEIVE_BYTES = 65_536
 /** Send buffer size. The kernel's default, 208 KiB, can be too small for the rules of a thousand ports. */
 const SEND_BYTES = 65_536
-/** Acknowledgements that fit the default receive buffer, and what the kernel counts for one. */
-const ACKS_MAX = 128
-const ACK_BYTES = 1_024
+const ENOBUFS = 105
 /**
  * Closing any netfilter socket waits until the kernel has freed the objects of earlier deletions, also those of other
  * programs: an RCU grace period. It holds the lock of transactions meanwhile (nft_rcv_nl_event in
@@ -81,6 +71,7 @@ export const NEW_RULE = 6
 export const GET_RULE = 7
 export const DELETE_RULE = 8
 export const NEW_SET = 9
+export const GET_SET = 10
 export const DELETE_SET = 11
 export const NEW_ELEMENT = 12
 export const GET_ELEMENT = 13
@@ -93,29 +84,82 @@ const DELETIONS: ReadonlySet<number> = new Set([DELETE_TABLE, DELETE_CHAIN, DELE
 /** NLM_F_NONREC: a deletion is refused (EBUSY) if the object is in use or not empty. */
 const NLM_F_NONREC = 0x100
 
-export type Attribute = Buffer
+/** `struct nlattr`: length, then type. */
+const ATTRIBUTE_HEADER_BYTES = 4
+const ATTRIBUTE_MAX_BYTES = 0xffff
+
+/**
+ * An attribute to send, or attributes that are encoded already. A whole request is encoded into one buffer: a table has
+ * hundreds of thousands of attributes, and a buffer for each would take most of the time of a write.
+ */
+export type Attribute =
+  | Uint8Array
+  | { type: number; value: number | string | Uint8Array | readonly Attribute[]; valueBytes: number }
 
 export function bytes(type: number, value: Uint8Array): Attribute {
-  const attribute = Buffer.alloc((4 + value.length + 3) & ~3)
-  attribute.writeUInt16LE(4 + value.length, 0)
-  attribute.writeUInt16LE(type, 2)
-  attribute.set(value, 4)
-  return attribute
+  return { type, value, valueBytes: value.length }
 }
 
 /** A string with its terminating zero. */
 export function text(type: number, value: string): Attribute {
-  return bytes(type, Buffer.from(`${value}\0`))
+  return { type, value, valueBytes: Buffer.byteLength(value) + 1 }
 }
 
 export function number(type: number, value: number): Attribute {
-  const value32 = Buffer.alloc(4)
-  value32.writeInt32BE(value | 0)
-  return bytes(type, value32)
+  return { type, value, valueBytes: 4 }
 }
 
 export function nested(type: number, attributes: readonly Attribute[]): Attribute {
-  return bytes(type | NLA_F_NESTED, Buffer.concat(attributes))
+  return { type: type | NLA_F_NESTED, value: attributes, valueBytes: encodedBytes(attributes) }
+}
+
+export function encodeAttributes(attributes: readonly Attribute[]): Buffer {
+  const buffer = Buffer.alloc(encodedBytes(attributes))
+  writeAttributes(buffer, 0, attributes)
+  return buffer
+}
+
+function encodedBytes(attributes: readonly Attribute[]): number {
+  let sum = 0
+  for (const each of attributes) sum += paddedBytes(each)
+  return sum
+}
+
+function paddedBytes(attribute: Attribute): number {
+  return attribute instanceof Uint8Array ? attribute.length : (ATTRIBUTE_HEADER_BYTES + attribute.valueBytes + 3) & ~3
+}
+
+/** `buffer` must be filled with zeroes. Returns the offset behind the attributes. */
+function writeAttributes(buffer: Buffer, start: number, attributes: readonly Attribute[]): number {
+  let at = start
+  for (const attribute of attributes) {
+    if (attribute instanceof Uint8Array) buffer.set(attribute, at)
+    else {
+      const { type, value, valueBytes } = attribute
+      const [length, valueAt] = [ATTRIBUTE_HEADER_BYTES + valueBytes, at + ATTRIBUTE_HEADER_BYTES]
+      assert(length <= ATTRIBUTE_MAX_BYTES, "netlink: an attribute is too long")
+      buffer.writeUInt16LE(length, at)
+      buffer.writeUInt16LE(type, at + 2)
+      if (typeof value === "number") buffer.writeInt32BE(value | 0, valueAt)
+      else if (typeof value === "string") buffer.write(value, valueAt)
+      else if (value instanceof Uint8Array) buffer.set(value, valueAt)
+      else writeAttributes(buffer, valueAt, value)
+    }
+    at += paddedBytes(attribute)
+  }
+  return at
+}
+
+/** The first attribute of this type. For thousands of objects it is several times faster than `attributesOf`. */
+export function attributeOf(payload: Buffer, type: number): Buffer | undefined {
+  for (let at = 0; at + ATTRIBUTE_HEADER_BYTES <= payload.length; ) {
+    const length = payload.readUInt16LE(at)
+    if (length < ATTRIBUTE_HEADER_BYTES) break
+    if ((payload.readUInt16LE(at + 2) & NLA_TYPE_MASK) === type)
+      return payload.subarray(at + ATTRIBUTE_HEADER_BYTES, at + length)
+    at += (length + 3) & ~3
+  }
+  return undefined
 }
 
 /** Attributes by type; the last one of a type that occurs several times. */
@@ -218,34 +262,33 @@ export class NetfilterSocket {
 
   /** Carries out one nf_tables transaction. Throws the first refusal, a `LinuxError`; nothing has changed then. */
   commit(changes: readonly NftChange[], family: number): void {
-    const edge = (type: number) => message(type, NLM_F_REQUEST, 0, SUBSYSTEM_NFTABLES, [])
-    const batch = Buffer.concat([
-      edge(NFNL_MSG_BATCH_BEGIN),
-      ...changes.map((change) => message(nftType(change.type), changeFlags(change), family, 0, change.attributes)),
-      edge(NFNL_MSG_BATCH_END),
-    ])
+    const edge = (type: number) => ({ type, flags: 0, family: 0, resource: SUBSYSTEM_NFTABLES, attributes: [] })
+    const requestOf = (change: NftChange): Request => {
+      return { type: nftType(change.type), flags: changeFlags(change), family, attributes: change.attributes }
+    }
+    const batch = encodeRequests([edge(NFNL_MSG_BATCH_BEGIN), ...changes.map(requestOf), edge(NFNL_MSG_BATCH_END)])
     // A larger batch is refused with EMSGSIZE. The kernel doubles the number.
     if (batch.length > SEND_BYTES) trySetsockopt(this.#fd, SOL_SOCKET, SO_SNDBUFFORCE, batch.length)
-    if (changes.length > ACKS_MAX) forceReceiveBuffer(this.#fd, changes.length * ACK_BYTES)
     send(this.#fd, batch, batch.length)
     if (changes.some(({ type }) => DELETIONS.has(type))) lastDeletion = performance.now()
-    let refusal: LinuxError | null = null
-    for (let seen = 0; seen < changes.length; ) {
-      const answers = this.#receive()
-      if (answers === null) break
-      for (const { type, body } of answers) {
-        if (type !== NLMSG_ERROR) continue
-        seen++
-        const errno = -body.readInt32LE(0)
-        if (errno !== 0) refusal ??= new LinuxError("nf_tables", errno)
-      }
-    }
-    if (refusal !== null) throw refusal
+    const errno = this.#firstRefusal()
+    if (errno !== null) throw new LinuxError("nf_tables", errno)
+  }
+
+  /** Reads all waiting answers, each an error. ENOBUFS tells that later ones did not fit, and is read before the first. */
+  #firstRefusal(): number | null {
+    const errnos: number[] = []
+    let length = recv(this.#fd, received, MSG_DONTWAIT)
+    const isOverrun = length === -ENOBUFS
+    if (isOverrun) length = recv(this.#fd, received, MSG_DONTWAIT)
+    for (; length > 0; length = recv(this.#fd, received, MSG_DONTWAIT))
+      errnos.push(-received.readInt32LE(NLMSG_HEADER_BYTES))
+    return errnos.find((errno) => errno !== 0) ?? (isOverrun ? ENOBUFS : null)
   }
 
   /** The attributes of the answer to an nf_tables request without attributes; null if the kernel refuses it. */
   get(type: number): Buffer | null {
-    this.#send(message(nftType(type), NLM_F_REQUEST, 0, 0, []))
+    this.#send({ type: nftType(type), flags: 0, family: 0, attributes: [] })
     const answer = this.#receive()?.[0]
     return answer === undefined || answer.type === NLMSG_ERROR ? null : answer.body.subarray(NFGENMSG_BYTES)
   }
@@ -270,7 +313,7 @@ export class NetfilterSocket {
     attributes: readonly Attribute[],
     visit: (object: NetfilterObject) => unknown,
   ): void {
-    this.#send(message(type, NLM_F_REQUEST | NLM_F_DUMP, family, 0, attributes))
+    this.#send({ type, flags: NLM_F_DUMP, family, attributes })
     for (let answers = this.#receive(); answers !== null; answers = this.#receive()) {
       for (const { type: answered, body } of answers) {
         if (answered === NLMSG_DONE || answered === NLMSG_ERROR) return
@@ -286,10 +329,10 @@ export class NetfilterSocket {
     attributes: readonly Attribute[],
     visit: (object: NetfilterObject) => unknown,
   ): Steps<void> {
-    const request = message(type, NLM_F_REQUEST | NLM_F_DUMP, family, 0, attributes)
+    const request = { type, flags: NLM_F_DUMP, family, attributes }
     yield* slowCall<unknown>({
       blocking: () => this.#send(request),
-      background: () => promisify(write)(this.#fd, request),
+      background: () => promisify(write)(this.#fd, encodeRequests([request])),
     })
     for (;;) {
       const answers = yield* slowCall({ blocking: () => this.#receive(), background: () => this.#receiveInThread() })
@@ -303,13 +346,14 @@ export class NetfilterSocket {
 
   /** Sends one request of any subsystem; false if the kernel refuses it. */
   request(type: number, family: number, attributes: readonly Attribute[]): boolean {
-    this.#send(message(type, NLM_F_REQUEST | NLM_F_ACK, family, 0, attributes))
+    this.#send({ type, flags: NLM_F_ACK, family, attributes })
     const answer = this.#receive()?.find((each) => each.type === NLMSG_ERROR)
     return answer !== undefined && answer.body.readInt32LE(0) === 0
   }
 
-  #send(request: Buffer): void {
-    send(this.#fd, request, request.length)
+  #send(request: Request): void {
+    const encoded = encodeRequests([request])
+    send(this.#fd, encoded, encoded.length)
   }
 
   /**
@@ -341,16 +385,29 @@ function messagesOf(datagram: Buffer): { type: number; body: Buffer }[] {
 /** The errors which mean that the kernel lacks nf_tables, or a part of it. */
 export const UNSUPPORTED: readonly string[] = ["EPROTONOSUPPORT", "EOPNOTSUPP", "EAFNOSUPPORT"]
 
-/** `struct nlmsghdr` and `struct nfgenmsg`, then the attributes. */
-function message(type: number, flags: number, family: number, resource: number, attributes: readonly Attribute[]) {
-  const header = Buffer.alloc(NLMSG_HEADER_BYTES + NFGENMSG_BYTES)
-  const body = Buffer.concat(attributes)
-  header.writeUInt32LE(header.length + body.length, 0)
-  header.writeUInt16LE(type, 4)
-  header.writeUInt16LE(flags, 6)
-  header.writeUInt8(family, 16)
-  header.writeUInt16BE(resource, 18)
-  return Buffer.concat([header, body])
+interface Request {
+  type: number
+  flags: number
+  family: number
+  resource?: number
+  attributes: readonly Attribute[]
+}
+
+/** Each has `struct nlmsghdr` and `struct nfgenmsg`, then its attributes. */
+function encodeRequests(requests: readonly Request[]): Buffer {
+  const headerBytes = NLMSG_HEADER_BYTES + NFGENMSG_BYTES
+  const buffer = Buffer.alloc(requests.reduce((sum, { attributes }) => sum + headerBytes + encodedBytes(attributes), 0))
+  let at = 0
+  for (const { type, flags, family, resource = 0, attributes } of requests) {
+    const end = writeAttributes(buffer, at + headerBytes, attributes)
+    buffer.writeUInt32LE(end - at, at)
+    buffer.writeUInt16LE(type, at + 4)
+    buffer.writeUInt16LE(NLM_F_REQUEST | flags, at + 6)
+    buffer.writeUInt8(family, at + 16)
+    buffer.writeUInt16BE(resource, at + 18)
+    at = end
+  }
+  return buffer
 }
 
 /** For `NetfilterSocket.list`. */
@@ -358,8 +415,8 @@ export function nftType(type: number): number {
   return (SUBSYSTEM_NFTABLES << 8) | type
 }
 
+/** Without NLM_F_ACK: the kernel reports a refusal anyway, and has done so when `send` returns. */
 function changeFlags({ type, onlyUnused }: NftChange): number {
-  const flags = NLM_F_REQUEST | NLM_F_ACK
-  if (DELETIONS.has(type)) return onlyUnused ? flags | NLM_F_NONREC : flags
-  return type === NEW_RULE ? flags | NLM_F_CREATE | NLM_F_APPEND : flags | NLM_F_CREATE
+  if (DELETIONS.has(type)) return onlyUnused ? NLM_F_NONREC : 0
+  return type === NEW_RULE ? NLM_F_CREATE | NLM_F_APPEND : NLM_F_CREATE
 }

@@ -3,6 +3,7 @@ import {
   attributeList,
   attributesOf,
   bytes,
+  encodeAttributes,
   GET_ELEMENT,
   nested,
   type NetfilterSocket,
@@ -37,7 +38,7 @@ export function markPart(mark: number): string {
 
 /** A value of a verdict map. */
 export function jumpValue(chain: string): string {
-  return Buffer.concat([number(1, NFT_JUMP), text(2, chain)]).toString("hex")
+  return encodeAttributes([number(1, NFT_JUMP), text(2, chain)]).toString("hex")
 }
 
 /** `type`: NEW_ELEMENT or DELETE_ELEMENT. */

@@ -18,7 +18,14 @@ import type { AntiSpoofState, FirewallState } from "../../src/model/kernel/firew
 import type { GuestState } from "../../src/model/guest.ts"
 import { parsePortMapping } from "../../src/model/port-mapping.ts"
 import type { NetlinkSocket } from "../../src/netlink/index.ts"
-import { attributesOf, NEW_RULE, NEW_TABLE, NetfilterSocket, type NftChange } from "../../src/netlink/nfnetlink.ts"
+import {
+  attributesOf,
+  encodeAttributes,
+  NEW_RULE,
+  NEW_TABLE,
+  NetfilterSocket,
+  type NftChange,
+} from "../../src/netlink/nfnetlink.ts"
 import { commentText } from "../../src/netlink/nft-rules.ts"
 import { gatewayTables, listenerTables } from "../../src/plugins/containers/names/dns-tables.ts"
 import RECORDED from "./testdata/firewall-rules.json"
@@ -122,7 +129,7 @@ function messagesOf(write: () => unknown): string[] {
   const lines: string[] = []
   const commit = (changes: readonly NftChange[], family: number) => {
     for (const { type, attributes } of changes.slice(changes.findLastIndex((each) => each.type === NEW_TABLE))) {
-      const bytes = Buffer.concat(attributes)
+      const bytes = encodeAttributes(attributes)
       const comment = type === NEW_RULE ? ` ${commentText(attributesOf(bytes).get(7))}` : ""
       lines.push(`${family} ${type} ${bytes.toString("base64")}${comment}`)
     }

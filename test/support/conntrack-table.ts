@@ -4,6 +4,7 @@
  */
 import {
   bytes,
+  encodeAttributes,
   FAMILY_IPV4,
   NetfilterSocket,
   nested,
@@ -27,7 +28,7 @@ function template(): { request: Buffer; places: number[] } {
   const udp = nested(2, [bytes(1, Buffer.from([17])), bytes(2, port), bytes(3, port)])
   const tuple = (type: number, from: number, to: number) =>
     nested(type, [nested(1, [number(1, from), number(2, to)]), udp])
-  const request = Buffer.concat([
+  const request = encodeAttributes([
     Buffer.alloc(20),
     tuple(1, -1, SERVER),
     tuple(2, SERVER, -1),
