@@ -3,8 +3,8 @@
  * thousand rows pass here. Invalid text is an assertion error.
  */
 import { AssertionError, assert } from "../base/assert.ts"
-import { getUint64, setUint64 } from "../base/bytes.ts"
-import { formatIp, parseIp } from "../model/addresses/ip.ts"
+import { setUint64 } from "../base/bytes.ts"
+import { ipText, parseIp } from "../model/addresses/ip.ts"
 
 const HEX: string[] = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"))
 
@@ -77,7 +77,7 @@ function writeAddress6(text: string, into: Uint8Array, offset: number): void {
 export function readAddress(bytes: Uint8Array, offset: number, length: number): string {
   if (length === 4) return `${bytes[offset]}.${bytes[offset + 1]}.${bytes[offset + 2]}.${bytes[offset + 3]}`
   assert(length === 16, `an address of ${length} bytes`)
-  return formatIp({ family: 6, value: (getUint64(bytes, offset) << 64n) | getUint64(bytes, offset + 8) })
+  return ipText(bytes.subarray(offset, offset + length))
 }
 
 /** Splits `10.65.10.1/24`; an address without a prefix length gets the full one. */

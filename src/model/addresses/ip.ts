@@ -26,8 +26,7 @@ export interface Subnet {
 
 export const ADDRESS_BITS: Record<Family, number> = { 4: 32, 6: 128 }
 const GROUPS = 8
-const GROUP_BITS = 16n
-const GROUP_MASK = 0xffffn
+const GROUP_DIGITS = 4
 const PREFIX_PATTERN = /^(0|[1-9]\d{0,2})$/
 const EXAMPLES: Record<Family, string> = { 4: "10.65.10.0/24", 6: "fd00:65:10::/64" }
 
@@ -35,30 +34,39 @@ const EXAMPLES: Record<Family, string> = { 4: "10.65.10.0/24", 6: "fd00:65:10::/
 export function parseIp(text: string): Ip | null {
   const ipv4 = parseIpv4(text)
   if (ipv4 !== null) return { family: 4, value: BigInt(ipv4) }
-  return isIpv6(text) ? { family: 6, value: parseIpv6(text) } : null
+  if (!isIpv6(text)) return null
+  const digits = ipv6Groups(text).map((group) => group.toString(16).padStart(GROUP_DIGITS, "0"))
+  return { family: 6, value: BigInt(`0x${digits.join("")}`) }
 }
 
-/** RFC 4291 section 2.2. The text must be a valid IPv6 address. */
-function parseIpv6(text: string): bigint {
-  const [head = [], tail = []] = text.split("::").map(groupsOf)
-  const gap = Array<bigint>(GROUPS - head.length - tail.length).fill(0n)
-  return [...head, ...gap, ...tail].reduce((value, group) => (value << GROUP_BITS) | group, 0n)
-}
-
-/** The groups on one side of `::`; an embedded IPv4 address counts as two. */
-function groupsOf(half: string): bigint[] {
-  if (half === "") return []
-  return half.split(":").flatMap((group) => {
-    const embedded = parseIpv4(group)
-    if (embedded === null) return [BigInt(`0x${group}`)]
-    return [BigInt(Math.floor(embedded / 65_536)), BigInt(embedded % 65_536)]
-  })
+/**
+ * The eight groups of a valid IPv6 address (RFC 4291 section 2.2). They are numbers, since a reconcile converts thousands of
+ * addresses, and arithmetic on big integers would be a third of its time.
+ */
+function ipv6Groups(text: string): number[] {
+  const groups: number[] = []
+  let gapAt = -1
+  for (const part of text.split(":")) {
+    const embedded = part.includes(".") ? parseIpv4(part) : null
+    if (embedded !== null) groups.push(Math.floor(embedded / 65_536), embedded % 65_536)
+    else if (part === "") gapAt = groups.length
+    else groups.push(Number.parseInt(part, 16))
+  }
+  while (groups.length < GROUPS) groups.splice(gapAt, 0, 0)
+  return groups
 }
 
 export function formatIp({ family, value }: Ip): string {
-  assert(value >= 0n && value >> BigInt(ADDRESS_BITS[family]) === 0n, `no IPv${family} address: ${value}`)
+  assert(value >= 0n && value >> BigInt(ADDRESS_BITS[family]) === 0n, "no address of its family", value)
   if (family === 4) return formatIpv4(Number(value))
-  const groups = Array.from({ length: GROUPS }, (_, i) => (value >> (GROUP_BITS * BigInt(GROUPS - 1 - i))) & GROUP_MASK)
+  const digits = value.toString(16).padStart(GROUPS * GROUP_DIGITS, "0")
+  const groups: number[] = []
+  for (let at = 0; at < digits.length; at += GROUP_DIGITS)
+    groups.push(Number.parseInt(digits.slice(at, at + GROUP_DIGITS), 16))
+  return formatIpv6Groups(groups)
+}
+
+export function formatIpv6Groups(groups: readonly number[]): string {
   const zeros = longestZeroRun(groups)
   const hex = groups.map((group) => group.toString(16))
   if (zeros.length < 2) return hex.join(":")
@@ -66,33 +74,36 @@ export function formatIp({ family, value }: Ip): string {
 }
 
 /** RFC 5952 section 4.2.3: the first of the longest runs. */
-function longestZeroRun(groups: readonly bigint[]): { start: number; length: number } {
+function longestZeroRun(groups: readonly number[]): { start: number; length: number } {
   let best = { start: 0, length: 0 }
   for (let start = 0; start < groups.length; start++) {
     let length = 0
-    while (groups[start + length] === 0n) length++
+    while (groups[start + length] === 0) length++
     if (length > best.length) best = { start, length }
+    start += length
   }
   return best
 }
 
 /** The 4 or 16 bytes of an address in network byte order. The text must be a valid address. */
 export function ipBytes(text: string): Uint8Array {
-  const ip = parseIp(text)
-  assert(ip !== null, `no address: ${text}`)
-  const bytes = new Uint8Array(ADDRESS_BITS[ip.family] / 8)
-  let rest = ip.value
-  for (let at = bytes.length - 1; at >= 0; at--) {
-    bytes[at] = Number(rest & 0xffn)
-    rest >>= 8n
+  const ipv4 = parseIpv4(text)
+  if (ipv4 !== null) return Uint8Array.of(ipv4 >>> 24, ipv4 >>> 16, ipv4 >>> 8, ipv4)
+  assert(isIpv6(text), "no address", text)
+  const [groups, bytes] = [ipv6Groups(text), new Uint8Array(2 * GROUPS)]
+  for (let at = 0; at < GROUPS; at++) {
+    bytes[2 * at] = groups[at]! >> 8
+    bytes[2 * at + 1] = groups[at]!
   }
   return bytes
 }
 
 /** The reverse of `ipBytes`. */
 export function ipText(bytes: Uint8Array): string {
-  const value = bytes.reduce((sum, byte) => (sum << 8n) | BigInt(byte), 0n)
-  return formatIp({ family: bytes.length === 4 ? 4 : 6, value })
+  if (bytes.length === 4) return bytes.join(".")
+  const groups: number[] = []
+  for (let at = 0; at < bytes.length; at += 2) groups.push((bytes[at]! << 8) | bytes[at + 1]!)
+  return formatIpv6Groups(groups)
 }
 
 /** The canonical text of an address, or null for anything else. */

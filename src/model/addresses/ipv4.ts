@@ -24,9 +24,13 @@ const PREFIX_PATTERN = /^(0|[1-9]\d?)$/
 export function parseIpv4(text: string): number | null {
   const match = IPV4_PATTERN.exec(text)
   if (!match) return null
-  const octets = match.slice(1).map(Number)
-  if (octets.some((octet) => octet > 255)) return null
-  return octets.reduce((address, octet) => address * 256 + octet, 0)
+  let address = 0
+  for (let at = 1; at <= 4; at++) {
+    const octet = Number(match[at])
+    if (octet > 255) return null
+    address = address * 256 + octet
+  }
+  return address
 }
 
 export function formatIpv4(address: number): string {
@@ -98,8 +102,7 @@ export function cidrSize(cidr: Cidr): number {
 
 /** The network address for an address and a prefix length. */
 export function networkOf(address: number, prefix: number): number {
-  const size = 2 ** (32 - prefix)
-  return address - (address % size)
+  return prefix === 0 ? 0 : (address & (-1 << (32 - prefix))) >>> 0
 }
 
 export function subnetOf(address: InterfaceAddress): Cidr {

@@ -3,8 +3,9 @@
  * when the address is reused. With only an IPv6 address it is 0a and a hash of that, on a wire of its name. Devices
  * inside ovl's own namespaces have 06 and a hash, so that they never conflict with an endpoint's.
  */
+import { fnv1a } from "../../base/hash.ts"
 import { type Hint, OvlError } from "../../base/errors.ts"
-import { canonicalIp } from "./ip.ts"
+import { formatIpv6Groups } from "./ip.ts"
 import { formatIpv4, parseIpv4 } from "./ipv4.ts"
 
 /** `02:42:0a:41:0a:02`, `02-42-...` as in Windows, `0242.0a41.0a02` as in Cisco's IOS, `0242-0a41-0a02`, or without separators. */
@@ -78,8 +79,7 @@ export function linkLocalOf(mac: string): string {
   const bytes = mac.split(":").map((byte) => Number.parseInt(byte, 16))
   const [a = 0, b = 0, c = 0, d = 0, e = 0, f = 0] = bytes
   const groups = [((a ^ 2) << 8) | b, (c << 8) | 0xff, 0xfe00 | d, (e << 8) | f]
-  const text = `fe80::${groups.map((group) => group.toString(16)).join(":")}`
-  return `${canonicalIp(text) ?? text}/64`
+  return `${formatIpv6Groups([0xfe80, 0, 0, 0, ...groups])}/64`
 }
 
 /**
@@ -109,16 +109,10 @@ function hiddenMac(seed: string): string {
 
 /** Two 32-bit FNV-1a hashes with different offset bases, cut to the 40 bits after the first byte. */
 function hashedMac(prefix: string, seed: string): string {
-  const low = fnv1a(seed, 0x811c9dc5)
+  const low = fnv1a(seed)
   const high = fnv1a(seed, 0x050c5d1f)
   const bytes = [high & 255, low >>> 24, (low >>> 16) & 255, (low >>> 8) & 255, low & 255]
   return [prefix, ...bytes.map(hexByte)].join(":")
-}
-
-function fnv1a(text: string, basis: number): number {
-  let hash = basis
-  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)
-  return hash >>> 0
 }
 
 function hexByte(byte: number): string {
