@@ -16,6 +16,8 @@ const [RULES, MEMBERS] = [200 * SCALE, 1_000 * SCALE]
 const MEMBERS_PER_NODE = 1_000
 const SERVER = "10.65.0.9"
 const ATTACH_ROUNDS = { rounds: 101, warmUp: 10 }
+const FIRST_ATTACH_ROUNDS = { rounds: 11, warmUp: 2 }
+const RULES_PER_FILE = 200
 
 function run(): Promise<Row[]> {
   const holders = Array.from({ length: Math.ceil(MEMBERS / MEMBERS_PER_NODE) }, (_, at) => `members-${at}`)
@@ -28,10 +30,16 @@ function run(): Promise<Row[]> {
     for (const node of nodes.slice(2)) node.ovl(`run -d --network one --name on-${node.name}`)
     const large = `with ${grouped(RULES)} rules and ${grouped(MEMBERS)} members`
     const attaches = await inTurn(ATTACH_ROUNDS, attachTo(nodes[0]!, "many"), attachTo(nodes[0]!, "one"))
+    const firstAttaches = await inTurn(
+      FIRST_ATTACH_ROUNDS,
+      await firstAttachTo(nodes[0]!, 2_000),
+      await firstAttachTo(nodes[0]!, 200),
+    )
     return [
       ...(await comparePaths("with one rule", one, "an open network", open)),
       ...(await comparePaths(large, many, "one rule", one)),
       pairedRow(`one attach ${large}`, "ms", "one rule", attaches),
+      pairedRow("a node's first attach with 2,000 rules", "ms", "200 rules", firstAttaches),
     ]
   })
 }
@@ -85,8 +93,27 @@ function attachTo(node: TestNode, network: string): () => Promise<number> {
   }
 }
 
+/** To a new network whose rules have two selectors each. The node has no other member, so it writes all of them. */
+async function firstAttachTo(node: TestNode, count: number): Promise<() => Promise<number>> {
+  const [client, network] = [clientOf(node), `first-${count}`]
+  for (let first = 0; first < count; first += RULES_PER_FILE) {
+    const rules = Array.from({ length: RULES_PER_FILE }, (_, at) => ({
+      from: `a${first + at}`,
+      to: `b${first + at}`,
+      port: 80,
+    }))
+    await client.applyFile({ networks: { [network]: { internal: true, closed: true, rules } } })
+  }
+  return async () => {
+    const ms = await timed(() => client.run({ networks: [network], name: "first", detach: true }))
+    await client.removeWorkload("first", { force: true })
+    return ms
+  }
+}
+
 export const rules: Benchmark = {
   name: "rules",
-  summary: "TCP with one rule, beside an open network; TCP and an attach with 200 rules and 1,000 members",
+  summary:
+    "TCP with one rule, beside an open network; TCP and an attach with 200 rules and 1,000 members; a first attach",
   run,
 }

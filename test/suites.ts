@@ -76,12 +76,12 @@ export const SUITES: readonly Suite[] = [
       "test/{chaos,chores,powercut,sim}/*",
       ...named(
         "test/compat",
-        "containers data data-format firewall mixed-cluster mixed-tenants option-forms secure segments",
+        "closed-networks containers data data-format firewall mixed-cluster mixed-tenants option-forms secure segments",
       ),
       ...named(
         "test/netns",
         `attack attack-node crash-steps dns first-packet full-bridge idle-daemon inside-changes
-        kernel-notifications lab lab-changes lab-faults node-address repair-kernel`,
+        kernel-notifications lab lab-changes lab-faults node-address repair-kernel rules-table`,
       ),
       ...named(
         "test/e2e",

@@ -36,7 +36,7 @@ export function handleQueries(requests: NodeRequests, options: QueryHandlerOptio
   requests.handle("finishPort", async (token) => (await watches()).finishPort(token))
   requests.handle("inside", async (request) => readInside(options, request))
   requests.handle("finishTrace", async (token) => (await watches()).finish(token))
-  requests.handle("kernel", async (networkId) => dataplane.kernelView(networkId))
+  requests.handle("kernel", (networkId) => dataplane.kernelView(networkId))
   requests.handle("activity", async ({ [nodeId]: wanted }) => {
     const events: EventView[] = []
     const unsubscribe = options.events.subscribe((event) => events.push(event), { since: wanted?.since ?? 0 })

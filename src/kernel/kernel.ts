@@ -173,12 +173,12 @@ export interface FilterDriver {
   fixedDifference(ns: NamespacePath, table: FixedTable): string[] | null
   /** Replaces the table in one transaction, or removes it. */
   writeFixed(ns: NamespacePath, table: FixedTable, isWanted: boolean): void
-  /** As `BalancerDriver.difference`. */
-  difference(ns: NamespacePath, state: () => RulesState, isKnown: boolean): string[] | null
-  /** Replaces the rules in one transaction; null removes them. Each connection is judged again at its next packet. */
-  write(ns: NamespacePath, state: RulesState | null): void
-  /** One transaction. */
-  change(ns: NamespacePath, change: RulesChange): void
+  /** As `BalancerDriver.difference`. This and the next two work in slices if there are many rules; run one at a time. */
+  difference(ns: NamespacePath, state: () => RulesState, isKnown: boolean): Steps<string[] | null>
+  /** The new rules take effect in one transaction; null removes them. Each connection is judged again at its next packet. */
+  write(ns: NamespacePath, state: RulesState | null): Steps<void>
+  /** Takes effect in one transaction. */
+  change(ns: NamespacePath, change: RulesChange): Steps<void>
   /** Deletes the tracked connections of the addresses for which `isGone` is true, except those of TCP. Returns how many. */
   deleteFlows(ns: NamespacePath, families: readonly Family[], isGone: (address: Ip) => boolean): Steps<number>
 }

@@ -1,6 +1,7 @@
 /** Long computations in slices, between which the event loop does other work. */
 import { setImmediate as nextTurn } from "node:timers/promises"
 import { takeNext } from "../base/shares.ts"
+import { slowCall, type Steps } from "../base/steps.ts"
 
 /** How long a computation keeps the event loop. */
 export const SLICE_MS = 2
@@ -15,6 +16,11 @@ let lastTurn: Promise<void> = Promise.resolve()
 export function takeTurn(): Promise<void> {
   lastTurn = lastTurn.then(() => nextTurn())
   return lastTurn
+}
+
+/** Ends a slice of `Steps` that compute. Where they run blocking, it does nothing. */
+export function endOfSlice(): Steps<void> {
+  return slowCall({ blocking() {}, background: takeTurn })
 }
 
 /** The callers of `takeSliceOf`, by share. */

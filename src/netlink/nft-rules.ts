@@ -90,6 +90,7 @@ const PORT_REGISTER = { 4: REGISTER_0 + 1, 6: REGISTER_0 + 4 } as const
 const REGISTER_VERDICT = 0
 export const LIST_ELEMENT = 1
 const IFNAME_BYTES = 16
+const NO_MARK_BITS = new Uint8Array(4)
 /** libnftnl's form of a comment: kind 0, length, text. */
 const COMMENT_KIND = 0
 const COMMENT_HEADER_BYTES = 2
@@ -107,7 +108,9 @@ export function newChain(table: string, { name, type = "filter", hook, device, p
 }
 
 export function newRule(table: string, chain: string, expressions: readonly Attribute[], comment: string): NftChange {
-  const userData = Buffer.concat([Buffer.from([COMMENT_KIND, comment.length + 1]), Buffer.from(`${comment}\0`)])
+  const userData = Buffer.allocUnsafe(COMMENT_HEADER_BYTES + Buffer.byteLength(comment) + 1).fill(0)
+  userData[0] = COMMENT_KIND
+  userData[1] = userData.write(comment, COMMENT_HEADER_BYTES) + 1
   return { type: NEW_RULE, attributes: [text(1, table), text(2, chain), nested(4, expressions), bytes(7, userData)] }
 }
 
@@ -139,10 +142,31 @@ function bitwise(and: Uint8Array, xor: Iterable<number>): Attribute {
 
 /** Both ends are included. */
 export function inRange(field: Field, first: Iterable<number>, last: Iterable<number>, not: boolean): Attribute[] {
-  const tests = not
-    ? [expression("range", [number(1, REGISTER_0), number(2, RANGE_NOT_EQUAL), data(3, first), data(4, last)])]
-    : [compare(COMPARE.atLeast, first), compare(COMPARE.atMost, last)]
+  const tests = not ? [notInRange(first, last)] : [compare(COMPARE.atLeast, first), compare(COMPARE.atMost, last)]
   return [load(field, REGISTER_0), ...tests]
+}
+
+/** Loads the field once for several tests. */
+export function loadFor(field: Field, tests: Attribute): Attribute[] {
+  return [load(field, REGISTER_0), tests]
+}
+
+/** A test for `loadFor`. Both ends are included. nft(8) prints a range of one value, but refuses to load it again. */
+export function outsideRange(first: readonly number[], last: readonly number[]): Attribute {
+  return first.every((byte, at) => byte === last[at]) ? compare(COMPARE.notEqual, first) : notInRange(first, last)
+}
+
+function notInRange(first: Iterable<number>, last: Iterable<number>): Attribute {
+  return expression("range", [number(1, REGISTER_0), number(2, RANGE_NOT_EQUAL), data(3, first), data(4, last)])
+}
+
+/**
+ * The key is a constant of the type `mark`, and the field. The constant replaces all bits of the packet's mark in the register:
+ * nft(8) can neither print nor load a key with an immediate value.
+ */
+export function inTaggedSet(tag: number, field: Field, set: string): Attribute[] {
+  const constant = [load({ meta: "mark" }, REGISTER_0), bitwise(NO_MARK_BITS, hostOrder(tag))]
+  return [...constant, load(field, REGISTER_0 + 1), expression("lookup", [text(1, set), number(2, REGISTER_0)])]
 }
 
 /** The concatenated fields form the key. */
@@ -274,9 +298,9 @@ export function reject(protocol: "tcp" | "udp"): Attribute[] {
   return [expression("reject", protocol === "tcp" ? [number(1, REJECT.tcpReset)] : unreachable)]
 }
 
-/** As the kernel holds marks and the bits of a connection. */
+/** As the kernel holds marks and the bits of a connection: little-endian, as `message.ts` asserts. */
 export function hostOrder(value: number): Uint8Array {
-  return new Uint8Array(Uint32Array.of(value).buffer)
+  return Uint8Array.of(value, value >> 8, value >> 16, value >> 24)
 }
 
 export function setMark(mark: number): Attribute[] {
@@ -345,7 +369,7 @@ function expression(name: string, attributes: readonly Attribute[]): Attribute {
 }
 
 function data(type: number, value: Iterable<number>): Attribute {
-  return nested(type, [bytes(1, Uint8Array.from(value))])
+  return nested(type, [bytes(1, value instanceof Uint8Array ? value : new Uint8Array(value))])
 }
 
 function immediate(register: number, value: Iterable<number>): Attribute {

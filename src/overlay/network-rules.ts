@@ -1,9 +1,11 @@
 /** The desired state of one closed network's rules, kept up to date at the cost of each change. */
+import { fnv1a } from "../base/hash.ts"
 import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
-import type { RulesChange, RulesState, SelectedAddress } from "../model/rules/tables.ts"
-import { type ResolvedRule, resolvedText, resolveForKernel } from "../model/rules/resolve.ts"
+import type { RulesChange, RulesState, SelectedAddress, TaggedRule, TaggedSide } from "../model/rules/tables.ts"
+import { type RuleSide, resolveForKernel, servicesTextOf } from "../model/rules/resolve.ts"
+import type { RuleRecord } from "../model/rules/rule.ts"
 import { selectEndpoints, selects } from "../model/services/members.ts"
 import { formatSelector, type Selector } from "../model/services/selector.ts"
 import { keyOf, keysOf } from "../model/services/tracker.ts"
@@ -15,14 +17,22 @@ const GROUPS = 64
 interface SelectorSet {
   text: string
   selector: Selector
+  tag: number
   /** The number of sides of rules that have it. */
   uses: number
   /** With the number of endpoints that have the address: it may pass from one to another within a batch. */
   addresses: Map<string, number>
 }
 
+/** An id stands for the settings of a rule, so only services can change what it allows. */
+interface FollowedRule {
+  /** `servicesTextOf` both sides. */
+  services: string
+  resolved: TaggedRule[]
+}
+
 /** What a batch adds, or removes. */
-type Part = { selectors: string[]; addresses: SelectedAddress[] }
+type Part = SelectedAddress[]
 
 export class NetworkRules {
   readonly #catalog: Catalog
@@ -30,10 +40,11 @@ export class NetworkRules {
   readonly #families: Family[]
   /** Both by id, as of the last batch. */
   readonly #endpoints = new Map<string, EndpointRecord>()
-  readonly #rules = new Map<string, ResolvedRule[]>()
+  readonly #rules = new Map<string, FollowedRule>()
   #groups: RulesState["groups"] = Array.from({ length: GROUPS }, () => [])
   /** By `keyOf` of the selector, and by its text. */
   readonly #sets = new Map<string, Map<string, SelectorSet>>()
+  readonly #tags = new Set<number>()
 
   constructor(catalog: Catalog, networkId: string) {
     this.#catalog = catalog
@@ -53,8 +64,7 @@ export class NetworkRules {
 
   get state(): RulesState {
     const sets = [...this.#sets.values()].flatMap((each) => [...each.values()])
-    const part = { selectors: sets.map(({ text }) => text), addresses: sets.flatMap(selectedBy) }
-    return { families: this.#families, groups: this.#groups, ...part }
+    return { families: this.#families, groups: this.#groups, addresses: sets.flatMap(selectedBy) }
   }
 
   /**
@@ -62,16 +72,13 @@ export class NetworkRules {
    * the addresses that endpoints have lost.
    */
   apply(batch: Pick<ChangeBatch, "snapshot" | "changes">): { change: RulesChange | null; released: string[] } {
-    const [removed, added]: [Part, Part] = [
-      { selectors: [], addresses: [] },
-      { selectors: [], addresses: [] },
-    ]
-    const before = { families: this.#families, groups: this.#groups, ...removed }
+    const [removed, added]: [Part, Part] = [[], []]
+    const before = { families: this.#families, groups: this.#groups, addresses: removed }
     const released = this.#followEndpoints(this.#endpointIds(batch), removed, added)
     const hasLostRule = this.#followRules(this.#ruleIds(batch), removed, added)
-    const after = { ...before, groups: this.#groups, ...added }
-    const isNarrower = hasLostRule || removed.addresses.length > 0
-    const isChanged = isNarrower || after.groups !== before.groups || added.addresses.length > 0
+    const after = { ...before, groups: this.#groups, addresses: added }
+    const isNarrower = hasLostRule || removed.length > 0
+    const isChanged = isNarrower || after.groups !== before.groups || added.length > 0
     return { change: isChanged ? { before, after, isNarrower } : null, released }
   }
 
@@ -94,6 +101,7 @@ export class NetworkRules {
     const [former, released]: [EndpointRecord[], string[]] = [[], []]
     for (const id of ids) {
       const [before, after] = [this.#endpoints.get(id), this.#ownRecord(this.#catalog.endpoints.get(id))]
+      if (before === after) continue
       if (after) this.#endpoints.set(id, after)
       else this.#endpoints.delete(id)
       if (after) this.#count(after, 1, added)
@@ -108,52 +116,88 @@ export class NetworkRules {
 
   #count(endpoint: EndpointRecord, step: 1 | -1, part: Part): void {
     for (const key of new Set(keysOf(endpoint)))
-      for (const set of this.#sets.get(key)?.values() ?? []) part.addresses.push(...count(set, endpoint, step))
+      for (const set of this.#sets.get(key)?.values() ?? []) part.push(...count(set, endpoint, step))
   }
 
   /** True if a rule is gone, or means something else. */
   #followRules(ids: Set<string>, removed: Part, added: Part): boolean {
-    const former: ResolvedRule[] = []
+    const former: TaggedRule[] = []
     const changedGroups = new Set<number>()
+    const texts = new Map<string, string>()
+    const servicesOf = (side: string) =>
+      texts.getOrInsertComputed(side, () => servicesTextOf(this.#catalog, this.#networkId, side))
+    let hasLostRule = false
     for (const id of ids) {
-      const record = this.#ownRecord(this.#catalog.records("rules").get(id))
-      const [before, after] = [this.#rules.get(id), record && resolveForKernel(this.#catalog, record)]
-      if (before?.map(resolvedText).join() === after?.map(resolvedText).join()) continue
-      changedGroups.add(groupOf(id))
-      if (before) former.push(...before)
-      if (after) this.#rules.set(id, after)
+      const [before, record] = [this.#rules.get(id), this.#ownRecord(this.#catalog.records("rules").get(id))]
+      const services = record && `${servicesOf(record.from)} ${servicesOf(record.to)}`
+      if (before?.services === services) continue
+      const resolved = record && this.#resolve(record, added)
+      if (resolved && services) this.#rules.set(id, { services, resolved })
       else this.#rules.delete(id)
-      for (const selector of after?.flatMap(selectorsOf) ?? []) this.#useSet(selector, added)
+      former.push(...(before?.resolved ?? []))
+      if (before && resolved && textOf(before.resolved) === textOf(resolved)) continue
+      changedGroups.add(groupOf(id))
+      hasLostRule ||= before !== undefined
     }
+    // Last, so that a selector that stays keeps its tag, and no tag passes to another selector within a batch.
     for (const selector of former.flatMap(selectorsOf)) this.#releaseSet(selector, removed)
     if (changedGroups.size > 0) this.#regroup(changedGroups)
-    return former.length > 0
+    return hasLostRule
+  }
+
+  #resolve(record: RuleRecord, added: Part): TaggedRule[] {
+    const tagged = (side: RuleSide): TaggedSide => {
+      if (side.kind !== "endpoints") return side
+      const { text, tag } = this.#useSet(side.selector, added)
+      return { kind: "endpoints", selector: text, tag }
+    }
+    return resolveForKernel(this.#catalog, record).map((each) => ({
+      ...each,
+      from: tagged(each.from),
+      to: tagged(each.to),
+    }))
   }
 
   /** In the order of ids, so that a restart finds the same table. */
   #regroup(changed: ReadonlySet<number>): void {
     const ids = Map.groupBy(this.#rules.keys(), groupOf)
-    const rulesOf = (at: number) => (ids.get(at) ?? []).sort().flatMap((id) => this.#rules.get(id)!)
+    const rulesOf = (at: number) => (ids.get(at) ?? []).sort().flatMap((id) => this.#rules.get(id)!.resolved)
     this.#groups = this.#groups.map((group, at) => (changed.has(at) ? rulesOf(at) : group))
   }
 
-  #useSet(selector: Selector, added: Part): void {
+  #useSet(selector: Selector, added: Part): SelectorSet {
     const text = formatSelector(selector)
-    const sets = this.#sets.getOrInsert(keyOf(text), new Map())
-    const set = sets.getOrInsert(text, { text, selector, uses: 0, addresses: new Map() })
-    if (set.uses++ > 0) return
-    added.selectors.push(text)
+    const sets = this.#sets.getOrInsertComputed(keyOf(text), () => new Map())
+    const set = sets.getOrInsertComputed(text, () => ({
+      text,
+      selector,
+      tag: this.#newTag(text),
+      uses: 0,
+      addresses: new Map(),
+    }))
+    if (set.uses++ > 0) return set
     for (const endpoint of selectEndpoints(this.#catalog, this.#networkId, selector))
-      added.addresses.push(...count(set, endpoint, 1))
+      added.push(...count(set, endpoint, 1))
+    return set
   }
 
-  #releaseSet(selector: Selector, removed: Part): void {
-    const text = formatSelector(selector)
-    const sets = this.#sets.get(keyOf(text))!
-    if (--sets.get(text)!.uses > 0) return
-    removed.selectors.push(text)
+  /** A hash, so that a restart finds the same table. If another selector has it, the next free number. */
+  #newTag(selector: string): number {
+    let tag = fnv1a(selector)
+    while (this.#tags.has(tag)) tag = (tag + 1) >>> 0
+    this.#tags.add(tag)
+    return tag
+  }
+
+  #releaseSet(text: string, removed: Part): void {
+    const key = keyOf(text)
+    const sets = this.#sets.get(key)!
+    const set = sets.get(text)!
+    if (--set.uses > 0) return
+    for (const address of selectedBy(set)) removed.push(address)
+    this.#tags.delete(set.tag)
     sets.delete(text)
-    if (sets.size === 0) this.#sets.delete(keyOf(text))
+    if (sets.size === 0) this.#sets.delete(key)
   }
 
   #ownRecord<T extends { networkId: string }>(record: T | undefined): T | undefined {
@@ -169,21 +213,27 @@ export function narrowsRules({ changes }: ChangeBatch, catalog: Catalog, network
 }
 
 /** Returns the addresses that have entered the set, or left it. */
-function count({ text, selector, addresses }: SelectorSet, endpoint: EndpointRecord, step: 1 | -1): SelectedAddress[] {
+function count(set: SelectorSet, endpoint: EndpointRecord, step: 1 | -1): SelectedAddress[] {
+  const { text, selector, tag, addresses } = set
   return (selects(selector, endpoint) ? ipsOf(endpoint) : []).flatMap((ip) => {
     const holders = (addresses.get(ip) ?? 0) + step
     if (holders > 0) addresses.set(ip, holders)
     else addresses.delete(ip)
-    return holders === (step === 1 ? 1 : 0) ? { selector: text, ip } : []
+    return holders === (step === 1 ? 1 : 0) ? { selector: text, tag, ip } : []
   })
 }
 
-function selectedBy({ text, addresses }: SelectorSet): SelectedAddress[] {
-  return Array.from(addresses.keys(), (ip) => ({ selector: text, ip }))
+function selectedBy({ text, tag, addresses }: SelectorSet): SelectedAddress[] {
+  return Array.from(addresses.keys(), (ip) => ({ selector: text, tag, ip }))
 }
 
-function selectorsOf({ from, to }: ResolvedRule): Selector[] {
+function selectorsOf({ from, to }: TaggedRule): string[] {
   return [from, to].flatMap((side) => (side.kind === "endpoints" ? side.selector : []))
+}
+
+function textOf(rules: readonly TaggedRule[]): string {
+  const sideText = (side: TaggedSide) => (side.kind === "endpoints" ? side.tag : formatSelector(side))
+  return JSON.stringify(rules.map((each) => ({ ...each, from: sideText(each.from), to: sideText(each.to) })))
 }
 
 /** An id is a hash. */

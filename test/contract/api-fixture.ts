@@ -332,7 +332,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     },
     dataplane: {
       localNetwork: (id) => ({ netns: `/run/netns/1-${id.slice(0, 10)}`, bridge: "br0", vxlan: "vxlan1" }),
-      kernelView: (id) => (catalog.findNetwork(id)?.name === "elsewhere" ? null : kernelViewOf(id)),
+      kernelView: async (id) => (catalog.findNetwork(id)?.name === "elsewhere" ? null : kernelViewOf(id)),
       requireFreePorts() {},
       closingPorts: (remove) => remove(),
     },

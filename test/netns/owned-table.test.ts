@@ -16,7 +16,7 @@ import type { RulesState } from "../../src/model/rules/tables.ts"
 import type { IngressState } from "../../src/model/services/ingress.ts"
 import type { BalancerState } from "../../src/model/services/tables.ts"
 import { transitOf } from "../../src/model/services/transit.ts"
-import { GET_ELEMENT, GET_TABLE, NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
+import { encodeAttributes, GET_ELEMENT, GET_TABLE, NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
 import { TestHost } from "../support/host.ts"
 import { describeAsRoot, describeUnless, notInstalled } from "../support/needs.ts"
 
@@ -27,8 +27,7 @@ const SERVICES: BalancerState = { addresses: [], members: [{ ip: ADDRESS, mac: P
 const RULES: RulesState = {
   families: [4],
   groups: [],
-  selectors: ["web"],
-  addresses: [{ selector: "web", ip: ADDRESS }],
+  addresses: [{ selector: "web", tag: 1, ip: ADDRESS }],
 }
 const PUBLISHED = [{ ...parsePortMapping("8080:80"), to: "172.18.0.2" }]
 const FIREWALL: FirewallState = {
@@ -54,7 +53,7 @@ function editDumps(edit: (objects: Buffer[], type: number, request: string) => B
   const { dump } = NetfilterSocket.prototype
   return spyOn(NetfilterSocket.prototype, "dump").mockImplementation(function (this: NetfilterSocket, ...args) {
     const [type, attributes] = args
-    return edit(dump.apply(this, args), type, Buffer.concat(attributes).toHex())
+    return edit(dump.apply(this, args), type, encodeAttributes(attributes).toHex())
   })
 }
 
@@ -131,7 +130,7 @@ describeAsRoot("an owned table", () => {
 
     test("has written anything, is read again; not after writes to ovl's other tables", () => {
       kernel.balancer.write(HOST_NAMESPACE, SERVICES)
-      kernel.filter.write(HOST_NAMESPACE, RULES)
+      runBlocking(kernel.filter.write(HOST_NAMESPACE, RULES))
       kernel.applyAntiSpoof(HOST_NAMESPACE, ANTI_SPOOF)
       using dumps = editDumps((objects) => objects)
       expect([kernel.balancer.difference(HOST_NAMESPACE, SERVICES, true), dumps.mock.calls.length]).toEqual([[], 0])
@@ -169,8 +168,8 @@ describeAsRoot("an owned table", () => {
         kernel.balancer.difference(HOST_NAMESPACE, SERVICES, false)?.length === 0 ||
         kernel.balancer.write(HOST_NAMESPACE, SERVICES),
       rules: () =>
-        kernel.filter.difference(HOST_NAMESPACE, () => RULES, false)?.length === 0 ||
-        kernel.filter.write(HOST_NAMESPACE, RULES),
+        runBlocking(kernel.filter.difference(HOST_NAMESPACE, () => RULES, false))?.length === 0 ||
+        runBlocking(kernel.filter.write(HOST_NAMESPACE, RULES)),
       "published ports": () => runBlocking(kernel.applyFirewall(FIREWALL)),
       "ports of services": () => new IngressTable().apply(INGRESS),
       "limited nodes": () => kernel.tunnel.filterSenders(senders),

@@ -2,8 +2,8 @@
  * Keeps this node's kernel in step with the catalog. `applyBatch` turns a change into the few operations that it needs,
  * `checkNamespaces` repairs what other programs have changed in some namespaces, and `reconcile` compares everything.
  * All are synchronous: nothing else of this process runs between reading the kernel and writing to it. Only the links
- * of removed endpoints and networks are deleted in the background (`Removals`), and the firewall is written there.
- * `settled` waits for all such work.
+ * of removed endpoints and networks are deleted in the background (`Removals`), and the firewall and large tables of rules
+ * are written there. `settled` waits for all such work.
  */
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
@@ -73,6 +73,7 @@ export class DataPlane {
   readonly #backgroundWork: readonly (() => Promise<unknown> | null)[] = [
     () => (this.#parts.removals.isBusy ? this.#parts.removals.idle() : null),
     () => this.#deferredReconcile,
+    () => this.#parts.filters.pending,
     () => this.#pendingRules,
     () => this.#parts.firewall.pendingConnections,
     () => this.#parts.services.pending,
@@ -134,8 +135,9 @@ export class DataPlane {
   }
 
   /** Compares the kernel with the desired state, without changes. Null where there is neither. */
-  kernelView(networkId: string): KernelView | null {
+  async kernelView(networkId: string): Promise<KernelView | null> {
     const { kernel, catalog } = this.#o
+    await this.#parts.filters.compare(networkId)
     this.removals.finish()
     const view = this.presence.viewpoint((endpoint) => endpoint.networkId === networkId)
     const observed = kernel.observeNetwork(hiddenNamespace(networkId))
@@ -193,7 +195,8 @@ export class DataPlane {
   }
 
   close(): Promise<void> | undefined {
-    const { timer, antiSpoof, shortcuts, firewall } = this.#parts
+    const { timer, antiSpoof, shortcuts, firewall, filters } = this.#parts
+    filters.close()
     this.removals.finish()
     if (this.#vniWrite.isPending) this.#writeVnis()
     timer.close()
@@ -375,6 +378,11 @@ export class DataPlane {
   attach(endpoints: readonly EndpointRecord[]): Promise<void> {
     const egress = endpoints.some((endpoint) => this.egress.hasPort(endpoint))
     return this.#whenCovered({ networks: true, egress }, () => this.#addEndpoints(endpoints))
+  }
+
+  /** Call after `attach`. Resolves when the endpoints' closed networks have all their rules. Errors: rules_refused. */
+  awaitRules(endpoints: readonly EndpointRecord[]): Promise<void> {
+    return this.#parts.filters.awaitTables(endpoints.map(({ networkId }) => networkId))
   }
 
   async #whenCovered(needs: FirewallNeeds, create: () => void): Promise<void> {

@@ -1,5 +1,5 @@
 /** Closed networks in a kernel in memory. */
-import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
@@ -150,4 +150,85 @@ test.each<[string, Change]>([
   dataplane.catalogSynced()
   expect(kernel.host.namespaceAt(NS).tables.rules).not.toEqual(before)
   expect(dataplane.hasCurrentRules).toBe(true)
+})
+
+describe("with rules that take several slices", () => {
+  const ELEMENTS = ["db 10.65.10.3", "web 10.65.10.2"]
+  const slowDown = () => {
+    kernel.filter.pause = () => Bun.sleep(0)
+  }
+
+  test("a first attach gets its port behind the gate, and is complete when the rules are", async () => {
+    slowDown()
+    const seen = watchPorts()
+    await attach(LOCAL)
+    expect([seen, dataplane.hasCurrentRules]).toEqual([[[true, []]], false])
+    await dataplane.awaitRules([LOCAL])
+    expect(elements()).toEqual(ELEMENTS)
+  })
+
+  test("a refusal fails the attach, and is a problem until a later write has ended", async () => {
+    slowDown()
+    kernel.filter.refused.add("rules")
+    await attach(LOCAL)
+    await expect(dataplane.awaitRules([LOCAL])).rejects.toMatchObject({ code: "rules_refused" })
+    kernel.filter.refused.clear()
+    dataplane.reconcile()
+    expect(dataplane.health().inSync).toBe(false)
+    await dataplane.settled()
+    expect([dataplane.health().inSync, elements()]).toEqual([true, ELEMENTS])
+  })
+
+  test("closing writes the gate after the rules, and keeps the network programmed", async () => {
+    apply(network())
+    await attach(LOCAL)
+    slowDown()
+    apply(network(true))
+    dataplane.reconcile()
+    expect([hasGate(), [...dataplane.localNetworks()], dataplane.hasCurrentRules]).toEqual([false, [RED], false])
+    await dataplane.settled()
+    expect([hasGate(), elements()]).toEqual([true, ELEMENTS])
+  })
+
+  test("a deleted gate is back at once", async () => {
+    await attach(LOCAL)
+    slowDown()
+    kernel.host.namespaceAt(NS).tables.gate = undefined
+    dataplane.reconcile()
+    expect([hasGate(), dataplane.health().repairs]).toEqual([true, 1])
+  })
+
+  test("changes during a write follow it, before the data plane has settled", async () => {
+    await attach(LOCAL)
+    slowDown()
+    apply({ type: "endpoint", id: REMOTE.id, value: null })
+    apply({ type: "rule", id: RULE.id, value: null })
+    await dataplane.settled()
+    expect(kernel.host.namespaceAt(NS).tables.rules).toEqual(new Set())
+  })
+
+  test("opening ends a closing that is under way", async () => {
+    apply(network())
+    await attach(LOCAL)
+    slowDown()
+    const writeFixed = spyOn(kernel.filter, "writeFixed")
+    apply(network(true))
+    apply(network())
+    await dataplane.settled()
+    expect([writeFixed.mock.calls, kernel.host.namespaceAt(NS).tables.rules]).toEqual([[], undefined])
+  })
+
+  test("a comparison with the catalog from the disk brings back no rule if a server answers meanwhile", async () => {
+    await attach(LOCAL)
+    await dataplane.close()
+    startDaemon()
+    slowDown()
+    const write = spyOn(kernel.filter, "write")
+    const older = { ...RULE, id: "1".repeat(16), to: "web" }
+    apply({ type: "rule", id: older.id, value: older }, "disk")
+    apply({ type: "rule", id: older.id, value: null })
+    dataplane.catalogSynced()
+    await dataplane.settled()
+    expect([write.mock.calls.length, dataplane.hasCurrentRules]).toEqual([0, true])
+  })
 })

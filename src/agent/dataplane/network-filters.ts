@@ -1,5 +1,10 @@
-/** Keeps the gate, the rules and the other tables of closed and recording networks in their namespaces on this node. */
+/**
+ * Keeps the gate, the rules and the other tables of closed and recording networks in their namespaces on this node. Many rules
+ * are compared and written in slices. The network's tables follow no batch meanwhile, and catch up afterwards.
+ */
+import { sleep } from "../../base/clock.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
+import { atOnce, runBlocking, slowCall, type Steps } from "../../base/steps.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import { BRIDGE_NAME, hiddenNamespace, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
@@ -10,11 +15,14 @@ import {
   RULES_TABLE,
   type RulesState,
 } from "../../model/rules/tables.ts"
+import { hasParsedPorts, parsedPorts } from "../../model/rules/resolve.ts"
+import type { RuleRecord } from "../../model/rules/rule.ts"
 import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import { recordsFlows } from "../../model/network.ts"
 import { NetworkRules } from "../../overlay/network-rules.ts"
 import { addNamespace, removeNetwork } from "../../overlay/operations.ts"
 import type { AgentContext } from "../components.ts"
+import { type Failure, NetworkJobs } from "./network-jobs.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 import { ReleasedAddresses } from "./released-addresses.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
@@ -22,11 +30,14 @@ import type { Shortcuts } from "./shortcuts.ts"
 import { tableRow } from "./table-rows.ts"
 
 const FIXED_TABLES = Object.keys(FIXED_TABLE_NAMES) as FixedTable[]
+/** Of rules, each of which counts as one more. */
+const PORTS_PER_SLICE = 2_048
+const EVERYTHING = { snapshot: true, changes: [] }
 
-export interface NetworkFiltersOptions extends Pick<AgentContext, "catalog" | "kernel"> {
+export interface NetworkFiltersOptions extends Pick<AgentContext, "catalog" | "kernel" | "clock"> {
   programmed: ProgrammedState
   repairs: RepairTracker
-  shortcuts: Pick<Shortcuts, "duringRulesWrite">
+  shortcuts: Pick<Shortcuts, "duringRulesWrite" | "check">
   /** True while the catalog may be older than the kernel's state. */
   isAdditiveOnly: () => boolean
   /** Called after a failure that a reconcile may repair. */
@@ -40,12 +51,30 @@ interface Written {
   rules: NetworkRules | null
 }
 
+/** As they were when a repair began. */
+interface Cause {
+  /** The tables have been right before. */
+  isDrift: boolean
+  /** The catalog may be older than the kernel's state. */
+  mayBeOlder: boolean
+  /** Null for an open network. */
+  rules: NetworkRules | null
+}
+
 export class NetworkFilters {
   readonly #o: NetworkFiltersOptions
   /** By the id of the network. One that is left out has not been compared, or its repair has failed. */
   readonly #written = new Map<string, Written>()
   /** Ids of the networks whose tables differ from the catalog on the disk, and stay until a server has answered. */
   readonly #undecided = new Set<string>()
+  readonly #jobs = new NetworkJobs({
+    purposeOf: (id) => fixedTablesOf(this.#o.catalog.networks.get(id) ?? {}).join(),
+    onEnd: (id, failure) => this.#jobEnded(id, failure),
+  })
+  /** By the id of the network: of its last job in the background. It stays a problem while the next one runs. */
+  readonly #failures = new Map<string, Failure>()
+  /** Ids of the networks whose check came during a job, and follows it. */
+  readonly #postponed = new Set<string>()
   readonly released: ReleasedAddresses
 
   constructor(options: NetworkFiltersOptions) {
@@ -56,7 +85,22 @@ export class NetworkFilters {
 
   /** False while the kernel may lack a change that is in the catalog, although nothing has failed. */
   get isCurrent(): boolean {
-    return this.#undecided.size === 0
+    return this.#undecided.size === 0 && this.#jobs.isIdle
+  }
+
+  /** Resolves when the tables have all changes so far; null if they have. Never rejects. */
+  get pending(): Promise<unknown> | null {
+    return this.#jobs.isIdle ? null : this.#jobs.ended()
+  }
+
+  /** As `pending`, for some networks. Errors: those of `beforeAttach`. */
+  async awaitTables(ids: readonly string[]): Promise<void> {
+    const failure = await this.#jobs.ended(ids)
+    if (failure) throw failure.error
+  }
+
+  close(): void {
+    this.#jobs.close()
   }
 
   /**
@@ -66,27 +110,59 @@ export class NetworkFilters {
   applyBatch(batch: ChangeBatch): NamespacePath[] {
     const { programmed, catalog } = this.#o
     for (const id of this.#undecided) if (!programmed.networks.has(id)) this.#undecided.delete(id)
+    const abandoned = this.#jobs.cancelOutdated()
+    for (const id of abandoned) this.#written.delete(id)
     for (const [id, { rules }] of this.#written) {
       if (!programmed.networks.has(id)) this.#written.delete(id)
-      else if (rules && catalog.networks.has(id)) this.#change(id, rules, batch)
+      else if (rules && catalog.networks.has(id) && !this.#jobs.has(id)) this.#change(id, rules, batch)
     }
     const isNetwork = ({ type, id }: Change) => type === "network" && programmed.networks.has(id)
     const ids = batch.snapshot ? [...programmed.networks.keys()] : batch.changes.filter(isNetwork).map(({ id }) => id)
-    const hadNone = (id: string) => !this.#written.has(id) && !recordsFlows(catalog.networks.get(id)!)
+    const hadNone = (id: string) =>
+      !this.#written.has(id) && !abandoned.includes(id) && !recordsFlows(catalog.networks.get(id)!)
     return ids.filter((id) => catalog.networks.has(id) && !this.#isWritten(id) && !hadNone(id)).map(hiddenNamespace)
   }
 
-  #change(id: string, rules: NetworkRules, batch: ChangeBatch): void {
-    const { change, released } = rules.apply(batch)
+  #change(id: string, rules: NetworkRules, batch: Pick<ChangeBatch, "snapshot" | "changes">): void {
+    this.#jobs.start(id, this.#writeChange(id, rules, batch))
+    if (!this.#written.has(id)) this.check(id)
+  }
+
+  *#writeChange(id: string, rules: NetworkRules, batch: Pick<ChangeBatch, "snapshot" | "changes">): Steps<void> {
+    const added = batch.changes.flatMap(({ type, value }) => (type === "rule" && value?.networkId === id ? value : []))
+    const hasPaused = yield* this.#parseInSlices(batch.snapshot ? [...this.#o.catalog.rulesOf(id)] : added)
+    const { change, released } = rules.apply(hasPaused ? EVERYTHING : batch)
     try {
-      const write = () => change && this.#o.kernel.filter.change(hiddenNamespace(id), change)
-      if (change) this.#o.shortcuts.duringRulesWrite(id, rules.groups, change.isNarrower, write)
+      const write = () => this.#o.kernel.filter.change(hiddenNamespace(id), change!)
+      if (change) yield* this.#o.shortcuts.duringRulesWrite(id, rules.groups, change.isNarrower, write)
     } catch {
       // Another program may have changed the table. Any other cause fails the repair too, and is reported there.
       this.#written.delete(id)
-      this.check(id)
     }
     this.released.add(id, released)
+  }
+
+  /** Catches up with the batches and the checks that came during the job. */
+  #jobEnded(id: string, failure: Failure | null): void {
+    const { catalog, programmed, repairs, onFailed, isAdditiveOnly } = this.#o
+    const isCheckDue = this.#postponed.delete(id)
+    this.#failures.delete(id)
+    if (!programmed.networks.has(id) || !catalog.networks.has(id)) return void this.#written.delete(id)
+    if (failure) {
+      this.#failures.set(id, failure)
+      this.#written.delete(id)
+      repairs.failed(stepOf(id), failure.error)
+      return onFailed()
+    }
+    repairs.succeeded(stepOf(id))
+    if (this.#undecided.has(id) && isAdditiveOnly()) return
+    const rules = this.#written.get(id)?.rules
+    if (rules) this.#change(id, rules, EVERYTHING)
+    // Endpoints may have come and gone unseen.
+    if (rules) this.released.addUnused(id)
+    if (isCheckDue || !this.#isWritten(id)) this.check(id)
+    // It has waited for the rules. The scrub tries again.
+    if (!this.#jobs.has(id)) tryOr(undefined, () => this.#o.shortcuts.check(id))
   }
 
   #isWritten(id: string): boolean {
@@ -95,8 +171,8 @@ export class NetworkFilters {
   }
 
   /**
-   * Runs `attach` when the endpoints' networks have their tables, for which it creates their namespaces. Errors:
-   * bridge_filter_missing, rules_refused.
+   * Runs `attach` when the endpoints' networks have their tables, for which it creates their namespaces. A network with many
+   * rules has only its gate then: call `awaitTables`. Errors: bridge_filter_missing, rules_refused.
    */
   beforeAttach(endpoints: readonly EndpointRecord[], attach: () => void): void {
     const { catalog, kernel, programmed, repairs } = this.#o
@@ -119,18 +195,28 @@ export class NetworkFilters {
 
   /**
    * Compares and repairs the tables of a network, before its ports. Returns false if the network is closed and lacks its
-   * gate: it must get no port then. A failure is kept in `repairs`.
+   * gate: it must get no port then. One that is being closed counts as open. A failure is kept in `repairs`.
    */
   check(id: string): boolean {
     const { catalog, kernel, repairs, onFailed } = this.#o
     const network = catalog.networks.get(id)
     if (!network || (!recordsFlows(network) && this.#isWritten(id))) return true
     const hadProblems = repairs.problems.length > 0
-    repairs.attempt(`rules of network ${id.slice(0, 10)}`, () => this.#repair(id))
+    repairs.attempt(stepOf(id), () => {
+      this.#repair(id)
+      if (this.#failures.has(id)) throw this.#failures.get(id)!.error
+    })
     if (!hadProblems && repairs.problems.length > 0) onFailed()
-    return (
-      !network.closed || tryOr(null, () => kernel.filter.fixedDifference(hiddenNamespace(id), "gate"))?.length === 0
-    )
+    const hasGate = () => kernel.filter.fixedDifference(hiddenNamespace(id), "gate")?.length === 0
+    return !network.closed || tryOr(false, () => hasGate() || this.#isClosing(id))
+  }
+
+  /** Call before `rows`, which then reads no rules if they are right. */
+  async compare(id: string): Promise<void> {
+    await this.#jobs.ended([id])
+    const rules = this.#written.get(id)?.rules
+    if (rules && !this.#jobs.has(id)) tryOr(undefined, () => this.#jobs.start(id, this.#rulesRow(id, rules)))
+    await this.#jobs.ended([id])
   }
 
   /** The rules that the kernel has; null for an open network, and while that is unknown. */
@@ -141,20 +227,53 @@ export class NetworkFilters {
   /** For `network inspect --kernel`. */
   rows(id: string): KernelRow[] {
     const network = this.#o.catalog.networks.get(id)
-    const rules = network?.closed ? [this.#rulesRow(id, this.#rulesOf(id))] : []
+    const rules = network?.closed ? [runBlocking(this.#rulesRow(id, this.#rulesOf(id)))] : []
     return [...(network ? fixedTablesOf(network) : []).map((table) => this.#fixedRow(id, table)), ...rules]
   }
 
   #repair(id: string): void {
-    const { catalog, kernel, repairs } = this.#o
-    const [network, netns] = [catalog.networks.get(id)!, hiddenNamespace(id)]
-    const wanted = { tables: fixedTablesOf(network), rules: network.closed ? this.#rulesOf(id) : null }
+    const { catalog, kernel } = this.#o
+    const netns = hiddenNamespace(id)
+    if (kernel.identify(netns) === null) this.#jobs.cancel(id)
+    try {
+      if (this.#jobs.has(id)) this.#postponed.add(id)
+      else this.#jobs.start(id, this.#repairNetwork(id))
+    } finally {
+      if (!this.#jobs.has(id)) this.#failures.delete(id)
+    }
+    if (!this.#jobs.has(id) || !catalog.networks.get(id)!.closed || this.#isClosing(id)) return
+    // The gate does not wait for the rules: it is back at once, and a new bridge can have its ports.
+    runBlocking(
+      this.#repairFixed(id, "gate", true, {
+        isDrift: this.#isWritten(id),
+        mayBeOlder: false,
+        rules: this.#written.get(id)?.rules ?? null,
+      }),
+    )
+  }
+
+  /** True while the rules of a network that is open in this kernel are being written. */
+  #isClosing(id: string): boolean {
+    if (!this.#jobs.has(id) || this.#isWritten(id)) return false
+    return Boolean(this.#o.kernel.observeNetwork(hiddenNamespace(id), "without-ports")?.bridge)
+  }
+
+  *#repairNetwork(id: string): Steps<void> {
+    const { catalog, kernel, repairs, isAdditiveOnly } = this.#o
+    const netns = hiddenNamespace(id)
+    const network = catalog.networks.get(id)!
     const wasWritten = this.#isWritten(id)
+    const known = this.#written.get(id)?.rules
+    if (!wasWritten) this.#written.delete(id)
     this.#undecided.delete(id)
     const exists = kernel.identify(netns) !== null
     if (!exists && recordsFlows(network)) repairs.apply(addNamespace({ netns, networkId: id }), { network: null })
+    const mayBeOlder = isAdditiveOnly()
+    const rules = network.closed ? (known ?? (yield* this.#resolveRules(id))) : null
+    const wanted = { tables: fixedTablesOf(network), rules }
     try {
-      if (exists || recordsFlows(network)) this.#repairTables(id, wanted, wasWritten && exists)
+      if (exists || recordsFlows(network))
+        yield* this.#repairTables(id, wanted, { isDrift: wasWritten && exists, mayBeOlder, rules })
     } catch (error) {
       this.#written.delete(id)
       throw error
@@ -164,39 +283,62 @@ export class NetworkFilters {
     if (wanted.rules && exists && !wasWritten) this.released.addUnused(id)
   }
 
-  /** The gate comes after the rules and goes before them, so that no allowed packet is lost. It also comes if they fail. */
-  #repairTables(id: string, { tables, rules }: Written, isDrift: boolean): void {
-    const { kernel, shortcuts } = this.#o
-    const netns = hiddenNamespace(id)
-    // The shortcut may have learned from a table that was wrong.
-    const repair = (table: string, row: KernelRow, write: () => void) =>
-      this.#repairTable(id, table, row, isDrift, () =>
-        rules ? shortcuts.duringRulesWrite(id, rules.groups, true, write) : write(),
-      )
-    try {
-      if (tables.length > 0) kernel.balancer.requireBridgeFilter()
-      if (rules) repair(RULES_TABLE, this.#rulesRow(id, rules), () => kernel.filter.write(netns, rules.state))
-      if (rules && !isDrift) this.#filterBridge(netns)
-    } finally {
-      for (const table of FIXED_TABLES) {
-        const [found, isWanted] = [this.#fixedRow(id, table), tables.includes(table)]
-        const write = () => kernel.filter.writeFixed(netns, table, isWanted)
-        repair(FIXED_TABLE_NAMES[table], isWanted ? found : unwanted(found), write)
-      }
-    }
-    if (rules) return
-    const found = tableRow(RULES_TABLE, kernel.filter.difference(netns, NO_RULES, false))
-    repair(RULES_TABLE, unwanted(found), () => kernel.filter.write(netns, null))
+  *#resolveRules(id: string): Steps<NetworkRules> {
+    yield* this.#parseInSlices([...this.#o.catalog.rulesOf(id)])
+    return new NetworkRules(this.#o.catalog, id)
   }
 
-  #repairTable(id: string, table: string, row: KernelRow, isDrift: boolean, write: () => void): void {
+  /** Returns true if it has paused, so that the catalog may have changed. */
+  *#parseInSlices(records: readonly RuleRecord[]): Steps<boolean> {
+    let [ports, hasPaused] = [0, false]
+    for (const record of records) {
+      if (hasParsedPorts(record)) continue
+      ports += parsedPorts(record).length + 1
+      if (ports < PORTS_PER_SLICE) continue
+      yield* slowCall({ blocking() {}, background: () => sleep(this.#o.clock, 0) })
+      ;[ports, hasPaused] = [0, true]
+    }
+    return hasPaused
+  }
+
+  /** The gate comes after the rules and goes before them, so that no allowed packet is lost. It also comes if they fail. */
+  *#repairTables(id: string, { tables, rules }: Written, cause: Cause): Steps<void> {
+    const { kernel } = this.#o
+    const netns = hiddenNamespace(id)
+    let failure: Failure | null = null
+    try {
+      if (tables.length > 0) kernel.balancer.requireBridgeFilter()
+      if (rules) {
+        const row = yield* this.#rulesRow(id, rules)
+        yield* this.#repairTable(id, RULES_TABLE, row, cause, () => kernel.filter.write(netns, rules.state))
+        if (!cause.isDrift) this.#filterBridge(netns)
+      }
+    } catch (error) {
+      // Not `finally`, which would also run when the job is cancelled.
+      failure = { error }
+    }
+    for (const table of FIXED_TABLES) yield* this.#repairFixed(id, table, tables.includes(table), cause)
+    if (failure) throw failure.error
+    if (rules) return
+    const found = tableRow(RULES_TABLE, yield* kernel.filter.difference(netns, NO_RULES, false))
+    yield* this.#repairTable(id, RULES_TABLE, unwanted(found), cause, () => kernel.filter.write(netns, null))
+  }
+
+  #repairFixed(id: string, table: FixedTable, isWanted: boolean, cause: Cause): Steps<void> {
+    const found = this.#fixedRow(id, table)
+    const write = () => atOnce(() => this.#o.kernel.filter.writeFixed(hiddenNamespace(id), table, isWanted))
+    return this.#repairTable(id, FIXED_TABLE_NAMES[table], isWanted ? found : unwanted(found), cause, write)
+  }
+
+  *#repairTable(id: string, table: string, row: KernelRow, cause: Cause, write: () => Steps<void>): Steps<void> {
     if (row.state === "ok") return
     // An older catalog would bring back removed rules, or open the network.
-    if (row.state !== "missing" && !isDrift && this.#o.isAdditiveOnly()) return void this.#undecided.add(id)
-    write()
+    if (row.state !== "missing" && !cause.isDrift && cause.mayBeOlder) return void this.#undecided.add(id)
+    // The shortcut may have learned from a table that was wrong.
+    yield* cause.rules ? this.#o.shortcuts.duringRulesWrite(id, cause.rules.groups, true, write) : write()
     const object = `nf_tables table ${table} in ${hiddenNamespace(id)}`
     const findings = [{ object, expected: row.expected ?? "nothing", found: row.found ?? "nothing" }]
-    if (isDrift) this.#o.repairs.record({ findings, plan: `nft -f: ${object}\n` })
+    if (cause.isDrift) this.#o.repairs.record({ findings, plan: `nft -f: ${object}\n` })
   }
 
   /** The network's own plan would do this only after the gate. */
@@ -211,9 +353,9 @@ export class NetworkFilters {
     return this.#written.get(id)?.rules ?? new NetworkRules(this.#o.catalog, id)
   }
 
-  #rulesRow(id: string, rules: NetworkRules): KernelRow {
+  *#rulesRow(id: string, rules: NetworkRules): Steps<KernelRow> {
     const isKnown = this.#written.get(id)?.rules === rules
-    const difference = this.#o.kernel.filter.difference(hiddenNamespace(id), () => rules.state, isKnown)
+    const difference = yield* this.#o.kernel.filter.difference(hiddenNamespace(id), () => rules.state, isKnown)
     return tableRow(RULES_TABLE, difference, `${rules.size} rule${rules.size === 1 ? "" : "s"}`)
   }
 
@@ -222,7 +364,11 @@ export class NetworkFilters {
   }
 }
 
-const NO_RULES = () => ({ families: [], groups: [], selectors: [], addresses: [] })
+const NO_RULES = () => ({ families: [], groups: [], addresses: [] })
+
+function stepOf(id: string): string {
+  return `rules of network ${id.slice(0, 10)}`
+}
 
 /** The row of a table that must not exist. */
 function unwanted(row: KernelRow): KernelRow {

@@ -114,6 +114,7 @@ export function createParts(options: PartsOptions, calls: DataPlaneCalls): Parts
   const filters: NetworkFilters = new NetworkFilters({
     catalog,
     kernel,
+    clock,
     programmed,
     repairs,
     shortcuts,

@@ -210,15 +210,17 @@ export class Shortcuts {
   }
 
   /** Runs `write`, after which the kernel has these rules. `isNarrower`: they may refuse what was allowed. */
-  duringRulesWrite(id: string, groups: RuleGroups, isNarrower: boolean, write: () => void): void {
+  *duringRulesWrite(id: string, groups: RuleGroups, isNarrower: boolean, write: () => Steps<void>): Steps<void> {
     if (this.#networks.get(id)?.isClosed === false) this.remove(id)
     const kept = keptPortsOf(groups)
     this.#setKeptPorts(id, (present) => present.union(kept))
+    let isComplete = false
     try {
-      write()
-    } catch (error) {
-      this.remove(id)
-      throw error
+      yield* write()
+      isComplete = true
+    } finally {
+      // Also if the write is abandoned between two slices.
+      if (!isComplete) this.remove(id)
     }
     if (isNarrower) this.#forgetAllowed(id)
     this.#setKeptPorts(id, () => kept)

@@ -6,6 +6,7 @@
 import { sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
+import { takeTurn } from "../../linux/slices.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
@@ -30,6 +31,8 @@ const CREATE_TRIES_MAX = 5
 const CREATE_RETRY_MS = 100
 /** The devices of a namespace that another program has deleted keep their VNIs until the kernel has destroyed it. */
 const VNI_RELEASE_WAIT_MS = 500
+/** Of one workload. Each may need a namespace, a bridge and tables, which take some ten milliseconds. */
+const NETWORKS_PER_TURN_MAX = 4
 
 export interface EndpointRecordsOptions extends Pick<AgentContext, "cluster" | "events" | "clock" | "log"> {
   replica: CatalogReplica
@@ -85,7 +88,11 @@ export class EndpointRecords {
       const { endpoints, revision } = await this.#createRecords(wanted)
       created = true
       await replica.waitForRevision(revision)
-      await this.#program(endpoints)
+      for (let at = 0; at < endpoints.length; at += NETWORKS_PER_TURN_MAX) {
+        if (at > 0) await takeTurn()
+        await this.#program(endpoints.slice(at, at + NETWORKS_PER_TURN_MAX))
+      }
+      await dataplane.awaitRules(endpoints)
       await Promise.all([this.awaitOtherNodes(endpoints, revision), alongside(), dataplane.settled()])
       for (const endpoint of endpoints) this.#emitUp(endpoint)
       return endpoints
@@ -120,6 +127,7 @@ export class EndpointRecords {
     try {
       unreported.put(endpoint)
       await dataplane.attach([endpoint])
+      await dataplane.awaitRules([endpoint])
     } catch (error) {
       unreported.forget([id])
       throw error

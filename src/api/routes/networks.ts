@@ -2,6 +2,7 @@
 import * as z from "zod"
 import { usesReservations } from "../../agent/reservations/reclaim.ts"
 import type { NodeApi } from "../../agent/node-api.ts"
+import { forEachInSlices, sortInSlices } from "../../linux/slices.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"
 import { nameSchema } from "../../model/names.ts"
@@ -9,6 +10,7 @@ import { type NetworkRecord, networkUpdateSchema, type NetworkView } from "../..
 import type { Problem } from "../../model/node.ts"
 import { endpointView, networkProblems, networkView, spoofWithoutMulticast } from "../../model/views.ts"
 import { admit } from "../access.ts"
+import { longJsonResponse } from "../render-json.ts"
 import { type Route, type RouteCall, route, flagSchema } from "../route.ts"
 import { requireFeature } from "../../model/features.ts"
 import { standardRoutes } from "./resource.ts"
@@ -22,11 +24,13 @@ export const networkRoutes: Route[] = [
   route({
     ...list,
     summary: "All networks, by name",
+    isCostly: true,
     async handle({ node, dataplane }) {
       const catalog = await node.completeCatalog(null)
-      const networks = [...catalog.networks.values()]
-      networks.sort((a, b) => (a.name < b.name ? -1 : 1))
-      return networks.map((network) => show(dataplane, catalog, network))
+      const networks = await sortInSlices([...catalog.networks.values()], (a, b) => (a.name < b.name ? -1 : 1))
+      const views: NetworkView[] = []
+      await forEachInSlices(networks, (network) => views.push(show(dataplane, catalog, network)))
+      return longJsonResponse(views)
     },
   }),
   route({
@@ -57,7 +61,7 @@ export const networkRoutes: Route[] = [
     async handle({ node, dataplane, params, query }) {
       const network = node.catalog.get("networks", params.ref!)
       const view = show(dataplane, await node.completeCatalog([network.id]), network)
-      return query.kernel ? { ...view, kernel: dataplane.kernelView(network.id) } : view
+      return query.kernel ? { ...view, kernel: await dataplane.kernelView(network.id) } : view
     },
   }),
   route({

@@ -1,6 +1,6 @@
 /** The `BalancerDriver`, `FilterDriver` and `ShortcutDriver` of `FakeKernel`. A table is a set of lines, and there are no connections. */
 import { OvlError } from "../../base/errors.ts"
-import { atOnce, type Steps } from "../../base/steps.ts"
+import { atOnce, slowCall, type Steps } from "../../base/steps.ts"
 import type { BalancerState, ObservedBalancer } from "../../model/services/tables.ts"
 import {
   BRIDGE_NAME,
@@ -88,6 +88,9 @@ export class FakeBalancer extends FakeTables implements BalancerDriver {
 }
 
 export class FakeFilter extends FakeTables implements FilterDriver {
+  /** While it is set, each comparison and write of rules waits for it first, as one of many rules does between its slices. */
+  pause: (() => Promise<void>) | null = null
+
   constructor(host: FakeHost) {
     super(host, "rules_refused")
   }
@@ -100,16 +103,25 @@ export class FakeFilter extends FakeTables implements FilterDriver {
     this.replace(ns, table, isWanted ? new Set() : null)
   }
 
-  difference(ns: NamespacePath, state: () => RulesState): string[] | null {
-    return this.compare(ns, "rules", ruleLines(state()))
+  *difference(ns: NamespacePath, state: () => RulesState): Steps<string[] | null> {
+    const wanted = ruleLines(state())
+    yield* this.#slices()
+    return this.compare(ns, "rules", wanted)
   }
 
-  write(ns: NamespacePath, state: RulesState | null): void {
+  *write(ns: NamespacePath, state: RulesState | null): Steps<void> {
+    yield* this.#slices()
     this.replace(ns, "rules", state && ruleLines(state))
   }
 
-  change(ns: NamespacePath, { before, after }: RulesChange): void {
+  *change(ns: NamespacePath, { before, after }: RulesChange): Steps<void> {
+    yield* this.#slices()
     this.replacePart(ns, "rules", ruleLines(before), ruleLines(after))
+  }
+
+  *#slices(): Steps<void> {
+    const { pause } = this
+    if (pause) yield* slowCall({ blocking() {}, background: pause })
   }
 
   deleteFlows(): Steps<number> {
@@ -176,12 +188,11 @@ function serviceLines({ addresses, members }: BalancerState): Lines {
   return new Set([...lines, ...members.flatMap(({ ip, isLocal }) => (isLocal ? `self ${ip}` : []))])
 }
 
-function ruleLines({ groups, selectors, addresses }: RulesState): Lines {
+function ruleLines({ groups, addresses }: RulesState): Lines {
   return new Set([
     ...groups
       .flat()
       .map((rule) => JSON.stringify(rule, (_, value) => (typeof value === "bigint" ? `${value}` : value))),
-    ...selectors,
     ...addresses.map(({ selector, ip }) => `${selector} ${ip}`),
   ])
 }

@@ -2,6 +2,7 @@
 import { PORT_MAX } from "../../base/limits.ts"
 import { assert } from "../../base/assert.ts"
 import { type Family, familyOf, formatIp, ipBytes, lastAddress, parseSubnet } from "../../model/addresses/ip.ts"
+import { type Attribute, encodeAttributes } from "../../netlink/nfnetlink.ts"
 import {
   deviceNameBytes,
   equals,
@@ -11,6 +12,8 @@ import {
   inRange,
   inSet,
   isLocalAddress,
+  loadFor,
+  outsideRange,
 } from "../../netlink/nft-rules.ts"
 import { type Bytes, macBytes, uint16, PROTOCOL } from "../../packets/fields.ts"
 import { ETHER_TYPE, hex, type Match, type Network, priorityText } from "./rule.ts"
@@ -127,6 +130,20 @@ function port(which: "sport" | "dport", protocol: "tcp" | "udp", first: number, 
       ...(first === last ? equals(field, uint16(first), not) : inRange(field, uint16(first), uint16(last), not)),
     ],
   }
+}
+
+/** In none of the ranges. Each must follow a match of the protocol. They share their encoding, which is most of their cost. */
+export function portsOutside(ranges: readonly (readonly [number, number])[]): Record<"sport" | "dport", Match> {
+  const text = `!= ${ranges.map(([first, last]) => `${first}-${last}`)}`
+  let tests: Attribute | undefined
+  const match = (which: string, field: Field): Match => ({
+    text: [`th ${which}`, text],
+    netlink() {
+      tests ??= encodeAttributes(ranges.map(([first, last]) => outsideRange(uint16(first), uint16(last))))
+      return loadFor(field, tests)
+    },
+  })
+  return { sport: match("sport", SOURCE_PORT), dport: match("dport", DESTINATION_PORT) }
 }
 
 export const TCP_SYN: Match = {

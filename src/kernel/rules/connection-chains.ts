@@ -51,6 +51,9 @@ export const DIRECTIONS = {
 } as const
 export type Direction = keyof typeof DIRECTIONS
 
+/** By family: the set with the tag of each selector and each address that it selects. */
+export const SELECTED = { 4: "selected4", 6: "selected6" } as const
+
 const SWAPPED = 1
 export const IS_SWAPPED = ctMarkBits(SWAPPED)
 
@@ -64,10 +67,9 @@ export function baseTable(): Table {
     { name: "forward", hook: "forward", priority: nft.IP_PRIORITY.filter, rules: [] },
     { name: "refuse", hook: "forward", priority: REFUSAL_PRIORITY, rules: [] },
   ] as const
-  return { family: "inet", name: "ovl_rules", chains }
+  const sets = { [SELECTED[4]]: ["mark", "ipv4_addr"], [SELECTED[6]]: ["mark", "ipv6_addr"] } as const
+  return { family: "inet", name: "ovl_rules", chains, sets }
 }
-
-export const NO_REFUSALS: [string, FirewallRule[]] = ["refuse", []]
 
 /** It drops as the gate does, so that either table closes the network. A connection that was allowed is reset. */
 export function refusalChain(): [string, FirewallRule[]] {

@@ -1,12 +1,12 @@
 /**
- * The contents of the table `inet ovl_rules`: a set of addresses for each selector, and for each rule a line for requests
- * and one for replies. In the hook `forward` both have the member's address and port, and not those of a service. Pure.
+ * The contents of the table `inet ovl_rules` that follow from the rules: the selected addresses, and for each rule a line for
+ * requests and one for replies. In the hook `forward` both have the member's address and port, and not those of a service. Pure.
  */
 import { type Family, familyOf, formatSubnet } from "../../model/addresses/ip.ts"
-import type { RulesChange, RulesState } from "../../model/rules/tables.ts"
-import type { ResolvedRule, RuleSide } from "../../model/rules/resolve.ts"
-import type { RulePort } from "../../model/rules/settings.ts"
-import { formatSelector } from "../../model/services/selector.ts"
+import { mergePorts } from "../../model/rules/settings.ts"
+import type { RuleGroup, RulesState, TaggedRule, TaggedSide } from "../../model/rules/tables.ts"
+import { markPart, type MapElements } from "../../netlink/nft-elements.ts"
+import { inTaggedSet } from "../../netlink/nft-rules.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import {
   ADDRESS_FIELDS,
@@ -14,85 +14,127 @@ import {
   daddr,
   dport,
   l4proto,
-  memberOf,
   network,
   not,
+  portsOutside,
   saddr,
   sport,
 } from "../firewall/matches.ts"
-import { goto, jump, type Match, type FirewallRule, rule } from "../firewall/rule.ts"
-import { type Contents, setOf } from "../tables/contents.ts"
-import { DIRECTIONS, type Direction, directionChains, epochChains, refusalChain } from "./connection-chains.ts"
+import { goto, hex, jump, type Match, type FirewallRule, rule, toText } from "../firewall/rule.ts"
+import { setOf } from "../tables/contents.ts"
+import { DIRECTIONS, type Direction, SELECTED } from "./connection-chains.ts"
 
-const SET_NAME_READABLE_CHARS = 24
-const SET_NAME_HASH_CHARS = 20
+/** The kernel reports a new rule in a message of one page, which has room for about 50 of them. */
+const RANGES_PER_LINE_MAX = 32
+/** So many ranges of a line take as long to write as the rest of it. */
+const RANGES_PER_COST = 16
+const DIGEST_CHARS = 20
+const COMMENT_SIDE_CHARS = 60
+const BOTH_DIRECTIONS = ["request", "reply"] as const
 
-type Chains = [name: string, rules: FirewallRule[]][]
+export type Chains = [name: string, rules: FirewallRule[]][]
 
-export function contentsOf(state: RulesState, epoch: number, refusal = refusalChain()): Contents {
-  const { allowed, forward } = epochChains(epoch)
-  return withSets(state, [...allowed, ...ruleChains(state, []), ...directionChains(), ...forward, refusal])
+/** Of each group for which `groupChains` was called. */
+const digests = new WeakMap<RuleGroup, string>()
+
+export function elementsOf({ addresses }: RulesState): MapElements {
+  const contents = { elements: new Map() }
+  for (const { tag, ip } of addresses) setOf(contents, SELECTED[familyOf(ip)]).set(markPart(tag) + addressHex(ip), "")
+  return contents.elements
 }
 
-/** Only the parts that differ. `epoch` is used if the change is narrower. */
-export function changedContents({ before, after, isNarrower }: RulesChange, epoch: number): [Contents, Contents] {
-  const part = (state: RulesState, { groups }: RulesState, epoch: number) => {
-    const ofEpoch = isNarrower ? Object.values(epochChains(epoch)).flat() : []
-    return withSets(state, [...(state.groups === groups ? [] : ruleChains(state, groups)), ...ofEpoch])
+/** The numbers of the groups that have rules. */
+export function usedGroups({ groups }: RulesState): number[] {
+  return [...groups.keys()].filter((at) => groups[at]!.length > 0)
+}
+
+/** About the number of plain lines that take as long to write as the group. */
+export function groupCost({ families, groups }: RulesState, at: number): number {
+  const lines = groups[at]!.reduce((sum, { ports }) => sum + 1 + ports.length / RANGES_PER_COST, 0)
+  return lines * families.length * BOTH_DIRECTIONS.length
+}
+
+/** Their names have a digest of their lines, so new chains of a group can be written while the former ones are in use. */
+export function groupChains(state: RulesState, at: number): Chains {
+  const group = state.groups[at]!
+  const ports = group.map(portTests)
+  const lines = BOTH_DIRECTIONS.map((direction) =>
+    group.flatMap((each, n) => state.families.flatMap((family) => linesOf(each, ports[n]!, family, direction))),
+  )
+  digests.getOrInsertComputed(group, () =>
+    Bun.SHA256.hash(lines.flat().map(toText).join("\n"), "hex").slice(0, DIGEST_CHARS),
+  )
+  return groupNames(state, at).map((name, n) => [name, lines[n]!])
+}
+
+/** Of the chains for requests and for replies. */
+export function groupNames(state: RulesState, at: number): string[] {
+  const group = state.groups[at]!
+  if (!digests.has(group)) groupChains(state, at)
+  return BOTH_DIRECTIONS.map((direction) => `${DIRECTIONS[direction].rules}-${at}-${digests.get(group)}`)
+}
+
+/** The chains that jump to all groups. */
+export function jumpChains(state: RulesState): Chains {
+  const names = usedGroups(state).map((at) => groupNames(state, at))
+  return BOTH_DIRECTIONS.map((direction, n) => [
+    DIRECTIONS[direction].rules,
+    names.map((both) => rule([], jump(both[n]!))),
+  ])
+}
+
+/** The ports of one line. `first` is tested before the addresses, as it is cheaper than a set, and `last` after them. */
+type PortTest = (family: Family, direction: Direction) => { first: Match[]; last: Match[] }
+
+/** A line has several ranges as the span from the first to the last one, without the gaps between them. */
+function portTests({ ports }: TaggedRule): PortTest[] {
+  if (ports.length === 0) return [() => ({ first: [], last: [] })]
+  const merged = mergePorts(ports, { joinsAdjacent: true })
+  const tests: PortTest[] = []
+  for (const protocol of ["tcp", "udp"] as const) {
+    const all = merged.filter((each) => each.protocol !== "icmp").filter((each) => each.protocol === protocol)
+    for (let at = 0; at < all.length; at += RANGES_PER_LINE_MAX) {
+      const ranges = all.slice(at, at + RANGES_PER_LINE_MAX)
+      const span = [protocol, ranges[0]!.first, ranges.at(-1)!.last] as const
+      const gaps = ranges.slice(1).map(({ first }, n) => [ranges[n]!.last + 1, first - 1] as const)
+      const outside = gaps.length > 0 ? portsOutside(gaps) : null
+      const request = { first: [dport(...span)], last: outside ? [outside.dport] : [] }
+      const reply = { first: [sport(...span)], last: outside ? [outside.sport] : [] }
+      tests.push((_, direction) => (direction === "request" ? request : reply))
+    }
   }
-  // No epoch is 0.
-  return [part(before, after, 0), part(after, before, epoch)]
+  if (merged.at(-1)?.protocol === "icmp")
+    tests.push((family) => ({ first: [l4proto(family === 4 ? "icmp" : "icmp6")], last: [] }))
+  return tests
 }
 
-function withSets({ families, selectors, addresses }: RulesState, chains: Chains): Contents {
-  const contents = { chains: new Map(chains), sets: new Map(), elements: new Map() }
-  const names = new Map<string, string>()
-  const nameOf = (selector: string, family: Family) => names.getOrInsertComputed(selector, setName) + family
-  for (const selector of selectors)
-    for (const family of families) contents.sets.set(nameOf(selector, family), [`ipv${family}_addr`])
-  for (const { selector, ip } of addresses) setOf(contents, nameOf(selector, familyOf(ip))).set(addressHex(ip), "")
-  return contents
-}
-
-/** Without the family. A label may be longer than the kernel's names, and have any character. */
-function setName(selector: string): string {
-  const readable = selector.slice(0, SET_NAME_READABLE_CHARS).replace(/\W/g, "_")
-  return `of_${readable}_${Bun.SHA256.hash(selector, "hex").slice(0, SET_NAME_HASH_CHARS)}_`
-}
-
-/** A chain for each group that has rules and is not in `unchanged`, and the chains that jump to all groups. */
-function ruleChains({ families, groups }: RulesState, unchanged: RulesState["groups"]): Chains {
-  const used = [...groups.keys()].filter((at) => groups[at]!.length > 0)
-  return (["request", "reply"] as const).flatMap((direction): Chains => {
-    const { rules: name } = DIRECTIONS[direction]
-    const linesOf = (each: ResolvedRule) => families.flatMap((family) => lines(each, family, direction))
-    const changed = used.filter((at) => groups[at] !== unchanged[at])
-    return [
-      ...changed.map((at): Chains[number] => [`${name}-${at}`, groups[at]!.flatMap(linesOf)]),
-      [name, used.map((at) => rule([], jump(`${name}-${at}`)))],
-    ]
-  })
-}
-
-function lines({ from, to, ports, isForOpen }: ResolvedRule, family: Family, direction: Direction): FirewallRule[] {
+function linesOf(
+  { from, to, isForOpen }: TaggedRule,
+  ports: PortTest[],
+  family: Family,
+  direction: Direction,
+): FirewallRule[] {
   if ([from, to].some((side) => side.kind === "addresses" && side.subnet.family !== family)) return []
   const [source, destination] = direction === "request" ? [from, to] : [to, from]
   const addresses = [...sideMatches(source, "saddr", family), ...sideMatches(destination, "daddr", family)]
-  const portMatches = ports.length > 0 ? ports.map((port) => [portMatch(port, family, direction)]) : [[]]
   const wasAllowed = isForOpen ? [not(ctMark(0))] : []
-  // The port first: it is cheaper than a set.
-  return portMatches.map((port) =>
-    rule([network(family), ...port, ...wasAllowed, ...addresses], goto(DIRECTIONS[direction].allowed)),
-  )
+  const comment = `${commentOn(from)} to ${commentOn(to)}`
+  return ports.map((test) => {
+    const { first, last } = test(family, direction)
+    const matches = [network(family), ...first, ...wasAllowed, ...addresses, ...last]
+    return rule(matches, goto(DIRECTIONS[direction].allowed), comment)
+  })
 }
 
-function sideMatches(side: RuleSide, field: "saddr" | "daddr", family: Family): Match[] {
+function sideMatches(side: TaggedSide, field: "saddr" | "daddr", family: Family): Match[] {
   if (side.kind === "any") return []
   if (side.kind === "addresses") return [{ saddr, daddr }[field](formatSubnet(side.subnet))]
-  return [memberOf(setName(formatSelector(side.selector)) + family, ADDRESS_FIELDS[field][family])]
+  const netlink = () => inTaggedSet(side.tag, ADDRESS_FIELDS[field][family], SELECTED[family])
+  return [{ text: [`${hex(side.tag)} . ${field}`, `@${SELECTED[family]}`], netlink }]
 }
 
-function portMatch(port: RulePort, family: Family, direction: Direction): Match {
-  if (port.protocol === "icmp") return l4proto(family === 4 ? "icmp" : "icmp6")
-  return (direction === "request" ? dport : sport)(port.protocol, port.first, port.last)
+/** A label may be longer than a comment, and have any character. */
+function commentOn(side: TaggedSide): string {
+  if (side.kind !== "endpoints") return side.kind === "any" ? "any" : formatSubnet(side.subnet)
+  return side.selector.slice(0, COMMENT_SIDE_CHARS).replace(/[^\w.:=/-]/g, "_")
 }

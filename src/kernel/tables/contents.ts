@@ -56,7 +56,7 @@ export function setOf({ elements }: Pick<Contents, "elements">, name: string): M
 /** Only what differs. A chain that stays keeps its counters. */
 export function contentChanges(table: Table, before: Contents, after: Contents): NftChange[] {
   const textOf = (rules: readonly FirewallRule[]) => rules.map(toText).join()
-  const chainChange = (type: number, name: string) => ({ type, attributes: [text(1, table.name), text(3, name)] })
+  const chainChange = (type: number, name: string) => changeOfChain(type, table, name)
   const written = [...after.chains].flatMap(([name, rules]) => {
     const former = before.chains.get(name) ?? table.chains.find((each) => each.name === name)?.rules
     if (former && textOf(former) === textOf(rules)) return []
@@ -93,6 +93,16 @@ export function elementChanges(table: Table, gone: MapElements, added: MapElemen
   return [...changes(DELETE_ELEMENT, gone), ...changes(NEW_ELEMENT, added)]
 }
 
+/** `type`: NEW_CHAIN, DELETE_CHAIN, or DELETE_RULE for all its rules. */
+export function changeOfChain(type: number, table: Table, chain: string): NftChange {
+  return { type, attributes: [text(1, table.name), text(type === DELETE_RULE ? 2 : 3, chain)] }
+}
+
+/** `type`: DELETE_SET, or DELETE_ELEMENT for all its elements. */
+export function changeOfSet(type: number, table: Table, set: string): NftChange {
+  return { type, attributes: [text(1, table.name), text(2, set)] }
+}
+
 /** An element with another value stays. Sets without a remaining element are left out. */
 function without(all: MapElements, except: MapElements): MapElements {
   const remaining: MapElements = new Map()
@@ -118,6 +128,10 @@ export interface Comparison {
 export function compareContents(socket: NetfilterSocket, base: Table, wanted: Contents): Comparison | null {
   const comments = ruleComments(socket, base)
   if (comments.length === 0) return null
+  return { chains: differentChains(comments, base, wanted), ...compareElements(socket, base, wanted) }
+}
+
+export function compareElements(socket: NetfilterSocket, base: Table, wanted: Contents): Omit<Comparison, "chains"> {
   const names = base.ignoresElements
     ? []
     : [...Object.keys({ ...base.sets, ...base.maps }), ...(wanted.sets?.keys() ?? [])]
@@ -126,7 +140,7 @@ export function compareContents(socket: NetfilterSocket, base: Table, wanted: Co
   )
   const [surplus, missing] = [without(installed, wanted.elements), without(wanted.elements, installed)]
   const sets = names.filter((name) => surplus.has(name) || missing.has(name))
-  return { chains: differentChains(comments, base, wanted), sets, surplus, missing }
+  return { sets, surplus, missing }
 }
 
 function differentChains(comments: string[], base: Table, { chains }: Contents): string[] {

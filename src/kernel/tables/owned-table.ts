@@ -4,7 +4,7 @@
  */
 import { LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
-import { type NftChange, UNSUPPORTED } from "../../netlink/nfnetlink.ts"
+import { type NetfilterSocket, type NftChange, UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 import type { MapElements } from "../../netlink/nft-elements.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import { type Contents, compareContents, contentChanges, elementChanges, NO_CONTENTS } from "./contents.ts"
@@ -96,6 +96,29 @@ export class OwnedTable {
   /** Reads nothing. The kernel refuses with ENOENT if the table or one of `gone` is missing, even one that is added again. */
   changeElements(gone: MapElements, added: MapElements): void {
     this.#commitChanges(elementChanges(this.base, gone, added))
+  }
+
+  // For a table that is too large to be read or written at once.
+
+  read<T>(use: (socket: NetfilterSocket) => T): T {
+    return this.#with(({ socket }) => use(socket))
+  }
+
+  commit(changes: readonly NftChange[]): void {
+    this.#commitChanges(changes)
+  }
+
+  /**
+   * Call before the table is compared or written in parts, and the returned function if it is as wanted afterwards. It
+   * is then verified, unless another program has changed the namespace's rules in between.
+   */
+  beginVerifying(): () => void {
+    const inProgress = `${this.name} in progress`
+    this.#with((ruleset) => {
+      ruleset.setVerified(this.name, null)
+      ruleset.setVerified(inProgress, this.#generation(ruleset))
+    })
+    return () => this.#with((ruleset) => ruleset.moveVerified(inProgress, this.name))
   }
 
   #mustExist(wanted: Contents | null): wanted is Contents {

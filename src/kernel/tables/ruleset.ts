@@ -57,6 +57,11 @@ export class Ruleset {
     else this.#verified.set(table, generation)
   }
 
+  moveVerified(from: string, to: string): void {
+    this.setVerified(to, this.#verified.get(from) ?? null)
+    this.#verified.delete(from)
+  }
+
   isVerified(table: string): boolean {
     return this.#verified.has(table) && this.#verified.get(table) === this.socket.generation()
   }

@@ -1,13 +1,15 @@
 /** A table of nf_tables as a value. Its rules are recognised by their comments. */
 import {
-  attributesOf,
+  attributeOf,
   DELETE_TABLE,
   FAMILY_BRIDGE,
   FAMILY_INET,
   FAMILY_IPV4,
   FAMILY_IPV6,
   FAMILY_NETDEV,
+  GET_CHAIN,
   GET_RULE,
+  GET_SET,
   GET_TABLE,
   type NetfilterSocket,
   type NftChange,
@@ -25,6 +27,8 @@ export const FAMILY_NUMBERS = {
   bridge: FAMILY_BRIDGE,
   netdev: FAMILY_NETDEV,
 }
+
+const NFT_SET_ANONYMOUS = 1
 
 export interface RegularChain {
   name: string
@@ -71,7 +75,7 @@ export function deletionOf({ name }: TableId): NftChange {
 }
 
 export function hasTable(socket: NetfilterSocket, { family, name }: TableId): boolean {
-  return socket.dump(GET_TABLE, [], FAMILY_NUMBERS[family]).some((table) => textOf(attributesOf(table).get(1)) === name)
+  return socket.dump(GET_TABLE, [], FAMILY_NUMBERS[family]).some((table) => textOf(attributeOf(table, 1)) === name)
 }
 
 /** Those of all families, as nft(8) names them. */
@@ -79,7 +83,7 @@ export function tableNames(socket: NetfilterSocket): string[] {
   const families = new Map(Object.entries(FAMILY_NUMBERS).map(([name, number]) => [number, name]))
   const names: string[] = []
   socket.list(nftType(GET_TABLE), 0, [], ({ family, attributes }) =>
-    names.push(`${families.get(family) ?? "arp"} ${textOf(attributesOf(attributes).get(1))}`),
+    names.push(`${families.get(family) ?? "arp"} ${textOf(attributeOf(attributes, 1))}`),
   )
   return names
 }
@@ -89,13 +93,29 @@ export function hasChain(socket: NetfilterSocket, { family, name }: TableId, cha
   return socket.dump(GET_RULE, [text(1, name), text(2, chain)], FAMILY_NUMBERS[family]).length > 0
 }
 
-/** Chain and comment of each rule, with a space between them. */
-export function ruleComments(socket: NetfilterSocket, { family, name }: TableId): string[] {
-  return socket.dump(GET_RULE, [text(1, name)], FAMILY_NUMBERS[family]).flatMap((object) => {
-    const rule = attributesOf(object)
+/** Chain and comment of each rule, with a space between them. With `chain`, only of its rules. */
+export function ruleComments(socket: NetfilterSocket, { family, name }: TableId, chain?: string): string[] {
+  const filter = chain === undefined ? [text(1, name)] : [text(1, name), text(2, chain)]
+  return socket.dump(GET_RULE, filter, FAMILY_NUMBERS[family]).flatMap((rule) => {
+    const [itsTable, itsChain] = [textOf(attributeOf(rule, 1)), textOf(attributeOf(rule, 2))]
     // Older kernels list the whole family.
-    return textOf(rule.get(1)) === name ? `${textOf(rule.get(2))} ${nft.commentText(rule.get(7))}` : []
+    if (itsTable !== name || itsChain !== (chain ?? itsChain)) return []
+    return `${itsChain} ${nft.commentText(attributeOf(rule, 7))}`
   })
+}
+
+/** By name: NFTA_CHAIN_USE, the number of the chain's rules and of the jumps to it. Empty if the table is missing. */
+export function installedChains(socket: NetfilterSocket, { family, name }: TableId): Map<string, number> {
+  const all = socket.dump(GET_CHAIN, [], FAMILY_NUMBERS[family])
+  const own = all.filter((chain) => textOf(attributeOf(chain, 1)) === name)
+  return new Map(own.map((chain) => [textOf(attributeOf(chain, 3)), attributeOf(chain, 6)?.readUInt32BE(0) ?? 0]))
+}
+
+/** The names of the sets and maps, without those that belong to a rule and go with it. */
+export function installedSets(socket: NetfilterSocket, { family, name }: TableId): string[] {
+  const isNamed = (set: Buffer) => ((attributeOf(set, 3)?.readUInt32BE(0) ?? 0) & NFT_SET_ANONYMOUS) === 0
+  const sets = socket.dump(GET_SET, [text(1, name)], FAMILY_NUMBERS[family])
+  return sets.filter(isNamed).map((set) => textOf(attributeOf(set, 2)))
 }
 
 /** What `ruleComments` returns once the table is installed. */

@@ -1,4 +1,5 @@
 /** What a rule allows at present, as a function of the catalog. */
+import { compareTexts } from "../../base/sort.ts"
 import type { Subnet } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import { type Selectable, selectorOf, selects } from "../services/members.ts"
@@ -28,11 +29,22 @@ export interface ResolvedRule {
 type NetworkRule = RuleSettings & { networkId: string }
 type Side = { side: RuleSide; service?: ServiceRecord }
 
+const parsed = new WeakMap<RuleSettings, RulePort[]>()
+
+/** Kept with the rule: parsing is most of the work of resolving one with many ranges. Do not change the result. */
+export function parsedPorts(rule: RuleSettings): RulePort[] {
+  return parsed.getOrInsertComputed(rule, ({ ports }) => ports.map(parseRulePort))
+}
+
+export function hasParsedPorts(rule: RuleSettings): boolean {
+  return parsed.has(rule)
+}
+
 /** Depends on the services of the network, and not on its endpoints. */
 export function resolveRule(catalog: Catalog, rule: NetworkRule, stage = REQUESTED): ResolvedRule {
   const sideOf = (text: string) => resolveSide(catalog, rule.networkId, text, stage)
   const [from, to] = [sideOf(rule.from), sideOf(rule.to)]
-  const ports = rule.ports.map(parseRulePort)
+  const ports = parsedPorts(rule)
   const targets = to.service ? mergePorts(ports.flatMap(targetsIn(stage(to.service)))) : ports
   return { from: from.side, to: to.side, ports: targets }
 }
@@ -42,16 +54,26 @@ export function resolveRule(catalog: Catalog, rule: NetworkRule, stage = REQUEST
  * stages. Open connections to a former target stay.
  */
 export function resolveForKernel(catalog: Catalog, rule: NetworkRule): ResolvedRule[] {
+  if (!servicesTextOf(catalog, rule.networkId, rule.from) && !servicesTextOf(catalog, rule.networkId, rule.to))
+    return [resolveRule(catalog, rule)]
   const all = STAGES.map((stage) => resolveRule(catalog, rule, stage))
   const distinct = [...new Map(all.map((each) => [resolvedText(each), each])).values()]
   const { formerTargets = [] } = resolveSide(catalog, rule.networkId, rule.to, REQUESTED).service ?? {}
-  const former = formerTargets.filter(({ protocol, port }) => hasPort(rule.ports.map(parseRulePort), protocol, port))
+  const former = formerTargets.filter(({ protocol, port }) => hasPort(parsedPorts(rule), protocol, port))
   const ports = mergePorts(former.map(({ protocol, target }) => ({ protocol, first: target, last: target })))
   return ports.length > 0 ? [...distinct, { ...all[0]!, ports, isForOpen: true }] : distinct
 }
 
+/** All that `resolveForKernel` takes from services for one side of a rule. Empty if the side is no service. */
+export function servicesTextOf(catalog: Catalog, networkId: string, side: string): string {
+  const { service } = resolveSide(catalog, networkId, side, REQUESTED)
+  if (!service) return ""
+  const stages = STAGES.map((stage) => [formatSelector(selectorOf(catalog, service, stage)), stage(service).ports])
+  return JSON.stringify([stages, service.formerTargets])
+}
+
 /** Equal for rules that allow the same. */
-export function resolvedText({ from, to, ports, isForOpen }: ResolvedRule): string {
+function resolvedText({ from, to, ports, isForOpen }: ResolvedRule): string {
   const sides = [from, to].map((side) => [side.kind, formatSelector(side.kind === "endpoints" ? side.selector : side)])
   return JSON.stringify([sides, ports, isForOpen])
 }
@@ -62,7 +84,7 @@ function resolveSide(catalog: Catalog, networkId: string, text: string, stage: S
   if (selector.kind === "any") return { side: selector }
   const service =
     selector.kind === "addresses"
-      ? [...catalog.servicesOf(networkId)].find(({ vips }) => vips.includes(text))
+      ? catalog.serviceAt(networkId, text)
       : selector.kind === "name" && catalog.serviceNamed(networkId, selector.name)
   if (service) return { side: { kind: "endpoints", selector: selectorOf(catalog, service, stage) }, service }
   return { side: selector.kind === "addresses" ? selector : { kind: "endpoints", selector } }
@@ -118,5 +140,5 @@ function includes(side: RuleSide, { address, endpoint }: ConnectionEnd): boolean
 
 /** Oldest first. */
 export function sortedRules(rules: Iterable<RuleRecord>): RuleRecord[] {
-  return [...rules].sort((a, b) => (`${a.created}${a.id}` < `${b.created}${b.id}` ? -1 : 1))
+  return [...rules].sort((a, b) => compareTexts(a.created, b.created) || compareTexts(a.id, b.id))
 }

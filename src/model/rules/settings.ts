@@ -7,7 +7,7 @@ import type { RuleRecord, RuleSpec } from "./rule.ts"
 
 /** Of a cluster. */
 export const RULES_MAX = 10_000
-/** The kernel finds sets by a linear search, so the time to write all rules of a network grows with their square. */
+/** The first packet of a connection is compared with each of them. */
 export const NETWORK_RULES_MAX = 2_000
 /** Ports and ranges of one rule. */
 export const RULE_PORTS_MAX = 64

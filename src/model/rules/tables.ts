@@ -1,7 +1,7 @@
 /** What judges and records the connections between a network's members in its namespace, as plain values. */
 import type { Family } from "../addresses/ip.ts"
 import { type NetworkRecord, recordsFlows } from "../network.ts"
-import type { ResolvedRule } from "./resolve.ts"
+import type { ResolvedRule, RuleSide } from "./resolve.ts"
 
 /** As nft(8) names it. */
 export const RULES_TABLE = "inet ovl_rules"
@@ -15,25 +15,34 @@ export const FIXED_TABLE_NAMES = {
 } as const
 export type FixedTable = keyof typeof FIXED_TABLE_NAMES
 
-export function fixedTablesOf(network: NetworkRecord): FixedTable[] {
+export function fixedTablesOf(network: Pick<NetworkRecord, "closed" | "flows">): FixedTable[] {
   const recording: FixedTable[] = recordsFlows(network) ? ["remoteFrames", "flows"] : []
   return network.closed ? ["gate", "handover", ...recording] : recording
 }
 
-/** An address in the set of a selector. */
+/** A selector that chooses endpoints has a tag, a number of 32 bits that no other selector of the network has. */
+export type TaggedSide = Exclude<RuleSide, { kind: "endpoints" }> | { kind: "endpoints"; selector: string; tag: number }
+
+export interface TaggedRule extends Omit<ResolvedRule, "from" | "to"> {
+  from: TaggedSide
+  to: TaggedSide
+}
+
 export interface SelectedAddress {
   selector: string
+  tag: number
   ip: string
 }
+
+/** It is written as a whole, and is the same array until one of its rules changes. */
+export type RuleGroup = readonly TaggedRule[]
 
 /** All of a closed network, or the part that a change concerns. */
 export interface RulesState {
   /** Those in which members have addresses. */
   families: readonly Family[]
-  /** All rules, also in a part. A group is written as a whole, and is the same array until one of its rules changes. */
-  groups: readonly (readonly ResolvedRule[])[]
-  /** The texts of the selectors that choose endpoints. Each has a set of addresses. */
-  selectors: readonly string[]
+  /** All rules, also in a part. */
+  groups: readonly RuleGroup[]
   addresses: readonly SelectedAddress[]
 }
 

@@ -63,13 +63,13 @@ function apply(change: Change, source: BatchSource = "cluster"): void {
 const table = () => [...(kernel.host.namespaceAt(NS).tables.services ?? [])].sort()
 const plan = () => renderPlan(kernel.performed).replaceAll(/ip -n \S+ | lladdr \S+| nud permanent/g, "")
 
-test("a network without services is never asked about them", () => {
+test("a network without services is never asked about them", async () => {
   const calls = (["requireBridgeFilter", "observe", "difference", "write"] as const).map((name) =>
     spyOn(kernel.balancer, name),
   )
   apply({ type: "endpoint", id: REMOTE.id, value: null })
   dataplane.reconcile()
-  dataplane.kernelView(RED)
+  await dataplane.kernelView(RED)
   for (const call of calls) expect(call).not.toHaveBeenCalled()
 })
 
@@ -97,15 +97,15 @@ test("a change that meets a damaged table repairs it", () => {
   expect(kernel.balancer.swept).toEqual([NS])
 })
 
-test("the scrub finds a row of the bridge that went unreported, which inspect shows", () => {
+test("the scrub finds a row of the bridge that went unreported, which inspect shows", async () => {
   apply(service(100, "w2"))
   kernel.watch()
   dataplane.reconcile()
   kernel.host.link(NS, "br0").neighbours.clear()
-  const wrong = () => dataplane.kernelView(RED)!.rows.filter(({ state }) => state !== "ok")
-  expect(wrong()).toMatchObject([{ state: "missing", object: "neigh", device: "br0" }])
+  const wrong = async () => (await dataplane.kernelView(RED))!.rows.filter(({ state }) => state !== "ok")
+  expect(await wrong()).toMatchObject([{ state: "missing", object: "neigh", device: "br0" }])
   clock.advance(RECONCILE_INTERVAL_MS + 100)
-  expect(wrong()).toEqual([])
+  expect(await wrong()).toEqual([])
   expect(repairs).toBe(1)
 })
 

@@ -1,0 +1,41 @@
+import { expect, test } from "bun:test"
+import { fnv1a } from "../base/hash.ts"
+import type { Change } from "../model/catalog.ts"
+import { catalogOf, endpointRecord, NODE_1, networkRecord, RED } from "./fixture.ts"
+import { NetworkRules } from "./network-rules.ts"
+
+const COLLIDING = ["costarring", "liquid"] as const
+
+function setUp() {
+  const endpoints = COLLIDING.map((workload, n) => endpointRecord(n, RED, NODE_1, `10.65.10.${n + 2}/24`, { workload }))
+  const catalog = catalogOf({ nodes: [], networks: [networkRecord(RED, 256, { closed: true })], endpoints })
+  const rules = new NetworkRules(catalog, RED)
+  const follow = (...changes: Change[]) => {
+    catalog.applyUnversioned(changes)
+    return rules.apply({ snapshot: false, changes }).change!
+  }
+  return { rules, follow }
+}
+
+function rule(n: number, from: string | null): Change {
+  const id = `${n}`.repeat(16)
+  return { type: "rule", id, value: from ? { id, networkId: RED, from, to: "any", ports: [], created: "" } : null }
+}
+
+test("selectors with the same hash get different tags", () => {
+  expect(fnv1a(COLLIDING[0])).toBe(fnv1a(COLLIDING[1]))
+  const { rules, follow } = setUp()
+  follow(rule(1, COLLIDING[0]))
+  follow(rule(2, COLLIDING[1]))
+  const [first, second] = rules.state.addresses
+  expect(first!.tag).not.toBe(second!.tag)
+  expect(rules.state.groups.flat().map(({ from }) => from)).toMatchObject([{ tag: first!.tag }, { tag: second!.tag }])
+})
+
+test("the addresses of a removed selector go with it, and its tag is not used again in the same change", () => {
+  const { follow } = setUp()
+  const former = follow(rule(1, COLLIDING[0])).after.addresses
+  const { before, after, isNarrower } = follow(rule(1, null), rule(2, COLLIDING[1]))
+  expect([before.addresses, isNarrower]).toEqual([former, true])
+  expect(after.addresses.map(({ tag }) => tag)).toEqual([former[0]!.tag + 1])
+})

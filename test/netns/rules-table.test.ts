@@ -1,0 +1,140 @@
+/** The table of a closed network's rules on the real kernel: its objects, its slices, and what other programs do to it. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
+import { runBlocking, type Steps } from "../../src/base/steps.ts"
+import { baseTable } from "../../src/kernel/rules/connection-chains.ts"
+import { groupNames, usedGroups } from "../../src/kernel/rules/rules.ts"
+import { changeRules, removeRules, rulesDifference, writeRules } from "../../src/kernel/rules/rules-table.ts"
+import { OwnedTable } from "../../src/kernel/tables/owned-table.ts"
+import { newRule } from "../../src/cluster/rules/rules.ts"
+import type { Catalog, Change } from "../../src/model/catalog.ts"
+import type { RuleRecord } from "../../src/model/rules/rule.ts"
+import { ruleSettings } from "../../src/model/rules/settings.ts"
+import { encodeAttributes, NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
+import { catalogOf, endpointRecord, NODE_1, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
+import { NetworkRules } from "../../src/overlay/network-rules.ts"
+import { TestHost } from "../support/host.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
+
+/** 64 ranges, with a gap of one port and with wider ones. */
+const RANGES = ["80", "82", ...Array.from({ length: 62 }, (_, at) => `${1_000 + 10 * at}-${1_003 + 10 * at}`)]
+const ruleOf = (n: number, ports = ["80"]) => newRule(RED, ruleSettings({ from: `a${n}`, to: `b${n}`, ports }), "")
+const rulesOf = (count: number, ports?: string[]) => Array.from({ length: count }, (_, n) => ruleOf(n, ports))
+const added = (value: RuleRecord): Change => ({ type: "rule", id: value.id, value })
+const removed = ({ id }: RuleRecord): Change => ({ type: "rule", id, value: null })
+
+describeUnless(NOT_ROOT, notInstalled("nft"))("the table of rules", () => {
+  let host: TestHost
+  let table: OwnedTable
+  let catalog: Catalog
+  let rules: NetworkRules
+  beforeEach(async () => {
+    host = await TestHost.start("host")
+    table = new OwnedTable(host.netns, baseTable())
+    const endpoints = ["a0", "b0"].map((workload, n) =>
+      endpointRecord(n, RED, NODE_1, `10.65.10.${n + 2}/24`, { workload }),
+    )
+    catalog = catalogOf({ nodes: [nodeRecord(NODE_1, "192.168.1.51")], networks: [networkRecord(RED, 256)], endpoints })
+    rules = new NetworkRules(catalog, RED)
+  })
+  afterEach(() => host.close())
+
+  function follow(changes: Change[]) {
+    catalog.applyUnversioned(changes)
+    return rules.apply({ snapshot: false, changes }).change!
+  }
+
+  function write(records: RuleRecord[]): void {
+    follow(records.map(added))
+    runBlocking(writeRules(table, rules.state))
+  }
+
+  const difference = (state = rules.state) => runBlocking(rulesDifference(table, state))
+  const listing = () => host.run("nft list table inet ovl_rules")
+
+  /** The requests of some work: how many dumps, and the bytes of each transaction. */
+  function requestsOf(steps: Steps<unknown>) {
+    using dumps = spyOn(NetfilterSocket.prototype, "dump")
+    using commits = spyOn(NetfilterSocket.prototype, "commit")
+    runBlocking(steps)
+    const transactions = commits.mock.calls.map(
+      ([changes]) => encodeAttributes(changes.flatMap((each) => each.attributes)).length,
+    )
+    return { dumps: dumps.mock.calls.length, transactions }
+  }
+
+  test("has two sets for 2,000 rules, and a comparison needs a dump for each chain", () => {
+    write(rulesOf(2_000))
+    expect(difference()).toEqual([])
+    expect(requestsOf(rulesDifference(table, rules.state)).dumps).toBeLessThan(150)
+    expect(host.run("nft -t list sets").match(/set \w+/g)).toEqual(["set selected4", "set selected6"])
+  })
+
+  test("has two lines in each direction for 64 ranges, which nft can load again", () => {
+    write([ruleOf(0, RANGES)])
+    expect(listing().match(/comment "a0 to b0"/g)).toHaveLength(4)
+    const [before, tag] = [listing(), `0x${rules.state.addresses[0]!.tag.toString(16).padStart(8, "0")}`]
+    host.run("nft -f -", { input: `delete table inet ovl_rules\n${before}` })
+    expect(listing()).toBe(before)
+    expect(before).toContain(`meta mark & ${tag} | ${tag} . ip saddr @selected4`)
+  })
+
+  test("loses the elements of a selector with its last rule", () => {
+    const [first, second] = [ruleOf(0), ruleOf(0, ["443"])]
+    write([first, second])
+    const addresses = () =>
+      listing()
+        .match(/10\.65\.10\.\d/g)
+        ?.sort() ?? []
+    runBlocking(changeRules(table, follow([removed(first)])))
+    expect(addresses()).toEqual(["10.65.10.2", "10.65.10.3"])
+    runBlocking(changeRules(table, follow([removed(second)])))
+    expect([addresses(), difference()]).toEqual([[], []])
+  })
+
+  test("is written, changed and removed in transactions of a bounded size", () => {
+    const records = rulesOf(600, RANGES)
+    follow(records.slice(0, 300).map(added))
+    const written = requestsOf(writeRules(table, rules.state)).transactions
+    const changed = requestsOf(changeRules(table, follow(records.slice(300).map(added)))).transactions
+    expect(difference()).toEqual([])
+    expect(Math.max(...written, ...changed)).toBeLessThan(1_000_000)
+    expect(requestsOf(removeRules(table)).transactions.length).toBeGreaterThan(4)
+    expect(host.run("nft list tables")).toBe("")
+  })
+
+  test.each(["change", "write"])("has the former rules or the new ones after each slice of a %s", (kind) => {
+    const records = rulesOf(1_200)
+    write(records.slice(0, 600))
+    const before = rules.state
+    const change = follow([...records.slice(0, 600).map(removed), ...records.slice(600).map(added)])
+    const steps = kind === "change" ? changeRules(table, change) : writeRules(table, rules.state)
+    // Chains that nothing jumps to are surplus for both.
+    const isInForce = (state: typeof before) =>
+      difference(state)!.every((name) => /^chain \w+-\d+-/.test(name) && !listed(state).has(name))
+    const listed = (state: typeof before) =>
+      new Set(usedGroups(state).flatMap((at) => groupNames(state, at).map((name) => `chain ${name}`)))
+    const seen: string[] = []
+    while (!steps.next().done) seen.push(isInForce(before) ? "former" : isInForce(rules.state) ? "new" : "neither")
+    expect([[...new Set(seen)], difference()]).toEqual([["former", "new"], []])
+  })
+
+  test.each([
+    ["an element", "add element inet ovl_rules selected4 { 7 . 10.65.10.9 }", "kept"],
+    ["a set", "add set inet ovl_rules other { type ipv4_addr; }", "kept"],
+    ["a rule with a set of its own", "insert rule inet ovl_rules requests tcp dport { 1, 2 } accept", "kept"],
+    ["a chain with a hook", "add chain inet ovl_rules other { type filter hook forward priority 5; }", "kept"],
+    [
+      "chains that jump",
+      "add chain inet ovl_rules x; add chain inet ovl_rules y; add rule inet ovl_rules y jump x",
+      "replaced",
+    ],
+  ])("is repaired after another program has added %s", (_, command, fate) => {
+    write([ruleOf(0)])
+    const handle = () => /# handle \d+/.exec(host.run("nft -a list table inet ovl_rules"))![0]
+    const before = handle()
+    host.run(["nft", command])
+    expect(difference()).not.toEqual([])
+    runBlocking(writeRules(table, rules.state))
+    expect([difference(), handle() === before ? "kept" : "replaced"]).toEqual([[], fate])
+  })
+})
