@@ -5,5 +5,6 @@ export function compareTexts(a: string, b: string): number {
 }
 
 export function sortedBy<T>(items: Iterable<T>, keyOf: (item: T) => string): T[] {
-  return [...items].sort((a, b) => compareTexts(keyOf(a), keyOf(b)))
+  const keyed = Array.from(items, (item) => ({ item, key: keyOf(item) }))
+  return keyed.sort((a, b) => compareTexts(a.key, b.key)).map(({ item }) => item)
 }

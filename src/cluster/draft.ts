@@ -59,6 +59,11 @@ export class Draft {
     return Bun.deepEquals(this.base.get(key)?.value, entry?.value)
   }
 
+  /** The draft's own keys directly below `prefix`, which ends with a slash. Null: deleted. */
+  stagedBelow(prefix: string): [key: string, entry: Entry | null][] {
+    return Array.from(this.#folders.get(prefix) ?? [], (key) => [key, this.#entries.get(key) ?? null])
+  }
+
   get compare(): Compare[] {
     return [...this.#compare.values()]
   }

@@ -16,6 +16,7 @@ import {
   subnetOf,
 } from "../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME } from "../model/kernel/dataplane.ts"
+import { collectIpv4Subnets } from "../model/addresses/network-subnets.ts"
 import { nextFit } from "../model/addresses/ipam.ts"
 import type { EgressSource } from "../model/kernel/firewall.ts"
 import type { HostFacts } from "../model/kernel/observed.ts"
@@ -79,8 +80,7 @@ export function chooseEgressAddress(
 
 function subnetsByTenant({ networks }: Pick<Catalog, "networks">): Map<string, Cidr[]> {
   const subnets = new Map<string, Cidr[]>()
-  for (const network of networks.values())
-    subnets.getOrInsert(tenantOf(network), []).push(...network.subnets.flatMap(({ subnet }) => subnetsIn(subnet)))
+  for (const network of networks.values()) collectIpv4Subnets(network, subnets.getOrInsert(tenantOf(network), []))
   return subnets
 }
 

@@ -35,6 +35,8 @@ const FIRST_SUBNET = 0x12n
 const LAST_SUBNET = 0x1fn
 const PREFIX = 64
 const SUBNET_SHIFT = 64n
+const GROUP_BITS = 16
+const POOL_FIRST_GROUP = formatSubnet(EGRESS_IPV6_POOL).split(":")[0]!
 
 export const IPV6_FORWARDING_KEY = "net.ipv6.conf.all.forwarding"
 
@@ -53,8 +55,9 @@ export function chooseEgressIpv6(
   const taken = [
     ...routes.filter(({ device }) => device !== EGRESS_BRIDGE_NAME).map(({ dst }) => dst),
     ...addresses.filter(({ device }) => device !== EGRESS_BRIDGE_NAME).map(({ address }) => `${bareIp(address)}/128`),
-    ...[...catalog.networks.values()].flatMap((network) => network.subnets.map(({ subnet }) => subnet)),
   ].flatMap(subnetIn)
+  for (const { subnets } of catalog.networks.values())
+    for (const { subnet } of subnets) if (mayOverlapPool(subnet)) taken.push(...subnetIn(subnet))
   for (let number = FIRST_SUBNET; number <= LAST_SUBNET; number++) {
     const subnet: Subnet = { family: 6, address: EGRESS_IPV6_POOL.address | (number << SUBNET_SHIFT), prefix: PREFIX }
     if (taken.some((other) => subnetsOverlap(subnet, other))) continue
@@ -67,6 +70,11 @@ export function chooseEgressIpv6(
       hint: "check `ip -6 route`, or create the network with --internal",
     },
   )
+}
+
+/** For a canonical text. It spares parsing the subnets of all networks. */
+function mayOverlapPool(subnet: string): boolean {
+  return subnet.startsWith(POOL_FIRST_GROUP) || Number(subnet.slice(subnet.indexOf("/") + 1)) < GROUP_BITS
 }
 
 /** Empty for `default` and for IPv4. */

@@ -2,6 +2,8 @@ import { afterAll, expect, test } from "bun:test"
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { setImmediate as nextTurn } from "node:timers/promises"
+import type { Change } from "../../model/catalog.ts"
 import { StateFiles } from "../host/state-file.ts"
 import { CatalogCache } from "./catalog-cache.ts"
 
@@ -9,7 +11,7 @@ const directory = mkdtempSync(join(tmpdir(), "ovl-catalog-"))
 afterAll(() => rmSync(directory, { recursive: true }))
 
 /** A cache whose timers never fire. */
-function open(folder: string, revision: () => number): CatalogCache {
+function open(folder: string, revision: () => number, changes: Change[] = []): CatalogCache {
   const clock = { now: () => 0, monotonic: () => 0, after: () => () => {} }
   const log = { debug() {}, info() {}, warn() {}, error() {} }
   const options = {
@@ -19,7 +21,7 @@ function open(folder: string, revision: () => number): CatalogCache {
     clock,
     log,
   }
-  return new CatalogCache(options, () => ({ revision: revision(), epoch: 0, networks: null, changes: [] }))
+  return new CatalogCache(options, () => ({ revision: revision(), epoch: 0, networks: null, changes }))
 }
 
 test("flush writes a change that came during another write", async () => {
@@ -36,6 +38,26 @@ test("flush writes a change that came during another write", async () => {
   cache.changed()
   await cache.flush()
   expect(cache.load()?.revision).toBe(2)
+})
+
+test("a large catalog is serialised in several turns, and read back whole", async () => {
+  let [turn, isWriting] = [0, true]
+  const turns = new Set<number>()
+  const change = (id: string): Change => ({
+    type: "alive",
+    value: true,
+    get id() {
+      turns.add(turn)
+      return id
+    },
+  })
+  const changes = Array.from({ length: 10_000 }, (_, n) => change(`node${n}`))
+  const cache = open("", () => 1, changes)
+  cache.changed()
+  void cache.flush().then(() => (isWriting = false))
+  for (; isWriting; turn++) await nextTurn()
+  expect(turns.size).toBeGreaterThan(3)
+  expect(cache.load()?.changes).toEqual(changes.map((each) => ({ ...each })))
 })
 
 test("flush resolves when the file cannot be written", async () => {

@@ -2,7 +2,7 @@
  * Keeps the catalog on disk, so that a start without any server restores the data plane. The file has a checksum, a
  * header line and the catalog; a damaged file is kept aside.
  */
-import { createHash } from "node:crypto"
+import { createHash, type Hash } from "node:crypto"
 import { renameSync, rmSync, statSync } from "node:fs"
 import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
@@ -10,6 +10,8 @@ import * as z from "zod"
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
+import { runBlocking, runInBackground, type Steps } from "../../base/steps.ts"
+import { endOfSlice } from "../../linux/slices.ts"
 import { type Change, featureOf } from "../../model/catalog.ts"
 import { logPositionSchema } from "../../model/log-position.ts"
 import type { AgentContext } from "../components.ts"
@@ -24,6 +26,7 @@ const CATALOG_CACHE_MAX_BYTES = 134_217_728
 const CATALOG_CACHE_PAUSE_MS = 1_000
 /** Serialising takes at most this fraction of the time: after N ms of it, the next write waits for factor * N ms. */
 const CATALOG_CACHE_PAUSE_FACTOR = 20
+const CHANGES_PER_SLICE = 2_048
 
 const headerSchema = z.object({
   /** 2: with kinds of records that 0.1.0 and 0.2.0 do not know, so that they ignore the file. */
@@ -97,8 +100,8 @@ export class CatalogCache {
   async close(): Promise<void> {
     this.#timer.close()
     try {
-      const text = this.#stale ? this.#text() : null
-      if (text !== null) writeFileAtomic(this.#path, text, 0o600)
+      const file = this.#stale ? runBlocking(this.#serialise()) : null
+      if (file !== null) writeFileAtomic(this.#path, file, 0o600)
     } catch (error) {
       this.#logFailure(error)
     }
@@ -113,15 +116,12 @@ export class CatalogCache {
     })
   }
 
-  /** Only the serialisation blocks the event loop; CATALOG_CACHE_PAUSE_FACTOR limits its share of the time. */
+  /** Only the serialisation uses the event loop, a part in each turn; CATALOG_CACHE_PAUSE_FACTOR limits its share of the time. */
   async #write(): Promise<void> {
     this.#stale = false
     try {
-      const start = this.#options.clock.monotonic()
-      const text = this.#text()
-      const tookMs = this.#options.clock.monotonic() - start
-      this.#pauseMs = Math.max(CATALOG_CACHE_PAUSE_MS, tookMs * CATALOG_CACHE_PAUSE_FACTOR)
-      if (text !== null) await this.#replace(text)
+      const file = await runInBackground(this.#serialise())
+      if (file !== null) await this.#replace(file)
       this.#failure = null
     } catch (error) {
       this.#stale = true
@@ -132,13 +132,13 @@ export class CatalogCache {
   /**
    * Writes a temporary file, syncs and renames it, and syncs the directory: a reader finds the old file or the new one.
    */
-  async #replace(text: string): Promise<void> {
+  async #replace(contents: Buffer): Promise<void> {
     const path = this.#path
     // Always the same name, so that killed daemons do not leave a file each.
     const temporaryPath = `${path}.next`
     try {
       await withFile(temporaryPath, "w", async (file) => {
-        await file.writeFile(text)
+        await file.writeFile(contents)
         await file.sync()
       })
       // Synchronous, so that `close` cannot write a newer file between this check and the rename.
@@ -151,18 +151,36 @@ export class CatalogCache {
     await withFile(dirname(path), "r", (dir) => dir.sync())
   }
 
-  #text(): string | null {
+  /** The file for the catalog as it is now; null without one. */
+  *#serialise(): Steps<Buffer | null> {
+    const { clusterId, nodeId, clock } = this.#options
+    const start = clock.monotonic()
     const known = this.#read()
     if (known === null) return null
-    const { clusterId, nodeId } = this.#options
     const { revision, epoch, position, networks, changes } = known
     const format = changes.some((change) => featureOf(change) !== undefined) ? 2 : 1
-    const header = JSON.stringify({ format, clusterId, nodeId, revision, epoch, position, networks })
-    const body = JSON.stringify(changes)
-    const text = `${header}\n${body}\n`
-    if (text.length > CATALOG_CACHE_MAX_BYTES)
+    const [hash, parts]: [Hash, Buffer[]] = [createHash("sha256"), []]
+    const append = (text: string) => {
+      parts.push(Buffer.from(text))
+      hash.update(parts.at(-1)!)
+    }
+    append(`${JSON.stringify({ format, clusterId, nodeId, revision, epoch, position, networks })}\n[`)
+    let pausedMs = 0
+    for (let at = 0; at < changes.length; at += CHANGES_PER_SLICE) {
+      const before = clock.monotonic()
+      if (at > 0) yield* endOfSlice()
+      pausedMs += clock.monotonic() - before
+      append((at > 0 ? "," : "") + JSON.stringify(changes.slice(at, at + CHANGES_PER_SLICE)).slice(1, -1))
+    }
+    append("]\n")
+    const file = Buffer.concat([Buffer.from(`${hash.digest("hex")}\n`), ...parts])
+    this.#pauseMs = Math.max(
+      CATALOG_CACHE_PAUSE_MS,
+      (clock.monotonic() - start - pausedMs) * CATALOG_CACHE_PAUSE_FACTOR,
+    )
+    if (file.length > CATALOG_CACHE_MAX_BYTES)
       throw new Error(`the catalog is larger than ${CATALOG_CACHE_MAX_BYTES} bytes`)
-    return `${checksum(text)}\n${text}`
+    return file
   }
 
   #logFailure(error: unknown): void {

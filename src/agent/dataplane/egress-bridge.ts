@@ -1,4 +1,5 @@
 /** Chooses the addresses of this node's egress bridge, and computes its desired state. */
+import type { Family } from "../../model/addresses/ip.ts"
 import type { EgressState, NamespacePath, PortState } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
@@ -37,6 +38,7 @@ export interface EgressBridgeOptions extends Pick<AgentContext, "nodeId" | "cata
 
 export class EgressBridge {
   readonly #o: EgressBridgeOptions
+  readonly #chosen: Partial<Record<Family, { key: string; address: string }>> = {}
   /**
    * Namespaces of the endpoints that have egress by IPv6 only, by id. Their records have no egress: an older release
    * would take the IPv4 default route too. Changed by `DataPlane`.
@@ -84,7 +86,10 @@ export class EgressBridge {
     if (current !== null) return current
     const former = catalog.nodes.get(this.#o.nodeId)?.egressSubnet
     const others = { stored: this.#o.storedSubnets?.(), former }
-    return chooseEgressAddress(kernel.hostFacts(), catalog, null, this.#o.egressSubnet, others)
+    const facts = kernel.hostFacts()
+    return this.#choose(4, [facts.routes, facts.addresses, facts.policyDestinations, others], () =>
+      chooseEgressAddress(facts, catalog, null, this.#o.egressSubnet, others),
+    )
   }
 
   /** The same for IPv6. */
@@ -94,7 +99,15 @@ export class EgressBridge {
     const current = currentEgressIpv6(kernel.observeEgress()?.bridge.addresses ?? [])
     if (current !== null) return current
     const stored = (this.#o.storedSubnets?.() ?? []).map((dst) => ({ dst, via: null, device: null }))
-    return chooseEgressIpv6(kernel.hostFacts().addresses, [...kernel.ipv6Facts().routes, ...stored], catalog, null)
+    const [{ addresses }, routes] = [kernel.hostFacts(), [...kernel.ipv6Facts().routes, ...stored]]
+    return this.#choose(6, [addresses, routes], () => chooseEgressIpv6(addresses, routes, catalog, null))
+  }
+
+  /** A first attach asks many times, and each choice looks at all networks of the cluster. */
+  #choose(family: Family, inputs: unknown, choose: () => string): string {
+    const key = `${this.#o.catalog.networksVersion} ${JSON.stringify(inputs)}`
+    if (this.#chosen[family]?.key !== key) this.#chosen[family] = { key, address: choose() }
+    return this.#chosen[family].address
   }
 
   /**
@@ -102,10 +115,10 @@ export class EgressBridge {
    * firewall keeps covering it.
    */
   wantedIpv6(): string | null {
-    const { kernel, programmed: projection, catalog } = this.#o
+    const { kernel, programmed: projection } = this.#o
     if (projection.egressIpv6 !== null) return projection.egressIpv6
-    // Runs at each change: search the endpoints only if a network has IPv6 at all.
-    const mayHave = [...catalog.networks.values()].some(hasIpv6Subnet)
+    // Runs at each change: search the endpoints only if one of their networks has IPv6.
+    const mayHave = this.#hasIpv6Network()
     // After a restart the bridge may be gone, but the records still name its gateway.
     const gateway = mayHave ? this.#own().find(({ egress }) => egress?.ip6)?.egress?.gateway6 : null
     if (gateway) return `${gateway}/64`
@@ -140,7 +153,7 @@ export class EgressBridge {
   /** Foreign routes in the egress subnet, and endpoints without IPv6 egress. */
   conflicts(state: EgressState): Problem[] {
     const { kernel, catalog } = this.#o
-    const candidates = catalog.networks.values().some(hasIpv6Subnet) ? this.#own() : []
+    const candidates = this.#hasIpv6Network() ? this.#own() : []
     const lackingIpv6 = candidates.filter(
       ({ egress, networkId }) => egress !== null && !egress.ip6 && hasIpv6Subnet(catalog.networks.get(networkId)),
     )
@@ -158,6 +171,11 @@ export class EgressBridge {
             ),
           ]),
     ]
+  }
+
+  #hasIpv6Network(): boolean {
+    const { catalog, nodeId } = this.#o
+    return [...catalog.indexOfNode(nodeId).byNetwork.keys()].some((id) => hasIpv6Subnet(catalog.networks.get(id)))
   }
 
   #own() {

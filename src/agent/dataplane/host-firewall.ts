@@ -52,13 +52,14 @@ interface ClusterInputs {
   text: string
   generation: number
   usesTunnel: boolean
-  networkIds: ReadonlySet<string>
+  /** By the id of the network. */
+  vnis: ReadonlyMap<string, number>
 }
 
 interface Inputs {
   needs: FirewallNeeds
-  /** The networks whose VXLAN is filtered. */
-  networkIds: ReadonlySet<string>
+  /** Whether the VXLAN of this network is filtered. */
+  filters: (networkId: string) => boolean
   /** The addresses of the egress bridge; empty without one. */
   bridge: string
   ports: readonly PublishedPort[]
@@ -67,7 +68,6 @@ interface Inputs {
   key: string
 }
 
-const NO_NETWORKS: ReadonlySet<string> = new Set()
 const NO_PORTS: readonly PublishedPort[] = []
 
 export class HostFirewall {
@@ -194,7 +194,7 @@ export class HostFirewall {
 
   #covers(networkIds: ReadonlySet<string>): boolean {
     const bridge = this.#bridgeOf(this.#o.needs())
-    const covers = (inputs: Inputs) => networkIds.isSubsetOf(inputs.networkIds) && [inputs.bridge, ""].includes(bridge)
+    const covers = (inputs: Inputs) => networkIds.values().every(inputs.filters) && [inputs.bridge, ""].includes(bridge)
     return this.#attempted.length > 0 && this.#attempted.every(covers)
   }
 
@@ -280,7 +280,7 @@ export class HostFirewall {
     const ipv6Egress = this.expectsIpv6Egress || all.some((each) => each.ipv6Egress)
     const [networks, egress] = [all.some((each) => each.networks), ipv6Egress || all.some((each) => each.egress)]
     const needs = { networks, egress, ipv6Egress }
-    const { generation, usesTunnel, networkIds } = this.#clusterInputs()
+    const { generation, usesTunnel, vnis } = this.#clusterInputs()
     const bridge = this.#bridgeOf(needs)
     const dropped = JSON.stringify(formerOwners(this.#o.catalog, this.#o.nodeId))
     const own = JSON.stringify(hostMembers(this.#o.catalog, this.#o.nodeId))
@@ -294,8 +294,8 @@ export class HostFirewall {
       version,
     ].join(" ")
     const ports = egress ? this.#wantedPorts() : NO_PORTS
-    const covered = ingress ? networkIds.union(transitIds) : networks ? networkIds : NO_NETWORKS
-    return { needs, networkIds: covered, bridge, ports, ingress, key }
+    const filters = (id: string) => networks && (vnis.has(id) || (ingress !== null && transitIds.has(id)))
+    return { needs, filters, bridge, ports, ingress, key }
   }
 
   /** Until the bridge exists, a new route of the host can change its addresses. */
@@ -308,16 +308,19 @@ export class HostFirewall {
     return egress.wantedIpv6() ?? (ipv6Egress ? egress.ipv6Address() : null)
   }
 
-  /** Lists the cluster only after a node or network has changed. `generation` changes whenever `text` does. */
+  /** Lists the cluster only after a node or network has changed. `generation` changes whenever `text` or `vnis` does. */
   #clusterInputs(): ClusterInputs {
     const { catalog } = this.#o
     const version = catalog.nodesVersion + catalog.networksVersion
     if (version === this.#cluster?.version) return this.#cluster
     const members = [...catalog.nodes.values()].map((node) => addressingOf(catalog, node))
     const usesTunnel = clusterUsesTunnel(catalog)
-    const text = `${members} ${[...catalog.networks.values()].map(({ id, vni }) => `${id} ${vni}`)} ${usesTunnel}`
-    const generation = text === this.#cluster?.text ? this.#cluster.generation : version
-    this.#cluster = { version, text, generation, usesTunnel, networkIds: new Set(catalog.networks.keys()) }
+    const text = `${members} ${usesTunnel}`
+    const known = this.#cluster?.vnis
+    const vnis =
+      known && hasVnis(catalog, known) ? known : new Map(catalog.networks.values().map(({ id, vni }) => [id, vni]))
+    const generation = text === this.#cluster?.text && vnis === known ? this.#cluster.generation : version
+    this.#cluster = { version, text, generation, usesTunnel, vnis }
     return this.#cluster
   }
 
@@ -385,4 +388,8 @@ export function firewallRepair(lines: readonly string[]): Repair {
   const found = [...lines.slice(0, REPORTED_RULES_MAX), ...more].join("; ")
   const finding = { object: "iptables rules", expected: "as ovl made them", found: `not so: ${found}` }
   return { findings: [finding], plan: `iptables-restore --noflush: ${found}` }
+}
+
+function hasVnis({ networks }: HostFirewallOptions["catalog"], vnis: ReadonlyMap<string, number>): boolean {
+  return networks.size === vnis.size && networks.values().every(({ id, vni }) => vnis.get(id) === vni)
 }

@@ -153,8 +153,8 @@ export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
 function mtuProblems({ catalog }: StatusFacts): Problem[] {
   return [...catalog.networks.values()].flatMap((network): Problem[] => {
     const { name, mtu, secure, tenant } = network
-    const narrowest = narrowestOf(catalog, tenant)
-    if (mtu === 0 || !narrowest) return []
+    const narrowest = mtu > 0 && narrowestOf(catalog, tenant)
+    if (!narrowest) return []
     const fits = overlayMtu(narrowest, networkUsesTunnel(catalog, network))
     if (mtu <= fits) return []
     const [cause, remedy] =

@@ -1,5 +1,8 @@
 /** `/api/v1/apply` and `/api/v1/export`: the networks, rules and services of the cluster as one file. */
 import { OvlError } from "../../base/errors.ts"
+import { compareTexts } from "../../base/sort.ts"
+import { forEachInSlices, sortInSlices } from "../../linux/slices.ts"
+import type { Catalog } from "../../model/catalog.ts"
 import {
   type ApplyRequest,
   applyRequestSchema,
@@ -9,8 +12,9 @@ import {
   requireFeatures,
   summaryOf,
 } from "../../model/file/apply.ts"
-import { fileOfCatalog } from "../../model/file/entries.ts"
-import { clusterFileSchema } from "../../model/file/schema.ts"
+import { exportedNetworks, fillFile } from "../../model/file/entries.ts"
+import { clusterFileSchema, type NetworkEntry } from "../../model/file/schema.ts"
+import { longJsonResponse } from "../render-json.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { admitVni } from "./networks.ts"
 import { checkNewPorts, lossWarnings } from "./services.ts"
@@ -66,13 +70,21 @@ export const applyRoutes: Route[] = [
     summary: "All networks with their rules and services, as a file for apply",
     requirement: "read",
     answer: { status: 200, schema: clusterFileSchema },
+    isCostly: true,
     async handle({ node }) {
-      if (await node.catchUp()) return fileOfCatalog(node.catalog.of(node.catalog.tenant))
+      if (await node.catchUp()) return exported(node.catalog.of(node.catalog.tenant))
       const message = "export: no leader answers, so this node may lack recent changes"
       throw new OvlError("no_leader", message, { hint: "see `ovl status`, then try again" })
     },
   }),
 ]
+
+async function exported(catalog: Catalog): Promise<Response> {
+  const networks = await sortInSlices(exportedNetworks(catalog), (a, b) => compareTexts(a.network.name, b.network.name))
+  const entries = new Map<string, NetworkEntry>()
+  await forEachInSlices(fillFile(entries, networks), () => {})
+  return longJsonResponse({ networks: entries }, 1)
+}
 
 /** As `network create` and `service create`. Errors: wireguard_missing, port_taken, forbidden. */
 function checkOwnHost(call: Omit<RouteCall<unknown, unknown>, "body">, file: ApplyRequest) {

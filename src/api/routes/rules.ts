@@ -4,6 +4,7 @@ import { requireFeature } from "../../model/features.ts"
 import { sortedRules } from "../../model/rules/resolve.ts"
 import { describeRule, ruleSettings } from "../../model/rules/settings.ts"
 import { ruleView, ruleWarnings } from "../../model/rules/view.ts"
+import { longJsonResponse } from "../render-json.ts"
 import { type Route, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
@@ -15,10 +16,11 @@ export const ruleRoutes: Route[] = [
     ...list,
     summary: "List the rules of all networks, or of one, oldest first",
     query: z.strictObject({ network: z.string().optional() }),
+    isCostly: true,
     async handle({ node: { catalog }, query: { network } }) {
       const rules =
         network === undefined ? catalog.records("rules").values() : catalog.rulesOf(catalog.get("networks", network).id)
-      return sortedRules(rules).map((rule) => ruleView(catalog, rule))
+      return longJsonResponse(sortedRules(rules).map((rule) => ruleView(catalog, rule)))
     },
   }),
   route({

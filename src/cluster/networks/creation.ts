@@ -1,9 +1,8 @@
 /** Creating a network: one commit decides its name, VNI and subnets, and writes Docker's record of it. */
 import { NETWORKS_MAX } from "../limits.ts"
 import { randomHex } from "../../base/random.ts"
-import { familyOf } from "../../model/addresses/ip.ts"
 import { NEW_CURSOR, skipAhead } from "../../model/addresses/ipam.ts"
-import { type Cidr, parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
+import { parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import {
   nextDefaultSubnet,
   NONE,
@@ -25,16 +24,8 @@ import type { Operation } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { type Decision, NETWORKS_LOCK, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
-import {
-  absent,
-  allRecords,
-  type NewFields,
-  put,
-  readRecord,
-  readVersioned,
-  recordByIndex,
-  writeRecord,
-} from "../records.ts"
+import { absent, type NewFields, put, readRecord, readVersioned, recordByIndex, writeRecord } from "../records.ts"
+import { overlapsOfNetworks } from "./default-subnets.ts"
 import { networkNameTaken, networksExhausted, qualifiedNameTaken, vnisExhausted, vniTaken } from "./errors.ts"
 import { requireTunnelFeature } from "../nodes/tunnels.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
@@ -91,7 +82,7 @@ export function decideNetwork(
   if (!hasRoom({ store, catalog, tenant }, "networks", NETWORKS_MAX)) throw networksExhausted()
   const nodes = [...nodeRecords(store).values()].filter((node) => mayServe(node, tenant))
   checkMtuFits(spec.mtu, nodes, secure)
-  const { addresses, number } = chooseSubnets(store, spec, cursor, nodes)
+  const { addresses, number } = chooseSubnets(store, catalog, spec, cursor, nodes)
   const settings = networkSettings(spec, addresses)
   checkEgressClash(settings, addresses.subnets, nodes)
   const { vni, last } = chooseVni(store, spec, cursor, nodes, reservedVnis)
@@ -149,20 +140,17 @@ function checkNameFree(store: Records, network: Pick<NetworkRecord, "name" | "te
  */
 function chooseSubnets(
   store: Records,
+  catalog: Catalog,
   spec: NetworkSpec,
   cursor: NetworksCursor,
   nodes: NodeRecord[],
 ): { addresses: SubnetSettings; number: number | null } {
   const requested = validateSubnets(spec)
   if (requested) return { addresses: requested, number: cursor.subnet }
-  const [used, ofOtherTenants]: [Cidr[], Cidr[]] = [[], []]
-  for (const network of allRecords(store, "networks")) {
-    const list = network.tenant === tenantOf(spec) ? used : ofOtherTenants
-    for (const { subnet } of network.subnets) if (familyOf(subnet) === 4) list.push(parseCidr(subnet))
-  }
-  for (const node of nodes) if (node.egressSubnet) used.push(parseCidr(node.egressSubnet))
+  const { own, ofOthers } = overlapsOfNetworks(store, catalog, tenantOf(spec))
+  const bridges = nodes.flatMap(({ egressSubnet }) => (egressSubnet ? parseCidr(egressSubnet) : []))
   const underlay = nodes.map((node) => parseIpv4(node.address)).filter((address) => address !== null)
-  const { subnet, number } = nextDefaultSubnet(cursor.subnet, used, underlay, ofOtherTenants)
+  const { subnet, number } = nextDefaultSubnet(cursor.subnet, bridges, underlay, { taken: own, avoided: ofOthers })
   return { addresses: withDefaultSubnet(spec, subnet), number }
 }
 

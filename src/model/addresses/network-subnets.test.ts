@@ -7,6 +7,7 @@ import {
   checkIpRange,
   checkSubnet,
   chooseGateway,
+  defaultSubnetsOverlapping,
   nextDefaultSubnet,
   assignGateways,
   subnetRequest,
@@ -165,7 +166,11 @@ test("the default subnet is the next free one of 10.0.0.0/8", () => {
 
 test("the default subnet overlaps an avoided one only if no other is left", () => {
   const next = (avoided: string) =>
-    formatCidr(nextDefaultSubnet(null, [parseCidr("10.0.1.0/24")], [], [parseCidr(avoided)]).subnet)
+    formatCidr(
+      nextDefaultSubnet(null, [parseCidr("10.0.1.0/24")], [], {
+        avoided: defaultSubnetsOverlapping([parseCidr(avoided)]),
+      }).subnet,
+    )
   expect([next("10.0.0.0/9"), next("10.0.0.0/8")]).toEqual(["10.128.0.0/24", "10.0.2.0/24"])
 })
 

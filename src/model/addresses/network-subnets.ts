@@ -19,7 +19,7 @@ import {
   subnetsOverlap,
   whyNotAssignable,
 } from "./ip.ts"
-import { type Cidr, cidrSize, formatCidr, overlaps, parseCidr } from "./ipv4.ts"
+import { type Cidr, cidrSize, formatCidr, overlaps, parseCidr, parseIpv4 } from "./ipv4.ts"
 import { addressPools, nextFit, poolCapacity } from "./ipam.ts"
 import type { NetworkRecord, NetworkSpec } from "../network.ts"
 
@@ -35,27 +35,40 @@ const DEFAULT_COUNT = cidrSize(DEFAULT_POOL) / DEFAULT_SIZE
 
 /**
  * The next default subnet after number `last` (null: from the start) that overlaps none of `used` and contains none of
- * the `underlay` addresses. It overlaps one of `avoided` only if no other is left. Errors: `subnets_exhausted` (conflict).
+ * the `underlay` addresses. `marks` are results of `defaultSubnetsOverlapping`: the subnet is not marked as `taken`, and as
+ * `avoided` only if no other is left. Errors: `subnets_exhausted` (conflict).
  */
 export function nextDefaultSubnet(
   last: number | null,
   used: Cidr[],
   underlay: number[],
-  avoided: Cidr[] = [],
+  marks: { taken?: Uint8Array; avoided?: Uint8Array } = {},
 ): { subnet: Cidr; number: number } {
   const interval = { first: DEFAULT_FIRST, last: DEFAULT_COUNT - 1 }
-  const taken = defaultSubnetsOverlapping([...used, ...underlay.map((address) => ({ address, prefix: 32 }))])
-  const shared = defaultSubnetsOverlapping(avoided)
+  const taken = defaultSubnetsOverlapping(
+    [...used, ...underlay.map((address) => ({ address, prefix: 32 }))],
+    marks.taken,
+  )
   const number =
-    nextFit(interval, last, (n) => taken[n] === 1 || shared[n] === 1) ?? nextFit(interval, last, (n) => taken[n] === 1)
+    nextFit(interval, last, (n) => taken[n] === 1 || marks.avoided?.[n] === 1) ??
+    nextFit(interval, last, (n) => taken[n] === 1)
   if (number !== null)
     return { subnet: { address: DEFAULT_POOL.address + number * DEFAULT_SIZE, prefix: DEFAULT_PREFIX }, number }
   throw new OvlError("subnets_exhausted", "no free subnet: 10.0.0.0/8 is used up", { hint: "choose one with --subnet" })
 }
 
-/** By the number of a default subnet: 1 if it overlaps one of `subnets`. */
-function defaultSubnetsOverlapping(subnets: readonly Cidr[]): Uint8Array {
-  const marks = new Uint8Array(DEFAULT_COUNT)
+/** Adds the network's IPv4 subnets to a list. Some choices do that for all networks of the cluster, so it allocates little. */
+export function collectIpv4Subnets({ subnets }: { subnets: readonly { subnet: string }[] }, list: Cidr[]): void {
+  for (const { subnet } of subnets) {
+    const slash = subnet.indexOf("/")
+    const address = parseIpv4(subnet.slice(0, slash))
+    if (address !== null) list.push({ address, prefix: Number(subnet.slice(slash + 1)) })
+  }
+}
+
+/** By the number of a default subnet: 1 if it overlaps one of `subnets`, or is marked in `besides`. */
+export function defaultSubnetsOverlapping(subnets: readonly Cidr[], besides?: Uint8Array): Uint8Array {
+  const marks = besides?.slice() ?? new Uint8Array(DEFAULT_COUNT)
   for (const subnet of subnets.filter((each) => overlaps(each, DEFAULT_POOL))) {
     const start = (subnet.address - DEFAULT_POOL.address) / DEFAULT_SIZE
     marks.fill(1, Math.max(0, Math.floor(start)), Math.ceil(start + cidrSize(subnet) / DEFAULT_SIZE))
