@@ -123,6 +123,13 @@ export class Bystanders {
     await until(() => node.status().kernel.inSync, `${node.name} is in sync`, PATIENCE_MS)
   }
 
+  /** Waits for the node's next scrub, or reconcile, which must repair nothing. */
+  async awaitScrub(node: TestNode): Promise<void> {
+    const { lastReconcile, repairs } = node.status().kernel
+    await until(() => node.status().kernel.lastReconcile !== lastReconcile, `a scrub of ${node.name}`, PATIENCE_MS)
+    expect(node.status().kernel).toMatchObject({ inSync: true, repairs })
+  }
+
   #lookups(): Promise<Lookups[]> {
     return Promise.all(Array.from(this.#clients.values(), (client) => client.lookups()))
   }
