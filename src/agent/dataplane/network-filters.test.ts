@@ -163,8 +163,9 @@ describe("with rules that take several slices", () => {
     const seen = watchPorts()
     await attach(LOCAL)
     expect([seen, dataplane.hasCurrentRules]).toEqual([[[true, []]], false])
+    expect(dataplane.health().shortcuts.get(RED)).not.toBeNull()
     await dataplane.awaitRules([LOCAL])
-    expect(elements()).toEqual(ELEMENTS)
+    expect([elements(), dataplane.health().shortcuts.get(RED)]).toEqual([ELEMENTS, null])
   })
 
   test("a refusal fails the attach, and is a problem until a later write has ended", async () => {

@@ -141,9 +141,9 @@ test("it forgets what was allowed after the rules have narrowed, and only then",
   setRule(true)
   expect(kernel.shortcut.forgotten).toEqual([])
   const change = kernel.filter.change.bind(kernel.filter)
-  spyOn(kernel.filter, "change").mockImplementationOnce((...args) => {
+  spyOn(kernel.filter, "change").mockImplementationOnce(function* (...args) {
+    yield* change(...args)
     expect(kernel.shortcut.forgotten).toEqual([])
-    change(...args)
   })
   setRule(false)
   expect(kernel.shortcut.forgotten).toEqual([NS])
@@ -155,7 +155,7 @@ test("that of an open network is gone before the rules of its closing are writte
   const write = kernel.filter.write.bind(kernel.filter)
   spyOn(kernel.filter, "write").mockImplementation((...args) => {
     found.push(table())
-    write(...args)
+    return write(...args)
   })
   setNetwork({ closed: true })
   expect([found, obstacle()]).toEqual([[undefined], null])
