@@ -5,6 +5,17 @@ import type { Compare, Entry, Operation, Range, Store, Transaction } from "../st
 /** What a decision reads. */
 export type Records = Store | Draft
 
+/** See `indexOf`. */
+export interface Index {
+  /** Called for each changed key with the prefix, in order; null: deleted. The records may have later changes already. */
+  update(key: string, entry: Entry | null): void
+}
+
+export interface IndexClass<T extends Index = Index> {
+  readonly prefix: string
+  new (records: Records): T
+}
+
 export class Draft {
   readonly base: Store
   /** The first comparison of each key: later ones see the draft's own changes. */
@@ -15,6 +26,7 @@ export class Draft {
   readonly #folders = new Map<string, Set<string>>()
   /** Keys that have had another value than in the store. */
   readonly #changed = new Set<string>()
+  readonly #indexes = new Map<IndexClass, Index>()
 
   constructor(base: Store) {
     this.base = base
@@ -35,6 +47,11 @@ export class Draft {
     return { entries: entries.slice(0, limit), more: page.more || entries.length > limit, revision: page.revision }
   }
 
+  /** For `indexOf`. */
+  index<T extends Index>(type: IndexClass<T>): T {
+    return this.#indexes.getOrInsertComputed(type, () => new type(this)) as T
+  }
+
   add({ compare = [], operations }: Transaction): void {
     for (const each of compare) {
       assert("key" in each, "a draft compares only keys")
@@ -53,6 +70,7 @@ export class Draft {
     this.#entries.set(key, entry)
     const folder = key.slice(0, key.lastIndexOf("/") + 1)
     this.#folders.set(folder, (this.#folders.get(folder) ?? new Set<string>()).add(key))
+    for (const [{ prefix }, index] of this.#indexes) if (key.startsWith(prefix)) index.update(key, entry)
   }
 
   #isStored(key: string, entry: Entry | null): boolean {

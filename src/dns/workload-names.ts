@@ -185,8 +185,7 @@ export class WorkloadNames {
     let result: LookupResult<string[]> = "elsewhere"
     for (const network of client.networks) {
       const name =
-        this.#indexOf(network.id)?.get(address)?.workload ??
-        Iterator.from(this.#catalog.servicesOf(network.id)).find(({ vips }) => vips.includes(address))?.name
+        this.#indexOf(network.id)?.get(address)?.workload ?? this.#catalog.serviceAt(network.id, address)?.name
       if (name) return { known: [name, `${name}.${network.name}`] }
       if (ip && network.subnets.some(({ subnet }) => subnetContains(parseSubnet(subnet), ip))) result = "unknown"
     }

@@ -111,7 +111,7 @@ export class Catalog {
   /** By the text of the label's selector. */
   readonly #endpointsOfLabel = new RecordIndex()
   readonly #networkByName = new Map<string, string>()
-  /** By the id of the network, and by `<network id>/<name>`. */
+  /** By the id of the network, `<network id>/<name>`, `/<name>` and `<network id>@<address>`. */
   readonly #services = new RecordIndex<ServiceRecord>()
   readonly #rulesOfNetwork = new RecordIndex<RuleRecord>()
 
@@ -301,6 +301,12 @@ export class Catalog {
     return service
   }
 
+  /** `address` is canonical text. */
+  serviceAt(networkId: string, address: string): ServiceRecord | undefined {
+    const [service] = this.#services.get(`${networkId}@${address}`)
+    return service
+  }
+
   endpointsOfNode(nodeId: string): EndpointRecord[] {
     return [...this.#endpointsOfNode.get(nodeId)]
   }
@@ -333,13 +339,16 @@ export class Catalog {
     const own = this.of(this.tenant)
     if (own !== this) return services.get(reference) ?? own.#findService(reference)
     const qualified = ({ name, networkId }: ServiceRecord) => `${name}.${this.nameOf("networks", networkId)}`
-    const named = [...this.networks.keys()].flatMap((id) => this.serviceNamed(id, reference) ?? [])
+    const withName = (name: string) => [...this.#services.get(`/${foldName(name)}`)]
+    const named = withName(reference)
     if (named.length > 1)
       throw new OvlError("service_ambiguous", `service ${reference}: on ${named.length} networks`, {
         hint: `add the network, such as ${named.slice(0, 2).map(qualified).join(" or ")}`,
       })
+    // Both parts may contain dots, so every split is tried.
+    const candidates = [...reference.matchAll(/\./g)].flatMap(({ index }) => withName(reference.slice(0, index)))
     const isQualified = (each: ServiceRecord) => foldName(qualified(each)) === foldName(reference)
-    const found = services.get(reference) ?? named[0] ?? services.values().find(isQualified)
+    const found = services.get(reference) ?? named[0] ?? candidates.find(isQualified)
     return found ?? findByIdPrefix(services.values(), reference)
   }
 
@@ -405,13 +414,17 @@ export class Catalog {
   }
 
   #indexService(id: string, value: ServiceRecord | null): void {
-    const service = value ?? this.records("services").get(id)
+    const before = this.records("services").get(id)
+    const service = value ?? before
     if (!service) return
     if (this.publishedServices.delete(id) || value?.publish.length) this.presenceVersion++
     if (value?.publish.length) this.publishedServices.set(id, value)
     // Its name and its network never change.
-    for (const key of [service.networkId, `${service.networkId}/${foldName(service.name)}`])
+    const [networkId, name] = [service.networkId, foldName(service.name)]
+    for (const key of [networkId, `${networkId}/${name}`, `/${name}`])
       this.#services[value ? "add" : "remove"](key, service)
+    for (const vip of before?.vips ?? []) this.#services.remove(`${networkId}@${vip}`, service)
+    for (const vip of value?.vips ?? []) this.#services.add(`${networkId}@${vip}`, service)
   }
 
   #indexRule(id: string, value: RuleRecord | null): void {

@@ -67,7 +67,8 @@ export const serviceNameKey = (networkId: string, name: string): string =>
 export const namedServicesPrefix = (name: string): string => `ovl/named-services/${encodeURIComponent(foldName(name))}/`
 export const vipKey = (networkId: string, address: string): string => `ovl/vips/${networkId}/${address}`
 export const PUBLISHED_SERVICES_PREFIX = "ovl/published-services/"
-export const networkRulesPrefix = (networkId: string): string => `ovl/network-rules/${networkId}/`
+export const NETWORK_RULES_PREFIX = "ovl/network-rules/"
+export const networkRulesPrefix = (networkId: string): string => `${NETWORK_RULES_PREFIX}${networkId}/`
 
 /** An address that was taken from this node, until it has acknowledged that. */
 export const takenAddressKey = (nodeId: string, networkId: string, address: string): string =>

@@ -1,5 +1,7 @@
 /** `/api/v1/apply` and `/api/v1/export`: the networks, rules and services of the cluster as one file. */
 import { OvlError } from "../../base/errors.ts"
+import { forEachInSlices } from "../../linux/slices.ts"
+import type { Catalog } from "../../model/catalog.ts"
 import {
   type ApplyRequest,
   applyRequestSchema,
@@ -9,8 +11,10 @@ import {
   requireFeatures,
   summaryOf,
 } from "../../model/file/apply.ts"
-import { fileOfCatalog } from "../../model/file/entries.ts"
-import { clusterFileSchema } from "../../model/file/schema.ts"
+import { entryOfService, fileOfCatalog } from "../../model/file/entries.ts"
+import { clusterFileSchema, type ServiceEntry } from "../../model/file/schema.ts"
+import type { ServiceRecord } from "../../model/services/service.ts"
+import { longJsonResponse } from "../render-json.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { admitVni } from "./networks.ts"
 import { checkNewPorts, lossWarnings } from "./services.ts"
@@ -18,6 +22,8 @@ import { settle, withProblems } from "./settle.ts"
 
 /** JSON may be longer than the YAML of a file. */
 const APPLY_BODY_MAX_BYTES = 4_194_304
+/** The file, `networks`, a network, `services`. */
+const LEVELS_TO_SERVICES = 4
 
 export const applyRoutes: Route[] = [
   route({
@@ -66,13 +72,22 @@ export const applyRoutes: Route[] = [
     summary: "All networks with their rules and services, as a file for apply",
     requirement: "read",
     answer: { status: 200, schema: clusterFileSchema },
+    isCostly: true,
     async handle({ node }) {
-      if (await node.catchUp()) return fileOfCatalog(node.catalog.of(node.catalog.tenant))
+      if (await node.catchUp()) return exported(node.catalog.of(node.catalog.tenant))
       const message = "export: no leader answers, so this node may lack recent changes"
       throw new OvlError("no_leader", message, { hint: "see `ovl status`, then try again" })
     },
   }),
 ]
+
+/** The file is that of one revision. Its services are most of the work, so their entries are prepared in slices. */
+async function exported(catalog: Catalog): Promise<Response> {
+  const entries = new Map<ServiceRecord, ServiceEntry>()
+  const entryOf = (service: ServiceRecord) => entries.getOrInsertComputed(service, entryOfService)
+  await forEachInSlices([...catalog.records("services").values()], entryOf)
+  return longJsonResponse(fileOfCatalog(catalog, entryOf), LEVELS_TO_SERVICES)
+}
 
 /** As `network create` and `service create`. Errors: wireguard_missing, port_taken, forbidden. */
 function checkOwnHost(call: Omit<RouteCall<unknown, unknown>, "body">, file: ApplyRequest) {

@@ -3,6 +3,8 @@ import * as z from "zod"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import { nameHint } from "../../base/nearest.ts"
 import { shellWord } from "../../base/shell-word.ts"
+import { compareTexts } from "../../base/sort.ts"
+import { forEachInSlices, sortInSlices } from "../../linux/slices.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { isOfWorkload } from "../../model/endpoint.ts"
 import { requireFeature } from "../../model/features.ts"
@@ -10,6 +12,8 @@ import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
 import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
 import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
+import { sortedRules } from "../../model/rules/resolve.ts"
+import { RulesByTarget } from "../../model/rules/rules-by-target.ts"
 import type { Findings } from "../../model/services/findings.ts"
 import { hostPortKey } from "../../model/services/ingress.ts"
 import { listingView } from "../../model/services/listing.ts"
@@ -23,6 +27,7 @@ import {
 import { memberSettings } from "../../model/services/stages.ts"
 import { featureOfOptions } from "../../model/services/settings.ts"
 import { admit } from "../access.ts"
+import { longJsonResponse } from "../render-json.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
@@ -37,14 +42,18 @@ export const serviceRoutes: Route[] = [
     ...list,
     summary: "List the services of all networks, or of one, with their members",
     query: z.strictObject({ network: z.string().optional() }),
+    isCostly: true,
     async handle({ node, query }) {
       const only = query.network === undefined ? null : node.catalog.get("networks", query.network).id
       const servicesIn = (catalog: Catalog) => [
         ...(only ? catalog.servicesOf(only) : catalog.records("services").values()),
       ]
       const catalog = await node.completeCatalog([...new Set(servicesIn(node.catalog).map((each) => each.networkId))])
-      const views = servicesIn(catalog).map((service) => serviceView(catalog, service, node.findings))
-      return views.sort((a, b) => (`${a.name} ${a.network}` < `${b.name} ${b.network}` ? -1 : 1))
+      const views: ServiceView[] = []
+      await forEachInSlices(servicesIn(catalog), (each) => views.push(serviceView(catalog, each, node.findings)))
+      const byName = (a: ServiceView, b: ServiceView) =>
+        compareTexts(a.name, b.name) || compareTexts(a.network, b.network)
+      return longJsonResponse(await sortInSlices(views, byName))
     },
   }),
   route({
@@ -169,19 +178,31 @@ export async function lossWarnings(
     const message = `the change is stored, but it is unknown whether it cuts clients off: ${messageOf(error)}`
     return [{ code: "service_cut_off", message, hint: "ovl service ls", level: "warning" }]
   }
-  return services.flatMap((after) => {
-    const earlier = before.get(after.id)
-    return earlier ? changeWarnings(catalog, earlier, after, node.findings) : missingPortWarnings(catalog, after)
-  })
+  const warnings: Problem[] = []
+  for (const [networkId, own] of Map.groupBy(services, ({ networkId }) => networkId)) {
+    const rules = new RulesByTarget(catalog, () => sortedRules(catalog.rulesOf(networkId)))
+    const warningsOf = (after: ServiceRecord, earlier = before.get(after.id)) =>
+      earlier
+        ? changeWarnings(catalog, earlier, after, rules, node.findings)
+        : missingPortWarnings(catalog, after, rules)
+    await forEachInSlices(own, (after) => warnings.push(...warningsOf(after)), 1)
+  }
+  return warnings
 }
 
-function changeWarnings(catalog: Catalog, before: ServiceRecord, after: ServiceRecord, findings?: Findings): Problem[] {
+function changeWarnings(
+  catalog: Catalog,
+  before: ServiceRecord,
+  after: ServiceRecord,
+  rules: RulesByTarget,
+  findings?: Findings,
+): Problem[] {
   const view = serviceView(catalog, after, findings)
   const hint = `ovl service inspect ${view.name}.${view.network}`
   const message = `service ${view.name}: the change is stored, but has not taken effect yet`
   const pending: Problem[] = after.previous ? [{ code: "service_change_pending", message, hint, level: "warning" }] : []
   const hadMembers = selectedEndpoints(catalog, before).length > 0
-  const cutOffs = catalog.networks.get(after.networkId)?.closed ? cutOffWarnings(catalog, before, after) : []
+  const cutOffs = catalog.networks.get(after.networkId)?.closed ? cutOffWarnings(catalog, before, after, rules) : []
   return [...pending, ...(hadMembers ? lastMemberWarning(view, hint) : []), ...cutOffs]
 }
 

@@ -81,7 +81,7 @@ async function decide(context: ClusterContext, catalog: Catalog, request: ApplyR
   draft.add({ compare: [cursor, ...counts], operations: [] })
   const [steps, operations]: [Step[], Operation[]] = [[], []]
   await forEachInSlices(new FilePlan(catalog, request).steps(), (step) => steps.push(step))
-  // The cost of one stage grows with the number of networks or published ports.
+  // One stage may build an index, or read all networks.
   await forEachInSlices(
     stagesOf(context, draft, steps, { tenant: catalog.tenant, origin: request.name }),
     (stage) => stage(),

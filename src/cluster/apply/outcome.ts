@@ -8,6 +8,7 @@ import type { Step } from "../../model/file/plan.ts"
 import type { Problem } from "../../model/node.ts"
 import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
 import type { RuleRecord } from "../../model/rules/rule.ts"
+import { RulesByTarget } from "../../model/rules/rules-by-target.ts"
 import { selectedEndpoints } from "../../model/services/members.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { changedSettings, withDefaults } from "../../model/services/settings.ts"
@@ -78,12 +79,13 @@ export function openedWarnings(file: ClusterFile, steps: readonly Step[]): Probl
 export async function expectedLosses(catalog: Catalog, file: ClusterFile, steps: readonly Step[]): Promise<Problem[]> {
   const warnings: Problem[] = []
   const stepsOf = Map.groupBy(steps, ({ network }) => network)
-  const rulesLeft = new Map<string, RuleRecord[]>()
+  const rulesLeft = new Map<string, RulesByTarget>()
   const visit = (step: Step) => {
     const networkId = catalog.findNetwork(step.network)?.id
     if (step.kind !== "service" || networkId === undefined) return
-    const rules = rulesLeft.getOrInsertComputed(networkId, () =>
-      rulesAfter(catalog, networkId, stepsOf.get(step.network)!),
+    const rules = rulesLeft.getOrInsertComputed(
+      networkId,
+      () => new RulesByTarget(catalog, () => rulesAfter(catalog, networkId, stepsOf.get(step.network)!)),
     )
     const isClosed = file.networks?.[step.network]?.closed
     if (step.action === "create" && isClosed) {

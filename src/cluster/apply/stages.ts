@@ -20,6 +20,8 @@ import { put, read, versionedRecord, writeRecord } from "../records.ts"
 import { decideRule, newRule, ruleRemoval } from "../rules/rules.ts"
 import { decideService, decideServiceUpdate, newService, serviceRemoval } from "../services/services.ts"
 
+const REMOVALS_PER_STAGE = 64
+
 type StepOf<Kind extends Step["kind"]> = Extract<Step, { kind: Kind }>
 
 /**
@@ -46,7 +48,7 @@ export function* stagesOf(
       .map((step) => () => draft.add(naming(step, () => decide(step))))
   const vnis = new Set(steps.flatMap((step) => (step.kind === "network" && step.wanted?.vni) || []))
   yield* each("rule", ["remove", "replace"], ({ found }) => ruleRemoval(draft, [found!]))
-  yield* each("service", ["remove", "replace"], ({ found }) => serviceRemoval(draft, [found!]))
+  yield* serviceRemovals(draft, steps)
   yield* each("service", ["update"], release)
   yield* each("network", ["remove", "replace"], (step) => removeNetwork(draft, step))
   yield* each("network", ["update"], ({ found, wanted }) => {
@@ -77,6 +79,16 @@ export function* stagesOf(
   )
   for (const { kind, found, isAdopted } of steps)
     if (isAdopted) yield () => draft.add(adoption(draft, `${kind}s`, found!.id, { origin, updated: now }))
+}
+
+/** Many at a time, as each removal rewrites the list of its network's former addresses. */
+function* serviceRemovals(draft: Draft, steps: Step[]): Generator<() => void> {
+  const removed = steps
+    .filter((step): step is StepOf<"service"> => step.kind === "service" && ["remove", "replace"].includes(step.action))
+    .sort((a, b) => fixedAddresses(b) - fixedAddresses(a))
+    .map(({ found }) => found!)
+  for (let at = 0; at < removed.length; at += REMOVALS_PER_STAGE)
+    yield () => draft.add(serviceRemoval(draft, removed.slice(at, at + REMOVALS_PER_STAGE)))
 }
 
 function adoption(

@@ -2,19 +2,18 @@
  * The node records of a store, decoded once and kept current by a watch. Every call of a node needs its record, and every
  * join and change of a node needs all of them.
  */
+import { type Feature, nodesWithout, requireFeature } from "../../model/features.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import type { Store, Watch, WatchBatch } from "../../store/store.ts"
+import type { Entry, Store } from "../../store/store.ts"
 import { idOf } from "../../model/keys.ts"
 import { allRecords, decode } from "../records.ts"
 import { recordsPrefix } from "../../model/resources.ts"
-import { Draft, type Records } from "../draft.ts"
-
-const caches = new WeakMap<Store, NodeCache>()
+import { Draft, type Index, type Records } from "../draft.ts"
+import { indexOf } from "../indexes.ts"
 
 /** By id, exactly as a read of the store would return them now. Callers share the records and must not modify them. */
 export function nodeRecords(store: Records): ReadonlyMap<string, NodeRecord> {
-  // No draft changes a node.
-  return cacheOf(store instanceof Draft ? store.base : store).nodes
+  return cacheOf(store).nodes
 }
 
 /** Undefined for an administrator. A node without a record has no tenant: it may have been limited a moment ago. */
@@ -28,50 +27,35 @@ export function serverRecords(store: Store): NodeRecord[] {
   return [...cacheOf(store).servers.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
 }
 
-function cacheOf(store: Store): NodeCache {
-  const known = caches.get(store)
-  if (known?.isCurrent()) return known
-  known?.close()
-  const cache = new NodeCache(store)
-  caches.set(store, cache)
-  return cache
+/** Whether every member knows the feature. Only the first call after a change of a node reads them. */
+export function membersKnow(store: Records, feature: Feature): boolean {
+  const { nodes, isKnown } = cacheOf(store)
+  return isKnown.getOrInsertComputed(feature, () => nodesWithout(nodes.values(), feature).length === 0)
 }
 
-class NodeCache {
+/** As `requireFeature`, for a decision that a file repeats for each of its objects. */
+export function requireOfMembers(store: Records, feature: Feature, what: string): void {
+  if (!membersKnow(store, feature)) requireFeature({ nodes: nodeRecords(store) }, feature, what)
+}
+
+function cacheOf(store: Records): NodeCache {
+  // No draft changes a node.
+  return indexOf(store instanceof Draft ? store.base : store, NodeCache)
+}
+
+class NodeCache implements Index {
+  static readonly prefix = recordsPrefix("nodes")
   readonly nodes = new Map<string, NodeRecord>()
   readonly servers = new Map<string, NodeRecord>()
-  readonly #store: Store
-  readonly #watch: Watch
-  #revision: number
+  readonly isKnown = new Map<Feature, boolean>()
 
-  constructor(store: Store) {
-    this.#store = store
-    this.#revision = store.revision
+  constructor(store: Records) {
     for (const node of allRecords(store, "nodes")) this.#set(node.id, node)
-    this.#watch = store.watch(
-      recordsPrefix("nodes"),
-      this.#revision,
-      (batch) => this.#apply(batch),
-      () => caches.delete(store),
-    )
   }
 
-  /** False for a caller that is notified of a change before this watch is. */
-  isCurrent(): boolean {
-    const { revision } = this.#store
-    if (this.#revision !== revision && this.#revision < this.#store.lastChange(recordsPrefix("nodes"))) return false
-    this.#revision = revision
-    return true
-  }
-
-  close(): void {
-    this.#watch.close()
-  }
-
-  #apply({ revision, events }: WatchBatch): void {
-    for (const { key, entry } of events)
-      this.#set(idOf(key, recordsPrefix("nodes")), entry && decode<NodeRecord>(entry))
-    this.#revision = revision
+  update(key: string, entry: Entry | null): void {
+    this.#set(idOf(key, NodeCache.prefix), entry && decode<NodeRecord>(entry))
+    this.isKnown.clear()
   }
 
   #set(id: string, node: NodeRecord | null): void {

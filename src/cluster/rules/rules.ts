@@ -2,7 +2,6 @@
 import { createHash } from "node:crypto"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { requireFeature } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { recordKey } from "../../model/resources.ts"
@@ -11,13 +10,15 @@ import { NETWORK_RULES_MAX, RULES_MAX, ruleKey, type RuleSettings, ruleSettings 
 import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
+import { requireOfMembers } from "../nodes/node-records.ts"
 import { changeCount, recordsExhausted } from "../record-limits.ts"
 import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
 import { type Decision, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
 import type { Records } from "../draft.ts"
+import { indexOf } from "../indexes.ts"
+import { portsOf, RuleTotals } from "./rule-totals.ts"
 
 /** Of the rules of a tenant's network. Writing a larger table would hold up the daemons, which all tenants share. */
 const TENANT_RULE_PORTS_MAX = 256
@@ -42,7 +43,7 @@ export async function addRule(
 }
 
 export function decideRule(store: Records, catalog: Catalog, rule: RuleRecord): Decision<RuleRecord> {
-  requireFeature({ nodes: nodeRecords(store) }, "rules", "rule add")
+  requireOfMembers(store, "rules", "rule add")
   const network = readRecord(store, "networks", rule.networkId)
   if (!network) throw notFound("network", rule.networkId)
   const present = readRecord(store, "rules", rule.id)
@@ -50,26 +51,16 @@ export function decideRule(store: Records, catalog: Catalog, rule: RuleRecord): 
   const count = changeCount(store, "rules", 1)
   if (!hasRoom({ store, catalog, tenant: network.tenant }, "rules", RULES_MAX))
     throw recordsExhausted("rule", `${RULES_MAX} rules`)
-  if (count.value > NETWORK_RULES_MAX && isFull(store, network.id))
+  const totals = indexOf(store, RuleTotals)
+  if (count.value > NETWORK_RULES_MAX && totals.rulesOn(network.id) >= NETWORK_RULES_MAX)
     throw recordsExhausted("rule", `${NETWORK_RULES_MAX} rules`, `network ${network.name}`)
-  if (network.tenant !== DEFAULT_TENANT && portsWith(store, rule) > TENANT_RULE_PORTS_MAX)
+  if (network.tenant !== DEFAULT_TENANT && totals.portsOn(network.id) + portsOf(rule) > TENANT_RULE_PORTS_MAX)
     throw recordsExhausted("rule", `${TENANT_RULE_PORTS_MAX} ports and ranges in its rules`, `network ${network.name}`)
   return {
     compare: [{ key: recordKey("networks", network.id), exists: true }, count.compare],
     operations: [...writeRecord("rules", rule), count.operation],
     result: rule,
   }
-}
-
-/** A rule without ports counts as one. */
-function portsWith(store: Records, rule: RuleRecord): number {
-  const rules = [...recordsByIndex(store, "rules", keys.networkRulesPrefix(rule.networkId)), rule]
-  return rules.reduce((sum, { ports }) => sum + (ports.length || 1), 0)
-}
-
-function isFull(store: Records, networkId: string): boolean {
-  const { entries } = store.range(keys.networkRulesPrefix(networkId), { limit: NETWORK_RULES_MAX })
-  return entries.length === NETWORK_RULES_MAX
 }
 
 /** Errors: rule_not_found. */

@@ -5,7 +5,7 @@
 import { PORT_MAX, VNI_FIRST, VNI_MAX } from "../../base/limits.ts"
 import * as keys from "../../model/keys.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import { isIpv6Only, mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
+import { isIpv6Only, type PortMapping, portTaken } from "../../model/port-mapping.ts"
 import { hostPortKey, transitPortOf } from "../../model/services/ingress.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { serviceInvalid } from "../../model/services/settings.ts"
@@ -13,8 +13,10 @@ import { mayServe } from "../../model/tenant.ts"
 import { vnisExhausted } from "../networks/errors.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { nodeName } from "../nodes/nodes.ts"
-import { decode, entriesWithPrefix, readRecord, recordsByIndex } from "../records.ts"
+import { readRecord } from "../records.ts"
 import type { Records } from "../draft.ts"
+import { indexOf } from "../indexes.ts"
+import { EndpointPorts, ServicePorts } from "./port-indexes.ts"
 
 /** Of all services. Every node has rules for each. */
 export const PUBLISHED_PORTS_MAX = 1_024
@@ -31,10 +33,9 @@ export function checkPublishable(store: Records, network: NetworkRecord, { id, n
   if (publish.some(isIpv6Only) && !network.subnets.some(({ subnet }) => subnet.includes(":")))
     throw serviceInvalid(`service ${name}`, `network ${network.name} has no IPv6 subnet`, "publish on an IPv4 address")
   checkNotOfServices(store, publish, (service) => service.id !== id)
-  for (const entry of entriesWithPrefix(store, keys.PORTS_PREFIX)) {
-    const mapping = publish.find((each) => mappingsOverlap(each, decode<PortMapping>(entry)))
-    const endpoint = mapping && readRecord(store, "endpoints", entry.key.slice(entry.key.lastIndexOf("/") + 1))
-    if (mapping && endpoint && mayServe(nodeRecords(store).get(endpoint.nodeId) ?? {}, network.tenant))
+  for (const { mapping, owner } of indexOf(store, EndpointPorts).overlapping(publish)) {
+    const endpoint = readRecord(store, "endpoints", owner)
+    if (endpoint && mayServe(nodeRecords(store).get(endpoint.nodeId) ?? {}, network.tenant))
       throw portTaken(mapping, `${endpoint.name} on ${nodeName(store, endpoint.nodeId)}`)
   }
 }
@@ -51,44 +52,37 @@ function checkNotOfServices(
   mappings: readonly PortMapping[],
   counts: (service: ServiceRecord) => boolean,
 ) {
-  for (const service of publishedServices(store)) {
-    const mapping = mappings.find((each) => service.publish.some((other) => mappingsOverlap(each, other)))
-    if (mapping && counts(service)) throw portTaken(mapping, `service ${service.name}`)
-  }
-}
-
-function publishedServices(store: Records) {
-  return recordsByIndex(store, "services", keys.PUBLISHED_SERVICES_PREFIX)
+  for (const { mapping, owner } of indexOf(store, ServicePorts).overlapping(mappings))
+    if (counts(owner)) throw portTaken(mapping, `service ${owner.name}`)
 }
 
 /** Undefined while no service is published. */
 export function transitVni(store: Records): number | undefined {
-  const [first] = publishedServices(store)
+  const [first] = indexOf(store, ServicePorts).services.values()
   return first?.transit?.vni
 }
 
 /**
- * A transit port is the host's port, unless the same port of another address has it. It stays while its port is published.
- * Errors: service_invalid (usage), vnis_exhausted (conflict).
+ * Call `checkPublishable` first. A transit port is the host's port, unless the same port of another address has it.
+ * It stays while its port is published. Errors: service_invalid (usage), vnis_exhausted (conflict).
  */
 export function chooseTransit(store: Records, { id, name, publish }: ServiceRecord): ServiceRecord["transit"] {
   if (publish.length === 0) return undefined
-  const keysNow = new Set(publish.map(hostPortKey))
-  const transitPorts = new Map<string, number>()
-  const taken = new Set<string>()
-  for (const service of publishedServices(store))
-    for (const mapping of service.publish.filter((each) => service.id !== id || keysNow.has(hostPortKey(each)))) {
-      transitPorts.set(hostPortKey(mapping), transitPortOf(service, mapping))
-      taken.add(`${transitPortOf(service, mapping)}/${mapping.protocol}`)
-    }
-  if (keysNow.union(transitPorts).size > PUBLISHED_PORTS_MAX)
+  const published = indexOf(store, ServicePorts)
+  const before = published.services.get(id)
+  const present = new Map(before?.publish.map((mapping) => [hostPortKey(mapping), transitPortOf(before, mapping)]))
+  if (published.count - present.size + publish.length > PUBLISHED_PORTS_MAX)
     throw serviceInvalid(`service ${name}`, `services publish at most ${PUBLISHED_PORTS_MAX} ports`, "publish fewer")
+  const own = { tcp: new Set<number | undefined>(), udp: new Set<number | undefined>() }
+  for (const mapping of publish) own[mapping.protocol].add(present.get(hostPortKey(mapping)))
   const moved = publish.flatMap((mapping) => {
-    let transitPort = transitPorts.get(hostPortKey(mapping)) ?? mapping.hostPort
-    if (!transitPorts.has(hostPortKey(mapping)))
-      for (let next = PORT_MAX; taken.has(`${transitPort}/${mapping.protocol}`); next--) transitPort = next
-    taken.add(`${transitPort}/${mapping.protocol}`)
-    return transitPort === mapping.hostPort ? [] : [[hostPortKey(mapping), transitPort]]
+    const { protocol, hostPort } = mapping
+    const isTaken = (port: number) =>
+      own[protocol].has(port) || (published.transitPorts[protocol].get(port) ?? id) !== id
+    let transitPort = present.get(hostPortKey(mapping)) ?? hostPort
+    if (!present.has(hostPortKey(mapping))) for (let next = PORT_MAX; isTaken(transitPort); next--) transitPort = next
+    own[protocol].add(transitPort)
+    return transitPort === hostPort ? [] : [[hostPortKey(mapping), transitPort]]
   })
   return { vni: transitVni(store) ?? freeVni(store), slots: Object.fromEntries(moved) }
 }

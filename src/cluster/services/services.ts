@@ -3,7 +3,6 @@ import { type OvlError, SubjectError } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { nodesWithout, requireFeature } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { checkName } from "../../model/name-rule.ts"
@@ -20,7 +19,7 @@ import {
 import { staged } from "../../model/services/stages.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
+import { membersKnow, requireOfMembers } from "../nodes/node-records.ts"
 import { changeCount, recordsExhausted } from "../record-limits.ts"
 import {
   deleteRecord,
@@ -67,7 +66,7 @@ export function decideService(
   service: ServiceRecord,
   request: ServiceUpdate,
 ): Decision<ServiceRecord> {
-  requireFeature({ nodes: nodeRecords(store) }, "services", "service create")
+  requireOfMembers(store, "services", "service create")
   const key = keys.serviceNameKey(service.networkId, service.name)
   const network = networkOf(store, service)
   if (store.get(key)) throw nameTaken(service.name, network)
@@ -104,8 +103,7 @@ export function decideServiceUpdate(
   if (!before) throw notFound("service", id)
   const changed = { ...before, ...changedSettings(before.name, before, request), updated }
   // An older node would use the new members at once, and as the leader never end the stages.
-  const knowsStages = nodesWithout(nodeRecords(store).values(), "service_options").length === 0
-  const service = knowsStages ? staged(before, changed) : changed
+  const service = membersKnow(store, "service_options") ? staged(before, changed) : changed
   const decision = decideWrite(store, service, request, before)
   if (Bun.deepEquals({ ...decision.result, updated: before.updated }, before))
     return { compare: [], operations: [], result: before }
@@ -122,7 +120,7 @@ function decideWrite(
   if (isWire(network))
     throw serviceInvalid(`service ${wanted.name}`, `network ${network.name} has no subnet`, "choose another network")
   const use = featureOfOptions(wanted)
-  if (use) requireFeature({ nodes: nodeRecords(store) }, use.feature, use.what)
+  if (use) requireOfMembers(store, use.feature, use.what)
   checkPublishable(store, network, wanted)
   const service = {
     ...wanted,

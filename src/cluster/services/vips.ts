@@ -1,6 +1,6 @@
 /** The addresses of services. They come from the end of a subnet, and those of endpoints from its beginning. */
 import { OvlError } from "../../base/errors.ts"
-import { type Family, familyOf, firstHostIp, formatIp, lastHostIp } from "../../model/addresses/ip.ts"
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { type AddressPool, addressPools, NEW_CURSOR, poolFor, reserve } from "../../model/addresses/ipam.ts"
 import * as keys from "../../model/keys.ts"
 import { foldName } from "../../model/names.ts"
@@ -13,12 +13,11 @@ import { addressOutsideSubnets, addressTaken, stoppedContainer } from "../endpoi
 import { reservationAt } from "../endpoints/reservations.ts"
 import { put, readVersioned, recordByIndex } from "../records.ts"
 import type { Records } from "../draft.ts"
+import { indexOf } from "../indexes.ts"
+import { type FormerVips, VipCursors } from "./vip-cursors.ts"
 
 /** Of one network. */
 const FORMER_VIPS_MAX = 256
-
-/** The removed services of a network, the earliest first. */
-type FormerVips = { name: string; vips: string[] }[]
 
 /** Clients may keep an address for longer than its service lasts. The removal's comparison of the count guards these keys. */
 export function rememberVips(store: Records, removed: readonly ServiceRecord[]): Operation[] {
@@ -61,17 +60,17 @@ export function chooseVips(
 
 /** That of another removed service only if nothing else is free, and then the earliest. */
 function freeVip(store: Records, network: NetworkRecord, name: string, family: Family, pools: AddressPool[]): string {
-  const former = readVersioned<FormerVips>(store, keys.formerVipsKey(network.id)).value ?? []
+  const cursors = indexOf(store, VipCursors)
+  const { byName, remembered } = cursors.formerOn(network.id)
   const isFree = (address: string) =>
     familyOf(address) === family && !store.get(keys.vipKey(network.id, address)) && !holderOf(store, network, address)
-  const own = former.find((each) => each.name === foldName(name))?.vips.find(isFree)
+  const own = byName.get(foldName(name))?.find(isFree)
   if (own) return own
-  const remembered = new Set(former.flatMap(({ vips }) => vips))
-  for (const { subnet, gateway } of pools)
-    for (let value = lastHostIp(subnet); value >= firstHostIp(subnet); value--) {
-      const address = formatIp({ family, value })
-      if (address !== gateway && !remembered.has(address) && isFree(address)) return address
-    }
+  for (const { subnet, gateway } of pools) {
+    const isWanted = (address: string) => address !== gateway && isFree(address)
+    const last = cursors.lastUnused(network.id, subnet, isWanted)
+    if (last) return last
+  }
   const earliest = remembered.values().find(isFree)
   if (earliest) return earliest
   throw new OvlError("addresses_exhausted", `network ${network.name}: no free IPv${family} address for a service`, {

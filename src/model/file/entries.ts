@@ -8,6 +8,7 @@ import { formatHostPorts, type PortMapping } from "../port-mapping-text.ts"
 import { describeRule, type RuleSettings, ruleSettings } from "../rules/settings.ts"
 import { formatSelector, parseSelector } from "../services/selector.ts"
 import type { ServiceSpec } from "../services/service.ts"
+import type { ServiceRecord } from "../services/service.ts"
 import {
   checkText,
   formatServicePort,
@@ -70,12 +71,15 @@ export function serviceOfEntry(name: string, network: string, entry: ServiceEntr
 }
 
 /** The same objects give the same file. Services from labels are left out: their members define them. */
-export function fileOfCatalog(catalog: Catalog): ClusterFile {
+export function fileOfCatalog(
+  catalog: Catalog,
+  entryOf: (service: ServiceRecord) => ServiceEntry = entryOfService,
+): ClusterFile {
   const networks = sortedBy(catalog.networks.values(), ({ name }) => name).map((network) => {
     const rules = sortedBy(catalog.rulesOf(network.id), describeRule).map(entryOfRule)
     const services = sortedBy(catalog.servicesOf(network.id), ({ name }) => name)
       .filter(({ fromLabels }) => !fromLabels)
-      .map((service) => [service.name, entryOfService(service)])
+      .map((service) => [service.name, entryOf(service)])
     const parts = {
       ...(rules.length > 0 && { rules }),
       ...(services.length > 0 && { services: Object.fromEntries(services) }),

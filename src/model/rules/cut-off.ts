@@ -10,26 +10,28 @@ import type { ServiceRecord } from "../services/service.ts"
 import { findPort, formatServicePort, type ServicePort } from "../services/settings.ts"
 import type { Stage } from "../services/stages.ts"
 import { allows, type ConnectionEnd, resolveRule, type RuleSide, sortedRules } from "./resolve.ts"
-import type { RuleRecord } from "./rule.ts"
+import type { RulesByTarget } from "./rules-by-target.ts"
 import { describeRule, parseRulePort, ruleAddCommand, ruleSettings } from "./settings.ts"
 
 const WARNINGS_MAX = 10
 
-/** For a closed network: a warning for each of `rules` that has admitted a client. The catalog must have its endpoints. */
+/** For a closed network: a warning for each rule that has admitted a client. The catalog must have its endpoints. */
 export function cutOffWarnings(
   catalog: Catalog,
   before: ServiceRecord,
   after: ServiceRecord,
-  rules = sortedRules(catalog.rulesOf(after.networkId)),
+  all: RulesByTarget,
 ): Problem[] {
   const network = catalog.networks.get(after.networkId)
   const reach = ({ select, ports }: ServiceRecord) => `${select} ${ports.map(formatServicePort)}`
   if (!network || reach(before) === reach(after)) return []
-  const under = (version: ServiceRecord) => {
-    const stage: Stage = (service) => (service.id === version.id ? version : service)
-    const resolved = rules.map((rule) => resolveRule(catalog, rule, stage))
-    return { resolved, members: selectedEndpoints(catalog, version, stage).map(endOf) }
-  }
+  const membersIn = (version: ServiceRecord) => selectedEndpoints(catalog, version, stageOf(version))
+  if (membersIn(before).length === 0) return []
+  const rules = all.reaching(after, [...membersIn(before), ...membersIn(after)])
+  const under = (version: ServiceRecord) => ({
+    resolved: rules.map((rule) => resolveRule(catalog, rule, stageOf(version))),
+    members: membersIn(version).map(endOf),
+  })
   const [former, present] = [under(before), under(after)]
   const warnings = rules.values().flatMap((rule, at) => {
     const resolved = former.resolved[at]!
@@ -60,14 +62,10 @@ export function cutOffWarnings(
 }
 
 /** For a new service: the ports at which rules admit clients to the workloads whose name it takes, and which it lacks. */
-export function missingPortWarnings(
-  catalog: Catalog,
-  service: ServiceRecord,
-  rules: Iterable<RuleRecord> = catalog.rulesOf(service.networkId),
-): Problem[] {
+export function missingPortWarnings(catalog: Catalog, service: ServiceRecord, rules: RulesByTarget): Problem[] {
   const [name, network] = [foldName(service.name), catalog.nameOf("networks", service.networkId)]
   if (selectEndpoints(catalog, service.networkId, { kind: "name", name }).length === 0) return []
-  const toName = sortedRules([...rules].filter(({ to }) => foldName(to) === name))
+  const toName = sortedRules(rules.naming(name))
   const warnings = toName.values().flatMap((rule): Problem[] => {
     const single = rule.ports.flatMap(singlePortOf).filter((port) => !findPort(service, port))
     if (single.length === 0) return []
@@ -79,6 +77,10 @@ export function missingPortWarnings(
     return [{ code: "service_cut_off", message, hint, level: "warning" }]
   })
   return warnings.take(WARNINGS_MAX).toArray()
+}
+
+function stageOf(version: ServiceRecord): Stage {
+  return (service) => (service.id === version.id ? version : service)
 }
 
 function singlePortOf(text: string): Pick<ServicePort, "port" | "protocol">[] {

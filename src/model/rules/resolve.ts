@@ -62,7 +62,7 @@ function resolveSide(catalog: Catalog, networkId: string, text: string, stage: S
   if (selector.kind === "any") return { side: selector }
   const service =
     selector.kind === "addresses"
-      ? [...catalog.servicesOf(networkId)].find(({ vips }) => vips.includes(text))
+      ? catalog.serviceAt(networkId, text)
       : selector.kind === "name" && catalog.serviceNamed(networkId, selector.name)
   if (service) return { side: { kind: "endpoints", selector: selectorOf(catalog, service, stage) }, service }
   return { side: selector.kind === "addresses" ? selector : { kind: "endpoints", selector } }

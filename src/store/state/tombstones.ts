@@ -78,7 +78,7 @@ export class Tombstones {
   /** Ends the present command, which created `revision`. */
   endCommand(revision: number): void {
     for (const folders of this.#changed) for (const folder of folders) this.#setMark(folder, revision)
-    for (const folder of this.#reduced) if (this.#isEmpty(folder)) this.#addGrave(revision, "f", folder)
+    if (this.#reduced.size > 0) for (const folder of this.#emptied()) this.#addGrave(revision, "f", folder)
     if (this.#changed.length > 0) this.#changed = []
     if (this.#reduced.size > 0) this.#reduced = new Set()
     this.#lastReduced = null
@@ -90,6 +90,14 @@ export class Tombstones {
   finish(): void {
     for (const [folder, revision] of this.#pending) this.#marks.put(markKey(folder), encodeRevision(revision))
     this.#pending.clear()
+  }
+
+  /** The inner folders are read first. One key in them spares the outer ones a search across all their deleted keys. */
+  #emptied(): string[] {
+    const empty = new Set(this.#reduced)
+    for (const folder of [...empty].reverse())
+      if (empty.has(folder) && !this.#isEmpty(folder)) for (const outer of foldersOf(folder)) empty.delete(outer)
+    return [...empty]
   }
 
   #addGrave(revision: number, kind: "k" | "f", name: string): void {

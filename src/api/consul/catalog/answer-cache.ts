@@ -1,12 +1,9 @@
 /** Answers of the catalog as bytes. Each is rendered once for its index, in slices, and shared by all who ask for it. */
-import { forEachInSlices, takeTurn } from "../../../linux/slices.ts"
-import { indentJson } from "../json.ts"
+import { takeTurn } from "../../../linux/slices.ts"
 
 const CACHE_MAX_BYTES = 33_554_432
 /** Counted for each answer, or empty ones would accumulate. */
 const ANSWER_OVERHEAD_BYTES = 512
-/** Text that is encoded at once. */
-const CHUNK_CHARS = 262_144
 
 export interface Answer {
   index: number
@@ -61,34 +58,4 @@ export class AnswerCache {
 
 function sizeOf(query: string, { body }: Answer): number {
   return ANSWER_OVERHEAD_BYTES + query.length + body.size
-}
-
-/** Arrays, and maps, which become objects, are written element by element. */
-export async function renderJson(value: unknown, pretty: boolean): Promise<Blob> {
-  const chunks: Blob[] = []
-  let text = ""
-  await forEachInSlices(pieces(value, pretty ? 0 : null), (piece) => {
-    text += piece
-    if (text.length < CHUNK_CHARS) return
-    chunks.push(new Blob([text]))
-    text = ""
-  })
-  return new Blob([...chunks, pretty ? `${text}\n` : text])
-}
-
-/** `depth` is null for compact JSON. */
-function* pieces(value: unknown, depth: number | null): Generator<string, void> {
-  if (!(value instanceof Map || Array.isArray(value)))
-    return yield depth === null ? JSON.stringify(value) : indentJson(JSON.stringify(value), depth)
-  const inner = depth === null ? null : depth + 1
-  const newLine = (level: number | null) => (level === null ? "" : `\n${"    ".repeat(level)}`)
-  const [open, close] = value instanceof Map ? "{}" : "[]"
-  let before = open
-  for (const [key, element] of value.entries()) {
-    const name = value instanceof Map ? `${JSON.stringify(key)}:${inner === null ? "" : " "}` : ""
-    yield before + newLine(inner) + name
-    yield* pieces(element, inner)
-    before = ","
-  }
-  yield before === open ? `${open}${close}` : newLine(depth) + close
 }

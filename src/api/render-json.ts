@@ -1,0 +1,48 @@
+/** Long answers as JSON, written in slices. */
+import { forEachInSlices } from "../linux/slices.ts"
+import { indentJson, isObject } from "./consul/json.ts"
+
+/** Text that is encoded at once. */
+const CHUNK_CHARS = 262_144
+
+/** Arrays, and maps, which become objects, are written element by element. */
+export async function renderJson(value: unknown, pretty: boolean): Promise<Blob> {
+  const chunks: Blob[] = []
+  let text = ""
+  await forEachInSlices(pieces(value, pretty ? 0 : null), (piece) => {
+    text += piece
+    if (text.length < CHUNK_CHARS) return
+    chunks.push(new Blob([text]))
+    text = ""
+  })
+  return new Blob([...chunks, pretty ? `${text}\n` : text])
+}
+
+/** As `Response.json`. Objects are written field by field too, down to `levels` below the top. */
+export async function longJsonResponse(value: unknown, levels = 0): Promise<Response> {
+  const headers = { "content-type": "application/json;charset=utf-8" }
+  return new Response(await renderJson(asMaps(value, levels), false), { headers })
+}
+
+function asMaps(value: unknown, levels: number): unknown {
+  if (levels === 0 || !isObject(value)) return value
+  const fields = Object.entries(value).filter(([, field]) => field !== undefined)
+  return new Map(fields.map(([name, field]) => [name, asMaps(field, levels - 1)]))
+}
+
+/** `depth` is null for compact JSON. */
+function* pieces(value: unknown, depth: number | null): Generator<string, void> {
+  if (!(value instanceof Map || Array.isArray(value)))
+    return yield depth === null ? JSON.stringify(value) : indentJson(JSON.stringify(value), depth)
+  const inner = depth === null ? null : depth + 1
+  const newLine = (level: number | null) => (level === null ? "" : `\n${"    ".repeat(level)}`)
+  const [open, close] = value instanceof Map ? "{}" : "[]"
+  let before = open
+  for (const [key, element] of value.entries()) {
+    const name = value instanceof Map ? `${JSON.stringify(key)}:${inner === null ? "" : " "}` : ""
+    yield before + newLine(inner) + name
+    yield* pieces(element, inner)
+    before = ","
+  }
+  yield before === open ? `${open}${close}` : newLine(depth) + close
+}

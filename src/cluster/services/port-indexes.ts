@@ -1,0 +1,106 @@
+/** The published ports of all services and of all endpoints, by their numbers. */
+import { compareTexts } from "../../base/sort.ts"
+import * as keys from "../../model/keys.ts"
+import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
+import { recordsPrefix } from "../../model/resources.ts"
+import { transitPortOf } from "../../model/services/ingress.ts"
+import type { ServiceRecord } from "../../model/services/service.ts"
+import type { Entry } from "../../store/store.ts"
+import type { Index, Records } from "../draft.ts"
+import { decode, entriesWithPrefix, recordsByIndex } from "../records.ts"
+
+/** In the place of a port's number. */
+const RANGES = 0
+
+class PortIndex<Owner> {
+  readonly #byKey = new Map<string, { owner: Owner; mappings: readonly PortMapping[] }>()
+  readonly #keysByPort = new Map<number, Set<string>>()
+
+  /** The owners of a port of `mappings` in the order of their keys, each with the first such mapping. */
+  overlapping(mappings: readonly PortMapping[]): { owner: Owner; mapping: PortMapping }[] {
+    const numbers = [RANGES, ...mappings.map(({ hostPort }) => hostPort)]
+    const candidates = mappings.some(({ count }) => count > 1)
+      ? this.#byKey.keys()
+      : new Set(numbers.flatMap((number) => [...(this.#keysByPort.get(number) ?? [])]))
+    const found = [...candidates].flatMap((key) => {
+      const { owner, mappings: own } = this.#byKey.get(key)!
+      const mapping = mappings.find((each) => own.some((other) => mappingsOverlap(each, other)))
+      return mapping ? { key, owner, mapping } : []
+    })
+    return found.sort((a, b) => compareTexts(a.key, b.key))
+  }
+
+  protected add(key: string, owner: Owner, mappings: readonly PortMapping[]): void {
+    this.#byKey.set(key, { owner, mappings })
+    for (const number of mappings.map(numberOf)) this.#keysByPort.getOrInsertComputed(number, () => new Set()).add(key)
+  }
+
+  protected remove(key: string): void {
+    for (const number of this.#byKey.get(key)?.mappings.map(numberOf) ?? []) {
+      const others = this.#keysByPort.get(number)
+      if (others?.delete(key) && others.size === 0) this.#keysByPort.delete(number)
+    }
+    this.#byKey.delete(key)
+  }
+}
+
+function numberOf({ hostPort, count }: PortMapping): number {
+  return count > 1 ? RANGES : hostPort
+}
+
+/** The owners are ids of endpoints. */
+export class EndpointPorts extends PortIndex<string> implements Index {
+  static readonly prefix = keys.PORTS_PREFIX
+
+  constructor(store: Records) {
+    super()
+    for (const entry of entriesWithPrefix(store, keys.PORTS_PREFIX)) this.update(entry.key, entry)
+  }
+
+  update(key: string, entry: Entry | null): void {
+    this.remove(key)
+    if (entry) this.add(key, key.slice(key.lastIndexOf("/") + 1), [decode<PortMapping>(entry)])
+  }
+}
+
+export class ServicePorts extends PortIndex<ServiceRecord> implements Index {
+  static readonly prefix = recordsPrefix("services")
+  /** Those that are published, by id. */
+  readonly services = new Map<string, ServiceRecord>()
+  /** The id of the service that has each. */
+  readonly transitPorts = { tcp: new Map<number, string>(), udp: new Map<number, string>() }
+  /** Of the published ports. */
+  count = 0
+
+  constructor(store: Records) {
+    super()
+    for (const service of recordsByIndex(store, "services", keys.PUBLISHED_SERVICES_PREFIX)) this.#addService(service)
+  }
+
+  update(key: string, entry: Entry | null): void {
+    const before = this.services.get(keys.idOf(key, ServicePorts.prefix))
+    if (before) this.#removeService(before)
+    if (entry) this.#addService(decode<ServiceRecord>(entry))
+  }
+
+  #addService(service: ServiceRecord): void {
+    const { id, publish } = service
+    if (publish.length === 0) return
+    this.services.set(id, service)
+    this.add(id, service, publish)
+    this.count += publish.length
+    for (const mapping of publish) this.transitPorts[mapping.protocol].set(transitPortOf(service, mapping), id)
+  }
+
+  #removeService(service: ServiceRecord): void {
+    const { id, publish } = service
+    this.services.delete(id)
+    this.remove(id)
+    this.count -= publish.length
+    for (const mapping of publish) {
+      const [owners, port] = [this.transitPorts[mapping.protocol], transitPortOf(service, mapping)]
+      // An earlier change of the same transaction may have given it to another service.
+      if (owners.get(port) === id) owners.delete(port)
+    }
+  }
+}

@@ -1,0 +1,63 @@
+/** The rules of one network by their `to`, so that the warnings about a service cost only the rules that concern it. */
+import { bareIp, subnetSize } from "../addresses/ip.ts"
+import type { Catalog } from "../catalog.ts"
+import { addressesOf, type EndpointRecord } from "../endpoint.ts"
+import { foldName } from "../names.ts"
+import { formatSelector } from "../services/selector.ts"
+import type { ServiceRecord } from "../services/service.ts"
+import { keyOf, keysOf } from "../services/tracker.ts"
+import { resolveRule, type RuleSide } from "./resolve.ts"
+import type { RuleRecord } from "./rule.ts"
+
+interface Numbered {
+  rule: RuleRecord
+  at: number
+}
+
+export class RulesByTarget {
+  #byKey: Map<string, Numbered[]> | undefined
+
+  /** `rules` is called once, and only if a rule is needed. Results are in its order. */
+  constructor(
+    private readonly catalog: Catalog,
+    private readonly rules: () => readonly RuleRecord[],
+  ) {}
+
+  /** Those whose `to` is this name, in lower case. */
+  naming(name: string): RuleRecord[] {
+    return this.#find([`to ${name}`])
+  }
+
+  /** At least those that lead to the service, or to one of the endpoints. */
+  reaching(service: ServiceRecord, endpoints: readonly EndpointRecord[]): RuleRecord[] {
+    const keys = endpoints.flatMap((each) => [...keysOf(each), ...addressesOf(each).map(bareIp)])
+    return this.#find([`service ${service.id}`, ...new Set(keys)])
+  }
+
+  #find(keys: readonly string[]): RuleRecord[] {
+    this.#byKey ??= this.#build()
+    const found = new Set(keys.flatMap((key) => this.#byKey!.get(key) ?? []))
+    return [...found].sort((a, b) => a.at - b.at).map(({ rule }) => rule)
+  }
+
+  #build(): Map<string, Numbered[]> {
+    const byKey = new Map<string, Numbered[]>()
+    for (const [at, rule] of this.rules().entries()) {
+      const keys = [`to ${foldName(rule.to)}`]
+      // The stage is asked for each service that the target depends on.
+      const { to } = resolveRule(this.catalog, { ...rule, from: "any" }, (service) => {
+        keys.push(`service ${service.id}`)
+        return service
+      })
+      const numbered = { rule, at }
+      for (const key of new Set([...keys, keyOfSide(to)])) byKey.getOrInsert(key, []).push(numbered)
+    }
+    return byKey
+  }
+}
+
+function keyOfSide(side: RuleSide): string {
+  const selector = side.kind === "endpoints" ? side.selector : side
+  const text = formatSelector(selector)
+  return selector.kind === "addresses" && subnetSize(selector.subnet) === 1n ? text : keyOf(text)
+}
