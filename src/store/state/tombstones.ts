@@ -13,6 +13,8 @@ import type { Tables } from "../tables/tables.ts"
 
 /** Deletions of one command that get tombstones; later ones only raise the floor of their folder. */
 const TOMBSTONES_PER_COMMAND_MAX = 4_096
+/** Of one command in one folder. After fewer, a second read costs more than it may save. */
+const MANY_DELETIONS = 4
 
 const PLACEHOLDER_VALUE: Uint8Array = Uint8Array.of(1)
 
@@ -24,9 +26,9 @@ export class Tombstones {
   readonly #floors: LongKeyTable
   readonly #tombs: LongKeyTable
   readonly #graves: LongKeyTable
-  /** Folders in which the present command changed a key, and those from which it deleted one. */
+  /** Folders in which the present command changed a key, and those from which it deleted one, with some of these. */
   #changed: (readonly string[])[] = []
-  #reduced = new Set<string>()
+  #reduced = new Map<string, string[]>()
   /** The folder of the previous key, and all folders that contain it. Kept from one command to the next. */
   #lastFolder: string | null = null
   #lastFolders: readonly string[] = []
@@ -60,7 +62,7 @@ export class Tombstones {
   recordDeletion(key: string, revision: number): void {
     this.recordChange(key)
     const folder = key.slice(0, key.lastIndexOf("/") + 1)
-    if (folder !== this.#lastReduced) for (const outer of foldersOf(folder)) this.#reduced.add(outer)
+    if (folder !== this.#lastReduced) for (const outer of foldersOf(folder)) this.#reduced.getOrInsert(outer, []).push(key)
     this.#lastReduced = folder
     if (++this.#deletions > TOMBSTONES_PER_COMMAND_MAX) return this.#raiseFloor(key, revision)
     this.#tombs.put(key, encodeRevision(revision))
@@ -78,9 +80,10 @@ export class Tombstones {
   /** Ends the present command, which created `revision`. */
   endCommand(revision: number): void {
     for (const folders of this.#changed) for (const folder of folders) this.#setMark(folder, revision)
-    if (this.#reduced.size > 0) for (const folder of this.#emptied()) this.#addGrave(revision, "f", folder)
+    for (const [folder, deleted] of this.#reduced)
+      if (!this.#continuesAfter(folder, deleted) && this.#isEmpty(folder)) this.#addGrave(revision, "f", folder)
     if (this.#changed.length > 0) this.#changed = []
-    if (this.#reduced.size > 0) this.#reduced = new Set()
+    if (this.#reduced.size > 0) this.#reduced = new Map()
     this.#lastReduced = null
     this.#deletions = 0
     if (this.#header.graves > this.#gravesMax) this.#forget(this.#header.graves - this.#gravesMax)
@@ -90,14 +93,6 @@ export class Tombstones {
   finish(): void {
     for (const [folder, revision] of this.#pending) this.#marks.put(markKey(folder), encodeRevision(revision))
     this.#pending.clear()
-  }
-
-  /** The inner folders are read first. One key in them spares the outer ones a search across all their deleted keys. */
-  #emptied(): string[] {
-    const empty = new Set(this.#reduced)
-    for (const folder of [...empty].reverse())
-      if (empty.has(folder) && !this.#isEmpty(folder)) for (const outer of foldersOf(folder)) empty.delete(outer)
-    return [...empty]
   }
 
   #addGrave(revision: number, kind: "k" | "f", name: string): void {
@@ -160,6 +155,11 @@ export class Tombstones {
 
   #mark(folder: string): number {
     return this.#pending.get(folder) ?? decodeRevision(this.#marks.get(markKey(folder)))
+  }
+
+  /** A folder that is emptied in order begins with all the keys deleted so far, which `#isEmpty` would have to pass. */
+  #continuesAfter(folder: string, deleted: readonly string[]): boolean {
+    return deleted.length >= MANY_DELETIONS && this.#entries.first(deleted.at(-1)!, successor(folder)) !== undefined
   }
 
   #isEmpty(folder: string): boolean {
