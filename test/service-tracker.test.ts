@@ -5,6 +5,7 @@ import { SEED } from "./support/seed.ts"
 import { SeededRandom } from "./support/seeded-random.ts"
 import { Catalog, type Change } from "../src/model/catalog.ts"
 import type { EndpointRecord } from "../src/model/endpoint.ts"
+import { parsePortMapping } from "../src/model/port-mapping.ts"
 import { membersOf } from "../src/model/services/members.ts"
 import { memberId, type MemberRecord, type ServiceRecord } from "../src/model/services/service.ts"
 import { ServiceTracker } from "../src/model/services/tracker.ts"
@@ -27,15 +28,16 @@ const result = (isPassing: boolean, netnsId: string | null = null) => ({ result:
 function world(...first: Change[]) {
   const catalog = new Catalog()
   const tracker = new ServiceTracker(catalog)
+  const limit = { members: Number.POSITIVE_INFINITY }
   const change = (...changes: Change[]) => {
     const batch = { revision: catalog.revision + 1, snapshot: false, changes }
     catalog.apply(batch)
-    tracker.applyBatch(batch)
+    tracker.applyBatch(batch, limit.members)
   }
   change(alive(NODE_1), alive(NODE_2), ...first)
   const shown = ({ id }: ServiceRecord) =>
     tracker.services.get(id)!.members.map((each) => `${each.endpoint.name} ${each.health}`)
-  return { catalog, tracker, change, shown }
+  return { catalog, tracker, limit, change, shown }
 }
 
 const w1 = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { aliases: ["Web"], labels: { app: "a=b" } })
@@ -103,31 +105,65 @@ test("a member whose node has returned is left out until it has passed again", (
   expect(shown(web)).toEqual(["w1 critical", "w2 passing"])
 })
 
-test("after random changes the tracker has what the catalog says, and has reported each difference", () => {
-  const random = new SeededRandom(SEED)
-  const { catalog, tracker, change } = world()
-  const selectors = ["w1", "web", "s1", "s2", "s3", "label:k=1", "10.65.10.0/30", "any"]
-  const anyService = () => serviceRecord(random.whole(1, 3), RED, { select: random.pick(selectors) })
-  const anyEndpoint = (n = random.whole(1, 4)) =>
-    endpointRecord(n, RED, n % 2 ? NODE_1 : NODE_2, `10.65.10.${n + 1}/24`, {
-      aliases: random.sample(["web", "s2"], random.below(3)),
-      labels: { k: `${random.below(2)}` },
-    })
-  const reported = new Map<string, unknown>()
-  for (let step = 0; step < 3_000; step++) {
-    const drawn = random.pick<Change>([
-      service(anyService()),
-      endpoint(anyEndpoint()),
-      member(anyService(), anyEndpoint(), result(random.happens(0.5))),
-      ...(random.happens(0.1) ? [alive(NODE_2)] : []),
-    ])
-    change(random.happens(0.3) ? { ...drawn, value: null } : drawn)
-    for (const { before, after } of tracker.changes)
-      if (after) reported.set(after.service.id, after)
-      else reported.delete(before!.service.id)
-    const expected = [...catalog.records("services")].map(
-      ([id, each]) => [id, { service: each, members: membersOf(catalog, each), standbys: [] }] as const,
-    )
-    expect(reported, `step ${step}`).toEqual(new Map(expected))
-  }
+test("beyond its limit a batch leaves services for later, but none that is published or changed itself", () => {
+  const publish = [parsePortMapping("80:80")]
+  const all = [1, 2, 3, 4, 5].map((n) => serviceRecord(n, RED, { select: "web", ...(n === 5 && { publish }) }))
+  const { tracker, limit, change, shown } = world(...all.map(service))
+  const changed = () => tracker.changes.map(({ after }) => after!.service.name).sort()
+  limit.members = 2
+  change(endpoint(w1), service({ ...all[3]!, intervalMs: 100 }))
+  expect([changed(), tracker.isBehind, shown(all[0]!)]).toEqual([["s4", "s5"], true, []])
+  tracker.refresh([], 4)
+  expect([changed(), tracker.isBehind]).toEqual([["s1", "s2"], true])
+  expect([tracker.current(all[2]!.id)!.members.length, tracker.isBehind]).toEqual([1, false])
 })
+
+test("the failure of a node concerns only the services that have a member there", () => {
+  const all = [serviceRecord(1, RED, { select: "w1" }), serviceRecord(2, RED, { select: "w2" })]
+  const { tracker, limit, change } = world(...all.map(service), endpoint(w1), endpoint(w2))
+  limit.members = 0
+  change(alive(NODE_2, false))
+  tracker.refresh([], 1)
+  expect([tracker.changes.map(({ after }) => after!.service), tracker.isBehind]).toEqual([[all[1]!], false])
+})
+
+test.each([Number.POSITIVE_INFINITY, 1])(
+  "random changes with the limit %p: the tracker follows the catalog, and reports each difference",
+  (members) => {
+    const random = new SeededRandom(SEED)
+    const { catalog, tracker, limit, change } = world()
+    limit.members = members
+    const selectors = ["w1", "web", "s1", "s2", "s3", "label:k=1", "10.65.10.0/30", "any"]
+    const anyService = () => serviceRecord(random.whole(1, 3), RED, { select: random.pick(selectors) })
+    const anyEndpoint = (n = random.whole(1, 4)) =>
+      endpointRecord(n, RED, n % 2 ? NODE_1 : NODE_2, `10.65.10.${n + 1}/24`, {
+        aliases: random.sample(["web", "s2"], random.below(3)),
+        labels: { k: `${random.below(2)}` },
+      })
+    const reported = new Map<string, unknown>()
+    const report = () => {
+      for (const { before, after } of tracker.changes)
+        if (after) reported.set(after.service.id, after)
+        else reported.delete(before!.service.id)
+    }
+    for (let step = 0; step < 3_000; step++) {
+      const drawn = random.pick<Change>([
+        service(anyService()),
+        endpoint(anyEndpoint()),
+        member(anyService(), anyEndpoint(), result(random.happens(0.5))),
+        ...(random.happens(0.1) ? [alive(NODE_2)] : []),
+      ])
+      change(random.happens(0.3) ? { ...drawn, value: null } : drawn)
+      report()
+      if (tracker.isBehind && random.happens(0.5)) continue
+      while (tracker.isBehind) {
+        tracker.refresh([], members)
+        report()
+      }
+      const expected = [...catalog.records("services")].map(
+        ([id, each]) => [id, { service: each, members: membersOf(catalog, each), standbys: [] }] as const,
+      )
+      expect(reported, `step ${step}`).toEqual(new Map(expected))
+    }
+  },
+)

@@ -80,7 +80,7 @@ export const SUITES: readonly Suite[] = [
       ),
       ...named(
         "test/netns",
-        `attack attack-node crash-steps dns first-packet full-bridge idle-daemon inside-changes
+        `attack attack-node crash-steps dns first-packet full-bridge idle-daemon inside-changes large-tables
         kernel-notifications lab lab-changes lab-faults node-address repair-kernel`,
       ),
       ...named(

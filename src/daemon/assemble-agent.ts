@@ -144,7 +144,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const catalogParts = openCatalog(options, stateFiles, {
     onBatch: (batch, source) => {
       if (batch.changes.some(({ type }) => type !== "alive")) loopDelay.sample()
-      common.serviceTracker.applyBatch(batch)
+      serviceHealth.track(batch)
       components.applyBatch(batch, source)
       if (source === "cluster") acknowledgeBatch(batch, common, agent)
     },

@@ -2,7 +2,7 @@
 import * as z from "zod"
 import type { Checker } from "../agent/checks/checker.ts"
 import { probe } from "../agent/checks/probes.ts"
-import type { AgentContext, Components } from "../agent/components.ts"
+import type { AgentContext, Component, Components } from "../agent/components.ts"
 import type { DataPlane } from "../agent/dataplane/dataplane.ts"
 import { STATE_FILES } from "../agent/host/data-files.ts"
 import type { StateFiles } from "../agent/host/state-file.ts"
@@ -14,7 +14,11 @@ import { MemberChecks } from "../agent/services/member-checks.ts"
 import { PeerWatch } from "../agent/services/peer-watch.ts"
 import { withdrawMembers } from "../agent/services/withdrawal.ts"
 import { Timer } from "../base/clock.ts"
+import type { ChangeBatch } from "../model/catalog.ts"
 import type { Findings } from "../model/services/findings.ts"
+
+/** Members whose health is computed, and followed by all components, before other work gets a turn. */
+const MEMBERS_PER_TURN_MAX = 768
 
 interface Parts {
   dataplane: Pick<DataPlane, "presence" | "transits">
@@ -30,13 +34,24 @@ export function assembleServiceHealth(context: AgentContext, parts: Parts) {
   const { dataplane, checker, stateFiles, contact, components, canReceive } = parts
   const { nodeId, catalog, serviceTracker, cluster, clock, random, log } = context
   const concerned = new Set<string>()
+  // No limit until the catalog is current: the kernel is then compared with the members, and may be ahead of them.
+  let membersMax = Number.POSITIVE_INFINITY
   // Findings also arise while a batch is applied, and many at once.
   const refresh = new Timer(clock, () => {
-    serviceTracker.refresh([...concerned])
+    const { isBehind } = serviceTracker
+    serviceTracker.refresh([...concerned], membersMax)
     concerned.clear()
     const batch = { revision: catalog.revision, snapshot: false, changes: [] }
-    if (serviceTracker.changes.length > 0) components.applyBatch(batch, "here")
+    if (isBehind || serviceTracker.isBehind || serviceTracker.changes.length > 0) components.applyBatch(batch, "here")
   })
+  const track = (batch: ChangeBatch) => serviceTracker.applyBatch(batch, membersMax)
+  const tracking: Component = {
+    catalogSynced() {
+      membersMax = MEMBERS_PER_TURN_MAX
+    },
+    applyBatch: () => serviceTracker.isBehind && refresh.setUnlessPending(0),
+    close: () => refresh.close(),
+  }
   const onFinding = (serviceId: string) => {
     concerned.add(serviceId)
     refresh.setUnlessPending(0)
@@ -69,7 +84,9 @@ export function assembleServiceHealth(context: AgentContext, parts: Parts) {
     mayBeOutdated: (place) => place.nodeId !== nodeId && !contact.isCatalogCurrent,
   }
   return {
-    components: { memberChecks, peerWatch, findings: { close: () => refresh.close() } },
+    components: { memberChecks, peerWatch, findings: tracking },
+    /** Call with each batch before the components. */
+    track,
     findings,
     onHealth,
     withdrawMembers: () => withdrawMembers({ nodeId, catalog, cluster, clock, log, memberChecks }),

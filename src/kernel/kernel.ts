@@ -163,6 +163,20 @@ export interface BalancerDriver {
   write(ns: NamespacePath, state: BalancerState | null): void
   /** Replaces a part of the table in one transaction. */
   change(ns: NamespacePath, before: BalancerState, after: BalancerState): void
+  /** False also for a table without rules. It does not read the addresses. */
+  exists(ns: NamespacePath): boolean
+  /** True if the table has matched or was written, and nothing but this driver has changed the namespace's rules since. */
+  isVerified(ns: NamespacePath): boolean
+  /**
+   * Compares and repairs the table in many transactions, while `isWanted`; call no `change` meanwhile. Returns the parts that
+   * differed, or null if it was missing. With `isMissing` it is replaced without being read.
+   */
+  repairInSteps(
+    ns: NamespacePath,
+    state: BalancerState,
+    isMissing: boolean,
+    isWanted: () => boolean,
+  ): Steps<string[] | null>
   /** Deletes the tracked connections that lead to no member that may have them. Returns how many. */
   deleteStaleConnections(ns: NamespacePath, families: readonly (4 | 6)[], current: CurrentAddresses): Steps<number>
 }

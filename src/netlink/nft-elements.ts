@@ -1,4 +1,5 @@
 /** Writes and reads the elements of nf_tables sets and maps. Keys and values are in hexadecimal; a set's value is empty. */
+import type { Steps } from "../base/steps.ts"
 import {
   attributeList,
   attributesOf,
@@ -8,6 +9,7 @@ import {
   type NetfilterSocket,
   NEW_ELEMENT,
   type NftChange,
+  nftType,
   number,
   text,
 } from "./nfnetlink.ts"
@@ -68,6 +70,19 @@ export function readElements(socket: NetfilterSocket, family: number, table: str
   return found
 }
 
+/** As `readElements`, for a large set. Nothing else may use the socket meanwhile. */
+export function readElementsInSteps(
+  socket: NetfilterSocket,
+  family: number,
+  table: string,
+  map: string,
+  visit: (key: string, value: string) => void,
+): Steps<void> {
+  return socket.listInSteps(nftType(GET_ELEMENT), family, [text(1, table), text(2, map)], ({ attributes }) =>
+    addElements(attributesOf(attributes).get(ELEMENT.list) ?? NOTHING, { set: visit }),
+  )
+}
+
 /** As `readElements`, but leaves the lists of elements to be decoded. */
 export function dumpElements(socket: NetfilterSocket, family: number, table: string, set: string): Buffer[] {
   const messages = socket.dump(GET_ELEMENT, [text(1, table), text(2, set)], family)
@@ -90,7 +105,7 @@ export function* timedElements(
 }
 
 /** Reads by offsets: a buffer and a map for each of thousands of elements would take milliseconds. */
-function addElements(list: Buffer, found: Map<string, string>): void {
+function addElements(list: Buffer, found: { set(key: string, value: string): unknown }): void {
   const hex = list.toString("hex")
   const endOf = (attribute: number) => attribute + ((list.readUInt16LE(attribute) + 3) & ~3)
   for (let element = 0; element < list.length; element = endOf(element)) {

@@ -45,7 +45,7 @@ export function networkAntiSpoof(
 }
 
 export function hasChecks(catalog: Catalog, networkId: string): boolean {
-  return [...catalog.servicesOf(networkId)].some((service) => checkOf(service) ?? checkOf(IN_FORCE(service)))
+  return Iterator.from(catalog.servicesOf(networkId)).some((service) => checkOf(service) ?? checkOf(IN_FORCE(service)))
 }
 
 /** The frames that the egress bridge's ports may send. */

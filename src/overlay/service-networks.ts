@@ -18,9 +18,12 @@ export function needsBridgeFilter(catalog: Catalog, networkId: string): boolean 
   return (network !== undefined && recordsFlows(network)) || hasServices(catalog, networkId)
 }
 
+/** Every comparison of a network needs those of all its services. */
+const macs = new WeakMap<ServiceRecord, string>()
+
 /** That of an endpoint with these addresses, so that the neighbour entries of clients stay right when one gets them. */
-export function serviceMac({ vips }: ServiceRecord): string {
-  return macOfAddress(vips[0]!)
+export function serviceMac(service: ServiceRecord): string {
+  return macs.getOrInsertComputed(service, ({ vips }) => macOfAddress(vips[0]!))
 }
 
 /** The MAC of each service address. */

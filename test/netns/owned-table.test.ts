@@ -172,7 +172,7 @@ describeAsRoot("an owned table", () => {
         kernel.filter.difference(HOST_NAMESPACE, () => RULES, false)?.length === 0 ||
         kernel.filter.write(HOST_NAMESPACE, RULES),
       "published ports": () => runBlocking(kernel.applyFirewall(FIREWALL)),
-      "ports of services": () => new IngressTable().apply(INGRESS),
+      "ports of services": () => runBlocking(new IngressTable().apply(INGRESS)),
       "limited nodes": () => kernel.tunnel.filterSenders(senders),
     }
 

@@ -69,8 +69,11 @@ export class DataPlane {
   #tenants: string | undefined
   /** Set while a reconcile waits for the firewall, whose rules do not cover yet what it has to create. */
   #deferredReconcile: Promise<void> | null = null
+  /** Set while the members of some services are not computed yet. Later batches bring their changes. */
+  #pendingMembers: PromiseWithResolvers<void> | null = null
   /** The work in the background, each kind null while it is idle. One that ends may start those after it. */
   readonly #backgroundWork: readonly (() => Promise<unknown> | null)[] = [
+    () => this.#pendingMembers?.promise ?? null,
     () => (this.#parts.removals.isBusy ? this.#parts.removals.idle() : null),
     () => this.#deferredReconcile,
     () => this.#pendingRules,
@@ -195,6 +198,7 @@ export class DataPlane {
   close(): Promise<void> | undefined {
     const { timer, antiSpoof, shortcuts, firewall } = this.#parts
     this.removals.finish()
+    this.#pendingMembers?.resolve()
     if (this.#vniWrite.isPending) this.#writeVnis()
     timer.close()
     antiSpoof.close()
@@ -269,6 +273,7 @@ export class DataPlane {
   /** Call with each batch after the catalog has applied it. */
   applyBatch(batch: ChangeBatch, source: BatchSource = "cluster"): void {
     const { filters, antiSpoof, reconciler, programmed, services, repairs, transits } = this.#parts
+    this.#followTracker()
     const tenantsBefore = this.#tenants
     if (batch.snapshot) this.#tenants = this.#o.catalog.nodes.get(this.#o.nodeId)?.tenants?.join()
     if (source === "disk") return this.#restoreFromCache()
@@ -284,6 +289,14 @@ export class DataPlane {
     if (this.#tenants !== tenantsBefore) repairs.unreported(() => this.reconcile())
     else if (needsReconcile) this.reconcile()
     else transits.applyBatch(batch)
+  }
+
+  #followTracker(): void {
+    if (this.#o.serviceTracker.isBehind) this.#pendingMembers ??= Promise.withResolvers()
+    else {
+      this.#pendingMembers?.resolve()
+      this.#pendingMembers = null
+    }
   }
 
   /** The first and the last service of a network change its bridge, ports and rules, and so do closing and opening. */
@@ -370,9 +383,10 @@ export class DataPlane {
    * and egress bridge that do not exist yet. All are added or none, after the firewall has their rules. Await
    * `settled` first, or it blocks while links are being deleted.
    */
-  attach(endpoints: readonly EndpointRecord[]): Promise<void> {
+  async attach(endpoints: readonly EndpointRecord[]): Promise<void> {
     const egress = endpoints.some((endpoint) => this.egress.hasPort(endpoint))
-    return this.#whenCovered({ networks: true, egress }, () => this.#addEndpoints(endpoints))
+    await this.#whenCovered({ networks: true, egress }, () => this.#addEndpoints(endpoints))
+    await this.#parts.services.awaitTables(endpoints)
   }
 
   async #whenCovered(needs: FirewallNeeds, create: () => void): Promise<void> {

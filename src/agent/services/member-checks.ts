@@ -60,6 +60,8 @@ interface LocalMember extends Selected {
   earlier: Verdict | null
   /** As `CheckResult.next`. */
   next: Verdict | null
+  /** The record had the result when they were last compared. */
+  isStored: boolean
   unwatch: (() => void)[]
 }
 
@@ -192,12 +194,14 @@ export class MemberChecks {
     const { service, endpoint, isInForce, isRequested } = selected
     const before = this.#members.get(id)
     const earlier = before?.endpoint.netnsId === endpoint.netnsId ? (before.result ?? before.earlier) : null
-    const member: LocalMember = { ...selected, result: null, earlier, next: null, unwatch: [] }
+    const member: LocalMember = { ...selected, result: null, earlier, next: null, isStored: false, unwatch: [] }
     this.#members.set(id, member)
     this.#passing = null
     let reasons = 0
     this.#watch(member, isInForce ? IN_FORCE(service) : service, (result) => {
       const last = member.result
+      // Thousands of members may share one probe.
+      if (last && member.isStored && last.output === result.output && isSameVerdict(last, result)) return
       if (result.isPassing) reasons = 0
       else if (last?.isPassing !== false || result.output !== last.output) reasons++
       if (reasons <= REASONS_MAX) member.result = result
@@ -240,7 +244,10 @@ export class MemberChecks {
   }
 
   #compare(id: string): void {
-    if (!this.#isSynced || !this.#isUnreported(id)) return
+    const member = this.#members.get(id)
+    if (!this.#isSynced || !member) return
+    member.isStored = !this.#isUnreported(id)
+    if (member.isStored) return
     this.#unreported.add(id)
     this.#timer.setUnlessPending(0)
   }

@@ -43,7 +43,12 @@ type Way = Pick<PeerPath, "newest"> & { secure: boolean; vtep: string | null; pr
 
 export function peerPaths(view: PathsView): PeerPath[] {
   const paths = new Map<string, PeerPath>()
-  const wayTo = wayFinder(view)
+  const [findWay, ways] = [wayFinder(view), new Map<string, Way | undefined>()]
+  // Only the first service's probe is used.
+  const wayTo = (service: ServiceRecord, nodeId: string) =>
+    ways.getOrInsertComputed(`${service.networkId} ${nodeId} ${service.publish.length > 0}`, () =>
+      findWay(service, nodeId),
+    )
   // A kernel without a daemon is most likely to have the oldest service of a network.
   for (const { service, members } of [...view.services].sort((a, b) => byAge(a.service, b.service)))
     for (const { endpoint } of members) {

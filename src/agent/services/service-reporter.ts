@@ -1,4 +1,5 @@
 /** Events, metrics and status problems of services. A client reports members only on the networks that it follows. */
+import { Timer } from "../../base/clock.ts"
 import type { Measure } from "../../base/measures.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
@@ -12,54 +13,73 @@ import type { AgentContext, BatchSource, Component } from "../components.ts"
 
 /** Services that have a problem of their own in the status. */
 const PROBLEMS_MAX = 10
+/** One batch may change thousands of members. Beyond the second limit, their events are emitted at once. */
+const EVENTS_PER_TURN_MAX = 256
+const EVENTS_WAITING_MAX = 65_536
 
-interface Options extends Pick<AgentContext, "catalog" | "serviceTracker" | "events"> {
+interface Options extends Pick<AgentContext, "catalog" | "serviceTracker" | "events" | "clock"> {
   replica: Pick<CatalogReplica, "covers">
 }
 
 export class ServiceReporter implements Component {
   readonly #o: Options
+  /** Each emits one event. */
+  readonly #waiting: (() => void)[] = []
+  readonly #timer: Timer
 
   constructor(options: Options) {
     this.#o = options
+    this.#timer = new Timer(options.clock, () => this.#emitSome(EVENTS_PER_TURN_MAX))
   }
 
   /** The first batch of a stream repeats known facts. */
   applyBatch({ snapshot, opening }: ChangeBatch, source: BatchSource): void {
     if (snapshot || opening || source === "disk") return
     for (const change of this.#o.serviceTracker.changes) {
-      this.#emitService(change)
-      this.#emitMembers(change)
+      if (change.isRepeated) continue
+      this.#addService(change)
+      this.#addMembers(change)
     }
+    this.#emitSome(Math.max(EVENTS_PER_TURN_MAX, this.#waiting.length - EVENTS_WAITING_MAX))
   }
 
-  #emitService({ before, after }: ServiceChange): void {
+  close(): void {
+    this.#timer.close()
+  }
+
+  #emitSome(count: number): void {
+    for (const emit of this.#waiting.splice(0, count)) emit()
+    if (this.#waiting.length > 0) this.#timer.setUnlessPending(0)
+  }
+
+  #addService({ before, after }: ServiceChange): void {
     const isNextStage =
       (before?.service.previous ?? before?.service.leaving) && before?.service.updated === after?.service.updated
     if (before?.service === after?.service || isNextStage) return
     const { service } = (after ?? before)!
     const verb = after ? (before ? "updated" : "created") : "removed"
     const fields = { ...this.#names(service), vip: service.vips[0]!, id: service.id }
-    this.#o.events.emit(
-      `service_${verb}`,
+    const [message, tenant] = [
       `service ${service.name} at ${fields.vip} on ${fields.network} ${verb}`,
-      fields,
       this.#tenantOf(service),
-    )
+    ]
+    this.#waiting.push(() => this.#o.events.emit(`service_${verb}`, message, fields, tenant))
   }
 
-  #emitMembers({ before, after }: ServiceChange): void {
+  #addMembers({ before, after }: ServiceChange): void {
     if (!after) return
     const known = (member: Member) =>
       member.health === "critical" && member.output === NOT_CHECKED ? null : member.health
     const earlier = new Map(before?.members.map((member) => [member.endpoint.id, known(member)]))
+    const [names, tenant] = [this.#names(after.service), this.#tenantOf(after.service)]
     for (const member of after.members) {
       const { endpoint, health, output } = member
       if (known(member) === null || earlier.get(endpoint.id) === health) continue
-      const why = health === "critical" ? `: ${output}` : ""
-      const message = `member ${endpoint.name} of service ${after.service.name} is ${health}${why}`
-      const fields = { ...this.#names(after.service), member: endpoint.name, output }
-      this.#o.events.emit(`member_${health}`, message, fields, this.#tenantOf(after.service))
+      this.#waiting.push(() => {
+        const why = health === "critical" ? `: ${output}` : ""
+        const message = `member ${endpoint.name} of service ${names.service} is ${health}${why}`
+        this.#o.events.emit(`member_${health}`, message, { ...names, member: endpoint.name, output }, tenant)
+      })
     }
   }
 

@@ -81,6 +81,22 @@ export class FakeBalancer extends FakeTables implements BalancerDriver {
     this.replacePart(ns, "services", serviceLines(before), serviceLines(after))
   }
 
+  exists(ns: NamespacePath): boolean {
+    return this.host.namespaceAt(ns).tables.services !== undefined
+  }
+
+  isVerified(): boolean {
+    return false
+  }
+
+  repairInSteps(ns: NamespacePath, state: BalancerState, isMissing: boolean): Steps<string[] | null> {
+    return atOnce(() => {
+      const difference = isMissing ? null : this.difference(ns, state)
+      if (difference?.length !== 0) this.write(ns, state)
+      return difference
+    })
+  }
+
   deleteStaleConnections(ns: NamespacePath): Steps<number> {
     this.swept.push(ns)
     return atOnce(() => 0)

@@ -118,7 +118,7 @@ export class LinuxFirewall {
   private *applyIngress(state: IngressState | undefined): Steps<boolean> {
     if (!state && this.ingress.matches(state)) return false
     if (!state) yield* this.deleteStaleIngress(null, () => NO_PORTS)
-    return this.ingress.apply(state)
+    return yield* this.ingress.apply(state)
   }
 
   /** Removes the table and the routing rules. Returns a line for each object. */

@@ -6,7 +6,14 @@ import { aliasesOf } from "../aliases.ts"
 import { DEFAULT_TENANT, foldName } from "../names.ts"
 import { type Findings, isSilent, NO_FINDINGS, type Verdict } from "./findings.ts"
 import { formatSelector, labelSelectorText, parseSelector, type Selector, containsAny } from "./selector.ts"
-import { type Health, memberId, type MemberRecord, type ServiceRecord, type ServiceView } from "./service.ts"
+import {
+  type Health,
+  memberId,
+  type MemberRecord,
+  type MemberSettings,
+  type ServiceRecord,
+  type ServiceView,
+} from "./service.ts"
 import { checkOf, checkText } from "./settings.ts"
 import { IN_FORCE, LEAVING, REQUESTED } from "./stages.ts"
 
@@ -29,14 +36,17 @@ export interface Member {
 export const NOT_CHECKED = "not checked yet"
 export const GOING_DOWN = "its node is going down"
 
+/** Parsed once for each record, since every change of a member needs it. */
+const selectors = new WeakMap<MemberSettings, Selector>()
+
 /** A service that selects the name of another one has its members. */
 export function selectorOf(catalog: Catalog, service: ServiceRecord, stage = REQUESTED): Selector {
-  const seen = new Set<ServiceRecord>()
+  let seen: Set<ServiceRecord> | undefined
   for (let current = service; ; ) {
-    seen.add(current)
-    const selector = parseSelector(stage(current).select)
+    const selector = selectors.getOrInsertComputed(stage(current), ({ select }) => parseSelector(select))
     const named = selector.kind === "name" ? catalog.serviceNamed(service.networkId, selector.name) : undefined
-    if (!named || seen.has(named)) return selector
+    if (!named || named === current || seen?.has(named)) return selector
+    seen = (seen ?? new Set()).add(current)
     current = named
   }
 }
@@ -80,6 +90,7 @@ export function membersOf(catalog: Catalog, service: ServiceRecord, findings = N
   // Its node has failed, and this one cannot tell whether the host has too.
   const mayBeDead = (member: Member) => member.isUnverified === true && reachOf(member) !== "kernel"
   const isInDoubt = (member: Member) => mayBeDead(member) || reachOf(member) === "outdated"
+  if (!members.some((each) => isOnSilentHost(each) || isInDoubt(each))) return members
   const reachable = members.filter((each) => each.health === "passing" && !isOnSilentHost(each))
   const certain = reachable.filter((each) => !isInDoubt(each))
   const uncovered = ([4, 6] as const).filter((family) => certain.every(({ failsIn }) => failsIn === family))
@@ -103,7 +114,12 @@ function withoutTraffic(member: Member, output: string): Member {
 
 /** The endpoints that a change is about to select, or has just left. They get no new connections. */
 export function standbysOf(catalog: Catalog, service: ServiceRecord): Member[] {
-  const inForce = selectorOf(catalog, service, IN_FORCE)
+  let isChanging = false
+  const inForce = selectorOf(catalog, service, (each) => {
+    isChanging ||= (each.previous ?? each.leaving) !== undefined
+    return IN_FORCE(each)
+  })
+  if (!isChanging) return []
   const others = [REQUESTED, LEAVING]
     .map((stage) => selectorOf(catalog, service, stage))
     .filter((selector) => formatSelector(selector) !== formatSelector(inForce))

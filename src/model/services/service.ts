@@ -122,8 +122,11 @@ export const memberRecordSchema = z.object({
 })
 export type MemberRecord = z.infer<typeof memberRecordSchema>
 
+/** Of each of the two ids. */
+export const MEMBER_ID_PART_CHARS = 32
+
 export function memberId(serviceId: string, endpointId: string): string {
-  return `${serviceId.slice(0, 32)}${endpointId.slice(0, 32)}`
+  return `${serviceId.slice(0, MEMBER_ID_PART_CHARS)}${endpointId.slice(0, MEMBER_ID_PART_CHARS)}`
 }
 
 export const healthSchema = z.enum(["passing", "critical", "draining"])

@@ -11,7 +11,7 @@ import type { MemberSettings, ServiceRecord, ServiceUpdate } from "./service.ts"
 
 export const SERVICES_MAX = 10_000
 /** Of one service: its ports, and its published ports. */
-const SERVICE_PORTS_MAX = 64
+export const SERVICE_PORTS_MAX = 64
 export const CHECK_INTERVAL_DEFAULT_MS = 2_000
 export const CHECK_INTERVAL_MIN_MS = 100
 export const CHECK_INTERVAL_MAX_MS = 3_600_000

@@ -1,5 +1,6 @@
 /** What translates the addresses of services in a network's namespace, as plain values. */
 import type { Family } from "../addresses/ip.ts"
+import { AFFINITY_BUCKETS } from "./affinity.ts"
 import type { Health } from "./service.ts"
 import type { ServicePort } from "./settings.ts"
 
@@ -44,4 +45,33 @@ export interface ObservedBalancer {
   neighbours: { device: string; ip: string; mac: string }[]
   /** The families that have a default route by the bridge. */
   defaultRoutes: Family[]
+}
+
+/** What one transaction writes, in the units of `sizeOf`. More would hold up the daemon. */
+export const SLICE_MAX_ELEMENTS = 2_048
+/** A rule takes about as long to write. */
+export const ELEMENTS_PER_RULE = 4
+
+/** An upper bound of an address's part of the table, in elements of sets. */
+export function sizeOf({ ports, members, hasAffinity }: VirtualAddress): number {
+  const choice = members.length < 2 ? 0 : ports.length * ELEMENTS_PER_RULE + (hasAffinity ? AFFINITY_BUCKETS : 0)
+  return 1 + ports.length + members.length + choice
+}
+
+/** Each has at least one item, and ends with the one that fills it. */
+export function* slicesOf<T>(items: Iterable<T>, sizeOfItem: (item: T) => number): Generator<T[], undefined> {
+  let [slice, size]: [T[], number] = [[], 0]
+  for (const item of items) {
+    slice.push(item)
+    size += sizeOfItem(item)
+    if (size < SLICE_MAX_ELEMENTS) continue
+    yield slice
+    slice = []
+    size = 0
+  }
+  if (slice.length > 0) yield slice
+}
+
+export function fitsOneSlice({ addresses }: BalancerState): boolean {
+  return slicesOf(addresses, sizeOf).drop(1).next().done === true
 }

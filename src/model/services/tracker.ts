@@ -1,16 +1,17 @@
 /**
  * The members of all services, kept up to date with the catalog. A batch costs as much as the services that it
- * concerns; only a snapshot and the failure, return or drain of a node concern all.
+ * concerns. One endpoint may be a member of thousands, so a caller can leave some of them for later.
  */
 import { aliasesOf } from "../aliases.ts"
 import type { Catalog, Change, ChangeBatch } from "../catalog.ts"
 import { RecordIndex } from "../endpoint-index.ts"
 import type { EndpointRecord } from "../endpoint.ts"
 import { foldName } from "../names.ts"
+import type { Identified } from "../resources.ts"
 import { type Findings, NO_FINDINGS } from "./findings.ts"
 import { type Member, membersOf, standbysOf } from "./members.ts"
 import { labelSelectorText, parseSelector } from "./selector.ts"
-import { memberId, type ServiceRecord } from "./service.ts"
+import { MEMBER_ID_PART_CHARS, type ServiceRecord } from "./service.ts"
 import { STAGES } from "./stages.ts"
 
 export interface TrackedService {
@@ -25,6 +26,8 @@ export interface TrackedService {
 export interface ServiceChange {
   before: TrackedService | undefined
   after: TrackedService | undefined
+  /** It follows from the first batch of a stream, which repeats known facts. */
+  isRepeated?: boolean
 }
 
 /** The key of selectors that any endpoint of the network may match. */
@@ -39,85 +42,147 @@ export class ServiceTracker {
   readonly #findings: Findings
   /** Ids of the nodes that are drained. */
   readonly #drained = new Set<string>()
+  /** By id: the records in `#bySelector` and `#byIdPart`, also those whose members are not computed yet. */
+  readonly #indexed = new Map<string, ServiceRecord>()
   /** By `<network id> <selector>`. */
   readonly #bySelector = new RecordIndex<ServiceRecord>()
-  /** By the id of a member's endpoint, and by `memberId`. */
-  readonly #byMember = new RecordIndex<ServiceRecord>()
+  /** By the ids of its members' endpoints and nodes. */
+  readonly #byMember = new RecordIndex<Identified>()
+  /** By the beginning of each `memberId`. */
+  readonly #byIdPart = new RecordIndex<Identified>()
+  /** The ids of those whose members may have changed, the oldest first, each with `isRepeated`. */
+  readonly #outdated = new Map<string, boolean>()
 
   constructor(catalog: Catalog, findings = NO_FINDINGS) {
     this.#catalog = catalog
     this.#findings = findings
   }
 
-  /** Call after the catalog has applied the batch. */
-  applyBatch({ snapshot, changes }: ChangeBatch): void {
-    const records = this.#catalog.records("services")
-    const concerned = new Set<string>()
-    const hasDrain = this.#followDrains(snapshot, changes)
-    if (snapshot || hasDrain || changes.some(({ type }) => type === "alive"))
-      for (const id of [...this.services.keys(), ...records.keys()]) concerned.add(id)
-    else if (records.size + this.services.size > 0)
-      for (const change of changes) for (const service of this.#concernedBy(change)) this.#add(service, concerned)
-    this.refresh(concerned)
+  /** True until `refresh` has computed the members that earlier calls have left. */
+  get isBehind(): boolean {
+    return this.#outdated.size > 0
   }
 
-  /** Call when the findings about members of these services have changed. Sets `changes` as a batch does. */
-  refresh(ids: Iterable<string>): void {
+  /**
+   * Call after the catalog has applied the batch. Beyond `membersMax` members, it leaves services for later, also new
+   * ones, but none that is published, updated or removed.
+   */
+  applyBatch({ snapshot, opening, changes }: ChangeBatch, membersMax = Number.POSITIVE_INFINITY): void {
     const records = this.#catalog.records("services")
-    this.changes = [...ids].flatMap((id) => this.#refresh(id, records.get(id)) ?? [])
+    const concerned = new Set(snapshot ? [...this.#indexed.keys(), ...records.keys()] : [])
+    const drains = this.#followDrains(snapshot, changes)
+    if (!snapshot && records.size + this.#indexed.size > 0) {
+      for (const change of changes) for (const id of this.#concernedBy(change)) this.#add(id, concerned)
+      for (const nodeId of drains) for (const { id } of this.#byMember.get(nodeId)) concerned.add(id)
+    }
+    this.#refreshSome(concerned, membersMax, snapshot || opening !== undefined)
   }
 
-  /** True if a drain of a node has begun or ended. */
-  #followDrains(snapshot: boolean, changes: readonly Change[]): boolean {
+  /** Call when the findings about members of these services have changed, and while `isBehind`. Sets `changes`. */
+  refresh(ids: Iterable<string>, membersMax = Number.POSITIVE_INFINITY): void {
+    this.#refreshSome(ids, membersMax, false)
+  }
+
+  /** With its present members, also if it was left for later. Such a change is in no `changes`. */
+  current(id: string): TrackedService | undefined {
+    if (this.#outdated.has(id)) this.#refresh(id)
+    return this.services.get(id)
+  }
+
+  #refreshSome(ids: Iterable<string>, membersMax: number, isRepeated: boolean): void {
+    const records = this.#catalog.records("services")
+    const changes: ServiceChange[] = []
+    let left = membersMax
+    const refresh = (id: string) => {
+      const change = this.#refresh(id)
+      if (change) changes.push(change)
+      left -= 1 + (this.services.get(id)?.members.length ?? 0)
+    }
+    for (const id of ids) {
+      this.#outdated.set(id, isRepeated && this.#outdated.get(id) !== false)
+      const [service, tracked] = [records.get(id), this.services.get(id)]
+      this.#index(id, service)
+      // At once, as another service may take its address.
+      if ((tracked && tracked.service !== service) || service?.publish.length) refresh(id)
+    }
+    for (const id of this.#outdated.keys()) {
+      if (left <= 0) break
+      refresh(id)
+    }
+    this.changes = changes
+  }
+
+  /** The ids of the nodes whose drain has begun or ended. */
+  #followDrains(snapshot: boolean, changes: readonly Change[]): string[] {
     if (snapshot) this.#drained.clear()
     const changed = changes.filter(
       ({ type, id, value }) => type === "node" && (value?.drained === true) !== this.#drained.has(id),
     )
     for (const { id } of changed) if (!this.#drained.delete(id)) this.#drained.add(id)
-    return changed.length > 0
+    return changed.map(({ id }) => id)
   }
 
-  #concernedBy({ type, id, value }: Change): ServiceRecord[] {
-    if (type === "service") return [value ?? this.services.get(id)?.service ?? []].flat()
-    if (type === "member") return [...this.#byMember.get(id)]
-    if (type !== "endpoint") return []
-    const selecting = value ? keysOf(value).flatMap((key) => this.#selecting(value.networkId, key)) : []
-    return [...this.#byMember.get(id), ...selecting]
+  #concernedBy({ type, id, value }: Change): string[] {
+    const idsOf = (services: Iterable<Identified>) => Array.from(services, (each) => each.id)
+    if (type === "service") return [id]
+    if (type === "member") return idsOf(this.#byIdPart.get(id.slice(0, MEMBER_ID_PART_CHARS)))
+    if (type !== "endpoint" && type !== "alive") return []
+    const endpoint = type === "endpoint" ? value : null
+    const selecting = endpoint ? keysOf(endpoint).flatMap((key) => this.#selecting(endpoint.networkId, key)) : []
+    return idsOf([...this.#byMember.get(id), ...selecting])
   }
 
   /** With the services that select it by name. */
-  #add(service: ServiceRecord, concerned: Set<string>): void {
-    if (concerned.has(service.id)) return
-    concerned.add(service.id)
-    for (const other of this.#selecting(service.networkId, foldName(service.name))) this.#add(other, concerned)
+  #add(id: string, concerned: Set<string>): void {
+    const service = this.#catalog.records("services").get(id) ?? this.#indexed.get(id)
+    if (!service || concerned.has(id)) return
+    concerned.add(id)
+    for (const other of this.#selecting(service.networkId, foldName(service.name))) this.#add(other.id, concerned)
   }
 
   #selecting(networkId: string, key: string): ServiceRecord[] {
     return [...this.#bySelector.get(`${networkId} ${key}`)]
   }
 
-  #refresh(id: string, service: ServiceRecord | undefined): ServiceChange | undefined {
-    const before = this.services.get(id)
+  #refresh(id: string): ServiceChange | undefined {
+    const isRepeated = this.#outdated.get(id)
+    this.#outdated.delete(id)
+    const [before, service] = [this.services.get(id), this.#catalog.records("services").get(id)]
     const after = service && {
       service,
       members: membersOf(this.#catalog, service, this.#findings),
       standbys: standbysOf(this.#catalog, service),
     }
     if (isSame(before, after)) return undefined
-    if (before) this.#index("remove", before)
-    if (after) this.#index("add", after)
-    return { before, after }
+    const [former, present] = [placesOf(before), placesOf(after)]
+    for (const key of former) if (!present.has(key)) this.#byMember.remove(key, { id })
+    for (const key of present) if (!former.has(key)) this.#byMember.add(key, { id })
+    if (after) this.services.set(id, after)
+    else this.services.delete(id)
+    return { before, after, ...(isRepeated && { isRepeated }) }
   }
 
-  #index(change: "add" | "remove", tracked: TrackedService): void {
-    const { service, members, standbys } = tracked
-    if (change === "add") this.services.set(service.id, tracked)
-    else this.services.delete(service.id)
+  #index(id: string, service: ServiceRecord | undefined): void {
+    const before = this.#indexed.get(id)
+    if (before === service) return
+    if (before) this.#updateIndexes("remove", before)
+    if (!service) return void this.#indexed.delete(id)
+    this.#updateIndexes("add", service)
+    this.#indexed.set(id, service)
+  }
+
+  #updateIndexes(change: "add" | "remove", service: ServiceRecord): void {
     for (const select of new Set(STAGES.map((stage) => stage(service).select)))
       this.#bySelector[change](`${service.networkId} ${keyOf(select)}`, service)
-    for (const { endpoint } of [...members, ...standbys])
-      for (const key of [endpoint.id, memberId(service.id, endpoint.id)]) this.#byMember[change](key, service)
+    this.#byIdPart[change](service.id.slice(0, MEMBER_ID_PART_CHARS), service)
   }
+}
+
+function placesOf(tracked: TrackedService | undefined): Set<string> {
+  const ids = new Set<string>()
+  for (const { endpoint } of tracked ? [...tracked.members, ...tracked.standbys] : [])
+    ids.add(endpoint.id).add(endpoint.nodeId)
+  return ids
 }
 
 /** A record is replaced when it changes, and by a snapshot. */

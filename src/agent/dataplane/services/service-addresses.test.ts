@@ -51,8 +51,8 @@ function service(host: number, select: string): Change & { value: ServiceRecord 
 
 const removal = (host: number): Change => ({ ...service(host, ""), type: "service", value: null })
 
-function apply(change: Change, source: BatchSource = "cluster"): void {
-  const batch = { revision: catalog.revision + 1, snapshot: false, changes: [change] }
+function apply(change: Change | Change[], source: BatchSource = "cluster"): void {
+  const batch = { revision: catalog.revision + 1, snapshot: false, changes: [change].flat() }
   catalog.apply(batch)
   serviceTracker.applyBatch(batch)
   kernel.performed.length = 0
@@ -141,4 +141,78 @@ test("nor does it take the flags from a network whose first service it lacks", a
   expect([plan(), table().length]).toEqual(["", 1])
   dataplane.catalogSynced()
   expect([kernel.host.link(NS, "br0").isFiltered, table()]).toEqual([false, []])
+})
+
+/** They need several transactions. */
+function manyServices(select: string, shift = 0): Change[] {
+  const ports = Array.from({ length: 64 }, (_, at) => ({ port: 1 + at, target: 80, protocol: "tcp" as const }))
+  return Array.from({ length: 100 }, (_, at): Change => {
+    const value: ServiceRecord = service(100 + at, select).value
+    return {
+      type: "service",
+      id: value.id,
+      value: { ...value, ports, vips: [`10.65.10.${100 + ((at + shift) % 100)}`] },
+    }
+  })
+}
+
+test("a large change is written in slices, with what follows meanwhile, and then its connections are swept", async () => {
+  apply(manyServices("w1"))
+  await dataplane.settled()
+  const change = spyOn(kernel.balancer, "change")
+  apply(manyServices("w2", 1))
+  apply(removal(198))
+  expect([change.mock.calls.length, kernel.balancer.swept, dataplane.kernelView(RED)!.inSync]).toEqual([0, [], false])
+  await dataplane.settled()
+  const sizes = change.mock.calls.map(([, , after]) => after.addresses.length)
+  expect([Math.max(...sizes) < 20, sizes.reduce((sum, size) => sum + size)]).toEqual([true, 99])
+  expect([table().length, kernel.balancer.swept[0], dataplane.kernelView(RED)!.inSync, repairs]).toEqual([
+    99 * 64,
+    NS,
+    true,
+    0,
+  ])
+})
+
+test("a large change that meets a damaged table repairs it, and nothing is written after the last service", async () => {
+  apply(manyServices("w1"))
+  await dataplane.settled()
+  kernel.host.namespaceAt(NS).tables.services!.clear()
+  apply(manyServices("w2"))
+  await dataplane.settled()
+  expect([table().length, repairs]).toEqual([100 * 64, 1])
+  apply(manyServices("w1"))
+  const written = dataplane.settled()
+  apply(manyServices("").map((each) => ({ ...each, value: null })))
+  await written
+  expect([kernel.host.namespaceAt(NS).tables.services, dataplane.health().inSync]).toEqual([undefined, true])
+})
+
+test("a large table that the kernel refuses is a problem, until it is written", async () => {
+  apply(manyServices("w1"))
+  kernel.balancer.refused.add("services")
+  await dataplane.settled()
+  expect(dataplane.health().problems).toEqual([expect.stringContaining("not supported")])
+  kernel.balancer.refused.clear()
+  clock.advance(1_000)
+  await dataplane.settled()
+  expect([dataplane.health().inSync, table().length]).toEqual([true, 100 * 64 + 1])
+})
+
+test("the data plane has not settled while the members of some services are left for later", async () => {
+  apply([service(100, "any"), service(101, "any")])
+  await dataplane.settled()
+  const batch = {
+    revision: catalog.revision + 1,
+    snapshot: false,
+    changes: [{ type: "endpoint", id: REMOTE.id, value: null } as const],
+  }
+  catalog.apply(batch)
+  serviceTracker.applyBatch(batch, 1)
+  dataplane.applyBatch(batch)
+  const settled = dataplane.settled()!.then(table)
+  await Bun.sleep(0)
+  serviceTracker.refresh([])
+  dataplane.applyBatch({ ...batch, changes: [] }, "here")
+  expect((await settled).join()).not.toContain("10.65.10.3")
 })

@@ -23,8 +23,11 @@ import type { RepairTracker } from "../repair-tracker.ts"
 import type { Shortcuts } from "../shortcuts.ts"
 import { tableRow } from "../table-rows.ts"
 import { mayStrandConnections, NetworkServices } from "./network-services.ts"
+import { SlicedTable } from "./sliced-table.ts"
 
 const CONNECTIONS_STEP = "tracked connections of services"
+const TABLE_PLAN = `nft -f: table ${BALANCER_TABLE}\n`
+const UNFINISHED = "the part that is still being compared or written"
 
 export interface ServiceAddressesOptions
   extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "kernel"> {
@@ -40,6 +43,7 @@ export interface ServiceAddressesOptions
 interface Balanced {
   network: ServiceNetwork
   services: NetworkServices
+  sliced: SlicedTable
   /** True while the table and the tracked connections have followed every change of `services`. */
   isCurrent: boolean
 }
@@ -56,9 +60,16 @@ export class ServiceAddresses {
     this.#o = options
   }
 
-  /** Resolves when open connections follow the changes so far; null if they do. Never rejects. */
+  /** Resolves when the tables and open connections follow the changes so far; null if they do. Never rejects. */
   get pending(): Promise<void> | null {
-    return this.#job.pending
+    const writes = [...this.#networks.values()].flatMap(({ sliced }) => sliced.pending ?? [])
+    return writes.length > 0 ? Promise.all(writes).then(() => this.#job.pending ?? undefined) : this.#job.pending
+  }
+
+  /** Await it after an attach: a large table is written in the background. Errors: service_rules_refused. */
+  async awaitTables(endpoints: readonly EndpointRecord[]): Promise<void> {
+    const writes = endpoints.flatMap(({ networkId }) => this.#networks.get(networkId)?.sliced.pending ?? [])
+    for (const { error } of await Promise.all(writes)) if (error) throw error
   }
 
   /** Call before an attach creates anything, and the result after it. Errors: bridge_filter_missing, service_rules_refused. */
@@ -101,7 +112,8 @@ export class ServiceAddresses {
     const rows = compareObjects(changingObjects(network, after), changingObjects(network, before))
     try {
       kernel.apply(operationsOf(rows.filter(({ row }) => row.state !== "foreign")), "best-effort")
-      kernel.balancer.change(network.netns, before, after)
+      if (balanced.sliced.takes(before, after)) balanced.sliced.change(before, after)
+      else kernel.balancer.change(network.netns, before, after)
       kernel.apply(operationsOf(rows.filter(({ row }) => row.state === "foreign")), "best-effort")
       if (mayStrandConnections(before, after)) this.#sweep(network, isAdditiveOnly)
     } catch {
@@ -130,7 +142,7 @@ export class ServiceAddresses {
     if (!wasKnown && !isFiltered) return
     const { kernel, catalog, nodeId } = this.#o
     const network = networkBase(catalog, nodeId, id)!
-    const hasTable = kernel.balancer.difference(network.netns, { addresses: [], members: [] }, false) !== null
+    const hasTable = kernel.balancer.exists(network.netns)
     // The error keeps the flags on the bridge, for the next attempt.
     if (hasTable) kernel.balancer.write(network.netns, null)
     kernel.apply(operationsOf(this.#compare(network, null)), "best-effort")
@@ -147,9 +159,13 @@ export class ServiceAddresses {
   /** For `network inspect --kernel`. */
   rows(id: string): KernelRow[] {
     if (!hasServices(this.#o.catalog, id)) return []
-    const { network, services, isCurrent } = this.#networks.get(id) ?? this.#desired(id)
+    const { network, services, sliced, isCurrent } = this.#networks.get(id) ?? this.#desired(id)
     const { state } = services
-    const table = balancerRow(state, this.#o.kernel.balancer.difference(network.netns, state, isCurrent))
+    const { balancer } = this.#o.kernel
+    const table = balancerRow(
+      state,
+      sliced.pending ? [UNFINISHED] : balancer.difference(network.netns, state, isCurrent),
+    )
     return [table, ...this.#compare(network, state).map(({ row }) => row)]
   }
 
@@ -159,7 +175,29 @@ export class ServiceAddresses {
     services.apply(
       Array.from(catalog.servicesOf(id), ({ id }) => ({ before: undefined, after: serviceTracker.services.get(id) })),
     )
-    return { network: networkBase(catalog, nodeId, id)!, services, isCurrent: false }
+    const network = networkBase(catalog, nodeId, id)!
+    return { network, services, sliced: this.#slicedTable(network, services), isCurrent: false }
+  }
+
+  #slicedTable(network: ServiceNetwork, services: NetworkServices): SlicedTable {
+    const { kernel, programmed, repairs, onFailed } = this.#o
+    const { networkId: id, netns } = network
+    return new SlicedTable({
+      driver: kernel.balancer,
+      netns,
+      state: () => services.state,
+      isWanted: () => programmed.networks.has(id) && this.#networks.get(id)?.services === services,
+      onRepaired: (difference, isFirst) => {
+        const findings = [findingOf(network, balancerRow(services.state, difference))]
+        if (!isFirst) repairs.record({ findings, plan: TABLE_PLAN })
+        this.#sweep(network)
+      },
+      onFailed: (error) => {
+        this.#networks.delete(id)
+        repairs.failed(stepOf(id), error)
+        onFailed()
+      },
+    })
   }
 
   #repair(id: string, isNewNamespace = false, isAdditiveOnly = this.#o.isAdditiveOnly()): void {
@@ -171,7 +209,12 @@ export class ServiceAddresses {
     // Until this has succeeded, changes are left to the next attempt.
     this.#networks.delete(id)
     kernel.balancer.requireBridgeFilter()
-    const table = balancerRow(state, kernel.balancer.difference(network.netns, state, balanced.isCurrent))
+    const isSliced = balanced.sliced.takes(state)
+    if (isSliced) balanced.sliced.repair({ isKnown: balanced.isCurrent, isAdditiveOnly, isFirst: !known })
+    const table = balancerRow(
+      state,
+      isSliced ? [] : kernel.balancer.difference(network.netns, state, balanced.isCurrent),
+    )
     const isWritten = table.state === "missing" || (table.state === "differs" && !isAdditiveOnly)
     if (isWritten || !known) this.#o.shortcuts.addServices(id, state.addresses)
     // First, since it loads the module that has one of the sysctls.
@@ -182,7 +225,7 @@ export class ServiceAddresses {
     kernel.apply(operationsOf(wrong), "best-effort")
     this.#networks.set(id, balanced)
     const rows = [...(isWritten ? [table] : []), ...wrong.map(({ row }) => row)]
-    const plan = `${isWritten ? `nft -f: table ${BALANCER_TABLE}\n` : ""}${renderPlan(operationsOf(wrong))}`
+    const plan = `${isWritten ? TABLE_PLAN : ""}${renderPlan(operationsOf(wrong))}`
     if (known && rows.length > 0) repairs.record({ findings: rows.map((row) => findingOf(network, row)), plan })
     if (!isNewNamespace && (isWritten || !balanced.isCurrent)) this.#sweep(network, isAdditiveOnly)
     balanced.isCurrent = !isAdditiveOnly
@@ -202,8 +245,14 @@ export class ServiceAddresses {
 
   #sweep(network: ServiceNetwork, isAdditiveOnly = this.#o.isAdditiveOnly()): void {
     if (isAdditiveOnly) return
-    this.#toSweep.set(network.networkId, network)
-    void this.#job.request()
+    const request = () => {
+      this.#toSweep.set(network.networkId, network)
+      void this.#job.request()
+    }
+    // The table would create the same entries again.
+    const write = this.#networks.get(network.networkId)?.sliced.pending
+    if (write) void write.then(request)
+    else request()
   }
 
   *#deleteStaleConnections(): Steps<void> {

@@ -45,7 +45,8 @@ export class OwnServices {
 
   /** Call after the catalog has applied the batch. */
   applyBatch(batch: ChangeBatch): void {
-    this.#tracker.applyBatch(batch)
+    // Members are computed when they are read.
+    this.#tracker.applyBatch(batch, 0)
     if (batch.snapshot) this.#hosts.clear()
     for (const { type, id, value } of batch.changes) {
       if (type !== "endpoint") continue
@@ -65,7 +66,7 @@ export class OwnServices {
     const reached = new Set([...own.map(({ networkId }) => networkId), ...catalog.publishedNetworks()])
     const listed = [...(isDefault ? reached : catalog.networks.keys())]
       .flatMap((id) => (name === undefined ? [...catalog.servicesOf(id)] : (catalog.serviceNamed(id, name) ?? [])))
-      .flatMap(({ id }) => this.#tracker.services.get(id) ?? [])
+      .flatMap(({ id }) => this.#tracker.current(id) ?? [])
       .map((tracked) => ({ tracked, listing: listingOf(tracked.service, own), host }))
       .flatMap((each) => (each.listing !== "none" ? each : isDefault ? [] : { ...each, listing: "members" as const }))
     const keyOf = ({ tracked, listing }: (typeof listed)[number]) => `${listing} ${foldName(tracked.service.name)}`

@@ -9,6 +9,7 @@ import { namesOf } from "../../observe/links.ts"
 import { endConnections } from "../end-connections.ts"
 import { requireBridgeFilter } from "./bridge-filter.ts"
 import { baseTable, contentsOf } from "./rules.ts"
+import { hasBaseRules, SlicedRepair } from "./sliced-repair.ts"
 import { staleServiceConnections } from "./stale-connections.ts"
 import { OwnedTable, type TableContext } from "../../tables/owned-table.ts"
 import { networkTable } from "../../tables/network-table.ts"
@@ -27,6 +28,18 @@ export function linuxBalancer(context: TableContext): BalancerDriver {
       isKnown && table(ns).isVerified() ? [] : table(ns).difference(contentsOf(state)),
     write: (ns, state) => table(ns).replace(state && contentsOf(state)),
     change: (ns, before, after) => table(ns).change(contentsOf(before), contentsOf(after)),
+    exists: (ns) => context.namespaces.with(ns, ({ ruleset }) => hasBaseRules(ruleset.socket)) === true,
+    isVerified: (ns) => table(ns).isVerified(),
+    *repairInSteps(ns, state, isMissing, isWanted) {
+      // First, so that a change by others during the repair ends it.
+      context.namespaces.with(ns, ({ ruleset }) => ruleset.setVerified(table(ns).name, ruleset.socket.generation()))
+      const socket = NetfilterSocket.open(ns)
+      try {
+        return yield* new SlicedRepair(table(ns), socket, isWanted).run(state, isMissing)
+      } finally {
+        socket.release()
+      }
+    },
     deleteStaleConnections: (ns, families, current) =>
       endConnections(allConnections(families), staleServiceConnections(current), ns),
   }

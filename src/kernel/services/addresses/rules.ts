@@ -1,5 +1,5 @@
 /**
- * The table `inet ovl` of a network with services. Pure.
+ * The table `inet ovl` of a network with services.
  *
  * The chain of an address only counts: it puts the number of the next member into the packet's mark, and one shared rule
  * translates by that number. If each chain had a map of its own, or used the shared one, the kernel would search or
@@ -7,10 +7,11 @@
  */
 import { type Family, familyOf } from "../../../model/addresses/ip.ts"
 import { bucketsOf } from "../../../model/services/affinity.ts"
+import type { ServicePort } from "../../../model/services/settings.ts"
 import type { BalancerState, VirtualAddress } from "../../../model/services/tables.ts"
 import { jumpValue, keyPart, markPart } from "../../../netlink/nft-elements.ts"
 import * as nft from "../../../netlink/nft-rules.ts"
-import { PROTOCOL, uint16 } from "../../../packets/fields.ts"
+import { PROTOCOL } from "../../../packets/fields.ts"
 import { addressHex } from "../../firewall/conntrack.ts"
 import {
   ADDRESS_FIELDS,
@@ -23,13 +24,25 @@ import {
   memberOf,
 } from "../../firewall/matches.ts"
 import type { Chain, Table } from "../../tables/table.ts"
-import { ACCEPT, type Action, REJECT_TCP, REJECT_UDP, type FirewallRule, rule, setMark } from "../../firewall/rule.ts"
+import {
+  ACCEPT,
+  type Action,
+  REJECT_TCP,
+  REJECT_UDP,
+  type FirewallRule,
+  rule,
+  setMark,
+  toNetlink,
+  toText,
+} from "../../firewall/rule.ts"
 import { type Contents, setOf } from "../../tables/contents.ts"
 import { clientHash } from "../client-hash.ts"
 
 const FAMILIES = [4, 6] as const
 const ICMP_UNREACHABLE = 3
 const CLEAR_MARK = setMark(0)
+const COUNTER_RULES_KEPT_MAX = 1_024
+const counterRules = new Map<string, FirewallRule>()
 
 /** The part that is the same whatever the services are. */
 export function baseTable(): Table {
@@ -130,7 +143,7 @@ function addAddress(contents: Contents, { vip, ports, members, hasAffinity }: Vi
   for (const { protocol, port, target } of ports)
     setOf(contents, `ports${family}`).set(
       key + keyPart(PROTOCOL[protocol], 1) + keyPart(port, 2),
-      Buffer.from(uint16(target)).toHex(),
+      target.toString(16).padStart(4, "0"),
     )
   const passing = members.flatMap(({ ip, health }) => (health === "passing" ? ip : []))
   const targets = hasAffinity && passing.length > 1 ? bucketsOf(passing, (address) => address) : passing
@@ -138,14 +151,28 @@ function addAddress(contents: Contents, { vip, ports, members, hasAffinity }: Vi
   const hexOf = new Map(passing.map((ip) => [ip, addressHex(ip)]))
   for (const [at, ip] of targets.entries()) numbered.set(key + markPart(at), hexOf.get(ip)!)
   if (targets.length < 2) return
-  const chain = `vip-${vip.replaceAll(":", "-")}`
+  const chain = chainOf(vip)
   const next = hasAffinity ? markByClient(family) : markInTurn(targets.length)
   // Each port has its own counter, or clients that alternate between two ports would always get the same members.
   contents.chains.set(
     chain,
-    ports.map(({ protocol, port }) => rule([dport(protocol, port)], next)),
+    ports.map((port) => counterRule(port, next)),
   )
   setOf(contents, `counters${family}`).set(key, jumpValue(chain))
+}
+
+/** Encoded once for all services with this port and as many members: that is most of the work of a large table. */
+function counterRule({ protocol, port }: ServicePort, next: Action): FirewallRule {
+  if (counterRules.size >= COUNTER_RULES_KEPT_MAX) counterRules.clear()
+  return counterRules.getOrInsertComputed(`${protocol} ${port} ${next.text}`, () => {
+    const whole = rule([dport(protocol, port)], next)
+    const expressions = toNetlink(whole, "inet")
+    return rule([], { text: toText(whole), netlink: () => expressions })
+  })
+}
+
+export function chainOf(vip: string): string {
+  return `vip-${vip.replaceAll(":", "-")}`
 }
 
 function markInTurn(count: number): Action {

@@ -1,4 +1,5 @@
 /** Finds out whether the kernel can publish the ports of services, before the host's firewall depends on it. */
+import { runBlocking } from "../../../base/steps.ts"
 import { messageOf } from "../../../base/errors.ts"
 import { isErrno } from "../../../linux/errno.ts"
 import { withNewNamespace } from "../../../linux/namespaces.ts"
@@ -18,7 +19,7 @@ export function tryIngress(family: Family): void {
   const ingress = { transits: [transit], ports: [port], nodeAddresses: [], bridges: [], isCached: false }
   using socket = NetlinkSocket.open()
   applyReplyRoutes(socket, { egress: null, ingress })
-  new IngressTable().apply(ingress)
+  runBlocking(new IngressTable().apply(ingress))
 }
 
 /** As `Kernel.ingressRefusal`. */

@@ -1,4 +1,5 @@
 /** Writes and compares the table `inet ovl-ingress`: the chains and elements of the ports. `rules.ts` has the rest. */
+import type { Steps } from "../../../base/steps.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
 import {
@@ -7,23 +8,26 @@ import {
   type IngressState,
   type LimitedEntry,
 } from "../../../model/services/ingress.ts"
+import { ELEMENTS_PER_RULE, slicesOf } from "../../../model/services/tables.ts"
 import { UNSUPPORTED } from "../../../netlink/nfnetlink.ts"
 import { jumpValue, keyPart, markPart } from "../../../netlink/nft-elements.ts"
 import { deviceNameBytes, dnatByHash, dnatInTurn } from "../../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../../packets/fields.ts"
-import { addressHex } from "../../firewall/conntrack.ts"
+import { addressHex, nextTurn } from "../../firewall/conntrack.ts"
 import { DROP, type FirewallRule, rule } from "../../firewall/rule.ts"
 import { type Contents, setOf } from "../../tables/contents.ts"
 import { clientHash } from "../client-hash.ts"
 import { baseTable } from "./rules.ts"
 import { OwnedTable } from "../../tables/owned-table.ts"
-import { nullOnErrno } from "../../../linux/errno.ts"
+import { LinuxError, nullOnErrno } from "../../../linux/errno.ts"
 
-type Base = ReturnType<typeof baseOf>
+const RULES_PER_PORT = 4
+
+type PortChange = [before: IngressPort | undefined, after: IngressPort | undefined]
 
 export class IngressTable {
-  /** Kept while its base is the same, so that a change of ports writes only the difference. */
-  #kept: { base: Base; table: OwnedTable } | null = null
+  /** The state of the last `apply` that has succeeded. */
+  #written: IngressState | undefined
   /** A state is compared, written and compared again. */
   readonly #contents = new WeakMap<IngressState, Contents>()
 
@@ -32,11 +36,24 @@ export class IngressTable {
     return nullOnErrno(UNSUPPORTED, () => tableOf(state).matches(this.#contentsOf(state))) ?? false
   }
 
-  /** Returns false if the table was as wanted. Throws `LinuxError`. */
-  apply(state: IngressState | undefined): boolean {
-    const base = baseOf(state)
-    if (!this.#kept || !Bun.deepEquals(this.#kept.base, base)) this.#kept = { base, table: tableOf(state) }
-    return this.#kept.table.ensure(this.#contentsOf(state))
+  /**
+   * Returns false if the table was as wanted. Many ports are written in slices, each port in one transaction. Throws
+   * `LinuxError`.
+   */
+  *apply(state: IngressState | undefined): Steps<boolean> {
+    const [before, table] = [this.#written, tableOf(state)]
+    this.#written = undefined
+    const canChange = state?.transits.length && before && shapeOf(before) === shapeOf(state)
+    let hasWritten = canChange ? yield* tryChange(table, before, state) : false
+    const isLarge = state && slicesOf(state.ports, sizeOf).drop(1).next().done === false
+    if (!hasWritten && isLarge && table.matches(null)) {
+      const empty = { ...state, ports: [] }
+      table.replace(contentsOf(empty))
+      hasWritten = yield* tryChange(table, empty, state)
+    }
+    hasWritten ||= table.ensure(this.#contentsOf(state))
+    this.#written = state
+    return hasWritten
   }
 
   #contentsOf(state: IngressState | undefined): Contents | null {
@@ -44,16 +61,67 @@ export class IngressTable {
   }
 }
 
+/** False if the states have the same table, or the kernel refuses, as after another program has changed it. */
+function* tryChange(table: OwnedTable, before: IngressState, after: IngressState): Steps<boolean> {
+  const changes = portChanges(before.ports, after.ports)
+  const restOf = ({ ports, isCached, ...rest }: IngressState) => rest
+  if (changes.length === 0 && Bun.deepEquals(restOf(before), restOf(after))) return false
+  const sizeOfChange = (change: PortChange) => change.reduce((sum, port) => sum + (port ? sizeOf(port) : 0), 0)
+  const [first = [], ...further] = slicesOf(changes, sizeOfChange)
+  const portsOf = (slice: PortChange[], side: 0 | 1) => slice.flatMap((change) => change[side] ?? [])
+  const hasSameBase = Bun.deepEquals(before.transits, after.transits)
+  const withBase = (state: IngressState) => {
+    const contents = contentsOf(state)
+    if (!hasSameBase) for (const { name, rules } of baseTable(state).chains) contents.chains.set(name, [...rules])
+    return contents
+  }
+  try {
+    table.change(withBase({ ...before, ports: portsOf(first, 0) }), withBase({ ...after, ports: portsOf(first, 1) }))
+    for (const slice of further) {
+      yield* nextTurn()
+      const part = (side: 0 | 1) => contentsOf({ nodeAddresses: [], bridges: [], ports: portsOf(slice, side) })
+      table.change(part(0), part(1))
+    }
+    return true
+  } catch (error) {
+    if (error instanceof LinuxError) return false
+    throw error
+  }
+}
+
+/** The ports that are gone come first: a new one may take their number, or their transit port. */
+function portChanges(before: readonly IngressPort[], after: readonly IngressPort[]): PortChange[] {
+  const keyOf = ({ family, protocol, address, hostPort, transitPort }: IngressPort) =>
+    `${family} ${protocol} ${address} ${hostPort} ${transitPort}`
+  const inTable = ({ present, usable, ...rest }: IngressPort) => rest
+  const gone = new Map(before.map((port) => [keyOf(port), port]))
+  const changed = after.flatMap((port): PortChange[] => {
+    const former = gone.get(keyOf(port))
+    gone.delete(keyOf(port))
+    return former && (former === port || Bun.deepEquals(inTable(former), inTable(port))) ? [] : [[former, port]]
+  })
+  return [...gone.values().map((port): PortChange => [port, undefined]), ...changed]
+}
+
+function sizeOf({ nodes, members }: IngressPort): number {
+  return RULES_PER_PORT * ELEMENTS_PER_RULE + nodes.length + members.length
+}
+
 function tableOf(state: IngressState | undefined): OwnedTable {
   return new OwnedTable(HOST_NAMESPACE, baseTable(state ?? { transits: [] }))
 }
 
-/** What `baseTable` depends on. */
-function baseOf(state: IngressState | undefined) {
-  return state && { transits: state.transits, hasLimited: state.limited !== undefined }
+/** Equal for states with the same sets and base chains, whatever their rules. */
+function shapeOf({ transits, limited }: IngressState): string {
+  return `${transits.length > 0} ${limited !== undefined}`
 }
 
-function contentsOf({ ports, nodeAddresses, bridges, limited = [] }: IngressState): Contents {
+function contentsOf({
+  ports,
+  nodeAddresses,
+  bridges,
+  limited = [],
+}: Omit<IngressState, "transits" | "isCached">): Contents {
   const contents: Contents = { chains: new Map(), elements: new Map() }
   for (const address of nodeAddresses) setOf(contents, `nodes${familyOf(address)}`).set(addressHex(address), "")
   for (const device of bridges) setOf(contents, "bridges").set(deviceNameBytes(device).toHex(), "")

@@ -1,0 +1,158 @@
+/**
+ * Repairs a table that is too large for one transaction. Each address is compared and written as a whole, and those that
+ * are right are not touched. Nothing else may write the table meanwhile: a dump skips elements when others are deleted.
+ */
+import { OvlError } from "../../../base/errors.ts"
+import type { Steps } from "../../../base/steps.ts"
+import { type BalancerState, sizeOf, slicesOf } from "../../../model/services/tables.ts"
+import {
+  attributesOf,
+  FAMILY_INET,
+  GET_CHAIN,
+  GET_RULE,
+  type NetfilterSocket,
+  text,
+  textOf,
+} from "../../../netlink/nfnetlink.ts"
+import { type MapElements, readElementsInSteps } from "../../../netlink/nft-elements.ts"
+import { commentText } from "../../../netlink/nft-rules.ts"
+import { addressHex, nextTurn } from "../../firewall/conntrack.ts"
+import { type FirewallRule, rule, toText } from "../../firewall/rule.ts"
+import { type Contents, NO_CONTENTS, setOf } from "../../tables/contents.ts"
+import type { OwnedTable } from "../../tables/owned-table.ts"
+import { baseTable, chainOf, contentsOf } from "./rules.ts"
+
+const BASE = baseTable()
+/** Stands in for an address as the owner of the elements of `self4` and `self6`. */
+const MEMBERS = ""
+/** The size of a surplus chain, whose rules are not known yet. */
+const SURPLUS_CHAIN_ELEMENTS = 64
+
+export class SlicedRepair {
+  /** The elements that are not compared yet, by `addressHex` of the address that they belong to. */
+  readonly #elements = new Map<string, MapElements>()
+  /** The chains that are not compared yet. */
+  #chains = new Set<string>()
+  readonly #different = new Set<string>()
+
+  /** `socket` is for this repair alone. It ends early once `isWanted` is false. */
+  constructor(
+    private readonly table: OwnedTable,
+    private readonly socket: NetfilterSocket,
+    private readonly isWanted: () => boolean,
+  ) {}
+
+  /** As `BalancerDriver.repairInSteps`. */
+  *run(state: BalancerState, isMissing: boolean): Steps<string[] | null> {
+    for (const { name, rules } of BASE.chains)
+      if (!areEqual(rulesOf(this.socket, name), rules)) this.#different.add(`chain ${name}`)
+    if (isMissing || this.#different.size > 0 || !(yield* this.#tryDifferences(state))) yield* this.#replace(state)
+    return isMissing ? null : [...this.#different]
+  }
+
+  *#replace({ addresses, members }: BalancerState): Steps<void> {
+    this.table.replace(contentsOf({ addresses: [], members }))
+    // Last, because each transaction validates all the chains that the packets can reach.
+    const jumps: [map: string, key: string, value: string][] = []
+    for (const slice of slicesOf(addresses, sizeOf)) {
+      const contents = contentsOf({ addresses: slice, members: [] })
+      for (const map of ["counters4", "counters6"]) {
+        for (const [key, value] of contents.elements.get(map) ?? []) jumps.push([map, key, value])
+        contents.elements.delete(map)
+      }
+      if (!(yield* this.#write(NO_CONTENTS, contents))) return
+    }
+    for (const slice of slicesOf(jumps, () => 1)) {
+      const contents: Contents = { chains: new Map(), elements: new Map() }
+      for (const [map, key, value] of slice) setOf(contents, map).set(key, value)
+      if (!(yield* this.#write(NO_CONTENTS, contents))) return
+    }
+  }
+
+  /** False if the kernel refuses them, as when a set is missing. */
+  *#tryDifferences(state: BalancerState): Steps<boolean> {
+    try {
+      yield* this.#read()
+      for (const [found, wanted] of this.#parts(state)) {
+        this.#noteDifferences(found, wanted)
+        if (!(yield* this.#write(found, wanted))) break
+      }
+      return true
+    } catch (error) {
+      if (error instanceof OvlError && error.code === "service_rules_refused") return false
+      throw error
+    }
+  }
+
+  *#read(): Steps<void> {
+    for (const set of Object.keys({ ...BASE.sets, ...BASE.maps })) {
+      const digits = set.startsWith("self") ? 0 : set.endsWith("4") ? 8 : 32
+      yield* readElementsInSteps(this.socket, FAMILY_INET, BASE.name, set, (key, value) => {
+        const elements = this.#elements.getOrInsertComputed(key.slice(0, digits), () => new Map())
+        setOf({ elements }, set).set(key, value)
+      })
+    }
+    const chains = this.socket.dump(GET_CHAIN, [], FAMILY_INET).map(attributesOf)
+    const own = chains.filter((chain) => textOf(chain.get(1)) === BASE.name).map((chain) => textOf(chain.get(3)))
+    this.#chains = new Set(own).difference(new Set(BASE.chains.map(({ name }) => name)))
+    yield* nextTurn()
+  }
+
+  /** What is installed and what is wanted. The surplus comes last, and of that the chains, to which elements may lead. */
+  *#parts({ addresses, members }: BalancerState): Generator<[found: Contents, wanted: Contents]> {
+    yield [this.#take([MEMBERS], []), contentsOf({ addresses: [], members })]
+    for (const slice of slicesOf(addresses, sizeOf)) {
+      const vips = slice.map(({ vip }) => vip)
+      yield [this.#take(vips.map(addressHex), vips.map(chainOf)), contentsOf({ addresses: slice, members: [] })]
+    }
+    const countOf = (owner: string) =>
+      this.#elements
+        .get(owner)!
+        .values()
+        .reduce((sum, set) => sum + set.size, 0)
+    for (const owners of slicesOf([...this.#elements.keys()], countOf)) yield [this.#take(owners, []), NO_CONTENTS]
+    for (const chains of slicesOf([...this.#chains], () => SURPLUS_CHAIN_ELEMENTS))
+      yield [this.#take([], chains), NO_CONTENTS]
+  }
+
+  #take(owners: readonly string[], chains: readonly string[]): Contents {
+    const found: Contents = { chains: new Map(), elements: new Map() }
+    for (const owner of owners) {
+      for (const [set, elements] of this.#elements.get(owner) ?? [])
+        for (const [key, value] of elements) setOf(found, set).set(key, value)
+      this.#elements.delete(owner)
+    }
+    for (const name of chains) if (this.#chains.delete(name)) found.chains.set(name, rulesOf(this.socket, name))
+    return found
+  }
+
+  #noteDifferences(found: Contents, wanted: Contents): void {
+    for (const name of [...found.chains.keys(), ...wanted.chains.keys()])
+      if (!areEqual(found.chains.get(name), wanted.chains.get(name))) this.#different.add(`chain ${name}`)
+    for (const name of [...found.elements.keys(), ...wanted.elements.keys()])
+      if (!Bun.deepEquals(found.elements.get(name) ?? new Map(), wanted.elements.get(name) ?? new Map()))
+        this.#different.add(`@${name}`)
+  }
+
+  /** False if the repair has ended. */
+  *#write(before: Contents, after: Contents): Steps<boolean> {
+    yield* nextTurn()
+    if (!this.isWanted()) return false
+    this.table.change(before, after)
+    return true
+  }
+}
+
+export function hasBaseRules(socket: NetfilterSocket): boolean {
+  return BASE.chains.some(({ name }) => rulesOf(socket, name).length > 0)
+}
+
+/** Only their texts. */
+function rulesOf(socket: NetfilterSocket, chain: string): FirewallRule[] {
+  const rules = socket.dump(GET_RULE, [text(1, BASE.name), text(2, chain)], FAMILY_INET)
+  return rules.map((each) => rule([], { text: commentText(attributesOf(each).get(7)) }))
+}
+
+function areEqual(some: readonly FirewallRule[] | undefined, others: readonly FirewallRule[] | undefined): boolean {
+  return some?.map(toText).join() === others?.map(toText).join()
+}
