@@ -4,7 +4,7 @@ import { allRecords } from "../../src/cluster/records.ts"
 import { CatalogStream } from "../../src/cluster/stream/catalog-stream.ts"
 import { type ApplyRequest, changeText, unlistedText } from "../../src/model/file/apply.ts"
 import { fileText, readClusterFile } from "../../src/model/file/cluster-file.ts"
-import { fileOfCatalog } from "../../src/model/file/entries.ts"
+import { exportedNetworks, fillFile } from "../../src/model/file/entries.ts"
 import type { NetworkEntry } from "../../src/model/file/schema.ts"
 import { endpointSpec, type Harness, networkSpec, outcome } from "./cluster-harness.ts"
 
@@ -26,7 +26,11 @@ async function upgraded(harness: Harness, version = "0.3.0") {
     expect([dry, store.revision]).toEqual([real, revision])
     return real
   }
-  const exported = () => fileOfCatalog(new CatalogStream(store).currentCatalog()).networks!
+  const exported = () => {
+    const file = new Map<string, NetworkEntry>()
+    fillFile(file, exportedNetworks(new CatalogStream(store).currentCatalog())).toArray()
+    return Object.fromEntries(file)
+  }
   const idOf = (name: string) => allRecords(store, "networks").find((each) => each.name === name)!.id
   return { ...harness, apply, refusal, exported, idOf }
 }

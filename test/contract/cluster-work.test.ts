@@ -63,6 +63,22 @@ test("a file of services reads the same for each: created, changed, repeated, re
     expect(await readsOf(file), what).toBeLessThan(OBJECTS * READS_PER_OBJECT_MAX)
 })
 
+test("the stages of many changed services end in few commits", async () => {
+  await apply("red", services())
+  const { revision } = await apply(
+    "red",
+    services(() => ({ select: "web" })),
+  )
+  const staged = () =>
+    h.local
+      .storedCatalog()
+      .records("services")
+      .values()
+      .filter((each) => each.previous ?? each.leaving)
+  await h.clock.pass(10_000)
+  expect([staged().toArray(), h.store.revision - revision < 10]).toEqual([[], true])
+})
+
 test("a file of rules reads the same for each, in a cluster with many and on a tenant's network", async () => {
   for (const name of ["a", "b"]) await apply(name, rules(1_010))
   expect(await readsOf(() => apply("c", rules(OBJECTS)))).toBeLessThan(OBJECTS * READS_PER_OBJECT_MAX)

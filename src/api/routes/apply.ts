@@ -1,6 +1,7 @@
 /** `/api/v1/apply` and `/api/v1/export`: the networks, rules and services of the cluster as one file. */
 import { OvlError } from "../../base/errors.ts"
-import { forEachInSlices } from "../../linux/slices.ts"
+import { compareTexts } from "../../base/sort.ts"
+import { forEachInSlices, sortInSlices } from "../../linux/slices.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import {
   type ApplyRequest,
@@ -11,9 +12,8 @@ import {
   requireFeatures,
   summaryOf,
 } from "../../model/file/apply.ts"
-import { entryOfService, fileOfCatalog } from "../../model/file/entries.ts"
-import { clusterFileSchema, type ServiceEntry } from "../../model/file/schema.ts"
-import type { ServiceRecord } from "../../model/services/service.ts"
+import { exportedNetworks, fillFile } from "../../model/file/entries.ts"
+import { clusterFileSchema, type NetworkEntry } from "../../model/file/schema.ts"
 import { longJsonResponse } from "../render-json.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { admitVni } from "./networks.ts"
@@ -22,8 +22,6 @@ import { settle, withProblems } from "./settle.ts"
 
 /** JSON may be longer than the YAML of a file. */
 const APPLY_BODY_MAX_BYTES = 4_194_304
-/** The file, `networks`, a network, `services`. */
-const LEVELS_TO_SERVICES = 4
 
 export const applyRoutes: Route[] = [
   route({
@@ -81,12 +79,11 @@ export const applyRoutes: Route[] = [
   }),
 ]
 
-/** The file is that of one revision. Its services are most of the work, so their entries are prepared in slices. */
 async function exported(catalog: Catalog): Promise<Response> {
-  const entries = new Map<ServiceRecord, ServiceEntry>()
-  const entryOf = (service: ServiceRecord) => entries.getOrInsertComputed(service, entryOfService)
-  await forEachInSlices([...catalog.records("services").values()], entryOf)
-  return longJsonResponse(fileOfCatalog(catalog, entryOf), LEVELS_TO_SERVICES)
+  const networks = await sortInSlices(exportedNetworks(catalog), (a, b) => compareTexts(a.network.name, b.network.name))
+  const entries = new Map<string, NetworkEntry>()
+  await forEachInSlices(fillFile(entries, networks), () => {})
+  return longJsonResponse({ networks: entries }, 1)
 }
 
 /** As `network create` and `service create`. Errors: wireguard_missing, port_taken, forbidden. */

@@ -21,8 +21,8 @@ export async function awaitChange(
   let lagging = await convergence.wait(networkIds, revision, timeoutMs, isExempt)
   const waitWhile = async (isPending: (catalog: Catalog, id: string) => boolean, ms: number) => {
     const deadline = clock.monotonic() + ms
-    while (serviceIds.some((id) => isPending(current(), id)) && clock.monotonic() < deadline)
-      await sleep(clock, FIRST_CHECKS_POLL_MS)
+    for (const id of serviceIds)
+      while (clock.monotonic() < deadline && isPending(current(), id)) await sleep(clock, FIRST_CHECKS_POLL_MS)
   }
   await waitWhile((catalog, id) => catalog.records("services").get(id)?.previous !== undefined, STAGE_WAIT_MS)
   await waitWhile(awaitsCheck, FIRST_CHECKS_WAIT_MS)

@@ -48,6 +48,8 @@ const PROGRAMMED_WAIT_MAX_MS = 60_000
 const ANNOUNCE_MAX_MS = 4_000
 /** The largest file takes seconds, and may wait for another one. */
 const APPLY_MAX_MS = 60_000
+/** The most services of a network, or registrations of a node, take a hundred commits or so. */
+const REMOVAL_MAX_MS = 60_000
 /** Each network of the tenant takes a commit or more. */
 const TENANT_REMOVAL_MAX_MS = 120_000
 
@@ -111,6 +113,7 @@ export const METHODS = {
     }),
     answer: revisionAnswer,
     decidedBy: "leader",
+    durationMs: ({ force }) => (force ? REMOVAL_MAX_MS : 0),
   }),
   /**
    * One transaction for all endpoints of the call: all or none is created. Errors: network_not_found, also for a tenant
@@ -443,7 +446,7 @@ export const METHODS = {
     answer: revisionAnswer,
     decidedBy: "leader",
     nodes: (params) => (params.leave ? [params.id] : []),
-    durationMs: memberChangeMs,
+    durationMs: () => MEMBER_CHANGE_WAIT_MS + REMOVAL_MAX_MS,
   }),
   /** The servers, as their leader sees them. */
   raft: method({ requires: "member", params: nothing, answer: raftViewSchema, decidedBy: "view", repeatable: true }),

@@ -21,6 +21,8 @@ const LEAVING_MS = 3_000
 const REPORT_MS = 500
 const POLL_MS = 10
 const RETRY_MS = 500
+/** A file may change a thousand services, and every node follows each commit. */
+const STAGES_PER_COMMIT_MAX = 128
 
 export class ServiceStager {
   readonly #context: ClusterContext
@@ -30,6 +32,8 @@ export class ServiceStager {
   readonly #staged = new Map<string, ServiceRecord>()
   /** The records that have a task. */
   readonly #running = new Set<ServiceRecord>()
+  /** Those of them whose stage may end. */
+  readonly #ready = new Set<ServiceRecord>()
 
   constructor(context: ClusterContext, convergence: ConvergenceTracker) {
     this.#context = context
@@ -70,7 +74,8 @@ export class ServiceStager {
     while (this.#isDue(service)) {
       try {
         if (service.previous) await this.#awaitChecks(service)
-        await transactions.run(locksOf(store, service.id), () => decideNextStage(store, service))
+        this.#ready.add(service)
+        await transactions.run(locksOf(store, service.id), () => this.#decide(service))
         break
       } catch (error) {
         log.debug("cannot complete the change of a service, will retry", { why: messageOf(error) })
@@ -78,6 +83,20 @@ export class ServiceStager {
       }
     }
     this.#running.delete(service)
+    this.#ready.delete(service)
+  }
+
+  /** With others that wait for the lock. Their own transactions then find nothing to do, or repeat what has failed. */
+  #decide(service: ServiceRecord): Decision<null> {
+    if (!this.#isDue(service)) return NO_CHANGE
+    const others = this.#ready.values().filter((each) => each !== service && this.#isDue(each))
+    const services = [service, ...others.take(STAGES_PER_COMMIT_MAX - 1)]
+    const decisions = services.map((each) => decideNextStage(this.#context.store, each))
+    const [compare, operations] = [
+      decisions.flatMap((each) => each.compare),
+      decisions.flatMap((each) => each.operations),
+    ]
+    return { compare, operations, result: null }
   }
 
   /** The nodes first: they store the labels of containers that the new selector names. */

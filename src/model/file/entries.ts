@@ -7,8 +7,8 @@ import { gatewaysOf, isWire, type NetworkRecord, type NetworkSpec } from "../net
 import { formatHostPorts, type PortMapping } from "../port-mapping-text.ts"
 import { describeRule, type RuleSettings, ruleSettings } from "../rules/settings.ts"
 import { formatSelector, parseSelector } from "../services/selector.ts"
-import type { ServiceSpec } from "../services/service.ts"
-import type { ServiceRecord } from "../services/service.ts"
+import type { RuleRecord } from "../rules/rule.ts"
+import type { ServiceRecord, ServiceSpec } from "../services/service.ts"
 import {
   checkText,
   formatServicePort,
@@ -16,7 +16,7 @@ import {
   serviceInvalid,
   type ServiceSettings,
 } from "../services/settings.ts"
-import type { ClusterFile, NetworkEntry, RuleEntry, ServiceEntry } from "./schema.ts"
+import type { NetworkEntry, RuleEntry, ServiceEntry } from "./schema.ts"
 
 /** Keys that the entry does not have are left out: labs compare requests as JSON. Errors: those of `subnetRequest`. */
 export function networkOfEntry(name: string, entry: NetworkEntry): NetworkSpec {
@@ -70,23 +70,31 @@ export function serviceOfEntry(name: string, network: string, entry: ServiceEntr
   return { name, network, ...settings, ports, check: checkText(settings), publish, ...addresses }
 }
 
-/** The same objects give the same file. Services from labels are left out: their members define them. */
-export function fileOfCatalog(
-  catalog: Catalog,
-  entryOf: (service: ServiceRecord) => ServiceEntry = entryOfService,
-): ClusterFile {
-  const networks = sortedBy(catalog.networks.values(), ({ name }) => name).map((network) => {
-    const rules = sortedBy(catalog.rulesOf(network.id), describeRule).map(entryOfRule)
-    const services = sortedBy(catalog.servicesOf(network.id), ({ name }) => name)
-      .filter(({ fromLabels }) => !fromLabels)
-      .map((service) => [service.name, entryOf(service)])
-    const parts = {
-      ...(rules.length > 0 && { rules }),
-      ...(services.length > 0 && { services: Object.fromEntries(services) }),
+type NetworkWithParts = { network: NetworkRecord; rules: RuleRecord[]; services: ServiceRecord[] }
+
+/** What a file has of the catalog, at this revision. Services from labels are left out: their members define them. */
+export function exportedNetworks(catalog: Catalog): NetworkWithParts[] {
+  return Array.from(catalog.networks.values(), (network) => ({
+    network,
+    rules: [...catalog.rulesOf(network.id)],
+    services: [...catalog.servicesOf(network.id)].filter(({ fromLabels }) => !fromLabels),
+  }))
+}
+
+/** Puts the entries into `file`, and yields after each, so that a caller can pause. The same objects give the same file. */
+export function* fillFile(file: Map<string, NetworkEntry>, networks: readonly NetworkWithParts[]): Generator<void> {
+  for (const { network, rules, services } of networks) {
+    const entry = entryOfNetwork(network)
+    file.set(network.name, entry)
+    if (rules.length > 0) entry.rules = []
+    if (services.length > 0) entry.services = {}
+    for (const rule of sortedBy(rules, describeRule)) yield void entry.rules!.push(entryOfRule(rule))
+    for (const service of sortedBy(services, ({ name }) => name)) {
+      entry.services![service.name] = entryOfService(service)
+      yield
     }
-    return [network.name, { ...entryOfNetwork(network), ...parts }]
-  })
-  return { networks: Object.fromEntries(networks) }
+    yield
+  }
 }
 
 /** Without its rules and services. Keys with their default are undefined. */

@@ -8,6 +8,8 @@ import { FEATURES, nodesWithout } from "../../model/features.ts"
 import type { Labels } from "../../model/labels.ts"
 import type { Problem } from "../../model/node.ts"
 import { hasServiceLabels, isServiceLabel, MEMBERSHIP_LABEL, withMembership } from "../../model/services/from-labels.ts"
+import type { RuleRecord } from "../../model/rules/rule.ts"
+import type { ServiceRecord } from "../../model/services/service.ts"
 import { labelSelectorText, parseSelector } from "../../model/services/selector.ts"
 import { STAGES } from "../../model/services/stages.ts"
 import { problemOfTenant } from "../../model/tenant.ts"
@@ -36,6 +38,9 @@ export class ContainerLabels {
   readonly #listeners = new Set<() => Promise<unknown>>()
   /** By the id of the endpoint. */
   readonly #omitted = new Map<string, Omitted>()
+  /** By id, those with a selector of a label. */
+  readonly #rules = new Map<string, RuleRecord>()
+  readonly #services = new Map<string, ServiceRecord>()
   /** The keys that services select. All values are stored, so a change of the selected value has no gap. */
   #selected = new Set<string>()
   /** `<network id> <key>` for each key that a rule names. */
@@ -60,16 +65,32 @@ export class ContainerLabels {
     const { catalog } = this.#o
     const hasChanged = (kind: string) => snapshot || changes.some(({ type }) => type === kind)
     if (hasChanged("node")) this.#isSupported = nodesWithout(catalog.nodes.values(), "services").length === 0
-    if (hasChanged("service") || hasChanged("rule")) this.#followSelectors()
+    if (this.#followRecords({ snapshot, changes })) this.#followSelectors()
     for (const id of this.#omitted.keys()) if (!catalog.endpoints.has(id)) this.#omitted.delete(id)
   }
 
+  /** True if a record that names a label has changed. */
+  #followRecords({ snapshot, changes }: Pick<ChangeBatch, "snapshot" | "changes">): boolean {
+    let hasChanged = snapshot
+    const follow = <T>(records: Map<string, T>, id: string, record: T | null, selectors: string[]) => {
+      const namesLabel = selectors.flatMap(labelKeyOf).length > 0
+      if (records.delete(id) || namesLabel) hasChanged = true
+      if (namesLabel) records.set(id, record!)
+    }
+    if (snapshot) for (const records of [this.#rules, this.#services]) records.clear()
+    for (const { type, id, value } of changes) {
+      if (type === "rule") follow(this.#rules, id, value, value ? [value.from, value.to] : [])
+      if (type === "service") follow(this.#services, id, value, value ? STAGES.map((stage) => stage(value).select) : [])
+    }
+    return hasChanged
+  }
+
   #followSelectors(): void {
-    const { catalog, clock } = this.#o
+    const { clock } = this.#o
     const [before, ofBoth] = [this.#selected.union(this.#ofRules), this.#ofBoth]
-    const rules = [...catalog.records("rules").values()]
+    const rules = [...this.#rules.values()]
     // The members of each stage of a change keep their labels.
-    const services = [...catalog.records("services").values()].flatMap((service) =>
+    const services = [...this.#services.values()].flatMap((service) =>
       STAGES.map((stage) => ({ networkId: service.networkId, select: stage(service).select })),
     )
     this.#selected = new Set(services.flatMap(({ select }) => labelKeyOf(select)))

@@ -62,7 +62,8 @@ export class Tombstones {
   recordDeletion(key: string, revision: number): void {
     this.recordChange(key)
     const folder = key.slice(0, key.lastIndexOf("/") + 1)
-    if (folder !== this.#lastReduced) for (const outer of foldersOf(folder)) this.#reduced.getOrInsert(outer, []).push(key)
+    if (folder !== this.#lastReduced)
+      for (const outer of foldersOf(folder)) this.#reduced.getOrInsert(outer, []).push(key)
     this.#lastReduced = folder
     if (++this.#deletions > TOMBSTONES_PER_COMMAND_MAX) return this.#raiseFloor(key, revision)
     this.#tombs.put(key, encodeRevision(revision))

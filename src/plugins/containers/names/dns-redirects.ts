@@ -58,8 +58,8 @@ export class DnsRedirects {
   readonly #timer: Timer
   /** Until then, the cached catalog may lack the newest endpoints. */
   #isSynced = false
-  /** The addresses of all services on port 53, as of the last batch. */
-  #dnsServices = ""
+  /** The services on port 53, by id. */
+  readonly #dnsServices = new Map<string, ServiceRecord>()
 
   constructor(options: Options) {
     this.#o = options
@@ -87,9 +87,14 @@ export class DnsRedirects {
   /** A service on port 53 gets its queries from the moment that its creation is acknowledged. */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     if (!snapshot && !changes.some(({ type }) => type === "service")) return
-    const before = this.#dnsServices
-    this.#dnsServices = dnsAddresses(this.#o.catalog.records("services").values()).join()
-    if (this.#dnsServices === before) return
+    const before = dnsAddresses(this.#dnsServices.values()).join()
+    if (snapshot) this.#dnsServices.clear()
+    for (const { type, id, value } of changes) {
+      if (type !== "service") continue
+      if (value && dnsAddresses([value]).length > 0) this.#dnsServices.set(id, value)
+      else this.#dnsServices.delete(id)
+    }
+    if (dnsAddresses(this.#dnsServices.values()).join() === before) return
     for (const [id, endpoints] of this.#endpointsByNamespace()) {
       if (id === null || this.#redirects.all.get(id)?.to !== "gateway") continue
       if (!this.#isIntact(id, endpoints)) this.#repair(id, endpoints)
