@@ -123,6 +123,12 @@ export class Bystanders {
     await until(() => node.status().kernel.inSync, `${node.name} is in sync`, PATIENCE_MS)
   }
 
+  /** For a node that is about to leave. */
+  async stopAsking(node: TestNode): Promise<void> {
+    await this.#clients.get(node)!.stop()
+    this.#clients.delete(node)
+  }
+
   #lookups(): Promise<Lookups[]> {
     return Promise.all(Array.from(this.#clients.values(), (client) => client.lookups()))
   }

@@ -6,9 +6,9 @@ import { problemSchema } from "../node.ts"
 import { featureOfOptions } from "../services/settings.ts"
 import { type ClusterFile, clusterFileSchema } from "./schema.ts"
 
-const FILE_NETWORKS_MAX = 256
+export const FILE_NETWORKS_MAX = 256
 /** Rules and services of all networks together. */
-const FILE_PARTS_MAX = 1_024
+export const FILE_PARTS_MAX = 1_024
 
 /** The body of `POST /api/v1/apply`. Without `name`, what it creates has no origin and nothing is its own. */
 export const applyRequestSchema = clusterFileSchema.extend({
