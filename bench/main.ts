@@ -4,6 +4,7 @@ import { join } from "node:path"
 import manifest from "../package.json"
 import { LAST_RELEASE } from "../test/compat/released.ts"
 import { ROOT } from "../test/support/environment.ts"
+import { apply } from "./apply.ts"
 import { attach } from "./attach.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
 import { compare, ROUNDS } from "./compare.ts"
@@ -58,7 +59,7 @@ import {
 const GROUPS: Record<string, Benchmark[]> = {
   "Connecting a workload": [firstPing, attach, workloads, runtimes, docker],
   Traffic: [throughput, ports, secure, nat, relay, dns],
-  Services: [services],
+  Services: [services, apply],
   Rules: [rules],
   "Start and memory": [daemon, lab],
   "Faults in a lab": [faults],
