@@ -1,5 +1,6 @@
 /** The contract of `Cluster`: files of networks, rules and services. */
 import { expect, test } from "bun:test"
+import { sortedBy } from "../../src/base/sort.ts"
 import { allRecords } from "../../src/cluster/records.ts"
 import { CatalogStream } from "../../src/cluster/stream/catalog-stream.ts"
 import { type ApplyRequest, changeText, unlistedText } from "../../src/model/file/apply.ts"
@@ -28,7 +29,11 @@ async function upgraded(harness: Harness, version = "0.3.0") {
   }
   const exported = () => {
     const file = new Map<string, NetworkEntry>()
-    fillFile(file, exportedNetworks(new CatalogStream(store).currentCatalog())).toArray()
+    const networks = exportedNetworks(new CatalogStream(store).currentCatalog())
+    fillFile(
+      file,
+      sortedBy(networks, ({ network }) => network.name),
+    ).toArray()
     return Object.fromEntries(file)
   }
   const idOf = (name: string) => allRecords(store, "networks").find((each) => each.name === name)!.id
