@@ -97,6 +97,7 @@ export function createParts(options: PartsOptions, calls: DataPlaneCalls): Parts
     offBecause: options.shortcutOffBecause,
     isAdditiveOnly,
     servicesOf: (id) => services.written(id),
+    pendingServices: (id) => services.pendingOn(id),
     rulesOf: (id) => filters.writtenRules(id),
   })
   const services: ServiceAddresses = new ServiceAddresses({

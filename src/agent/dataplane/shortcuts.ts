@@ -4,7 +4,7 @@
  */
 import { Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
-import { SerialJob, type Steps } from "../../base/steps.ts"
+import { SerialJob, type Steps, slowCall } from "../../base/steps.ts"
 import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
@@ -39,6 +39,8 @@ export interface ShortcutsOptions extends Pick<AgentContext, "catalog" | "kernel
   /** What the kernel has of a network; null while that is unknown. */
   servicesOf: (networkId: string) => ReadonlyMap<string, VirtualAddress> | null
   rulesOf: (networkId: string) => RuleGroups | null
+  /** Resolves when the kernel has all of `servicesOf`; null if it has. */
+  pendingServices: (networkId: string) => Promise<unknown> | null
 }
 
 interface Shortcut {
@@ -264,7 +266,10 @@ export class Shortcuts {
   }
 
   *#sweep(id: string, shortcut: Shortcut): Steps<void> {
-    const { catalog, kernel, servicesOf } = this.#o
+    const { catalog, kernel, servicesOf, pendingServices } = this.#o
+    // Until then the kernel may translate to former targets.
+    while (pendingServices(id)) yield* slowCall<unknown>({ blocking() {}, background: async () => pendingServices(id) })
+    if (this.#networks.get(id) !== shortcut) return
     const { isWritten, hasStaleEntries } = shortcut
     const services = servicesOf(id)
     if (!services) return this.#giveUp(id, "the network's other tables are not written")

@@ -12,6 +12,7 @@ import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, R
 import type { BatchSource } from "../../components.ts"
 import { DataPlane } from "../dataplane.ts"
 import { RECONCILE_INTERVAL_MS } from "../reconcile-timer.ts"
+import { SWEEP_DELAY_MS } from "../shortcuts.ts"
 
 const NS = hiddenNamespace(RED)
 const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
@@ -172,6 +173,18 @@ test("a large change is written in slices, with what follows meanwhile, and then
     true,
     0,
   ])
+})
+
+test("the shortcut keeps the former targets until a large change is written", async () => {
+  apply(manyServices("w1"))
+  await dataplane.settled()
+  const sweep = spyOn(kernel.shortcut, "sweep")
+  apply(manyServices("w2"))
+  clock.advance(SWEEP_DELAY_MS)
+  expect(sweep).not.toHaveBeenCalled()
+  await dataplane.settled()
+  await Bun.sleep(0)
+  expect(sweep).toHaveBeenCalled()
 })
 
 test("a large change that meets a damaged table repairs it, and nothing is written after the last service", async () => {

@@ -66,9 +66,14 @@ export class ServiceAddresses {
     return writes.length > 0 ? Promise.all(writes).then(() => this.#job.pending ?? undefined) : this.#job.pending
   }
 
+  /** The write or repair of the network's table that is under way. */
+  pendingOn(id: string): SlicedTable["pending"] {
+    return this.#networks.get(id)?.sliced.pending ?? null
+  }
+
   /** Await it after an attach: a large table is written in the background. Errors: service_rules_refused. */
   async awaitTables(endpoints: readonly EndpointRecord[]): Promise<void> {
-    const writes = endpoints.flatMap(({ networkId }) => this.#networks.get(networkId)?.sliced.pending ?? [])
+    const writes = endpoints.flatMap(({ networkId }) => this.pendingOn(networkId) ?? [])
     for (const { error } of await Promise.all(writes)) if (error) throw error
   }
 
@@ -151,7 +156,7 @@ export class ServiceAddresses {
     if (wasKnown || hasTable || !needsBridgeFilter(catalog, id)) this.#sweep(network)
   }
 
-  /** The addresses that the kernel translates, by VIP; null while that is unknown. */
+  /** The addresses that the kernel translates after `pendingOn`, by VIP; null while that is unknown. */
   written(id: string): ReadonlyMap<string, VirtualAddress> | null {
     return this.#networks.get(id)?.services.addresses ?? (hasServices(this.#o.catalog, id) ? null : NO_ADDRESSES)
   }
@@ -250,7 +255,7 @@ export class ServiceAddresses {
       void this.#job.request()
     }
     // The table would create the same entries again.
-    const write = this.#networks.get(network.networkId)?.sliced.pending
+    const write = this.pendingOn(network.networkId)
     if (write) void write.then(request)
     else request()
   }
