@@ -171,7 +171,7 @@ describeAsRoot("an owned table", () => {
         runBlocking(kernel.filter.difference(HOST_NAMESPACE, () => RULES, false))?.length === 0 ||
         runBlocking(kernel.filter.write(HOST_NAMESPACE, RULES)),
       "published ports": () => runBlocking(kernel.applyFirewall(FIREWALL)),
-      "ports of services": () => new IngressTable().apply(INGRESS),
+      "ports of services": () => runBlocking(new IngressTable().apply(INGRESS)),
       "limited nodes": () => kernel.tunnel.filterSenders(senders),
     }
 

@@ -130,6 +130,12 @@ export class Bystanders {
     expect(node.status().kernel).toMatchObject({ inSync: true, repairs })
   }
 
+  /** For a node that is about to leave. */
+  async stopAsking(node: TestNode): Promise<void> {
+    await this.#clients.get(node)!.stop()
+    this.#clients.delete(node)
+  }
+
   #lookups(): Promise<Lookups[]> {
     return Promise.all(Array.from(this.#clients.values(), (client) => client.lookups()))
   }
