@@ -43,3 +43,33 @@ test("closes the oldest at the limit, and others after a timeout; not authentica
   expect(gone).toEqual(["a full", "c timeout", "d timeout"])
   expect(timers.size).toBe(0)
 })
+
+test("is busy only while young connections fill it and members keep being authenticated", () => {
+  const { clock, advance } = manualClock()
+  const gate = new HandshakeLimiter({ maxConnections: 2, timeoutMs: 10_000, clock })
+  const arrive = () => gate.add(() => {})
+  const authenticate = (count: number) => Array.from({ length: count }, () => gate.authenticated())
+  const states: Record<string, boolean> = {}
+  arrive()
+  const known = arrive()
+  authenticate(15)
+  states.fewMembers = gate.isBusy
+  authenticate(1)
+  states.manyMembers = gate.isBusy
+  known()
+  states.room = gate.isBusy
+  advance(1_000)
+  arrive()
+  authenticate(16)
+  states.silentOldest = gate.isBusy
+  advance(1_000)
+  for (const _ of [1, 2]) arrive()
+  states.membersEarlier = gate.isBusy
+  expect(states).toEqual({
+    fewMembers: false,
+    manyMembers: true,
+    room: false,
+    silentOldest: false,
+    membersEarlier: false,
+  })
+})

@@ -49,15 +49,18 @@ export class ConnectionManager {
     })
   }
 
-  /** Registers a new connection; `destroy` closes it before its session has started. Null at the connection limit. */
+  /** Registers a new connection; `destroy` closes it before its session has started. Null if there is no room. */
   accept(destroy: () => void): IncomingConnection | null {
-    if (this.#closing || this.#connections.size >= this.#limits.connectionsMax) return null
+    if (this.#closing || this.#connections.size >= this.#limits.connectionsMax || this.#handshakes.isBusy) return null
     const connection = { end: (_: OvlError) => destroy(), peer: null as PeerIdentity | null }
     this.#connections.add(connection)
     const known = this.#handshakes.add((why) => connection.end(evictionError(why)))
     return {
       start: (wire, peer) => {
-        const session = this.#serve(wire, peer, known)
+        const session = this.#serve(wire, peer, () => {
+          known()
+          this.#handshakes.authenticated()
+        })
         connection.end = (error) => session.close(error)
         connection.peer = peer
       },
@@ -165,20 +168,45 @@ interface HandshakeLimiterOptions {
   clock: Clock
 }
 
+/** A listener is busy with members while it authenticates this many within BUSY_MS. */
+const BUSY_HANDSHAKES = 16
+const BUSY_MS = 1_000
+
 /** Why an unauthenticated connection is closed. */
 type EvictionReason = "full" | "timeout"
 
 /**
  * Limits the number and the duration of unauthenticated connections: those without a valid certificate, handshakes in
  * progress included. At the limit the oldest is closed; refusing the newest would allow anyone to lock the nodes out
- * with a few silent connections.
+ * with a few silent connections. The exception is `isBusy`.
  */
 export class HandshakeLimiter {
   readonly #options: HandshakeLimiterOptions
-  readonly #pending = new Map<symbol, { dismiss: (why: EvictionReason) => void; cancelTimer: () => void }>()
+  readonly #pending = new Map<
+    symbol,
+    { dismiss: (why: EvictionReason) => void; cancelTimer: () => void; since: number }
+  >()
+  /** When the last BUSY_HANDSHAKES members were authenticated, on the monotonic clock. */
+  readonly #authenticatedAt: number[] = []
 
   constructor(options: HandshakeLimiterOptions) {
     this.#options = options
+  }
+
+  /**
+   * True: refuse a new connection. The limit is reached by young connections, while members keep being authenticated, as
+   * when thousands have lost their server. Closing the oldest would then end nearly every handshake half-way.
+   */
+  get isBusy(): boolean {
+    const { maxConnections, clock } = this.#options
+    if (this.#pending.size < maxConnections || this.#authenticatedAt.length < BUSY_HANDSHAKES) return false
+    const oldest = this.#pending.values().next().value!
+    return clock.monotonic() - Math.min(oldest.since, this.#authenticatedAt[0]!) < BUSY_MS
+  }
+
+  /** Call when a member's connection is accepted. */
+  authenticated(): void {
+    if (this.#authenticatedAt.push(this.#options.clock.monotonic()) > BUSY_HANDSHAKES) this.#authenticatedAt.shift()
   }
 
   /**
@@ -189,7 +217,7 @@ export class HandshakeLimiter {
     if (oldest !== undefined && this.#pending.size >= this.#options.maxConnections) this.#evict(oldest, "full")
     const key = Symbol("connection")
     const cancelTimer = this.#options.clock.after(this.#options.timeoutMs, () => this.#evict(key, "timeout"))
-    this.#pending.set(key, { dismiss, cancelTimer })
+    this.#pending.set(key, { dismiss, cancelTimer, since: this.#options.clock.monotonic() })
     return () => this.#remove(key)
   }
 
