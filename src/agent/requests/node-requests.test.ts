@@ -1,9 +1,10 @@
-import { beforeEach, expect, test } from "bun:test"
+import { beforeEach, expect, spyOn, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { ADMINISTRATORS } from "../../base/shares.ts"
 import { RequestRelay } from "../../cluster/requests/adapter.ts"
-import { QUERY_ROUNDS } from "../../cluster/requests/rounds.ts"
+import { REQUESTS_WAIT_MS } from "../../cluster/requests/methods.ts"
+import { QUERY_ROUNDS, REQUEST_WAITERS_MAX } from "../../cluster/requests/rounds.ts"
 import { Catalog, type Change } from "../../model/catalog.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
 import { NodeRequests } from "./node-requests.ts"
@@ -112,4 +113,18 @@ test("a tenant's requests that hang hold up neither another tenant nor an admini
 test("the share is not sent while an older node is a member", () => {
   void a.of("acme").call(["b"], "ping", { b: [{} as never] })
   expect(Object.keys(relay.pendingFor("b").pings[0]!).sort()).toEqual(["asker", "round", "tasks"])
+})
+
+test("a node whose long poll finds no room at the leader does not poll after each heartbeat", async () => {
+  for (let n = 0; n < REQUEST_WAITERS_MAX; n++)
+    void relay.calls.awaitOrders({ nodeId: `n${n}`, waitMs: 10 * REQUESTS_WAIT_MS })
+  const calls = { ...relay.calls }
+  const polls = spyOn(calls, "awaitOrders")
+  const node = start("old", calls)
+  for (const ms of [0, 3_000, REQUESTS_WAIT_MS - 3_001, 1]) {
+    clock.advance(ms)
+    node.poll()
+    await Bun.sleep(0)
+  }
+  expect(polls).toHaveBeenCalledTimes(2)
 })

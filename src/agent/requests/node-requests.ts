@@ -6,7 +6,7 @@ import { messageOf } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
 import { ADMINISTRATORS } from "../../base/shares.ts"
 import { type NodeRequest, type Outcome, RequestAdapter, type RequestCalls } from "../../cluster/requests/adapter.ts"
-import type { PendingRequests } from "../../cluster/requests/methods.ts"
+import { type PendingRequests, REQUESTS_WAIT_MS } from "../../cluster/requests/methods.ts"
 import {
   REQUESTS,
   type RequestAnswer,
@@ -41,6 +41,8 @@ export class NodeRequests {
   /** Name and share of the requests that are being answered, by requester and round. */
   readonly #running = new Map<string, string>()
   #isPolling = false
+  /** On the monotonic clock. A poll that is refused after each heartbeat would cost the leader more than the heartbeat. */
+  #pausedUntil = Number.NEGATIVE_INFINITY
   #isClosed = false
 
   constructor(options: NodeRequestsOptions) {
@@ -134,7 +136,7 @@ export class NodeRequests {
 
   /** Begins to long-poll the leader, until that fails. Call with each heartbeat response too: it implies a leader. */
   poll(): void {
-    if (!this.#isPolling) void this.#poll()
+    if (!this.#isPolling && this.#o.clock.monotonic() >= this.#pausedUntil) void this.#poll()
   }
 
   /** Starts the handlers. The leader repeats a request until it has the report, so a running one is not started again. */
@@ -159,7 +161,8 @@ export class NodeRequests {
   async #poll(): Promise<void> {
     try {
       for (this.#isPolling = true; this.#isPolling && !this.#isClosed; ) {
-        const { pending, again } = await this.#wire.awaitRequests()
+        const { pending, again, isFull } = await this.#wire.awaitRequests()
+        if (isFull) this.#pausedUntil = this.#o.clock.monotonic() + REQUESTS_WAIT_MS
         this.#isPolling = again
         this.receive(pending)
       }

@@ -82,10 +82,10 @@ export class RequestAdapter {
     return (await this.#calls.readCapture({ asker: this.#nodeId, round, waitMs: STREAM_READ_WAIT_MS / 4, last })).chunks
   }
 
-  /** The long poll. `again` false: poll again after the next heartbeat. */
-  async awaitRequests(): Promise<{ pending: PendingRequests; again: boolean }> {
-    const { orders, again } = await this.#calls.awaitOrders({ nodeId: this.#nodeId, waitMs: REQUESTS_WAIT_MS })
-    return { pending: orders, again }
+  /** The long poll. `again` false: poll again after a heartbeat. `isFull`: the leader has no room for more polls. */
+  async awaitRequests(): Promise<{ pending: PendingRequests; again: boolean; isFull: boolean }> {
+    const { orders, again, isFull } = await this.#calls.awaitOrders({ nodeId: this.#nodeId, waitMs: REQUESTS_WAIT_MS })
+    return { pending: orders, again, isFull: isFull ?? false }
   }
 
   /** The reports of probes and pings have no place for a failure: the node then stays silent. */
@@ -138,7 +138,7 @@ export class RequestRelay {
   readonly calls: RequestCalls = {
     awaitOrders: async ({ nodeId, waitMs }) => {
       const again = await this.#waiters.wait(nodeId, waitMs)
-      return { again, orders: this.pendingFor(nodeId) }
+      return { again, orders: this.pendingFor(nodeId), ...(!again && this.#waiters.isFull && { isFull: true }) }
     },
     // Wakes no node: most probes run in the background, where heartbeats spread them over time.
     probeRound: async ({ asker, round, others, timeoutMs }) => {

@@ -52,12 +52,13 @@ const reports = { ...byTarget, answer: z.null(), repeatable: true }
 export const REQUEST_METHODS = {
   /**
    * Answers like a heartbeat, as soon as the node has a new request or after `waitMs`. `again` false: the node calls
-   * again after its next heartbeat. Servers of version 0.1 know neither this call nor those of queries and captures.
+   * again after its next heartbeat, or with `isFull` after REQUESTS_WAIT_MS. Servers of version 0.1 know neither this
+   * call nor those of queries and captures.
    */
   awaitOrders: method({
     ...byTarget,
     params: z.strictObject({ nodeId: id, waitMs: upTo(REQUESTS_WAIT_MS) }),
-    answer: z.object({ orders: pendingRequestsSchema, again: z.boolean() }),
+    answer: z.object({ orders: pendingRequestsSchema, again: z.boolean(), isFull: z.literal(true).optional() }),
     durationMs: ({ waitMs }) => waitMs,
   }),
   /** Errors: probe_busy (conflict) while the node has a round under way, probe_too_many. */

@@ -96,6 +96,7 @@ export class Rounds<Request, Report extends { nodeId: string; round: string }> {
   }
 
   pendingFor(nodeId: string): Request[] {
+    if (this.#rounds.size === 0) return []
     const open = this.#rounds.values().filter(({ pending }) => pending.has(nodeId))
     return [...Map.groupBy(open, ({ share }) => share).values()].flatMap((rounds) =>
       rounds.slice(0, this.#limits.perResponseMax).map(({ pending }) => pending.get(nodeId)!),
@@ -133,11 +134,15 @@ export class RequestWaiters {
     this.#clock = clock
   }
 
+  get isFull(): boolean {
+    return this.#waiting.size >= REQUEST_WAITERS_MAX
+  }
+
   /** Resolves when the node has a new request, or after `waitMs`. False: the node should not wait again at once. */
   wait(nodeId: string, waitMs: number): Promise<boolean> {
     this.#waiting.get(nodeId)?.(false)
     if (this.#missed.delete(nodeId)) return Promise.resolve(true)
-    if (this.#waiting.size >= REQUEST_WAITERS_MAX) return Promise.resolve(false)
+    if (this.isFull) return Promise.resolve(false)
     return new Promise((resolve) => {
       const end = (again: boolean) => {
         cancel()
