@@ -21,9 +21,9 @@ export type {
 /** Absent parameters or results are null on the wire and omitted in this type. */
 type Call<P, A> = (...params: P extends null ? [] : [params: P]) => Promise<A extends null ? void : A>
 
-/** The calls described in `rpc/methods.ts`, except the one that only servers make. */
+/** The calls described in `rpc/methods.ts`, except those that only servers make. */
 type Calls = {
-  [Name in keyof typeof METHODS as Exclude<Name, "reportsProgrammed" | "reportProgrammed">]: Call<
+  [Name in keyof typeof METHODS as Exclude<Name, "reportsProgrammed" | "reportProgrammed" | "announceNodes">]: Call<
     Params<Name>,
     Answer<Name>
   >
@@ -41,6 +41,7 @@ export interface Cluster extends Calls {
    * history does not reach back to that revision, else with an empty batch at `fromRevision`. A batch is empty where a
    * revision changed nothing that the subscriber receives. Without `interest` it receives everything. If the
    * store has lost `position`, that of the subscriber's last batch, the stream begins with a snapshot that says so.
+   * In a big cluster, a client receives changes of liveness with short ids: see `withWholeIds`.
    */
   follow(
     fromRevision: number,

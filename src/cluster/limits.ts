@@ -10,6 +10,8 @@ export const DECISION_QUEUE_MAX_CALLS = 8_192
 export const MEMBER_CHANGE_WAIT_MS = 3_000
 /** Reports of programmed revisions in one call to the leader. */
 export const REPORTS_PER_CALL_MAX = 4_096
+/** Heartbeats in one call to the leader. */
+export const HEARTBEATS_PER_CALL_MAX = 1_024
 /** How long the change of a service waits for the first checks of its members. */
 export const FIRST_CHECKS_WAIT_MS = 1_000
 /** How long it waits for a new selector or target to take effect: the longest check, and the commit. */

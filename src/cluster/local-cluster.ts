@@ -11,7 +11,7 @@ import type { Store } from "../store/store.ts"
 import { applyFile } from "./apply/apply.ts"
 import { recordedKey, reportKey } from "./authority/node-keys.ts"
 import { rotationDriver } from "./authority/rotation-driver.ts"
-import { renewCertificate, rotateAuthority, rotationProgress } from "./authority/rotation.ts"
+import { renewCertificate, rotationProgress } from "./authority/rotation.ts"
 import type { CatalogSubscription, Cluster, ClusterInfo, Interest } from "./cluster.ts"
 import { type ClusterContext, type ClusterRecord, clusterRecord } from "./context.ts"
 import { createEndpoints, removeEndpoints, updateEndpoints } from "./endpoints/endpoints.ts"
@@ -24,8 +24,8 @@ import { updateNetwork } from "./networks/update.ts"
 import { awaitChange } from "./nodes/await-change.ts"
 import { ConvergenceTracker } from "./nodes/convergence.ts"
 import { RequestRelay } from "./requests/adapter.ts"
-import { Heartbeats } from "./nodes/heartbeat.ts"
-import { admitInstance, NodeInstances } from "./nodes/instances.ts"
+import { LeaseGrace } from "./nodes/lease-grace.ts"
+import { type LivenessCalls, livenessCalls } from "./nodes/liveness-calls.ts"
 import { featureUnknownTo, join, serverAddresses } from "./nodes/join.ts"
 import { setNodeAccess, usesTenants } from "./nodes/node-access.ts"
 import { scopeOfNode, type TenantScope } from "./nodes/tenant-scope.ts"
@@ -46,7 +46,7 @@ import { createService, removeService, updateService } from "./services/services
 import { ServiceStager } from "./services/stager.ts"
 import { ServiceSweeper } from "./services/sweeper.ts"
 import { CatalogStream } from "./stream/catalog-stream.ts"
-import { StreamPacer } from "./stream/stream-pacer.ts"
+import type { StreamPacer } from "./stream/stream-pacer.ts"
 import { removeTenant } from "./tenants/removal.ts"
 import { createTenant, tenantUsage, updateTenant } from "./tenants/tenants.ts"
 import { OptimisticTransactions } from "./transactions.ts"
@@ -68,14 +68,18 @@ export interface OpenClusterOptions {
   /** How this server reaches another one. */
   reachOf?: ClusterContext["reachOf"]
   etcd?: ClusterContext["etcd"]
+  /** For tests. Default: BIG_CLUSTER_ABOVE_CLIENTS. */
+  bigAboveClients?: number | undefined
 }
 
 /** A server's `Cluster`, plus the methods that its peer handler and listener need. */
-export interface LocalCluster extends Cluster {
+export interface LocalCluster extends Cluster, Pick<LivenessCalls, "announceNodes"> {
   readonly record: ClusterRecord
   /** Shared by the streams to all other nodes. */
-  readonly pacer: StreamPacer
+  readonly pacer: Pick<StreamPacer, "flush">
   readonly clock: Clock
+  /** Whether this is a big cluster, as far as this server's store says. */
+  isBig(): boolean
   /** Whether a node is a member, as far as this server's store says. */
   isMember(nodeId: string): boolean
   /**
@@ -133,7 +137,7 @@ export interface LocalCluster extends Cluster {
 export function openCluster(options: OpenClusterOptions): LocalCluster {
   const { store, replication, clock, log, self } = options
   const record = clusterRecord(store)
-  const stream = new CatalogStream(store, replication.history)
+  const stream = new CatalogStream({ ...options, history: replication.history })
   const catalog = () => stream.currentCatalog()
   const context: ClusterContext = { ...options, catalog, transactions: new OptimisticTransactions(store, clock) }
   const convergence = new ConvergenceTracker(clock)
@@ -148,12 +152,14 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const stager = new ServiceStager(context, convergence)
   const rotation = rotationDriver(context)
   const tokenUses = new TokenUses(context)
+  const grace = new LeaseGrace(context, stream.size)
   const subscription = stream.subscribe(
     0,
     (batch) => {
       convergence.apply(batch)
       rememberRemoved(removed, batch)
       sessions.apply(batch)
+      grace.apply(batch)
       sweeper.apply(batch)
       stager.apply(batch)
       rotation.storeChanged()
@@ -166,7 +172,8 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     isSecureByDefault: () => clusterRecord(store).secureByDefault ?? false,
     featureUnknownTo: (version) => featureUnknownTo(store, version),
     clock,
-    pacer: new StreamPacer(clock),
+    pacer: stream.pacer,
+    isBig: () => stream.size.isBig,
     ...storedCalls(context),
     ...registryCalls(context),
     listTokens: async () => listTokens(context, tokenUses),
@@ -180,14 +187,14 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       return { lagging: lagging.map((nodeId) => nodeName(store, nodeId)) }
     },
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),
-    ...livenessCalls(context, requests),
+    ...livenessCalls(context, requests, grace),
     ...withLimitedNodes(requests.calls, { scopeOf, nameOf: (nodeId) => nodeName(store, nodeId), knowsShares }),
     follow: (fromRevision, onBatch, onEnd, interest, position, nodeId) =>
       stream.subscribe(
         fromRevision,
         onBatch,
         onEnd,
-        (nodeId ?? interest) ? { interest, nodeId: nodeId ?? self } : null,
+        (nodeId ?? interest) ? { interest, nodeId: nodeId ?? self, isRemote: nodeId !== undefined } : null,
         position,
       ),
     scopeOf,
@@ -212,6 +219,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     close: () => {
       subscription.close()
       sessions.close()
+      grace.close()
       sweeper.close()
       stager.close()
       rotation.close()
@@ -221,27 +229,6 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     },
   }
   return cluster
-}
-
-/** The calls that need the heartbeats. The first two answer with what other nodes have requested of the caller. */
-function livenessCalls(
-  context: ClusterContext,
-  requests: RequestRelay,
-): Pick<Cluster, "heartbeat" | "announceNode" | "rotateAuthority"> {
-  const heartbeats = new Heartbeats(context)
-  const instances = new NodeInstances(context.clock)
-  return {
-    heartbeat: async ({ nodeId }) => {
-      await heartbeats.receive(nodeId)
-      return requests.pendingFor(nodeId)
-    },
-    announceNode: async (params) => {
-      await admitInstance(context, instances, params)
-      await heartbeats.receive(params.nodeId)
-      return requests.pendingFor(params.nodeId)
-    },
-    rotateAuthority: (params) => rotateAuthority(context, heartbeats, params),
-  }
 }
 
 /** The calls that only need the store and Raft. */
@@ -317,6 +304,7 @@ function clusterInfo(
     index: store.status().index,
     servers,
     endpoints: stream.currentCatalog().endpoints.size,
+    ...(stream.size.isBig && { big: true }),
     ...(etcd && { etcd: { url: etcd.url, problems: etcd.problems() } }),
   }
 }

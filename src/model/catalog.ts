@@ -30,8 +30,8 @@ import type { ServiceRecord } from "./services/service.ts"
 /** The change of one record. `value` null: the record was removed. */
 export type Change =
   | { [P in Plural]: { type: KindOf<P>; id: string; value: RecordOf<P> | null } }[Plural]
-  /** A node's lease: alive while it holds one. */
-  | { type: "alive"; id: string; value: true | null }
+  /** A node's lease: alive while it holds one. `packed`: its short form between nodes, in a big cluster. */
+  | { type: "alive"; id: string; value: true | null; packed?: string }
 
 export function changeOf(plural: Plural, id: string, value: Identified | null): Change {
   return { type: resourceOf(plural).kind, id, value } as Change
@@ -39,7 +39,7 @@ export function changeOf(plural: Plural, id: string, value: Identified | null): 
 
 /** The feature that a node needs to apply the change; undefined where every release can. */
 export function featureOf({ type, value }: Change): FeatureUse | undefined {
-  const plural = pluralOf(type)
+  const plural = type === "alive" ? undefined : pluralOf(type)
   return plural && featureOfRecord(plural, value as Identified | null)
 }
 

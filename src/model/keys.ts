@@ -96,8 +96,9 @@ export const nodeAddressKey = (address: string): string => `ovl/node-addresses/$
 /** Hosts behind different NATs may have the same address, and a limited node may report any. */
 export const addressKeyOfNode = ({ id, address, nat, displaced, tenants }: NodeRecord): string =>
   nodeAddressKey(nat || displaced || tenants ? `${address}%${id}` : address)
+export const NODE_ACCESS_PREFIX = "ovl/node-access/"
 /** Written whenever the access of a member changes. Its catalog of an earlier revision has other tenants. */
-export const nodeAccessKey = (nodeId: string): string => `ovl/node-access/${nodeId}`
+export const nodeAccessKey = (nodeId: string): string => `${NODE_ACCESS_PREFIX}${nodeId}`
 /** The hash of a member's public key, and its part in a rotation of the authority. */
 export const nodeKeyKey = (nodeId: string): string => `ovl/node-keys/${nodeId}`
 export const aliveKey = (nodeId: string): string => `${ALIVE_PREFIX}${nodeId}`

@@ -166,6 +166,8 @@ export const statusViewSchema = z.object({
     nodes: z.int(),
     /** `embedded`, or the URL of etcd. Left out while no server answers. */
     store: z.string().optional(),
+    /** Only for a cluster of more than 1,000 clients that works as a big one. Left out while no server answers. */
+    big: z.literal(true).optional(),
   }),
   networks: z.int(),
   endpoints: z.int(),

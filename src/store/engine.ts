@@ -204,6 +204,16 @@ export class StoreEngine extends StateQueries implements Store {
     return lease
   }
 
+  async renewLeases(ids: readonly string[]): Promise<string[]> {
+    this.checkOpen()
+    await this.#confirmLeadership()
+    return ids.filter((id) => this.#leaseManager.renewLease(id) === null)
+  }
+
+  extendLeases(ids: Iterable<string>, ms: number): void {
+    for (const id of ids) this.#leaseManager.extend(id, ms)
+  }
+
   async revokeLease(id: string): Promise<void> {
     await this.#consensus.propose(revokeCommand(id, this.#now()))
   }

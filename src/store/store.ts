@@ -341,6 +341,10 @@ export interface Store extends StoreReads {
   grantLease(id: string, ttlMs: number): Promise<Lease>
   /** Rejects with `lease_unknown` (not_found). */
   renewLease(id: string): Promise<Lease>
+  /** Renews many with one confirmation of the leadership, and returns the unknown ids. Is not forwarded to the leader. */
+  renewLeases(ids: readonly string[]): Promise<string[]>
+  /** Lets leases expire `ms` later, unless they are renewed before. Does nothing on a server that does not lead. */
+  extendLeases(ids: Iterable<string>, ms: number): void
   /** Ends a lease and deletes its keys. Does nothing if it does not exist. */
   revokeLease(id: string): Promise<void>
   /** Sessions are not included. */

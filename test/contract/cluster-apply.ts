@@ -1,6 +1,7 @@
 /** The contract of `Cluster`: files of networks, rules and services. */
 import { expect, test } from "bun:test"
 import { allRecords } from "../../src/cluster/records.ts"
+import { systemClock } from "../../src/linux/system-clock.ts"
 import { CatalogStream } from "../../src/cluster/stream/catalog-stream.ts"
 import { type ApplyRequest, changeText, unlistedText } from "../../src/model/file/apply.ts"
 import { fileText, readClusterFile } from "../../src/model/file/cluster-file.ts"
@@ -26,7 +27,7 @@ async function upgraded(harness: Harness, version = "0.3.0") {
     expect([dry, store.revision]).toEqual([real, revision])
     return real
   }
-  const exported = () => fileOfCatalog(new CatalogStream(store).currentCatalog()).networks!
+  const exported = () => fileOfCatalog(new CatalogStream({ store, clock: systemClock }).currentCatalog()).networks!
   const idOf = (name: string) => allRecords(store, "networks").find((each) => each.name === name)!.id
   return { ...harness, apply, refusal, exported, idOf }
 }

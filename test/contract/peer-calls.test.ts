@@ -110,6 +110,10 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
     limited: OK,
   },
   reportProgrammed: { params: ({ nodeId }) => ({ nodeId, revision: 1 }), limited: OK },
+  announceNodes: {
+    params: () => ({ via: "0".repeat(64), announcements: [] }),
+    limited: ["server_only", "server_only"],
+  },
   reportsProgrammed: { params: () => ({ reports: [] }), limited: ["server_only", "server_only"] },
   heartbeat: { params: ({ nodeId }) => ({ nodeId }), limited: OK },
   announceNode: {

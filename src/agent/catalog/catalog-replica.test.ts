@@ -126,3 +126,10 @@ test("a cached catalog without the network of an own endpoint counts as synced o
   await Bun.sleep(0)
   expect([caughtUp, replica.covers("green"), follows.length]).toEqual([true, true, 2])
 })
+
+test("a short id of no node in the catalog makes it ask for a snapshot", () => {
+  const { follows, replica } = start()
+  follows[0]?.send(batch(5, true))
+  follows[0]?.send({ ...batch(6), changes: [{ type: "alive", id: "abcdef", value: true }] })
+  expect([follows.map((each) => each.from), replica.catalog.revision]).toEqual([[0, 0], 5])
+})

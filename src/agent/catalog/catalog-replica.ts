@@ -11,6 +11,7 @@ import { INTEREST_MAX_NETWORKS, SERVER_CALL_BUDGET_MS } from "../../base/limits.
 import { Catalog, type Change, type ChangeBatch } from "../../model/catalog.ts"
 import type { LogPosition } from "../../model/log-position.ts"
 import { snapshotOf } from "../../cluster/stream/interest-filter.ts"
+import { withWholeIds } from "../../cluster/stream/short-ids.ts"
 import type { CatalogSubscription, Interest } from "../../cluster/cluster.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { CatalogWaiters } from "./catalog-waiters.ts"
@@ -56,6 +57,9 @@ export interface CatalogReplicaOptions extends Pick<AgentContext, "cluster" | "c
   /** Further networks that a client follows. */
   alsoNeeded?: () => readonly string[]
 }
+
+/** A stream continues after the catalog's revision where it can, or begins with a snapshot in any case. */
+type Start = "revision" | "snapshot"
 
 export class CatalogReplica {
   readonly catalog = new Catalog()
@@ -202,14 +206,14 @@ export class CatalogReplica {
     this.#options.onBatch({ revision: this.catalog.revision, snapshot: false, changes }, "here")
   }
 
-  #follow(): void {
+  #follow(from: Start = "revision"): void {
     const interest = this.#interest()
     this.#requested = interest ? new Set(interest.networks) : null
     this.#requestedEpoch = this.#options.epoch?.() ?? 0
     const sameEpoch = this.#epoch === null || this.#epoch === this.#requestedEpoch
     const complete = interest !== undefined || this.#covered === null
     this.#follower = this.#options.cluster.follow(
-      sameEpoch && complete ? this.catalog.revision : 0,
+      sameEpoch && complete && from === "revision" ? this.catalog.revision : 0,
       (batch) => this.#receive(batch),
       (error) => this.#retry(error),
       interest,
@@ -217,10 +221,10 @@ export class CatalogReplica {
     )
   }
 
-  #restartStream(): void {
+  #restartStream(from?: Start): void {
     this.#retryTimer.cancel()
     this.#follower?.close()
-    this.#follow()
+    this.#follow(from)
   }
 
   /** Undefined: everything. */
@@ -244,8 +248,10 @@ export class CatalogReplica {
     ]
   }
 
-  #receive(received: ChangeBatch): void {
+  #receive(sent: ChangeBatch): void {
     if (this.#closed) return
+    const received = withWholeIds(sent, this.catalog.nodes)
+    if (received === null) return this.#restartStream("snapshot")
     this.following = true
     this.#failures = 0
     this.#lastError = null

@@ -182,3 +182,8 @@ test("a lost voter degrades, a failed client is only a problem", () => {
   expect(clientLost.health).toBe("ok")
   expect(clientLost.problems.map((each) => each.code)).toEqual(["node_failed"])
 })
+
+test("has `big` only where the server says that the cluster is", () => {
+  const info = { ...facts().info!, big: true } as const
+  expect([statusView(facts()).cluster.big, statusView(facts({ info })).cluster.big]).toEqual([undefined, true])
+})

@@ -96,6 +96,7 @@ export function statusView(facts: StatusFacts): StatusView {
       servers: [...catalog.nodes.values()].filter((node) => node.role === "server" && node.state === "member").length,
       nodes: [...catalog.nodes.values()].filter((node) => node.state === "member").length,
       ...(info && { store: info.etcd?.url ?? EMBEDDED }),
+      ...(info?.big && { big: true }),
     },
     networks: catalog.networks.size,
     endpoints: info?.endpoints ?? catalog.endpoints.size,

@@ -133,3 +133,10 @@ test("leave", async () => {
   })
   expect(JSON.parse((await ovl(["leave", "--json", "-q"], { client })).stdout)).toEqual({ left: true })
 })
+
+test("status says what is different in a big cluster", async () => {
+  const big = { ...STATUS, cluster: { ...STATUS.cluster, big: true } }
+  expect((await ovl(["status"], { client: { status: () => big } })).stdout).toContain(
+    "1 server\n            big cluster: after the loss of a server, a failed node is noticed up to 12 s later\n",
+  )
+})

@@ -24,6 +24,8 @@ export const status = defineCommand({
   },
 })
 
+const BIG_CLUSTER = "big cluster: after the loss of a server, a failed node is noticed up to 12 s later"
+
 /** Health, then problems with their hints, then facts. */
 export function statusText(view: StatusView, style: Style, nowMs: number): string {
   const { node, cluster, kernel } = view
@@ -44,6 +46,7 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
     ["node", `${node.name} (${roles}) at ${node.address}, ovl ${escapeControls(node.version)}`],
     ...(node.access ? [["access", accessText(node)] as [string, string]] : []),
     ["cluster", `${cluster.id}: ${plural(cluster.nodes, "node")}, ${plural(cluster.servers, "server")}`],
+    ...(cluster.big ? [["", BIG_CLUSTER] as [string, string]] : []),
     ["leader", `${cluster.leader ?? style.bad("none known")}, term ${cluster.term}, index ${cluster.index}`],
     ...storeLines(cluster),
     ["networks", String(view.networks)],

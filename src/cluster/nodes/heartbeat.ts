@@ -40,6 +40,13 @@ export class Heartbeats {
     if (!isRenewed) await markAlive(this.#context, nodeId, lease)
   }
 
+  /** As `receive`, for members that are alive. Returns those whose lease has expired meanwhile. Errors: not_leader. */
+  async renew(nodeIds: readonly string[]): Promise<string[]> {
+    for (const listener of this.#listeners) for (const nodeId of nodeIds) listener(nodeId)
+    const unknown = new Set(await this.#context.store.renewLeases(nodeIds.map(keys.nodeLease)))
+    return unknown.size === 0 ? [] : nodeIds.filter((id) => unknown.has(keys.nodeLease(id)))
+  }
+
   /** Waits for a heartbeat of each of the nodes. Returns those that have sent none within `timeoutMs`. */
   async silentAmong(nodeIds: readonly string[], timeoutMs: number): Promise<Set<string>> {
     const silent = new Set(nodeIds)

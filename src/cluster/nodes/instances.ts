@@ -66,22 +66,32 @@ export class NodeInstances {
    * alive. Errors: `node_running_elsewhere` (conflict).
    */
   async admit(announcement: Announcement, record: NodeState): Promise<void> {
-    // State from an earlier term as leader is outdated.
-    if (record.term !== this.#term) this.#known.clear()
-    this.#term = record.term
-    const known = this.#known.get(announcement.nodeId)
-    const hasRecentHeartbeat =
-      known !== undefined && this.#clock.monotonic() - known.lastHeartbeatAt < NODE_LEASE_TTL_MS
-    if (known?.current.instance === announcement.instance) return this.#accept(announcement, known)
-    if (known?.replaced === announcement.instance)
-      return this.#accept(announcement, { replaced: null, isContested: true })
-    if (!hasRecentHeartbeat && (!record.isAlive || announcement.address === record.address))
-      return this.#accept(announcement)
-    if (hasRecentHeartbeat && !known.isContested && isSameMachine(known.current, announcement))
-      return this.#accept(announcement, { replaced: known.current.instance, isContested: false })
+    if (this.admitAtOnce(announcement, record)) return
     const other = await this.#otherInstance(announcement)
     if (other) throw runningElsewhere(record.name, other, announcement)
     this.#accept(announcement, {}, true)
+  }
+
+  /** As `admit`, where that does not have to wait. False otherwise. */
+  admitAtOnce(announcement: Announcement, record: Omit<NodeState, "name">): boolean {
+    // State from an earlier term as leader is outdated.
+    if (record.term !== this.#term) this.#known.clear()
+    this.#term = record.term
+    const state = this.#stateAfter(announcement, record)
+    if (state) this.#accept(announcement, state)
+    return state !== null
+  }
+
+  /** Null where another instance may be alive. */
+  #stateAfter(announcement: Announcement, record: Omit<NodeState, "name">): Partial<Known> | null {
+    const known = this.#known.get(announcement.nodeId)
+    if (known?.current.instance === announcement.instance) return known
+    if (known?.replaced === announcement.instance) return { isContested: true }
+    if (known === undefined || this.#clock.monotonic() - known.lastHeartbeatAt >= NODE_LEASE_TTL_MS)
+      return !record.isAlive || announcement.address === record.address ? {} : null
+    return !known.isContested && isSameMachine(known.current, announcement)
+      ? { replaced: known.current.instance }
+      : null
   }
 
   #accept(current: Announcement, state: Partial<Known> = {}, hasWaited = false): void {

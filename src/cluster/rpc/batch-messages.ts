@@ -4,6 +4,7 @@
 import type { Clock } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
+import { packChanges, unpackRun } from "../stream/short-ids.ts"
 import { type FollowMessage, followMessageSchema } from "./schemas.ts"
 
 /** Changes in one message: about 0.5 MB, far below FRAME_MAX_BYTES. */
@@ -12,7 +13,10 @@ export const FOLLOW_MESSAGE_MAX_CHANGES = 1_024
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 /** The parts encoded so far. Subscribers with the same interest receive the same batch object, and share them. */
-const encoded = new WeakMap<ChangeBatch, Uint8Array[]>()
+const encoded = { packed: new WeakMap<ChangeBatch, Uint8Array[]>(), plain: new WeakMap<ChangeBatch, Uint8Array[]>() }
+
+/** `packed` is for subscribers that know the feature `big_cluster`. */
+export type Encoding = keyof typeof encoded
 
 /**
  * Sends the batches of one subscriber in order. A large batch is encoded one part in each turn of the event loop: the
@@ -21,12 +25,14 @@ const encoded = new WeakMap<ChangeBatch, Uint8Array[]>()
 export class BatchSender {
   readonly #clock: Clock
   readonly #send: (message: Uint8Array) => void
+  readonly #encoding: Encoding
   /** Empty except during a large batch. */
   readonly #queue: { batch: ChangeBatch; partsSent: number; onSent: () => void }[] = []
 
-  constructor(clock: Clock, send: (message: Uint8Array) => void) {
+  constructor(clock: Clock, send: (message: Uint8Array) => void, encoding: Encoding = "plain") {
     this.#clock = clock
     this.#send = send
+    this.#encoding = encoding
   }
 
   push(batch: ChangeBatch, onSent: () => void): void {
@@ -45,7 +51,7 @@ export class BatchSender {
       const isLast = isLastPart(batch, index)
       // Set first, so that the timer's shortest delay passes during the encoding.
       if (!isLast) this.#clock.after(0, () => this.#sendSome())
-      this.#send(encodedPart(batch, index))
+      this.#send(encodedPart(batch, index, this.#encoding))
       if (!isLast) return
       this.#queue.shift()
       onSent()
@@ -57,16 +63,17 @@ function isLastPart({ changes }: ChangeBatch, index: number): boolean {
   return (index + 1) * FOLLOW_MESSAGE_MAX_CHANGES >= changes.length
 }
 
-function encodedPart(batch: ChangeBatch, index: number): Uint8Array {
-  const parts = encoded.get(batch) ?? []
-  encoded.set(batch, parts)
-  parts[index] ??= encoder.encode(JSON.stringify(partOf(batch, index)))
+function encodedPart(batch: ChangeBatch, index: number, encoding: Encoding): Uint8Array {
+  const parts = encoded[encoding].get(batch) ?? []
+  encoded[encoding].set(batch, parts)
+  parts[index] ??= encoder.encode(JSON.stringify(partOf(batch, index, encoding)))
   return parts[index]
 }
 
-function partOf(batch: ChangeBatch, index: number): FollowMessage {
+function partOf(batch: ChangeBatch, index: number, encoding: Encoding): FollowMessage {
   const { revision, snapshot, opening, position } = batch
-  const changes = batch.changes.slice(index * FOLLOW_MESSAGE_MAX_CHANGES, (index + 1) * FOLLOW_MESSAGE_MAX_CHANGES)
+  const part = batch.changes.slice(index * FOLLOW_MESSAGE_MAX_CHANGES, (index + 1) * FOLLOW_MESSAGE_MAX_CHANGES)
+  const changes = encoding === "packed" ? packChanges(part) : part
   const last = isLastPart(batch, index)
   return { revision, snapshot, changes, last, ...(last && { opening, position }) }
 }
@@ -81,7 +88,9 @@ export function batchAssembler(
     const part = followMessageSchema.safeParse(parseJson(message))
     if (!part.success) return onInvalid(part.error.issues[0]?.message)
     const { revision, snapshot, last, opening, position } = part.data
-    changes.push(...(part.data.changes as Change[]))
+    for (const change of part.data.changes)
+      if (typeof change === "string") unpackRun(change, changes)
+      else changes.push(change as Change)
     if (!last) return
     const batch: ChangeBatch = {
       revision,

@@ -11,6 +11,7 @@ import type { Store } from "../../store/store.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { Cluster } from "../cluster.ts"
 import type { LocalCluster } from "../local-cluster.ts"
+import { HeartbeatGroups } from "./heartbeat-groups.ts"
 import { type Answer, type MethodName, METHODS, type Params } from "./methods.ts"
 import { callServer } from "./remote-cluster.ts"
 import { REPORTS_PER_CALL_MAX } from "../limits.ts"
@@ -33,6 +34,10 @@ export function leaderCluster(options: LeaderClusterOptions): LocalCluster {
   const route = new LeaderRoute({ isLeader: local.isLeader, replication, leader, clock })
   const reports = new ReportForwarder(options)
   const forward = callForwarder(options, route)
+  const heartbeats = new HeartbeatGroups(clock, {
+    many: (announcements) => forward("announceNodes", { via: replication.status().self, announcements }),
+    one: (announcement) => forward("announceNode", announcement),
+  })
   const names = (Object.keys(METHODS) as MethodName[]).filter((name) => METHODS[name].decidedBy !== "any")
   const calls = Object.fromEntries(
     names.map((name) => [name, (params: never = null as never) => forward(name, params)]),
@@ -42,6 +47,7 @@ export function leaderCluster(options: LeaderClusterOptions): LocalCluster {
     ...(calls as unknown as Cluster),
     reportProgrammed: (report) => reports.report(report),
     follow: local.follow,
+    announceNode: (params) => (local.isBig() ? heartbeats.announce(params) : forward("announceNode", params)),
     // Without a leader the last known tokens count: otherwise nothing could be read during that time.
     checkToken: async (params) => {
       if (replication.status().leader === null) return local.checkToken(params)

@@ -8,6 +8,7 @@ import * as z from "zod"
 import { ENDPOINTS_PER_CALL_MAX, NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import {
   FIRST_CHECKS_WAIT_MS,
+  HEARTBEATS_PER_CALL_MAX,
   STAGE_WAIT_MS,
   MEMBER_CHANGE_WAIT_MS,
   NETWORKS_MAX,
@@ -59,6 +60,13 @@ const serviceAnswer = z.object({ service: serviceRecordSchema, revision })
 const tenantAnswer = z.object({ tenant: tenantRecordSchema, revision })
 const { result, unreachable } = memberRecordSchema.shape
 const memberReportSchema = z.strictObject({ serviceId: id, endpointId: id, result, unreachable })
+const announcementSchema = z.strictObject({
+  nodeId: id,
+  /** 32 hexadecimal digits, random for each start of the daemon. */
+  instance: z.string().regex(/^[0-9a-f]{32}$/),
+  address: text,
+  bootId: text,
+})
 const memberChangeMs = () => MEMBER_CHANGE_WAIT_MS
 
 /** All writes answer with the revision that made them: wait for a replica to reach it before reading there. */
@@ -359,18 +367,23 @@ export const METHODS = {
    */
   announceNode: method({
     requires: "member",
-    params: z.strictObject({
-      nodeId: id,
-      /** 32 hexadecimal digits, random for each start of the daemon. */
-      instance: z.string().regex(/^[0-9a-f]{32}$/),
-      address: text,
-      bootId: text,
-    }),
+    params: announcementSchema,
     answer: pendingRequestsSchema,
     decidedBy: "leader",
     repeatable: true,
     nodes: ({ nodeId }) => [nodeId],
     durationMs: () => ANNOUNCE_MAX_MS,
+  }),
+  /**
+   * The heartbeats that the server `via` has collected. Renews the leases of the nodes that need nothing else. `declined`
+   * has the others, each of which needs `announceNode`. Needs the feature `big_cluster`.
+   */
+  announceNodes: method({
+    requires: "server",
+    params: z.strictObject({ via: id, announcements: z.array(announcementSchema).max(HEARTBEATS_PER_CALL_MAX) }),
+    answer: z.object({ declined: z.array(id) }),
+    decidedBy: "leader",
+    repeatable: true,
   }),
   ...REQUEST_METHODS,
   ...REGISTRY_METHODS,

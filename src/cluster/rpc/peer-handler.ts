@@ -3,7 +3,7 @@
  * `access.ts` decides what it may call.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { type Change, featureOf } from "../../model/catalog.ts"
+import { type Change, type ChangeBatch, featureOf } from "../../model/catalog.ts"
 import { creatorField } from "../../model/tokens.ts"
 import { hostOf } from "../../transport/address.ts"
 import type { CallContext, PeerHandler, PeerIdentity, Publisher } from "../../transport/peer.ts"
@@ -125,8 +125,9 @@ function publishChanges(
   const fromRevision = outdated.delete(peer.nodeId) ? 0 : params.fromRevision
   const endsMembership = (change: Change) =>
     change.type === "node" && change.id === peer.nodeId && change.value?.state !== "member"
-  const sender = new BatchSender(cluster.clock, (message) => publisher.send(message))
-  const paced = cluster.pacer.open(peer.nodeId, (batch) => {
+  const encoding = knowsFeature(peer.version, "big_cluster") ? "packed" : "plain"
+  const sender = new BatchSender(cluster.clock, (message) => publisher.send(message), encoding)
+  const send = (batch: ChangeBatch) => {
     const unknown = batch.changes.map(featureOf).find((use) => use && !knowsFeature(peer.version, use.feature))
     if (unknown) {
       outdated.set(peer.nodeId, unknown)
@@ -135,12 +136,11 @@ function publishChanges(
     sender.push(batch, () => {
       if (batch.changes.some(endsMembership)) publisher.end(notMember(peer.name))
     })
-  })
-  publisher.onClose(paced.close)
+  }
   publisher.onClose(() => sender.close())
   const subscription = cluster.follow(
     fromRevision,
-    paced.push,
+    send,
     (error) => publisher.end(error),
     params.interest,
     params.position,

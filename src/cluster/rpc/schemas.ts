@@ -236,6 +236,8 @@ export const clusterInfoSchema = z.object({
   servers: z.array(z.string()),
   /** Number of endpoints in the cluster. A client's catalog holds only some of them. */
   endpoints: z.int(),
+  /** Only for a big cluster: see `stream/cluster-size.ts`. */
+  big: z.literal(true).optional(),
   /** Unless the store is embedded: its URL and its faults, as the answering server has them. */
   etcd: z.object({ url: z.string(), problems: z.array(problemSchema) }).optional(),
 })
@@ -263,7 +265,8 @@ export type FollowParams = z.infer<typeof followParamsSchema>
 
 /**
  * Part of a batch of changes, as JSON in bytes. A large batch is sent in several parts, of which `last` marks the final
- * one. The changes themselves are not validated: they come from a server and there may be tens of thousands.
+ * one. The changes themselves are not validated: they come from a server and there may be tens of thousands. A text
+ * among them is a run of `stream/short-ids.ts`.
  */
 export const followMessageSchema = z.object({
   revision: revisionSchema,

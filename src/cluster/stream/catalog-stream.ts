@@ -3,16 +3,19 @@
  * replicated resources and the liveness of nodes. Everything else below `ovl/` (the authority's key, tokens,
  * indexes) never leaves the servers.
  */
-import { asOvlError, type OvlError } from "../../base/errors.ts"
+import type { Clock } from "../../base/clock.ts"
+import type { OvlError } from "../../base/errors.ts"
 import { Catalog, type Change, changeOf, type ChangeBatch } from "../../model/catalog.ts"
 import type { LogHistory, LogPosition } from "../../model/log-position.ts"
 import type { Entry, Store, Watch, WatchBatch } from "../../store/store.ts"
-import type { CatalogSubscription, Interest } from "../cluster.ts"
-import { ALIVE_PREFIX, idOf, nodeAccessKey, OVL_PREFIX } from "../../model/keys.ts"
-import { tenantsOfNode } from "../nodes/node-records.ts"
+import type { CatalogSubscription } from "../cluster.ts"
+import { ALIVE_PREFIX, idOf, NODE_ACCESS_PREFIX, OVL_PREFIX } from "../../model/keys.ts"
 import { decode, entriesWithPrefix } from "../records.ts"
-import { InterestFilter, LocatedBatch, snapshotNetworks, snapshotOf } from "./interest-filter.ts"
-import { TenantFilter } from "./tenant-filter.ts"
+import { ClusterSize } from "./cluster-size.ts"
+import { LocatedBatch, snapshotNetworks, snapshotOf } from "./interest-filter.ts"
+import { withShortId } from "./short-ids.ts"
+import { type PacedStream, type Receiver, StreamPacer } from "./stream-pacer.ts"
+import { Subscriber, type SubscriberSource, type SubscribingNode, type SubscriptionScope } from "./subscriber.ts"
 import { recordsPrefix, replicated } from "../../model/resources.ts"
 
 /** Snapshots that are kept for further subscribers until the next change. Each may be large. */
@@ -26,34 +29,30 @@ const CATALOG_PREFIXES = [...replicated("all"), null, ...replicated("network")].
   prefix: plural ? recordsPrefix(plural) : ALIVE_PREFIX,
 }))
 
-/** Limits what a subscriber receives. `nodeId` is the subscriber, whose own endpoints are always included. */
-export interface SubscriptionScope {
-  interest: Interest
-  nodeId: string
-}
-
-/** The node that subscribes. Without `interest` it receives the endpoints of all networks that it may see. */
-export interface SubscribingNode {
-  nodeId: string
-  interest?: Interest
-}
-
-interface SubscriberOptions {
-  fromRevision: number
-  position: LogPosition | undefined
-  onBatch: (batch: ChangeBatch) => void
-  onEnd: (error: OvlError) => void
-  /** Null: a part of this server, which receives everything. */
-  node: SubscribingNode | null
+export interface CatalogStreamOptions {
+  store: Store
+  clock: Clock
+  history?: LogHistory | undefined
+  /** For tests. Default: BIG_CLUSTER_ABOVE_CLIENTS. */
+  bigAboveClients?: number | undefined
 }
 
 /**
- * Serves any number of subscribers. Each revision is decoded once for all of them, and the catalog is kept in memory,
- * so that a thousand reconnecting nodes do not read the store a thousand times.
+ * Serves any number of subscribers from one watch of the store. Each revision is decoded once for all of them, and the
+ * catalog is kept in memory, so that a thousand reconnecting nodes do not read the store a thousand times.
  */
-export class CatalogStream {
+export class CatalogStream implements SubscriberSource {
   readonly store: Store
   readonly history: LogHistory | undefined
+  /** As of the last revision that was delivered. */
+  readonly size: ClusterSize
+  readonly pacer: StreamPacer
+  /** The subscribers that have caught up, and those of them that are not paced. */
+  readonly #started = new Set<Subscriber>()
+  readonly #local = new Set<Receiver>()
+  /** Open while a subscriber has caught up. */
+  #watch: Watch | null = null
+  #isDelivering = false
   readonly #catalog = new Catalog()
   /** By revision, in the order of decoding. */
   readonly #decoded = new Map<number, LocatedBatch>()
@@ -62,9 +61,11 @@ export class CatalogStream {
   readonly #snapshots = new Map<string, ChangeBatch>()
   #snapshotsAt = 0
 
-  constructor(store: Store, history?: LogHistory) {
+  constructor({ store, clock, history, bigAboveClients }: CatalogStreamOptions) {
     this.store = store
     this.history = history
+    this.size = new ClusterSize(bigAboveClients)
+    this.pacer = new StreamPacer(clock)
   }
 
   /**
@@ -78,16 +79,33 @@ export class CatalogStream {
     node: SubscribingNode | null = null,
     position?: LogPosition,
   ): CatalogSubscription {
-    const subscriber = new Subscriber(this, { fromRevision, position, onBatch, onEnd, node })
+    const stream = node?.isRemote ? this.pacer.open(node.nodeId, onBatch) : this.#unpaced(onBatch)
+    const output: PacedStream = {
+      push: stream.push,
+      start: (receiver) => {
+        this.#add(subscriber)
+        stream.start(receiver)
+      },
+      stop: () => {
+        this.#remove(subscriber)
+        stream.stop()
+      },
+      close: () => {
+        this.#remove(subscriber)
+        stream.close()
+      },
+    }
+    const subscriber = new Subscriber(this, { fromRevision, position, output, onEnd, node })
     subscriber.start()
     return subscriber
   }
 
   /** The first batch for a subscriber that is current up to `revision`, with the endpoints of its new networks. */
   resumption(revision: number, scope: SubscriptionScope | null): ChangeBatch {
-    const head = Math.max(revision, this.store.lastChange(OVL_PREFIX))
+    const catalog = this.currentCatalog()
+    const head = Math.max(revision, Math.min(catalog.revision, this.store.lastChange(OVL_PREFIX)))
     const networks = scope && [...scope.interest.networks]
-    const changes = scope ? this.currentCatalog().changesOn(scope.interest.fresh) : []
+    const changes = catalog.changesOn(scope?.interest.fresh ?? [])
     return this.#withPosition({ revision, snapshot: false, changes, opening: { head, networks } })
   }
 
@@ -110,12 +128,30 @@ export class CatalogStream {
     const known = this.#decoded.get(raw.revision)
     if (known) return known
     const changes = raw.events.map(({ key, entry }) => changeAt(key, entry)).filter((change) => change !== null)
-    const batch = this.#withPosition({ revision: raw.revision, snapshot: false, changes })
-    const located = new LocatedBatch(batch, this.#catalog)
-    this.#catalog.apply(located.batch)
+    const isNext = raw.revision > this.#catalog.revision
+    const batch = { revision: raw.revision, snapshot: false, changes: isNext ? this.#withShortIds(changes) : changes }
+    const newAccess = raw.events.flatMap(({ key, entry }) =>
+      entry && key.startsWith(NODE_ACCESS_PREFIX) ? [idOf(key, NODE_ACCESS_PREFIX)] : [],
+    )
+    const located = new LocatedBatch(this.#withPosition(batch), this.#catalog, newAccess)
+    if (isNext) this.#apply(located.batch)
     this.#keepDecoded(located)
     this.#snapshots.clear()
     return located
+  }
+
+  /** Only in a revision that changes no node, where it is plain which nodes a short id is unique among. */
+  #withShortIds(changes: Change[]): Change[] {
+    if (!this.size.isBig || changes.some(({ type }) => type === "node")) return changes
+    return changes.map((change) => {
+      const shortId = change.type === "alive" && this.size.shortId(change.id)
+      return shortId ? withShortId(change, shortId) : change
+    })
+  }
+
+  #apply(batch: ChangeBatch): void {
+    this.#catalog.apply(batch)
+    this.size.apply(batch)
   }
 
   #withPosition(batch: ChangeBatch): ChangeBatch {
@@ -133,125 +169,56 @@ export class CatalogStream {
     this.#decodedChanges += located.batch.changes.length || 1
   }
 
-  /** Each decoded revision is applied to the catalog. Without subscribers it falls behind and has to be read again. */
+  /**
+   * Each decoded revision is applied to the catalog. Without subscribers it falls behind and has to be read again. A
+   * subscriber that asks while it receives a revision gets that revision: the store may have applied several together.
+   */
   currentCatalog(): Catalog {
+    if (this.#isDelivering) return this.#catalog
     if (this.#catalog.revision === 0 || this.#catalog.revision < this.store.lastChange(OVL_PREFIX))
-      this.#catalog.apply(readCatalog(this.store))
+      this.#apply(readCatalog(this.store))
     return this.#catalog
   }
-}
 
-class Subscriber implements CatalogSubscription {
-  readonly #stream: CatalogStream
-  readonly #options: SubscriberOptions
-  readonly #scope: SubscriptionScope | null
-  readonly #accessKey: string
-  #filter: InterestFilter | null = null
-  #tenantFilter: TenantFilter | null = null
-  #watch: Watch | null = null
-  #lastRevision = 0
-  #closed = false
-
-  constructor(stream: CatalogStream, options: SubscriberOptions) {
-    this.#stream = stream
-    this.#options = options
-    const { nodeId = "", interest } = options.node ?? {}
-    this.#scope = interest ? { interest, nodeId } : null
-    this.#accessKey = nodeAccessKey(nodeId)
-  }
-
-  start(): void {
-    const { store } = this.#stream
-    const { fromRevision, onEnd } = this.#options
-    if (fromRevision <= store.revision && !this.#lacksPosition()) return this.#sendFirst()
-    // The subscriber is ahead of this server. It goes back only where the whole cluster did, after a recovery.
-    store.barrier().then(
-      () => this.#sendFirst(),
-      (error) => this.#closed || onEnd(asOvlError(error)),
-    )
-  }
-
-  close(): void {
-    this.#closed = true
-    this.#watch?.close()
-  }
-
-  #sendFirst(): void {
-    if (this.#closed) return
-    const [{ fromRevision }, { store }] = [this.#options, this.#stream]
-    if (this.#lacksPosition()) return this.#beginWithSnapshot(true)
-    const isKnown = fromRevision > 0 && fromRevision <= store.revision
-    const hasSameAccess = (store.get(this.#accessKey)?.modRevision ?? 0) <= fromRevision
-    // The history does not say to which tenant a removed record belonged.
-    if (isKnown && hasSameAccess && !this.#tenants()) this.#begin(this.#stream.resumption(fromRevision, this.#scope))
-    else this.#beginWithSnapshot()
-  }
-
-  #lacksPosition(): boolean {
-    const { position } = this.#options
-    return position !== undefined && this.#stream.history?.includes(position) === false
-  }
-
-  /** Undefined for a subscriber of all tenants. */
-  #tenants(): readonly string[] | undefined {
-    const { node } = this.#options
-    return node ? tenantsOfNode(this.#stream.store, node.nodeId) : undefined
-  }
-
-  #beginWithSnapshot(isRewound = false): void {
-    this.#watch?.close()
-    const tenants = this.#tenants()
-    this.#tenantFilter = tenants ? new TenantFilter(tenants) : null
-    const snapshot = this.#stream.snapshot(this.#scope)
-    this.#begin(isRewound ? { ...snapshot, opening: { ...snapshot.opening!, isRewound } } : snapshot)
-  }
-
-  /** Sends the first batch, then the changes after it. */
-  #begin(first: ChangeBatch): void {
-    const scope = this.#scope
-    const head = first.opening?.head ?? first.revision
-    if (scope) {
-      const networks = first.opening?.networks ?? scope.interest.networks
-      this.#filter = new InterestFilter({ ...scope.interest, networks }, scope.nodeId, head)
+  #unpaced(onBatch: (batch: ChangeBatch) => void): PacedStream {
+    let started: Receiver | null = null
+    const start = (receiver: Receiver) => {
+      started = receiver
+      this.#local.add(receiver)
     }
-    this.#send(first)
-    if (this.#closed) return
-    this.#watch = this.#stream.store.watch(
+    const stop = () => void (started && this.#local.delete(started))
+    return { push: onBatch, start, stop, close: stop }
+  }
+
+  /** The subscriber has every revision of the store. */
+  #add(subscriber: Subscriber): void {
+    this.#started.add(subscriber)
+    this.#watch ??= this.store.watch(
       OVL_PREFIX,
-      this.#watchFrom(first.revision),
-      (raw) => this.#onChange(raw),
-      (error) => this.#onWatchEnd(error),
+      this.store.revision,
+      (raw) => this.#deliver(raw),
+      (error) => {
+        this.#watch = null
+        for (const each of [...this.#started]) each.watchEnded(error)
+      },
     )
-    if (this.#closed) return this.#watch.close()
-    // Missed changes arrive in the microtask before this one. The head revision may have no catalog change.
-    queueMicrotask(() => {
-      const isBehind = this.#lastRevision >= first.revision && this.#lastRevision < head
-      if (!this.#closed && isBehind) this.#send({ revision: head, snapshot: false, changes: [] })
-    })
   }
 
-  #send(batch: ChangeBatch): void {
-    this.#lastRevision = batch.revision
-    this.#options.onBatch(this.#tenantFilter?.apply(batch) ?? batch)
+  #remove(subscriber: Subscriber): void {
+    if (!this.#started.delete(subscriber) || this.#started.size > 0) return
+    this.#watch?.close()
+    this.#watch = null
   }
 
-  #onChange(raw: WatchBatch): void {
-    if (this.#closed) return
-    const located = this.#stream.decode(raw)
-    if (raw.events.some(({ key, entry }) => entry && key === this.#accessKey)) return this.#beginWithSnapshot()
-    this.#send(this.#filter ? located.filteredFor(this.#filter) : located.batch)
-  }
-
-  #onWatchEnd(error: OvlError): void {
-    if (this.#closed) return
-    if (error.code === "compacted") this.#beginWithSnapshot()
-    else this.#options.onEnd(error)
-  }
-
-  /** The store's history may not reach back to `revision` even though the catalog has not changed since. */
-  #watchFrom(revision: number): number {
-    const { store } = this.#stream
-    return revision >= store.lastChange(OVL_PREFIX) ? store.revision : revision
+  #deliver(raw: WatchBatch): void {
+    const located = this.decode(raw)
+    this.#isDelivering = true
+    try {
+      for (const receiver of [...this.#local]) receiver.receive(located)
+      this.pacer.publish(located)
+    } finally {
+      this.#isDelivering = false
+    }
   }
 }
 

@@ -19,6 +19,15 @@ interface Location {
 /** The changes of one revision, with the location of each as far as it is known. */
 export class LocatedBatch {
   readonly batch: ChangeBatch
+  /** The nodes whose access the revision changes. */
+  readonly newAccess: readonly string[]
+  /** The changes that go to all subscribers. */
+  readonly forAll: Change[]
+  /** Whether one of those is more than the record or the liveness of a node. */
+  readonly isUrgentForAll: boolean
+  /** The nodes that need the revision at once, and the networks whose subscribers do. */
+  readonly nodeIds: Set<string>
+  readonly networkIds = new Set<string>()
   /** One for each change. Undefined: the change goes to all subscribers. */
   readonly #locations: (Location | undefined)[]
   /** By a digit for each change: 1 if it is selected. */
@@ -27,8 +36,9 @@ export class LocatedBatch {
   /**
    * `before` is the catalog without these changes. If it already has them, locations of removed endpoints are unknown.
    */
-  constructor(batch: ChangeBatch, before: Catalog) {
+  constructor(batch: ChangeBatch, before: Catalog, newAccess: readonly string[] = []) {
     this.batch = batch
+    this.newAccess = newAccess
     this.#locations = batch.changes.map((change) => {
       const plural = pluralOf(change.type)
       if (plural && resourceOf(plural).replicate === "network")
@@ -36,6 +46,13 @@ export class LocatedBatch {
       const isPrivate = before.revision < batch.revision && changesOnlyBootId(change, before)
       return isPrivate ? { nodeId: change.id, networkId: null } : undefined
     })
+    this.forAll = batch.changes.filter((_, index) => this.#locations[index] === undefined)
+    this.isUrgentForAll = !this.forAll.every(isOfNode)
+    this.nodeIds = new Set([...newAccess, ...this.forAll.filter(isOfNode).map(({ id }) => id)])
+    for (const location of this.#locations) {
+      if (location) this.nodeIds.add(location.nodeId)
+      if (location?.networkId) this.networkIds.add(location.networkId)
+    }
   }
 
   filteredFor(filter: InterestFilter): ChangeBatch {
@@ -48,6 +65,10 @@ export class LocatedBatch {
     if (this.#selections.size < SHARED_SELECTIONS_MAX) this.#selections.set(digits, selection)
     return selection
   }
+}
+
+export function isOfNode({ type }: Change): boolean {
+  return type === "node" || type === "alive"
 }
 
 /** No node reads the boot id of another one, and it changes with every reboot. */

@@ -52,6 +52,8 @@ export interface ServerOptions {
   ownAddresses: () => string[]
   /** False: connections to other servers are never relayed. */
   fallback?: boolean
+  /** For tests. Default: BIG_CLUSTER_ABOVE_CLIENTS. */
+  bigAboveClients?: number | undefined
   log: Log
   /** The store cannot be written any more; the daemon must stop. */
   onFailure: () => void
@@ -187,7 +189,7 @@ async function connectServers(options: ServerOptions, components: Components) {
 
 /** `store` and `cluster` forward to the leader; `local` decides on this server. */
 function openLeaderAccess(options: ServerOptions, mesh: ServerMesh, components: Components) {
-  const { identity, opened, log } = options
+  const { identity, opened, bigAboveClients, log } = options
   const { replication } = opened
   const etcd = etcdOf(options)
   const common = { replication, clock, log }
@@ -195,7 +197,7 @@ function openLeaderAccess(options: ServerOptions, mesh: ServerMesh, components: 
   components.add({ leaderLink: leader })
   const store = forwardingStore({ local: opened.store, replication, leader, clock })
   const reachOf = (id: string) => mesh.reachOf(id)
-  const local = openCluster({ ...common, store, random, self: identity.nodeId, reachOf, etcd })
+  const local = openCluster({ ...common, store, random, self: identity.nodeId, reachOf, etcd, bigAboveClients })
   const cluster = leaderCluster({ local, store, replication, leader, clock })
   components.add({ cluster })
   if (etcd) return { store, local, cluster }

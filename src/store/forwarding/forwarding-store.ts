@@ -39,7 +39,7 @@ import { onlyReads } from "../state/verbs.ts"
 /** Longest duration of a request on the leader, such as the deletion of millions of keys. */
 const FORWARD_TIMEOUT_MS = 30_000
 
-/** The methods that need no leader: they are those of the local store. */
+/** The methods that are not forwarded: they are those of the local store. */
 const SERVED_LOCALLY = [
   "get",
   "range",
@@ -58,6 +58,8 @@ const SERVED_LOCALLY = [
   "watch",
   "waitFor",
   "leases",
+  "renewLeases",
+  "extendLeases",
   "exportSnapshot",
 ] as const
 

@@ -50,3 +50,20 @@ test("ten times the leases, expiring a millisecond apart, take about as many che
   })
   expect(checks[1]).toBeLessThan(2 * checks[0]!)
 })
+
+test("an extension delays the expiry until the next renewal", () => {
+  const clock = new ManualClock()
+  const expired: string[] = []
+  const leases = new LeaseManager(clock, (gone) => void expired.push(...gone.map(({ id }) => id)))
+  leases.setLeading(true)
+  for (const id of ["renewed", "silent"]) {
+    leases.add(id, { ttlMs: 1_000, grantRevision: 1 }, false)
+    leases.extend(id, 10_000)
+  }
+  clock.advance(5_000)
+  leases.renewLease("renewed")
+  clock.advance(1_250)
+  expect(expired).toEqual(["renewed"])
+  clock.advance(5_000)
+  expect(expired).toEqual(["renewed", "silent"])
+})

@@ -72,6 +72,10 @@ export class LeaseManager {
     return this.#timers?.renew(id, false) ?? null
   }
 
+  extend(id: string, ms: number): void {
+    this.#timers?.extend(id, ms)
+  }
+
   /** Returns whether the session exists. One without a TTL needs no renewal. */
   renewSession(id: string): boolean {
     if (!this.#sessions.has(id) || this.#timers === null) return false

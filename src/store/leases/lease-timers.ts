@@ -71,7 +71,15 @@ export class LeaseTimers {
     const lease = this.#leases.get(id)
     if (lease?.isSession !== session || lease.isExpiring) return null
     lease.deadline = this.#deadline(lease.ttlMs)
+    // The deadline of an extended lease may have moved forward.
+    this.#scheduleCheck(lease.deadline)
     return { id, ttlMs: lease.ttlMs }
+  }
+
+  /** Delays the expiry, until the next renewal. */
+  extend(id: string, ms: number): void {
+    const lease = this.#leases.get(id)
+    if (lease) lease.deadline += ms
   }
 
   /** The expiry of these leases could not be committed: it is tried again a little later. */
@@ -95,7 +103,7 @@ export class LeaseTimers {
     return this.#clock.monotonic() + ttlMs + Math.min(ttlMs / 4, LEASE_GRACE_MAX_MS)
   }
 
-  /** Makes sure that expiries are checked at `time`. Renewals only delay deadlines, so one timer is enough. */
+  /** Makes sure that expiries are checked at `time`. One timer is enough: a check finds the next deadline. */
   #scheduleCheck(time: number): void {
     if (time >= this.#checkAt) return
     this.#checkAt = time

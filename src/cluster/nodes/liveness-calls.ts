@@ -1,0 +1,48 @@
+/** The calls that need the heartbeats. A heartbeat is answered with what other nodes have requested of its node. */
+import { rotateAuthority } from "../authority/rotation.ts"
+import type { Cluster } from "../cluster.ts"
+import type { ClusterContext } from "../context.ts"
+import type { RequestRelay } from "../requests/adapter.ts"
+import type { Answer, Params } from "../rpc/methods.ts"
+import { Heartbeats } from "./heartbeat.ts"
+import { admitInstance, NodeInstances } from "./instances.ts"
+import type { LeaseGrace } from "./lease-grace.ts"
+
+export interface LivenessCalls extends Pick<Cluster, "heartbeat" | "announceNode" | "rotateAuthority"> {
+  announceNodes(params: Params<"announceNodes">): Promise<Answer<"announceNodes">>
+}
+
+export function livenessCalls(context: ClusterContext, requests: RequestRelay, grace: LeaseGrace): LivenessCalls {
+  const heartbeats = new Heartbeats(context)
+  const instances = new NodeInstances(context.clock)
+  const hasRequests = (nodeId: string) => Object.values(requests.pendingFor(nodeId)).some(({ length }) => length > 0)
+  return {
+    heartbeat: async ({ nodeId }) => {
+      await heartbeats.receive(nodeId)
+      return requests.pendingFor(nodeId)
+    },
+    announceNode: async (params) => {
+      await admitInstance(context, instances, params)
+      await heartbeats.receive(params.nodeId)
+      return requests.pendingFor(params.nodeId)
+    },
+    // Reads nothing from the store.
+    announceNodes: async ({ via, announcements }) => {
+      const { nodes, alive } = context.catalog()
+      const { term } = context.replication.status()
+      const [admitted, declined]: [string[], string[]] = [[], []]
+      for (const announcement of announcements) {
+        const { nodeId } = announcement
+        const node = nodes.get(nodeId)
+        const isAlive = node?.state === "member" && alive.has(nodeId)
+        if (isAlive && instances.admitAtOnce(announcement, { address: node.address, isAlive, term }))
+          admitted.push(nodeId)
+        else declined.push(nodeId)
+      }
+      grace.heardThrough(via, admitted)
+      const expired = await heartbeats.renew(admitted)
+      return { declined: [...declined, ...expired, ...admitted.filter(hasRequests)] }
+    },
+    rotateAuthority: (params) => rotateAuthority(context, heartbeats, params),
+  }
+}

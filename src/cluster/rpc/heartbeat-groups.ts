@@ -1,0 +1,62 @@
+/** In a big cluster, each server collects the heartbeats of its clients and passes them to the leader in one call. */
+import type { Clock } from "../../base/clock.ts"
+import { asOvlError } from "../../base/errors.ts"
+import { HEARTBEATS_PER_CALL_MAX } from "../limits.ts"
+import type { Answer, Params } from "./methods.ts"
+
+/** The longest wait of a heartbeat for others. */
+export const HEARTBEAT_COLLECT_MS = 50
+
+type Announcement = Params<"announceNode">
+
+interface LeaderCalls {
+  many(announcements: Announcement[]): Promise<Answer<"announceNodes">>
+  one(announcement: Announcement): Promise<Answer<"announceNode">>
+}
+
+interface Group {
+  announcements: Announcement[]
+  /** The nodes that need a call of their own. */
+  declined: Promise<Set<string>>
+}
+
+export class HeartbeatGroups {
+  readonly #clock: Clock
+  readonly #leader: LeaderCalls
+  #open: Group | null = null
+
+  constructor(clock: Clock, leader: LeaderCalls) {
+    this.#clock = clock
+    this.#leader = leader
+  }
+
+  /** As `announceNode`. */
+  async announce(announcement: Announcement): Promise<Answer<"announceNode">> {
+    this.#open ??= this.#newGroup()
+    const { announcements, declined } = this.#open
+    if (announcements.push(announcement) === HEARTBEATS_PER_CALL_MAX) this.#open = null
+    if ((await declined).has(announcement.nodeId)) return this.#leader.one(announcement)
+    return { probes: [], pings: [], captures: [], queries: [] }
+  }
+
+  #newGroup(): Group {
+    const announcements: Announcement[] = []
+    const declined = new Promise<Set<string>>((resolve) => {
+      this.#clock.after(HEARTBEAT_COLLECT_MS, () => {
+        if (this.#open?.announcements === announcements) this.#open = null
+        resolve(this.#send(announcements))
+      })
+    })
+    return { announcements, declined }
+  }
+
+  async #send(announcements: Announcement[]): Promise<Set<string>> {
+    try {
+      return new Set((await this.#leader.many(announcements)).declined)
+    } catch (error) {
+      // The leader was taken back to an older release, and its record does not say so yet.
+      if (asOvlError(error).code === "method_unknown") return new Set(announcements.map(({ nodeId }) => nodeId))
+      throw error
+    }
+  }
+}

@@ -1,0 +1,179 @@
+/**
+ * One subscriber of the catalog: its first batch, the changes that it has missed, and its part of each later revision.
+ */
+import { asOvlError, type OvlError } from "../../base/errors.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
+import { nodeAccessKey, OVL_PREFIX } from "../../model/keys.ts"
+import type { LogHistory, LogPosition } from "../../model/log-position.ts"
+import type { Store, Watch, WatchBatch } from "../../store/store.ts"
+import type { CatalogSubscription, Interest } from "../cluster.ts"
+import { tenantsOfNode } from "../nodes/node-records.ts"
+import { InterestFilter, type LocatedBatch } from "./interest-filter.ts"
+import type { PacedStream, Receiver } from "./stream-pacer.ts"
+import { TenantFilter } from "./tenant-filter.ts"
+
+/** Limits what a subscriber receives. `nodeId` is the subscriber, whose own endpoints are always included. */
+export interface SubscriptionScope {
+  interest: Interest
+  nodeId: string
+}
+
+/** The node that subscribes. Without `interest` it receives the endpoints of all networks that it may see. */
+export interface SubscribingNode {
+  nodeId: string
+  interest?: Interest
+  /** It is another node than this server, so its stream is paced. */
+  isRemote?: boolean
+}
+
+/** What the subscribers of a server share. */
+export interface SubscriberSource {
+  readonly store: Store
+  readonly history: LogHistory | undefined
+  resumption(revision: number, scope: SubscriptionScope | null): ChangeBatch
+  snapshot(scope: SubscriptionScope | null): ChangeBatch
+  decode(raw: WatchBatch): LocatedBatch
+}
+
+interface SubscriberOptions {
+  fromRevision: number
+  position: LogPosition | undefined
+  output: PacedStream
+  onEnd: (error: OvlError) => void
+  /** Null: a part of this server, which receives everything. */
+  node: SubscribingNode | null
+}
+
+export class Subscriber implements CatalogSubscription, Receiver {
+  readonly nodeId: string
+  networks: readonly string[] | null = null
+  revision = 0
+  readonly #source: SubscriberSource
+  readonly #options: SubscriberOptions
+  readonly #scope: SubscriptionScope | null
+  #filter: InterestFilter | null = null
+  #tenantFilter: TenantFilter | null = null
+  /** Delivers the missed changes from the store's history. Null once the subscriber has caught up. */
+  #replay: Watch | null = null
+  #closed = false
+
+  constructor(source: SubscriberSource, options: SubscriberOptions) {
+    this.#source = source
+    this.#options = options
+    const { nodeId = "", interest } = options.node ?? {}
+    this.nodeId = nodeId
+    this.#scope = interest ? { interest, nodeId } : null
+  }
+
+  start(): void {
+    const { store } = this.#source
+    if (this.#options.fromRevision <= store.revision && !this.#lacksPosition()) return this.#sendFirst()
+    // The subscriber is ahead of this server. It goes back only where the whole cluster did, after a recovery.
+    store.barrier().then(
+      () => this.#sendFirst(),
+      (error) => this.#end(asOvlError(error)),
+    )
+  }
+
+  close(): void {
+    this.#closed = true
+    this.#stopReplay()
+    this.#options.output.close()
+  }
+
+  receive(located: LocatedBatch): void {
+    if (this.#closed || located.batch.revision <= this.revision) return
+    if (located.newAccess.includes(this.nodeId)) return this.#beginWithSnapshot()
+    this.#send(this.#filter ? located.filteredFor(this.#filter) : located.batch)
+  }
+
+  receiveHeld(batch: ChangeBatch): void {
+    this.#send(batch)
+  }
+
+  /** Call when the watch that delivers its revisions has ended. */
+  watchEnded(error: OvlError): void {
+    if (error.code === "compacted") this.#beginWithSnapshot()
+    else this.#end(error)
+  }
+
+  #end(error: OvlError): void {
+    if (this.#closed) return
+    this.close()
+    this.#options.onEnd(error)
+  }
+
+  #sendFirst(): void {
+    if (this.#closed) return
+    const [{ fromRevision }, { store }] = [this.#options, this.#source]
+    if (this.#lacksPosition()) return this.#beginWithSnapshot(true)
+    const isKnown = fromRevision > 0 && fromRevision <= store.revision
+    const hasSameAccess = (store.get(nodeAccessKey(this.nodeId))?.modRevision ?? 0) <= fromRevision
+    // The history does not say to which tenant a removed record belonged.
+    if (isKnown && hasSameAccess && !this.#tenants()) this.#begin(this.#source.resumption(fromRevision, this.#scope))
+    else this.#beginWithSnapshot()
+  }
+
+  #lacksPosition(): boolean {
+    const { position } = this.#options
+    return position !== undefined && this.#source.history?.includes(position) === false
+  }
+
+  /** Undefined for a subscriber of all tenants. */
+  #tenants(): readonly string[] | undefined {
+    return this.#options.node ? tenantsOfNode(this.#source.store, this.nodeId) : undefined
+  }
+
+  #beginWithSnapshot(isRewound = false): void {
+    if (this.#closed) return
+    this.#stopReplay()
+    this.#options.output.stop()
+    const tenants = this.#tenants()
+    this.#tenantFilter = tenants ? new TenantFilter(tenants) : null
+    const snapshot = this.#source.snapshot(this.#scope)
+    this.#begin(isRewound ? { ...snapshot, opening: { ...snapshot.opening!, isRewound } } : snapshot)
+  }
+
+  /** Sends the first batch, then the changes after it. */
+  #begin(first: ChangeBatch): void {
+    const scope = this.#scope
+    const head = first.opening?.head ?? first.revision
+    if (scope) {
+      const networks = first.opening?.networks ?? scope.interest.networks
+      this.networks = networks
+      this.#filter = new InterestFilter({ ...scope.interest, networks }, scope.nodeId, head)
+    }
+    this.#send(first)
+    if (this.#closed) return
+    const replay = this.#source.store.watch(
+      OVL_PREFIX,
+      this.#watchFrom(first.revision),
+      (raw) => this.receive(this.#source.decode(raw)),
+      (error) => this.watchEnded(error),
+    )
+    this.#replay = replay
+    // Missed changes arrive in the microtask before this one. The head revision may have no catalog change.
+    queueMicrotask(() => {
+      if (this.#replay !== replay) return
+      this.#stopReplay()
+      if (this.revision < head) this.#send({ revision: head, snapshot: false, changes: [] })
+      if (!this.#closed) this.#options.output.start(this)
+    })
+  }
+
+  #stopReplay(): void {
+    this.#replay?.close()
+    this.#replay = null
+  }
+
+  #send(batch: ChangeBatch): void {
+    this.revision = batch.revision
+    this.#options.output.push(this.#tenantFilter?.apply(batch) ?? batch)
+  }
+
+  /** The store's history may not reach back to `revision` even though the catalog has not changed since. */
+  #watchFrom(revision: number): number {
+    const { store } = this.#source
+    return revision >= store.lastChange(OVL_PREFIX) ? store.revision : revision
+  }
+}
