@@ -1,11 +1,12 @@
 /**
- * Client nodes. All use the product's connection, heartbeat and calls. An `AgentClient` runs the whole agent over a
+ * Client nodes. All use the product's connection, heartbeat, long poll and calls. An `AgentClient` runs the whole agent over a
  * kernel in memory; a `Follower` only receives the stream of changes and acknowledges it.
  */
 import { mkdirSync } from "node:fs"
 import { join } from "node:path"
 import { retryDelayMs } from "../../src/agent/catalog/catalog-replica.ts"
 import type { Identity } from "../../src/agent/host/identity.ts"
+import { NodeRequests } from "../../src/agent/requests/node-requests.ts"
 import { NodeAnnouncement } from "../../src/agent/servers/node-announcement.ts"
 import { silentLog as log } from "../../src/base/log.ts"
 import type { Cluster } from "../../src/cluster/cluster.ts"
@@ -14,9 +15,9 @@ import { openClientAccess } from "../../src/daemon/cluster-access.ts"
 import { NODE_HEARTBEAT_MS } from "../../src/daemon/cluster-sync.ts"
 import { Components } from "../../src/agent/components.ts"
 import { FakeKernel } from "../../src/kernel/fake/fake-kernel.ts"
-import type { ChangeBatch } from "../../src/model/catalog.ts"
+import { Catalog, type ChangeBatch } from "../../src/model/catalog.ts"
 import { hiddenNamespace } from "../../src/model/kernel/dataplane.ts"
-import { systemRandom as random } from "./adapters/clock.ts"
+import { systemClock as clock, systemRandom as random } from "./adapters/clock.ts"
 import { Host, sleep } from "./host.ts"
 import { type ClientLayout, identityOf, PEER_PORT } from "./layout.ts"
 
@@ -24,6 +25,9 @@ const UNDERLAY = {
   links: [{ name: "eth0", mtu: 1500, up: true }],
   routes: [{ dst: "default", via: "198.18.255.254", device: "eth0" }],
 }
+
+/** Only a node that makes requests reads its catalog. */
+const NO_RECORDS = new Catalog()
 
 export abstract class Client {
   readonly layout: ClientLayout
@@ -50,16 +54,25 @@ export abstract class Client {
       { identity, dataDir, servers: [], bind, announcement, log },
       new Components(log),
     )
-    void sendHeartbeats(announcement, cluster)
+    const requests = new NodeRequests({ nodeId: identity.nodeId, catalog: NO_RECORDS, cluster, clock, random, log })
+    void sendHeartbeats(announcement, cluster, requests)
     return cluster
   }
 }
 
 /** A failed heartbeat shows as a failed node. */
-async function sendHeartbeats(announcement: NodeAnnouncement, cluster: Cluster): Promise<never> {
+async function sendHeartbeats(
+  announcement: NodeAnnouncement,
+  cluster: Cluster,
+  requests: NodeRequests,
+): Promise<never> {
+  requests.poll()
   for (;;) {
     await sleep(NODE_HEARTBEAT_MS)
-    await announcement.heartbeat(cluster).catch(() => {})
+    await announcement.heartbeat(cluster).then(
+      () => requests.poll(),
+      () => {},
+    )
   }
 }
 
@@ -73,6 +86,11 @@ export class AgentClient extends Client {
 
   get isFollowing(): boolean {
     return this.#agent?.replica.following ?? false
+  }
+
+  /** The nodes that are alive in its catalog. */
+  get alive(): ReadonlySet<string> {
+    return this.#agent!.replica.catalog.alive
   }
 
   /** Resolves when it has fetched the catalog and programmed its kernel. */
@@ -119,11 +137,15 @@ export class Follower extends Client {
     this.host.after(delayMs, () => this.#follow(this.connect(this.layout.record.bootId)))
   }
 
+  powerOff(): void {
+    this.host.isOn = false
+    this.isFollowing = false
+  }
+
   /** Loses power and boots again. Resolves when the cluster has recorded its new boot id. */
   async reboot(downMs: number): Promise<void> {
     const { id, name } = this.layout.record
-    this.host.isOn = false
-    this.isFollowing = false
+    this.powerOff()
     await sleep(downMs)
     this.host = new Host(name)
     await this.host.run(async () => {

@@ -2,7 +2,7 @@
 import { heapStats } from "bun:jsc"
 import { NODE_HEARTBEAT_MS } from "../../src/daemon/cluster-sync.ts"
 import { ALIVE_PREFIX, idOf } from "../../src/model/keys.ts"
-import { allRecords } from "../../src/cluster/records.ts"
+import { allRecords, entriesWithPrefix } from "../../src/cluster/records.ts"
 import { catalogRevision } from "../../src/cluster/transactions.ts"
 import { AgentClient, type Client, Follower } from "./clients.ts"
 import { Host, sleep, timeUntil } from "./host.ts"
@@ -33,7 +33,7 @@ export class BigCluster {
   /** Starts servers, followers and agents in turn. Returns by how much each of them grew the heap. */
   async start(size: Size, directory: string): Promise<Results["memory"]> {
     const empty = heapBytes()
-    this.servers = await startServers(directory)
+    this.servers = await startServers(directory, size.bigAboveClients)
     const layouts = await populate(this.leader, size)
     const clusterId = this.leader.cluster.record.id
     this.agents = layouts.slice(0, size.agents).map((layout) => new AgentClient(layout, clusterId, directory))
@@ -52,9 +52,9 @@ export class BigCluster {
     }
   }
 
-  /** Time until all clients have the leader's present catalog. */
+  /** Time until all running clients have the leader's present catalog. */
   timeUntilEverywhere(revision = catalogRevision(this.leader.store)): Promise<number> {
-    const { clients } = this
+    const clients = this.clients.filter(({ host }) => host.isOn)
     return timeUntil(() => clients.every((each) => each.isFollowing && each.revision >= revision), SETTLE_TIMEOUT_MS)
   }
 
@@ -79,6 +79,12 @@ export class BigCluster {
       return !Bun.deepEquals(agent.remoteMacs(networkId).sort(), remote.map(({ mac }) => mac).sort())
     }
     return this.agents.filter((agent) => agent.layout.networkIds.some((id) => differs(agent, id))).length
+  }
+
+  /** Agents that take other nodes for alive than the store. Call it when they are up to date. */
+  wrongLiveness(): number {
+    const keys = Array.from(entriesWithPrefix(this.leader.store, ALIVE_PREFIX), ({ key }) => idOf(key, ALIVE_PREFIX))
+    return this.agents.filter(({ alive }) => alive.size !== keys.length || keys.some((id) => !alive.has(id))).length
   }
 
   /** They find a cluster in which they are alive already. Their heartbeats are spread evenly. */

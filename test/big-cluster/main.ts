@@ -1,7 +1,7 @@
-/** Simulates large clusters and prints what they cost: `make big-cluster`. See docs/operate/big-cluster.md. */
-import { type Results, resultTable, type Size } from "./results.ts"
+/** Simulates large clusters and prints what they cost: `make big-cluster`. Fails unless they carry their load. */
+import { failuresOf, type Results, resultTable, type Size } from "./results.ts"
 import { runSimulation } from "./run.ts"
-import { count, runHarness, text, type Values, wholeNumber } from "../support/harness.ts"
+import { count, flag, runHarness, text, type Values, wholeNumber } from "../support/harness.ts"
 
 const OPTIONS = {
   nodes: text("N,N", "client nodes of each simulation (1000,10000)"),
@@ -10,6 +10,7 @@ const OPTIONS = {
   "networks-per-node": count("networks of one node", 5, 1),
   endpoints: count("endpoints in all", 100_000, 1),
   "attaches-per-second": count("rate of attaches", 10, 1),
+  "kill-follower": flag("kill a server that does not lead, in place of the leader"),
 }
 
 async function main({ agents, networks, endpoints, ...options }: Values<typeof OPTIONS>): Promise<boolean> {
@@ -22,12 +23,15 @@ async function main({ agents, networks, endpoints, ...options }: Values<typeof O
       endpoints,
       attachesPerSecond: options["attaches-per-second"],
       isTimed: true,
+      lost: options["kill-follower"] ? "follower" : "leader",
     }),
   )
   const runs = new Map<number, Results>()
   for (const size of sizes) runs.set(size.nodes, await runSimulation(size))
   console.log(resultTable(runs))
-  return true
+  const failures = [...runs].flatMap(([nodes, results]) => failuresOf(results).map((what) => `${nodes} nodes: ${what}`))
+  for (const failure of failures) console.error(`big-cluster: ${failure}`)
+  return failures.length === 0
 }
 
 await runHarness({ name: "big-cluster", options: OPTIONS, run: main })

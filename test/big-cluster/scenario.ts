@@ -1,6 +1,7 @@
-/** The phases of a simulation: no changes, attaches, a new network, waves of reboots, and the loss of the leader. */
+/** The phases of a simulation: no changes, attaches, a new network, waves of reboots, and the loss of a server. */
 import { workloadKey } from "../../src/model/keys.ts"
 import { NODE_LEASE_TTL_MS } from "../../src/cluster/limits.ts"
+import { LEASE_GRACE_MS } from "../../src/cluster/nodes/lease-grace.ts"
 import { NODE_HEARTBEAT_MS } from "../../src/daemon/cluster-sync.ts"
 import { DEFAULT_TENANT } from "../../src/model/names.ts"
 import { median } from "../support/statistics.ts"
@@ -16,6 +17,8 @@ const WAVE_SHARE = 0.02
 const WAVE_MS = 1_000
 /** Long enough for a lease to expire. */
 const LEASE_EXPIRED_MS = NODE_LEASE_TTL_MS + 1_000
+/** By then every lease has expired that was not renewed since a server was killed, however it was extended. */
+const ALL_LEASES_EXPIRED_MS = 2 * NODE_LEASE_TTL_MS + LEASE_GRACE_MS
 
 export class Scenario {
   readonly #cluster = new BigCluster()
@@ -23,6 +26,7 @@ export class Scenario {
   readonly #say: (phase: string) => void
   #attaches = 0
   #failedAttaches = 0
+  #wrongLiveness = 0
 
   constructor(size: Size, say: (phase: string) => void) {
     this.#size = size
@@ -40,13 +44,15 @@ export class Scenario {
     const newNetworkMs = await this.#createNetwork("new")
     const waves = await this.#waves()
     const elections = cluster.leader.store.status().term - term
-    const failover = await this.#phase("failover", () => this.#failover())
+    const { furtherElections, ...failover } = await this.#failover()
+    await cluster.timeUntilEverywhere()
     const faults = {
-      elections,
+      elections: elections + furtherElections,
       falseFailures: cluster.falseFailures.size,
       failedAttaches: this.#failedAttaches,
       snapshots: cluster.followers.reduce((sum, { snapshots }) => sum + snapshots, 0),
       wrongKernels: cluster.wrongKernels(),
+      wrongLiveness: this.#wrongLiveness + cluster.wrongLiveness(),
     }
     return { memory, firstCatalogBytes, idle, attaches, newNetworkMs, waves, failover, faults }
   }
@@ -121,17 +127,28 @@ export class Scenario {
       await sleep(bootsMs)
       const recordedMs = await timeUntil(() => rebooting.size === 0, SETTLE_TIMEOUT_MS)
       const settledMs = recordedMs + (await this.#cluster.timeUntilEverywhere())
+      this.#wrongLiveness += this.#cluster.wrongLiveness()
       return { settledMs, worstAttachMs: Math.max(...(await attaches)) }
     })
   }
 
-  /** Continues until the nodes that found no other server in time have lost their leases. */
+  /** One client dies with the server. Continues until the nodes that found no other server have lost their leases. */
   async #failover() {
-    kill(this.#cluster.leader.host)
-    const leasesExpired = sleep(LEASE_EXPIRED_MS)
-    const electedMs = await timeUntil(() => this.#cluster.leader.cluster.isLeader(), SETTLE_TIMEOUT_MS)
-    const settledMs = electedMs + (await this.#createNetwork("after-failover"))
+    const cluster = this.#cluster
+    const { leader, agents } = cluster
+    const dead = cluster.followers.at(-1)!
+    const { id } = dead.layout.record
+    kill((this.#size.lost === "leader" ? leader : cluster.servers.find((server) => server !== leader)!).host)
+    cluster.rebooting.add(id)
+    dead.powerOff()
+    const leasesExpired = sleep(ALL_LEASES_EXPIRED_MS)
+    const noticed = timeUntil(() => agents.every(({ alive }) => !alive.has(id)), ALL_LEASES_EXPIRED_MS)
+    const { term, ...moved } = await this.#phase("failover", async () => {
+      const electedMs = await timeUntil(() => cluster.leader.cluster.isLeader(), SETTLE_TIMEOUT_MS)
+      const { term } = cluster.leader.store.status()
+      return { term, settledMs: electedMs + (await this.#createNetwork("after-failover")) }
+    })
     await leasesExpired
-    return { settledMs }
+    return { ...moved, failureNoticedMs: await noticed, furtherElections: cluster.leader.store.status().term - term }
   }
 }

@@ -28,13 +28,13 @@ export interface SimulatedServer extends Server {
 }
 
 /** Resolves when all of them vote. The first one is the leader. */
-export async function startServers(directory: string): Promise<SimulatedServer[]> {
-  const first = await startServer(nodeRecord(0), directory, null)
+export async function startServers(directory: string, bigAboveClients?: number): Promise<SimulatedServer[]> {
+  const first = await startServer(nodeRecord(0), directory, null, bigAboveClients)
   const servers = [first]
   while (servers.length < SERVERS) {
     const record = nodeRecord(servers.length)
     await addNodes(first, [record])
-    servers.push(await startServer(record, directory, first.cluster.record.id))
+    servers.push(await startServer(record, directory, first.cluster.record.id, bigAboveClients))
   }
   const allVote = () => first.localServer.status().members.filter(({ voter }) => voter).length === SERVERS
   if (!Number.isFinite(await timeUntil(allVote, START_TIMEOUT_MS))) throw new Error("the servers did not become voters")
@@ -65,7 +65,12 @@ async function addNodes({ host, store }: SimulatedServer, records: NodeRecord[])
 }
 
 /** `clusterId` null: the first server. */
-async function startServer(record: NodeRecord, parent: string, clusterId: string | null): Promise<SimulatedServer> {
+async function startServer(
+  record: NodeRecord,
+  parent: string,
+  clusterId: string | null,
+  bigAboveClients: number | undefined,
+): Promise<SimulatedServer> {
   const host = new Host(record.name)
   const dir = join(parent, record.name)
   mkdirSync(dir)
@@ -84,7 +89,7 @@ async function startServer(record: NodeRecord, parent: string, clusterId: string
   }
   const server = await host.run(() =>
     openServer(
-      { identity, opened: embedded, bind, dataDir: dir, ...addresses, log, onFailure, stopped },
+      { identity, opened: embedded, bind, dataDir: dir, ...addresses, log, onFailure, stopped, bigAboveClients },
       new Components(log),
     ),
   )
