@@ -51,8 +51,11 @@ export class KnownServers {
   #watchNodes(): void {
     if (this.#closed) return
     this.#wait = this.#options.store.waitFor({ prefix: recordsPrefix("nodes") }, () => {
-      this.update()
-      this.#watchNodes()
+      // The store may have applied further revisions, which `nodeRecords` gets next. Before that it would read all nodes.
+      queueMicrotask(() => {
+        if (!this.#closed) this.update()
+        this.#watchNodes()
+      })
     })
   }
 }
