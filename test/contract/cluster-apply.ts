@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test"
 import { sortedBy } from "../../src/base/sort.ts"
 import { allRecords } from "../../src/cluster/records.ts"
+import { systemClock } from "../../src/linux/system-clock.ts"
 import { CatalogStream } from "../../src/cluster/stream/catalog-stream.ts"
 import { type ApplyRequest, changeText, unlistedText } from "../../src/model/file/apply.ts"
 import { fileText, readClusterFile } from "../../src/model/file/cluster-file.ts"
@@ -29,7 +30,7 @@ async function upgraded(harness: Harness, version = "0.3.0") {
   }
   const exported = () => {
     const file = new Map<string, NetworkEntry>()
-    const networks = exportedNetworks(new CatalogStream(store).currentCatalog())
+    const networks = exportedNetworks(new CatalogStream({ store, clock: systemClock }).currentCatalog())
     fillFile(
       file,
       sortedBy(networks, ({ network }) => network.name),

@@ -163,11 +163,12 @@ test("a large change is written in slices, with what follows meanwhile, and then
   const change = spyOn(kernel.balancer, "change")
   apply(manyServices("w2", 1))
   apply(removal(198))
-  expect([change.mock.calls.length, kernel.balancer.swept, dataplane.kernelView(RED)!.inSync]).toEqual([0, [], false])
+  expect([change.mock.calls.length, kernel.balancer.swept]).toEqual([0, []])
+  expect((await dataplane.kernelView(RED))!.inSync).toBe(false)
   await dataplane.settled()
   const sizes = change.mock.calls.map(([, , after]) => after.addresses.length)
   expect([Math.max(...sizes) < 20, sizes.reduce((sum, size) => sum + size)]).toEqual([true, 99])
-  expect([table().length, kernel.balancer.swept[0], dataplane.kernelView(RED)!.inSync, repairs]).toEqual([
+  expect([table().length, kernel.balancer.swept[0], (await dataplane.kernelView(RED))!.inSync, repairs]).toEqual([
     99 * 64,
     NS,
     true,
