@@ -4,7 +4,7 @@ import { accessText } from "../render/node-access.ts"
 import type { Style } from "../render/style.ts"
 import { relativeTime, plural, alignedFacts, escapeControls } from "../render/text.ts"
 import { etcdUrl } from "../../model/store-url.ts"
-import { DEFAULT_TENANT } from "../../model/tenant.ts"
+import { DEFAULT_TENANT } from "../../model/name-rule.ts"
 import { explainedPath, pairText, pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 
