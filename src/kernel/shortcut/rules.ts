@@ -94,7 +94,10 @@ export function baseTable(isClosed: boolean, vxlan = VXLAN_NAME): Table {
     sets[`members${family}`] = [address]
     sets[`remote${family}`] = ["ether_addr", address]
     maps[`local${family}`] = { key: ["ether_addr", address], value: ["iface_index"] }
-    if (isClosed) for (const nameOf of [seenSet, openedSet]) expiringSets[nameOf("allowed", family)] = flowSet(family)
+    if (!isClosed) continue
+    // The keys of `local`: Linux 6.1 refuses a lookup in a map whose value is not used.
+    sets[`here${family}`] = ["ether_addr", address]
+    for (const nameOf of [seenSet, openedSet]) expiringSets[nameOf("allowed", family)] = flowSet(family)
   }
   if (isClosed) {
     sets.kept = ["inet_proto", "inet_service"]
@@ -139,6 +142,7 @@ export function contentsOf(part: ShortcutPart, isClosed: boolean, indexOf: (devi
     const macKey = `${mac.replaceAll(":", "").toLowerCase()}0000`
     for (const ip of addresses) setOf(contents, `${set}${familyOf(ip)}`).set(macKey + addressHex(ip), value)
     if (device === null) continue
+    for (const ip of isClosed ? addresses : []) setOf(contents, `here${familyOf(ip)}`).set(macKey + addressHex(ip), "")
     contents.chains.set(ingressChain(device), portRules(endpoint, isClosed))
     if (isClosed) contents.chains.set(egressChain(device), TO_LEARNING)
     for (const hook of hooksOf(device, isClosed)) contents.hooks.set(hook.name, hook)
@@ -240,7 +244,7 @@ function candidates(family: Family, generation: number): FirewallRule[] {
     rule([memberOf("kept", PROTOCOL_FIELDS[family], port)], ACCEPT, `${name} @kept accept`)
   const tag = (set: string) =>
     rule([memberOf(`${set}${family}`, ...destinationOf(family))], setPriority(candidateTag(generation)))
-  return [...hasOptions, isKept(DESTINATION_PORT, "dport"), isKept(SOURCE_PORT, "sport"), tag("remote"), tag("local")]
+  return [...hasOptions, isKept(DESTINATION_PORT, "dport"), isKept(SOURCE_PORT, "sport"), tag("remote"), tag("here")]
 }
 
 const TO_LEARNING = [rule([not(metaPriority(0))], goto("learn"))]
