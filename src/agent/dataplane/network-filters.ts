@@ -132,9 +132,11 @@ export class NetworkFilters {
     const added = batch.changes.flatMap(({ type, value }) => (type === "rule" && value?.networkId === id ? value : []))
     const hasPaused = yield* this.#parseInSlices(batch.snapshot ? [...this.#o.catalog.rulesOf(id)] : added)
     const { change, released } = rules.apply(hasPaused ? EVERYTHING : batch)
+    // The next owner of an address must pass the bridge once, whose record of flows outlasts the daemon.
+    const mustForget = released.length > 0 || change?.isNarrower === true
     try {
-      const write = () => this.#o.kernel.filter.change(hiddenNamespace(id), change!)
-      if (change) yield* this.#o.shortcuts.duringRulesWrite(id, rules.groups, change.isNarrower, write)
+      const write = () => (change ? this.#o.kernel.filter.change(hiddenNamespace(id), change) : atOnce(() => {}))
+      if (change || mustForget) yield* this.#o.shortcuts.duringRulesWrite(id, rules.groups, mustForget, write)
     } catch {
       // Another program may have changed the table. Any other cause fails the repair too, and is reported there.
       this.#written.delete(id)

@@ -197,3 +197,19 @@ test("an endpoint is one change, whatever the size of the network", () => {
     [NS, { endpoints }, { endpoints: [] }],
   ])
 })
+
+test("it forgets what was allowed to an address that is released, also if no rule names its endpoint", () => {
+  setNetwork({ closed: true })
+  apply({ type: "endpoint", id: REMOTE.id, value: null })
+  expect(kernel.shortcut.forgotten).toEqual([NS])
+})
+
+test("the endpoints of a large network are written in several turns, without those that have gone meanwhile", () => {
+  const many = Array.from({ length: 200 }, (_, at) => endpointRecord(at + 3, RED, NODE_2, `10.65.10.${at + 4}/24`))
+  for (const value of many) apply({ type: "endpoint", id: value.id, value })
+  setNetwork({ closed: true })
+  expect(table()!.length).toBeLessThan(many.length)
+  apply({ type: "endpoint", id: many.at(-1)!.id, value: null })
+  clock.advance(1)
+  expect(table()).toHaveLength(ENDPOINTS.length + many.length - 1)
+})

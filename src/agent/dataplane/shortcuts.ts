@@ -27,6 +27,8 @@ import { tableRow } from "./table-rows.ts"
 
 /** From a change that may leave unused targets, or entries in conntrack, until they are removed. */
 export const SWEEP_DELAY_MS = 30_000
+/** The frames of the others pass the bridge until a later turn has added them. */
+const ENDPOINTS_PER_TURN_MAX = 128
 
 type RuleGroups = RulesState["groups"]
 
@@ -49,6 +51,8 @@ interface Shortcut {
   isWritten: boolean
   /** By id. */
   endpoints: Map<string, ShortcutEndpoint>
+  /** Ids of the endpoints that the table still lacks. */
+  waiting: Set<string>
   targets: ShortcutTargets
   /** While conntrack is listed: the targets that remain after it. */
   nextTargets?: ShortcutTargets | undefined
@@ -67,6 +71,7 @@ export class Shortcuts {
   readonly #toSweepLater = new Set<string>()
   readonly #job = new SerialJob(() => this.#sweepAll())
   readonly #timer: Timer
+  readonly #nextTurn: Timer
 
   constructor(options: ShortcutsOptions) {
     this.#o = options
@@ -75,6 +80,7 @@ export class Shortcuts {
       this.#toSweepLater.clear()
       void this.#job.request()
     })
+    this.#nextTurn = new Timer(options.clock, () => this.#addWaiting())
   }
 
   /** Resolves when the shortcuts so far are written; null if they are. Never rejects. */
@@ -134,6 +140,7 @@ export class Shortcuts {
       isClosed,
       isWritten: false,
       endpoints: new Map(),
+      waiting: new Set(),
       targets: new ShortcutTargets(),
       keptPorts: keptPortsOf(this.#o.rulesOf(id) ?? []),
       hasStaleEntries: true,
@@ -146,12 +153,9 @@ export class Shortcuts {
   }
 
   #write(id: string, shortcut: Shortcut): void {
-    for (const endpointId of this.#endpointIds(id)) {
-      const endpoint = this.#endpointOf(id, endpointId)
-      if (endpoint) shortcut.endpoints.set(endpointId, endpoint)
-    }
     this.#o.kernel.shortcut.create(hiddenNamespace(id), stateOf(shortcut))
     shortcut.isWritten = true
+    this.#follow(id, shortcut, this.#endpointIds(id))
     this.#sweepLater(id)
   }
 
@@ -162,6 +166,7 @@ export class Shortcuts {
 
   close(): void {
     this.#timer.close()
+    this.#nextTurn.close()
     for (const id of [...this.#networks.keys()]) this.remove(id)
   }
 
@@ -179,14 +184,28 @@ export class Shortcuts {
     if (!shortcut.isWritten) return
     const [gone, added]: [ShortcutEndpoint[], ShortcutEndpoint[]] = [[], []]
     for (const endpointId of endpointIds) {
-      const [before, after] = [shortcut.endpoints.get(endpointId), this.#endpointOf(id, endpointId)]
+      const before = shortcut.endpoints.get(endpointId)
+      if (!before && added.length >= ENDPOINTS_PER_TURN_MAX) {
+        shortcut.waiting.add(endpointId)
+        continue
+      }
+      shortcut.waiting.delete(endpointId)
+      const after = this.#endpointOf(id, endpointId)
       if (Bun.deepEquals(before, after)) continue
       if (before) gone.push(before)
       if (after) added.push(after)
       if (after) shortcut.endpoints.set(endpointId, after)
       else shortcut.endpoints.delete(endpointId)
     }
+    if (shortcut.waiting.size > 0) this.#nextTurn.setUnlessPending(0)
     this.#change(id, shortcut, { endpoints: gone }, { endpoints: added })
+  }
+
+  #addWaiting(): void {
+    const [id, shortcut] = this.#networks.entries().find(([, { waiting }]) => waiting.size > 0) ?? []
+    if (!id || !shortcut) return
+    this.#attempt(id, () => this.#follow(id, shortcut, [...shortcut.waiting.values().take(ENDPOINTS_PER_TURN_MAX)]))
+    this.#nextTurn.set(0)
   }
 
   #endpointIds(id: string): string[] {
@@ -211,8 +230,8 @@ export class Shortcuts {
     this.#sweepLater(id)
   }
 
-  /** Runs `write`, after which the kernel has these rules. `isNarrower`: they may refuse what was allowed. */
-  *duringRulesWrite(id: string, groups: RuleGroups, isNarrower: boolean, write: () => Steps<void>): Steps<void> {
+  /** Runs `write`, after which the kernel has these rules. `mustForget`: they must judge every connection again. */
+  *duringRulesWrite(id: string, groups: RuleGroups, mustForget: boolean, write: () => Steps<void>): Steps<void> {
     if (this.#networks.get(id)?.isClosed === false) this.remove(id)
     const kept = keptPortsOf(groups)
     this.#setKeptPorts(id, (present) => present.union(kept))
@@ -224,7 +243,7 @@ export class Shortcuts {
       // Also if the write is abandoned between two slices.
       if (!isComplete) this.remove(id)
     }
-    if (isNarrower) this.#forgetAllowed(id)
+    if (mustForget) this.#forgetAllowed(id)
     this.#setKeptPorts(id, () => kept)
   }
 
