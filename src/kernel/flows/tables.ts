@@ -64,9 +64,9 @@ const CONFIRMED = 8
  */
 const NOT_FROM_WORKLOAD = 0x6f76_0000
 
-const EXCLUDE = setPriority(NOT_FROM_WORKLOAD)
-const IS_EXCLUDED = metaPriority(NOT_FROM_WORKLOAD)
-const IS_FIRST: Match = {
+export const EXCLUDE = setPriority(NOT_FROM_WORKLOAD)
+export const IS_EXCLUDED = metaPriority(NOT_FROM_WORKLOAD)
+export const IS_FIRST: Match = {
   text: ["ct status", "! confirmed"],
   netlink: (not) => nft.hasBits({ ct: "status" }, nft.hostOrder(CONFIRMED), !not),
 }

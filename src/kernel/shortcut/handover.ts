@@ -6,8 +6,9 @@
  * rules have allowed the segment in the role that its ports suggest. When the segment leaves the bridge, the shortcut
  * learns its client, server and port.
  *
- * Conntrack then misses the connection, so this table also remembers what was handed over, and resets what the rules
- * refuse of that later. Unlike the shortcut it outlasts the daemon.
+ * Conntrack then misses the connection, so this table also remembers what was handed over. When such a connection returns
+ * to the bridge, the table resets it if the rules refuse it, and otherwise keeps it from being counted again. Unlike the
+ * shortcut it outlasts the daemon.
  */
 import type { Family } from "../../model/addresses/ip.ts"
 import * as nft from "../../netlink/nft-rules.ts"
@@ -34,10 +35,12 @@ import {
   REJECT_TCP,
   rule,
   sequence,
+  setMark,
+  setPriority,
   toText,
   update,
 } from "../firewall/rule.ts"
-import { FAMILIES, flowSet } from "../flows/tables.ts"
+import { EXCLUDE, FAMILIES, flowSet, IS_EXCLUDED, IS_FIRST } from "../flows/tables.ts"
 import { IS_SWAPPED } from "../rules/connection-chains.ts"
 import { ALLOWED_MARK, REFUSAL_PRIORITY, REFUSED_MARK } from "../rules/marks.ts"
 import type { Table } from "../tables/table.ts"
@@ -54,6 +57,8 @@ const APPROVED = 0x0001_0000
 export const GENERATIONS = 0x1_0000
 export const candidateTag = (generation: number) => CANDIDATE + generation
 export const approvedTag = (generation: number) => CANDIDATE + APPROVED + generation
+/** Of a client's segment that `inet ovl_flows` has skipped. The shortcut records its time instead. */
+export const RETURNED_TAG = 0x6f77_0000
 
 /** Longer than the shortcut keeps an element, plus the 5 days for which conntrack keeps a silent connection. */
 const HANDED_TIMEOUT_MS = 7 * 86_400_000
@@ -65,6 +70,8 @@ const IS_CANDIDATE: Match = {
   netlink: (not) => nft.equalsMasked({ meta: "priority" }, nft.hostOrder(0xffff_0000), nft.hostOrder(CANDIDATE), not),
 }
 const APPROVE: Action = { text: "meta priority set meta priority | 1:0", netlink: () => nft.setPriorityBits(APPROVED) }
+/** The mark holds the tag while the priority is `EXCLUDE`. */
+const TAG_RETURNED = rule([metaMark(RETURNED_TAG)], sequence(setMark(0), setPriority(RETURNED_TAG)))
 
 /** Without an entry in conntrack, only these ports tell the rules and the recording of flows which end is the client. */
 export const PORTS_OF: Record<Role, Match[]> = {
@@ -98,6 +105,8 @@ export function handoverTable(): Table {
     chains: [
       { name: "approve", hook: "forward", priority: PRIORITY, rules: approvals() },
       { name: "resets", hook: "forward", priority: PRIORITY + 1, rules: resets() },
+      { name: "skip-flows", hook: "postrouting", priority: nft.IP_PRIORITY.filter - 1, rules: returns() },
+      { name: "tag-skipped", hook: "postrouting", priority: nft.IP_PRIORITY.filter + 1, rules: [TAG_RETURNED] },
     ],
   }
 }
@@ -126,6 +135,8 @@ function approvals(): FirewallRule[] {
   return [
     rule([not(IS_CANDIDATE)], ACCEPT),
     rule([not(metaMark(ALLOWED_MARK))], ACCEPT),
+    // `returns` must not find what this very segment has added.
+    rule([IS_FIRST], ACCEPT),
     ...FAMILIES.flatMap((family) => ROLES.flatMap((role) => approve(family, role))),
   ]
 }
@@ -141,4 +152,17 @@ function resets(): FirewallRule[] {
     rule([not(ctMark(0))], ACCEPT),
     ...FAMILIES.flatMap((family) => ROLES.map((role) => reset(family, role))),
   ]
+}
+
+/** `inet ovl_flows` takes each new entry of conntrack for a new connection, unless the segment has the priority `EXCLUDE`. */
+function returns(): FirewallRule[] {
+  const skip = (family: Family) => {
+    const [set, key] = [handedSet(family), connectionKey(family, "request")]
+    return rule(
+      [IS_FIRST, not(IS_EXCLUDED), network(family), ...PORTS_OF.request, TCP_ANSWER, memberOf(set, ...key)],
+      sequence(setMark(RETURNED_TAG), EXCLUDE, update(set, key)),
+      `skip a request of @${set}`,
+    )
+  }
+  return FAMILIES.map(skip)
 }

@@ -15,12 +15,13 @@ import {
 import { FIXED_TABLE_NAMES, RULES_TABLE } from "../../model/rules/tables.ts"
 import { BALANCER_TABLE } from "../../model/services/tables.ts"
 import { link } from "../../netlink/index.ts"
-import { FAMILY_INET } from "../../netlink/nfnetlink.ts"
-import { keyPart, readElements } from "../../netlink/nft-elements.ts"
+import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { keyPart, readElementsInSteps } from "../../netlink/nft-elements.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
 import { namespaceNotFound } from "../apply/errors.ts"
 import { allConnections, deleteConnections, ipOfHex, type TrackedConnection } from "../firewall/conntrack.ts"
 import { DNS_TABLE } from "../firewall/listener-lease.ts"
+import { CLIENT_PORTS } from "../firewall/matches.ts"
 import type { ShortcutDriver } from "../kernel.ts"
 import type { OpenNamespace } from "../namespace-sockets.ts"
 import { type Contents, merged } from "../tables/contents.ts"
@@ -109,7 +110,7 @@ export class LinuxShortcut implements ShortcutDriver {
   change(ns: NamespacePath, before: ShortcutPart, after: ShortcutPart): void {
     const installed = this.#require(ns)
     const gone = this.#contents(ns, installed, before)
-    // Before Linux 6.13, a chain ends with its device.
+    // In older kernels, such as 6.1, a chain ends with its device.
     for (const chain of [...gone.chains.keys()])
       if (!this.#in(ns, ({ ruleset }) => hasChain(ruleset.socket, baseTable(false), chain))) gone.chains.delete(chain)
     for (const { device } of before.endpoints ?? []) if (device !== null) installed.indexes.delete(device)
@@ -144,7 +145,7 @@ export class LinuxShortcut implements ShortcutDriver {
   }
 
   *sweep(ns: NamespacePath, families: readonly Family[], needsBridge: NeedsBridge | null): Steps<MemberPort[]> {
-    const isBypassed = needsBridge ? this.#bypassed(ns, families, needsBridge) : () => false
+    const isBypassed = needsBridge ? yield* this.#bypassed(ns, families, needsBridge) : () => false
     const translated = new Map<string, MemberPort>()
     const visit = (connection: TrackedConnection) => {
       const { protocol, replyAddress, replyPort: port, isTranslated } = connection
@@ -162,14 +163,15 @@ export class LinuxShortcut implements ShortcutDriver {
   }
 
   /** On a closed network, an entry is the only memory that a connection was allowed unless it was handed over. */
-  #bypassed(ns: NamespacePath, families: readonly Family[], needsBridge: NeedsBridge) {
-    const read = (family: Family) =>
-      this.#in(ns, ({ ruleset }) => readElements(ruleset.socket, FAMILY_INET, HANDOVER_TABLE, handedSet(family)))
-    const handed = this.#require(ns).isClosed ? families.map(read) : null
-    const wasHanded = (client: string, server: string, port: number) =>
-      handed?.some((set) => set.has(client + server + keyPart(PROTOCOL.tcp, 1) + keyPart(port, 2))) ?? true
+  *#bypassed(
+    ns: NamespacePath,
+    families: readonly Family[],
+    needsBridge: NeedsBridge,
+  ): Steps<(connection: TrackedConnection) => boolean> {
+    const wasHanded = this.#require(ns).isClosed ? yield* readHanded(ns, families) : () => true
     return ({ originalSource: from, originalSourcePort = 0, originalAddress: to, originalPort }: TrackedConnection) =>
-      (wasHanded(from, to, originalPort) || wasHanded(to, from, originalSourcePort)) &&
+      (wasHanded(from, originalSourcePort, to, originalPort) ||
+        wasHanded(to, originalPort, from, originalSourcePort)) &&
       !needsBridge(ipOf(from), originalSourcePort) &&
       !needsBridge(ipOf(to), originalPort)
   }
@@ -204,6 +206,22 @@ export class LinuxShortcut implements ShortcutDriver {
     if (result === null) throw namespaceNotFound(ns)
     return result.value
   }
+}
+
+/** Addresses in hexadecimal. */
+type WasHanded = (client: string, clientPort: number, server: string, port: number) => boolean
+
+function* readHanded(ns: NamespacePath, families: readonly Family[]): Steps<WasHanded> {
+  const socket = NetfilterSocket.open(ns)
+  const handed = new Set<string>()
+  try {
+    for (const family of families)
+      yield* readElementsInSteps(socket, FAMILY_INET, HANDOVER_TABLE, handedSet(family), (key) => handed.add(key))
+  } finally {
+    socket.release()
+  }
+  return (client, clientPort, server, port) =>
+    clientPort >= CLIENT_PORTS[0] && handed.has(client + server + keyPart(PROTOCOL.tcp, 1) + keyPart(port, 2))
 }
 
 function ipOf(hex: string): string {

@@ -45,6 +45,7 @@ import {
   connectionKey,
   PORTS_OF,
   PROTOCOL_FIELDS,
+  RETURNED_TAG,
   ROLES,
   type Role,
   type TcpField,
@@ -235,7 +236,7 @@ function recording(family: Family, deliver: Action): FirewallRule[] {
 
 /** Only a workload's segments: the recording of flows uses the priority of those from other nodes. */
 function candidates(family: Family, generation: number): FirewallRule[] {
-  const hasOptions = family === 4 ? [rule([not(payload("network", 0, [0x45]))], ACCEPT)] : []
+  const hasOptions = family === 4 ? [rule([not(HAS_PLAIN_HEADER[4])], ACCEPT)] : []
   const isKept = (port: nft.Field, name: string) =>
     rule([memberOf("kept", PROTOCOL_FIELDS[family], port)], ACCEPT, `${name} @kept accept`)
   const tag = (set: string) =>
@@ -246,9 +247,19 @@ function candidates(family: Family, generation: number): FirewallRule[] {
 const TO_LEARNING = [rule([not(metaPriority(0))], goto("learn"))]
 
 /** In the hook `egress`, kernels before 6.11 may look for the transport header 14 bytes too early. */
+function behindIpHeader(family: Family): TcpField {
+  return (offset, bytes) => ({ base: "network", offset: IP_HEADER_BYTES[family] + offset, bytes })
+}
+
+/** The header has no options or extensions, so `behindIpHeader` applies. */
+const HAS_PLAIN_HEADER: Record<Family, Match> = {
+  4: payload("network", 0, [0x45]),
+  6: payload("network", PROTOCOL_FIELDS[6].offset, [PROTOCOL.tcp]),
+}
+
 function learning(generation: number): FirewallRule[] {
   const learn = (family: Family, role: Role) => {
-    const tcp: TcpField = (offset, bytes) => ({ base: "network", offset: IP_HEADER_BYTES[family] + offset, bytes })
+    const tcp = behindIpHeader(family)
     const [client, server] = role === "request" ? [0, 2] : [2, 0]
     const within = (offset: number, [first, last]: readonly [number, number]): Match => ({
       text: [offset === 0 ? "sport" : "dport", `${first}-${last}`],
@@ -259,8 +270,15 @@ function learning(generation: number): FirewallRule[] {
       update(allowedSet(family, generation), connectionKey(family, role, tcp)),
     )
   }
+  const recordReturned = (family: Family) =>
+    rule(
+      [metaPriority(RETURNED_TAG), network(family), HAS_PLAIN_HEADER[family]],
+      update(seenSet("allowed", family), connectionKey(family, "request", behindIpHeader(family))),
+    )
+  const tags = [approvedTag(generation), candidateTag(generation), RETURNED_TAG]
   return [
     ...FAMILIES.flatMap((family) => ROLES.map((role) => learn(family, role))),
-    ...[approvedTag, candidateTag].map((tag) => rule([metaPriority(tag(generation))], setPriority(0))),
+    ...FAMILIES.map(recordReturned),
+    ...tags.map((tag) => rule([metaPriority(tag)], setPriority(0))),
   ]
 }

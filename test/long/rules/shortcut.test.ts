@@ -231,9 +231,13 @@ describeAsRoot("the shortcut", () => {
       await exchange()
       expect(await bridged(async () => expect(await exchange()).toEqual(["far", "far"]))).toEqual([0, 0])
     }
-    expect(entries(one, netns)).toBeGreaterThan(0)
-    await until(() => entries(one, netns) + entries(two, netns) === 0, "the entries are gone", 2 * SWEEP_DELAY_MS)
-    expect(flowsOf(server, "red").lines).toEqual(["web far 22/tcp allowed 2"])
+    // It stays in the bridge, and only its entry tells the client from the server.
+    await scripted(one, "web")(`flow = dial("${FAR[0]}", 22, 1000)`)
+    expect(entries(one, netns)).toBeGreaterThan(1)
+    const isSwept = () => entries(one, netns) <= 1 && entries(two, netns) <= 1
+    await until(isSwept, "the entries are gone", 2 * SWEEP_DELAY_MS)
+    for (const node of [one, two]) expect(inNetns(node, netns, "cat /proc/net/nf_conntrack")).toContain("sport=1000 ")
+    expect(flowsOf(server, "red").lines).toEqual(["web far 22/tcp allowed 3"])
   })
 
   test("counts each connection once: from one port, with a repeated SYN, and across a restart", async () => {
@@ -248,6 +252,34 @@ describeAsRoot("the shortcut", () => {
     await restart()
     await client(`for _ in range(30): dial("${FAR[0]}", 22).close()`)
     expect(flowsOf(server, "red")).toMatchObject({ complete: true, lines: ["web far 22/tcp allowed 52"] })
+  })
+
+  test("does not count an open connection again when it returns to the bridge, but notes its segment", async () => {
+    const { web, bridged } = await setUp("--closed", "rule add red --from web --to any --port 22")
+    const targets = tcp([...NEAR, ...FAR], 22)
+    for (const target of targets) await web.ask(target)
+    const client = scripted(one, "web")
+    let exchange = async () => [""]
+    expect(await bridged(async () => (exchange = await web.open(targets)))).toEqual([0, 0])
+    await client(`flow = dial("${FAR[0]}", 22)`)
+    server.ovl(`rule rm ${server.json<{ id: string }>("rule add red --from near --to far").id}`)
+    const lastOfFar = () => flowsOf(server, "red").flows.find(({ to }) => to === "far")!.last
+    const before = lastOfFar()
+    // The server does not read urgent data, so the client sends a single segment.
+    await client(`flow.send(b"?", socket.MSG_OOB)`)
+    expect(Date.parse(lastOfFar())).toBeGreaterThan(Date.parse(before))
+    expect(await exchange()).toEqual(["near", "near", "far", "far"])
+    expect(flowsOf(server, "red").lines.sort()).toEqual(["web far 22/tcp allowed 5", "web near 22/tcp allowed 4"])
+  })
+
+  test("lists the flow of an address's next owner after the daemon was killed", async () => {
+    await setUp("--closed", "rule add red --from any --to far --port 22")
+    await scripted(one, "near")(`talk(dial("${FAR[0]}", 22))`)
+    one.ovl("rm -f near")
+    const next = await ServicePeer.run(one, "next", `--network red --ip ${NEAR[0]}`, [])
+    await next.ask([FAR[0], 22, "tcp"])
+    await restart("SIGKILL")
+    expect(flowsOf(server, "red").lines).toContain("next far 22/tcp allowed 1")
   })
 
   test("learns nothing from the replies to a client with a low port", async () => {
