@@ -36,16 +36,18 @@ describeAsRoot("the shortcut", () => {
         for (const answer of await web.ask(target, 3)) expect(answer).toMatch(/^(near|far) /)
     })
 
-  test("takes everything but a service's own traffic, and that on the member's node", async () => {
+  test("takes all TCP but a service's own, and that on the member's node", async () => {
     expect(nodes[0].status().forwarding).toBeUndefined()
     const vips = VIP.map((vip) => `--vip ${vip}`).join(" ")
     nodes[0].ovl(`service create api --network red --select far --port 80:8080 --port 80:8080/udp --check none ${vips}`)
     await hasShortcut(nodes, "red")
     expect(nodes[0].ovl("status")).toMatch(/^frames +by the shortcut: red$/m)
-    expect(await bridged([...targetsOf(NEAR, 8080), ...targetsOf(FAR, 22)])).toEqual([0, 0])
+    expect(await bridged([...targetsOf(NEAR, 8080), ...tcpOnly(targetsOf(FAR, 22))])).toEqual([0, 0])
+    // A datagram passes the bridge of the node that receives it.
+    expect(await bridged([[FAR[0]!, 22, "udp"]])).toEqual([3, 3])
     for (const target of [...targetsOf(VIP, 80), ...targetsOf(FAR, 8080)]) {
       const [atClient, atMember] = await bridged([target])
-      expect([atClient! >= 6, atMember], target.join()).toEqual([true, 0])
+      expect([atClient! >= 6, atMember], target.join()).toEqual([true, target[2] === "udp" ? 3 : 0])
     }
   })
 

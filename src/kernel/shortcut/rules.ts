@@ -65,6 +65,11 @@ type Chains = [name: string, rules: FirewallRule[]][]
 
 /** Then a segment passes the rules again, which renews the memory of `inet ovl_handover`. */
 const ALLOWED_TIMEOUT_MS = 86_400_000
+/**
+ * Of frames from other nodes. `fwd` leaves a wrong sum in a packet with CHECKSUM_COMPLETE. TCP then verifies the segment
+ * again, but UDP drops the datagram if the kernel has computed that sum (`udp4_csum_init` in net/ipv4/udp.c).
+ */
+const REMOTE_PROTOCOLS = [PROTOCOL.tcp]
 const IP_HEADER_BYTES = { 4: 20, 6: 40 } as const
 const SEQUENCE_NUMBER: nft.Field = { base: "transport", offset: 4, bytes: 4 }
 const TCP_FLAGS: nft.Field = { base: "transport", offset: 13, bytes: 1 }
@@ -115,7 +120,7 @@ export function sharedContents(settings: Settings): Contents {
   const { isClosed, generation } = settings
   const chains: Chains = [
     ...FAMILIES.flatMap((family) => (isClosed ? closedChains(family, settings) : openChains(family, settings))),
-    [ingressChain(VXLAN_NAME), FAMILIES.flatMap((family) => entries(family, isClosed, [], `remote-${family}`))],
+    [ingressChain(VXLAN_NAME), FAMILIES.flatMap((family) => entries(family, REMOTE_PROTOCOLS, [], `remote-${family}`))],
   ]
   if (!isClosed) return { chains: new Map(chains), elements: new Map() }
   chains.push(["learn", learning(generation)], [egressChain(VXLAN_NAME), TO_LEARNING])
@@ -149,15 +154,16 @@ export function contentsOf(part: ShortcutPart, isClosed: boolean, indexOf: (devi
 
 /** Frames with another source are left to the bridge's rules against spoofing. */
 function portRules({ mac, addresses }: ShortcutEndpoint, isClosed: boolean): FirewallRule[] {
+  const protocols = isClosed ? [PROTOCOL.tcp] : [PROTOCOL.tcp, PROTOCOL.udp]
   return addresses.flatMap((ip) =>
-    entries(familyOf(ip), isClosed, [etherSaddr(mac), saddr(ip)], `local-${familyOf(ip)}`),
+    entries(familyOf(ip), protocols, [etherSaddr(mac), saddr(ip)], `local-${familyOf(ip)}`),
   )
 }
 
-/** Only whole packets of TCP, and on an open network of UDP. */
-function entries(family: Family, isClosed: boolean, source: Match[], chain: string): FirewallRule[] {
+/** Only whole packets. */
+function entries(family: Family, protocols: number[], source: Match[], chain: string): FirewallRule[] {
   const isWhole = family === 4 ? [not(IS_FRAGMENT)] : []
-  return (isClosed ? [PROTOCOL.tcp] : [PROTOCOL.tcp, PROTOCOL.udp]).map((protocol) =>
+  return protocols.map((protocol) =>
     rule(
       [network(family), payload("network", PROTOCOL_FIELDS[family].offset, [protocol]), ...source, ...isWhole],
       goto(chain),

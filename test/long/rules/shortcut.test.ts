@@ -12,6 +12,7 @@ import { bridgedFrames, forwardingOf, hasShortcut } from "../../support/shortcut
 import { eventually, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
+const CHECKSUMS = `${import.meta.dir}/../../support/transmit-checksums.ts`
 const release = releasedProgram("0.3.0")
 const at = (host: number) => [`10.65.10.${host}`, `fd00:65::${host}`] as [string, string]
 const [WEB, NEAR, FAR, VIP] = [at(2), at(3), at(4), at(100)]
@@ -152,6 +153,22 @@ describeAsRoot("the shortcut", () => {
     expect(await bridged(async () => expect(await exchange()).toEqual(["moved", "moved", "away", "away"]))).toEqual([
       0, 0,
     ])
+  })
+
+  test("delivers packets whose checksum the kernel has verified itself", async () => {
+    const { web } = await setUp("", SERVICE)
+    const setOffload = (state: string) => {
+      for (const { machine } of [one, two])
+        expect(machine.run([process.execPath, CHECKSUMS, "eth0", state]).trim()).toBe(state)
+    }
+    setOffload("off")
+    try {
+      // The kernel verifies up to 76 bytes in another way.
+      for (const target of targetsOf(FAR, 22))
+        expect(await web.ask(target, 1, 1_000), target.join()).toEqual([expect.stringMatching(/^far /)])
+    } finally {
+      setOffload("on")
+    }
   })
 
   test("keeps a connection to a former target through a restart, and takes that port when it has ended", async () => {
