@@ -1,5 +1,6 @@
 /** `make test SUITE=rules`: a frame has the same fate with and without the shortcut, and while it comes and goes. */
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { readFileSync } from "node:fs"
 import { SWEEP_DELAY_MS } from "../../../src/agent/dataplane/shortcuts.ts"
 import { releasedProgram } from "../../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts"
@@ -293,10 +294,12 @@ describeAsRoot("the shortcut", () => {
     await setUp("--closed", "rule add red --from any --to far --port 22")
     await scripted(one, "near")(`talk(dial("${FAR[0]}", 22))`)
     one.ovl("rm -f near")
+    const saved = `${one.dataDir}/flows/${server.network("red").id}.json`
+    await until(() => readFileSync(saved, "utf8").includes('"rows":[{'), "the former owner's flow is saved")
     const next = await ServicePeer.run(one, "next", `--network red --ip ${NEAR[0]}`, [])
     await next.ask([FAR[0], 22, "tcp"])
     await restart("SIGKILL")
-    expect(flowsOf(server, "red").lines).toContain("next far 22/tcp allowed 1")
+    expect(flowsOf(server, "red").lines.sort()).toEqual(["near far 22/tcp allowed 1", "next far 22/tcp allowed 1"])
   })
 
   test("learns nothing from the replies to a client with a low port", async () => {
