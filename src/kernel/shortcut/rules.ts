@@ -45,6 +45,7 @@ import {
   connectionKey,
   PORTS_OF,
   PROTOCOL_FIELDS,
+  RETURNED_TAG,
   ROLES,
   type Role,
   type TcpField,
@@ -64,6 +65,11 @@ type Chains = [name: string, rules: FirewallRule[]][]
 
 /** Then a segment passes the rules again, which renews the memory of `inet ovl_handover`. */
 const ALLOWED_TIMEOUT_MS = 86_400_000
+/**
+ * Of frames from other nodes. `fwd` leaves a wrong sum in a packet with CHECKSUM_COMPLETE. TCP then verifies the segment
+ * again, but UDP drops the datagram if the kernel has computed that sum (`udp4_csum_init` in net/ipv4/udp.c).
+ */
+const REMOTE_PROTOCOLS = [PROTOCOL.tcp]
 const IP_HEADER_BYTES = { 4: 20, 6: 40 } as const
 const SEQUENCE_NUMBER: nft.Field = { base: "transport", offset: 4, bytes: 4 }
 const TCP_FLAGS: nft.Field = { base: "transport", offset: 13, bytes: 1 }
@@ -117,7 +123,7 @@ export function sharedContents(settings: Settings): Contents {
   const { isClosed, generation } = settings
   const chains: Chains = [
     ...FAMILIES.flatMap((family) => (isClosed ? closedChains(family, settings) : openChains(family, settings))),
-    [ingressChain(VXLAN_NAME), FAMILIES.flatMap((family) => entries(family, isClosed, [], `remote-${family}`))],
+    [ingressChain(VXLAN_NAME), FAMILIES.flatMap((family) => entries(family, REMOTE_PROTOCOLS, [], `remote-${family}`))],
   ]
   if (!isClosed) return { chains: new Map(chains), elements: new Map() }
   chains.push(["learn", learning(generation)], [egressChain(VXLAN_NAME), TO_LEARNING])
@@ -152,15 +158,16 @@ export function contentsOf(part: ShortcutPart, isClosed: boolean, indexOf: (devi
 
 /** Frames with another source are left to the bridge's rules against spoofing. */
 function portRules({ mac, addresses }: ShortcutEndpoint, isClosed: boolean): FirewallRule[] {
+  const protocols = isClosed ? [PROTOCOL.tcp] : [PROTOCOL.tcp, PROTOCOL.udp]
   return addresses.flatMap((ip) =>
-    entries(familyOf(ip), isClosed, [etherSaddr(mac), saddr(ip)], `local-${familyOf(ip)}`),
+    entries(familyOf(ip), protocols, [etherSaddr(mac), saddr(ip)], `local-${familyOf(ip)}`),
   )
 }
 
-/** Only whole packets of TCP, and on an open network of UDP. */
-function entries(family: Family, isClosed: boolean, source: Match[], chain: string): FirewallRule[] {
+/** Only whole packets. */
+function entries(family: Family, protocols: number[], source: Match[], chain: string): FirewallRule[] {
   const isWhole = family === 4 ? [not(IS_FRAGMENT)] : []
-  return (isClosed ? [PROTOCOL.tcp] : [PROTOCOL.tcp, PROTOCOL.udp]).map((protocol) =>
+  return protocols.map((protocol) =>
     rule(
       [network(family), payload("network", PROTOCOL_FIELDS[family].offset, [protocol]), ...source, ...isWhole],
       goto(chain),
@@ -239,7 +246,7 @@ function recording(family: Family, deliver: Action): FirewallRule[] {
 
 /** Only a workload's segments: the recording of flows uses the priority of those from other nodes. */
 function candidates(family: Family, generation: number): FirewallRule[] {
-  const hasOptions = family === 4 ? [rule([not(payload("network", 0, [0x45]))], ACCEPT)] : []
+  const hasOptions = family === 4 ? [rule([not(HAS_PLAIN_HEADER[4])], ACCEPT)] : []
   const isKept = (port: nft.Field, name: string) =>
     rule([memberOf("kept", PROTOCOL_FIELDS[family], port)], ACCEPT, `${name} @kept accept`)
   const tag = (set: string) =>
@@ -250,9 +257,19 @@ function candidates(family: Family, generation: number): FirewallRule[] {
 const TO_LEARNING = [rule([not(metaPriority(0))], goto("learn"))]
 
 /** In the hook `egress`, kernels before 6.11 may look for the transport header 14 bytes too early. */
+function behindIpHeader(family: Family): TcpField {
+  return (offset, bytes) => ({ base: "network", offset: IP_HEADER_BYTES[family] + offset, bytes })
+}
+
+/** The header has no options or extensions, so `behindIpHeader` applies. */
+const HAS_PLAIN_HEADER: Record<Family, Match> = {
+  4: payload("network", 0, [0x45]),
+  6: payload("network", PROTOCOL_FIELDS[6].offset, [PROTOCOL.tcp]),
+}
+
 function learning(generation: number): FirewallRule[] {
   const learn = (family: Family, role: Role) => {
-    const tcp: TcpField = (offset, bytes) => ({ base: "network", offset: IP_HEADER_BYTES[family] + offset, bytes })
+    const tcp = behindIpHeader(family)
     const [client, server] = role === "request" ? [0, 2] : [2, 0]
     const within = (offset: number, [first, last]: readonly [number, number]): Match => ({
       text: [offset === 0 ? "sport" : "dport", `${first}-${last}`],
@@ -263,8 +280,15 @@ function learning(generation: number): FirewallRule[] {
       update(allowedSet(family, generation), connectionKey(family, role, tcp)),
     )
   }
+  const recordReturned = (family: Family) =>
+    rule(
+      [metaPriority(RETURNED_TAG), network(family), HAS_PLAIN_HEADER[family]],
+      update(seenSet("allowed", family), connectionKey(family, "request", behindIpHeader(family))),
+    )
+  const tags = [approvedTag(generation), candidateTag(generation), RETURNED_TAG]
   return [
     ...FAMILIES.flatMap((family) => ROLES.map((role) => learn(family, role))),
-    ...[approvedTag, candidateTag].map((tag) => rule([metaPriority(tag(generation))], setPriority(0))),
+    ...FAMILIES.map(recordReturned),
+    ...tags.map((tag) => rule([metaPriority(tag)], setPriority(0))),
   ]
 }

@@ -1,5 +1,6 @@
 /** `make test SUITE=rules`: a frame has the same fate with and without the shortcut, and while it comes and goes. */
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { readFileSync } from "node:fs"
 import { SWEEP_DELAY_MS } from "../../../src/agent/dataplane/shortcuts.ts"
 import { releasedProgram } from "../../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts"
@@ -12,6 +13,7 @@ import { bridgedFrames, forwardingOf, hasShortcut } from "../../support/shortcut
 import { eventually, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
+const CHECKSUMS = `${import.meta.dir}/../../support/transmit-checksums.ts`
 const release = releasedProgram("0.3.0")
 const at = (host: number) => [`10.65.10.${host}`, `fd00:65::${host}`] as [string, string]
 const [WEB, NEAR, FAR, VIP] = [at(2), at(3), at(4), at(100)]
@@ -154,6 +156,22 @@ describeAsRoot("the shortcut", () => {
     ])
   })
 
+  test("delivers packets whose checksum the kernel has verified itself", async () => {
+    const { web } = await setUp("", SERVICE)
+    const setOffload = (state: string) => {
+      for (const { machine } of [one, two])
+        expect(machine.run([process.execPath, CHECKSUMS, "eth0", state]).trim()).toBe(state)
+    }
+    setOffload("off")
+    try {
+      // The kernel verifies up to 76 bytes in another way.
+      for (const target of targetsOf(FAR, 22))
+        expect(await web.ask(target, 1, 1_000), target.join()).toEqual([expect.stringMatching(/^far /)])
+    } finally {
+      setOffload("on")
+    }
+  })
+
   test("keeps a connection to a former target through a restart, and takes that port when it has ended", async () => {
     const { web, netns, bridged } = await setUp("", SERVICE)
     const client = scripted(one, "web")
@@ -231,9 +249,13 @@ describeAsRoot("the shortcut", () => {
       await exchange()
       expect(await bridged(async () => expect(await exchange()).toEqual(["far", "far"]))).toEqual([0, 0])
     }
-    expect(entries(one, netns)).toBeGreaterThan(0)
-    await until(() => entries(one, netns) + entries(two, netns) === 0, "the entries are gone", 2 * SWEEP_DELAY_MS)
-    expect(flowsOf(server, "red").lines).toEqual(["web far 22/tcp allowed 2"])
+    // It stays in the bridge, and only its entry tells the client from the server.
+    await scripted(one, "web")(`flow = dial("${FAR[0]}", 22, 1000)`)
+    expect(entries(one, netns)).toBeGreaterThan(1)
+    const isSwept = () => entries(one, netns) <= 1 && entries(two, netns) <= 1
+    await until(isSwept, "the entries are gone", 2 * SWEEP_DELAY_MS)
+    for (const node of [one, two]) expect(inNetns(node, netns, "cat /proc/net/nf_conntrack")).toContain("sport=1000 ")
+    expect(flowsOf(server, "red").lines).toEqual(["web far 22/tcp allowed 3"])
   })
 
   test("counts each connection once: from one port, with a repeated SYN, and across a restart", async () => {
@@ -248,6 +270,36 @@ describeAsRoot("the shortcut", () => {
     await restart()
     await client(`for _ in range(30): dial("${FAR[0]}", 22).close()`)
     expect(flowsOf(server, "red")).toMatchObject({ complete: true, lines: ["web far 22/tcp allowed 52"] })
+  })
+
+  test("does not count an open connection again when it returns to the bridge, but notes its segment", async () => {
+    const { web, bridged } = await setUp("--closed", "rule add red --from web --to any --port 22")
+    const targets = tcp([...NEAR, ...FAR], 22)
+    for (const target of targets) await web.ask(target)
+    const client = scripted(one, "web")
+    let exchange = async () => [""]
+    expect(await bridged(async () => (exchange = await web.open(targets)))).toEqual([0, 0])
+    await client(`flow = dial("${FAR[0]}", 22)`)
+    server.ovl(`rule rm ${server.json<{ id: string }>("rule add red --from near --to far").id}`)
+    const lastOfFar = () => flowsOf(server, "red").flows.find(({ to }) => to === "far")!.last
+    const before = lastOfFar()
+    // The server does not read urgent data, so the client sends a single segment.
+    await client(`flow.send(b"?", socket.MSG_OOB)`)
+    expect(Date.parse(lastOfFar())).toBeGreaterThan(Date.parse(before))
+    expect(await exchange()).toEqual(["near", "near", "far", "far"])
+    expect(flowsOf(server, "red").lines.sort()).toEqual(["web far 22/tcp allowed 5", "web near 22/tcp allowed 4"])
+  })
+
+  test("lists the flow of an address's next owner after the daemon was killed", async () => {
+    await setUp("--closed", "rule add red --from any --to far --port 22")
+    await scripted(one, "near")(`talk(dial("${FAR[0]}", 22))`)
+    one.ovl("rm -f near")
+    const saved = `${one.dataDir}/flows/${server.network("red").id}.json`
+    await until(() => readFileSync(saved, "utf8").includes('"rows":[{'), "the former owner's flow is saved")
+    const next = await ServicePeer.run(one, "next", `--network red --ip ${NEAR[0]}`, [])
+    await next.ask([FAR[0], 22, "tcp"])
+    await restart("SIGKILL")
+    expect(flowsOf(server, "red").lines.sort()).toEqual(["near far 22/tcp allowed 1", "next far 22/tcp allowed 1"])
   })
 
   test("learns nothing from the replies to a client with a low port", async () => {
