@@ -118,6 +118,13 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("the table of rules", () => {
     expect([[...new Set(seen)], difference()]).toEqual([["former", "new"], []])
   })
 
+  test("counts as missing if its first write has ended before the rules were in force, and is still found to be removed", () => {
+    follow(rulesOf(600).map(added))
+    writeRules(table, rules.state).next()
+    expect(difference()).toBeNull()
+    expect(difference({ families: [], groups: [], addresses: [] })).not.toBeNull()
+  })
+
   test.each([
     ["an element", "add element inet ovl_rules selected4 { 7 . 10.65.10.9 }", "kept"],
     ["a set", "add set inet ovl_rules other { type ipv4_addr; }", "kept"],

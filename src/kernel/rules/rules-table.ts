@@ -43,11 +43,13 @@ interface Piece<T> {
   make: () => T[]
 }
 
-/** The chains and sets that differ. Null if the table is missing, or has no rules. */
+/** The chains and sets that differ. Null if the table is missing, has no rules, or has none of these in force yet. */
 export function* rulesDifference(table: OwnedTable, state: RulesState): Steps<string[] | null> {
   const confirm = table.beginVerifying()
   const installed = table.read((socket) => installedChains(socket, BASE))
   if (installed.values().every((use) => use === 0)) return null
+  // A first write has ended between two slices.
+  if (!installed.get("forward") && usedGroups(state).length > 0) return null
   const surplus = new Set(installed.keys())
   const differing: string[] = []
   const compare = (chains: Chains) => {
