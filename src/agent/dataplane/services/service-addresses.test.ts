@@ -213,6 +213,25 @@ test("a large table that the kernel refuses is a problem, until it is written", 
   expect([dataplane.health().inSync, table().length]).toEqual([true, 100 * 64 + 1])
 })
 
+test("a large change that a failed reconcile of its network has ended is completed by the next one", async () => {
+  apply(manyServices("w1"))
+  await dataplane.settled()
+  // No other program changes a table.
+  spyOn(kernel.balancer, "isVerified").mockReturnValue(true)
+  apply(manyServices("w2"))
+  spyOn(kernel, "observeNetwork").mockImplementationOnce(() => {
+    throw new Error("interrupted")
+  })
+  dataplane.reconcile()
+  await dataplane.settled()
+  dataplane.reconcile()
+  await dataplane.settled()
+  expect([dataplane.health().inSync, table().filter((line) => line.includes("10.65.10.3")).length]).toEqual([
+    true,
+    100 * 64,
+  ])
+})
+
 test("the data plane has not settled while the members of some services are left for later", async () => {
   apply([service(100, "any"), service(101, "any")])
   await dataplane.settled()

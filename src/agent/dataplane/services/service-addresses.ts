@@ -131,7 +131,9 @@ export class ServiceAddresses {
   /** Compares and repairs the services of a network that is in the kernel. A failure is kept in `repairs`. */
   check(id: string, isAdditiveOnly = this.#o.isAdditiveOnly()): void {
     const { programmed, catalog, repairs, onFailed } = this.#o
-    if (!programmed.networks.has(id) || !hasServices(catalog, id)) return
+    // Its reconcile has failed, which ends a write in slices: the next one must compare the table.
+    if (!programmed.networks.has(id)) return void this.#networks.delete(id)
+    if (!hasServices(catalog, id)) return
     const hadProblems = repairs.problems.length > 0
     repairs.attempt(stepOf(id), () => this.#repair(id, false, isAdditiveOnly))
     if (!hadProblems && repairs.problems.length > 0) onFailed()
