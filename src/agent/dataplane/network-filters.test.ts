@@ -219,6 +219,18 @@ describe("with rules that take several slices", () => {
     expect([writeFixed.mock.calls, kernel.host.namespaceAt(NS).tables.rules]).toEqual([[], undefined])
   })
 
+  test("opening writes no removal of rules first, which would end connections", async () => {
+    await attach(LOCAL)
+    slowDown()
+    const change = spyOn(kernel.filter, "change")
+    const changes: Change[] = [{ type: "rule", id: RULE.id, value: null }, network()]
+    catalog.applyUnversioned(changes)
+    dataplane.applyBatch({ revision: catalog.revision, snapshot: false, changes })
+    expect(hasGate()).toBe(false)
+    await dataplane.settled()
+    expect([change.mock.calls, kernel.host.namespaceAt(NS).tables.rules]).toEqual([[], undefined])
+  })
+
   test("a comparison with the catalog from the disk brings back no rule if a server answers meanwhile", async () => {
     await attach(LOCAL)
     await dataplane.close()

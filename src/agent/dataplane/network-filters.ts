@@ -110,7 +110,10 @@ export class NetworkFilters {
   applyBatch(batch: ChangeBatch): NamespacePath[] {
     const { programmed, catalog } = this.#o
     for (const id of this.#undecided) if (!programmed.networks.has(id)) this.#undecided.delete(id)
-    const abandoned = this.#jobs.cancelOutdated()
+    // Rules that go with an opening would end connections before the gate is removed.
+    const isOpened = (id: string) => catalog.networks.has(id) && !catalog.networks.get(id)!.closed
+    const opened = this.#written.keys().filter((id) => this.writtenRules(id) !== null && isOpened(id))
+    const abandoned = [...this.#jobs.cancelOutdated(), ...opened]
     for (const id of abandoned) this.#written.delete(id)
     for (const [id, { rules }] of this.#written) {
       if (!programmed.networks.has(id)) this.#written.delete(id)
