@@ -231,6 +231,18 @@ describe("with rules that take several slices", () => {
     expect([change.mock.calls, kernel.host.namespaceAt(NS).tables.rules]).toEqual([[], undefined])
   })
 
+  test("an attach is refused while the rules differ from the catalog on the disk", async () => {
+    await attach(LOCAL)
+    await dataplane.close()
+    startDaemon()
+    slowDown()
+    apply({ type: "rule", id: RULE.id, value: null }, "disk")
+    await expect(dataplane.awaitRules([LOCAL])).rejects.toMatchObject({ code: "rules_refused" })
+    const seen = watchPorts()
+    await expect(attach(SECOND)).rejects.toMatchObject({ code: "rules_refused" })
+    expect(seen).toEqual([])
+  })
+
   test("a comparison with the catalog from the disk brings back no rule if a server answers meanwhile", async () => {
     await attach(LOCAL)
     await dataplane.close()

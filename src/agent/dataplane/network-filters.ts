@@ -97,6 +97,7 @@ export class NetworkFilters {
   async awaitTables(ids: readonly string[]): Promise<void> {
     const failure = await this.#jobs.ended(ids)
     if (failure) throw failure.error
+    for (const id of ids) if (this.#undecided.has(id)) throw undecided(this.#o.catalog.nameOf("networks", id))
   }
 
   close(): void {
@@ -187,8 +188,10 @@ export class NetworkFilters {
         if (!programmed.networks.has(id)) this.#written.delete(id)
         if (!recordsFlows(catalog.networks.get(id) ?? {}) || this.#isWritten(id)) continue
         if (kernel.identify(hiddenNamespace(id)) === null) created.push(hiddenNamespace(id))
+        const wasUndecided = this.#undecided.has(id)
         repairs.unreported(() => this.#repair(id))
-        if (this.#undecided.has(id)) throw undecided(catalog.nameOf("networks", id))
+        const isUndecided = this.#undecided.has(id) || (wasUndecided && this.#jobs.has(id))
+        if (isUndecided) throw undecided(catalog.nameOf("networks", id))
       }
       attach()
     } catch (error) {
