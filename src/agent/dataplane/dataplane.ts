@@ -100,13 +100,14 @@ export class DataPlane {
   }
 
   health(): KernelHealth {
-    const { repairs, timer, reconciler, shortcuts } = this.#parts
-    const { problems, count } = repairs
+    const { repairs, timer, reconciler, shortcuts, filters, services } = this.#parts
+    const unfinished = [...filters.unfinished, ...services.unfinished]
+    const problems = [...repairs.problems, ...unfinished.map((step) => `the ${step} are being compared or written`)]
     return {
       inSync: problems.length === 0,
       lastReconcile: timer.last?.at ?? null,
       reconcileCpuMs: timer.last?.cpuMs ?? null,
-      repairs: count,
+      repairs: repairs.count,
       problems,
       conflicts: reconciler.conflicts,
       shortcuts: shortcuts.obstacles(),

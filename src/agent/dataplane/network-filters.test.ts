@@ -231,6 +231,20 @@ describe("with rules that take several slices", () => {
     expect([change.mock.calls, kernel.host.namespaceAt(NS).tables.rules]).toEqual([[], undefined])
   })
 
+  test("a repair is not in sync until it has ended, unlike a comparison and a change", async () => {
+    await attach(LOCAL)
+    const seen: boolean[] = []
+    kernel.filter.pause = async () => void seen.push(dataplane.health().inSync)
+    const during = async (start: () => void) => {
+      start()
+      await dataplane.settled()
+      return [...seen.splice(0), dataplane.health().inSync]
+    }
+    expect(await during(() => apply({ type: "endpoint", id: REMOTE.id, value: null }))).toEqual([true, true])
+    kernel.host.namespaceAt(NS).tables.rules!.clear()
+    expect(await during(() => dataplane.reconcile())).toEqual([true, false, true])
+  })
+
   test("an attach is refused while the rules differ from the catalog on the disk", async () => {
     await attach(LOCAL)
     await dataplane.close()

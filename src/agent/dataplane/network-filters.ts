@@ -75,6 +75,8 @@ export class NetworkFilters {
   readonly #failures = new Map<string, Failure>()
   /** Ids of the networks whose check came during a job, and follows it. */
   readonly #postponed = new Set<string>()
+  /** Ids of the networks whose job writes a table that was wrong, or compares one for the first time. */
+  readonly #repairing = new Set<string>()
   readonly released: ReleasedAddresses
 
   constructor(options: NetworkFiltersOptions) {
@@ -86,6 +88,11 @@ export class NetworkFilters {
   /** False while the kernel may lack a change that is in the catalog, although nothing has failed. */
   get isCurrent(): boolean {
     return this.#undecided.size === 0 && this.#jobs.isIdle
+  }
+
+  /** The steps, as `repairs` names them, whose repair goes on in the background. */
+  get unfinished(): string[] {
+    return Array.from(this.#repairing, stepOf)
   }
 
   /** Resolves when the tables have all changes so far; null if they have. Never rejects. */
@@ -245,7 +252,7 @@ export class NetworkFilters {
     if (kernel.identify(netns) === null) this.#jobs.cancel(id)
     try {
       if (this.#jobs.has(id)) this.#postponed.add(id)
-      else this.#jobs.start(id, this.#repairNetwork(id))
+      else this.#jobs.start(id, this.#repairJob(id))
     } finally {
       if (!this.#jobs.has(id)) this.#failures.delete(id)
     }
@@ -264,6 +271,15 @@ export class NetworkFilters {
   #isClosing(id: string): boolean {
     if (!this.#jobs.has(id) || this.#isWritten(id)) return false
     return Boolean(this.#o.kernel.observeNetwork(hiddenNamespace(id), "without-ports")?.bridge)
+  }
+
+  *#repairJob(id: string): Steps<void> {
+    if (!this.#isWritten(id)) this.#repairing.add(id)
+    try {
+      yield* this.#repairNetwork(id)
+    } finally {
+      this.#repairing.delete(id)
+    }
   }
 
   *#repairNetwork(id: string): Steps<void> {
@@ -318,6 +334,7 @@ export class NetworkFilters {
       if (tables.length > 0) kernel.balancer.requireBridgeFilter()
       if (rules) {
         const row = yield* this.#rulesRow(id, rules)
+        if (row.state !== "ok") this.#repairing.add(id)
         yield* this.#repairTable(id, RULES_TABLE, row, cause, () => kernel.filter.write(netns, rules.state))
         if (!cause.isDrift) this.#filterBridge(netns)
       }

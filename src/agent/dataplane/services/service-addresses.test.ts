@@ -213,6 +213,19 @@ test("a large table that the kernel refuses is a problem, until it is written", 
   expect([dataplane.health().inSync, table().length]).toEqual([true, 100 * 64 + 1])
 })
 
+test("the repair of a large table is not in sync until it has ended, unlike a change", async () => {
+  apply(manyServices("w1"))
+  await dataplane.settled()
+  apply(manyServices("w2"))
+  expect(dataplane.health().inSync).toBe(true)
+  await dataplane.settled()
+  kernel.host.namespaceAt(NS).tables.services = undefined
+  dataplane.reconcile()
+  expect(dataplane.health().inSync).toBe(false)
+  await dataplane.settled()
+  expect(dataplane.health().inSync).toBe(true)
+})
+
 test("a large change that a failed reconcile of its network has ended is completed by the next one", async () => {
   apply(manyServices("w1"))
   await dataplane.settled()

@@ -66,6 +66,11 @@ export class ServiceAddresses {
     return writes.length > 0 ? Promise.all(writes).then(() => this.#job.pending ?? undefined) : this.#job.pending
   }
 
+  /** The steps, as `repairs` names them, whose repair goes on in the background. */
+  get unfinished(): string[] {
+    return [...this.#networks].flatMap(([id, { sliced }]) => (sliced.pending && sliced.isRepairing ? stepOf(id) : []))
+  }
+
   /** The write or repair of the network's table that is under way. */
   pendingOn(id: string): SlicedTable["pending"] {
     return this.#networks.get(id)?.sliced.pending ?? null

@@ -34,6 +34,7 @@ export class SlicedTable {
   readonly #changes = new Map<string, Change>()
   /** Null: none is due. */
   #repair: { isFirst: boolean; isMissing: boolean } | null = null
+  #isInRepair = false
 
   constructor(options: SlicedTableOptions) {
     this.#o = options
@@ -42,6 +43,11 @@ export class SlicedTable {
   /** Resolves when the table has the changes so far, or with the error that has prevented it. Null if it has them. */
   get pending(): Promise<{ error?: unknown }> | null {
     return this.#job.pending
+  }
+
+  /** True while a repair is due or under way. */
+  get isRepairing(): boolean {
+    return this.#repair !== null || this.#isInRepair
   }
 
   /** False if the caller should write or compare this itself, at once. */
@@ -87,6 +93,8 @@ export class SlicedTable {
     } catch (error) {
       if (isWanted()) onFailed(error)
       return { error }
+    } finally {
+      this.#isInRepair = false
     }
   }
 
@@ -110,6 +118,7 @@ export class SlicedTable {
     if (!this.#repair) return
     const { isFirst, isMissing } = this.#repair
     this.#repair = null
+    this.#isInRepair = true
     const difference = yield* driver.repairInSteps(netns, state(), isMissing, isWanted)
     if (isWanted() && difference?.length !== 0) onRepaired(difference, isFirst)
   }
