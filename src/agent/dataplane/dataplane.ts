@@ -67,7 +67,7 @@ export class DataPlane {
   #pendingRecords = 0
   /** Of a limited node. Their change comes as a snapshot, whose differences are no repairs. */
   #tenants: string | undefined
-  /** Set while a reconcile waits for the firewall, whose rules do not cover yet what it has to create. */
+  /** Set while a reconcile waits for the rules of the firewall or of a network, which do not cover yet what it has to create. */
   #deferredReconcile: Promise<void> | null = null
   /** Set while the members of some services are not computed yet. Later batches bring their changes. */
   #pendingMembers: PromiseWithResolvers<void> | null = null
@@ -249,7 +249,8 @@ export class DataPlane {
 
   /** What it finds missing was never created, so it is no repair. */
   async #reconcileAfterRules(): Promise<void> {
-    while (this.#pendingRules) await this.#pendingRules
+    const pending = () => this.#pendingRules ?? this.#parts.filters.pendingPreparation
+    while (pending()) await pending()
     this.#deferredReconcile = null
     if (!this.#parts.timer.isClosed) this.#parts.repairs.unreported(() => this.reconcile())
     await this.#deferredReconcile

@@ -245,6 +245,30 @@ describe("with rules that take several slices", () => {
     expect(await during(() => dataplane.reconcile())).toEqual([true, false, true])
   })
 
+  test("after a reboot without a server the ports follow the rules, with what has changed meanwhile", async () => {
+    await attach(LOCAL)
+    await dataplane.close()
+    kernel.apply([{ op: "netns-del", ns: NS }], "best-effort")
+    startDaemon()
+    slowDown()
+    const seen = watchPorts()
+    apply(network(true), "disk")
+    apply({ type: "endpoint", id: REMOTE.id, value: null }, "here")
+    dataplane.reconcile()
+    expect([seen, dataplane.health().inSync]).toEqual([[], false])
+    await dataplane.settled()
+    expect([seen, dataplane.health().inSync]).toEqual([[[true, ["web 10.65.10.2"]]], true])
+  })
+
+  test("after a reboot, rules that the kernel refuses hold up no port", async () => {
+    slowDown()
+    kernel.filter.refused.add("rules")
+    apply({ type: "endpoint", id: LOCAL.id, value: LOCAL })
+    dataplane.reconcile()
+    await dataplane.settled()
+    expect([[...dataplane.localNetworks()], hasGate(), dataplane.health().inSync]).toEqual([[RED], true, false])
+  })
+
   test("an attach is refused while the rules differ from the catalog on the disk", async () => {
     await attach(LOCAL)
     await dataplane.close()

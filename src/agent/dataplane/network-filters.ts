@@ -77,6 +77,8 @@ export class NetworkFilters {
   readonly #postponed = new Set<string>()
   /** Ids of the networks whose job writes a table that was wrong, or compares one for the first time. */
   readonly #repairing = new Set<string>()
+  /** Ids of the networks that have got their namespace from `prepare`, and are not programmed yet. */
+  readonly #prepared = new Set<string>()
   readonly released: ReleasedAddresses
 
   constructor(options: NetworkFiltersOptions) {
@@ -107,6 +109,33 @@ export class NetworkFilters {
     for (const id of ids) if (this.#undecided.has(id)) throw undecided(this.#o.catalog.nameOf("networks", id))
   }
 
+  /**
+   * Call before a reconcile creates networks, as after a reboot. Returns false while `pendingPreparation` is not null: the
+   * gate would drop the allowed packets of a port.
+   */
+  prepare(ids: Iterable<string>): boolean {
+    const { catalog, kernel, programmed } = this.#o
+    for (const id of ids) {
+      if (!catalog.networks.get(id)?.closed || programmed.networks.has(id)) continue
+      if (tryOr(true, () => kernel.identify(hiddenNamespace(id)) !== null)) continue
+      this.#prepared.add(id)
+      this.check(id)
+    }
+    if (this.pendingPreparation) return false
+    this.#prepared.clear()
+    return true
+  }
+
+  /** Resolves when the first writes that `prepare` has begun have ended; null if they have. Never rejects. */
+  get pendingPreparation(): Promise<unknown> | null {
+    const ids = [...this.#prepared].filter((id) => this.#repairing.has(id))
+    return ids.length > 0 ? this.#jobs.ended(ids) : null
+  }
+
+  #isLocal(id: string): boolean {
+    return this.#o.programmed.networks.has(id) || this.#prepared.has(id)
+  }
+
   close(): void {
     this.#jobs.close()
   }
@@ -124,7 +153,7 @@ export class NetworkFilters {
     const abandoned = [...this.#jobs.cancelOutdated(), ...opened]
     for (const id of abandoned) this.#written.delete(id)
     for (const [id, { rules }] of this.#written) {
-      if (!programmed.networks.has(id)) this.#written.delete(id)
+      if (!this.#isLocal(id)) this.#written.delete(id)
       else if (rules && catalog.networks.has(id) && !this.#jobs.has(id)) this.#change(id, rules, batch)
     }
     const isNetwork = ({ type, id }: Change) => type === "network" && programmed.networks.has(id)
@@ -157,10 +186,10 @@ export class NetworkFilters {
 
   /** Catches up with the batches and the checks that came during the job. */
   #jobEnded(id: string, failure: Failure | null): void {
-    const { catalog, programmed, repairs, onFailed, isAdditiveOnly } = this.#o
+    const { catalog, repairs, onFailed, isAdditiveOnly } = this.#o
     const isCheckDue = this.#postponed.delete(id)
     this.#failures.delete(id)
-    if (!programmed.networks.has(id) || !catalog.networks.has(id)) return void this.#written.delete(id)
+    if (!this.#isLocal(id) || !catalog.networks.has(id)) return void this.#written.delete(id)
     if (failure) {
       this.#failures.set(id, failure)
       this.#written.delete(id)

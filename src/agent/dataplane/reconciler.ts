@@ -87,8 +87,8 @@ export class Reconciler {
   }
 
   /**
-   * `partial`: some endpoints were left out, as they are being attached or have no namespace. `deferred`: nothing was
-   * compared; call it again when the firewall's pending write has ended.
+   * `partial`: some endpoints were left out, as they are being attached or have no namespace. `deferred`: no network was
+   * compared; call it again when the firewall's pending write and the filters' preparation have ended.
    */
   reconcileAll(isUnattended: boolean): "complete" | "partial" | "deferred" {
     const { catalog, kernel } = this.#o
@@ -112,6 +112,7 @@ export class Reconciler {
     if (!this.#o.firewall.checkBeforeCreating(wanted)) return "deferred"
     for (const { netns, networkId } of namespaces)
       if (networkId === null || !wanted.has(networkId)) this.#attempt(netns, () => this.#removeNetwork(netns))
+    if (!this.#o.filters.prepare(networkIds)) return "deferred"
     this.#o.programmed.networks.clear()
     for (const id of networkIds) this.#reconcileNetwork(id, view, "all")
     // If the desired state is unknown, keep what is there.
