@@ -118,9 +118,9 @@ describeAsRoot("the health of members", () => {
     const port: Target = [near.address, PUBLISHED, "tcp"]
     // Of each pair, one goes to b.
     const idle = [
-      { peer: client, receive: await client.openIdle([WEB, WEB]) },
-      { peer: client, receive: await client.openIdle([WEB6, WEB6]) },
-      { peer: visitor, receive: await visitor.openIdle([port, port]) },
+      { at: WEB, peer: client, receive: await client.openIdle([WEB, WEB]) },
+      { at: WEB6, peer: client, receive: await client.openIdle([WEB6, WEB6]) },
+      { at: port, peer: visitor, receive: await visitor.openIdle([port, port]) },
     ]
     // It now has only the catalog on its disk.
     await near.stop()
@@ -142,9 +142,9 @@ describeAsRoot("the health of members", () => {
     expect(near.try("wait --for service=vault --timeout 1s").stderr).toContain("0 of 1 members")
     const isReset = async () => (await client.briefly(exchange)).sort().join() === "ECONNRESET,a"
     await eventually("the connection to b is reset", isReset, 2 * WAIT_TIMEOUT_MS)
-    for (const { peer, receive } of idle) {
+    for (const { at, peer, receive } of idle) {
       const isOneReset = async () => (await peer.briefly(receive)).sort().join() === "ECONNRESET,timeout"
-      await eventually("a client that only waits is reset", isOneReset, WAIT_TIMEOUT_MS)
+      await eventually(`a client that only waits at ${at} is reset`, isOneReset, WAIT_TIMEOUT_MS)
     }
   })
 })

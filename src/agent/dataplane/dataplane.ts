@@ -198,7 +198,7 @@ export class DataPlane {
   }
 
   close(): Promise<void> | undefined {
-    const { timer, antiSpoof, shortcuts, firewall, filters } = this.#parts
+    const { timer, antiSpoof, shortcuts, firewall, filters, services } = this.#parts
     filters.close()
     this.removals.finish()
     this.#pendingMembers?.resolve()
@@ -206,7 +206,7 @@ export class DataPlane {
     timer.close()
     antiSpoof.close()
     shortcuts.close()
-    return firewall.close()
+    return services.pendingConnections?.then(() => firewall.close()) ?? firewall.close()
   }
 
   /**

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
 import { silentLog } from "../../../base/log.ts"
 import { ManualClock } from "../../../base/manual-clock.ts"
+import { slowCall } from "../../../base/steps.ts"
 import { FakeKernel } from "../../../kernel/fake/fake-kernel.ts"
 import type { Catalog, Change } from "../../../model/catalog.ts"
 import { hiddenNamespace } from "../../../model/kernel/dataplane.ts"
@@ -87,6 +88,18 @@ test("a change writes only its own rows, and a member's row stays while any serv
   expect(write).not.toHaveBeenCalled()
   dataplane.reconcile()
   expect([dataplane.health().inSync, repairs]).toEqual([true, 0])
+})
+
+test("a stopping daemon first ends the connections that it has begun to end", async () => {
+  apply([service(100, "w1"), service(101, "w2")])
+  const order: string[] = []
+  spyOn(kernel.balancer, "deleteStaleConnections").mockImplementation(function* () {
+    yield* slowCall({ blocking() {}, background: () => Bun.sleep(1) })
+    return order.push("ended")
+  })
+  apply(removal(100))
+  await dataplane.close()
+  expect([...order, "closed"]).toEqual(["ended", "closed"])
 })
 
 test("a change that meets a damaged table repairs it", () => {

@@ -66,6 +66,11 @@ export class ServiceAddresses {
     return writes.length > 0 ? Promise.all(writes).then(() => this.#job.pending ?? undefined) : this.#job.pending
   }
 
+  /** The running end of stale connections. If it is cut short, a client whose entry is gone may wait for ever. */
+  get pendingConnections(): Promise<void> | null {
+    return this.#job.pending
+  }
+
   /** The write or repair of the network's table that is under way. */
   pendingOn(id: string): SlicedTable["pending"] {
     return this.#networks.get(id)?.sliced.pending ?? null
