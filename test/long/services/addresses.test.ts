@@ -129,7 +129,9 @@ describeAsRoot("the address of a service", () => {
 
   test("a member's number does not choose the route of the VXLAN packet", async () => {
     const { client, a, b, targets, inside } = await setUp("marks")
-    const chain = "chain late { type filter hook postrouting priority 0; meta mark != 0 counter; }"
+    // The bridge's own MLD reports have a mark too: the kernel keeps their `reserved_tailroom` in the same field.
+    const marked = "meta mark != 0 icmpv6 type mld2-listener-report accept; meta mark != 0 counter"
+    const chain = `chain late { type filter hook postrouting priority 0; ${marked}; }`
     inside(`nft 'table bridge seen { ${chain}; }'`)
     await expectBalanced(client, targets, [a, b])
     expect(inside("nft list table bridge seen")).toContain("packets 0")

@@ -30,6 +30,11 @@ test.each([
   ["a former port", flow(VIP, 81, "fd00::1", 8080), [true, true, true]],
   ["a former address", flow("fd00::101", 80, "fd00::1", 8080), [true, true, true]],
   ["the address, from before the service", flow(VIP, 80, VIP, 80), [true, true, true]],
+  [
+    "a client, from the address's former owner",
+    { ...flow("fd00::9", 1, "fd00::9", 1), originalSource: addressHex(VIP) },
+    [true, true, true],
+  ],
   ["a member's own address", flow("fd00::3", 8080, "fd00::3", 8080), [false, false, false]],
 ])("open TCP, unanswered TCP and UDP to %s", (_, udp, stale) => {
   const isStale = staleServiceConnections(() => new Map([[VIP, ADDRESS]]))

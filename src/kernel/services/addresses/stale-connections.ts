@@ -10,12 +10,13 @@ import type { CurrentAddresses } from "../../kernel.ts"
 export function staleServiceConnections(current: CurrentAddresses): (connection: TrackedConnection) => boolean {
   const indexes = new Map<VirtualAddress, Map<string, Health>>()
   const indexOf = ({ members }: VirtualAddress) => new Map(members.map(({ ip, health }) => [addressHex(ip), health]))
-  return ({ protocol, originalAddress, originalPort, replyAddress, replyPort, isAnswered }) => {
+  return ({ protocol, originalSource, originalAddress, originalPort, replyAddress, replyPort, isAnswered }) => {
     const addresses = current()
     if (addresses === "untracked") return true
     if (!addresses || protocol === "other") return false
     const address = addresses.get(formatIp(ipOfHex(originalAddress)))
-    if (!address) return originalAddress !== replyAddress
+    // Conntrack may have seen the former owner of a service's address send first. Its client's packets would pass as replies.
+    if (!address) return originalAddress !== replyAddress || addresses.has(formatIp(ipOfHex(originalSource)))
     const port = findPort(address, { port: originalPort, protocol })
     const health = indexes.getOrInsertComputed(address, indexOf).get(replyAddress)
     if (!port || !health) return true
