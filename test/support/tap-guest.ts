@@ -34,11 +34,13 @@ ip = bytearray(struct.pack("!BBHIBBH", 0x45, 0, 40 + size, 0, 64, 6, 0) + from_i
 ip[10:12] = (-int.from_bytes(ip, "big") % 0xFFFF).to_bytes(2, "big")
 tcp = struct.pack("!HHIIBBHI", 1000, 1000, 1, 1, 0x50, 0x10, 1000, 0)
 vnet = struct.pack("BBHHHH", NEEDS_CSUM, GSO_TCPV4, HEADER_BYTES, 1000, 34, 16)
+ethernet = to_mac + from_mac + bytes([8, 0])
 while True:
     # A device that was just opened drops frames for a moment.
-    os.write(sender, vnet + to_mac + from_mac + bytes([8, 0]) + ip + tcp + bytes(size))
+    os.write(sender, vnet + ethernet + ip + tcp + bytes(size))
     frame = os.read(receiver, 70000) if select.select([receiver], [], [], 0.1)[0] else b""
-    if from_mac in frame: break
+    # The sender's relay has the same MAC, and may report its multicast groups at this moment.
+    if frame[VNET_BYTES:].startswith(ethernet): break
 print(len(frame) - VNET_BYTES - HEADER_BYTES, frame[0] & NEEDS_CSUM)`
 const TUN_F_CSUM_TSO4 = 3
 
