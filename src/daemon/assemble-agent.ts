@@ -96,8 +96,8 @@ export interface AgentOptions {
   listenForNames: OpenDnsListener | null
   /** Whether a pair may leave a blocked path for the tunnel, a relay or a TLS link. Default: true. */
   fallback?: boolean
-  /** Called when new endpoints are in the kernel. */
-  afterAttach?: () => void
+  /** Called when new endpoints are in the kernel. Their attach waits for it. Must not reject. */
+  afterAttach?: () => void | Promise<void>
   log: Log
 }
 
@@ -112,7 +112,7 @@ interface Common extends AgentOptions, AgentContext {
 interface Callbacks {
   onReconciled(): void
   onRenamed(id: string, before: string, after: string): void
-  onAttached(): void
+  onAttached(): void | Promise<void>
   askDaemons(nodeIds: readonly string[]): Promise<string[]>
 }
 
@@ -175,7 +175,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     onAttached: () => {
       agent.names.networksChanged()
       agent.flowRecorder.networksChanged()
-      options.afterAttach?.()
+      return options.afterAttach?.()
     },
     askDaemons: (nodeIds) => agent.requests.answering(nodeIds),
   })

@@ -47,8 +47,8 @@ export interface DataPlaneOptions extends PartsOptions {
   repairsOff?: boolean
   /** Called after each full reconcile, and after a partial check that repaired something. */
   onReconciled: () => void
-  /** Called when new endpoints are in the kernel. */
-  onAttached: () => void
+  /** Called when new endpoints are in the kernel. Their attach waits for it. Must not reject. */
+  onAttached: () => void | Promise<void>
 }
 
 export class DataPlane {
@@ -392,7 +392,11 @@ export class DataPlane {
    */
   async attach(endpoints: readonly EndpointRecord[]): Promise<void> {
     const egress = endpoints.some((endpoint) => this.egress.hasPort(endpoint))
-    await this.#whenCovered({ networks: true, egress }, () => this.#addEndpoints(endpoints))
+    let announced: unknown
+    await this.#whenCovered({ networks: true, egress }, () => {
+      announced = this.#addEndpoints(endpoints)
+    })
+    await announced
     await this.#parts.services.awaitTables(endpoints)
   }
 
@@ -414,7 +418,8 @@ export class DataPlane {
     }
   }
 
-  #addEndpoints(endpoints: readonly EndpointRecord[]): void {
+  /** Synchronous. Returns the result of `onAttached`. */
+  #addEndpoints(endpoints: readonly EndpointRecord[]): void | Promise<void> {
     this.removals.finish()
     // Its network may have been removed while the rules were written.
     const gone = endpoints.find(({ id }) => !this.#o.catalog.endpoints.has(id))
@@ -435,7 +440,7 @@ export class DataPlane {
     this.#parts.shortcuts.followEndpoints(endpoints.map(({ id }) => id))
     this.#parts.secure.containNew(endpoints)
     this.presence.attached(endpoints)
-    this.#o.onAttached()
+    return this.#o.onAttached()
   }
 
   /** Sets limits that the endpoint's record lacks. They last as long as its interfaces. Errors: kernel_refused. */
@@ -495,7 +500,7 @@ export class DataPlane {
     return this.#whenCovered({ networks: true, egress: true, ipv6Egress: true }, () => {
       this.egress.ipv6Only.set(endpoint.id, netns)
       try {
-        this.#addEndpoints([endpoint])
+        void this.#addEndpoints([endpoint])
       } catch (error) {
         this.egress.ipv6Only.delete(endpoint.id)
         throw error

@@ -17,8 +17,6 @@ import { OwnedTable } from "../../kernel/tables/owned-table.ts"
 
 const TABLE = { family: "bridge", name: "ovl-lab" } as const
 const CHAIN = "cuts"
-const SHORTCUT_POLL_MS = 20
-const SHORTCUT_WAIT_MS = 10_000
 
 function clusterTraffic(ports: readonly number[]): FirewallRule[] {
   const tcp = ports.flatMap((port) => [
@@ -52,7 +50,6 @@ export function ensureDropRules(bridge: Bridge, paths: readonly FaultPath[], exe
   const chain: Chain = { name: CHAIN, hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules }
   try {
     new OwnedTable(bridge.netns, { ...TABLE, chains: rules.length > 0 ? [chain] : [] }).replace()
-    if (rules.length > 0) awaitBridgePath(bridge)
     return true
   } catch (error) {
     if (!(error instanceof LinuxError)) throw error
@@ -64,18 +61,9 @@ export function ensureDropRules(bridge: Bridge, paths: readonly FaultPath[], exe
 }
 
 /** A daemon removes the shortcut of a network when it notices the table. Until then, frames miss the rules. */
-function awaitBridgePath({ host, netns }: Bridge): void {
-  for (
-    let waitedMs = 0;
-    NetfilterSocket.use(netns, tableNames).includes(SHORTCUT_TABLE);
-    waitedMs += SHORTCUT_POLL_MS
-  ) {
-    if (waitedMs >= SHORTCUT_WAIT_MS)
-      throw new OvlError("lab_cut_refused", `lab: cannot block a link: the daemon of ${host} does not react`, {
-        hint: "its shortcut takes frames past the rules: check `ovl status` on that host, or restart it with `ovl lab up`",
-      })
-    Bun.sleepSync(SHORTCUT_POLL_MS)
-  }
+export function bypassesDropRules({ netns }: Bridge): boolean {
+  const tables = new Set(NetfilterSocket.useIfSupported(netns, tableNames))
+  return tables.has(`${TABLE.family} ${TABLE.name}`) && tables.has(SHORTCUT_TABLE)
 }
 
 function ruleOf({ from, sourceMac, to }: FaultPath): FirewallRule {

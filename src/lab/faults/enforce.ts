@@ -1,24 +1,40 @@
 /** Makes the kernel match a list of faults, and tells which of them are in force. */
 import { existsSync, rmSync, writeFileSync } from "node:fs"
-import { tryOr } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { PEER_PORT } from "../../base/limits.ts"
+import { runBlocking, slowCall, type Steps } from "../../base/steps.ts"
 import { link, neigh, NetlinkSocket } from "../../netlink/index.ts"
 import { lockFaults } from "../lock.ts"
 import type { LabPaths } from "../paths.ts"
 import { type Bridge, LabBridges } from "./bridges.ts"
 import { addDetours, detourName, exemptFromDetours, hasDetour, isDeadEnd, removeDetours } from "./detours.ts"
-import { dropRuleKey, ensureDropRules, readDropRules } from "./drop-rules.ts"
+import { bypassesDropRules, dropRuleKey, ensureDropRules, readDropRules } from "./drop-rules.ts"
 import { dropsAll, type Fault, type FaultView, obstructsCluster, unpluggedHost, withFault } from "./fault.ts"
 import { type FaultPath, faultPathsOf } from "./fault-paths.ts"
 import { loadFaults, saveFaults } from "./saved-faults.ts"
 import { hiddenNode } from "./members.ts"
 import { portOf } from "../sites/reach.ts"
 
+const SHORTCUT_POLL_MS = 20
+const SHORTCUT_WAIT_MS = 10_000
+
 /**
  * Replaces the lab's faults, and ends `exemptCluster`. Returns whether the kernel was changed. Errors: lab_busy,
  * lab_cut_refused, lab_rate_refused, lab_fault_refused; the former faults stay then.
  */
 export function setFaults(paths: LabPaths, faults: readonly Fault[]): boolean {
+  const before = loadFaults(paths)
+  const isChanged = replaceFaults(paths, faults)
+  try {
+    if (isChanged) runBlocking(awaitCuts(() => hostBypassingCuts(paths)))
+    return isChanged
+  } catch (error) {
+    tryOr(false, () => replaceFaults(paths, before))
+    throw error
+  }
+}
+
+function replaceFaults(paths: LabPaths, faults: readonly Fault[]): boolean {
   using _lock = lockFaults(paths)
   const before = loadFaults(paths)
   // Old and new ones are listed meanwhile, so that an interruption leaves no fault that is not.
@@ -36,7 +52,28 @@ export function setFaults(paths: LabPaths, faults: readonly Fault[]): boolean {
   }
 }
 
-/** Applies the listed faults to the ports that exist now. Errors: those of `setFaults`. */
+/** A host whose shortcut still takes frames past the cuts. */
+export function hostBypassingCuts(paths: LabPaths): string | undefined {
+  using bridges = new LabBridges(paths)
+  return bridges.overlays.find(bypassesDropRules)?.host
+}
+
+/**
+ * Waits for the daemons to remove their shortcuts. Call it without the lock of the faults, for which a daemon may be
+ * waiting. Errors: lab_cut_refused.
+ */
+export function* awaitCuts(findBypassingHost: () => string | undefined): Steps<void> {
+  const end = performance.now() + SHORTCUT_WAIT_MS
+  for (let host = findBypassingHost(); host !== undefined; host = findBypassingHost()) {
+    if (performance.now() > end)
+      throw new OvlError("lab_cut_refused", `lab: cannot block a link: the daemon of ${host} does not react`, {
+        hint: "its shortcut takes frames past the rules: check `ovl status` on that host, or restart it with `ovl lab up`",
+      })
+    yield* slowCall({ blocking: () => Bun.sleepSync(SHORTCUT_POLL_MS), background: () => Bun.sleep(SHORTCUT_POLL_MS) })
+  }
+}
+
+/** Applies the listed faults to the ports that exist now. New cuts hold after `awaitCuts`. Errors: those of `setFaults`. */
 export function repairFaults(paths: LabPaths): boolean {
   using _lock = lockFaults(paths)
   return enforce(paths, loadFaults(paths))

@@ -3,9 +3,10 @@ import { readFileSync, statSync, utimesSync } from "node:fs"
 import { type Clock, Timer } from "../../base/clock.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import { runInBackground } from "../../base/steps.ts"
 import { onMachine } from "../host/enter.ts"
 import { HOST_MARKER_FILE, LabPaths } from "../paths.ts"
-import { inspectFaults, repairFaults } from "./enforce.ts"
+import { awaitCuts, hostBypassingCuts, inspectFaults, repairFaults } from "./enforce.ts"
 import type { FaultView } from "./fault.ts"
 import { loadFaults } from "./saved-faults.ts"
 
@@ -60,8 +61,8 @@ class FaultKeeper {
     this.#timer.close()
   }
 
-  /** Call when a new endpoint is in the kernel, before its command starts. Never throws. */
-  repair(): void {
+  /** Call when a new endpoint is in the kernel, and start its command when this resolves. Never rejects. */
+  async repair(): Promise<void> {
     const { paths, host } = this.lab
     // A cut between nodes depends on nothing but their cables.
     if (!loadFaults(paths).some(({ of, kind }) => of === "workloads" || kind === "link")) return
@@ -72,6 +73,8 @@ class FaultKeeper {
       const { user, system } = process.cpuUsage(start)
       if (isChanged) this.log.info("faults of the lab applied again")
       else this.#postpone(Math.min((user + system) / 1_000 / REPAIR_SHARE, REPAIR_INTERVAL_MAX_MS))
+      // In the background, because this daemon may be the one that has a shortcut to remove.
+      if (isChanged) await runInBackground(awaitCuts(() => onMachine(paths, host, () => hostBypassingCuts(paths))))
       this.#lastFailure = null
     } catch (error) {
       const why = messageOf(error)
@@ -88,6 +91,6 @@ class FaultKeeper {
 
   #repairIfDue(): void {
     const waitMs = tryOr(0, () => statSync(this.lab.paths.dataDir).mtimeMs - this.clock.now())
-    if (waitMs <= 0 || waitMs > REPAIR_INTERVAL_MAX_MS) this.repair()
+    if (waitMs <= 0 || waitMs > REPAIR_INTERVAL_MAX_MS) void this.repair()
   }
 }

@@ -81,6 +81,20 @@ describeAsRoot("a lab with a closed network", () => {
     await fault("heal")
   })
 
+  test("a workload that returns into a partition is cut off from its first packet, and its daemon goes on", async () => {
+    const hasShortcut = async () => (await machine.on("host-1", "ovl status")).stdout.includes("by the shortcut")
+    expect(done(await machine.ovl("lab", "partition", "api-1", "db"))).toBe("done")
+    const address = /10\.65\.10\.\d+/.exec((await machine.on("host-1", "ovl exec api-1 -- ip -4 address")).stdout)![0]
+    await on("ovl rm -f api-1")
+    await eventually("the shortcut is back", hasShortcut, WAIT_TIMEOUT_MS)
+    const run = `ovl run --network shop --name api-1 --alias api --ip ${address} -- curl -s -m 1 db:5432`
+    expect((await machine.on("host-1", run)).status).toBe(CURL_TIMEOUT)
+    const log = readFileSync(machine.host.file("/var/lib/ovl-lab/three-tier/host-1.log"), "utf8")
+    expect(log).toContain("faults of the lab applied again")
+    expect(log).not.toContain("cannot apply the faults")
+    expect(done(await machine.ovl("lab", "heal"))).toBe("done")
+  })
+
   test("the hint for a host's endpoint on a network that has to go works", async () => {
     await on("ovl attach --network shop --host")
     const moved = SAMPLE.replace("10.65.10.0", "10.65.11.0")
