@@ -17,7 +17,8 @@ const PROBLEMS_MAX = 10
 const EVENTS_PER_TURN_MAX = 256
 const EVENTS_WAITING_MAX = 65_536
 
-interface Options extends Pick<AgentContext, "catalog" | "serviceTracker" | "events" | "clock"> {
+interface Options extends Pick<AgentContext, "catalog" | "serviceTracker" | "clock"> {
+  events: Pick<AgentContext["events"], "emit">
   replica: Pick<CatalogReplica, "covers">
 }
 
@@ -44,6 +45,7 @@ export class ServiceReporter implements Component {
   }
 
   close(): void {
+    this.#emitSome(this.#waiting.length)
     this.#timer.close()
   }
 
