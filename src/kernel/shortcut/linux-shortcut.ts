@@ -2,7 +2,7 @@
 import { randomBytes, randomInt } from "node:crypto"
 import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import type { Steps } from "../../base/steps.ts"
-import { LinuxError } from "../../linux/errno.ts"
+import { isErrno, LinuxError } from "../../linux/errno.ts"
 import { type Family, formatIp } from "../../model/addresses/ip.ts"
 import { type NamespacePath, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import {
@@ -82,6 +82,8 @@ export class LinuxShortcut implements ShortcutDriver {
       return null
     } catch (error) {
       if (!(error instanceof OvlError && error.cause instanceof LinuxError)) throw error
+      // That says nothing about the kernel's features, so it is not remembered.
+      if (isErrno(error.cause, "ENOMEM", "ENOBUFS")) throw error
       const needed = isClosed ? "Linux 5.16 with CONFIG_NETFILTER_EGRESS" : "Linux 5.12"
       return `it needs ${needed} and the module nft_fwd_netdev (${error.cause.message})`
     }
