@@ -336,7 +336,7 @@ function createKernelParts(common: Common, { askDaemons, onReconciled, onRenamed
   const watch = new DriftWatch({
     ...common,
     namespaces: () => dataplane.watchedNamespaces(),
-    mustWait: () => dataplane.removals.isBusy,
+    removals: dataplane.removals,
     check: (namespaces, rules, egressPorts) => {
       if (rules) tunnel?.hostChanged()
       return dataplane.checkNamespaces(namespaces, rules, egressPorts)

@@ -56,7 +56,7 @@ export class DataPlane {
   readonly #parts: Parts
   readonly egress: Parts["egress"]
   readonly presence: Parts["presence"]
-  readonly removals: Pick<Parts["removals"], "start" | "isBusy" | "finish">
+  readonly removals: Pick<Parts["removals"], "start" | "isBusy" | "isLarge" | "finish">
   readonly #watched = new WatchedNamespaces()
   /**
    * Pending while the firewall lacks the VNIs of new networks. Nothing waits for this write, and several
@@ -149,7 +149,7 @@ export class DataPlane {
     const { filters, services, shortcuts } = this.#parts
     const more = desired && observed ? [filters, services, shortcuts].flatMap((part) => part.rows(networkId)) : []
     const found = kernelView(desired, observed, catalog.endpointsOf(networkId), more)
-    const kept = desired && observed ? keptValues(this.#o, desired.ports, observed.ports) : []
+    const kept = desired && observed ? await keptValues(this.#o, desired.ports, observed.ports) : []
     return found && kept.length > 0 ? { ...found, kept } : found
   }
 

@@ -58,7 +58,7 @@ beforeEach(() => {
     clock,
     log: silentLog,
     namespaces: () => dataplane.watchedNamespaces(),
-    mustWait: () => dataplane.removals.isBusy,
+    removals: dataplane.removals,
     check: (namespaces, rules, egressPorts) => {
       readCount++
       dataplane.checkNamespaces(namespaces, rules, egressPorts)
@@ -610,6 +610,20 @@ describe("while the links of a removed endpoint are being deleted", () => {
       if (!dataplane.removals.isBusy) remove()
       clock.advance(5)
     }
+    expect([world(), events.length]).toEqual([before, 1])
+  })
+
+  test("no comparison completes a large removal on the event loop, and a repair follows its end", async () => {
+    const before = world()
+    const complete = mock()
+    const links = Array.from({ length: 500 }, (_, n): Operation => ({ op: "link-del", ns: NS, name: `veth${100 + n}` }))
+    dataplane.removals.start(links, complete)
+    kernel.disturb({ op: "fdb-del", ...VXLAN, mac: "02:42:0a:41:0a:03", dst: "192.168.1.52" })
+    clock.advance(2 * RECONCILE_INTERVAL_MS)
+    expect(complete).not.toHaveBeenCalled()
+    deletion.resolve()
+    await dataplane.settled()
+    clock.advance(REPAIRED_WITHIN_MS)
     expect([world(), events.length]).toEqual([before, 1])
   })
 

@@ -8,6 +8,7 @@ import { asOvlError } from "../../base/errors.ts"
 import type { Kernel, KernelWatch, KernelChanges } from "../../kernel/kernel.ts"
 import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { AgentContext } from "../components.ts"
+import type { Removals } from "./removals.ts"
 import { BUSY_RETRY_MS } from "./scrubber.ts"
 
 /** Time from a notification until it is read, together with those that follow it. */
@@ -30,8 +31,8 @@ export interface DriftWatchOptions extends Pick<AgentContext, "clock" | "log"> {
   kernel: Pick<Kernel, "watch">
   /** Namespaces to watch, besides the host's own. */
   namespaces: () => ReadonlySet<NamespacePath>
-  /** True while a check would block, as it completes the running removals first. */
-  mustWait?: () => boolean
+  /** A check blocks while it completes the running ones. */
+  removals?: Pick<Removals, "isBusy" | "isLarge">
   /** Checks and repairs these namespaces and, with `rules`, the host's firewall. `egressPorts`: as in `KernelChanges`. */
   check: (namespaces: ReadonlySet<NamespacePath>, rules: boolean, egressPorts: boolean) => void
   /** Checks and repairs everything. */
@@ -111,9 +112,11 @@ export class DriftWatch {
     }
   }
 
-  /** Only until the turn or a check is LATE_MS overdue: removals may follow each other without a pause. */
+  /** For small ones only until the turn or a check is LATE_MS overdue: they may follow each other without a pause. */
   #waitsForRemovals(): boolean {
-    if (!this.#o.mustWait?.()) return false
+    const { removals } = this.#o
+    if (!removals?.isBusy) return false
+    if (removals.isLarge) return true
     const now = this.#o.clock.monotonic()
     this.#waitingSince = Math.min(this.#waitingSince, now)
     return now - Math.min(this.#waitingSince, this.#rulesDue, ...this.#due.values()) < LATE_MS

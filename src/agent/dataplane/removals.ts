@@ -10,9 +10,12 @@ import type { Operation } from "../../model/kernel/operation.ts"
 const IDLE_ROUNDS_MAX = 8
 /** The same for the periodic comparison, which asks about a hundred times a second. */
 const POSTPONEMENTS_MAX = 100
+/** The kernel needs a few milliseconds for each link, so `finish` would block too long for more. */
+const QUICK_LINKS_MAX = 32
 
 interface Removal {
   operations: readonly Operation[]
+  linkCount: number
   complete: () => void
   deletion: AbortController
 }
@@ -30,6 +33,11 @@ export class Removals {
     return this.#running.size > 0
   }
 
+  /** True while `finish` would block for long. A comparison then waits for the end, which comes no later. */
+  get isLarge(): boolean {
+    return this.#running.keys().reduce((count, { linkCount }) => count + linkCount, 0) > QUICK_LINKS_MAX
+  }
+
   /** True if an operation of this kind is still to come. */
   includes(op: Operation["op"]): boolean {
     return this.#running.keys().some(({ operations }) => operations.some((each) => each.op === op))
@@ -44,7 +52,7 @@ export class Removals {
     const deletion = new AbortController()
     const deleted = this.#kernel.deleteInBackground(links, deletion.signal)
     if (deleted === null) return complete()
-    const removal = { operations, complete, deletion }
+    const removal = { operations, linkCount: links.length, complete, deletion }
     this.#running.set(
       removal,
       deleted.then(() => this.#complete(removal)),
@@ -58,7 +66,7 @@ export class Removals {
 
   /** True if the periodic comparison must ask again later. Otherwise no removal is running now. */
   postponesComparison(): boolean {
-    if (this.isBusy && this.#postponements++ < POSTPONEMENTS_MAX) return true
+    if (this.isLarge || (this.isBusy && this.#postponements++ < POSTPONEMENTS_MAX)) return true
     this.#postponements = 0
     this.finish()
     return false
