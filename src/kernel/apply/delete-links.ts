@@ -11,6 +11,8 @@ import { HOST_NAMESPACE, type LinkName, markedId } from "../../model/kernel/data
 /** `ovl` and a zero in ASCII, a group number that no other program uses. */
 const DELETION_GROUP = 0x6f_76_6c_00
 const NAMES_PER_SEND_MAX = NETLINK_SEND_MAX_REQUESTS - 1
+/** A deletion holds the kernel's RTNL lock for milliseconds per link, and the event loop's own requests wait for it. */
+const NAMES_PER_BACKGROUND_SEND_MAX = 32
 
 /** Links of one namespace. */
 export interface LinkDeletions {
@@ -24,7 +26,7 @@ export interface LinkDeletions {
  */
 export function deleteLinks(deletions: readonly LinkDeletions[]): (NetlinkError | null)[] {
   const refusals: (NetlinkError | null)[] = deletions.map(() => null)
-  for (const round of roundsOf(deletions)) {
+  for (const round of roundsOf(deletions, NAMES_PER_SEND_MAX)) {
     const sent = Batch.sendInParallel(round.map(batchOf))
     for (const [at, chunk] of round.entries()) {
       const refusal = sent[at]!.find(isRefusal)
@@ -37,10 +39,13 @@ export function deleteLinks(deletions: readonly LinkDeletions[]): (NetlinkError 
 }
 
 /** Splits deletions so that each socket has one send in a round. `index` is the position in `deletions`. */
-function* roundsOf(deletions: readonly LinkDeletions[]): Generator<(LinkDeletions & { index: number })[]> {
-  for (let start = 0; deletions.some(({ names }) => names.length > start); start += NAMES_PER_SEND_MAX) {
+function* roundsOf(
+  deletions: readonly LinkDeletions[],
+  size: number,
+): Generator<(LinkDeletions & { index: number })[]> {
+  for (let start = 0; deletions.some(({ names }) => names.length > start); start += size) {
     yield deletions.flatMap(({ socket, names }, index) =>
-      names.length > start ? { socket, index, names: names.slice(start, start + NAMES_PER_SEND_MAX) } : [],
+      names.length > start ? { socket, index, names: names.slice(start, start + size) } : [],
     )
   }
 }
@@ -85,7 +90,7 @@ export async function deleteLinksInBackground(links: readonly LinkName[], signal
     const socket = sockets.use(nullOnErrno(NO_NAMESPACE, () => NetlinkSocket.open({ namespace })))
     return socket ? { socket, names: ofNamespace.map(({ name }) => name) } : []
   })
-  for (const round of roundsOf(deletions)) {
+  for (const round of roundsOf(deletions, NAMES_PER_BACKGROUND_SEND_MAX)) {
     const sent = await Batch.sendInBackground(round.map(batchOf), signal)
     if (signal?.aborted) return
     for (const [at, chunk] of round.entries()) if (sent[at]!.some(isRefusal)) unmark(chunk)
