@@ -142,6 +142,7 @@ export class DataPlane {
   async kernelView(networkId: string): Promise<KernelView | null> {
     const { kernel, catalog } = this.#o
     await this.#parts.filters.compare(networkId)
+    await this.#parts.removals.idle()
     this.removals.finish()
     const view = this.presence.viewpoint((endpoint) => endpoint.networkId === networkId)
     const observed = kernel.observeNetwork(hiddenNamespace(networkId))

@@ -627,6 +627,16 @@ describe("while the links of a removed endpoint are being deleted", () => {
     expect([world(), events.length]).toEqual([before, 1])
   })
 
+  test("a view of the kernel waits for the deletion", async () => {
+    const complete = mock()
+    dataplane.removals.start([{ op: "link-del", ns: NS, name: "veth77" }], complete)
+    const view = dataplane.kernelView(RED)
+    await new Promise(setImmediate)
+    expect(complete).not.toHaveBeenCalled()
+    deletion.resolve()
+    expect(await view).not.toBeNull()
+  })
+
   test("a deletion that the kernel refuses shows in the status", async () => {
     kernel.refuse = ({ op }) => op === "netns-del"
     change(local().id, null)

@@ -22,8 +22,10 @@ export async function keptValues(
     ends.set(id, kernel.observeInterface(workload.netns, workload.ifname))
   }
   return [...withheldOperations(desired, observed, ends)].flatMap(([id, operations]) => {
+    const endpoint = catalog.endpoints.get(id)?.name
+    // Removed between two turns.
+    if (endpoint === undefined) return []
     const workloadInterfaces = [{ ...desired.get(id)!.workload, observed: ends.get(id)! }]
-    const endpoint = catalog.endpoints.get(id)?.name ?? id
     return [...findingsByOperation(operations, { workloadInterfaces }).values()].map((each) => ({ endpoint, ...each }))
   })
 }

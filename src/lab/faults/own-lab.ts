@@ -74,7 +74,8 @@ class FaultKeeper {
       if (isChanged) this.log.info("faults of the lab applied again")
       else this.#postpone(Math.min((user + system) / 1_000 / REPAIR_SHARE, REPAIR_INTERVAL_MAX_MS))
       // In the background, because this daemon may be the one that has a shortcut to remove.
-      if (isChanged) await runInBackground(awaitCuts(() => onMachine(paths, host, () => hostBypassingCuts(paths))))
+      // Also without a change: another daemon may just have written the rules.
+      await runInBackground(awaitCuts(() => onMachine(paths, host, () => hostBypassingCuts(paths))))
       this.#lastFailure = null
     } catch (error) {
       const why = messageOf(error)
