@@ -2,13 +2,22 @@
 # Unpacks Debian packages, and the dependencies that this machine lacks, into a directory. Tests mount it over /usr and
 # /etc of their own hosts: an installed firewall would start with this machine's next boot.
 #
-#   sh scripts/unpack-packages.sh DIRECTORY PACKAGE...
+#   sh scripts/unpack-packages.sh [--from SUITE] DIRECTORY PACKAGE...
+#
+# With --from, the packages are those of another release, such as trixie or sid, without their dependencies: its
+# libraries would not fit this machine's. That serves programs written in Go; scripts/debian-system.sh serves the others.
 set -eu
 
+suite=
+if [ "$1" = --from ]; then
+  suite=$2
+  shift 2
+fi
 target=$1
 shift
-[ ! -d "$target" ] || exit 0
-echo "install: unpacking into $target: $*"
+stamp=.ovl-stamp
+[ "$(cat "$target/$stamp" 2>/dev/null)" != "$suite $*" ] || exit 0
+echo "install: unpacking into $target${suite:+ from $suite}: $*"
 mkdir -p "$(dirname "$target")"
 work=$(realpath "$(mktemp -d "$target.XXXXXX")")
 trap 'rm -rf "$work"' EXIT
@@ -17,10 +26,18 @@ for merged in bin sbin lib; do
   mkdir -p "$work/root/usr/$merged"
   ln -s "usr/$merged" "$work/root/$merged"
 done
-apt-get -qq update
-apt-get -qq -o DPkg::Lock::Timeout=120 -o APT::Sandbox::User=root -o Dir::Cache::archives="$work/debs" \
-  --no-install-recommends --download-only --reinstall install "$@"
+if [ -n "$suite" ]; then
+  . "$(dirname "$0")/debian-suite.sh"
+  select_suite "$work/apt" "$suite"
+  (cd "$work/debs" && apt-get -qq download "$@")
+else
+  apt-get -qq update
+  apt-get -qq -o DPkg::Lock::Timeout=120 -o APT::Sandbox::User=root -o Dir::Cache::archives="$work/debs" \
+    --no-install-recommends --download-only --reinstall install "$@"
+fi
 for deb in "$work"/debs/*.deb; do
   dpkg-deb --fsys-tarfile "$deb" | tar -x --keep-directory-symlink -C "$work/root"
 done
+echo "$suite $*" >"$work/root/$stamp"
+rm -rf "$target"
 mv "$work/root" "$target"
