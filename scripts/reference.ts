@@ -10,6 +10,7 @@ import { configurationPage } from "./reference/configuration.ts"
 import { containerOptionsPage } from "./reference/container-options.ts"
 import { ONLY_KINDS_FILE, onlyKindsText } from "./reference/only-kinds.ts"
 import { errorsPage, eventsPage } from "./reference/tables.ts"
+import { versionsPage } from "./reference/versions.ts"
 
 const FOLDER = "docs/reference"
 
@@ -20,6 +21,7 @@ export function referencePages(): Map<string, string> {
   pages.set("container-options.md", containerOptionsPage())
   pages.set("errors.md", errorsPage())
   pages.set("events.md", eventsPage())
+  pages.set("versions.md", versionsPage())
   pages.set("README.md", indexPage([...pages.keys()]))
   return pages
 }

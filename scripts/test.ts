@@ -20,8 +20,10 @@ import { availableParallelism, constants } from "node:os"
 import { join } from "node:path"
 import { parseArgs } from "node:util"
 import { RELEASES, releasedProgram } from "../test/compat/released.ts"
+import { SOFTWARE } from "../test/software.ts"
 import { SUITES, type Suite } from "../test/suites.ts"
 import { ROOT, SAVED_RUNS, SHARED_MACHINE } from "../test/support/environment.ts"
+import { findSoftware } from "./software-versions.ts"
 import { allTestFiles, filesOf } from "./suite-files.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
 import { giveToTreeOwner } from "./tree-owner.ts"
@@ -104,6 +106,14 @@ async function prepare({ suites, files }: Selection): Promise<void> {
     const status = await Bun.spawn(["sh", "-c", command], { cwd: ROOT, stdio: ["ignore", "inherit", "inherit"] }).exited
     if (status !== 0) throw new Refusal(`preparation ended with status ${status}: ${command}`)
   }
+}
+
+/** A whole suite says what it runs, and is refused if docs/reference/versions.md would be untrue. */
+function checkSoftware({ name }: Suite): void {
+  const rows = SOFTWARE.filter(({ runs }) => runs.includes(name))
+  const { found, problems } = findSoftware(rows, ROOT)
+  if (found.length > 0) console.log(`software: ${found.join(", ")}`)
+  if (problems.length > 0) throw new Refusal(problems.join("; "))
 }
 
 function sourceOf(file: string): string {
@@ -199,6 +209,7 @@ function printCosts(ran: Suite, costs: ReadonlyMap<string, number>): void {
 async function main(): Promise<Tally> {
   const selection = select()
   if (isRoot) await prepare(selection)
+  if (isRoot && selection.isWhole) checkSoftware(selection.suites[0]!)
   const total = emptyTally()
   const costs = new Map<string, number>()
   const task = (group: Group) => async () => {

@@ -4,7 +4,9 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { runResumably } from "../scripts/resumable-run.ts"
+import { findSoftware } from "../scripts/software-versions.ts"
 import { suiteProblems } from "../scripts/suite-files.ts"
+import { SOFTWARE, type Software } from "./software.ts"
 import { PROOFS, SUITES } from "./suites.ts"
 import { ROOT } from "./support/environment.ts"
 import { until } from "./support/wait.ts"
@@ -40,6 +42,25 @@ test("the page on tests names every suite, and .ci/run those of its levels", () 
     expect(read("docs/development/tests.md")).toContain(`\`${name}\``)
     expect(read(".ci/run").includes(`make test SUITE=${name} `), name).toBe(level === "ci")
   }
+})
+
+test("each tested version is run by a suite or proof that exists", () => {
+  const names = [...SUITES, ...PROOFS].map(({ name }) => name)
+  for (const { name, runs } of SOFTWARE) {
+    expect(runs, name).not.toBeEmpty()
+    for (const run of runs) expect(names, name).toContain(run)
+  }
+})
+
+test("a fetched program of another version than its row's is a problem", () => {
+  const problemsOf = (origin: Software["origin"], output: string) =>
+    findSoftware([{ name: "Docker", version: "26.10", origin, runs: [], probe: `echo ${output}` }], "/").problems
+  expect(problemsOf("Debian 13", "Docker version 26.10.5+dfsg1")).toEqual([])
+  expect(problemsOf("Debian 13", "27.0.1")).toEqual(["Docker of Debian 13 is 27.0.1, test/software.ts has 26.10"])
+  expect(problemsOf("Debian unstable", "27.0.1")).toEqual([])
+  expect(problemsOf("Debian unstable", "26.9.1")).toHaveLength(1)
+  expect(problemsOf("conda-forge", "")).toEqual(["Docker of conda-forge is missing, test/software.ts has 26.10"])
+  expect(problemsOf("Debian 12", "28.0.1")).toEqual([])
 })
 
 describe("a resumable run", () => {

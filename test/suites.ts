@@ -28,6 +28,12 @@ export interface Proof {
 /** Debian 12 has neither Compose 2 nor a Podman with network plugins. */
 const CURRENT_ENGINES = ".cache/conda-containers docker-compose podman netavark"
 
+/** Programs in Go, which run on Debian 12 as they are. */
+export const CURRENT_PROGRAMS =
+  "sh scripts/unpack-packages.sh --from sid .cache/current docker.io docker-cli docker-buildx docker-compose containerd etcd-server etcd-client wireguard-go"
+export const DEBIAN_SID =
+  "sh scripts/debian-system.sh .cache/debian-sid sid systemd dbus procps iproute2 iptables nftables iputils-ping curl ca-certificates kmod busybox-static podman netavark aardvark-dns crun runc catatonit containerd containernetworking-plugins docker.io docker-cli docker-compose"
+
 /** `names` are separated by white space. */
 function named(folder: string, names: string): string[] {
   return names.split(/\s+/).map((name) => `${folder}/${name}`)

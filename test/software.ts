@@ -1,0 +1,52 @@
+/**
+ * The other software that the suites and proofs of test/suites.ts run. `make reference` writes docs/reference/versions.md
+ * from it, and the test runner compares each row with the program that is there.
+ */
+
+export type Origin = "Debian 12" | "Debian 13" | "Debian unstable" | "conda-forge"
+
+export interface Software {
+  name: string
+  /** The first numbers of the version. Unstable and conda-forge move on, so a later one is accepted from them. */
+  version: string
+  origin: Origin
+  /** Names of suites and proofs. */
+  runs: string[]
+  /**
+   * A shell command whose first number is the version. It runs in the project's root, after the suite's preparation.
+   * Without one, the suite or proof must itself fail on another version.
+   */
+  probe?: string
+}
+
+/** Software that users have, and that no test runs. */
+export interface Untested {
+  name: string
+  /** What stands in for a run. */
+  instead: string
+}
+
+export const SOFTWARE: readonly Software[] = [
+  { name: "Docker", version: "20.10", origin: "Debian 12", runs: ["quick", "ci"], probe: "dockerd --version" },
+  { name: "Compose", version: "1.29", origin: "Debian 12", runs: ["ci"], probe: "docker-compose --version" },
+  { name: "Podman", version: "4.3", origin: "Debian 12", runs: ["ci"], probe: "podman --version" },
+  { name: "containerd", version: "1.6", origin: "Debian 12", runs: ["ci"], probe: "containerd --version" },
+  { name: "etcd", version: "3.4", origin: "Debian 12", runs: ["ci", "etcd"], probe: "etcd --version" },
+  {
+    name: "wireguard-go",
+    version: "0.0.20220316",
+    origin: "Debian 12",
+    runs: ["ci", "secure", "tenants"],
+    probe: "wireguard-go --version",
+  },
+  { name: "QEMU", version: "7.2", origin: "Debian 12", runs: ["everything"], probe: "qemu-system-x86_64 --version" },
+  {
+    name: "Consul",
+    version: "1.7",
+    origin: "conda-forge",
+    runs: ["registry"],
+    probe: ".cache/conda-registry/bin/consul version",
+  },
+]
+
+export const UNTESTED: readonly Untested[] = []
