@@ -196,9 +196,9 @@ export class TestCluster {
   }
 
   /** Adds a machine without a daemon; it gets the next underlay address. */
-  async addNode(name: string): Promise<TestNode> {
+  async addNode(name: string, start: (name: string) => Promise<TestHost> = TestHost.start): Promise<TestNode> {
     const address = `192.168.1.${FIRST_NODE + this.#addresses++}`
-    const machine = await TestHost.start(name)
+    const machine = await start(name)
     const dataDir = join(this.scratch, name)
     mkdirSync(dataDir, { mode: 0o700 })
     const node = new TestNode(machine, address, join(dataDir, "data"))
@@ -223,7 +223,7 @@ export class TestCluster {
   /** Gives a node that is off a new machine with its former addresses, without a daemon. */
   async powerOn(node: TestNode): Promise<void> {
     const { env } = node.machine
-    node.machine = await TestHost.start(node.name)
+    node.machine = await node.machine.startAgain()
     Object.assign(node.machine.env, env)
     this.#plug(node.machine, node.address)
     node.machine.run(`ip route add default via ${OUTSIDE_UNDERLAY}`)

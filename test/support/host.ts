@@ -159,6 +159,23 @@ function exitStatus(child: Pick<Bun.Subprocess, "exitCode" | "signalCode">): num
   return 128 + (typeof child.signalCode === "number" ? child.signalCode : constants.signals[child.signalCode])
 }
 
+/** The parent of a host's first process, with that process's standard input. */
+export type Holder = Bun.Subprocess<"pipe", "pipe", "inherit">
+
+/** Runs a script of Bash in new namespaces, with the host's name as `$0`, and waits for its first output. */
+export async function startFirstProcess(name: string, script: string, env?: Record<string, string>): Promise<Holder> {
+  const unshare = "unshare --fork --kill-child --pid --mount-proc --net --ipc --uts --mount --propagation private"
+  const holder = Bun.spawn([...words(unshare), "bash", "--norc", "-c", script, name], {
+    env: { ...process.env, ...env },
+    stdin: "pipe",
+    stdout: "pipe",
+    stderr: "inherit",
+  })
+  const first = await holder.stdout.getReader().read()
+  if (first.done) throw new Error(`host ${name} did not start`)
+  return holder
+}
+
 export class TestHost {
   readonly name: string
   /** Pid of its first process, for this process. */
@@ -167,7 +184,7 @@ export class TestHost {
   readonly netns: string
   #fd: number | null = null
   #socket: NetlinkSocket | null = null
-  readonly #holder: Bun.Subprocess<"pipe", "pipe", "inherit">
+  protected readonly holder: Holder
   /** Environment of every command. */
   readonly env: Record<string, string> = {
     PATH: process.env.PATH ?? "",
@@ -177,29 +194,25 @@ export class TestHost {
     ...Object.fromEntries(Object.entries(SHARED_MACHINE).filter(([name, value]) => process.env[name] === value)),
   }
 
-  private constructor(name: string, holder: Bun.Subprocess<"pipe", "pipe", "inherit">) {
+  protected constructor(name: string, holder: Holder) {
     this.name = name
-    this.#holder = holder
+    this.holder = holder
     this.pid = Number(readFileSync(`/proc/${holder.pid}/task/${holder.pid}/children`, "utf8").trim())
     this.netns = `/proc/${this.pid}/ns/net`
+    process.on("exit", this.#kill)
   }
 
   static async start(name: string): Promise<TestHost> {
-    const unshare = "unshare --fork --kill-child --pid --mount-proc --net --ipc --uts --mount --propagation private"
-    const holder = Bun.spawn([...words(unshare), "bash", "--norc", "-c", FIRST_PROCESS, name], {
-      stdin: "pipe",
-      stdout: "pipe",
-      stderr: "inherit",
-    })
-    const first = await holder.stdout.getReader().read()
-    if (first.done) throw new Error(`host ${name} did not start`)
-    const host = new TestHost(name, holder)
-    process.on("exit", host.#kill)
-    return host
+    return new TestHost(name, await startFirstProcess(name, FIRST_PROCESS))
+  }
+
+  /** The same machine after a loss of power. Call `close` first. */
+  startAgain(): Promise<TestHost> {
+    return TestHost.start(this.name)
   }
 
   readonly #kill = () => {
-    this.#holder.kill("SIGKILL")
+    this.holder.kill("SIGKILL")
   }
 
   /** Ends all processes of the host. */
@@ -209,7 +222,7 @@ export class TestHost {
     if (this.#fd !== null) close(this.#fd)
     this.#fd = null
     this.#kill()
-    await this.#holder.exited
+    await this.holder.exited
     await until(() => !isAlive(this.pid), `host ${this.name} ends`)
   }
 
