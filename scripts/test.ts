@@ -161,14 +161,16 @@ function secondsText(value: number): string {
 }
 
 /** Runs a group and prints a line for it, with its whole output if a test failed or only some tests were chosen. */
-async function run({ title, files }: Group, { pattern, isWhole }: Selection) {
+async function run({ title, files }: Group, { suites, pattern, isWhole }: Selection) {
   if (interruption.signal.aborted) await exitInterrupted()
   const started = performance.now()
+  const runtime = files.some((file) => file.startsWith(LONG) || runsAlone(file)) ? {} : SHARED_MACHINE
+  const ofSuite = Object.entries(suites.find((suite) => filesOf(suite, files).length > 0)?.env ?? {})
   const ending = runTestProcess({
     root: ROOT,
     files,
     pattern,
-    env: files.some((file) => file.startsWith(LONG) || runsAlone(file)) ? {} : SHARED_MACHINE,
+    env: { ...runtime, ...Object.fromEntries(ofSuite.filter(([name]) => !(name in process.env))) },
     writable: WRITABLE,
     verbose: !isWhole || files.length === 1,
     testTimeoutMs: TEST_TIMEOUT_MS,

@@ -27,7 +27,20 @@ export interface Untested {
 }
 
 export const SOFTWARE: readonly Software[] = [
-  { name: "Docker", version: "20.10", origin: "Debian 12", runs: ["quick", "ci"], probe: "dockerd --version" },
+  {
+    name: "Docker",
+    version: "20.10",
+    origin: "Debian 12",
+    runs: ["quick", "containers", "old-docker"],
+    probe: "dockerd --version",
+  },
+  {
+    name: "Docker",
+    version: "28.5",
+    origin: "Debian unstable",
+    runs: ["ci"],
+    probe: ".cache/current/usr/sbin/dockerd --version",
+  },
   { name: "Compose", version: "1.29", origin: "Debian 12", runs: ["ci"], probe: "docker-compose --version" },
   { name: "Podman", version: "4.3", origin: "Debian 12", runs: ["ci"], probe: "podman --version" },
   { name: "containerd", version: "1.6", origin: "Debian 12", runs: ["ci"], probe: "containerd --version" },

@@ -17,6 +17,8 @@ export interface Suite {
   needsRoot: boolean
   /** Shell commands that install or build what the tests need. They run as root, outside the sandbox. */
   prepare?: string[]
+  /** Variables of its tests. Those of the caller win. */
+  env?: Record<string, string>
 }
 
 export interface Proof {
@@ -76,6 +78,8 @@ export const SUITES: readonly Suite[] = [
     about:
       "the other end-to-end tests, container runtimes, mixed clusters, labs, short simulations, chaos, power cuts and chores",
     level: "ci",
+    prepare: [CURRENT_PROGRAMS],
+    env: { OVL_TEST_DOCKER: "current" },
     needsRoot: false,
     files: [
       ...EXPENSIVE,
@@ -224,6 +228,7 @@ export const SUITES: readonly Suite[] = [
 
 /** What `make test-all` runs after the suites, the shorter ones first. */
 export const PROOFS: readonly Proof[] = [
+  { name: "old-docker", make: ["test", "SUITE=ci", "ARGS=e2e/docker e2e/neighbours", "OVL_TEST_DOCKER=installed"] },
   { name: "chaos", make: ["chaos"] },
   { name: "chaos-five", make: ["chaos", "ARGS=--servers 5"] },
   { name: "chaos-mixed", make: ["chaos", "ARGS=--mixed"] },

@@ -1,8 +1,9 @@
 /** A real dockerd on a test machine, with files of its own and an image of busybox. */
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs"
-import { join } from "node:path"
+import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
+import { basename, join } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import type { TestNode } from "./cluster.ts"
+import { ROOT } from "./environment.ts"
 import { type Background, type CommandResult, scratchDirectory, words } from "./host.ts"
 import { requestSync } from "./socket-request.ts"
 import { until } from "./wait.ts"
@@ -21,6 +22,26 @@ const MOUNT_CONTROLLERS = `cd /sys/fs/cgroup
 export const PAGE = "served by a container"
 const APPLETS = ["sh", "sleep", "ping", "nslookup", "ip", "httpd", "true"]
 
+/** What `CURRENT_PROGRAMS` of test/suites.ts unpacks. Its other programs stay out of PATH. */
+const CURRENT = join(ROOT, ".cache/current/usr")
+const CURRENT_DOCKER = [
+  "sbin/dockerd",
+  "sbin/docker-proxy",
+  "bin/docker",
+  "bin/containerd",
+  "bin/containerd-shim-runc-v2",
+]
+
+/** `installed`: the first Docker of the machine's PATH. `current`: Debian's newest one, with its Compose and buildx. */
+export type DockerRelease = "installed" | "current"
+
+/** A suite names it in its `env`. */
+function releaseOfSuite(): DockerRelease {
+  const release = process.env.OVL_TEST_DOCKER ?? "installed"
+  if (release === "installed" || release === "current") return release
+  throw new Error(`OVL_TEST_DOCKER is ${release}: use installed or current`)
+}
+
 /** Why there is no Docker for a test here, or null. */
 export function whyNoDocker(): string | null {
   const hasControllers = /:devices:|^0::/m.test(readFileSync("/proc/self/cgroup", "utf8"))
@@ -37,9 +58,22 @@ export class DockerHost {
 
   readonly #group: string
 
-  constructor(node: TestNode) {
+  constructor(node: TestNode, release = releaseOfSuite()) {
     this.node = node
     this.#group = `ovl-test-${process.pid}-${node.name}`
+    if (release === "current") this.#useCurrentPrograms()
+  }
+
+  #useCurrentPrograms(): void {
+    const { env } = this.node.machine
+    const directory = join(this.#files.path, "programs")
+    mkdirSync(directory)
+    for (const part of [...CURRENT_DOCKER, "libexec/docker/cli-plugins"]) {
+      const path = join(CURRENT, part)
+      if (!existsSync(path)) throw new Error(`${path} is missing: the suite must prepare CURRENT_PROGRAMS`)
+      symlinkSync(path, join(directory, basename(part)))
+    }
+    Object.assign(env, { PATH: `${directory}:${env.PATH}`, DOCKER_CONFIG: directory })
   }
 
   /** They name its data directory. Call it on a machine that has booted, before ovl reads them. */

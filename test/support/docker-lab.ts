@@ -1,7 +1,7 @@
 /** Two nodes with a real Docker engine each. */
 import { join } from "node:path"
 import { TestCluster } from "./cluster.ts"
-import { DockerHost } from "./docker-host.ts"
+import { DockerHost, type DockerRelease } from "./docker-host.ts"
 import { until } from "./wait.ts"
 
 /** Limit of a test or hook that starts engines or several containers. */
@@ -17,9 +17,9 @@ export interface DockerLab {
 }
 
 /** The hosts' resolver is on their loopback, as with dnsmasq; nothing listens there unless a test starts it. */
-export async function startDockerLab(serve: string[] = []): Promise<DockerLab> {
+export async function startDockerLab(serve: string[] = [], release?: DockerRelease): Promise<DockerLab> {
   const cluster = await TestCluster.start({ nodes: ["n1", "n2"], serve })
-  const [one, two] = [new DockerHost(cluster.node("n1")), new DockerHost(cluster.node("n2"))]
+  const [one, two] = [new DockerHost(cluster.node("n1"), release), new DockerHost(cluster.node("n2"), release)]
   const close = async () => {
     await Promise.allSettled([one.close(), two.close()])
     await cluster.close()
