@@ -99,6 +99,14 @@ export const STATE_FILES = {
     lost: "warnings about options of running containers",
     safeSide: "they return when a container starts again",
   },
+  labelOrigins: {
+    path: "label-origins.json",
+    lifetime: "host",
+    lost: "which labels of Docker's containers are not those of their images",
+    safeSide: "the node asks Docker again, and a container whose image is gone gains no labels of services and rules",
+    remedy: "create the containers again for which `ovl status` reports `labels_omitted`",
+    hasEntries: true,
+  },
   silentHosts: {
     path: "silent-hosts.json",
     lifetime: "host",

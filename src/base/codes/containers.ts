@@ -15,8 +15,8 @@ export const CONTAINER_CODES = {
     problem: "warning",
     means: "Labels of a container that ovl would use are missing from its endpoint.",
     causes:
-      "It has more than 64 of them, one is longer than 1,024 characters, a label `ovl.service*` is that of its image, or a node is older than 0.3.0.",
-    remedy: "Start the container with other labels or another image, or upgrade the older nodes.",
+      "It has more than 64 of them, one is longer than 1,024 characters, a label `ovl.service*` is that of its image, Docker dropped the image before ovl saw it, or a node is older than 0.3.0.",
+    remedy: "Create the container again, with other labels or another image, or upgrade the older nodes.",
   },
   attach_cancelled: {
     kinds: ["conflict"],

@@ -1,5 +1,10 @@
-import { expect, test } from "bun:test"
+import { afterAll, expect, test } from "bun:test"
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { StateFiles } from "../../agent/host/state-file.ts"
 import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
+import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { Catalog, type Change } from "../../model/catalog.ts"
 import type { Labels } from "../../model/labels.ts"
@@ -15,6 +20,9 @@ const node = (version: string): Change => ({
   value: nodeRecord(NODE_1, "10.0.0.1", { version }),
 })
 
+const scratch = mkdtempSync(join(tmpdir(), "ovl-labels-"))
+afterAll(() => rmSync(scratch, { recursive: true }))
+
 function selecting(select: string): Change {
   const value = serviceRecord(1, RED, { select })
   return { type: "service", id: value.id, value }
@@ -22,32 +30,33 @@ function selecting(select: string): Change {
 
 function world(version = "0.3.0") {
   const [catalog, clock] = [new Catalog(), new ManualClock()]
-  const labels = new ContainerLabels({ catalog, clock })
+  const labels = new ContainerLabels({
+    catalog,
+    clock,
+    stateFiles: new StateFiles(mkdtempSync(join(scratch, "node-")), clock, silentLog),
+  })
   const change = (...changes: Change[]) => {
     const batch = { revision: catalog.revision + 1, snapshot: false, changes }
     catalog.apply(batch)
     labels.applyBatch(batch)
   }
   change(node(version), { type: "endpoint", id: endpoint.id, value: endpoint })
-  const fit = (Labels: Labels, Status = "healthy", imageLabels: Labels | null = {}, stored?: Labels) =>
-    labels.fit(
-      { ...endpoint, labels: stored },
-      {
-        Name: "c1",
-        imageLabels,
-        Config: { Labels },
-        State: { Running: true, Pid: 1, Error: "", Health: { Status } },
-      },
-    )
+  /** Equal labels and image mean the same container. */
+  const fit = async (Labels: Labels, Status = "healthy", imageLabels: Labels | null = {}, stored?: Labels) => {
+    const State = { Running: true, Pid: 1, Error: "", Health: { Status } }
+    const container = { Id: JSON.stringify([Labels, imageLabels]), Name: "c1", Image: "", Config: { Labels }, State }
+    await labels.origins.learn({ imageLabels: async () => imageLabels }, container)
+    return labels.fit({ ...endpoint, labels: stored }, container)
+  }
   return { labels, clock, change, fit }
 }
 
-test("only labels of ovl, of Traefik and of selectors are stored", () => {
+test("only labels of ovl, of Traefik and of selectors are stored", async () => {
   const { change, fit } = world()
   const always = { "ovl.tags": "a", "traefik.enable": "true" }
-  expect(fit({ app: "db" })).toEqual({})
+  expect(await fit({ app: "db" })).toEqual({})
   change(selecting("label:app=web"))
-  expect(fit({ ...always, app: "db", other: "x" }, "starting")).toEqual({
+  expect(await fit({ ...always, app: "db", other: "x" }, "starting")).toEqual({
     labels: { ...always, app: "db" },
     starting: true,
   })
@@ -57,50 +66,56 @@ test.each([
   ["False", "web"],
   ["True", undefined],
   [undefined, "c1"],
-])("with Compose's one-off label %s, a container is a member of %s", (oneOff, name) => {
+])("with Compose's one-off label %s, a container is a member of %s", async (oneOff, name) => {
   const compose = {
     "com.docker.compose.service": "web",
     ...(oneOff && { ...CREATED_BY_COMPOSE, "com.docker.compose.oneoff": oneOff }),
   }
-  expect(world().fit({ ...compose, "ovl.service.port": "80" })!.labels?.["ovl.service"]).toBe(name!)
+  expect((await world().fit({ ...compose, "ovl.service.port": "80" }))!.labels?.["ovl.service"]).toBe(name!)
 })
 
-test("an image's labels define no service and give it no name, and that is a warning", () => {
+test("an image's labels define no service and give it no name, and that is a warning", async () => {
   const { labels, fit } = world()
   const ofCompose = { ...CREATED_BY_COMPOSE, "com.docker.compose.service": "db" }
   const image = { ...ofCompose, "ovl.service": "db", "ovl.service.port": "80", "ovl.service.publish": "22:80" }
-  expect(fit(image, "healthy", image)).toEqual({})
+  expect(await fit(image, "healthy", image)).toEqual({})
   expect(labels.problems()).toMatchObject([{ hint: expect.stringContaining("image") }])
   const own = { ...image, "ovl.service.port": "81" }
-  expect(fit(own, "healthy", image)!.labels).toEqual({ "ovl.service.port": "81", "ovl.service": "c1" })
-  expect(fit({ ...own, "com.docker.compose.config-hash": "2" }, "healthy", image)!.labels!["ovl.service"]).toBe("db")
+  expect((await fit(own, "healthy", image))!.labels).toEqual({ "ovl.service.port": "81", "ovl.service": "c1" })
+  expect((await fit({ ...own, "com.docker.compose.config-hash": "2" }, "healthy", image))!.labels!["ovl.service"]).toBe(
+    "db",
+  )
 })
 
-test("when Docker no longer has the image, the labels that are stored stay and no others count", () => {
+test("without the image, the labels that an endpoint has stored count for the container's later ones, and no others", async () => {
+  const { labels, fit } = world()
   const stored = { "ovl.service.port": "80", "ovl.service": "web" }
-  const all = { "ovl.service.port": "80", "ovl.service.publish": "22:80" }
-  expect(world().fit(all, "healthy", null, stored)!.labels).toEqual(stored)
-  expect(world().fit(all, "healthy", null)).toEqual({})
+  const ofCompose = { ...CREATED_BY_COMPOSE, "com.docker.compose.service": "web" }
+  const all = { ...ofCompose, "ovl.service.port": "80", "ovl.service.publish": "22:80" }
+  expect(await fit(all, "healthy", null)).toEqual({})
+  expect(labels.problems()).toMatchObject([{ hint: expect.stringContaining("create the container again") }])
+  expect((await fit(all, "healthy", null, stored))!.labels).toEqual(stored)
+  expect((await fit(all, "healthy", null))!.labels).toEqual(stored)
 })
 
-test("labels beyond the limits are left out with a warning, those of selectors last", () => {
+test("labels beyond the limits are left out with a warning, those of selectors last", async () => {
   const { labels, change, fit } = world()
   change(selecting("label:zone=a"))
   const many = Object.fromEntries(Array.from({ length: LABELS_MAX }, (_, at) => [`traefik.${at}`, ""]))
-  const stored = fit({ "ovl.long": "x".repeat(LABEL_MAX_CHARS + 1), ...many, zone: "a" })!.labels!
+  const stored = (await fit({ "ovl.long": "x".repeat(LABEL_MAX_CHARS + 1), ...many, zone: "a" }))!.labels!
   expect([Object.keys(stored).length, stored.zone]).toEqual([LABELS_MAX, "a"])
   expect(labels.problems()).toMatchObject([{ message: expect.stringMatching(/w1: 2 of .* "ovl.long"/) }])
   change({ type: "endpoint", id: endpoint.id, value: null })
   expect(labels.problems()).toEqual([])
 })
 
-test("beside an older node nothing is stored, and a service's labels are a warning until the upgrade", () => {
+test("beside an older node nothing is stored, and a service's labels are a warning until the upgrade", async () => {
   const { labels, change, fit } = world("0.2.0")
-  expect([fit({ "traefik.enable": "true" }, "starting"), labels.problems()]).toEqual([undefined, []])
-  fit({ "ovl.service.port": "80" })
+  expect([await fit({ "traefik.enable": "true" }, "starting"), labels.problems()]).toEqual([undefined, []])
+  await fit({ "ovl.service.port": "80" })
   expect(labels.problems()).toMatchObject([{ hint: expect.stringContaining("upgrade") }])
   change(node("0.3.0"))
-  expect([fit({ "ovl.service.port": "80" })!.labels!["ovl.service"], labels.problems()]).toEqual(["c1", []])
+  expect([(await fit({ "ovl.service.port": "80" }))!.labels!["ovl.service"], labels.problems()]).toEqual(["c1", []])
 })
 
 test("only a new key waits for the containers, and for a limited time", async () => {
@@ -114,7 +129,7 @@ test("only a new key waits for the containers, and for a limited time", async ()
   expect(labels.catchingUp).toBeNull()
 })
 
-test("a label that a rule of the network selects is stored, unless the image has given it", () => {
+test("a label that a rule of the network selects is stored, unless the image has given it", async () => {
   const { labels, change, fit } = world()
   const ruleOn = (networkId: string): Change => {
     const value = { id: networkId, networkId, from: "label:role=admin", to: "db", ports: [], created: "" }
@@ -122,15 +137,15 @@ test("a label that a rule of the network selects is stored, unless the image has
   }
   const admin = { role: "admin" }
   change(selecting("label:role=web"), ruleOn(GREEN))
-  expect(fit(admin, "healthy", admin)).toEqual({ labels: admin })
+  expect(await fit(admin, "healthy", admin)).toEqual({ labels: admin })
   let catchUps = 0
   labels.onNewSelector(async () => catchUps++)
   change(ruleOn(RED))
-  expect([catchUps, fit(admin), fit(admin, "healthy", admin)]).toEqual([1, { labels: admin }, {}])
+  expect([catchUps, await fit(admin), await fit(admin, "healthy", admin)]).toEqual([1, { labels: admin }, {}])
   expect(labels.problems()).toMatchObject([{ code: "labels_omitted" }])
 })
 
-test("a rule takes no member from a service that selects a label of the image", () => {
+test("a rule takes no member from a service that selects a label of the image", async () => {
   const { labels, change, fit } = world()
   const value = { id: "r", networkId: RED, from: "any", to: "label:role=web", ports: [], created: "" }
   const web = { role: "web" }
@@ -138,7 +153,7 @@ test("a rule takes no member from a service that selects a label of the image", 
   let catchUps = 0
   labels.onNewSelector(async () => catchUps++)
   change(selecting("label:role=web"))
-  expect([catchUps, fit(web, "healthy", web)]).toEqual([1, { labels: web }])
+  expect([catchUps, await fit(web, "healthy", web)]).toEqual([1, { labels: web }])
   change(selecting("label:role=db"))
-  expect([catchUps, fit(web, "healthy", web)]).toEqual([2, {}])
+  expect([catchUps, await fit(web, "healthy", web)]).toEqual([2, {}])
 })

@@ -1,19 +1,22 @@
 /** Chooses the labels and the health of Docker's containers that their endpoints store, and reports labels that do not fit. */
 import type { AgentContext } from "../../agent/components.ts"
+import type { StateFiles } from "../../agent/host/state-file.ts"
 import { waitAtMost } from "../../base/clock.ts"
 import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord, LabelsAndHealth } from "../../model/endpoint.ts"
 import { FEATURES, nodesWithout } from "../../model/features.ts"
 import type { Labels } from "../../model/labels.ts"
+import { foldName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/node.ts"
-import { hasServiceLabels, isServiceLabel, MEMBERSHIP_LABEL, withMembership } from "../../model/services/from-labels.ts"
+import { isServiceLabel, MEMBERSHIP_LABEL, withMembership } from "../../model/services/from-labels.ts"
 import type { RuleRecord } from "../../model/rules/rule.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { labelSelectorText, parseSelector } from "../../model/services/selector.ts"
 import { STAGES } from "../../model/services/stages.ts"
 import { problemOfTenant } from "../../model/tenant.ts"
 import type { DockerContainer } from "../docker/docker-api.ts"
+import { type LabelOrigin, LabelOrigins } from "./label-origins.ts"
 
 /** A new selector is acknowledged after this time, also if Docker or the leader has not answered. */
 const CATCH_UP_MAX_MS = 1_000
@@ -26,14 +29,18 @@ const COMPOSE_HASH = "com.docker.compose.config-hash"
 const LIMITS = `an endpoint stores at most ${LABELS_MAX} labels, with keys and values of ${LABEL_MAX_CHARS} characters`
 const TOO_OLD = `labels need version ${FEATURES.services} on every node: upgrade the older ones`
 const OF_IMAGE =
-  "labels ovl.service*, and those that rules select, count only if Docker has the container's image, and that lacks them or has other values"
+  "labels ovl.service*, and those that rules select, count only if the container's image lacks them or has other values"
+const IMAGE_GONE =
+  "Docker dropped the container's image before ovl saw it, so these labels may be the image's: create the container again, as with `docker compose up --force-recreate`"
 
-export type LabelledContainer = Pick<DockerContainer, "Name" | "Config" | "State" | "imageLabels">
+export type LabelledContainer = Pick<DockerContainer, "Id" | "Name" | "Config" | "State">
 
 type KeyTest = (key: string) => boolean
 type Omitted = { keys: string[]; hint: string }
 
 export class ContainerLabels {
+  /** `fit` needs its `learn` first. */
+  readonly origins: LabelOrigins
   readonly #o: Pick<AgentContext, "catalog" | "clock">
   readonly #listeners = new Set<() => Promise<unknown>>()
   /** By the id of the endpoint. */
@@ -51,8 +58,13 @@ export class ContainerLabels {
   /** Set while running containers get the labels that a new selector names. Never rejects. */
   catchingUp: Promise<unknown> | null = null
 
-  constructor(options: Pick<AgentContext, "catalog" | "clock">) {
+  constructor(options: Pick<AgentContext, "catalog" | "clock"> & { stateFiles: StateFiles }) {
     this.#o = options
+    this.origins = new LabelOrigins(options.stateFiles)
+  }
+
+  close(): void {
+    this.origins.close()
   }
 
   /** `catchUp` stores what `fit` returns now, and never rejects. The returned function ends the calls. */
@@ -111,29 +123,24 @@ export class ContainerLabels {
     this.catchingUp = done
   }
 
-  /** True if `fit` has to know which of a container's labels are those of its image. */
-  readonly needsImage = (labels: Labels): boolean =>
-    hasServiceLabels(labels) ||
-    this.#ofRules.values().some((each) => Object.hasOwn(labels, each.slice(each.indexOf(" ") + 1)))
-
   /** `given` are those of `--label`, which win. Without an id, the endpoint does not exist yet. Undefined beside an older node. */
   fit(
     { id, networkId, labels: stored }: Pick<EndpointRecord, "networkId" | "labels"> & { id?: string },
-    { Name, Config, State, imageLabels }: LabelledContainer,
+    { Id, Name, Config, State }: LabelledContainer,
     given: Labels = {},
   ): LabelsAndHealth | undefined {
     const all = Config?.Labels ?? {}
-    // Docker gives a container the labels of its image, whose author must not open ports, take names or gain access.
-    const isOwn = (key: string) => (imageLabels ? imageLabels[key] !== all[key] : stored?.[key] === all[key])
     const isOnlyOfRule = (key: string) =>
       this.#ofRules.has(`${networkId} ${key}`) && !this.#ofBoth.has(`${networkId} ${labelSelectorText(key, all[key]!)}`)
-    const { kept, omitted } = this.#choose(all, isOwn, isOnlyOfRule)
+    if (stored && !this.origins.of(Id).isComplete) this.origins.addOwn(Id, acceptedKeys(all, stored, isOnlyOfRule))
+    // Docker gives a container the labels of its image, whose author must not open ports, take names or gain access.
+    const origin = this.origins.of(Id)
+    const { kept, omitted } = this.#choose(all, origin, isOnlyOfRule)
     if (id && omitted.keys.length > 0) this.#omitted.set(id, omitted)
     else if (id) this.#omitted.delete(id)
     if (!this.#isSupported) return undefined
-    const isOfCompose = all[COMPOSE_ONE_OFF] === "False" && imageLabels?.[COMPOSE_HASH] !== all[COMPOSE_HASH]
-    // If the image is gone, the name stays as it is.
-    const name = (imageLabels !== null ? isOfCompose && all[COMPOSE_SERVICE] : stored?.[MEMBERSHIP_LABEL]) || Name
+    const isOfCompose = all[COMPOSE_ONE_OFF] === "False" && origin.ownKeys.includes(COMPOSE_HASH)
+    const name = (isOfCompose && all[COMPOSE_SERVICE]) || (!origin.isComplete && stored?.[MEMBERSHIP_LABEL]) || Name
     const labels = withMembership({ ...kept, ...given }, this.#o.catalog.networks.get(networkId), name)
     return {
       ...(Object.keys(labels).length > 0 && { labels }),
@@ -143,16 +150,17 @@ export class ContainerLabels {
   }
 
   /** Those that decide about services and rules come first. */
-  #choose(all: Labels, isOwn: KeyTest, isOfRule: KeyTest): { kept: Labels; omitted: Omitted } {
+  #choose(all: Labels, origin: LabelOrigin, isOfRule: KeyTest): { kept: Labels; omitted: Omitted } {
     const keys = Object.keys(all).filter((key) => all[COMPOSE_ONE_OFF] !== "True" || !isServiceLabel(key))
     if (!this.#isSupported) return { kept: {}, omitted: { keys: keys.filter(isServiceLabel), hint: TOO_OLD } }
-    const inherited = keys.filter((key) => (isServiceLabel(key) || isOfRule(key)) && !isOwn(key))
+    const inherited = keys.filter((key) => (isServiceLabel(key) || isOfRule(key)) && !origin.ownKeys.includes(key))
     const decisive = keys.filter((key) => this.#selected.has(key) || isServiceLabel(key) || isOfRule(key))
     const wanted = [...new Set([...inherited, ...decisive, ...keys.filter(isAlwaysStored)])]
     const fits = (key: string) => key !== "__proto__" && Math.max(key.length, all[key]!.length) <= LABEL_MAX_CHARS
     const stored = wanted.slice(inherited.length).filter(fits).slice(0, LABELS_MAX)
     const kept = Object.fromEntries(stored.map((key) => [key, all[key]!]))
-    const hint = inherited.length > 0 ? OF_IMAGE : LIMITS
+    const whyInherited = origin.isComplete ? OF_IMAGE : IMAGE_GONE
+    const hint = inherited.length > 0 ? whyInherited : LIMITS
     return { kept, omitted: { keys: wanted.filter((key) => !stored.includes(key)), hint } }
   }
 
@@ -164,6 +172,13 @@ export class ContainerLabels {
       return problemOfTenant({ code: "labels_omitted", message, hint, level: "warning" }, tenant)
     })
   }
+}
+
+/** The labels that were found to be the container's own when its endpoint stored them, also by an earlier release. */
+function acceptedKeys(all: Labels, stored: Labels, isOfRule: KeyTest): string[] {
+  const keys = Object.keys(all).filter((key) => stored[key] === all[key] && (isServiceLabel(key) || isOfRule(key)))
+  const isNamedByCompose = COMPOSE_SERVICE in all && stored[MEMBERSHIP_LABEL] === foldName(all[COMPOSE_SERVICE]!)
+  return isNamedByCompose ? [...keys, COMPOSE_HASH] : keys
 }
 
 function isAlwaysStored(key: string): boolean {

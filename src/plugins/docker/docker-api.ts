@@ -82,10 +82,7 @@ const containerSchema = z.object({
   HostConfig: z.object({ RestartPolicy: z.object({ Name: z.string() }) }),
   NetworkSettings: z.object({ SandboxKey: z.string(), Networks: attachmentsSchema }),
 })
-export type DockerContainer = z.infer<typeof containerSchema> & {
-  /** Only where `needsImage` asks for them. Null: Docker does not show the image. */
-  imageLabels?: Labels | null
-}
+export type DockerContainer = z.infer<typeof containerSchema>
 
 const listedContainerSchema = z
   .object({
@@ -93,6 +90,8 @@ const listedContainerSchema = z
     /** With the names of legacy links, such as `/web/db`. */
     Names: z.array(z.string()).nullish(),
     State: z.string(),
+    ImageID: z.string(),
+    Labels: labelsSchema,
     NetworkSettings: z.object({ Networks: attachmentsSchema }),
   })
   .transform(({ Names, ...rest }) => ({ ...rest, Name: Names?.find((each) => !each.includes("/", 1))?.slice(1) ?? "" }))
@@ -129,11 +128,7 @@ export class DockerApi {
   /** Ends the event stream when the socket's path has passed to Podman. */
   #engineLost = new AbortController()
 
-  /** `needsImage`: whether `container` also reads the labels of the image of a container with these labels. */
-  constructor(
-    socket: string,
-    readonly needsImage: (labels: Labels) => boolean = () => false,
-  ) {
+  constructor(socket: string) {
     this.#socket = socket
     this.#activation = new ActivatedSocket(socket)
   }
@@ -197,14 +192,13 @@ export class DockerApi {
 
   /** Waits while the container is being started or stopped. */
   async container(reference: string, signal?: AbortSignal): Promise<DockerContainer> {
-    const found = containerSchema.parse(
+    return containerSchema.parse(
       await this.#call("GET", `/containers/${encodeURIComponent(reference)}/json`, undefined, signal),
     )
-    if (!this.needsImage(found.Config?.Labels ?? {})) return found
-    return { ...found, imageLabels: await this.#imageLabels(found.Image) }
   }
 
-  async #imageLabels(id: string): Promise<Labels | null> {
+  /** Null: Docker does not show the image. */
+  async imageLabels(id: string): Promise<Labels | null> {
     try {
       return (
         z.object({ Config: configSchema }).parse(await this.#call("GET", `/images/${id}/json`)).Config?.Labels ?? {}

@@ -115,10 +115,13 @@ export class DockerDriver {
     const { containers } = this.#endpoints.resolvers
     if (Action === "connect" || Action === "disconnect")
       return void containers.refresh(Actor.Attributes?.container ?? "")
+    // Its image may be gone when it starts.
+    if (Type === "container" && Action === "create") void containers.refresh(Actor.ID)
     if (Action === "rename") void containers.refresh(Actor.ID).then(() => this.#tick())
     if (Action.startsWith("health_status")) void containers.refresh(Actor.ID).then(() => records.catchUp())
     if (Type === "container" && Action === "destroy") {
       this.#endpoints.leases.removed(Actor.ID)
+      this.#c.containerLabels.origins.forget(Actor.ID)
       if (this.#c.secureContainers.forget(({ id }) => id === Actor.ID)) void this.#compare()
     }
     if (Type === "container" && Action === "create") this.#created(Actor.ID, Actor.Attributes?.name ?? "")
@@ -177,6 +180,7 @@ export class DockerDriver {
       if (network) networks.push(network)
     }
     const entries = this.#endpoints.leases.entries()
+    const labelled = this.#c.containerLabels.origins.containerIds
     const containers = await api.containers()
     // The catalog from the disk may lack networks.
     if (this.#isSynced) await this.#mirror.compare(networks, containers)
@@ -184,9 +188,19 @@ export class DockerDriver {
     await this.#endpoints.compare(networks, listedAt)
     this.#egress.compare()
     await this.#options.compare()
-    await this.#stopped.repair(networks, containers)
     this.#overlaps = gwbridgeOverlaps(node.catalog.networks.values(), kernel.hostFacts())
     this.#containers = containers
+    await this.#stopped.repair(networks, containers)
+    await this.#compareLabelOrigins(containers, labelled)
+  }
+
+  /** `known`: the ids from before the containers were listed. */
+  async #compareLabelOrigins(containers: readonly ListedContainer[], known: readonly string[]): Promise<void> {
+    const { api, containerLabels } = this.#c
+    const listed = new Set(containers.map(({ Id }) => Id))
+    for (const id of known) if (!listed.has(id)) containerLabels.origins.forget(id)
+    for (const { Id, ImageID, Labels } of containers)
+      await containerLabels.origins.learn(api, { Id, Image: ImageID, Config: { Labels } })
   }
 }
 

@@ -35,7 +35,7 @@ export interface PluginHost {
   >
   names: Pick<NameServers, "answerIfKnown" | "catchingUp">
   containerAliases: Pick<ContainerAliases, "fit" | "isSupported">
-  containerLabels: Pick<ContainerLabels, "fit" | "needsImage" | "onNewSelector">
+  containerLabels: Pick<ContainerLabels, "fit" | "origins" | "onNewSelector">
   dnsRedirects: Pick<DnsRedirects, "toListener">
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>

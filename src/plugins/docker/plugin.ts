@@ -39,10 +39,7 @@ export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
   }
   const state = new SavedState(stateFiles)
   state.socket = socket
-  return new EngineConnection(
-    { ...options, api: new DockerApi(socket, options.containerLabels.needsImage), state },
-    socket,
-  )
+  return new EngineConnection({ ...options, api: new DockerApi(socket), state }, socket)
 }
 
 /** Serves the driver and keeps the event stream open, unless the socket is Podman's. */

@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs"
 import { messageOf, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import type { ContainerLabels, LabelledContainer } from "../containers/container-labels.ts"
+import type { LabelOrigins } from "../containers/label-origins.ts"
 import { DockerApi, isPodmanError } from "../docker/docker-api.ts"
 
 const COMMAND_TIMEOUT_MS = 10_000
@@ -38,7 +39,7 @@ export interface ContainerManager {
 
 export function containerManagers(
   dockerSocket: string | null,
-  { needsImage }: Pick<ContainerLabels, "needsImage">,
+  { origins }: Pick<ContainerLabels, "origins">,
 ): ContainerManager[] {
   const podman = byCommand({
     program: "podman",
@@ -56,12 +57,11 @@ export function containerManagers(
     }),
     byCommand({ program: "lxc", command: ["lxc-info", "--state", "--pid", "--name"], unknown: /doesn't exist/ }),
   ]
-  return dockerSocket === null
-    ? others
-    : [docker(dockerSocket, new DockerApi(dockerSocket, needsImage), podman), ...others]
+  return dockerSocket === null ? others : [docker(dockerSocket, origins, podman), ...others]
 }
 
-function docker(socket: string, api: DockerApi, podman: ContainerManager): ContainerManager {
+function docker(socket: string, origins: LabelOrigins, podman: ContainerManager): ContainerManager {
+  const api = new DockerApi(socket)
   return {
     program: "docker",
     goneAfterMs: RECREATED_WITHIN_MS,
@@ -70,6 +70,7 @@ function docker(socket: string, api: DockerApi, podman: ContainerManager): Conta
     async find(reference) {
       try {
         const found = await api.container(reference).catch(nullIfNotFound)
+        if (found) await origins.learn(api, found)
         return found && { id: found.Id, name: found.Name, pid: found.State.Pid || null, labelled: found }
       } catch (error) {
         if (!isPodmanError(error)) throw error

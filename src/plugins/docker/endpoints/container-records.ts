@@ -49,8 +49,7 @@ export class ContainerRecords {
   }
 
   /** Records the containers that differ from their records. Never rejects. */
-  async catchUp(): Promise<unknown> {
-    await this.#containers.addImageLabels()
+  catchUp(): Promise<unknown> {
     const outdated = [...this.#c.state.bindings.keys()].filter((each) => !this.isCurrent(each))
     return Promise.all(outdated.map((each) => this.record(each, this.#containers.containerOf(each)!.Name)))
   }
@@ -80,13 +79,14 @@ export class ContainerRecords {
 
   /** The inspection blocks until the container has started. Repairing the interface earlier would fail the start. */
   async #recordStarted(dockerEndpoint: string, binding: Binding, name: string): Promise<void> {
-    const { api, node, endpoints } = this.#c
+    const { api, node, endpoints, containerLabels } = this.#c
     const before = node.catalog.endpoints.get(binding.id)
     const container = await api.container(name)
     if (before) this.#leases.record(before, container)
     const names = namesOf(container, dockerEndpoint)
     if (!names || binding.sandbox === null) return
     await endpoints.recordPlacement(binding.id, binding.sandbox)
+    await containerLabels.origins.learn(api, container)
     const endpoint = node.catalog.endpoints.get(binding.id)
     if (!endpoint) return
     await this.#rename(binding, { ...names, owner: { program: PROGRAM, id: container.Id, ifname: endpoint.ifname } })

@@ -48,7 +48,7 @@ export class ContainerResolvers {
 
   constructor(context: PluginContext) {
     this.#c = context
-    this.containers = new LocalContainers(context.api, context.log)
+    this.containers = new LocalContainers(context.api, context.containerLabels.origins, context.log)
     this.#listeners = new ContainerListeners({
       dnsRedirects: context.dnsRedirects,
       isReady: () => context.node.catalog.revision > 0,

@@ -7,6 +7,7 @@ import { KeyedQueue } from "../../../base/keyed-queue.ts"
 import type { Log } from "../../../base/log.ts"
 import { RecordIndex } from "../../../model/endpoint-index.ts"
 import { foldName } from "../../../model/names.ts"
+import type { LabelOrigins } from "../../containers/label-origins.ts"
 import { type DockerApi, type DockerContainer, DRIVER } from "../docker-api.ts"
 import { type Attachment, inLookupOrder } from "./lookup-order.ts"
 
@@ -25,6 +26,7 @@ interface Entry {
 
 export class LocalContainers {
   readonly #api: DockerApi
+  readonly #origins: Pick<LabelOrigins, "learn">
   readonly #log: Log
   readonly #entries = new Map<string, Entry>()
   /** By `<network id>/<name>`, by the path of the namespace, and by the id of Docker's endpoint. */
@@ -38,7 +40,8 @@ export class LocalContainers {
   /** True once the inspection of each running container has been tried. */
   isLoaded = false
 
-  constructor(api: DockerApi, log: Log) {
+  constructor(api: DockerApi, origins: Pick<LabelOrigins, "learn">, log: Log) {
+    this.#origins = origins
     this.#api = api
     this.#log = log
   }
@@ -54,16 +57,9 @@ export class LocalContainers {
     })
   }
 
-  /** Call when a container's networks, name or health have changed. Never rejects. */
+  /** Call when a container was created, or its networks, name or health have changed. Never rejects. */
   refresh(id: string): Promise<void> {
     return this.#retrying(() => this.#inspect(id))
-  }
-
-  /** Inspects those again that need the labels of their images by now. Never rejects. */
-  addImageLabels(): Promise<unknown> {
-    const lacksThem = ({ container }: Entry) =>
-      container.imageLabels === undefined && this.#api.needsImage(container.Config?.Labels ?? {})
-    return Promise.all([...this.#entries.values()].filter(lacksThem).map(({ id }) => this.refresh(id)))
   }
 
   /** In the order of look-ups; undefined until the container has been inspected. */
@@ -97,6 +93,7 @@ export class LocalContainers {
   #inspect(id: string): Promise<void> {
     return this.#inspections.run(id, async () => {
       const container = await this.#api.container(id).catch(nullIfNotFound)
+      if (container) await this.#origins.learn(this.#api, container)
       const entry = container?.State.Running ? await this.#entryOf(container) : null
       const former = this.#entries.get(id)
       if (former) this.#index("remove", former)

@@ -22,7 +22,7 @@ async function attachmentsOf(networks: Record<string, object>) {
   spyOn(api, "network").mockImplementation(async (Id) => {
     return { Id, Name: Id, Driver: Id.includes("ovl") ? "ovl" : "bridge", Internal: Id.includes("internal"), IPAM: {} }
   })
-  const containers = new LocalContainers(api, silentLog)
+  const containers = new LocalContainers(api, { learn: async () => {} }, silentLog)
   await containers.refresh("id")
   return containers.attachmentsOf("sandbox")!
 }
@@ -65,7 +65,7 @@ test("a container that Docker cannot show does not hide the others", async () =>
     if (Id === "broken") throw new Error("timeout")
     return { Id, State: { Running: true }, NetworkSettings: { SandboxKey: Id, Networks: {} } } as DockerContainer
   })
-  const containers = new LocalContainers(api, silentLog)
+  const containers = new LocalContainers(api, { learn: async () => {} }, silentLog)
   await containers.load()
   api.hasEventStream = false
   expect([containers.isLoaded, containers.attachmentsOf("web")]).toEqual([true, []])
