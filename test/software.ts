@@ -31,7 +31,7 @@ export const SOFTWARE: readonly Software[] = [
     name: "Docker",
     version: "20.10",
     origin: "Debian 12",
-    runs: ["quick", "containers", "old-docker"],
+    runs: ["quick", "ci", "containers", "old-docker"],
     probe: "dockerd --version",
   },
   {
@@ -62,4 +62,6 @@ export const SOFTWARE: readonly Software[] = [
   },
 ]
 
-export const UNTESTED: readonly Untested[] = []
+export const UNTESTED: readonly Untested[] = [
+  { name: "Docker 29", instead: "its calls of the driver as its source has them, and its image store in Docker 28" },
+]

@@ -96,7 +96,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/e2e",
         `access authority backup bad-input bad-start capture client client-failover cni cni-chains cni-runtimes docker
-        docker-images docker-life docker-names docker-networks docker-options doctor down egress egress-ipv6 etcd
+        docker-engines docker-images docker-life docker-names docker-networks docker-options doctor down egress egress-ipv6 etcd
         failing-programs families first-day guest-appliances health-checks jumbo-frames membership nat neighbours
         odd-hosts overlay page page-changes paths ping podman probe reservations restart routers secure
         secure-replaced segments servers servers-apart servers-move servers-recover servers-replace

@@ -1,5 +1,7 @@
 /** A real Docker engine: the options of networks and containers, and the way out by IPv6. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { chmodSync } from "node:fs"
+import { join } from "node:path"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { DockerHost, PAGE, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../support/docker-lab.ts"
@@ -39,8 +41,18 @@ describeUnless(whyNoDocker())("Docker's options", () => {
     await cluster.close()
   })
 
-  test("the first packet of a host's first container reaches the outside by IPv6", () => {
-    expect(host.docker(`run --rm --network both busybox ping -c1 -W5 ${FAR}`)).toContain("1 packets received")
+  test("the first packet of a host's first container reaches the outside by IPv6", async () => {
+    // Older engines start the command without waiting, so they would lose against a slow firewall.
+    if (host.version() >= 28) {
+      const slow = join(cluster.scratch, "slow")
+      const program = node.machine.sh("command -v ip6tables-restore").trim()
+      await Bun.write(join(slow, "ip6tables-restore"), `#!/bin/sh\nsleep 1\nexec ${program} "$@"\n`)
+      chmodSync(join(slow, "ip6tables-restore"), 0o755)
+      await node.resume({ env: { PATH: `${slow}:${node.machine.env.PATH}` } })
+    }
+    const first = node.machine.try(`docker run --rm --network both busybox ping -c1 -W5 ${FAR}`)
+    await node.resume()
+    expect(first.stdout + first.stderr).toContain("1 packets received")
   })
 
   test("a container with IPv6 off gets no way out by IPv6", async () => {

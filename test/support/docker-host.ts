@@ -147,6 +147,11 @@ export class DockerHost {
     }
   }
 
+  /** The first number of the engine's version. */
+  version(): number {
+    return Number.parseInt(this.get<{ Version: string }>("/version")!.Version, 10)
+  }
+
   /** Sorted names of the networks whose addresses ovl manages. */
   networks(): string[] {
     const all = this.get<{ Name: string; IPAM: { Driver: string } }[]>("/networks") ?? []

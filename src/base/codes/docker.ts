@@ -10,8 +10,9 @@ export const DOCKER_CODES = {
   },
   docker_refused: {
     kinds: ["not_found", "conflict"],
+    problem: "warning",
     means: "Docker refused a call of ovl.",
-    causes: "The message has Docker's reason, such as a network of another driver with the same name.",
+    causes: "The message has Docker's reason, such as a network with the same name, or an authorization plugin.",
     remedy: "Remove the cause. ovl tries again by itself.",
   },
   docker_is_podman: {
@@ -57,8 +58,17 @@ export const DOCKER_CODES = {
     kinds: [],
     problem: "warning",
     means: "A network of the cluster is missing in this host's Docker, or one of Docker in the cluster.",
-    causes: "Docker has a network of that name with another driver, or the cluster refused the name or a label.",
-    remedy: "Remove the network that is in the way with `docker network rm`. ovl tries again by itself.",
+    causes:
+      "Docker has a network of that name with another driver or is too old for it, or the cluster refused the name or a label.",
+    remedy:
+      "Remove the network that is in the way with `docker network rm`, or upgrade Docker. ovl tries again by itself.",
+  },
+  docker_gateway_forgotten: {
+    kinds: [],
+    problem: "warning",
+    means: "`docker network connect` fails for a container, if the new network would get its default route.",
+    causes: "Docker 29 has restarted with live-restore, and the container is on a network with --router.",
+    remedy: "Restart the container, or connect it with `--gw-priority=-1`, which leaves the default route alone.",
   },
   docker_gwbridge_overlap: {
     kinds: [],

@@ -108,6 +108,13 @@ const eventSchema = z.object({
 })
 export type DockerEvent = z.infer<typeof eventSchema>
 
+const infoSchema = z.object({
+  DockerRootDir: z.string(),
+  ServerVersion: z.string(),
+  LiveRestoreEnabled: z.boolean().nullish(),
+})
+export type EngineInfo = z.infer<typeof infoSchema>
+
 export type NetworkCreation = Partial<Omit<DockerNetwork, "Id" | "Driver" | "Created" | "Containers">> & {
   EnableIPv4?: boolean
 }
@@ -176,8 +183,8 @@ export class DockerApi {
     return z.object({ Version: z.string(), ApiVersion: z.string() }).parse(await this.#call("GET", "/version"))
   }
 
-  async dataRoot(): Promise<string> {
-    return z.object({ DockerRootDir: z.string() }).parse(await this.#call("GET", "/info")).DockerRootDir
+  async info(): Promise<EngineInfo> {
+    return infoSchema.parse(await this.#call("GET", "/info"))
   }
 
   /** Stopped ones too. Does not wait for containers that are being started or stopped. */

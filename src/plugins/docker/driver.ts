@@ -8,8 +8,10 @@ import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import { problemOfTenant, qualifiedName } from "../../model/tenant.ts"
-import type { DockerEvent, DockerNetwork, ListedContainer } from "./docker-api.ts"
+import { ApiRefusal } from "./api-refusal.ts"
+import type { DockerEvent, DockerNetwork, EngineInfo, ListedContainer } from "./docker-api.ts"
 import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
+import { restoredGateways } from "./endpoints/restored-gateways.ts"
 import { GWBRIDGE, type PluginContext, PROGRAM } from "./host.ts"
 import { ipamCalls } from "./ipam-driver.ts"
 import { endpointCalls, networkCalls } from "./network-driver.ts"
@@ -33,6 +35,7 @@ export class DockerDriver {
   readonly #stopped: StoppedContainers
   readonly #egress: ContainerEgress
   readonly #options: ContainerOptions
+  readonly #refusal: ApiRefusal
   readonly #timer = new Timer(systemClock, () => this.#tick())
   readonly #unsubscribe: () => void
   readonly #unsubscribeLabels: () => void
@@ -41,6 +44,8 @@ export class DockerDriver {
   #isComparing = false
   #isRequested = false
   #isSynced = false
+  /** Read when the event stream opens. */
+  #engine: EngineInfo | null = null
   /** Found by the last comparison. */
   #overlaps: Problem[] = []
   #containers: ListedContainer[] = []
@@ -52,6 +57,7 @@ export class DockerDriver {
     this.#stopped = new StoppedContainers(context)
     this.#egress = new ContainerEgress(context)
     this.#options = new ContainerOptions(context)
+    this.#refusal = new ApiRefusal(context.log)
     this.calls = {
       ...CONSTANT_CALLS,
       ...ipamCalls(context, this.#mirror, this.#endpoints),
@@ -75,7 +81,9 @@ export class DockerDriver {
     // Not kept from the comparison: a container loses its mark when it has started, and no comparison follows that.
     const disconnected = disconnectedContainers(this.#c, this.#containers)
     return [
+      ...this.#refusal.problems(),
       ...this.#mirror.problems(),
+      ...restoredGateways(this.#c, this.#engine, this.#endpoints.resolvers.containers),
       ...this.#overlaps,
       ...disconnected,
       ...this.#endpoints.resolvers.problems(),
@@ -87,18 +95,18 @@ export class DockerDriver {
   /** Call when the event stream opens: earlier events may have been missed. */
   connected(): void {
     this.#stopped.mayHaveFailed = true
+    this.#mirror.refused.dockerChanged()
     this.#endpoints.leases.forgetCreated()
     void this.#compare()
     void this.#endpoints.resolvers.containers.load()
-    this.#saveDataRoot().catch((error) =>
-      this.#c.log.warn("cannot read Docker's data directory", { why: messageOf(error) }),
-    )
+    this.#readEngine().catch((error) => this.#c.log.warn("cannot read Docker's settings", { why: messageOf(error) }))
   }
 
-  /** At the next boot, Docker's subnets are read from there. */
-  async #saveDataRoot(): Promise<void> {
+  async #readEngine(): Promise<void> {
     const { api, state } = this.#c
-    state.dataRoot = await api.dataRoot()
+    this.#engine = await api.info()
+    // At the next boot, Docker's subnets are read from there.
+    state.dataRoot = this.#engine.DockerRootDir
     state.save()
   }
 
@@ -126,6 +134,7 @@ export class DockerDriver {
     }
     if (Type === "container" && Action === "create") this.#created(Actor.ID, Actor.Attributes?.name ?? "")
     // Removing another driver's network may free a name that ovl needs.
+    if (Type === "network" && Action === "destroy") this.#mirror.refused.dockerChanged()
     if (Type === "network" || Action === "rename") void this.#compare()
   }
 
@@ -149,7 +158,7 @@ export class DockerDriver {
 
   #tick(): void {
     const isSettled = this.#mirror.isSettled && this.#endpoints.isSettled && !this.#stopped.mayHaveFailed
-    if (!isSettled || performance.now() >= this.#dueAt) void this.#compare()
+    if ((!isSettled && !this.#refusal.isActive) || performance.now() >= this.#dueAt) void this.#compare()
   }
 
   /** Calls during a comparison are coalesced into one further comparison. */
@@ -161,10 +170,14 @@ export class DockerDriver {
     while (this.#isRequested && this.#c.api.hasEventStream) {
       this.#isRequested = false
       this.#dueAt = performance.now() + SETTLED_INTERVAL_MS
-      await this.#compareOnce().catch((error) => {
-        this.#dueAt = 0
+      try {
+        await this.#compareOnce()
+        this.#refusal.succeeded()
+      } catch (error) {
+        this.#refusal.failed(error)
+        if (!this.#refusal.isActive) this.#dueAt = 0
         this.#c.log.debug("cannot compare with Docker, will retry", { why: messageOf(error) })
-      })
+      }
     }
     this.#isComparing = false
   }

@@ -11,7 +11,7 @@ import { portsBehindRouter, routerRoutes } from "../../model/routes.ts"
 import { multicastRoutes } from "../../overlay/desired-network.ts"
 import { OPTION_LABELS } from "../containers/options/option-checks.ts"
 import { INTERFACE_PREFIX_OPTION } from "../containers/options/option-table.ts"
-import { ADDRESS_SPACE, type PluginCalls } from "./plugin-socket.ts"
+import { ADDRESS_SPACE, CAPABILITIES, type PluginCalls } from "./plugin-socket.ts"
 import type { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import type { PluginContext } from "./host.ts"
 import type { NewNetwork } from "./networks/network-adoption.ts"
@@ -94,6 +94,10 @@ export function endpointCalls(
   { egress, options }: { egress: ContainerEgress; options: ContainerOptions },
 ): PluginCalls {
   return {
+    "NetworkDriver.GetCapabilities": () => {
+      endpoints.engineStarted()
+      return CAPABILITIES
+    },
     "NetworkDriver.CreateEndpoint": async (params) => {
       const { NetworkID, EndpointID, Interface } = endpointCreationSchema.parse(params)
       await usable
@@ -120,6 +124,12 @@ export function endpointCalls(
       const others = endpoints.inSandbox(SandboxKey).filter(({ id }) => id !== endpoint.id)
       const hasMulticast = others.some(({ networkId }) => node.catalog.networks.get(networkId)?.multicast)
       return joinAnswer(endpoint, network, hasMulticast)
+    },
+    // Docker's last call before a container's command starts (getPortMapInfo in connectToNetwork).
+    "NetworkDriver.EndpointOperInfo": async (params) => {
+      const sandbox = state.bindings.get(endpointSchema.parse(params).EndpointID)?.sandbox
+      if (sandbox) await egress.starting(sandbox)
+      return { Value: {} }
     },
     // Docker calls it for the endpoint with the default route, which is only ovl's with `--router`.
     "NetworkDriver.ProgramExternalConnectivity": (params) => {

@@ -106,14 +106,15 @@ function reply(status: number, body: object): Response {
 }
 
 export const ADDRESS_SPACE = "ovl-local"
+/** Global networks need swarm or, in 20.10, a cluster store. ovl creates the network on each host instead. */
+export const CAPABILITIES = { Scope: "local", ConnectivityScope: "global" }
 
 const nothing = () => ({})
 
 /** Responses that need no cluster. They suffice for Docker to load the driver and to remove its objects. */
 export const CONSTANT_CALLS: PluginCalls = {
   "Plugin.Activate": () => ({ Implements: ["NetworkDriver", "IpamDriver"] }),
-  // Global networks need swarm or, in 20.10, a cluster store. ovl creates the network on each host instead.
-  "NetworkDriver.GetCapabilities": () => ({ Scope: "local", ConnectivityScope: "global" }),
+  "NetworkDriver.GetCapabilities": () => CAPABILITIES,
   "NetworkDriver.EndpointOperInfo": () => ({ Value: {} }),
   "NetworkDriver.ProgramExternalConnectivity": nothing,
   "NetworkDriver.RevokeExternalConnectivity": nothing,

@@ -6,6 +6,7 @@ import { StateFiles } from "../../agent/host/state-file.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
 import type { Problem } from "../../model/node.ts"
+import { ApiRefusal } from "./api-refusal.ts"
 import { DockerApi, isPodmanError } from "./docker-api.ts"
 import { DockerDriver } from "./driver.ts"
 import type { PluginContext, PluginHost } from "./host.ts"
@@ -13,7 +14,7 @@ import { removeDockerNetworks } from "./networks/network-removal.ts"
 import { PLUGIN_SOCKET, servePlugin } from "./plugin-socket.ts"
 import { SavedState } from "./saved-state.ts"
 
-/** Pause before a lost connection is opened again. A missing socket of Docker is waited for longer, as inotify reports it. */
+/** Pause before a lost connection is opened again. A socket that is missing or refuses is waited for longer, as inotify reports a new one. */
 const CONNECT_PAUSE_MS = 1_000
 const ABSENT_PAUSE_MS = 10_000
 
@@ -47,6 +48,7 @@ class EngineConnection implements DockerPlugin {
   readonly #c: PluginContext
   readonly #socket: string
   readonly #changes: FileReplacements
+  readonly #refusal: ApiRefusal
   readonly #stopped = new AbortController()
   #driver: DockerDriver | null = null
   #published: { close: () => void } | null = null
@@ -57,11 +59,12 @@ class EngineConnection implements DockerPlugin {
     this.#c = context
     this.#socket = socket
     this.#changes = new FileReplacements([socket])
+    this.#refusal = new ApiRefusal(context.log)
     void this.#follow()
   }
 
   problems(): Problem[] {
-    if (this.#podmanFile === null) return this.#driver?.problems() ?? []
+    if (this.#podmanFile === null) return [...this.#refusal.problems(), ...(this.#driver?.problems() ?? [])]
     return this.#c.state.bindings.size > 0 ? [engineHidden(this.#socket)] : []
   }
 
@@ -92,6 +95,7 @@ class EngineConnection implements DockerPlugin {
     this.#published ??= servePlugin(PLUGIN_SOCKET, driver, log)
     const onOpen = () => {
       log.info("Docker can use the networks", { docker: this.#socket })
+      this.#refusal.succeeded()
       driver.connected()
     }
     await api.events(onOpen, driver.handle.bind(driver), this.#stopped.signal)
@@ -99,6 +103,7 @@ class EngineConnection implements DockerPlugin {
 
   #failed(error: unknown, file: string | null): void {
     const { state, log } = this.#c
+    this.#refusal.failed(error)
     if (!isPodmanError(error)) {
       log.debug("no connection to Docker, will retry", { why: messageOf(error) })
       return
@@ -125,7 +130,7 @@ class EngineConnection implements DockerPlugin {
     const { promise, resolve } = Promise.withResolvers<void>()
     const isWatched = this.#changes.whenReplaced(resolve)
     const isAbsent = identityOf(this.#socket) === this.#podmanFile
-    const pauseMs = isWatched && isAbsent ? ABSENT_PAUSE_MS : CONNECT_PAUSE_MS
+    const pauseMs = isWatched && (isAbsent || this.#refusal.isActive) ? ABSENT_PAUSE_MS : CONNECT_PAUSE_MS
     await waitAtMost(systemClock, aligned(systemClock, pauseMs), promise)
   }
 }

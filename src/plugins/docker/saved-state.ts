@@ -17,6 +17,8 @@ const bindingSchema = z.object({
   sandbox: z.string().nullable(),
   /** The name of the interface outside the container. Missing if version 0.2 has made the binding, or it was restored. */
   ifname: z.string().optional(),
+  /** Docker has restarted since Join. */
+  isOfEarlierEngine: z.boolean().optional(),
 })
 export type Binding = z.infer<typeof bindingSchema>
 

@@ -12,6 +12,8 @@ export class StoppedContainers {
   /** True if a start may have failed since the containers were last inspected. */
   mayHaveFailed = true
   #isStarting = false
+  /** The last failure that was logged for each stopped container. */
+  readonly #warned = new Map<string, string>()
 
   constructor(context: PluginContext) {
     this.#c = context
@@ -24,6 +26,7 @@ export class StoppedContainers {
     const isOurs = ({ NetworkSettings }: ListedContainer) =>
       Object.keys(NetworkSettings.Networks).some((name) => ids.has(name))
     const stopped = containers.filter((each) => each.State === "exited" && isOurs(each))
+    for (const id of this.#warned.keys()) if (!stopped.some(({ Id }) => Id === id)) this.#warned.delete(id)
     await this.#finishReconnection()
     for (const { Id, NetworkSettings } of stopped)
       for (const [name, { NetworkID }] of Object.entries(NetworkSettings.Networks)) {
@@ -81,6 +84,10 @@ export class StoppedContainers {
   }
 
   #warn(container: string): (error: unknown) => void {
-    return (error) => this.#c.log.warn("cannot repair a stopped container", { container, why: messageOf(error) })
+    return (error) => {
+      const why = messageOf(error)
+      if (this.#warned.get(container) !== why) this.#c.log.warn("cannot repair a stopped container", { container, why })
+      this.#warned.set(container, why)
+    }
   }
 }

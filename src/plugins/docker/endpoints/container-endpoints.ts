@@ -120,6 +120,13 @@ export class ContainerEndpoints {
     return endpoint
   }
 
+  /** Call when Docker loads the driver, which each of its processes does before its first Join. */
+  engineStarted(): void {
+    const { state } = this.#c
+    for (const binding of state.bindings.values()) binding.isOfEarlierEngine = true
+    if (state.bindings.size > 0) state.save()
+  }
+
   /** The namespace of a container that starts does not exist yet. One that runs may have endpoints of `ovl attach`. */
   #requireOneTenant({ networkId, tenant }: EndpointRecord, sandbox: string): void {
     const network = this.#c.node.catalog.get("networks", networkId)
@@ -213,6 +220,7 @@ export class ContainerEndpoints {
     const binding = this.#c.state.bindings.get(dockerEndpoint)
     if (!binding) return
     binding.sandbox = sandbox
+    if (sandbox === null) delete binding.isOfEarlierEngine
     this.#c.state.save()
     this.resolvers.update()
   }

@@ -5,6 +5,7 @@
  */
 import { usesReservations } from "../../../agent/reservations/reclaim.ts"
 import { asOvlError, messageOf, nullIfNotFound, OvlError } from "../../../base/errors.ts"
+import { systemClock } from "../../../linux/system-clock.ts"
 import { nodesWithout } from "../../../model/features.ts"
 import { COMPOSE_NETWORK_LABEL } from "../../../model/labels.ts"
 import { hasGateway, type NetworkRecord } from "../../../model/network.ts"
@@ -21,9 +22,11 @@ import {
   NETWORK_OPTION,
   recreationOf,
   requireGateway,
+  requireIpv6Only,
 } from "./network-spec.ts"
 import { disconnectAll } from "./network-removal.ts"
 import { RecentRemovals } from "./recent-removals.ts"
+import { RefusedCreations } from "./refused-creations.ts"
 import { KeyedQueue } from "../../../base/keyed-queue.ts"
 import { problemOfTenant, qualifiedName } from "../../../model/tenant.ts"
 import { tenantInName } from "../../containers/runtime-names.ts"
@@ -42,6 +45,7 @@ const UNUSED_AFTER_MS = 15_000
 
 export class NetworkMirror {
   readonly adoption: NetworkAdoption
+  readonly refused = new RefusedCreations(systemClock)
   readonly #c: PluginContext
   /** Orders changes by network name. Docker before 25 accepts two concurrent creations of one name. */
   readonly #turns = new KeyedQueue()
@@ -292,7 +296,11 @@ export class NetworkMirror {
     if (present?.Name === name && present.Driver === DRIVER) return
     if (record.labels[COMPOSE_NETWORK_LABEL] !== undefined && this.#recent.names.includes(name))
       this.#hasDeferred = true
-    else await this.#create(record, name)
+    else
+      await this.refused.attempt(record, async () => {
+        if (!creationOf(record).EnableIPv4) requireIpv6Only((await this.#c.api.version()).Version)
+        await this.#create(record, name)
+      })
   }
 
   #leaveOut(record: NetworkRecord): void {

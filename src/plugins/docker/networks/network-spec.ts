@@ -13,6 +13,8 @@ import { qualifiedName } from "../../../model/tenant.ts"
 export const NETWORK_OPTION = "ovl.network"
 /** Driver options are kept as labels: Compose refuses a network whose options differ from its file. */
 const OPTION_LABEL_PREFIX = OPTION_LABELS.driver
+/** Older engines ignore `EnableIPv4`, and ask for an IPv4 subnet. */
+const FIRST_WITH_IPV6_ONLY = 28
 
 type IpamConfig = NonNullable<DockerNetwork["IPAM"]["Config"]>[number]
 
@@ -97,4 +99,13 @@ export function requireGateway(network: Pick<NetworkRecord, "subnets">, name: st
   throw new OvlError("container_option_unsupported", `${name}: Docker cannot use a network without a gateway`, {
     hint: "create it with `ovl network create`, and connect containers with `ovl attach --network NETWORK --container NAME`",
   })
+}
+
+/** Takes the engine's version. Errors: docker_refused. */
+export function requireIpv6Only(version: string): void {
+  if (Number.parseInt(version, 10) < FIRST_WITH_IPV6_ONLY)
+    throw new OvlError("docker_refused", `Docker ${version} cannot use a network without an IPv4 subnet`, {
+      kind: "conflict",
+      hint: `upgrade to Docker ${FIRST_WITH_IPV6_ONLY}, or connect containers with \`ovl attach --network NETWORK --container NAME\``,
+    })
 }

@@ -4,7 +4,9 @@
  * egress bridge, for IPv6 only. No server takes part.
  */
 import { noIpv6Egress } from "../../../agent/dataplane/egress-problems.ts"
+import { waitAtMost } from "../../../base/clock.ts"
 import { messageOf, tryOr } from "../../../base/errors.ts"
+import { systemClock } from "../../../linux/system-clock.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, mark } from "../../../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
@@ -17,6 +19,8 @@ import { GWBRIDGE, type PluginContext } from "../host.ts"
 /** Docker configures the interface after Join, some ten milliseconds before the container's command starts. */
 const JOINING_POLL_MS = 5
 const JOINING_MAX_MS = 10_000
+/** Below the limit of a call of Docker. */
+const START_DELAY_MAX_MS = 8_000
 
 export class ContainerEgress {
   readonly #c: PluginContext
@@ -24,8 +28,8 @@ export class ContainerEgress {
   readonly #joining = new Map<string, number>()
   /** Why a namespace has no way out. */
   readonly #failures = new Map<string, string>()
-  /** Namespaces whose way out waits for the firewall. */
-  readonly #attaching = new Set<string>()
+  /** By namespace, the ways out that wait for the firewall. */
+  readonly #attaching = new Map<string, Promise<void>>()
   /** The rules were asked for, for the namespaces that are polled. */
   #isPrepared = false
   #timer: ReturnType<typeof setTimeout> | undefined
@@ -39,6 +43,16 @@ export class ContainerEgress {
     this.#joining.set(sandbox, performance.now() + JOINING_MAX_MS)
     this.#poll()
     await this.#c.dataplane.settled()
+  }
+
+  /**
+   * Call when Docker has connected a container, before its command starts. Since Docker 28 the namespace is configured by
+   * then, and this resolves when it has its way out. Never rejects.
+   */
+  async starting(sandbox: string): Promise<void> {
+    if (!this.#joining.has(sandbox)) return
+    this.#update(sandbox)
+    await waitAtMost(systemClock, START_DELAY_MAX_MS, Promise.allSettled([this.#attaching.get(sandbox)]))
   }
 
   /** Call after Leave, with the namespace that the endpoint had. */
@@ -115,7 +129,7 @@ export class ContainerEgress {
     const { dataplane, endpoints, log } = this.#c
     const attached = dataplane.attachIpv6Egress(endpoint, sandbox)
     const isWaiting = !dataplane.egress.ipv6Only.has(endpoint.id)
-    if (isWaiting) this.#attaching.add(sandbox)
+    if (isWaiting) this.#attaching.set(sandbox, attached)
     try {
       await attached.finally(() => this.#attaching.delete(sandbox))
       endpoints.allocator.egress

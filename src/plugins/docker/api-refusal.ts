@@ -1,0 +1,35 @@
+/** Reports once that Docker refuses a call which the plugin needs, as an authorization plugin or a proxy may make it do. */
+import { asOvlError } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
+import type { Problem } from "../../model/node.ts"
+
+const HINT = "remove the cause in Docker; ovl tries again by itself. `--docker off` ends the use of Docker"
+
+export class ApiRefusal {
+  #message: string | null = null
+
+  constructor(private readonly log: Log) {}
+
+  /** While this is true, the caller retries at its slow pace. */
+  get isActive(): boolean {
+    return this.#message !== null
+  }
+
+  /** Takes any error. An object that Docker has just removed is no refusal. */
+  failed(error: unknown): void {
+    const { code, kind, message } = asOvlError(error)
+    const isRefusal = code === "docker_refused" && kind !== "not_found"
+    if (isRefusal && message !== this.#message) this.log.warn("Docker refuses a call of ovl", { why: message })
+    this.#message = isRefusal ? message : null
+  }
+
+  succeeded(): void {
+    this.#message = null
+  }
+
+  problems(): Problem[] {
+    return this.#message === null
+      ? []
+      : [{ code: "docker_refused", message: this.#message, hint: HINT, level: "warning" }]
+  }
+}
