@@ -39,6 +39,8 @@ import { FollowedContainers } from "../plugins/followed/followed-containers.ts"
 import { ociRoute } from "../plugins/oci/route.ts"
 import { podmanRoute } from "../plugins/podman/commands.ts"
 import { MixedNetworks } from "../plugins/podman/mixed-networks.ts"
+import { PodmanStorage } from "../plugins/podman/podman-storage.ts"
+import { RenamedContainers } from "../plugins/podman/renamed-containers.ts"
 import { removedPodmanContainers } from "../plugins/podman/removed-containers.ts"
 import { LabListener } from "../ui/lab-listener.ts"
 import { pageRoutes } from "../ui/routes.ts"
@@ -80,6 +82,7 @@ function addComponents(parts: Parts): NodeApi {
   const socket = socketPath(options.runDir)
   const plugins = { ...agent, node, kernel, log, usable: agent.replica.usable }
   const followed = new FollowedContainers({ ...plugins, managers: containerManagers(docker, plugins.containerLabels) })
+  const podman = { ...plugins, nodeId: node.id, catalog: node.catalog, clock, storage: new PodmanStorage() }
   const backups = backupScheduler(parts)
   const nodeApi = nodeApiOf(parts, followed, backups)
   const { app, audit, labPage, optionWarnings } = createApi(parts, nodeApi)
@@ -97,7 +100,8 @@ function addComponents(parts: Parts): NodeApi {
     removedNodes: server && disconnectRemovedNodes(server, agent),
     networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
     docker: startDockerPlugin({ ...plugins, socket: docker }),
-    podman: new MixedNetworks({ ...agent, nodeId: node.id, catalog: node.catalog, clock }),
+    podman: new MixedNetworks(podman),
+    renamedContainers: isLabHost ? null : new RenamedContainers(podman),
     followed,
     optionWarnings,
     removedContainers: removedPodmanContainers({ ...plugins, clock }),

@@ -1,7 +1,11 @@
 /** Real containers: Podman by CNI, and runc and crun by their hooks. Calls of netavark are made as Podman makes them. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { EndpointView } from "../../src/model/endpoint.ts"
-import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { RCODE } from "../../src/dns/message.ts"
+import { bareIp } from "../../src/model/addresses/ip.ts"
+import { startResolver } from "../support/dns.ts"
+import { followsRenames } from "../support/podman-renames.ts"
+import { OUTSIDE, OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/wait.ts"
 import { preparePodman } from "../support/podman-host.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
@@ -67,6 +71,37 @@ describeUnless(NOT_ROOT, notInstalled("podman", "busybox", "runc", "crun"))("con
     expect(fromPeer("web")).toBe("from podman")
     machine.run("podman rm -f -t0 web")
     expect(endpoints()).toEqual([])
+  })
+
+  test("podman rename changes the name on other hosts", () => followsRenames(one, cluster.node("n2")))
+
+  test("with --dns, names of the network resolve, and others go to these servers, also without the daemon", async () => {
+    const lookUp = (name: string) => one.machine.try(`podman exec asker nslookup -type=a -timeout=2 ${name}`).stdout
+    const refusing = await startResolver(cluster.outside, cluster.scratch, OUTSIDE_UNDERLAY, RCODE.refused)
+    const answering = await startResolver(cluster.outside, cluster.scratch, OUTSIDE)
+    const options = `--network red --dns ${OUTSIDE_UNDERLAY} --dns ${OUTSIDE}`
+    const peer = `Address: ${bareIp(one.endpoint("peer").ip!)}`
+    expect(one.machine.run(`podman run --rm ${options} box nslookup -type=a peer`)).toContain(peer)
+    one.machine.run(`podman run -d --name asker ${options} box sleep 600`)
+    await one.resume()
+    await until(() => lookUp("peer").includes(peer), "a new daemon answers")
+    expect(lookUp(`www.example.org ${OUTSIDE_UNDERLAY}`)).toContain("192.0.2.77")
+    expect([refusing.queries()[0], answering.queries()[0]]).toEqual(Array(2).fill("www.example.org A udp"))
+    await one.stop()
+    await until(() => lookUp(`www.example.org ${OUTSIDE}`).includes("192.0.2.77"), "the listener's lease ends", 40_000)
+    await one.resume()
+    one.machine.run("podman rm -f -t0 asker")
+    await Promise.all([refusing.close(), answering.close()])
+  })
+
+  test("with --dns, names resolve on an internal network, which has no route to that server", async () => {
+    one.ovl("network create inner --internal --subnet 10.65.40.0/24")
+    one.ovl("run -d --network inner --name inside")
+    await until(() => one.machine.run("podman network ls").includes("inner"), "Podman has the network")
+    const answer = one.machine.run(`podman run --rm --network inner --dns ${OUTSIDE} box nslookup -type=a inside`)
+    expect(answer).toContain("Address: 10.65.40.2")
+    one.ovl("rm -f inside")
+    one.ovl("network rm inner")
   })
 
   test("a container of a secure network does not start on a plain one of that name, until the hint is followed", async () => {

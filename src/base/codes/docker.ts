@@ -97,6 +97,7 @@ export const DOCKER_CODES = {
   },
   container_manager_failed: {
     kinds: ["failed"],
+    problem: "warning",
     means: "podman, machinectl or lxc-info could not report on a container.",
     causes: "The message has the program's own error.",
     remedy: "Run the program as root, and remove the cause that it names.",

@@ -62,6 +62,11 @@ const SHORT_ID_CHARS = 12
 const PODMAN_NAMESPACE = /\/netns\/netns-[0-9a-f-]{36}$/
 const RANDOM_ID = /[0-9a-f]{64}$/
 
+/** True for a container that Podman has attached, by netavark or by CNI. */
+export function isOfPodman({ owner, netns }: Pick<EndpointRecord, "owner" | "netns">): boolean {
+  return owner !== undefined && (owner.program === "podman" || PODMAN_NAMESPACE.test(netns ?? ""))
+}
+
 /** This node's endpoints of a container, on all networks. */
 export function endpointsOfContainer(host: ContainerHost, { program, id }: Pick<EndpointOwner, "program" | "id">) {
   const { node } = host
@@ -135,7 +140,7 @@ function rememberAddresses(
   const { owner, names, netns, ip, ip6 } = request
   former.remember({
     ...{ networkId: endpoint.networkId, containerId: owner.id, name: names[0] ?? owner.id },
-    manager: owner.program === "podman" || PODMAN_NAMESPACE.test(netns) ? "podman" : null,
+    manager: isOfPodman({ owner, netns }) ? "podman" : null,
     addresses: addressesOf(endpoint).map(bareIp),
     fixed: (ip ?? ip6) !== undefined,
     restarts: false,
@@ -185,7 +190,7 @@ async function attachWithFreeName(
 }
 
 /** Candidate names; the last is unique in the cluster. User-chosen ids are not, so they are hashed with the node id. */
-function namesFor({ names, owner }: ContainerNetwork, nodeId: string): string[] {
+export function namesFor({ names, owner }: Pick<ContainerNetwork, "names" | "owner">, nodeId: string): string[] {
   const digits = RANDOM_ID.exec(owner.id)?.[0] ?? Bun.SHA256.hash(`${nodeId}/${owner.id}`, "hex")
   const id = digits.slice(0, SHORT_ID_CHARS)
   const valid = names.filter(isName)

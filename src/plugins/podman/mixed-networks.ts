@@ -1,37 +1,48 @@
 /**
- * Names for Podman's containers that are on a bridge network too. Podman lists the name servers of all networks in
- * resolv.conf, in no fixed order, and the first NXDOMAIN ends a look-up. A listener in the container therefore takes
- * the queries for all of them, and passes each to the server that has the name.
+ * Names for Podman's containers that have other name servers than ovl's. On a bridge network too, Podman lists those of
+ * all networks in resolv.conf, in no fixed order, and the first NXDOMAIN ends a look-up. With CNI, it lists those of
+ * `--dns` in place of the gateway. A listener in the container therefore takes the queries for all of them, and passes
+ * each to the server that has the name.
  */
-import { existsSync, type FSWatcher, watch } from "node:fs"
-import { dirname } from "node:path"
+import { existsSync, type FSWatcher, readFileSync, watch } from "node:fs"
+import { dirname, join } from "node:path"
 import type { AgentContext } from "../../agent/components.ts"
 import type { NameServers } from "../../agent/dns/name-servers.ts"
 import { aligned, Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
+import { RCODE } from "../../dns/message.ts"
 import { reversedAddress, withoutPodmanDomain } from "../../dns/workload-names.ts"
+import { canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import { endpointsOfKind } from "../../model/endpoint-kind.ts"
 import { gatewaysOf, type NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
+import { isOfPodman } from "../containers/container-attachments.ts"
+import { addRouteOfLastResort } from "../containers/container-namespace.ts"
 import { ContainerListeners, type ContainerQuery, LISTENER_HINT } from "../containers/names/container-listeners.ts"
 import type { DnsRedirects } from "../containers/names/dns-redirects.ts"
 import { AARDVARK_DIRECTORY, type BridgeNetwork, readBridgeNetworks } from "./aardvark-files.ts"
+import type { PodmanStorage } from "./podman-storage.ts"
 
-const PROGRAM = "podman"
-/** netavark writes a file in several steps, after the calls of plugins and before the container starts. */
+const BY_CNI = "cni"
+/** Podman and netavark write a file in several steps, after the calls of plugins and before the container starts. */
 const SETTLE_MS = 2
 /** Makes up for a directory that could not be watched. */
 const REREAD_INTERVAL_MS = 5_000
+/** As in Docker's resolver. */
+const NEXT_SERVER_AFTER_MS = 4_000
 
 interface Options extends Pick<AgentContext, "nodeId" | "catalog" | "clock"> {
   names: Pick<NameServers, "answerIfKnown" | "catchingUp">
   dnsRedirects: Pick<DnsRedirects, "toListener">
+  storage: Pick<PodmanStorage, "runFolderOf">
 }
 
 interface MixedContainer {
   networks: NetworkRecord[]
   bridges: BridgeNetwork[]
+  /** The name servers that come before the gateway, or replace it. */
+  chosen: string[]
   /** All that it has had: a file that is being rewritten must not end the redirect. */
   servers: string[]
 }
@@ -70,7 +81,7 @@ export class MixedNetworks {
     const matters = changes.some((change) => {
       if (change.type !== "endpoint") return false
       if (change.value === null) return this.#containers.size > 0
-      return change.value.nodeId === this.#o.nodeId && change.value.owner?.program === PROGRAM
+      return change.value.nodeId === this.#o.nodeId && isOfPodman(change.value)
     })
     if (snapshot || matters) this.#soon.setUnlessPending(0)
   }
@@ -90,26 +101,35 @@ export class MixedNetworks {
   }
 
   #update(): void {
-    const { catalog, nodeId } = this.#o
+    const { catalog, nodeId, storage } = this.#o
     const all = endpointsOfKind(catalog.endpointsOfNode(nodeId), "container")
-    const endpoints = all.filter(({ owner, netns }) => owner.program === PROGRAM && netns !== null)
+    const endpoints = all.filter((each) => isOfPodman(each) && each.netns !== null)
     const isUsed = endpoints.length > 0
+    const byCni = endpoints.filter(({ owner }) => owner.program === BY_CNI)
+    const runFolders = new Map(byCni.map(({ owner }) => [owner.id, storage.runFolderOf(owner.id)]))
     // The directory appears with the first container on a bridge network.
-    this.#watch(isUsed ? [dirname(AARDVARK_DIRECTORY), AARDVARK_DIRECTORY].filter((path) => existsSync(path)) : [])
+    const ofAardvark = isUsed
+      ? [dirname(AARDVARK_DIRECTORY), AARDVARK_DIRECTORY].filter((path) => existsSync(path))
+      : []
+    this.#watch([...ofAardvark, ...runFolders.values().filter((folder) => folder !== undefined)])
     if (isUsed) this.#later.set(aligned(this.#o.clock, REREAD_INTERVAL_MS))
     const bridgeNetworks = isUsed ? readBridgeNetworks() : []
     const containers = new Map<string, MixedContainer>()
     for (const [netns, own] of Map.groupBy(endpoints, (each) => each.netns!)) {
-      const bridges = bridgeNetworks.filter(({ containerIds }) => containerIds.has(own[0]!.owner.id))
-      const former = this.#containers.get(netns)?.servers ?? []
-      if (bridges.length === 0 && former.length === 0) continue
+      const { id } = own[0]!.owner
+      const former = this.#containers.get(netns)
       const networks = own.flatMap(({ networkId }) => catalog.networks.get(networkId) ?? [])
-      const servers = new Set([
-        ...former,
-        ...networks.flatMap(nameServersOf),
-        ...bridges.flatMap((each) => each.servers),
-      ])
-      containers.set(netns, { networks, bridges, servers: [...servers].sort() })
+      const gateways = networks.flatMap(nameServersOf)
+      const bridges = bridgeNetworks.filter(({ containerIds }) => containerIds.has(id))
+      const chosen = chosenServers(runFolders.get(id), gateways) ?? former?.chosen ?? []
+      if (bridges.length === 0 && chosen.length === 0 && !former) continue
+      // It fails only if the namespace is gone.
+      if (own.every(({ egress }) => !egress))
+        for (const server of chosen.filter((each) => familyOf(each) === 4))
+          tryOr(undefined, () => addRouteOfLastResort(netns, server))
+      const others = [...chosen, ...bridges.flatMap((each) => each.servers)]
+      const servers = new Set([...(former?.servers ?? []), ...gateways, ...others])
+      containers.set(netns, { networks, bridges, chosen, servers: [...servers].sort() })
     }
     this.#containers = containers
     this.#listeners.update(new Map(containers.entries().map(([netns, { servers }]) => [netns, servers])), true)
@@ -129,16 +149,34 @@ export class MixedNetworks {
   /** A name on a bridge network wins: it is this host's, and the cluster's may be another project's. */
   async #resolve({ netns, query, transport, relay }: ContainerQuery): Promise<Uint8Array | null> {
     await this.#o.names.catchingUp
-    const { networks = [], bridges = [] } = this.#containers.get(netns) ?? {}
+    const { networks = [], bridges = [], chosen = [] } = this.#containers.get(netns) ?? {}
     const name = withoutPodmanDomain(query?.name ?? "")
     const owner = bridges.find(({ names }) => names.has(name))
     if (owner) return relay(owner.servers[0]!)
     const ids = networks.map(({ id }) => id)
     const known = query && this.#o.names.answerIfKnown(ids, { ...query, name }, transport)
     if (known) return known
+    if (chosen.length > 0) return askInTurn(chosen, relay)
     // aardvark-dns forwards to the servers of `--dns`, and has the reverse names of its networks.
     const forwarder = bridges.find(({ internal }) => !internal || reversedAddress(name) !== null)
     const server = forwarder?.servers[0] ?? networks.flatMap(nameServersOf)[0]
     return server === undefined ? null : relay(server)
   }
+}
+
+/** Of a container's resolv.conf. None if a gateway is the first, and null until Podman has written the file. */
+function chosenServers(runFolder: string | undefined, gateways: readonly string[]): string[] | null {
+  const text = runFolder ? tryOr("", () => readFileSync(join(runFolder, "resolv.conf"), "utf8")) : ""
+  const listed = [...text.matchAll(/^nameserver\s+(\S+)/gm)].flatMap(([, address]) => canonicalIp(address!) ?? [])
+  if (listed.length === 0) return null
+  return gateways.includes(listed[0]!) ? [] : listed.filter((address) => !gateways.includes(address))
+}
+
+/** Goes on to the next server after silence or a failure. */
+async function askInTurn(servers: readonly string[], relay: ContainerQuery["relay"]): Promise<Uint8Array | null> {
+  for (const server of servers.slice(0, -1)) {
+    const answer = await relay(server, NEXT_SERVER_AFTER_MS)
+    if (answer && ![RCODE.serverFailure, RCODE.refused].includes(answer[3]! & 0x0f)) return answer
+  }
+  return relay(servers.at(-1)!)
 }

@@ -1,18 +1,14 @@
 /** Ends the reservations of Podman's containers. Its calls are the same for a container that stops and one that is removed. */
-import * as z from "zod"
 import type { AgentContext, Component } from "../../agent/components.ts"
 import type { FormerAddresses } from "../../agent/reservations/former-addresses.ts"
 import { aligned, type Clock, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
-import { parseJson } from "../../base/json.ts"
 import type { Catalog } from "../../model/catalog.ts"
+import { listContainers } from "./podman-command.ts"
 
 /** Podman is asked this long after a container's teardown, and then at this interval while one is stopped. */
 const AFTER_TEARDOWN_MS = 2_000
 const INTERVAL_MS = 60_000
-const LIST_TIMEOUT_MS = 10_000
-
-const listSchema = z.array(z.object({ Id: z.string(), Networks: z.array(z.string()).nullish() }))
 
 export interface RemovedContainersOptions extends Pick<AgentContext, "log"> {
   node: { catalog: Catalog }
@@ -60,18 +56,4 @@ export function removedPodmanContainers({ node, former, clock, log }: RemovedCon
     },
     close: () => timer.close(),
   }
-}
-
-/** Root's containers, stopped ones too. None without Podman. */
-async function listContainers(): Promise<z.infer<typeof listSchema>> {
-  if (Bun.which("podman") === null) return []
-  const child = Bun.spawn(["podman", "ps", "--all", "--format", "json"], { stderr: "pipe", timeout: LIST_TIMEOUT_MS })
-  const [status, out, said] = await Promise.all([
-    child.exited,
-    new Response(child.stdout).text(),
-    new Response(child.stderr).text(),
-  ])
-  const list = status === 0 ? parseJson(listSchema, out) : null
-  if (!list) throw new Error(`podman ps: ${said.trim().split("\n").at(-1) || `status ${status}`}`)
-  return list
 }

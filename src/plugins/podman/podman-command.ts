@@ -1,0 +1,42 @@
+/** Asks root's Podman, which has no daemon. Each question starts a process, and waits for containers that are starting. */
+import * as z from "zod"
+import { parseJson } from "../../base/json.ts"
+
+const TIMEOUT_MS = 10_000
+
+const listSchema = z.array(
+  z.object({
+    Id: z.string(),
+    Names: z.array(z.string()).nullish(),
+    IsInfra: z.boolean().nullish(),
+    Networks: z.array(z.string()).nullish(),
+  }),
+)
+const infoSchema = z.object({
+  store: z.object({ graphDriverName: z.string(), graphRoot: z.string(), runRoot: z.string() }),
+})
+
+export function hasPodman(): boolean {
+  return Bun.which("podman") !== null
+}
+
+/** Stopped ones too. None without Podman. */
+export async function listContainers(): Promise<z.infer<typeof listSchema>> {
+  return hasPodman() ? ask(listSchema, "ps", "--all") : []
+}
+
+export async function storageSettings(): Promise<z.infer<typeof infoSchema>["store"]> {
+  return (await ask(infoSchema, "info")).store
+}
+
+async function ask<T>(schema: z.ZodType<T>, ...words: string[]): Promise<T> {
+  const child = Bun.spawn(["podman", ...words, "--format", "json"], { stderr: "pipe", timeout: TIMEOUT_MS })
+  const [status, out, said] = await Promise.all([
+    child.exited,
+    new Response(child.stdout).text(),
+    new Response(child.stderr).text(),
+  ])
+  const answer = status === 0 ? parseJson(schema, out) : null
+  if (!answer) throw new Error(`podman ${words[0]}: ${said.trim().split("\n").at(-1) || `status ${status}`}`)
+  return answer
+}

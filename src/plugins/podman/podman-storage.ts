@@ -1,0 +1,35 @@
+/** Where Podman keeps the files of its containers: in `<driver>-containers` of both roots (containers-storage.conf(5)). */
+import { existsSync, readdirSync } from "node:fs"
+import { join } from "node:path"
+import { tryOr } from "../../base/errors.ts"
+import { storageSettings } from "./podman-command.ts"
+
+const DEFAULT_RUN_ROOT = "/run/containers/storage"
+const SUFFIX = "-containers"
+
+export class PodmanStorage {
+  #folders: { graph: string; run: string } | null = null
+
+  /**
+   * The lists of containers, which Podman replaces when one is created, renamed or removed. The first call asks Podman,
+   * and throws its error.
+   */
+  async containerLists(): Promise<string[]> {
+    if (!this.#folders) {
+      const { graphDriverName, graphRoot, runRoot } = await storageSettings()
+      this.#folders = { graph: join(graphRoot, graphDriverName + SUFFIX), run: join(runRoot, graphDriverName + SUFFIX) }
+    }
+    const folders = Object.values(this.#folders).filter((folder) => existsSync(folder))
+    return folders.map((folder) => join(folder, "containers.json"))
+  }
+
+  /** The folder of a running container's resolv.conf. Podman does not answer during a start, so the default comes first. */
+  runFolderOf(containerId: string): string | undefined {
+    const names = tryOr([], () => readdirSync(DEFAULT_RUN_ROOT)).filter((name) => name.endsWith(SUFFIX))
+    const folders = [
+      ...names.map((name) => join(DEFAULT_RUN_ROOT, name)),
+      ...(this.#folders ? [this.#folders.run] : []),
+    ]
+    return folders.map((folder) => join(folder, containerId, "userdata")).find((folder) => existsSync(folder))
+  }
+}
