@@ -26,6 +26,12 @@ export interface Untested {
   instead: string
 }
 
+/** A package of the system that the suite `current` runs. */
+function ofUnstable(name: string, version: string, debianPackage: string): Software {
+  const probe = `dpkg-query --admindir .cache/debian-sid/var/lib/dpkg -Wf '\${Version}' ${debianPackage}`
+  return { name, version, origin: "Debian unstable", runs: ["current"], probe }
+}
+
 export const SOFTWARE: readonly Software[] = [
   {
     name: "Docker",
@@ -41,6 +47,10 @@ export const SOFTWARE: readonly Software[] = [
     runs: ["ci"],
     probe: ".cache/current/usr/sbin/dockerd --version",
   },
+  ofUnstable("Docker", "28.5", "docker.io"),
+  ofUnstable("Compose", "2.40", "docker-compose"),
+  ofUnstable("Podman", "5.8", "podman"),
+  ofUnstable("netavark", "1.17", "netavark"),
   { name: "Compose", version: "1.29", origin: "Debian 12", runs: ["ci"], probe: "docker-compose --version" },
   { name: "Podman", version: "4.3", origin: "Debian 12", runs: ["ci"], probe: "podman --version" },
   { name: "containerd", version: "1.6", origin: "Debian 12", runs: ["ci"], probe: "containerd --version" },

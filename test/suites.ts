@@ -217,6 +217,14 @@ export const SUITES: readonly Suite[] = [
     ],
   },
   {
+    name: "current",
+    about: "Docker, Compose and Podman of Debian unstable, on hosts with systemd",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/current/*"],
+    prepare: [DEBIAN_SID, "sh scripts/unpack-packages.sh .cache/images nginx redis-server"],
+  },
+  {
     name: "dist",
     about: "the packages, installed, upgraded and removed in a Debian system of their own",
     level: "long",
