@@ -101,7 +101,7 @@ export const SUITES: readonly Suite[] = [
         odd-hosts overlay page page-changes paths ping podman probe reservations restart routers secure
         secure-replaced segments servers servers-apart servers-move servers-recover servers-replace
         servers-restart servers-snapshot service service-changes service-health shortcut spare-supervisor stale subnets takeover trace trace-routers
-        underlay untracked vtep6 vxlan-taken workload-files workload-limits workload-restarts`,
+        underlay untracked vtep6 vxlan-taken without-iptables workload-files workload-limits workload-restarts`,
       ),
     ],
   },
@@ -133,7 +133,7 @@ export const SUITES: readonly Suite[] = [
     level: "long",
     needsRoot: true,
     files: ["test/long/services/*"],
-    prepare: [`sh scripts/install-conda.sh --if-possible ${CURRENT_ENGINES}`],
+    prepare: [CURRENT_PROGRAMS, `sh scripts/install-conda.sh --if-possible ${CURRENT_ENGINES}`],
   },
   {
     name: "rules",

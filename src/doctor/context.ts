@@ -4,10 +4,12 @@ import { type Identity, loadIdentity } from "../agent/host/identity.ts"
 import { chooseVtep, deviceWithAddress } from "../agent/underlay/choose-vtep.ts"
 import { asOvlError, OvlError, tryOr } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
-import { parseSaveText, type SavedTables, saveRules } from "../kernel/firewall/iptables.ts"
+import { ownTables } from "../kernel/firewall/backends.ts"
+import { hasIptables, parseSaveText, type SavedTables, saveRules } from "../kernel/firewall/iptables.ts"
 import { runBlocking } from "../base/steps.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import type { EndpointView } from "../model/endpoint.ts"
+import { USER_CHAIN } from "../model/kernel/firewall.ts"
 import type { NodeView, StatusView } from "../model/node.ts"
 import type { NetworkView } from "../model/network.ts"
 import type { ServiceView } from "../model/services/service.ts"
@@ -70,10 +72,16 @@ export class DoctorContext {
     return this.#facts
   }
 
-  /** The host's IPv4 rules. Errors: no_iptables, not_permitted. */
+  /** The IPv4 rules of iptables; none without it. Errors: not_permitted. */
   get rules(): SavedTables {
-    this.#rules ??= parseSaveText(runBlocking(saveRules(4)))
+    this.#rules ??= parseSaveText(hasIptables(4) ? runBlocking(saveRules(4)) : "")
     return this.#rules
+  }
+
+  /** The number of rules in OVL-USER of ovl's native table; null if there is no such chain, and without root. */
+  get nativeUserRules(): number | null {
+    if (!this.options.isRoot) return null
+    return runBlocking(ownTables.read(4)).get("filter")?.chains.get(USER_CHAIN)?.length ?? null
   }
 
   /** What firewalld blocks; null if it does not run. */

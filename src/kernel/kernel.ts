@@ -357,6 +357,8 @@ export interface Kernel {
   hasChangedSysctl(key: string): boolean
   /** Devices of other programs that rely on the IPv6 forwarding that ovl has switched on. Sorted. */
   foreignIpv6Devices(): string[]
+  /** The bridges of other programs that have only veth ports, as those of Docker and Podman, and are no uplink. Sorted. */
+  containerBridges(): string[]
   /** Reads all devices, so call it only if an endpoint wants egress by IPv6. */
   ipv6Facts(): Ipv6Facts
   /** The MTU of the path between two VTEPs; null if there is no route now. */
@@ -381,9 +383,11 @@ export interface Kernel {
   firewallDifference(state: FirewallState): Steps<string[]>
   /**
    * Writes the host's firewall rules if they differ, each table in one atomic change. Returns whether it wrote. Only
-   * one call may run at a time. Errors: no_iptables, iptables_failed.
+   * one call may run at a time. Errors: no_iptables, iptables_failed, firewall_refused.
    */
   applyFirewall(state: FirewallState): Steps<boolean>
+  /** True if the last of these two calls has found no working iptables, and used nf_tables itself. */
+  hasNativeFirewall(): boolean
   /**
    * The short way to `state` from the last applied one, if they differ only by these published ports. Returns false,
    * and changes nothing, if `applyFirewall` is needed.

@@ -48,6 +48,7 @@ import { OperationRunner } from "./apply/operation-runner.ts"
 import { listForeignVnis } from "./apply/vni-owner.ts"
 import { unguardedDevices } from "./forwarding-users.ts"
 import { OwnedObjects } from "./owned-objects.ts"
+import { containerBridges } from "./services/ports/container-bridges.ts"
 import { LinuxFirewall } from "./firewall/linux-firewall.ts"
 import { guardMembers } from "./firewall/member-guard.ts"
 import { RulesetCache } from "./firewall/ruleset-cache.ts"
@@ -219,6 +220,10 @@ export class LinuxKernel implements Kernel {
     return readIpv6Facts(this.namespaces.host)
   }
 
+  containerBridges(): string[] {
+    return containerBridges(this.namespaces.host)
+  }
+
   foreignIpv6Devices(): string[] {
     return unguardedDevices(this.namespaces.host, this.saved.read())
   }
@@ -276,6 +281,10 @@ export class LinuxKernel implements Kernel {
 
   applyFirewall(state: FirewallState): Steps<boolean> {
     return this.firewall.apply(state)
+  }
+
+  hasNativeFirewall(): boolean {
+    return this.firewall.isNative
   }
 
   changePublishedPorts(state: FirewallState, gone: readonly PublishedPort[], added: readonly PublishedPort[]): boolean {

@@ -19,6 +19,8 @@ const factsSchema = z.object({
   chains: z.array(z.string()).default([]),
   /** ovl has written ip6tables rules. */
   ipv6Rules: z.boolean().default(false),
+  /** The families whose rules ovl has written with iptables-legacy. */
+  legacyFamilies: z.array(z.int()).default([]),
   /**
    * The iptables rules that ovl wrote, by family, table and place: a hash of the text, and of what the kernel then had. So
    * a restarted daemon need not write them again.
@@ -59,9 +61,9 @@ export class SavedHostState {
   update(edit: (facts: HostState) => void): void {
     const facts = structuredClone(this.read()) as HostState
     edit(facts)
-    const { sysctls, tables, chains, rules, ipv6Rules, netnsDirectory } = facts
+    const { sysctls, tables, chains, rules, ipv6Rules, legacyFamilies, netnsDirectory } = facts
     const empty =
-      [Object.keys(sysctls), Object.keys(rules), tables, chains].every(({ length }) => length === 0) &&
+      [Object.keys(sysctls), Object.keys(rules), tables, chains, legacyFamilies].every(({ length }) => length === 0) &&
       !ipv6Rules &&
       !netnsDirectory
     if (empty) rmSync(this.file, { force: true })

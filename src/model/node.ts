@@ -177,6 +177,8 @@ export const statusViewSchema = z.object({
     repairs: z.int(),
     /** Processor time of the last full comparison of the kernel with the desired state. */
     reconcileCpuMs: z.number().nullable(),
+    /** Only on a host without a working iptables: ovl writes its rules to nf_tables itself. */
+    firewall: z.literal("native").optional(),
   }),
   /** The networks with services, rules or flows on this node, and the way of their frames. Left out if there are none. */
   forwarding: z.array(forwardingViewSchema).optional(),

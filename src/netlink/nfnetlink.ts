@@ -189,6 +189,8 @@ export interface NftChange {
   attributes: readonly Attribute[]
   /** Only for deletions: refused (EBUSY) if the object is in use or not empty. */
   onlyUnused?: boolean
+  /** Only for a new rule: it comes before the chain's other rules. */
+  atStart?: boolean
 }
 
 /** An object of a dump: its family, and its attributes. */
@@ -416,7 +418,7 @@ export function nftType(type: number): number {
 }
 
 /** Without NLM_F_ACK: the kernel reports a refusal anyway, and has done so when `send` returns. */
-function changeFlags({ type, onlyUnused }: NftChange): number {
+function changeFlags({ type, onlyUnused, atStart }: NftChange): number {
   if (DELETIONS.has(type)) return onlyUnused ? NLM_F_NONREC : 0
-  return type === NEW_RULE ? NLM_F_CREATE | NLM_F_APPEND : NLM_F_CREATE
+  return type === NEW_RULE && !atStart ? NLM_F_CREATE | NLM_F_APPEND : NLM_F_CREATE
 }

@@ -14,13 +14,14 @@ import {
   number,
   text,
 } from "./nfnetlink.ts"
-import { hostOrder, LIST_ELEMENT, NFT_JUMP } from "./nft-rules.ts"
+import { ANONYMOUS_MAP, hostOrder, LIST_ELEMENT, newPortMap, NFT_JUMP } from "./nft-rules.ts"
 
 /** By the name of the set or map. */
 export type MapElements = Map<string, Map<string, string>>
 
 /** NFTA_SET_ELEM_LIST_ELEMENTS, then the key and value of an element (include/uapi/linux/netfilter/nf_tables.h). */
 const ELEMENT = { list: 3, key: 1, value: 2, expiration: 5, expression: 7 } as const
+const ELEMENT_SET_ID = 4
 /** `struct nlattr`: length, then type. */
 const HEADER_BYTES = 4
 const NOTHING = Buffer.alloc(0)
@@ -62,6 +63,18 @@ export function changeMapElements(
     type,
     attributes: [text(1, table), text(2, map), nested(ELEMENT.list, part)],
   }))
+}
+
+/** The changes that create the map of `newPortMap` with its elements. */
+export function portMapCreation(table: string, id: number, ports: readonly (readonly [number, number])[]): NftChange[] {
+  const hex = (port: number) => port.toString(16).padStart(4, "0")
+  const elements = ports.map(([from, to]) => [hex(from), hex(to)] as const)
+  const additions = changeMapElements(NEW_ELEMENT, table, ANONYMOUS_MAP, elements)
+  const withId = ({ type, attributes }: NftChange) => ({
+    type,
+    attributes: [...attributes, number(ELEMENT_SET_ID, id)],
+  })
+  return [newPortMap(table, id), ...additions.map(withId)]
 }
 
 /** Empty if the map does not exist. */

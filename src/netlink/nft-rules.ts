@@ -16,7 +16,7 @@ import {
 
 /** What a rule reads of a packet. */
 export type Field =
-  | { meta: "iifname" | "oifname" | "protocol" | "nfproto" | "l4proto" | "mark" | "priority" }
+  | { meta: "iifname" | "oifname" | "iifkind" | "protocol" | "nfproto" | "l4proto" | "mark" | "priority" }
   /** 0: as the connection's first packet, 1: a reply. A rule with it matches no packet without a tracked connection. */
   | { ct: "direction" }
   | { ct: "state" | "status" | "mark" | "protocol" }
@@ -42,11 +42,12 @@ const DEVICE_HOOKS = { ingress: 0, egress: 1 } as const
 /** enum nf_br_hook_priorities. */
 export const PRIORITY_FILTER_BRIDGED = -200
 /** enum nf_ip_hook_priorities. */
-export const IP_PRIORITY = { raw: -300, dnat: -100, filter: 0, snat: 100 } as const
+export const IP_PRIORITY = { raw: -300, mangle: -150, dnat: -100, filter: 0, snat: 100 } as const
 export const NF_ACCEPT = 1
 export const NF_DROP = 0
 export const NFT_JUMP = -3
 export const NFT_GOTO = -4
+export const NFT_RETURN = -5
 const NFT_PAYLOAD_L4CSUM_PSEUDOHDR = 1
 const NFT_NAT_SNAT = 0
 const NFT_NAT_DNAT = 1
@@ -58,6 +59,7 @@ const NFT_DYNSET_OP_UPDATE = 1
 const NFT_FIB_RESULT_ADDRTYPE = 3
 const FIB_FLAGS = { saddr: 1, daddr: 2 } as const
 const RTN_LOCAL = 2
+const NFT_SET_ANONYMOUS_CONSTANT = 0x3
 const NFT_SET_MAP = 0x8
 const NFT_SET_TIMEOUT = 0x10
 const NFT_SET_EVAL = 0x20
@@ -72,6 +74,7 @@ export const META_KEYS = {
   oifname: 7,
   nfproto: 15,
   l4proto: 16,
+  iifkind: 26,
 } as const
 const META_NFTRACE = 12
 /** enum nft_ct_keys. */
@@ -107,11 +110,13 @@ export function newChain(table: string, { name, type = "filter", hook, device, p
   return { type: NEW_CHAIN, attributes }
 }
 
-export function newRule(table: string, chain: string, expressions: readonly Attribute[], comment: string): NftChange {
+export function newRule(table: string, chain: string, expressions: readonly Attribute[], comment?: string): NftChange {
+  const attributes = [text(1, table), text(2, chain), nested(4, expressions)]
+  if (comment === undefined) return { type: NEW_RULE, attributes }
   const userData = Buffer.allocUnsafe(COMMENT_HEADER_BYTES + Buffer.byteLength(comment) + 1).fill(0)
   userData[0] = COMMENT_KIND
   userData[1] = userData.write(comment, COMMENT_HEADER_BYTES) + 1
-  return { type: NEW_RULE, attributes: [text(1, table), text(2, chain), nested(4, expressions), bytes(7, userData)] }
+  return { type: NEW_RULE, attributes: [...attributes, bytes(7, userData)] }
 }
 
 /** The text of a rule's comment attribute. */
@@ -312,6 +317,17 @@ export function setConnectionMark(mark: number): Attribute[] {
   return [immediate(REGISTER_0, hostOrder(mark)), expression("ct", [number(2, CT_KEYS.mark), number(4, REGISTER_0)])]
 }
 
+/** Replaces the bits of `mask`, and keeps the others. */
+export function setConnectionMarkBits(mark: number, mask: number): Attribute[] {
+  const store = expression("ct", [number(2, CT_KEYS.mark), number(4, REGISTER_0)])
+  return [load({ ct: "mark" }, REGISTER_0), bitwise(hostOrder(~mask), hostOrder(mark)), store]
+}
+
+/** The packet's mark becomes these bits of the connection's. */
+export function markFromConnection(mask: number): Attribute[] {
+  return [load({ ct: "mark" }, REGISTER_0), bitwise(hostOrder(mask), NO_MARK_BITS), storeMark()]
+}
+
 export function setPriority(priority: number): Attribute[] {
   return [immediate(REGISTER_0, hostOrder(priority)), storePriority()]
 }
@@ -362,6 +378,14 @@ export function dnat(address: Uint8Array, port?: number): Attribute[] {
   const family = address.length === 4 ? 4 : 6
   const toPort = port === undefined ? [] : [immediate(PORT_REGISTER[family], [port >> 8, port & 0xff])]
   return [immediate(REGISTER_0, address), ...toPort, nat(NFT_NAT_DNAT, family, port !== undefined)]
+}
+
+/** As `dnat`, to the port that the map of `newPortMap` with this id has for the field. */
+export function dnatByPortMap(address: Uint8Array, port: Field, id: number): Attribute[] {
+  const family = address.length === 4 ? 4 : 6
+  const register = PORT_REGISTER[family]
+  const lookup = expression("lookup", [text(1, ANONYMOUS_MAP), number(2, register), number(3, register), number(4, id)])
+  return [immediate(REGISTER_0, address), load(port, register), lookup, nat(NFT_NAT_DNAT, family, true)]
 }
 
 function expression(name: string, attributes: readonly Attribute[]): Attribute {
@@ -465,6 +489,17 @@ export function newMap(table: string, name: string, type: MapType, id: number): 
     type: NEW_SET,
     attributes: [text(1, table), text(2, name), number(3, NFT_SET_MAP), ...types, number(10, id), ...byteOrder],
   }
+}
+
+/** The kernel puts a number in the place of `%d`. Within its transaction, the map is known by its id. */
+export const ANONYMOUS_MAP = "__map%d"
+
+/** A map from port to port that belongs to one rule, and ends with it. */
+export function newPortMap(table: string, id: number): NftChange {
+  const { id: type } = KEY_TYPES.inet_service
+  const types = [number(4, type), number(5, 2), number(6, type), number(7, 2)]
+  const flags = number(3, NFT_SET_ANONYMOUS_CONSTANT | NFT_SET_MAP)
+  return { type: NEW_SET, attributes: [text(1, table), text(2, ANONYMOUS_MAP), flags, ...types, number(10, id)] }
 }
 
 /** Expired elements match nothing, so freeing them can wait. The default is a second. */

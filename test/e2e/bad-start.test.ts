@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { existsSync } from "node:fs"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
-import { refusalCode } from "../support/refusal.ts"
 import { inventory } from "../support/inventory.ts"
 import type { CommandResult } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
@@ -109,27 +108,6 @@ describeAsRoot("a failing start", () => {
     await on(two.dataDir, "ro", () => expect(start("")).toBe("1 data_read_only"))
     expect(start("--data-dir /etc/passwd/x")).toMatch(/^1 /)
     await on(two.dataDir, "size=64k,nr_inodes=20", () => expect(start("")).toMatch(/^[16] (disk_full|store_full)/))
-  })
-
-  test("without iptables, operations that need it are rejected and leave nothing", async () => {
-    const { machine } = two
-    machine.sh(`mkdir /run/real && mount --bind /usr/sbin /run/real && mount -t tmpfs sbin /usr/sbin
-      for file in /run/real/*; do case $file in */*tables*) ;; *) ln -s $file /usr/sbin/ ;; esac; done`)
-    await two.serve()
-    two.ovl("network create red --subnet 10.65.10.0/24")
-    machine.run("ip netns add guest")
-    const before = inventory(machine, [])
-    for (const line of ["run -d --network red --name a", "attach --network red --netns guest --name a"]) {
-      const plain = two.try(line)
-      expect(plain.status).toBe(1)
-      expect(refusalCode(plain, two.try(`--json ${line}`))).toMatch(/iptables/)
-    }
-    expect(inventory(machine, [])).toBe(before)
-    expect(two.json<unknown[]>("endpoint ls")).toEqual([])
-    machine.run("ip netns del guest")
-    two.ovl("down --all")
-    await two.stop()
-    machine.sh("umount /usr/sbin && umount /run/real && rmdir /run/real")
   })
 
   test("a noexec run directory is no problem; if the data directory is noexec too, the error says so", async () => {

@@ -7,6 +7,7 @@ import { ethernet, routerAdvertisement } from "../support/frames.ts"
 import type { TestHost } from "../support/host.ts"
 import { until, untilSync } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { describeFirewalls } from "../support/firewalls.ts"
 import { expectToOutlastFlush } from "../support/open-connections.ts"
 import { ServicePeer, targetsOf } from "../support/service-peer.ts"
 
@@ -29,7 +30,7 @@ udp.on("message", (_, who) => udp.send(word + " to " + who.address, who.port, wh
 udp.bind(port, "::")
 `
 
-describeAsRoot("egress by IPv6", () => {
+describeFirewalls("egress by IPv6", ({ prepare, either }) => {
   let cluster: TestCluster
   let one: TestNode
   let before: string
@@ -40,6 +41,7 @@ describeAsRoot("egress by IPv6", () => {
     one.machine.run(`ip -6 route add default via ${OUTSIDE}`)
     cluster.outside.run(`ip -6 addr add ${OUTSIDE}/64 dev eth0 nodad`)
     cluster.outside.run(`ip -6 addr add ${FAR}/128 dev lo nodad`)
+    prepare(one.machine)
     before = state()
     await one.serve()
     one.ovl("network create both --subnet 10.65.10.0/24 --subnet fd00:65:10::/64")
@@ -58,7 +60,7 @@ describeAsRoot("egress by IPv6", () => {
 
   const state = () =>
     one.machine.sh(
-      "ip -br link | awk '{print $1}'; ip -6 route show default; ip6tables-save | grep -v '^[#:]'; iptables-save | grep -v '^[#:]';" +
+      "ip -br link | awk '{print $1}'; ip -6 route show default; nft list ruleset | grep -i ovl-;" +
         "sysctl -a 2>/dev/null | grep -E '^net.ipv6.conf.*(forwarding|accept_ra|disable_ipv6) ' | sort; true",
     )
   const listen = (workload: string, port: number) => {
@@ -108,7 +110,7 @@ describeAsRoot("egress by IPv6", () => {
     expect(reaches("a", address("b"))).toBe(false)
   })
 
-  test("the outside cannot reach workloads, and the node does not route for others", () => {
+  test("the outside cannot reach workloads, and the node does not route for others", async () => {
     expect(one.machine.run("sysctl -n net.ipv6.conf.all.forwarding").trim()).toBe("1")
     cluster.outside.run(`ip -6 route add fd6f:766c:6777::/48 via ${NODE}`)
     cluster.outside.run(`ip -6 route add 2001:db8:3::/64 via ${NODE}`)
@@ -123,11 +125,15 @@ describeAsRoot("egress by IPv6", () => {
     const routed = () => cluster.outside.try("ping -c1 -W1 2001:db8:3::2").status === 0
     expect(one.machine.try("ping -c1 -W1 2001:db8:3::2").status).toBe(0)
     expect(routed()).toBe(false)
-    one.machine.run("ip6tables -I FORWARD -i eth0 -o side -j ACCEPT")
-    one.machine.run("ip6tables -I FORWARD -i side -o eth0 -j ACCEPT")
+    const accept = (from: string, to: string) =>
+      either(
+        `ip6tables -I FORWARD -i ${from} -o ${to} -j ACCEPT`,
+        `nft insert rule ip6 ovl-filter FORWARD iifname ${from} oifname ${to} accept`,
+      )
+    one.machine.sh(`${accept("eth0", "side")}; ${accept("side", "eth0")}`)
     expect(routed()).toBe(true)
-    one.machine.run("ip6tables -D FORWARD -i eth0 -o side -j ACCEPT")
-    one.machine.run("ip6tables -D FORWARD -i side -o eth0 -j ACCEPT")
+    one.machine.run(either("ip6tables -F FORWARD", "nft flush chain ip6 ovl-filter FORWARD"))
+    await until(() => !routed(), "the guard is back")
     one.machine.sh("ip link del side; ip netns del ovl-e6-side")
   })
 
@@ -151,7 +157,8 @@ describeAsRoot("egress by IPv6", () => {
   })
 
   test("published ports are reachable from workloads, with and without br_netfilter", async () => {
-    const isMade = (on: boolean) => () => one.machine.run("ip6tables-save").includes("--physdev-is-bridged") === on
+    const isMade = (on: boolean) => () =>
+      one.machine.run(either("ip6tables-save", "nft list ruleset")).includes("bridged, not forwarded") === on
     for (const on of [false, true]) {
       one.machine.run(`sysctl -qw net.bridge.bridge-nf-call-iptables=${on ? 1 : 0}`)
       one.machine.run(`sysctl -qw net.bridge.bridge-nf-call-ip6tables=${on ? 1 : 0}`)
@@ -162,6 +169,33 @@ describeAsRoot("egress by IPv6", () => {
       expect(fromWorkload("b", address("a"), 80, SILENCE_S)).toBe("")
     }
   })
+
+  test("with br_netfilter, the frames of another bridge pass, and nothing is routed from one bridge to another", async () => {
+    one.machine.sh(`set -e
+for bridge in 1 2; do
+  ip link add br$bridge up type bridge mcast_snooping 0; ip route add 2001:db8:b$bridge::/64 dev br$bridge
+  ip addr add fe80::1/64 dev br$bridge nodad
+done
+for guest in 1:1 1:2 2:3; do
+  bridge=\${guest%:*} name=g\${guest#*:}
+  ip netns add $name; ip link add $name up master br$bridge type veth peer name eth0 netns $name
+  ip -n $name link set eth0 up; ip -n $name addr add 2001:db8:b$bridge::\${guest#*:}/64 dev eth0 nodad
+  ip -n $name route add default via fe80::1 dev eth0
+done`)
+    const answers = (to: string) => one.machine.try(`ip netns exec g1 ping -c1 -W1 ${to}`).status === 0
+    expect(one.machine.run("sysctl -n net.bridge.bridge-nf-call-ip6tables").trim()).toBe("1")
+    await until(() => answers("2001:db8:b1::2"), "the neighbour on the bridge answers")
+    expect(answers("2001:db8:b2::3")).toBe(false)
+    one.machine.sh("for name in g1 g2 g3; do ip netns del $name; done; ip link del br1; ip link del br2")
+  })
+
+  if (either(false, true))
+    test("nft can load the native tables that it lists", () => {
+      const tables = one.machine.run("nft list tables").match(/ip6? ovl-\w+/g)!
+      expect(tables).toHaveLength(5)
+      const listed = tables.map((table) => one.machine.run(`nft list table ${table}`)).join("")
+      one.machine.run("unshare --net nft -f -", { input: listed })
+    })
 
   test("impossible combinations are rejected", () => {
     const refused = (line: string) => {
@@ -187,8 +221,8 @@ describeAsRoot("egress by IPv6", () => {
     const outside = () => fromMachine(cluster.outside, NODE, 8080) !== "" && reaches("a", FAR)
     const repairs = () => one.status().kernel.repairs
     for (const harm of [
-      "ip6tables -F",
-      "ip6tables -t nat -F",
+      either("ip6tables -F", "nft flush table ip6 ovl-filter"),
+      either("ip6tables -t nat -F", "nft flush table ip6 ovl-nat"),
       FLUSH_RULESET,
       "sysctl -qw net.ipv6.conf.all.forwarding=0",
       "sysctl -qw net.ipv6.conf.ovl_gwbridge.disable_ipv6=1",
@@ -226,7 +260,7 @@ describeAsRoot("egress by IPv6", () => {
     one.ovl("rm --force a b c f")
     expect(one.machine.run("sysctl -n net.ipv6.conf.all.forwarding").trim()).toBe("0")
     expect(one.machine.run("sysctl -n net.ipv6.conf.eth0.accept_ra").trim()).toBe("1")
-    expect(one.machine.run("ip6tables-save")).not.toContain("OVL-")
+    expect(one.machine.run("nft list ruleset")).not.toContain("OVL-")
     one.ovl("run -d --network six --name b")
     expect(reaches("b", FAR)).toBe(true)
     await one.stop()

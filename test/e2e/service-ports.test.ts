@@ -5,6 +5,7 @@ import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 import { expectToOutlastFlush } from "../support/open-connections.ts"
 import { ServicePeer, targetsOf } from "../support/service-peer.ts"
 import { ask, type Client, runMember } from "../support/service-ports.ts"
+import { until } from "../support/wait.ts"
 
 describeUnless(NOT_ROOT, notInstalled("python3"))("a port on every node", () => {
   let cluster: TestCluster
@@ -43,6 +44,24 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("a port on every node", () => 
     expect(ask({ machine: busy.machine }, empty.address, 8080)).toBe("web 247.113.0.1 1")
     const member = { machine: busy.machine, netns: "/run/netns/ovl-web" }
     expect(ask(member, busy.address, 8080)).toBe("web 247.113.0.1 1")
+  })
+
+  test("answers a container whose address is guarded as by Docker 28, and a guest with its own address", async () => {
+    const { machine } = busy
+    machine.sh(`set -e
+for n in 1 2; do
+  ip link add br$n up type bridge; ip addr add 172.30.$n.1/24 dev br$n; ip netns add c$n
+  ip link add c$n up master br$n type veth peer name eth0 netns c$n
+  ip -n c$n link set eth0 up; ip -n c$n addr add 172.30.$n.2/24 dev eth0; ip -n c$n route add default via 172.30.$n.1
+  sysctl -qw net.ipv4.conf.br$n.forwarding=1
+done
+ip tuntap add tap0 mode tap; ip link set tap0 master br2
+iptables -t raw -A PREROUTING -d 172.30.1.2 ! -i br1 -j DROP`)
+    const from = (name: string) => ask({ machine, netns: `/run/netns/${name}` }, busy.address, 8080, { waitSeconds: 1 })
+    await until(() => from("c1") === "web 247.113.0.1 1", "the container is answered")
+    await until(() => from("c2") === "web 172.30.2.2 1", "the guest is answered")
+    machine.sh("iptables -t raw -D PREROUTING -d 172.30.1.2 ! -i br1 -j DROP; ip link del tap0")
+    for (const n of [1, 2]) machine.sh(`ip link del c${n}; ip netns del c${n}; ip link del br${n}`)
   })
 
   test("refuses a connection when its only member is drained", () => {

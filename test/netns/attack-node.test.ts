@@ -9,7 +9,7 @@ import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { echoRequest, ethernet, ipv4, tcpSyn, udp } from "../support/frames.ts"
 import { links } from "../support/kernel-view.ts"
 import { eventually, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
-import { describeAsRoot } from "../support/needs.ts"
+import { describeFirewalls } from "../support/firewalls.ts"
 
 /** MAC of the egress bridge: 02:42 and its address. */
 const HOST = "02:42:ac:12:00:01"
@@ -32,7 +32,7 @@ interface Place {
   answers?: number
 }
 
-describeAsRoot("a workload that looks for a way into its node", () => {
+describeFirewalls("a workload that looks for a way into its node", ({ prepare, either }) => {
   let cluster: TestCluster
   let one: TestNode
   let two: TestNode
@@ -49,6 +49,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
     cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
     one = cluster.node("n1")
     two = cluster.node("n2")
+    prepare(one.machine)
     one.ovl("network create red --subnet 10.65.10.0/24")
     one.ovl("run -d --network red --name a")
     // Where a port is published on 127.0.0.1, the kernel lets such addresses pass on the bridge.
@@ -153,13 +154,23 @@ describeAsRoot("a workload that looks for a way into its node", () => {
   })
 
   test("gets what OVL-USER accepts, but never 127.0.0.1", async () => {
-    one.machine.run("iptables -A OVL-USER -i ovl_gwbridge -p icmp --icmp-type echo-request -j ACCEPT")
+    one.machine.run(
+      either(
+        "iptables -A OVL-USER -i ovl_gwbridge -p icmp --icmp-type echo-request -j ACCEPT",
+        "nft add rule ip ovl-filter OVL-USER iifname ovl_gwbridge icmp type echo-request accept",
+      ),
+    )
     const echoes = Object.keys(open()).filter((name) => name.startsWith("an echo"))
     expect(await answered(open())).toEqual(echoes)
-    one.machine.run("iptables -F OVL-USER")
-    one.machine.run("iptables -A OVL-USER -i ovl_gwbridge -j ACCEPT")
+    one.machine.run(either("iptables -F OVL-USER", "nft flush chain ip ovl-filter OVL-USER"))
+    one.machine.run(
+      either(
+        "iptables -A OVL-USER -i ovl_gwbridge -j ACCEPT",
+        "nft add rule ip ovl-filter OVL-USER iifname ovl_gwbridge accept",
+      ),
+    )
     expect(await answered({ ...open(), ...shut() })).toEqual(Object.keys(open()))
-    one.machine.run("iptables -F OVL-USER")
+    one.machine.run(either("iptables -F OVL-USER", "nft flush chain ip ovl-filter OVL-USER"))
   })
 
   /** Sends through the workload's network, whose gateway is in the hidden namespace. */
@@ -222,16 +233,24 @@ describeAsRoot("a workload that looks for a way into its node", () => {
   }
 
   test("cannot put a frame into the overlay, here or on another node, even where OVL-USER accepts all", async () => {
-    one.machine.run("iptables -A OVL-USER -i ovl_gwbridge -j ACCEPT")
+    one.machine.run(
+      either(
+        "iptables -A OVL-USER -i ovl_gwbridge -j ACCEPT",
+        "nft add rule ip ovl-filter OVL-USER iifname ovl_gwbridge accept",
+      ),
+    )
     expect([await comesOut(one, "b", "first"), await comesOut(two, "c", "second")]).toEqual([false, false])
-    one.machine.run("iptables -F OVL-USER")
+    one.machine.run(either("iptables -F OVL-USER", "nft flush chain ip ovl-filter OVL-USER"))
   })
 
   test("would be seen to do all that, with the first rules passed by while no daemon repairs them", async () => {
     await one.stop()
-    for (const chain of ["OVL-INPUT", "OVL-FORWARD"]) one.machine.run(`iptables -I ${chain} -j ACCEPT`)
+    for (const chain of ["OVL-INPUT", "OVL-FORWARD"])
+      one.machine.run(either(`iptables -I ${chain} -j ACCEPT`, `nft insert rule ip ovl-filter ${chain} accept`))
     expect([await comesOut(one, "b", "third"), await comesOut(two, "c", "fourth")]).toEqual([true, true])
-    one.machine.run("iptables -t raw -I OVL-PREROUTING -j RETURN")
+    one.machine.run(
+      either("iptables -t raw -I OVL-PREROUTING -j RETURN", "nft insert rule ip ovl-raw OVL-PREROUTING return"),
+    )
     // A loopback address cannot be resolved by ARP, so the node needs the neighbour entry beforehand.
     one.machine.run(`ping -c1 -W1 ${own.ip}`)
     expect((await answered(shut())).sort()).toEqual([

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { parsePortMapping } from "../../src/model/port-mapping.ts"
 import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
-import { describeAsRoot } from "../support/needs.ts"
+import { describeFirewalls } from "../support/firewalls.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
 import { until } from "../support/wait.ts"
@@ -15,7 +15,7 @@ const W1 = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", {
   ports: [parsePortMapping("8080:80/udp")],
 })
 
-describeAsRoot("a second uplink", () => {
+describeFirewalls("a second uplink", ({ prepare }) => {
   let lab: OverlayLab
   const parts = (endpoints = [W1]): ClusterParts => ({
     nodes: [nodeRecord(NODE_1, "192.168.1.51"), nodeRecord(NODE_2, "192.168.1.52")],
@@ -26,6 +26,7 @@ describeAsRoot("a second uplink", () => {
 
   beforeAll(async () => {
     lab = await startOverlayLab()
+    prepare(lab.h1.host)
     await lab.h1.addWorkload("w1")
     lab.outside.sh(`ip addr add ${CLIENT}/32 dev lo`)
     await lab.h1.shell(

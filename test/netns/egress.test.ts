@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { EndpointRecord } from "../../src/model/endpoint.ts"
 import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
-import { describeAsRoot } from "../support/needs.ts"
+import { describeFirewalls } from "../support/firewalls.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { capture, describeFrames, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
 
@@ -12,7 +12,7 @@ const W2 = endpointRecord(2, RED, NODE_1, "10.65.10.3/24", { egress: egress(3) }
 const PASSED = " 0% packet loss"
 const LOST = "100% packet loss"
 
-describeAsRoot("egress", () => {
+describeFirewalls("egress", ({ prepare, either }) => {
   let lab: OverlayLab
   let before: string
 
@@ -26,12 +26,13 @@ describeAsRoot("egress", () => {
     lab.h1.shell(`ip netns exec ${from} ping -n -c1 -W1 ${to}`)
   const state = (): Promise<string> =>
     lab.h1.shell(
-      "ip -br link | awk '{print $1}'; ip route; ip neigh | grep 172.18; iptables-save | grep -v '^#'; find /run/ovl;" +
+      "ip -br link | awk '{print $1}'; ip route; ip neigh | grep 172.18; nft list ruleset; find /run/ovl;" +
         "sysctl -a 2>/dev/null | grep -E 'ipv4.*forward' | sort",
     )
 
   beforeAll(async () => {
     lab = await startOverlayLab()
+    prepare(lab.h1.host)
     for (const name of ["w1", "w2"]) await lab.h1.addWorkload(name)
     before = await state()
     await reconcile([W1, W2])
@@ -106,13 +107,20 @@ describeAsRoot("egress", () => {
   })
 
   test("OVL-USER rules apply and are never rewritten", async () => {
-    await lab.h1.shell("iptables -A OVL-USER -p icmp -d 192.168.1.51 -j ACCEPT")
+    await lab.h1.shell(
+      either(
+        "iptables -A OVL-USER -p icmp -d 192.168.1.51 -j ACCEPT",
+        "nft add rule ip ovl-filter OVL-USER ip daddr 192.168.1.51 ip protocol icmp accept",
+      ),
+    )
     expect(await ping("w1", "192.168.1.51")).toContain(PASSED)
-    await lab.h1.shell("iptables -D OVL-FORWARD 1")
+    await lab.h1.shell(either("iptables -D OVL-FORWARD 1", "nft flush chain ip ovl-filter OVL-FORWARD"))
     expect(await reconcile([W1, W2])).toBe("iptables-restore\n")
     expect(await reconcile([W1, W2])).toBe("")
-    expect(await lab.h1.shell("iptables -S OVL-USER")).toContain("-A OVL-USER -d 192.168.1.51/32 -p icmp -j ACCEPT")
-    await lab.h1.shell("iptables -F OVL-USER")
+    expect(await lab.h1.shell(either("iptables -S OVL-USER", "nft list chain ip ovl-filter OVL-USER"))).toContain(
+      either("-A OVL-USER -d 192.168.1.51/32 -p icmp -j ACCEPT", "ip daddr 192.168.1.51 ip protocol icmp accept"),
+    )
+    await lab.h1.shell(either("iptables -F OVL-USER", "nft flush chain ip ovl-filter OVL-USER"))
   })
 
   test("an idle egress bridge is silent", async () => {
@@ -181,9 +189,14 @@ describeAsRoot("egress", () => {
   test("outside clients that OVL-USER lets in get replies from the workload's own address", async () => {
     await reconcile([W1])
     lab.outside.sh("ip route replace 172.18.0.0/16 via 203.0.113.51")
-    await lab.h1.shell("iptables -A OVL-USER -o ovl_gwbridge -j ACCEPT")
+    await lab.h1.shell(
+      either(
+        "iptables -A OVL-USER -o ovl_gwbridge -j ACCEPT",
+        "nft add rule ip ovl-filter OVL-USER oifname ovl_gwbridge accept",
+      ),
+    )
     expect(lab.outside.sh("ping -n -c1 -W1 172.18.0.2 || true")).toContain(PASSED)
-    await lab.h1.shell("iptables -F OVL-USER")
+    await lab.h1.shell(either("iptables -F OVL-USER", "nft flush chain ip ovl-filter OVL-USER"))
     await reconcile([])
   })
 
@@ -205,7 +218,7 @@ s.sendto(struct.pack("!HHIIBBHHH", 40000, 9, 1, 1, 5 << 4, 1, 100, 0, 0), ("203.
   test("the forwarding of a host that is a router is left alone", async () => {
     await lab.h1.shell("sysctl -qw net.ipv4.ip_forward=1")
     expect(await reconcile([W1])).not.toContain("conf.eth1.forwarding")
-    expect(await lab.h1.shell("iptables -S FORWARD")).not.toContain("OVL-GUARD")
+    expect(await lab.h1.shell("nft list ruleset")).not.toContain("OVL-GUARD")
     expect(await ping("w1", "203.0.113.1")).toContain(PASSED)
     await reconcile([])
     expect(await lab.h1.shell("cat /proc/sys/net/ipv4/ip_forward")).toBe("1\n")

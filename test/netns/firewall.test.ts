@@ -4,6 +4,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
+import { describeFirewalls } from "../support/firewalls.ts"
 import { NATIVE_RULES } from "../support/native-rules.ts"
 import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
@@ -14,7 +15,7 @@ const FOREIGN_VNI = 999
 const EGRESS = { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" }
 const W1 = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress: EGRESS })
 
-describeAsRoot("the firewall", () => {
+describeFirewalls("the firewall", ({ prepare, either }) => {
   let lab: OverlayLab
 
   const parts = (members: number, endpoints = [W1]): ClusterParts => ({
@@ -50,6 +51,7 @@ describeAsRoot("the firewall", () => {
 
   beforeAll(async () => {
     lab = await startOverlayLab()
+    prepare(lab.h1.host)
     await lab.h1.addWorkload("w1")
     await lab.h2.shell(
       "ip addr add 192.168.1.99/24 dev eth0; ip addr add 10.1.7.9/32 dev lo; ip addr add 10.1.7.10/32 dev lo",
@@ -71,6 +73,18 @@ describeAsRoot("the firewall", () => {
     await lab.h1.shell("ip link del foreign0")
   })
 
+  test("only the VNIs of ovl's networks are filtered, whatever their gaps", async () => {
+    const others = [258, 259, 300].map((vni) => networkRecord(String(vni).padEnd(64, "0"), vni))
+    await lab.h1.reconcile(NODE_1, { ...parts(2), networks: [networkRecord(RED, 256), ...others] })
+    const passed: number[] = []
+    for (const vni of [255, 257, 258, 259, 260, 299, 300, 301]) {
+      await lab.h1.shell(`ip link add foreign0 up type vxlan id ${vni} dstport 4789 local 192.168.1.51`)
+      if (await inject("192.168.1.99", `for ${vni}`, vni, lab.h1.host.netns)) passed.push(vni)
+      await lab.h1.shell("ip link del foreign0")
+    }
+    expect(passed).toEqual([255, 257, 260, 299, 301])
+  })
+
   test("the same in a cluster of hundreds", async () => {
     expect(await inject("10.1.7.9", "not yet a member")).toBe(false)
     expect(await lab.h1.reconcile(NODE_1, parts(500))).toContain("iptables-restore")
@@ -80,33 +94,19 @@ describeAsRoot("the firewall", () => {
     expect(await inject("10.1.7.10", "from its neighbour")).toBe(false)
     expect(await inject("192.168.1.99", "from a stranger")).toBe(false)
     await lab.h1.reconcile(NODE_1, parts(2))
-    expect(await lab.h1.shell("iptables-save | grep -c 'OVL-VXLAN-'")).toBe("0\n")
-  })
-
-  test("rules of others stay, and DOCKER-USER gets a jump", async () => {
-    await lab.h1.shell(
-      "iptables -N DOCKER-USER; iptables -A DOCKER-USER -j RETURN; iptables -I FORWARD -j DOCKER-USER;" +
-        "iptables -P FORWARD DROP; iptables -I INPUT -s 198.51.100.1 -j DROP; iptables -t nat -A POSTROUTING -s 10.99.0.0/16 -j MASQUERADE",
-    )
-    await lab.h1.reconcile(NODE_1, parts(2))
-    expect(await lab.h1.shell("iptables -S DOCKER-USER")).toContain("-j OVL-FORWARD")
-    expect(await lab.h1.shell("ip netns exec w1 ping -n -c1 -W1 203.0.113.1")).toContain(" 0% packet loss")
-    await lab.h1.reconcile(NODE_1, parts(2, []))
-    const left = await lab.h1.shell("iptables-save | grep -v '^#'")
-    expect(left).not.toContain("OVL")
-    for (const rule of ["-P FORWARD DROP", "-A INPUT -s 198.51.100.1/32 -j DROP", "-A DOCKER-USER -j RETURN"]) {
-      expect(await lab.h1.shell("iptables -S")).toContain(rule)
-    }
-    expect(left).toContain("-A POSTROUTING -s 10.99.0.0/16 -j MASQUERADE")
+    expect(await lab.h1.shell("nft list ruleset 2>&1 | grep -c 'OVL-VXLAN-'")).toBe("0\n")
   })
 
   test("a non-empty OVL-USER chain is kept by purge", async () => {
     await lab.h1.reconcile(NODE_1, parts(2))
-    await lab.h1.shell("iptables -A OVL-USER -p tcp --dport 22 -j ACCEPT")
-    await lab.h1.purge()
-    expect(await lab.h1.shell("iptables -S | grep OVL")).toBe(
-      "-N OVL-USER\n-A OVL-USER -p tcp -m tcp --dport 22 -j ACCEPT\n",
+    const [table, add] = either(
+      ["filter", "iptables -A OVL-USER -s 192.0.2.1 -j ACCEPT"],
+      ["ovl-filter", "nft add rule ip ovl-filter OVL-USER ip saddr 192.0.2.1 accept"],
     )
+    await lab.h1.shell(add)
+    await lab.h1.purge()
+    expect((await lab.h1.shell("nft list ruleset")).match(/OVL-[\w-]+/g)).toEqual(["OVL-USER"])
+    expect(await lab.h1.shell(`nft list chain ip ${table} OVL-USER`)).toContain("ip saddr 192.0.2.1")
   })
 })
 
@@ -153,5 +153,22 @@ describeAsRoot("the firewall beside native nf_tables rules", () => {
     expect(await lab.h1.reconcile(NODE_1, parts)).toBe("")
     await lab.h1.purge()
     expect(await ruleset()).toBe(before)
+  })
+
+  test("rules of others stay, and DOCKER-USER gets a jump", async () => {
+    await lab.h1.shell(
+      "nft flush ruleset; iptables -N DOCKER-USER; iptables -A DOCKER-USER -j RETURN; iptables -I FORWARD -j DOCKER-USER;" +
+        "iptables -P FORWARD DROP; iptables -I INPUT -s 198.51.100.1 -j DROP; iptables -t nat -A POSTROUTING -s 10.99.0.0/16 -j MASQUERADE",
+    )
+    await lab.h1.reconcile(NODE_1, parts)
+    expect(await lab.h1.shell("iptables -S DOCKER-USER")).toContain("-j OVL-FORWARD")
+    expect(await lab.h1.shell("ip netns exec w1 ping -n -c1 -W1 203.0.113.1")).toContain(" 0% packet loss")
+    await lab.h1.reconcile(NODE_1, { ...parts, endpoints: [] })
+    const left = await lab.h1.shell("iptables-save | grep -v '^#'")
+    expect(left).not.toContain("OVL")
+    for (const rule of ["-P FORWARD DROP", "-A INPUT -s 198.51.100.1/32 -j DROP", "-A DOCKER-USER -j RETURN"]) {
+      expect(await lab.h1.shell("iptables -S")).toContain(rule)
+    }
+    expect(left).toContain("-A POSTROUTING -s 10.99.0.0/16 -j MASQUERADE")
   })
 })

@@ -14,12 +14,13 @@ import { services } from "./scenarios/services.ts"
 import { systemd } from "./scenarios/systemd.ts"
 import { certificate, clock, fullDisk, logRotation } from "./scenarios/time.ts"
 import { upgrade } from "./scenarios/upgrade.ts"
+import { withoutIptables } from "./scenarios/without-iptables.ts"
 import { Site } from "./site.ts"
 import { oneOf, runHarness, UsageError } from "../support/harness.ts"
 
 const SCENARIOS = [
   ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, paths, clouds],
-  ...[services, rules, nspawn, systemd, faults, clock, certificate, fullDisk, logRotation],
+  ...[withoutIptables, services, rules, nspawn, systemd, faults, clock, certificate, fullDisk, logRotation],
 ]
 
 const NAMES = SCENARIOS.map(({ name }) => name)

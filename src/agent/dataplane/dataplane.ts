@@ -111,6 +111,7 @@ export class DataPlane {
       problems,
       conflicts: reconciler.conflicts,
       shortcuts: shortcuts.obstacles(),
+      hasNativeFirewall: this.#o.kernel.hasNativeFirewall(),
     }
   }
 

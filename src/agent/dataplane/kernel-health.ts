@@ -13,4 +13,5 @@ export interface KernelHealth {
   conflicts: Problem[]
   /** By the id of each network with services, rules or flows here: why it has no shortcut, or null. */
   shortcuts: ReadonlyMap<string, string | null>
+  hasNativeFirewall: boolean
 }

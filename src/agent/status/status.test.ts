@@ -54,6 +54,7 @@ function facts(change: Partial<StatusFacts> = {}, alive: string[] = ["s1", "c1"]
       problems: [],
       conflicts: [],
       shortcuts: new Map(),
+      hasNativeFirewall: false,
     },
     components: {},
     refusal: null,

@@ -105,6 +105,7 @@ export function statusView(facts: StatusFacts): StatusView {
       lastReconcile: facts.kernel.lastReconcile,
       reconcileCpuMs: facts.kernel.reconcileCpuMs,
       repairs: facts.kernel.repairs,
+      ...(facts.kernel.hasNativeFirewall && { firewall: "native" as const }),
     },
     ...(facts.kernel.shortcuts.size > 0 && { forwarding: forwardingViews(facts) }),
     ...(facts.backup && { backup: facts.backup }),

@@ -8,6 +8,7 @@ import { portText, type TraceFault } from "../../model/diagnostics/trace.ts"
 import {
   CHAIN_PREFIX,
   MEMBER_TABLE,
+  NATIVE_TABLE_PREFIX,
   SENDERS_TABLE,
   TABLES,
   TUNNEL_TABLE,
@@ -142,7 +143,8 @@ function acceptCommand({ family, table, chain }: RuleVerdict, packet: Packet): s
   const ip = packet.family === 4 ? "ip" : "ip6"
   if (family !== ip || !TABLES.some((name) => name === table)) {
     const what = port ? `${protocol} ${port}` : `meta l4proto ${protocol}`
-    return `nft insert rule ${family} ${shellWord(table)} ${shellWord(chain)} ${ip} saddr ${from} ${ip} daddr ${to} ${what} accept`
+    const target = table === `${NATIVE_TABLE_PREFIX}filter` ? USER_CHAIN : chain
+    return `nft insert rule ${family} ${shellWord(table)} ${shellWord(target)} ${ip} saddr ${from} ${ip} daddr ${to} ${what} accept`
   }
   const where = `${table === "filter" ? "" : `-t ${table} `}-I ${chain.startsWith(CHAIN_PREFIX) ? USER_CHAIN : shellWord(chain)}`
   return `${ip}tables ${where} -s ${from} -d ${to} -p ${protocol}${port ? ` --${port}` : ""} -j ACCEPT`

@@ -46,14 +46,20 @@ export const KERNEL_CODES = {
   },
   no_iptables: {
     kinds: ["failed"],
-    means: "iptables is not installed.",
-    causes: "A minimal system.",
-    remedy: "`apt-get install iptables`.",
+    means: "iptables is not installed, and ovl has rules that only it can change.",
+    causes: "iptables-legacy was removed while ovl's rules were in it.",
+    remedy: "Install iptables again, or reboot.",
+  },
+  firewall_refused: {
+    kinds: ["failed"],
+    means: "The host has no working iptables, and its kernel refuses ovl's rules in nf_tables too.",
+    causes: "A missing kernel module.",
+    remedy: "`ovl doctor` names the module and its package.",
   },
   iptables_failed: {
     kinds: ["forbidden", "failed"],
     means: "iptables rejected the rules.",
-    causes: "A missing kernel module, or rules of another program that iptables cannot read.",
+    causes: "Another program holds its lock, or has rules that iptables cannot read.",
     remedy: "Run `iptables-save` as root and check its messages; `ovl doctor` shows which variant is used.",
   },
   guard_refused: {

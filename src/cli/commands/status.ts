@@ -53,6 +53,7 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
     ["endpoints", String(view.endpoints)],
     ["kernel", `${inSync}, ${reconciled}, ${plural(kernel.repairs, "repair")}`],
   )
+  if (kernel.firewall) lines.push(["firewall", "native rules of nf_tables, not iptables"])
   lines.push(...forwardingLines(view.forwarding ?? []))
   if (view.tunnel) lines.push(...tunnelLines(view.tunnel, node.nat === true))
   lines.push(...pathLines(view.paths ?? []))

@@ -53,9 +53,9 @@ export const egress: Check = {
   },
 }
 
-function lost(detail: string, { rules, blockedByFirewalld }: DoctorContext): Finding {
+function lost(detail: string, { rules, nativeUserRules, blockedByFirewalld }: DoctorContext): Finding {
   if (blockedByFirewalld?.egress) return failed(detail, blockedByFirewalld.remedy)
-  if ((rules.get("filter")?.chains.get(USER_CHAIN) ?? []).length > 0)
+  if (nativeUserRules || rules.get("filter")?.chains.get(USER_CHAIN)?.length)
     return warning(detail, `check your rules in ${USER_CHAIN}, then \`nft list ruleset\` for a rule that drops it`)
   return failed(
     detail,

@@ -3,9 +3,9 @@
  * the text of the rules is examined; the probes of the paths show the actual effect.
  */
 import { VXLAN_PORT } from "../../base/limits.ts"
-import { type SavedTables, targetOf } from "../../kernel/firewall/iptables.ts"
-import { CHAIN_PREFIX } from "../../model/kernel/firewall.ts"
-import { type Check, failed, type Finding, ok, warning } from "../check.ts"
+import { hasIptables, type SavedTables, targetOf } from "../../kernel/firewall/iptables.ts"
+import { CHAIN_PREFIX, NATIVE_TABLE_PREFIX, USER_CHAIN } from "../../model/kernel/firewall.ts"
+import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
 import { isRunning, outputOf } from "../host-programs.ts"
 import { avoidsPlainVxlan } from "./paths.ts"
 
@@ -13,9 +13,17 @@ const REFUSALS = new Set(["DROP", "REJECT"])
 
 export const iptablesVariant: Check = {
   name: "iptables",
-  run(): Finding[] {
-    const version = outputOf("iptables", ["--version"])
-    if (version === null) return [] // The kernel check reports that iptables is missing.
+  run(context): Finding[] {
+    const version = hasIptables(4) ? outputOf("iptables", ["--version"]) : null
+    if (version === null)
+      return [ok(`not installed; ovl writes its rules to the native tables ip ${NATIVE_TABLE_PREFIX}*`)]
+    if (context.nativeUserRules)
+      return [
+        warning(
+          `installed, but ovl's rules stay in its native tables while you have rules in their ${USER_CHAIN}`,
+          `to change over, add them to a chain ${USER_CHAIN} in iptables, then: nft flush chain ip ${NATIVE_TABLE_PREFIX}filter ${USER_CHAIN}`,
+        ),
+      ]
     return [iptablesVariantFinding(version, outputOf("iptables-legacy-save", []), outputOf("iptables-nft-save", []))]
   },
 }
@@ -39,11 +47,14 @@ export function iptablesVariantFinding(version: string, legacy: string | null, m
 export const foreignRules: Check = {
   name: "firewall",
   async run(context): Promise<Finding[]> {
+    const ruleset = outputOf("nft", ["list", "ruleset"])
+    if (ruleset === null && !hasIptables(4))
+      return [skipped("not checked: nft cannot list the rules", "install the package nftables, and run as root")]
     const manager = managerOf(context.rules)
     const drops = vxlanFindings(context.rules, manager)
     const isAvoided = drops.length > 0 && (await avoidsPlainVxlan(context))
     const ofVxlan = isAvoided ? drops.map((each): Finding => ({ ...each, level: "warning" })) : drops
-    const found = [...ofVxlan, ...forwardFindings(context.rules), ...nftFindings()]
+    const found = [...ofVxlan, ...forwardFindings(context.rules), ...nftRuleFindings(ruleset ?? "", hasIptables(4))]
     const suffix = manager === null ? "" : `; ${manager} is active`
     return found.length > 0 ? found : [ok(`no rule against VXLAN or forwarding found${suffix}`)]
   },
@@ -146,19 +157,17 @@ function managerOf(tables: SavedTables): "firewalld" | "ufw" | null {
   return isRunning("firewalld") ? "firewalld" : null
 }
 
-/** Native nf_tables rules, which iptables does not list. Needs the program `nft`. */
-function nftFindings(): Finding[] {
-  const ruleset = outputOf("nft", ["list", "ruleset"])
-  return ruleset === null ? [] : nftRuleFindings(ruleset)
-}
-
-/** Exported for tests. Finds rules that drop VXLAN in tables that belong neither to iptables nor to ovl. */
-export function nftRuleFindings(ruleset: string): Finding[] {
+/**
+ * Exported for tests. Finds rules in the output of nft that drop VXLAN. It leaves out ovl's tables, and with `isIptablesRead`
+ * those of iptables.
+ */
+export function nftRuleFindings(ruleset: string, isIptablesRead = true): Finding[] {
   const found: Finding[] = []
   let table = ""
   for (const line of ruleset.split("\n")) {
     table = /^table (\S+ \S+) \{/.exec(line)?.[1] ?? table
-    if (/^(ip6? (filter|nat|raw|mangle|security)|bridge ovl)$/.test(table)) continue
+    if (/^(bridge ovl|ip6? ovl-\w+)$/.test(table) || line.includes('comment "ovl: ')) continue
+    if (isIptablesRead && /^ip6? (filter|nat|raw|mangle|security)$/.test(table)) continue
     if (!new RegExp(`udp dport .*\\b${VXLAN_PORT}\\b.*\\b(drop|reject)\\b`).test(line)) continue
     found.push(
       warning(

@@ -11,10 +11,12 @@ import { checkBridgeFilter } from "../../kernel/services/addresses/bridge-filter
 import { tryBalancer } from "../../kernel/services/addresses/linux-balancer.ts"
 import { tryFilter } from "../../kernel/rules/linux-filter.ts"
 import { hasIptables, restoreRules } from "../../kernel/firewall/iptables.ts"
+import { tryNativeRules } from "../../kernel/firewall/native-probe.ts"
 import { vniMatches } from "../../kernel/firewall/vxlan-filter.ts"
 import { tryIngress } from "../../kernel/services/ports/probe.ts"
 import { runBlocking } from "../../base/steps.ts"
 import { createTap } from "../../linux/interfaces.ts"
+import { modulePackages } from "../../linux/kernel-modules.ts"
 import { withNewNamespace } from "../../linux/namespaces.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { ingress, link, type LinkSpec, NetlinkSocket } from "../../netlink/index.ts"
@@ -28,6 +30,8 @@ interface KernelOption {
   required: boolean
   /** Names in the kernel configuration without CONFIG_; the first one that is found counts. */
   config: readonly string[]
+  /** Empty if it is never a module. */
+  modules: readonly string[]
   /** Uses the feature in the current, temporary network namespace. Throws if the kernel lacks it. */
   attempt(): void
 }
@@ -46,6 +50,7 @@ const NEEDED: readonly KernelOption[] = [
     consequence: "nothing works",
     required: true,
     config: ["NET_NS"],
+    modules: [],
     attempt: () => {},
   },
   {
@@ -53,6 +58,7 @@ const NEEDED: readonly KernelOption[] = [
     consequence: "no network can span two hosts",
     required: true,
     config: ["VXLAN"],
+    modules: ["vxlan"],
     attempt: addLink({ kind: "vxlan", name: "x", vni: 1, port: VXLAN_PORT, learning: false, proxy: true }),
   },
   {
@@ -60,6 +66,7 @@ const NEEDED: readonly KernelOption[] = [
     consequence: "no network can be created on this host",
     required: true,
     config: ["BRIDGE"],
+    modules: ["bridge"],
     attempt: addLink({ kind: "bridge", name: "b" }),
   },
   {
@@ -67,6 +74,7 @@ const NEEDED: readonly KernelOption[] = [
     consequence: "no workload can be attached",
     required: true,
     config: ["VETH"],
+    modules: ["veth"],
     attempt: addLink({ kind: "veth", name: "v0", peer: { name: "v1" } }),
   },
   {
@@ -74,6 +82,7 @@ const NEEDED: readonly KernelOption[] = [
     consequence: "no virtual machine can be attached",
     required: false,
     config: ["NET_ACT_MIRRED"],
+    modules: ["tun", "sch_ingress", "cls_u32", "act_mirred"],
     attempt: () =>
       createTap("t", 0, () => {
         using socket = NetlinkSocket.open()
@@ -86,6 +95,7 @@ const NEEDED: readonly KernelOption[] = [
     consequence: "workloads can spoof addresses, and networks need --allow-spoof",
     required: true,
     config: ["NF_TABLES_BRIDGE"],
+    modules: ["nf_tables"],
     attempt: () =>
       writeAntiSpoofTable(HOST_NAMESPACE, { place: "overlay", gateways: [], allowSpoof: false, ports: [] }),
   },
@@ -94,22 +104,31 @@ const NEEDED: readonly KernelOption[] = [
     consequence: "no workload can be attached to a network that has services, is closed or records flows",
     required: false,
     config: ["BRIDGE_NETFILTER"],
+    modules: ["br_netfilter"],
     attempt: checkBridgeFilter,
   },
   {
     name: "nf_tables for services",
-    consequence:
-      "services do not work: they need nft_nat, nft_chain_nat, nft_ct, nft_numgen, nft_reject_inet and nf_conntrack_netlink",
+    consequence: "services do not work",
     required: false,
     config: ["NFT_NUMGEN"],
+    modules: [
+      "nft_nat",
+      "nft_chain_nat",
+      "nft_ct",
+      "nft_numgen",
+      "nft_hash",
+      "nft_reject_inet",
+      "nf_conntrack_netlink",
+    ],
     attempt: tryBalancer,
   },
   {
     name: "nf_tables for rules",
-    consequence:
-      "no workload can be attached to a closed network: it needs nft_ct, nft_reject_inet and connection marks",
+    consequence: "no workload can be attached to a closed network: it needs connection marks",
     required: false,
     config: ["NF_CONNTRACK_MARK"],
+    modules: ["nft_ct", "nft_reject_inet"],
     attempt: tryFilter,
   },
   {
@@ -117,44 +136,52 @@ const NEEDED: readonly KernelOption[] = [
     consequence: "this node publishes none: they need policy routing, nft_fib_inet and the modules for services",
     required: false,
     config: ["NFT_FIB_INET"],
+    modules: ["nft_fib_inet"],
     attempt: () => tryIngress(4),
   },
 ]
 
-const NETFILTER: readonly KernelOption[] = [
+const WRITES_NATIVELY = "ovl writes its rules as native tables, which do not outweigh a policy of DROP in iptables"
+
+const IPTABLES: readonly KernelOption[] = [
   {
     name: "iptables filter",
-    consequence: "VXLAN from hosts outside the cluster is not dropped, and only --internal networks can be used",
-    required: true,
+    consequence: WRITES_NATIVELY,
+    required: false,
     config: ["IP_NF_FILTER", "NFT_COMPAT"],
+    modules: ["nft_compat", "xt_tcpudp"],
     attempt: rule(4, "filter", `INPUT -p udp -m udp --dport ${VXLAN_PORT} -j DROP`),
   },
   {
     name: "iptables comments",
-    consequence: "ovl cannot add rules: it marks each of them with a comment",
-    required: true,
+    consequence: WRITES_NATIVELY,
+    required: false,
     config: ["NETFILTER_XT_MATCH_COMMENT"],
+    modules: ["xt_comment"],
     attempt: rule(4, "filter", "INPUT -m comment --comment ovl -j ACCEPT"),
   },
   {
     name: "iptables conntrack",
-    consequence: "replies from the outside do not reach workloads: networks must be --internal",
-    required: true,
+    consequence: WRITES_NATIVELY,
+    required: false,
     config: ["NETFILTER_XT_MATCH_CONNTRACK"],
+    modules: ["xt_conntrack"],
     attempt: rule(4, "filter", "INPUT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT"),
   },
   {
     name: "iptables nat",
-    consequence: "workloads cannot reach the outside: networks must be --internal",
-    required: true,
+    consequence: WRITES_NATIVELY,
+    required: false,
     config: ["NETFILTER_XT_TARGET_MASQUERADE", "IP_NF_TARGET_MASQUERADE"],
+    modules: ["xt_MASQUERADE"],
     attempt: rule(4, "nat", "POSTROUTING -s 172.18.0.0/16 -j MASQUERADE"),
   },
   {
     name: "iptables raw",
-    consequence: "workloads cannot reach the outside, because this host's 127.0.0.1 could not be protected",
-    required: true,
+    consequence: WRITES_NATIVELY,
+    required: false,
     config: ["IP_NF_RAW"],
+    modules: ["iptable_raw"],
     attempt: rule(4, "raw", "PREROUTING -d 127.0.0.0/8 ! -i lo -j DROP"),
   },
   {
@@ -162,6 +189,7 @@ const NETFILTER: readonly KernelOption[] = [
     consequence: `VXLAN of other programs on UDP port ${VXLAN_PORT} is dropped unless a member sends it`,
     required: false,
     config: ["NETFILTER_XT_MATCH_BPF"],
+    modules: ["xt_bpf"],
     attempt: rule(
       4,
       "filter",
@@ -170,9 +198,10 @@ const NETFILTER: readonly KernelOption[] = [
   },
   {
     name: "iptables addrtype and DNAT",
-    consequence: "-p cannot publish long ranges, nor any port unless nf_tables has NAT",
+    consequence: WRITES_NATIVELY,
     required: false,
     config: ["NETFILTER_XT_MATCH_ADDRTYPE"],
+    modules: ["xt_addrtype", "xt_nat"],
     attempt: rule(
       4,
       "nat",
@@ -181,17 +210,39 @@ const NETFILTER: readonly KernelOption[] = [
   },
   {
     name: "ip6tables filter",
-    consequence: "nodes cannot have IPv6 addresses on the underlay",
+    consequence: WRITES_NATIVELY,
     required: false,
     config: ["IP6_NF_FILTER", "NFT_COMPAT"],
+    modules: ["nft_compat", "xt_tcpudp"],
     attempt: rule(6, "filter", `INPUT -p udp -m udp --dport ${VXLAN_PORT} -j DROP`),
   },
   {
     name: "ip6tables nat",
-    consequence: "workloads cannot reach the outside by IPv6",
+    consequence: WRITES_NATIVELY,
     required: false,
     config: ["IP6_NF_NAT", "NFT_COMPAT"],
+    modules: ["xt_MASQUERADE"],
     attempt: rule(6, "nat", "POSTROUTING -s fd00::/64 -j MASQUERADE"),
+  },
+]
+
+/** Tried only where iptables is missing, or lacks something. */
+const NATIVE: readonly KernelOption[] = [
+  {
+    name: "nf_tables for the host's rules",
+    consequence: "no workload can be attached",
+    required: true,
+    config: ["NFT_MASQ"],
+    modules: ["nft_ct", "nft_chain_nat", "nft_masq"],
+    attempt: () => tryNativeRules(4),
+  },
+  {
+    name: "nf_tables for the host's IPv6 rules",
+    consequence: "workloads cannot reach the outside by IPv6",
+    required: false,
+    config: ["NF_TABLES_IPV6"],
+    modules: ["nft_ct", "nft_chain_nat", "nft_masq"],
+    attempt: () => tryNativeRules(6),
   },
 ]
 
@@ -199,9 +250,13 @@ export const kernelOptions: Check = {
   name: "kernel",
   run({ options }): Finding[] {
     if (!options.isRoot) return byConfig()
-    const installed = hasIptables(4)
-    const tried = withNewNamespace(() => [...NEEDED, ...(installed ? NETFILTER : [])].map(tryOne))
-    return installed ? tried : [...tried, noIptables()]
+    return withNewNamespace(() => {
+      const needed = NEEDED.map(tryOne)
+      const ofIptables = hasIptables(4) ? IPTABLES.map(tryOne) : []
+      const isEnough = ofIptables.length > 0 && ofIptables.every(({ level }) => level === "ok")
+      const native = isEnough ? [] : NATIVE.map(tryOne)
+      return [...needed, ...ofIptables, ...native]
+    })
   },
 }
 
@@ -216,23 +271,16 @@ function tryOne(option: KernelOption): Finding {
   }
 }
 
-function missingOptionFinding({ name, consequence, required, config }: KernelOption, why: string): Finding {
-  const hint = `without it ${consequence}; load the module, or use a kernel with CONFIG_${config[0]}`
-  return (required ? failed : warning)(`missing: ${why}`, hint, `kernel: ${name}`)
-}
-
-function noIptables(): Finding {
-  return failed(
-    "iptables is not installed",
-    "install the package iptables, for example with `apt-get install iptables`",
-    "kernel: iptables",
-  )
+function missingOptionFinding({ name, consequence, required, config, modules }: KernelOption, why: string): Finding {
+  const otherKernel = `use a kernel with CONFIG_${config[0]}`
+  const remedy = modules.length > 0 ? `${modulePackages(modules)}; or ${otherKernel}` : otherKernel
+  return (required ? failed : warning)(`missing: ${why}`, `without it ${consequence}; ${remedy}`, `kernel: ${name}`)
 }
 
 /** Without root. */
 function byConfig(): Finding[] {
   const built = readKernelConfig()
-  return [...NEEDED, ...NETFILTER].map((option) => {
+  return [...NEEDED, ...(hasIptables(4) ? IPTABLES : NATIVE)].map((option) => {
     const name = `kernel: ${option.name}`
     const builtAs = option.config.map((key) => built?.get(key)).find((value) => value !== undefined)
     if (builtAs === undefined) return skipped("not checked: root is required", "run `ovl doctor` as root", name)

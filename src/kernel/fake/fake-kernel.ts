@@ -37,7 +37,7 @@ export interface FakeKernelOptions {
   facts?: Partial<Pick<HostFacts, "links" | "addresses" | "routes" | "forwarding">>
   /** Defaults to a host with IPv6. */
   ipv6?: Partial<Ipv6Facts>
-  /** False: a host without iptables. */
+  /** False: a host that has lost the iptables-legacy that its rules were written with. */
   iptables?: boolean
 }
 
@@ -114,6 +114,10 @@ export class FakeKernel extends FakeObserver implements Kernel {
       ...this.options.ipv6,
       forwarding: sysctls.get(IPV6_FORWARDING_KEY) === "1",
     }
+  }
+
+  containerBridges(): string[] {
+    return []
   }
 
   foreignIpv6Devices(): string[] {
@@ -220,6 +224,10 @@ export class FakeKernel extends FakeObserver implements Kernel {
     this.rules = structuredClone(state)
     this.watching?.rulesChanged("us")
     return true
+  }
+
+  hasNativeFirewall(): boolean {
+    return false
   }
 
   changePublishedPorts(state: FirewallState): boolean {

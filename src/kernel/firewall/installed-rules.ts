@@ -139,12 +139,29 @@ export interface InstalledTable {
   jumps: InstalledJump[]
   /** The table's other chains. */
   otherChains: Set<string>
+  /** It has rules that are not ovl's, those in OVL-USER included, or a policy that drops. Only known in nf_tables. */
+  hasOthers?: true
 }
 
 export type InstalledTables = Map<TableName, InstalledTable>
 
-/** The two implementations of iptables, which keep their rules in different places. */
+export interface FamilyChange {
+  installed: InstalledTables
+  wanted: Record<TableName, WantedTable>
+  changes: Map<TableName, TableChange>
+}
+
 export interface RulesBackend {
+  place: RulesPlace
+  /** It writes by netlink, and needs neither iptables nor its modules. */
+  isNative: boolean
+  /** Writes the chains and adds the jumps. It deletes nothing. */
+  write(family: Family, change: FamilyChange): Steps<void>
+}
+
+/** A set of tables that can hold the rules. */
+export interface RulesPlace {
+  name: string
   /** The tables that exist. */
   read(family: Family): Steps<InstalledTables>
   /** Deletes jumps, then chains with their rules. */

@@ -3,8 +3,8 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { expect, test } from "bun:test"
 
-/** The result of `usesNfTables` with fake iptables programs on the PATH that report these back ends. */
-function usesNfTablesWith(backends: Record<string, string>): string {
+/** The result of `usesLegacy` for both families, with fake iptables programs on the PATH that report these back ends. */
+function usesLegacyWith(backends: Record<string, string>): string {
   const directory = mkdtempSync(join(tmpdir(), "ovl-iptables-"))
   try {
     for (const [name, backend] of Object.entries(backends))
@@ -12,7 +12,7 @@ function usesNfTablesWith(backends: Record<string, string>): string {
         writeFileSync(join(directory, `${name}-${verb}`), `#!/bin/sh\necho "${name}-${verb} v1.8.9 (${backend})"\n`, {
           mode: 0o755,
         })
-    const program = `console.log(require("${import.meta.dir}/iptables.ts").usesOnlyNfTables())`
+    const program = `console.log([4, 6].map(require("${import.meta.dir}/iptables.ts").usesLegacy).join())`
     const env = { ...process.env, PATH: `${directory}:${process.env.PATH}` }
     return Bun.spawnSync([process.execPath, "-e", program], { env }).stdout.toString().trim()
   } finally {
@@ -20,9 +20,9 @@ function usesNfTablesWith(backends: Record<string, string>): string {
   }
 }
 
-test("usesNfTables is true only if both programs have the nf_tables back end", () => {
-  expect(usesNfTablesWith({ iptables: "nf_tables", ip6tables: "nf_tables" })).toBe("true")
-  expect(usesNfTablesWith({ iptables: "legacy", ip6tables: "legacy" })).toBe("false")
+test("usesLegacy tells the back end of each family", () => {
+  expect(usesLegacyWith({ iptables: "nf_tables", ip6tables: "nf_tables" })).toBe("false,false")
+  expect(usesLegacyWith({ iptables: "legacy", ip6tables: "legacy" })).toBe("true,true")
   // The alternatives of iptables and ip6tables are independent.
-  expect(usesNfTablesWith({ iptables: "nf_tables", ip6tables: "legacy" })).toBe("false")
+  expect(usesLegacyWith({ iptables: "nf_tables", ip6tables: "legacy" })).toBe("false,true")
 })

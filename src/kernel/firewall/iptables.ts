@@ -5,11 +5,14 @@
 import { existsSync, readFileSync, realpathSync } from "node:fs"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { runBlocking, slowCall, type Steps } from "../../base/steps.ts"
+import { withNewNamespace } from "../../linux/namespaces.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 
 /** How long iptables waits for another process that holds its lock. */
 const IPTABLES_LOCK_WAIT_SECONDS = 5
 const IPTABLES_TIMEOUT_MS = 10_000
+/** RESOURCE_PROBLEM of xtables.h. The lock of iptables-legacy is a file, which all network namespaces share. */
+const EXIT_LOCKED = 4
 const RESTORE_OPTIONS = ["--noflush", "-w", String(IPTABLES_LOCK_WAIT_SECONDS)]
 
 /** Searched in addition to the PATH, which may be incomplete. */
@@ -67,10 +70,14 @@ export function usesNfTables(family: Family): boolean {
   return uses
 }
 
-/** True if the rules of both families are in nf_tables, whose changes the kernel reports. */
-export function usesOnlyNfTables(): boolean {
-  const families = ([4, 6] as const).filter(hasIptables)
-  return families.includes(4) && families.every(usesNfTables)
+/** True if the program `iptables` is iptables-legacy, whose changes the kernel does not report. */
+export function usesLegacy(family: Family): boolean {
+  return hasIptables(family) && tryOr(false, () => !usesNfTables(family))
+}
+
+/** By either name. */
+export function hasLegacyIptables(family: Family): boolean {
+  return findProgram(legacyName(family, "save")) !== null || usesLegacy(family)
 }
 
 /** All tables as text. Errors: `no_iptables`, `iptables_failed`. */
@@ -78,18 +85,23 @@ export function saveRules(family: Family): Steps<string> {
   return run(programName(family, "save"), [], "")
 }
 
-/** Like `saveRules`, for iptables-legacy, even while the host uses iptables-nft. Empty if it has no tables. */
+/** Like `saveRules`, for iptables-legacy, even while the host uses iptables-nft. Empty without its tables or programs. */
 export function* saveLegacyRules(family: Family): Steps<string> {
-  return legacyTables(family).length > 0 ? yield* run(legacyName(family, "save"), [], "") : ""
+  const isUsed = legacyTables(family).length > 0 && hasLegacyIptables(family)
+  return isUsed ? yield* run(legacyProgram(family, "save"), [], "") : ""
 }
 
 /** As `restoreRules`, with iptables-legacy. */
 export function* restoreLegacyRules(family: Family, text: string): Steps<void> {
-  yield* run(legacyName(family, "restore"), RESTORE_OPTIONS, text)
+  yield* run(legacyProgram(family, "restore"), RESTORE_OPTIONS, text)
 }
 
 function legacyName(family: Family, verb: "save" | "restore"): string {
-  const name = `${family === 4 ? "iptables" : "ip6tables"}-legacy-${verb}`
+  return `${family === 4 ? "iptables" : "ip6tables"}-legacy-${verb}`
+}
+
+function legacyProgram(family: Family, verb: "save" | "restore"): string {
+  const name = legacyName(family, verb)
   return findProgram(name) === null ? programName(family, verb) : name
 }
 
@@ -104,6 +116,19 @@ export function* restoreRules(family: Family, text: string): Steps<void> {
   yield* run(programName(family, "restore"), RESTORE_OPTIONS, text)
 }
 
+/**
+ * Tries a text of `restoreText` in a namespace of its own, where only a missing module or a broken program can fail it.
+ * True also if that cannot be told.
+ */
+export function* acceptsRules(family: Family, text: string): Steps<boolean> {
+  try {
+    const { exitCode } = yield* spawn([locate(programName(family, "restore"))], text, withNewNamespace)
+    return exitCode === 0 || exitCode === null || (exitCode === EXIT_LOCKED && usesLegacy(family))
+  } catch {
+    return true
+  }
+}
+
 interface Ended {
   exitCode: number | null
   signalCode?: string | number | null
@@ -111,19 +136,23 @@ interface Ended {
   stderr: Buffer | string
 }
 
-function* run(program: string, args: string[], input: string): Steps<string> {
-  const command = [locate(program), ...args]
+/** The process starts inside of `enter`. */
+function spawn(command: string[], input: string, enter = <T>(start: () => T) => start()): Steps<Ended> {
   const options = { stdin: Buffer.from(input), stdout: "pipe", stderr: "pipe", timeout: IPTABLES_TIMEOUT_MS } as const
-  const { exitCode, signalCode, stdout, stderr } = yield* slowCall<Ended>({
-    blocking: () => Bun.spawnSync(command, options),
+  return slowCall<Ended>({
+    blocking: () => enter(() => Bun.spawnSync(command, options)),
     async background() {
-      const child = Bun.spawn(command, options)
+      const child = enter(() => Bun.spawn(command, options))
       const outputs = [child.stdout, child.stderr].map((stream) => new Response(stream).text())
       const [stdout = "", stderr = ""] = await Promise.all(outputs)
       await child.exited
       return { exitCode: child.exitCode, signalCode: child.signalCode, stdout, stderr }
     },
   })
+}
+
+function* run(program: string, args: string[], input: string): Steps<string> {
+  const { exitCode, signalCode, stdout, stderr } = yield* spawn([locate(program), ...args], input)
   if (exitCode === 0) return stdout.toString()
   const ending = signalCode === "SIGTERM" ? "timed out" : signalCode ? `ended by ${signalCode}` : `exit ${exitCode}`
   const why = stderr.toString().trim().split("\n")[0] || ending

@@ -7,6 +7,7 @@ import type { IngressPort, IngressState } from "../../model/services/ingress.ts"
 import { PAIR_RANGES } from "../../model/services/transit.ts"
 import { addr, link, type NetlinkSocket } from "../../netlink/index.ts"
 import { endConnections } from "../services/end-connections.ts"
+import { applyDockerException, DOCKER_EXCEPTION, dockerExceptionMatches } from "../services/ports/docker-exception.ts"
 import { staleIngressConnections } from "../services/ports/stale-connections.ts"
 import { IngressTable } from "../services/ports/table.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
@@ -20,7 +21,6 @@ import {
 import { HostRules } from "./host-rules.ts"
 import { HostTable } from "./host-table.ts"
 import type { InstalledJump } from "./installed-rules.ts"
-import { usesOnlyNfTables } from "./iptables.ts"
 import { isMappable, portFamilies } from "./port-map.ts"
 import { applyReplyRoutes, replyRoutesMatch } from "./reply-routes.ts"
 import { RulesetCache } from "./ruleset-cache.ts"
@@ -37,16 +37,19 @@ export class LinuxFirewall {
   /** `onWritten` is called after each change of the rules. */
   constructor(
     private readonly host: NetlinkSocket,
-    private readonly saved: SavedHostState,
+    saved: SavedHostState,
     private readonly onWritten: () => void,
   ) {
     this.rules = new HostRules(saved)
   }
 
+  get isNative(): boolean {
+    return this.rules.isNative
+  }
+
   *difference(state: FirewallState): Steps<string[]> {
-    // Rules of iptables-legacy have no generation.
-    const wanted = [state, this.saved.read().ipv6Rules]
-    const remember = usesOnlyNfTables() ? this.cache.lookUp(HOST_NAMESPACE, wanted) : () => {}
+    const { circumstances } = this.rules
+    const remember = circumstances ? this.cache.lookUp(HOST_NAMESPACE, [state, circumstances]) : () => {}
     const difference: string[] = []
     if (remember !== "matches") {
       const mayMap = mayMapPorts(yield* this.rules.portJumps(state))
@@ -54,6 +57,7 @@ export class LinuxFirewall {
       if (!this.table.matches(mayMap ? state : withoutPorts(state)))
         difference.push("nf_tables: the table inet ovl is missing or has other rules")
       if (!this.ingress.matches(state.ingress)) difference.push("nf_tables: the table inet ovl-ingress differs")
+      if (!dockerExceptionMatches(state.ingress !== undefined)) difference.push(`${DOCKER_EXCEPTION} differs`)
       if (difference.length === 0) remember()
     }
     if (!replyRoutesMatch(this.host, state)) difference.push("ip rule: ovl's routing rules are missing or changed")
@@ -76,7 +80,8 @@ export class LinuxFirewall {
     if (fellBack) yield* this.rules.apply(state, false)
     const routed = applyReplyRoutes(this.host, state)
     const changedIngress = yield* this.applyIngress(state.ingress)
-    if (!wrote && !changedTable && !fellBack && !changedIngress) return routed
+    const changedDocker = applyDockerException(state.ingress !== undefined)
+    if (!wrote && !changedTable && !fellBack && !changedIngress && !changedDocker) return routed
     this.onWritten()
     if (sourceNatWasMissing && state.egress !== null) yield* this.deleteUntranslatedConnections(state.egress)
     return true
@@ -126,6 +131,7 @@ export class LinuxFirewall {
     return [
       ...(this.table.apply({ egress: null }) ? ["nf_tables inet ovl"] : []),
       ...(runBlocking(this.applyIngress(undefined)) ? ["nf_tables inet ovl-ingress"] : []),
+      ...(applyDockerException(false) ? [DOCKER_EXCEPTION] : []),
       ...(applyReplyRoutes(this.host, { egress: null }) ? ["ip rules"] : []),
     ]
   }

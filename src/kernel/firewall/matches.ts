@@ -1,11 +1,21 @@
 /** The matches of firewall rules, named as in nft(8). A new match is one more function here. Pure. */
 import { PORT_MAX } from "../../base/limits.ts"
 import { assert } from "../../base/assert.ts"
-import { type Family, familyOf, formatIp, ipBytes, lastAddress, parseSubnet } from "../../model/addresses/ip.ts"
+import {
+  ADDRESS_BITS,
+  bareIp,
+  type Family,
+  familyOf,
+  formatIp,
+  ipBytes,
+  lastAddress,
+  parseSubnet,
+} from "../../model/addresses/ip.ts"
 import { type Attribute, encodeAttributes } from "../../netlink/nfnetlink.ts"
 import {
   deviceNameBytes,
   equals,
+  equalsMasked,
   type Field,
   hasBits,
   hostOrder,
@@ -13,10 +23,12 @@ import {
   inSet,
   isLocalAddress,
   loadFor,
+  newExpiringSet,
   outsideRange,
+  updateSet,
 } from "../../netlink/nft-rules.ts"
 import { type Bytes, macBytes, uint16, PROTOCOL } from "../../packets/fields.ts"
-import { ETHER_TYPE, hex, type Match, type Network, priorityText } from "./rule.ts"
+import { DESTINATION_PORT, ETHER_TYPE, hex, type Match, type Network, priorityText } from "./rule.ts"
 
 export const ADDRESS_FIELDS = {
   saddr: { 4: { base: "network", offset: 12, bytes: 4 }, 6: { base: "network", offset: 8, bytes: 16 } },
@@ -24,7 +36,7 @@ export const ADDRESS_FIELDS = {
 } as const
 export const ETHER_DESTINATION = { base: "link", offset: 0, bytes: 6 } as const
 export const ETHER_SOURCE = { base: "link", offset: 6, bytes: 6 } as const
-export const DESTINATION_PORT = { base: "transport", offset: 2, bytes: 2 } as const
+export { DESTINATION_PORT }
 export const SOURCE_PORT = { base: "transport", offset: 0, bytes: 2 } as const
 export const CHECKSUM_OFFSETS = { ipv4: 10, tcp: 16 } as const
 /** Behind the UDP header and VXLAN's flags (RFC 7348, section 5). */
@@ -74,6 +86,7 @@ function address(which: keyof typeof ADDRESS_FIELDS, option: string, addresses: 
   const netlink = (not: boolean) => {
     if (!addresses.includes("/")) return equals(field, ipBytes(addresses), not)
     const subnet = parseSubnet(addresses)
+    if (subnet.prefix === ADDRESS_BITS[family]) return equals(field, ipBytes(bareIp(addresses)), not)
     const bytesOf = (value: bigint) => ipBytes(formatIp({ family, value }))
     return inRange(field, bytesOf(subnet.address), bytesOf(lastAddress(subnet)), not)
   }
@@ -186,12 +199,21 @@ export function payload(base: "network" | "transport", offset: number, value: By
 
 /** Both ends are included. It must follow a match of VXLAN's port. */
 export function vniRange(first: number, last: number): Match {
-  const bytesOf = (vni: number) => [vni >> 16, (vni >> 8) & 0xff, vni & 0xff]
   return {
     text: ["vxlan vni", `${first}-${last}`],
     netlink: (not) =>
-      first === last ? equals(VNI, bytesOf(first), not) : inRange(VNI, bytesOf(first), bytesOf(last), not),
+      first === last ? equals(VNI, vniBytes(first), not) : inRange(VNI, vniBytes(first), vniBytes(last), not),
   }
+}
+
+/** The expressions for any of these ascending ranges: within their bounds, and in none of their gaps. */
+export function inVniRanges(ranges: readonly (readonly [first: number, last: number])[]): Attribute[] {
+  const gaps = ranges.slice(1).map(([first], at) => vniRange(ranges[at]![1] + 1, first - 1))
+  return [...vniRange(ranges[0]![0], ranges.at(-1)![1]).netlink!(false), ...gaps.flatMap((gap) => gap.netlink!(true))]
+}
+
+function vniBytes(vni: number): number[] {
+  return [vni >> 16, (vni >> 8) & 0xff, vni & 0xff]
 }
 
 /** The concatenated fields are a key of the table's set. */
@@ -227,11 +249,15 @@ export function ctMarkBits(bits: number): Match {
   return { text: ["ct mark has", hex(bits)], netlink: (not) => hasBits({ ct: "mark" }, hostOrder(bits), not) }
 }
 
-/** With a mask for iptables, without one for nf_tables. */
+/** iptables needs a mask. */
 export function ctMark(mark: number, mask?: number): Match {
   if (mask === undefined)
     return { text: ["ct mark", hex(mark)], netlink: (not) => equals({ ct: "mark" }, hostOrder(mark), not) }
-  return { text: [`ct mark & ${hex(mask)}`, hex(mark)], iptables: ["-m connmark", `--mark ${hex(mark)}/${hex(mask)}`] }
+  return {
+    text: [`ct mark & ${hex(mask)}`, hex(mark)],
+    iptables: ["-m connmark", `--mark ${hex(mark)}/${hex(mask)}`],
+    netlink: (not) => equalsMasked({ ct: "mark" }, hostOrder(mask), hostOrder(mark), not),
+  }
 }
 
 /** Matches no packet without a tracked connection, even if it is negated. */
@@ -249,7 +275,30 @@ export const FROM_THIS_HOST: Match = {
   text: ["fib saddr type", "local"],
   netlink: (not) => isLocalAddress("saddr", not),
 }
-export const IS_BRIDGED: Match = { text: ["physdev", "bridged"], iptables: ["-m physdev", "--physdev-is-bridged"] }
+
+export const BRIDGES_SET = "OVL-BRIDGES"
+const BRIDGES_TIMEOUT_MS = 600_000
+const [IIFNAME, OIFNAME] = [{ meta: "iifname" }, { meta: "oifname" }] as const
+
+/**
+ * The packet passes between two ports of a bridge. For nf_tables that is: it leaves by the bridge that it came from. It
+ * cannot compare two fields, so the rule first adds the input device, paired with itself, to a set.
+ */
+export const IS_BRIDGED: Match = {
+  text: ["physdev", "bridged"],
+  iptables: ["-m physdev", "--physdev-is-bridged"],
+  netlink(not) {
+    assert(!not, "IS_BRIDGED cannot be negated")
+    return [
+      ...equals({ meta: "iifkind" }, deviceNameBytes("bridge")),
+      ...updateSet([IIFNAME, IIFNAME], BRIDGES_SET),
+      ...inSet([IIFNAME, OIFNAME], BRIDGES_SET, false),
+    ]
+  },
+  sets: ({ table, setId }) => [
+    newExpiringSet(table, BRIDGES_SET, { key: ["ifname", "ifname"], timeoutMs: BRIDGES_TIMEOUT_MS }, setId),
+  ],
+}
 
 /** The default ranges of clients' ports in Linux, macOS and Windows lie within. */
 export const CLIENT_PORTS = [32_768, PORT_MAX] as const

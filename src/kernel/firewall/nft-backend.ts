@@ -1,17 +1,19 @@
 /**
- * Rules of iptables-nft, read and deleted over netlink. Unlike iptables-save this works for every table, whatever rules
- * other programs have put into it.
+ * The host's rules in nf_tables, those of iptables-nft included, over netlink. Unlike iptables-save this works for every
+ * table, whatever rules other programs have put into it.
  */
+import { OvlError } from "../../base/errors.ts"
 import { atOnce } from "../../base/steps.ts"
-import { nullOnErrno } from "../../linux/errno.ts"
+import { LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { CHAIN_PREFIX, TABLES, type TableName } from "../../model/kernel/firewall.ts"
+import { CHAIN_PREFIX, TABLES, USER_CHAIN } from "../../model/kernel/firewall.ts"
 import {
   attributeList,
   attributesOf,
   bytes,
   DELETE_CHAIN,
   DELETE_RULE,
+  DELETE_SET,
   DELETE_TABLE,
   FAMILY_IPV4,
   FAMILY_IPV6,
@@ -23,13 +25,18 @@ import {
   textOf,
 } from "../../netlink/nfnetlink.ts"
 import { NF_ACCEPT } from "../../netlink/nft-rules.ts"
+import { changeOfChain, changeOfSet } from "../tables/contents.ts"
 import {
   emptyTable,
+  type FamilyChange,
   type InstalledJump,
   type InstalledTable,
   type InstalledTables,
-  type RulesBackend,
+  type RulesPlace,
 } from "./installed-rules.ts"
+import { BRIDGES_SET } from "./matches.ts"
+import { nativeChanges } from "./native-rules.ts"
+import { GUARD_CHAIN } from "./rules.ts"
 
 /** enum nft_chain_attributes and nft_rule_attributes (include/uapi/linux/netfilter/nf_tables.h). */
 export const CHAIN = { table: 1, name: 3, hook: 4, policy: 5 } as const
@@ -40,23 +47,62 @@ const IMMEDIATE_DATA = 2
 const DATA_VERDICT = 2
 const VERDICT_CHAIN = 2
 
-export const nftBackend: RulesBackend = {
-  read: (family) => atOnce(() => withNfTables(family, readTables) ?? new Map()),
+/** The tables whose names are those of iptables behind this prefix. With a prefix they are ovl's, and go with their last rule. */
+export function nftPlace(prefix: string): RulesPlace {
+  const read = (family: Family): InstalledTables =>
+    withNfTables(family, (socket, nfFamily) => readTables(socket, nfFamily, prefix)) ?? new Map()
+  return {
+    name: prefix === "" ? "iptables-nft" : `the tables ${prefix}*`,
+    read: (family) => atOnce(() => read(family)),
+    remove: (family, role, jumps, chains) =>
+      atOnce(() => {
+        const table = prefix + role
+        commit(family, removals(table, jumps, chains))
+        if (chains.includes(GUARD_CHAIN)) deleteUnused(family, () => deletionOfSet(table, BRIDGES_SET))
+        const left = prefix === "" ? undefined : read(family).get(role)
+        if (left?.chains.size === 0 && !left.hasOthers) commit(family, [deletionOfTable(table)])
+      }),
+  }
+}
 
-  remove(family, table, jumps, chains) {
-    const changes: NftChange[] = jumps.map(({ chain, id }) => {
+function removals(table: string, jumps: readonly InstalledJump[], chains: readonly string[]): NftChange[] {
+  return [
+    ...jumps.map(({ chain, id }) => {
       const handle = bytes(RULE.handle, Buffer.from(id, "hex"))
       return { type: DELETE_RULE, attributes: [text(RULE.table, table), text(RULE.chain, chain), handle] }
-    })
+    }),
     // All chains are emptied before one is deleted, since they refer to each other.
-    for (const chain of chains)
-      changes.push({ type: DELETE_RULE, attributes: [text(RULE.table, table), text(RULE.chain, chain)] })
-    for (const chain of chains)
-      changes.push({ type: DELETE_CHAIN, attributes: [text(CHAIN.table, table), text(CHAIN.name, chain)] })
-    return atOnce(() => {
-      if (changes.length > 0) withNfTables(family, (socket, nfFamily) => socket.commit(changes, nfFamily))
-    })
-  },
+    ...chains.map((chain) => changeOfChain(DELETE_RULE, { name: table }, chain)),
+    ...chains.map((chain) => changeOfChain(DELETE_CHAIN, { name: table }, chain)),
+  ]
+}
+
+function deletionOfSet(table: string, set: string): NftChange {
+  return changeOfSet(DELETE_SET, { name: table }, set)
+}
+
+function deletionOfTable(table: string): NftChange {
+  return { type: DELETE_TABLE, attributes: [text(1, table)] }
+}
+
+function commit(family: Family, changes: readonly NftChange[]): void {
+  if (changes.length > 0) NetfilterSocket.use("", (socket) => socket.commit(changes, nfFamilyOf(family)))
+}
+
+/** As `RulesBackend.write`, in one transaction. Errors: firewall_refused. */
+export function writeNatively(family: Family, prefix: string, { installed, wanted, changes }: FamilyChange): void {
+  let setId = 0
+  const transaction = TABLES.flatMap((role) => {
+    const write = { wanted: wanted[role], installed: installed.get(role) ?? emptyTable(), change: changes.get(role)! }
+    return nativeChanges({ family, role, name: prefix + role }, write, () => ++setId)
+  })
+  try {
+    commit(family, transaction)
+  } catch (error) {
+    if (!(error instanceof LinuxError)) throw error
+    const message = `firewall: iptables is missing or unusable, and the kernel refuses native rules: ${error.message}`
+    throw new OvlError("firewall_refused", message, { hint: "`ovl doctor` names missing kernel modules", cause: error })
+  }
 }
 
 /** Deletes an empty chain with the policy ACCEPT. */
@@ -65,14 +111,14 @@ export function deleteUnusedChain(family: Family, table: string, chain: string):
     const found = socket.dump(GET_CHAIN, [], nfFamily).map(attributesOf)
     const own = found.find((each) => textOf(each.get(CHAIN.table)) === table && textOf(each.get(CHAIN.name)) === chain)
     // Another policy was set, which counts as a rule.
-    if (own === undefined || (own.get(CHAIN.policy)?.readUInt32BE(0) ?? NF_ACCEPT) !== NF_ACCEPT) return null
+    if (own === undefined || dropsByPolicy(own)) return null
     return { type: DELETE_CHAIN, attributes: [text(CHAIN.table, table), text(CHAIN.name, chain)] }
   })
 }
 
 /** Deletes a table without chains. */
 export function deleteUnusedTable(family: Family, table: string): void {
-  deleteUnused(family, () => ({ type: DELETE_TABLE, attributes: [text(1, table)] }))
+  deleteUnused(family, () => deletionOfTable(table))
 }
 
 function deleteUnused(family: Family, deletion: (socket: NetfilterSocket, nfFamily: number) => NftChange | null): void {
@@ -87,38 +133,48 @@ function deleteUnused(family: Family, deletion: (socket: NetfilterSocket, nfFami
 
 /** Null on a kernel without nf_tables. */
 function withNfTables<T>(family: Family, run: (socket: NetfilterSocket, nfFamily: number) => T): T | null {
-  return NetfilterSocket.useIfSupported("", (socket) => run(socket, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6))
+  return NetfilterSocket.useIfSupported("", (socket) => run(socket, nfFamilyOf(family)))
 }
 
-function readTables(socket: NetfilterSocket, nfFamily: number): InstalledTables {
+export function nfFamilyOf(family: Family): number {
+  return family === 4 ? FAMILY_IPV4 : FAMILY_IPV6
+}
+
+function readTables(socket: NetfilterSocket, nfFamily: number, prefix: string): InstalledTables {
   const tables: InstalledTables = new Map()
   for (const object of socket.dump(GET_CHAIN, [], nfFamily)) {
     const chain = attributesOf(object)
-    const table = textOf(chain.get(CHAIN.table)) as TableName
-    if (!TABLES.includes(table)) continue
-    const found = tables.get(table) ?? emptyTable()
-    tables.set(table, found)
+    const role = TABLES.find((each) => prefix + each === textOf(chain.get(CHAIN.table)))
+    if (role === undefined) continue
+    const found = tables.getOrInsertComputed(role, emptyTable)
     const name = textOf(chain.get(CHAIN.name))
     if (name.startsWith(CHAIN_PREFIX)) found.chains.set(name, [])
     else found.otherChains.add(name)
+    if (dropsByPolicy(chain)) found.hasOthers = true
   }
-  for (const [table, found] of tables) {
-    const rules = socket.dump(GET_RULE, [text(RULE.table, table)], nfFamily).map(attributesOf)
+  for (const [role, found] of tables) {
+    const rules = socket.dump(GET_RULE, [text(RULE.table, prefix + role)], nfFamily).map(attributesOf)
     // Older kernels ignore the table in the request.
     readRules(
-      rules.filter((rule) => textOf(rule.get(RULE.table)) === table),
+      rules.filter((rule) => textOf(rule.get(RULE.table)) === prefix + role),
       found,
     )
   }
   return tables
 }
 
+function dropsByPolicy(chain: Map<number, Buffer>): boolean {
+  return (chain.get(CHAIN.policy)?.readUInt32BE(0) ?? NF_ACCEPT) !== NF_ACCEPT
+}
+
 function readRules(rules: readonly Map<number, Buffer>[], found: InstalledTable): void {
   for (const [chain, members] of Map.groupBy(rules, (rule) => textOf(rule.get(RULE.chain)))) {
     const own = found.chains.get(chain)
     for (const [at, rule] of members.entries()) {
-      if (own !== undefined) own.push(fingerprint(rule, expressionsOf(rule)))
-      else found.jumps.push(...jumpOf(rule, { chain, isFirst: at === 0, isLast: at === members.length - 1 }))
+      const jumps = own ? [] : jumpOf(rule, { chain, isFirst: at === 0, isLast: at === members.length - 1 })
+      own?.push(fingerprint(rule, expressionsOf(rule)))
+      found.jumps.push(...jumps)
+      if (own ? chain === USER_CHAIN : jumps.length === 0) found.hasOthers = true
     }
   }
 }

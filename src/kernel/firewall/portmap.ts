@@ -13,7 +13,7 @@ import {
 } from "../../netlink/nfnetlink.ts"
 import { commentText } from "../../netlink/nft-rules.ts"
 import type { CniAttachment } from "../kernel.ts"
-import { saveRules, usesNfTables } from "./iptables.ts"
+import { saveRules, usesLegacy } from "./iptables.ts"
 import { RULE } from "./nft-backend.ts"
 
 /** With iptables, each attachment has a chain (MustFormatChainNameWithPrefix in pkg/utils/utils.go). */
@@ -22,16 +22,14 @@ const CHAIN_NAME_CHARS = 28
 /** With nftables, each rule has the container's id as its comment. */
 const NATIVE_TABLE = "cni_hostport"
 
-/** Errors: no_iptables, iptables_failed. */
+/** Errors: iptables_failed. */
 export function hasPortmapRules({ configName, containerId, address }: CniAttachment): boolean {
   const family = familyOf(address)
   const rulesOf = (table: string, chain?: string) => readRules(family === 4 ? FAMILY_IPV4 : FAMILY_IPV6, table, chain)
   const native = rulesOf(NATIVE_TABLE).filter((rule) => commentText(rule.get(RULE.comment)) === containerId)
   if (native.some((rule) => rule.get(RULE.expressions)?.includes(ipBytes(address)))) return true
   const chain = (CHAIN_PREFIX + Bun.SHA512.hash(configName + containerId, "hex")).slice(0, CHAIN_NAME_CHARS)
-  return usesNfTables(family)
-    ? rulesOf("nat", chain).length > 0
-    : runBlocking(saveRules(family)).includes(`-A ${chain} `)
+  return usesLegacy(family) ? runBlocking(saveRules(family)).includes(`-A ${chain} `) : rulesOf("nat", chain).length > 0
 }
 
 function readRules(family: number, table: string, chain?: string): Map<number, Buffer>[] {

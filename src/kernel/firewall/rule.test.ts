@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { daddr, dport, iif, IS_BRIDGED, network, not, saddr } from "./matches.ts"
-import { ACCEPT, dnat, DROP, RETURN, rule, toIptables, toNetlink, toText } from "./rule.ts"
+import { ACCEPT, dnat, DROP, rule, toIptables, toNetlink, toText } from "./rule.ts"
 
 test("one rule has the forms of nft and iptables", () => {
   const one = rule(
@@ -24,7 +24,8 @@ test("the protocol is tested once, and only where the table sees several", () =>
 
 test("a part without a form for the back end is refused, never left out", () => {
   expect(() => toIptables(rule([network(4)], DROP))).toThrow("no iptables form")
-  expect(() => toNetlink(rule([IS_BRIDGED], DROP), "inet")).toThrow("no nf_tables form")
-  expect(() => toNetlink(rule([], RETURN), "inet")).toThrow("no nf_tables form")
+  expect(() => toNetlink(rule([{ text: ["a", "b"] }], DROP), "inet")).toThrow("no nf_tables form")
+  expect(() => toNetlink(rule([], { text: "c" }), "inet")).toThrow("no nf_tables form")
+  expect(() => toNetlink(rule([not(IS_BRIDGED)], DROP), "inet")).toThrow("cannot be negated")
   expect(() => toNetlink(rule([not(network(4))], DROP), "inet")).toThrow("cannot be negated")
 })

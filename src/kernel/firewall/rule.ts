@@ -4,7 +4,8 @@
  */
 import { assert } from "../../base/assert.ts"
 import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
-import { type Attribute, FAMILY_IPV4, FAMILY_IPV6 } from "../../netlink/nfnetlink.ts"
+import { type Attribute, FAMILY_IPV4, FAMILY_IPV6, type NftChange } from "../../netlink/nfnetlink.ts"
+import { portMapCreation } from "../../netlink/nft-elements.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import { uint16, ETHERTYPE } from "../../packets/fields.ts"
 
@@ -13,12 +14,21 @@ export type TableFamily = "inet" | "ip" | "ip6" | "bridge" | "netdev"
 /** The protocol behind the Ethernet header. */
 export type Network = keyof typeof ETHERTYPE
 
+/** Where a rule is written that brings a set of its own. */
+export interface RulePlace {
+  table: string
+  /** Unique in the transaction. */
+  setId: number
+}
+
 /** A condition. It needs a form only for the back ends that it is used with. */
 export interface Match {
   /** A negation stands between the two parts: `ip saddr != 10.0.0.1`, `-m connmark ! --mark 0x0`. */
   text: [selector: string, value: string]
   iptables?: [module: string, option: string]
   netlink?: (not: boolean) => Attribute[]
+  /** Creates the sets that `netlink` uses. Only `native-rules.ts` calls it; a `Table` declares its sets itself. */
+  sets?: (place: RulePlace) => NftChange[]
   /** The match reads a header of this protocol. `toNetlink` tests for it first, as nft(8) does. */
   network?: Network
   not?: boolean
@@ -27,8 +37,9 @@ export interface Match {
 export interface Action {
   text: string
   iptables?: string
-  netlink?: () => Attribute[]
-  /** As in `Match`. */
+  netlink?: (place?: RulePlace) => Attribute[]
+  /** Both as in `Match`. */
+  sets?: Match["sets"]
   network?: Network
 }
 
@@ -42,6 +53,8 @@ export interface FirewallRule {
 
 /** For a frame with a VLAN tag, this is the type of the tag; `meta protocol` would be that of the packet behind it. */
 export const ETHER_TYPE: nft.Field = { base: "link", offset: 12, bytes: 2 }
+
+export const DESTINATION_PORT = { base: "transport", offset: 2, bytes: 2 } as const
 
 export function rule(matches: readonly Match[], action: Action, comment?: string): FirewallRule {
   return { matches, action, comment }
@@ -63,12 +76,15 @@ export function toIptables({ matches, action, comment }: FirewallRule): string {
 }
 
 /** The expressions of the rule in a table of this family. */
-export function toNetlink({ matches, action }: FirewallRule, family: TableFamily): Attribute[] {
-  const parts: readonly (Match | (Action & { not?: never }))[] = [...matches, action]
-  return parts.flatMap(({ text, netlink, network, not }, at) => {
-    assert(netlink !== undefined, `no nf_tables form: ${text}`)
-    const isFirst = network !== undefined && parts.findIndex((part) => part.network === network) === at
-    return [...(isFirst ? networkTest(network, family) : []), ...netlink(not ?? false)]
+export function toNetlink({ matches, action }: FirewallRule, family: TableFamily, place?: RulePlace): Attribute[] {
+  const parts: readonly (Match | Action)[] = [...matches, action]
+  return parts.flatMap((part, at) => {
+    const { text, network } = part
+    assert(part.netlink !== undefined, `no nf_tables form: ${text}`)
+    const isFirst = network !== undefined && parts.findIndex((each) => each.network === network) === at
+    const match = matches[at]
+    const own = match ? match.netlink!(match.not ?? false) : action.netlink!(place)
+    return [...(isFirst ? networkTest(network, family) : []), ...own]
   })
 }
 
@@ -85,13 +101,13 @@ function words(...parts: (string | false | undefined)[]): string {
 
 export const ACCEPT: Action = { text: "accept", iptables: "-j ACCEPT", netlink: () => nft.verdict(nft.NF_ACCEPT) }
 export const DROP: Action = { text: "drop", iptables: "-j DROP", netlink: () => nft.verdict(nft.NF_DROP) }
-export const RETURN: Action = { text: "return", iptables: "-j RETURN" }
+export const RETURN: Action = { text: "return", iptables: "-j RETURN", netlink: () => nft.verdict(nft.NFT_RETURN) }
 export const REJECT_TCP: Action = { text: "reject with tcp reset", netlink: () => nft.reject("tcp") }
 export const REJECT_UDP: Action = { text: "reject", netlink: () => nft.reject("udp") }
 export const TRACE: Action = { text: "meta nftrace set 1", netlink: nft.setTrace }
 export const NOTRACK: Action = { text: "notrack", netlink: nft.notrack }
 /** Like all translations, it needs a chain of type `nat`. */
-export const MASQUERADE: Action = { text: "masquerade", iptables: "-j MASQUERADE", netlink: nft.masquerade }
+export const MASQUERADE: Action = { text: "masquerade", iptables: "-j MASQUERADE", netlink: () => nft.masquerade() }
 export const MASQUERADE_RANDOM: Action = { text: "masquerade fully-random", netlink: () => nft.masquerade(true) }
 
 export function jump(chain: string): Action {
@@ -128,7 +144,14 @@ export function dnat(address: string, port?: number): Action {
 /** Shifts a range of ports: `base` becomes `first`. */
 export function dnatRange(address: string, [first, last]: [number, number], base: number): Action {
   const to = `${bracketed(address)}:${first}-${last}/${base}`
-  return { text: `dnat to ${to}`, iptables: `-j DNAT --to-destination ${to}` }
+  // nf_tables cannot add to a port.
+  const ports = () => Array.from({ length: last - first + 1 }, (_, at) => [base + at, first + at] as const)
+  return {
+    text: `dnat to ${to}`,
+    iptables: `-j DNAT --to-destination ${to}`,
+    netlink: (place) => nft.dnatByPortMap(ipBytes(address), DESTINATION_PORT, place!.setId),
+    sets: ({ table, setId }) => portMapCreation(table, setId, ports()),
+  }
 }
 
 function bracketed(address: string): string {
@@ -158,19 +181,20 @@ export function update(set: string, key: readonly nft.Field[], hasCounter = fals
   return { text: `update @${set}`, netlink: () => nft.updateSet(key, set, hasCounter) }
 }
 
-/** With a mask for iptables, without one for nf_tables. */
+/** iptables needs a mask. */
 export function setConnectionMark(mark: number, mask?: number): Action {
   if (mask === undefined) return { text: `ct mark set ${hex(mark)}`, netlink: () => nft.setConnectionMark(mark) }
   return {
     text: `ct mark set ${hex(mark)}/${hex(mask)}`,
     iptables: `-j CONNMARK --set-xmark ${hex(mark)}/${hex(mask)}`,
+    netlink: () => nft.setConnectionMarkBits(mark, mask),
   }
 }
 
-/** Copies these bits of the connection's mark to the packet's. */
+/** Copies these bits of the connection's mark to the packet's. nf_tables clears its other bits: it cannot combine two values. */
 export function restoreMark(mask: number): Action {
   const iptables = `-j CONNMARK --restore-mark --nfmask ${hex(mask)} --ctmask ${hex(mask)}`
-  return { text: `meta mark set ct mark & ${hex(mask)}`, iptables }
+  return { text: `meta mark set ct mark & ${hex(mask)}`, iptables, netlink: () => nft.markFromConnection(mask) }
 }
 
 export function hex(value: number): string {

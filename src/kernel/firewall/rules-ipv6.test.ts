@@ -61,7 +61,7 @@ describe("ip6tables rules", () => {
 
   test("the guard lets bridged packets pass", () => {
     expect(change({ ipv6: { ...IPV6, bridgesFiltered: true } })).toContain(
-      '-A OVL-GUARD ! -i ovl_gwbridge -m physdev ! --physdev-is-bridged -m comment --comment "ovl: forwarding for workloads only" -j DROP',
+      '-A OVL-GUARD -m physdev --physdev-is-bridged -m comment --comment "ovl: bridged, not forwarded" -j RETURN',
     )
   })
 

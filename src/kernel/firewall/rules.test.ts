@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test"
 import { type FirewallState, TABLES } from "../../model/kernel/firewall.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
-import { tablesOf } from "./host-rules.ts"
+import { tablesOf } from "./backends.ts"
 import { compareTable, emptyTable, tableText } from "./installed-rules.ts"
 import { DROP, type FirewallRule, toIptables } from "./rule.ts"
 import { wantedTables } from "./rules.ts"

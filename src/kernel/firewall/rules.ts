@@ -1,5 +1,5 @@
 /**
- * The host's iptables rules: ovl's chains with their rules, and the jumps to them from other chains. All chains
+ * The host's rules, in the terms of iptables: ovl's chains with their rules, and the jumps to them from other chains. All chains
  * are named OVL-*. OVL-USER belongs to the administrator: it is created and never written to. Pure.
  */
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
@@ -50,6 +50,7 @@ import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addre
 import { memberChains, vniMatches } from "./vxlan-filter.ts"
 
 export const SOURCE_NAT_CHAIN = "OVL-POSTROUTING"
+export const GUARD_CHAIN = "OVL-GUARD"
 /** Docker's chain for the rules of others. Its own rules, which drop packets of other bridges, come later. */
 export const DOCKER_USER_CHAIN = "DOCKER-USER"
 
@@ -108,8 +109,8 @@ interface EgressRules {
   sources: readonly EgressSource[]
   /** Conditions of forwarded packets that are dropped unless an earlier rule accepts them. */
   guards: readonly Match[][]
-  /** Devices whose packets are exempt from `guards`, in both directions. */
-  unguarded: readonly string[]
+  /** The rules that exempt packets from `guards`. */
+  exemptions: readonly FirewallRule[]
   vxlanPort: number
   published: readonly PublishedPort[]
   replies: readonly ReplyTable[]
@@ -125,14 +126,16 @@ function egressOf({ egress: state, ingress }: FirewallState, family: Family): Eg
   if (family === 4) {
     const guards = state.guarded.map((device) => [iif(device)])
     const { subnet, sources = [], replies = [] } = state
-    return { family, subnet, sources, guards, unguarded: [], vxlanPort, published, replies, hasTransit }
+    return { family, subnet, sources, guards, exemptions: [], vxlanPort, published, replies, hasTransit }
   }
   if (!ipv6) return null
   // IPv6 forwarding has one switch for all devices. Bridged packets did not need it before, and still must pass.
-  const routed = ipv6.bridgesFiltered ? [not(IS_BRIDGED)] : []
-  const guards = ipv6.guarded ? [[not(FROM_BRIDGE), ...routed]] : []
+  const bridged = ipv6.bridgesFiltered ? [rule([IS_BRIDGED], RETURN, "bridged, not forwarded")] : []
+  const guards = ipv6.guarded ? [[not(FROM_BRIDGE)]] : []
   const { subnet, unguarded = [] } = ipv6
-  return { family, subnet, sources: [], guards, unguarded, vxlanPort, published, replies: [], hasTransit }
+  const ofOthers = unguarded.flatMap((device) => [iif(device), oif(device)])
+  const exemptions = [...ofOthers.map((match) => rule([match], RETURN, "device of another program")), ...bridged]
+  return { family, subnet, sources: [], guards, exemptions, vxlanPort, published, replies: [], hasTransit }
 }
 
 /**
@@ -187,20 +190,16 @@ function filterTable(
     }
     if (hasDockerUser) hooks.push(hook(DOCKER_USER_CHAIN, "OVL-FORWARD", "first"))
     if (egress.guards.length > 0) {
-      chains.set("OVL-GUARD", guardRules(egress))
-      hooks.push(hook("FORWARD", "OVL-GUARD", "last"))
+      chains.set(GUARD_CHAIN, guardRules(egress))
+      hooks.push(hook("FORWARD", GUARD_CHAIN, "last"))
     }
   }
   return { chains, hooks, userChain: egress !== null }
 }
 
 /** Other programs may accept their packets in a table of their own, or rely on the policy; a DROP here would override both. */
-function guardRules({ guards, unguarded }: EgressRules): FirewallRule[] {
-  const exempt = unguarded.flatMap((device) => [iif(device), oif(device)])
-  return [
-    ...exempt.map((match) => rule([match], RETURN, "device of another program")),
-    ...guards.map((matches) => rule(matches, DROP, "forwarding for workloads only")),
-  ]
+function guardRules({ guards, exemptions }: EgressRules): FirewallRule[] {
+  return [...exemptions, ...guards.map((matches) => rule(matches, DROP, "forwarding for workloads only"))]
 }
 
 function withHostMembers(table: WantedTable, members: readonly HostMember[], family: Family): WantedTable {

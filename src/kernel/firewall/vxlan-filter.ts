@@ -4,7 +4,7 @@
  */
 import { formatIpv4, networkOf, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { saddr } from "./matches.ts"
+import { inVniRanges, saddr } from "./matches.ts"
 import { DROP, goto, type Match, RETURN, type FirewallRule, rule } from "./rule.ts"
 
 /** Members in one chain of the VXLAN filter; more are divided by prefix. */
@@ -70,8 +70,6 @@ const ACCEPT = "6 0 0 65535"
 
 type Range = [first: number, last: number]
 
-export const VNI_MATCH = "-m bpf"
-
 /** The conditions of rules that together match these VNIs. */
 export function vniMatches(vnis: readonly number[], family: Family): Match[] {
   const ranges = rangesOf(vnis)
@@ -79,7 +77,8 @@ export function vniMatches(vnis: readonly number[], family: Family): Match[] {
   for (let from = 0; from < ranges.length; from += RANGES_PER_PROGRAM_MAX) {
     const part = ranges.slice(from, from + RANGES_PER_PROGRAM_MAX)
     const list = `{ ${part.map((range) => range.join("-")).join(", ")} }`
-    matches.push({ text: ["vxlan vni", list], iptables: [VNI_MATCH, `--bytecode "${program(part, family)}"`] })
+    const bytecode = `--bytecode "${program(part, family)}"`
+    matches.push({ text: ["vxlan vni", list], iptables: ["-m bpf", bytecode], netlink: () => inVniRanges(part) })
   }
   return matches
 }

@@ -18,6 +18,7 @@ import {
   rule,
 } from "../../netlink/index.ts"
 import { hasIptables, hasNat } from "../firewall/iptables.ts"
+import { takesNativeRules } from "../firewall/native-probe.ts"
 import { readSysctl } from "../sysctl.ts"
 import { addressText, namesOf } from "./links.ts"
 import { isInTunnelRange, STANDBY_DEVICE, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
@@ -152,8 +153,7 @@ function whyNone(): string | null {
   const off = readSysctl(OFF_KEY)
   if (off === null) return "this kernel has no IPv6"
   if (off !== "0") return `IPv6 is switched off on this host (${OFF_KEY}=${off})`
-  if (!hasIptables(6)) return "ip6tables is not installed"
-  return hasNat(6) ? null : "ip6tables has no table nat here"
+  return (hasIptables(6) && hasNat(6)) || takesNativeRules(6) ? null : "this kernel has no NAT for IPv6"
 }
 
 function devices(): string[] {

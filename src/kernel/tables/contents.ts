@@ -94,12 +94,12 @@ export function elementChanges(table: Table, gone: MapElements, added: MapElemen
 }
 
 /** `type`: NEW_CHAIN, DELETE_CHAIN, or DELETE_RULE for all its rules. */
-export function changeOfChain(type: number, table: Table, chain: string): NftChange {
+export function changeOfChain(type: number, table: Pick<Table, "name">, chain: string): NftChange {
   return { type, attributes: [text(1, table.name), text(type === DELETE_RULE ? 2 : 3, chain)] }
 }
 
 /** `type`: DELETE_SET, or DELETE_ELEMENT for all its elements. */
-export function changeOfSet(type: number, table: Table, set: string): NftChange {
+export function changeOfSet(type: number, table: Pick<Table, "name">, set: string): NftChange {
   return { type, attributes: [text(1, table.name), text(2, set)] }
 }
 

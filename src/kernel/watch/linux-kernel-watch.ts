@@ -19,7 +19,7 @@ import {
 import type { Operation } from "../../model/kernel/operation.ts"
 import { link, type Notification, NotificationSocket, nsid } from "../../netlink/index.ts"
 import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
-import { usesOnlyNfTables } from "../firewall/iptables.ts"
+import { usesLegacy } from "../firewall/iptables.ts"
 import { LegacyRulesPoller } from "../firewall/legacy-poller.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import type { KernelWatch, KernelChanges } from "../kernel.ts"
@@ -77,7 +77,8 @@ export class LinuxKernelWatch implements KernelWatch {
     remembered: () => readonly string[],
   ) {
     this.sysctls = new SysctlPoller(remembered)
-    this.legacyRules = this.rules && usesOnlyNfTables() ? null : new LegacyRulesPoller(() => this.legacyRulesChanged())
+    const isReported = this.rules && !usesLegacy(4) && !usesLegacy(6)
+    this.legacyRules = isReported ? null : new LegacyRulesPoller(() => this.legacyRulesChanged())
   }
 
   get coversAllNamespaces(): boolean {

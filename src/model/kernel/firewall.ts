@@ -7,6 +7,9 @@ import type { IngressState } from "../services/ingress.ts"
 export const TABLES = ["raw", "mangle", "filter", "nat"] as const
 export type TableName = (typeof TABLES)[number]
 
+/** Without iptables, ovl has tables of its own: `ip ovl-filter` stands for `ip filter`. */
+export const NATIVE_TABLE_PREFIX = "ovl-"
+
 export const CHAIN_PREFIX = "OVL-"
 export const USER_CHAIN = "OVL-USER"
 /** The tunnel's table in nf_tables, of the family `inet`. */

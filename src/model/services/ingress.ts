@@ -112,7 +112,7 @@ export interface IngressState {
   nodeAddresses: readonly string[]
   /** Left out without any. */
   limited?: readonly LimitedEntry[]
-  /** The host's devices that lead to local members. */
+  /** The host's devices that lead to local members, or to containers. */
   bridges: readonly string[]
   /** From the catalog on disk, which may lack members: only a change of it ends connections. */
   isCached: boolean

@@ -1,4 +1,6 @@
 /** What others do to the underlay and to a host's firewall: docs/operate/nat.md. One fault at a time lasts over the next steps. */
+import { removeIptables, restoreIptables } from "../../support/firewalls.ts"
+import { until } from "../../support/wait.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
 import { allRun, type Fault, hasOldMember, isReady, members, named } from "../model.ts"
 import type { Site } from "../site.ts"
@@ -72,4 +74,23 @@ const flushFirewall: Chore = {
   isAsynchronous: true,
 }
 
-export const FAULT_CHORES = [blockVxlan, blockUdp, narrow, repair, flushFirewall]
+/** The rules move to native tables and back. Docker needs iptables. */
+const reinstallIptables: Chore = {
+  command: "reinstall-iptables",
+  weight: 1,
+  possible: ({ model, host }) => isReady(model, host) && !host.hasDocker && !host.isOld,
+  async perform(site, { host }) {
+    const { machine } = site.node(host.name)
+    const leaves = (table: string) => () => {
+      // Any change of nf_tables makes the daemon compare its rules.
+      machine.run(["nft", "add table inet other; delete table inet other"])
+      return machine.try(`nft list chain ip ${table} OVL-INPUT`).status !== 0
+    }
+    removeIptables(machine)
+    await until(leaves("filter"), "the rules have left iptables")
+    restoreIptables(machine)
+    await until(leaves("ovl-filter"), "the rules are back in iptables")
+  },
+}
+
+export const FAULT_CHORES = [blockVxlan, blockUdp, narrow, repair, flushFirewall, reinstallIptables]

@@ -2,7 +2,7 @@
 import type { ServiceRecord } from "../../../model/services/service.ts"
 import type { Family } from "../../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../../model/catalog.ts"
-import { EGRESS_BRIDGE_NAME, type NamespacePath } from "../../../model/kernel/dataplane.ts"
+import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../../model/endpoint.ts"
 import type { Problem } from "../../../model/node.ts"
 import type { PortMapping } from "../../../model/port-mapping.ts"
@@ -28,6 +28,7 @@ import {
 } from "../../../overlay/services/ports.ts"
 import { desiredTransit, nodeNumbers } from "../../../overlay/services/transits.ts"
 import type { AgentContext } from "../../components.ts"
+import { deviceWithAddress } from "../../underlay/choose-vtep.ts"
 import { HostListeners } from "./host-listeners.ts"
 import { type MemberRoute, MemberRoutes } from "./member-routes.ts"
 import { UnreachableMembers, type UnreachableMembersOptions } from "./unreachable-members.ts"
@@ -57,6 +58,7 @@ export class Ingress {
   transits: readonly TransitLinks[] = []
   #numbers: ReadonlyMap<string, number> = new Map()
   #nodeAddresses: readonly string[] = []
+  #containerBridges: readonly string[] = []
   #limited: readonly LimitedEntry[] = []
   /** By the id of each published service; null if this node cannot have its transit. */
   #parts = new Map<string, ServicePart | null>()
@@ -108,8 +110,10 @@ export class Ingress {
     if (this.state !== null || catalog.publishedServices.size > 0) this.#update(true)
   }
 
-  namespacesChanged(namespaces: Iterable<NamespacePath>): void {
-    if (this.#routes.forget(namespaces)) this.#update(false)
+  namespacesChanged(namespaces: ReadonlySet<NamespacePath>): void {
+    const hasOtherBridges =
+      namespaces.has(HOST_NAMESPACE) && !Bun.deepEquals(this.#readBridges(), this.#containerBridges)
+    if (this.#routes.forget(namespaces) || hasOtherBridges) this.#update(false)
   }
 
   problems(): Problem[] {
@@ -149,8 +153,18 @@ export class Ingress {
     if (!Bun.deepEquals(transits, this.transits)) this.transits = transits
     const transit = transits.find(({ secure }) => secure)
     this.#limited = transit ? limitedEntries({ nodeId, catalog, transit, numbers: this.#numbers }) : []
+    this.#containerBridges = transits.length > 0 ? this.#readBridges() : []
     this.#parts = new Map()
     this.#followMembers(services, services)
+  }
+
+  /** Without the bridge of the node's own address, by which other hosts come. */
+  #readBridges(): string[] {
+    const { kernel, catalog, nodeId } = this.#o
+    const bridges = kernel.containerBridges()
+    if (bridges.length === 0) return []
+    const underlay = deviceWithAddress(kernel.hostFacts(), catalog.nodes.get(nodeId)?.address ?? "")
+    return bridges.filter((name) => name !== underlay)
   }
 
   /** Computes the ports of the services in `changed`, and keeps those of the others. */
@@ -163,7 +177,9 @@ export class Ingress {
       ports: parts.flatMap(({ ports }) => ports),
       nodeAddresses: this.#nodeAddresses,
       ...(this.#limited.length > 0 && { limited: this.#limited }),
-      bridges: [...new Set([EGRESS_BRIDGE_NAME, ...parts.flatMap(({ bridges }) => [...bridges])])].sort(),
+      bridges: [
+        ...new Set([EGRESS_BRIDGE_NAME, ...this.#containerBridges, ...parts.flatMap(({ bridges }) => [...bridges])]),
+      ].sort(),
       isCached: this.#o.isCached(),
     }
     const state = this.transits.length > 0 ? wanted : null

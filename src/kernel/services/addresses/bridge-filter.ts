@@ -1,5 +1,6 @@
 /** Loads br_netfilter, the one module of ovl's that the kernel does not load on demand. */
 import { OvlError, tryOr } from "../../../base/errors.ts"
+import { modulePackages } from "../../../linux/kernel-modules.ts"
 import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
 import { otherNamespaces } from "../../apply/vni-owner.ts"
 import { findProgram } from "../../firewall/iptables.ts"
@@ -50,7 +51,7 @@ function missing(why: string): OvlError {
     "bridge_filter_missing",
     `services, rules and flows need the kernel module br_netfilter: ${why}`,
     {
-      hint: "run `modprobe br_netfilter` on the host, or use a kernel with CONFIG_BRIDGE_NETFILTER",
+      hint: `run \`modprobe br_netfilter\` on the host; if it is not found, ${modulePackages(["br_netfilter"])}`,
     },
   )
 }

@@ -1,0 +1,58 @@
+/** The host's rules as a transaction of nf_tables, for hosts without a working iptables. The chains are the same. Pure. */
+import type { Family } from "../../model/addresses/ip.ts"
+import { type TableName, USER_CHAIN } from "../../model/kernel/firewall.ts"
+import { DELETE_RULE, NEW_CHAIN, type NftChange } from "../../netlink/nfnetlink.ts"
+import * as nft from "../../netlink/nft-rules.ts"
+import { changeOfChain } from "../tables/contents.ts"
+import type { InstalledTable, TableChange } from "./installed-rules.ts"
+import { type FirewallRule, type RulePlace, toNetlink } from "./rule.ts"
+import type { WantedTable } from "./rules.ts"
+
+export interface NativeTable {
+  family: Family
+  /** The table of iptables that it stands for, and its own name. */
+  role: TableName
+  name: string
+}
+
+export interface TableWrite {
+  wanted: WantedTable
+  installed: InstalledTable
+  change: TableChange
+}
+
+/** Empty if nothing is to be written. `setIds` gives numbers that are unique in the transaction. */
+export function nativeChanges(
+  table: NativeTable,
+  { wanted, installed, change }: TableWrite,
+  setIds: () => number,
+): NftChange[] {
+  const chains = [...change.chains, ...(change.createUserChain ? [USER_CHAIN] : [])]
+  if (chains.length + change.hooks.length === 0) return []
+  const missingBases = new Set(change.hooks.map(({ chain }) => chain)).difference(installed.otherChains)
+  const add = (chain: string, rule: FirewallRule, atStart = false): NftChange[] => {
+    const place: RulePlace = { table: table.name, setId: setIds() }
+    const expressions = toNetlink(rule, table.family === 4 ? "ip" : "ip6", place)
+    const sets = [...rule.matches, rule.action].flatMap((part) => part.sets?.(place) ?? [])
+    return [
+      ...sets,
+      { ...nft.newRule(table.name, chain, expressions, rule.comment && `ovl: ${rule.comment}`), atStart },
+    ]
+  }
+  return [
+    nft.newTable(table.name, false),
+    ...[...missingBases].map((chain) => nft.newChain(table.name, baseChain(table, chain))),
+    ...chains.map((chain) => changeOfChain(installed.chains.has(chain) ? DELETE_RULE : NEW_CHAIN, table, chain)),
+    ...change.chains.flatMap((chain) => wanted.chains.get(chain)!.flatMap((rule) => add(chain, rule))),
+    ...change.hooks.flatMap(({ chain, rule, at }) => add(chain, rule, at === "first")),
+  ]
+}
+
+/** With the hook and priority that the chain has in iptables. */
+function baseChain({ role, name: table }: NativeTable, name: string): nft.BaseChain {
+  const hook = name.toLowerCase() as keyof typeof nft.HOOKS
+  const { raw, mangle, filter, dnat, snat } = nft.IP_PRIORITY
+  if (role === "nat") return { name, type: "nat", hook, priority: hook === "postrouting" ? snat : dnat }
+  // `restoreMark` replaces the packet's whole mark, so it comes before the marks of other programs.
+  return { name, hook, priority: { raw, mangle: table === role ? mangle : mangle - 1, filter }[role] }
+}

@@ -1,0 +1,152 @@
+/** A host gains and loses iptables under traffic. The isolation tests themselves run with and without it. */
+import { afterEach, beforeEach, expect, test } from "bun:test"
+import type { DoctorView } from "../../src/model/diagnostics/doctor.ts"
+import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { removeIptables, removeIptablesModules, restoreIptables, useLegacyIptables } from "../support/firewalls.ts"
+import type { TestHost } from "../support/host.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
+import { ask, runMember } from "../support/service-ports.ts"
+import { until } from "../support/wait.ts"
+
+const CHANGEOVER_MS = 60_000
+
+describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a host without iptables", () => {
+  let cluster: TestCluster
+  let node: TestNode
+  let machine: TestHost
+  beforeEach(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1"], start: false })
+    node = cluster.node("n1")
+    machine = node.machine
+  })
+  afterEach(() => cluster.close())
+
+  async function serve(): Promise<void> {
+    await node.serve()
+    node.ovl("network create red")
+    await runMember(node, "a", "--network red -p 8080:80 -p 10001-10400:1-400")
+  }
+
+  const tables = () => (machine.run("nft list tables").match(/(?<=table ip )\S+/g) ?? []).sort().join(" ")
+  const [OWN, SHARED] = ["ovl-filter ovl-nat ovl-raw", "filter nat raw"]
+  const reaches = (address: string) => node.try(`exec a ping -c1 -W0.5 ${address}`).status === 0
+  const finding = (name: string) =>
+    (JSON.parse(node.try("doctor --json").stdout) as DoctorView).checks.find((check) => check.name === name)
+
+  /** Any change of nf_tables makes the daemon compare its rules, which it otherwise does every minute. */
+  function changesOver(to: string, isNative: boolean): Promise<void> {
+    const isDone = () => {
+      machine.run(["nft", "add table inet other; delete table inet other"])
+      return tables() === to && node.status().kernel.firewall === (isNative ? "native" : undefined)
+    }
+    return until(isDone, () => `the rules are in "${to}", not "${tables()}"`, CHANGEOVER_MS)
+  }
+
+  /** Pings every 2 ms. The result is how many of them were answered: all, none, or a count. */
+  function flood(from: TestHost, prefix: string, address: string): () => Promise<string> {
+    const ping = from.start(`${prefix} ping -q -n -i 0.002 ${address}`)
+    return async () => {
+      ping.signal("SIGINT")
+      const [, sent, received] = /(\d+) packets transmitted, (\d+) received/
+        .exec((await ping.ended).stdout)!
+        .map(Number)
+      expect(sent).toBeGreaterThan(10)
+      // The last one may have been on its way.
+      return received === 0 ? "none" : sent! - received! <= 1 ? "all" : `${received} of ${sent}`
+    }
+  }
+
+  test("changes over in every direction, and no packet is lost or leaks", async () => {
+    await serve()
+    cluster.outside.run(`ip route add 172.18.0.0/16 via ${node.address}`)
+    const floods = [
+      flood(machine, "ip netns exec ovl-a", OUTSIDE),
+      flood(machine, "ip netns exec ovl-a", node.address),
+      flood(cluster.outside, "", "172.18.0.2"),
+    ]
+    const steps: [(host: TestHost) => void, string, boolean][] = [
+      [removeIptables, OWN, true],
+      [restoreIptables, SHARED, false],
+      [useLegacyIptables, "", false],
+      [restoreIptables, SHARED, false],
+    ]
+    for (const [change, to, isNative] of steps) {
+      change(machine)
+      await changesOver(to, isNative)
+      for (const port of [8080, 10_080]) expect(ask({ machine: cluster.outside }, node.address, port)).toStartWith("a ")
+    }
+    await until(() => !machine.run("iptables-legacy-save").includes("OVL-"), "iptables-legacy is left")
+    expect(await Promise.all(floods.map((end) => end()))).toEqual(["all", "none", "none"])
+    expect(node.status().health).toBe("ok")
+  })
+
+  test("works from the start, passes doctor, keeps its rules over a restart, and leaves nothing", async () => {
+    removeIptables(machine)
+    await serve()
+    expect([tables(), reaches(OUTSIDE), reaches(node.address)]).toEqual([OWN, true, false])
+    expect(node.ovl("status")).toMatch(/^firewall +native rules/m)
+    const { checks } = JSON.parse(node.ovl("doctor --json")) as DoctorView
+    expect(checks.filter(({ name, level }) => /^(kernel|iptables|firewall)/.test(name) && level !== "ok")).toEqual([])
+    const ruleset = () => machine.run("nft --handle list table ip ovl-filter")
+    const before = ruleset()
+    await node.stop()
+    await node.serve()
+    expect([ruleset(), node.status().kernel.repairs]).toEqual([before, 0])
+    machine.run("nft flush ruleset")
+    await until(() => reaches(OUTSIDE) && !reaches(node.address), "a flush is repaired")
+    node.ovl("down --all")
+    expect(machine.run("nft list ruleset")).toBe("")
+  })
+
+  test("without the modules of iptables it works too, doctor names their packages, and it returns with them", async () => {
+    removeIptablesModules(machine)
+    await serve()
+    expect([tables(), reaches(OUTSIDE), node.status().health]).toEqual([OWN, true, "ok"])
+    const comments = finding("kernel: iptables comments")
+    expect(comments?.level).toBe("warning")
+    expect(comments?.hint).toMatch(
+      /xt_comment: on Debian linux-image-.*Ubuntu linux-modules-.*RHEL kernel-modules-extra-/,
+    )
+    await node.stop()
+    await node.serve()
+    expect([tables(), node.status().kernel.firewall]).toEqual([OWN, "native"])
+    restoreIptables(machine)
+    await changesOver(SHARED, false)
+  })
+
+  test("the administrator's rules and policy stay in effect when iptables goes", async () => {
+    await serve()
+    machine.sh(`iptables -P FORWARD DROP; iptables -A OVL-USER -d ${node.address} -j ACCEPT`)
+    removeIptables(machine)
+    await changesOver(SHARED, true)
+    await until(() => !machine.run("nft list ruleset").includes("xt "), "no rule needs iptables")
+    expect([reaches(OUTSIDE), reaches(node.address), reaches("172.18.0.1")]).toEqual([true, true, false])
+    restoreIptables(machine)
+    await changesOver(SHARED, false)
+    await until(() => machine.try("iptables -S").stdout.includes("-j OVL-FORWARD"), "iptables lists the rules again")
+  })
+
+  test("the administrator's native rules stay in effect when iptables comes, until they are moved", async () => {
+    removeIptables(machine)
+    await serve()
+    machine.run(`nft add rule ip ovl-filter OVL-USER ip daddr ${OUTSIDE} drop`)
+    restoreIptables(machine)
+    await node.stop()
+    await node.serve()
+    expect([tables(), reaches(OUTSIDE)]).toEqual([OWN, false])
+    const { level, hint } = finding("iptables")!
+    expect(level).toBe("warning")
+    machine.sh(`iptables -N OVL-USER; iptables -A OVL-USER -d ${OUTSIDE} -j DROP; ${hint.split("then: ")[1]}`)
+    await changesOver(SHARED, false)
+    expect(reaches(OUTSIDE)).toBe(false)
+  })
+
+  test("rules of a removed iptables-legacy cannot be changed, which is reported", async () => {
+    useLegacyIptables(machine)
+    await serve()
+    removeIptables(machine)
+    const problems = () => node.status().problems.map(({ message }) => message)
+    await until(() => problems().some((each) => each.includes("no longer installed")), "it is reported", CHANGEOVER_MS)
+    expect([node.status().health, reaches(OUTSIDE), reaches(node.address)]).toEqual(["degraded", true, false])
+  })
+})
