@@ -29,6 +29,8 @@ import { systemClock as clock, systemRandom as random } from "../linux/system-cl
 import { canonicalIp } from "../model/addresses/ip.ts"
 import { servesFamily } from "../model/node-addresses.ts"
 import { cniRoute } from "../plugins/cni/commands.ts"
+import { compiledProgram } from "../linux/self-command.ts"
+import { pluginLinks } from "../plugins/containers/plugin-links.ts"
 import { INTEGRATIONS, PODMAN_FILES } from "../plugins/containers/integrations.ts"
 import { isInstalled, startNetworkFilesSync } from "../plugins/containers/network-files.ts"
 import { OptionWarnings } from "../plugins/containers/options/option-warnings.ts"
@@ -98,6 +100,7 @@ function addComponents(parts: Parts): NodeApi {
     labPage,
     restoreWarnings: server && restoreWarnings(server.store, clock),
     removedNodes: server && disconnectRemovedNodes(server, agent),
+    pluginLinks: isLabHost ? null : pluginLinks(INTEGRATIONS, compiledProgram(), log),
     networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
     docker: startDockerPlugin({ ...plugins, socket: docker }),
     podman: new MixedNetworks(podman),

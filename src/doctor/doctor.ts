@@ -1,6 +1,7 @@
 /** `ovl doctor`: runs all checks in the order of the output. */
 import type { DoctorCheck, DoctorView } from "../model/diagnostics/doctor.ts"
 import { type Check, runCheck } from "./check.ts"
+import { bootOrder } from "./checks/boot-order.ts"
 import { clock, daemon, jumboFrames, tunnel } from "./checks/cluster.ts"
 import { paths } from "./checks/paths.ts"
 import { cniRuntimes, containerRuntimes, docker } from "./checks/container-runtimes.ts"
@@ -39,6 +40,7 @@ const CHECKS: readonly Check[] = [
   docker,
   containerRuntimes,
   cniRuntimes,
+  bootOrder,
 ]
 
 export interface DoctorOptions extends DoctorContextOptions {

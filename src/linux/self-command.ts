@@ -1,4 +1,4 @@
-import { readlinkSync } from "node:fs"
+import { existsSync, readlinkSync } from "node:fs"
 import { tryOr } from "../base/errors.ts"
 
 /**
@@ -6,8 +6,15 @@ import { tryOr } from "../base/errors.ts"
  * with `cwd: "/"`: Bun refuses to start in a directory that was deleted.
  */
 export function selfCommand(args: string[]): string[] {
-  const compiled = Bun.main.startsWith("/$bunfs/")
-  return compiled ? [process.execPath, ...args] : [process.execPath, Bun.main, ...args]
+  const compiled = compiledProgram()
+  if (compiled === null) return [process.execPath, Bun.main, ...args]
+  // A deleted executable, as of a removed package, can still be started while this process runs.
+  return [existsSync(compiled) ? compiled : `/proc/${process.pid}/exe`, ...args]
+}
+
+/** Path of the executable at its start; null if ovl runs from its sources. */
+export function compiledProgram(): string | null {
+  return Bun.main.startsWith("/$bunfs/") ? process.execPath : null
 }
 
 /** False once the executable was replaced, moved or deleted: `selfCommand` may then start another version (proc_pid_exe(5)). */

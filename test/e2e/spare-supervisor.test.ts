@@ -1,6 +1,6 @@
 /** The supervisor that the daemon starts ahead for the next `ovl run -d` with a command. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { copyFileSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
+import { chmodSync, copyFileSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
@@ -81,7 +81,12 @@ describeAsRoot("a spare supervisor", () => {
     writeFileSync(`${installed}.new`, "#!/bin/sh\necho out of memory >&2\n", { mode: 0o755 })
     renameSync(`${installed}.new`, installed)
     expect(failure()).toContain("the supervisor did not start the command: out of memory\n")
+    chmodSync(installed, 0o644)
+    expect(failure()).toMatch(/did not start the command: .*permission denied/i)
+  })
+
+  test("after the executable was deleted, a run starts the daemon's own", () => {
     rmSync(installed)
-    expect(failure()).toMatch(/did not start the command: .*no such file/i)
+    expect(node.try("run -d --network red --name deleted -- sleep 1000").status).toBe(0)
   })
 })

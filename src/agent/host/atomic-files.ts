@@ -8,6 +8,7 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  symlinkSync,
   writeSync,
 } from "node:fs"
 import { dirname } from "node:path"
@@ -43,6 +44,17 @@ export function writeFileAtomic(
     fsyncSync(dir)
   } finally {
     closeSync(dir)
+  }
+}
+
+/** Creates a symbolic link, or replaces what is at `path` by one. Throws the system's error. */
+export function writeLinkAtomic(path: string, target: string): void {
+  const temporaryPath = `${path}.${process.pid}.new`
+  try {
+    symlinkSync(target, temporaryPath)
+    renameSync(temporaryPath, path)
+  } finally {
+    rmSync(temporaryPath, { force: true })
   }
 }
 

@@ -50,6 +50,14 @@ export const CONTAINER_CODES = {
     causes: "The kernel lacks nft_nat, or the container uses port 61053 or a table named ovl_dns.",
     remedy: "Remove the cause, then restart the container.",
   },
+  plugin_link_dangling: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "The link by which Podman or a CNI runtime finds ovl leads nowhere, so their containers get no network of ovl.",
+    causes: "The executable was moved or removed while the daemon was running, or the link's directory is read-only.",
+    remedy: "Run `ovl install podman` or `ovl install cni`, as the hint says.",
+  },
   container_option_unsupported: {
     kinds: ["invalid"],
     means: "A runtime asks for something that ovl does not have, such as a published SCTP port.",

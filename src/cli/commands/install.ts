@@ -57,7 +57,7 @@ export const install = defineCommand({
   task: "Nodes",
   summary: "Install this program as a systemd service and start it",
   details:
-    "Copies the program, writes a unit that runs `serve` or `join` with the options given here, configures systemd-networkd, udev and NetworkManager to ignore ovl's interfaces, and writes a configuration file if there is none. Files written or changed by others are kept and listed. Run again, it repairs or upgrades the installation; without arguments it keeps those of the last time. Where the Debian package is installed, the service runs its /usr/bin/ovl, and no program is copied unless --prefix is given. `ovl uninstall` reverts it. The token of a first join is stored in a file that only root can read, until the node has joined. On a host without systemd, everything else is installed.",
+    "Copies the program, writes a unit that runs `serve` or `join` with the options given here, configures systemd-networkd, udev and NetworkManager to ignore ovl's interfaces, orders managers of containers and guests after the service, and writes a configuration file if there is none. Files written or changed by others are kept and listed. Run again, it repairs or upgrades the installation; without arguments it keeps those of the last time. Where the deb or the rpm is installed, the service runs its /usr/bin/ovl, and no program is copied unless --prefix is given. `ovl uninstall` reverts it. The token of a first join is stored in a file that only root can read, until the node has joined. On a host without systemd, everything else is installed.",
   examples: [
     { what: "The first host", line: "sudo ovl install serve --advertise 192.168.1.51" },
     {

@@ -6,13 +6,14 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  readlinkSync,
   rmSync,
   statSync,
   symlinkSync,
   writeFileSync,
 } from "node:fs"
 import { tmpdir } from "node:os"
-import { join } from "node:path"
+import { dirname, join } from "node:path"
 import { disableOwnUnit, systemdOf } from "./systemd.ts"
 import { isPackageInstalled } from "./installed-files.ts"
 import { type InstallOptions, install } from "./install.ts"
@@ -68,6 +69,7 @@ const FILES = [
   "/etc/systemd/network/05-ovl.network",
   "/etc/systemd/network/05-ovl.link",
   "/etc/NetworkManager/conf.d/ovl.conf",
+  "/etc/systemd/system-generators/ovl-order",
   "/etc/systemd/system/ovl.service",
 ]
 const all = (action: string) => FILES.map((path) => `${action} ${path}`)
@@ -78,8 +80,8 @@ test("installs all files once, and removes them with the directories it created"
   expect(await put({ dryRun: true })).toEqual(all("would add"))
   expect(everything()).toEqual(before)
   expect(await put()).toEqual(all("added"))
-  const modes = [FILES[0]!, FILES[5]!].map((path) => (statSync(at(path)).mode & 0o777).toString(8))
-  expect(modes).toEqual(["755", "644"])
+  const modes = [FILES[0]!, FILES[5]!, FILES[6]!].map((path) => (statSync(at(path)).mode & 0o777).toString(8))
+  expect(modes).toEqual(["755", "755", "644"])
   expect(await put()).toEqual(all("unchanged"))
   const gone = [...all("removed"), "removed /etc/ovl/installed.json"]
   expect(await takeBack({ dryRun: true })).toEqual(gone.map((each) => each.replace("removed", "would remove")))
@@ -94,7 +96,7 @@ test("an upgrade replaces unchanged files, and an ovl program that was copied by
   expect(await put()).toContain("replaced /usr/local/bin/ovl")
   expect(await put({ program: program("2"), start: ["serve", "--http=off"] })).toEqual([
     "replaced /usr/local/bin/ovl",
-    ...all("unchanged").slice(1, 5),
+    ...all("unchanged").slice(1, 6),
     "replaced /etc/systemd/system/ovl.service",
   ])
   expect(readFileSync(at("/usr/local/bin/ovl"))).toEqual(program("2"))
@@ -111,7 +113,7 @@ test("foreign and changed files are kept and listed; --force replaces them, exce
   expect(await put()).toEqual([
     "kept /usr/local/bin/ovl (changed, or not written by ovl)",
     "kept /etc/ovl/config.yaml (it is yours)",
-    ...all("added").slice(2, 5),
+    ...all("added").slice(2, 6),
     "kept /etc/systemd/system/ovl.service (not a regular file)",
   ])
   writeFileSync(at("/etc/systemd/network/05-ovl.link"), "[Match]\n")
@@ -120,6 +122,7 @@ test("foreign and changed files are kept and listed; --force replaces them, exce
     "removed /etc/systemd/network/05-ovl.network",
     "kept /etc/systemd/network/05-ovl.link (changed since it was installed)",
     "removed /etc/NetworkManager/conf.d/ovl.conf",
+    "removed /etc/systemd/system-generators/ovl-order",
     "removed /etc/ovl/installed.json",
   ])
   expect(readFileSync(at("/etc/ovl/config.yaml"), "utf8")).toBe("name: mine\n")
@@ -129,6 +132,7 @@ test("foreign and changed files are kept and listed; --force replaces them, exce
     "added /etc/systemd/network/05-ovl.network",
     "replaced /etc/systemd/network/05-ovl.link",
     "added /etc/NetworkManager/conf.d/ovl.conf",
+    "added /etc/systemd/system-generators/ovl-order",
     "replaced /etc/systemd/system/ovl.service",
   ])
 })
@@ -217,6 +221,7 @@ test("with the Debian package, its program is used and what was copied before is
     "removed /etc/systemd/network/05-ovl.network",
     "removed /etc/systemd/network/05-ovl.link",
     "removed /etc/NetworkManager/conf.d/ovl.conf",
+    "removed /etc/systemd/system-generators/ovl-order",
   ])
   expect(readFileSync(at("/etc/systemd/system/ovl.service"), "utf8")).toContain("\nExecStart=/usr/bin/ovl serve\n")
   mkdirSync(at("/usr/bin"), { recursive: true })
@@ -228,6 +233,40 @@ test("with the Debian package, its program is used and what was copied before is
   ])
   expect(existsSync(at("/usr/bin/ovl"))).toBe(true)
 })
+
+const LINKS = ["/opt/cni/bin/ovl", "/usr/local/libexec/netavark/ovl"]
+
+test.each([
+  ["the package", { program: null }, "/usr/bin/ovl"],
+  ["another prefix", { prefix: "/opt/ovl" }, "/opt/ovl/bin/ovl"],
+])("the links of container runtimes follow the program to %s", async (_place, move, target) => {
+  await put()
+  for (const link of LINKS) {
+    mkdirSync(dirname(at(link)), { recursive: true })
+    symlinkSync("/usr/local/bin/ovl", at(link))
+  }
+  const targets = () => LINKS.map((link) => readlinkSync(at(link)))
+  expect(await put({ ...move, dryRun: true })).toContain(`would replace ${LINKS[0]}`)
+  expect(targets()).toEqual(["/usr/local/bin/ovl", "/usr/local/bin/ovl"])
+  expect(await put(move)).toContain("removed /usr/local/bin/ovl")
+  expect(targets()).toEqual([target, target])
+})
+
+test.each(["/etc/systemd/system/ovl.service", "/etc/systemd/system/ovl.service.d/override.conf"])(
+  "the former path of the program is a link while the administrator's %s names it",
+  async (file) => {
+    await put()
+    mkdirSync(dirname(at(file)), { recursive: true })
+    writeFileSync(at(file), "[Service]\nExecStart=/usr/local/bin/ovl serve --http=off\n")
+    expect(await put({ program: null })).toContain("replaced /usr/local/bin/ovl")
+    expect(readlinkSync(at("/usr/local/bin/ovl"))).toBe("/usr/bin/ovl")
+    expect(await put({ program: null })).toContain("unchanged /usr/local/bin/ovl")
+    expect(await takeBack({ dryRun: true })).toContain("would remove /usr/local/bin/ovl")
+    expect(await put({ dryRun: true })).toContain("would replace /usr/local/bin/ovl")
+    rmSync(at(file))
+    expect(await put({ program: null })).toContain("removed /usr/local/bin/ovl")
+  },
+)
 
 test("the package counts as installed if dpkg lists its program and the program is there", () => {
   expect(isPackageInstalled(root)).toBe(false)

@@ -2,16 +2,23 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
+import { UNIT_NAME } from "../../agent/host/unit-names.ts"
 import { OvlError } from "../../base/errors.ts"
+import { compiledProgram } from "../../linux/self-command.ts"
+import { isStillUsed } from "./former-programs.ts"
+import { relinkIntegrations } from "./integrations.ts"
+import { GENERATOR_PATH, generatorText } from "./order-generator.ts"
 import { MANIFEST_PATH, type Manifest, readManifest, writeManifest } from "./manifest.ts"
 import {
   type FileOutcome,
   type FileToInstall,
   type InstallAction,
   installFile,
+  isProgramPath,
   PACKAGED_PROGRAM,
   planFiles,
   planRemoval,
+  programLink,
   recordOf,
   type RemoveAction,
   removeFiles,
@@ -29,7 +36,6 @@ import {
   networkdText,
   networkManagerText,
   RESTART_NEEDED_PATH,
-  UNIT_NAME,
   UNIT_PATH,
   unitText,
 } from "./unit-files.ts"
@@ -39,7 +45,7 @@ export interface InstallOptions {
   /** Prepended to every path; empty for this host. With a root, systemd is not called. */
   root: string
   prefix: string
-  /** The program to install; null uses that of the Debian package, which has the network settings too. */
+  /** The program to install; null uses that of the package, which has the network settings and the generator too. */
   program: Uint8Array | null
   /** Arguments of the program in the unit. */
   start: readonly string[]
@@ -67,11 +73,15 @@ export interface Installed {
 /** Idempotent. Errors: install_record_corrupt, service_failed, and those of the files. */
 export async function install(options: InstallOptions): Promise<Installed> {
   const { root, force, dryRun, systemd } = options
-  const files = filesOf(options)
   const known = readManifest(root)
+  const program = options.program === null ? PACKAGED_PROGRAM : programPath(options.prefix)
+  const files = [...filesOf(options), ...(await linksFromFormerPaths(options, program, known))]
   const plan = planFiles(root, files, { known, force })
   const obsolete = planObsolete(root, files, known)
-  const all = [...plan, ...obsolete]
+  // A kept file at the program's path is not ovl.
+  const isKept = plan.some(({ path, action }) => path === program && action === "kept")
+  const relink = (dryRun: boolean) => (isKept ? [] : relinkIntegrations(program, { root, dryRun }))
+  const all = [...plan, ...relink(true), ...obsolete]
   const onMachine = root === ""
   const notices: string[] = []
   if (dryRun) return { files: all, service: onMachine ? expectedState(options) : "staged", notices }
@@ -81,11 +91,29 @@ export async function install(options: InstallOptions): Promise<Installed> {
   if (onMachine && systemd.runs) noteRestart(options, changed)
   removeFiles(root, obsolete)
   writeAndRecord(options, files, plan, withoutFiles(known, obsolete))
+  relink(false)
   if (!onMachine) return { files: all, service: "staged", notices }
   if (!systemd.runs) return { files: all, service: "no systemd", notices }
   for (const unit of await reloadServices(systemd, changed)) notices.push(`${unit} could not be reloaded`)
   const service = await startService(options, notices)
   return { files: all, service, notices }
+}
+
+async function linksFromFormerPaths(
+  options: InstallOptions,
+  program: string,
+  known: Manifest | null,
+): Promise<FileToInstall[]> {
+  const { root, force, systemd, startNow } = options
+  const former = (known?.files ?? []).filter(
+    ({ path }) => isProgramPath(path) && path !== program && path !== PACKAGED_PROGRAM,
+  )
+  if (former.length === 0) return []
+  const unit = filesOf(options).filter(({ path }) => path === UNIT_PATH)
+  const keepsUnit = planFiles(root, unit, { known, force })[0]!.action === "kept"
+  const restarts = root === "" && systemd.runs && startNow && (await isActive(systemd))
+  const users = { root, keepsUnit, restartedDaemon: restarts ? options.runningDaemon() : null }
+  return former.flatMap(({ path }) => (isStillUsed(path, users) ? programLink(path, program) : []))
 }
 
 /** Call before the files change: if this run is interrupted, the next one finds them unchanged. */
@@ -157,6 +185,7 @@ function filesOf({ prefix, program, start }: InstallOptions): FileToInstall[] {
     text(NETWORKD_PATH, networkdText()),
     text(LINK_PATH, linkText()),
     text(NETWORK_MANAGER_PATH, networkManagerText()),
+    text(GENERATOR_PATH, generatorText(), { mode: 0o755 }),
     text(UNIT_PATH, unitText(installedProgram, start)),
   ]
 }
@@ -215,7 +244,7 @@ async function runChecked(systemd: Systemd, ...words: string[]): Promise<void> {
 
 /** Works even if the program's file has been replaced since its start. Errors: install_from_source. */
 export function ownProgram(): Uint8Array {
-  if (Bun.main.startsWith("/$bunfs/")) return readFileSync("/proc/self/exe")
+  if (compiledProgram() !== null) return readFileSync("/proc/self/exe")
   throw new OvlError("install_from_source", "cannot install: ovl runs from its sources, not as an executable", {
     hint: "run make build, then dist/ovl install",
   })

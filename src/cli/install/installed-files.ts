@@ -3,13 +3,14 @@
  * is itself an ovl program.
  */
 import { createHash } from "node:crypto"
-import { chmodSync, existsSync, lstatSync, mkdirSync, readFileSync, rmdirSync, rmSync } from "node:fs"
+import { chmodSync, existsSync, lstatSync, mkdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from "node:fs"
 import { dirname, join } from "node:path"
-import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
+import { readTextIfExists, writeFileAtomic, writeLinkAtomic } from "../../agent/host/atomic-files.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { Manifest } from "./manifest.ts"
+import { PACKAGE_HEAD, PACKAGED_UNIT } from "./unit-files.ts"
 
 export interface FileToInstall {
   path: string
@@ -19,6 +20,22 @@ export interface FileToInstall {
   once?: boolean
   /** An executable: any version of ovl may be replaced. */
   program?: boolean
+  /** Makes it a symbolic link. */
+  target?: string
+}
+
+export function isProgramPath(path: string): boolean {
+  return path.endsWith("/bin/ovl")
+}
+
+/** A link from one path of the program to another. */
+export function programLink(path: string, target: string): FileToInstall {
+  return { path, content: linkContent(target), mode: 0o777, program: true, target }
+}
+
+/** Stands for a link in comparisons and in the record. */
+function linkContent(target: string): Buffer {
+  return Buffer.from(`link to ${target}`)
 }
 
 export type InstallAction = "added" | "replaced" | "unchanged" | "kept"
@@ -52,11 +69,19 @@ export function planFiles(
 }
 
 /** Carries out the planned action for one file. Returns the directories that it created, outermost first. */
-export function installFile(root: string, { path, content, mode }: FileToInstall, action: InstallAction): string[] {
+export function installFile(
+  root: string,
+  { path, content, mode, target }: FileToInstall,
+  action: InstallAction,
+): string[] {
   if (action === "kept") return []
   const fullPath = join(root, path)
   return writing(fullPath, () => {
     const created = action === "unchanged" ? [] : makeDirectories(root, dirname(path))
+    if (target !== undefined) {
+      writeLinkAtomic(fullPath, target)
+      return created
+    }
     if (action !== "unchanged") writeFileAtomic(fullPath, content, mode)
     // The umask may have removed bits of the mode.
     chmodSync(fullPath, mode)
@@ -132,9 +157,14 @@ function makeDirectories(root: string, path: string): string[] {
   return missing
 }
 
-/** `special`: not a regular file, such as the link to /dev/null that masks a unit. */
+/** `special`: neither a regular file nor a link to the program, such as the link to /dev/null that masks a unit. */
 function read(fullPath: string): Buffer | "nothing" | "special" {
-  const content = () => (lstatSync(fullPath).isFile() ? readFileSync(fullPath) : "special")
+  const content = () => {
+    const entry = lstatSync(fullPath)
+    if (entry.isFile()) return readFileSync(fullPath)
+    const target = entry.isSymbolicLink() ? readlinkSync(fullPath) : ""
+    return isProgramPath(target) ? linkContent(target) : "special"
+  }
   return nullOnErrno(["ENOENT", "ENOTDIR"], content) ?? "nothing"
 }
 
@@ -151,15 +181,16 @@ function sha256(content: Uint8Array): string {
   return createHash("sha256").update(content).digest("hex")
 }
 
-// The program and files that ovl's Debian package provides. `ovl install` uses them, and neither copies nor removes them.
+// The program and files that ovl's deb and rpm provide. `ovl install` uses them, and neither copies nor removes them.
 
 export const PACKAGED_PROGRAM = "/usr/bin/ovl"
 
 /** dpkg's list of the package's files; without `Multi-Arch: same` its name has no architecture. */
 const FILE_LIST = "/var/lib/dpkg/info/ovl.list"
 
-/** Whether the package is installed below `root`. */
+/** Whether a package is installed below `root`. rpm's database needs its program, so the package's unit stands for it. */
 export function isPackageInstalled(root: string): boolean {
   const files = tryOr("", () => readFileSync(join(root, FILE_LIST), "utf8")).split("\n")
-  return files.includes(PACKAGED_PROGRAM) && existsSync(join(root, PACKAGED_PROGRAM))
+  const hasUnit = readTextIfExists(join(root, PACKAGED_UNIT))?.startsWith(PACKAGE_HEAD) ?? false
+  return (files.includes(PACKAGED_PROGRAM) || hasUnit) && existsSync(join(root, PACKAGED_PROGRAM))
 }

@@ -1,6 +1,7 @@
 /** `ovl install cni|podman` and its reversal: the link by which a runtime finds ovl, and a file for each network. */
-import { lstatSync, mkdirSync, readlinkSync, rmSync, symlinkSync } from "node:fs"
+import { lstatSync, mkdirSync, readlinkSync, rmSync } from "node:fs"
 import { dirname, join } from "node:path"
+import { writeLinkAtomic } from "../../agent/host/atomic-files.ts"
 import { OvlError } from "../../base/errors.ts"
 import { INTEGRATIONS } from "../../plugins/containers/integrations.ts"
 import {
@@ -37,6 +38,20 @@ export function installIntegration(
   })
 }
 
+/** Points the links of the installed integrations to `program`. Errors: file_unwritable. */
+export function relinkIntegrations(
+  program: string,
+  options: Pick<IntegrationOptions, "root" | "dryRun">,
+): ChangedFile[] {
+  return INTEGRATIONS.filter((files) => isLinked(files, options.root)).flatMap((files) =>
+    linkTo(files, program, options),
+  )
+}
+
+function isLinked({ link }: NetworkFiles, root: string): boolean {
+  return lstatSync(join(root, link), { throwIfNoEntry: false })?.isSymbolicLink() ?? false
+}
+
 function linkTo(
   { link }: NetworkFiles,
   program: string,
@@ -52,8 +67,7 @@ function linkTo(
   if (!dryRun)
     writing(place, () => {
       mkdirSync(dirname(place), { recursive: true })
-      rmSync(place, { force: true })
-      symlinkSync(program, place)
+      writeLinkAtomic(place, program)
     })
   return [{ path: link, action: present ? "replaced" : "added", why: null }]
 }
@@ -64,7 +78,7 @@ export function uninstallIntegration(
   { root, dryRun }: Pick<IntegrationOptions, "root" | "dryRun">,
 ): ChangedFile[] {
   const place = join(root, files.link)
-  const isLink = lstatSync(place, { throwIfNoEntry: false })?.isSymbolicLink() ?? false
+  const isLink = isLinked(files, root)
   // The link first: while it exists, the daemon writes the files again.
   if (isLink && !dryRun) writing(place, () => rmSync(place, { force: true }))
   const removed: ChangedFile[] = isLink ? [{ path: files.link, action: "removed", why: null }] : []

@@ -1,5 +1,5 @@
 /** `ovl install cni|podman` and `ovl uninstall cni|podman`. */
-import { existsSync } from "node:fs"
+import { lstatSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { ALL_TENANTS } from "../../model/name-rule.ts"
@@ -8,6 +8,7 @@ import { needsCni, networkBackend, podmanVersion } from "../../plugins/podman/ve
 import type { Context } from "../context.ts"
 import { requireRoot } from "../preconditions.ts"
 import { fileLines, rootOf } from "./file-lines.ts"
+import { isPackageInstalled, isProgramPath, PACKAGED_PROGRAM } from "./installed-files.ts"
 import { installIntegration, integrationFor, uninstallIntegration } from "./integrations.ts"
 import { readManifest } from "./manifest.ts"
 
@@ -73,6 +74,8 @@ async function networksOrNull(context: RuntimeContext) {
 
 /** The installed program, so that the link survives an upgrade; otherwise the running one. */
 function programPath(root: string): string {
-  const installed = readManifest(root)?.files.find(({ path }) => path.endsWith("/bin/ovl"))?.path
-  return installed !== undefined && existsSync(join(root, installed)) ? installed : process.execPath
+  const isCopy = (path: string) =>
+    isProgramPath(path) && lstatSync(join(root, path), { throwIfNoEntry: false })?.isFile()
+  const copy = readManifest(root)?.files.findLast(({ path }) => isCopy(path))?.path
+  return copy ?? (isPackageInstalled(root) ? PACKAGED_PROGRAM : process.execPath)
 }

@@ -2,6 +2,7 @@
 import { existsSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { whileGoingDown } from "../../agent/host/run-dir.ts"
+import { UNIT_NAME } from "../../agent/host/unit-names.ts"
 import type { ChangedFile } from "../../plugins/containers/network-files.ts"
 import { uninstallAllIntegrations } from "./integrations.ts"
 import {
@@ -15,7 +16,7 @@ import {
 } from "./installed-files.ts"
 import { type Manifest, MANIFEST_PATH, readManifest, removeManifest } from "./manifest.ts"
 import { isActive, type Systemd, reloadServices } from "./systemd.ts"
-import { JOIN_TOKEN_PATH, RESTART_NEEDED_PATH, UNIT_NAME } from "./unit-files.ts"
+import { JOIN_TOKEN_PATH, RESTART_NEEDED_PATH } from "./unit-files.ts"
 
 export interface UninstallOptions {
   root: string
@@ -69,7 +70,7 @@ export async function uninstall(options: UninstallOptions): Promise<Uninstalled>
   return answer
 }
 
-/** `ovl install --prefix /usr` of version 0.1.0 recorded the program of the Debian package, which only dpkg removes. */
+/** `ovl install --prefix /usr` of version 0.1.0 recorded the program of the package, which only its package manager removes. */
 function withoutPackage(root: string, manifest: Manifest): Manifest {
   if (!isPackageInstalled(root)) return manifest
   return { ...manifest, files: manifest.files.filter(({ path }) => path !== PACKAGED_PROGRAM) }

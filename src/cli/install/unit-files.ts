@@ -7,14 +7,15 @@
  * namespaces, which these programs do not manage. The patterns are as narrow as each program's syntax allows, so that they
  * match no other device.
  */
+import { UNIT_NAME } from "../../agent/host/unit-names.ts"
 import { EGRESS_BRIDGE_NAME, egressDevice } from "../../model/kernel/dataplane.ts"
 import { guestVethName, TAP_ALTNAME_PREFIX } from "../../model/guest.ts"
 import { MEMBER_DEVICE_PREFIX } from "../../model/host-member.ts"
 import { TRANSIT_DEVICE_PREFIX, TRANSITS } from "../../model/services/transit.ts"
 import { STANDBY_DEVICE, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 
-export const UNIT_NAME = "ovl.service"
 export const UNIT_PATH = `/etc/systemd/system/${UNIT_NAME}`
+export const PACKAGED_UNIT = `/usr/lib/systemd/system/${UNIT_NAME}`
 export const NETWORKD_PATH = "/etc/systemd/network/05-ovl.network"
 export const LINK_PATH = "/etc/systemd/network/05-ovl.link"
 export const NETWORK_MANAGER_PATH = "/etc/NetworkManager/conf.d/ovl.conf"
@@ -24,10 +25,10 @@ export const JOIN_TOKEN_PATH = "/etc/ovl/join-token"
 /** Exists from a change of the program or the unit until `install` has restarted the service. */
 export const RESTART_NEEDED_PATH = "/run/ovl-restart-needed"
 
-const HEAD = "# Written by `ovl install`, removed by `ovl uninstall`. Both leave a changed file alone."
+export const HEAD = "# Written by `ovl install`, removed by `ovl uninstall`. Both leave a changed file alone."
 
-/** First line of the same files in the Debian package. */
-export const PACKAGE_HEAD = "# Part of the Debian package ovl. A file of the same name below /etc overrides it."
+/** First line of the same files in the packages. */
+export const PACKAGE_HEAD = "# Part of the package ovl. A file of the same name below /etc overrides it."
 
 /** `start` has the program's arguments: `serve --advertise 192.168.1.51`. */
 export function unitText(program: string, start: readonly string[], head = HEAD): string {
@@ -40,7 +41,7 @@ ConditionFileIsExecutable=${program.replaceAll("%", "%%")}
 Wants=network-online.target
 # Firewalls that replace all rules at their start come first. Otherwise ovl's rules would be missing for two seconds.
 After=network-online.target nftables.service netfilter-persistent.service firewalld.service
-# Containers that Docker starts can then use ovl's networks.
+# Containers that Docker starts can then use ovl's networks. The generator ovl-order adds the other managers.
 Before=docker.service
 
 [Service]

@@ -1,0 +1,21 @@
+/** Checks that systemd starts managers of containers and guests after ovl. Reports nothing unless the service is enabled. */
+import { existsSync } from "node:fs"
+import { readTextIfExists } from "../../agent/host/atomic-files.ts"
+import { ORDER_DROP_IN, UNIT_NAME } from "../../agent/host/unit-names.ts"
+import { type Check, ok, warning } from "../check.ts"
+
+export const bootOrder: Check = {
+  name: "boot order",
+  run() {
+    const isEnabled = existsSync(`/etc/systemd/system/multi-user.target.wants/${UNIT_NAME}`)
+    if (!isEnabled || !existsSync("/run/systemd/system")) return []
+    if (readTextIfExists(`/run/systemd/generator/${ORDER_DROP_IN}`)?.includes("Before="))
+      return [ok("managers of containers and guests start after ovl; `systemctl cat ovl` lists them")]
+    return [
+      warning(
+        "only Docker starts after ovl: other containers and guests may find no network at a boot",
+        "run `ovl install`, which adds the generator ovl-order and keeps the service's options",
+      ),
+    ]
+  },
+}

@@ -1,0 +1,32 @@
+/** The links by which container runtimes find ovl. One dangles after the program has moved, as into a package. */
+import { existsSync } from "node:fs"
+import type { Component } from "../../agent/components.ts"
+import { writeLinkAtomic } from "../../agent/host/atomic-files.ts"
+import { messageOf } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
+import { isInstalled, type NetworkFiles } from "./network-files.ts"
+
+/** Points dangling links to `program` at the start, and reports those that dangle later. Null repairs nothing. */
+export function pluginLinks(integrations: readonly NetworkFiles[], program: string | null, log: Log): Component {
+  const dangling = () => integrations.filter((files) => isInstalled(files) && !existsSync(files.link))
+  return {
+    start() {
+      if (program === null) return
+      for (const { link } of dangling()) {
+        try {
+          writeLinkAtomic(link, program)
+          log.info("plugin link repaired", { link, program })
+        } catch (error) {
+          log.warn("cannot repair plugin link", { link, why: messageOf(error) })
+        }
+      }
+    },
+    problems: () =>
+      dangling().map(({ runtime, link }) => ({
+        code: "plugin_link_dangling",
+        level: "warning",
+        message: `${link} points to a program that does not exist: containers cannot start on ovl's networks`,
+        hint: `ovl install ${runtime}`,
+      })),
+  }
+}
