@@ -33,7 +33,7 @@ help:
 	@echo "make reference      write docs/reference from the tables of commands, codes and events"
 	@echo "make build          build dist/ovl, a single executable"
 	@echo "make install        install dist/ovl to PREFIX/bin (default /usr/local), below DESTDIR (root)"
-	@echo "make dist           build packages in dist: Debian, npm, tarball; ARGS='--only x64'"
+	@echo "make dist           build packages in dist: deb, rpm, npm, tarball; ARGS='--only x64'"
 	@echo "make clean          remove build products, labs and processes"
 	@echo "make install-deps   only install missing packages"
 
@@ -52,6 +52,7 @@ install: build
 	$(if $(DESTDIR),,@echo "next: ovl install serve, or ovl install join SERVER --token-file FILE: as a service of systemd")
 
 dist: build
+	@$(INSTALL) dist
 	@$(BUN) scripts/dist.ts $(ARGS)
 
 lab:

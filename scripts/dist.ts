@@ -1,5 +1,5 @@
 /**
- * `make dist`: a Debian package and a tarball for x64 and arm64, and a package for npm. Those for this machine are in `dist`,
+ * `make dist`: a deb, an rpm and a tarball for x64 and arm64, and a package for npm. Those for this machine are in `dist`,
  * the others in a folder below it, so that `apt install ./ovl_*.deb` finds one.
  *
  *   bun scripts/dist.ts [--only x64|arm64] [--program FILE --version VERSION] [--to DIRECTORY]
@@ -17,9 +17,10 @@ import { npmPackage, tarball } from "./packaging/archives.ts"
 import { debianPackage } from "./packaging/debian-package.ts"
 import { crossCompile, type PlatformName, PLATFORMS, run } from "./packaging/platforms.ts"
 import type { Release } from "./packaging/release.ts"
+import { rpmPackage } from "./packaging/rpm-package.ts"
 import { giveToTreeOwner } from "./tree-owner.ts"
 
-const PACKAGE = /^ovl[-_].*\.(deb|tar\.gz|tgz)$/
+const PACKAGE = /^ovl[-_].*\.(deb|rpm|tar\.gz|tgz)$/
 const HOST_PLATFORM = process.arch as PlatformName
 
 /** SOURCE_DATE_EPOCH, or the time of the commit; where there is no git, that of package.json. */
@@ -37,8 +38,11 @@ function sourceEpoch(): number {
 function packages(release: Release, directory: string): string[] {
   mkdirSync(directory, { recursive: true })
   for (const name of readdirSync(directory)) if (PACKAGE.test(name)) rmSync(join(directory, name))
+  const packagers = [debianPackage, tarball]
+  if (Bun.which("rpmbuild") !== null) packagers.push(rpmPackage)
+  else console.error(`dist: no rpm for ${release.platform}: rpmbuild is missing\nhint: sudo sh scripts/install.sh dist`)
   // `npm install -g ./ovl-*.tgz` must find one file, and npm cannot choose by platform within a package.
-  const packagers = release.platform === HOST_PLATFORM ? [debianPackage, tarball, npmPackage] : [debianPackage, tarball]
+  if (release.platform === HOST_PLATFORM) packagers.push(npmPackage)
   return packagers.map((make) => {
     const path = join(directory, make(release, directory))
     console.log(`${relative(ROOT, path)}, ${Math.round(statSync(path).size / 1e6)} MB`)

@@ -2,11 +2,12 @@
 # Installs what is missing on this machine, one line for each thing it installs, and nothing when nothing is missing.
 # Plain POSIX shell, because on a fresh machine there is nothing else yet.
 #
-#   sh scripts/install.sh build|lab|test|vm
+#   sh scripts/install.sh build|dist|lab|test|vm
 #
 #   build   what turns the sources into dist/ovl: node, npm, the npm packages of package-lock.json
+#   dist    build, and what makes the rpm
 #   lab     build, and what a node uses at run time: iproute2, iptables, ping
-#   test    lab, and what tests and benchmarks compare and measure with
+#   test    dist, lab, and what tests and benchmarks compare and measure with
 #   vm      test, and what builds the disks of virtual machines
 set -eu
 
@@ -28,6 +29,7 @@ refuse() {
 
 # A table of command and Debian package: a command that is there needs no package, wherever it came from.
 build_tools="node:nodejs npm:npm"
+dist_tools="rpmbuild:rpm"
 lab_tools="ip:iproute2 iptables:iptables ping:iputils-ping"
 test_tools="tcpdump:tcpdump tshark:tshark strace:strace iperf3:iperf3 curl:curl dig:bind9-dnsutils python3:python3 ps:procps etcd:etcd-server etcdctl:etcd-client openssl:openssl tcc:tcc chromium-headless-shell:chromium-headless-shell podman:podman runc:runc crun:crun busybox:busybox-static dockerd:docker.io docker-compose:docker-compose podman-compose:podman-compose catatonit:catatonit nft:nftables bird:bird2 wireguard-go:wireguard-go wg:wireguard-tools qemu-system-x86_64:qemu-system-x86 depmod:kmod dhclient:isc-dhcp-client zsh:zsh fish:fish age:age groff:groff-base ctr:containerd haproxy:haproxy conntrack:conntrack socat:socat /usr/lib/podman/aardvark-dns:aardvark-dns /usr/lib/cni/bridge:containernetworking-plugins"
 vm_tools="qemu-img:qemu-utils mmdebstrap:mmdebstrap mkfs.ext4:e2fsprogs"
@@ -127,10 +129,11 @@ sh scripts/check-cpu.sh
 
 case "$group" in
 build) need_packages "" ;;
+dist) need_packages "$dist_tools" ;;
 lab) need_packages "$lab_tools" ;;
-test) need_packages "$lab_tools $test_tools" ;;
-vm) need_packages "$lab_tools $test_tools $vm_tools" ;;
-*) refuse "no such group: $group" "one of: build lab test vm" ;;
+test) need_packages "$dist_tools $lab_tools $test_tools" ;;
+vm) need_packages "$dist_tools $lab_tools $test_tools $vm_tools" ;;
+*) refuse "no such group: $group" "one of: build dist lab test vm" ;;
 esac
 
 # Two runs at once must not take each other's packages away.

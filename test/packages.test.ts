@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
-import { join } from "node:path"
+import { basename, join } from "node:path"
 import { COMMANDS } from "../src/cli/all-commands.ts"
 import { type Notice, noticesText } from "../src/cli/notices.ts"
 import { ROOT } from "./support/environment.ts"
@@ -16,6 +16,7 @@ import { describeAsRoot, describeUnless, notInstalled, testUnless } from "./supp
 const PROGRAM = '#!/bin/sh\necho "small $*"\n'
 const VERSION = "7.8.9"
 const ARCHITECTURE = process.arch === "x64" ? "amd64" : "arm64"
+const RPM = `ovl-${VERSION}-1.${process.arch === "x64" ? "x86_64" : "aarch64"}.rpm`
 
 let scratch = ""
 let made = ""
@@ -40,14 +41,15 @@ function pack(name: string): string {
   return directory
 }
 
-test("a Debian package, a tarball and an npm package, with their checksums", () => {
+testUnless(notInstalled("rpmbuild"))("a deb, an rpm, a tarball and an npm package, with their checksums", () => {
   const files = [
+    RPM,
     `ovl-${VERSION}-linux-${process.arch}.tar.gz`,
     `ovl-${VERSION}.tgz`,
     `ovl_${VERSION}_${ARCHITECTURE}.deb`,
   ]
   expect(readdirSync(made).sort()).toEqual(["SHA256SUMS", ...files])
-  expect(run(["sha256sum", "-c", "SHA256SUMS"], { cwd: made }).match(/: OK/g)).toHaveLength(3)
+  expect(run(["sha256sum", "-c", "SHA256SUMS"], { cwd: made }).match(/: OK/g)).toHaveLength(4)
 })
 
 test("the same sources give the same packages", () => {
@@ -75,6 +77,11 @@ describeUnless(notInstalled("dpkg-deb"))("the Debian package", () => {
     expect([...files.keys()].filter((path) => !path.startsWith("/usr/") && path !== "/")).toEqual([])
   })
 
+  test("only recommends iptables", () => {
+    expect(run(["dpkg-deb", "-f", deb(), "Depends"])).not.toContain("iptables")
+    expect(run(["dpkg-deb", "-f", deb(), "Recommends"])).toContain("iptables")
+  })
+
   test("has valid maintainer scripts, none of which starts the service", () => {
     const control = join(scratch, "control")
     run(["dpkg-deb", "-e", deb(), control])
@@ -83,6 +90,56 @@ describeUnless(notInstalled("dpkg-deb"))("the Debian package", () => {
       expect(readFileSync(join(control, name), "utf8")).not.toMatch(/(invoke|systemctl)[^\n]* (start|restart|enable) /)
     }
   })
+})
+
+describeUnless(notInstalled("rpm", "dpkg-deb"))("the rpm", () => {
+  const query = (...options: string[]) =>
+    run(["rpm", "--dbpath", scratch, "-qp", ...options, join(made, RPM)])
+      .trim()
+      .split("\n")
+
+  test("has the files of the deb, in the places of its distributions, and owns no directory of others", () => {
+    const listing = run(["dpkg-deb", "-c", join(made, `ovl_${VERSION}_${ARCHITECTURE}.deb`)])
+    const ofDeb = [...listing.matchAll(/^(-\S+) root\/root .* \.(\/.*)$/gm)].map(
+      ([, mode, path]) => `${mode} root ${path}`,
+    )
+    const entries = query("--qf", "[%{FILEMODES:perms} %{FILEUSERNAME} %{FILENAMES}\n]")
+    const files = entries.filter((entry) => entry.startsWith("-"))
+    expect(files.filter((file) => !ofDeb.includes(file))).toEqual([
+      "-rw-r--r-- root /usr/share/licenses/ovl/LICENSE",
+      "-rw-r--r-- root /usr/share/zsh/site-functions/_ovl",
+    ])
+    expect(ofDeb.filter((file) => !files.includes(file)).map((file) => basename(file))).toEqual([
+      "changelog.Debian.gz",
+      "copyright",
+      "_ovl",
+    ])
+    expect(entries.filter((entry) => entry.startsWith("d") && !entry.includes("/ovl"))).toEqual([])
+  })
+
+  test("requires only packages of every RHEL 9 and Fedora, and only recommends iptables", () => {
+    const required = new Set(query("--requires").filter((each) => !each.startsWith("rpmlib(")))
+    expect(required).toEqual(
+      new Set(["/bin/sh", "coreutils", "findutils", "gawk", "glibc >= 2.34", "grep", "libstdc++ >= 11"]),
+    )
+    expect(query("--recommends")).toEqual(["iproute", "iptables-nft"])
+  })
+})
+
+testUnless(notInstalled("rpm", "dpkg-deb"))("every package has every sample lab", () => {
+  const samples = [...new Bun.Glob("labs/**").scanSync({ cwd: ROOT }), "schemas/lab.schema.json"]
+  const listings = {
+    "/usr/share/ovl": run(["rpm", "--dbpath", scratch, "-qlp", join(made, RPM)]),
+    "./usr/share/ovl": run(["dpkg-deb", "-c", join(made, `ovl_${VERSION}_${ARCHITECTURE}.deb`)]),
+    [`linux-${process.arch}`]: run(["tar", "-tf", join(made, `ovl-${VERSION}-linux-${process.arch}.tar.gz`)]),
+    package: run(["tar", "-tf", join(made, `ovl-${VERSION}.tgz`)]),
+  }
+  expect(samples).toContain("labs/shop.yaml")
+  for (const [folder, listing] of Object.entries(listings))
+    expect(
+      samples.filter((path) => !listing.includes(`${folder}/${path}\n`)),
+      folder,
+    ).toEqual([])
 })
 
 test("npm install -g of the packed file leaves a working ovl and no other package", () => {
@@ -192,6 +249,17 @@ describeAsRoot("on a processor without x86-64-v2", () => {
     expect(unpack(QEMU64.replace("pni", "pni ssse3 sse4_1 sse4_2 popcnt")).status).toBe(0)
     expect(existsSync(join(root, "usr/bin/ovl"))).toBe(true)
   })
+
+  testUnless(process.arch === "x64" ? null : "needs an x86-64 processor", notInstalled("rpm"))(
+    "the rpm's first scriptlet names them",
+    () => {
+      const scriptlet = run(["rpm", "--dbpath", scratch, "-qp", "--qf", "%{PREIN}", join(made, RPM)])
+      expect(withCpu(QEMU64, ["sh", "-c", scriptlet, "sh", "1"])).toEqual({
+        status: 1,
+        output: expect.stringMatching(REFUSAL),
+      })
+    },
+  )
 
   onX64("the tarball's check names each missing flag, and passes where there are no flags of x86", () => {
     const folder = `ovl-${VERSION}-linux-x64`

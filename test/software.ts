@@ -26,10 +26,24 @@ export interface Untested {
   instead: string
 }
 
+function packageProbe(system: string, debianPackage: string): string {
+  return `dpkg-query --admindir .cache/${system}/var/lib/dpkg -Wf '\${Version}' ${debianPackage}`
+}
+
 /** A package of the system that the suite `current` runs. */
 function ofUnstable(name: string, version: string, debianPackage: string): Software {
-  const probe = `dpkg-query --admindir .cache/debian-sid/var/lib/dpkg -Wf '\${Version}' ${debianPackage}`
-  return { name, version, origin: "Debian unstable", runs: ["current"], probe }
+  return {
+    name,
+    version,
+    origin: "Debian unstable",
+    runs: ["current"],
+    probe: packageProbe("debian-sid", debianPackage),
+  }
+}
+
+/** A package of the system that the suite `debian-13` boots. */
+function ofDebian13(name: string, version: string, debianPackage: string): Software {
+  return { name, version, origin: "Debian 13", runs: ["debian-13"], probe: packageProbe("debian-13", debianPackage) }
 }
 
 export const SOFTWARE: readonly Software[] = [
@@ -62,7 +76,19 @@ export const SOFTWARE: readonly Software[] = [
     runs: ["ci", "secure", "tenants"],
     probe: "wireguard-go --version",
   },
-  { name: "QEMU", version: "7.2", origin: "Debian 12", runs: ["everything"], probe: "qemu-system-x86_64 --version" },
+  ofDebian13("systemd", "257", "systemd"),
+  ofDebian13("Docker", "26.1", "docker.io"),
+  ofDebian13("Podman", "5.4", "podman"),
+  ofDebian13("libvirt", "11.3", "libvirt-daemon"),
+  ofDebian13("rpm", "4.20", "rpm"),
+  { name: "Linux for arm64, emulated", version: "6.12", origin: "Debian 13", runs: ["arm64"] },
+  {
+    name: "QEMU",
+    version: "7.2",
+    origin: "Debian 12",
+    runs: ["everything", "arm64"],
+    probe: "qemu-system-x86_64 --version",
+  },
   {
     name: "Consul",
     version: "1.7",
@@ -74,4 +100,5 @@ export const SOFTWARE: readonly Software[] = [
 
 export const UNTESTED: readonly Untested[] = [
   { name: "Docker 29", instead: "its calls of the driver as its source has them, and its image store in Docker 28" },
+  { name: "RHEL and Fedora", instead: "Debian's rpm installs, upgrades and erases the rpm on Debian 13" },
 ]

@@ -36,6 +36,8 @@ export const CURRENT_PROGRAMS =
 export const DEBIAN_SID =
   "sh scripts/debian-system.sh .cache/debian-sid sid systemd dbus procps iproute2 iptables nftables iputils-ping curl ca-certificates kmod busybox-static podman netavark aardvark-dns crun runc catatonit containerd containernetworking-plugins docker.io docker-cli docker-compose"
 
+const PACKAGES = "node_modules/.bin/bun scripts/dist.ts"
+
 /** `names` are separated by white space. */
 function named(folder: string, names: string): string[] {
   return names.split(/\s+/).map((name) => `${folder}/${name}`)
@@ -230,7 +232,31 @@ export const SUITES: readonly Suite[] = [
     level: "long",
     needsRoot: true,
     files: named("test/long", "debian-package installations"),
-    prepare: ["node_modules/.bin/bun scripts/dist.ts"],
+    prepare: [PACKAGES],
+  },
+  {
+    name: "debian-13",
+    about: "Debian 13 with systemd: make lab, the deb and the rpm, Docker, Podman and libvirt through reboots",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/debian-13/*"],
+    prepare: [
+      "sh scripts/debian-system.sh .cache/debian-13 trixie systemd dbus procps iproute2 iputils-ping iptables nftables busybox-static rpm systemd-container docker.io docker-cli podman netavark aardvark-dns crun catatonit libvirt-daemon-system libvirt-clients qemu-system-x86 ipxe-qemu",
+      "sh scripts/debian-system.sh --for-lab .cache/debian-13-lab trixie systemd dbus make",
+      `${PACKAGES} --only x64`,
+    ],
+  },
+  {
+    name: "arm64",
+    about: "the deb for arm64 under QEMU: two nodes and a packet between them",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/arm64"],
+    prepare: [
+      "sh scripts/debian-system.sh --arch arm64 .cache/debian-13-arm64 trixie base-files libc6 libstdc++6 busybox-static kmod iproute2 iptables iputils-ping util-linux linux-image-cloud-arm64",
+      "sh scripts/unpack-packages.sh .cache/qemu-arm qemu-system-arm",
+      `${PACKAGES} --only arm64`,
+    ],
   },
 ]
 

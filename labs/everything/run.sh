@@ -33,6 +33,8 @@ wait_for_members() {
 
 case "${1:-}" in
 up)
+  [ -e "$root/scripts/everything-guest.ts" ] ||
+    { echo "this script builds its guest from ovl's sources: run it in a checkout" >&2 && exit 1; }
   # Lab hosts cannot download the guest's kernel.
   GUEST_FILES=$(mktemp -d)
   export GUEST_FILES

@@ -5,6 +5,7 @@ import { SCRIPTS } from "../../src/cli/completion/scripts.ts"
 import { noticesText } from "../../src/cli/notices.ts"
 import { ROOT } from "../compile.ts"
 import { NOTICES_FILE } from "../notices/notices.ts"
+import { writeSamples } from "./contents.ts"
 import { manPages } from "./man-pages.ts"
 import { run } from "./platforms.ts"
 import type { Release } from "./release.ts"
@@ -25,6 +26,7 @@ export function tarball({ version, platform, program, epoch, notices }: Release,
     for (const [shell, text] of Object.entries(SCRIPTS)) staging.write(`${folder}/completions/ovl.${shell}`, text)
     for (const [name, text] of manPages(version, new Date(epoch * 1000).toISOString().slice(0, 10)))
       staging.write(`${folder}/man/man1/${name}`, text)
+    writeSamples(staging, folder)
     staging.setTimes()
     const file = `${folder}.tar.gz`
     const owner = ["--owner=0", "--group=0", "--numeric-owner"]
@@ -57,6 +59,7 @@ export function npmPackage({ version, platform, program, epoch, notices }: Relea
     staging.write(`dist/${NOTICES_FILE}`, noticesText(notices))
     staging.copyProgram(CHECK_CPU, join(ROOT, "scripts", CHECK_CPU))
     staging.copyProgram(bin.ovl, program)
+    writeSamples(staging, ".")
     return run("npm", ["pack", "--silent", "--pack-destination", directory, staging.root]).trim()
   } finally {
     staging.remove()

@@ -6,10 +6,10 @@ import { join } from "node:path"
 import { compile, ROOT } from "../compile.ts"
 import { readLockfile } from "../lockfile.ts"
 
-/** `x64` and `arm64` are Node's names, the other one is Debian's. */
+/** `x64` and `arm64` are Node's names, the others those of dpkg and rpm. */
 export const PLATFORMS = {
-  x64: { debian: "amd64", runtime: "@oven/bun-linux-x64", addon: "@lmdb/lmdb-linux-x64" },
-  arm64: { debian: "arm64", runtime: "@oven/bun-linux-aarch64", addon: "@lmdb/lmdb-linux-arm64" },
+  x64: { debian: "amd64", rpm: "x86_64", runtime: "@oven/bun-linux-x64", addon: "@lmdb/lmdb-linux-x64" },
+  arm64: { debian: "arm64", rpm: "aarch64", runtime: "@oven/bun-linux-aarch64", addon: "@lmdb/lmdb-linux-arm64" },
 } as const
 export type PlatformName = keyof typeof PLATFORMS
 

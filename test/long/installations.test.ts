@@ -29,21 +29,31 @@ describeAsRoot("installed outside the checkout", () => {
   }, TIMEOUT_MS)
   afterEach(() => cluster.close())
 
-  async function bringsLabUpAndServes(): Promise<void> {
-    sh(`mount -t tmpfs hidden '${ROOT}'; rm -r /var/downloads/*; ovl lab up; ovl lab verify; ovl lab down`)
+  /** A path of the manual leads to the installed sample. */
+  function findsSamples(program: string): void {
+    const [, sample] =
+      /hint: the sample of that name is (\S+)/.exec(sh(`! ${program} lab up labs/shop.yaml 2>&1`)) ?? []
+    expect(sample).toEndWith("/labs/shop.yaml")
+    sh(`ovl lab validate ${sample}`)
+  }
+
+  async function bringsLabUpAndServes(packaged = "ovl"): Promise<void> {
+    sh(`mount -t tmpfs hidden '${ROOT}'`)
+    findsSamples(packaged)
+    sh("rm -r /var/downloads/*; ovl lab up; ovl lab verify; ovl lab down")
     await node.serve()
     expect(node.status().health).toBe("ok")
   }
 
   test.each([
-    ["the Debian package", `${typed("apt install")} --yes`],
-    ["the tarball", [typed("sha256sum"), typed("tar "), typed("install ovl")].join("; ")],
-    ["the npm package", `${typed("npm install -g ./")} --offline`],
+    ["the Debian package", `${typed("apt install")} --yes`, "ovl"],
+    ["the tarball", [typed("sha256sum"), typed("tar "), typed("install ovl")].join("; "), "./ovl-*-linux-x64/ovl"],
+    ["the npm package", `${typed("npm install -g ./")} --offline`, "ovl"],
   ])(
     "%s",
-    async (_way, command) => {
+    async (_way, command, packaged) => {
       sh(command)
-      await bringsLabUpAndServes()
+      await bringsLabUpAndServes(packaged)
     },
     TIMEOUT_MS,
   )

@@ -137,7 +137,7 @@ export class SystemHost extends TestHost {
     const groups = new ControlGroups()
     const hasVersion1 = groups.version1.includes("devices")
     const script = `${groups.enter()} && exec unshare --cgroup bash --norc -c "$SET_UP" "$0"`
-    const holder = await startFirstProcess(name, script, {
+    const starting = startFirstProcess(name, script, {
       SET_UP,
       DISK: disk,
       INIT: init,
@@ -146,7 +146,12 @@ export class SystemHost extends TestHost {
       TEMPORARY: tmpdir(),
       VERSION_1: init === "plain" && hasVersion1 ? groups.version1.join(" ") : "",
     })
-    return new SystemHost(name, holder, installation, groups)
+    try {
+      return new SystemHost(name, await starting, installation, groups)
+    } catch (error) {
+      groups.remove()
+      throw error
+    }
   }
 
   override startAgain(): Promise<SystemHost> {

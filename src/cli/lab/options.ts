@@ -40,8 +40,7 @@ export async function labOfFile(
 ): Promise<Topology> {
   const { io } = context
   if (file === undefined) return (await import("../../lab/file/read.ts")).builtInLab(name)
-  const { LAB_FILE_MAX_BYTES } = await import("../../lab/limits.ts")
-  const bytes = readInput(io, file, LAB_FILE_MAX_BYTES, "a lab's file")
+  const bytes = await readLabInput(io, file)
   const { readLabFile } = await import("../../lab/file/read.ts")
   const { LabPaths } = await import("../../lab/paths.ts")
   // Only root can see running labs. For other users every lab counts as new.
@@ -52,6 +51,15 @@ export async function labOfFile(
   const { foreignAddresses } = await import("../../lab/current-state.ts")
   const foreign = await foreignAddresses(topology.name)
   return foreign.length === 0 ? topology : readLabFile(sourceName(file), text, { name, known, foreign })
+}
+
+async function readLabInput(io: Context["io"], file: string): Promise<Uint8Array> {
+  const { LAB_FILE_MAX_BYTES } = await import("../../lab/limits.ts")
+  try {
+    return readInput(io, file, LAB_FILE_MAX_BYTES, "a lab's file")
+  } catch (error) {
+    throw (await import("./samples.ts")).withSampleHint(error, file, io)
+  }
 }
 
 /** Suggested commands for a running lab, without those whose tool is not installed. `program` is how ovl is called here. */

@@ -1,0 +1,62 @@
+/** What several packages have in common. */
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
+import { gzipSync } from "node:zlib"
+import { SCRIPTS, type Shell } from "../../src/cli/completion/scripts.ts"
+import { PACKAGED_PROGRAM } from "../../src/cli/install/installed-files.ts"
+import { generatorText } from "../../src/cli/install/order-generator.ts"
+import {
+  linkText,
+  networkdText,
+  networkManagerText,
+  PACKAGE_HEAD,
+  PACKAGED_UNIT,
+  unitText,
+} from "../../src/cli/install/unit-files.ts"
+import { noticesText } from "../../src/cli/notices.ts"
+import { ROOT } from "../compile.ts"
+import { NOTICES_FILE } from "../notices/notices.ts"
+import { manPages } from "./man-pages.ts"
+import type { Release } from "./release.ts"
+import type { Staging } from "./staging.ts"
+
+export const SUMMARY = "overlay networks between Linux hosts"
+export const DESCRIPTION = `Isolated layer-2 networks over VXLAN for namespaces, containers and processes,
+with names, published ports and a replicated key-value store.
+
+Installing starts nothing: "ovl install serve" starts the first server of a
+cluster, "ovl install join" a further node. Sample labs are in
+/usr/share/ovl/labs.`
+
+/** The part of the script after an installation that does not depend on the package manager. */
+export const AFTER_INSTALL = readFileSync(join(import.meta.dir, "after-install.sh"), "utf8").trimEnd()
+export const CHECK_CPU = join(ROOT, "scripts/check-cpu.sh")
+
+/** The sample labs, and the schema that their first line names. */
+export function writeSamples(staging: Staging, directory: string): void {
+  for (const pattern of ["labs/**", "schemas/*"])
+    for (const path of new Bun.Glob(pattern).scanSync({ cwd: ROOT }))
+      staging.write(join(directory, path), readFileSync(join(ROOT, path)))
+}
+
+/** The files of the deb and of the rpm. Distributions differ in the directory of zsh's completions. */
+export function writeSystemFiles(staging: Staging, release: Release, zshDirectory: string): void {
+  const { version, epoch, notices, program } = release
+  staging.copyProgram(PACKAGED_PROGRAM, program)
+  staging.write(PACKAGED_UNIT, unitText(PACKAGED_PROGRAM, ["serve"], PACKAGE_HEAD))
+  staging.write("usr/lib/systemd/system-generators/ovl-order", generatorText(PACKAGE_HEAD), 0o755)
+  staging.write("usr/lib/systemd/network/05-ovl.network", networkdText(PACKAGE_HEAD))
+  staging.write("usr/lib/systemd/network/05-ovl.link", linkText(PACKAGE_HEAD))
+  staging.write("usr/lib/NetworkManager/conf.d/ovl.conf", networkManagerText(PACKAGE_HEAD))
+  const completions: Record<Shell, string> = {
+    bash: "usr/share/bash-completion/completions/ovl",
+    zsh: `${zshDirectory}/_ovl`,
+    fish: "usr/share/fish/vendor_completions.d/ovl.fish",
+  }
+  for (const [shell, path] of Object.entries(completions)) staging.write(path, SCRIPTS[shell as Shell])
+  for (const [name, text] of manPages(version, new Date(epoch * 1000).toISOString().slice(0, 10)))
+    staging.write(`usr/share/man/man1/${name}.gz`, gzipSync(text))
+  staging.write("usr/share/doc/ovl/changelog.gz", gzipSync(readFileSync(join(ROOT, "CHANGELOG.md"))))
+  staging.write(`usr/share/doc/ovl/${NOTICES_FILE}`, noticesText(notices))
+  writeSamples(staging, "usr/share/ovl")
+}
