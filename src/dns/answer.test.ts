@@ -104,6 +104,45 @@ test("a name that several workloads have leaves out failed nodes, and means a lo
   expect(addresses("db")).toBe("10.65.10.5")
 })
 
+describe("pods of one name", () => {
+  const pod = (workload: string, last: number, nodeId: string, aliases: string[]) =>
+    endpoint(RED, workload, `10.65.10.${last}`, { nodeId, aliases, owner: { program: "cni" } })
+  function podWorld(...more: EndpointRecord[]) {
+    const world = new World(
+      [network(RED, "red", "10.65.10.0/24")],
+      [
+        pod("app", 2, NODE, ["app.shop"]),
+        pod("app.blog", 3, NODE, ["app"]),
+        pod("app-0123456789ab", 4, NODE, ["app", "app.wiki"]),
+        endpoint(RED, "plain", "10.65.10.5"),
+        pod("db", 6, "n2", ["db.shop"]),
+        pod("db.blog", 7, NODE, ["db"]),
+        pod("db.mail", 8, "n3", ["db"]),
+        ...more,
+      ],
+      [RED],
+    )
+    for (const id of [NODE, "n2", "n3"]) world.catalog.alive.add(id)
+    const ask = (from: number, name: string) =>
+      (world.ask(`10.65.10.${from}`, name).match(/(?<=10\.65\.10\.)\d+/g) ?? []).sort().join()
+    return { world, ask }
+  }
+
+  test("a pod gets the one of its namespace, on any node; other clients get all", () => {
+    const { ask } = podWorld()
+    for (const name of ["db", "DB.red"])
+      expect([2, 3, 4, 5].map((from) => ask(from, name))).toEqual(["6", "7", "6,7,8", "6,7,8"])
+    expect([ask(2, "db.blog"), ask(3, "db.shop"), ask(4, "app")]).toEqual(["7", "6", "4"])
+  })
+
+  test("that of another namespace does not replace one of a failed node, but its successor does", () => {
+    const alone = podWorld()
+    const replaced = podWorld(pod("db.shop", 9, "n3", ["db"]))
+    for (const { world } of [alone, replaced]) world.catalog.alive.delete("n2")
+    expect([alone.ask(2, "db"), alone.ask(5, "db"), replaced.ask(2, "db")]).toEqual(["6", "7,8", "9"])
+  })
+})
+
 describe("replicas", () => {
   const replica = (number: number, given: object = {}) =>
     endpoint(RED, `web${number}`, `10.65.10.${number}`, { ip6: `fd00::${number}`, aliases: ["web"], ...given })

@@ -11,6 +11,7 @@ import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { nodesWithout } from "../model/features.ts"
 import { foldName } from "../model/names.ts"
 import { hasGateway, namesOfNetwork, type NetworkRecord } from "../model/network.ts"
+import { podOf } from "../model/pods.ts"
 import { healthIn, type Member, membersOf, NOT_CHECKED } from "../model/services/members.ts"
 import type { ServiceRecord } from "../model/services/service.ts"
 import type { ServiceTracker } from "../model/services/tracker.ts"
@@ -35,6 +36,8 @@ export interface DnsClient {
   networks: NetworkRecord[]
   /** The runtime of a container. */
   program?: string
+  /** The Kubernetes namespace of a pod. */
+  podNamespace?: string
   /** The host itself. Its queries are never forwarded: they would go to its own resolver, and could come back. */
   isHost?: boolean
 }
@@ -104,7 +107,8 @@ export class WorkloadNames {
       if (network && hasGateway(network) && isSame) networks.push(network)
     }
     const workload = localName(workloadOf(own))
-    return { workload, networks, program: own.owner?.program, ...(isHost(own) && { isHost: true }) }
+    const podNamespace = podOf(own)?.namespace
+    return { workload, networks, program: own.owner?.program, podNamespace, ...(isHost(own) && { isHost: true }) }
   }
 
   /**
@@ -114,13 +118,13 @@ export class WorkloadNames {
    */
   addressesOf(client: DnsClient, asked: string, type: number): LookupResult<string[]> {
     const name = client.program === "podman" ? withoutPodmanDomain(asked) : asked
-    const exact = this.exactAddresses(client.networks, name, type)
+    const exact = this.exactAddresses(client.networks, name, type, client.podNamespace)
     if (typeof exact === "object") return exact
     let hasEnded = this.#hasEnded(name, client.networks)
     for (let dot = name.indexOf("."); dot > 0; dot = name.indexOf(".", dot + 1)) {
       const network = client.networks.find((each) => namesOfNetwork(each).includes(name.slice(dot + 1)))
       if (!network) continue
-      const qualified = this.exactAddresses([network], name.slice(0, dot), type)
+      const qualified = this.exactAddresses([network], name.slice(0, dot), type, client.podNamespace)
       if (typeof qualified === "object") return qualified
       hasEnded ||= this.#hasEnded(name.slice(0, dot), [network])
     }
@@ -132,11 +136,16 @@ export class WorkloadNames {
    * The addresses of a service, else of a name or alias in the order of the networks. Within a network, each endpoint
    * comes first in turn.
    */
-  exactAddresses(networks: readonly NetworkRecord[], name: string, type: number): LookupResult<string[]> {
+  exactAddresses(
+    networks: readonly NetworkRecord[],
+    name: string,
+    type: number,
+    podNamespace?: string,
+  ): LookupResult<string[]> {
     const service = this.#service(name, networks)
     if (service && !this.#leavesNameToWorkloads(service, name, networks)) return { known: service.vips }
     const tasks = this.#passingMembers(name, networks)
-    const found = tasks ? [...tasks.keys()] : this.#onNetworks(name, networks)
+    const found = tasks ? [...tasks.keys()] : this.#onNetworks(name, networks, podNamespace)
     const addressesOf = (endpoint: EndpointRecord) => tasks?.get(endpoint) ?? bareAddresses(endpoint)
     if (found.length <= 1) return found[0] || tasks ? { known: found.flatMap(addressesOf) } : "elsewhere"
     const groups = [...Map.groupBy(found, ({ networkId }) => networkId)]
@@ -195,9 +204,10 @@ export class WorkloadNames {
   /**
    * A workload's name wins over the aliases of others; a container's is answered with those of containers, as by
    * its runtime. Of containers with the same name in their runtimes, this node's is meant. Workloads of failed nodes
-   * are left out where others have the name, and unhealthy ones where a healthy one has the alias.
+   * are left out where others have the name, and unhealthy ones where a healthy one has the alias. The name of several
+   * pods means that of the client's namespace, else all of them, wherever they run.
    */
-  #onNetworks(name: string, networks: readonly NetworkRecord[]): EndpointRecord[] {
+  #onNetworks(name: string, networks: readonly NetworkRecord[], podNamespace?: string): EndpointRecord[] {
     const tenant = networks[0]?.tenant
     const named = onNetworks(this.#catalog.endpointsOfWorkload(name, tenant), networks)
     const aliased = onNetworks(this.#catalog.endpointsOfAlias(name, tenant), networks)
@@ -205,12 +215,18 @@ export class WorkloadNames {
     const isAlive = ({ nodeId }: EndpointRecord) => this.#catalog.alive.has(nodeId)
     const isLocal = ({ nodeId }: EndpointRecord) => nodeId === this.#nodeId
     const alive = aliased.filter(isAlive)
-    const local = named.every(isLocal) ? [] : aliased.filter((each) => isLocal(each) && isNamesake(each, name))
+    const pods = new Set([...named, ...aliased].filter((each) => podOf(each)?.name === name))
+    const ofNamespace = [...pods].filter((each) => podOf(each)?.namespace === podNamespace)
+    if (ofNamespace.length > 0)
+      return onNetworks(ofNamespace.some(isAlive) ? ofNamespace.filter(isAlive) : ofNamespace, networks)
+    const isLocalNamesake = (each: EndpointRecord) => isLocal(each) && isNamesake(each, name) && !pods.has(each)
+    const local = named.every(isLocal) ? [] : aliased.filter(isLocalNamesake)
     const owners = local.length > 0 ? local : named.filter(isAlive)
     if (owners.length === 0) return [this.#healthy(alive), alive, named].find(({ length }) => length > 0) ?? aliased
     const isContainer = (each: EndpointRecord) => kindOf(each) === "container"
     if (!owners.every(isContainer)) return owners
-    const replicas = alive.filter((each) => isContainer(each) && !isNamesake(each, name))
+    const isOfPods = owners.every((each) => pods.has(each))
+    const replicas = alive.filter((each) => (pods.has(each) ? isOfPods : isContainer(each) && !isNamesake(each, name)))
     return onNetworks([...owners, ...this.#healthy(replicas)], networks)
   }
 
