@@ -97,7 +97,8 @@ export const SUITES: readonly Suite[] = [
       ),
       ...named(
         "test/e2e",
-        `access authority backup bad-input bad-start capture client client-failover cni cni-chains cni-runtimes docker
+        `access authority backup bad-input bad-start capture client client-failover cni cni-chains cni-default
+        cni-runtimes docker
         docker-engines docker-images docker-life docker-names docker-networks docker-options doctor down egress egress-ipv6 etcd
         failing-programs families first-day guest-appliances health-checks jumbo-frames membership nat neighbours
         odd-hosts overlay page page-changes paths ping podman probe reservations restart routers secure
@@ -225,6 +226,18 @@ export const SUITES: readonly Suite[] = [
     needsRoot: true,
     files: ["test/long/current/*"],
     prepare: [DEBIAN_SID, "sh scripts/unpack-packages.sh .cache/images nginx redis-server"],
+  },
+  {
+    name: "kubernetes",
+    about: "two Kubernetes nodes with containerd (micromamba)",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/kubernetes"],
+    prepare: [
+      CURRENT_PROGRAMS,
+      DEBIAN_SID,
+      "sh scripts/install-conda.sh .cache/kubernetes kubernetes-server kubernetes-node kubernetes-client",
+    ],
   },
   {
     name: "dist",

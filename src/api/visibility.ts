@@ -101,7 +101,7 @@ export function shownStatus(viewer: Viewer, status: StatusView): StatusView {
     health: healthOf({ ...status, problems }),
   }
   if (viewer.caller.tenants === null) return shown
-  const { backup: _backup, tunnel: _tunnel, ...rest } = shown
+  const { backup: _backup, tunnel: _tunnel, cni: _cni, ...rest } = shown
   const isUsed = usedPaths(viewer, viewer.node.id)
   return {
     ...rest,

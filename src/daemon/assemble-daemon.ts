@@ -31,7 +31,8 @@ import { servesFamily } from "../model/node-addresses.ts"
 import { cniRoute } from "../plugins/cni/commands.ts"
 import { compiledProgram } from "../linux/self-command.ts"
 import { pluginLinks } from "../plugins/containers/plugin-links.ts"
-import { INTEGRATIONS, PODMAN_FILES } from "../plugins/containers/integrations.ts"
+import { CniStatus } from "../plugins/cni/cni-status.ts"
+import { CNI_FILES, INTEGRATIONS, PODMAN_FILES } from "../plugins/containers/integrations.ts"
 import { isInstalled, startNetworkFilesSync } from "../plugins/containers/network-files.ts"
 import { OptionWarnings } from "../plugins/containers/options/option-warnings.ts"
 import { storedSubnets } from "../plugins/containers/stored-subnets.ts"
@@ -86,13 +87,14 @@ function addComponents(parts: Parts): NodeApi {
   const followed = new FollowedContainers({ ...plugins, managers: containerManagers(docker, plugins.containerLabels) })
   const podman = { ...plugins, nodeId: node.id, catalog: node.catalog, clock, storage: new PodmanStorage() }
   const backups = backupScheduler(parts)
-  const nodeApi = nodeApiOf(parts, followed, backups)
+  // A lab host shares the machine's files.
+  const isLabHost = existsSync(HOST_MARKER_FILE)
+  const cni = isLabHost ? null : new CniStatus(node.catalog, () => isInstalled(CNI_FILES))
+  const nodeApi = nodeApiOf(parts, followed, backups, cni)
   const { app, audit, labPage, optionWarnings } = createApi(parts, nodeApi)
   const observed = server?.observed ?? null
   const facts = new NodeFactsReporter({ ...options, ...parts, peerPort: parts.bind.port, observed, clock })
   const tcpListener = http && apiListener(parts, app, http)
-  // A lab host shares the machine's files.
-  const isLabHost = existsSync(HOST_MARKER_FILE)
   components.add({
     audit,
     auditedTakeovers: auditTakeovers(audit, node),
@@ -102,6 +104,7 @@ function addComponents(parts: Parts): NodeApi {
     removedNodes: server && disconnectRemovedNodes(server, agent),
     pluginLinks: isLabHost ? null : pluginLinks(INTEGRATIONS, compiledProgram(), log),
     networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
+    cni,
     docker: startDockerPlugin({ ...plugins, socket: docker }),
     podman: new MixedNetworks(podman),
     renamedContainers: isLabHost ? null : new RenamedContainers(podman),
@@ -150,7 +153,12 @@ function localNode({ identity, cluster, server, link }: Opened, agent: Agent): L
   }
 }
 
-function nodeApiOf(parts: Parts, followed: FollowedContainers, backups: BackupScheduler | null): NodeApi {
+function nodeApiOf(
+  parts: Parts,
+  followed: FollowedContainers,
+  backups: BackupScheduler | null,
+  cni: CniStatus | null,
+): NodeApi {
   const { agent, node, afterLeaving } = parts
   const { connections, workloads, dataplane, tunnel, paths, events, probes, pinger, capturer, flows } = agent
   const endpoints: Endpoints = {
@@ -167,6 +175,7 @@ function nodeApiOf(parts: Parts, followed: FollowedContainers, backups: BackupSc
     tunnel: tunnel?.view(),
     paths: paths.views(),
     dns: parts.options.dns,
+    cni: cni?.view(),
     ...(backups && { backup: { newest: backups.newest() } }),
   })
   const health = nodeHealth({ ...parts, sections })

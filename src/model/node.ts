@@ -155,6 +155,14 @@ const forwardingViewSchema = z.object({
 })
 export type ForwardingView = z.infer<typeof forwardingViewSchema>
 
+const cniViewSchema = z.object({
+  /** The networks of the first files of ovl, which CNI runtimes take for containers that name none. */
+  defaultNetworks: z.array(z.string()),
+  /** Configurations of other programs, which runtimes take before those. */
+  earlierFiles: z.array(z.string()),
+})
+export type CniView = z.infer<typeof cniViewSchema>
+
 export const statusViewSchema = z.object({
   node: nodeViewSchema,
   cluster: z.object({
@@ -186,6 +194,8 @@ export const statusViewSchema = z.object({
   backup: z.object({ newest: z.string().nullable() }).optional(),
   /** Only with `--dns`: its address. */
   dns: z.string().optional(),
+  /** Only after `ovl install cni`. */
+  cni: cniViewSchema.optional(),
   /** Only while this node has a tunnel. */
   tunnel: tunnelViewSchema.optional(),
   /** By name. Older daemons do not send it. */

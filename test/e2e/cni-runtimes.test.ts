@@ -234,17 +234,49 @@ describeAsRoot("calls of CNI runtimes", () => {
     expect(names()).toEqual([])
   })
 
+  test("pods of one name: each namespace has its own, and its own former address", () => {
+    const [app, ...dbs] = [pod("app", "wiki"), pod("db", "mail"), pod("db", "wiki")]
+    const addressOf = (each: Attachment) => red.add(each).ips[0]!.address.split("/")[0]!
+    const [, ofMail, ofWiki] = [app, ...dbs].map(addressOf)
+    expect(inside(app, "busybox nslookup -type=a db. 10.65.10.1").match(/(?<=Address: )[\d.]+/g)).toEqual([ofWiki!])
+    expect(
+      two
+        .exec("peer", "getent ahostsv4 db")
+        .match(/\S+(?= +STREAM)/g)
+        ?.toSorted(),
+    ).toEqual([ofMail!, ofWiki!].sort())
+    for (const each of [app, ...dbs]) red.del(each)
+    const again = sandbox("again", { args: dbs[0].args })
+    expect(addressOf(again)).toBe(ofMail!)
+    red.del(again)
+  })
+
+  // go-cni, cni.go: the networks are attached at the same time, and each gets the pod's ports.
+  test("containerd with max_conf_num = 2: default route and host ports are left to the pod network", () => {
+    const capabilities = { portMappings: [{ HostPort: 8083, ContainerPort: 80 }] }
+    const second = pod("front", "shop", { ifname: "eth1", capabilities })
+    expect(red.add(second).routes).toEqual([])
+    expect(inside(second, "ip route show default")).toBe("")
+    expect(one.ovl("endpoint ls --json")).not.toContain('"hostPort"')
+    red.del(second)
+  })
+
   test("doctor names old runtimes, and those that do not find the networks", () => {
     one.machine.sh(`mkdir /opt/bin; cd /opt/bin
       printf '#!/bin/sh\necho Nomad v1.10.0' >nomad; printf '#!/bin/sh\necho nerdctl version 1.7.7' >nerdctl; chmod +x *`)
     const doctor = () =>
       one.try("doctor", { env: { PATH: `/opt/bin:${process.env.PATH}` } }).stdout.replace(/\s+/g, " ")
     const before = doctor()
-    expect(before).toContain("takes /etc/cni/net.d/99-ovl-red.conflist by default, a network of ovl")
+    expect(before).toContain("takes /etc/cni/net.d/99-ovl--1-default.conflist by default, a network of ovl")
     expect(before).toContain("install nerdctl 2.0.0 or later")
     expect(before).toContain("nomad 1.10.0 reads its networks from /opt/cni/config")
     one.machine.run("ln -s /etc/cni/net.d /opt/cni/config")
-    expect(doctor()).toContain("nomad 1.10.0 finds ovl's networks")
+    one.machine.sh(
+      `cd /opt/bin; printf '#!/bin/sh\necho containerd 2.1.0; echo max_conf_num = 3' >containerd; chmod +x *`,
+    )
+    const after = doctor()
+    expect(after).toContain("nomad 1.10.0 finds ovl's networks")
+    expect(after).toContain("set max_conf_num to at most 2")
   })
 
   test("ids that begin alike and are too long for a name get different names", () => {

@@ -14,6 +14,7 @@ interface Failure {
 }
 
 interface Call {
+  node?: TestNode
   id?: string
   /** Name below /run/netns; null: the variable is not set. */
   netns?: string | null
@@ -44,7 +45,7 @@ describeAsRoot("the CNI plugin", () => {
 
   function call(
     command: string,
-    { id = "c1", netns = id, ifname = "eth0", args = "", config = {}, env = {}, input }: Call = {},
+    { node = one, id = "c1", netns = id, ifname = "eth0", args = "", config = {}, env = {}, input }: Call = {},
   ) {
     const variables = {
       CNI_COMMAND: command,
@@ -55,7 +56,7 @@ describeAsRoot("the CNI plugin", () => {
       ...(netns === null ? {} : { CNI_NETNS: `/var/run/netns/${netns}` }),
       ...env,
     }
-    const { status, stdout } = one.machine.try([...one.program], {
+    const { status, stdout } = node.machine.try([...node.program], {
       env: variables,
       input: input ?? JSON.stringify({ ...RED, ...config }),
     })
@@ -281,10 +282,14 @@ describeAsRoot("the CNI plugin", () => {
     succeed("STATUS")
   })
 
-  test("CHECK waits for a daemon that restarts; STATUS does not", async () => {
+  test("CHECK waits for a daemon that restarts; STATUS succeeds meanwhile, but not where none has run", async () => {
     const before = one.json<{ ip: string; owner?: object }[]>("endpoint ls").find(({ owner }) => owner)!
     await one.stop()
-    expect(fail("STATUS")).toMatchObject({ code: 50, msg: expect.stringContaining("cannot reach the daemon") })
+    succeed("STATUS")
+    expect(fail("STATUS", { config: { socket: "/run/unused/ovl.sock" } })).toMatchObject({
+      code: 50,
+      msg: expect.stringContaining("cannot reach the daemon"),
+    })
     const config = JSON.stringify({ ...RED, prevResult: { ips: [{ address: before.ip, interface: 0 }] } })
     const env = { CNI_COMMAND: "CHECK", CNI_CONTAINERID: "g1", CNI_IFNAME: "eth0", CNI_NETNS: "/run/netns/g1" }
     const checking = one.machine.start(one.program, { env })
@@ -314,6 +319,19 @@ describeAsRoot("the CNI plugin", () => {
     await one.stop()
     expect(fail("ADD", { id: "g1" })).toMatchObject({ code: 11, details: expect.stringContaining("ovl serve") })
     expect(addresses(one, "g1").filter((line) => !line.startsWith("lo"))).toEqual([])
+  })
+
+  test("without a server, STATUS succeeds and ADD says why it fails; after `ovl down` STATUS fails", async () => {
+    await one.stop()
+    await until(() => two.try("status").status === 7, "the client has no leader")
+    two.machine.run("ip netns add late")
+    expect(call("STATUS", { node: two })).toEqual({ status: 0, answer: null })
+    expect(fail("ADD", { node: two, id: "late" })).toMatchObject({
+      code: 11,
+      msg: expect.stringMatching(/server|leader/),
+    })
+    two.ovl("down")
+    expect(fail("STATUS", { node: two })).toMatchObject({ code: 50 })
   })
 })
 

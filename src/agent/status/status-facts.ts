@@ -1,7 +1,7 @@
 /** Input of `statusView`. */
 import type { OvlError } from "../../base/errors.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import type { NodeView, PathView, Problem } from "../../model/node.ts"
+import type { CniView, NodeView, PathView, Problem } from "../../model/node.ts"
 import type { RaftView } from "../../model/raft.ts"
 import type { ClusterInfo } from "../../cluster/cluster.ts"
 import type { ReplicationStatus } from "../../store/replication.ts"
@@ -30,6 +30,8 @@ export interface StatusFacts {
   backup?: { newest: string | null }
   /** The address of `--dns`. */
   dns?: string
+  /** Left out: the CNI plugin is not installed. */
+  cni?: CniView
   /** Why the cluster did not answer. */
   refusal: OvlError | null
 }

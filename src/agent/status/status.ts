@@ -23,7 +23,7 @@ export interface HealthOptions {
   identity: Identity
   components: Pick<Components, "problems" | "measures">
   /** The parts of the document that components fill in. */
-  sections(): Pick<StatusFacts, "kernel" | "tunnel" | "paths" | "backup" | "dns">
+  sections(): Pick<StatusFacts, "kernel" | "tunnel" | "paths" | "backup" | "dns" | "cni">
 }
 
 export function nodeHealth(options: HealthOptions): Health {
@@ -110,6 +110,7 @@ export function statusView(facts: StatusFacts): StatusView {
     ...(facts.kernel.shortcuts.size > 0 && { forwarding: forwardingViews(facts) }),
     ...(facts.backup && { backup: facts.backup }),
     ...(facts.dns && { dns: facts.dns }),
+    ...(facts.cni && { cni: facts.cni }),
     ...(facts.tunnel && { tunnel: facts.tunnel }),
     paths: facts.paths ?? [],
   }

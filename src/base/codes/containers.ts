@@ -36,6 +36,20 @@ export const CONTAINER_CODES = {
     causes: "A file in /etc/cni/net.d was written by hand, or the runtime passed a malformed value.",
     remedy: "Correct the field that the message names. `ovl install cni` writes a file for each network.",
   },
+  cni_default_missing: {
+    kinds: ["not_found"],
+    problem: "warning",
+    means: "Containers that a CNI runtime puts on its default network cannot start. No other network takes its place.",
+    causes: "The network was removed, the choice is `none`, or all networks are tenants'.",
+    remedy: "Create the network again, or run `ovl install cni --default-network NAME`.",
+  },
+  cni_default_of_tenant: {
+    kinds: [],
+    problem: "warning",
+    means: "CNI runtimes take a tenant's network by default, although nobody has chosen it.",
+    causes: "Up to 0.3.0 the default was the first network by name, and an upgrade keeps it.",
+    remedy: "Confirm it or choose another with `ovl install cni --default-network NAME`.",
+  },
   container_option_ignored: {
     kinds: [],
     problem: "warning",

@@ -42,6 +42,13 @@ const OPTIONS = {
     config: NO_CONFIG_KEY,
     description: "Replace existing files that `ovl install` did not write",
   },
+  "default-network": {
+    kind: "list",
+    value: "NAME",
+    config: NO_CONFIG_KEY,
+    description:
+      "With `cni`: the network of containers that name none, or `none`; a second one is for containerd's max_conf_num = 2. Without it the choice stays, at first the oldest network that is not a tenant's",
+  },
   ...JOIN_OPTIONS,
   ...DAEMON_OPTIONS,
   "kv-prefix": KV_PREFIX_OPTION,
@@ -66,6 +73,7 @@ export const install = defineCommand({
     },
     { what: "Show what it would do", line: "ovl install --dry-run" },
     { what: "Let CNI runtimes, such as containerd and Nomad, use the networks", line: "sudo ovl install cni" },
+    { what: "Choose the network that they take by default", line: "sudo ovl install cni --default-network red" },
     { what: "Let Podman use the networks", line: "sudo ovl install podman" },
     { what: "Into the file tree of an image", line: "ovl install join 192.168.1.51 --root /tmp/image" },
   ],
@@ -82,11 +90,12 @@ export const install = defineCommand({
   options: OPTIONS,
   async run(context) {
     const [runtime, ...more] = context.arguments.words
+    if (runtime !== "cni") context.warnIgnored(["default-network"], "it is an option of `ovl install cni`")
     if ((runtime === "cni" || runtime === "podman") && more.length === 0) {
-      const unused = Object.keys(OPTIONS).filter((name) => name !== "dry-run" && name !== "root")
+      const unused = Object.keys(OPTIONS).filter((name) => !["dry-run", "root", "default-network"].includes(name))
       context.warnIgnored(unused, `install ${runtime} installs no service and replaces no file of others`)
       const { installRuntime } = await import("../install/runtime-commands.ts")
-      return installRuntime(context, runtime)
+      return installRuntime(context, runtime, runtime === "cni" ? context.options["default-network"] : [])
     }
     const request = await installRequest(context)
     const { install: installFiles } = await import("../install/install.ts")

@@ -1,4 +1,4 @@
-import type { PathView, ForwardingView, StatusView } from "../../model/node.ts"
+import type { CniView, PathView, ForwardingView, StatusView } from "../../model/node.ts"
 import { defineCommand, DEGRADED } from "../command.ts"
 import { accessText } from "../render/node-access.ts"
 import type { Style } from "../render/style.ts"
@@ -58,11 +58,17 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
   if (view.tunnel) lines.push(...tunnelLines(view.tunnel, node.nat === true))
   lines.push(...pathLines(view.paths ?? []))
   if (view.dns) lines.push(["dns", `consul. at ${view.dns}`])
+  if (view.cni) lines.push(["cni", escapeControls(cniText(view.cni))])
   if (view.backup) {
     const { newest } = view.backup
     lines.push(["backup", newest === null ? "none yet" : `saved ${relativeTime(newest, nowMs)}`])
   }
   return alignedFacts(lines)
+}
+
+function cniText({ defaultNetworks, earlierFiles }: CniView): string {
+  const own = defaultNetworks.length > 0 ? `default network ${defaultNetworks.join(", then ")}` : "no default network"
+  return earlierFiles.length > 0 ? `${own}; runtimes take ${earlierFiles.join(", ")} first` : own
 }
 
 /** The embedded store is the normal case. */

@@ -9,6 +9,7 @@ import {
   type DescribedNetwork,
   isInstalled,
   type NetworkFiles,
+  removeNetworkFiles,
   syncNetworkFiles,
 } from "../../plugins/containers/network-files.ts"
 import { writing } from "./installed-files.ts"
@@ -17,6 +18,8 @@ export interface IntegrationOptions {
   root: string
   dryRun: boolean
   socket: string
+  /** Texts that the user gives to files, by name. */
+  given: ReadonlyMap<string, string>
 }
 
 export function integrationFor(runtime: "cni" | "podman"): NetworkFiles {
@@ -28,13 +31,13 @@ export function installIntegration(
   files: NetworkFiles,
   program: string,
   networks: readonly DescribedNetwork[] | null,
-  { root, dryRun, socket }: IntegrationOptions,
+  { root, dryRun, socket, given }: IntegrationOptions,
 ): ChangedFile[] {
   const changes = linkTo(files, program, { root, dryRun })
-  if (networks === null) return changes
+  if (networks === null && given.size === 0) return changes
   return writing(join(root, files.directory), () => {
     if (!dryRun) mkdirSync(join(root, files.directory), { recursive: true })
-    return [...changes, ...syncNetworkFiles(files, networks, { root, dryRun, socket })]
+    return [...changes, ...syncNetworkFiles(files, networks, { root, dryRun, socket, given })]
   })
 }
 
@@ -82,7 +85,7 @@ export function uninstallIntegration(
   // The link first: while it exists, the daemon writes the files again.
   if (isLink && !dryRun) writing(place, () => rmSync(place, { force: true }))
   const removed: ChangedFile[] = isLink ? [{ path: files.link, action: "removed", why: null }] : []
-  return [...removed, ...syncNetworkFiles(files, [], { root, dryRun, socket: "" })]
+  return [...removed, ...removeNetworkFiles(files, { root, dryRun })]
 }
 
 export function uninstallAllIntegrations(options: Pick<IntegrationOptions, "root" | "dryRun">): ChangedFile[] {

@@ -2,11 +2,14 @@
 import { lstatSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
-import { ALL_TENANTS } from "../../model/name-rule.ts"
-import type { ChangedFile } from "../../plugins/containers/network-files.ts"
+import { notFound } from "../../model/lookup.ts"
+import { ALL_TENANTS, checkName, foldName, qualifiedName } from "../../model/name-rule.ts"
+import { CHOICE_FILE, choiceText, DEFAULT_CONFIGS, networkCalled } from "../../plugins/cni/default-network.ts"
+import type { ChangedFile, DescribedNetwork } from "../../plugins/containers/network-files.ts"
 import { needsCni, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
 import type { Context } from "../context.ts"
 import { requireRoot } from "../preconditions.ts"
+import { usageError } from "../usage-error.ts"
 import { fileLines, rootOf } from "./file-lines.ts"
 import { isPackageInstalled, isProgramPath, PACKAGED_PROGRAM } from "./installed-files.ts"
 import { installIntegration, integrationFor, uninstallIntegration } from "./integrations.ts"
@@ -18,10 +21,17 @@ type RuntimeContext = Pick<Context, "io" | "settings" | "client" | "notice" | "w
   options: { "dry-run": boolean; root: string | undefined }
 }
 
+const NO_NETWORK = "none"
+
 const CNI_BACKEND =
   'to use the networks, write network_backend = "cni" below [network] in /etc/containers/containers.conf, and create containers again that were made before'
 
-export async function installRuntime(context: RuntimeContext, runtime: RuntimeName): Promise<void> {
+/** `defaultNetworks` are the values of `--default-network`; without any, the choice stays. */
+export async function installRuntime(
+  context: RuntimeContext,
+  runtime: RuntimeName,
+  defaultNetworks: readonly string[],
+): Promise<void> {
   const { root, dryRun } = await placesOf(context, "install")
   const version = runtime === "podman" && root === "" ? podmanVersion() : null
   const isByCni = version !== null && needsCni(version)
@@ -31,11 +41,31 @@ export async function installRuntime(context: RuntimeContext, runtime: RuntimeNa
     root,
     dryRun,
     socket: context.settings.socket,
+    given: new Map(
+      defaultNetworks.length > 0 ? [[CHOICE_FILE, choiceText(chosen(defaultNetworks, networks), true)]] : [],
+    ),
   })
   report(context, changes, dryRun)
   if (isByCni && networkBackend() !== "cni")
     context.notice(`Podman ${version} has no network plugins, so it uses ovl by CNI: ${CNI_BACKEND}`)
   if (networks === null) context.notice("the daemon writes a file for each network when it runs")
+}
+
+/** Qualified names. Without a daemon, only their form is checked. Errors: option_value_invalid, name_invalid, network_not_found. */
+function chosen(names: readonly string[], networks: readonly DescribedNetwork[] | null): string[] {
+  if (names.length === 1 && names[0] === NO_NETWORK) return []
+  if (names.length > DEFAULT_CONFIGS.length || new Set(names.map(foldName)).size < names.length)
+    throw usageError(
+      "option_value_invalid",
+      `--default-network: ${names.join(", ")}: at most ${DEFAULT_CONFIGS.length} different networks are allowed`,
+      "name one network, or two for containerd's max_conf_num = 2",
+    )
+  return names.map((name) => {
+    if (networks === null) return checkName(name, "network")
+    const network = networkCalled(networks, name)
+    if (!network) throw notFound("network", name, networks.map(qualifiedName))
+    return qualifiedName(network)
+  })
 }
 
 export async function uninstallRuntime(context: RuntimeContext, runtime: RuntimeName): Promise<void> {

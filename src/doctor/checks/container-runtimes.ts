@@ -1,8 +1,11 @@
 /** Checks that Docker, Podman and the CNI runtimes of this host can use the networks. */
 import { existsSync, readdirSync, readFileSync, realpathSync } from "node:fs"
-import { join } from "node:path"
+import { basename, join } from "node:path"
 import { StateFiles } from "../../agent/host/state-file.ts"
 import { messageOf } from "../../base/errors.ts"
+import { CONFIG_FILE_PATTERN } from "../../plugins/cni/config-files.ts"
+import { DEFAULT_CONFIGS } from "../../plugins/cni/default-network.ts"
+import { CHOOSE_DEFAULT_HINT } from "../../plugins/cni/protocol.ts"
 import { CNI_FILES, INTEGRATIONS } from "../../plugins/containers/integrations.ts"
 import { isInstalled, type NetworkFiles } from "../../plugins/containers/network-files.ts"
 import { DockerApi, isPodmanError } from "../../plugins/docker/docker-api.ts"
@@ -93,7 +96,7 @@ const NOMAD_DEFAULT_DIRECTORY = "/opt/cni/config"
 const NO_NAMES = "does not pass the names of containers to plugins"
 
 const RUNTIMES: readonly CniRuntime[] = [
-  { program: "containerd", oldest: { version: "1.6.0", lack: "does not know CNI 1.0" }, finds: firstFile },
+  { program: "containerd", oldest: { version: "1.6.0", lack: "does not know CNI 1.0" }, finds: containerdFiles },
   { program: "nerdctl", oldest: { version: "2.0.0", lack: NO_NAMES }, finds: allFiles },
   { program: "nomad", oldest: { version: "1.9.4", lack: NO_NAMES }, finds: nomadFiles },
   { program: "crio", finds: firstFile },
@@ -114,9 +117,30 @@ function findingsOf({ program, oldest, finds }: CniRuntime): Finding[] {
 }
 
 function firstFile(label: string): Finding {
-  const [first] = filesIn(CNI_FILES.directory, /\.(conf|conflist|json)$/)
+  const [first] = filesIn(CNI_FILES.directory, CONFIG_FILE_PATTERN)
   if (first === undefined) return allFiles(label)
-  return ok(`${label} takes ${first} by default, ${callsOvl(first) ? "a" : "not a"} network of ovl`)
+  const taken = `${label} takes ${first} by default`
+  if (!callsOvl(first)) return ok(`${taken}, not a network of ovl`)
+  if (!holdsOnlyPlace(first)) return ok(`${taken}, a network of ovl`)
+  return warning(`${taken}, which names no network`, CHOOSE_DEFAULT_HINT)
+}
+
+function holdsOnlyPlace(path: string): boolean {
+  return (
+    DEFAULT_CONFIGS.some(({ file }) => file === basename(path)) && !readFileSync(path, "utf8").includes('"network"')
+  )
+}
+
+/** Pods get an interface for each of the first `max_conf_num` files; 0 means all. */
+function containerdFiles(label: string): Finding {
+  const count = Number(/^\s*max_conf_num = (\d+)/m.exec(outputOf("containerd", ["config", "dump"]) ?? "")?.[1] ?? 1)
+  const files = filesIn(CNI_FILES.directory, CONFIG_FILE_PATTERN)
+  const safeCount = files.findIndex((path) => basename(path) === DEFAULT_CONFIGS.at(-1)!.file) + 1
+  if (safeCount === 0 || (count > 0 && count <= safeCount)) return firstFile(label)
+  return warning(
+    `${label} has max_conf_num = ${count}: pods also join ovl's networks in the order of their names, a tenant's too`,
+    `set max_conf_num to at most ${safeCount}, and choose networks with \`ovl install cni --default-network NAME\``,
+  )
 }
 
 function allFiles(label: string): Finding {

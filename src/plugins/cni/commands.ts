@@ -34,11 +34,12 @@ import {
   requestedAliases,
   requestedBandwidth,
 } from "./config.ts"
+import { networkCalled } from "./default-network.ts"
 import { givenOptions } from "./given-options.ts"
 import { adoptMac, watchLaterPlugins } from "./later-plugins.ts"
 import { CNI_CONFIG_MAX_BYTES, CNI_PATH, type CniCall } from "./program.ts"
-import type { CniEnvironment, CniVersion } from "./protocol.ts"
-import { gatewaysOf } from "../../model/network.ts"
+import { CHOOSE_DEFAULT_HINT, type CniEnvironment, type CniVersion } from "./protocol.ts"
+import { gatewaysOf, type NetworkRecord } from "../../model/network.ts"
 
 export function cniRoute(host: ContainerHost): Route {
   // A DEL, or the next ADD, waits for an ADD whose caller was killed.
@@ -69,7 +70,7 @@ async function runCniCommand(host: ContainerHost, call: CniCall, signal: AbortSi
   const config = parseConfig(call.config)
   if (call.command === "ADD") return add(host, call, config, signal)
   if (call.command === "CHECK") await check(host, call, config, signal)
-  if (call.command === "STATUS") await requireReady(host, config)
+  if (call.command === "STATUS") checkStatus(host, config)
   if (call.command === "GC") await collectGarbage(host, config)
   return null
 }
@@ -82,10 +83,21 @@ function networkOf({ network, name }: CniConfig): string {
   return network ?? name
 }
 
+/** Errors: network_not_found, cni_default_missing. */
+function resolveNetwork({ node, endpoints }: ContainerHost, config: CniConfig): NetworkRecord {
+  const reference = networkOf(config)
+  if (!config.default) return endpoints.resolveNetworks([reference])[0]!
+  const network = networkCalled(node.catalog.networks.values(), reference)
+  if (network) return network
+  throw new OvlError("cni_default_missing", `the default network ${reference} does not exist`, {
+    hint: CHOOSE_DEFAULT_HINT,
+  })
+}
+
 async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal: AbortSignal): Promise<CniResult> {
   const args = parseArgs(call.args)
-  const { names, aliases } = namesOf(args, call.containerId)
-  const network = host.endpoints.resolveNetworks([networkOf(config)])[0]!
+  const { names, uniqueName, aliases } = namesOf(args, call.containerId)
+  const network = resolveNetwork(host, config)
   const [options, settings] = [givenOptions(call.config), { ...network, mtu: networkMtu(host.node.catalog, network) }]
   checkOptions("cni", options, settings)
   const bandwidth = requestedBandwidth(config)
@@ -97,9 +109,10 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
       network: networkOf(config),
       netns: call.netns,
       names,
+      uniqueName,
       aliases: [...aliases, ...requestedAliases(config)],
       ...requestedAddresses(config, args),
-      ports: publishedPorts(config),
+      ...(isFurtherPodNetwork(call, args) ? { ports: [], egress: false } : { ports: publishedPorts(config) }),
       portsAreBound: bindsHostPorts(args),
       bandwidth: storesBandwidth ? bandwidth : undefined,
       // ctr and nerdctl pass a path below /proc, and the container's resolv.conf is already written. Runtimes that
@@ -122,6 +135,14 @@ async function limitOrDetach(host: ContainerHost, endpoint: EndpointRecord, band
     await detachEndpoint(host, endpoint)
     throw error
   }
+}
+
+/**
+ * containerd adds a pod to its networks at the same time, as eth0, eth1 and so on, and passes the host ports to each.
+ * They and the default route belong to the first. Multus names further interfaces net1 and so on.
+ */
+function isFurtherPodNetwork({ ifname }: CniCall, args: ReadonlyMap<string, string>): boolean {
+  return args.has("K8S_POD_NAMESPACE") && /^eth[1-9]/.test(ifname)
 }
 
 /** nerdctl and Podman reserve published ports by listening on them. Podman passes a pod's name without a namespace. */
@@ -185,12 +206,12 @@ function checkFailed({ containerId }: CniCall, why: string): OvlError {
   })
 }
 
-/** Errors: network_not_found, and `unavailable` ones without a server. */
-async function requireReady({ node, endpoints }: ContainerHost, config: CniConfig): Promise<void> {
-  endpoints.resolveNetworks([networkOf(config)])
-  const { leader } = await node.cluster.info()
-  if (leader !== null) return
-  throw new OvlError("no_leader", "the cluster has no leader", { hint: "see `ovl status`" })
+/**
+ * STATUS fails only for a fault of this configuration. Without a leader, or without the default network, all nodes
+ * would become not ready at once, and Kubernetes would evict pods that work. Errors: network_not_found.
+ */
+function checkStatus(host: ContainerHost, config: CniConfig): void {
+  if (!config.default && host.node.catalog.revision > 0) resolveNetwork(host, config)
 }
 
 /**

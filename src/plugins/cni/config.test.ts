@@ -88,6 +88,7 @@ test("addresses come from the configuration, else from the arguments", () => {
 test("names from the arguments of Kubernetes and Nomad", () => {
   expect(namesOf(parseArgs("K8S_POD_NAME=web-0;K8S_POD_NAMESPACE=shop"), "c1")).toEqual({
     names: ["web-0", "web-0.shop"],
+    uniqueName: "web-0.shop",
     aliases: ["web-0.shop"],
   })
   const nomad = "NOMAD_ALLOC_ID=0123456789;NOMAD_GROUP_NAME=api;NOMAD_JOB_ID=shop"

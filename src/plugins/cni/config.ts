@@ -4,6 +4,7 @@ import { OvlError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import type { Bandwidth, RateLimit } from "../../model/kernel/dataplane.ts"
+import { podNames } from "../../model/pods.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
 import { hostAddress, protocolOf } from "../containers/network-options.ts"
 import { CNI_COMMANDS, CNI_VERSIONS } from "./protocol.ts"
@@ -67,6 +68,8 @@ const configSchema = z.object({
   name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/, "must be letters and digits, and after the first also _ . -"),
   /** Name or id of ovl's network. Left out: the name of the configuration. */
   network: z.string().min(1).nullish(),
+  /** Marks the files of the default network. Their `network` is a name, never an id. */
+  default: z.boolean().nullish(),
   dns: dnsSchema.nullish(),
   /** Redirects the container's DNS queries to the gateway. Default: on for runtimes that ignore the result's `dns`. */
   redirectDns: z.boolean().nullish(),
@@ -112,10 +115,10 @@ export function parseConfig(config: unknown): CniConfig {
   throw configInvalid(`${issue.path.join(".") || "configuration"}: ${issue.message}`)
 }
 
-/** The network that a configuration names, also one that is invalid otherwise. */
+/** The network that a configuration names, also one that is invalid otherwise. The default may have changed since ADD. */
 export function networkNamedIn(config: unknown): string | undefined {
-  const { network, name } = Object(config) as Record<string, unknown>
-  return [network, name].find((each) => typeof each === "string")
+  const { network, name, default: isDefault } = Object(config) as Record<string, unknown>
+  return isDefault === true ? undefined : [network, name].find((each) => typeof each === "string")
 }
 
 function configInvalid(why: string): OvlError {
@@ -218,6 +221,8 @@ const DEFAULT_NAMESPACE = /^default-/
 export interface ContainerNames {
   /** Candidates for the workload's name, in order of preference. */
   names: string[]
+  /** Of a pod: its name with the namespace. */
+  uniqueName?: string
   /** Shared with others: all allocations of a Nomad group answer to the group's name. */
   aliases: string[]
 }
@@ -228,10 +233,11 @@ export interface ContainerNames {
  */
 export function namesOf(args: ReadonlyMap<string, string>, containerId: string): ContainerNames {
   const [pod, namespace] = [args.get("K8S_POD_NAME"), args.get("K8S_POD_NAMESPACE")]
-  if (pod) {
-    const qualified = namespace ? [`${pod}.${namespace}`] : []
-    return { names: [pod, ...qualified], aliases: qualified }
+  if (pod && namespace) {
+    const [short, qualified] = podNames({ name: pod, namespace })
+    return { names: [short, qualified], uniqueName: qualified, aliases: [qualified] }
   }
+  if (pod) return { names: [pod], aliases: [] }
   const [job, group, allocation] = [args.get("NOMAD_JOB_ID"), args.get("NOMAD_GROUP_NAME"), args.get("NOMAD_ALLOC_ID")]
   if (!group || !allocation)
     return { names: [args.get(NERDCTL_HOSTNAME) || containerId.replace(DEFAULT_NAMESPACE, "")], aliases: [] }

@@ -2,15 +2,19 @@
  * `ovl` called as a CNI plugin. Runtimes start it for each call, so it loads little: the daemon does the work. Result and
  * errors go to stdout.
  */
-import { asOvlError, tryOr } from "../../base/errors.ts"
-import { callPluginRoute, readInput, readInputStart } from "../containers/plugin-program.ts"
+import { existsSync } from "node:fs"
+import { dirname } from "node:path"
+import { asOvlError, OvlError, tryOr } from "../../base/errors.ts"
+import { callPluginRoute, DEFAULT_SOCKET, readInput, readInputStart } from "../containers/plugin-program.ts"
 import {
+  CHOOSE_DEFAULT_HINT,
   CNI_ERRORS,
   CNI_VERSIONS,
   type CniEnvironment,
   CniError,
   cniErrorOf,
   type CniVersion,
+  FIRST_IFNAME,
   hasCommand,
   isCniVersion,
   readEnvironment,
@@ -50,7 +54,8 @@ export async function cniProgram(
       out(`${JSON.stringify({ cniVersion: version, supportedVersions: CNI_VERSIONS })}\n`)
       return 0
     }
-    const result = await callDaemon({ ...called, version: checkVersion(config, called.command), config })
+    const call = { ...called, version: checkVersion(config, called.command), config }
+    const result = await (config.default === true && !config.network ? withoutNetwork(call) : run(call))
     if (result !== null) out(`${JSON.stringify(result)}\n`)
     return 0
   } catch (thrown) {
@@ -58,6 +63,32 @@ export async function cniProgram(
     out(`${JSON.stringify({ cniVersion: version, code, msg: message, ...(details ? { details } : {}) })}\n`)
     return 1
   }
+}
+
+/** A file of the default network that names none only holds its place. Errors: cni_default_missing. */
+function withoutNetwork({ command, ifname, version }: CniCall): object | null {
+  if (command !== "ADD") return null
+  if (ifname !== FIRST_IFNAME) return { cniVersion: version }
+  throw new OvlError("cni_default_missing", "this host has no default network", { hint: CHOOSE_DEFAULT_HINT })
+}
+
+function run(call: CniCall): Promise<unknown> {
+  return call.command === "STATUS" ? status(call) : callDaemon(call)
+}
+
+/**
+ * After a failed STATUS, containerd and CRI-O report the node as not ready, and Kubernetes evicts its pods. Traffic
+ * outlasts the daemon, so its absence counts only if it has not run since the boot or `ovl down`.
+ */
+async function status(call: CniCall): Promise<null> {
+  try {
+    await callDaemon(call)
+  } catch (error) {
+    const { pidFile } = await import("../../agent/host/run-dir.ts")
+    const hasRun = existsSync(pidFile(dirname(socketOf(call))))
+    if (asOvlError(error).kind !== "unavailable" || !hasRun) throw error
+  }
+  return null
 }
 
 /**
@@ -72,8 +103,9 @@ async function remove(called: CniEnvironment, input: string): Promise<void> {
   }
   // In a text that is no JSON, `name` may be that of an interface.
   const name = field("network") ?? (parsed ? field("name") : undefined)
+  const config = { name, default: Object(parsed).default === true, socket: field("socket") }
   try {
-    await callDaemon({ ...called, version: "1.0.0", config: { name, socket: field("socket") } })
+    await callDaemon({ ...called, version: "1.0.0", config })
   } catch (error) {
     // A daemon that starts frees the endpoints whose namespace is gone.
     if (asOvlError(error).code !== "no_daemon" || (await hasInterface(called))) throw error
@@ -112,11 +144,15 @@ function checkVersion({ cniVersion }: Record<string, unknown>, command: string):
   )
 }
 
-/** STATUS asks for the state as it is, so it does not wait for a daemon that restarts. */
+function socketOf({ config }: CniCall): string {
+  const { socket } = config as { socket?: unknown }
+  return typeof socket === "string" ? socket : DEFAULT_SOCKET
+}
+
+/** Runtimes call STATUS every few seconds, so it does not wait for a daemon that restarts. */
 function callDaemon(call: CniCall): Promise<unknown> {
-  const { socket } = call.config as { socket?: unknown }
   return callPluginRoute(CNI_PATH, call, {
-    ...(typeof socket === "string" ? { socket } : {}),
+    socket: socketOf(call),
     waits: call.command !== "STATUS",
     isIdempotent: call.command !== "ADD",
   })

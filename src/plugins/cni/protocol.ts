@@ -33,6 +33,11 @@ export const CNI_ERRORS = {
   other: 100,
 } as const
 
+/** Runtimes give this name to the interface of a container's first network. */
+export const FIRST_IFNAME = "eth0"
+
+export const CHOOSE_DEFAULT_HINT = "choose one with `ovl install cni --default-network NAME`; `none` is allowed"
+
 /** Errors as the CNI specification defines them, printed to stdout as JSON. */
 export class CniError extends Error {
   readonly code: number
@@ -49,6 +54,7 @@ const BY_CODE: Record<string, number> = {
   plugin_input_invalid: CNI_ERRORS.undecodable,
   cni_config_invalid: CNI_ERRORS.invalidConfiguration,
   container_option_unsupported: CNI_ERRORS.unsupportedField,
+  cni_default_missing: CNI_ERRORS.invalidConfiguration,
   network_not_found: CNI_ERRORS.invalidConfiguration,
   netns_invalid: CNI_ERRORS.invalidNamespace,
   netns_is_host: CNI_ERRORS.invalidNamespace,

@@ -15,6 +15,7 @@ import type { Bandwidth } from "../../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
 import { isDomainName } from "../../model/aliases.ts"
 import { NAME_MAX_CHARS, NAME_PATTERN } from "../../model/name-rule.ts"
+import { PODMAN_NAMESPACE } from "../../model/pods.ts"
 import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
 import { setLoopbackUp } from "./container-namespace.ts"
 import type { ContainerAliases } from "./names/container-aliases.ts"
@@ -43,6 +44,8 @@ export interface ContainerNetwork {
   netns: string
   /** Names for the workload, best first. The first one that is free in the cluster is used. */
   names: string[]
+  /** The name by which its former addresses are found, if other containers of the runtime may have the first of `names`. */
+  uniqueName?: string
   /** Names that other containers may have too. */
   aliases: string[]
   ip?: string
@@ -52,14 +55,14 @@ export interface ContainerNetwork {
   /** The runtime listens on the host ports itself, to reserve them. */
   portsAreBound?: boolean
   bandwidth?: Bandwidth
+  /** False: another network has the default route, or is about to add it. */
+  egress?: false
   /** The runtime does not write the network's name server into the container's resolv.conf. */
   redirectsDns?: boolean
 }
 
 /** Ids are shortened as runtimes show them. */
 const SHORT_ID_CHARS = 12
-/** Podman is recognised by this as a caller of the CNI plugin. */
-const PODMAN_NAMESPACE = /\/netns\/netns-[0-9a-f-]{36}$/
 const RANDOM_ID = /[0-9a-f]{64}$/
 
 /** True for a container that Podman has attached, by netavark or by CNI. */
@@ -123,26 +126,32 @@ export async function attachContainer(
 }
 
 /** Those of the same container, else of one that had its name. */
-function formerAddresses({ former, endpoints }: ContainerHost, { network, owner, names }: ContainerNetwork) {
+function formerAddresses(
+  { former, endpoints }: ContainerHost,
+  { network, owner, names, uniqueName }: ContainerNetwork,
+) {
   const unused = former
     .unused(endpoints.resolveNetworks([network])[0]!.id)
     .filter(({ manager }) => manager !== "docker")
-  const isNamesake = ({ name, fixed }: FormerAddress) => name === names[0] && !fixed
+  const isNamesake = ({ name, fixed }: FormerAddress) => name === (uniqueName ?? names[0]) && !fixed
   return unused.findLast(({ containerId }) => containerId === owner.id) ?? unused.findLast(isNamesake)
 }
 
 function rememberAddresses(
   { former }: ContainerHost,
-  request: Pick<ContainerNetwork, "owner" | "names" | "netns" | "ip" | "ip6">,
+  request: Pick<ContainerNetwork, "owner" | "names" | "uniqueName" | "netns" | "ip" | "ip6">,
   endpoint: EndpointRecord,
 ): void {
   if (endpoint.ip === null) return
-  const { owner, names, netns, ip, ip6 } = request
+  const { owner, names, uniqueName, netns, ip, ip6 } = request
+  const fixed = (ip ?? ip6) !== undefined
+  // A takeover of a fixed address asks for the first name.
+  const name = (fixed ? undefined : uniqueName) ?? names[0] ?? owner.id
   former.remember({
-    ...{ networkId: endpoint.networkId, containerId: owner.id, name: names[0] ?? owner.id },
+    ...{ networkId: endpoint.networkId, containerId: owner.id, name },
     manager: isOfPodman({ owner, netns }) ? "podman" : null,
     addresses: addressesOf(endpoint).map(bareIp),
-    fixed: (ip ?? ip6) !== undefined,
+    fixed,
     restarts: false,
   })
 }
@@ -176,6 +185,7 @@ async function attachWithFreeName(
       const endpoint = await host.endpoints.attach({
         ...spec,
         ...aliases.fields,
+        egress: request.egress,
         former: formerAddresses(host, request),
         // A runtime may attach the network with the requested address last.
         takeOver: known && request.names[0],

@@ -1,7 +1,8 @@
 /** The runtimes for which `ovl install` can put files in place, and the file of a network for each. */
 import * as z from "zod"
 import { familyOf } from "../../model/addresses/ip.ts"
-import { CNI_VERSIONS } from "../cni/protocol.ts"
+import { CNI_DIRECTORY, configText, FILE_PREFIX, isOwnConfig } from "../cni/config-files.ts"
+import { CHOICE_FILE, defaultNetworkFiles } from "../cni/default-network.ts"
 import { SOCKET_OPTION } from "../podman/program.ts"
 import { routesOf } from "../podman/routes.ts"
 import type { DescribedNetwork, NetworkFiles } from "./network-files.ts"
@@ -10,25 +11,18 @@ import { DNS_ADD } from "./options/option-table.ts"
 import { parseJson, parseJsonOrNull } from "../../base/json.ts"
 import { qualifiedName } from "../../model/name-rule.ts"
 
-/** Runtimes take the first file of the directory for their default network: the host's own files must sort before. */
-const PREFIX = "99-ovl-"
-const MARK = '"managedBy": "ovl"'
-
 /** The configuration of a network for CNI runtimes. */
 export const CNI_FILES: NetworkFiles = {
   runtime: "cni",
   link: "/opt/cni/bin/ovl",
-  directory: "/etc/cni/net.d",
-  nameOf: (network) => `${PREFIX}${network}.conflist`,
+  directory: CNI_DIRECTORY,
+  nameOf: (network) => `${FILE_PREFIX}${network}.conflist`,
   textOf(network, socket) {
     const name = qualifiedName(network)
-    const capabilities = { ips: true, mac: true, portMappings: true, dns: true, aliases: true, bandwidth: true }
-    const plugin = { type: "ovl", network: name, ...(socket === undefined ? {} : { socket }), capabilities }
-    // Runtimes that do not know `cniVersions` are too old for 1.1.0.
-    const versions = { cniVersion: "1.0.0", cniVersions: CNI_VERSIONS }
-    return `${JSON.stringify({ ...versions, name, managedBy: "ovl", plugins: [plugin] }, null, 2)}\n`
+    return configText(name, { network: name, socket })
   },
-  isOurs: (name, text) => name.startsWith(PREFIX) && text.includes(MARK),
+  furtherFiles: defaultNetworkFiles,
+  isOurs: (name, text) => name === CHOICE_FILE || isOwnConfig(name, text),
 }
 
 const DRIVER = "ovl"

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { networkRecord, RED } from "../../overlay/fixture.ts"
 import { CNI_FILES, PODMAN_FILES } from "./integrations.ts"
-import { fileProblems, syncNetworkFiles } from "./network-files.ts"
+import { fileProblems, removeNetworkFiles, syncNetworkFiles } from "./network-files.ts"
 
 const FOREIGN = '{ "driver": "bridge" }\n'
 const red = networkRecord(RED, 256, { name: "red" })
@@ -22,20 +22,25 @@ describe.each([CNI_FILES, PODMAN_FILES])("files of $runtime", (files) => {
     writeFileSync(join(folder, files.nameOf(network)), FOREIGN)
     return {
       sync: (...networks: (typeof red)[]) =>
-        syncNetworkFiles(files, networks, { socket: "/run/other.sock", root }).map(({ action }) => action),
+        syncNetworkFiles(files, networks, { socket: "/run/other.sock", root })
+          .filter(({ path }) => path.endsWith(files.nameOf("red")))
+          .map(({ action }) => action),
+      remove: () => removeNetworkFiles(files, { root, dryRun: false }),
       texts: () => readdirSync(folder).map((name) => readFileSync(join(folder, name), "utf8")),
     }
   }
 
   test("only ovl's own are removed", () => {
-    const { sync, texts } = hostWithForeign("mine")
+    const { sync, remove, texts } = hostWithForeign("mine")
     expect([sync(red), sync()]).toEqual([["added"], ["removed"]])
+    remove()
     expect(texts()).toEqual([FOREIGN])
   })
 
   test("a foreign one with a network's name is kept and reported", () => {
-    const { sync, texts } = hostWithForeign("red")
+    const { sync, remove, texts } = hostWithForeign("red")
     expect(sync(red)).toEqual(["kept"])
+    remove()
     expect(texts()).toEqual([FOREIGN])
   })
 })

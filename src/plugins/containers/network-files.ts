@@ -11,6 +11,7 @@ import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files
 import type { Events, LocalNode } from "../../agent/node-api.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import { DEFAULT_SOCKET } from "./plugin-program.ts"
@@ -24,6 +25,16 @@ export type DescribedNetwork = Pick<
   "id" | "name" | "tenant" | "subnets" | "internal" | "labels" | "created"
 >
 
+export interface DirectoryState {
+  networks: readonly DescribedNetwork[]
+  /** Those of this node; empty if they are not known. */
+  endpoints: readonly EndpointRecord[]
+  /** The texts of the files, by name. */
+  present: ReadonlyMap<string, string>
+  /** Undefined if it is the default one. */
+  socket: string | undefined
+}
+
 export interface NetworkFiles {
   runtime: "cni" | "podman"
   /** The path at which the runtime looks for ovl. It exists if the user has installed the integration. */
@@ -32,6 +43,8 @@ export interface NetworkFiles {
   nameOf: (network: string) => string
   /** `socket` is omitted if it is the default one. `present` is the text that the file has now. */
   textOf: (network: DescribedNetwork, socket?: string, present?: string) => string
+  /** The texts of files beside those of the networks, by name. */
+  furtherFiles?: (state: DirectoryState) => Map<string, string>
   /** Warnings for what the runtime has written into a network's file without effect. */
   problemsOf?: (network: DescribedNetwork, text: string) => Problem[]
   /** True for files that ovl, or the runtime for ovl's driver, has written. Others are never changed. */
@@ -51,36 +64,64 @@ export interface SyncOptions {
   /** Prepended to all paths; empty for this host. */
   root?: string
   dryRun?: boolean
+  /** Those of this node. */
+  endpoints?: readonly EndpointRecord[]
+  /** Texts that the user gives to files, by name. The other files follow from them. */
+  given?: ReadonlyMap<string, string>
 }
 
 export function isInstalled({ link }: NetworkFiles, root = ""): boolean {
   return lstatSync(join(root, link), { throwIfNoEntry: false }) !== undefined
 }
 
-/** Writes and removes files until there is one for each network. Returns what has changed. Throws the system's errors. */
+/**
+ * Writes and removes files until there is one for each network; with null for the networks, writes only the given ones.
+ * Returns what has changed. Throws the system's errors.
+ */
 export function syncNetworkFiles(
   files: NetworkFiles,
-  networks: Iterable<DescribedNetwork>,
-  { socket, root = "", dryRun = false }: SyncOptions,
+  networks: Iterable<DescribedNetwork> | null,
+  { socket, root = "", dryRun = false, endpoints = [], given = new Map() }: SyncOptions,
 ): ChangedFile[] {
-  const directory = join(root, files.directory)
+  const present = textsIn(join(root, files.directory))
+  const texts = new Map([...present, ...given])
   const other = socket === DEFAULT_SOCKET ? undefined : socket
-  const present = new Map(namesIn(directory).map((name) => [name, readFileSync(join(directory, name), "utf8")]))
-  const wanted = new Map(
-    [...networks].map((network) => {
-      const name = files.nameOf(qualifiedName(network))
-      return [name, files.textOf(network, other, present.get(name))]
-    }),
-  )
+  const wanted = networks
+    ? wantedFiles(files, { networks: [...networks], endpoints, present: texts, socket: other })
+    : texts
+  return changeFiles(files, present, wanted, { root, dryRun })
+}
+
+/** Removes all that ovl has written. Throws the system's errors. */
+export function removeNetworkFiles(files: NetworkFiles, place: { root: string; dryRun: boolean }): ChangedFile[] {
+  return changeFiles(files, textsIn(join(place.root, files.directory)), new Map(), place)
+}
+
+function wantedFiles(files: NetworkFiles, state: DirectoryState): Map<string, string> {
+  const wanted = new Map(files.furtherFiles?.(state))
+  for (const network of state.networks) {
+    const name = files.nameOf(qualifiedName(network))
+    wanted.set(name, files.textOf(network, state.socket, state.present.get(name)))
+  }
+  return wanted
+}
+
+function changeFiles(
+  files: NetworkFiles,
+  present: ReadonlyMap<string, string>,
+  wanted: ReadonlyMap<string, string>,
+  { root, dryRun }: { root: string; dryRun: boolean },
+): ChangedFile[] {
   const changes: ChangedFile[] = []
-  for (const name of new Set([...present.keys(), ...wanted.keys()])) {
+  // Runtimes read the directory after each change: the file that they take first is written first, and removed last.
+  for (const name of new Set([...[...wanted.keys()].sort(), ...[...present.keys()].sort().reverse()])) {
     const action = actionFor(files, name, { present: present.get(name), wanted: wanted.get(name) })
     if (action === null) continue
-    const why = action === "kept" ? "not written by ovl" : null
-    changes.push({ path: join(files.directory, name), action, why })
+    const path = join(files.directory, name)
+    changes.push({ path, action, why: action === "kept" ? "not written by ovl" : null })
     if (dryRun || action === "kept") continue
-    if (action === "removed") rmSync(join(directory, name), { force: true })
-    else writeFileAtomic(join(directory, name), wanted.get(name)!, FILE_MODE)
+    if (action === "removed") rmSync(join(root, path), { force: true })
+    else writeFileAtomic(join(root, path), wanted.get(name)!, FILE_MODE)
   }
   return changes
 }
@@ -108,9 +149,10 @@ function actionFor(
   return isOurs ? "replaced" : "kept"
 }
 
-function namesIn(directory: string): string[] {
+function textsIn(directory: string): Map<string, string> {
   const entries = nullOnErrno(["ENOENT"], () => readdirSync(directory, { withFileTypes: true })) ?? []
-  return entries.flatMap((entry) => (entry.isFile() ? entry.name : []))
+  const names = entries.flatMap((entry) => (entry.isFile() ? entry.name : []))
+  return new Map(names.map((name) => [name, readFileSync(join(directory, name), "utf8")]))
 }
 
 /** Also notices an integration that was installed meanwhile, and files that others have changed. */
@@ -118,7 +160,7 @@ const COMPARE_INTERVAL_MS = 10_000
 const COMPARED_EVENTS: readonly string[] = ["network_created", "network_removed"]
 
 export interface NetworkFilesSyncOptions {
-  node: Pick<LocalNode, "catalog">
+  node: Pick<LocalNode, "id" | "catalog">
   events: Events
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>
@@ -142,7 +184,8 @@ export function startNetworkFilesSync(options: NetworkFilesSyncOptions): Compone
     for (const files of integrations.filter((each) => isInstalled(each))) {
       try {
         mkdirSync(files.directory, { recursive: true })
-        const changes = syncNetworkFiles(files, node.catalog.networks.values(), { socket })
+        const endpoints = node.catalog.endpointsOfNode(node.id)
+        const changes = syncNetworkFiles(files, node.catalog.networks.values(), { socket, endpoints })
         for (const { path, action, why } of changes)
           if (action !== "kept") log.info("network file changed", { path, action })
           else if (failures.get(path) !== why) {

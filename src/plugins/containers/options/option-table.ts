@@ -238,7 +238,7 @@ export const CHAINED_PORTS = "ports of portmap"
 
 const CNI = [
   honoured(["cniVersion", "cniVersions", "name", "type", "prevResult", "cni.dev/*"], "as in the specification"),
-  honoured(["network", "socket", "redirectDns", "managedBy"], "ovl's own"),
+  honoured(["network", "default", "socket", "redirectDns", "managedBy"], "ovl's own"),
   honoured(["dns", "runtimeConfig.dns"], "in the result, after the network's gateway"),
   honoured("args", "`cni.ips` and `cni.mac`; the rest is for other plugins"),
   honoured("capabilities", "the runtime passes their values in `runtimeConfig`"),

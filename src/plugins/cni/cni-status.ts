@@ -1,0 +1,46 @@
+/** The default network of CNI runtimes in `ovl status`. It is read at each call, as `ovl install cni` changes it. */
+import { readdirSync } from "node:fs"
+import { join } from "node:path"
+import { readTextIfExists } from "../../agent/host/atomic-files.ts"
+import { tryOr } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { DEFAULT_TENANT } from "../../model/name-rule.ts"
+import type { CniView, Problem } from "../../model/node.ts"
+import { CNI_DIRECTORY, CONFIG_FILE_PATTERN } from "./config-files.ts"
+import { CHOICE_FILE, choiceSchema, networkCalled } from "./default-network.ts"
+import { CHOOSE_DEFAULT_HINT } from "./protocol.ts"
+
+export class CniStatus {
+  constructor(
+    private readonly catalog: Catalog,
+    private readonly isInstalled: () => boolean,
+  ) {}
+
+  view(): CniView | undefined {
+    if (!this.isInstalled()) return undefined
+    const names = tryOr([], () => readdirSync(CNI_DIRECTORY))
+    const earlier = names.filter((name) => CONFIG_FILE_PATTERN.test(name) && name < CHOICE_FILE)
+    return {
+      defaultNetworks: savedChoice()?.networks ?? [],
+      earlierFiles: earlier.sort().map((name) => join(CNI_DIRECTORY, name)),
+    }
+  }
+
+  problems(): Problem[] {
+    const choice = this.isInstalled() && this.catalog.revision > 0 ? savedChoice() : null
+    if (!choice) return []
+    return choice.networks.flatMap((name): Problem[] => {
+      const network = networkCalled(this.catalog.networks.values(), name)
+      const warning = { hint: CHOOSE_DEFAULT_HINT, level: "warning" } as const
+      const subject = `the default network of CNI runtimes, ${name},`
+      if (!network) return [{ code: "cni_default_missing", message: `${subject} does not exist`, ...warning }]
+      if (choice.byOperator || network.tenant === DEFAULT_TENANT) return []
+      return [{ code: "cni_default_of_tenant", message: `${subject} is a tenant's and was not chosen`, ...warning }]
+    })
+  }
+}
+
+function savedChoice() {
+  return tryOr(null, () => parseJson(choiceSchema, readTextIfExists(join(CNI_DIRECTORY, CHOICE_FILE))))
+}
