@@ -90,6 +90,20 @@ export const SOFTWARE: readonly Software[] = [
     probe: "qemu-system-x86_64 --version",
   },
   {
+    name: "Kubernetes",
+    version: "1.34",
+    origin: "conda-forge",
+    runs: ["kubernetes"],
+    probe: ".cache/kubernetes/bin/kubelet --version",
+  },
+  {
+    name: "containerd",
+    version: "2.1",
+    origin: "Debian unstable",
+    runs: ["kubernetes"],
+    probe: ".cache/debian-sid/usr/bin/containerd --version | cut -d' ' -f3",
+  },
+  {
     name: "Consul",
     version: "1.7",
     origin: "conda-forge",
@@ -101,4 +115,5 @@ export const SOFTWARE: readonly Software[] = [
 export const UNTESTED: readonly Untested[] = [
   { name: "Docker 29", instead: "its calls of the driver as its source has them, and its image store in Docker 28" },
   { name: "RHEL and Fedora", instead: "Debian's rpm installs, upgrades and erases the rpm on Debian 13" },
+  { name: "CRI-O, Multus, nerdctl", instead: "the calls of the CNI plugin that their sources make" },
 ]
