@@ -76,6 +76,13 @@ export const SOFTWARE: readonly Software[] = [
     runs: ["ci", "secure", "tenants"],
     probe: "wireguard-go --version",
   },
+  {
+    name: "wireguard-go",
+    version: "0.0.20250522",
+    origin: "Debian unstable",
+    runs: ["tenants"],
+    probe: ".cache/current/usr/bin/wireguard-go --version",
+  },
   ofDebian13("systemd", "257", "systemd"),
   ofDebian13("Docker", "26.1", "docker.io"),
   ofDebian13("Podman", "5.4", "podman"),

@@ -102,6 +102,8 @@ export interface WireguardDevice {
   readonly name: string
   readonly index: number
   readonly implementation: WireguardImplementation
+  /** Whether several packets may reach the filter of senders as one. Never true of a device that `ensureDevice` has created. */
+  readonly mergesPackets: boolean
   read(): Promise<ObservedDevice>
   configure(change: DeviceChange): Promise<void>
   /** Returns the names of the changed addresses and routes, or only the link's if that was down or had another MTU. */
@@ -123,6 +125,8 @@ export interface TunnelDriver {
   containSubnets(ns: NamespacePath, subnets: readonly string[]): void
   /** Opens ovl's device of this name, and creates it if it is missing. Errors: wireguard_missing, tunnel_failed. */
   ensureDevice(name: string): Promise<WireguardDevice>
+  /** As `ensureDevice`, but null if it is missing. */
+  findDevice(name: string): WireguardDevice | null
   /** Deletes ovl's device with its addresses and routes; false if it did not exist. */
   removeDevice(name: string): Promise<boolean>
   /** Removes the devices, which blocks unlike `removeDevice`, and then their containment. Returns a line for each object. */

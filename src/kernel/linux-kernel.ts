@@ -84,7 +84,7 @@ import { linuxSockets } from "./packet-sockets.ts"
 import { SavedHostState } from "./saved-host-state.ts"
 import { containSubnets, ensureContainment, removeTunnel } from "./tunnel/containment.ts"
 import { SenderFilter } from "./tunnel/sender-filter.ts"
-import { availableImplementation, ensureDevice, removeDevice } from "./tunnel/wireguard.ts"
+import { availableImplementation, ensureDevice, findDevice, removeDevice } from "./tunnel/wireguard.ts"
 import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
 import type { TableContext } from "./tables/owned-table.ts"
 
@@ -101,6 +101,7 @@ export class LinuxKernel implements Kernel {
     filterSenders: (...args) => this.#senders.apply(...args),
     containSubnets,
     ensureDevice,
+    findDevice,
     removeDevice,
     remove: removeTunnel,
   }

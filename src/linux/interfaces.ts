@@ -1,6 +1,6 @@
-/** What needs no netlink of network interfaces: indexes by name and names by index, counters, tap devices. */
+/** What needs no netlink of network interfaces: indexes by name and names by index, counters, tun and tap devices. */
 import { readFileSync } from "node:fs"
-import { closeAfter, ioctl, O_NONBLOCK, O_RDWR, open, tryIoctl } from "./libc.ts"
+import { close, closeAfter, ioctl, O_NONBLOCK, O_RDWR, open, tryIoctl } from "./libc.ts"
 import { isNamespace, withNamespace } from "./namespaces.ts"
 
 /** SIOCGIFINDEX of include/uapi/linux/sockios.h. */
@@ -64,12 +64,13 @@ function parseLine(line: string): [string, InterfaceCounters] {
   return [name, { receive: from(0), transmit: from(COLUMNS_OF_A_DIRECTION) }]
 }
 
-// Creates tap devices (Documentation/networking/tuntap.rst); rtnetlink can only change and delete them.
+// Creates tun and tap devices (Documentation/networking/tuntap.rst); rtnetlink can only change and delete them.
 
 // include/uapi/linux/if_tun.h
 const TUNSETIFF = 0x400454ca
 const TUNSETPERSIST = 0x400454cb
 const TUNSETOWNER = 0x400454cc
+const IFF_TUN = 0x0001
 const IFF_TAP = 0x0002
 const IFF_NO_PI = 0x1000
 const IFF_VNET_HDR = 0x4000
@@ -83,23 +84,28 @@ const IFREQ_BYTES = 40
  */
 export function createTap(name: string, uid: number, prepare: () => void): void {
   closeAfter(open("/dev/net/tun", O_RDWR), (fd) => {
-    attachTap(fd, name, IFF_VNET_HDR)
+    attach(fd, name, IFF_TAP | IFF_VNET_HDR)
     ioctl(fd, TUNSETOWNER, uid, "TUNSETOWNER")
     prepare()
     ioctl(fd, TUNSETPERSIST, 1, "TUNSETPERSIST")
   })
 }
 
-/** Creates a tap device without offloads that ends with the returned descriptor, which does not block. */
-export function openTap(name: string): number {
+/** Creates a device without offloads that ends with the returned descriptor, which does not block. */
+export function openTunTap(name: string, mode: "tun" | "tap"): number {
   const fd = open("/dev/net/tun", O_RDWR | O_NONBLOCK)
-  attachTap(fd, name, 0)
-  return fd
+  try {
+    attach(fd, name, mode === "tun" ? IFF_TUN : IFF_TAP)
+    return fd
+  } catch (error) {
+    close(fd)
+    throw error
+  }
 }
 
-function attachTap(fd: number, name: string, flags: number): void {
+function attach(fd: number, name: string, flags: number): void {
   const request = Buffer.alloc(IFREQ_BYTES)
   request.write(name, 0, NAME_BYTES - 1)
-  request.writeUInt16LE(IFF_TAP | IFF_NO_PI | IFF_TUN_EXCL | flags, NAME_BYTES)
+  request.writeUInt16LE(IFF_NO_PI | IFF_TUN_EXCL | flags, NAME_BYTES)
   ioctl(fd, TUNSETIFF, request, "TUNSETIFF")
 }

@@ -126,6 +126,7 @@ export const IFLA_BRPORT_UNICAST_FLOOD = 9
 export const IFLA_BRPORT_MODE = 4
 export const IFLA_BRPORT_GROUP_FWD_MASK = 31
 export const IFLA_BRPORT_ISOLATED = 33
+export const IFLA_TUN_VNET_HDR = 5
 export const IFLA_VXLAN_ID = 1
 export const IFLA_VXLAN_LOCAL = 4
 export const IFLA_VXLAN_LEARNING = 7

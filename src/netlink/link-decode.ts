@@ -26,6 +26,7 @@ import {
   IFLA_MTU,
   IFLA_PROP_LIST,
   IFLA_QDISC,
+  IFLA_TUN_VNET_HDR,
 } from "./constants.ts"
 import { type AttributeReader, attributesAfter, malformed, type ReceivedMessage } from "./message.ts"
 import { type BridgePort, decodePort } from "./bridge-port.ts"
@@ -71,6 +72,8 @@ export interface Link {
   qdisc?: string
   /** Left out if IPv6 is off: by `disable_ipv6`, by an MTU below 1280, or in the kernel. */
   ipv6?: true
+  /** Of a tun or tap device: IFF_VNET_HDR, with which its program can write several packets as one. */
+  vnetHeader?: true
   alias: string | null
   altnames: string[]
   /** IFLA_LINK. For a veth: the index of its peer, in the namespace `linkNetnsid`. */
@@ -168,9 +171,14 @@ function decodeInfo(link: Link, info: AttributeReader): void {
   while (info.next()) {
     if (info.type === IFLA_INFO_KIND) link.kind = info.string()
     else if (info.type === IFLA_INFO_SLAVE_KIND) slaveKind = info.string()
+    else if (info.type === IFLA_INFO_DATA && link.kind === "tun") decodeTun(link, info.nested())
     else if (info.type === IFLA_INFO_DATA) decodeKind(link, info.copy())
     else if (info.type === IFLA_INFO_SLAVE_DATA && slaveKind === "bridge") link.port = decodePort(info.nested())
   }
+}
+
+function decodeTun(link: Link, data: AttributeReader): void {
+  while (data.next()) if (data.type === IFLA_TUN_VNET_HDR && data.u8() === 1) link.vnetHeader = true
 }
 
 /** The kernel sends the kind before its data. */

@@ -1,5 +1,6 @@
 /** Keeps one WireGuard device as desired, by difference. */
 import type { Clock } from "../../base/clock.ts"
+import { OvlError } from "../../base/errors.ts"
 import type { Kernel, WireguardDevice } from "../../kernel/kernel.ts"
 import type { DeviceChange, LinkSettings, ObservedDevice, ObservedPeer } from "../../model/tunnel/wireguard.ts"
 import { type DesiredPeer, planPeers } from "../../overlay/tunnel/desired.ts"
@@ -88,6 +89,28 @@ export class DeviceSync {
     await explainPortInUse(this.#o, () => this.device!.configure(change))
     await this.#hold.write(this.device!)
     await this.read()
+  }
+
+  /** Uses the device that exists, and creates none. */
+  async removePeers(publicKeys: readonly string[]): Promise<void> {
+    this.device = this.#o.kernel.tunnel.findDevice(this.#o.name)
+    if (this.device === null) return
+    await this.read()
+    const peers = publicKeys.filter((key) => this.peers.has(key)).map((publicKey) => ({ publicKey, remove: true }))
+    if (peers.length === 0) return
+    await this.device.configure({ peers })
+    await this.read()
+  }
+
+  /** Removes a device on which the filter of senders cannot hold, if `syncLink` can replace it. Errors: tunnel_failed. */
+  async removeIfMerging(): Promise<void> {
+    const { kernel, name } = this.#o
+    if (!kernel.tunnel.findDevice(name)?.mergesPackets) return
+    if (kernel.tunnel.implementation() !== null) return this.remove()
+    const why = "its wireguard-go merges packets, which cannot be filtered, and the program is no longer installed"
+    throw new OvlError("tunnel_failed", `${name} refuses limited nodes: ${why}`, {
+      hint: "install the package wireguard-go, and ovl replaces the device",
+    })
   }
 
   async remove(): Promise<void> {

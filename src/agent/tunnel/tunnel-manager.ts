@@ -220,10 +220,9 @@ export class TunnelManager {
         this.#contain()
       }
       this.#filterSenders(recheck)
+      if (topology.senders) await this.#openTunnel().removeMergingDevices()
     } catch (error) {
-      // A removed node's key must not stay in force meanwhile, nor that of a limited node without its filter.
-      const peers = topology.peers.filter(({ isLimited }) => !isLimited)
-      if (isSynced) await this.#openTunnel().syncPeers({ ...topology, peers })
+      await this.#openTunnel().refuseLimited(topology, isSynced)
       throw error
     }
     const tunnel = this.#openTunnel()

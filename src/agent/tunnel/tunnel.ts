@@ -55,6 +55,7 @@ export class Tunnel {
   readonly #o: TunnelOptions
   readonly #keys: KeyFile
   readonly #main: DeviceSync
+  readonly #standby: DeviceSync
   readonly #rotation: KeyRotation
   readonly #probeKey: ProbeKey
   readonly #finder: PathFinder
@@ -89,6 +90,7 @@ export class Tunnel {
     this.#rotation = new KeyRotation({ ...options, keys: this.#keys, main, standby, standbyEndpoint })
     this.#probeKey = probeKey
     this.#main = main
+    this.#standby = standby
     this.#sockets = sockets
     this.#finder = finder
   }
@@ -121,11 +123,19 @@ export class Tunnel {
     return { publicKey, nextKey, instance: `${this.#bootId}/${index}`, ...probeKey }
   }
 
-  /** Instead of a pass, while no device may be created: updates the peers of the one that exists. */
-  async syncPeers(topology: Topology): Promise<void> {
-    if (this.#main.device === null) return
-    await this.#main.read()
-    await this.#main.syncPeers(this.#keys.current.privateKey, this.#desiredPeers(topology))
+  /** Call before a pass with limited nodes, which then creates the devices again. Errors: tunnel_failed. */
+  async removeMergingDevices(): Promise<void> {
+    for (const device of [this.#standby, this.#main]) await device.removeIfMerging()
+  }
+
+  /** Instead of a pass, while the filters are not in force. Also the key of a removed node must not stay meanwhile. */
+  async refuseLimited(topology: Topology, isSynced: boolean): Promise<void> {
+    const limited = topology.peers.filter(({ isLimited }) => isLimited)
+    const keys = limited.flatMap(({ tunnel }) => [tunnel.publicKey, tunnel.nextKey ?? []].flat())
+    for (const device of [this.#main, this.#standby]) await device.removePeers(keys)
+    if (!isSynced || this.#main.device === null) return
+    const peers = topology.peers.filter(({ isLimited }) => !isLimited)
+    await this.#main.syncPeers(this.#keys.current.privateKey, this.#desiredPeers({ ...topology, peers }))
   }
 
   /** A peer whose key has just changed is found by its address. */

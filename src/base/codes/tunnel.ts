@@ -12,8 +12,9 @@ export const TUNNEL_CODES = {
   tunnel_failed: {
     kinds: ["failed"],
     problem: "error",
-    means: "The WireGuard device of this node is not up. Frames that need it are dropped.",
-    causes: "UDP port 4794 or the name ovl-wg is taken, /dev/net/tun is missing, or no leader recorded the key.",
+    means: "The WireGuard device of this node is not up, or refuses limited nodes. Frames that need it are dropped.",
+    causes:
+      "UDP port 4794 or the name ovl-wg is taken, /dev/net/tun is missing, no leader recorded the key, or the frames of limited nodes cannot be filtered.",
     remedy: "Remove the cause that the message names. ovl retries automatically.",
   },
   handshake_failed: {

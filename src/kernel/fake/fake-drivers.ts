@@ -45,6 +45,10 @@ export function fakeTunnel(host: FakeHost): TunnelDriver {
       if (!devices.has(link)) devices.set(link, fakeDevice(link, ++created))
       return devices.get(link)!
     },
+    findDevice(name) {
+      const link = links.get(name)
+      return (link && devices.get(link)) ?? null
+    },
     removeDevice: async (name) => removeDevice(name),
     remove: () => [
       ...[STANDBY_DEVICE, TUNNEL_DEVICE].filter(removeDevice).map((name) => `link ${name}`),
@@ -60,6 +64,7 @@ function fakeDevice(link: FakeLink, index: number): WireguardDevice {
     name: link.name,
     index,
     implementation: "kernel",
+    mergesPackets: false,
     read: async () => structuredClone(state),
     configure: async (change) => configure(state, change),
     ensureSettings({ mtu, addresses, routes }) {

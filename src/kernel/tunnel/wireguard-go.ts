@@ -1,8 +1,10 @@
 /** WireGuard in user space. Each device is a process that outlives the daemon and ends when its link is deleted. */
-import { rmdirSync, rmSync } from "node:fs"
+import { existsSync, rmdirSync, rmSync } from "node:fs"
 import { connect } from "node:net"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { LinuxError } from "../../linux/errno.ts"
+import { openTunTap } from "../../linux/interfaces.ts"
+import { close } from "../../linux/libc.ts"
 import {
   type DeviceChange,
   newObservedPeer,
@@ -14,6 +16,7 @@ import {
 /** Compiled into wireguard-go, and where wg(8) looks. */
 const SOCKET_DIRECTORY = "/var/run/wireguard"
 const ANSWER_TIMEOUT_MS = 10_000
+const EXIT_POLL_MS = 10
 
 const socketOf = (name: string) => `${SOCKET_DIRECTORY}/${name}.sock`
 
@@ -22,11 +25,11 @@ export function findProgram(): string | null {
 }
 
 /** The program creates link and socket, and exits when its background process has started. Errors: tunnel_failed. */
-export async function create(program: string, name: string): Promise<void> {
+export async function create(program: string, name: string, tun?: number): Promise<void> {
   const child = Bun.spawn([program, name], {
-    stdio: ["ignore", "pipe", "ignore"],
+    stdio: ["ignore", "pipe", "ignore", tun ?? "ignore"],
     cwd: "/",
-    env: {},
+    env: tun === undefined ? {} : { WG_TUN_FD: "3" },
     detached: true,
     timeout: ANSWER_TIMEOUT_MS,
   })
@@ -37,6 +40,17 @@ export async function create(program: string, name: string): Promise<void> {
   throw new OvlError("tunnel_failed", `wireguard-go ${name}: ${why}`, {
     hint: `it needs /dev/net/tun, and ${socketOf(name)} for itself`,
   })
+}
+
+/**
+ * Starts the program again, on a link without IFF_VNET_HDR. Call when the link that it had made with that flag is
+ * deleted. Versions that do not set the flag expect another header on each packet, and pass nothing on such a link.
+ */
+export async function createWithoutOffloads(program: string, name: string): Promise<void> {
+  const end = performance.now() + ANSWER_TIMEOUT_MS
+  while (existsSync(socketOf(name)) && performance.now() < end) await Bun.sleep(EXIT_POLL_MS)
+  const tun = openTunTap(name, "tun")
+  await create(program, name, tun).finally(() => close(tun))
 }
 
 export async function read(name: string): Promise<ObservedDevice> {

@@ -31,9 +31,21 @@ export async function ensureDevice(name: string): Promise<WireguardDevice> {
       hint: "rename or delete that device",
     })
   if (found.alias === null) link.set(host, found.index, { alias: TUNNEL_MARK })
-  const family = found.kind === "wireguard" ? kernelFamily() : null
+  return deviceOf(found)
+}
+
+export function findDevice(name: string): WireguardDevice | null {
+  using host = NetlinkSocket.open()
+  const found = findOwnLink(host, name)
+  return found && deviceOf(found)
+}
+
+function deviceOf(found: Link): WireguardDevice {
+  const { name, index, kind, vnetHeader = false } = found
+  const family = kind === "wireguard" ? kernelFamily() : null
+  const control = family === null ? inUserspace(name) : inKernel(name, family)
   const ensureSettings = (wanted: LinkSettings) => ensureLinkSettings(found, wanted)
-  return { name, index: found.index, ensureSettings, ...(family === null ? inUserspace(name) : inKernel(name, family)) }
+  return { name, index, mergesPackets: vnetHeader, ensureSettings, ...control }
 }
 
 async function createLink(host: NetlinkSocket, name: string): Promise<void> {
@@ -41,6 +53,11 @@ async function createLink(host: NetlinkSocket, name: string): Promise<void> {
   const program = userspace.findProgram()
   if (program === null) throw wireguardMissing(`cannot create ${name}`)
   await userspace.create(program, name)
+  // With this flag, wireguard-go merges the UDP packets of a flow (`udpGRO` in tun/offload_linux.go), and the filter of
+  // senders sees the payload of the first only. Its version does not tell: builds between two releases have the older one's.
+  if (!link.get(host, name)?.vnetHeader) return
+  await removeDevice(name)
+  await userspace.createWithoutOffloads(program, name)
 }
 
 /** A link cannot be created with its mark: one that is unmarked and down is left from a crash between the two steps. */

@@ -5,7 +5,7 @@
 import { setPriority } from "node:os"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
-import { openTap } from "../../linux/interfaces.ts"
+import { openTunTap } from "../../linux/interfaces.ts"
 import { POLLERR, POLLIN, pollReadable, tryRead, tryWrite } from "../../linux/libc.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
 import { pidAlive } from "../../linux/process.ts"
@@ -47,7 +47,7 @@ export function runRelay(words: readonly string[]): number {
   let taps = words.map((word) => {
     const [name = "", ...values] = word.split(",")
     const [delayMs = 0, jitterMs = 0, lossPercent = 0] = values.map(Number)
-    return { fd: openTap(name), queue: new DelayQueue({ delayMs, jitterMs, lossPercent }, Math.random) }
+    return { fd: openTunTap(name, "tap"), queue: new DelayQueue({ delayMs, jitterMs, lossPercent }, Math.random) }
   })
   const buffer = new Uint8Array(FRAME_MAX_BYTES)
   while (taps.length > 0) {
