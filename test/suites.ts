@@ -93,7 +93,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/netns",
         `attack attack-node crash-steps dns first-packet full-bridge idle-daemon inside-changes large-tables
-        kernel-notifications lab lab-changes lab-faults node-address repair-kernel rules-table`,
+        kernel-notifications lab lab-changes lab-faults node-address repair-kernel rules-table sysctls`,
       ),
       ...named(
         "test/e2e",
@@ -158,7 +158,7 @@ export const SUITES: readonly Suite[] = [
     level: "long",
     needsRoot: true,
     files: ["test/long/tenants/*"],
-    prepare: [`sh scripts/install-conda.sh --if-possible ${CURRENT_ENGINES}`],
+    prepare: [CURRENT_PROGRAMS, `sh scripts/install-conda.sh --if-possible ${CURRENT_ENGINES}`],
   },
   {
     name: "secure",

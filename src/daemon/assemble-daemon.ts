@@ -23,7 +23,6 @@ import { serveOtherNodes } from "../api/workload-actions.ts"
 import { VERSION } from "../base/version.ts"
 import { faultKeeper, faultsOfOwnLab } from "../lab/faults/own-lab.ts"
 import { withFaults } from "../lab/faults/trace-faults.ts"
-import { HOST_MARKER_FILE } from "../lab/paths.ts"
 import { OWN_NETWORK } from "../linux/namespaces.ts"
 import { systemClock as clock, systemRandom as random } from "../linux/system-clock.ts"
 import { canonicalIp } from "../model/addresses/ip.ts"
@@ -80,7 +79,7 @@ export function assembleDaemon(opened: Opened): NodeApi {
 }
 
 function addComponents(parts: Parts): NodeApi {
-  const { options, components, agent, node, kernel, server, http } = parts
+  const { options, components, agent, node, kernel, server, http, isLabHost } = parts
   const { log, docker = null, secureByDefault } = options
   const socket = socketPath(options.runDir)
   const plugins = { ...agent, node, kernel, log, usable: agent.replica.usable }
@@ -102,6 +101,7 @@ function addComponents(parts: Parts): NodeApi {
     labPage,
     restoreWarnings: server && restoreWarnings(server.store, clock),
     removedNodes: server && disconnectRemovedNodes(server, agent),
+    // A lab host shares the machine's files.
     pluginLinks: isLabHost ? null : pluginLinks(INTEGRATIONS, compiledProgram(), log),
     networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
     cni,

@@ -1,5 +1,5 @@
 /** The first step of the start, which needs no cluster: the run directory, signals, ports and the kernel. */
-import { fstatSync } from "node:fs"
+import { existsSync, fstatSync } from "node:fs"
 import { createServer } from "node:net"
 import { ensurePrivateDir, loadIdentity } from "../agent/host/identity.ts"
 import { acquireDaemonLock, kernelStateFile, prepareRunDir, recordDataDir } from "../agent/host/run-dir.ts"
@@ -8,6 +8,7 @@ import { AssertionError } from "../base/assert.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
+import { HOST_MARKER_FILE } from "../lab/paths.ts"
 import { networkFileSystem } from "../linux/mounts.ts"
 import { raiseOpenFilesLimit, requireCapabilities } from "../linux/process.ts"
 import { systemClock } from "../linux/system-clock.ts"
@@ -47,9 +48,10 @@ export async function prepareHost({ options, components, stop }: Startup) {
     ...(http ? [{ option: "--http", host: http.hostname, port: http.port } as const] : []),
     ...(dns ? [{ option: "--dns", host: dns.hostname, port: dns.port } as const] : []),
   ])
-  const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
+  const isLabHost = existsSync(HOST_MARKER_FILE)
+  const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir), setsDefaultSysctls: isLabHost })
   components.add({ kernelSockets: kernel })
-  return { kernel, bind, http, dns, auditOutputs, openFiles }
+  return { kernel, isLabHost, bind, http, dns, auditOutputs, openFiles }
 }
 
 export function warnAboutHost({ dataDir, log }: DaemonOptions, { openFiles }: Host): void {

@@ -7,6 +7,7 @@ import { paths } from "./checks/paths.ts"
 import { cniRuntimes, containerRuntimes, docker } from "./checks/container-runtimes.ts"
 import { egress } from "./checks/egress.ts"
 import { firewalld, foreignRules, iptablesVariant } from "./checks/firewall.ts"
+import { inheritedForwarding } from "./checks/forwarding.ts"
 import { kernelOptions } from "./checks/kernel-options.ts"
 import { leftOvers, removeLeftOvers } from "./checks/left-overs.ts"
 import { dataDirectory, neighbourTables, rights, temporaryDirectory, versions } from "./checks/host.ts"
@@ -34,6 +35,7 @@ const CHECKS: readonly Check[] = [
   clock,
   egress,
   publishedPorts,
+  inheritedForwarding,
   paths,
   jumboFrames,
   tunnel,

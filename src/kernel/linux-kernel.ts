@@ -91,6 +91,8 @@ import type { TableContext } from "./tables/owned-table.ts"
 export interface LinuxKernelOptions {
   /** File below the run directory that keeps the host's original settings. */
   stateFile: string
+  /** New namespaces get the kernel's default sysctls, and not the machine's. */
+  setsDefaultSysctls?: boolean
 }
 
 export class LinuxKernel implements Kernel {
@@ -121,6 +123,7 @@ export class LinuxKernel implements Kernel {
   private readonly namespaces: NamespaceSockets
   private readonly tables: TableContext
   private readonly workloads: WorkloadInterfaces
+  private readonly setsDefaultSysctls: boolean
   /** Cached during `withCachedFacts`. */
   private facts: HostFacts | null = null
   private readonly antiSpoofCache = new RulesetCache()
@@ -136,6 +139,7 @@ export class LinuxKernel implements Kernel {
 
   /** Uses the network namespace of this thread. Errors: `not_permitted` on the first change without root. */
   constructor(options: LinuxKernelOptions) {
+    this.setsDefaultSysctls = options.setsDefaultSysctls ?? false
     this.namespaces = new NamespaceSockets()
     this.tables = {
       namespaces: this.namespaces,
@@ -246,7 +250,7 @@ export class LinuxKernel implements Kernel {
     for (const { op, ns } of operations) if (op === "netns-del") this.flows.beforeRemoval?.(ns, "namespace")
     const run = () =>
       this.namespaces.keepOpenDuring(() =>
-        new OperationRunner(this.namespaces, this.saved, mode, this.spare).run(operations),
+        new OperationRunner(this.namespaces, this.saved, mode, this.spare, this.setsDefaultSysctls).run(operations),
       )
     this.watching?.willApply(operations)
     this.workloads.invalidate(operations)

@@ -195,10 +195,15 @@ export function releaseNamespaceDirectory(directory: string): boolean {
 
 /**
  * Creates a network namespace and pins it to `path`, a new file. This thread stays in its namespace. Loopback is down.
- * Throws `conflict` (EEXIST) if the file exists. A failure leaves nothing behind.
+ * `prepare` runs inside it first. Throws `conflict` (EEXIST) if the file exists. A failure leaves nothing behind.
  */
-export function createPinnedNamespace(path: string): void {
-  pinTo(path, () => withNewNamespace(() => mount(OWN_NETWORK, path, "none", MS_BIND)))
+export function createPinnedNamespace(path: string, prepare?: () => void): void {
+  pinTo(path, () =>
+    withNewNamespace(() => {
+      prepare?.()
+      mount(OWN_NETWORK, path, "none", MS_BIND)
+    }),
+  )
 }
 
 /** Creates the file that `bind` mounts a namespace on, and removes it if that fails. */

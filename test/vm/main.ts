@@ -5,12 +5,14 @@ import { clouds, paths } from "./scenarios/clouds.ts"
 import { faults } from "./scenarios/faults.ts"
 import { dhcp, firewalls } from "./scenarios/host-network.ts"
 import { boot, install, remove } from "./scenarios/install.ts"
+import { limited } from "./scenarios/limited.ts"
 import { nspawn } from "./scenarios/nspawn.ts"
 import { powerCut, reboot } from "./scenarios/reboot.ts"
 import { restore } from "./scenarios/restore.ts"
 import { nat, secure } from "./scenarios/secure.ts"
 import { rules } from "./scenarios/rules.ts"
 import { services } from "./scenarios/services.ts"
+import { sysctls } from "./scenarios/sysctls.ts"
 import { systemd } from "./scenarios/systemd.ts"
 import { certificate, clock, fullDisk, logRotation } from "./scenarios/time.ts"
 import { upgrade } from "./scenarios/upgrade.ts"
@@ -20,7 +22,8 @@ import { oneOf, runHarness, UsageError } from "../support/harness.ts"
 
 const SCENARIOS = [
   ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, paths, clouds],
-  ...[withoutIptables, services, rules, nspawn, systemd, faults, clock, certificate, fullDisk, logRotation],
+  ...[limited, withoutIptables, services, rules, nspawn, systemd, faults, sysctls],
+  ...[clock, certificate, fullDisk, logRotation],
 ]
 
 const NAMES = SCENARIOS.map(({ name }) => name)

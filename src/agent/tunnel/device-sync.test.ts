@@ -24,7 +24,7 @@ function busyDevice(sourceOf: (endpoint: string) => string) {
     clock.advance(1)
   }
   const device: WireguardDevice = {
-    ...{ name: "ovl-wg", index: 1, implementation: "kernel", ensureSettings: () => [] },
+    ...{ name: "ovl-wg", index: 1, implementation: "kernel", mergesPackets: false, ensureSettings: () => [] },
     read: async () => ({ privateKey: "key", port: 4794, peers: [{ ...peer }] }),
     configure: async ({ peers }) => {
       Object.assign(peer, ...peers)

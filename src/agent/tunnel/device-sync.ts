@@ -96,9 +96,9 @@ export class DeviceSync {
     this.device = this.#o.kernel.tunnel.findDevice(this.#o.name)
     if (this.device === null) return
     await this.read()
-    const peers = publicKeys.filter((key) => this.peers.has(key)).map((publicKey) => ({ publicKey, remove: true }))
-    if (peers.length === 0) return
-    await this.device.configure({ peers })
+    const present = publicKeys.filter((key) => this.peers.has(key))
+    if (present.length === 0) return
+    await this.device.configure({ peers: present.map((publicKey) => ({ publicKey, remove: true })) })
     await this.read()
   }
 

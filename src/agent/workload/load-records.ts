@@ -21,7 +21,7 @@ import {
 } from "./record.ts"
 import { SavedWorkloads } from "./saved-workloads.ts"
 
-/** A folder without a record is left from a crash, and is deleted. */
+/** A folder without a record is left from a crash, and the daemon deletes it. */
 export function loadRecords(runDir: string, stateFiles: StateFiles): WorkloadRecord[] {
   return workloadNames(runDir).flatMap((local) => {
     const [name = "", tenant] = local.split("@")
@@ -30,7 +30,7 @@ export function loadRecords(runDir: string, stateFiles: StateFiles): WorkloadRec
     const record = file.load()
     if (record) return record
     if (!file.isDamaged) {
-      deleteRecord(runDir, workload)
+      if (stateFiles.isDaemon) deleteRecord(runDir, workload)
       return []
     }
     const rebuilt = withPresentState(runDir, new SavedWorkloads(stateFiles).find(workload) ?? bareRecord(workload))

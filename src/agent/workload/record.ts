@@ -82,6 +82,8 @@ export const recordSchema = z.object({
   sysctls: z.record(z.string(), z.string()).optional(),
   /** Left out until the sysctls have been set in this namespace. Later changes are the workload's own. */
   sysctlFailures: z.record(z.string(), z.string()).optional(),
+  /** The families that its namespace forwarded when it was new. Versions before 0.4 do not write it. */
+  inheritedForwarding: z.array(z.literal([4, 6])).optional(),
   netns: z.string(),
   status: z.enum(["running", "exited"]),
   /** The process of the command; null while it waits for a restart. */

@@ -11,6 +11,7 @@ import {
   ensureNamespaceDirectory,
   isNamespace,
   type SpareNamespace,
+  withNamespace,
 } from "../../linux/namespaces.ts"
 import { isHiddenPath, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import { type Operation, undoOperation } from "../../model/kernel/operation.ts"
@@ -19,6 +20,7 @@ import { isDeletion, type NetlinkOperation } from "./operation-requests.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures } from "./errors.ts"
 import { deleteLinks } from "./delete-links.ts"
 import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"
+import { setDefaultSysctls } from "../default-sysctls.ts"
 import type { ApplyMode } from "../kernel.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
 import { disableBridgeFilters, restoreSysctls, writeSysctl } from "../sysctl.ts"
@@ -46,6 +48,7 @@ export class OperationRunner {
     private readonly remembered: SavedHostState,
     private readonly mode: ApplyMode,
     private readonly spare: SpareNamespace,
+    private readonly setsDefaultSysctls: boolean,
   ) {}
 
   /** Throws the first failure, after all other operations or the undoing. */
@@ -94,8 +97,15 @@ export class OperationRunner {
   /** Objects that are gone already count as undone. */
   private undo(): void {
     const inverse = this.done.toReversed().flatMap((operation) => undoOperation(operation) ?? [])
+    const runner = new OperationRunner(
+      this.sockets,
+      this.remembered,
+      "best-effort",
+      this.spare,
+      this.setsDefaultSysctls,
+    )
     try {
-      new OperationRunner(this.sockets, this.remembered, "best-effort", this.spare).run(inverse)
+      runner.run(inverse)
     } catch (error) {
       const first = this.failures[0]!
       const message = `${first.error.message}; undoing it failed too: ${(error as Error).message}`
@@ -145,6 +155,7 @@ export class OperationRunner {
       deleteNamespace(path)
       create()
     }
+    if (this.setsDefaultSysctls) withNamespace(path, setDefaultSysctls)
     if (isHiddenPath(path)) disableBridgeFilters(path)
   }
 

@@ -14,6 +14,7 @@ import { tokenBucketOf } from "./desired.ts"
 import { runBlocking } from "../../base/steps.ts"
 import { allConnections, deleteConnections } from "../../kernel/firewall/conntrack.ts"
 import type { Table } from "../../kernel/tables/table.ts"
+import { setDefaultSysctls } from "../../kernel/default-sysctls.ts"
 import { writeSysctl } from "../../kernel/sysctl.ts"
 import { ROUTER_PORT_PREFIX, SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 import { OwnedTable } from "../../kernel/tables/owned-table.ts"
@@ -67,7 +68,7 @@ function addNamespace(paths: LabPaths, name: string): void {
   // An interrupted creation leaves an empty file without a mount.
   deleteNamespace(path)
   removeHostNamespaces(paths, name)
-  createPinnedNamespace(path)
+  createPinnedNamespace(path, setDefaultSysctls)
 }
 
 function addBridge(socket: NetlinkSocket, name: string, index: number): void {

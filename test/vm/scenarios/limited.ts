@@ -4,7 +4,7 @@ import type { NetworkView } from "../../../src/model/network.ts"
 import type { StatusView } from "../../../src/model/node.ts"
 import type { Scenario } from "../scenario.ts"
 import type { Site } from "../site.ts"
-import { API, healthy } from "./steps.ts"
+import { API, IN_MEDIA } from "./steps.ts"
 
 const TENANTS = ["acme", "beta"]
 const FRAMES = 50
@@ -32,19 +32,21 @@ async function framesOfBeta({ server, client }: Site): Promise<number> {
 
 export const limited: Scenario = {
   name: "limited",
-  from: "cluster",
+  from: "booted",
   checks: (site, { server, client } = site) => {
     const limitTo = (tenants: string[]) =>
       server.sh(`ovl node update ${client.name} --access limited --tenant ${tenants.join(" --tenant ")}`)
     const connected = () => client.until("ip netns exec ovl-right@acme ping -c1 -W5 10.65.30.2")
     return {
       "a limited node reaches its tenant's workload": async () => {
-        await healthy(site)
+        await site.onHosts((host) => host.sh(`${IN_MEDIA}; dpkg -i ovl_*.deb`))
+        await server.sh("ovl install serve")
         for (const tenant of TENANTS)
           await server.sh(`ovl tenant create ${tenant}; export OVL_TENANT=${tenant}
             ovl network create own --subnet 10.65.30.0/24
             ovl run -d --network own --name left --ip 10.65.30.2 --restart always -- sleep infinity`)
-        await limitTo(["acme"])
+        const token = await server.sh("ovl token create --limited --tenant acme 2> /dev/null")
+        await client.sh(`ovl install join ${server.address} --token ${token}`)
         await client.until("ovl run -d --tenant acme --network own --name right")
         await connected()
       },
