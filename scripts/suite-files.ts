@@ -12,7 +12,7 @@ function matching(pattern: string, files: readonly string[]): string[] {
   return files.filter((file) => glob.match(file))
 }
 
-type FileLists = Pick<Suite, "name" | "files" | "except">
+type FileLists = Pick<Suite, "name" | "files" | "except" | "isRepetition">
 
 export function filesOf({ files: patterns, except = [] }: FileLists, files: readonly string[]): string[] {
   const matchingAny = (some: string[]) => new Set(some.flatMap((pattern) => matching(pattern, files)))
@@ -21,7 +21,8 @@ export function filesOf({ files: patterns, except = [] }: FileLists, files: read
 
 /** A line for each file that is not in exactly one suite, and for each pattern without a file. */
 export function suiteProblems(suites: readonly FileLists[], files: readonly string[]): string[] {
-  const members = suites.map((suite) => ({ name: suite.name, files: new Set(filesOf(suite, files)) }))
+  const owners = suites.filter(({ isRepetition }) => !isRepetition)
+  const members = owners.map((suite) => ({ name: suite.name, files: new Set(filesOf(suite, files)) }))
   const misplaced = files.flatMap((file) => {
     const names = members.filter((suite) => suite.files.has(file)).map(({ name }) => name)
     if (names.length === 0) return [`${file}: in no suite: add it to test/suites.ts`]

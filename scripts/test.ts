@@ -80,7 +80,7 @@ function select(): Selection {
     options: { suite: { type: "string" }, pattern: { type: "string", short: "t" } },
   })
   const name = values.suite ?? (texts.length === 0 ? "quick" : undefined)
-  const candidates = SUITES.filter((suite) => name === undefined || suite.name === name)
+  const candidates = SUITES.filter((suite) => (name === undefined ? !suite.isRepetition : suite.name === name))
   if (candidates.length === 0) {
     const list = SUITES.map((suite) => `  ${suite.name.padEnd(11)} ${suite.about}`)
     throw new Refusal(`no suite ${name}; these exist:\n${list.join("\n")}`)

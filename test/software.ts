@@ -70,6 +70,13 @@ export const SOFTWARE: readonly Software[] = [
   { name: "containerd", version: "1.6", origin: "Debian 12", runs: ["ci"], probe: "containerd --version" },
   { name: "etcd", version: "3.4", origin: "Debian 12", runs: ["ci", "etcd"], probe: "etcd --version" },
   {
+    name: "etcd",
+    version: "3.5",
+    origin: "Debian unstable",
+    runs: ["etcd-current"],
+    probe: ".cache/current/usr/bin/etcd --version",
+  },
+  {
     name: "wireguard-go",
     version: "0.0.20220316",
     origin: "Debian 12",
@@ -120,6 +127,8 @@ export const SOFTWARE: readonly Software[] = [
 ]
 
 export const UNTESTED: readonly Untested[] = [
+  { name: "etcd 3.6", instead: "a mock of the answers in which its source differs, in front of a real member" },
+
   { name: "Docker 29", instead: "its calls of the driver as its source has them, and its image store in Docker 28" },
   { name: "RHEL and Fedora", instead: "Debian's rpm installs, upgrades and erases the rpm on Debian 13" },
   { name: "CRI-O, Multus, nerdctl", instead: "the calls of the CNI plugin that their sources make" },

@@ -13,6 +13,8 @@ export interface Suite {
   files: string[]
   /** Patterns of those among them that are in another suite. */
   except?: string[]
+  /** It runs files of another suite again, on other software, and only when it is named. */
+  isRepetition?: true
   /** Refused without root. The other suites skip the tests that need it. */
   needsRoot: boolean
   /** Shell commands that install or build what the tests need. They run as root, outside the sandbox. */
@@ -187,6 +189,16 @@ export const SUITES: readonly Suite[] = [
     level: "long",
     needsRoot: true,
     files: ["test/long/etcd/*"],
+  },
+  {
+    name: "etcd-current",
+    about: "the same on Debian's newest etcd",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/etcd/*"],
+    isRepetition: true,
+    prepare: [CURRENT_PROGRAMS],
+    env: { OVL_TEST_ETCD: ".cache/current/usr/bin/etcd" },
   },
   {
     name: "registry",

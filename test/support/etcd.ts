@@ -1,14 +1,23 @@
 /** Real etcd members for tests, on loopback or on test hosts. `OVL_TEST_ETCD` names another program than `etcd`. */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
-import { join } from "node:path"
+import { dirname, join } from "node:path"
 import type { EtcdSettings } from "../../src/store/etcd/settings.ts"
+import { ROOT } from "./environment.ts"
 import { run, type TestHost, words } from "./host.ts"
 import { notInstalled } from "./needs.ts"
 import { eventually, WAIT_TIMEOUT_MS } from "./wait.ts"
 
-const PROGRAM = process.env.OVL_TEST_ETCD ?? "etcd"
-export const NO_ETCD = notInstalled(PROGRAM, "etcdctl", "openssl")
+const PROGRAM = Bun.which(process.env.OVL_TEST_ETCD ?? "etcd", { cwd: ROOT }) ?? process.env.OVL_TEST_ETCD ?? "etcd"
+/** The tool of the same version, if that is beside the program. */
+const toolOf = (name: string) => Bun.which(name, { PATH: dirname(PROGRAM) })
+const ETCDCTL = toolOf("etcdctl") ?? "etcdctl"
+export const NO_ETCD = notInstalled(PROGRAM, ETCDCTL, "openssl")
+
+/** Whether the program's version is this one or a later one. */
+export function etcdIsAtLeast(version: string): boolean {
+  return Bun.semver.order(/\d+\.\d+\.\d+/.exec(run([PROGRAM, "--version"]))![0], version) >= 0
+}
 
 /** With `auth`, this user may read and write the keys that begin with `/ovl`. */
 export const ETCD_LOGIN = { name: "ovl", password: "password of ovl" }
@@ -131,7 +140,7 @@ export class TestEtcd {
   async ctl(args: string | string[], member = this.members[0]!): Promise<string> {
     const { ca, cert, key } = this.files
     const command = [
-      ...["etcdctl", `--endpoints=${member.clientUrl}`],
+      ...[ETCDCTL, `--endpoints=${member.clientUrl}`],
       ...(this.#options.tls ? [`--cacert=${ca}`, `--cert=${cert}`, `--key=${key}`] : []),
       ...(this.#options.auth ? [`--user=${ROOT_LOGIN}`] : []),
       ...words(args),
@@ -162,7 +171,8 @@ export class TestEtcd {
       await member.kill()
       rmSync(member.dataDir, { recursive: true })
       const cluster = `--initial-cluster ${this.#initialCluster} --initial-advertise-peer-urls ${member.peerUrl}`
-      run(`etcdctl snapshot restore ${file} --name ${member.name} --data-dir ${member.dataDir} ${cluster}`)
+      const tool = toolOf("etcdutl") ?? ETCDCTL
+      run(`${tool} snapshot restore ${file} --name ${member.name} --data-dir ${member.dataDir} ${cluster}`)
     }
     for (const member of this.members) member.start()
     await this.healthy()

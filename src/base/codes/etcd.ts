@@ -9,7 +9,8 @@ export const ETCD_CODES = {
     kinds: ["unavailable"],
     problem: "error",
     means: "No address of etcd answers in time. Changes and consistent reads fail; traffic continues.",
-    causes: "etcd is down or overloaded, a firewall, a wrong address, or a TLS handshake that fails.",
+    causes:
+      "etcd is down or overloaded, a firewall, a wrong address or that of a learner, or a TLS handshake that fails.",
     remedy: "Run `etcdctl endpoint health` on this host, with the same addresses and certificates.",
   },
   etcd_no_quorum: {
@@ -46,14 +47,17 @@ export const ETCD_CODES = {
     problem: "warning",
     means: "etcd's database has reached 80 % of its quota, or its size is unknown.",
     causes: "Its history is not compacted, the quota is too small, or a proxy hides `/metrics`.",
-    remedy: "Run `etcdctl compact REVISION` and `etcdctl defrag --cluster`, or raise etcd's `--quota-backend-bytes`.",
+    remedy: "Run `etcdctl compact REVISION` and `etcdctl defrag --cluster`, or raise etcd's `quota-backend-bytes`.",
   },
   etcd_not_compacted: {
     kinds: [],
     problem: "warning",
-    means: "etcd uses a quarter of its quota, and its history was never compacted, or not for two hours.",
-    causes: "By default etcd keeps every revision, until it is full.",
-    remedy: "Start etcd with `--auto-compaction-retention=1h`, or give ovl's servers `--store-compact 1h`.",
+    means:
+      "etcd uses a quarter of its quota, and its history was never compacted, or not for two hours. Or it refuses `--store-compact`.",
+    causes:
+      "By default etcd keeps every revision, until it is full. With authentication, only the role root may compact since 3.5.28 and 3.6.9.",
+    remedy:
+      "Set etcd's `auto-compaction-mode` to `periodic` and `auto-compaction-retention` to `1h`. Without authentication, `--store-compact 1h` on ovl's servers does the same.",
   },
   etcd_behind: {
     kinds: [],

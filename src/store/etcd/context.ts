@@ -10,7 +10,7 @@ export interface EtcdContext {
   clusterId: string
   /** Node id of this server. */
   self: string
-  /** TTL of its lease, from which the timeouts follow. */
+  /** The TTL that it asks for its lease, from which the timeouts follow. etcd may grant more. */
   leaseMs: number
   clock: Clock
   log: Log

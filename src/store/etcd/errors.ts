@@ -7,13 +7,26 @@ const RESTORE =
 export const FREE_SPACE =
   "`etcdctl compact REVISION` with the revision from `etcdctl endpoint status -w fields`, `etcdctl defrag --cluster`"
 
+export const AUTO_COMPACTION =
+  "start etcd with `--auto-compaction-retention=1h`, or with `auto-compaction-mode: periodic` and `auto-compaction-retention: 1h` in its --config-file"
+
+/** An etcd that has a configuration file ignores all flags. */
+function setting(name: string, value: string): string {
+  return `\`--${name}=${value}\`, or \`${name}: ${value}\` in its --config-file`
+}
+
 /** Hints for what etcd or its HTTP server answers. */
 const REFUSALS: [answer: RegExp, hint: string][] = [
   [/CommonName/, "with authentication, etcd's JSON gateway needs a client certificate without a common name"],
   [/user name is empty|authentication failed/, "check --store-user and --store-password-file"],
   [/permission denied/, "the role of etcd's user needs `readwrite` on the prefix"],
-  [/request is too large|larger than max/, "ovl needs an etcd with `--max-request-bytes` of 1 MiB or more"],
+  [/request is too large|larger than max/, `etcd needs at least ${setting("max-request-bytes", "1048576")}`],
 ]
+const NO_GATEWAY = `the address must be a client URL of etcd, with ${setting("enable-grpc-gateway", "true")}`
+/** Refusals that follow from etcd's replicated state. Any other may be due to one member's settings or version. */
+const REFUSED_BY_ALL = /user name is empty|authentication failed|permission denied|required revision|lease not found/
+/** States of a member that pass. etcd 3.6 sends them with status 400, where 3.5 has 503 for the first two. */
+const NOT_SERVING = /not supported for learner|not capable|not leader/
 
 /** Hints for a connection that fails. */
 const CONNECTION_FAULTS: [message: RegExp, hint: string][] = [
@@ -35,11 +48,13 @@ export function requestFailed(url: string, status: number, why: string): OvlErro
     const hint = "more than half of etcd's members must run and reach each other: `etcdctl endpoint status`"
     return new OvlError("etcd_no_quorum", message, { hint })
   }
+  if (NOT_SERVING.test(why)) {
+    const hint = "--store needs the address of a voting member: `etcdctl member list`"
+    return new OvlError("etcd_unreachable", message, { hint })
+  }
   const refusal = REFUSALS.find(([answer]) => answer.test(why))?.[1]
   if (refusal || [400, 401, 403, 404].includes(status))
-    return new OvlError("etcd_refused", message, {
-      hint: refusal ?? "the address must be a client URL of etcd with its JSON gateway on (`--enable-grpc-gateway`)",
-    })
+    return new OvlError("etcd_refused", message, { hint: refusal ?? NO_GATEWAY })
   const hint =
     CONNECTION_FAULTS.find(([fault]) => fault.test(message))?.[1] ??
     "run `etcdctl endpoint health` on this host, with the same addresses and certificates"
@@ -51,9 +66,15 @@ export function isOutage({ code }: OvlError): boolean {
   return code === "etcd_unreachable" || code === "etcd_no_quorum"
 }
 
-/** One error for the outages of all members. */
+/** Whether every member would give this answer. */
+export function isFinal(error: OvlError): boolean {
+  return error.code === "etcd_refused" ? REFUSED_BY_ALL.test(error.message) : !isOutage(error)
+}
+
+/** One error for those of several members. It is an outage if one of them is, because a write may have been done there. */
 export function allFailed(errors: OvlError[]): OvlError {
-  const { code, kind, hint } = errors.find((error) => error.code === "etcd_no_quorum") ?? errors[0]!
+  const cause = errors.find(({ code }) => code === "etcd_no_quorum") ?? errors.find(isOutage) ?? errors[0]!
+  const { code, kind, hint } = cause
   return OvlError.received({ code, kind, hint, message: errors.map(({ message }) => message).join("; ") })
 }
 

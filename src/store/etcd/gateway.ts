@@ -2,7 +2,7 @@
 import { asOvlError, messageOf, type OvlError } from "../../base/errors.ts"
 import { parseJsonOrNull } from "../../base/json.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
-import { allFailed, isOutage, requestFailed } from "./errors.ts"
+import { allFailed, isFinal, isOutage, requestFailed } from "./errors.ts"
 import type { EtcdCredentials, EtcdSettings } from "./settings.ts"
 
 /** etcd counts as slow when so many reads, or so many writes, in a row take this long. */
@@ -77,6 +77,11 @@ export class Gateway {
     return [...this.#slowRequests.values()].some((count) => count >= SLOW_REQUESTS)
   }
 
+  /** Whether etcd has authentication on, and this client has logged in. */
+  get hasLogin(): boolean {
+    return this.#token !== null
+  }
+
   /** A linearizable read. */
   async range(keys: KeyRange, options: { limit?: number; keys_only?: boolean } = {}) {
     const { header, kvs = [] } = await this.call("kv/range", { ...wireRange(keys), ...options })
@@ -89,8 +94,9 @@ export class Gateway {
   }
 
   /**
-   * Asks one member after the other, so the request must be safe to repeat. Rejects with `etcd_unreachable` or
-   * `etcd_no_quorum`, and at once with `etcd_refused` or `etcd_full`.
+   * Asks one member after the other, so the request must be safe to repeat. `attempts` limits the members that
+   * may have executed it without an answer. Rejects with `etcd_unreachable` or `etcd_no_quorum`; or with
+   * `etcd_refused` or `etcd_full`, if that is the answer of every member.
    */
   call<T = Answer>(path: string, body: object, attempts?: number): Promise<T> {
     return this.#failOver(attempts, async (url) => {
@@ -147,16 +153,18 @@ export class Gateway {
   async #failOver<T>(attempts: number | undefined, ask: (url: string) => Promise<T>): Promise<T> {
     const { endpoints } = this.#settings
     const errors: OvlError[] = []
-    for (let at = this.#current; errors.length < (attempts ?? endpoints.length); at = (at + 1) % endpoints.length) {
+    const mayGoOn = () => errors.length < endpoints.length && errors.filter(isOutage).length < (attempts ?? Infinity)
+    for (let at = this.#current; mayGoOn(); at = (at + 1) % endpoints.length) {
       try {
         return await ask(endpoints[at]!)
       } catch (thrown) {
-        const error = asOvlError(thrown)
-        errors.push(error.code === "internal" ? requestFailed(endpoints[at]!, 0, messageOf(thrown)) : error)
+        const known = asOvlError(thrown)
+        const error = known.code === "internal" ? requestFailed(endpoints[at]!, 0, messageOf(thrown)) : known
+        errors.push(error)
         this.#credentials = null
-        if (this.#current === at) this.#current = (at + 1) % endpoints.length
         if (error.code === "etcd_refused") this.#token = null
-        if (!isOutage(errors.at(-1)!)) throw error
+        if (isFinal(error)) throw error
+        if (this.#current === at) this.#current = (at + 1) % endpoints.length
       }
     }
     // A token names an index of etcd's log, and a request waits for that index: after a restore of etcd, forever.

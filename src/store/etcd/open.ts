@@ -14,7 +14,7 @@ import { keysOf } from "./layout.ts"
 import { replicationOf } from "./replication.ts"
 import type { EtcdSettings } from "./settings.ts"
 
-/** After a leader is killed, the servers have none for this time. */
+/** After a leader is killed, the servers have none for this time, or for the longer one that etcd grants. */
 const LEASE_SECONDS = 5
 /** Timeout of a request, as a share of the TTL: a renewal can miss two members. */
 const REQUEST_TIMEOUT_SHARE = 0.4

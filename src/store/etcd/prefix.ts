@@ -44,7 +44,16 @@ async function emptyOwnPrefix(gateway: Gateway, keys: Keys, clusterId: string): 
   if (owner?.clusterId !== clusterId) return
   const isUnused = [revisionIs(keys.owner, revisionOf(keys.owner)), revisionIs(keys.servers)]
   if (await gateway.transact(isUnused, [remove(keys.all)], 1)) return
+  const seconds = await longestTtlSeconds(gateway, keys)
   throw new OvlError("cluster_running", `cannot restore: a server of this cluster uses prefix ${keys.prefix} in etcd`, {
-    hint: "stop the daemons of all servers, and wait 5 s for the lease of one that was killed",
+    hint: `stop the daemons of all servers, and wait ${seconds} s for the lease of one that was killed`,
   })
+}
+
+/** Of the servers' leases, as etcd has granted them. */
+async function longestTtlSeconds(gateway: Gateway, keys: Keys): Promise<number> {
+  const { found } = await gateway.range(keys.servers)
+  const ask = (ID: string | undefined) => gateway.call<{ grantedTTL?: string }>("lease/timetolive", { ID })
+  const answers = await Promise.all(found.map(({ lease }) => ask(lease)))
+  return Math.max(1, ...answers.map(({ grantedTTL = 0 }) => Number(grantedTTL)))
 }

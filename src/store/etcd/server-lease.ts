@@ -26,16 +26,19 @@ export class ServerLease {
 
   /** Takes a new lease. Revokes `earlier`, which this server's key has now, so that nobody waits for its expiry. */
   async acquire(earlier: string | undefined): Promise<void> {
-    const { gateway, keys, self, leaseMs, clock } = this.#context
+    const { gateway, keys, self, leaseMs, clock, log } = this.#context
     this.drop()
     if (earlier) await this.#revoke(earlier)
     const startedAt = clock.monotonic()
-    const { ID } = await gateway.call<{ ID: string }>("lease/grant", { TTL: leaseMs / 1_000 })
+    const { ID, TTL } = await gateway.call<{ ID: string; TTL: string }>("lease/grant", { TTL: leaseMs / 1_000 })
     if (this.#renewal.isClosed) return
+    // etcd grants at least 1.5 of its election timeouts.
+    const grantedMs = 1_000 * Number(TTL)
+    if (grantedMs > leaseMs) log.info("etcd has granted a longer lease, which delays a failover", { seconds: TTL })
     this.#granted = ID
     await gateway.transact([], [put(keys.server(self), "", ID)])
     this.id = ID
-    this.#expiry.set(startedAt + leaseMs - clock.monotonic())
+    this.#expiry.set(startedAt + grantedMs - clock.monotonic())
   }
 
   /** Stops to use and to renew the lease. */
@@ -64,13 +67,14 @@ export class ServerLease {
   }
 
   async #renew(): Promise<void> {
-    const { gateway, leaseMs, clock } = this.#context
+    const { gateway, clock } = this.#context
     const { id } = this
     if (id === null) return
     const startedAt = clock.monotonic()
     const answer = await gateway.call<{ TTL?: string }>("lease/keepalive", { ID: id }).catch(() => null)
     if (answer === null || id !== this.id) return
-    if (Number(answer.TTL) > 0) this.#expiry.set(startedAt + leaseMs - clock.monotonic())
+    const grantedMs = 1_000 * Number(answer.TTL ?? 0)
+    if (grantedMs > 0) this.#expiry.set(startedAt + grantedMs - clock.monotonic())
     else this.drop()
   }
 }

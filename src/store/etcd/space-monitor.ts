@@ -1,9 +1,9 @@
 /** Compares the size of etcd's database with its quota, and compacts its history if that was asked for. */
-import { messageOf } from "../../base/errors.ts"
+import { asOvlError, messageOf } from "../../base/errors.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
 import type { Problem } from "../../model/node.ts"
 import type { EtcdContext } from "./context.ts"
-import { FREE_SPACE, warning } from "./errors.ts"
+import { AUTO_COMPACTION, FREE_SPACE, isOutage, warning } from "./errors.ts"
 
 /** Shares of the quota from which a missing compaction, and the size itself, are reported. */
 const UNCOMPACTED_SHARE = 0.25
@@ -12,6 +12,10 @@ const LOW_SPACE_SHARE = 0.8
 const COMPACTION_OVERDUE_MS = 7_200_000
 /** Of a member whose `--quota-backend-bytes` is 0 or missing. */
 const DEFAULT_QUOTA_BYTES = 2 ** 31
+/** A refusal costs a login, so a compaction that etcd has refused is tried again only after this time. */
+const REFUSED_RETRY_MS = 60_000
+/** Below every compacted revision: etcd checks the permission, and changes nothing. */
+const NO_REVISION = "-1"
 
 export class SpaceMonitor {
   problems: Problem[] = []
@@ -20,6 +24,8 @@ export class SpaceMonitor {
   #compacted = { revision: 0, at: 0 }
   /** The revision for this server's next compaction, and when it was the current one. */
   #next: { revision: string; at: number } | null = null
+  #mayCompact = false
+  #refusal: { problem: Problem; at: number } | null = null
 
   constructor(
     private readonly context: EtcdContext,
@@ -27,13 +33,7 @@ export class SpaceMonitor {
   ) {}
 
   async check(isLeader: boolean): Promise<void> {
-    const compaction = await this.#compact(isLeader).catch((thrown) => [
-      warning(
-        "etcd_not_compacted",
-        `cannot compact: ${messageOf(thrown)}`,
-        "etcd may allow this to its root user only",
-      ),
-    ])
+    const compaction = await this.#checkCompaction(isLeader)
     const size = await this.#measure().catch((thrown) => [
       warning(
         "etcd_space_low",
@@ -44,17 +44,43 @@ export class SpaceMonitor {
     this.problems = [...compaction, ...size]
   }
 
-  async #compact(isLeader: boolean): Promise<Problem[]> {
+  async #checkCompaction(isLeader: boolean): Promise<Problem[]> {
+    const { clock } = this.context
+    if (this.compactAfterMs === undefined) return []
+    const retryMs = Math.min(this.compactAfterMs, REFUSED_RETRY_MS)
+    if (this.#refusal && clock.monotonic() - this.#refusal.at < retryMs) return [this.#refusal.problem]
+    this.#refusal = null
+    try {
+      // Every server finds out at its start, and not when its first compaction is due.
+      if (!this.#mayCompact) await this.#compactTo(NO_REVISION)
+      this.#mayCompact = true
+      if (isLeader) await this.#compactIfDue(this.compactAfterMs)
+      return []
+    } catch (thrown) {
+      const error = asOvlError(thrown)
+      const hint = error.message.includes("permission denied")
+        ? `this etcd lets only its role root compact: remove --store-compact, and ${AUTO_COMPACTION}`
+        : error.hint
+      const problem = warning("etcd_not_compacted", `--store-compact cannot compact: ${error.message}`, hint)
+      if (isOutage(error)) return [problem]
+      this.#mayCompact = false
+      this.#refusal = { problem, at: clock.monotonic() }
+      return [problem]
+    }
+  }
+
+  async #compactIfDue(afterMs: number): Promise<void> {
     const { gateway, keys, clock } = this.context
-    if (this.compactAfterMs === undefined || !isLeader) return []
-    if (this.#next && clock.monotonic() - this.#next.at < this.compactAfterMs) return []
-    // The revision is refused if another user has compacted further, or etcd was restored.
-    if (this.#next)
-      await gateway
-        .call("kv/compaction", { revision: this.#next.revision })
-        .catch((thrown) => messageOf(thrown).includes("required revision") || Promise.reject(thrown))
+    if (this.#next && clock.monotonic() - this.#next.at < afterMs) return
+    if (this.#next) await this.#compactTo(this.#next.revision)
     this.#next = { revision: (await gateway.range(keys.head)).revision, at: clock.monotonic() }
-    return []
+  }
+
+  /** The revision is refused if another user has compacted further, or etcd was restored. */
+  async #compactTo(revision: string): Promise<void> {
+    await this.context.gateway
+      .call("kv/compaction", { revision })
+      .catch((thrown) => messageOf(thrown).includes("required revision") || Promise.reject(thrown))
   }
 
   async #measure(): Promise<Problem[]> {
@@ -73,7 +99,9 @@ export class SpaceMonitor {
     const use = `etcd uses ${Math.round(100 * share)} % of its quota of ${Math.round(quota / 2 ** 20)} MiB`
     const problems: Problem[] = []
     if (this.#isOverdue(metric("debugging_mvcc_compact_revision")) && share >= UNCOMPACTED_SHARE) {
-      const hint = "start etcd with `--auto-compaction-retention=1h`, or ovl's servers with `--store-compact 1h`"
+      // With authentication, only the role root may compact since 3.5.28 and 3.6.9.
+      const ownOption = this.context.gateway.hasLogin ? "" : "; or start ovl's servers with `--store-compact 1h`"
+      const hint = AUTO_COMPACTION + ownOption
       problems.push(warning("etcd_not_compacted", `${use}, and its history is not compacted`, hint))
     }
     if (share >= LOW_SPACE_SHARE) problems.push(warning("etcd_space_low", use, FREE_SPACE))

@@ -1,7 +1,7 @@
 /** Stands between a server and one member of etcd, to delay, cut or lose its requests. */
 
-/** `exceed quota`: as etcd does, the request is executed and then answered with an error. */
-export type Fate = "pass" | "hang" | "refuse" | "lose answer" | "exceed quota"
+/** `exceed quota`: as etcd does, the request is executed and then answered with an error. A response is sent in etcd's place. */
+export type Fate = "pass" | "hang" | "refuse" | "lose answer" | "exceed quota" | Response
 
 export class Relay {
   /** Decides about each request. */
@@ -17,6 +17,7 @@ export class Relay {
       const { pathname } = new URL(request.url)
       const body = await request.text()
       const fate = await this.fate(pathname, body)
+      if (fate instanceof Response) return fate
       if (fate === "hang") await new Promise((resolve) => request.signal.addEventListener("abort", resolve))
       if (fate === "hang" || fate === "refuse") return new Response("cut", { status: 502 })
       const answer = await fetch(target + pathname, { method: request.method, body: body || undefined, proxy: false })
