@@ -22,6 +22,7 @@ const STEPS = parseSteps(`
   h1: ovl service drain s1 w2
   h1: ovl service drain s1 w2 --undo
   h3: nft flush ruleset
+  h1: reinstall-iptables
   h3: ovl node drain h2
   h2: reboot
   h1: ovl node drain h2 --undo
