@@ -87,7 +87,6 @@ function addComponents(parts: Parts): NodeApi {
   const podman = { ...plugins, nodeId: node.id, catalog: node.catalog, clock, storage: new PodmanStorage() }
   const backups = backupScheduler(parts)
   // A lab host shares the machine's files.
-  const isLabHost = existsSync(HOST_MARKER_FILE)
   const cni = isLabHost ? null : new CniStatus(node.catalog, () => isInstalled(CNI_FILES))
   const nodeApi = nodeApiOf(parts, followed, backups, cni)
   const { app, audit, labPage, optionWarnings } = createApi(parts, nodeApi)
