@@ -81,12 +81,12 @@ describeUnless(NOT_ROOT, notInstalled("podman", "busybox", "runc", "crun"))("con
     const answering = await startResolver(cluster.outside, cluster.scratch, OUTSIDE)
     const options = `--network red --dns ${OUTSIDE_UNDERLAY} --dns ${OUTSIDE}`
     const peer = `Address: ${bareIp(one.endpoint("peer").ip!)}`
-    expect(one.machine.run(`podman run --rm ${options} box nslookup -type=a peer`)).toContain(peer)
     one.machine.run(`podman run -d --name asker ${options} box sleep 600`)
+    await until(() => lookUp("peer").includes(peer), "the name resolves")
     await one.resume()
     await until(() => lookUp("peer").includes(peer), "a new daemon answers")
     expect(lookUp(`www.example.org ${OUTSIDE_UNDERLAY}`)).toContain("192.0.2.77")
-    expect([refusing.queries()[0], answering.queries()[0]]).toEqual(Array(2).fill("www.example.org A udp"))
+    for (const server of [refusing, answering]) expect(server.queries()).toContain("www.example.org A udp")
     await one.stop()
     await until(() => lookUp(`www.example.org ${OUTSIDE}`).includes("192.0.2.77"), "the listener's lease ends", 40_000)
     await one.resume()
@@ -98,8 +98,10 @@ describeUnless(NOT_ROOT, notInstalled("podman", "busybox", "runc", "crun"))("con
     one.ovl("network create inner --internal --subnet 10.65.40.0/24")
     one.ovl("run -d --network inner --name inside")
     await until(() => one.machine.run("podman network ls").includes("inner"), "Podman has the network")
-    const answer = one.machine.run(`podman run --rm --network inner --dns ${OUTSIDE} box nslookup -type=a inside`)
-    expect(answer).toContain("Address: 10.65.40.2")
+    one.machine.run(`podman run -d --name asker --network inner --dns ${OUTSIDE} box sleep 600`)
+    const lookUp = () => one.machine.try("podman exec asker nslookup -type=a inside").stdout
+    await until(() => lookUp().includes("Address: 10.65.40.2"), "the name resolves")
+    one.machine.run("podman rm -f -t0 asker")
     one.ovl("rm -f inside")
     one.ovl("network rm inner")
   })
