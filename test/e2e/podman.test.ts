@@ -90,6 +90,7 @@ describeUnless(NOT_ROOT, notInstalled("podman", "busybox", "runc", "crun"))("con
     await one.stop()
     await until(() => lookUp(`www.example.org ${OUTSIDE}`).includes("192.0.2.77"), "the listener's lease ends", 40_000)
     await one.resume()
+    await until(() => cluster.node("n2").try("endpoint ls").status === 0, "the other node has its server again")
     one.machine.run("podman rm -f -t0 asker")
     await Promise.all([refusing.close(), answering.close()])
   })

@@ -43,6 +43,7 @@ export async function followsRenames(node: TestNode, other: TestNode): Promise<v
   await node.stop()
   podman("rename peer third")
   await node.resume()
+  await until(() => other.try("endpoint ls").status === 0, "the other node has its server again")
   await isCalled("third")
   expect(aliasesOf(other.endpoint("third"))).toEqual(aliasesOf(before))
   podman("rm -f -t0 third")
