@@ -134,6 +134,7 @@ export const SOFTWARE: readonly Software[] = [
 ]
 
 export const UNTESTED: readonly Untested[] = [
+  { name: "Consul after 1.7", instead: "tests of what its source and documentation say of `Ports`, filters and DNS" },
   { name: "etcd 3.6", instead: "a mock of the answers in which its source differs, in front of a real member" },
 
   { name: "Docker 29", instead: "its calls of the driver as its source has them, and its image store in Docker 28" },

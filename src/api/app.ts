@@ -12,6 +12,7 @@ import { type AccessRequest, authorize, type Caller, refuseCrossSite } from "./a
 import { type ConsulContext, type ConsulSettings, DEFAULT_SETTINGS } from "./consul/endpoint.ts"
 import { audited, consulChange } from "./consul/audit.ts"
 import { answerConsul } from "./consul/dispatch.ts"
+import { IgnoredFieldsLog } from "./consul/ignored-fields.ts"
 import { answerSimpleKey } from "./consul/kv/fast-path.ts"
 import { BlockingQueries } from "./consul/blocking-queries.ts"
 import { type AppEnv, type Application, type Bindings, pathOf } from "./request-context.ts"
@@ -43,7 +44,8 @@ export function createApp(
   const { node } = nodeApi
   const tokenWatch = new TokenWatch(node.cluster, systemClock)
   const queues = new TenantQueues()
-  const context: ConsulContext = { node, settings: { ...DEFAULT_SETTINGS, ...consul }, blocking, queues, tokenWatch }
+  const settings = { ...DEFAULT_SETTINGS, ...consul }
+  const context: ConsulContext = { node, settings, blocking, queues, tokenWatch, ignoredFields: new IgnoredFieldsLog() }
   const hono = createHono(nodeApi, context, log, audit, [...ROUTES, openApiRoute, ...pluginRoutes])
   const tokens = new TokenIdentifier(node.cluster)
   return {

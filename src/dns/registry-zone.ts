@@ -20,14 +20,17 @@ export function subjectOf(labels: readonly string[], datacenter: string): Subjec
   const isRfc2782 = path.length > 1 && path[0]!.startsWith("_") && path[1]!.startsWith("_")
   if (isRfc2782 && !path.some((label) => KINDS.includes(label))) path.splice(2, 0, "service")
   const at = path.findLastIndex((label) => KINDS.includes(label))
+  if (at < 1) return { kind: "unknown" }
   const [kind, asked = datacenter, ...rest] = path.slice(at)
-  if (at < 1 || rest.length > 0) return { kind: "unknown" }
-  if (asked !== datacenter) return { kind: "other datacenter" }
   const words = path.slice(0, at)
   const name = words.join(".")
-  if (kind === "node") return { kind, name }
+  // An address is the same in every datacenter.
   if (kind === "addr" && /^([\da-f]{8}|[\da-f]{32})$/.test(name))
     return { kind, address: ipText(Uint8Array.fromHex(name)) }
+  // A datacenter is `NAME` or `NAME.dc`. There are no peers, and no namespaces or partitions.
+  if (!["", "dc"].includes(rest.join("."))) return { kind: "unknown" }
+  if (asked !== datacenter) return { kind: "other datacenter" }
+  if (kind === "node") return { kind, name }
   if (kind !== "service") return { kind: "unknown" }
   if (isRfc2782 && at === 2)
     return { kind, name: words[0]!.slice(1), tag: words[1] === "_tcp" ? null : words[1]!.slice(1) }

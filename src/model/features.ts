@@ -71,6 +71,8 @@ export const FEATURES = {
   tenant_limits: "0.4.0",
   /** Requests between nodes name the tenant whose part of the limits they use. */
   tenant_shares: "0.4.0",
+  /** Instances of the registry that keep their `Ports`. */
+  named_ports: "0.4.0",
   /** Heartbeats that servers forward in groups, and liveness by short ids. Used above 1,000 clients. */
   big_cluster: "0.4.0",
 } as const

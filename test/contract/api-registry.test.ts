@@ -10,6 +10,7 @@ import {
   serviceInstancesFolder,
 } from "../../src/model/registry/keys.ts"
 import { EXTERNAL_NODES_MAX } from "../../src/model/registry/records.ts"
+import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
 
 let f: Fixture
@@ -128,12 +129,16 @@ test("a refusal names its reason and stores nothing", async () => {
     [{ Connect: { SidecarService: {} } }, "Connect"],
     [{ Namespace: "team" }, "Namespaces"],
     [{ Check: { Notes: "x" } }, "exactly one of"],
-    [{ Check: { ...http, TCP: "a:1" } }, "exactly one of"],
+    [{ Check: { ...http, ...TTL } }, "exactly one of"],
+    [{ Check: { TCP: "127.0.0.1:no-such-name", Interval: "1h" } }, "HOST:PORT"],
+    [{ Ports: [{ Name: "http", Port: 80 }] }, "exactly one must be Default"],
+    [{ Ports: [{ Port: 80, Default: true }] }, "each needs Name and Port"],
+    [{ Ports: [80] }, "Ports is not an object"],
     [{ Check: { TTL: "5" } }, "TTL is not a duration"],
     [{ Check: { ...TTL, Interval: "1s" } }, "TTL and Interval"],
     [{ Check: { ...TTL, Status: "up" } }, "Invalid check status"],
     [{ Check: { ...TTL, CheckID: "serfHealth" } }, "reserved"],
-    [{ Checks: Array(2).fill({ ...TTL, CheckID: "a" }) }, "same CheckID"],
+    [{ Checks: [TTL, PASSING].map((check) => ({ ...check, CheckID: "a" })) }, "same CheckID"],
     [{ Checks: Array(129).fill(TTL) }, "more than 128"],
     [{ Check: { TCP: "127.0.0.1:1" } }, "Interval is required"],
     [{ Check: { TCP: "127.0.0.1", Interval: "1h" } }, "HOST:PORT"],
@@ -166,6 +171,59 @@ test("the zero values that Go's client sends are accepted", async () => {
   await register({ Name: "web", ...unused, Check: null, Checks: [{ TTL: 3.6e12, Args: null, GRPC: "", Interval: "" }] })
   await ok("catalog/register", { Node: "db", Address: "a", Service: { Service: "db", Weights: { Passing: 0 } } })
   expect(await get("catalog/service/db")).toMatchObject([{ ServiceWeights: { Passing: 1, Warning: 1 } }])
+})
+
+async function ignoredOf(path: string, body: object): Promise<string | null> {
+  const answer = await fetch(`${f.url}/v1/${path}`, { method: "PUT", body: JSON.stringify(body) })
+  expect(answer.status).toBe(200)
+  return answer.headers.get("x-ovl-ignored-fields")
+}
+
+test("named ports are kept once every node can, and their default is the port", async () => {
+  const Ports = [
+    { Name: "grpc", Port: 9090, Default: false },
+    { Name: "http", Port: 8080, Default: true },
+  ]
+  expect(await ignoredOf("agent/service/register", { Name: "web", Ports })).toBe("Ports")
+  expect(await get("agent/service/web")).not.toHaveProperty("Ports")
+  expect(await get("catalog/service/web")).toMatchObject([{ ServicePort: 8080 }])
+  await setVersion("0.4.0")
+  expect(await ignoredOf("agent/service/register", { Name: "web", Ports })).toBeNull()
+  await ok("catalog/register", { Node: "db", Address: "a", Service: { Service: "web", Ports } })
+  expect(await get("agent/service/web")).toMatchObject({ Port: 8080, Ports })
+  const both = (fields: object) => [fields, fields]
+  expect(await get("catalog/service/web")).toMatchObject(both({ ServicePort: 8080, ServicePorts: Ports }))
+  expect(await get("health/service/web?filter=Service.Ports.Name==grpc")).toMatchObject(both({ Service: { Ports } }))
+  expect(await ignoredOf("agent/service/register", { Name: "old", Port: 80, Ports: [80, 443] })).toBe("Ports")
+})
+
+test("the answer names the fields that have no effect, in every body", async () => {
+  const probe = { HTTP: "http://127.0.0.1:1/", TCP: "127.0.0.1:1", Interval: "168h" }
+  const external = { Node: "db", Address: "a", Service: { Service: "db", Prot: 1, ModifyIndex: 7 } }
+  const cases: [string, object, string | null][] = [
+    ["agent/service/register", { Name: "web", Colour: "", Locality: { Zone: "" }, Check: TTL }, null],
+    ["agent/service/register", { Name: "web", prot: 80, Weights: { Passing: 1, é: 1 } }, "prot, Weights.%C3%A9"],
+    ["agent/service/register", { Name: "db", Checks: [probe, { ...TTL, ID: "x" }] }, "Checks.TCP, Checks.ID"],
+    ["agent/service/register", { Name: "db", TaggedAddresses: { wan: { Host: "a" } } }, "TaggedAddresses.wan.Host"],
+    ["agent/check/register", { Name: "disk", ...TTL, OutputMaxSize: 9 }, "OutputMaxSize"],
+    ["agent/check/update/disk", { Status: "passing", Note: "x" }, "Note"],
+    ["catalog/register", { ...external, Meta: { a: "b" } }, "Meta, Service.Prot"],
+    ["catalog/deregister", { Node: "db", Service: "db" }, "Service"],
+    ["session/create", { Name: "s", lock_delay: "1s", ID: "" }, "lock_delay"],
+  ]
+  for (const [path, body, ignored] of cases) expect(await ignoredOf(path, body)).toBe(ignored)
+})
+
+test("targets of checks are read as Go reads them", async () => {
+  using server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response("fine") })
+  const http = { HTTP: `http://:${server.port}/health`, TCP: "127.0.0.1:1" }
+  await register({ Name: "web", Checks: [http, { TCP: ":HTTPS" }].map((check) => ({ ...check, Interval: "1s" })) })
+  const outputs = async () => Object.values<{ Output: string }>(await get("agent/checks")).map(({ Output }) => Output)
+  await eventually("both have run", async () => !(await outputs()).includes(""), WAIT_TIMEOUT_MS)
+  expect(await outputs()).toEqual([
+    expect.stringContaining("/health: 200 OK Output: fine"),
+    expect.stringContaining("TCP connect localhost:443"),
+  ])
 })
 
 test("only a new status of a TTL check is written, and the agent has the latest output", async () => {

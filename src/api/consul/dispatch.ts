@@ -29,7 +29,9 @@ export async function answerConsul(
 ): Promise<Response> {
   try {
     refuseCrossSite(bindings.listener, bindings.target, request.headers)
-    return await dispatch(context, request, bindings, accepted)
+    const response = await dispatch(context, request, bindings, accepted)
+    if (request.method === "PUT") context.ignoredFields.note(response, pathOf(bindings.target), log)
+    return response
   } catch (error) {
     return consulErrorAnswer(error, log)
   }

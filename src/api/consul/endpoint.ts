@@ -4,6 +4,7 @@ import type { Store } from "../../store/store.ts"
 import type { Caller } from "../access.ts"
 import type { TenantQueues } from "../fair-use.ts"
 import type { TokenWatch } from "../token-watch.ts"
+import type { IgnoredFieldsLog } from "./ignored-fields.ts"
 import type { ReadOptions } from "./read-options.ts"
 import type { BlockingQueries } from "./blocking-queries.ts"
 import { KV_VALUE_MAX_BYTES, SESSION_TTL_MIN_MS, TXN_OPERATIONS_MAX } from "../../base/limits.ts"
@@ -33,10 +34,11 @@ export interface ConsulContext {
   blocking: BlockingQueries
   queues: TenantQueues
   tokenWatch: TokenWatch
+  ignoredFields: IgnoredFieldsLog
 }
 
 /** A request that every node can answer. */
-export interface LocalCall extends Omit<ConsulContext, "tokenWatch"> {
+export interface LocalCall extends Omit<ConsulContext, "tokenWatch" | "ignoredFields"> {
   request: Request
   caller: Caller
   method: string

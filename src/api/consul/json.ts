@@ -32,6 +32,13 @@ export function isObject(value: unknown): value is JsonObject {
   return typeof value === "object" && value !== null && !Array.isArray(value) && !(value instanceof JsonNumber)
 }
 
+/** Whether Go would take it for a field that is not set. */
+export function isZero(value: unknown): boolean {
+  if (value instanceof JsonNumber) return Number(value.text) === 0
+  if (Array.isArray(value)) return value.length === 0
+  return isObject(value) ? Object.values(value).every(isZero) : !value
+}
+
 /** The value of a field with a case-insensitive name; the last one of several; undefined if missing or null. */
 export function field(object: JsonObject, name: string): unknown {
   let found: unknown

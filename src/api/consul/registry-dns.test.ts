@@ -61,6 +61,10 @@ const SIX_ADDRESS = "0 AAAA fd00:0000:0000:0000:0000:0000:0000:0001"
 describe("the zone consul.", () => {
   test.each<[string, TypeName, string[]]>([
     ["WEB.Service.dc1.CONSUL", "A", ["@ 0 A 192.168.1.51"]],
+    ["web.service.dc1.dc.consul", "A", ["@ 0 A 192.168.1.51"]],
+    ["n1.rack.node.dc1.dc.consul", "A", ["@ 0 A 192.168.1.51"]],
+    ["_web._six.dc1.dc.consul", "SRV", [`@ 0 SRV 1 2 80 ${SIX}`, `${SIX} ${SIX_ADDRESS}`]],
+    ["c0a80133.addr.dc2.dc.consul", "A", ["@ 0 A 192.168.1.51"]],
     ["web.service.consul", "AAAA", [`@ ${SIX_ADDRESS}`]],
     ["web.service.consul", "TXT", [SOA]],
     ["v1.2.web.service.consul", "A", ["@ 0 A 192.168.1.51"]],
@@ -101,6 +105,7 @@ describe("the zone consul.", () => {
     "n2.node",
     "0a00.addr",
     "web.query",
+    "web.service.dc1.peer",
     "service",
     "web",
   ])("has no %s", async (name) => expect(await ask(`${name}.consul`, "A")).toEqual(["NXDOMAIN qr aa rd", SOA]))
@@ -109,6 +114,7 @@ describe("the zone consul.", () => {
     expect(await ask("example.org", "A")).toEqual(["REFUSED qr rd"])
     expect(await ask("consul", "AXFR")).toEqual(["REFUSED qr rd"])
     expect(await ask("web.service.dc2.consul", "A")).toEqual(["SERVFAIL qr rd"])
+    expect(await ask("web.service.dc2.dc.consul", "A")).toEqual(["SERVFAIL qr rd"])
   })
 
   test("cuts a datagram after whole records, each with its address", async () => {

@@ -20,6 +20,8 @@ const serviceSchema = z.object({
   Tags: z.array(z.string()),
   Address: z.string(),
   Port: z.number(),
+  /** Left out without any. Needs the feature `named_ports`. */
+  Ports: z.array(z.object({ Name: z.string(), Port: z.number(), Default: z.boolean() })).optional(),
   Meta: texts,
   TaggedAddresses: z.record(z.string(), z.object({ Address: z.string(), Port: z.number() })),
   Weights: z.object({ Passing: z.number(), Warning: z.number() }),

@@ -119,6 +119,15 @@ const filtered = [
     ...["", " ", "Nope == 1", "service.ID == a", "Service.Port == x", "Service.Tags == a", "Service.ID is empty"],
     ...["(Service.Port == 1", "Service.Port = 1", "Service.ID == a-b", "Service.Tags matches a", "Service == a"],
   ),
+  ...filters(
+    "health/service/web",
+    ...["Service.Connect.Native == false", "Service.Connect.Native == true", "Service.Proxy.Upstreams is empty"],
+    ...['Service.Proxy.DestinationServiceName == ""', "Service.Proxy.Upstreams.DestinationName == db"],
+    ...["Service.Proxy.LocalServicePort != 0", "Service.Proxy.MeshGateway.Mode != local", "Service.Proxy.Nope == 1"],
+    ...["Service.Proxy.Expose.Checks == false", "Service.Proxy.Expose.Paths.Path == a"],
+  ),
+  ...filters("catalog/service/web", "ServiceConnect.Native != true", 'ServiceProxy.DestinationServiceID == ""'),
+  ...filters("catalog/node/{node}", "Connect.Native == false"),
   ...filters("health/service/none", "Nope == 1"),
   ...filters("catalog/service/web", "down in ServiceTags", "ServiceMeta.env == prod", "Service.Port == 1"),
   ...filters("catalog/nodes", "Node == n1", "Address != `192.168.1.51`", "Port == 1"),
@@ -145,7 +154,7 @@ const names = [
     "_web._udp.service.consul SRV",
   ),
   ...dig("db.service.consul A", "db.service.consul SRV", "mixed.service.consul SRV", "consul.service.consul SRV"),
-  ...dig("n2.node.consul A", "none.node.consul A", "0a000002.addr.dc1.consul A"),
+  ...dig("n2.node.consul A", "none.node.consul A", "0a000002.addr.dc1.consul A", "0a000002.addr.dc2.consul A"),
   ...dig(
     "fd000000000000000000000000000003.addr.consul AAAA",
     "none.service.consul A",
@@ -264,6 +273,32 @@ const external = [
   put("catalog/deregister", {}),
 ]
 
+/** Unusual, and accepted by both. */
+const unusual = [
+  ...[
+    { HTTP: "http://:1/health" },
+    { HTTP: "https://user:secret@:1" },
+    { HTTP: "http://127.0.0.1:1/", TCP: "127.0.0.1:1" },
+    { TCP: "127.0.0.1:http" },
+    { TCP: "[::1]:https" },
+    { TCP: "127.0.0.1:1", Timeout: "-1s", DeregisterCriticalServiceAfter: "-1s", SuccessBeforePassing: -1 },
+  ].flatMap((target) => [
+    check({ Name: "odd", ...target, ...probe }),
+    "GET agent/checks",
+    "PUT agent/check/deregister/odd",
+  ]),
+  put("catalog/register", {
+    Node: "copy",
+    Address: "10.1.0.2",
+    NodeMeta: { "consul-network-segment": "", "a.b c": "d" },
+  }),
+  put("catalog/register", { Node: "copy", SkipNodeUpdate: true, Check: { Name: "c" }, Checks: [{ Name: "c" }] }),
+  ...get("catalog/node/copy", "health/node/copy"),
+  service({ Name: "plain", Kind: "typical" }),
+  "PUT agent/service/deregister/plain",
+  put("catalog/deregister", { Node: "copy" }),
+]
+
 const sessions = [
   check({ Name: "lock", ...TTL }),
   put("session/create", { Checks: ["lock"] }),
@@ -308,6 +343,27 @@ const oneSided = [
     service({ Name: "x", Port: 65_536 }),
     service({ Name: "x", ID: "ovl:x" }),
   ),
+  ...differs(
+    "a check that could never pass",
+    ":200",
+    ":400",
+    ...[{ HTTP: "localhost:1/x" }, { HTTP: "http://127.0.0.1:1/", Method: "get x" }, { TCP: "127.0.0.1" }].map(
+      (target) => check({ Name: "x", ...target, ...probe }),
+    ),
+  ),
+  ...differs(
+    "values that Consul stores unchecked",
+    ":200",
+    ":400",
+    service({ Name: "x", Port: -1 }),
+    check({ Name: "a\tb", ...TTL }),
+    service({ Name: "x", Checks: [TTL, PASSING].map((each) => ({ ...each, CheckID: "a" })) }),
+    ...[{ Check: { Name: "x", Status: "unknown" } }, { Service: { Service: "x", Weights: { Warning: 1 } } }].map(
+      (entry) => put("catalog/register", { Node: "x", Address: "10.1.0.3", ...entry }),
+    ),
+  ),
+  ...differs("`Ports`", ":400", ":200", service({ Name: "x", Ports: [{ Name: "http", Port: 80, Default: true }] })),
+  ...differs("DNS: `dc1.dc`", "NXDOMAIN", "NOERROR", "DIG n2.node.dc1.dc.consul A"),
   ...differs("unknown field in a registration", ":400", ":200", service({ Name: "x", Colour: "red" })),
   ...differs("other kinds of checks; Connect", ":200", ":400", check({ Name: "x", GRPC: "127.0.0.1:1", ...probe })),
   ...differs("other kinds of checks; Connect", ":200", ":400", service({ Name: "x", Connect: { Native: true } })),
@@ -327,6 +383,7 @@ export const REQUESTS: Record<string, Request[]> = {
   checks,
   mistakes,
   external,
+  unusual,
   sessions,
   keys,
   removals,

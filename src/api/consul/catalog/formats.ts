@@ -112,6 +112,7 @@ export function flatJson({ node: { json }, service }: Instance) {
     ServiceWeights: service.Weights,
     ServiceMeta: service.Meta,
     ServicePort: service.Port,
+    ...(service.Ports && { ServicePorts: service.Ports }),
     ServiceEnableTagOverride: service.EnableTagOverride,
     CreateIndex: service.CreateIndex,
     ModifyIndex: service.ModifyIndex,

@@ -12,6 +12,50 @@ const indexes = { CreateIndex: "number", ModifyIndex: "number" } as const
 const addresses: Shape = { map: { fields: { Address: "string", Port: "number" } } }
 const weights: Shape = { fields: { Passing: "number", Warning: "number" } }
 
+const ports: Shape = { list: { fields: { Name: "string", Port: "number", Default: "boolean" } } }
+
+// No answer has the fields of Connect, peers or sockets. Filters leave out such entries by their zero values.
+const meshGateway: Shape = { fields: { Mode: "string" } }
+const upstream: Struct = {
+  fields: {
+    DestinationType: "string",
+    DestinationName: "string",
+    DestinationNamespace: "string",
+    DestinationPartition: "string",
+    DestinationPeer: "string",
+    Datacenter: "string",
+    LocalBindAddress: "string",
+    LocalBindPort: "number",
+    LocalBindSocketPath: "string",
+    LocalBindSocketMode: "string",
+    MeshGateway: meshGateway,
+  },
+}
+const exposedPath: Struct = {
+  fields: {
+    ListenerPort: "number",
+    Path: "string",
+    LocalPathPort: "number",
+    Protocol: "string",
+    ParsedFromCheck: "boolean",
+  },
+}
+const proxy: Struct = {
+  fields: {
+    DestinationServiceName: "string",
+    DestinationServiceID: "string",
+    LocalServiceAddress: "string",
+    LocalServicePort: "number",
+    LocalServiceSocketPath: "string",
+    Mode: "string",
+    MeshGateway: meshGateway,
+    TransparentProxy: { fields: { OutboundListenerPort: "number", DialedDirectly: "boolean" } },
+    Expose: { fields: { Checks: "boolean", Paths: { list: exposedPath } } },
+    Upstreams: { list: upstream },
+  },
+}
+const connect: Struct = { fields: { Native: "boolean" } }
+
 const nodeFields = {
   ID: "string",
   Node: "string",
@@ -21,7 +65,7 @@ const nodeFields = {
   ...indexes,
 } as const
 
-const node: Struct = { fields: { ...nodeFields, Meta: stringMap } }
+const node: Struct = { fields: { ...nodeFields, Meta: stringMap, PeerName: "string" } }
 
 const service: Struct = {
   fields: {
@@ -31,10 +75,15 @@ const service: Struct = {
     Tags: strings,
     Address: "string",
     Port: "number",
+    Ports: ports,
     Meta: stringMap,
     TaggedAddresses: addresses,
     Weights: weights,
     EnableTagOverride: "boolean",
+    SocketPath: "string",
+    PeerName: "string",
+    Proxy: proxy,
+    Connect: connect,
     ...indexes,
   },
 }
@@ -51,6 +100,7 @@ const check: Struct = {
     ServiceName: "string",
     ServiceTags: strings,
     Type: "string",
+    PeerName: "string",
     ...indexes,
   },
 }
@@ -66,10 +116,15 @@ const flat: Struct = {
     ServiceTags: strings,
     ServiceAddress: "string",
     ServicePort: "number",
+    ServicePorts: ports,
     ServiceMeta: stringMap,
     ServiceTaggedAddresses: addresses,
     ServiceWeights: weights,
     ServiceEnableTagOverride: "boolean",
+    ServiceSocketPath: "string",
+    PeerName: "string",
+    ServiceProxy: proxy,
+    ServiceConnect: connect,
   },
 }
 

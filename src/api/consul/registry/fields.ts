@@ -1,11 +1,14 @@
 /** Reads the fields of a request to the registry. Names match in any case and with underscores; null means absent. */
 import { OvlError } from "../../../base/errors.ts"
 import { parseDuration } from "../decode.ts"
-import { isObject, JsonNumber, type JsonObject, parseJson } from "../json.ts"
+import { isObject, isZero, JsonNumber, type JsonObject, parseJson } from "../json.ts"
 
 /** Of an ID or a name, which become part of keys in the store. */
 const NAME_MAX_CHARS = 1_024
+const ELEMENT_OF = "an element of "
 const NS_PER_MS = 1_000_000
+/** The store sets these. A request has them when it is the copy of an answer. */
+const DERIVED = ["createindex", "modifyindex", "servicename", "servicetags"]
 
 export function invalid(why: string): OvlError {
   return new OvlError("registration_invalid", why)
@@ -14,10 +17,16 @@ export function invalid(why: string): OvlError {
 /** Errors of all methods: `registration_invalid`, which names the field. An absent field has its type's zero value. */
 export class Fields {
   readonly #values = new Map<string, unknown>()
+  /** The names, as the request has them, of the fields that are set and were not read. */
+  readonly #unread = new Map<string, string>()
+  readonly #children: [name: string, fields: Fields][] = []
 
   constructor(object: JsonObject) {
-    for (const [name, value] of Object.entries(object))
-      if (value !== null) this.#values.set(name.replaceAll("_", "").toLowerCase(), value)
+    for (const [name, value] of Object.entries(object)) {
+      const key = name.replaceAll("_", "").toLowerCase()
+      if (value !== null) this.#values.set(key, value)
+      if (!isZero(value) && !DERIVED.includes(key)) this.#unread.set(key, name)
+    }
   }
 
   static of(body: Uint8Array): Fields {
@@ -33,8 +42,20 @@ export class Fields {
     return this.#values.values().every(isZero)
   }
 
+  /** The fields that are set and that no method has read, also those of its objects, such as `Check.Shell`. */
+  get ignored(): string[] {
+    const inner = this.#children.flatMap(([name, { ignored }]) => ignored.map((each) => `${name}.${each}`))
+    return [...this.#unread.values(), ...inner]
+  }
+
+  /** Does not count as reading the field. */
   isSet(name: string): boolean {
-    return !isZero(this.#get(name))
+    return !isZero(this.#values.get(name.toLowerCase()))
+  }
+
+  /** Counts a field that was read as ignored. */
+  ignore(name: string): void {
+    if (this.isSet(name)) this.#unread.set(name.toLowerCase(), name)
   }
 
   text(name: string): string {
@@ -63,17 +84,31 @@ export class Fields {
     return number
   }
 
-  /** In milliseconds, from Go's syntax or a number of nanoseconds. */
+  /** A number of results in a row. As in Consul, a negative one counts as absent. */
+  threshold(name: string): number {
+    const value = this.#get(name)
+    return value instanceof JsonNumber && /^-\d+$/.test(value.text) ? 0 : this.integer(name)
+  }
+
+  /** In milliseconds, from Go's syntax or a number of nanoseconds. As in Consul, a negative one counts as absent. */
   duration(name: string): number {
     const value = this.#get(name) ?? ""
     const ms = value instanceof JsonNumber ? Number(value.text) / NS_PER_MS : parseDuration(textOf(name, value) || "0")
-    if (ms === null || ms < 0 || !Number.isFinite(ms)) throw wrongType(name, "a duration such as 10s")
-    return ms
+    if (ms === null || !Number.isFinite(ms)) throw wrongType(name, "a duration such as 10s")
+    return Math.max(0, ms)
   }
 
+  /** Call it once for a name. */
   object(name: string): Fields | undefined {
     const value = this.#get(name)
-    return value === undefined ? undefined : fieldsOf(name, value)
+    return value === undefined ? undefined : this.child(name, value)
+  }
+
+  /** The reader of objects in its lists and maps. */
+  readonly child: Reader<Fields> = (name, value) => {
+    const fields = new Fields(objectOf(name, value ?? {}))
+    this.#children.push([name.replace(ELEMENT_OF, ""), fields])
+    return fields
   }
 
   list<T>(name: string, read: Reader<T>): T[] {
@@ -89,6 +124,7 @@ export class Fields {
   }
 
   #get(name: string): unknown {
+    this.#unread.delete(name.toLowerCase())
     return this.#values.get(name.toLowerCase())
   }
 }
@@ -100,24 +136,14 @@ export function textOf(name: string, value: unknown): string {
   return value ?? ""
 }
 
-export function fieldsOf(name: string, value: unknown): Fields {
-  return new Fields(objectOf(name, value ?? {}))
-}
-
 export function listOf<T>(name: string, value: unknown, read: Reader<T>): T[] {
   if (!Array.isArray(value ?? [])) throw wrongType(name, "a list")
-  return ((value ?? []) as unknown[]).map((item) => read(`an element of ${name}`, item))
+  return ((value ?? []) as unknown[]).map((item) => read(ELEMENT_OF + name, item))
 }
 
 function objectOf(name: string, value: unknown): JsonObject {
   if (!isObject(value)) throw wrongType(name, "an object")
   return value
-}
-
-function isZero(value: unknown): boolean {
-  if (value instanceof JsonNumber) return Number(value.text) === 0
-  if (Array.isArray(value)) return value.length === 0
-  return isObject(value) ? Object.values(value).every(isZero) : !value
 }
 
 function wrongType(name: string, wanted: string): OvlError {

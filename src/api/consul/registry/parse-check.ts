@@ -12,9 +12,10 @@ import {
   type ServiceDefinition,
 } from "../../../model/registry/records.ts"
 import { hostOfUrl, whyNotProbed } from "../../../model/registry/targets.ts"
+import { tcpPortNamed } from "../../../linux/port-names.ts"
 import { isHostPort, parseAddress } from "../../../transport/address.ts"
 import { formatDuration } from "../decode.ts"
-import { Fields, fieldsOf, invalid, listOf, textOf } from "./fields.ts"
+import { Fields, invalid, listOf, textOf } from "./fields.ts"
 import { refuseOtherScope } from "./parse-service.ts"
 
 const INTERVAL_MIN_MS = 1_000
@@ -63,12 +64,13 @@ export function parseExternalChecks(request: Fields): CheckSpec[] {
 
 function parseAll(request: Fields, parse: (fields: Fields, position: number, count: number) => CheckSpec): CheckSpec[] {
   const single = request.object("Check")
-  const all = [...(single && !single.isEmpty ? [single] : []), ...request.list("Checks", fieldsOf)]
+  const all = [...(single && !single.isEmpty ? [single] : []), ...request.list("Checks", request.child)]
   if (all.length > INSTANCE_CHECKS_MAX) throw invalid(`Invalid checks: more than ${INSTANCE_CHECKS_MAX}`)
   const checks = all.map((fields, index) => parse(fields, index + 1, all.length))
-  if (new Set(checks.map(({ check }) => check.CheckID)).size < checks.length)
-    throw invalid("Invalid checks: two have the same CheckID")
-  return checks
+  const byId = new Map(checks.map((spec) => [spec.check.CheckID, spec]))
+  if (checks.some((spec) => !Bun.deepEquals(spec, byId.get(spec.check.CheckID))))
+    throw invalid("Invalid checks: two different ones have the same CheckID")
+  return [...byId.values()]
 }
 
 export function parseStatus(text: string): CheckStatus {
@@ -92,8 +94,10 @@ function parseRunCheck(fields: Fields, identity: Identity): CheckSpec {
   const unsupported = UNSUPPORTED_FIELDS.find((name) => fields.isSet(name))
   if (unsupported) throw invalid(`${unsupported} is not supported: use an HTTP, TCP or TTL check`)
   const ttlMs = fields.duration("TTL")
-  const [type, other] = [ttlMs > 0 && "ttl", fields.text("HTTP") && "http", fields.text("TCP") && "tcp"].filter(Boolean)
-  if (!type || other) throw invalid("Invalid check: exactly one of TTL, HTTP and TCP is required")
+  // Of HTTP and TCP, Consul runs the first.
+  const probed = (fields.text("HTTP") && "http") || (fields.text("TCP") && "tcp")
+  if (probed ? ttlMs > 0 : ttlMs === 0) throw invalid("Invalid check: exactly one of TTL, HTTP and TCP is required")
+  const type = probed || "ttl"
   if (type === "ttl" && fields.duration("Interval") > 0) throw invalid("Invalid check: TTL and Interval are both set")
   const deregisterAfterMs = fields.duration("DeregisterCriticalServiceAfter") || undefined
   const kind = type === "ttl" ? { ttlMs } : { probe: parseProbe(fields) }
@@ -103,21 +107,23 @@ function parseRunCheck(fields: Fields, identity: Identity): CheckSpec {
 function parseProbe(fields: Fields): ProbeSettings {
   const intervalMs = fields.duration("Interval")
   if (intervalMs === 0) throw invalid("Invalid check: Interval is required for HTTP and TCP")
-  const critical = fields.integer("FailuresBeforeCritical")
-  const warning = fields.integer("FailuresBeforeWarning") || critical
+  const critical = fields.threshold("FailuresBeforeCritical")
+  const warning = fields.threshold("FailuresBeforeWarning") || critical
   if (warning > Math.max(1, critical))
     throw invalid("Invalid check: FailuresBeforeWarning exceeds FailuresBeforeCritical")
   return {
-    target: fields.isSet("TCP") ? parseTcp(fields.text("TCP")) : parseHttp(fields),
+    target: fields.isSet("HTTP") ? parseHttp(fields) : parseTcp(fields.text("TCP")),
     intervalMs: Math.min(Math.max(intervalMs, INTERVAL_MIN_MS), PROBE_TIME_MAX_MS),
     timeoutMs: Math.min(fields.duration("Timeout") || TIMEOUT_DEFAULT_MS, PROBE_TIME_MAX_MS),
-    thresholds: { passing: fields.integer("SuccessBeforePassing"), warning, critical },
+    thresholds: { passing: fields.threshold("SuccessBeforePassing"), warning, critical },
   }
 }
 
 function parseTcp(text: string): string {
-  // As in Go, no host means this one.
-  const target = text.startsWith(":") ? `localhost${text}` : text
+  // As in Go, no host means this one, and a port may be a name.
+  const target = text
+    .replace(/^:/, "localhost:")
+    .replace(/(?<=:)[a-z][^:\]]*$/i, (name) => String(tcpPortNamed(name) ?? name))
   if (!isHostPort(target)) throw invalid(`Invalid check: TCP ${JSON.stringify(text)} is not HOST:PORT`)
   checkHost(parseAddress(target).host)
   return target
@@ -125,7 +131,8 @@ function parseTcp(text: string): string {
 
 /** No message repeats the URL or a header's value. */
 function parseHttp(fields: Fields): HttpProbe {
-  const url = URL.parse(fields.text("HTTP"))
+  const text = fields.text("HTTP").replace(/^(https?:\/\/([^/]*@)?)(?=:\d+([/?#]|$))/i, "$1localhost")
+  const url = URL.parse(text)
   if (!url || !/^https?:$/.test(url.protocol)) throw invalid("Invalid check: HTTP is not an http or https URL")
   checkHost(hostOfUrl(url))
   const method = fields.text("Method") || "GET"
@@ -135,7 +142,7 @@ function parseHttp(fields: Fields): HttpProbe {
     if (!TOKEN.test(name) || values.some((value) => /[\0\r\n]/.test(value)))
       throw invalid(`Invalid check: Header ${JSON.stringify(name)} has an invalid name or value`)
   return {
-    url: fields.text("HTTP"),
+    url: text,
     method,
     headers,
     body: fields.text("Body"),

@@ -1,15 +1,16 @@
 /** The definition of a service in a request. Errors: `registration_invalid`. */
+import { tryOr } from "../../../base/errors.ts"
 import { parseIp } from "../../../model/addresses/ip.ts"
 import type { ServiceDefinition } from "../../../model/registry/records.ts"
-import { type Fields, fieldsOf, invalid, textOf } from "./fields.ts"
+import { type Fields, invalid, textOf } from "./fields.ts"
 
 const UINT16_MAX = 65_535
 const META_KEY = /^[A-Za-z0-9_-]{1,128}$/
 /** The IDs of ovl's own services in the catalog. */
 export const OWN_ID_PREFIX = "ovl:"
 
-/** The agent's requests have the name in `Name`, the catalog's in `Service`. */
-export function parseService(fields: Fields, nameField: "Name" | "Service"): ServiceDefinition {
+/** The agent's requests have the name in `Name`, the catalog's in `Service`. Without `keepsPorts`, only the default is kept. */
+export function parseService(fields: Fields, nameField: "Name" | "Service", keepsPorts = true): ServiceDefinition {
   refuseConnect(fields)
   const name = fields.name(nameField)
   if (name === "") throw invalid(`Missing service name: ${nameField} is required`)
@@ -22,10 +23,10 @@ export function parseService(fields: Fields, nameField: "Name" | "Service"): Ser
     Service: name,
     Tags: fields.list("Tags", textOf),
     Address: address,
-    Port: fields.integer("Port", UINT16_MAX),
-    Meta: parseMeta(fields, "Meta"),
+    ...parsePorts(fields, keepsPorts),
+    Meta: parseMeta(fields),
     TaggedAddresses: fields.map("TaggedAddresses", (key, value) => {
-      const tagged = fieldsOf(key, value)
+      const tagged = fields.child(key, value)
       return { Address: tagged.text("Address"), Port: tagged.integer("Port", UINT16_MAX) }
     }),
     // Go's client always sends the catalog weights, as zeros if none are set.
@@ -34,10 +35,35 @@ export function parseService(fields: Fields, nameField: "Name" | "Service"): Ser
   }
 }
 
-export function parseMeta(fields: Fields, name: string): Record<string, string> {
-  const meta = fields.map(name, textOf)
+/** `Port` is the default of `Ports`, for clients that know only one. */
+function parsePorts(fields: Fields, keepsPorts: boolean): Pick<ServiceDefinition, "Port" | "Ports"> {
+  const given = fields.integer("Port", UINT16_MAX)
+  if (!fields.isSet("Ports")) return { Port: given }
+  // Beside `Port`, any value has always been accepted.
+  const Ports = given === 0 ? namedPorts(fields) : tryOr(null, () => namedPorts(fields))
+  const Port = given || Ports!.find(({ Default }) => Default)!.Port
+  if (Ports && keepsPorts) return { Port, Ports }
+  fields.ignore("Ports")
+  return { Port }
+}
+
+function namedPorts(fields: Fields): NonNullable<ServiceDefinition["Ports"]> {
+  const ports = fields.list("Ports", fields.child).map((each) => ({
+    Name: each.name("Name"),
+    Port: each.integer("Port", UINT16_MAX),
+    Default: each.flag("Default"),
+  }))
+  if (ports.some(({ Name, Port }) => Name === "" || Port === 0))
+    throw invalid("Invalid Ports: each needs Name and Port")
+  if (new Set(ports.map(({ Name }) => Name)).size < ports.length) throw invalid("Invalid Ports: two have the same Name")
+  if (ports.filter(({ Default }) => Default).length !== 1) throw invalid("Invalid Ports: exactly one must be Default")
+  return ports
+}
+
+function parseMeta(fields: Fields): Record<string, string> {
+  const meta = fields.map("Meta", textOf)
   for (const key of Object.keys(meta)) {
-    const what = `Invalid ${name} key ${JSON.stringify(key)}`
+    const what = `Invalid Meta key ${JSON.stringify(key)}`
     if (!META_KEY.test(key)) throw invalid(`${what}: use up to 128 letters, digits, '_' and '-'`)
     if (key.startsWith("consul-")) throw invalid(`${what}: the prefix consul- is reserved`)
   }
@@ -54,7 +80,9 @@ function parseWeights(fields: Fields | undefined): ServiceDefinition["Weights"] 
 function refuseConnect(fields: Fields): void {
   // An empty `SidecarService` asks for a proxy with the default settings.
   const hasSidecar = fields.object("Connect")?.object("SidecarService") !== undefined
-  const used = hasSidecar ? "Connect" : ["Kind", "Proxy", "Connect"].find((name) => fields.isSet(name))
+  const isTypical = !fields.isSet("Kind") || fields.text("Kind") === "typical"
+  const ofMesh = [...(isTypical ? [] : ["Kind"]), "Proxy", "Connect"]
+  const used = hasSidecar ? "Connect" : ofMesh.find((name) => fields.isSet(name))
   if (used) throw invalid(`${used} is not supported: there is no service mesh`)
   if (fields.isSet("SocketPath")) throw invalid("SocketPath is not supported: use Address and Port")
   refuseOtherScope(fields)

@@ -1,12 +1,13 @@
 /** The requests that change Consul's service registry. Every node answers them itself. */
 import { asOvlError, OvlError } from "../../../base/errors.ts"
-import { requireFeature } from "../../../model/features.ts"
+import { nodesWithout, requireFeature } from "../../../model/features.ts"
 import { notRegistered } from "../../../cluster/registry/entries.ts"
 import { type CheckFields, type CheckStatus, cutOutput } from "../../../model/registry/records.ts"
 import { consulText, unansweredChange } from "../../errors.ts"
 import { DATACENTER } from "../cluster/members.ts"
 import { decodeSegment, parseBoolean, toText } from "../decode.ts"
 import type { ConsulEndpoint, LocalCall } from "../endpoint.ts"
+import { withIgnoredFields } from "../ignored-fields.ts"
 import { auditedAs, consulJson } from "../respond.ts"
 import { Fields, invalid, textOf } from "./fields.ts"
 import {
@@ -17,7 +18,7 @@ import {
   parseStatus,
   SERVICE_MAINTENANCE_PREFIX,
 } from "./parse-check.ts"
-import { OWN_ID_PREFIX, parseMeta, parseService, refuseOtherScope } from "./parse-service.ts"
+import { OWN_ID_PREFIX, parseService, refuseOtherScope } from "./parse-service.ts"
 
 const REGISTRATION_MAX_BYTES = 65_536
 /** A longer output is cut, not refused. */
@@ -94,26 +95,31 @@ function booleanParameter({ query }: LocalCall, name: string, bare?: boolean): b
   throw invalid(`Invalid value for ${name}: ${JSON.stringify(toText(text))}`)
 }
 
+const stored = (fields: Fields) => withIgnoredFields(new Response(null), fields.ignored)
+const keepsPorts = ({ node }: LocalCall) => nodesWithout(node.catalog.nodes.values(), "named_ports").length === 0
+
 async function registerService(call: LocalCall): Promise<Response> {
   const fields = Fields.of(call.body)
-  const service = parseService(fields, "Name")
+  const service = parseService(fields, "Name", keepsPorts(call))
   const checks = parseEmbeddedChecks(fields, service)
   for (const { check } of checks) notOwn(check.CheckID)
   await call.node.registry.register(service, checks, booleanParameter(call, "replace-existing-checks", true))
-  return auditedAs(service.ID, new Response(null))
+  return auditedAs(service.ID, stored(fields))
 }
 
 async function registerCheck({ node, body }: LocalCall): Promise<Response> {
-  const spec = parseSeparateCheck(Fields.of(body))
+  const fields = Fields.of(body)
+  const spec = parseSeparateCheck(fields)
   for (const id of [spec.check.ServiceID, spec.check.CheckID]) notOwn(id)
   await node.registry.register(null, [spec])
-  return auditedAs(spec.check.CheckID, new Response(null))
+  return auditedAs(spec.check.CheckID, stored(fields))
 }
 
-async function update(call: LocalCall): Promise<void> {
+async function update(call: LocalCall): Promise<Response> {
   const fields = Fields.of(call.body)
   const id = notOwn(idOf(call, "check ID"))
   await call.node.registry.update(id, parseStatus(fields.text("Status")), fields.text("Output"))
+  return stored(fields)
 }
 
 /** Of an instance, or with "" of the node. */
@@ -147,7 +153,7 @@ async function changeExternal(call: LocalCall, change: (fields: Fields, name: st
   const name = fields.name("Node")
   if (name === "") throw invalid("Must provide node")
   await change(fields, name)
-  return auditedAs(name, consulJson(true, call.pretty))
+  return auditedAs(name, withIgnoredFields(consulJson(true, call.pretty), fields.ignored))
 }
 
 function registerExternal(call: LocalCall): Promise<Response> {
@@ -155,8 +161,10 @@ function registerExternal(call: LocalCall): Promise<Response> {
     const [Address, keepsNode] = [fields.name("Address"), fields.flag("SkipNodeUpdate")]
     if (Address === "" && !keepsNode) throw invalid("Must provide address if SkipNodeUpdate is not set")
     const TaggedAddresses = fields.map("TaggedAddresses", textOf)
-    const node = { ID: fields.name("ID"), Node, Address, TaggedAddresses, Meta: parseMeta(fields, "NodeMeta") }
-    const service = fields.isSet("Service") ? parseService(fields.object("Service")!, "Service") : null
+    const node = { ID: fields.name("ID"), Node, Address, TaggedAddresses, Meta: fields.map("NodeMeta", textOf) }
+    const service = fields.isSet("Service")
+      ? parseService(fields.object("Service")!, "Service", keepsPorts(call))
+      : null
     const checks = parseExternalChecks(fields)
     requireFeature(call.node.catalog, "registry", "the service registry")
     return call.node.cluster.registerExternal({ node, keepsNode, service, checks })

@@ -11,7 +11,7 @@ import { consulText } from "../../errors.ts"
 import { memberNamed } from "../cluster/members.ts"
 import type { ConsulCall } from "../endpoint.ts"
 import { formatDuration, parseDuration } from "../decode.ts"
-import { field, isObject, JsonNumber, type JsonObject, parseJson, stringField } from "../json.ts"
+import { field, isObject, isZero, JsonNumber, type JsonObject, parseJson, stringField } from "../json.ts"
 import { tenantOfCall } from "../tenants.ts"
 
 const LOCK_DELAY_DEFAULT_MS = 15_000
@@ -20,10 +20,16 @@ const LOCK_DELAY_SECONDS_BELOW = 1_000
 
 type Fields = Omit<SessionSpec, "id">
 
-/** The requested session, or the refusal. */
-export function sessionSpec(call: ConsulCall): Fields | Response {
+const READ_FIELDS = /^(Name|Node|Checks|NodeChecks|ServiceChecks|LockDelay|TTL|Behavior)$/i
+
+/** The requested session and the fields that have no effect, or the refusal. */
+export function sessionSpec(call: ConsulCall): { spec: Fields; ignored: string[] } | Response {
   try {
-    return readSpec(call, call.body.length === 0 ? {} : parseJson(call.body))
+    const body = (call.body.length === 0 ? null : parseJson(call.body)) ?? {}
+    if (!isObject(body)) throw new SyntaxError("the body is not an object")
+    const spec = readSpec(call, body)
+    const ignored = Object.keys(body).filter((name) => !READ_FIELDS.test(name) && !isZero(body[name]))
+    return spec instanceof Response ? spec : { spec, ignored }
   } catch (error) {
     if (error instanceof SyntaxError) return consulText(400, `Request decode failed: ${error.message}`)
     throw error
@@ -31,9 +37,7 @@ export function sessionSpec(call: ConsulCall): Fields | Response {
 }
 
 /** Throws SyntaxError for a field of the wrong type. */
-function readSpec(call: ConsulCall, body: unknown): Fields | Response {
-  if (body !== null && !isObject(body)) throw new SyntaxError("the body is not an object")
-  const fields: JsonObject = body ?? {}
+function readSpec(call: ConsulCall, fields: JsonObject): Fields | Response {
   const node = nodeOf(call, stringField(fields, "Node"))
   const { checks, serviceChecks } = checksOf(fields, node?.isMember ?? true)
   const lockDelayMs = lockDelay(field(fields, "LockDelay"))

@@ -13,6 +13,7 @@ import { fairTurn, shareOf } from "../../fair-use.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
 import { decodeSegment } from "../decode.ts"
 import { afterWaiting, beforeReading, freshness } from "../read-options.ts"
+import { withIgnoredFields } from "../ignored-fields.ts"
 import { consulJson, readHeaders } from "../respond.ts"
 import { hasHadTenants, sessionOf } from "../tenants.ts"
 import { API_BODY_MAX_BYTES } from "../../body.ts"
@@ -74,8 +75,9 @@ function withId(call: ConsulCall, handle: (id: string) => Promise<Response>): Re
 }
 
 async function create(call: ConsulCall): Promise<Response> {
-  const spec = sessionSpec(call)
-  if (spec instanceof Response) return spec
+  const request = sessionSpec(call)
+  if (request instanceof Response) return request
+  const { spec, ignored } = request
   const { store } = call
   // A follower may not have the check's last change yet.
   if (spec.checks.some((check) => check !== SERF_HEALTH)) await store.barrier()
@@ -85,7 +87,7 @@ async function create(call: ConsulCall): Promise<Response> {
   // A check that failed just before this commit has not ended the session. One that fails after it does.
   const lateRefusal = refuseChecks(call, spec)
   if (lateRefusal) await store.destroySession(id)
-  return lateRefusal ?? consulJson({ ID: id }, call.pretty)
+  return lateRefusal ?? withIgnoredFields(consulJson({ ID: id }, call.pretty), ignored)
 }
 
 /** An older server does not know the field, and restores no snapshot with more than SESSIONS_MAX sessions. */

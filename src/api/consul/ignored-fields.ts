@@ -1,0 +1,28 @@
+/** Names the fields of a request that had no effect. Consul refuses unknown ones, but releases of ovl have accepted them. */
+import type { Log } from "../../base/log.ts"
+
+const HEADER = "X-Ovl-Ignored-Fields"
+const NAMES_MAX = 16
+const NAME_MAX_CHARS = 64
+/** Clients repeat their registrations, so each list is logged once. Beyond this many, the oldest is forgotten. */
+const LOGGED_LISTS_MAX = 256
+
+export function withIgnoredFields(response: Response, names: readonly string[]): Response {
+  const encode = (name: string) => encodeURIComponent(name.slice(0, NAME_MAX_CHARS).toWellFormed())
+  const shown = [...new Set(names)].slice(0, NAMES_MAX).map(encode)
+  if (shown.length > 0) response.headers.set(HEADER, shown.join(", "))
+  return response
+}
+
+/** For clients that show no headers. */
+export class IgnoredFieldsLog {
+  readonly #logged = new Set<string>()
+
+  note(response: Response, path: string, log: Log): void {
+    const fields = response.headers.get(HEADER)
+    if (fields === null || this.#logged.has(fields)) return
+    if (this.#logged.size >= LOGGED_LISTS_MAX) this.#logged.delete(this.#logged.values().next().value!)
+    this.#logged.add(fields)
+    log.warn("fields of a request to Consul's API were ignored", { path, fields })
+  }
+}
