@@ -29,6 +29,8 @@ export const EVENT_MEANINGS = {
   member_draining: "A member of a service was drained",
   rule_added: "A rule was added",
   rule_removed: "A rule was removed",
+  route_added: "A route was added or changed",
+  route_removed: "A route was removed",
   nodes_lagging: "Other nodes have not applied a change in time",
   workload_started: "A workload of this node was started",
   workload_exited: "The command of a workload of this node exited",

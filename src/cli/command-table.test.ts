@@ -17,7 +17,7 @@ authority rotate,
 endpoint ls, endpoint inspect, endpoint rm, reservation ls, version,
 service create, service ls, service inspect, service update, service drain, service rm,
 tenant create, tenant ls, tenant inspect, tenant update, tenant rm,
-rule add, rule ls, rule suggest, rule rm, apply, export, flows,
+rule add, rule ls, rule suggest, rule rm, route add, route ls, route rm, apply, export, flows,
 kv get, kv put, kv del, kv ls, kv watch, kv export, kv import,
 snapshot save, snapshot restore, snapshot inspect, trace, capture, ui, backup save, backup inspect, lab up, lab ls, lab exec, lab verify, lab down,
 lab validate, lab link down, lab link up, lab link set, lab partition, lab heal`

@@ -15,7 +15,7 @@ export type ValueFormat =
   | `new ${KindOf<Plural> | "workload"}`
   | (KindOf<Plural> | "workload" | "lab" | "host")
   | ("address" | "ipv6" | "mac" | "ifname" | "ports" | "key" | "uint64" | "code")
-  | ("restart policy" | "memory" | "cpus" | "route" | "sysctl" | "quota" | "size quota")
+  | ("restart policy" | "memory" | "cpus" | "workload route" | "sysctl" | "quota" | "size quota")
 
 interface OptionCommon {
   /** One letter: `d` for `-d`. */

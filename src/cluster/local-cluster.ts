@@ -40,6 +40,7 @@ import { readRecord } from "./records.ts"
 import { registryCalls } from "./registry/calls.ts"
 import { completeRecovery, recoveryPreview } from "./servers/recovery.ts"
 import { currentRaftView, localRaftView, removeServer, transferLeader } from "./servers/servers.ts"
+import { addRoute, removeRoute } from "./routing/routes.ts"
 import { addRule, removeRule } from "./rules/rules.ts"
 import { drainMember, drainNode, reportChecks } from "./services/members.ts"
 import { createService, removeService, updateService } from "./services/services.ts"
@@ -253,6 +254,8 @@ function storedCalls(context: ClusterContext) {
     drainNode: (params) => drainNode(context, params),
     addRule: (params) => addRule(context, params),
     removeRule: (params) => removeRule(context, params),
+    addRoute: (params) => addRoute(context, params),
+    removeRoute: (params) => removeRoute(context, params),
     updateNode: (params) => updateNode(context, params),
     setNodeAccess: (params) => setNodeAccess(context, params),
     updateTunnel: (params) => updateTunnel(context, params),

@@ -35,6 +35,7 @@ import type {
 import type { MemberPort, NeedsBridge, ShortcutPart, ShortcutState } from "../model/kernel/shortcut.ts"
 import type { Operation } from "../model/kernel/operation.ts"
 import type { Family, Ip } from "../model/addresses/ip.ts"
+import type { WorkloadRoutes } from "../model/routing/workload-routes.ts"
 import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import type { WireguardImplementation } from "../model/tunnel/schemas.ts"
 import type { TunnelSenders } from "../model/tunnel/senders.ts"
@@ -152,6 +153,20 @@ export interface GuestDriver {
 
 /** The present addresses of a network's services, by VIP; null while they are unknown. `untracked`: all connections end. */
 export type CurrentAddresses = () => ReadonlyMap<string, VirtualAddress> | "untracked" | null
+
+/** The routes of networks inside workloads. */
+export interface RouteDriver {
+  /** Those that have, or may have, routes from `set`, also by an earlier process. */
+  namespaces(): readonly NamespacePath[]
+  /**
+   * Null removes the routes of a namespace. `each` is called for every namespace and must call `apply`, which writes what
+   * differs and returns a line for each change. It does nothing in a namespace that is gone.
+   */
+  set(
+    wanted: ReadonlyMap<NamespacePath, WorkloadRoutes | null>,
+    each: (ns: NamespacePath, apply: () => string[]) => void,
+  ): void
+}
 
 /** Translates the addresses of services in a network's namespace. Errors: netns_not_found, service_rules_refused. */
 export interface BalancerDriver {
@@ -323,6 +338,7 @@ export interface PacketSockets {
 export interface Kernel {
   readonly tunnel: TunnelDriver
   readonly guests: GuestDriver
+  readonly routes: RouteDriver
   readonly balancer: BalancerDriver
   readonly filter: FilterDriver
   readonly shortcut: ShortcutDriver

@@ -65,6 +65,7 @@ import { ensureTransit } from "./services/ports/transit.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
 import { linuxFilter } from "./rules/linux-filter.ts"
 import { LinuxShortcut } from "./shortcut/linux-shortcut.ts"
+import { LinuxRoutes } from "./routing/linux-routes.ts"
 import { linuxFlows } from "./flows/linux-flows.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
 import type {
@@ -118,6 +119,7 @@ export class LinuxKernel implements Kernel {
   readonly filter: FilterDriver
   readonly shortcut: LinuxShortcut
   readonly flows: FlowDriver
+  readonly routes: LinuxRoutes
   readonly diagnostics = linuxDiagnostics
   readonly sockets = linuxSockets
   private readonly namespaces: NamespaceSockets
@@ -151,6 +153,7 @@ export class LinuxKernel implements Kernel {
     this.flows = linuxFlows(this.tables, this.shortcut)
     this.workloads = new WorkloadInterfaces(this.namespaces)
     this.saved = new SavedHostState(options.stateFile)
+    this.routes = new LinuxRoutes(this.saved)
     this.firewall = new LinuxFirewall(this.namespaces.host, this.saved, () => this.watching?.rulesWritten())
     this.owned = new OwnedObjects(this.namespaces, this.saved, this.firewall)
   }
@@ -338,7 +341,8 @@ export class LinuxKernel implements Kernel {
   purge(): string[] {
     this.untracked.set(null)
     this.translation.set(null)
-    return this.owned.purge((operations) => this.apply(operations, "best-effort"))
+    const removed = this.owned.purge((operations) => this.apply(operations, "best-effort"))
+    return [...removed, ...this.routes.removeAll()]
   }
 
   inventory(): Inventory {

@@ -26,6 +26,8 @@ const factsSchema = z.object({
    * a restarted daemon need not write them again.
    */
   rules: z.record(z.string(), z.string()).default({}),
+  /** The namespaces of workloads in which ovl may have written the routes of networks. */
+  routedNamespaces: z.array(z.string()).default([]),
   /** ovl has made /run/netns a mount point. */
   netnsDirectory: z.boolean().default(false),
 })
@@ -61,9 +63,11 @@ export class SavedHostState {
   update(edit: (facts: HostState) => void): void {
     const facts = structuredClone(this.read()) as HostState
     edit(facts)
-    const { sysctls, tables, chains, rules, ipv6Rules, legacyFamilies, netnsDirectory } = facts
+    const { sysctls, tables, chains, rules, ipv6Rules, legacyFamilies, routedNamespaces, netnsDirectory } = facts
     const empty =
-      [Object.keys(sysctls), Object.keys(rules), tables, chains, legacyFamilies].every(({ length }) => length === 0) &&
+      [Object.keys(sysctls), Object.keys(rules), tables, chains, legacyFamilies, routedNamespaces].every(
+        ({ length }) => length === 0,
+      ) &&
       !ipv6Rules &&
       !netnsDirectory
     if (empty) rmSync(this.file, { force: true })

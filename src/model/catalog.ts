@@ -23,6 +23,7 @@ import {
 } from "./resources.ts"
 import type { FeatureUse } from "./features.ts"
 import { OvlError } from "../base/errors.ts"
+import type { RouteRecord } from "./routing/route.ts"
 import type { RuleRecord } from "./rules/rule.ts"
 import { labelSelectorText } from "./services/selector.ts"
 import type { ServiceRecord } from "./services/service.ts"
@@ -114,6 +115,7 @@ export class Catalog {
   /** By the id of the network, `<network id>/<name>`, `/<name>` and `<network id>@<address>`. */
   readonly #services = new RecordIndex<ServiceRecord>()
   readonly #rulesOfNetwork = new RecordIndex<RuleRecord>()
+  readonly #routesOfNetwork = new RecordIndex<RouteRecord>()
 
   /** `part` is only for `of`. */
   constructor(part?: { tenant: string; common: Common }) {
@@ -291,6 +293,10 @@ export class Catalog {
     return this.#rulesOfNetwork.get(networkId)
   }
 
+  routesOf(networkId: string): Iterable<RouteRecord> {
+    return this.#routesOfNetwork.get(networkId)
+  }
+
   /** Ids of the networks of `publishedServices`. Every node follows them. */
   publishedNetworks(): Set<string> {
     return new Set(this.publishedServices.values().map(({ networkId }) => networkId))
@@ -367,6 +373,7 @@ export class Catalog {
     this.#networkByName.clear()
     this.#services.clear()
     this.#rulesOfNetwork.clear()
+    this.#routesOfNetwork.clear()
     this.publishedServices.clear()
   }
 
@@ -377,6 +384,7 @@ export class Catalog {
     if (type === "endpoint") this.#indexEndpoint(id, value)
     if (type === "service") this.#indexService(id, value)
     if (type === "rule") this.#indexRule(id, value)
+    if (type === "route") this.#indexRoute(id, value)
     if (type === "node") this.#common.nodesVersion++
     const plural = pluralOf(type)
     assert(plural, `a server sent a change of the unknown kind ${type}`)
@@ -430,6 +438,11 @@ export class Catalog {
   #indexRule(id: string, value: RuleRecord | null): void {
     const rule = value ?? this.records("rules").get(id)
     if (rule) this.#rulesOfNetwork[value ? "add" : "remove"](rule.networkId, rule)
+  }
+
+  #indexRoute(id: string, value: RouteRecord | null): void {
+    const route = value ?? this.records("routes").get(id)
+    if (route) this.#routesOfNetwork[value ? "add" : "remove"](route.networkId, route)
   }
 
   #indexEndpoint(id: string, value: EndpointRecord | null): void {

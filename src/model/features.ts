@@ -75,6 +75,8 @@ export const FEATURES = {
   named_ports: "0.4.0",
   /** Heartbeats that servers forward in groups, and liveness by short ids. Used above 1,000 clients. */
   big_cluster: "0.4.0",
+  /** `route add`. */
+  network_routes: "0.4.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -69,6 +69,7 @@ export const vipKey = (networkId: string, address: string): string => `ovl/vips/
 export const PUBLISHED_SERVICES_PREFIX = "ovl/published-services/"
 export const NETWORK_RULES_PREFIX = "ovl/network-rules/"
 export const networkRulesPrefix = (networkId: string): string => `${NETWORK_RULES_PREFIX}${networkId}/`
+export const networkRoutesPrefix = (networkId: string): string => `ovl/network-routes/${networkId}/`
 
 /** An address that was taken from this node, until it has acknowledged that. */
 export const takenAddressKey = (nodeId: string, networkId: string, address: string): string =>

@@ -8,6 +8,7 @@ const NOT_FOUND_CODES = [
   "node_not_found",
   "service_not_found",
   "rule_not_found",
+  "route_not_found",
   "tenant_not_found",
 ] as const
 

@@ -16,6 +16,8 @@ import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, t
 import { checkIndexKey, instanceIndexKey, REGISTRY_PREFIX } from "./registry/keys.ts"
 import { checkRecordSchema, externalRecordSchema, instanceRecordSchema } from "./registry/records.ts"
 import { reservationRecordSchema, reservationViewSchema } from "./reservation.ts"
+import { routeRecordSchema, routeSpecSchema, routeViewSchema } from "./routing/route.ts"
+import { describeRoute } from "./routing/settings.ts"
 import { ruleRecordSchema, ruleSpecSchema, ruleViewSchema } from "./rules/rule.ts"
 import { describeRule } from "./rules/settings.ts"
 import { featureOfNetwork } from "./network-settings.ts"
@@ -234,6 +236,22 @@ export const RESOURCES = {
       if (rule.updated) return null
       const fields = { network: nameOfNetwork(rule.networkId), from: rule.from, to: rule.to, id }
       return { type: "rule_added", message: `${what} on ${fields.network} allows ${describeRule(rule)}`, fields }
+    },
+  }),
+  // In every catalog, so that a node has them before its first endpoint on the network.
+  routes: resource({
+    kind: "route",
+    since: "network_routes",
+    record: routeRecordSchema,
+    view: routeViewSchema,
+    spec: routeSpecSchema,
+    indexKeys: ({ id, networkId }) => [keys.networkRoutesPrefix(networkId) + id],
+    replicate: "all",
+    rights: TENANT_RIGHTS,
+    event(id, route, nameOfNetwork): ResourceEvent {
+      if (!route) return { type: "route_removed", message: `route ${id} removed`, fields: { id } }
+      const fields = { network: nameOfNetwork(route.networkId), from: route.from, to: route.to, id }
+      return { type: "route_added", message: `route ${id} of ${fields.network} leads ${describeRoute(route)}`, fields }
     },
   }),
   // At most one. The API shows it as a problem in the status.

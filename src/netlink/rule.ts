@@ -22,6 +22,9 @@ const FRA_PRIORITY = 6
 const FRA_FWMARK = 10
 const FRA_TABLE = 15
 const FRA_FWMASK = 16
+const FRA_IP_PROTO = 22
+const FRA_SPORT_RANGE = 23
+const IPPROTO_UDP = 17
 /** Attributes that every rule has, or that do not restrict it: padding, suppression of results, the protocol. */
 const UNRESTRICTING: ReadonlySet<number> = new Set([FRA_SRC, FRA_PRIORITY, FRA_TABLE, 13, 14, 18, 21])
 
@@ -49,16 +52,23 @@ export interface FamilyRule {
   priority: number
 }
 
-/** Packets from the IPv4 prefix `source` that come in by `device`, or with `lo` from this host, use `table`. */
+/** UDP packets from these ports, both included, use `table`. */
+export interface PortRule {
+  udpSourcePorts: readonly [first: number, last: number]
+  table: number
+  priority: number
+}
+
+/** Packets from the prefix `source` use `table`; with `device`, only those that come in by it, or with `lo` from this host. */
 export interface SourceRule {
   source: string
-  device: string
+  device?: string
   table: number
   priority: number
 }
 
 /** The default family is IPv4. */
-export type RuleSpec = (MarkRule | DestinationRule | SourceRule | FamilyRule) & { family?: Family }
+export type RuleSpec = (MarkRule | DestinationRule | SourceRule | PortRule | FamilyRule) & { family?: Family }
 
 export interface Rule extends Omit<MarkRule, "device"> {
   /** The incoming interface; null: any. */
@@ -67,6 +77,8 @@ export interface Rule extends Omit<MarkRule, "device"> {
   source: string | null
   /** Destination prefix; left out: any. */
   dst?: string
+  /** Its protocol is not read. */
+  udpSourcePorts?: PortRule["udpSourcePorts"]
   /** The source is its only condition. */
   bySourceOnly: boolean
 }
@@ -95,6 +107,12 @@ function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec)
   if ("mark" in spec) {
     writer.attributeU32(FRA_FWMARK, spec.mark)
     writer.attributeU32(FRA_FWMASK, spec.mask)
+  }
+  if ("udpSourcePorts" in spec) {
+    const [first, last] = spec.udpSourcePorts
+    writer.attributeU8(FRA_IP_PROTO, IPPROTO_UDP)
+    // `struct fib_rule_port_range`, in little-endian.
+    writer.attributeU32(FRA_SPORT_RANGE, last * 0x1_0000 + first)
   }
   writer.attributeU32(FRA_TABLE, table)
   target.end()
@@ -138,6 +156,8 @@ function decode(message: ReceivedMessage): Rule | null {
     else if (attributes.type === FRA_PRIORITY) rule.priority = attributes.u32()
     else if (attributes.type === FRA_FWMARK) rule.mark = attributes.u32()
     else if (attributes.type === FRA_FWMASK) rule.mask = attributes.u32()
+    else if (attributes.type === FRA_SPORT_RANGE)
+      rule.udpSourcePorts = [attributes.u32() & 0xffff, attributes.u32() >>> 16]
     else if (attributes.type === FRA_TABLE) rule.table = attributes.u32()
   }
   rule.bySourceOnly &&= rule.source !== null

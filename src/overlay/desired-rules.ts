@@ -15,10 +15,15 @@ import type {
   AntiSpoofState,
   OwnVxlan,
   PublishedPort,
+  RouterPort,
 } from "../model/kernel/firewall.ts"
 import type { HostFacts } from "../model/kernel/observed.ts"
 import { subnetsOf } from "./desired-network.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
+import { portName } from "./port-name.ts"
+import { routerOf } from "../model/routing/routers.ts"
+import { destinationsOf } from "../model/routing/settings.ts"
+import { sortedRoutes } from "../model/routing/view.ts"
 import { clusterUsesTunnel, isNeverPlain, usesOnlyTunnel } from "../model/paths.ts"
 import { checkOf } from "../model/services/settings.ts"
 import { IN_FORCE } from "../model/services/stages.ts"
@@ -28,6 +33,7 @@ import { vxlanPortOf } from "../model/tunnel/usage.ts"
 /** The frames that a network's ports may send. */
 export function networkAntiSpoof(
   catalog: Catalog,
+  nodeId: string,
   state: Pick<NetworkState, "networkId" | "bridge" | "ports" | "services" | "multicast">,
 ): AntiSpoofState {
   const { allowSpoof = false, routers } = catalog.networks.get(state.networkId) ?? {}
@@ -40,8 +46,20 @@ export function networkAntiSpoof(
     ...(state.services && state.multicast && { hasResponder: true }),
     ...(routers && { hasRouter: true }),
     ...(hasChecks(catalog, state.networkId) && { hasChecks: true }),
+    routerPorts: routerPorts(catalog, nodeId, state.networkId),
     ports,
   }
+}
+
+/** The ports of this node that forward for the network's routes; undefined without any. */
+export function routerPorts(catalog: Catalog, nodeId: string, networkId: string): RouterPort[] | undefined {
+  const byRouter = Map.groupBy(sortedRoutes(catalog.routesOf(networkId)), (route) => routerOf(catalog, route))
+  const ports = [...byRouter].flatMap(([router, routes]) => {
+    if (router?.nodeId !== nodeId) return []
+    const except = subnetsOf(catalog, networkId)
+    return { device: portName(router, except).device, sources: [...new Set(routes.flatMap(destinationsOf))], except }
+  })
+  return ports.length > 0 ? ports : undefined
 }
 
 export function hasChecks(catalog: Catalog, networkId: string): boolean {

@@ -121,6 +121,7 @@ describe("a network of several subnets", () => {
     const state = stateOf({ subnets })
     const guard = networkAntiSpoof(
       catalogOf({ nodes, networks: [networkRecord(RED, 256, { subnets })], endpoints }),
+      NODE_1,
       state,
     )
     expect(guard.ports[0]?.addresses).toEqual(["10.65.10.2", "fd00:65:11::2", "fe80::42:aff:fe41:a02"])

@@ -36,6 +36,7 @@ export interface Objects {
   userService: string
   publishedService: string
   rule: string
+  route: string
   /** Of the node `other`. */
   reservation: string
   token: { id: string; token: string }
@@ -72,7 +73,7 @@ export async function seed(): Promise<Seed> {
   const entries = Array.from(entriesWithPrefix(store, "ovl/"), ({ key, value }) => ({ op: "put", key, value }) as const)
   local.close()
   await store.close()
-  const markers = ["zebra", "10.2.0.", foreign.rule, foreign.token.id, ...idsIn(foreign)]
+  const markers = ["zebra", "10.2.0.", foreign.rule, foreign.route, foreign.token.id, ...idsIn(foreign)]
   return { ids, own, foreign, missing: withOtherIds(foreign), markers, entries }
 }
 
@@ -102,6 +103,7 @@ async function objectsOf(local: LocalCluster, ids: Seed["ids"], tenant: string, 
     userService: await service("made", {}),
     publishedService: await service("public", { fromLabels: true, publish: [`${8_000 + number}:80`] }),
     rule: (await local.addRule({ networkId, from: `${tenant}-client`, to: "any" })).rule.id,
+    route: (await local.addRoute({ networkId, to: "192.0.2.0/24", via: `${tenant}-router` })).route.id,
     token: await local.createToken({ access: "read", tenant }),
   }
 }

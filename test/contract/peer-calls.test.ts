@@ -100,6 +100,8 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
   drainNode: { params: ({ ids }) => ({ id: ids.other, draining: false }), limited: REFUSED },
   addRule: { params: ({ networkId }) => ({ networkId, from: "a", to: "b" }), limited: REFUSED },
   removeRule: { params: ({ rule: id }) => ({ id }), limited: REFUSED },
+  addRoute: { params: ({ networkId }) => ({ networkId, to: "default", via: "a" }), limited: REFUSED },
+  removeRoute: { params: ({ route: id }) => ({ id }), limited: REFUSED },
   applyFile: {
     params: ({ tenant }) => ({ tenant, name: "a", networks: {}, dryRun: false, prune: false }),
     limited: REFUSED,

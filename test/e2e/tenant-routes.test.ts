@@ -47,6 +47,7 @@ interface Names {
   workload: string
   service: string
   rule: string
+  route: string
 }
 
 /** A path with `{network}` and the like, or that with a body. */
@@ -72,6 +73,8 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
   "GET /api/v1/services": ["read", "/api/v1/services"],
   "GET /api/v1/services/:ref": ["read", "/api/v1/services/{service}"],
   "GET /api/v1/rules": ["read", "/api/v1/rules"],
+  "GET /api/v1/routes": ["read", "/api/v1/routes"],
+  "GET /api/v1/routes/:ref": ["read", "/api/v1/routes/{route}"],
   "GET /api/v1/rules/:ref": ["read", "/api/v1/rules/{rule}"],
   "GET /api/v1/export": ["read", "/api/v1/export"],
   "GET /api/v1/flows": ["read", "/api/v1/flows?network={network}"],
@@ -99,6 +102,7 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
     "write",
     ["/api/v1/apply?tenant={tenant}", () => ({ name: "shop", prune: true, networks: { filed: {} } })],
   ],
+  "POST /api/v1/routes": ["write", ["/api/v1/routes", ({ network }) => ({ network, to: "192.0.2.9", via: "db" })]],
   "POST /api/v1/rules": ["write", ["/api/v1/rules", ({ network }) => ({ network, from: "db", to: "any" })]],
   "POST /api/v1/services": [
     "write",
@@ -107,6 +111,7 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
   "POST /api/v1/services/:ref/update": ["write", ["/api/v1/services/{service}/update", () => ({ ports: ["81"] })]],
   "POST /api/v1/services/:ref/drain": ["write", ["/api/v1/services/{service}/drain", () => ({ member: "web" })]],
   "DELETE /api/v1/services/:ref": ["write", "/api/v1/services/{service}"],
+  "DELETE /api/v1/routes/:ref": ["write", "/api/v1/routes/{route}"],
   "DELETE /api/v1/rules/:ref": ["write", "/api/v1/rules/{rule}"],
   "POST /api/v1/endpoints/:ref/free": ["write", null],
   "DELETE /api/v1/endpoints/:ref": ["write", null],
@@ -172,9 +177,17 @@ describeAsRoot("the routes, for two tenants", () => {
       check: "none",
     })
     const rule = (await create(`rules${of}`, { network, from: "any", to: workload })).id
+    const route = (await create(`routes${of}`, { network, to: "192.0.2.0/24", via: workload })).id
     return [
-      { tenant, network: network!, workload: workload!, service: service!, rule },
-      { tenant, network: id, workload: run.workload.id, service: made.id, rule: rule.slice(0, 6) },
+      { tenant, network: network!, workload: workload!, service: service!, rule, route },
+      {
+        tenant,
+        network: id,
+        workload: run.workload.id,
+        service: made.id,
+        rule: rule.slice(0, 6),
+        route: route.slice(0, 6),
+      },
     ]
   }
 
@@ -273,9 +286,9 @@ describeAsRoot("the routes, for two tenants", () => {
       const all = JSON.parse((await ask("socket", "GET", `/api/v1/${plural}?tenant=*`)).body) as { tenant?: string }[]
       return all.filter(({ tenant }) => tenant !== "acme")
     }
-    const others = () => Promise.all(["networks", "services", "rules", "workloads"].map(othersOf))
+    const others = () => Promise.all(["networks", "services", "rules", "routes", "workloads"].map(othersOf))
     const before = await others()
-    expect(before.map((each) => each.length)).toEqual([4, 3, 3, 3])
+    expect(before.map((each) => each.length)).toEqual([4, 3, 3, 3, 3])
     const detach = "/api/v1/endpoints/{workload}"
     const onlyForeign = {
       "DELETE /api/v1/endpoints/:ref": detach,

@@ -25,7 +25,7 @@ test("a failed removal of anti-spoofing rules is reported and retried, and does 
   const kernel = new FakeKernel({ facts: { routes: [] } })
   const repairs = new RepairTracker({ kernel, log: silentLog, onRepair: () => {} })
   const catalog = catalogOf({ nodes: [], networks: [], endpoints: [] })
-  const guards = new AntiSpoofSync({ kernel, catalog, repairs, clock: new ManualClock() })
+  const guards = new AntiSpoofSync({ nodeId: "", kernel, catalog, repairs, clock: new ManualClock() })
   const bridge = { address: "172.18.0.1/16", mtu: 1500, mac: "02:00:00:00:00:01", loopback: false, forwarding: [] }
   const egress: EgressState = { ...bridge, ports: new Map(), ipv6: null }
   const rulesMatch = () => kernel.antiSpoofMatches(HOST_NAMESPACE, egressAntiSpoof(egress))
@@ -48,7 +48,7 @@ test("an attach counts a rewritten table as a repair, and fails on any other ref
   const kernel = new FakeKernel()
   const repairs = new RepairTracker({ kernel, log: silentLog, onRepair: () => {} })
   const catalog = catalogOf({ nodes: [], networks: [], endpoints: [] })
-  const sync = new AntiSpoofSync({ kernel, catalog, repairs, clock: new ManualClock() })
+  const sync = new AntiSpoofSync({ nodeId: "", kernel, catalog, repairs, clock: new ManualClock() })
   const attach = (device: string, guards: AttachPlan["guards"] = new Map()) => {
     const port = { device, mac: "02:00:00:00:00:01", addresses: [] }
     sync.applyAttach({ operations: [], guards, ports: [[HOST_NAMESPACE, port]], recordProgrammed() {} })

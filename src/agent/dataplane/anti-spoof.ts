@@ -18,13 +18,21 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../model/kernel/firewall.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
 import { desiredNetwork, networkBase, type NodeView, overlayPort } from "../../overlay/desired-network.ts"
-import { antiSpoofPort, egressAntiSpoof, hasChecks, networkAntiSpoof } from "../../overlay/desired-rules.ts"
+import {
+  antiSpoofPort,
+  egressAntiSpoof,
+  hasChecks,
+  networkAntiSpoof,
+  routerPorts,
+} from "../../overlay/desired-rules.ts"
 import type { AgentContext } from "../components.ts"
 import type { AttachPlan } from "./plan-attach.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 
 /** Rules of removed ports are deleted together after this time. */
 const REMOVED_PORTS_FLUSH_MS = 2_000
+
+type OverlayState = Extract<AntiSpoofState, { place: "overlay" }>
 
 interface BridgeRules {
   state: AntiSpoofState
@@ -83,11 +91,12 @@ export class AntiSpoofRules {
     this.#note(ns, state)
   }
 
-  /** Admits the replies to health checks, or ends that. */
-  setChecks(ns: NamespacePath, hasChecks: true | undefined): void {
+  /** Admits the replies to health checks or the packets of routers, or ends that. */
+  amend(ns: NamespacePath, change: Pick<OverlayState, "hasChecks" | "routerPorts">): void {
     const guarded = this.#bridges.get(ns)
-    if (guarded?.state.place === "overlay" && guarded.state.hasChecks !== hasChecks)
-      this.install(ns, { ...guarded.state, hasChecks, ports: [...guarded.ports.values()] })
+    if (guarded?.state.place !== "overlay") return
+    const state = { ...guarded.state, ...change }
+    if (!Bun.deepEquals(state, guarded.state)) this.install(ns, { ...state, ports: [...guarded.ports.values()] })
   }
 
   /** True if another program had removed the table or a part of it, which is then written again. */
@@ -149,6 +158,7 @@ export class AntiSpoofRules {
 // Keeps the anti-spoofing rules in step with the data plane's operations.
 
 export interface AntiSpoofSyncOptions extends AntiSpoofRulesOptions {
+  nodeId: string
   catalog: Catalog
   repairs: RepairTracker
 }
@@ -210,7 +220,18 @@ export class AntiSpoofSync {
     for (const id of networkIds) {
       const ns = hiddenNamespace(id)
       const isWanted = hasChecks(this.#o.catalog, id) || undefined
-      this.#o.repairs.attempt(`anti-spoofing rules in ${ns}`, () => this.#rules.setChecks(ns, isWanted))
+      this.#o.repairs.attempt(`anti-spoofing rules in ${ns}`, () => this.#rules.amend(ns, { hasChecks: isWanted }))
+    }
+  }
+
+  /** Call when the routes of these networks or their routers have changed. */
+  followRouters(networkIds: Iterable<string>): void {
+    const { catalog, nodeId, repairs } = this.#o
+    for (const id of networkIds) {
+      const ns = hiddenNamespace(id)
+      repairs.attempt(`anti-spoofing rules in ${ns}`, () =>
+        this.#rules.amend(ns, { routerPorts: routerPorts(catalog, nodeId, id) }),
+      )
     }
   }
 
@@ -222,7 +243,7 @@ export class AntiSpoofSync {
   checkNetwork(id: string, view: NodeView): void {
     const { catalog } = this.#o
     const state = desiredNetwork(catalog, view, id)
-    if (state !== null) this.#repair(state.netns, networkAntiSpoof(catalog, state))
+    if (state !== null) this.#repair(state.netns, networkAntiSpoof(catalog, view.nodeId, state))
   }
 
   /** `state` is null where no egress bridge is needed. */

@@ -116,7 +116,7 @@ export class DataPlane {
   }
 
   problems(): Problem[] {
-    return this.#parts.ingress.problems()
+    return [...this.#parts.ingress.problems(), ...this.#parts.routing.problems()]
   }
 
   /** Errors: port_taken (conflict), if a program of this host listens on one of the ports. */
@@ -293,6 +293,7 @@ export class DataPlane {
     if (batch.snapshot && !reconciler.additiveOnly) this.#followRemoteEndpoints()
     const needsReconcile = batch.snapshot || programmed.needsReconcile(batch.changes)
     if (!needsReconcile) this.#applyChanges(batch)
+    this.#parts.routing.applyBatch(batch)
     const isFinding = source === "here" && batch.changes.length === 0
     this.#reconcileChanged([...refiltered, ...services.applyChanges(isFinding)])
     if (this.#tenants !== tenantsBefore) repairs.unreported(() => this.reconcile())
@@ -441,6 +442,7 @@ export class DataPlane {
     for (const id of newNetworks) this.#parts.shortcuts.check(id, true)
     this.#parts.shortcuts.followEndpoints(endpoints.map(({ id }) => id))
     this.#parts.secure.containNew(endpoints)
+    this.#parts.routing.attached(endpoints)
     this.presence.attached(endpoints)
     return this.#o.onAttached()
   }

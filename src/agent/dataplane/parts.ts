@@ -17,6 +17,7 @@ import { Reconciler } from "./reconciler.ts"
 import { Removals } from "./removals.ts"
 import { RepairTracker } from "./repair-tracker.ts"
 import { Scrubber, scrubComparisons } from "./scrubber.ts"
+import { WorkloadRouting } from "./workload-routing.ts"
 import { SecureSubnets } from "./secure-subnets.ts"
 import { Shortcuts } from "./shortcuts.ts"
 import { Ingress, type IngressOptions } from "./services/ingress.ts"
@@ -56,6 +57,7 @@ export interface Parts {
   shortcuts: Shortcuts
   ingress: Ingress
   secure: SecureSubnets
+  routing: WorkloadRouting
   antiSpoof: AntiSpoofSync
   guard: HostGuard
   firewall: HostFirewall
@@ -123,7 +125,17 @@ export function createParts(options: PartsOptions, calls: DataPlaneCalls): Parts
     onFailed,
   })
   const secure = new SecureSubnets({ nodeId, catalog, kernel, presence, repairs })
-  const antiSpoof = new AntiSpoofSync({ catalog, kernel, clock, repairs })
+  const antiSpoof = new AntiSpoofSync({ nodeId, catalog, kernel, clock, repairs })
+  const routing = new WorkloadRouting({
+    nodeId,
+    catalog,
+    kernel,
+    presence,
+    repairs,
+    antiSpoof,
+    isAdditiveOnly,
+    onFailed,
+  })
   const guard = new HostGuard({ nodeId, catalog, kernel, presence, repairs, onFailed })
   const firewall: HostFirewall = new HostFirewall({
     nodeId,
@@ -158,6 +170,7 @@ export function createParts(options: PartsOptions, calls: DataPlaneCalls): Parts
     shortcuts,
     ingress,
     secure,
+    routing,
     antiSpoof,
     guard,
     firewall,

@@ -91,7 +91,7 @@ function planNewNetwork(task: AttachTask, networkId: string, { operations, guard
   const state = beginNetwork(task, networkId)
   // Too many for the arguments of one call.
   for (const operation of planNetwork(state, task.kernel.observeNetwork(state.netns))) operations.push(operation)
-  guards.set(state.netns, networkAntiSpoof(task.catalog, state))
+  guards.set(state.netns, networkAntiSpoof(task.catalog, task.nodeId, state))
   records.push(() => task.programmed.recordNetwork(state))
 }
 

@@ -37,6 +37,7 @@ import type { RepairTracker } from "./repair-tracker.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 import type { ObservedState } from "./repair-findings.ts"
 import { egressBridgeMatches } from "./scrubber.ts"
+import type { WorkloadRouting } from "./workload-routing.ts"
 import type { SecureSubnets } from "./secure-subnets.ts"
 import type { Shortcuts } from "./shortcuts.ts"
 
@@ -54,6 +55,7 @@ export interface ReconcilerOptions extends Pick<AgentContext, "nodeId" | "catalo
   guard: HostGuard
   antiSpoof: AntiSpoofSync
   secure: SecureSubnets
+  routing: WorkloadRouting
   services: ServiceAddresses
   filters: NetworkFilters
   shortcuts: Shortcuts
@@ -117,6 +119,7 @@ export class Reconciler {
     for (const id of networkIds) this.#reconcileNetwork(id, view, "all")
     // If the desired state is unknown, keep what is there.
     if (egress !== undefined) this.#reconcileEgress(egress, "all")
+    this.#o.routing.check()
     this.#o.shortcuts.followEndpoints([])
     this.#o.transits.repair()
     this.#o.programmed.recordNodes()
@@ -141,6 +144,7 @@ export class Reconciler {
     const touched = [...namespaces].flatMap((path) => [...byNamespace.get(path)])
     this.#o.secure.containEach(touched)
     const gone = this.#o.kernel.withCachedFacts(() => this.#checkTouched(touched, namespaces, egressPorts))
+    this.#o.routing.check(namespaces)
     this.#checkIngress(namespaces)
     return gone || this.#o.repairs.count !== repairs
   }

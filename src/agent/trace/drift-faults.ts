@@ -37,7 +37,9 @@ function networkFaults({ catalog, kernel, dataplane }: TraceHost, end: LocalEnd)
   if (desired === null) return []
   const { ends, workloadInterfaces } = observeWorkload(kernel, desired.ports.get(end.endpoint.id))
   const plan = planNetwork(desired, end.observed, ends)
-  const isGuarded = end.observed === null || kernel.antiSpoofMatches(desired.netns, networkAntiSpoof(catalog, desired))
+  const isGuarded =
+    end.observed === null ||
+    kernel.antiSpoofMatches(desired.netns, networkAntiSpoof(catalog, end.endpoint.nodeId, desired))
   const withheld = withheldOperations(desired.ports, end.observed?.ports ?? [], ends)
   const observed = { network: end.observed, workloadInterfaces }
   return [...keptFaults(withheld, observed, end), ...faultsOf(plan, observed, end), ...(isGuarded ? [] : [ANTI_SPOOF])]

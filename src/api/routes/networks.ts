@@ -97,13 +97,14 @@ export const networkRoutes: Route[] = [
     async handle({ node, params, query, waitFor }) {
       const { id, name } = node.catalog.get("networks", params.ref!)
       const rules = [...node.catalog.rulesOf(id)].length
+      const routes = [...node.catalog.routesOf(id)].length
       const { revision } = await node.cluster.removeNetwork({
         id,
         force: query.force,
         ...(query.prune && usesReservations(node) && { prune: { exceptNode: null } }),
       })
       await waitFor(revision)
-      return rules > 0 ? [rulesRemoved(name, rules)] : []
+      return [...removedWith(name, "rule", rules), ...removedWith(name, "route", routes)]
     },
   }),
   route({
@@ -152,7 +153,9 @@ function labelAbsent(network: string, key: string): Problem {
   return { code: "label_absent", message: `network ${network} had no label ${key}`, hint, level: "warning" }
 }
 
-function rulesRemoved(network: string, count: number): Problem {
-  const message = `network ${network}: ${count} ${count === 1 ? "rule" : "rules"} removed with it`
-  return { code: "rules_removed", message, hint: "a new network of this name starts without rules", level: "warning" }
+function removedWith(network: string, kind: "rule" | "route", count: number): Problem[] {
+  const message = `network ${network}: ${count} ${kind}${count === 1 ? "" : "s"} removed with it`
+  const hint = `a new network of this name starts without ${kind}s`
+  const code = kind === "rule" ? "rules_removed" : "routes_removed"
+  return count === 0 ? [] : [{ code, message, hint, level: "warning" }]
 }

@@ -10,6 +10,7 @@ import { metricsRoutes } from "./metrics.ts"
 import { networkRoutes } from "./networks.ts"
 import { nodeRoutes } from "./nodes.ts"
 import { raftRoutes } from "./raft.ts"
+import { networkRouteRoutes } from "./network-routes.ts"
 import { ruleRoutes } from "./rules.ts"
 import { serviceRoutes } from "./services.ts"
 import { statusRoutes } from "./status.ts"
@@ -25,6 +26,7 @@ export const ROUTES: Route[] = [
   ...endpointRoutes,
   ...serviceRoutes,
   ...ruleRoutes,
+  ...networkRouteRoutes,
   ...applyRoutes,
   ...flowRoutes,
   ...nodeRoutes,

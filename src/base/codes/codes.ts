@@ -20,6 +20,7 @@ import { NETWORK_CODES } from "./networks.ts"
 import { PEER_CODES } from "./peers.ts"
 import { REGISTRY_CODES } from "./registry.ts"
 import type { CodeRow, CodeTable } from "./row.ts"
+import { ROUTE_CODES } from "./routes.ts"
 import { RULE_CODES } from "./rules.ts"
 import { INSTALL_CODES } from "./install.ts"
 import { STORE_CODES } from "./store.ts"
@@ -44,6 +45,7 @@ const SUBJECTS = [
   { title: "Workloads and endpoints", codes: WORKLOAD_CODES },
   { title: "Services", codes: SERVICE_CODES },
   { title: "Rules and flows", codes: RULE_CODES },
+  { title: "Routes", codes: ROUTE_CODES },
   { title: "Docker", codes: DOCKER_CODES },
   { title: "Container runtimes", codes: CONTAINER_CODES },
   { title: "Encryption and NAT", codes: TUNNEL_CODES },

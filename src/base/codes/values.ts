@@ -34,7 +34,7 @@ export const VALUE_CODES = {
   },
   route_invalid: {
     kinds: ["usage"],
-    means: "A value of --route or --router is malformed, or its router cannot be reached.",
+    means: "A value of --route, --router or `route add` is malformed, or its router cannot be reached.",
     causes:
       "The router's address is in no subnet of the networks, or is that of ovl's gateway or of the workload itself.",
     remedy: "Write it as default=ROUTER or CIDR=ROUTER, with the address of a workload or guest that forwards.",

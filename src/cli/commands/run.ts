@@ -98,7 +98,7 @@ const OPTIONS = {
     value: "DEST=VIA",
     description:
       "Route by a router on one of the networks; DEST is a CIDR, or default in place of the egress interface",
-    format: "route",
+    format: "workload route",
     variable: "OVL_RUN_ROUTE",
   },
   sysctl: {

@@ -15,6 +15,7 @@ const SHARED_LINES: readonly { words: readonly string[]; about: string }[] = [
   { words: ["leave", "down"], about: "Leave the cluster; remove ovl's state from this host" },
   { words: ["install", "uninstall"], about: "Install ovl as a systemd service; remove it again" },
   { words: ["backup", "authority"], about: "Save or inspect the whole cluster; rotate its authority" },
+  { words: ["rule", "route"], about: "What may connect in a closed network; ways beyond one" },
   { words: ["apply", "export"], about: "Set networks, rules and services from a file; write it" },
   { words: ["flows", "reservation"], about: "Who connects to whom; addresses of stopped containers" },
   { words: ["run", "exec"], about: "Run a command on networks; run another one beside it" },

@@ -57,7 +57,6 @@ export const SIMILAR_COMMANDS: Readonly<Record<string, readonly string[]>> = {
   link: ["endpoint ls", "lab link down"],
   neigh: ["network inspect NAME"],
   netns: ["ps", "endpoint ls"],
-  route: ["network inspect NAME"],
   // other common words
   diagnose: ["doctor"],
   endpoints: ["endpoint ls"],

@@ -48,7 +48,7 @@ const CHECKS: Partial<Record<ValueFormat, (text: string) => unknown>> = {
   "restart policy": async (text) => (await import("../../model/workload-options.ts")).parseRestartPolicy(text),
   memory: async (text) => (await import("../../model/workload-options.ts")).parseMemory(text),
   cpus: async (text) => (await import("../../model/workload-options.ts")).parseCpus(text),
-  route: async (text) => (await import("../../model/routes.ts")).parseRoute(text),
+  "workload route": async (text) => (await import("../../model/routes.ts")).parseRoute(text),
   sysctl: async (text) => (await import("../../model/sysctls.ts")).checkSysctl(...splitPair(text)),
 }
 

@@ -69,6 +69,12 @@ export function networkHasService(network: NetworkRecord, service: string): OvlE
   })
 }
 
+export function networkHasRoutes({ name }: NetworkRecord): OvlError {
+  return new OvlError("network_in_use", `network ${name}: has routes`, {
+    hint: `ovl network rm ${name} removes it with its routes`,
+  })
+}
+
 export function networkHasRules({ name }: NetworkRecord): OvlError {
   return new OvlError("network_in_use", `network ${name}: is closed or has rules`, {
     hint: `ovl network rm ${name} removes it with its rules`,

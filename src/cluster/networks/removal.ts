@@ -1,4 +1,4 @@
-/** Removes a network's record, index entries and rules, and with `force` its endpoints and services. */
+/** Removes a network's record, index entries, rules and routes, and with `force` its endpoints and services. */
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { Compare, Operation } from "../../store/store.ts"
@@ -11,10 +11,12 @@ import { type Decision, networkLock, NETWORKS_LOCK, RULES_LOCK, SERVICES_LOCK } 
 import { decode, deleteRecord, put, readVersioned, remove, versionedRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./creation.ts"
+import { routeRemoval, routesOn } from "../routing/routes.ts"
 import { ruleRemoval, someRulesOn } from "../rules/rules.ts"
 import { serviceRemoval, someServicesOn } from "../services/services.ts"
-import { networkHasRules, networkHasService, networkInUse, networkReserved } from "./errors.ts"
+import { networkHasRoutes, networkHasRules, networkHasService, networkInUse, networkReserved } from "./errors.ts"
 import { recordKey } from "../../model/resources.ts"
+import { isRouteRelay } from "../../model/routing/routers.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { Records } from "../draft.ts"
 
@@ -49,7 +51,9 @@ export function decideRemoval(
   const page = store.range(index, { limit: ENDPOINTS_PER_CALL_MAX })
   const ids = new Set(page.entries.map((entry) => decode<string>(entry)))
   const endpoints = [...ids].map((endpointId) => endpointRecord(store, endpointId))
-  if (endpoints.length > 0 && !force) throw networkInUse(store, network, endpoints, page.more)
+  // The relay of a route goes with the route.
+  const users = endpoints.filter((each) => !isRouteRelay(each))
+  if (users.length > 0 && !force) throw networkInUse(store, network, users, page.more)
   const reserved = prune && reservationsOn(store, id).find(({ nodeId }) => nodeId !== prune.exceptNode)
   if (reserved) throw networkReserved(network, stoppedContainer(store, reserved))
   const services = someServicesOn(store, id)
@@ -58,18 +62,23 @@ export function decideRemoval(
   if (kept && !force) throw networkHasService(network, kept.name)
   const rules = ruleRemoval(store, someRulesOn(store, id))
   const hasRules = rules.operations.length > 0
+  const routes = routeRemoval(store, routesOn(store, id))
+  const hasRoutes = routes.operations.length > 0
+  if (prune && hasRoutes) throw networkHasRoutes(network)
   // After `compose down`, the next `compose up` would create it open.
   if (prune && (hasRules || (network.closed && prune.exceptNode !== null))) throw networkHasRules(network)
   if (services.length > 0) return { ...serviceRemoval(store, services), result: "more" }
   if (hasRules) return { ...rules, result: "more" }
   const first = removableAtOnce(endpoints)
-  const more = page.more || first.length < endpoints.length
+  const more = page.more || first.length < endpoints.length || (hasRoutes && endpoints.length > 0)
   const emptied = removal(store, first, more ? [] : [id])
   const compare: Compare[] = [{ key: recordKey("networks", id), modRevision }, ...emptied.compare]
   if (more) return { compare, operations: emptied.operations, result: "more" }
+  // After the endpoints, whose packets would leave another way in between.
+  if (hasRoutes) return { ...routes, result: "more" }
   const removed = networkRemoval(store, network)
   return {
-    compare: [...compare, ...rules.compare, ...removed.compare],
+    compare: [...compare, ...rules.compare, ...routes.compare, ...removed.compare],
     operations: [...emptied.operations, ...removed.operations],
     result: "removed",
   }

@@ -20,6 +20,7 @@ import {
   labelsAndHealthSchema,
   moreAliasesSchema,
 } from "../../model/endpoint.ts"
+import { routeRecordSchema, routeSpecSchema } from "../../model/routing/route.ts"
 import { ruleRecordSchema, ruleSpecSchema } from "../../model/rules/rule.ts"
 import { networkRecordSchema, networkUpdateSchema } from "../../model/network.ts"
 import { NODE_TENANTS_MAX, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
@@ -278,6 +279,21 @@ export const METHODS = {
   }),
   /** Errors: rule_not_found. */
   removeRule: method({
+    requires: "admin",
+    params: z.strictObject({ id }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+  }),
+  /** Needs the feature `network_routes`. Errors: see `routing/routes.ts`. */
+  addRoute: method({
+    requires: "admin",
+    params: routeSpecSchema.omit({ network: true }).extend({ networkId: id }),
+    answer: z.object({ route: routeRecordSchema, revision }),
+    decidedBy: "leader",
+    repeatable: true,
+  }),
+  /** Errors: route_not_found. */
+  removeRoute: method({
     requires: "admin",
     params: z.strictObject({ id }),
     answer: revisionAnswer,

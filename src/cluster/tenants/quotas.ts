@@ -14,7 +14,7 @@ import { put, read, readVersioned } from "../records.ts"
 import type { Decision } from "../transactions.ts"
 import { storedTenant } from "./tenants.ts"
 
-type Counted = "networks" | "services" | "rules"
+type Counted = "networks" | "services" | "rules" | "routes"
 
 /** A record that is about to be created. The caller compares the count of its kind, which every creation changes. */
 export interface NewRecord {

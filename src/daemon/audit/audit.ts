@@ -69,6 +69,8 @@ const CHANGES: Partial<Record<MethodName, Change>> = {
   removeService: change("service rm"),
   addRule: change("rule add", "networkId"),
   removeRule: change("rule rm"),
+  addRoute: change("route add", "networkId"),
+  removeRoute: change("route rm"),
   applyFile: {
     what: "apply",
     object: (params) => `${field(params, "name") || "-"}${field(params, "dryRun") === "true" ? " --dry-run" : ""}`,

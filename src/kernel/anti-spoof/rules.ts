@@ -2,9 +2,10 @@
  * The rules of the table `bridge ovl`: a workload's port passes frames with its own MAC and addresses only, and the
  * node's end of the bridge gets only ARP, echo requests, DNS and replies to its health checks. Pure: rules as values.
  */
-import { ipBytes, parseIp } from "../../model/addresses/ip.ts"
+import { type Family, familyOf, ipBytes, parseIp, parseSubnet } from "../../model/addresses/ip.ts"
 import { BRIDGE_NAME, RESPONDER_NAME, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
-import type { AntiSpoofPort, AntiSpoofState } from "../../model/kernel/firewall.ts"
+import type { AntiSpoofPort, AntiSpoofState, RouterPort } from "../../model/kernel/firewall.ts"
+import { isWithin } from "../../model/routing/settings.ts"
 import { deviceNameBytes, type Field, PRIORITY_FILTER_BRIDGED, type SetKey } from "../../netlink/nft-rules.ts"
 import {
   ADDRESS_FIELDS,
@@ -67,7 +68,7 @@ const drop = (comment: string, ...matches: Match[]) => rule(matches, DROP, `${co
 const own = (set: SetName, ...fields: Field[]) => memberOf(set, IIFNAME, ...fields)
 
 /** Drops frames with a MAC or an address that is not the port's own; VLAN tags would hide them. */
-const OWN_ADDRESSES: readonly FirewallRule[] = [
+const ownAddresses = (routers: readonly RouterPort[] = []): FirewallRule[] => [
   // Nearly all frames match this rule, so it is the first.
   accept("ether type ip iifname . ether saddr . ip saddr @ipv4", network(4), own("ipv4", ETHER_SOURCE, SOURCE[4])),
   drop("iifname . ether saddr != @macs", not(own("macs", ETHER_SOURCE))),
@@ -79,14 +80,38 @@ const OWN_ADDRESSES: readonly FirewallRule[] = [
   accept("arp saddr ip 0.0.0.0", ARP, payload("network", ARP_SOURCE.offset, [0, 0, 0, 0])),
   drop("iifname . arp saddr != @ipv4", ARP, not(own("ipv4", ARP_MAC, ARP_SOURCE))),
   rule([saddr("0.0.0.0"), dport("udp", 67)], ACCEPT),
+  ...routers.flatMap((port) => routerRules(port, 4)),
   drop("ip, of another", network(4)),
   drop("icmpv6 nd-router-advert", icmpType(6, ICMP[6].routerAdvert)),
   drop("icmpv6 nd-redirect", icmpType(6, ICMP[6].redirect)),
   drop("icmpv6 nd-neighbor-advert taddr != @ipv6", ND_ADVERT, not(own("ipv6", ETHER_SOURCE, ND_TARGET))),
   accept("ip6 saddr :: nd-neighbor-solicit", saddr("::"), ND_SOLICIT),
   accept("ip6 saddr :: mld2-listener-report", saddr("::"), icmpType(6, ICMP[6].listenerReport)),
+  ...routers.flatMap((port) => routerRules(port, 6)),
   drop("iifname . ip6 saddr != @ipv6", network(6), not(own("ipv6", ETHER_SOURCE, SOURCE[6]))),
 ]
+
+/** Destination unreachable, time exceeded and parameter problem; in IPv6 also packet too big (RFC 792, RFC 4443). */
+const ICMP_ERRORS = { 4: [3, 11, 12], 6: [1, 2, 3, 4] } as const
+/** Members may have such addresses besides those of the subnets. */
+const LINK_LOCAL = { 4: "169.254.0.0/16", 6: "fe80::/10" } as const
+
+/** An ICMP error may come from any router on the way, so from outside the destinations. */
+function routerRules({ device, sources, except }: RouterPort, family: Family): FirewallRule[] {
+  const ofFamily = (prefixes: readonly string[]) => prefixes.filter((each) => familyOf(each) === family)
+  const own = ofFamily(sources)
+  const from = (source: string | null) => {
+    const isLinkLocal = source !== null && isWithin(parseSubnet(source), parseSubnet(LINK_LOCAL[family]))
+    const members = [...ofFamily(except), ...(isLinkLocal ? [] : [LINK_LOCAL[family]])]
+    return [iif(device), ...members.map((prefix) => not(saddr(prefix)))]
+  }
+  return [
+    ...own.map((source) => accept(`router ${device} saddr ${source}`, ...from(source), saddr(source))),
+    ...(own.length > 0 ? ICMP_ERRORS[family] : []).map((type) =>
+      accept(`router ${device} icmp${family} type ${type}`, ...from(null), icmpType(family, type)),
+    ),
+  ]
+}
 
 /** A port gets back only its own connections to a service, and the responder answers only this node's endpoints. */
 function serviceRules(isMulticast: boolean): FirewallRule[] {
@@ -103,7 +128,11 @@ export function antiSpoofChains(state: AntiSpoofState): Chain[] {
   if (state.place === "egress") return egressChains(state.ipv6Filtered ?? false)
   const routers = state.hasRouter ? [rule([own("routers")], ACCEPT)] : []
   const trusted = state.hasResponder ? [VXLAN_NAME, RESPONDER_NAME] : [VXLAN_NAME]
-  const foreign = [...trusted.map((device) => rule([iif(device)], ACCEPT)), ...routers, ...OWN_ADDRESSES]
+  const foreign = [
+    ...trusted.map((device) => rule([iif(device)], ACCEPT)),
+    ...routers,
+    ...ownAddresses(state.routerPorts),
+  ]
   return [
     ...(state.hasServices ? [chain("services", "forward", serviceRules(state.hasResponder ?? false))] : []),
     chain("spoofing", "prerouting", state.allowSpoof ? [] : foreign),
@@ -142,7 +171,7 @@ function egressChains(ipv6: boolean): Chain[] {
   const both = [own("ports"), memberOf("ports", OIFNAME)]
   const notIp = [not(etherType(ETHERTYPE[4])), ...(ipv6 ? [not(etherType(ETHERTYPE[6]))] : [])]
   const isolation = drop(`iifname @ports oifname @ports not ip${ipv6 ? ", not ip6" : ""}`, ...both, ...notIp)
-  return [chain("spoofing", "prerouting", [others, ...OWN_ADDRESSES]), chain("apart", "forward", [isolation])]
+  return [chain("spoofing", "prerouting", [others, ...ownAddresses()]), chain("apart", "forward", [isolation])]
 }
 
 /** The set elements of the ports. */

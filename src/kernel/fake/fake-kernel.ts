@@ -27,6 +27,7 @@ import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
 import { FakeBalancer, FakeFilter, FakeShortcut } from "./fake-tables.ts"
 import { fakeDiagnostics, fakeGuests, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
+import { FakeRoutes } from "./fake-routes.ts"
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import type { FakeLink } from "./fake-host.ts"
 import type { ApplyMode, Inventory, Kernel } from "../kernel.ts"
@@ -52,6 +53,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   readonly filter = new FakeFilter(this.host)
   readonly shortcut = new FakeShortcut(this.host)
   /** No packet passes a fake kernel. */
+  readonly routes = new FakeRoutes()
   readonly flows: Kernel["flows"] = { read: () => ({ isNew: false, flows: [], overflowAgesMs: {} }), delete() {} }
   readonly diagnostics = fakeDiagnostics(this.host)
   readonly sockets = fakeSockets(this.host)

@@ -31,6 +31,14 @@ export interface AntiSpoofPort {
   isHairpin?: true
 }
 
+/** The port of the router of routes. It may send from their destinations, but not as a member. */
+export interface RouterPort {
+  device: string
+  sources: readonly string[]
+  /** The network's subnets. */
+  except: readonly string[]
+}
+
 export type AntiSpoofState =
   /** A hidden namespace: all ports but vxlan1 are workloads'. */
   | {
@@ -43,6 +51,7 @@ export type AntiSpoofState =
       hasRouter?: true
       /** The gateways are the source of health checks, whose replies must reach them. */
       hasChecks?: true
+      routerPorts?: readonly RouterPort[]
       ports: readonly AntiSpoofPort[]
     }
   /** The host's namespace, which also has other programs' bridges: only the listed ports are filtered. */

@@ -6,6 +6,7 @@ import { aliasesOf } from "../aliases.ts"
 import type { Catalog } from "../catalog.ts"
 import type { NetworkRecord } from "../network.ts"
 import type { Problem } from "../node.ts"
+import { destinationsOf } from "../routing/settings.ts"
 import { selectEndpoints } from "../services/members.ts"
 import { parseSelector } from "../services/selector.ts"
 import { tenantField } from "../tenant.ts"
@@ -49,7 +50,8 @@ function selectsNothing(catalog: Catalog, { id, subnets, multicast, routers }: N
   if (selector.kind !== "addresses") return selectEndpoints(catalog, id, selector).length === 0
   // Any address may be behind a router.
   if (routers) return false
-  const ranges = [...subnets.map(({ subnet }) => subnet), "fe80::/10", ...(multicast ? GROUPS : [])]
+  const routed = [...catalog.routesOf(id)].flatMap(destinationsOf)
+  const ranges = [...subnets.map(({ subnet }) => subnet), ...routed, "fe80::/10", ...(multicast ? GROUPS : [])]
   return !ranges.some((range) => subnetsOverlap(parseSubnet(range), selector.subnet))
 }
 

@@ -1,0 +1,68 @@
+/** `/api/v1/routes`. */
+import * as z from "zod"
+import { requireFeature } from "../../model/features.ts"
+import { describeRoute, routeSettings } from "../../model/routing/settings.ts"
+import { routeView, routeWarnings, sortedRoutes } from "../../model/routing/view.ts"
+import { admit } from "../access.ts"
+import { type Route, route } from "../route.ts"
+import { standardRoutes } from "./resource.ts"
+import { settle, withProblems } from "./settle.ts"
+
+const { list, create, get, remove } = standardRoutes("routes")
+const BY_NODE = "a route by a node"
+
+export const networkRouteRoutes: Route[] = [
+  route({
+    ...list,
+    summary: "List the routes of all networks, or of one, oldest first",
+    query: z.strictObject({ network: z.string().optional() }),
+    isCostly: true,
+    async handle({ node, query: { network } }) {
+      const { catalog } = node
+      const routes = sortedRoutes(
+        network === undefined
+          ? catalog.records("routes").values()
+          : catalog.routesOf(catalog.get("networks", network).id),
+      )
+      const complete = await node.completeCatalog([...new Set(routes.map(({ networkId }) => networkId))])
+      return routes.map((each) => routeView(complete, each))
+    },
+  }),
+  route({
+    ...create,
+    summary: "Add a route; an equal route that exists is returned. One by a node needs an administrator",
+    change: "route add",
+    object: ({ body }) => `${body.network}: ${describeRoute(routeSettings(body))}`,
+    async handle({ body: { network, ...request }, ...call }) {
+      const { node } = call
+      if (request.nodes?.length) admit(call.caller, "full", BY_NODE)
+      // The leader checks too, but an older one does not know the call.
+      requireFeature(node.catalog, "network_routes", "route add")
+      const networkId = node.catalog.get("networks", network).id
+      const { route: added, revision } = await node.cluster.addRoute({ ...request, networkId })
+      const problems = await settle(call, { what: `route ${added.id}`, revision, networkIds: [networkId] })
+      const catalog = await node.completeCatalog([networkId])
+      return withProblems(routeView(catalog, added), [...problems, ...routeWarnings(catalog, added)])
+    },
+  }),
+  route({
+    ...get,
+    summary: "Show a route by id or unique id prefix",
+    async handle({ node, params }) {
+      const found = node.catalog.get("routes", params.ref!)
+      return routeView(await node.completeCatalog([found.networkId]), found)
+    },
+  }),
+  route({
+    ...remove,
+    summary: "Remove a route. One by a node needs an administrator",
+    answer: { status: 204, mayWarn: true },
+    async handle(call) {
+      const found = call.node.catalog.get("routes", call.params.ref!)
+      if (found.nodeIds) admit(call.caller, "full", BY_NODE)
+      const { revision } = await call.node.cluster.removeRoute({ id: found.id })
+      const ifUnconfirmed = "the route is removed, but members there may still have it; see `ovl status` there"
+      return settle(call, { what: `route ${found.id}`, revision, networkIds: [found.networkId], ifUnconfirmed })
+    },
+  }),
+]

@@ -1,0 +1,44 @@
+/** The routes of networks. */
+import type { CodeTable } from "./row.ts"
+
+export const ROUTE_CODES = {
+  route_not_found: {
+    kinds: ["not_found"],
+    means: "No route has this id, or several ids begin with it.",
+    causes: "A removed route, or fewer than four digits of the id.",
+    remedy: "`ovl route ls` lists the routes.",
+  },
+  route_exists: {
+    kinds: ["conflict"],
+    means: "The network has a route with this destination and selector, by another router.",
+    causes: "A second `--node` was given in a command of its own.",
+    remedy: "Remove that route first, or change it with `ovl apply`.",
+  },
+  router_unsafe: {
+    kinds: ["conflict"],
+    means: "A workload would route between a secure and a plain network.",
+    causes: "The workload of `--via` is on both, or is being connected to the other one.",
+    remedy: "Use two secure networks.",
+  },
+  route_down: {
+    kinds: [],
+    problem: "warning",
+    means: "A route carries nothing, and the packets of its members leave no other way.",
+    causes: "Its workload does not run or does not forward, or its node has failed.",
+    remedy: "`ovl route ls` has the reason.",
+  },
+  route_selects_nothing: {
+    kinds: [],
+    problem: "warning",
+    means: "The route is stored, but its `--from` matches no member at present.",
+    causes: "The workload does not exist yet, or the selector is mistyped.",
+    remedy: "Start the workload, or remove the route with `ovl route rm`.",
+  },
+  routes_removed: {
+    kinds: [],
+    problem: "warning",
+    means: "A network was removed with its routes.",
+    causes: "`ovl network rm`.",
+    remedy: "Add them again to a new network of this name.",
+  },
+} as const satisfies CodeTable

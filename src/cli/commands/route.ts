@@ -1,0 +1,94 @@
+/** `route add`, `ls` and `rm`. */
+import type { RouteView } from "../../model/routing/route.ts"
+import { routeSettings } from "../../model/routing/settings.ts"
+import { defineCommand } from "../command.ts"
+import { withProgress } from "../render/progress.ts"
+import type { Column } from "../render/text.ts"
+import { listCommand, removeCommand } from "../resource-commands.ts"
+import { optionMissing } from "../usage-error.ts"
+
+const ROUTES = { plural: "routes", kind: "route", task: "Networks" } as const
+/** A route is what its command line says: a variable or the configuration file must not change where packets go. */
+const TEXT = { kind: "text", once: true, commandLineOnly: true } as const
+
+export const routeAdd = defineCommand({
+  path: ["route", "add"],
+  task: "Networks",
+  summary: "Lead a network's members to a destination beyond it and print the route's id",
+  details:
+    "While the route cannot carry a packet, the packet is refused and leaves no other way. Returns when all live nodes of the network have the route, and warns of those that do not. Adding a route again changes nothing.",
+  examples: [
+    { what: "To the LAN behind a node", line: "ovl route add red --to 192.168.7.0/24 --node nas" },
+    { what: "One member through a VPN container", line: "ovl route add red --to default --via vpn --from downloader" },
+  ],
+  arguments: { network: { name: "NET", description: "The network's name or id", format: "network" } },
+  options: {
+    to: { ...TEXT, value: "CIDR|default", description: "The destination; default is everything, in IPv4 and IPv6" },
+    via: {
+      ...TEXT,
+      value: "WORKLOAD",
+      suggests: "endpoint",
+      description: "The member that forwards, by name or alias",
+    },
+    node: {
+      kind: "list",
+      value: "NODE",
+      format: "node",
+      commandLineOnly: true,
+      description: "The node that forwards, with source NAT; further ones stand by. Needs an administrator",
+    },
+    device: { ...TEXT, value: "IFNAME", description: "With --node: no NAT; members keep their addresses on this LAN" },
+    from: {
+      ...TEXT,
+      value: "SELECTOR",
+      suggests: "endpoint",
+      description:
+        "The members that get the route: a name or alias, label:KEY=VALUE, an address or CIDR (default: any)",
+    },
+  },
+  async run(context) {
+    const { to, from, via, node: nodes, device } = context.options
+    if (to === undefined) throw optionMissing("route add", "--to", "give a subnet such as 192.168.7.0/24, or default")
+    const spec = { network: context.arguments.network, ...routeSettings({ to, from, via, nodes, device }) }
+    const route = await withProgress(context, (await context.client()).create("routes", spec), "waiting for the nodes")
+    context.writeChanged(route, route.id)
+  },
+})
+
+const COLUMNS: readonly Column<RouteView>[] = [
+  { title: "ID", text: ({ id }) => id },
+  { title: "NETWORK", text: ({ network }) => network },
+  { title: "TO", text: ({ to }) => to },
+  { title: "FROM", text: ({ from }) => from },
+  {
+    title: "VIA",
+    text: ({ via, nodes = [], device }) => via ?? `node ${nodes.join(", ")}${device ? ` on ${device}` : ""}`,
+  },
+  { title: "NODE", text: ({ node }) => node ?? "-" },
+  { title: "STATE", text: ({ state, reason }) => (reason ? `${state}: ${reason}` : state) },
+]
+
+export const routeLs = listCommand(ROUTES, {
+  summary: "List the routes of all networks, or of one",
+  details: "NODE is where the packets are forwarded now. -q prints only the ids.",
+  examples: [
+    { what: "All routes", line: "ovl route ls" },
+    { what: "Those of one network", line: "ovl route ls red" },
+  ],
+  arguments: {
+    network: { name: "NET", description: "Only routes of this network", optional: true, format: "network" },
+  },
+  columns: () => COLUMNS,
+  word: ({ id }) => id,
+})
+
+export const routeRm = removeCommand(ROUTES, {
+  summary: "Remove routes",
+  details:
+    "Their members send these packets as they did without the route. Fails if a live node of the network does not confirm that, and warns of failed nodes.",
+  examples: [
+    { what: "By the beginning of its id", line: "ovl route rm 3f2a9c1b" },
+    { what: "All routes of a network", line: "ovl route rm $(ovl route ls red -q)" },
+  ],
+  argument: { name: "ID", description: "A route's id, or at least its first four digits" },
+})

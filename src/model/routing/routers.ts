@@ -1,0 +1,23 @@
+/** The endpoint that forwards for a route: the workload of `--via`, or the relay that a node keeps for `--node`. */
+import type { Catalog } from "../catalog.ts"
+import type { EndpointRecord } from "../endpoint.ts"
+import { isHost } from "../endpoint-kind.ts"
+import { selectEndpoints } from "../services/members.ts"
+import type { RouteRecord } from "./route.ts"
+
+/** `owner.program` of a relay's endpoint. */
+export const ROUTE_PROGRAM = "route"
+
+export function isRouteRelay({ owner }: Pick<EndpointRecord, "owner">): boolean {
+  return owner?.program === ROUTE_PROGRAM
+}
+
+/** Of several endpoints with the name, the oldest on a live node. The catalog must have those of the network. */
+export function routerOf(catalog: Catalog, route: RouteRecord): EndpointRecord | null {
+  const named = selectEndpoints(catalog, route.networkId, { kind: "name", name: route.via ?? route.relay ?? "" })
+  const mayForward = (each: EndpointRecord) =>
+    route.nodeIds ? isRouteRelay(each) && route.nodeIds.includes(each.nodeId) : !isRouteRelay(each) && !isHost(each)
+  const order = ({ nodeId, created, id }: EndpointRecord) => `${catalog.alive.has(nodeId) ? 0 : 1} ${created} ${id}`
+  const placed = named.filter((each) => each.netns !== null && mayForward(each))
+  return placed.sort((a, b) => (order(a) < order(b) ? -1 : 1))[0] ?? null
+}

@@ -1,0 +1,96 @@
+/** A route as users write it and as it is stored. Without zod, so that the command line checks it too. */
+import { OvlError } from "../../base/errors.ts"
+import { ADDRESS_BITS, formatSubnet, parseIp, parseSubnet, type Subnet, subnetsOverlap } from "../addresses/ip.ts"
+import { checkIfname } from "../name-rule.ts"
+import type { NetworkRecord } from "../network.ts"
+import { formatSelector, parseSelector } from "../services/selector.ts"
+import type { RouteRecord, RouteSpec } from "./route.ts"
+
+/** Of a cluster. */
+export const ROUTES_MAX = 4_096
+/** Each member of the network has up to two kernel routes for each. */
+export const NETWORK_ROUTES_MAX = 64
+export const ROUTE_NODES_MAX = 4
+
+export const DEFAULT_DESTINATION = "default"
+
+export interface RouteSettings extends Pick<RouteRecord, "to" | "from" | "via" | "device"> {
+  /** As they were written. */
+  nodes?: string[]
+}
+
+/** Two ways to write one route give the same texts. Errors: route_invalid, selector_invalid, ifname_invalid (usage). */
+export function routeSettings({
+  to,
+  from = "any",
+  via,
+  nodes = [],
+  device,
+}: Omit<RouteSpec, "network">): RouteSettings {
+  const common = { to: canonicalDestination(to), from: formatSelector(parseSelector(from)) }
+  if ((via === undefined) === (nodes.length === 0))
+    throw routeInvalid(common.to, "needs either a workload or a node", "give --via WORKLOAD or --node NODE, not both")
+  if (via !== undefined) {
+    if (device !== undefined) throw routeInvalid(common.to, "--device is an interface of a node", "use it with --node")
+    const selector = parseSelector(via)
+    if (selector.kind === "name") return { ...common, via: selector.name }
+    throw routeInvalid(common.to, `--via ${formatSelector(selector)} is not a name`, "give a workload's name or alias")
+  }
+  if (nodes.length > ROUTE_NODES_MAX)
+    throw routeInvalid(common.to, `has more than ${ROUTE_NODES_MAX} nodes`, "leave some out")
+  if (device === undefined) return { ...common, nodes }
+  checkIfname(device)
+  if (common.to === DEFAULT_DESTINATION)
+    throw routeInvalid(common.to, "--device leads only to the LAN of that interface", "give the LAN's subnet in --to")
+  return { ...common, nodes, device }
+}
+
+/** `0.0.0.0/0` and `::/0` are `default`: with only one of them, the other family would leave another way. */
+function canonicalDestination(text: string): string {
+  if (text.toLowerCase() === DEFAULT_DESTINATION) return DEFAULT_DESTINATION
+  const ip = parseIp(text)
+  const subnet = parseSubnet(ip ? `${text}/${ADDRESS_BITS[ip.family]}` : text, "route_invalid")
+  if (subnet.prefix === 0) return DEFAULT_DESTINATION
+  const special = NOT_ROUTED.find((range) => isWithin(subnet, parseSubnet(range)))
+  if (special) throw routeInvalid(text, `no router forwards packets to ${special}`, "give the subnet of other hosts")
+  return formatSubnet(subnet)
+}
+
+/** Loopback, multicast and IPv6 link-local addresses. */
+const NOT_ROUTED = ["127.0.0.0/8", "224.0.0.0/4", "::1/128", "fe80::/10", "ff00::/8"]
+
+export function isWithin(inner: Subnet, outer: Subnet): boolean {
+  return inner.prefix >= outer.prefix && subnetsOverlap(inner, outer)
+}
+
+/** The prefixes that the route covers: one, or for `default` all addresses of both families. */
+export function destinationsOf({ to }: Pick<RouteRecord, "to">): string[] {
+  return to === DEFAULT_DESTINATION ? ["0.0.0.0/0", "::/0"] : [to]
+}
+
+/** Errors: route_invalid (usage), if the network cannot have the route. */
+export function checkRouteOn(network: Pick<NetworkRecord, "name" | "subnets">, { to }: Pick<RouteRecord, "to">): void {
+  const subnets = network.subnets.map(({ subnet }) => parseSubnet(subnet))
+  if (subnets.length === 0)
+    throw routeInvalid(to, `network ${network.name} has no addresses`, "a route needs a network with --subnet")
+  if (to === DEFAULT_DESTINATION) return
+  const destination = parseSubnet(to)
+  const own = subnets.find((subnet) => isWithin(destination, subnet))
+  if (own) {
+    const why = `lies in ${formatSubnet(own)}, which is network ${network.name} itself`
+    throw routeInvalid(to, why, "give the network a subnet that differs from the destination")
+  }
+  if (!subnets.some(({ family }) => family === destination.family)) {
+    const why = `network ${network.name} has no IPv${destination.family} subnet`
+    throw routeInvalid(to, why, "a route needs a network with a subnet of its family")
+  }
+}
+
+/** For messages: `to 192.168.7.0/24`, and `from label:mail=out` unless it is for all members. */
+export function describeRoute({ to, from }: Pick<RouteRecord, "to" | "from">): string {
+  return `to ${to}${from === "any" ? "" : ` from ${from}`}`
+}
+
+export function routeInvalid(to: string, why: string, hint: string): OvlError {
+  return new OvlError("route_invalid", `route to ${to.slice(0, 100)}: ${why}`, { hint })
+}
