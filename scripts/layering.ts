@@ -25,7 +25,7 @@ export const LAYERS: string[][] = [
 export const AGENT_ORDER = [
   ...["events", "components.ts", "host", "requests", "checks", "traffic", "underlay", "servers", "catalog"],
   ...["dataplane", "tunnel", "dns", "reservations", "registry", "flows", "services", "endpoints", "workload"],
-  ...["guests", "reachability", "trace", "capture", "node-api.ts", "status"],
+  ...["relays", "guests", "reachability", "trace", "capture", "node-api.ts", "status"],
 ]
 
 /** These take time and randomness as arguments, so that tests and simulations control both. */
@@ -57,7 +57,7 @@ const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
 /** What `agent` must not import: it reaches the kernel through `Kernel`, so that it also runs on the fake. */
 const BEHIND_KERNEL: { from: RegExp; target: RegExp }[] = [
   { from: /^agent\//, target: /^(netlink\/|kernel\/(?!kernel\.ts$))/ },
-  { from: /^agent\/(dataplane|guests|trace|tunnel)\//, target: /^linux\/(?!(errno|process)\.ts$)/ },
+  { from: /^agent\/(dataplane|relays|guests|trace|tunnel)\//, target: /^linux\/(?!(errno|process)\.ts$)/ },
 ]
 
 /** Files outside `src` that are compiled in as text, and the folder that may import each. */

@@ -29,6 +29,7 @@ import { SecureContainers } from "../agent/endpoints/secure-containers.ts"
 import { TakenEndpoints } from "../agent/endpoints/taken-endpoints.ts"
 import { emitCatalogEvents, emitRepairEvents, EventBus } from "../agent/events/event-bus.ts"
 import { FlowRecorder } from "../agent/flows/flow-recorder.ts"
+import { Relays } from "../agent/relays/relays.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
 import type { NodeApi } from "../agent/node-api.ts"
 import { hasMark, type Identity } from "../agent/host/identity.ts"
@@ -387,13 +388,8 @@ function createEndpointParts(
     synced: common.replica.synced,
     catchUp: () => catchUp({ ...common, contact }),
   })
-  const guests = new GuestManager({
-    ...common,
-    endpoints,
-    restoredEndpoints,
-    searchDomains,
-    dataplane,
-  })
+  const relays = new Relays({ ...common, restoredEndpoints })
+  const guests = new GuestManager({ ...common, endpoints, relays, searchDomains, dataplane })
   const secureContainers = new SecureContainers({ ...common, former })
   const hostMemberships = new HostMemberships({ ...common, endpoints, dataplane })
   const attached = {

@@ -134,6 +134,12 @@ export interface TunnelDriver {
   remove(): string[]
 }
 
+/** The namespaces of relays, which `netns-add` creates. */
+export interface RelayDriver {
+  /** Removes those for which `isMeant` is true, with their devices. Returns a line for each. */
+  remove(isMeant: (ns: NamespacePath) => boolean): string[]
+}
+
 /** Tap devices, and everything between them and the endpoints' interfaces in their relays. */
 export interface GuestDriver {
   /** Errors: tap_taken (conflict). */
@@ -337,6 +343,7 @@ export interface PacketSockets {
 
 export interface Kernel {
   readonly tunnel: TunnelDriver
+  readonly relays: RelayDriver
   readonly guests: GuestDriver
   readonly routes: RouteDriver
   readonly balancer: BalancerDriver

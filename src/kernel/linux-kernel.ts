@@ -22,6 +22,7 @@ import type {
 } from "../model/kernel/observed.ts"
 import { linuxBalancer } from "./services/addresses/linux-balancer.ts"
 import { linuxDiagnostics } from "./diagnostics.ts"
+import { linuxRelays } from "./relays/relay-namespaces.ts"
 import { ensureGuest, guestLinks, releaseNetwork, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
 import { readEgress, readNetwork, readPort } from "./observe/bridges.ts"
 import {
@@ -108,6 +109,7 @@ export class LinuxKernel implements Kernel {
     removeDevice,
     remove: removeTunnel,
   }
+  readonly relays = linuxRelays
   readonly guests: GuestDriver = {
     requireFreeTap,
     ensure: ensureGuest,

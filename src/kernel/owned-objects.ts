@@ -19,6 +19,7 @@ import { deleteMarkedLinks } from "./apply/delete-links.ts"
 import { removeGuests } from "./guests/guest-devices.ts"
 import type { NamespaceSockets } from "./namespace-sockets.ts"
 import type { HiddenNamespace, Inventory } from "./kernel.ts"
+import { linuxRelays } from "./relays/relay-namespaces.ts"
 import type { SavedHostState } from "./saved-host-state.ts"
 import { restoreSysctls } from "./sysctl.ts"
 import { STANDBY_DEVICE, TUNNEL_DEVICE } from "../model/tunnel/addresses.ts"
@@ -54,7 +55,7 @@ export class OwnedObjects {
 
   /** Removes everything and returns a line for each object. `apply` carries out operations. */
   purge(apply: (operations: readonly Operation[]) => void): string[] {
-    const removed = removeGuests(() => true)
+    const removed = [...removeGuests(() => true), ...linuxRelays.remove(() => true)]
     if (removeAntiSpoofTable(HOST_NAMESPACE)) removed.push("nf_tables bridge ovl")
     removed.push(...this.firewall.removeTable())
     for (const { netns } of this.listHiddenNamespaces()) {

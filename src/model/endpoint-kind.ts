@@ -3,9 +3,15 @@
  * record, and nothing else does.
  */
 import type { EndpointOwner, EndpointRecord } from "./endpoint.ts"
+import type { NamespacePath } from "./kernel/dataplane.ts"
+import { relayPath, routeRelayPath, wireguardRelayPath } from "./relay.ts"
 
 /** `owner.program` of a guest's endpoint; `owner.id` is the name of the tap device. */
 export const TAP_PROGRAM = "tap"
+/** That of a route's relay; `owner.id` is the endpoint's name. */
+export const ROUTE_PROGRAM = "route"
+/** That of a WireGuard client. */
+export const WIREGUARD_PROGRAM = "wireguard"
 
 /** What an endpoint is attached to. */
 export type Attachment =
@@ -19,6 +25,10 @@ export type Attachment =
   | { kind: "followed"; program: string; container: string }
   /** A virtual machine behind a tap device, which `uid` may open besides root. The record's namespace is the relay. */
   | { kind: "guest"; tap: string; uid: number }
+  /** The router of routes by a node. The record's namespace is the relay. */
+  | { kind: "route" }
+  /** A WireGuard client. The record's namespace is the relay of all clients of its network on its node. */
+  | { kind: "wireguard"; owner: EndpointOwner }
   /** The host itself. Unlike a container's interface that waits in the host's namespace, ovl configures it there. */
   | { kind: "host" }
 
@@ -30,6 +40,8 @@ export function attachmentOf({ origin, owner, host }: Stored): Attachment {
   if (origin === "run") return { kind: "workload" }
   if (!owner) return { kind: "namespace" }
   if (owner.program === TAP_PROGRAM) return { kind: "guest", tap: owner.id, uid: owner.uid ?? 0 }
+  if (owner.program === ROUTE_PROGRAM) return { kind: "route" }
+  if (owner.program === WIREGUARD_PROGRAM) return { kind: "wireguard", owner }
   if (owner.followed) return { kind: "followed", program: owner.program, container: owner.id }
   return { kind: "container", owner }
 }
@@ -44,6 +56,18 @@ export function isGuest(endpoint: Stored): boolean {
 
 export function isHost(endpoint: Stored): boolean {
   return kindOf(endpoint) === "host"
+}
+
+export function isRouteRelay({ owner }: Pick<EndpointRecord, "owner">): boolean {
+  return owner?.program === ROUTE_PROGRAM
+}
+
+/** The path of the endpoint's relay; null for the kinds that have none. */
+export function relayOf(endpoint: Stored & Pick<EndpointRecord, "networkId" | "workload">): NamespacePath | null {
+  const attachment = attachmentOf(endpoint)
+  if (attachment.kind === "guest") return relayPath(TAP_PROGRAM, attachment.tap)
+  if (attachment.kind === "route") return routeRelayPath(endpoint.networkId, endpoint.workload)
+  return attachment.kind === "wireguard" ? wireguardRelayPath(endpoint.networkId) : null
 }
 
 /** The namespace in which ovl configures the interface. Null for a stopped container, and before a runtime has taken it. */
@@ -78,6 +102,8 @@ const LIFECYCLES: Record<EndpointKind, Lifecycle> = {
   container: { onLoss: "withdraw", onRestart: "withdraw", onRestore: "ignore" },
   followed: { onLoss: "await-container", onRestart: "keep", onRestore: "ignore" },
   guest: { onLoss: "recreate", onRestart: "keep", onRestore: "rebind" },
+  route: { onLoss: "recreate", onRestart: "keep", onRestore: "rebind" },
+  wireguard: { onLoss: "recreate", onRestart: "keep", onRestore: "rebind" },
   host: { onLoss: "recreate", onRestart: "keep", onRestore: "ignore" },
 }
 

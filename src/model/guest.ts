@@ -4,13 +4,11 @@
  */
 import { OvlError } from "../base/errors.ts"
 import { hostVethMac } from "./addresses/mac.ts"
-import { mark, type NamespacePath, NETNS_DIRECTORY } from "./kernel/dataplane.ts"
-
-/** Namespaces of workloads begin with `ovl-`, so these names cannot collide with theirs. */
-export const RELAY_PREFIX = "ovl_tap-"
+import { mark, type NamespacePath } from "./kernel/dataplane.ts"
+import { relayPath } from "./relay.ts"
 
 export function relayNamespace(tap: string): NamespacePath {
-  return `${NETNS_DIRECTORY}/${RELAY_PREFIX}${tap}`
+  return relayPath("tap", tap)
 }
 
 /** A guest's configuration for one address family. Addresses have no prefix length. */

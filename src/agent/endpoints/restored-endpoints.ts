@@ -34,7 +34,7 @@ export class RestoredEndpoints {
     return this.#o.dataplane.settled()
   }
 
-  /** The endpoints that `run` or `attach --tap` made for the workload on this node. */
+  /** The endpoints of the workload on this node whose namespace is of `run`, or a relay. */
   of({ name, tenant }: WorkloadName): EndpointRecord[] {
     const { catalog, nodeId } = this.#o
     return catalog

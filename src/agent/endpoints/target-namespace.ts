@@ -6,6 +6,7 @@ import { HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts
 import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
 import { checkIfname } from "../../model/name-rule.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import { isRelayPath } from "../../model/relay.ts"
 import { qualifiedName } from "../../model/tenant.ts"
 
 const INTERFACES_PER_NAMESPACE_MAX = 1_024
@@ -20,7 +21,10 @@ export interface TargetNamespace {
  * Takes a path, a name of `ip netns` or a pid. Errors: netns_missing and netns_ambiguous (usage), pid_not_found and
  * netns_not_found (not_found), netns_invalid, netns_is_host.
  */
-export function resolveNamespace(spec: AttachSpec, kernel: Pick<Kernel, "identify">): TargetNamespace {
+export function resolveNamespace(
+  spec: AttachSpec & Pick<EndpointRecord, "owner">,
+  kernel: Pick<Kernel, "identify">,
+): TargetNamespace {
   if ((spec.netns === undefined) === (spec.pid === undefined))
     throw new OvlError("netns_ambiguous", "cannot attach: exactly one of netns and pid is required", {
       hint: "--netns PATH or --pid PID",
@@ -32,7 +36,7 @@ export function resolveNamespace(spec: AttachSpec, kernel: Pick<Kernel, "identif
     throw new OvlError("netns_is_host", `cannot attach to ${path}: it is the host's own network namespace`, {
       hint: "use the namespace of a workload, or --host to make the host a member",
     })
-  if (path.startsWith(`${NETNS_DIRECTORY}/1-`))
+  if (path.startsWith(`${NETNS_DIRECTORY}/1-`) || (!spec.owner && isRelayPath(path, ["route", "wireguard"])))
     throw new OvlError("netns_is_hidden", `cannot attach to ${path}: it belongs to a network of ovl`, {
       hint: "use the namespace of a workload",
     })

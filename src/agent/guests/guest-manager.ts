@@ -12,13 +12,12 @@ import { relayNamespace, tapTaken } from "../../model/guest.ts"
 import { checkTapName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/node.ts"
 import { problemOfTenant } from "../../model/tenant.ts"
-import { workloadOf } from "../../model/workload-name.ts"
 import { desiredGuest } from "../../overlay/desired-guest.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
-import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
+import type { Relays } from "../relays/relays.ts"
 import { resolveUser } from "../workload/workload-user.ts"
 import { GuestListeners } from "./guest-listeners.ts"
 import { attachByName, type GuestNamesOptions } from "./guest-names.ts"
@@ -28,8 +27,8 @@ const CHECK_INTERVAL_MS = 10_000
 const KERNEL_HINT = "the host needs /dev/net/tun and the modules sch_ingress, cls_u32, act_mirred, nft_nat and nft_masq"
 
 export interface GuestManagerOptions extends GuestNamesOptions, Pick<AgentContext, "events" | "clock" | "log"> {
-  kernel: Pick<Kernel, "apply" | "identify" | "guests" | "sockets">
-  restoredEndpoints: RestoredEndpoints
+  kernel: Pick<Kernel, "guests" | "sockets">
+  relays: Relays
   dataplane: Pick<DataPlane, "settled" | "removals" | "isReconcileDeferred">
   searchDomains: () => readonly string[]
 }
@@ -71,7 +70,7 @@ export class GuestManager {
         ...user,
         ...(spec.egress === false && { noEgress: true }),
       }
-      const netns = this.#ensureRelay(tap)
+      const netns = this.#o.relays.ensure(relayNamespace(tap))
       const endpoint = await attachByName(this.#o, { ...spec, name: spec.name ?? tap, netns, owner })
       const { failure } = this.#ensure(endpoint, tap)
       // Their leases depend on the other guests.
@@ -90,7 +89,7 @@ export class GuestManager {
   /** Sets up the guests that are new, have failed or lost their relay. Call after each reconcile. Never throws. */
   check(): void {
     this.#check(
-      this.#endpoints().filter((each) => this.#guests.get(each.id)?.failure !== null || this.#hasLostRelay(each)),
+      this.#endpoints().filter((each) => this.#guests.get(each.id)?.failure !== null || this.#o.relays.isLost(each)),
     )
   }
 
@@ -100,7 +99,7 @@ export class GuestManager {
     this.#isChecking = true
     try {
       const endpoints = endpointsOfKind(candidates, "guest").filter(({ tap }) => !this.#attaching.has(tap))
-      this.#restoreRelays(endpoints)
+      this.#o.relays.restore(endpoints)
       // Their reconcile ends with another check.
       if (this.#o.dataplane.isReconcileDeferred) return
       for (const endpoint of endpoints) this.#ensure(endpoint, endpoint.tap)
@@ -160,35 +159,9 @@ export class GuestManager {
     return this.#attaching.has(tap) || this.#endpoints().some((each) => each.tap === tap)
   }
 
-  /** Returns the path of the namespace. */
-  #ensureRelay(tap: string): string {
-    const ns = relayNamespace(tap)
-    if (this.#o.kernel.identify(ns) !== null) return ns
-    this.#o.kernel.apply([{ op: "netns-add", ns }], "all-or-nothing")
-    return ns
-  }
-
   #isOutdated(endpoint: EndpointRecord): boolean {
     const state = desiredGuest(this.#o.catalog, endpoint, this.#o.searchDomains())
     return !Bun.deepEquals(this.#guests.get(endpoint.id)?.listeners?.state, state)
-  }
-
-  #hasLostRelay({ netns, netnsId }: EndpointRecord): boolean {
-    return this.#o.kernel.identify(netns!) !== netnsId
-  }
-
-  #restoreRelays(endpoints: readonly EndpointOfKind<"guest">[]): void {
-    const { restoredEndpoints, log } = this.#o
-    try {
-      const lost = endpoints.filter((each) => this.#hasLostRelay(each))
-      restoredEndpoints.rebind(
-        lost.map((each) => ({ ...workloadOf(each), netns: this.#ensureRelay(each.tap) })),
-        lost.length > 0,
-      )
-      for (const each of lost) void restoredEndpoints.record(workloadOf(each))
-    } catch (error) {
-      log.error("cannot restore the namespace of a tap device", { why: messageOf(error) })
-    }
   }
 
   #ensure(endpoint: EndpointRecord, tap: string): Guest {

@@ -25,6 +25,7 @@ import type { ReservationRecord } from "../../model/reservation.ts"
 import { isRouter, routeByItself } from "../../model/routes.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { decode, entriesWithPrefix, put, readRecord, readVersioned, recordByIndex, writeRecord } from "../records.ts"
+import { checkRelayClaim } from "../routing/relay-claims.ts"
 import { checkFreeOnNode } from "../services/published-ports.ts"
 import type { Decision } from "../transactions.ts"
 import {
@@ -206,6 +207,7 @@ export class EndpointCreation {
     const allocation = this.#allocationFor(spec.networkId)
     const { network } = allocation
     this.#compareNode(spec.nodeId)
+    this.#compare.push(...checkRelayClaim(this.#store, spec))
     if (this.#store.get(recordKey("endpoints", id)) || this.#store.get(recordKey("takeovers", id)))
       throw new OvlError("id_taken", `endpoint ${spec.name}: its id is in use`)
     const endpoint: EndpointRecord = {

@@ -18,6 +18,7 @@ import { put, readRecord, versionedRecord, writeRecord } from "../records.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { catalogRevision, type Decision, endpointLock, networkLock, NODES_LOCK, tenantLock } from "../transactions.ts"
+import { checkRelayChange } from "../routing/relay-claims.ts"
 import { admitEndpoints } from "../tenants/quotas.ts"
 import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import type { EndpointSpec, EndpointUpdate } from "../cluster.ts"
@@ -129,6 +130,7 @@ function decideUpdates(store: Store, updates: EndpointUpdate[]): Decision<null> 
     if (!endpoint) throw notFound("endpoint", id)
     const changed = changes.reduce(applyUpdate, endpoint)
     if (JSON.stringify(changed) === JSON.stringify(endpoint)) continue
+    checkRelayChange(store, endpoint, changed)
     compare.push({ key: recordKey("endpoints", id), modRevision })
     if (changed.mac !== endpoint.mac) compare.push(...claimMac(store, changed))
     operations.push(...writeRecord("endpoints", changed, endpoint))

@@ -18,6 +18,7 @@ import type { ClusterContext } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { type Decision, endpointLock, networkLock, NO_CHANGE } from "../transactions.ts"
 import { put, readRecord, readVersioned, remove, versionedRecord } from "../records.ts"
+import { checkRelayChange } from "../routing/relay-claims.ts"
 import { nameTaken } from "./errors.ts"
 import { endpointRecord, type WorkloadName } from "./removal.ts"
 import { recordKey } from "../../model/resources.ts"
@@ -71,6 +72,7 @@ function decideRename(store: Store, names: EndpointNames): Decision<null> {
   if (others.some((other) => foldName(other.name) === foldName(name))) throw nameTaken(name, store, endpoint.nodeId)
   const renamed = withNames(endpoint, names, name)
   if (renamed === endpoint) return NO_CHANGE
+  checkRelayChange(store, endpoint, renamed)
   const decision: Decision<null> = {
     compare: [
       { key: recordKey("endpoints", id), modRevision },

@@ -16,7 +16,7 @@ import { ruleRemoval, someRulesOn } from "../rules/rules.ts"
 import { serviceRemoval, someServicesOn } from "../services/services.ts"
 import { networkHasRoutes, networkHasRules, networkHasService, networkInUse, networkReserved } from "./errors.ts"
 import { recordKey } from "../../model/resources.ts"
-import { isRouteRelay } from "../../model/routing/routers.ts"
+import { isRouteRelay } from "../../model/endpoint-kind.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { Records } from "../draft.ts"
 

@@ -8,10 +8,11 @@ import type { ReceivedFrame } from "../../linux/packet-socket.ts"
 import { bareIp, parseIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { GUEST_DEVICE, GUEST_MARK, guestVethName, relayNamespace, tapTaken } from "../../model/guest.ts"
+import { isRelayPath } from "../../model/relay.ts"
 import { STANDBY_DEVICE, TUNNEL_DEVICE, TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import type { TunnelSenders } from "../../model/tunnel/senders.ts"
 import { type DeviceChange, newObservedPeer, type ObservedDevice } from "../../model/tunnel/wireguard.ts"
-import type { Diagnostics, GuestDriver, PacketSockets, TunnelDriver, WireguardDevice } from "../kernel.ts"
+import type { Diagnostics, GuestDriver, RelayDriver, PacketSockets, TunnelDriver, WireguardDevice } from "../kernel.ts"
 import type { FakeHost, FakeLink } from "./fake-host.ts"
 
 const EADDRINUSE = 98
@@ -97,6 +98,16 @@ function assign(link: FakeLink, wanted: Partial<FakeLink>): string[] {
   return isSame ? [] : [`link ${link.name}`]
 }
 
+export function fakeRelays(host: FakeHost): RelayDriver {
+  return {
+    remove(isMeant) {
+      const relays = [...host.namespaces.keys()].filter((ns) => isRelayPath(ns) && isMeant(ns))
+      for (const ns of relays) host.deleteNamespace(ns)
+      return relays.map((ns) => `namespace ${ns}`)
+    },
+  }
+}
+
 export function fakeGuests(host: FakeHost): GuestDriver {
   const { links } = host.namespaceAt(HOST_NAMESPACE)
   return {
@@ -124,10 +135,9 @@ export function fakeGuests(host: FakeHost): GuestDriver {
     },
     remove(isMeant) {
       const names = this.links(isMeant).map(({ name }) => name)
-      const relays = [...host.namespaces.keys()].filter((ns) => matches(ns, relayNamespace(""), isMeant))
       for (const name of names) host.deleteLink(HOST_NAMESPACE, name)
-      for (const ns of relays) host.deleteNamespace(ns)
-      return [...names.map((name) => `link ${name}`), ...relays.map((ns) => `namespace ${ns}`)]
+      const relays = fakeRelays(host).remove((ns) => matches(ns, relayNamespace(""), isMeant))
+      return [...names.map((name) => `link ${name}`), ...relays]
     },
   }
 }

@@ -26,7 +26,7 @@ import { isRow, type Operation, undoOperation } from "../../model/kernel/operati
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
 import { FakeBalancer, FakeFilter, FakeShortcut } from "./fake-tables.ts"
-import { fakeDiagnostics, fakeGuests, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
+import { fakeDiagnostics, fakeGuests, fakeRelays, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
 import { FakeRoutes } from "./fake-routes.ts"
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import type { FakeLink } from "./fake-host.ts"
@@ -48,6 +48,7 @@ const NO_RULES: FirewallState = { vxlan: null, egress: null }
 
 export class FakeKernel extends FakeObserver implements Kernel {
   readonly tunnel = fakeTunnel(this.host)
+  readonly relays = fakeRelays(this.host)
   readonly guests = fakeGuests(this.host)
   readonly balancer = new FakeBalancer(this.host)
   readonly filter = new FakeFilter(this.host)
@@ -317,7 +318,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   }
 
   purge(): string[] {
-    const ofDrivers = [...this.guests.remove(() => true), ...this.tunnel.remove()]
+    const ofDrivers = [...this.guests.remove(() => true), ...this.relays.remove(() => true), ...this.tunnel.remove()]
     const { namespaces, links, sysctls } = this.inventory()
     for (const { netns } of this.listHiddenNamespaces()) this.host.deleteNamespace(netns)
     for (const { name } of this.hostLinks()) this.host.deleteLink(HOST_NAMESPACE, name)

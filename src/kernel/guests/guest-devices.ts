@@ -9,15 +9,14 @@ import { OvlError } from "../../base/errors.ts"
 import { ETHERNET_MTU_BYTES } from "../../base/limits.ts"
 import { createTap } from "../../linux/interfaces.ts"
 import { closeAfter } from "../../linux/libc.ts"
-import { deleteNamespace, isNamespace, listNamespaces, openNamespace } from "../../linux/namespaces.ts"
-import { deviceSysctl, HOST_NAMESPACE, type LinkName, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
+import { isNamespace, openNamespace } from "../../linux/namespaces.ts"
+import { deviceSysctl, HOST_NAMESPACE, type LinkName } from "../../model/kernel/dataplane.ts"
 import {
   GUEST_DEVICE,
   GUEST_MARK,
   type GuestState,
   guestVethMac,
   guestVethName,
-  RELAY_PREFIX,
   relayNamespace,
   TAP_ALTNAME_PREFIX,
   tapTaken,
@@ -25,6 +24,7 @@ import {
 import { ingress, type Link, link, NetlinkSocket } from "../../netlink/index.ts"
 import type { IngressFilter } from "../../netlink/ingress.ts"
 import { deleteLinks } from "../apply/delete-links.ts"
+import { linuxRelays } from "../relays/relay-namespaces.ts"
 import { writeSysctl } from "../sysctl.ts"
 import { filtersFromGuest, filtersFromOverlay, redirectAll } from "./relay-filters.ts"
 import { type GuestObject, mssTable, routingObjects } from "./relay-routing.ts"
@@ -168,7 +168,6 @@ export function removeGuests(isMeant: IsMeant): string[] {
   const names = guestLinks(isMeant).map(({ name }) => name)
   const [refusal] = deleteLinks([{ socket, names }])
   if (refusal) throw refusal
-  const relays = listNamespaces(NETNS_DIRECTORY, (name) => matches(name, RELAY_PREFIX, isMeant))
-  for (const { path } of relays) deleteNamespace(path)
-  return [...names.map((name) => `link ${name}`), ...relays.map(({ path }) => `namespace ${path}`)]
+  const relays = linuxRelays.remove((ns) => matches(ns, relayNamespace(""), isMeant))
+  return [...names.map((name) => `link ${name}`), ...relays]
 }

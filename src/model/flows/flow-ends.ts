@@ -3,6 +3,7 @@ import { bareIp, type Family, familyOf } from "../addresses/ip.ts"
 import { aliasesOf } from "../aliases.ts"
 import type { Catalog } from "../catalog.ts"
 import { addressesOf } from "../endpoint.ts"
+import { relayOf } from "../endpoint-kind.ts"
 import { foldName } from "../name-rule.ts"
 import { allows, type Connection, type ConnectionEnd, type ResolvedRule, resolveRule } from "../rules/resolve.ts"
 import type { RuleSettings } from "../rules/settings.ts"
@@ -47,7 +48,7 @@ export class FlowEnds {
     for (const traits of [...removed, ...present]) this.#traits.set(`workload ${traits.workload}`, traits)
     for (const address of present.flatMap(addressesOf)) this.#owned.add(bareIp(address))
     for (const { vips } of catalog.servicesOf(networkId)) for (const vip of vips) this.#owned.add(vip)
-    const containers = present.filter(({ owner }) => owner && owner.program !== "tap")
+    const containers = present.filter((each) => each.owner && relayOf(each) === null)
     const keys = containers.flatMap(({ labels = {} }) => Object.keys(labels))
     this.#containerLabels = containers.length > 0 ? new Set(keys) : null
   }

@@ -5,6 +5,9 @@ import { problemSchema } from "../node.ts"
 /** Hexadecimal. Short enough that every listing and message has the whole id. */
 export const ROUTE_ID_CHARS = 16
 
+/** The name of a relay's endpoint. */
+export const RELAY_NAME_PATTERN = /^route-[0-9a-f]{8}$/
+
 /** The body of `POST /api/v1/routes`. It has either `via` or `nodes`. */
 export const routeSpecSchema = z.strictObject({
   network: z.string(),

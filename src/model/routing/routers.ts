@@ -1,16 +1,9 @@
 /** The endpoint that forwards for a route: the workload of `--via`, or the relay that a node keeps for `--node`. */
 import type { Catalog } from "../catalog.ts"
 import type { EndpointRecord } from "../endpoint.ts"
-import { isHost } from "../endpoint-kind.ts"
+import { isHost, isRouteRelay } from "../endpoint-kind.ts"
 import { selectEndpoints } from "../services/members.ts"
 import type { RouteRecord } from "./route.ts"
-
-/** `owner.program` of a relay's endpoint. */
-export const ROUTE_PROGRAM = "route"
-
-export function isRouteRelay({ owner }: Pick<EndpointRecord, "owner">): boolean {
-  return owner?.program === ROUTE_PROGRAM
-}
 
 /** Of several endpoints with the name, the oldest on a live node. The catalog must have those of the network. */
 export function routerOf(catalog: Catalog, route: RouteRecord): EndpointRecord | null {

@@ -2,11 +2,10 @@
 import { bareIp, familyOf } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import { addressesOf, type EndpointRecord } from "../endpoint.ts"
-import { isHost, kindOf } from "../endpoint-kind.ts"
+import { isHost, isRouteRelay, kindOf } from "../endpoint-kind.ts"
 import { selects } from "../services/members.ts"
 import { parseSelector, type Selector } from "../services/selector.ts"
 import type { RouteRecord } from "./route.ts"
-import { isRouteRelay } from "./routers.ts"
 import { DEFAULT_DESTINATION } from "./settings.ts"
 import { sortedRoutes } from "./view.ts"
 
