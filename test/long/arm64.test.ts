@@ -70,8 +70,9 @@ testUnless(NOT_ROOT)(
     const at = (name: string) => join(scratch.path, name)
     writeFileSync(at("init"), INIT, { mode: 0o755 })
     run(["env", "-C", scratch.path, "sh", "-ec", PACK], { env: { SYSTEM, DEB } })
+    // With -icount the clock advances by 1 ns for each instruction, so that no timeout of ovl depends on this machine's load.
     const machine =
-      "-M virt -cpu cortex-a72 -smp 1 -m 3072 -nic none -display none -monitor none -serial stdio -no-reboot"
+      "-M virt -cpu cortex-a72 -smp 1 -icount shift=0 -m 3072 -nic none -display none -monitor none -serial stdio -no-reboot"
     const boot = ["-kernel", at("kernel"), "-initrd", at("initramfs"), "-append", "console=ttyAMA0 quiet panic=-1"]
     const { stdout, stderr } = Bun.spawnSync([QEMU, ...machine.split(" "), ...boot], { timeout: TIMEOUT_MS - 60_000 })
     const output = `${stdout}${stderr}`
