@@ -70,6 +70,8 @@ describeAsRoot("over `ovl install` of the last release", () => {
       expect(daemonVersion(node)).toBe(version)
       expect(shell(node, `readlink ${LINKS}`)).toBe("/usr/bin/ovl\n/usr/bin/ovl")
       expectPodmanWorks(node)
+      // A running daemon would replace a supervisor that has failed.
+      shell(node, "systemctl stop ovl")
       await expectWorkloadRestarts(node)
 
       await rebootSystem(cluster, node)
