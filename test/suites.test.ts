@@ -32,7 +32,7 @@ test("every harness is among the proofs, and each name is used once", () => {
   const harnesses = [...read("Makefile").matchAll(/scripts\/([\w-]+)\.ts/g)]
     .map(([, name]) => name!)
     .filter((name) => /^import "\.\.\/test\//m.test(read(`scripts/${name}.ts`)))
-  expect(new Set(PROOFS.map(({ make }) => make[0]))).toEqual(new Set(harnesses))
+  expect(new Set(PROOFS.map(({ make }) => make[0]))).toEqual(new Set([...harnesses, "test"]))
   const names = [...SUITES, ...PROOFS].map(({ name }) => name)
   expect([...new Set(names)]).toEqual(names)
 })
