@@ -148,6 +148,14 @@ export const SUITES: readonly Suite[] = [
     files: ["test/long/rules/*"],
   },
   {
+    name: "edges",
+    about: "routes and WireGuard clients with containers, guests, reboots and failed nodes",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/edges/*"],
+    prepare: [CURRENT_PROGRAMS],
+  },
+  {
     name: "limits",
     about: "the stated limits on real daemons, while a client asks for names",
     level: "long",

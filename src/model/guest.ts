@@ -24,6 +24,8 @@ export interface GuestAddress {
   otherSubnets: readonly string[]
   /** The relay's default route is on its egress interface. */
   hasEgress: boolean
+  /** The relay has routes of the network for the guest. */
+  hasRoutes?: true
 }
 
 /** What DHCP and router advertisements tell a guest. */
@@ -63,8 +65,8 @@ export function guestAddresses({ ipv4, ipv6 }: GuestLease): GuestAddress[] {
 }
 
 /** The relay routes some of what the guest sends through the gateway back into the network. */
-export function isRoutedOnOverlay({ gateway, router, otherSubnets, hasEgress }: GuestAddress): boolean {
-  return (gateway !== null && otherSubnets.length > 0) || (router !== null && !hasEgress)
+export function isRoutedOnOverlay({ gateway, router, otherSubnets, hasEgress, hasRoutes }: GuestAddress): boolean {
+  return hasRoutes || (gateway !== null && otherSubnets.length > 0) || (router !== null && !hasEgress)
 }
 
 /** The host's end of the veth pair between a guest's tap device and its relay. */

@@ -57,8 +57,6 @@ export interface RouteSpec {
   metric?: number
   table?: number
   mtu?: number
-  /** Default: RTPROT_BOOT, as with `ip`. */
-  protocol?: number
 }
 
 export const MAIN_TABLE = RT_TABLE_MAIN
@@ -100,7 +98,7 @@ function put(target: RequestTarget, type: number, flags: number, spec: RouteSpec
   writer.u8(0)
   writer.u8(0)
   writer.u8(table < 256 ? table : 0)
-  writer.u8(deleting ? 0 : (spec.protocol ?? RTPROT_BOOT))
+  writer.u8(deleting ? 0 : RTPROT_BOOT)
   writer.u8(deleting ? RT_SCOPE_NOWHERE : natural)
   writer.u8(spec.type ? TYPES.indexOf(spec.type) : deleting ? 0 : RTN_UNICAST)
   writer.u32(0)

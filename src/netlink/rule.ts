@@ -20,13 +20,24 @@ const FRA_SRC = 2
 const FRA_IIFNAME = 3
 const FRA_PRIORITY = 6
 const FRA_FWMARK = 10
+const FRA_SUPPRESS_PREFIXLEN = 14
 const FRA_TABLE = 15
 const FRA_FWMASK = 16
+const FRA_PROTOCOL = 21
 const FRA_IP_PROTO = 22
 const FRA_SPORT_RANGE = 23
+const NO_SUPPRESSION = 0xffff_ffff
 const IPPROTO_UDP = 17
 /** Attributes that every rule has, or that do not restrict it: padding, suppression of results, the protocol. */
-const UNRESTRICTING: ReadonlySet<number> = new Set([FRA_SRC, FRA_PRIORITY, FRA_TABLE, 13, 14, 18, 21])
+const UNRESTRICTING: ReadonlySet<number> = new Set([
+  FRA_SRC,
+  FRA_PRIORITY,
+  FRA_TABLE,
+  13,
+  FRA_SUPPRESS_PREFIXLEN,
+  18,
+  FRA_PROTOCOL,
+])
 
 /** Packets with `mark` in the bits of `mask` use `table`; with `device`, only those that come in by it. */
 export interface MarkRule {
@@ -67,10 +78,18 @@ export interface SourceRule {
   priority: number
 }
 
-/** The default family is IPv4. */
-export type RuleSpec = (MarkRule | DestinationRule | SourceRule | PortRule | FamilyRule) & { family?: Family }
+interface RuleOptions {
+  /** Results with a prefix of at most this length are ignored. */
+  suppressPrefix?: number
+  /** Who has added it. Left out: 0, as with `ip`. */
+  protocol?: number
+}
 
-export interface Rule extends Omit<MarkRule, "device"> {
+/** The default family is IPv4. */
+export type RuleSpec = (MarkRule | DestinationRule | SourceRule | PortRule | FamilyRule) &
+  RuleOptions & { family?: Family }
+
+export interface Rule extends Omit<MarkRule, "device">, RuleOptions {
   /** The incoming interface; null: any. */
   device: string | null
   /** Source prefix; null: any. */
@@ -114,6 +133,8 @@ function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec)
     // `struct fib_rule_port_range`, in little-endian.
     writer.attributeU32(FRA_SPORT_RANGE, last * 0x1_0000 + first)
   }
+  if (spec.suppressPrefix !== undefined) writer.attributeU32(FRA_SUPPRESS_PREFIXLEN, spec.suppressPrefix)
+  if (spec.protocol !== undefined) writer.attributeU8(FRA_PROTOCOL, spec.protocol)
   writer.attributeU32(FRA_TABLE, table)
   target.end()
 }
@@ -158,6 +179,9 @@ function decode(message: ReceivedMessage): Rule | null {
     else if (attributes.type === FRA_FWMASK) rule.mask = attributes.u32()
     else if (attributes.type === FRA_SPORT_RANGE)
       rule.udpSourcePorts = [attributes.u32() & 0xffff, attributes.u32() >>> 16]
+    else if (attributes.type === FRA_PROTOCOL && attributes.u8() !== 0) rule.protocol = attributes.u8()
+    else if (attributes.type === FRA_SUPPRESS_PREFIXLEN && attributes.u32() !== NO_SUPPRESSION)
+      rule.suppressPrefix = attributes.u32()
     else if (attributes.type === FRA_TABLE) rule.table = attributes.u32()
   }
   rule.bySourceOnly &&= rule.source !== null

@@ -7,6 +7,7 @@ import { addressesOf, type EndpointRecord, isOfWorkload } from "../model/endpoin
 import type { GuestAddress, GuestState } from "../model/guest.ts"
 import type { NetworkRecord } from "../model/network.ts"
 import { hasDefaultRoute, isDefaultRoute } from "../model/routes.ts"
+import { routesOfMember } from "../model/routing/workload-routes.ts"
 import { networkBase } from "./desired-network.ts"
 
 /** Null if the endpoint's network or node is unknown. */
@@ -21,6 +22,8 @@ export function desiredGuest(
   const guest = attachmentOf(endpoint)
   if (!network || !node || !base || guest.kind !== "guest") return null
   const hasNames = hasNameServer(catalog, endpoint)
+  const routes = routesOfMember(catalog, endpoint).length > 0 && { hasRoutes: true as const }
+  const withRoutes = (address: GuestAddress | null) => address && { ...address, ...routes }
   return {
     endpointId: endpoint.id,
     networkNamespace: base.netns,
@@ -37,8 +40,8 @@ export function desiredGuest(
     allowSpoof: network.allowSpoof ?? false,
     multicast: network.multicast,
     searchDomains,
-    ipv4: addressOf(endpoint, network, 4, hasNames),
-    ipv6: addressOf(endpoint, network, 6, hasNames),
+    ipv4: withRoutes(addressOf(endpoint, network, 4, hasNames)),
+    ipv6: withRoutes(addressOf(endpoint, network, 6, hasNames)),
   }
 }
 

@@ -143,7 +143,7 @@ ip netns exec ovl-gw nft 'table ip out { chain nat { type nat hook postrouting p
     one.ovl("route add red --to 192.168.7.0/24 --via gw")
     two.ovl(`run --network red -- ping -c1 -W1 ${FAR}`)
     const { repairs } = one.status().kernel
-    one.exec("other", "ip route flush proto 111")
+    one.exec("other", "ip route flush table 4790")
     await until(() => one.try(`exec other ping -c1 -W1 ${FAR}`).status === 0, "the route is back")
     expect(one.status().kernel.repairs).toBe(repairs + 1)
   })
@@ -159,7 +159,7 @@ ip netns exec ovl-gw nft 'table ip out { chain nat { type nat hook postrouting p
 
   test("a namespace loses the routes with its endpoint, with a removal that its daemon has missed, and with down", async () => {
     two.machine.run("ip netns add mine")
-    const routes = () => two.machine.run("ip -n mine route show proto 111")
+    const routes = () => two.machine.sh("ip -n mine route show table all | grep 4790; ip -n mine rule | grep 111; true")
     const attach = () => two.ovl("attach --network red --netns mine --name mine")
     attach()
     expect(routes()).toContain(`192.168.7.0/24 via ${ROUTER}`)
@@ -171,7 +171,7 @@ ip netns exec ovl-gw nft 'table ip out { chain nat { type nat hook postrouting p
     await two.resume()
     await until(() => routes() === "", "the removed route is gone")
     one.ovl("route add red --to default --via gw --from mine")
-    expect(routes()).toContain("unreachable 128.0.0.0/1")
+    expect(routes()).toContain("unreachable default")
     two.ovl("down --all")
     expect(routes()).toBe("")
   })

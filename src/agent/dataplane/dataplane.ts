@@ -56,6 +56,7 @@ export class DataPlane {
   readonly #parts: Parts
   readonly egress: Parts["egress"]
   readonly presence: Parts["presence"]
+  readonly routing: Pick<Parts["routing"], "setStarting">
   readonly removals: Pick<Parts["removals"], "start" | "isBusy" | "isLarge" | "finish">
   readonly #watched = new WatchedNamespaces()
   /**
@@ -96,6 +97,7 @@ export class DataPlane {
     })
     this.egress = this.#parts.egress
     this.presence = this.#parts.presence
+    this.routing = this.#parts.routing
     this.removals = this.#parts.removals
   }
 

@@ -31,6 +31,9 @@ export class WorkloadRouting {
   /** By the id of each network with routes and local endpoints: its routes with their routers, as a text. */
   #routers = new Map<string, string>()
 
+  /** By endpoint: the namespace that a runtime is moving it to. */
+  #starting: ReadonlyMap<string, NamespacePath> = new Map()
+
   constructor(options: WorkloadRoutingOptions) {
     this.#o = options
   }
@@ -39,7 +42,7 @@ export class WorkloadRouting {
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     if (this.#isUnused) return
     const { catalog, nodeId, kernel } = this.#o
-    const { byNetwork, namespaces } = catalog.indexOfNode(nodeId)
+    const { byNetwork } = catalog.indexOfNode(nodeId)
     const changedNetworks = this.#followRouters()
     const concernsAll = snapshot || changes.some(({ type }) => type === "service")
     const endpoints = [
@@ -47,8 +50,7 @@ export class WorkloadRouting {
       ...changes.flatMap(({ type, value }) => (type === "endpoint" && value?.nodeId === nodeId ? value : [])),
     ]
     const hasRemoval = changes.some(({ type, value }) => type === "endpoint" && value === null)
-    const isShortened = (ns: NamespacePath) =>
-      !namespaces.has(ns) || this.#written.get(ns)?.addresses.length !== this.#addressCount(ns)
+    const isShortened = (ns: NamespacePath) => this.#written.get(ns)?.addresses.length !== this.#addressCount(ns)
     const shortened = hasRemoval || snapshot ? kernel.routes.namespaces().filter(isShortened) : []
     this.#write([...namespacesOf(endpoints), ...shortened], "changed")
   }
@@ -70,6 +72,13 @@ export class WorkloadRouting {
     const { catalog, nodeId, kernel } = this.#o
     this.#followRouters()
     this.#write(namespaces ?? [...catalog.indexOfNode(nodeId).namespaces, ...kernel.routes.namespaces()], "all")
+  }
+
+  /** Writes the routes of endpoints whose records do not have their namespace yet. Replaces those of the last call. */
+  setStarting(starting: ReadonlyMap<string, NamespacePath>): void {
+    const before = this.#starting
+    this.#starting = starting
+    this.check([...before.values(), ...starting.values()])
   }
 
   /** The routes that are down, of the networks that this node has endpoints on. */
@@ -114,7 +123,9 @@ export class WorkloadRouting {
   }
 
   #endpointsIn(ns: NamespacePath): EndpointRecord[] {
-    return [...this.#o.catalog.indexOfNode(this.#o.nodeId).byNamespace.get(ns)]
+    const { catalog, nodeId } = this.#o
+    const starting = [...this.#starting].flatMap(([id, path]) => (path === ns && catalog.endpoints.get(id)) || [])
+    return [...new Set([...catalog.indexOfNode(nodeId).byNamespace.get(ns), ...starting])]
   }
 
   #addressCount(ns: NamespacePath): number {
@@ -133,7 +144,8 @@ export class WorkloadRouting {
       const endpoints = this.#endpointsIn(ns)
       const state = workloadRoutes(catalog, endpoints, cachedRouter)
       // The path may lead to another namespace by now.
-      if (state && endpoints.some((each) => presence.hasNamespace(each))) wanted.set(ns, state)
+      if (state && endpoints.some((each) => this.#starting.has(each.id) || presence.hasNamespace(each)))
+        wanted.set(ns, state)
       else if (routed.has(ns) && !this.#o.isAdditiveOnly()) wanted.set(ns, null)
     }
     return wanted

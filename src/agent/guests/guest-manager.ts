@@ -117,6 +117,9 @@ export class GuestManager {
       this.#guests.delete(id)
       this.#removeInBackground(guest)
     }
+    // A guest's relay forwards to the network while a route is for it.
+    if (this.#guests.size > 0 && (snapshot || changes.some(({ type }) => type === "route")))
+      this.#check(this.#endpoints().filter((each) => this.#guests.has(each.id) && this.#isOutdated(each)))
   }
 
   #removeInBackground({ tap, listeners }: Guest): void {

@@ -38,6 +38,8 @@ export function routingObjects(socket: NetlinkSocket, state: GuestState, index: 
     .map(({ address }) => address)
   const forwarded = guestAddresses(state).filter((own) => own.hasEgress || isRoutedOnOverlay(own))
   const sourceChecks = state.ipv4 && isRoutedOnOverlay(state.ipv4) ? Object.entries(OWN_SOURCE) : []
+  // A route may cover the client of a published port.
+  if (state.ipv4?.hasRoutes && state.egressDevice) sourceChecks.push([`${state.egressDevice}.rp_filter`, "0"])
   return [
     firewall(state, routed),
     nftTable(state.networkNamespace, mssTable(mssRules(state.mtu))),

@@ -1,23 +1,23 @@
 /**
- * The routes of networks inside a workload's namespace. Each has an `unreachable` route beneath it, which belongs to no
- * interface and so outlasts the router and the link. ovl knows both by their protocol.
+ * The routes of networks inside a workload's namespace. They are in a table of their own: Docker refuses an interface
+ * whose subnet overlaps a route of the main table (checkRouteConflict in libnetwork/osl/interface_linux.go).
+ * Each has an `unreachable` route beneath it, which belongs to no interface and so outlasts the router and the link.
  */
 import { nullOnErrno } from "../../linux/errno.ts"
-import { NO_NAMESPACE } from "../../linux/namespaces.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
+import { isNamespace, NO_NAMESPACE } from "../../linux/namespaces.ts"
+import { ADDRESS_BITS, bareIp, parseSubnet } from "../../model/addresses/ip.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { WorkloadRoutes } from "../../model/routing/workload-routes.ts"
 import { addr, link, NetlinkSocket, route } from "../../netlink/index.ts"
 import type { RouteDriver } from "../kernel.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
-import { LAST_METRIC } from "../tunnel/containment.ts"
-import { applyReturnPath } from "./return-path.ts"
-import { OVL_PROTOCOL, applyRoutes } from "./route-table.ts"
+import { applyRoutes, applyRules, type OwnRule, ROUTES_TABLE } from "./by-difference.ts"
+import { applyReturnTable, type FoundState, returnPath } from "./return-path.ts"
 
-/** Behind a route that the workload has for the same prefix, also one of IPv6 with the default of 1,024. */
-const METRIC = 2_000
-/** Not LAST_METRIC: the route there for a secure network's subnet stays after a detach. */
-const UNREACHABLE_METRIC = LAST_METRIC - 1
+const METRIC = 100
+const UNREACHABLE_METRIC = 200
+/** After the rules of the return path, and ahead of those that VPN clients add before the main table's. */
+const FIRST_PRIORITY = 4_800
 
 export class LinuxRoutes implements RouteDriver {
   constructor(private readonly saved: SavedHostState) {}
@@ -26,14 +26,14 @@ export class LinuxRoutes implements RouteDriver {
     return this.saved.read().routedNamespaces
   }
 
-  set(wanted: ReadonlyMap<NamespacePath, WorkloadRoutes | null>, each: Parameters<RouteDriver["set"]>[1]): void {
+  set(...[wanted, each]: Parameters<RouteDriver["set"]>): void {
     const withRoutes = [...wanted].flatMap(([ns, state]) => (state ? ns : []))
     this.#save(new Set([...this.namespaces(), ...withRoutes]))
     const cleared = new Set<NamespacePath>()
     for (const [ns, state] of wanted)
       each(ns, () => {
         // The workload may end at any moment.
-        const changes = nullOnErrno(NO_NAMESPACE, () => applyIn(ns, state)) ?? []
+        const changes = (isNamespace(ns) && nullOnErrno(NO_NAMESPACE, () => applyIn(ns, state))) || []
         if (state === null) cleared.add(ns)
         return changes
       })
@@ -56,21 +56,37 @@ export class LinuxRoutes implements RouteDriver {
   }
 }
 
+/** A rule never leads to a table without its route. */
 function applyIn(ns: NamespacePath, state: WorkloadRoutes | null): string[] {
   using socket = NetlinkSocket.open({ namespace: ns })
-  const [links, addresses, installed] = [link.list(socket), addr.list(socket), route.list(socket, { table: "all" })]
-  const found = { links, addresses, routes: installed }
+  const found = { links: link.list(socket), addresses: addr.list(socket), routes: route.list(socket, { table: "all" }) }
+  const installed = found.routes.filter(({ table }) => table === ROUTES_TABLE)
+  const back = state && returnPath(found, state)
+  const rules = [...(back?.rules ?? []), ...(state?.routes ?? []).flatMap(({ dst }) => rulesFor(dst))]
+  const changes = applyReturnTable(ns, back?.contents ?? null)
+  const writeRules = () => changes.push(...applyRules(socket, rules))
+  return [...applyRoutes(socket, installed, state ? routesOf(found, state) : [], writeRules), ...changes]
+}
+
+function routesOf({ links, addresses }: FoundState, { routes }: WorkloadRoutes): route.RouteSpec[] {
   const indexOf = (own: string) => {
     const index = addresses.find(({ address }) => bareIp(address) === own)?.index
     return links.find((each) => each.index === index && each.up)?.index
   }
-  const wanted = (state?.routes ?? []).flatMap(({ dst, hop }): route.RouteSpec[] => {
+  return routes.flatMap(({ dst, hop }): route.RouteSpec[] => {
     const index = hop ? indexOf(hop.from) : undefined
     const unreachable = { dst, type: "unreachable", metric: UNREACHABLE_METRIC } as const
-    return index === undefined ? [unreachable] : [{ dst, via: hop!.via, index, metric: METRIC }, unreachable]
+    return hop && index !== undefined ? [{ dst, via: hop.via, index, metric: METRIC }, unreachable] : [unreachable]
   })
-  const own = installed.filter(({ table, protocol }) => table === route.MAIN_TABLE && protocol === OVL_PROTOCOL)
-  // The replies of published ports have their way whenever a route would take them.
-  if (state === null) return [...applyRoutes(socket, own, wanted), ...applyReturnPath(ns, socket, found, null)]
-  return [...applyReturnPath(ns, socket, found, state), ...applyRoutes(socket, own, wanted)]
+}
+
+/** The longest prefix of both tables wins, and of two equal ones the workload's own, unless that is a default route. */
+function rulesFor(dst: string): OwnRule[] {
+  const { family, prefix } = parseSubnet(dst)
+  const priority = FIRST_PRIORITY + 2 * (ADDRESS_BITS[family] - prefix)
+  const common = { family, ...(prefix > 0 && { dst }) }
+  return [
+    { ...common, priority, table: route.MAIN_TABLE, suppressPrefix: Math.max(prefix - 1, 0) },
+    { ...common, priority: priority + 1, table: ROUTES_TABLE },
+  ]
 }

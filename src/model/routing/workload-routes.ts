@@ -2,11 +2,11 @@
 import { bareIp, familyOf } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import { addressesOf, type EndpointRecord } from "../endpoint.ts"
-import { isHost, isRouteRelay, kindOf } from "../endpoint-kind.ts"
+import { isGuest, isHost, isRouteRelay, kindOf } from "../endpoint-kind.ts"
 import { selects } from "../services/members.ts"
 import { parseSelector, type Selector } from "../services/selector.ts"
 import type { RouteRecord } from "./route.ts"
-import { DEFAULT_DESTINATION } from "./settings.ts"
+import { destinationsOf } from "./settings.ts"
 import { sortedRoutes } from "./view.ts"
 
 export interface WorkloadRoute {
@@ -27,10 +27,10 @@ export interface WorkloadRoutes {
   addresses: string[]
   /** The ports that ovl publishes. Null if no connection comes in by a way out; a runtime may publish further ports. */
   published: PortRange[] | null
+  /** The namespace is a guest's relay, which forwards the packets. */
+  isGuest: boolean
 }
 
-/** They win over a default route of any metric, and leave it to the program that has set it. */
-const HALVES = ["0.0.0.0/1", "128.0.0.0/1", "::/1", "8000::/1"]
 const PRECEDENCE: readonly Selector["kind"][] = ["name", "label", "addresses", "any"]
 
 /** Whether the route is for this member. A router does not get its own, and hosts and relays get none. */
@@ -66,14 +66,14 @@ export function workloadRoutes(
     .flatMap((endpoint) => routesOfMember(catalog, endpoint).map((route) => ({ route, endpoint })))
   if (all.length === 0) return null
   const routes = new Map<string, WorkloadRoute>()
-  const isDefault = ({ route }: (typeof all)[number]) => Number(route.to === DEFAULT_DESTINATION)
-  for (const { route, endpoint } of all.sort((a, b) => isDefault(a) - isDefault(b)))
-    for (const dst of route.to === DEFAULT_DESTINATION ? HALVES : [route.to])
+  for (const { route, endpoint } of all)
+    for (const dst of destinationsOf(route))
       routes.getOrInsertComputed(dst, () => ({ dst, hop: hopOf(endpoint, routerOf(route), dst) }))
   return {
     routes: [...routes.values()],
     addresses: endpoints.flatMap(addressesOf).map(bareIp),
     published: publishedPorts(catalog, endpoints),
+    isGuest: endpoints.some(isGuest),
   }
 }
 

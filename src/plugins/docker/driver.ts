@@ -16,6 +16,7 @@ import { GWBRIDGE, type PluginContext, PROGRAM } from "./host.ts"
 import { ipamCalls } from "./ipam-driver.ts"
 import { endpointCalls, networkCalls } from "./network-driver.ts"
 import { NetworkMirror } from "./networks/network-mirror.ts"
+import { ContainerRoutes } from "./options/container-routes.ts"
 import { ContainerEgress } from "./options/container-egress.ts"
 import { ContainerOptions } from "./options/container-options.ts"
 import { CONSTANT_CALLS, type PluginCalls } from "./plugin-socket.ts"
@@ -34,6 +35,7 @@ export class DockerDriver {
   readonly #endpoints: ContainerEndpoints
   readonly #stopped: StoppedContainers
   readonly #egress: ContainerEgress
+  readonly #routes: ContainerRoutes
   readonly #options: ContainerOptions
   readonly #refusal: ApiRefusal
   readonly #timer = new Timer(systemClock, () => this.#tick())
@@ -56,13 +58,18 @@ export class DockerDriver {
     this.#endpoints = new ContainerEndpoints(context)
     this.#stopped = new StoppedContainers(context)
     this.#egress = new ContainerEgress(context)
+    this.#routes = new ContainerRoutes(context)
     this.#options = new ContainerOptions(context)
     this.#refusal = new ApiRefusal(context.log)
     this.calls = {
       ...CONSTANT_CALLS,
       ...ipamCalls(context, this.#mirror, this.#endpoints),
       ...networkCalls(this.#mirror),
-      ...endpointCalls(context, this.#mirror, this.#endpoints, { egress: this.#egress, options: this.#options }),
+      ...endpointCalls(context, this.#mirror, this.#endpoints, {
+        egress: this.#egress,
+        routes: this.#routes,
+        options: this.#options,
+      }),
     }
     this.#timer.repeat(UNSETTLED_INTERVAL_MS)
     this.#endpoints.resolvers.update({ running: true })
@@ -143,6 +150,7 @@ export class DockerDriver {
     this.#unsubscribe()
     this.#unsubscribeLabels()
     this.#egress.close()
+    this.#routes.close()
     this.#options.close()
     this.#endpoints.resolvers.close()
   }

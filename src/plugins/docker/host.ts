@@ -26,7 +26,7 @@ export interface PluginHost {
   tunnel?: NodeApi["tunnel"]
   dataplane: Pick<
     DataPlane,
-    "presence" | "egress" | "expectIpv6Egress" | "attachIpv6Egress" | "detachIpv6Egress" | "settled"
+    "presence" | "egress" | "routing" | "expectIpv6Egress" | "attachIpv6Egress" | "detachIpv6Egress" | "settled"
   >
   secureContainers: Pick<SecureContainers, "of" | "forget" | "isDamaged">
   kernel: Pick<

@@ -17,6 +17,7 @@ import type { PluginContext } from "./host.ts"
 import type { NewNetwork } from "./networks/network-adoption.ts"
 import type { NetworkMirror } from "./networks/network-mirror.ts"
 import type { ContainerEgress } from "./options/container-egress.ts"
+import type { ContainerRoutes } from "./options/container-routes.ts"
 import type { ContainerOptions } from "./options/container-options.ts"
 
 /** Route type of libnetwork: the destination is on the link. */
@@ -91,7 +92,7 @@ export function endpointCalls(
   { node, state, usable }: PluginContext,
   mirror: NetworkMirror,
   endpoints: ContainerEndpoints,
-  { egress, options }: { egress: ContainerEgress; options: ContainerOptions },
+  { egress, routes, options }: { egress: ContainerEgress; routes: ContainerRoutes; options: ContainerOptions },
 ): PluginCalls {
   return {
     "NetworkDriver.GetCapabilities": () => {
@@ -118,6 +119,7 @@ export function endpointCalls(
     "NetworkDriver.Join": async (params) => {
       const { EndpointID, SandboxKey } = joinSchema.parse(params)
       const endpoint = endpoints.join(EndpointID, SandboxKey)
+      routes.joined(endpoint.id, SandboxKey)
       await egress.joined(SandboxKey)
       void options.joined(EndpointID)
       const network = node.catalog.get("networks", endpoint.networkId)
@@ -129,6 +131,7 @@ export function endpointCalls(
     "NetworkDriver.EndpointOperInfo": async (params) => {
       const sandbox = state.bindings.get(endpointSchema.parse(params).EndpointID)?.sandbox
       if (sandbox) await egress.starting(sandbox)
+      routes.update()
       return { Value: {} }
     },
     // Docker calls it for the endpoint with the default route, which is only ovl's with `--router`.

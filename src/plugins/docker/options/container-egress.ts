@@ -17,8 +17,8 @@ import { hasIpv6Subnet } from "../../../overlay/egress-ipv6.ts"
 import { GWBRIDGE, type PluginContext } from "../host.ts"
 
 /** Docker configures the interface after Join, some ten milliseconds before the container's command starts. */
-const JOINING_POLL_MS = 5
-const JOINING_MAX_MS = 10_000
+export const JOINING_POLL_MS = 5
+export const JOINING_MAX_MS = 10_000
 /** Below the limit of a call of Docker. */
 const START_DELAY_MAX_MS = 8_000
 

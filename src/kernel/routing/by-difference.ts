@@ -1,0 +1,77 @@
+/** Brings ovl's routes and routing rules in a workload to the wanted ones. Each function returns a line for each change. */
+import { nullOnErrno } from "../../linux/errno.ts"
+import type { Family } from "../../model/addresses/ip.ts"
+import { type NetlinkSocket, route, rule } from "../../netlink/index.ts"
+
+export const ROUTES_TABLE = 4790
+/** `proto 111` marks ovl's rules. /etc/iproute2/rt_protos gives the number no name. */
+const OVL_PROTOCOL = 111
+/** The interface has gone, is down, or has lost its address or IPv6. Its next change is reported. */
+const LINK_UNUSABLE = ["ENETUNREACH", "EHOSTUNREACH", "ENETDOWN", "ENODEV", "EACCES"]
+/** A kernel without IPv6. */
+const NO_FAMILY = ["EOPNOTSUPP", "EAFNOSUPPORT"]
+
+export type OwnRule = rule.RuleSpec & { family: Family }
+
+/** A default route is written with its prefix, which tells its family. */
+function specOf({ family, dst, via, index, metric, type }: route.Route): route.RouteSpec {
+  const common = { dst: dst === "default" ? { 4: "0.0.0.0/0", 6: "::/0" }[family] : dst, metric }
+  return type === "unreachable" ? { ...common, type } : { ...common, via: via ?? undefined, index: index ?? undefined }
+}
+
+/** Adds routes, calls `between`, and deletes the others. A next hop is replaced in one step. */
+export function applyRoutes(
+  socket: NetlinkSocket,
+  installed: readonly route.Route[],
+  wanted: readonly route.RouteSpec[],
+  between: () => void,
+): string[] {
+  const placeOf = ({ dst, metric }: route.RouteSpec) => `${dst} ${metric}`
+  const surplus = new Map(installed.map(specOf).map((spec) => [placeOf(spec), spec]))
+  const changes: string[] = []
+  for (const spec of wanted) {
+    if (!Bun.deepEquals(surplus.get(placeOf(spec)), spec)) {
+      const write = () => route.replace(socket, { ...spec, table: ROUTES_TABLE })
+      if (nullOnErrno([...LINK_UNUSABLE, ...NO_FAMILY], write) === null) continue
+      changes.push(commandOf("replace", spec))
+    }
+    surplus.delete(placeOf(spec))
+  }
+  between()
+  for (const spec of surplus.values()) {
+    nullOnErrno(["ESRCH", "ENODEV"], () => route.del(socket, { ...spec, table: ROUTES_TABLE }))
+    changes.push(commandOf("del", spec))
+  }
+  return changes
+}
+
+function commandOf(verb: string, { dst, via, type }: route.RouteSpec): string {
+  return ["ip route", verb, type, dst, via && `via ${via}`, "table", ROUTES_TABLE].filter(Boolean).join(" ")
+}
+
+/** Adds in the given order, then deletes the last rule first. */
+export function applyRules(socket: NetlinkSocket, wanted: readonly OwnRule[]): string[] {
+  const installed = ([4, 6] as const).flatMap((family) => ownRules(socket, family))
+  const onlyIn = (all: readonly OwnRule[], others: readonly OwnRule[]) =>
+    all.filter((one) => !others.some((other) => Bun.deepEquals(one, other)))
+  const isDone = (change: typeof rule.add, harmless: string) => (each: OwnRule) =>
+    nullOnErrno([harmless, "EAFNOSUPPORT"], () => change(socket, { ...each, protocol: OVL_PROTOCOL })) !== null
+  const added = onlyIn(wanted, installed).filter(isDone(rule.add, "EEXIST"))
+  const deleted = onlyIn(installed, wanted).reverse().filter(isDone(rule.del, "ENOENT"))
+  return [
+    ...added.map(({ priority }) => `ip rule add priority ${priority}`),
+    ...deleted.map(({ priority }) => `ip rule del priority ${priority}`),
+  ]
+}
+
+function ownRules(socket: NetlinkSocket, family: Family): OwnRule[] {
+  const own = rule.list(socket, family).filter(({ protocol }) => protocol === OVL_PROTOCOL)
+  return own.map(({ table, priority, source, dst, mark, mask, udpSourcePorts, suppressPrefix }) => ({
+    ...{ family, table, priority },
+    ...(source && { source }),
+    ...(dst && { dst }),
+    ...(mask !== 0 && { mark, mask }),
+    ...(udpSourcePorts && { udpSourcePorts }),
+    ...(suppressPrefix !== undefined && { suppressPrefix }),
+  }))
+}
