@@ -17,6 +17,7 @@ const COUNTED = {
   endpoints: recordsPrefix("endpoints"),
   services: recordsPrefix("services"),
   rules: recordsPrefix("rules"),
+  routes: recordsPrefix("routes"),
   nodes: recordsPrefix("nodes"),
   tokens: recordsPrefix("tokens"),
   keys: KV_PREFIX,

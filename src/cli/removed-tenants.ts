@@ -1,5 +1,5 @@
 /** `tenant rm`: lists what ends with the tenants, and removes them. */
-import { asOvlError, type OvlError } from "../base/errors.ts"
+import { asOvlError, nullIfNotFound, type OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
 import { requireFeature } from "../model/features.ts"
 import { tenantKeysPrefix } from "../model/keys.ts"
@@ -39,13 +39,15 @@ async function preview(client: Client, reference: string, force: boolean): Promi
   const tenant = await client.get("tenants", reference)
   const { name } = tenant
   const own = client.of(name)
-  const [nodes, tokens, networks, endpoints, services, rules] = await Promise.all([
+  const [nodes, tokens, networks, endpoints, services, rules, routes] = await Promise.all([
     client.list("nodes"),
     client.list("tokens"),
     own.list("networks"),
     own.list("endpoints"),
     own.list("services"),
     own.list("rules"),
+    // An older daemon has none.
+    own.list("routes").catch(nullIfNotFound),
   ])
   const members = nodes.filter(({ state }) => state !== "left")
   const limited = members.filter(({ tenants }) => tenants?.includes(name))
@@ -61,6 +63,7 @@ async function preview(client: Client, reference: string, force: boolean): Promi
     ...endpoints.map((endpoint) => `endpoint ${localName(endpoint)} on ${endpoint.node}`),
     ...services.map((service) => `service ${service.name} on ${service.network}.${name}`),
     ...rules.map((rule) => `rule ${rule.id} on ${rule.network}.${name}`),
+    ...(routes ?? []).map((route) => `route ${route.id} on ${route.network}.${name}`),
   ]
 }
 

@@ -55,12 +55,13 @@ async function observedOrSavedCluster(
   return savedCluster(before.topology)
 }
 
-function savedCluster({ tenants, networks, rules, services, workloads, hosts }: Topology): ObservedCluster {
+function savedCluster({ tenants, networks, rules, routes, services, workloads, hosts }: Topology): ObservedCluster {
   return {
     tenants,
     networks: networks.map((network) => network.name),
     switches: networks,
     rules: rules?.map((rule) => ({ ...rule, id: "ID" })),
+    routes: routes?.map((route) => ({ ...route, id: "ID" })),
     services: services?.map(asObserved),
     endpoints: workloads.flatMap(({ name, tenant, networks: on, host }) =>
       on.map((network, at) => ({ name: endpointNameOf({ name, tenant }, network, at === 0), network, node: host })),

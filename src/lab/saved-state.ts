@@ -25,6 +25,8 @@ export const labStateSchema = z.strictObject({
   services: z.array(z.strictObject({ name: z.string() })).optional(),
   /** By `ruleName`; left out likewise. */
   rules: z.array(z.strictObject({ name: z.string() })).optional(),
+  /** By `routeName`; left out likewise. */
+  routes: z.array(z.strictObject({ name: z.string() })).optional(),
   /** Left out likewise. */
   tenants: z.array(z.strictObject({ name: z.string() })).optional(),
 })

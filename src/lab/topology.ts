@@ -3,6 +3,8 @@
  * `file/` produces it from a lab file and fills in all defaults.
  */
 import * as z from "zod"
+import { routeSpecSchema } from "../model/routing/route.ts"
+import { describeRoute } from "../model/routing/settings.ts"
 import { ruleRecordSchema } from "../model/rules/rule.ts"
 import { ruleKey } from "../model/rules/settings.ts"
 import { nameSchema, NAME_PATTERN } from "../model/names.ts"
@@ -117,6 +119,10 @@ export function routeWords({ dst, via, dev }: LabRoute): string[] {
 const labRuleSchema = ruleRecordSchema.pick({ from: true, to: true, ports: true }).extend({ network: nameSchema })
 export type LabRule = z.infer<typeof labRuleSchema>
 
+/** A route of a network, with the texts of `routeSettings`. */
+const networkRouteSchema = routeSpecSchema.extend({ network: nameSchema, from: z.string() })
+export type LabNetworkRoute = z.infer<typeof networkRouteSchema>
+
 const labTenantSchema = tenantRecordSchema.pick({ name: true, maxNetworks: true, maxEndpoints: true })
 export type LabTenant = z.infer<typeof labTenantSchema>
 
@@ -135,9 +141,10 @@ export const topologySchema = z.strictObject({
   /** All other faults of the file; left out if there are none. */
   faults: z.array(faultSchema).optional(),
   networks: z.array(networkSpecSchema),
-  /** This and the next two are left out if there are none. */
+  /** This and the next three are left out if there are none. */
   tenants: z.array(labTenantSchema).optional(),
   rules: z.array(labRuleSchema).optional(),
+  routes: z.array(networkRouteSchema).optional(),
   services: z.array(serviceSpecSchema).optional(),
   workloads: z.array(workloadSchema),
   expect: z.array(expectationSchema),
@@ -152,6 +159,17 @@ export function qualifiedName({ name, network }: Pick<ServiceSpec, "name" | "net
 /** Equal for equal rules. */
 export function ruleName(rule: LabRule): string {
   return ruleKey(rule.network, rule)
+}
+
+/** Equal for the routes of which a network has only one. */
+export function routeName(route: LabNetworkRoute): string {
+  return `${route.network} ${describeRoute(route)}`
+}
+
+/** The options of `route add` that name the router. */
+export function routerWords({ via, nodes = [], device }: LabNetworkRoute): string[] {
+  if (via !== undefined) return ["--via", via]
+  return [...[...new Set(nodes)].flatMap((node) => ["--node", node]), ...(device ? ["--device", device] : [])]
 }
 
 /** The host whose daemon creates the cluster (`ovl serve`). */

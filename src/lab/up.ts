@@ -20,7 +20,15 @@ import { LabPaths } from "./paths.ts"
 import { readCurrentState } from "./current-state.ts"
 import type { Progress, UpProgress } from "./progress.ts"
 import { type LabState, savedNetworks, savedNodes, savedWorkloads, mergeByName } from "./saved-state.ts"
-import { faultsOfFile, hostsWithLeader, type LabHost, qualifiedName, ruleName, type Topology } from "./topology.ts"
+import {
+  faultsOfFile,
+  hostsWithLeader,
+  type LabHost,
+  qualifiedName,
+  routeName,
+  ruleName,
+  type Topology,
+} from "./topology.ts"
 import { applySteps, removeHost } from "./underlay/apply.ts"
 import { observeUnderlay } from "./underlay/observe.ts"
 import { planUnderlay } from "./underlay/plan.ts"
@@ -114,12 +122,17 @@ function stateOf(topology: Topology, before: LabState | null): LabState {
     (topology.rules ?? []).map((each) => ({ name: ruleName(each) })),
     before?.rules ?? [],
   )
+  const routes = mergeByName(
+    (topology.routes ?? []).map((each) => ({ name: routeName(each) })),
+    before?.routes ?? [],
+  )
   const tenants = mergeByName(topology.tenants ?? [], before?.tenants ?? []).map(({ name }) => ({ name }))
   return {
     topology,
     ...(tenants.length > 0 && { tenants }),
     ...(services.length > 0 && { services }),
     ...(rules.length > 0 && { rules }),
+    ...(routes.length > 0 && { routes }),
     nodes: mergeByName(before?.nodes ?? [], savedNodes(topology)),
     networks: mergeByName(savedNetworks(topology), before?.networks ?? []),
     workloads: mergeByName(savedWorkloads(topology), before?.workloads ?? []),

@@ -251,6 +251,7 @@ export const RESOURCES = {
     event(id, route, nameOfNetwork): ResourceEvent {
       if (!route) return { type: "route_removed", message: `route ${id} removed`, fields: { id } }
       const fields = { network: nameOfNetwork(route.networkId), from: route.from, to: route.to, id }
+      if (route.updated) return { type: "route_updated", message: `route ${id} of ${fields.network} updated`, fields }
       return { type: "route_added", message: `route ${id} of ${fields.network} leads ${describeRoute(route)}`, fields }
     },
   }),

@@ -60,6 +60,8 @@ export const tenantViewSchema = tenantRecordSchema.extend({
   endpoints: z.int(),
   services: z.int(),
   rules: z.int(),
+  /** Left out by a daemon older than version 0.4. */
+  routes: z.int().optional(),
   /** Left out for `default`, and while no server of version 0.4 or later answers. */
   ...storedUsageSchema.partial().shape,
 })

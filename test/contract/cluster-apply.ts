@@ -13,7 +13,7 @@ import { endpointSpec, type Harness, networkSpec, outcome } from "./cluster-harn
 const WEB_TO_DB = { from: "web", to: "db", port: 5432 }
 const RED = { subnet: "10.1.0.0/24", closed: true, rules: [WEB_TO_DB], services: { web: { port: 80 } } }
 
-async function upgraded(harness: Harness, version = "0.3.0") {
+export async function upgraded(harness: Harness, version = "0.3.0") {
   const { cluster, local, store, node, otherNode } = harness
   for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version } })
   const apply = async (networks: ApplyRequest["networks"], more: ApplyRequest = {}) =>

@@ -10,6 +10,7 @@ import { endpointSpec, type Harness, networkSpec, outcome } from "./cluster-harn
 import { nodesContract } from "./cluster-nodes.ts"
 import { propertiesContract } from "./cluster-properties.ts"
 import { serversContract } from "./cluster-servers.ts"
+import { routesContract } from "./cluster-routes.ts"
 import { rulesContract } from "./cluster-rules.ts"
 import { servicesContract } from "./cluster-services.ts"
 import { takeoversContract } from "./cluster-takeovers.ts"
@@ -35,6 +36,7 @@ export function clusterContract(name: string, open: () => Promise<Harness>, { se
     servicesContract(() => h)
     applyContract(() => h)
     rulesContract(() => h)
+    routesContract(() => h)
     tenantsContract(() => h)
     if (servers) serversContract(() => h)
     propertiesContract(() => h)

@@ -11,7 +11,7 @@ import type { Store, Wait } from "../../store/store.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { hasMark, type Identity, setMark } from "./identity.ts"
 
-const NEWER_RESOURCES = ["services", "rules", "tenants"] as const
+const NEWER_RESOURCES = ["services", "rules", "routes", "tenants"] as const
 const WATCHED_KINDS = new Set(["network", "node", ...NEWER_RESOURCES.map((plural) => RESOURCES[plural].kind)])
 
 type Options = Pick<AgentContext, "dataDir" | "catalog" | "clock" | "log"> & {

@@ -1,8 +1,9 @@
-/** `/api/v1/apply` and `/api/v1/export`: the networks, rules and services of the cluster as one file. */
+/** `/api/v1/apply` and `/api/v1/export`: the networks, rules, routes and services of the cluster as one file. */
 import { OvlError } from "../../base/errors.ts"
 import { compareTexts } from "../../base/sort.ts"
 import { forEachInSlices, sortInSlices } from "../../linux/slices.ts"
 import type { Catalog } from "../../model/catalog.ts"
+import { serversKnow } from "../../model/features.ts"
 import {
   type ApplyRequest,
   applyRequestSchema,
@@ -28,7 +29,7 @@ export const applyRoutes: Route[] = [
     method: "POST",
     path: "/api/v1/apply",
     operationId: "applyFile",
-    summary: "Create and change the networks, rules and services of a file in one transaction",
+    summary: "Create and change the networks, rules, routes and services of a file in one transaction",
     requirement: "write",
     body: applyRequestSchema,
     bodyMaxBytes: APPLY_BODY_MAX_BYTES,
@@ -41,7 +42,9 @@ export const applyRoutes: Route[] = [
       requireFeatures(call.node.catalog, body)
       checkOwnHost(call, body)
       const earlier = new Map(call.node.catalog.records("services"))
-      const request = { ...body, tenant: call.node.catalog.tenant }
+      // An older leader refuses the field, and has no routes.
+      const isByTenant = call.caller.tenants !== null && serversKnow(call.node.catalog.nodes.values(), "network_routes")
+      const request = { ...body, tenant: call.node.catalog.tenant, ...(isByTenant && { isByTenant }) }
       const {
         changes,
         foreign,
@@ -67,7 +70,7 @@ export const applyRoutes: Route[] = [
     method: "GET",
     path: "/api/v1/export",
     operationId: "exportFile",
-    summary: "All networks with their rules and services, as a file for apply",
+    summary: "All networks with their rules, routes and services, as a file for apply",
     requirement: "read",
     answer: { status: 200, schema: clusterFileSchema },
     isCostly: true,

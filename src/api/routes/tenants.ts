@@ -25,7 +25,7 @@ import { settle } from "./settle.ts"
 
 const UNCONFIRMED_HINT =
   "the tenant is removed, but these nodes may still run its workloads, and a server among them may accept its tokens; see `ovl status` there"
-const NO_RECORDS = { networks: 0, endpoints: 0, services: 0, rules: 0 }
+const NO_RECORDS = { networks: 0, endpoints: 0, services: 0, rules: 0, routes: 0 }
 
 const { list, create, get, remove } = standardRoutes("tenants")
 
@@ -206,6 +206,7 @@ function countsByTenant(catalog: Catalog): Map<string, typeof NO_RECORDS> {
     own.endpoints += catalog.endpointCount(id)
     own.services += [...catalog.servicesOf(id)].length
     own.rules += [...catalog.rulesOf(id)].length
+    own.routes += [...catalog.routesOf(id)].length
   }
   return counts
 }

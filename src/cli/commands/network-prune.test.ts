@@ -21,6 +21,7 @@ function setUp() {
     ],
     "list services": async () => [{ name: "web", network: "served" }],
     "list rules": async () => [{ id: "1", network: "ruled" }],
+    "list routes": async () => [],
     "remove networks": async (id: string, options?: unknown) => {
       if (id === "id-busy") throw new OvlError("network_in_use", "it has endpoints now")
       removed.push([id, options])
@@ -98,11 +99,12 @@ test("nothing to remove: exit 0; an error does not stop the others", async () =>
     "list reservations": async () => [],
     "list services": async () => [],
     "list rules": async () => [],
+    "list routes": async () => [],
   }
   expect(await ovl(line("network prune"), { client: none })).toEqual({
     status: 0,
     stdout: "",
-    stderr: "nothing to remove: every network has endpoints, services, rules or stopped containers\n",
+    stderr: "nothing to remove: every network has endpoints, services, rules, routes or stopped containers\n",
   })
   const { client } = setUp()
   const removeNetwork = async (id: string) => {

@@ -103,6 +103,7 @@ export const tenantLs = listCommand(TENANTS, {
     { title: "ENDPOINTS", text: ({ endpoints, maxEndpoints }) => usage(endpoints, maxEndpoints) },
     { title: "SERVICES", text: ({ services, maxServices }) => usage(services, maxServices) },
     { title: "RULES", text: ({ rules }) => usage(rules) },
+    { title: "ROUTES", text: ({ routes }) => usage(routes) },
     { title: "KEYS", text: ({ keys }) => usage(keys) },
     { title: "KV BYTES", text: ({ kvBytes, maxKvBytes }) => usage(kvBytes, maxKvBytes, formatMemory) },
     { title: "SESSIONS", text: ({ sessions }) => usage(sessions) },

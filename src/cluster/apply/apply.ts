@@ -1,9 +1,9 @@
-/** Applies a file of networks, rules and services in one transaction. */
+/** Applies a file of networks, rules, routes and services in one transaction. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { sortedBy } from "../../base/sort.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { type ApplyRequest, checkNamed, checkSize, requireFeatures, type Unlisted } from "../../model/file/apply.ts"
+import { checkNamed, checkSize, requireFeatures, type Unlisted } from "../../model/file/apply.ts"
 import { FilePlan, type Step } from "../../model/file/plan.ts"
 import * as keys from "../../model/keys.ts"
 import { tenantOf } from "../../model/tenant.ts"
@@ -69,7 +69,11 @@ export async function applyFile(context: ClusterContext, request: Params<"applyF
 }
 
 /** In slices. Meanwhile the locks keep out other changes of this server, and the first comparisons those of another. */
-async function decide(context: ClusterContext, catalog: Catalog, request: ApplyRequest): Promise<Decision<Step[]>> {
+async function decide(
+  context: ClusterContext,
+  catalog: Catalog,
+  request: Params<"applyFile">,
+): Promise<Decision<Step[]>> {
   const { store } = context
   requireFeatures(catalog, request)
   const draft = new Draft(store)
@@ -77,7 +81,7 @@ async function decide(context: ClusterContext, catalog: Catalog, request: ApplyR
     key: keys.NETWORKS_CURSOR_KEY,
     modRevision: readVersioned(store, keys.NETWORKS_CURSOR_KEY).modRevision,
   }
-  const counts = (["rules", "services"] as const).map((plural) => changeCount(store, plural, 0).compare)
+  const counts = (["rules", "routes", "services"] as const).map((plural) => changeCount(store, plural, 0).compare)
   draft.add({ compare: [cursor, ...counts], operations: [] })
   const [steps, operations]: [Step[], Operation[]] = [[], []]
   await forEachInSlices(new FilePlan(catalog, request).steps(), (step) => steps.push(step))

@@ -4,8 +4,11 @@ import type { Catalog } from "../../model/catalog.ts"
 import { type FileChange, titleOf, type Unlisted } from "../../model/file/apply.ts"
 import type { ClusterFile } from "../../model/file/schema.ts"
 import { differenceText, settingTexts } from "../../model/file/differences.ts"
+import { entryOfRoute } from "../../model/file/entries.ts"
 import type { Step } from "../../model/file/plan.ts"
 import type { Problem } from "../../model/node.ts"
+import { describeRoute } from "../../model/routing/settings.ts"
+import { routeWarnings } from "../../model/routing/view.ts"
 import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
 import type { RuleRecord } from "../../model/rules/rule.ts"
 import { RulesByTarget } from "../../model/rules/rules-by-target.ts"
@@ -24,8 +27,9 @@ const SELECTOR_WARNINGS_MAX = 10
 export function changesOf(file: ClusterFile, step: Step): FileChange[] {
   const { action, kind, network, name, found, differences, isAdopted } = step
   const change = (action: FileChange["action"], details: string[]) => ({ action, kind, network, name, details })
-  const { rules, services = {}, ...settings } = file.networks?.[network] ?? {}
-  const entry = { network: settings, service: services[name], rule: {} }[kind]
+  const { rules, routes, services = {}, ...settings } = file.networks?.[network] ?? {}
+  const { to, from, ...router } = step.kind === "route" && step.wanted ? entryOfRoute(step.wanted) : {}
+  const entry = { network: settings, service: services[name], rule: {}, route: router }[kind]
   const details = action === "create" ? settingTexts(entry!) : differences.map(differenceText)
   if (isAdopted) {
     const adoption = change("update", [...details, `origin: ${found!.origin ?? "none"} -> ${file.name}`])
@@ -136,15 +140,23 @@ export function concernedBy(catalog: Catalog, steps: readonly Step[]) {
   }
 }
 
-/** About new networks and rules. A network without endpoints is usual here, and no reason to doubt a selector. */
+/** About new networks and rules, and new and changed routes. A network without endpoints is usual here, and no reason to doubt a selector. */
 export async function warningsOf(catalog: Catalog, steps: readonly Step[]): Promise<Problem[]> {
   const [general, selectors]: [Problem[], Problem[]] = [[], []]
   const withRules = new Set<string>()
   const visit = (step: Step) => {
     const network = catalog.findNetwork(step.network)
-    if (!network || (step.action !== "create" && step.action !== "replace")) return
-    if (step.kind === "network") general.push(...networkProblems(catalog, network), ...spoofWithoutMulticast(network))
+    if (!network || !["create", "replace", "update"].includes(step.action)) return
     const hasRoom = catalog.endpointCount(network.id) > 0 && selectors.length < SELECTOR_WARNINGS_MAX
+    if (step.kind === "route" && hasRoom) {
+      const route = [...catalog.routesOf(network.id)].find((each) => describeRoute(each) === step.name)
+      // A relay starts after this answer.
+      selectors.push(
+        ...(route ? routeWarnings(catalog, route) : []).filter(({ code }) => route!.via || code !== "route_down"),
+      )
+    }
+    if (step.action === "update") return
+    if (step.kind === "network") general.push(...networkProblems(catalog, network), ...spoofWithoutMulticast(network))
     if (step.kind !== "rule" || (withRules.has(network.id) && !hasRoom)) return
     for (const warning of ruleWarnings(catalog, newRule(network.id, step.wanted!, ""))) {
       if (warning.code !== "network_open" && hasRoom) selectors.push(warning)

@@ -17,6 +17,7 @@ import { decideRemoval } from "../networks/removal.ts"
 import { decideNetworkUpdate } from "../networks/update.ts"
 import { checkNetworkSpec } from "../networks/validate.ts"
 import { put, read, versionedRecord, writeRecord } from "../records.ts"
+import { decideRoute, newRoute, routeRemoval, routerChange } from "../routing/routes.ts"
 import { decideRule, newRule, ruleRemoval } from "../rules/rules.ts"
 import { decideService, decideServiceUpdate, newService, serviceRemoval } from "../services/services.ts"
 
@@ -48,6 +49,7 @@ export function* stagesOf(
       .map((step) => () => draft.add(naming(step, () => decide(step))))
   const vnis = new Set(steps.flatMap((step) => (step.kind === "network" && step.wanted?.vni) || []))
   yield* each("rule", ["remove", "replace"], ({ found }) => ruleRemoval(draft, [found!]))
+  yield* each("route", ["remove", "replace"], ({ found }) => routeRemoval(draft, [found!]))
   yield* serviceRemovals(draft, steps)
   yield* each("service", ["update"], release)
   yield* each("network", ["remove", "replace"], (step) => removeNetwork(draft, step))
@@ -77,6 +79,12 @@ export function* stagesOf(
   yield* each("rule", ["create", "replace"], ({ network, wanted }) =>
     decideRule(draft, context.catalog(), { ...newRule(idOf(network), wanted!, now), origin }),
   )
+  yield* each("route", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
+    const catalog = context.catalog()
+    const route = { ...newRoute(catalog, idOf(network), wanted!, now), origin }
+    if (action !== "update") return decideRoute(draft, catalog, route)
+    return routerChange(draft, catalog, { ...route, created: found!.created, updated: now })
+  })
   for (const { kind, found, isAdopted } of steps)
     if (isAdopted) yield () => draft.add(adoption(draft, `${kind}s`, found!.id, { origin, updated: now }))
 }
@@ -93,7 +101,7 @@ function* serviceRemovals(draft: Draft, steps: Step[]): Generator<() => void> {
 
 function adoption(
   draft: Draft,
-  plural: "networks" | "rules" | "services",
+  plural: `${Step["kind"]}s`,
   id: string,
   fields: { origin: string | undefined; updated: string },
 ): Transaction {

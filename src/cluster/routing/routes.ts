@@ -80,6 +80,13 @@ export function decideRoute(store: Records, catalog: Catalog, route: RouteRecord
   }
 }
 
+/** Overwrites the stored route with this id, so that no revision lacks it. Errors: those of `checkRoute`. */
+export function routerChange(store: Records, catalog: Catalog, route: RouteRecord): Changes {
+  checkRoute(catalog, readRecord(store, "networks", route.networkId)!, route)
+  const count = changeCount(store, "routes", 0)
+  return { compare: [count.compare], operations: [...writeRecord("routes", route), count.operation] }
+}
+
 /** Errors: route_invalid (usage), router_unsafe (conflict). */
 export function checkRoute(catalog: Catalog, network: NetworkRecord, route: RouteRecord): void {
   checkRouteOn(network, route)

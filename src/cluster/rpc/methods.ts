@@ -302,7 +302,11 @@ export const METHODS = {
   /** Needs the feature `rules`. The answer has the parameters of `awaitChange`. Errors: see `apply/apply.ts`. */
   applyFile: method({
     requires: "admin",
-    params: applyRequestSchema.extend({ tenant: tenantNameSchema.optional() }),
+    params: applyRequestSchema.extend({
+      tenant: tenantNameSchema.optional(),
+      /** The caller is no administrator. Needs the feature `network_routes` on the servers. */
+      isByTenant: z.boolean().optional(),
+    }),
     answer: applyViewSchema.extend({
       networkIds: z.array(id).nullable(),
       serviceIds: z.array(id),

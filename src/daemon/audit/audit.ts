@@ -149,7 +149,11 @@ function tenantsNamed(catalog: Catalog, params: unknown): string | undefined {
   if (tenants.size === 0) return undefined
   const named = [idsOf(params) ?? params].flat().flatMap((one) => {
     const id = typeof one === "string" ? one : field(one, "networkId") || field(one, "serviceId") || field(one, "id")
-    const record = catalog.endpoints.get(id) ?? catalog.records("services").get(id) ?? catalog.records("rules").get(id)
+    const record =
+      catalog.endpoints.get(id) ??
+      catalog.records("services").get(id) ??
+      catalog.records("rules").get(id) ??
+      catalog.records("routes").get(id)
     const network = catalog.networks.get(record?.networkId ?? id)
     return network?.tenant ?? tenants.get(foldName(field(one, "tenant")))?.name ?? []
   })

@@ -86,6 +86,8 @@ async function changeTenant(client: Client, step: ClusterStep): Promise<void> {
 async function changeInPlace(client: Client, step: ClusterStep): Promise<void> {
   if (step.do === "rule-add") await client.create("rules", step.rule)
   if (step.do === "rule-remove") await client.remove("rules", step.id)
+  if (step.do === "route-add") await client.create("routes", step.spec)
+  if (step.do === "route-remove") await client.remove("routes", step.id)
   if (step.do === "network-update") await client.updateNetwork(step.name, { closed: step.closed, flows: step.flows })
   if (step.do !== "service-update") return
   const { name, network, ...settings } = step.spec

@@ -1,4 +1,4 @@
-/** Reads networks, endpoints, rules, services and workloads from the daemons of a lab. */
+/** Reads networks, endpoints, rules, routes, services and workloads from the daemons of a lab. */
 import { vipsOf } from "../../model/services/settings.ts"
 import { nullIfNotFound } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
@@ -14,11 +14,12 @@ export type Clients = ReadonlyMap<string, Client>
 /** `server`: the node that is asked for networks and endpoints. */
 export async function observeCluster(clients: Clients, server: string): Promise<ObservedCluster> {
   const client = clients.get(server)!
-  const [tenants, networks, endpoints, rules, services, workloads] = await Promise.all([
+  const [tenants, networks, endpoints, rules, routes, services, workloads] = await Promise.all([
     client.list("tenants").catch(nullIfNotFound),
     listInLab(client, "networks"),
     listInLab(client, "endpoints"),
     listInLab(client, "rules"),
+    listInLab(client, "routes"),
     listInLab(client, "services"),
     Promise.all([...clients].map(async ([host, each]) => [host, await workloadsInLab(each)] as const)),
   ])
@@ -28,6 +29,7 @@ export async function observeCluster(clients: Clients, server: string): Promise<
     plainNetworks: networks.filter(({ secure }) => !secure).map((network) => network.name),
     switches: networks,
     rules,
+    routes,
     services: services.map((service) => ({ ...service, vips: vipsOf(service) })),
     endpoints: endpoints.map(({ name, tenant, network, node, ip, ip6 }) => {
       return {
@@ -47,13 +49,14 @@ export async function observeCluster(clients: Clients, server: string): Promise<
   }
 }
 
-type Listed = "networks" | "endpoints" | "rules" | "services"
+type Listed = "networks" | "endpoints" | "rules" | "routes" | "services"
 
 /** The view with the names of the lab for all that it refers to. A service has its name within its network. */
 const IN_LAB: { [P in Listed]: (view: ViewOf<P>) => ViewOf<P> } = {
   networks: (view) => ({ ...view, name: qualifiedName(view), endpoints: view.endpoints.map(IN_LAB.endpoints) }),
   endpoints: (view) => ({ ...view, name: qualifiedName(view), network: networkOf(view) }),
   rules: (view) => ({ ...view, network: networkOf(view) }),
+  routes: (view) => ({ ...view, network: networkOf(view) }),
   services: (view) => {
     const members = view.members.map((each) => ({ ...each, name: qualifiedName({ ...each, tenant: view.tenant }) }))
     return { ...view, network: networkOf(view), members }
@@ -64,7 +67,7 @@ function networkOf({ network, tenant }: { network: string; tenant?: string }): s
   return qualifiedName({ name: network, tenant })
 }
 
-/** Those of all tenants. The daemon may be of a release without rules and services. */
+/** Those of all tenants. The daemon may be of a release without rules, routes and services. */
 export async function listInLab<P extends Listed>(client: Client, plural: P): Promise<ViewOf<P>[]> {
   return ((await client.of(ALL_TENANTS).list(plural).catch(nullIfNotFound)) ?? []).map(IN_LAB[plural])
 }

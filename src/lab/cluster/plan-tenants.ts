@@ -28,7 +28,7 @@ export function nameChangingTenant(before: LabState, wanted: Topology): string |
   return changesIn(before) ?? changesIn(wanted)
 }
 
-/** For a step about a network, a rule, a service or a workload. */
+/** For a step about a network, a rule, a route, a service or a workload. */
 export function withTenantOf(step: ClusterStep, tenants: readonly { name: string }[]): ClusterStep {
   const object = "rule" in step ? step.rule : "spec" in step ? step.spec : "workload" in step ? step.workload : step
   const name = "network" in object ? object.network : "name" in object ? object.name : ""

@@ -16,6 +16,7 @@ import {
   type Topology,
 } from "../topology.ts"
 import { assignAddresses, type UsedAddresses, usedAddresses } from "./addresses.ts"
+import { type ObservedRoute, planRoutes } from "./plan-routes.ts"
 import { type ObservedRules, planRules } from "./plan-rules.ts"
 import { type ObservedService, planServices } from "./plan-services.ts"
 import { nameChangingTenant, planTenants, withTenantOf } from "./plan-tenants.ts"
@@ -30,6 +31,7 @@ export interface ObservedCluster extends ObservedRules {
   /** Those of `networks` that are not secure. */
   plainNetworks?: readonly string[]
   endpoints: readonly (WorkloadName & { network: string; node: string; addresses?: readonly string[] })[]
+  routes?: readonly ObservedRoute[]
   services?: readonly ObservedService[]
   /** Addresses that workloads of the lab have had, also those without an endpoint now. */
   remembered?: readonly UsedAddresses[]
@@ -115,7 +117,7 @@ function labDiffersError(lab: string, why: string, remedy?: string): OvlError {
 }
 
 /**
- * Steps for tenants, networks, rules, services and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
+ * Steps for tenants, networks, rules, routes, services and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
  * if a network that must be removed or replaced has endpoints that do not belong to the lab; name_taken (conflict) if
  * a new workload would replace a running one that was created by hand.
  */
@@ -143,6 +145,7 @@ export function planCluster(
     ...outdated.map((name): ClusterStep => ({ do: "network-remove", name })),
     ...networks.map((spec): ClusterStep => ({ do: "network-create", spec })),
     ...planRules(before, wanted, live, outdated),
+    ...planRoutes(before, wanted, live.routes ?? [], { outdated, leaving }),
     ...services.updates,
     ...runs.map((workload): ClusterStep => ({ do: "workload-run", workload })),
     // After the workloads, so that no service is given an address that the file has for one of them.
@@ -177,7 +180,10 @@ function refuseForeignEndpoints(
   const own = [...earlier, ...wanted.workloads].flatMap((workload) =>
     workload.networks.map((each, at) => endpointNameOf(workload, each, at === 0)),
   )
-  const foreign = live.endpoints.filter((each) => each.network === network && !own.includes(each.name))
+  const relays = (live.routes ?? []).flatMap(({ relay }) => relay ?? [])
+  const foreign = live.endpoints.filter(
+    (each) => each.network === network && !own.includes(each.name) && !relays.includes(ownName(each)),
+  )
   if (foreign.length === 0) return
   const verb = wanted.networks.some((each) => each.name === network) ? "changed" : "removed"
   const names = foreign.map((each) => each.name).join(", ")

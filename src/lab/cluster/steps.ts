@@ -10,11 +10,13 @@ import type { NetworkSpec } from "../../model/network.ts"
 import type { ServiceSpec } from "../../model/services/service.ts"
 import {
   type LabHost,
+  type LabNetworkRoute,
   type LabRoute,
   type LabRule,
   type LabTenant,
   type LabWorkload,
   qualifiedName,
+  routerWords,
   routeWords,
   type Topology,
 } from "../topology.ts"
@@ -38,6 +40,8 @@ type Action =
   | { do: "network-update"; name: string; closed: boolean; flows: boolean }
   | { do: "rule-add"; rule: LabRule }
   | { do: "rule-remove"; id: string }
+  | { do: "route-add"; spec: LabNetworkRoute }
+  | { do: "route-remove"; id: string }
   | { do: "service-create"; spec: ServiceSpec }
   | { do: "service-update"; spec: ServiceSpec }
   | { do: "service-remove"; name: string }
@@ -95,6 +99,7 @@ export function localized(step: ClusterStep): ClusterStep {
   }
   if ("rule" in step) return { ...step, rule: { ...step.rule, network: own(step.rule.network) } }
   if (step.do === "network-create") return { ...step, spec: { ...step.spec, name: own(step.spec.name) } }
+  if (step.do === "route-add") return { ...step, spec: { ...step.spec, network: own(step.spec.network) } }
   if ("spec" in step) return { ...step, spec: { ...step.spec, network: own(step.spec.network) } }
   return "name" in step ? { ...step, name: own(step.name) } : step
 }
@@ -132,7 +137,7 @@ export function renderClusterStep(topology: Topology, server: LabHost, planned: 
 }
 
 function objectWords(
-  step: Extract<ClusterStep, { do: `${"tenant" | "network" | "service"}-${string}` | "rule-remove" }>,
+  step: Extract<ClusterStep, { do: `${"tenant" | "network" | "route" | "service"}-${string}` | "rule-remove" }>,
 ): string[] {
   switch (step.do) {
     case "tenant-create":
@@ -154,6 +159,20 @@ function objectWords(
       return ["network", "rm", step.name]
     case "rule-remove":
       return ["rule", "rm", step.id]
+    case "route-add": {
+      const { network, to, from } = step.spec
+      return [
+        "route",
+        "add",
+        network,
+        "--to",
+        to,
+        ...routerWords(step.spec),
+        ...(from === "any" ? [] : ["--from", from]),
+      ]
+    }
+    case "route-remove":
+      return ["route", "rm", step.id]
     case "service-create":
       return ["service", "create", step.spec.name, "--network", step.spec.network, ...serviceWords(step.spec)]
     case "service-update": {

@@ -104,7 +104,7 @@ function section(title: string, lines: readonly string[]): string[] {
   return lines.length === 0 ? [] : [`# ${title}`, ...lines]
 }
 
-function noticesOf({ name, sites, services, networks }: Topology, changes: number, isRoot: boolean): string[] {
+function noticesOf({ name, sites, routes, services, networks }: Topology, changes: number, isRoot: boolean): string[] {
   if (changes === 0) return [`lab ${name} matches its file: nothing to do`]
   const notices = sites
     ? ["the work of the daemons is not shown: with sites it depends on the paths that they find"]
@@ -113,6 +113,7 @@ function noticesOf({ name, sites, services, networks }: Topology, changes: numbe
     notices.push("the daemons' rules and rows for services are not shown: they follow the members' health")
   if (networks.some(({ closed, flows }) => closed || flows) && !sites)
     notices.push("the daemons' tables for rules and flows are not shown")
+  if (routes && !sites) notices.push("the daemons' work for the routes of networks is not shown")
   if (!isRoot && existsSync(LAB_RUN_ROOT))
     notices.push("existing labs are visible to root only: this is the plan for a new lab")
   return notices

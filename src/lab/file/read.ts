@@ -72,7 +72,7 @@ function resolve(
   const published = Object.entries(file.workloads ?? {}).flatMap(([owner, { ports = [] }]) =>
     ports.flatMap((text) => tryOr([], () => ({ owner, mapping: parsePortMapping(text) }))),
   )
-  const { networks, rules, services } = resolveNetworks(file, report, published)
+  const { networks, rules, routes, services } = resolveNetworks(file, report, published)
   const tenants = resolveTenants(file, report)
   if (underlay === null) return null
   const defined = {
@@ -80,9 +80,11 @@ function resolve(
     networks,
     ...(tenants.length > 0 && { tenants }),
     ...(rules.length > 0 && { rules }),
+    ...(routes.length > 0 && { routes }),
     ...(services.length > 0 && { services }),
   }
   const members = { ...defined, workloads: resolveWorkloads(file, defined, report, names, before, foreign) }
+  checkRouteNodes(file, underlay.hosts, report)
   return {
     name: file.name,
     description: file.description ?? "",
@@ -91,6 +93,14 @@ function resolve(
     ...resolveFaults(file, members, report),
     expect: resolveExpectations(file, members, report),
   }
+}
+
+function checkRouteNodes({ networks = {} }: LabFile, hosts: Topology["hosts"], report: MistakeReport): void {
+  const names = hosts.map(({ name }) => name)
+  for (const [network, { routes = [] }] of Object.entries(networks))
+    for (const [at, { node = [] }] of routes.entries())
+      for (const name of [node].flat())
+        checkKnown(["networks", network, "routes", at, "node"], name, "node", names, report)
 }
 
 function resolveTenants({ tenants = {} }: LabFile, report: MistakeReport): LabTenant[] {
@@ -103,7 +113,7 @@ function resolveTenants({ tenants = {} }: LabFile, report: MistakeReport): LabTe
   })
 }
 
-type Members = Pick<Topology, "hosts" | "sites" | "outside" | "networks" | "services" | "workloads">
+type Members = Pick<Topology, "hosts" | "sites" | "outside" | "networks" | "routes" | "services" | "workloads">
 
 /** Parses the expectations of a lab file and checks the names in them. */
 function resolveExpectations(file: LabFile, members: Members, report: MistakeReport): Expectation[] {
@@ -167,13 +177,13 @@ function checkTarget(
   path: Path,
   to: string,
   holds: boolean,
-  { hosts, sites = [], outside, workloads, services = [] }: Members,
+  { hosts, sites = [], outside, workloads, routes, services = [] }: Members,
   sources: readonly string[],
   report: MistakeReport,
 ): void {
   const names = [...new Set([...sources, ...services.map(({ name }) => name)])]
   if (parseIp(to) === null) return checkKnown(path, to, "workload, node or address", names, report)
-  if (workloads.some((workload) => workload.networks.length > 1 || runsPrograms(workload))) return
+  if (routes || workloads.some((workload) => workload.networks.length > 1 || runsPrograms(workload))) return
   const outer = hosts.flatMap(({ publicAddress }) => publicAddress ?? [])
   const own = [...[...hosts, ...sites].map(({ address }) => address), ...outer, outside.address, outside.underlay]
   const known = [...own.map(bareIp), ...workloads.flatMap(({ address, address6 }) => [address, address6])]

@@ -1,6 +1,7 @@
 /** Reads how a workload has configured its network namespace. */
 import { existsSync, readFileSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
+import { ROUTES_TABLE } from "../../kernel/routing/by-difference.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
 import { IFA_F_DADFAILED, IFA_F_TENTATIVE } from "../../netlink/constants.ts"
 import { addr, type Link, link, NetlinkSocket, type Route, route } from "../../netlink/index.ts"
@@ -16,6 +17,8 @@ export interface Inside {
   links: (Link & { addresses: string[] })[]
   /** Of the main table. */
   routes: Route[]
+  /** Of the table that has the routes of its networks. */
+  networkRoutes: Route[]
 }
 
 export function readInside(netns: string): Inside {
@@ -25,7 +28,7 @@ export function readInside(netns: string): Inside {
     const own = addresses.filter(({ index }) => index === each.index)
     return { ...each, addresses: own.map(({ address, prefixLength }) => `${address}/${prefixLength}`) }
   })
-  return { links, routes: route.list(socket) }
+  return { links, routes: route.list(socket), networkRoutes: route.list(socket, { table: ROUTES_TABLE }) }
 }
 
 /** Whether the namespace has chains of nf_tables, or tables of iptables-legacy. */

@@ -1,4 +1,5 @@
 /** The lab that is verified: nodes, networks and workloads from the API, with the path of each network namespace. */
+import type { RouteView } from "../../model/routing/route.ts"
 import type { RuleView } from "../../model/rules/rule.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
@@ -61,6 +62,7 @@ export interface VerifiedHost {
   /** Endpoints of all nodes, as this node's API lists them. */
   endpoints: EndpointView[]
   rules: RuleView[]
+  routes: RouteView[]
   services: ServiceView[]
   /** Translates a path inside the host to one for this process. */
   pathInside(path: string): string
@@ -129,7 +131,7 @@ function incomplete(why: string): OvlError {
   return new OvlError("lab_incomplete", `the lab is incomplete: ${why}`, { hint: "repair it with `ovl lab up`" })
 }
 
-type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints" | "rules" | "services">
+type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints" | "rules" | "routes" | "services">
 
 /**
  * Reads each node's view. A node that cannot reach a leader cannot list cluster objects, so those are taken from
@@ -166,13 +168,14 @@ async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedH
 }
 
 async function listClusterObjects(client: Client): Promise<ClusterObjects> {
-  const [networks, endpoints, rules, services] = await Promise.all([
+  const [networks, endpoints, rules, routes, services] = await Promise.all([
     listInLab(client, "networks"),
     listInLab(client, "endpoints"),
     listInLab(client, "rules"),
+    listInLab(client, "routes"),
     listInLab(client, "services"),
   ])
-  return { networks, endpoints, rules, services }
+  return { networks, endpoints, rules, routes, services }
 }
 
 /** Derives `local` of each network for `host` from its endpoints. */
@@ -273,5 +276,6 @@ export function isRouted({ inside, egress }: VerifiedWorkload, address: string):
   const gateway = ip.family === 4 ? egress?.gateway : egress?.gateway6
   const covers = (dst: string) => dst === "default" || subnetContains(subnetOfInterface(dst), ip)
   const isByRouter = ({ via, paths }: Route) => paths.length > 0 || (via !== null && via !== gateway)
-  return inside.routes.some((route) => route.family === ip.family && isByRouter(route) && covers(route.dst))
+  const routes = [...inside.routes, ...inside.networkRoutes]
+  return routes.some((route) => route.family === ip.family && isByRouter(route) && covers(route.dst))
 }

@@ -14,6 +14,7 @@ import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
 import { checkPairs } from "./checks/pairs.ts"
 import { loadSettledContext, pathChecks } from "./checks/paths.ts"
+import { routeChecks } from "./checks/routes.ts"
 import { checkRules } from "./checks/rules.ts"
 import { checkServices } from "./checks/services.ts"
 import { recordChecks } from "./checks/store.ts"
@@ -54,7 +55,9 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
     // First and alone, so that the recording has no traffic of other checks.
     const wire = await run("reachability and VXLAN", () => runChecks([...pathChecks(context), ...wireChecks(context)]))
     const kernel = await run("isolation, kernel state and egress", () =>
-      runChecks([isolationChecks, workloadChecks, kernelChecks, egressChecks].flatMap((checks) => checks(context))),
+      runChecks(
+        [isolationChecks, workloadChecks, kernelChecks, routeChecks, egressChecks].flatMap((checks) => checks(context)),
+      ),
     )
     const records = await run("health and store", () => runChecks(recordChecks(context)))
     const services = topology.services ? await run("services", () => checkServices(context)) : []

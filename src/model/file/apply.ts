@@ -7,13 +7,13 @@ import { featureOfOptions } from "../services/settings.ts"
 import { type ClusterFile, clusterFileSchema } from "./schema.ts"
 
 export const FILE_NETWORKS_MAX = 256
-/** Rules and services of all networks together. */
+/** Rules, routes and services of all networks together. */
 export const FILE_PARTS_MAX = 1_024
 
 /** The body of `POST /api/v1/apply`. Without `name`, what it creates has no origin and nothing is its own. */
 export const applyRequestSchema = clusterFileSchema.extend({
   prune: z.boolean().optional(),
-  /** The file's networks, and the rules and services on them, get its origin. */
+  /** The file's networks, and the rules, routes and services on them, get its origin. */
   adopt: z.boolean().optional(),
   dryRun: z.boolean().optional(),
 })
@@ -22,16 +22,16 @@ export type ApplyRequest = z.infer<typeof applyRequestSchema>
 const fileChangeSchema = z.object({
   /** `keep`: the file has created it and no longer has it, and it stays for lack of `prune`. */
   action: z.enum(["create", "update", "replace", "remove", "keep"]),
-  kind: z.enum(["network", "rule", "service"]),
+  kind: z.enum(["network", "rule", "route", "service"]),
   network: z.string(),
-  /** Of a rule: `web to db on 5432/tcp`. */
+  /** Of a rule: `web to db on 5432/tcp`. Of a route: `to default from app`. */
   name: z.string(),
   /** The settings of a new object, or those that change. */
   details: z.array(z.string()),
 })
 export type FileChange = z.infer<typeof fileChangeSchema>
 
-/** A rule or service that is in force on a network of the file, and that the file neither has nor may remove. */
+/** A rule, route or service that is in force on a network of the file, and that the file neither has nor may remove. */
 const unlistedSchema = fileChangeSchema.pick({ kind: true, network: true, name: true }).extend({
   origin: z.string().optional(),
   fromLabels: z.literal(true).optional(),
@@ -53,12 +53,13 @@ export type ApplyView = z.infer<typeof applyViewSchema>
 export function checkSize({ networks = {} }: ClusterFile): void {
   const entries = Object.values(networks)
   const parts = entries.reduce(
-    (sum, { rules = [], services = {} }) => sum + rules.length + Object.keys(services).length,
+    (sum, { rules = [], routes = [], services = {} }) =>
+      sum + rules.length + routes.length + Object.keys(services).length,
     0,
   )
   if (entries.length <= FILE_NETWORKS_MAX && parts <= FILE_PARTS_MAX) return
-  const limit = `${FILE_NETWORKS_MAX} networks with ${FILE_PARTS_MAX} rules and services in all`
-  const why = `the file has ${entries.length} networks with ${parts} rules and services; the limit of one apply is ${limit}`
+  const limit = `${FILE_NETWORKS_MAX} networks with ${FILE_PARTS_MAX} rules, routes and services in all`
+  const why = `the file has ${entries.length} networks with ${parts} rules, routes and services; the limit of one apply is ${limit}`
   throw new OvlError("apply_too_large", why, { hint: "split it into files with different names" })
 }
 
@@ -80,6 +81,7 @@ export function requireFeatures(
 ): void {
   requireFeature(catalog, "rules", "apply")
   if (adopt) requireFeature(catalog, "adoption", "apply --adopt")
+  if (Object.values(networks).some(({ routes }) => routes?.length)) requireFeature(catalog, "network_routes", "a route")
   for (const entry of Object.values(networks).flatMap(({ services = {} }) => Object.values(services))) {
     const use = featureOfOptions({ ...entry, checkHost: entry["check-host"], checkPort: entry["check-port"] })
     if (use) requireFeature(catalog, use.feature, use.what)

@@ -62,6 +62,8 @@ test("a file at the limit is read, and one more network or rule is refused", () 
     return fileText({ networks: { ...Object.fromEntries(entries), n0: first } })
   }
   expect(Object.keys(read(fileOf(256, 1_024)).networks!)).toHaveLength(256)
-  expect(() => read(fileOf(257, 0))).toThrow("the limit of one apply is 256 networks with 1024 rules and services")
-  expect(() => read(fileOf(1, 1_025))).toThrow("1025 rules and services")
+  expect(() => read(fileOf(257, 0))).toThrow(
+    "the limit of one apply is 256 networks with 1024 rules, routes and services",
+  )
+  expect(() => read(fileOf(1, 1_025))).toThrow("1025 rules, routes and services")
 })

@@ -26,7 +26,7 @@ export function readClusterFile(path: string, text: string): ClusterFile {
   })
 }
 
-/** YAML with one line for each rule, and for each list of values. */
+/** YAML with one line for each rule and route, and for each list of values. */
 export function fileText(file: ClusterFile): string {
   const document = new Document(file, { aliasDuplicateObjects: false })
   visit(document, {

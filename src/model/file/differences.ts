@@ -1,11 +1,15 @@
 /** Compares a request with a record, in the keys of the file. What the cluster has chosen for a record is no difference. */
+import { tryOr } from "../../base/errors.ts"
 import { familyOf } from "../addresses/ip.ts"
-import { validateSubnets, withDefaultSubnet } from "../addresses/network-subnets.ts"
+import { NONE, validateSubnets, withDefaultSubnet } from "../addresses/network-subnets.ts"
+import type { Catalog } from "../catalog.ts"
 import { networkSettings } from "../network-settings.ts"
 import type { NetworkRecord, NetworkSpec } from "../network.ts"
+import type { RouteRecord } from "../routing/route.ts"
+import type { RouteSettings } from "../routing/settings.ts"
 import type { ServiceSpec } from "../services/service.ts"
 import { newSettings, type ServiceSettings, vipsOf } from "../services/settings.ts"
-import { entryOfNetwork, entryOfService } from "./entries.ts"
+import { entryOfNetwork, entryOfRoute, entryOfService } from "./entries.ts"
 
 export interface Difference {
   key: string
@@ -33,6 +37,21 @@ export function serviceDifferences(
   const chosen = found.vips.filter((vip) => !requested.some((each) => familyOf(each) === familyOf(vip)))
   const vips = [...requested, ...chosen].sort((a, b) => familyOf(a) - familyOf(b))
   return differences(entryOfService(found), entryOfService({ ...newSettings(spec.name, spec), vips }))
+}
+
+/** A node that has joined again under its name is another node, so the former one is shown by its id. */
+export function routeDifferences(catalog: Catalog, wanted: RouteSettings, found: RouteRecord): Difference[] {
+  const nodeOf = (reference: string) => tryOr(null, () => catalog.get("nodes", reference))
+  const present = found.nodeIds?.map((id) => {
+    const name = catalog.nameOf("nodes", id)
+    return nodeOf(name)?.id === id ? name : id
+  })
+  const nodes = [...new Set(wanted.nodes?.map((reference) => nodeOf(reference)?.name ?? reference))]
+  return differences(entryOfRoute({ ...found, nodes: present }), entryOfRoute({ ...wanted, nodes })).map((each) => ({
+    key: each.key,
+    found: each.found ?? NONE,
+    wanted: each.wanted ?? NONE,
+  }))
 }
 
 function differences(found: Record<string, unknown>, wanted: Record<string, unknown>): Difference[] {

@@ -5,6 +5,7 @@ import { NONE, subnetRequest } from "../addresses/network-subnets.ts"
 import type { Catalog } from "../catalog.ts"
 import { gatewaysOf, isWire, type NetworkRecord, type NetworkSpec } from "../network.ts"
 import { formatHostPorts, type PortMapping } from "../port-mapping-text.ts"
+import { describeRoute, type RouteSettings, routeSettings } from "../routing/settings.ts"
 import { describeRule, type RuleSettings, ruleSettings } from "../rules/settings.ts"
 import { formatSelector, parseSelector } from "../services/selector.ts"
 import type { RuleRecord } from "../rules/rule.ts"
@@ -16,7 +17,7 @@ import {
   serviceInvalid,
   type ServiceSettings,
 } from "../services/settings.ts"
-import type { NetworkEntry, RuleEntry, ServiceEntry } from "./schema.ts"
+import type { NetworkEntry, RouteEntry, RuleEntry, ServiceEntry } from "./schema.ts"
 
 /** Keys that the entry does not have are left out: labs compare requests as JSON. Errors: those of `subnetRequest`. */
 export function networkOfEntry(name: string, entry: NetworkEntry): NetworkSpec {
@@ -42,6 +43,11 @@ export function networkOfEntry(name: string, entry: NetworkEntry): NetworkSpec {
 /** Errors: those of `ruleSettings`. */
 export function ruleOfEntry({ from, to, port = [] }: RuleEntry): RuleSettings {
   return ruleSettings({ from, to, ports: [port].flat() })
+}
+
+/** Errors: those of `routeSettings`. */
+export function routeOfEntry({ node = [], ...entry }: RouteEntry): RouteSettings {
+  return routeSettings({ ...entry, nodes: [node].flat() })
 }
 
 /**
@@ -70,23 +76,33 @@ export function serviceOfEntry(name: string, network: string, entry: ServiceEntr
   return { name, network, ...settings, ports, check: checkText(settings), publish, ...addresses }
 }
 
-type NetworkWithParts = { network: NetworkRecord; rules: RuleRecord[]; services: ServiceRecord[] }
+interface NetworkWithParts {
+  network: NetworkRecord
+  rules: RuleRecord[]
+  routes: RouteSettings[]
+  services: ServiceRecord[]
+}
 
 /** What a file has of the catalog, at this revision. Services from labels are left out: their members define them. */
 export function exportedNetworks(catalog: Catalog): NetworkWithParts[] {
   return Array.from(catalog.networks.values(), (network) => ({
     network,
     rules: [...catalog.rulesOf(network.id)],
+    routes: Array.from(catalog.routesOf(network.id), (route) => ({
+      ...route,
+      nodes: route.nodeIds?.map((id) => catalog.nameOf("nodes", id)),
+    })),
     services: [...catalog.servicesOf(network.id)].filter(({ fromLabels }) => !fromLabels),
   }))
 }
 
 /** Puts the entries into `file`, and yields after each, so that a caller can pause. The same objects give the same file. */
 export function* fillFile(file: Map<string, NetworkEntry>, networks: readonly NetworkWithParts[]): Generator<void> {
-  for (const { network, rules, services } of networks) {
+  for (const { network, rules, routes, services } of networks) {
     const entry = entryOfNetwork(network)
     file.set(network.name, entry)
     if (rules.length > 0) entry.rules = []
+    if (routes.length > 0) entry.routes = sortedBy(routes, describeRoute).map(entryOfRoute)
     if (services.length > 0) entry.services = {}
     for (const rule of sortedBy(rules, describeRule)) yield void entry.rules!.push(entryOfRule(rule))
     for (const service of sortedBy(services, ({ name }) => name)) {
@@ -97,7 +113,7 @@ export function* fillFile(file: Map<string, NetworkEntry>, networks: readonly Ne
   }
 }
 
-/** Without its rules and services. Keys with their default are undefined. */
+/** Without its rules, routes and services. Keys with their default are undefined. */
 export function entryOfNetwork(network: Omit<NetworkRecord, "id" | "name" | "tenant" | "created">): NetworkEntry {
   const labels = sortedBy(Object.entries(network.labels), ([key]) => key)
   return {
@@ -120,6 +136,11 @@ export function entryOfNetwork(network: Omit<NetworkRecord, "id" | "name" | "ten
 
 export function entryOfRule({ from, to, ports }: RuleSettings): RuleEntry {
   return { from, to, ...(ports.length > 0 && { port: oneOrList(ports.map(shortPort)) }) }
+}
+
+/** Keys with their default are undefined. */
+export function entryOfRoute({ to, from, via, nodes = [], device }: RouteSettings): RouteEntry {
+  return { to, from: from === "any" ? undefined : from, via, node: oneOrList(nodes), device }
 }
 
 export function entryOfService(service: ServiceSettings & { vips: readonly string[] }): ServiceEntry {

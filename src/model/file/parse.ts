@@ -24,7 +24,7 @@ export interface FileFormat<File> extends FileErrorKind {
 const EXTENSION_PREFIX = "x-"
 const NO_TENANT_KEY = "unknown key tenant: `ovl apply` takes --tenant, and a lab file names the network <name>.<tenant>"
 /** Keys of a network that are left without a value when their last entry is deleted. */
-const COLLECTIONS = ["rules", "services", "labels"]
+const COLLECTIONS = ["rules", "routes", "services", "labels"]
 
 /**
  * `resolve` gets a file that matches the schema, and reports what else is wrong. `path` is the file's name for error

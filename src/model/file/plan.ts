@@ -7,13 +7,21 @@ import type { Catalog } from "../catalog.ts"
 import { COMPOSE_NETWORK_LABEL, CREATED_BY_LABEL } from "../labels.ts"
 import { foldName } from "../names.ts"
 import type { NetworkRecord, NetworkSpec } from "../network.ts"
+import type { RouteRecord } from "../routing/route.ts"
+import { describeRoute, type RouteSettings } from "../routing/settings.ts"
 import type { RuleRecord } from "../rules/rule.ts"
 import { describeRule, ruleKey, type RuleSettings } from "../rules/settings.ts"
 import type { ServiceRecord, ServiceSpec } from "../services/service.ts"
 import { type ApplyRequest, type FileChange, originText, titleOf } from "./apply.ts"
-import { type Difference, differenceText, networkDifferences, serviceDifferences } from "./differences.ts"
-import { networkOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
-import type { NetworkEntry } from "./schema.ts"
+import {
+  type Difference,
+  differenceText,
+  networkDifferences,
+  routeDifferences,
+  serviceDifferences,
+} from "./differences.ts"
+import { networkOfEntry, routeOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
+import type { NetworkEntry, RouteEntry } from "./schema.ts"
 
 interface Match<Kind extends FileChange["kind"], Wanted, Found> extends Pick<FileChange, "network" | "name"> {
   kind: Kind
@@ -27,6 +35,7 @@ interface Match<Kind extends FileChange["kind"], Wanted, Found> extends Pick<Fil
 type AnyMatch =
   | Match<"network", NetworkSpec, NetworkRecord>
   | Match<"rule", RuleSettings, RuleRecord>
+  | Match<"route", RouteSettings, RouteRecord>
   | Match<"service", ServiceSpec, ServiceRecord>
 
 export type Step = AnyMatch & {
@@ -36,7 +45,11 @@ export type Step = AnyMatch & {
   isAdopted?: boolean
 }
 
-type Stored = NetworkRecord | RuleRecord | ServiceRecord
+type Part = RuleRecord | RouteRecord | ServiceRecord
+type Stored = NetworkRecord | Part
+
+/** `isByTenant`: the caller is no administrator, so routes by a node stay as they are. */
+type PlanRequest = ApplyRequest & { isByTenant?: boolean }
 
 /** The settings of a network that `network update` changes. Any other needs a new network. */
 const IN_PLACE = ["closed", "flows", "labels"]
@@ -47,7 +60,7 @@ const CREATOR_LABELS = [CREATED_BY_LABEL, COMPOSE_NETWORK_LABEL]
 
 export class FilePlan {
   readonly #catalog: Catalog
-  readonly #request: ApplyRequest
+  readonly #request: PlanRequest
   /** Ids of the records that the file has. */
   readonly #matched = new Set<string>()
   /** Ids of the networks that the file has, so far. */
@@ -55,12 +68,12 @@ export class FilePlan {
   /** Of these, those that stay as they are also with `adopt`. */
   readonly #onlyNamed = new Set<string>()
 
-  constructor(catalog: Catalog, request: ApplyRequest) {
+  constructor(catalog: Catalog, request: PlanRequest) {
     this.#catalog = catalog
     this.#request = request
   }
 
-  /** Call once. Errors: origin_conflict, network_in_use (conflict), request_invalid, and those of the entries. */
+  /** Call once. Errors: origin_conflict, network_in_use (conflict), forbidden, request_invalid, and those of the entries. */
   *steps(): Generator<Step> {
     for (const [name, entry] of Object.entries(this.#request.networks ?? {})) {
       const step = this.#step(this.#matchNetwork(name, entry))
@@ -84,12 +97,16 @@ export class FilePlan {
   #isOwn(record: Stored): boolean {
     if (this.#hasOrigin(record)) return true
     if (!this.#request.adopt || ("fromLabels" in record && record.fromLabels)) return false
+    if (this.#request.isByTenant && "nodeIds" in record) return false
     if ("networkId" in record) return this.#networkIds.has(record.networkId)
     return this.#networkIds.has(record.id) && !this.#onlyNamed.has(record.id)
   }
 
   #step<M extends AnyMatch>(match: M, isNetworkReplaced = false): M & Pick<Step, "action" | "isAdopted"> {
+    const isBarred = this.#request.isByTenant && isByNode(match)
+    if (isBarred && match.differences.length > 0) throw forAdministrators(match)
     const action = this.#actionFor(match, isNetworkReplaced)
+    if (isBarred && ["create", "replace", "remove"].includes(action)) throw forAdministrators(match)
     const isAdopted = ["none", "update", "keep"].includes(action) && !this.#hasOrigin(match.found!)
     return { ...match, action, isAdopted }
   }
@@ -98,8 +115,7 @@ export class FilePlan {
     const { kind, wanted, found, differences } = match
     if (!found) return "create"
     if (!wanted) return this.#request.prune ? "remove" : "keep"
-    if (this.#matched.has(found.id))
-      throw new OvlError("request_invalid", `${titleOf(match)}: the file has it twice`, { kind: "invalid" })
+    if (this.#matched.has(found.id)) throw listedTwice(match)
     this.#matched.add(found.id)
     if (!this.#isOwn(found)) {
       if (differences.length > 0) throw conflict(match)
@@ -109,7 +125,7 @@ export class FilePlan {
     return needsNew ? "replace" : differences.length > 0 ? "update" : "none"
   }
 
-  #matchNetwork(name: string, { rules, services, ...settings }: NetworkEntry): AnyMatch & { kind: "network" } {
+  #matchNetwork(name: string, { rules, routes, services, ...settings }: NetworkEntry): AnyMatch & { kind: "network" } {
     const spec = networkOfEntry(name, settings)
     const match = { kind: "network" as const, network: name, name, wanted: spec, differences: [] }
     const found = this.#catalog.findNetwork(name)
@@ -128,7 +144,7 @@ export class FilePlan {
 
   *#matchParts(
     network: string,
-    { rules = [], services = {} }: NetworkEntry,
+    { rules = [], routes = [], services = {} }: NetworkEntry,
     home?: NetworkRecord,
   ): Generator<AnyMatch> {
     const keyOf = (rule: RuleSettings) => ruleKey(network, rule)
@@ -140,6 +156,7 @@ export class FilePlan {
       seen.add(key)
       yield { kind: "rule", network, name: describeRule(wanted), wanted, found: present.get(key), differences: [] }
     }
+    yield* this.#matchRoutes(network, routes, home)
     for (const [name, entry] of Object.entries(services)) {
       const wanted = serviceOfEntry(name, network, entry)
       const found = home && this.#catalog.serviceNamed(home.id, name)
@@ -154,35 +171,51 @@ export class FilePlan {
     }
   }
 
+  /** The name of a route has its destination and its selector, which identify it. */
+  *#matchRoutes(network: string, entries: RouteEntry[], home?: NetworkRecord): Generator<AnyMatch> {
+    const present = new Map(Array.from(this.#catalog.routesOf(home?.id ?? ""), (each) => [describeRoute(each), each]))
+    for (const [name, [wanted, ...others]] of Map.groupBy(entries.map(routeOfEntry), describeRoute)) {
+      const found = present.get(name)
+      const differences = found ? routeDifferences(this.#catalog, wanted!, found) : []
+      const match = { kind: "route" as const, network, name, wanted, found, differences }
+      if (others.some((other) => JSON.stringify(other) !== JSON.stringify(wanted))) throw listedTwice(match)
+      yield match
+    }
+  }
+
   *#dropped(): Generator<AnyMatch> {
     const catalog = this.#catalog
     const isDropped = (record: Stored) => this.#isOwn(record) && !this.#matched.has(record.id)
     for (const found of catalog.networks.values().filter(isDropped))
       yield { kind: "network", network: found.name, name: found.name, found, differences: [] }
-    for (const rule of catalog.records("rules").values().filter(isDropped)) yield this.#storedPart(rule)
-    for (const service of catalog.records("services").values().filter(isDropped)) yield this.#storedPart(service)
+    for (const plural of ["rules", "routes", "services"] as const)
+      for (const part of catalog.records(plural).values()) if (isDropped(part)) yield this.#storedPart(part)
   }
 
   *#unlisted(networkId: string): Generator<Step> {
-    for (const part of [...this.#catalog.rulesOf(networkId), ...this.#catalog.servicesOf(networkId)])
+    for (const part of this.#partsOn(networkId))
       if (!this.#matched.has(part.id) && !this.#isOwn(part)) yield { ...this.#storedPart(part), action: "unlisted" }
   }
 
-  #storedPart(found: RuleRecord | ServiceRecord): AnyMatch {
-    const common = { network: this.#catalog.nameOf("networks", found.networkId), differences: [] }
-    if ("name" in found) return { ...common, kind: "service", name: found.name, found }
-    return { ...common, kind: "rule", name: describeRule(found), found }
+  #partsOn(networkId: string): Part[] {
+    const catalog = this.#catalog
+    return [...catalog.rulesOf(networkId), ...catalog.routesOf(networkId), ...catalog.servicesOf(networkId)]
   }
 
-  /** A network ends with its rules and services, so each must be the file's to remove. One from labels ends anyway. */
+  #storedPart(found: Part): AnyMatch {
+    const common = { network: this.#catalog.nameOf("networks", found.networkId), differences: [] }
+    if ("name" in found) return { ...common, kind: "service", name: found.name, found }
+    if ("ports" in found) return { ...common, kind: "rule", name: describeRule(found), found }
+    return { ...common, kind: "route", name: describeRoute(found), found }
+  }
+
+  /** A network ends with its parts, so each must be the file's to remove. One from labels ends anyway. */
   #requireOwnParts(step: Step): void {
-    const { id } = step.found!
-    const services = [...this.#catalog.servicesOf(id)].filter(({ fromLabels }) => !fromLabels)
-    const lost = [...this.#catalog.rulesOf(id), ...services].find(
-      (each) => !this.#isOwn(each) || !(this.#request.prune || this.#matched.has(each.id)),
-    )
+    const parts = this.#partsOn(step.found!.id).filter((each) => !("fromLabels" in each && each.fromLabels))
+    const lost = parts.find((each) => !this.#isOwn(each) || !(this.#request.prune || this.#matched.has(each.id)))
     if (!lost) return
     const part = this.#storedPart(lost)
+    if (this.#request.isByTenant && isByNode(part)) throw forAdministrators(part)
     if (this.#isOwn(lost)) throw networkStays(step, `the file no longer has ${titleOf(part)}`, "add --prune")
     throw networkStays(step, `${titleOf(part)} ${originText(lost)}`, `remove it first: ovl ${part.kind} rm ${lost.id}`)
   }
@@ -192,6 +225,21 @@ export function networkStays({ action, name, differences }: Step, why: string, h
   const needsNew = differences.filter(({ key }) => !IN_PLACE.includes(key)).map(differenceText)
   const what = action === "remove" ? "removed" : `replaced for its change (${needsNew.join(", ")})`
   return new OvlError("network_in_use", `network ${name} cannot be ${what}: ${why}`, { hint })
+}
+
+function isByNode(match: AnyMatch): boolean {
+  return match.kind === "route" && (match.wanted?.nodes ?? match.found?.nodeIds) !== undefined
+}
+
+function forAdministrators(match: AnyMatch): OvlError {
+  const why = "a route by a node is for administrators, not for a tenant"
+  return new OvlError("forbidden", `not permitted: ${titleOf(match)}: ${why}`, {
+    hint: "keep such routes and their networks as `ovl export` shows them, or have an administrator apply the file",
+  })
+}
+
+function listedTwice(match: AnyMatch): OvlError {
+  return new OvlError("request_invalid", `${titleOf(match)}: the file has it twice`, { kind: "invalid" })
 }
 
 function conflict(match: AnyMatch): OvlError {

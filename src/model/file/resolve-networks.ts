@@ -1,14 +1,16 @@
-/** Converts the networks of a file to the requests of `network create`, `rule add` and `service create`, and reports mistakes. */
+/** Converts the networks of a file to the requests of `network create`, `rule add`, `route add` and `service create`, and reports mistakes. */
+import { tryOr } from "../../base/errors.ts"
 import { familyOf, parseIp } from "../addresses/ip.ts"
 import { NONE, validateSubnets, withDefaultSubnet } from "../addresses/network-subnets.ts"
 import { networkSettings } from "../network-settings.ts"
 import type { NetworkSpec } from "../network.ts"
 import { mappingsOverlap, parsePortMapping, type PortMapping } from "../port-mapping.ts"
 import { parseRouters } from "../routes.ts"
+import { checkRouteOn, describeRoute, type RouteSettings } from "../routing/settings.ts"
 import type { RuleSettings } from "../rules/settings.ts"
 import { parseSelector } from "../services/selector.ts"
 import type { ServiceSpec } from "../services/service.ts"
-import { networkOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
+import { networkOfEntry, routeOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
 import { type MistakeReport, UniqueValues } from "./file-error.ts"
 import type { ClusterFile, NetworkEntry } from "./schema.ts"
 import type { Path } from "./yaml-source.ts"
@@ -35,7 +37,9 @@ export function resolveNetworks(
     return resolveNetwork(name, entry, report)
   })
   const rules = entries.flatMap(([name, entry]) => resolveRules(name, entry, report))
-  return { networks, rules, services: entries.flatMap(([name, entry]) => resolveServices(name, entry, report, taken)) }
+  const routes = entries.flatMap(([, entry], at) => resolveRoutes(networks[at]!, entry, report))
+  const services = entries.flatMap(([name, entry]) => resolveServices(name, entry, report, taken))
+  return { networks, rules, routes, services }
 }
 
 function claimName(names: UniqueValues, path: Path, name: string, report: MistakeReport): void {
@@ -79,6 +83,23 @@ function resolveRules(network: string, { rules = [] }: NetworkEntry, report: Mis
     const settings = ends.includes(null) ? null : report.validate([...path, "port"], () => ruleOfEntry(entry))
     return settings ? [{ network, ...settings }] : []
   })
+}
+
+/** Equal routes are one. The destination is checked only against subnets that the file has. */
+function resolveRoutes(spec: NetworkSpec, { routes = [] }: NetworkEntry, report: MistakeReport) {
+  const network = spec.name
+  const subnets = tryOr(undefined, () => validateSubnets(spec)?.subnets)
+  const resolved = new Map<string, RouteSettings & { network: string }>()
+  for (const [at, entry] of routes.entries()) {
+    const path = ["networks", network, "routes", at]
+    const settings = report.validate(path, () => routeOfEntry(entry))
+    if (settings === null) continue
+    if (subnets) report.validate([...path, "to"], () => checkRouteOn({ name: network, subnets }, settings))
+    const route = { network, ...settings }
+    if (JSON.stringify(resolved.getOrInsert(describeRoute(route), route)) !== JSON.stringify(route))
+      report.add(path, `the network already has a route ${describeRoute(route)}, by another router`)
+  }
+  return [...resolved.values()]
 }
 
 export function pathOfService({ name, network }: Pick<ServiceSpec, "name" | "network">): Path {

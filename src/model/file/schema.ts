@@ -1,6 +1,6 @@
 /**
  * Schema of the file of `ovl apply`. Lab files have the same networks. The keys are the options of the commands that
- * create networks, rules and services.
+ * create networks, rules, routes and services.
  */
 import * as z from "zod"
 import { MTU_MAX_BYTES, MTU_MIN_BYTES, SUBNETS_PER_NETWORK_MAX, VNI_MAX } from "../../base/limits.ts"
@@ -46,6 +46,18 @@ const ruleEntrySchema = z.strictObject({
 })
 export type RuleEntry = z.infer<typeof ruleEntrySchema>
 
+const routeEntrySchema = z.strictObject({
+  to: text.describe("A subnet, an address, or default for everything in IPv4 and IPv6"),
+  from: text.describe("The members that get the route, as in a rule; default: any").optional(),
+  via: text.describe("The member that forwards, by name or alias").optional(),
+  node: z
+    .union([text, z.array(text).min(1)])
+    .describe("Instead of via: the node that forwards; further ones stand by")
+    .optional(),
+  device: text.describe("With node: no NAT; members keep their addresses on the LAN of this interface").optional(),
+})
+export type RouteEntry = z.infer<typeof routeEntrySchema>
+
 export const networkEntrySchema = z.strictObject({
   subnet: described(
     z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
@@ -78,6 +90,7 @@ export const networkEntrySchema = z.strictObject({
   flows: described(z.boolean(), "Record flows also while the network is open").optional(),
   labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),
   rules: described(z.array(ruleEntrySchema), "Its rules, as `ovl rule add` makes them").optional(),
+  routes: described(z.array(routeEntrySchema), "Its routes, as `ovl route add` makes them").optional(),
   services: described(
     z.record(name, serviceEntrySchema),
     "Its services, as `ovl service create` makes them",
@@ -87,6 +100,9 @@ export type NetworkEntry = z.infer<typeof networkEntrySchema>
 
 export const clusterFileSchema = z.strictObject({
   name: described(originSchema, "The origin of what the file creates; default: its base name").optional(),
-  networks: described(z.record(name, networkEntrySchema), "The networks, with their rules and services").optional(),
+  networks: described(
+    z.record(name, networkEntrySchema),
+    "The networks, with their rules, routes and services",
+  ).optional(),
 })
 export type ClusterFile = z.infer<typeof clusterFileSchema>

@@ -49,9 +49,9 @@ export const backupInspect = defineCommand({
         ["made", ago(new Date(info.time).toISOString())],
         ["servers", info.servers.map(({ name }) => name).join(", ")],
         ["clients", clients.sort().join(", ") || "none"],
-        ...(["nodes", "networks", "endpoints", "services", "rules", "tokens", "keys", "sessions"] as const).map(
-          (kind): [string, string] => [kind, String(info[kind])],
-        ),
+        ...(
+          ["nodes", "networks", "endpoints", "services", "rules", "routes", "tokens", "keys", "sessions"] as const
+        ).map((kind): [string, string] => [kind, String(info[kind])]),
         ["registry", `instances: ${info.instances}, checks: ${info.checks}, external nodes: ${info.externalNodes}`],
         ["sealed", `with a ${sealedWith}`],
         ["checksum", context.style.good("right")],

@@ -18,13 +18,14 @@ export const labValidate = defineCommand({
   async run(context) {
     const { file } = context.arguments
     const topology = await labOfFile(context, file, undefined)
-    const { name, hosts, sites, networks, rules, services, workloads, expect } = topology
+    const { name, hosts, sites, networks, rules, routes, services, workloads, expect } = topology
     context.writeResult(topology, () => {
       const parts = [
         plural(hosts.length, "node"),
         ...(sites ? [plural(sites.length, "site")] : []),
         plural(networks.length, "network"),
         ...(rules ? [plural(rules.length, "rule")] : []),
+        ...(routes ? [plural(routes.length, "route")] : []),
         ...(services ? [plural(services.length, "service")] : []),
         plural(workloads.length, "workload"),
         plural(expect.length, "expectation"),

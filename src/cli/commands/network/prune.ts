@@ -12,7 +12,7 @@ export const networkPrune = defineCommand({
   task: "Networks",
   summary: "Remove all networks without endpoints from the whole cluster",
   details:
-    "Lists the networks and asks before it removes them; in a script, --yes is required. A network with a service, a rule, or an endpoint or a stopped container on any node stays.",
+    "Lists the networks and asks before it removes them; in a script, --yes is required. A network with a service, a rule, a route, or an endpoint or a stopped container on any node stays.",
   examples: [
     { what: "List them, then ask", line: "ovl network prune" },
     { what: "Those with a label, without confirmation", line: "ovl network prune --yes --label project=shop" },
@@ -30,11 +30,14 @@ export const networkPrune = defineCommand({
   async run(context) {
     const { yes, force, label } = context.options
     const client = await context.client()
-    // An older daemon has no reservations, services or rules.
+    // An older daemon has no reservations, services, rules or routes.
     const reservations = await client.list("reservations").catch(nullIfNotFound)
     const services = await client.list("services").catch(nullIfNotFound)
     const rules = await client.list("rules").catch(nullIfNotFound)
-    const reserved = new Set([reservations, services, rules].flatMap((all) => all?.map(({ network }) => network) ?? []))
+    const routes = await client.list("routes").catch(nullIfNotFound)
+    const reserved = new Set(
+      [reservations, services, rules, routes].flatMap((all) => all?.map(({ network }) => network) ?? []),
+    )
     const isUnused = ({ name, endpoints }: NetworkView) => endpoints.length === 0 && !reserved.has(name)
     const unused = (await client.list("networks")).filter((network) => isUnused(network) && hasLabels(network, label))
     if (unused.length > 0 && !yes && !force && !askConfirmation(context, unused)) {
@@ -58,7 +61,7 @@ export const networkPrune = defineCommand({
     }
     if (context.settings.json) context.writeJson({ removed })
     else if (removed.length === 0 && failed === null)
-      context.notice("nothing to remove: every network has endpoints, services, rules or stopped containers")
+      context.notice("nothing to remove: every network has endpoints, services, rules, routes or stopped containers")
     return failed?.exitStatus ?? 0
   },
 })

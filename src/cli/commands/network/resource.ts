@@ -77,7 +77,7 @@ export const networkRm = removeCommand(NETWORKS, {
   aliases: [["network", "delete"]],
   summary: "Remove networks from the whole cluster",
   details:
-    "A network with endpoints or services is refused, unless --force removes them too. Its rules are always removed with it.",
+    "A network with endpoints or services is refused, unless --force removes them too. Its rules and routes are always removed with it.",
   examples: [
     { what: "Two at once", line: "ovl network rm red green" },
     { what: "With all its endpoints", line: "ovl network rm --force red" },

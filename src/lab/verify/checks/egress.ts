@@ -24,6 +24,7 @@ import { newMarkers, type Capture, CaptureSet } from "../capture.ts"
 import { bareIp } from "../../../model/addresses/ip.ts"
 import { outerAddress } from "../../sites/reach.ts"
 import { LAN_LINK } from "../../sites/site.ts"
+import { takesRoute } from "./routes.ts"
 
 /** Range for the destination ports of unsolicited datagrams: nothing listens there. */
 const FIRST_UNUSED_PORT = 40_000
@@ -73,6 +74,7 @@ async function checkSourceNat(context: VerifyContext, findings: Findings): Promi
   const { name, address } = context.outside
   await Promise.all(
     context.workloads.map(async (from) => {
+      if (takesRoute(context, from, address)) return findings.pass(`${from.name}: has a route there instead`)
       const answer = await askByUdp(from.netns, address, marker(from.name), REPLY_TIMEOUT_MS)
       const fact = answer ? `${from.name}: ${answer.name} saw ${answer.seen}` : `${from.name}: no reply from ${address}`
       findings.expect(
@@ -195,7 +197,8 @@ async function checkNodeBlocked(context: VerifyContext, findings: Findings): Pro
     )
     return [...own, ...others.map((host) => ({ from, address: host.vtep, expected: host.name }))]
   })
-  await runLimited(requests, PARALLEL_REQUESTS_MAX, async ({ from, address, expected }) => {
+  const direct = requests.filter(({ from, address }) => !takesRoute(context, from, address))
+  await runLimited(direct, PARALLEL_REQUESTS_MAX, async ({ from, address, expected }) => {
     const timeoutMs = expected === null ? SILENCE_MS : REPLY_TIMEOUT_MS
     const answer = await askByUdp(from.netns, address, marker(`${from.name}>${address}`), timeoutMs)
     const fact = `${from.name} to ${address}: ${answer?.name ?? "no reply"}`
