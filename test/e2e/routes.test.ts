@@ -1,5 +1,6 @@
 /** `ovl route add --via`: members reach what is beyond their network by a workload, and by no other way. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
+import type { TraceView } from "../../src/model/diagnostics/trace.ts"
 import type { RouteView } from "../../src/model/routing/route.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
@@ -114,6 +115,25 @@ ip netns exec ovl-gw nft 'table ip out { chain nat { type nat hook postrouting p
     one.ovl("service rm site")
   })
 
+  test("trace follows the route without a warning, and doctor does not take it for a fault", () => {
+    const { ok, hops, warnings } = one.json<TraceView>(`trace app ${OUTSIDE}`)
+    expect([ok, warnings, hops.some(({ detail }) => detail.startsWith("gw forwards"))]).toEqual([true, [], true])
+    expect(one.try("doctor").stdout).toMatch(/^ok +egress +a packet from other/m)
+  })
+
+  test("a router that does not forward is named by route add, route ls and the status of its node", () => {
+    two.ovl("run -d --network red --name idle --sysctl net.ipv4.ip_forward=0 --sysctl net.ipv6.conf.all.forwarding=1")
+    const added = one.json<RouteView>("route add red --to 192.168.9.0/24 --via idle")
+    expect(added).toMatchObject({ state: "down", problems: [{ code: "route_down" }] })
+    expect(added.problems![0]!.hint).toBe("start it with --sysctl net.ipv4.ip_forward=1")
+    expect(one.ovl("route ls")).toContain("down: idle does not forward IPv4")
+    expect(two.status().problems.map(({ code }) => code)).toContain("route_down")
+    two.exec("idle", "sysctl -qw net.ipv4.ip_forward=1")
+    expect(one.ovl("route ls")).not.toContain("down")
+    one.ovl(`route rm ${added.id}`)
+    two.ovl("rm --force idle")
+  })
+
   test("a program that binds to the egress address does not get past the route", () => {
     const source = one.endpoint("app").egress!.ip.split("/")[0]!
     expect(fromApp(OUTSIDE, { source })).toBe("ECONNREFUSED")
@@ -134,6 +154,7 @@ ip netns exec ovl-gw nft 'table ip out { chain nat { type nat hook postrouting p
       "no workload gw runs on the network",
     )
     expect(one.json<RouteView[]>("route ls")).toMatchObject([{ state: "down", node: null }])
+    expect(one.try(`trace app ${OUTSIDE}`).stderr).toContain("to default from app is down: no workload gw runs")
     await startRouter(one)
     expect(fromApp(FAR)).toBe(`far ${APP} 1`)
     expect(one.status().problems.map(({ code }) => code)).not.toContain("route_down")

@@ -1,4 +1,5 @@
 /** Keeps the routes of networks in the namespaces of this node's workloads, and lets their routers' ports forward. */
+import { tryOr } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
@@ -10,12 +11,13 @@ import { routeProblem } from "../../model/routing/view.ts"
 import { type WorkloadRoutes, workloadRoutes } from "../../model/routing/workload-routes.ts"
 import { problemOfTenant } from "../../model/tenant.ts"
 import type { AgentContext } from "../components.ts"
+import { familiesNotForwarded, idleRouter } from "./idle-routers.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 
 export interface WorkloadRoutingOptions extends Pick<AgentContext, "nodeId" | "catalog"> {
-  kernel: Pick<Kernel, "routes">
+  kernel: Pick<Kernel, "routes" | "diagnostics">
   presence: EndpointPresence
   repairs: RepairTracker
   antiSpoof: Pick<AntiSpoofSync, "followRouters">
@@ -86,9 +88,17 @@ export class WorkloadRouting {
     const { catalog } = this.#o
     return [...this.#routers.keys()].flatMap((id) =>
       [...catalog.routesOf(id)]
-        .flatMap((route) => routeProblem(catalog, route) ?? [])
+        .flatMap((route) => routeProblem(catalog, route) ?? this.#idleProblem(route) ?? [])
         .map((problem) => problemOfTenant(problem, catalog.networks.get(id)?.tenant)),
     )
+  }
+
+  #idleProblem(route: RouteRecord): Problem | undefined {
+    const { catalog, nodeId, kernel } = this.#o
+    const router = route.via === undefined ? null : routerOf(catalog, route)
+    if (router?.nodeId !== nodeId) return undefined
+    const off = tryOr([], () => familiesNotForwarded(kernel, router))
+    return idleRouter(catalog, route, router, off)?.problem
   }
 
   get #isUnused(): boolean {

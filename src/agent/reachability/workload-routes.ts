@@ -5,10 +5,17 @@ import type { Catalog } from "../../model/catalog.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import { INSIDE_ENDPOINTS_MAX, type Inside, type InsideRequest } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
+import { tenantOf } from "../../model/name-rule.ts"
 import { gatewaysOf, type NetworkRecord } from "../../model/network.ts"
+import type { RouteRecord } from "../../model/routing/route.ts"
+import { routerOf } from "../../model/routing/routers.ts"
+import { describeRoute } from "../../model/routing/settings.ts"
+import { routeProblem } from "../../model/routing/view.ts"
+import { routeTo } from "../../model/routing/workload-routes.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { commandInWorkload } from "./hint-commands.ts"
+import { familiesNotForwarded, type IdleRouter, idleRouter } from "../dataplane/idle-routers.ts"
 
 export interface RouteContext {
   /** With all endpoints. */
@@ -38,7 +45,8 @@ export function readInside(
         : []
     })
     const { up, addresses, otherAddresses } = observed
-    return { endpointId, up, addresses: addresses.map(bareIp), otherAddresses: otherAddresses.map(bareIp), routed }
+    const found = { up, addresses: addresses.map(bareIp), otherAddresses: otherAddresses.map(bareIp) }
+    return { endpointId, ...found, routed, notForwarded: familiesNotForwarded(kernel, endpoint) }
   })
 }
 
@@ -57,6 +65,37 @@ export async function askInside(
     else for (const inside of result.answer) insides.set(inside.endpointId, inside)
   }
   return { insides, silence }
+}
+
+/** By the id of the route. The routers of nodes that do not answer are left out. */
+export async function askRouters(
+  context: RouteContext,
+  routes: readonly RouteRecord[],
+): Promise<Map<string, IdleRouter>> {
+  const { catalog } = context
+  const pairs = routes.flatMap((route) => {
+    const router = route.via === undefined ? null : routerOf(catalog, route)
+    return router && catalog.alive.has(router.nodeId) ? { route, router } : []
+  })
+  if (pairs.length === 0) return new Map()
+  const { insides } = await askInside(context, [...new Set(pairs.map(({ router }) => router))])
+  return new Map(
+    pairs.flatMap(({ route, router }) => {
+      const idle = idleRouter(catalog, route, router, insides.get(router.id)?.notForwarded ?? [])
+      return idle ? [[route.id, idle]] : []
+    }),
+  )
+}
+
+/** For a workload without a route to `to`: the route of a network that refuses the packet; null if none covers it. */
+export function refusingRoute(catalog: Catalog, sender: EndpointRecord, to: string) {
+  const route = routeTo(catalog, catalog.endpointsOfWorkloadOn(sender.nodeId, sender.workload, tenantOf(sender)), to)
+  if (route === null) return null
+  const problem = routeProblem(catalog, route)
+  if (problem) return { detail: problem.message, hint: problem.hint }
+  const why = `the network has no IPv${familyOf(to)}, or the interface of ${sender.workload} is down`
+  const hint = commandInWorkload(sender, "ip address show")
+  return { detail: `route ${route.id} ${describeRoute(route)} cannot carry the packet: ${why}`, hint }
 }
 
 /** Those from ovl; on a wire, those that the workload has set, without link-local ones. */

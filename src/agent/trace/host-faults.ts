@@ -1,13 +1,18 @@
 /** Faults on the path of a trace that are not in ovl's own objects: routes, listening sockets, connection tracking. */
 import type { Diagnostics } from "../../kernel/kernel.ts"
 import { antiSpoofText } from "../../model/diagnostics/drop-causes.ts"
-import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf, parseSubnet } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { portText, type TraceFault, type TraceProtocol } from "../../model/diagnostics/trace.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { formatExposedPort } from "../../model/host-member.ts"
 import { commandIn } from "../reachability/hint-commands.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
+import { routerOf } from "../../model/routing/routers.ts"
+import { destinationsOf } from "../../model/routing/settings.ts"
+import { containsAny } from "../../model/services/selector.ts"
+import { refusingRoute } from "../reachability/workload-routes.ts"
 import { admitsAnySource, type LocalEnd, type TraceHost } from "./local-end.ts"
 
 export function hostFaults({ catalog, kernel: { diagnostics } }: TraceHost, end: LocalEnd): TraceFault[] {
@@ -63,7 +68,10 @@ function overlayRouteFault(end: LocalEnd, netns: string, catalog: Catalog): Trac
   return { place: "port", stops: "outbound", code: "trace_dropped", detail, hint }
 }
 
-function egressRouteFault({ route, endpoint, network, peerIp, ifname }: LocalEnd, netns: string): TraceFault | null {
+function egressRouteFault(end: LocalEnd, netns: string, catalog: Catalog): TraceFault | null {
+  const { route, endpoint, network, peerIp, ifname } = end
+  const refusal = route === null && refusingRoute(catalog, endpoint, peerIp)
+  if (refusal) return routeFault(refusal.detail, refusal.hint)
   const { workload, egress } = endpoint
   const family = familyOf(peerIp)
   const gateway = family === 4 ? egress?.gateway : egress?.gateway6
@@ -79,11 +87,12 @@ function egressRouteFault({ route, endpoint, network, peerIp, ifname }: LocalEnd
   return routeFault(detail, commandIn(netns, `ip route replace ${peerIp} via ${gateway} dev ${ifname}`))
 }
 
-function forwardedSourceFault(end: LocalEnd, netns: string): TraceFault | null {
+function forwardedSourceFault(end: LocalEnd, netns: string, catalog: Catalog): TraceFault | null {
   const { role, task, endpoint, network, ifname } = end
   const { from, to } = task.leg!.packet
   const own = addressesOf((task.way === "egress" && endpoint.egress) || endpoint).map(bareIp)
   if (role === "target" || admitsAnySource(end) || own.includes(from)) return null
+  if (task.way === "overlay" && isRouterOf(catalog, end)) return null
   const [why, hint] =
     task.way === "overlay"
       ? [
@@ -96,6 +105,16 @@ function forwardedSourceFault(end: LocalEnd, netns: string): TraceFault | null {
         ]
   const detail = antiSpoofText(from, why)
   return { place: "port", stops: "outbound", code: "trace_dropped", detail, hint }
+}
+
+/** The endpoint is the router of a route that covers the packet's source. */
+function isRouterOf(catalog: Catalog, { task, endpoint, network }: LocalEnd): boolean {
+  const { from } = task.leg!.packet
+  if (subnetOfAddress(network.subnets, from)) return false
+  const sources = [...catalog.routesOf(network.id)]
+    .filter((route) => routerOf(catalog, route)?.id === endpoint.id)
+    .flatMap(destinationsOf)
+  return sources.some((each) => containsAny(parseSubnet(each), [from]))
 }
 
 function neighbourFault(diagnostics: Diagnostics, end: LocalEnd, netns: string): TraceFault | null {

@@ -3,7 +3,7 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import type { TraceFault, TraceLeg, TraceOnward } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { gatewaysOf } from "../../model/network.ts"
-import { askInside, firstHop, type RouteContext, suggestRoute } from "../reachability/workload-routes.ts"
+import { askInside, firstHop, refusingRoute, type RouteContext, suggestRoute } from "../reachability/workload-routes.ts"
 import { commandInWorkload } from "../reachability/hint-commands.ts"
 import { byEgress, ownerOf, type TracePlan } from "./trace-plan.ts"
 
@@ -25,6 +25,8 @@ export async function nextLeg(journey: Journey, at: EndpointRecord, onward: Trac
   const { packet, exit, device, via, refusal } = onward
   if (refusal) return refusal
   const source = exit && catalog.endpoints.get(exit.endpointId)
+  const ofRoute = device === null && refusingRoute(catalog, at, packet.to)
+  if (ofRoute) return { code: "trace_route", ...ofRoute }
   if (device === null || (exit?.way === "egress" && source && isInside(journey, source, onward))) {
     const { down, hint } = await suggestRoute(journey, at, packet.to, destinationOf(journey, packet.to))
     const why = down ? `: its interface ${down} is down` : device ? `, except by ${device} to the outside` : ""

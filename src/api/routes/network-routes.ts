@@ -1,6 +1,10 @@
 /** `/api/v1/routes`. */
 import * as z from "zod"
+import type { IdleRouter } from "../../agent/dataplane/idle-routers.ts"
+import { askRouters } from "../../agent/reachability/workload-routes.ts"
+import type { Catalog } from "../../model/catalog.ts"
 import { requireFeature } from "../../model/features.ts"
+import type { RouteRecord, RouteView } from "../../model/routing/route.ts"
 import { describeRoute, routeSettings } from "../../model/routing/settings.ts"
 import { routeView, routeWarnings, sortedRoutes } from "../../model/routing/view.ts"
 import { admit } from "../access.ts"
@@ -17,7 +21,7 @@ export const networkRouteRoutes: Route[] = [
     summary: "List the routes of all networks, or of one, oldest first",
     query: z.strictObject({ network: z.string().optional() }),
     isCostly: true,
-    async handle({ node, query: { network } }) {
+    async handle({ node, requests, query: { network } }) {
       const { catalog } = node
       const routes = sortedRoutes(
         network === undefined
@@ -25,7 +29,8 @@ export const networkRouteRoutes: Route[] = [
           : catalog.routesOf(catalog.get("networks", network).id),
       )
       const complete = await node.completeCatalog([...new Set(routes.map(({ networkId }) => networkId))])
-      return routes.map((each) => routeView(complete, each))
+      const idle = await askRouters({ catalog: complete, requests }, routes)
+      return routes.map((each) => viewOf(complete, each, idle.get(each.id)))
     },
   }),
   route({
@@ -42,15 +47,18 @@ export const networkRouteRoutes: Route[] = [
       const { route: added, revision } = await node.cluster.addRoute({ ...request, networkId })
       const problems = await settle(call, { what: `route ${added.id}`, revision, networkIds: [networkId] })
       const catalog = await node.completeCatalog([networkId])
-      return withProblems(routeView(catalog, added), [...problems, ...routeWarnings(catalog, added)])
+      const idle = (await askRouters({ catalog, requests: call.requests }, [added])).get(added.id)
+      const warnings = [...routeWarnings(catalog, added), ...(idle ? [idle.problem] : [])]
+      return withProblems(viewOf(catalog, added, idle), [...problems, ...warnings])
     },
   }),
   route({
     ...get,
     summary: "Show a route by id or unique id prefix",
-    async handle({ node, params }) {
+    async handle({ node, requests, params }) {
       const found = node.catalog.get("routes", params.ref!)
-      return routeView(await node.completeCatalog([found.networkId]), found)
+      const catalog = await node.completeCatalog([found.networkId])
+      return viewOf(catalog, found, (await askRouters({ catalog, requests }, [found])).get(found.id))
     },
   }),
   route({
@@ -66,3 +74,7 @@ export const networkRouteRoutes: Route[] = [
     },
   }),
 ]
+
+function viewOf(catalog: Catalog, record: RouteRecord, idle: IdleRouter | undefined): RouteView {
+  return { ...routeView(catalog, record), ...(idle?.isDown && { state: "down", reason: idle.reason }) }
+}

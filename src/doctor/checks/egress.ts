@@ -34,7 +34,11 @@ export const egress: Check = {
   async run(context): Promise<Finding[]> {
     const answers = await context.daemonAnswers()
     if (answers instanceof OvlError || !context.options.isRoot) return []
-    const workload = answers.endpoints.find((each) => hasEgress(each, answers.status.node.name))
+    // The test packet of a member with routes may rightly take one of them.
+    const routed = context.kernel.routes.namespaces()
+    const workload = answers.endpoints.find(
+      (each) => hasEgress(each, answers.status.node.name) && !routed.includes(each.netns!),
+    )
     const to = workload && destination(answers, context.facts, workload)
     const device = to && deviceTo(context.facts, to)
     // Nothing to test without a workload or a destination.

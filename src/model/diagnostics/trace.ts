@@ -247,6 +247,8 @@ export const insideSchema = z.object({
   otherAddresses: z.array(z.string()),
   /** The destinations whose route leads by this interface to a router, each with its source address. */
   routed: z.array(z.object({ to: z.string(), from: z.string() })),
+  /** The families in which it forwards nothing. Left out before 0.4.0. */
+  notForwarded: z.array(z.literal([4, 6])).optional(),
 })
 export type Inside = z.infer<typeof insideSchema>
 

@@ -1,5 +1,5 @@
 /** What the routes of its networks mean for one namespace, and for the ports of their routers. Pure. */
-import { bareIp, familyOf } from "../addresses/ip.ts"
+import { bareIp, familyOf, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import { addressesOf, type EndpointRecord } from "../endpoint.ts"
 import { isGuest, isHost, isRouteRelay, kindOf } from "../endpoint-kind.ts"
@@ -52,6 +52,16 @@ export function routesOfMember(catalog: Catalog, endpoint: EndpointRecord): Rout
     ({ to }) => to,
   )
   return Array.from(byDestination.values(), ([first]) => first!)
+}
+
+/** The route that takes the packets of a workload with these endpoints to the address, unless a narrower one of its own does. */
+export function routeTo(catalog: Catalog, endpoints: readonly EndpointRecord[], address: string): RouteRecord | null {
+  const ip = parseIp(address)
+  const covering = endpoints
+    .flatMap((endpoint) => routesOfMember(catalog, endpoint))
+    .flatMap((route) => destinationsOf(route).map((dst) => ({ route, subnet: parseSubnet(dst) })))
+    .filter(({ subnet }) => ip !== null && subnetContains(subnet, ip))
+  return covering.sort((a, b) => b.subnet.prefix - a.subnet.prefix)[0]?.route ?? null
 }
 
 /** `endpoints` are those of one namespace. Of two networks with one destination, the older endpoint's wins. Null: no route. */
