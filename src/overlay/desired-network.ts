@@ -13,7 +13,7 @@ import {
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { bridgeMac, hostVethMac, linkLocalOf, macOfAddress, vxlanMac } from "../model/addresses/mac.ts"
 import { isWire, type NetworkRecord } from "../model/network.ts"
-import { isGuest, isHost } from "../model/endpoint-kind.ts"
+import { isGuest, isHost, relayOf } from "../model/endpoint-kind.ts"
 import { IPV4_GROUPS, isRouter } from "../model/routes.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
@@ -199,12 +199,12 @@ export function multicastRoutes(addresses: readonly string[]): RouteState[] {
   )
 }
 
-/** One network with `--allow-spoof` counts for all interfaces of the workload. The relay of a guest is ovl's own. */
+/** One network with `--allow-spoof` counts for all interfaces of the workload. A relay is ovl's own. */
 export function selfConfiguration(
   catalog: Catalog,
   endpoint: EndpointRecord,
 ): Pick<InterfaceState, "isSelfConfigured"> {
   const own = [endpoint, ...catalog.endpointsOfWorkloadOn(endpoint.nodeId, endpoint.workload, endpoint.tenant)]
   const allowsSpoof = own.some(({ networkId }) => catalog.networks.get(networkId)?.allowSpoof)
-  return allowsSpoof && !isGuest(endpoint) ? { isSelfConfigured: true } : {}
+  return allowsSpoof && relayOf(endpoint) === null ? { isSelfConfigured: true } : {}
 }

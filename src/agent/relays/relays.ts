@@ -8,12 +8,14 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import { relayOf } from "../../model/endpoint-kind.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import { isRelayPath, type RelayProgram } from "../../model/relay.ts"
+import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import { workloadOf } from "../../model/workload-name.ts"
+import { setSysctl } from "../../overlay/operations.ts"
 import type { AgentContext } from "../components.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 
 export interface RelaysOptions extends Pick<AgentContext, "nodeId" | "catalog" | "log"> {
-  kernel: Pick<Kernel, "apply" | "identify" | "relays">
+  kernel: Pick<Kernel, "apply" | "identify" | "relays" | "diagnostics">
   restoredEndpoints: RestoredEndpoints
 }
 
@@ -26,7 +28,12 @@ export class Relays {
 
   /** Creates the namespace if it is missing, and returns its path. Errors: those of the kernel. */
   ensure(ns: NamespacePath): NamespacePath {
-    if (this.#o.kernel.identify(ns) === null) this.#o.kernel.apply([{ op: "netns-add", ns }], "all-or-nothing")
+    const { kernel } = this.#o
+    if (kernel.identify(ns) !== null) return ns
+    kernel.apply([{ op: "netns-add", ns }], "all-or-nothing")
+    // A new namespace may inherit the host's forwarding, and has its interfaces before its filter.
+    const inherited = Object.values(FORWARDING_KEYS).filter((key) => kernel.diagnostics.sysctl(ns, key) === "1")
+    for (const key of inherited) kernel.apply([setSysctl(ns, key, "0")], "all-or-nothing")
     return ns
   }
 

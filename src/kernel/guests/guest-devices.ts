@@ -24,10 +24,11 @@ import {
 import { ingress, type Link, link, NetlinkSocket } from "../../netlink/index.ts"
 import type { IngressFilter } from "../../netlink/ingress.ts"
 import { deleteLinks } from "../apply/delete-links.ts"
+import { ensureObjects, type RelayObject } from "../relays/objects.ts"
 import { linuxRelays } from "../relays/relay-namespaces.ts"
 import { writeSysctl } from "../sysctl.ts"
 import { filtersFromGuest, filtersFromOverlay, redirectAll } from "./relay-filters.ts"
-import { type GuestObject, mssTable, routingObjects } from "./relay-routing.ts"
+import { mssTable, routingObjects } from "./relay-routing.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
 
 /** Differs from the index of the other end; see `PortState.index`. */
@@ -44,13 +45,13 @@ export function ensureGuest(state: GuestState): string[] {
   using host = NetlinkSocket.open()
   using relay = NetlinkSocket.open({ namespace: relayNamespace(state.tap) })
   const overlay = requireLink(relay, state.overlayDevice).index
-  const created = ensure([tapDevice(host, state), vethPair(host, relay, state)])
+  const created = ensureObjects([tapDevice(host, state), vethPair(host, relay, state)])
   const [tap, guest] = [requireLink(host, state.tap), requireLink(relay, GUEST_DEVICE)]
   const hostEnd = requireLink(host, guest.link!)
   // The relay must see the frames of a guest that keeps Ethernet's MTU. A tap device does not check them.
   const vethMtu = Math.max(state.mtu, ETHERNET_MTU_BYTES)
   // Install the filters before setting the links up.
-  const configured = ensure([
+  const configured = ensureObjects([
     filters(host, tap, [redirectAll(hostEnd.index)]),
     filters(host, hostEnd, [redirectAll(tap.index)]),
     filters(relay, guest, filtersFromGuest(state, overlay)),
@@ -63,23 +64,13 @@ export function ensureGuest(state: GuestState): string[] {
   return [...created, ...configured]
 }
 
-function ensure(objects: readonly GuestObject[]): string[] {
-  const written: string[] = []
-  for (const { name, isCorrect, write } of objects) {
-    if (isCorrect()) continue
-    write()
-    written.push(name)
-  }
-  return written
-}
-
 function requireLink(socket: NetlinkSocket, device: string | number): Link {
   const found = link.get(socket, device)
   if (found === null) throw new OvlError("tap_failed", `interface ${device} is missing`)
   return found
 }
 
-function tapDevice(host: NetlinkSocket, { tap, uid }: GuestState): GuestObject {
+function tapDevice(host: NetlinkSocket, { tap, uid }: GuestState): RelayObject {
   const alias = GUEST_MARK + tap
   return {
     name: `link ${tap}`,
@@ -96,7 +87,7 @@ function tapDevice(host: NetlinkSocket, { tap, uid }: GuestState): GuestObject {
   }
 }
 
-function vethPair(host: NetlinkSocket, relay: NetlinkSocket, { tap, endpointId, gatewayMac }: GuestState): GuestObject {
+function vethPair(host: NetlinkSocket, relay: NetlinkSocket, { tap, endpointId, gatewayMac }: GuestState): RelayObject {
   const [name, alias] = [guestVethName(endpointId), GUEST_MARK + tap]
   return {
     name: `link ${name}`,
@@ -131,7 +122,7 @@ function filters(
   socket: NetlinkSocket,
   { name, index }: Pick<Link, "name" | "index">,
   wanted: IngressFilter[],
-): GuestObject {
+): RelayObject {
   return {
     name: `ingress filters of ${name}`,
     isCorrect: () => Bun.deepEquals(ingress.list(socket, index), wanted),
@@ -139,7 +130,7 @@ function filters(
   }
 }
 
-function linkSettings(socket: NetlinkSocket, found: Link, mtu: number): GuestObject {
+function linkSettings(socket: NetlinkSocket, found: Link, mtu: number): RelayObject {
   return {
     name: `state and MTU of ${found.name}`,
     isCorrect: () => found.up && found.mtu === mtu,

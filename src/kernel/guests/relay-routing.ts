@@ -3,7 +3,6 @@
  * and that of the egress interface, in both directions. The host's rules for egress and published ports apply unchanged.
  * It also routes to the network's other subnets and to its router, for a guest that sends these packets to the gateway.
  */
-import { withNamespace } from "../../linux/namespaces.ts"
 import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import { GUEST_DEVICE, guestAddresses, type GuestState, isRoutedOnOverlay, relayNamespace } from "../../model/guest.ts"
 import { FORWARDING_KEYS } from "../../model/sysctls.ts"
@@ -15,8 +14,7 @@ import { IP_HEADER_BYTES } from "../../packets/fields.ts"
 import { iif, l4proto, network, not, oif, TCP_SYN } from "../firewall/matches.ts"
 import type { Chain, Table } from "../tables/table.ts"
 import { clampMss, dnat, DROP, MASQUERADE, type FirewallRule, rule } from "../firewall/rule.ts"
-import { readSysctl, writeSysctl } from "../sysctl.ts"
-import { OwnedTable } from "../tables/owned-table.ts"
+import { type RelayObject, sysctlObject, tableObject } from "../relays/objects.ts"
 
 const NFT_TABLE = "ovl"
 const GUEST_TABLE = 100
@@ -24,15 +22,8 @@ const GUEST_TABLE = 100
 const OWN_SOURCE = { "all.rp_filter": "0", [`${GUEST_DEVICE}.rp_filter`]: "0", [`${GUEST_DEVICE}.accept_local`]: "1" }
 const TCP_HEADER_BYTES = 20
 
-/** A part of a guest's kernel state. */
-export interface GuestObject {
-  name: string
-  isCorrect: () => boolean
-  write: () => void
-}
-
 /** `index` is that of GUEST_DEVICE. */
-export function routingObjects(socket: NetlinkSocket, state: GuestState, index: number): GuestObject[] {
+export function routingObjects(socket: NetlinkSocket, state: GuestState, index: number): RelayObject[] {
   const routed = guestAddresses(state)
     .filter(({ hasEgress }) => hasEgress)
     .map(({ address }) => address)
@@ -42,7 +33,7 @@ export function routingObjects(socket: NetlinkSocket, state: GuestState, index: 
   if (state.ipv4?.hasRoutes && state.egressDevice) sourceChecks.push([`${state.egressDevice}.rp_filter`, "0"])
   return [
     firewall(state, routed),
-    nftTable(state.networkNamespace, mssTable(mssRules(state.mtu))),
+    tableObject(state.networkNamespace, mssTable(mssRules(state.mtu))),
     ...(state.ipv6 ? routerInterface(socket, state, index) : []),
     ...forwarded.map(({ address }) => sysctl(state, FORWARDING_KEYS[familyOf(address)], "1")),
     ...sourceChecks.map(([key, value]) => sysctl(state, `net.ipv4.conf.${key}`, value)),
@@ -53,19 +44,14 @@ export function routingObjects(socket: NetlinkSocket, state: GuestState, index: 
   ]
 }
 
-function sysctl({ tap }: GuestState, key: string, value: string): GuestObject {
-  const ns = relayNamespace(tap)
-  return {
-    name: key,
-    isCorrect: () => withNamespace(ns, () => readSysctl(key)) === value,
-    write: () => writeSysctl(ns, key, value, null),
-  }
+function sysctl({ tap }: GuestState, key: string, value: string): RelayObject {
+  return sysctlObject(relayNamespace(tap), key, value)
 }
 
 /** The kernel answers neighbour solicitations for the router, also while the daemon is down. */
-function routerInterface(socket: NetlinkSocket, state: GuestState, index: number): GuestObject[] {
+function routerInterface(socket: NetlinkSocket, state: GuestState, index: number): RelayObject[] {
   const router = routerAddress(state)
-  const address: GuestObject = {
+  const address: RelayObject = {
     name: `address ${router}`,
     isCorrect: () => addr.list(socket, { index, family: 6 }).some((each) => each.address === router),
     write: () => addr.replace(socket, { index, address: `${router}/64`, nodad: true }),
@@ -74,7 +60,7 @@ function routerInterface(socket: NetlinkSocket, state: GuestState, index: number
 }
 
 /** The guest's address is a local one of the relay too, so the guest's table must come before the local table. */
-function routingRules(socket: NetlinkSocket, family: Family, device: string): GuestObject {
+function routingRules(socket: NetlinkSocket, family: Family, device: string): RelayObject {
   const wanted = [
     { family, priority: 1, table: GUEST_TABLE, device },
     { family, priority: 2, table: RT_TABLE_LOCAL },
@@ -90,7 +76,7 @@ function routingRules(socket: NetlinkSocket, family: Family, device: string): Gu
   }
 }
 
-function guestRoute(socket: NetlinkSocket, guest: { index: number; ip: string; mac: string }): GuestObject {
+function guestRoute(socket: NetlinkSocket, guest: { index: number; ip: string; mac: string }): RelayObject {
   const { index, ip, mac } = guest
   return {
     name: `route to ${ip}`,
@@ -106,9 +92,9 @@ function guestRoute(socket: NetlinkSocket, guest: { index: number; ip: string; m
   }
 }
 
-function firewall(state: GuestState, routed: readonly string[]): GuestObject {
+function firewall(state: GuestState, routed: readonly string[]): RelayObject {
   const chains = [...filterChains(state), ...(routed.length > 0 ? natChains(state.egressDevice!, routed) : [])]
-  return nftTable(relayNamespace(state.tap), { family: "inet", name: NFT_TABLE, chains })
+  return tableObject(relayNamespace(state.tap), { family: "inet", name: NFT_TABLE, chains })
 }
 
 /** A guest may ignore the MTU of its lease. TCP then needs no ICMP error, and so no daemon. */
@@ -121,11 +107,6 @@ function mssRules(mtu: number): FirewallRule[] {
 export function mssTable(rules: FirewallRule[]): Table {
   const chain: Chain = { name: "mss", hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules }
   return { family: "bridge", name: "ovl_guests", chains: rules.length > 0 ? [chain] : [] }
-}
-
-function nftTable(ns: string, base: Table): GuestObject {
-  const table = new OwnedTable(ns, base)
-  return { name: `table ${table.name}`, isCorrect: () => table.matches(), write: () => table.replace() }
 }
 
 /** The relay must not reset the guest's connections while a filter is missing, nor route for the overlay. */
