@@ -18,8 +18,9 @@ async function framesOfBeta({ server, client }: Site): Promise<number> {
   assert.equal(tunnel?.implementation, "kernel")
   const [acme, beta] = await Promise.all(TENANTS.map((tenant) => get<NetworkView>(`networks/own?tenant=${tenant}`)))
   const received = ({ local }: NetworkView) =>
-    `nsenter --net=${local!.netns} cat /proc/net/dev | grep vxlan1: | tr -s ' :' ' ' | cut -d' ' -f4`
+    `nsenter --net=${local!.netns} awk '$1 == "vxlan1:" { print $3 }' /proc/net/dev`
   const [ofAcme, ofBeta] = [await server.sh(received(acme!)), await server.sh(received(beta!))].map(Number)
+  assert.ok(ofAcme! > 0, "the counter lacks the pings of acme")
   const file = ({ vni }: NetworkView) => {
     const header = Buffer.from([8, 0, 0, 0, vni >> 16, (vni >> 8) & 255, vni & 255, 0])
     return `<(base64 -d <<< ${Buffer.concat([header, FRAME]).toString("base64")})`
