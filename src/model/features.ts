@@ -77,6 +77,8 @@ export const FEATURES = {
   big_cluster: "0.4.0",
   /** `route add`. */
   network_routes: "0.4.0",
+  /** Rules with the selector `net:outside`. */
+  outside_selector: "0.4.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

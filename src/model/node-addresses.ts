@@ -56,17 +56,14 @@ function isInAny(subnets: string[]): (address: string) => boolean {
 }
 
 /** Other sites may use the same address: RFC 1918, RFC 6598 and RFC 4193. */
-export const isPrivateAddress = isInAny(["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"])
+const PRIVATE = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"]
+const SPECIAL = ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/64", "fe80::/10", "ff00::/8"]
 
-const isSpecial = isInAny([
-  "0.0.0.0/8",
-  "127.0.0.0/8",
-  "169.254.0.0/16",
-  "224.0.0.0/3",
-  "::/64",
-  "fe80::/10",
-  "ff00::/8",
-])
+/** No host of the internet has one of these addresses. */
+export const NOT_PUBLIC = [...PRIVATE, ...SPECIAL]
+
+export const isPrivateAddress = isInAny(PRIVATE)
+const isSpecial = isInAny(SPECIAL)
 
 /** False for loopback, link-local, multicast and reserved addresses, and for other text. */
 export function isReachableAddress(address: string): boolean {

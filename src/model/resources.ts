@@ -18,8 +18,8 @@ import { checkRecordSchema, externalRecordSchema, instanceRecordSchema } from ".
 import { reservationRecordSchema, reservationViewSchema } from "./reservation.ts"
 import { routeRecordSchema, routeSpecSchema, routeViewSchema } from "./routing/route.ts"
 import { describeRoute } from "./routing/settings.ts"
-import { ruleRecordSchema, ruleSpecSchema, ruleViewSchema } from "./rules/rule.ts"
-import { describeRule } from "./rules/settings.ts"
+import { type RuleRecord, ruleRecordSchema, ruleSpecSchema, ruleViewSchema } from "./rules/rule.ts"
+import { describeRule, featureOfRule } from "./rules/settings.ts"
 import { featureOfNetwork } from "./network-settings.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceSpecSchema, serviceViewSchema } from "./services/service.ts"
 import { featureOfService } from "./services/settings.ts"
@@ -223,6 +223,7 @@ export const RESOURCES = {
   rules: resource({
     kind: "rule",
     since: "rules",
+    needs: (rule: RuleRecord) => featureOfRule(rule),
     record: ruleRecordSchema,
     view: ruleViewSchema,
     spec: ruleSpecSchema,

@@ -1,18 +1,21 @@
 /** The desired state of one closed network's rules, kept up to date at the cost of each change. */
 import { fnv1a } from "../base/hash.ts"
 import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
-import type { Catalog, ChangeBatch } from "../model/catalog.ts"
+import type { Catalog, Change, ChangeBatch } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import type { RulesChange, RulesState, SelectedAddress, TaggedRule, TaggedSide } from "../model/rules/tables.ts"
+import { publicNodeAddresses, subnetsNotOutside } from "../model/rules/outside.ts"
 import { type RuleSide, resolveForKernel, servicesTextOf } from "../model/rules/resolve.ts"
 import type { RuleRecord } from "../model/rules/rule.ts"
 import { selectEndpoints, selects } from "../model/services/members.ts"
-import { formatSelector, type Selector } from "../model/services/selector.ts"
+import { formatSelector, OUTSIDE_SELECTOR, type Selector } from "../model/services/selector.ts"
 import { keyOf, keysOf } from "../model/services/tracker.ts"
 import { subnetsOf } from "./desired-network.ts"
 
 /** A change of a rule rewrites its group, so this divides its cost. A new connection visits each group that has rules. */
 const GROUPS = 64
+/** Further groups, for each side of a rule that can be `net:outside`. Each has a line for every subnet that is not outside. */
+const OUTSIDE_GROUPS = 8
 
 interface SelectorSet {
   text: string
@@ -24,15 +27,18 @@ interface SelectorSet {
   addresses: Map<string, number>
 }
 
-/** An id stands for the settings of a rule, so only services can change what it allows. */
+/** An id stands for the settings of a rule, so only services and routes can change what it allows. */
 interface FollowedRule {
-  /** `servicesTextOf` both sides. */
-  services: string
+  /** What both sides take from these. */
+  inputs: string
+  group: number
   resolved: TaggedRule[]
 }
 
 /** What a batch adds, or removes. */
 type Part = SelectedAddress[]
+
+const NO_ADDRESSES: ReadonlySet<string> = new Set()
 
 export class NetworkRules {
   readonly #catalog: Catalog
@@ -41,10 +47,13 @@ export class NetworkRules {
   /** Both by id, as of the last batch. */
   readonly #endpoints = new Map<string, EndpointRecord>()
   readonly #rules = new Map<string, FollowedRule>()
-  #groups: RulesState["groups"] = Array.from({ length: GROUPS }, () => [])
+  #groups: RulesState["groups"] = Array.from({ length: GROUPS + 2 * OUTSIDE_GROUPS }, () => [])
   /** By `keyOf` of the selector, and by its text. */
   readonly #sets = new Map<string, Map<string, SelectorSet>>()
   readonly #tags = new Set<number>()
+  readonly #outsideTag = this.#newTag(OUTSIDE_SELECTOR)
+  /** The addresses of the nodes, while a rule has `net:outside`. */
+  #nodes = NO_ADDRESSES
 
   constructor(catalog: Catalog, networkId: string) {
     this.#catalog = catalog
@@ -64,7 +73,8 @@ export class NetworkRules {
 
   get state(): RulesState {
     const sets = [...this.#sets.values()].flatMap((each) => [...each.values()])
-    return { families: this.#families, groups: this.#groups, addresses: sets.flatMap(selectedBy) }
+    const addresses = [...sets.flatMap(selectedBy), ...this.#notOutside(this.#nodes)]
+    return { families: this.#families, groups: this.#groups, addresses }
   }
 
   /**
@@ -76,8 +86,9 @@ export class NetworkRules {
     const before = { families: this.#families, groups: this.#groups, addresses: removed }
     const released = this.#followEndpoints(this.#endpointIds(batch), removed, added)
     const hasLostRule = this.#followRules(this.#ruleIds(batch), removed, added)
+    const hasNewNode = this.#followNodes(removed, added)
     const after = { ...before, groups: this.#groups, addresses: added }
-    const isNarrower = hasLostRule || removed.length > 0
+    const isNarrower = hasLostRule || hasNewNode || removed.length > 0
     const isChanged = isNarrower || after.groups !== before.groups || added.length > 0
     return { change: isChanged ? { before, after, isNarrower } : null, released }
   }
@@ -87,12 +98,13 @@ export class NetworkRules {
     return new Set(idsOf(changes.filter(({ type }) => type === "endpoint")))
   }
 
-  /** A service may change what any rule means. */
+  /** A service or a route may change what any rule means. */
   #ruleIds({ snapshot, changes }: Pick<ChangeBatch, "snapshot" | "changes">): Set<string> {
-    const hasService = changes.some(
-      ({ type, value }) => type === "service" && (value === null || value.networkId === this.#networkId),
+    const concernsAll = changes.some(
+      ({ type, value }) =>
+        (type === "service" || type === "route") && (value === null || value.networkId === this.#networkId),
     )
-    if (snapshot || hasService)
+    if (snapshot || concernsAll)
       return new Set([...this.#rules.keys(), ...idsOf(this.#catalog.rulesOf(this.#networkId))])
     return new Set(idsOf(changes.filter(({ type }) => type === "rule")))
   }
@@ -119,24 +131,45 @@ export class NetworkRules {
       for (const set of this.#sets.get(key)?.values() ?? []) part.push(...count(set, endpoint, step))
   }
 
+  /** True if `net:outside` has lost an address to a node. */
+  #followNodes(removed: Part, added: Part): boolean {
+    const before = this.#nodes
+    const isUsed = this.#groups.some((group, at) => at >= GROUPS && group.length > 0)
+    this.#nodes = isUsed ? publicNodeAddresses(this.#catalog) : NO_ADDRESSES
+    if (this.#nodes === before) return false
+    const gained = this.#nodes.difference(before)
+    for (const address of this.#notOutside(gained)) added.push(address)
+    for (const address of this.#notOutside(before.difference(this.#nodes))) removed.push(address)
+    return gained.size > 0 && before !== NO_ADDRESSES
+  }
+
+  #notOutside(ips: Iterable<string>): SelectedAddress[] {
+    return Array.from(ips, (ip) => ({ selector: OUTSIDE_SELECTOR, tag: this.#outsideTag, ip }))
+  }
+
   /** True if a rule is gone, or means something else. */
   #followRules(ids: Set<string>, removed: Part, added: Part): boolean {
     const former: TaggedRule[] = []
     const changedGroups = new Set<number>()
     const texts = new Map<string, string>()
-    const servicesOf = (side: string) =>
-      texts.getOrInsertComputed(side, () => servicesTextOf(this.#catalog, this.#networkId, side))
+    const inputsOf = (side: string) =>
+      texts.getOrInsertComputed(side, () =>
+        side === OUTSIDE_SELECTOR
+          ? subnetsNotOutside(this.#catalog, this.#networkId).join()
+          : servicesTextOf(this.#catalog, this.#networkId, side),
+      )
     let hasLostRule = false
     for (const id of ids) {
       const [before, record] = [this.#rules.get(id), this.#ownRecord(this.#catalog.records("rules").get(id))]
-      const services = record && `${servicesOf(record.from)} ${servicesOf(record.to)}`
-      if (before?.services === services) continue
+      const inputs = record && `${inputsOf(record.from)} ${inputsOf(record.to)}`
+      if (before?.inputs === inputs) continue
       const resolved = record && this.#resolve(record, added)
-      if (resolved && services) this.#rules.set(id, { services, resolved })
+      const group = record ? groupOf(record) : before!.group
+      if (resolved && inputs) this.#rules.set(id, { inputs, group, resolved })
       else this.#rules.delete(id)
       former.push(...(before?.resolved ?? []))
       if (before && resolved && textOf(before.resolved) === textOf(resolved)) continue
-      changedGroups.add(groupOf(id))
+      changedGroups.add(group)
       hasLostRule ||= before !== undefined
     }
     // Last, so that a selector that stays keeps its tag, and no tag passes to another selector within a batch.
@@ -147,6 +180,7 @@ export class NetworkRules {
 
   #resolve(record: RuleRecord, added: Part): TaggedRule[] {
     const tagged = (side: RuleSide): TaggedSide => {
+      if (side.kind === "outside") return { kind: "outside", except: side.except, tag: this.#outsideTag }
       if (side.kind !== "endpoints") return side
       const { text, tag } = this.#useSet(side.selector, added)
       return { kind: "endpoints", selector: text, tag }
@@ -160,7 +194,7 @@ export class NetworkRules {
 
   /** In the order of ids, so that a restart finds the same table. */
   #regroup(changed: ReadonlySet<number>): void {
-    const ids = Map.groupBy(this.#rules.keys(), groupOf)
+    const ids = Map.groupBy(this.#rules.keys(), (id) => this.#rules.get(id)!.group)
     const rulesOf = (at: number) => (ids.get(at) ?? []).sort().flatMap((id) => this.#rules.get(id)!.resolved)
     this.#groups = this.#groups.map((group, at) => (changed.has(at) ? rulesOf(at) : group))
   }
@@ -205,10 +239,11 @@ export class NetworkRules {
   }
 }
 
-/** True if the batch may have closed one of the networks, or removed one of its rules. */
+/** True if the batch may have closed one of the networks, removed one of its rules, or narrowed `net:outside` by a route. */
 export function narrowsRules({ changes }: ChangeBatch, catalog: Catalog, networkIds: Iterable<string>): boolean {
-  if (!changes.some(({ type, value }) => (type === "network" && value?.closed) || (type === "rule" && !value)))
-    return false
+  const mayNarrow = ({ type, value }: Change) =>
+    (type === "network" && value?.closed) || (type === "rule" && !value) || (type === "route" && value)
+  if (!changes.some(mayNarrow)) return false
   return [...networkIds].some((id) => catalog.networks.get(id)?.closed)
 }
 
@@ -232,13 +267,15 @@ function selectorsOf({ from, to }: TaggedRule): string[] {
 }
 
 function textOf(rules: readonly TaggedRule[]): string {
-  const sideText = (side: TaggedSide) => (side.kind === "endpoints" ? side.tag : formatSelector(side))
+  const sideText = (side: TaggedSide) => (side.kind === "addresses" ? formatSelector(side) : side)
   return JSON.stringify(rules.map((each) => ({ ...each, from: sideText(each.from), to: sideText(each.to) })))
 }
 
 /** An id is a hash. */
-function groupOf(id: string): number {
-  return Number.parseInt(id.slice(0, 2), 16) % GROUPS
+function groupOf({ id, from, to }: RuleRecord): number {
+  const hash = Number.parseInt(id.slice(0, 2), 16)
+  const side = [from, to].indexOf(OUTSIDE_SELECTOR)
+  return side < 0 ? hash % GROUPS : GROUPS + side * OUTSIDE_GROUPS + (hash % OUTSIDE_GROUPS)
 }
 
 function ipsOf(endpoint: EndpointRecord): string[] {

@@ -69,6 +69,21 @@ export function routesContract(harness: () => Harness): void {
       expect(text).toContain("older: old (0.3.0)")
   })
 
+  test("an older node and a rule with net:outside exclude each other", async () => {
+    const { cluster, local, apply, refusal, idOf } = await withRoutes(harness())
+    await apply(red())
+    const old = await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.3.0" })
+    const add = (to: string) => cluster.addRule({ networkId: idOf("red"), from: "app", to })
+    const { rule } = await add("NET:Outside")
+    expect(await outcome(local.join(old))).toContain("a rule with net:outside")
+    await cluster.removeRule({ id: rule.id })
+    await local.join(old)
+    const file = { red: { rules: [{ from: "net:outside", to: "app" }] } }
+    for (const text of [await outcome(add("net:outside")), await refusal(file)])
+      expect(text).toContain("older: old (0.3.0)")
+    await add("outside")
+  })
+
   test("a file creates routes, changes a router in one revision, and is what export writes", async () => {
     const { store, apply, exported, nodeName, stored } = await withRoutes(harness())
     const routes = [

@@ -2,7 +2,7 @@
 import * as z from "zod"
 import { requireFeature } from "../../model/features.ts"
 import { sortedRules } from "../../model/rules/resolve.ts"
-import { describeRule, ruleSettings } from "../../model/rules/settings.ts"
+import { describeRule, featureOfRule, ruleSettings } from "../../model/rules/settings.ts"
 import { ruleView, ruleWarnings } from "../../model/rules/view.ts"
 import { longJsonResponse } from "../render-json.ts"
 import { type Route, route } from "../route.ts"
@@ -32,6 +32,8 @@ export const ruleRoutes: Route[] = [
       const { node } = call
       // The leader checks too, but an older one does not know the call.
       requireFeature(node.catalog, "rules", "rule add")
+      const use = featureOfRule(request)
+      if (use) requireFeature(node.catalog, use.feature, use.what)
       const networkId = node.catalog.get("networks", network).id
       const { rule, revision } = await node.cluster.addRule({ ...request, networkId })
       const problems = await settle(call, { what: `rule ${rule.id}`, revision, networkIds: [networkId] })

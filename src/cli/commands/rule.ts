@@ -10,7 +10,7 @@ import { optionMissing } from "../usage-error.ts"
 const RULES = { plural: "rules", kind: "rule", task: "Networks" } as const
 /** A rule is what its command line says: a variable or the configuration file must not change whom it admits. */
 const SELECTOR = { kind: "text", value: "SELECTOR", once: true, suggests: "endpoint", commandLineOnly: true } as const
-const SELECTORS = "a workload's name or alias, a service, label:KEY=VALUE, an address or CIDR, or any"
+const SELECTORS = "a workload's name or alias, a service, label:KEY=VALUE, an address or CIDR, net:outside, or any"
 
 export const ruleAdd = defineCommand({
   path: ["rule", "add"],
@@ -21,6 +21,7 @@ export const ruleAdd = defineCommand({
   examples: [
     { what: "From the web servers to the database", line: "ovl rule add red --from web --to db --port 5432" },
     { what: "Ping between all members", line: "ovl rule add red --from any --to any --port icmp" },
+    { what: "Only the internet, by a route", line: "ovl rule add red --from app --to net:outside" },
     { what: "Everything, from the workloads with a label", line: "ovl rule add red --from label:role=admin --to any" },
   ],
   arguments: { network: { name: "NET", description: "The network's name or id", format: "network" } },

@@ -6,7 +6,14 @@ import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { recordKey } from "../../model/resources.ts"
 import { RULE_ID_CHARS, type RuleRecord } from "../../model/rules/rule.ts"
-import { NETWORK_RULES_MAX, RULES_MAX, ruleKey, type RuleSettings, ruleSettings } from "../../model/rules/settings.ts"
+import {
+  featureOfRule,
+  NETWORK_RULES_MAX,
+  RULES_MAX,
+  ruleKey,
+  type RuleSettings,
+  ruleSettings,
+} from "../../model/rules/settings.ts"
 import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
@@ -44,6 +51,8 @@ export async function addRule(
 
 export function decideRule(store: Records, catalog: Catalog, rule: RuleRecord): Decision<RuleRecord> {
   requireOfMembers(store, "rules", "rule add")
+  const use = featureOfRule(rule)
+  if (use) requireOfMembers(store, use.feature, use.what)
   const network = readRecord(store, "networks", rule.networkId)
   if (!network) throw notFound("network", rule.networkId)
   const present = readRecord(store, "rules", rule.id)

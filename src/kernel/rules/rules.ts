@@ -5,6 +5,7 @@
 import { type Family, familyOf, formatSubnet } from "../../model/addresses/ip.ts"
 import { mergePorts } from "../../model/rules/settings.ts"
 import type { RuleGroup, RulesState, TaggedRule, TaggedSide } from "../../model/rules/tables.ts"
+import { OUTSIDE_SELECTOR } from "../../model/services/selector.ts"
 import { markPart, type MapElements } from "../../netlink/nft-elements.ts"
 import { inTaggedSet } from "../../netlink/nft-rules.ts"
 import { addressHex } from "../firewall/conntrack.ts"
@@ -20,7 +21,7 @@ import {
   saddr,
   sport,
 } from "../firewall/matches.ts"
-import { goto, hex, jump, type Match, type FirewallRule, rule, toText } from "../firewall/rule.ts"
+import { goto, hex, jump, type Match, type FirewallRule, RETURN, rule, toText } from "../firewall/rule.ts"
 import { setOf } from "../tables/contents.ts"
 import { DIRECTIONS, type Direction, SELECTED } from "./connection-chains.ts"
 
@@ -58,9 +59,10 @@ export function groupCost({ families, groups }: RulesState, at: number): number 
 export function groupChains(state: RulesState, at: number): Chains {
   const group = state.groups[at]!
   const ports = group.map(portTests)
-  const lines = BOTH_DIRECTIONS.map((direction) =>
-    group.flatMap((each, n) => state.families.flatMap((family) => linesOf(each, ports[n]!, family, direction))),
-  )
+  const lines = BOTH_DIRECTIONS.map((direction) => [
+    ...state.families.flatMap((family) => notOutsideLines(group, family, direction)),
+    ...group.flatMap((each, n) => state.families.flatMap((family) => linesOf(each, ports[n]!, family, direction))),
+  ])
   digests.getOrInsertComputed(group, () =>
     Bun.SHA256.hash(lines.flat().map(toText).join("\n"), "hex").slice(0, DIGEST_CHARS),
   )
@@ -126,15 +128,31 @@ function linesOf(
   })
 }
 
+/** A group of rules with `net:outside` begins with them: every other address leaves its chain. */
+function notOutsideLines([first]: RuleGroup, family: Family, direction: Direction): FirewallRule[] {
+  const side = [first?.from, first?.to].find((each) => each?.kind === "outside")
+  if (!side) return []
+  const field = (side === first!.from) === (direction === "request") ? "saddr" : "daddr"
+  const subnets = side.except.filter((subnet) => familyOf(subnet) === family)
+  const matches = [...subnets.map((subnet) => ({ saddr, daddr })[field](subnet)), hasTag(side.tag, field, family)]
+  return matches.map((match) => rule([network(family), match], RETURN))
+}
+
 function sideMatches(side: TaggedSide, field: "saddr" | "daddr", family: Family): Match[] {
-  if (side.kind === "any") return []
-  if (side.kind === "addresses") return [{ saddr, daddr }[field](formatSubnet(side.subnet))]
-  const netlink = () => inTaggedSet(side.tag, ADDRESS_FIELDS[field][family], SELECTED[family])
-  return [{ text: [`${hex(side.tag)} . ${field}`, `@${SELECTED[family]}`], netlink }]
+  if (side.kind === "any" || side.kind === "outside") return []
+  return [
+    side.kind === "addresses" ? { saddr, daddr }[field](formatSubnet(side.subnet)) : hasTag(side.tag, field, family),
+  ]
+}
+
+function hasTag(tag: number, field: "saddr" | "daddr", family: Family): Match {
+  const netlink = () => inTaggedSet(tag, ADDRESS_FIELDS[field][family], SELECTED[family])
+  return { text: [`${hex(tag)} . ${field}`, `@${SELECTED[family]}`], netlink }
 }
 
 /** A label may be longer than a comment, and have any character. */
 function commentOn(side: TaggedSide): string {
+  if (side.kind === "outside") return OUTSIDE_SELECTOR
   if (side.kind !== "endpoints") return side.kind === "any" ? "any" : formatSubnet(side.subnet)
   return side.selector.slice(0, COMMENT_SIDE_CHARS).replace(/[^\w.:=/-]/g, "_")
 }

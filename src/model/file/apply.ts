@@ -3,6 +3,7 @@ import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { requireFeature } from "../features.ts"
 import { problemSchema } from "../node.ts"
+import { featureOfRule } from "../rules/settings.ts"
 import { featureOfOptions } from "../services/settings.ts"
 import { type ClusterFile, clusterFileSchema } from "./schema.ts"
 
@@ -82,6 +83,8 @@ export function requireFeatures(
   requireFeature(catalog, "rules", "apply")
   if (adopt) requireFeature(catalog, "adoption", "apply --adopt")
   if (Object.values(networks).some(({ routes }) => routes?.length)) requireFeature(catalog, "network_routes", "a route")
+  for (const use of Object.values(networks).flatMap(({ rules = [] }) => rules.map(featureOfRule)))
+    if (use) requireFeature(catalog, use.feature, use.what)
   for (const entry of Object.values(networks).flatMap(({ services = {} }) => Object.values(services))) {
     const use = featureOfOptions({ ...entry, checkHost: entry["check-host"], checkPort: entry["check-port"] })
     if (use) requireFeature(catalog, use.feature, use.what)

@@ -7,8 +7,7 @@ import type { NetworkSpec } from "../network.ts"
 import { mappingsOverlap, parsePortMapping, type PortMapping } from "../port-mapping.ts"
 import { parseRouters } from "../routes.ts"
 import { checkRouteOn, describeRoute, type RouteSettings } from "../routing/settings.ts"
-import type { RuleSettings } from "../rules/settings.ts"
-import { parseSelector } from "../services/selector.ts"
+import { canonicalSide, type RuleSettings } from "../rules/settings.ts"
 import type { ServiceSpec } from "../services/service.ts"
 import { networkOfEntry, routeOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
 import { type MistakeReport, UniqueValues } from "./file-error.ts"
@@ -78,7 +77,7 @@ function resolveRules(network: string, { rules = [] }: NetworkEntry, report: Mis
   return rules.flatMap((entry, at): (RuleSettings & { network: string })[] => {
     const path = ["networks", network, "rules", at]
     const ends = (["from", "to"] as const).map((end) =>
-      report.validate([...path, end], () => parseSelector(entry[end])),
+      report.validate([...path, end], () => canonicalSide(entry[end])),
     )
     const settings = ends.includes(null) ? null : report.validate([...path, "port"], () => ruleOfEntry(entry))
     return settings ? [{ network, ...settings }] : []

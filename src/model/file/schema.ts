@@ -37,7 +37,7 @@ const serviceEntrySchema = z.strictObject({
 export type ServiceEntry = z.infer<typeof serviceEntrySchema>
 
 const ruleEntrySchema = z.strictObject({
-  from: text.describe("A name or alias, a service, label:KEY=VALUE, an address or CIDR, or any"),
+  from: text.describe("A name or alias, a service, label:KEY=VALUE, an address or CIDR, net:outside, or any"),
   to: text.describe("The same for the other end"),
   port: z
     .union([text, z.int(), z.array(value).min(1)])
@@ -48,7 +48,9 @@ export type RuleEntry = z.infer<typeof ruleEntrySchema>
 
 const routeEntrySchema = z.strictObject({
   to: text.describe("A subnet, an address, or default for everything in IPv4 and IPv6"),
-  from: text.describe("The members that get the route, as in a rule; default: any").optional(),
+  from: text
+    .describe("The members that get the route, a name, label:KEY=VALUE, or an address or CIDR; default: any")
+    .optional(),
   via: text.describe("The member that forwards, by name or alias").optional(),
   node: z
     .union([text, z.array(text).min(1)])

@@ -95,10 +95,14 @@ function successorOf(port: ServicePort, before: ServiceRecord, after: ServiceRec
   return findPort(after, port) ?? after.ports.find((each) => each.protocol === port.protocol && !findPort(before, each))
 }
 
+/** Stands for any client of `net:outside` (RFC 5737). */
+const OUTSIDE_CLIENT = "192.0.2.255"
+
 /** One stands for all that the side selects. */
 function clientOf(catalog: Catalog, networkId: string, side: RuleSide): ConnectionEnd | undefined {
   // Only another rule from `any` replaces one.
   if (side.kind === "any") return { address: "0.0.0.0" }
+  if (side.kind === "outside") return { address: OUTSIDE_CLIENT }
   const [endpoint] = selectEndpoints(catalog, networkId, side.kind === "endpoints" ? side.selector : side)
   return endpoint && endOf(endpoint)
 }

@@ -1,11 +1,12 @@
 /** What a rule allows at present, as a function of the catalog. */
 import { compareTexts } from "../../base/sort.ts"
-import type { Subnet } from "../addresses/ip.ts"
+import { parseSubnet, type Subnet } from "../addresses/ip.ts"
 import type { Catalog } from "../catalog.ts"
 import { type Selectable, selectorOf, selects } from "../services/members.ts"
-import { containsAny, formatSelector, parseSelector, type Selector } from "../services/selector.ts"
+import { containsAny, formatSelector, OUTSIDE_SELECTOR, parseSelector, type Selector } from "../services/selector.ts"
 import type { MemberSettings, ServiceRecord } from "../services/service.ts"
 import { REQUESTED, type Stage, STAGES } from "../services/stages.ts"
+import { publicNodeAddresses, subnetsNotOutside } from "./outside.ts"
 import type { RuleRecord } from "./rule.ts"
 import { mergePorts, parseRulePort, type RulePort, type RuleSettings } from "./settings.ts"
 
@@ -13,6 +14,8 @@ export type RuleSide =
   /** Every address, also that of a broadcast or a multicast group. */
   | { kind: "any" }
   | { kind: "addresses"; subnet: Subnet }
+  /** Every address but those of these subnets and of the nodes. */
+  | { kind: "outside"; except: readonly string[]; nodes: ReadonlySet<string> }
   /** All addresses of the endpoints that `selectEndpoints` returns, whatever their health. */
   | { kind: "endpoints"; selector: Selector }
 
@@ -40,7 +43,7 @@ export function hasParsedPorts(rule: RuleSettings): boolean {
   return parsed.has(rule)
 }
 
-/** Depends on the services of the network, and not on its endpoints. */
+/** Depends on the services and routes of the network and on the nodes, and not on its endpoints. */
 export function resolveRule(catalog: Catalog, rule: NetworkRule, stage = REQUESTED): ResolvedRule {
   const sideOf = (text: string) => resolveSide(catalog, rule.networkId, text, stage)
   const [from, to] = [sideOf(rule.from), sideOf(rule.to)]
@@ -74,12 +77,20 @@ export function servicesTextOf(catalog: Catalog, networkId: string, side: string
 
 /** Equal for rules that allow the same. */
 function resolvedText({ from, to, ports, isForOpen }: ResolvedRule): string {
-  const sides = [from, to].map((side) => [side.kind, formatSelector(side.kind === "endpoints" ? side.selector : side)])
-  return JSON.stringify([sides, ports, isForOpen])
+  return JSON.stringify([[from, to].map((side) => [side.kind, sideText(side)]), ports, isForOpen])
+}
+
+export function sideText(side: RuleSide): string {
+  if (side.kind === "outside") return OUTSIDE_SELECTOR
+  return formatSelector(side.kind === "endpoints" ? side.selector : side)
 }
 
 /** A service's name or address stands for its members. Its name wins over that of a workload. */
 function resolveSide(catalog: Catalog, networkId: string, text: string, stage: Stage): Side {
+  if (text === OUTSIDE_SELECTOR) {
+    const except = subnetsNotOutside(catalog, networkId)
+    return { side: { kind: "outside", except, nodes: publicNodeAddresses(catalog) } }
+  }
   const selector = parseSelector(text)
   if (selector.kind === "any") return { side: selector }
   const service =
@@ -135,6 +146,8 @@ function hasPort(ports: readonly RulePort[], protocol: RulePort["protocol"], por
 
 function includes(side: RuleSide, { address, endpoint }: ConnectionEnd): boolean {
   if (side.kind === "endpoints") return endpoint !== undefined && selects(side.selector, endpoint)
+  if (side.kind === "outside")
+    return !side.nodes.has(address) && !side.except.some((subnet) => containsAny(parseSubnet(subnet), [address]))
   return side.kind === "any" || containsAny(side.subnet, [address])
 }
 

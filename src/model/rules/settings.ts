@@ -2,7 +2,9 @@
 import { type Hint, OvlError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { shellWord } from "../../base/shell-word.ts"
-import { formatSelector, parseSelector } from "../services/selector.ts"
+import type { FeatureUse } from "../features.ts"
+import { foldName } from "../name-rule.ts"
+import { formatSelector, OUTSIDE_SELECTOR, parseSelector } from "../services/selector.ts"
 import type { RuleRecord, RuleSpec } from "./rule.ts"
 
 /** Of a cluster. */
@@ -22,8 +24,21 @@ export function ruleSettings({ from, to, ports = [] }: Omit<RuleSpec, "network">
   const merged = mergePorts(ports.map((each) => parseRulePort(String(each))))
   if (merged.length > RULE_PORTS_MAX)
     throw ruleInvalid(`a rule has at most ${RULE_PORTS_MAX} ports`, "use ranges such as 8000-8100, or several rules")
-  const canonical = (text: string) => formatSelector(parseSelector(text))
-  return { from: canonical(from), to: canonical(to), ports: merged.map(formatRulePort) }
+  const sides = { from: canonicalSide(from), to: canonicalSide(to) }
+  if (sides.from === OUTSIDE_SELECTOR && sides.to === OUTSIDE_SELECTOR)
+    throw ruleInvalid(`a rule cannot have ${OUTSIDE_SELECTOR} on both sides`, "name members on one of them")
+  return { ...sides, ports: merged.map(formatRulePort) }
+}
+
+/** The one text of `from` or `to`. Errors: selector_invalid, subnet_invalid (usage). */
+export function canonicalSide(text: string): string {
+  return foldName(text) === OUTSIDE_SELECTOR ? OUTSIDE_SELECTOR : formatSelector(parseSelector(text))
+}
+
+/** What an older node would get wrong in this rule. */
+export function featureOfRule({ from, to }: Pick<RuleSettings, "from" | "to">): FeatureUse | undefined {
+  const hasOutside = [from, to].some((side) => foldName(side) === OUTSIDE_SELECTOR)
+  return hasOutside ? { feature: "outside_selector", what: `a rule with ${OUTSIDE_SELECTOR}` } : undefined
 }
 
 /** Errors: rule_invalid (usage). */

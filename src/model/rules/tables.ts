@@ -21,7 +21,11 @@ export function fixedTablesOf(network: Pick<NetworkRecord, "closed" | "flows">):
 }
 
 /** A selector that chooses endpoints has a tag, a number of 32 bits that no other selector of the network has. */
-export type TaggedSide = Exclude<RuleSide, { kind: "endpoints" }> | { kind: "endpoints"; selector: string; tag: number }
+export type TaggedSide =
+  | Extract<RuleSide, { kind: "any" | "addresses" }>
+  | { kind: "endpoints"; selector: string; tag: number }
+  /** Its tag has the addresses of the nodes, which it does not select. */
+  | { kind: "outside"; except: readonly string[]; tag: number }
 
 export interface TaggedRule extends Omit<ResolvedRule, "from" | "to"> {
   from: TaggedSide
@@ -34,7 +38,10 @@ export interface SelectedAddress {
   ip: string
 }
 
-/** It is written as a whole, and is the same array until one of its rules changes. */
+/**
+ * It is written as a whole, and is the same array until one of its rules changes. If one of its rules has `net:outside`,
+ * all have it, and on the same side.
+ */
 export type RuleGroup = readonly TaggedRule[]
 
 /** All of a closed network, or the part that a change concerns. */

@@ -6,12 +6,15 @@ import { aliasesOf } from "../aliases.ts"
 import type { Catalog } from "../catalog.ts"
 import type { NetworkRecord } from "../network.ts"
 import type { Problem } from "../node.ts"
-import { destinationsOf } from "../routing/settings.ts"
+import { DEFAULT_DESTINATION, destinationsOf } from "../routing/settings.ts"
 import { selectEndpoints } from "../services/members.ts"
-import { parseSelector } from "../services/selector.ts"
+import { OUTSIDE_SELECTOR, parseSelector } from "../services/selector.ts"
 import { tenantField } from "../tenant.ts"
 import { type ResolvedRule, resolveRule } from "./resolve.ts"
 import type { RuleRecord, RuleView } from "./rule.ts"
+
+const OUTSIDE_HINT =
+  "it needs a route to default or a --router: rules do not apply to the egress of a member's own node"
 
 export function ruleView(catalog: Catalog, { id, networkId, ...rest }: RuleRecord): RuleView {
   const tenant = catalog.networks.get(networkId)?.tenant
@@ -27,7 +30,7 @@ export function ruleWarnings(catalog: Catalog, rule: RuleRecord): Problem[] {
   const unknown = [...new Set([rule.from, rule.to])].filter((text) => selectsNothing(catalog, network, text))
   const warnings = unknown.map((text): Problem => {
     const message = `${what}: ${text} selects nothing on network ${network.name} at present`
-    const hint = nameHint(text, namesOn(catalog, network), listing)
+    const hint = text === OUTSIDE_SELECTOR ? OUTSIDE_HINT : nameHint(text, namesOn(catalog, network), listing)
     return { code: "rule_selects_nothing", message, hint, level: "warning" }
   })
   if (mixesFamilies(resolveRule(catalog, rule))) {
@@ -45,6 +48,8 @@ function mixesFamilies({ from, to }: ResolvedRule): boolean {
 }
 
 function selectsNothing(catalog: Catalog, { id, subnets, multicast, routers }: NetworkRecord, text: string): boolean {
+  if (text === OUTSIDE_SELECTOR)
+    return !routers && ![...catalog.routesOf(id)].some(({ to }) => to === DEFAULT_DESTINATION)
   const selector = parseSelector(text)
   if (selector.kind === "any" || (selector.kind === "name" && catalog.serviceNamed(id, text))) return false
   if (selector.kind !== "addresses") return selectEndpoints(catalog, id, selector).length === 0

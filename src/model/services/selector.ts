@@ -20,6 +20,9 @@ export type Selector =
   | { kind: "addresses"; subnet: Subnet }
   | { kind: "any" }
 
+/** Only rules have it: it selects no endpoint. A bare `outside` is a name. */
+export const OUTSIDE_SELECTOR = "net:outside"
+
 const LABEL_PREFIX = "label:"
 /** A workload's name, or a container's alias, which may be a domain name. */
 const NAME_PATTERN = /^\w[\w.-]{0,252}$/
@@ -30,6 +33,8 @@ const ADDRESS_PATTERN = /^\d+(\.\d+)+\.?$|[:/]/
 export function parseSelector(text: string): Selector {
   if (foldName(text) === "any") return { kind: "any" }
   if (text.startsWith(LABEL_PREFIX)) return labelSelector(text)
+  if (foldName(text) === OUTSIDE_SELECTOR) throw invalid(text, "selects no member, so only a rule can have it")
+  if (foldName(text).startsWith("net:")) throw invalid(text, `unknown; a rule can have ${OUTSIDE_SELECTOR}`)
   if (ADDRESS_PATTERN.test(text)) return { kind: "addresses", subnet: subnetOf(text) }
   if (NAME_PATTERN.test(text)) return { kind: "name", name: foldName(text) }
   throw invalid(text, text.includes("=") ? `a label is written ${LABEL_PREFIX}KEY=VALUE` : "malformed")

@@ -63,6 +63,12 @@ describeAsRoot("a lab with routes", () => {
     expect(done(await lab("up", LAB))).toBe("done")
   })
 
+  test("on a closed network, net:outside allows neither a member nor a private address", async () => {
+    const closed = LAB.replace("  blue:", "    closed: true\n    rules: [{from: app, to: net:outside}]\n  blue:")
+    expect(done(await lab("up", closed.replace("app reaches", "app does not reach")))).toBe("done")
+    expect(await machine.failures()).toEqual([])
+  })
+
   test("an edit replaces and removes the file's routes, and leaves one that was added by hand", async () => {
     expect(done(await machine.on("n1", "ovl route add red --to 172.30.0.0/16 --via gw"))).toBe("done")
     const edited = LAB.replace("via: gw,", "via: gone,").replace("routes:\n      - {to: 10.1.0.0/24, via: gw}", "")

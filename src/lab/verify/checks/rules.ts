@@ -4,6 +4,7 @@ import { Catalog, changeOf } from "../../../model/catalog.ts"
 import { addressesOf } from "../../../model/endpoint.ts"
 import { allows, type ConnectionEnd, resolveRule } from "../../../model/rules/resolve.ts"
 import { describeRule, type RulePort } from "../../../model/rules/settings.ts"
+import { OUTSIDE_SELECTOR } from "../../../model/services/selector.ts"
 import { vipsOf } from "../../../model/services/settings.ts"
 import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
@@ -40,7 +41,8 @@ export function rulesOn({ hosts, services }: VerifyContext, network: string) {
   const records = services.map((view) => ({ ...view, networkId: view.network, vips: vipsOf(view) }))
   catalog.applyUnversioned(records.map((record) => changeOf("services", record.id, record)))
   const rules = views
-    .filter((rule) => rule.network === network)
+    // Every probe is between two members.
+    .filter((rule) => rule.network === network && ![rule.from, rule.to].includes(OUTSIDE_SELECTOR))
     .map((rule) => resolveRule(catalog, { ...rule, networkId: network }))
   const isClosed = networks.some(({ name, closed }) => name === network && closed)
   const passes = ({ from, to, address, protocol, port }: Probe) => {
