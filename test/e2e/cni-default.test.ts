@@ -112,6 +112,16 @@ describeAsRoot("the default network of CNI runtimes", () => {
     node.machine.run(`rm ${DIRECTORY}/10-pods.conflist`)
   })
 
+  test("does not hide a network that has the name of its configuration", async () => {
+    await create("ovl-default")
+    const configs = files().filter((name) => name.endsWith(".conflist"))
+    const names = configs.map(
+      (name) => (JSON.parse(node.machine.read(`${DIRECTORY}/${name}`)) as { name: string }).name,
+    )
+    expect(configs.filter((_, at) => names[at] === "ovl-default")).toEqual(["99-ovl-ovl-default.conflist"])
+    expect(networksOfNew()).toEqual(["blue", "red"])
+  })
+
   test("can be none, also while the daemon is stopped; uninstall removes the choice", async () => {
     await node.stop()
     node.ovl("install cni --default-network none")

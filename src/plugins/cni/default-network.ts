@@ -33,9 +33,16 @@ export function defaultNetworkFiles(state: DirectoryState): Map<string, string> 
   const files = new Map<string, string>()
   if (choice) files.set(CHOICE_FILE, choiceText(choice.networks, choice.byOperator))
   if (state.networks.length === 0 && !choice?.networks.length) return files
-  for (const [at, { file, name }] of DEFAULT_CONFIGS.entries())
-    files.set(file, configText(name, { default: true, network: choice?.networks[at], socket: state.socket }))
+  for (const [at, { file, name }] of DEFAULT_CONFIGS.entries()) {
+    const fields = { default: true, network: choice?.networks[at], socket: state.socket } as const
+    files.set(file, configText(freeName(name, state.networks), fields))
+  }
   return files
+}
+
+/** Of two configurations with one name, runtimes take the first, which would hide the network's. */
+function freeName(name: string, networks: readonly DescribedNetwork[]): string {
+  return networkCalled(networks, name) ? freeName(`${name}-0`, networks) : name
 }
 
 /** What runtimes take now, else the oldest network that is not a tenant's. Null until there is one. */
