@@ -4,12 +4,11 @@ import { type Identity, loadIdentity } from "../agent/host/identity.ts"
 import { chooseVtep, deviceWithAddress } from "../agent/underlay/choose-vtep.ts"
 import { asOvlError, OvlError, tryOr } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
-import { ownTables } from "../kernel/firewall/backends.ts"
+import { type UserChain, userChains } from "../kernel/firewall/user-chains.ts"
 import { hasIptables, parseSaveText, type SavedTables, saveRules } from "../kernel/firewall/iptables.ts"
 import { runBlocking } from "../base/steps.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import type { EndpointView } from "../model/endpoint.ts"
-import { USER_CHAIN } from "../model/kernel/firewall.ts"
 import type { NodeView, StatusView } from "../model/node.ts"
 import type { NetworkView } from "../model/network.ts"
 import type { ServiceView } from "../model/services/service.ts"
@@ -78,10 +77,9 @@ export class DoctorContext {
     return this.#rules
   }
 
-  /** The number of rules in OVL-USER of ovl's native table; null if there is no such chain, and without root. */
-  get nativeUserRules(): number | null {
-    if (!this.options.isRoot) return null
-    return runBlocking(ownTables.read(4)).get("filter")?.chains.get(USER_CHAIN)?.length ?? null
+  /** Each chain OVL-USER of the host; none without root. */
+  get userChains(): UserChain[] {
+    return this.options.isRoot ? runBlocking(userChains()) : []
   }
 
   /** What firewalld blocks; null if it does not run. */

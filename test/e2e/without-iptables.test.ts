@@ -141,6 +141,37 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     expect(reaches(OUTSIDE)).toBe(false)
   })
 
+  test("doctor names a policy of DROP that comes with iptables, while native rules cannot outweigh it", async () => {
+    removeIptables(machine)
+    await serve()
+    machine.run("nft add rule ip ovl-filter OVL-USER ip daddr 192.0.2.1 drop")
+    restoreIptables(machine)
+    machine.run("iptables -P FORWARD DROP")
+    expect([reaches(OUTSIDE), finding("firewall: FORWARD")?.level]).toEqual([false, "failed"])
+  })
+
+  test("doctor names the administrator's native rules of IPv6, which keep that family from changing over", async () => {
+    removeIptables(machine)
+    await serve()
+    node.ovl("network create six --subnet fd00:66::/64")
+    node.ovl("run -d --network six --name b")
+    machine.run("nft add rule ip6 ovl-filter OVL-USER ip6 daddr 2001:db8::1 drop")
+    restoreIptables(machine)
+    await changesOver(SHARED, false)
+    expect(finding("iptables")?.hint).toEndWith("in ip6tables, then: nft flush chain ip6 ovl-filter OVL-USER")
+  })
+
+  test("doctor names the administrator's rules that a switch of the back end has left without effect", async () => {
+    await serve()
+    machine.run(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
+    expect(finding("iptables")?.level).toBe("ok")
+    useLegacyIptables(machine)
+    await changesOver("filter", false)
+    expect([reaches(OUTSIDE), finding("iptables")?.level]).toEqual([true, "failed"])
+    machine.sh(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP; ${finding("iptables")!.hint.split("then: ")[1]}`)
+    expect([reaches(OUTSIDE), finding("iptables")?.level]).toEqual([false, "ok"])
+  })
+
   test("rules of a removed iptables-legacy cannot be changed, which is reported", async () => {
     useLegacyIptables(machine)
     await serve()
@@ -148,5 +179,6 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     const problems = () => node.status().problems.map(({ message }) => message)
     await until(() => problems().some((each) => each.includes("no longer installed")), "it is reported", CHANGEOVER_MS)
     expect([node.status().health, reaches(OUTSIDE), reaches(node.address)]).toEqual(["degraded", true, false])
+    expect(node.status().problems.find(({ code }) => code === "kernel_not_in_sync")?.hint).toContain("or reboot")
   })
 })

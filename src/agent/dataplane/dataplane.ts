@@ -104,7 +104,8 @@ export class DataPlane {
   health(): KernelHealth {
     const { repairs, timer, reconciler, shortcuts, filters, services } = this.#parts
     const unfinished = [...filters.unfinished, ...services.unfinished]
-    const problems = [...repairs.problems, ...unfinished.map((step) => `the ${step} are being compared or written`)]
+    const pending = unfinished.map((step) => ({ message: `the ${step} are being compared or written` }))
+    const problems = [...repairs.problems, ...pending]
     return {
       inSync: problems.length === 0,
       lastReconcile: timer.last?.at ?? null,

@@ -5,6 +5,7 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import { type Operation, renderPlan } from "../../model/kernel/operation.ts"
 import { isPin } from "../../overlay/operations.ts"
 import type { Repair } from "../events/repair.ts"
+import type { KernelFailure } from "./kernel-health.ts"
 import { findingsByOperation, type ObservedState } from "./repair-findings.ts"
 
 export interface RepairTrackerOptions {
@@ -20,14 +21,14 @@ export class RepairTracker {
   /** True until the first reconcile has ended, which may find the kernel as an earlier release has left it. */
   isStarting = true
   #isReporting = true
-  /** Failures by step, as a sentence for `status`. */
-  readonly #problems = new Map<string, string>()
+  /** Failures by step. */
+  readonly #problems = new Map<string, KernelFailure>()
 
   constructor(options: RepairTrackerOptions) {
     this.#o = options
   }
 
-  get problems(): string[] {
+  get problems(): KernelFailure[] {
     return [...this.#problems.values()]
   }
 
@@ -54,9 +55,9 @@ export class RepairTracker {
   }
 
   failed(what: string, error: unknown): void {
-    const { message } = asOvlError(error, what)
-    if (this.#problems.get(what) !== message) this.#o.log.error("cannot reconcile", { what, why: message })
-    this.#problems.set(what, message)
+    const { message, hint } = asOvlError(error, what)
+    if (this.#problems.get(what)?.message !== message) this.#o.log.error("cannot reconcile", { what, why: message })
+    this.#problems.set(what, { message, hint })
   }
 
   /** Reports and carries out a repair. Throws the first refusal, after everything possible was done. */

@@ -167,7 +167,7 @@ test("a cluster that rejects this node differs from one that is unreachable", ()
 })
 
 test("kernel not in sync: degraded", () => {
-  const kernel = { ...facts({}).kernel, inSync: false, problems: ["vxlan1 cannot be made"] }
+  const kernel = { ...facts({}).kernel, inSync: false, problems: [{ message: "vxlan1 cannot be made" }] }
   const status = statusView(facts({ kernel }))
   expect(status.health).toBe("degraded")
   expect(status.problems).toEqual([

@@ -142,10 +142,10 @@ function tokenProblems({ here, info }: StatusFacts): Problem[] {
 
 export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
   const notInSync = facts.kernel.problems.map(
-    (message): Problem => ({
+    ({ message, hint }): Problem => ({
       code: "kernel_not_in_sync",
       message,
-      hint: "ovl retries automatically; the daemon's log has details",
+      hint: hint ? `${hint}; ovl retries automatically` : "ovl retries automatically; the daemon's log has details",
       level: "error",
     }),
   )

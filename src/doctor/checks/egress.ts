@@ -57,9 +57,9 @@ export const egress: Check = {
   },
 }
 
-function lost(detail: string, { rules, nativeUserRules, blockedByFirewalld }: DoctorContext): Finding {
+function lost(detail: string, { userChains, blockedByFirewalld }: DoctorContext): Finding {
   if (blockedByFirewalld?.egress) return failed(detail, blockedByFirewalld.remedy)
-  if (nativeUserRules || rules.get("filter")?.chains.get(USER_CHAIN)?.length)
+  if (userChains.some(({ family, hasRules, isUsed }) => family === 4 && hasRules && isUsed))
     return warning(detail, `check your rules in ${USER_CHAIN}, then \`nft list ruleset\` for a rule that drops it`)
   return failed(
     detail,

@@ -3,7 +3,10 @@
  * the text of the rules is examined; the probes of the paths show the actual effect.
  */
 import { VXLAN_PORT } from "../../base/limits.ts"
+import { ownTables, sharedTables } from "../../kernel/firewall/backends.ts"
 import { hasIptables, type SavedTables, targetOf } from "../../kernel/firewall/iptables.ts"
+import type { UserChain } from "../../kernel/firewall/user-chains.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import { CHAIN_PREFIX, NATIVE_TABLE_PREFIX, USER_CHAIN } from "../../model/kernel/firewall.ts"
 import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
 import { isRunning, outputOf } from "../host-programs.ts"
@@ -14,18 +17,40 @@ const REFUSALS = new Set(["DROP", "REJECT"])
 export const iptablesVariant: Check = {
   name: "iptables",
   run(context): Finding[] {
+    const chains = context.userChains
+    const ofUserRules = chains.filter(({ hasRules }) => hasRules).flatMap((each) => userRuleFindings(each, chains))
+    if (ofUserRules.length > 0) return ofUserRules
     const version = hasIptables(4) ? outputOf("iptables", ["--version"]) : null
-    if (version === null)
-      return [ok(`not installed; ovl writes its rules to the native tables ip ${NATIVE_TABLE_PREFIX}*`)]
-    if (context.nativeUserRules)
-      return [
-        warning(
-          `installed, but ovl's rules stay in its native tables while you have rules in their ${USER_CHAIN}`,
-          `to change over, add them to a chain ${USER_CHAIN} in iptables, then: nft flush chain ip ${NATIVE_TABLE_PREFIX}filter ${USER_CHAIN}`,
-        ),
-      ]
-    return [iptablesVariantFinding(version, outputOf("iptables-legacy-save", []), outputOf("iptables-nft-save", []))]
+    if (version !== null)
+      return [iptablesVariantFinding(version, outputOf("iptables-legacy-save", []), outputOf("iptables-nft-save", []))]
+    const isInPlace = chains.some(({ family, place, isUsed }) => family === 4 && place === sharedTables && isUsed)
+    const tables = isInPlace ? "ip filter, nat, raw and mangle" : `ip ${NATIVE_TABLE_PREFIX}*`
+    return [ok(`not installed; ovl writes its rules to the native tables ${tables}`)]
   },
+}
+
+/** Rules of the administrator that keep ovl's from moving to iptables, or that these have left behind. */
+function userRuleFindings({ family, place, isUsed }: UserChain, all: readonly UserChain[]): Finding[] {
+  const [program, nftFamily] = family === 4 ? ["iptables", "ip"] : ["ip6tables", "ip6"]
+  if (place === ownTables) {
+    if (!hasIptables(family)) return []
+    return [
+      warning(
+        `installed, but ovl's rules stay in its native tables while you have rules in their ${USER_CHAIN}`,
+        `to change over, add them to a chain ${USER_CHAIN} in ${program}, then: nft flush chain ${nftFamily} ${NATIVE_TABLE_PREFIX}filter ${USER_CHAIN}`,
+      ),
+    ]
+  }
+  const used = all.find((each) => each.family === family && each.isUsed)
+  // Beside native rules of the administrator, these are the copies for the change.
+  if (isUsed || !used || (used.place === ownTables && used.hasRules)) return []
+  const former = `${program}-${place === sharedTables ? "nft" : "legacy"}`
+  return [
+    failed(
+      `your rules in ${USER_CHAIN} of ${former} have no effect: ovl's rules are in ${used.place.name}`,
+      `add them to ${USER_CHAIN} there, then: ${former} -F ${USER_CHAIN}`,
+    ),
+  ]
 }
 
 /**
@@ -54,7 +79,9 @@ export const foreignRules: Check = {
     const drops = vxlanFindings(context.rules, manager)
     const isAvoided = drops.length > 0 && (await avoidsPlainVxlan(context))
     const ofVxlan = isAvoided ? drops.map((each): Finding => ({ ...each, level: "warning" })) : drops
-    const found = [...ofVxlan, ...forwardFindings(context.rules), ...nftRuleFindings(ruleset ?? "", hasIptables(4))]
+    const isNative = context.userChains.some(({ family, place }) => family === 4 && place === ownTables)
+    const ofForwarding = forwardFindings(context.rules, isNative)
+    const found = [...ofVxlan, ...ofForwarding, ...nftRuleFindings(ruleset ?? "", hasIptables(4))]
     const suffix = manager === null ? "" : `; ${manager} is active`
     return found.length > 0 ? found : [ok(`no rule against VXLAN or forwarding found${suffix}`)]
   },
@@ -131,8 +158,8 @@ function openPortsHint(manager: string | null): string {
   return `iptables -I INPUT -p udp --dport ${VXLAN_PORT} -s OTHER-NODES -j ACCEPT, and TCP port 8300 likewise`
 }
 
-/** Exported for tests. */
-export function forwardFindings(tables: SavedTables): Finding[] {
+/** Exported for tests. `isNative`: ovl's rules are in tables of its own. */
+export function forwardFindings(tables: SavedTables, isNative = false): Finding[] {
   const filter = tables.get("filter")
   const rules = filter?.chains.get("FORWARD") ?? []
   const name = "firewall: FORWARD"
@@ -149,7 +176,14 @@ export function forwardFindings(tables: SavedTables): Finding[] {
     ]
   if (filter?.policies.get("FORWARD") !== "DROP") return []
   if (ours >= 0) return [ok("the policy is DROP; ovl's chain accepts packets of workloads before it", name)]
-  return [ok("the policy is DROP; ovl adds rules for workloads when the first one starts", name)]
+  if (!isNative) return [ok("the policy is DROP; ovl adds rules for workloads when the first one starts", name)]
+  return [
+    (rules.some((rule) => rule.includes(EGRESS_BRIDGE_NAME)) ? warning : failed)(
+      "the policy is DROP, which ovl's native tables do not outweigh: it applies to the packets of workloads",
+      `let ovl change over to iptables, or accept \`-i ${EGRESS_BRIDGE_NAME}\`, its replies and translated connections in FORWARD`,
+      name,
+    ),
+  ]
 }
 
 function managerOf(tables: SavedTables): "firewalld" | "ufw" | null {

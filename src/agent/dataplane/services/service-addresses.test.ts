@@ -126,7 +126,10 @@ test("the scrub finds a row of the bridge that went unreported, which inspect sh
 test("without br_netfilter the node is not in sync and refuses an attach, until it is there", async () => {
   kernel.balancer.hasBridgeFilter = false
   apply(service(100, "w2"))
-  expect(dataplane.health()).toMatchObject({ inSync: false, problems: [expect.stringContaining("br_netfilter")] })
+  expect(dataplane.health()).toMatchObject({
+    inSync: false,
+    problems: [{ message: expect.stringContaining("br_netfilter") }],
+  })
   await expect(dataplane.attach([LOCAL])).rejects.toMatchObject({ code: "bridge_filter_missing" })
   apply(service(101, "w2"))
   expect([...dataplane.localNetworks()]).toEqual([RED])
@@ -219,7 +222,7 @@ test("a large table that the kernel refuses is a problem, until it is written", 
   apply(manyServices("w1"))
   kernel.balancer.refused.add("services")
   await dataplane.settled()
-  expect(dataplane.health().problems).toEqual([expect.stringContaining("not supported")])
+  expect(dataplane.health().problems).toMatchObject([{ message: expect.stringContaining("not supported") }])
   kernel.balancer.refused.clear()
   clock.advance(1_000)
   await dataplane.settled()
