@@ -256,7 +256,10 @@ describe("changes by others to objects of ovl", () => {
     kernel.refuse = ({ op }) => op === "vxlan-add"
     kernel.disturb({ op: "link-del", ...VXLAN })
     clock.advance(REPAIRED_WITHIN_MS)
-    expect(dataplane.health()).toMatchObject({ inSync: false, problems: [expect.stringContaining("vxlan1")] })
+    expect(dataplane.health()).toMatchObject({
+      inSync: false,
+      problems: [{ message: expect.stringContaining("vxlan1") }],
+    })
     kernel.refuse = () => false
     clock.advance(RECONCILE_INTERVAL_MS)
     expect(dataplane.health()).toMatchObject({ inSync: true, problems: [] })

@@ -123,7 +123,10 @@ describe("while iptables runs in the background", () => {
     join()
     await dataplane.settled()
     clock.advance(1_000)
-    expect(dataplane.health()).toMatchObject({ inSync: false, problems: [expect.stringContaining("no lock")] })
+    expect(dataplane.health()).toMatchObject({
+      inSync: false,
+      problems: [{ message: expect.stringContaining("no lock") }],
+    })
     await dataplane.settled()
     kernel.iptablesRun = null
     clock.advance(1_000)
