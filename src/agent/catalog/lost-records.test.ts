@@ -6,7 +6,7 @@ import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import type { Cluster } from "../../cluster/cluster.ts"
+import type { Cluster, EndpointUpdate } from "../../cluster/cluster.ts"
 import { Catalog, type Change, type ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -70,7 +70,11 @@ beforeEach(() => {
       restoreNetwork: ({ network: { id } }: { network: { id: string } }) => call(`network ${id}`),
       createEndpoints: (specs: { id?: string; ip: string | null; takeOver?: string }[]) =>
         call(specs.map(({ id, ip, takeOver }) => `${id} ${ip}${takeOver ? ` for ${takeOver}` : ""}`).join()),
-      updateEndpoints: () => Promise.reject(new OvlError("endpoint_not_found", "none")),
+      updateEndpoints: async ([update]: EndpointUpdate[]) => {
+        if (update!.id !== "old") throw new OvlError("endpoint_not_found", "none")
+        reported.push(`old in ${update!.netnsId}`)
+        return { revision: 1 }
+      },
     } as unknown as Cluster,
   })
   unreported.catalogSynced()
@@ -115,6 +119,16 @@ test("lost endpoints of members stay, and this node reports its own with their a
   arrive(endpoint("other", "c2", "red", "10.0.0.3"))
   await pass(LOST_RECORDS_KEPT_MS)
   expect(endpoints()).toBe("late,old,other,removed")
+})
+
+test("an endpoint that the older state has in a former namespace stays in its present one, and is reported", async () => {
+  const old = endpoint("old", "c1", "red", "10.0.0.2")
+  arrive({ ...old, value: { ...old.value, netnsId: "after-reboot" } })
+  refusal = new OvlError("id_taken", "in use")
+  restore()
+  expect(catalog.endpoints.get("old")!.netnsId).toBe("after-reboot")
+  await pass(0)
+  expect(reported).toContain("old in after-reboot")
 })
 
 test("endpoints of other nodes that are not reported in time are removed", async () => {

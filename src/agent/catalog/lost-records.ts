@@ -2,10 +2,11 @@
  * Keeps a node's workloads connected when the cluster continues from an older state: after a restored backup, a recovery
  * with an incomplete log, or a restore of etcd. Endpoints that the cluster has lost stay in this node's catalog, and so
  * in its kernel. This node reports its own endpoints again, with the same addresses, and keeps those of other nodes until
- * these nodes do the same.
+ * these nodes do the same. It also reports those that the older state has in a former namespace, as from before a reboot.
  */
 import { Timer } from "../../base/clock.ts"
 import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
 import type { AgentContext } from "../components.ts"
@@ -47,22 +48,20 @@ export class LostRecords {
     this.#rewindShownUntil = cause === "rewind" ? clock.monotonic() + REWIND_SHOWN_MS : 0
     const known = new Set(snapshot.changes.map(({ id }) => id))
     const awaited = new Set(snapshot.changes.flatMap((change) => (isAwaited(change, cause) ? change.id : [])))
+    const older = snapshot.changes.flatMap((change) =>
+      change.type === "endpoint" && change.value?.nodeId === nodeId ? change.value : [],
+    )
+    const moved = new Set(older.filter((each) => hasMoved(each, before)).map(({ id }) => id))
     for (const endpoint of before.endpoints.values()) {
       const network = before.networks.get(endpoint.networkId)
-      if (known.has(endpoint.id) || !awaited.has(endpoint.nodeId) || !network) continue
+      const isLost = !known.has(endpoint.id) || moved.has(endpoint.id)
+      if (!isLost || !awaited.has(endpoint.nodeId) || !network) continue
       kept.endpoints.set(endpoint.id, endpoint)
       if (!known.has(network.id)) kept.networks.set(network.id, network)
       const tenant = before.records("tenants").get(foldName(network.tenant))
       if (tenant && !known.has(tenant.id)) kept.tenants.set(tenant.id, tenant)
     }
-    const removed = snapshot.changes.flatMap((change) =>
-      change.type === "endpoint" &&
-      change.value?.nodeId === nodeId &&
-      !before.endpoints.has(change.id) &&
-      !isCreating(change.id)
-        ? change.id
-        : [],
-    )
+    const removed = older.map(({ id }) => id).filter((id) => !before.endpoints.has(id) && !isCreating(id))
     if (removed.length > 0) withdraw(removed)
     log.warn("the cluster continues from an older state", { lost: kept.endpoints.size, removed: removed.length })
     if (kept.endpoints.size === 0) return
@@ -82,6 +81,11 @@ export class LostRecords {
   close(): void {
     this.#expiry.close()
   }
+}
+
+function hasMoved({ id, netns, netnsId, ifname }: EndpointRecord, catalog: Catalog): boolean {
+  const now = catalog.endpoints.get(id)
+  return now !== undefined && (now.netns !== netns || now.netnsId !== netnsId || now.ifname !== ifname)
 }
 
 /** A member that may have endpoints which the state lacks. After a restore a voter holds that state, and has no more. */

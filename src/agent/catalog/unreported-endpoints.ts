@@ -174,11 +174,11 @@ export class UnreportedEndpoints {
     }
   }
 
-  /** Only containers change without a server. Errors: endpoint_not_found. */
+  /** Only containers get other names without a server. Errors: endpoint_not_found. */
   async #update(endpoint: EndpointRecord): Promise<{ revision: number }> {
     const { id, netns, netnsId, ifname, workload, aliases = [], moreAliases, owner } = endpoint
-    if (kindOf(endpoint) !== "container") return this.#o.cluster.updateEndpoints([{ id }])
-    await this.#o.cluster.updateEndpoints([{ id, netns, netnsId, ifname }])
+    const placed = await this.#o.cluster.updateEndpoints([{ id, netns, netnsId, ifname }])
+    if (kindOf(endpoint) !== "container") return placed
     return this.#o.cluster.renameEndpoint({ id, workload, aliases, moreAliases, owner, ...labelsAndHealthOf(endpoint) })
   }
 
