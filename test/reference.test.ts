@@ -3,6 +3,7 @@ import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writ
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { referencePages, staleReference } from "../scripts/reference.ts"
+import { testedRange } from "../scripts/reference/versions.ts"
 import { allCodes } from "../src/base/codes/codes.ts"
 import { EVENT_TYPES } from "../src/base/event-types.ts"
 import { invocationOf } from "../src/cli/command.ts"
@@ -21,6 +22,12 @@ test("every command, option, code and event has its place", () => {
   }
   for (const code of allCodes()) expect(pages.get("errors.md")).toContain(`\n| \`${code}\` |`)
   for (const type of EVENT_TYPES) expect(pages.get("events.md")).toContain(`\n| \`${type}\` |`)
+})
+
+test("the README names the versions that tests run", () => {
+  const readme = readFileSync(join(import.meta.dir, "../README.md"), "utf8")
+  for (const name of ["Docker", "Podman", "Kubernetes", "libvirt", "etcd", "Consul"])
+    expect(readme).toContain(testedRange(name))
 })
 
 test("links lead to a page and a heading of it", () => {

@@ -58,7 +58,7 @@ export const SOFTWARE: readonly Software[] = [
     name: "Docker",
     version: "28.5",
     origin: "Debian unstable",
-    runs: ["ci"],
+    runs: ["ci", "services", "edges"],
     probe: ".cache/current/usr/sbin/dockerd --version",
   },
   {
@@ -136,8 +136,10 @@ export const SOFTWARE: readonly Software[] = [
 export const UNTESTED: readonly Untested[] = [
   { name: "Consul after 1.7", instead: "tests of what its source and documentation say of `Ports`, filters and DNS" },
   { name: "etcd 3.6", instead: "a mock of the answers in which its source differs, in front of a real member" },
-
-  { name: "Docker 29", instead: "its calls of the driver as its source has them, and its image store in Docker 28" },
+  {
+    name: "Docker 29",
+    instead: "its calls of the driver and its nftables table as its source has them, and its image store in Docker 28",
+  },
   { name: "RHEL and Fedora", instead: "Debian's rpm installs, upgrades and erases the rpm on Debian 13" },
   { name: "CRI-O, Multus, nerdctl", instead: "the calls of the CNI plugin that their sources make" },
 ]
