@@ -18,6 +18,7 @@ import { MOVE_CHORES } from "./steps/moves.ts"
 import { NAMESPACE_CHORES } from "./steps/namespaces.ts"
 import { NETWORK_CHORES } from "./steps/networks.ts"
 import { REGISTRY_CHORES } from "./steps/registry.ts"
+import { ROUTE_CHORES } from "./steps/routes.ts"
 import { RULE_CHORES } from "./steps/rules.ts"
 import { SERVICE_CHORES } from "./steps/services.ts"
 import { TAKEOVER_CHORES } from "./steps/takeovers.ts"
@@ -32,6 +33,7 @@ export const CHORES: readonly Chore[] = [
   ...INSIDE_CHORES,
   ...SERVICE_CHORES,
   ...RULE_CHORES,
+  ...ROUTE_CHORES,
   ...HOST_MEMBER_CHORES,
   ...KEY_CHORES,
   ...REGISTRY_CHORES,

@@ -117,6 +117,13 @@ export interface Service {
   drained: Record<string, number | null>
 }
 
+/** Of `ovl route add`. `from` is a workload's name or `any`. */
+export interface NetworkRoute {
+  network: string
+  to: string
+  from: string
+}
+
 export interface Rule {
   network: string
   /** A name, an alias, a service, the network's IPv4 subnet, or `any`. */
@@ -151,6 +158,7 @@ type Saved =
   | "services"
   | "drainedHosts"
   | "rules"
+  | "routes"
   | "closed"
   | "hostMembers"
   | "keys"
@@ -172,6 +180,7 @@ export interface Model {
   drainedHosts: string[]
   hostMembers: HostMember[]
   rules: Rule[]
+  routes: NetworkRoute[]
   /** The names of the closed networks. */
   closed: string[]
   /** The last step that changed what a network allows. */
@@ -219,6 +228,7 @@ export function emptyModel(): Model {
     drainedHosts: [],
     hostMembers: [],
     rules: [],
+    routes: [],
     closed: [],
     rulesChangedAt: 0,
     keys: {},
@@ -257,8 +267,8 @@ export const hasOldMember = (model: Model) => members(model).some((host) => host
 export const isUnknownToOld = (network: Network) => network.router !== null || !network.hasGateway
 /** The cluster has a record that `OLD_RELEASE` does not know. */
 export function keepsOldOut(model: Model): boolean {
-  const { networks, services, drainedHosts, rules, closed, hostMembers, registrations, tenants } = model
-  const records = [services, drainedHosts, rules, closed, hostMembers, registrations, tenants]
+  const { networks, services, drainedHosts, rules, routes, closed, hostMembers, registrations, tenants } = model
+  const records = [services, drainedHosts, rules, routes, closed, hostMembers, registrations, tenants]
   return networks.some(isUnknownToOld) || records.some(({ length }) => length > 0)
 }
 export const linkTo = (workload: Workload, network: string | undefined) =>

@@ -15,8 +15,17 @@ const SEED = 174
 const STEPS = 27
 /** These wait for a lease to expire, for probes or for handshakes. */
 const SLOW_STEPS = ["take-over", "endpoint rm", "block-", "-path", "move-hosts", "rotate", "reinstall-iptables"]
-/** So short a walk seldom reaches rules, the registry and damaged files: they have lists of their own. */
-const LISTED_STEPS = ["rule", "network update", "apply-", "-instance", "update-check", "damage-file"]
+/** So short a walk seldom reaches rules, routes, the registry and damaged files: they have lists of their own. */
+const LISTED_STEPS = [
+  "rule",
+  "route add",
+  "remove-route",
+  "network update",
+  "apply-",
+  "-instance",
+  "update-check",
+  "damage-file",
+]
 /** `make test SUITE=services` has a list of these. */
 const SERVICE_STEPS = ["node drain", "choose-members"]
 /** `make test SUITE=tenants` has a list of these. */

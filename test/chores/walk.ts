@@ -11,6 +11,7 @@ import { listings } from "./checks/listings.ts"
 import { names } from "./checks/names.ts"
 import { packets } from "./checks/packets.ts"
 import { processes, terminations } from "./checks/processes.ts"
+import { routes } from "./checks/routes.ts"
 import { rules, shortcuts } from "./checks/rules.ts"
 import { services } from "./checks/services.ts"
 import { tenants } from "./checks/tenants.ts"
@@ -36,6 +37,7 @@ const CHECKS: Check[] = [
   endedAccess,
   inside,
   rules,
+  routes,
   shortcuts,
   packets,
   services,

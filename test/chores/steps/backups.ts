@@ -23,8 +23,9 @@ const saveBackup: Chore = {
   weight: 2,
   possible: ({ model, host }) => isReady(model, host),
   apply({ model }) {
-    const { services, drainedHosts, rules, closed, hostMembers, keys, registrations, tokens } = structuredClone(model)
-    const saved = { services, drainedHosts, rules, closed, hostMembers, keys, registrations, tokens }
+    const { services, drainedHosts, rules, routes, closed, hostMembers, keys, registrations, tokens } =
+      structuredClone(model)
+    const saved = { services, drainedHosts, rules, routes, closed, hostMembers, keys, registrations, tokens }
     model.backup = { savedAt: model.now, networks: [...model.networks], ...saved }
   },
   // With a key, since a passphrase takes a second of processor time.
@@ -70,7 +71,7 @@ const restoreBackup: Chore = {
     )
   },
   apply({ model, host }) {
-    const { networks, services, rules, closed, hostMembers, keys, registrations, tokens } = model.backup!
+    const { networks, services, rules, routes, closed, hostMembers, keys, registrations, tokens } = model.backup!
     model.services = structuredClone(services)
     model.drainedHosts = [...model.backup!.drainedHosts]
     model.networks = [...networks, ...usedByOthers(model, host).filter(({ name }) => !named(networks, name))]
@@ -78,6 +79,7 @@ const restoreBackup: Chore = {
     const isReported = (name: string) => !named(networks, name) && named(model.networks, name)
     model.closed = [...closed, ...model.closed.filter(isReported)]
     model.rules = [...rules]
+    model.routes = [...routes]
     model.keys = { ...keys }
     model.tokens = [...tokens]
     model.restoredAt = model.now

@@ -154,6 +154,7 @@ const remove: Chore = {
     model.networks = model.networks.filter((each) => each.name !== name)
     model.services = model.services.filter((each) => each.network !== name)
     model.rules = model.rules.filter((each) => each.network !== name)
+    model.routes = model.routes.filter((each) => each.network !== name)
     model.closed = model.closed.filter((each) => each !== name)
     model.hostMembers = model.hostMembers.filter((each) => each.network !== name)
     for (const container of model.workloads.filter((each) => isContainer(each) && linkTo(each, name)))
