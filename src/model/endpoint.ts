@@ -64,9 +64,11 @@ export const CONTAINER_ALIASES_MAX = 1_024
 export const DOMAIN_NAME_MAX_CHARS = 253
 export const moreAliasesSchema = z.array(z.string().max(DOMAIN_NAME_MAX_CHARS)).max(CONTAINER_ALIASES_MAX)
 
-/** Of an endpoint whose interface is the host's own: the ports of the host that members may reach. */
+/** Of an endpoint whose interface is the host's own: the ports of the host that members may reach. `last` needs the feature `exposed_ranges`. */
 export const hostSettingsSchema = z.object({
-  expose: z.array(z.object({ port: z.int(), protocol: z.enum(["tcp", "udp"]) })).max(EXPOSED_PORTS_MAX),
+  expose: z
+    .array(z.object({ port: z.int(), last: z.int().optional(), protocol: z.enum(["tcp", "udp"]) }))
+    .max(EXPOSED_PORTS_MAX),
 })
 
 export const endpointStateSchema = z.enum(["up", "pending", "failed"])

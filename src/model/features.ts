@@ -79,6 +79,8 @@ export const FEATURES = {
   network_routes: "0.4.0",
   /** Rules with the selector `net:outside`. */
   outside_selector: "0.4.0",
+  /** Ranges and `all` in `attach --host --expose`. */
+  exposed_ranges: "0.4.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

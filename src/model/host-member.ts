@@ -1,17 +1,20 @@
 /** The host itself as a member of networks: the names of its interfaces, and its open ports. Without zod, for the command line. */
 import { OvlError } from "../base/errors.ts"
 import { IFNAME_MAX_CHARS, PORT_MAX, VXLAN_PORT } from "../base/limits.ts"
+import type { FeatureUse } from "./features.ts"
 import { qualifiedName } from "./name-rule.ts"
 import { isTransitDevice } from "./services/transit.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "./tunnel/addresses.ts"
 
 /** The guard closes every interface with this prefix, also one whose endpoint is gone. */
 export const MEMBER_DEVICE_PREFIX = "ovlh-"
-/** Of one endpoint. Each is a rule. */
+/** Ports and ranges of one endpoint. Each is a rule. */
 export const EXPOSED_PORTS_MAX = 64
 
 export interface ExposedPort {
   port: number
+  /** Only of a range. */
+  last?: number
   protocol: "tcp" | "udp"
 }
 
@@ -31,25 +34,49 @@ export function isOverlayDevice(name: string): boolean {
   return isMemberDevice(name) || isTransitDevice(name)
 }
 
-/** Parses `PORT[/udp]`, and drops repetitions. Errors: expose_invalid (usage). */
+/** The UDP ports that the nodes use among themselves, ascending. */
+const NODE_PORTS = [
+  [VXLAN_PORT, VXLAN_PORT],
+  [TUNNEL_PORT, HELLO_PORT],
+] as const
+
+const ALL_PORTS: ExposedPort[] = [
+  { port: 1, last: PORT_MAX, protocol: "tcp" },
+  { port: 1, last: VXLAN_PORT - 1, protocol: "udp" },
+  { port: VXLAN_PORT + 1, last: TUNNEL_PORT - 1, protocol: "udp" },
+  { port: HELLO_PORT + 1, last: PORT_MAX, protocol: "udp" },
+]
+
+/** Parses `PORT[-LAST][/udp]` and `all`, and drops repetitions. Errors: expose_invalid (usage). */
 export function parseExposedPorts(texts: readonly (string | number)[]): ExposedPort[] {
-  const ports = new Map(texts.map((text) => parseExposedPort(`${text}`)).map((each) => [formatExposedPort(each), each]))
+  const parsed = texts.flatMap((text) => (`${text}`.toLowerCase() === "all" ? ALL_PORTS : parseExposedPort(`${text}`)))
+  const ports = new Map(parsed.map((each) => [formatExposedPort(each), each]))
   if (ports.size <= EXPOSED_PORTS_MAX) return [...ports.values()]
-  throw invalid(`${ports.size} ports`, `at most ${EXPOSED_PORTS_MAX} can be exposed`, "expose fewer")
+  throw invalid(`${ports.size} ports`, `at most ${EXPOSED_PORTS_MAX} can be exposed`, "use ranges such as 8000-8100")
 }
 
 function parseExposedPort(text: string): ExposedPort {
-  const [, digits, protocol = "tcp"] = /^(\d{1,5})(?:\/(tcp|udp))?$/.exec(text.toLowerCase()) ?? []
-  const port = Number(digits)
-  if (!(port >= 1 && port <= PORT_MAX))
-    throw invalid(JSON.stringify(text), `not a port from 1 to ${PORT_MAX}`, "write PORT[/udp], such as 9100 or 514/udp")
-  if (protocol === "udp" && (port === VXLAN_PORT || (port >= TUNNEL_PORT && port <= HELLO_PORT)))
-    throw invalid(text, "the nodes use this port among themselves", "choose another port")
-  return { port, protocol: protocol === "udp" ? "udp" : "tcp" }
+  const [, from, to = from, protocol] = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp))?$/.exec(text.toLowerCase()) ?? []
+  const [port, last] = [Number(from), Number(to)]
+  const hint = "write PORT[-LAST][/udp] or all, such as 9100, 8000-8100 or 514/udp"
+  if (!(port >= 1 && Math.max(port, last) <= PORT_MAX))
+    throw invalid(JSON.stringify(text), `not a port from 1 to ${PORT_MAX}`, hint)
+  if (port > last) throw invalid(text, "the range ends before it begins", hint)
+  if (protocol === "udp" && NODE_PORTS.some(([first, end]) => port <= end && first <= last)) {
+    const why = `the nodes use the UDP ports ${VXLAN_PORT} and ${TUNNEL_PORT}-${HELLO_PORT} among themselves`
+    throw invalid(text, why, "leave these out, as `all` does")
+  }
+  return { port, ...(last > port && { last }), protocol: protocol === "udp" ? "udp" : "tcp" }
 }
 
-export function formatExposedPort({ port, protocol }: ExposedPort): string {
-  return `${port}/${protocol}`
+export function formatExposedPort({ port, last, protocol }: ExposedPort): string {
+  return `${port}${last === undefined ? "" : `-${last}`}/${protocol}`
+}
+
+/** What a node must know to have the endpoint of a host with these ports. */
+export function featureOfHost({ expose }: { expose: readonly ExposedPort[] }): FeatureUse {
+  if (expose.some(({ last }) => last !== undefined)) return { feature: "exposed_ranges", what: "a range in --expose" }
+  return { feature: "services", what: "a host as a member" }
 }
 
 function invalid(what: string, why: string, hint: string): OvlError {

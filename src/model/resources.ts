@@ -7,10 +7,10 @@ import type { EventType } from "../base/event-types.ts"
 import { bareIp } from "./addresses/ip.ts"
 import { rotationRecordSchema } from "./authority.ts"
 import { addressesOf, endpointRecordSchema, endpointViewSchema } from "./endpoint.ts"
-import { isHost } from "./endpoint-kind.ts"
 import type { Feature, FeatureUse } from "./features.ts"
 import * as keys from "./keys.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./network.ts"
+import { featureOfHost } from "./host-member.ts"
 import { featureOfNode } from "./node-addresses.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./node.ts"
 import { checkIndexKey, instanceIndexKey, REGISTRY_PREFIX } from "./registry/keys.ts"
@@ -148,7 +148,7 @@ export const RESOURCES = {
   // The endpoint's own node reports its events.
   endpoints: resource({
     kind: "endpoint",
-    needs: (endpoint) => (isHost(endpoint) ? { feature: "services", what: "a host as a member" } : undefined),
+    needs: ({ host }) => host && featureOfHost(host),
     record: endpointRecordSchema,
     view: endpointViewSchema,
     indexKeys: (endpoint) => [

@@ -5,7 +5,7 @@ import { bareIp, parseSubnet, subnetOfInterface, subnetsOverlap } from "../../mo
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { type AttachSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import { requireFeature } from "../../model/features.ts"
-import { memberDevice, parseExposedPorts } from "../../model/host-member.ts"
+import { featureOfHost, memberDevice, parseExposedPorts } from "../../model/host-member.ts"
 import { endpointName } from "../../model/names.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
@@ -42,6 +42,8 @@ export class HostMemberships {
     checkOptions(spec)
     const host = { expose: parseExposedPorts(spec.expose ?? []) }
     requireFeature(catalog, "services", "attach --host")
+    const use = featureOfHost(host)
+    requireFeature(catalog, use.feature, use.what)
     return this.#queue.run("", async () => {
       // The interface of a former endpoint may still have its name and routes.
       await dataplane.settled()

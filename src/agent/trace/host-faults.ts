@@ -132,7 +132,8 @@ function unexposedPortFault({ role, task, endpoint, network }: LocalEnd): TraceF
   const { host, name, workload } = endpoint
   if (role !== "target" || !host || task.ports === null) return null
   const { protocol, inner: port } = task.ports
-  if (host.expose.some((each) => each.protocol === protocol && each.port === port)) return null
+  if (host.expose.some((each) => each.protocol === protocol && each.port <= port && port <= (each.last ?? each.port)))
+    return null
   const expose = [...host.expose.map(formatExposedPort), protocol === "udp" ? `${port}/udp` : port].join()
   const hint = `\`ovl network disconnect ${network.name} ${workload}\`, then attach it as before with --expose ${expose}`
   const detail = `${name} is a host, and does not expose ${portText(protocol, port)}`

@@ -257,8 +257,8 @@ export const WORKLOAD_CODES = {
   expose_invalid: {
     kinds: ["usage"],
     means: "A port of --expose is not valid.",
-    causes: "A range or a mapping, more than 64 ports, or a UDP port that the nodes use among themselves.",
-    remedy: "Write PORT or PORT/udp, once for each port.",
+    causes: "A mapping, more than 64 ports and ranges, or a UDP port that the nodes use among themselves.",
+    remedy: "Write PORT, PORT-LAST, either with /udp, or all.",
   },
   host_subnet_overlap: {
     kinds: ["conflict"],

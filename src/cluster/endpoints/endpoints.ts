@@ -9,6 +9,7 @@ import { canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import { type EndpointRecord, withLabelsAndHealth } from "../../model/endpoint.ts"
 import { isHost } from "../../model/endpoint-kind.ts"
 import { requireFeature } from "../../model/features.ts"
+import { featureOfHost } from "../../model/host-member.ts"
 import { nodeRecords, tenantsOfNode } from "../nodes/node-records.ts"
 import { servesNetwork } from "../nodes/nodes.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
@@ -53,6 +54,8 @@ export async function createEndpoints(
   // Under that lock no older node joins between the check and the commit.
   const decided = await context.transactions.run([...(hasHost ? locks.add(NODES_LOCK) : locks)], () => {
     if (hasHost) requireFeature({ nodes: nodeRecords(store) }, "services", "attach --host")
+    for (const { feature, what } of specs.flatMap(({ host }) => (host ? featureOfHost(host) : [])))
+      requireFeature({ nodes: nodeRecords(store) }, feature, what)
     return decideCreation(context, requests, created)
   })
   return { endpoints: decided.result, revision: decided.revision }

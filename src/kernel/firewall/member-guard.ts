@@ -94,7 +94,7 @@ export function memberInputRules(members: readonly HostMember[], families: reado
   return [
     rule([FROM_NETWORK, IS_REPLY], ACCEPT),
     ...members.flatMap(({ device, exposed }) =>
-      exposed.map(({ protocol, port }) => rule([iif(device), dport(protocol, port)], ACCEPT)),
+      exposed.map(({ protocol, port, last }) => rule([iif(device), dport(protocol, port, last)], ACCEPT)),
     ),
     ...families.map((family) => rule([FROM_NETWORK, icmpType(family, ICMP[family].echo)], ACCEPT)),
     ...(families.includes(6) ? NEIGHBOUR_DISCOVERY : []),
