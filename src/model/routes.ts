@@ -84,7 +84,7 @@ export function routesOn(network: NetworkRecord, all: readonly NetworkRecord[], 
 
 /** True for the endpoint with one of the addresses of `--router`. They are only given out on request. */
 export function isRouter(
-  { routers = [] }: Connection["network"],
+  { routers = [] }: Pick<NetworkRecord, "routers">,
   addresses: readonly (string | null | undefined)[],
 ): boolean {
   return addresses.some((address) => routers.includes(canonicalIp(address?.split("/")[0] ?? "") ?? ""))

@@ -11,6 +11,7 @@ import { requireFeature } from "../../model/features.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
 import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
+import { behindRouterWarnings } from "../../model/services/behind-router.ts"
 import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
 import { sortedRules } from "../../model/rules/resolve.ts"
 import { RulesByTarget } from "../../model/rules/rules-by-target.ts"
@@ -170,15 +171,21 @@ export async function lossWarnings(
     if (!earlier) return node.catalog.networks.get(after.networkId)?.closed
     return !Bun.deepEquals(memberSettings(after), memberSettings(earlier))
   }
-  const services = ids.flatMap((id) => node.catalog.records("services").get(id) ?? []).filter(mayLose)
+  const hasRouter = ({ networkId, publish }: ServiceRecord) =>
+    publish.length > 0 && node.catalog.networks.get(networkId)?.routers
+  const changed = ids.flatMap((id) => node.catalog.records("services").get(id) ?? [])
+  const [services, routed] = [changed.filter(mayLose), changed.filter(hasRouter)]
   let catalog: Catalog
   try {
-    catalog = await node.completeCatalog([...new Set(services.map(({ networkId }) => networkId))])
+    catalog = await node.completeCatalog([...new Set([...services, ...routed].map(({ networkId }) => networkId))])
   } catch (error) {
     const message = `the change is stored, but it is unknown whether it cuts clients off: ${messageOf(error)}`
     return [{ code: "service_cut_off", message, hint: "ovl service ls", level: "warning" }]
   }
-  const warnings: Problem[] = []
+  const warnings = routed.flatMap((service) => {
+    const network = catalog.networks.get(service.networkId)
+    return network ? behindRouterWarnings(network, service, selectedEndpoints(catalog, service)) : []
+  })
   for (const [networkId, own] of Map.groupBy(services, ({ networkId }) => networkId)) {
     const rules = new RulesByTarget(catalog, () => sortedRules(catalog.rulesOf(networkId)))
     const warningsOf = (after: ServiceRecord, earlier = before.get(after.id)) =>

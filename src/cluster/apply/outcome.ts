@@ -12,6 +12,7 @@ import { routeWarnings } from "../../model/routing/view.ts"
 import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
 import type { RuleRecord } from "../../model/rules/rule.ts"
 import { RulesByTarget } from "../../model/rules/rules-by-target.ts"
+import { behindRouterWarnings } from "../../model/services/behind-router.ts"
 import { selectedEndpoints } from "../../model/services/members.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { changedSettings, withDefaults } from "../../model/services/settings.ts"
@@ -86,6 +87,7 @@ export async function expectedLosses(catalog: Catalog, file: ClusterFile, steps:
   const rulesLeft = new Map<string, RulesByTarget>()
   const visit = (step: Step) => {
     const networkId = catalog.findNetwork(step.network)?.id
+    warnings.push(...expectedBehindRouter(catalog, file, step))
     if (step.kind !== "service" || networkId === undefined) return
     const rules = rulesLeft.getOrInsertComputed(
       networkId,
@@ -104,6 +106,21 @@ export async function expectedLosses(catalog: Catalog, file: ClusterFile, steps:
   }
   await forEachInSlices(steps, visit, 1)
   return warnings
+}
+
+function expectedBehindRouter(catalog: Catalog, file: ClusterFile, step: Step): Problem[] {
+  if (step.kind !== "service" || !["create", "replace", "update"].includes(step.action)) return []
+  const found = catalog.findNetwork(step.network)
+  const routers = [
+    file.networks![step.network]!.router ?? (step.action === "replace" ? [] : (found?.routers ?? [])),
+  ].flat()
+  if (routers.length === 0) return []
+  const service = found && newService({ ...step.wanted!, networkId: found.id }, { id: "", created: "" })
+  return behindRouterWarnings(
+    { name: step.network, routers },
+    step.wanted!,
+    service ? selectedEndpoints(catalog, service) : [],
+  )
 }
 
 function rulesAfter(catalog: Catalog, networkId: string, steps: readonly Step[]): RuleRecord[] {
