@@ -65,6 +65,7 @@ import type { Change, ChangeBatch } from "../model/catalog.ts"
 import { nodesWithout } from "../model/features.ts"
 import type { LogHistory } from "../model/log-position.ts"
 import { clusterUsesTunnel } from "../model/paths.ts"
+import { unsafeRouters } from "../agent/endpoints/unsafe-routers.ts"
 import { narrowsRules } from "../overlay/network-rules.ts"
 import { ServiceTracker } from "../model/services/tracker.ts"
 import { ContainerLabels } from "../plugins/containers/container-labels.ts"
@@ -237,6 +238,7 @@ function addComponents(common: Common, agent: Agent): void {
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
     hostMemberships: agent.hostMemberships,
+    unsafeRouters: unsafeRouters(common),
     restoredEndpoints: agent.restoredEndpoints,
     taken: agent.taken,
     workloads: agent.workloads,

@@ -89,6 +89,8 @@ export const endpointRecordSchema = z.object({
   ip6: z.string().nullish(),
   /** Link-local addresses that the runtime has added, without prefix length. Needs the feature `link_local_addresses`. */
   linkLocal: z.array(z.string()).optional(),
+  /** Its node has found a `routerConflict`, so no route uses it. Needs the feature `network_routes`. */
+  isUnsafeRouter: z.literal(true).optional(),
   mac: z.string(),
   ifname: z.string(),
   /** A path on the endpoint's node. Empty: the host's namespace. */

@@ -16,9 +16,9 @@ export const ROUTE_CODES = {
   },
   router_unsafe: {
     kinds: ["conflict"],
-    means: "A workload would route between a secure and a plain network.",
-    causes: "The workload of `--via` is on both, or is being connected to the other one.",
-    remedy: "Use two secure networks.",
+    means: "A workload would route between a secure and a plain network, or between two whose subnets overlap.",
+    causes: "The workload of `--via` is on both, or is being started or connected there.",
+    remedy: "Use two secure or two plain networks, with different subnets.",
   },
   route_down: {
     kinds: [],

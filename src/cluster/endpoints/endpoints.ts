@@ -20,6 +20,7 @@ import { type ClusterContext, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { catalogRevision, type Decision, endpointLock, networkLock, NODES_LOCK, tenantLock } from "../transactions.ts"
 import { checkRelayChange } from "../routing/relay-claims.ts"
+import { checkNewEndpoints } from "../routing/router-networks.ts"
 import { admitEndpoints } from "../tenants/quotas.ts"
 import { DEFAULT_TENANT } from "../../model/tenant.ts"
 import type { EndpointSpec, EndpointUpdate } from "../cluster.ts"
@@ -33,7 +34,7 @@ import { notFound } from "../../model/lookup.ts"
 
 /**
  * Errors: network_not_found, node_not_found, name_invalid, name_taken, address_invalid, address_taken,
- * addresses_exhausted, mac_invalid, mac_taken, too_many_endpoints, and those of `takeover`.
+ * addresses_exhausted, mac_invalid, mac_taken, too_many_endpoints, router_unsafe, and those of `takeover`.
  */
 export async function createEndpoints(
   context: ClusterContext,
@@ -75,6 +76,8 @@ function decideCreation(
   const completed = requests.map((each) => withFormerGuest(store, withPredecessor(store, taken, each)))
   const creation = new EndpointCreation(store, created, taken ? takeover(store, taken, created) : undefined)
   const decision = creation.decide(completed)
+  // Refusing an interface that works would not remove it. Its node reports it as `isUnsafeRouter`.
+  if (!requests.every(({ spec }) => spec.inUse)) checkNewEndpoints(context.catalog(), decision.result)
   const areInUse = requests.every(({ spec }) => spec.inUse && !tenantsOfNode(store, spec.nodeId))
   return admitEndpoints(context, decision, areInUse ? decision.result : (taken?.endpoints ?? []))
 }
@@ -151,6 +154,7 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
     ifname = endpoint.ifname,
     netns = endpoint.netns,
     netnsId = endpoint.netnsId,
+    isUnsafeRouter = endpoint.isUnsafeRouter,
     linkLocal,
     routes,
   } = update
@@ -165,6 +169,7 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
     ifname,
     netns,
     netnsId,
+    isUnsafeRouter: isUnsafeRouter || undefined,
     ...(linkLocal && { linkLocal }),
     ...(routes && { routes }),
     ...owner,

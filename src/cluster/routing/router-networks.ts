@@ -1,20 +1,26 @@
-/** The networks that a workload may be on while it is the router of a route. */
-import { OvlError } from "../../base/errors.ts"
+/** Refuses what would make a workload the router between two networks that must stay apart. */
 import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import type { NetworkRecord } from "../../model/network.ts"
+import { isHost } from "../../model/endpoint-kind.ts"
+import { areTogether, endpointsBeside, isNamedRouter, routerConflict } from "../../model/routing/router-networks.ts"
+import { selectEndpoints } from "../../model/services/members.ts"
 
-/**
- * `endpoints` are all of the router of a route of `network`. It would pass the content of a secure network on to a plain
- * one, and so to the underlay. Errors: router_unsafe (conflict).
- */
-export function checkRouter(catalog: Catalog, network: NetworkRecord, endpoints: readonly EndpointRecord[]): void {
-  const networks = endpoints.flatMap(({ networkId }) => catalog.networks.get(networkId) ?? [])
-  const other = networks.find(({ secure }) => secure !== network.secure)
-  if (!other) return
-  const [secure, plain] = network.secure ? [network, other] : [other, network]
-  const between = `between the secure network ${secure.name} and the plain network ${plain.name}`
-  throw new OvlError("router_unsafe", `workload ${endpoints[0]!.workload}: cannot route ${between}`, {
-    hint: "the packets would cross the underlay unencrypted; use two secure networks",
-  })
+/** For a new or changed route. Each endpoint with the name may become its router. Errors: router_unsafe (conflict). */
+export function checkRouters(catalog: Catalog, networkId: string, via: string): void {
+  for (const router of selectEndpoints(catalog, networkId, { kind: "name", name: via })) {
+    const conflict = !isHost(router) && routerConflict(catalog, router, endpointsBeside(catalog, router))
+    if (conflict) throw conflict
+  }
+}
+
+/** For endpoints that the catalog does not have yet. Errors: router_unsafe (conflict). */
+export function checkNewEndpoints(catalog: Catalog, created: readonly EndpointRecord[]): void {
+  if (catalog.records("routes").size === 0) return
+  for (const endpoint of created) {
+    const beside = [...endpointsBeside(catalog, endpoint), ...created.filter((each) => areTogether(endpoint, each))]
+    for (const router of beside.filter((each) => isNamedRouter(catalog, each))) {
+      const conflict = routerConflict(catalog, router, router === endpoint ? beside : [endpoint])
+      if (conflict) throw conflict
+    }
+  }
 }

@@ -7,7 +7,6 @@ import { notFound } from "../../model/lookup.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { recordKey } from "../../model/resources.ts"
 import { ROUTE_ID_CHARS, type RouteRecord } from "../../model/routing/route.ts"
-import { routerOf } from "../../model/routing/routers.ts"
 import {
   checkRouteOn,
   describeRoute,
@@ -27,7 +26,7 @@ import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../record
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
 import { type Decision, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
-import { checkRouter } from "./router-networks.ts"
+import { checkRouters } from "./router-networks.ts"
 
 const RELAY_ID_CHARS = 8
 
@@ -95,9 +94,7 @@ export function checkRoute(catalog: Catalog, network: NetworkRecord, route: Rout
     if (!mayServe(node, network.tenant))
       throw routeInvalid(route.to, `node ${node.name} does not serve tenant ${network.tenant}`, "choose another node")
   }
-  const router = route.via === undefined ? null : routerOf(catalog, route)
-  if (router)
-    checkRouter(catalog, network, catalog.endpointsOfWorkloadOn(router.nodeId, router.workload, network.tenant))
+  if (route.via !== undefined) checkRouters(catalog, network.id, route.via)
 }
 
 export function hasSameRouter(a: RouteRecord, b: RouteRecord): boolean {

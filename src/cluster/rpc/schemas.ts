@@ -147,6 +147,8 @@ export const endpointUpdateSchema = z.strictObject({
     .optional(),
   /** Needs the feature `routes`. */
   routes: routesSchema.optional(),
+  /** Needs the feature `network_routes`. */
+  isUnsafeRouter: z.boolean().optional(),
   /** Needs the feature `changed_macs`. */
   mac: textSchema.optional(),
   /** Needs the feature `followed_renames`. */

@@ -11,6 +11,6 @@ export function routerOf(catalog: Catalog, route: RouteRecord): EndpointRecord |
   const mayForward = (each: EndpointRecord) =>
     route.nodeIds ? isRouteRelay(each) && route.nodeIds.includes(each.nodeId) : !isRouteRelay(each) && !isHost(each)
   const order = ({ nodeId, created, id }: EndpointRecord) => `${catalog.alive.has(nodeId) ? 0 : 1} ${created} ${id}`
-  const placed = named.filter((each) => each.netns !== null && mayForward(each))
+  const placed = named.filter((each) => each.netns !== null && !each.isUnsafeRouter && mayForward(each))
   return placed.sort((a, b) => (order(a) < order(b) ? -1 : 1))[0] ?? null
 }

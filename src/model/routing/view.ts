@@ -27,10 +27,16 @@ export function routeView(catalog: Catalog, route: RouteRecord): RouteView {
 
 function whyDown(catalog: Catalog, route: RouteRecord): string | null {
   const router = routerOf(catalog, route)
+  if (router === null && hasUnsafeRouter(catalog, route))
+    return `${route.via} is between a secure and a plain network, or two with overlapping subnets`
   if (router === null)
     return route.via ? `no workload ${route.via} runs on the network` : "none of its nodes forwards for it"
   if (!catalog.alive.has(router.nodeId)) return `node ${catalog.nameOf("nodes", router.nodeId)} has failed`
   return null
+}
+
+function hasUnsafeRouter(catalog: Catalog, { networkId, via }: RouteRecord): boolean {
+  return selectEndpoints(catalog, networkId, { kind: "name", name: via ?? "" }).some((each) => each.isUnsafeRouter)
 }
 
 /** Null while the route is up. */
@@ -39,7 +45,10 @@ export function routeProblem(catalog: Catalog, route: RouteRecord): Problem | nu
   if (reason === null) return null
   const network = catalog.nameOf("networks", route.networkId)
   const message = `route ${route.id} of network ${network} ${describeRoute(route)} is down: ${reason}`
-  const remedy = route.via ? `start ${route.via} on network ${network}` : "see `ovl status` on its nodes"
+  const ofWorkload = hasUnsafeRouter(catalog, route)
+    ? `disconnect ${route.via} from the other network`
+    : `start ${route.via} on network ${network}`
+  const remedy = route.via ? ofWorkload : "see `ovl status` on its nodes"
   return { code: "route_down", message, hint: `${remedy}, or: ovl route rm ${route.id}`, level: "warning" }
 }
 

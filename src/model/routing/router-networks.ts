@@ -1,0 +1,59 @@
+/** The networks that a workload may be on while it is the router of a route. */
+import { OvlError } from "../../base/errors.ts"
+import { parseSubnet, subnetsOverlap } from "../addresses/ip.ts"
+import type { Catalog } from "../catalog.ts"
+import type { EndpointRecord } from "../endpoint.ts"
+import { isHost } from "../endpoint-kind.ts"
+import type { NetworkRecord } from "../network.ts"
+import { selects } from "../services/members.ts"
+
+/** Whether a route of its network names it in `--via`. */
+export function isNamedRouter(catalog: Catalog, endpoint: EndpointRecord): boolean {
+  const routes = [...catalog.routesOf(endpoint.networkId)]
+  return (
+    !isHost(endpoint) && routes.some(({ via }) => via !== undefined && selects({ kind: "name", name: via }, endpoint))
+  )
+}
+
+/** The endpoints of its workload on its node, and those of other names in its namespace. */
+export function endpointsBeside(catalog: Catalog, endpoint: EndpointRecord): EndpointRecord[] {
+  return catalog.endpointsOfNode(endpoint.nodeId).filter((other) => areTogether(endpoint, other))
+}
+
+export function areTogether(a: EndpointRecord, b: EndpointRecord): boolean {
+  const isOneWorkload = a.workload === b.workload && a.tenant === b.tenant
+  return a.nodeId === b.nodeId && (isOneWorkload || (a.netnsId !== null && a.netnsId === b.netnsId))
+}
+
+/**
+ * Why `router` cannot route for its network while its namespace also has the endpoints `others`; null if it can. The error
+ * is router_unsafe (conflict).
+ */
+export function routerConflict(
+  catalog: Catalog,
+  router: EndpointRecord,
+  others: readonly EndpointRecord[],
+): OvlError | null {
+  const own = catalog.networks.get(router.networkId)
+  for (const { networkId } of others) {
+    const other = catalog.networks.get(networkId)
+    const conflict = own && other && own.id !== other.id && conflictBetween(own, other)
+    if (!conflict) continue
+    const message = `workload ${router.workload}: cannot route between ${conflict.between}`
+    return new OvlError("router_unsafe", message, { hint: conflict.hint })
+  }
+  return null
+}
+
+function conflictBetween(own: NetworkRecord, other: NetworkRecord): { between: string; hint: string } | null {
+  if (own.secure !== other.secure) {
+    const [secure, plain] = own.secure ? [own, other] : [other, own]
+    const between = `the secure network ${secure.name} and the plain network ${plain.name}`
+    return { between, hint: "the packets would cross the underlay unencrypted; use two secure networks" }
+  }
+  const overlaps = ({ subnet }: { subnet: string }) =>
+    other.subnets.some((each) => subnetsOverlap(parseSubnet(each.subnet), parseSubnet(subnet)))
+  if (!own.subnets.some(overlaps)) return null
+  const between = `the networks ${own.name} and ${other.name}, whose subnets overlap`
+  return { between, hint: "replies could reach the wrong network; give them different subnets" }
+}
