@@ -54,9 +54,9 @@ const OPTIONS = {
   host: { kind: "flag", variable: "OVL_ATTACH_HOST", description: "Make this host itself a member of the network" },
   expose: {
     kind: "list",
-    value: "PORT[-LAST][/udp]|all",
+    value: "PORT[/udp]",
     variable: "OVL_ATTACH_EXPOSE",
-    description: "With --host: ports of the host that members may reach",
+    description: "With --host: a port of the host that members may reach, a range FIRST-LAST, or all",
   },
   publish: {
     kind: "list",
