@@ -131,9 +131,6 @@ test("a refusal names its reason and stores nothing", async () => {
     [{ Check: { Notes: "x" } }, "exactly one of"],
     [{ Check: { ...http, ...TTL } }, "exactly one of"],
     [{ Check: { TCP: "127.0.0.1:no-such-name", Interval: "1h" } }, "HOST:PORT"],
-    [{ Ports: [{ Name: "http", Port: 80 }] }, "exactly one must be Default"],
-    [{ Ports: [{ Port: 80, Default: true }] }, "each needs Name and Port"],
-    [{ Ports: [80] }, "Ports is not an object"],
     [{ Check: { TTL: "5" } }, "TTL is not a duration"],
     [{ Check: { ...TTL, Interval: "1s" } }, "TTL and Interval"],
     [{ Check: { ...TTL, Status: "up" } }, "Invalid check status"],
@@ -195,6 +192,8 @@ test("named ports are kept once every node can, and their default is the port", 
   expect(await get("catalog/service/web")).toMatchObject(both({ ServicePort: 8080, ServicePorts: Ports }))
   expect(await get("health/service/web?filter=Service.Ports.Name==grpc")).toMatchObject(both({ Service: { Ports } }))
   expect(await ignoredOf("agent/service/register", { Name: "old", Port: 80, Ports: [80, 443] })).toBe("Ports")
+  for (const invalid of [[{ Name: "http", Port: 80 }], [{ Port: 80, Default: true }], [80]])
+    expect(await ignoredOf("agent/service/register", { Name: "old", Ports: invalid })).toBe("Ports")
 })
 
 test("the answer names the fields that have no effect, in every body", async () => {

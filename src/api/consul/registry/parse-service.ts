@@ -39,25 +39,24 @@ export function parseService(fields: Fields, nameField: "Name" | "Service", keep
 function parsePorts(fields: Fields, keepsPorts: boolean): Pick<ServiceDefinition, "Port" | "Ports"> {
   const given = fields.integer("Port", UINT16_MAX)
   if (!fields.isSet("Ports")) return { Port: given }
-  // Beside `Port`, any value has always been accepted.
-  const Ports = given === 0 ? namedPorts(fields) : tryOr(null, () => namedPorts(fields))
-  const Port = given || Ports!.find(({ Default }) => Default)!.Port
+  // Any value has always been accepted.
+  const Ports = tryOr(null, () => namedPorts(fields))
+  const Port = given || (Ports?.find(({ Default }) => Default)?.Port ?? 0)
   if (Ports && keepsPorts) return { Port, Ports }
   fields.ignore("Ports")
   return { Port }
 }
 
-function namedPorts(fields: Fields): NonNullable<ServiceDefinition["Ports"]> {
+/** Null unless each has a port and a name of its own, and one is the default. */
+function namedPorts(fields: Fields): NonNullable<ServiceDefinition["Ports"]> | null {
   const ports = fields.list("Ports", fields.child).map((each) => ({
     Name: each.name("Name"),
     Port: each.integer("Port", UINT16_MAX),
     Default: each.flag("Default"),
   }))
-  if (ports.some(({ Name, Port }) => Name === "" || Port === 0))
-    throw invalid("Invalid Ports: each needs Name and Port")
-  if (new Set(ports.map(({ Name }) => Name)).size < ports.length) throw invalid("Invalid Ports: two have the same Name")
-  if (ports.filter(({ Default }) => Default).length !== 1) throw invalid("Invalid Ports: exactly one must be Default")
-  return ports
+  if (ports.some(({ Name, Port }) => Name === "" || Port === 0)) return null
+  if (new Set(ports.map(({ Name }) => Name)).size < ports.length) return null
+  return ports.filter(({ Default }) => Default).length === 1 ? ports : null
 }
 
 function parseMeta(fields: Fields): Record<string, string> {
