@@ -23,6 +23,8 @@ export class RepairTracker {
   #isReporting = true
   /** Failures by step. */
   readonly #problems = new Map<string, KernelFailure>()
+  /** Those from before the last full reconcile, which are not logged again. */
+  #formerProblems = new Map<string, KernelFailure>()
 
   constructor(options: RepairTrackerOptions) {
     this.#o = options
@@ -34,6 +36,7 @@ export class RepairTracker {
 
   /** Call before a full reconcile, which finds again what is still wrong. */
   clearProblems(): void {
+    this.#formerProblems = new Map(this.#problems)
     this.#problems.clear()
   }
 
@@ -52,11 +55,13 @@ export class RepairTracker {
   /** The two ends of `attempt`, for a step that runs in the background. */
   succeeded(what: string): void {
     this.#problems.delete(what)
+    this.#formerProblems.delete(what)
   }
 
   failed(what: string, error: unknown): void {
     const { message, hint } = asOvlError(error, what)
-    if (this.#problems.get(what)?.message !== message) this.#o.log.error("cannot reconcile", { what, why: message })
+    const known = this.#problems.get(what) ?? this.#formerProblems.get(what)
+    if (known?.message !== message) this.#o.log.error("cannot reconcile", { what, why: message })
     this.#problems.set(what, { message, hint })
   }
 
