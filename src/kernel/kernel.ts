@@ -19,6 +19,7 @@ import type {
   OwnVxlan,
   PublishedPort,
 } from "../model/kernel/firewall.ts"
+import type { Problem } from "../model/node.ts"
 import type { KernelFlow, KernelFlows } from "../model/flows/flow.ts"
 import type { GuestState } from "../model/guest.ts"
 import type {
@@ -415,6 +416,8 @@ export interface Kernel {
   applyFirewall(state: FirewallState): Steps<boolean>
   /** True if the last of these two calls has found no working iptables, and used nf_tables itself. */
   hasNativeFirewall(): boolean
+  /** Rules and policies of the administrator that the last of these calls has found in another place than ovl's rules. */
+  firewallConflicts(): Problem[]
   /**
    * The short way to `state` from the last applied one, if they differ only by these published ports. Returns false,
    * and changes nothing, if `applyFirewall` is needed.

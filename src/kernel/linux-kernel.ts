@@ -10,6 +10,7 @@ import type {
   OwnVxlan,
   PublishedPort,
 } from "../model/kernel/firewall.ts"
+import type { Problem } from "../model/node.ts"
 import type {
   HostFacts,
   Ipv6Facts,
@@ -291,6 +292,10 @@ export class LinuxKernel implements Kernel {
 
   applyFirewall(state: FirewallState): Steps<boolean> {
     return this.firewall.apply(state)
+  }
+
+  firewallConflicts(): Problem[] {
+    return this.firewall.conflicts
   }
 
   hasNativeFirewall(): boolean {

@@ -141,13 +141,19 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     expect(reaches(OUTSIDE)).toBe(false)
   })
 
-  test("doctor names a policy of DROP that comes with iptables, while native rules cannot outweigh it", async () => {
+  const apart = () => node.status().problems.find(({ code }) => code === "firewall_rules_apart")
+
+  test("status and doctor name a policy of DROP that comes with iptables, while native rules cannot outweigh it", async () => {
     removeIptables(machine)
     await serve()
     machine.run("nft add rule ip ovl-filter OVL-USER ip daddr 192.0.2.1 drop")
     restoreIptables(machine)
     machine.run("iptables -P FORWARD DROP")
     expect([reaches(OUTSIDE), finding("firewall: FORWARD")?.level]).toEqual([false, "failed"])
+    await until(() => apart() !== undefined, "the status names it", CHANGEOVER_MS)
+    machine.sh(apart()!.hint.split("then: ")[1]!)
+    await until(() => node.status().health === "ok", "the rules have changed over", CHANGEOVER_MS)
+    expect(reaches(OUTSIDE)).toBe(true)
   })
 
   test("doctor names the administrator's native rules of IPv6, which keep that family from changing over", async () => {
@@ -161,15 +167,17 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     expect(finding("iptables")?.hint).toEndWith("in ip6tables, then: nft flush chain ip6 ovl-filter OVL-USER")
   })
 
-  test("doctor names the administrator's rules that a switch of the back end has left without effect", async () => {
+  test("status and doctor name the administrator's rules that a switch of the back end has left without effect", async () => {
     await serve()
     machine.run(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
     expect(finding("iptables")?.level).toBe("ok")
     useLegacyIptables(machine)
     await changesOver("filter", false)
     expect([reaches(OUTSIDE), finding("iptables")?.level]).toEqual([true, "failed"])
+    expect([node.status().health, apart()?.message]).toEqual(["degraded", finding("iptables")!.detail])
     machine.sh(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP; ${finding("iptables")!.hint.split("then: ")[1]}`)
     expect([reaches(OUTSIDE), finding("iptables")?.level]).toEqual([false, "ok"])
+    await until(() => apart() === undefined, "the status follows", CHANGEOVER_MS)
   })
 
   test("rules of a removed iptables-legacy cannot be changed, which is reported", async () => {

@@ -112,7 +112,7 @@ export class DataPlane {
       reconcileCpuMs: timer.last?.cpuMs ?? null,
       repairs: repairs.count,
       problems,
-      conflicts: reconciler.conflicts,
+      conflicts: [...reconciler.conflicts, ...this.#o.kernel.firewallConflicts()],
       shortcuts: shortcuts.obstacles(),
       hasNativeFirewall: this.#o.kernel.hasNativeFirewall(),
     }

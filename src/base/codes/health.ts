@@ -82,6 +82,13 @@ export const HEALTH_CODES = {
     causes: "A server was added or removed.",
     remedy: "Add or remove one.",
   },
+  firewall_rules_apart: {
+    kinds: [],
+    problem: "error",
+    means: "Your rules in `OVL-USER` have no effect, or keep ovl's rules from outweighing a policy of `DROP`.",
+    causes: "A switch between iptables-nft and iptables-legacy, or iptables on a host that had none.",
+    remedy: "Move your rules as the hint says.",
+  },
   egress_subnet_clash: {
     kinds: [],
     problem: "warning",

@@ -5,7 +5,7 @@
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { ownTables, sharedTables } from "../../kernel/firewall/backends.ts"
 import { hasIptables, type SavedTables, targetOf } from "../../kernel/firewall/iptables.ts"
-import type { UserChain } from "../../kernel/firewall/user-chains.ts"
+import { changeoverHint, leftBehind, type UserChain } from "../../kernel/firewall/user-chains.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import { CHAIN_PREFIX, NATIVE_TABLE_PREFIX, USER_CHAIN } from "../../model/kernel/firewall.ts"
 import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
@@ -31,26 +31,20 @@ export const iptablesVariant: Check = {
 
 /** Rules of the administrator that keep ovl's from moving to iptables, or that these have left behind. */
 function userRuleFindings({ family, place, isUsed }: UserChain, all: readonly UserChain[]): Finding[] {
-  const [program, nftFamily] = family === 4 ? ["iptables", "ip"] : ["ip6tables", "ip6"]
   if (place === ownTables) {
     if (!hasIptables(family)) return []
     return [
       warning(
         `installed, but ovl's rules stay in its native tables while you have rules in their ${USER_CHAIN}`,
-        `to change over, add them to a chain ${USER_CHAIN} in ${program}, then: nft flush chain ${nftFamily} ${NATIVE_TABLE_PREFIX}filter ${USER_CHAIN}`,
+        changeoverHint(family),
       ),
     ]
   }
   const used = all.find((each) => each.family === family && each.isUsed)
   // Beside native rules of the administrator, these are the copies for the change.
   if (isUsed || !used || (used.place === ownTables && used.hasRules)) return []
-  const former = `${program}-${place === sharedTables ? "nft" : "legacy"}`
-  return [
-    failed(
-      `your rules in ${USER_CHAIN} of ${former} have no effect: ovl's rules are in ${used.place.name}`,
-      `add them to ${USER_CHAIN} there, then: ${former} -F ${USER_CHAIN}`,
-    ),
-  ]
+  const { message, hint } = leftBehind(family, place, used.place)
+  return [failed(message, hint)]
 }
 
 /**

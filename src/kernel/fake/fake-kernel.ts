@@ -229,6 +229,10 @@ export class FakeKernel extends FakeObserver implements Kernel {
     return true
   }
 
+  firewallConflicts(): never[] {
+    return []
+  }
+
   hasNativeFirewall(): boolean {
     return false
   }

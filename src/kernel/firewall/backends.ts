@@ -80,8 +80,8 @@ export class BackendChoice {
   }
 
   /**
-   * iptables where it works. The rules never move away from rules of the administrator that they jump to, or from a
-   * policy that they have to outweigh. `restoreText` is the input of iptables for a host without rules.
+   * iptables where it works. A change between iptables and native rules never leaves behind rules of the administrator
+   * that ovl's jump to, or a policy that they have to outweigh. `restoreText` is the input of iptables for a host without rules.
    */
   *choose(family: Family, restoreText: () => string): Steps<RulesBackend> {
     const own = yield* ownTables.read(family)

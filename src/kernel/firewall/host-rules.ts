@@ -2,7 +2,14 @@
 import { OvlError } from "../../base/errors.ts"
 import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { CHAIN_PREFIX, type FirewallState, NATIVE_TABLE_PREFIX, TABLES } from "../../model/kernel/firewall.ts"
+import {
+  CHAIN_PREFIX,
+  type FirewallState,
+  NATIVE_TABLE_PREFIX,
+  TABLES,
+  USER_CHAIN,
+} from "../../model/kernel/firewall.ts"
+import type { Problem } from "../../model/node.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
 import { BackendChoice, legacyPlace, ownTables, PLACES, sharedTables } from "./backends.ts"
 import {
@@ -25,6 +32,7 @@ import { PORTS_CHAIN } from "./port-chains.ts"
 import { portFamilies } from "./port-map.ts"
 import { toIptables } from "./rule.ts"
 import { DOCKER_USER_CHAIN, SOURCE_NAT_CHAIN, type WantedTable, wantedTables } from "./rules.ts"
+import { heldBack, leftBehind } from "./user-chains.ts"
 
 const FAMILIES: readonly Family[] = [4, 6]
 const NO_RULES: FirewallState = { vxlan: null, egress: null }
@@ -53,6 +61,9 @@ export class HostRules {
   /** By family: the place that alone has rules of ovl, once the others have been searched. */
   private readonly onlyPlaces = new Map<Family, RulesPlace>()
 
+  /** By family: what the last search of the other places has found that the administrator has to resolve. */
+  private readonly apart = new Map<Family, Problem[]>()
+
   /** False on a kernel without xt_bpf: then the VXLAN of other programs passes from members only, too. */
   private matchesVnis = true
 
@@ -61,9 +72,13 @@ export class HostRules {
 
   constructor(private readonly saved: SavedHostState) {}
 
+  get conflicts(): Problem[] {
+    return [...this.apart.values()].flat()
+  }
+
   /** What `difference` depends on beside its arguments and the generation of nf_tables; null if that cannot be told. */
   get circumstances(): unknown[] | null {
-    if (this.choice.isProvisional || FAMILIES.some(usesLegacy)) return null
+    if (this.choice.isProvisional || FAMILIES.some(usesLegacy) || this.conflicts.length > 0) return null
     return [this.saved.read().ipv6Rules, ...FAMILIES.map(hasIptables)]
   }
 
@@ -213,9 +228,18 @@ export class HostRules {
     if (this.onlyPlaces.get(family) === backend.place) return []
     this.onlyPlaces.delete(family)
     const former: RulesPlace[] = []
-    for (const place of PLACES)
-      if (place !== backend.place && surplusOf(yield* place.read(family), family).length > 0) former.push(place)
-    if (former.length === 0) this.onlyPlaces.set(family, backend.place)
+    const apart: Problem[] = []
+    const isHeldBack = backend.place === ownTables && (yield* hasUserRules(ownTables, family))
+    for (const place of PLACES.filter((each) => each !== backend.place)) {
+      const installed = yield* place.read(family)
+      const filter = installed.get("filter")
+      if (surplusOf(installed, family).length > 0) former.push(place)
+      if (isHeldBack && filter?.dropsForwarded) apart.push(heldBack(family))
+      // Beside native rules of the administrator, these are the copies for the change.
+      if (!isHeldBack && filter?.chains.get(USER_CHAIN)?.length) apart.push(leftBehind(family, place, backend.place))
+    }
+    this.apart.set(family, apart)
+    if (former.length + apart.length === 0 && backend.place !== ownTables) this.onlyPlaces.set(family, backend.place)
     return former
   }
 
@@ -293,12 +317,17 @@ export class HostRules {
 
   /** Call when no rule is left. */
   private forget(): void {
+    this.apart.clear()
     this.deleteCreated(FAMILIES)
     const { tables, chains, rules, ipv6Rules, legacyFamilies } = this.saved.read()
     if ([tables, chains, Object.keys(rules), legacyFamilies].every(({ length }) => length === 0) && !ipv6Rules) return
     const nothing = { tables: [], chains: [], rules: {}, ipv6Rules: false, legacyFamilies: [] }
     this.saved.update((state) => Object.assign(state, nothing))
   }
+}
+
+function* hasUserRules(place: RulesPlace, family: Family): Steps<boolean> {
+  return Boolean((yield* place.read(family)).get("filter")?.chains.get(USER_CHAIN)?.length)
 }
 
 function withoutVnis(state: FirewallState): FirewallState {

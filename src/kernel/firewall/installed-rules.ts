@@ -141,6 +141,8 @@ export interface InstalledTable {
   otherChains: Set<string>
   /** It has rules that are not ovl's, those in OVL-USER included, or a policy that drops. Only known in nf_tables. */
   hasOthers?: true
+  /** The policy of its chain FORWARD drops. Only known in nf_tables. */
+  dropsForwarded?: true
 }
 
 export type InstalledTables = Map<TableName, InstalledTable>

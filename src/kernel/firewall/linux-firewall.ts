@@ -3,6 +3,7 @@ import { runBlocking, type Steps } from "../../base/steps.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/kernel/firewall.ts"
+import type { Problem } from "../../model/node.ts"
 import type { IngressPort, IngressState } from "../../model/services/ingress.ts"
 import { PAIR_RANGES } from "../../model/services/transit.ts"
 import { addr, link, type NetlinkSocket } from "../../netlink/index.ts"
@@ -41,6 +42,10 @@ export class LinuxFirewall {
     private readonly onWritten: () => void,
   ) {
     this.rules = new HostRules(saved)
+  }
+
+  get conflicts(): Problem[] {
+    return this.rules.conflicts
   }
 
   get isNative(): boolean {

@@ -150,7 +150,9 @@ function readTables(socket: NetfilterSocket, nfFamily: number, prefix: string): 
     const name = textOf(chain.get(CHAIN.name))
     if (name.startsWith(CHAIN_PREFIX)) found.chains.set(name, [])
     else found.otherChains.add(name)
-    if (dropsByPolicy(chain)) found.hasOthers = true
+    if (!dropsByPolicy(chain)) continue
+    found.hasOthers = true
+    if (name === "FORWARD") found.dropsForwarded = true
   }
   for (const [role, found] of tables) {
     const rules = socket.dump(GET_RULE, [text(RULE.table, prefix + role)], nfFamily).map(attributesOf)

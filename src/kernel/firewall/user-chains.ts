@@ -1,8 +1,9 @@
 /** Finds the administrator's chain OVL-USER, which stays behind when ovl's rules move to another place. */
 import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { USER_CHAIN } from "../../model/kernel/firewall.ts"
-import { PLACES } from "./backends.ts"
+import { NATIVE_TABLE_PREFIX, USER_CHAIN } from "../../model/kernel/firewall.ts"
+import type { Problem } from "../../model/node.ts"
+import { ownTables, PLACES, sharedTables } from "./backends.ts"
 import type { RulesPlace } from "./installed-rules.ts"
 
 export interface UserChain {
@@ -22,4 +23,27 @@ export function* userChains(): Steps<UserChain[]> {
       if (chains && rules) found.push({ family, place, hasRules: rules.length > 0, isUsed: chains.size > 1 })
     }
   return found
+}
+
+/** The administrator's rules in `former` have no effect, since ovl's are in `used`. */
+export function leftBehind(family: Family, former: RulesPlace, used: RulesPlace): Problem {
+  const program = `${programOf(family)}-${former === sharedTables ? "nft" : "legacy"}`
+  const message = `your rules in ${USER_CHAIN} of ${program} have no effect: ovl's rules are in ${used.name}`
+  const hint = `add them to ${USER_CHAIN} there, then: ${program} -F ${USER_CHAIN}`
+  return { code: "firewall_rules_apart", level: "error", message, hint }
+}
+
+/** ovl's rules stay in `ownTables` with those of the administrator, where they cannot outweigh a policy of iptables. */
+export function heldBack(family: Family): Problem {
+  const message = `the policy DROP of ${programOf(family)}' FORWARD applies to workloads: your rules in ${USER_CHAIN} keep ovl's in ${ownTables.name}`
+  return { code: "firewall_rules_apart", level: "error", message, hint: changeoverHint(family) }
+}
+
+export function changeoverHint(family: Family): string {
+  const flush = `nft flush chain ${family === 4 ? "ip" : "ip6"} ${NATIVE_TABLE_PREFIX}filter ${USER_CHAIN}`
+  return `to change over, add them to a chain ${USER_CHAIN} in ${programOf(family)}, then: ${flush}`
+}
+
+function programOf(family: Family): string {
+  return family === 4 ? "iptables" : "ip6tables"
 }
