@@ -54,11 +54,12 @@ import {
   UsageError,
   type Values,
 } from "../test/support/harness.ts"
+import { wireguard } from "./wireguard.ts"
 
 /** By the headings of docs/benchmarks.md. */
 const GROUPS: Record<string, Benchmark[]> = {
   "Connecting a workload": [firstPing, attach, workloads, runtimes, docker],
-  Traffic: [throughput, ports, secure, nat, relay, dns],
+  Traffic: [throughput, ports, secure, wireguard, nat, relay, dns],
   Services: [services, apply],
   Rules: [rules],
   "Start and memory": [daemon, lab],

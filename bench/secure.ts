@@ -9,8 +9,8 @@ import { versioned } from "./versions.ts"
 
 const LATENCY_ROUNDS = 15
 const PINGS_PER_ROUND = 50
-const BARE_PORT = 51_820
-const bareAddress = (at: number) => `10.99.0.${at + 1}`
+const BARE_PORT = 51_000
+export const bareAddress = (at: number) => `10.99.0.${at + 1}`
 
 async function run(): Promise<Row[]> {
   return withCluster({ nodes: ["ovl-1", "ovl-2"] }, async (cluster) => {
@@ -26,7 +26,7 @@ async function run(): Promise<Row[]> {
     const from = { sender: sender.machine, port: IPERF_PORT }
     const secure: Path = { ...from, netns: "ovl-sender", to: addressOf(sender, "receiver") }
     const bare: Path = { ...from, netns: null, to: bareAddress(1) }
-    const beside = `a bare tunnel of ${inKernel ? "the kernel's WireGuard" : versioned("wireguard-go")}`
+    const beside = bareTunnelName(inKernel)
     return [
       throughputRow("TCP through a secure network", beside, await inPairs(secure, bare)),
       latencyRow(secure, bare, beside),
@@ -35,8 +35,12 @@ async function run(): Promise<Row[]> {
   })
 }
 
+export function bareTunnelName(inKernel: boolean): string {
+  return `a bare tunnel of ${inKernel ? "the kernel's WireGuard" : versioned("wireguard-go")}`
+}
+
 /** From host to host, with the default MTU. In a session of its own like ovl's, as the scheduler groups by session. */
-function buildBareTunnel(nodes: readonly [TestNode, TestNode], inKernel: boolean): void {
+export function buildBareTunnel(nodes: readonly [TestNode, TestNode], inKernel: boolean): void {
   const keys = nodes.map(({ machine }) => machine.sh("wg genkey | tee /run/bare.key | wg pubkey").trim())
   for (const [at, { machine }] of nodes.entries()) {
     const peer = `peer ${keys[1 - at]} allowed-ips ${bareAddress(1 - at)} endpoint ${nodes[1 - at]!.address}:${BARE_PORT}`

@@ -25,7 +25,7 @@ export const LAYERS: string[][] = [
 export const AGENT_ORDER = [
   ...["events", "components.ts", "host", "requests", "checks", "traffic", "underlay", "servers", "catalog"],
   ...["dataplane", "tunnel", "dns", "reservations", "registry", "flows", "services", "endpoints", "workload"],
-  ...["relays", "guests", "reachability", "trace", "capture", "node-api.ts", "status"],
+  ...["relays", "guests", "wireguard", "reachability", "trace", "capture", "node-api.ts", "status"],
 ]
 
 /** These take time and randomness as arguments, so that tests and simulations control both. */
@@ -35,7 +35,7 @@ const PURE = ["base", "model", "raft", "packets", "overlay", "dns"]
  * The packages that are compiled into the executable. package.json lists them as `devDependencies`, because an installed
  * ovl needs none of them.
  */
-const COMPILED_IN = ["age-encryption", "cac", "hono", "lmdb", "netlink", "re2js", "yaml", "zod"]
+const COMPILED_IN = ["age-encryption", "cac", "hono", "lmdb", "netlink", "re2js", "uqr", "yaml", "zod"]
 
 /** Packages that only one folder or file may import. The first entry that matches applies. */
 const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
@@ -51,13 +51,14 @@ const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
   { matches: /^(hono(\/|$)|@hono\/)/, only: ["api/", "ui/"], reason: "the HTTP framework stays behind the API" },
   { matches: /^age-encryption$/, only: ["backup/"], reason: "backups are sealed and opened in one place" },
   { matches: /^cac$/, only: ["cli/parse/split-line.ts"], reason: "it changes values unless the adapter prepares them" },
+  { matches: /^uqr$/, only: ["cli/render/wireguard.ts"], reason: "only `attach --wireguard` loads it" },
   { matches: /^re2js$/, only: ["api/consul/filter/pattern.ts"], reason: "only a filter with a pattern loads it" },
 ]
 
 /** What `agent` must not import: it reaches the kernel through `Kernel`, so that it also runs on the fake. */
 const BEHIND_KERNEL: { from: RegExp; target: RegExp }[] = [
   { from: /^agent\//, target: /^(netlink\/|kernel\/(?!kernel\.ts$))/ },
-  { from: /^agent\/(dataplane|relays|guests|trace|tunnel)\//, target: /^linux\/(?!(errno|process)\.ts$)/ },
+  { from: /^agent\/(dataplane|relays|guests|wireguard|trace|tunnel)\//, target: /^linux\/(?!(errno|process)\.ts$)/ },
 ]
 
 /** Files outside `src` that are compiled in as text, and the folder that may import each. */

@@ -106,7 +106,7 @@ export const SUITES: readonly Suite[] = [
         odd-hosts outside-rules overlay page page-changes paths ping podman probe reservations restart routers routes secure
         secure-replaced segments servers servers-apart servers-move servers-recover servers-replace
         servers-restart servers-snapshot service service-changes service-health shortcut spare-supervisor stale subnets takeover trace trace-routers
-        underlay untracked vtep6 vxlan-taken without-iptables workload-files workload-limits workload-restarts`,
+        underlay untracked vtep6 vxlan-taken wireguard without-iptables workload-files workload-limits workload-restarts`,
       ),
     ],
   },

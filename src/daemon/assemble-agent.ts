@@ -53,6 +53,9 @@ import { readTraffic, trafficMeasures } from "../agent/traffic/traffic.ts"
 import { TlsLinkManager } from "../agent/tunnel/tls-link-manager.ts"
 import { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
 import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
+import { ClientAttach } from "../agent/wireguard/client-attach.ts"
+import { ServerKeys } from "../agent/wireguard/server-keys.ts"
+import { WireguardRelays } from "../agent/wireguard/wireguard-relays.ts"
 import { WorkloadManager } from "../agent/workload/workload-manager.ts"
 import { messageOf, OvlError } from "../base/errors.ts"
 import { localName } from "../model/workload-name.ts"
@@ -170,6 +173,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
         log.warn("endpoint removals not reported yet, will retry", { why: messageOf(error) })
       if (catalog.revision > 0) agent.endpoints.withdrawVanished(false).catch(warn)
       agent.guests.check()
+      agent.wireguardRelays.check()
       agent.names.check()
       agent.flowRecorder.networksChanged()
     },
@@ -235,6 +239,7 @@ function addComponents(common: Common, agent: Agent): void {
     containerLabels: agent.containerLabels,
     dnsRedirects: common.listenForNames && agent.dnsRedirects,
     guests,
+    wireguardRelays: agent.wireguardRelays,
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
     hostMemberships: agent.hostMemberships,
@@ -254,6 +259,7 @@ function addComponents(common: Common, agent: Agent): void {
     paths: agent.paths,
     serviceReporter: new ServiceReporter(common),
     unusedTaps: common.listenForNames && { catalogSynced: () => guests.removeUnused() },
+    unusedWireguardRelays: common.listenForNames && { catalogSynced: () => agent.wireguardRelays.removeUnused() },
     traffic: { measures: () => trafficMeasures(readTraffic(catalog, nodeId)) },
     host: { problems: hostProblems(common.dataDir, common.identity, common.clock) },
     damagedFiles: agent.stateFiles.damaged,
@@ -392,6 +398,10 @@ function createEndpointParts(
   })
   const relays = new Relays({ ...common, restoredEndpoints })
   const guests = new GuestManager({ ...common, endpoints, relays, searchDomains, dataplane })
+  const keys = new ServerKeys(common.stateFiles)
+  const wireguardRelays = new WireguardRelays({ ...common, relays, keys, dataplane })
+  const wireguardClients = new ClientAttach({ ...common, endpoints, wireguardRelays, keys })
+  common.requests.handle("handshakes", (endpointIds) => wireguardRelays.handshakes(endpointIds))
   const secureContainers = new SecureContainers({ ...common, former })
   const hostMemberships = new HostMemberships({ ...common, endpoints, dataplane })
   const attached = {
@@ -411,6 +421,7 @@ function createEndpointParts(
     taken,
     names,
     connections,
+    ...{ wireguardRelays, wireguardClients },
     ...containerNames,
     ...attached,
   }

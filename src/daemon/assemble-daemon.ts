@@ -162,11 +162,13 @@ function nodeApiOf(
   const { connections, workloads, dataplane, tunnel, paths, events, probes, pinger, capturer, flows } = agent
   const endpoints: Endpoints = {
     attach: (spec) => {
+      if (spec.wireguard) return agent.wireguardClients.attach(spec.wireguard, spec)
       if (spec.host || spec.expose?.length) return agent.hostMemberships.attach(spec)
       if (spec.tap !== undefined) return agent.guests.attach(spec.tap, spec)
       return spec.container === undefined ? agent.endpoints.attach(spec) : followed.attach(spec.container, spec)
     },
-    detach: (reference, tenant) => agent.endpoints.detach(reference, tenant),
+    detach: (reference, tenant) =>
+      agent.endpoints.detach(reference, tenant).then(() => agent.wireguardRelays.settled()),
     awaitOtherNodes: (changed, revision) => agent.endpoints.allocator.records.awaitOtherNodes(changed, revision),
   }
   const sections = () => ({

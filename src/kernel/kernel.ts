@@ -40,7 +40,8 @@ import type { WorkloadRoutes } from "../model/routing/workload-routes.ts"
 import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import type { WireguardImplementation } from "../model/tunnel/schemas.ts"
 import type { TunnelSenders } from "../model/tunnel/senders.ts"
-import type { DeviceChange, LinkSettings, ObservedDevice } from "../model/tunnel/wireguard.ts"
+import type { DeviceChange, LinkSettings, ObservedDevice, ObservedPeer } from "../model/tunnel/wireguard.ts"
+import type { RelayDevice, WireguardRelayState } from "../model/wireguard/relay.ts"
 import type { NftTrace } from "../netlink/nft-trace.ts"
 
 /** A network's hidden namespace that carries ovl's mark. */
@@ -139,6 +140,20 @@ export interface TunnelDriver {
 export interface RelayDriver {
   /** Removes those for which `isMeant` is true, with their devices. Returns a line for each. */
   remove(isMeant: (ns: NamespacePath) => boolean): string[]
+}
+
+/** The far side of the relays of WireGuard clients. `RelayDriver` removes it with the namespace. */
+export interface WireguardRelayDriver {
+  /** Creates the device if it is missing, and sets it up. Returns as `route`. Errors: wireguard_missing, tunnel_failed. */
+  ensureDevice(relay: RelayDevice): Promise<string[]>
+  /** Writes what differs, for the interfaces that exist. Returns a line for each change. Errors: those of the kernel. */
+  route(state: WireguardRelayState): string[]
+  /** Writes the peers, key and port that differ. Call after `route`. Returns as that. Errors: port_taken, wireguard_failed. */
+  configure(state: WireguardRelayState, privateKey: string): Promise<string[]>
+  /** Errors: wireguard_failed. */
+  peers(relay: RelayDevice): Promise<ObservedPeer[]>
+  /** Call after the removal of the relay. Resolves when its port is free. */
+  awaitRemoval(relay: RelayDevice): Promise<void>
 }
 
 /** Tap devices, and everything between them and the endpoints' interfaces in their relays. */
@@ -338,14 +353,15 @@ export interface PacketSockets {
   sendUdp(from: string, to: string, port: number, payload: Uint8Array): void
   /** From a port that another socket owns. `from` is ignored if the host lacks it; `ttl` is for IPv4. */
   sendUdpFromPort(sourcePort: number, to: string, port: number, payload: Uint8Array, options?: SendOptions): void
-  /** Sends packets that begin with the header of this IP protocol, up to the first that is refused. */
-  sendIp(ns: NamespacePath, to: string, protocol: number, packets: readonly Uint8Array[]): void
+  /** Sends packets that begin with the header of this IP protocol, up to the first that is refused. `from` must be local. */
+  sendIp(ns: NamespacePath, to: string, protocol: number, packets: readonly Uint8Array[], from?: string | null): void
 }
 
 export interface Kernel {
   readonly tunnel: TunnelDriver
   readonly relays: RelayDriver
   readonly guests: GuestDriver
+  readonly wireguardRelays: WireguardRelayDriver
   readonly routes: RouteDriver
   readonly balancer: BalancerDriver
   readonly filter: FilterDriver

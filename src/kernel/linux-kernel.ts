@@ -90,6 +90,7 @@ import { SenderFilter } from "./tunnel/sender-filter.ts"
 import { availableImplementation, ensureDevice, findDevice, removeDevice } from "./tunnel/wireguard.ts"
 import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
 import type { TableContext } from "./tables/owned-table.ts"
+import { linuxWireguardRelays } from "./wireguard/relay-device.ts"
 
 export interface LinuxKernelOptions {
   /** File below the run directory that keeps the host's original settings. */
@@ -111,6 +112,7 @@ export class LinuxKernel implements Kernel {
     remove: removeTunnel,
   }
   readonly relays = linuxRelays
+  readonly wireguardRelays = linuxWireguardRelays
   readonly guests: GuestDriver = {
     requireFreeTap,
     ensure: ensureGuest,

@@ -25,6 +25,7 @@ import { restoreSysctls } from "./sysctl.ts"
 import { STANDBY_DEVICE, TUNNEL_DEVICE } from "../model/tunnel/addresses.ts"
 import { removeTunnel } from "./tunnel/containment.ts"
 import { findOwnLink } from "./tunnel/wireguard.ts"
+import { isUnmovedDevice } from "./wireguard/relay-device.ts"
 
 export class OwnedObjects {
   constructor(
@@ -89,7 +90,9 @@ export class OwnedObjects {
    */
   private hostLinks(): Link[] {
     const all = link.list(this.sockets.host)
-    return all.filter((one) => (one.name === EGRESS_BRIDGE_NAME ? one.alias === EGRESS_MARK : isEgressPort(one)))
+    return all.filter((one) =>
+      one.name === EGRESS_BRIDGE_NAME ? one.alias === EGRESS_MARK : isEgressPort(one) || isUnmovedDevice(one),
+    )
   }
 
   /** Sorted by name. */

@@ -44,8 +44,8 @@ export const linuxSockets: PacketSockets = {
       sendFromPort(sourcePort, datagram)
   },
 
-  sendIp(ns, to, protocol, packets) {
-    sendRaw(pathOf(ns), ipBytes(to), protocol, packets)
+  sendIp(ns, to, protocol, packets, from) {
+    sendRaw(pathOf(ns), ipBytes(to), protocol, packets, from ? ipBytes(from) : undefined)
   },
 }
 

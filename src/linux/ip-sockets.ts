@@ -83,11 +83,13 @@ export function sendRaw(
   to: Uint8Array,
   protocol: number,
   packets: readonly Uint8Array[],
+  from?: Uint8Array,
 ): void {
   const family = to.length === 4 ? AF_INET : AF_INET6
   openSocket({ family, type: SOCK_RAW | SOCK_NONBLOCK, protocol, namespace }, (fd) => {
     forbidFragments(fd, family)
     try {
+      if (from) bind(fd, socketAddress(from))
       for (const packet of packets) sendto(fd, packet, socketAddress(to))
     } catch (error) {
       // A trace shows where a refused packet ended.

@@ -54,6 +54,8 @@ export class NodeIndex {
   readonly byNamespace = new RecordIndex()
   /** By IPv4 address on the egress bridge, with prefix length. */
   readonly byEgressAddress = new RecordIndex()
+  /** By network. */
+  readonly wireguardClients = new RecordIndex()
   /** Endpoints that publish ports, by id. */
   readonly publishers = new Map<string, EndpointRecord>()
   #namespaces: ReadonlySet<string> | null = null
@@ -69,6 +71,7 @@ export class NodeIndex {
     this.#namespaces = null
     this.byNetwork[change](networkId, endpoint)
     if (netns !== null) this.byNamespace[change](netns, endpoint)
+    if (endpoint.owner?.server) this.wireguardClients[change](networkId, endpoint)
     if (egress) this.byEgressAddress[change](egress.ip, endpoint)
     if (ports && change === "add") this.publishers.set(id, endpoint)
     else this.publishers.delete(id)

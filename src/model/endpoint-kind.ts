@@ -58,6 +58,19 @@ export function isHost(endpoint: Stored): boolean {
   return kindOf(endpoint) === "host"
 }
 
+export function isWireguardClient(endpoint: Stored): boolean {
+  return kindOf(endpoint) === "wireguard"
+}
+
+/** The record's namespace is a relay. The workload's own sockets and routes are beyond it, and cannot be read. */
+export function isBehindRelay(endpoint: Stored): boolean {
+  return isGuest(endpoint) || isWireguardClient(endpoint)
+}
+
+export function nounBehindRelay(endpoint: Stored): string {
+  return isGuest(endpoint) ? "guest" : "WireGuard client"
+}
+
 export function isRouteRelay({ owner }: Pick<EndpointRecord, "owner">): boolean {
   return owner?.program === ROUTE_PROGRAM
 }

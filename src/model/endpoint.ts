@@ -11,6 +11,7 @@ import { labelsSchema } from "./labels.ts"
 import { foldName, nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping-schema.ts"
 import { bareIp } from "./addresses/ip.ts"
+import { clientSpecSchema, clientViewSchema, serverSchema } from "./wireguard/schemas.ts"
 
 export const egressSchema = z.object({
   ifname: z.string(),
@@ -40,6 +41,8 @@ export const endpointOwnerSchema = z.object({
   containerId: z.string().max(256).optional(),
   /** The name of that container before its first rename. */
   formerName: z.string().max(256).optional(),
+  /** Of a WireGuard client, whose public key is `id`. Needs the feature `wireguard_clients`. */
+  server: serverSchema.optional(),
 })
 export type EndpointOwner = z.infer<typeof endpointOwnerSchema>
 
@@ -162,6 +165,8 @@ export const attachSpecSchema = z.strictObject({
   /** Instead of a namespace: the host itself, and its ports that members may reach, as `PORT[/udp]`. */
   host: z.boolean().optional(),
   expose: z.array(z.union([z.string(), z.int()])).optional(),
+  /** Instead of a namespace: a WireGuard client, which needs `name`. */
+  wireguard: clientSpecSchema.optional(),
   /** Ports to publish, as for `run`. */
   publish: z.array(z.string()).max(PORT_MAPPINGS_PER_WORKLOAD_MAX).optional(),
   ifname: z.string().optional(),
@@ -177,7 +182,7 @@ export type AttachSpec = z.infer<typeof attachSpecSchema>
 /** The body of `POST /api/v1/networks/{ref}/connect`: a further interface for a running workload. */
 export const connectSpecSchema = attachSpecSchema
   .omit({ network: true, name: true, netns: true, pid: true, tap: true, user: true, publish: true, container: true })
-  .omit({ labels: true, host: true, expose: true })
+  .omit({ labels: true, host: true, expose: true, wireguard: true })
   .extend({ workload: nameSchema })
 export type ConnectSpec = z.infer<typeof connectSpecSchema>
 
@@ -227,6 +232,8 @@ export const endpointViewSchema = z.object({
   owner: endpointOwnerSchema.optional(),
   /** Left out unless the endpoint is the host itself. */
   host: hostSettingsSchema.optional(),
+  /** Left out unless the endpoint is a WireGuard client. `owner` has the keys. */
+  wireguard: clientViewSchema.optional(),
   /** Only while its node has failed. `state` is then the last one that the node reported. */
   nodeFailed: z.boolean().optional(),
   /** Only while its host does not answer the node that was asked, or no server does. `state` is the last one known. */

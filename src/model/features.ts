@@ -81,6 +81,8 @@ export const FEATURES = {
   outside_selector: "0.4.0",
   /** Ranges and `all` in `attach --host --expose`. */
   exposed_ranges: "0.4.0",
+  /** `attach --wireguard`. */
+  wireguard_clients: "0.4.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

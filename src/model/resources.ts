@@ -7,6 +7,7 @@ import type { EventType } from "../base/event-types.ts"
 import { bareIp } from "./addresses/ip.ts"
 import { rotationRecordSchema } from "./authority.ts"
 import { addressesOf, endpointRecordSchema, endpointViewSchema } from "./endpoint.ts"
+import { isWireguardClient } from "./endpoint-kind.ts"
 import type { Feature, FeatureUse } from "./features.ts"
 import * as keys from "./keys.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./network.ts"
@@ -148,7 +149,10 @@ export const RESOURCES = {
   // The endpoint's own node reports its events.
   endpoints: resource({
     kind: "endpoint",
-    needs: ({ host }) => host && featureOfHost(host),
+    needs(endpoint) {
+      if (isWireguardClient(endpoint)) return { feature: "wireguard_clients", what: "a WireGuard client" }
+      return endpoint.host && featureOfHost(endpoint.host)
+    },
     record: endpointRecordSchema,
     view: endpointViewSchema,
     indexKeys: (endpoint) => [

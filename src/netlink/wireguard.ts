@@ -38,8 +38,8 @@ const PEER_FLAG = { remove: 1, replaceAllowedIps: 2 } as const
 const ALLOWED_IP = { family: 1, address: 2, length: 3 } as const
 
 /** Errors do not show the request, which may hold a private key. */
-export function openGenericSocket(): NetlinkSocket {
-  return NetlinkSocket.open({ family: NETLINK_GENERIC, describe: () => "wireguard" })
+export function openGenericSocket(namespace?: string): NetlinkSocket {
+  return NetlinkSocket.open({ family: NETLINK_GENERIC, namespace, describe: () => "wireguard" })
 }
 
 /** The message type of a generic netlink family; null if the kernel lacks it. The request loads its module. */

@@ -13,7 +13,7 @@ import {
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { bridgeMac, hostVethMac, linkLocalOf, macOfAddress, vxlanMac } from "../model/addresses/mac.ts"
 import { isWire, type NetworkRecord } from "../model/network.ts"
-import { isGuest, isHost, relayOf } from "../model/endpoint-kind.ts"
+import { isBehindRelay, isHost, isWireguardClient, relayOf } from "../model/endpoint-kind.ts"
 import { IPV4_GROUPS, isRouter } from "../model/routes.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
@@ -147,7 +147,7 @@ export function subnetsOf(catalog: Catalog, networkId: string): string[] {
 /**
  * The port of a local endpoint. N in `vethN` is the address's position in its subnet,
  * counted through all subnets of its family, so it is unique and the same after a restart. The network's other subnets
- * are on the same segment and get link routes.
+ * are on the same segment and get link routes, which a WireGuard client has in a table of its own.
  */
 export function overlayPort(
   catalog: Catalog,
@@ -178,8 +178,11 @@ export function overlayPort(
       // duplicate address detection.
       addresses: addresses.some(isIpv6Text) ? [...addresses, linkLocalOf(endpoint.mac)] : addresses,
       routes: [
-        ...subnetsWithoutAddress(addresses, subnets).map((dst) => ({ dst, via: null })),
-        ...(multicast && !isGuest(endpoint) && !isHost(endpoint) ? multicastRoutes(addresses) : []),
+        ...subnetsWithoutAddress(addresses, isWireguardClient(endpoint) ? [] : subnets).map((dst) => ({
+          dst,
+          via: null,
+        })),
+        ...(multicast && !isBehindRelay(endpoint) && !isHost(endpoint) ? multicastRoutes(addresses) : []),
         ...(endpoint.routes ?? []),
       ],
       ...(isHost(endpoint) ? { isHost: true } : selfConfiguration(catalog, endpoint)),

@@ -267,6 +267,7 @@ describe("requests between nodes", () => {
     watchLeg: [(_, id) => ({ ...ends(), leg: leg(id) })],
     watchUdp: [(_, targetId) => ({ ...ends(), targetId })],
     inside: [(_, id) => ({ endpointIds: [id], to: [] })],
+    handshakes: [(_, id) => [id]],
     finishTrace: [() => round],
     watchPort: [
       (networkId) => ({

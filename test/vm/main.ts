@@ -17,12 +17,13 @@ import { systemd } from "./scenarios/systemd.ts"
 import { certificate, clock, fullDisk, logRotation } from "./scenarios/time.ts"
 import { upgrade } from "./scenarios/upgrade.ts"
 import { withoutIptables } from "./scenarios/without-iptables.ts"
+import { wireguard } from "./scenarios/wireguard.ts"
 import { Site } from "./site.ts"
 import { oneOf, runHarness, UsageError } from "../support/harness.ts"
 
 const SCENARIOS = [
   ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, paths, clouds],
-  ...[limited, withoutIptables, services, rules, nspawn, systemd, faults, sysctls],
+  ...[limited, wireguard, withoutIptables, services, rules, nspawn, systemd, faults, sysctls],
   ...[clock, certificate, fullDisk, logRotation],
 ]
 

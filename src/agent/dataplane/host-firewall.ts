@@ -12,6 +12,7 @@ import { loopbackPorts } from "../../overlay/services/ports.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import { desiredFirewall, formerOwners, hostMembers, ownVxlan, withIngress } from "../../overlay/desired-rules.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
+import { wireguardPorts } from "../../overlay/desired-wireguard.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
 import type { Ingress } from "./services/ingress.ts"
@@ -291,6 +292,7 @@ export class HostFirewall {
       this.#foreignDevices,
       dropped,
       own,
+      JSON.stringify(wireguardPorts(this.#o.catalog, this.#o.nodeId)),
       version,
     ].join(" ")
     const ports = egress ? this.#wantedPorts() : NO_PORTS
@@ -354,8 +356,10 @@ export class HostFirewall {
     const rules = ingress ? withIngress(base, ingress, facts) : base
     const dropped = formerOwners(catalog, this.#o.nodeId)
     const own = hostMembers(catalog, this.#o.nodeId)
+    const wireguard = wireguardPorts(catalog, this.#o.nodeId)
     return {
       ...rules,
+      ...(wireguard && { wireguard }),
       ...(dropped.length > 0 && { formerOwners: dropped }),
       ...(own.length > 0 && { hostMembers: own }),
     }

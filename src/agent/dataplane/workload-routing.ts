@@ -5,6 +5,7 @@ import type { ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
+import { isRelayPath } from "../../model/relay.ts"
 import type { RouteRecord } from "../../model/routing/route.ts"
 import { routerOf } from "../../model/routing/routers.ts"
 import { routeProblem } from "../../model/routing/view.ts"
@@ -150,7 +151,8 @@ export class WorkloadRouting {
     const routed = new Set(kernel.routes.namespaces())
     const wanted = new Map<NamespacePath, WorkloadRoutes | null>()
     for (const ns of new Set(namespaces)) {
-      if (ns === HOST_NAMESPACE) continue
+      // Each WireGuard client has a table of its own in their relay.
+      if (ns === HOST_NAMESPACE || isRelayPath(ns, ["wireguard"])) continue
       const endpoints = this.#endpointsIn(ns)
       const state = workloadRoutes(catalog, endpoints, cachedRouter)
       // The path may lead to another namespace by now.

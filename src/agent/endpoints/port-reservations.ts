@@ -10,6 +10,7 @@ import type { HostFacts } from "../../model/kernel/observed.ts"
 import { ANY_IPV6, type HostPorts, mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
 import { tenantOf } from "../../model/tenant.ts"
+import { hostPortsOf } from "../../model/wireguard/relay.ts"
 import { type WorkloadName, workloadOf } from "../../model/workload-name.ts"
 
 export interface PortReservationsOptions {
@@ -61,7 +62,7 @@ export class PortReservations {
     const taken: { ports: HostPorts; owner: string }[] = []
     const ownerOf = (other: WorkloadName) => (tenantOf(other) === tenant ? `workload ${other.name}` : "another tenant")
     for (const endpoint of this.#o.endpoints())
-      for (const mapping of endpoint.ports ?? []) taken.push({ ports: mapping, owner: ownerOf(workloadOf(endpoint)) })
+      for (const mapping of hostPortsOf(endpoint)) taken.push({ ports: mapping, owner: ownerOf(workloadOf(endpoint)) })
     for (const [mapping, workload] of this.#reserved) taken.push({ ports: mapping, owner: ownerOf(workload) })
     for (const { protocol, address, port } of listeners)
       taken.push({ ports: { protocol, address, hostPort: port, count: 1 }, owner: "a program of this host" })

@@ -86,6 +86,15 @@ export const STATE_FILES = {
     safeSide: "the node uses a new key, which its peers get from the cluster",
     endsWithNewline: true,
   },
+  serverKeys: {
+    path: "wireguard-clients.json",
+    lifetime: "host",
+    lost: "this node's keys for WireGuard clients",
+    safeSide: "the node uses new keys, so these clients cannot connect",
+    remedy: "print the files of these clients again, as `ovl status` says",
+    hasEntries: true,
+    endsWithNewline: true,
+  },
   docker: {
     path: "docker.json",
     lifetime: "always",

@@ -1,7 +1,7 @@
 /** Commands for hints, which look into a namespace or a workload. */
 import { shellWord } from "../../base/shell-word.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isBehindRelay } from "../../model/endpoint-kind.ts"
 import { HOST_NAMESPACE, type NamespacePath, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 
 /** The command line that runs `command` in a namespace, with the host's programs. */
@@ -16,7 +16,7 @@ export function commandIn(netns: NamespacePath, command: string): string {
 
 /** The same in an endpoint's workload. For a guest, a command that shows what its port carries. */
 export function commandInWorkload(endpoint: EndpointRecord, command: string): string {
-  return endpoint.netns === null || isGuest(endpoint)
+  return endpoint.netns === null || isBehindRelay(endpoint)
     ? `ovl capture ${endpoint.name}`
     : commandIn(endpoint.netns, command)
 }

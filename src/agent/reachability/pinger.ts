@@ -30,6 +30,7 @@ import type { NodeRequests } from "../requests/node-requests.ts"
 import { type PingPair, pairsOf } from "./ping-pairs.ts"
 import { routedPairOf } from "./routed-pairs.ts"
 import { refuseService } from "./service-target.ts"
+import { relaySource } from "../../model/wireguard/relay.ts"
 
 /** Pings that a node has in flight at a time. */
 export const PING_AT_ONCE_MAX = 64
@@ -191,7 +192,7 @@ export class Pinger {
       const near = onLink && from !== undefined
       const replies = await this.#o.echo({
         namespace: endpoint.netns,
-        from: near ? bareIp(from) : null,
+        from: near ? bareIp(from) : relaySource(endpoint, to),
         device: near ? endpoint.ifname : null,
         to,
         count,

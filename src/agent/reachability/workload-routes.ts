@@ -6,6 +6,7 @@ import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import { INSIDE_ENDPOINTS_MAX, type Inside, type InsideRequest } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { tenantOf } from "../../model/name-rule.ts"
+import { isWireguardClient } from "../../model/endpoint-kind.ts"
 import { gatewaysOf, type NetworkRecord } from "../../model/network.ts"
 import type { RouteRecord } from "../../model/routing/route.ts"
 import { routerOf } from "../../model/routing/routers.ts"
@@ -16,6 +17,7 @@ import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { commandInWorkload } from "./hint-commands.ts"
 import { familiesNotForwarded, type IdleRouter, idleRouter } from "../dataplane/idle-routers.ts"
+import { relaySource } from "../../model/wireguard/relay.ts"
 
 export interface RouteContext {
   /** With all endpoints. */
@@ -39,12 +41,13 @@ export function readInside(
     const [observed, network] = [kernel.observeInterface(netns, ifname), catalog.networks.get(networkId)]
     if (!observed || !network) return []
     const routed = request.to.flatMap((to) => {
-      const route = kernel.diagnostics.route(netns, to, null)
-      return route?.device === ifname && route.source && leadsToRouter(network, to, route.via)
-        ? { to, from: route.source }
-        : []
+      const route = kernel.diagnostics.route(netns, to, relaySource(endpoint, to))
+      const from = relaySource(endpoint, to) ?? route?.source
+      return route?.device === ifname && from && leadsToRouter(network, to, route.via) ? { to, from } : []
     })
-    const { up, addresses, otherAddresses } = observed
+    const { up, addresses } = observed
+    // Those of a shared relay are other clients'.
+    const otherAddresses = isWireguardClient(endpoint) ? [] : observed.otherAddresses
     const found = { up, addresses: addresses.map(bareIp), otherAddresses: otherAddresses.map(bareIp) }
     return { endpointId, ...found, routed, notForwarded: familiesNotForwarded(kernel, endpoint) }
   })

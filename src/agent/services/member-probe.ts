@@ -1,6 +1,6 @@
 /** The check of one member of this node, in each address family that can be probed. */
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isBehindRelay } from "../../model/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import { gatewaysOf, hasGateway, type NetworkRecord } from "../../model/network.ts"
@@ -9,7 +9,7 @@ import { whyNotReady } from "../../model/services/members.ts"
 import type { Check } from "../../model/services/settings.ts"
 import type { probe, ProbeTarget } from "../checks/probes.ts"
 
-const GUEST_UNCHECKED = "a guest cannot be checked on a network without a gateway: use --check none"
+const GUEST_UNCHECKED = "a guest or WireGuard client cannot be checked on a network without a gateway: use --check none"
 
 /** The first address comes first. Or the verdict, where no probe is needed for it. */
 export function probeTargets(
@@ -24,7 +24,7 @@ export function probeTargets(
   if (absence) return { isPassing: false, output: absence }
   // Without a gateway the network's namespace has no address, so the member's own is used. A guest has none.
   const isFromGateway = network !== undefined && hasGateway(network)
-  if (!isFromGateway && isGuest(endpoint)) return { isPassing: false, output: GUEST_UNCHECKED }
+  if (!isFromGateway && isBehindRelay(endpoint)) return { isPassing: false, output: GUEST_UNCHECKED }
   const namespace = isFromGateway ? hiddenNamespace(network.id) : endpoint.netns || undefined
   const hasSource = (address: string) =>
     !isFromGateway || gatewaysOf(network).some((gateway) => familyOf(gateway) === familyOf(address))

@@ -14,7 +14,7 @@ import type { Health, LocalNode } from "../node-api.ts"
 /** Users see problems and metrics in the order of these sources. Those of other components follow. */
 const PROBLEM_ORDER = [
   ...["quorum", "kernel", "underlay", "paths", "vtep", "networkMtus", "tunnel", "names"],
-  ...["docker", "guests", "workloads", "secureContainers", "host", "auditFile", "server", "catalog"],
+  ...["docker", "guests", "wireguardRelays", "workloads", "secureContainers", "host", "auditFile", "server", "catalog"],
 ]
 const MEASURE_ORDER = ["names", "tunnel", "traffic"]
 

@@ -2,7 +2,7 @@
 import { VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../../base/limits.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { portText, type TraceFault, type TraceProtocol } from "../../model/diagnostics/trace.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isBehindRelay, nounBehindRelay } from "../../model/endpoint-kind.ts"
 import { isTunnelDevice, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { commandInWorkload } from "../reachability/hint-commands.ts"
 import { addressesIn, type Loss, lossOf, type Side, type Step, type TraceFacts } from "./steps.ts"
@@ -66,8 +66,8 @@ function afterArrival(facts: TraceFacts, there: readonly Step[]): Cause {
   const cause = { step, code: "trace_no_answer", hint: `ovl capture ${target.workload} port ${inner}` }
   if (icmpError(facts))
     return withIcmpError({ ...cause, detail: `${target.workload} rejects the datagram`, open: "rule" }, facts)
-  if (isGuest(plan.target!)) {
-    const detail = `the datagram reaches the guest ${target.workload}, whose sockets cannot be read, and no answer comes`
+  if (isBehindRelay(plan.target!)) {
+    const detail = `the datagram reaches the ${nounBehindRelay(plan.target!)} ${target.workload}, whose sockets cannot be read, and no answer comes`
     return { ...cause, code: "trace_silent", detail }
   }
   return { ...cause, detail: arrivalText(target.workload, inner), open: "rule", hasArrived: true }
@@ -142,8 +142,8 @@ function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss)
   const hint = `ovl capture ${side.workload}`
   if (isUnanswered) {
     const detail =
-      plan.target && isGuest(plan.target)
-        ? `the guest ${side.workload} does not answer: it is off, has no address yet, or its firewall drops the packet`
+      plan.target && isBehindRelay(plan.target)
+        ? `the ${nounBehindRelay(plan.target)} ${side.workload} does not answer: it is off, has no address yet, or its firewall drops the packet`
         : `${side.workload} receives the packet and does not answer`
     return { step: last, code: "trace_no_answer", detail, hint, open: "rule" }
   }

@@ -4,7 +4,7 @@ import { notForwardedText, rpFilterText } from "../../model/diagnostics/drop-cau
 import { familyOf } from "../../model/addresses/ip.ts"
 import { deviceSysctl } from "../../model/kernel/dataplane.ts"
 import type { TraceOnward, TracePacket } from "../../model/diagnostics/trace.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isBehindRelay, nounBehindRelay } from "../../model/endpoint-kind.ts"
 import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import { commandIn } from "../reachability/hint-commands.ts"
 import { type FoundRoute, findRoute, type LocalEnd } from "./local-end.ts"
@@ -19,7 +19,7 @@ export function onwardOf(kernel: Kernel, end: LocalEnd, frames: readonly Workloa
   const arrival = isOrigin ? undefined : arrivalOf(end, frames)
   if (netns === null || !(isOrigin || arrival)) return null
   const left = departureOf(end, frames, arrival)
-  const isHidden = isGuest(endpoint) && !isOrigin
+  const isHidden = isBehindRelay(endpoint) && !isOrigin
   if (isHidden && !left) return null
   const packet = left ? packetOf(left, left.kind === arrival?.kind) : expectedPacket(kernel, end, arrival)
   const found = isHidden ? null : routeOf(kernel, end, packet, arrival)
@@ -27,7 +27,7 @@ export function onwardOf(kernel: Kernel, end: LocalEnd, frames: readonly Workloa
   const device = left?.device ?? route?.device ?? null
   const exit = exitAt(end, left?.netns ?? netns, device)
   const via = (left && exit && !isHidden ? otherNextHop(kernel, left, route) : null) ?? route?.via ?? null
-  const seen = `dev ${device}${isHidden ? "; the routes of a guest cannot be read" : ""}`
+  const seen = `dev ${device}${isHidden ? `; the routes of a ${nounBehindRelay(endpoint)} cannot be read` : ""}`
   const how = route?.via === via ? `route ${route.text}` : via ? `${seen} to the neighbour ${via}` : seen
   const [before, after] = [packet.isForwarded ? arrival! : packet, packet].map(({ from, to }) => `${from} > ${to}`)
   const verb = packet.isForwarded ? "forwards" : arrival ? "answers" : "sends"
@@ -66,7 +66,7 @@ function arrivalOf({ role, task, netns, ifname }: LocalEnd, frames: readonly Wor
 /** The packet itself rather than an answer, at its first departure, at the interface of an endpoint if there is one. */
 function departureOf(end: LocalEnd, frames: readonly WorkloadFrame[], arrival: WorkloadFrame | undefined) {
   const isExit = ({ netns, device }: WorkloadFrame) => exitAt(end, netns, device) !== null
-  const isHidden = isGuest(end.endpoint)
+  const isHidden = isBehindRelay(end.endpoint)
   const { kind, ttl } = arrival ?? { kind: "request", ttl: TTL_MAX }
   const answersItself = !frames.some((each) => !each.outgoing && each.kind !== "request" && !each.isForOtherHost)
   // A bridge keeps the TTL. The frames of guests include those of the previous hop, if that is a guest too.

@@ -5,7 +5,7 @@ import { bareIp, familyOf, parseSubnet } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { portText, type TraceFault, type TraceProtocol } from "../../model/diagnostics/trace.ts"
 import { addressesOf } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isBehindRelay } from "../../model/endpoint-kind.ts"
 import { formatExposedPort } from "../../model/host-member.ts"
 import { commandIn } from "../reachability/hint-commands.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
@@ -24,7 +24,7 @@ export function hostFaults({ catalog, kernel: { diagnostics } }: TraceHost, end:
       ? overlayRouteFault
       : egressRouteFault
   // Routes and sockets of a virtual machine are not those of its relay's namespace.
-  const isHidden = end.role === "target" && isGuest(end.endpoint)
+  const isHidden = end.role === "target" && isBehindRelay(end.endpoint)
   const inWorkload =
     netns === null || isHidden
       ? []

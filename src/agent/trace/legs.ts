@@ -1,7 +1,7 @@
 /** Follows a routed path. Each leg is watched and diagnosed like a whole trace, while the source sends the same packets. */
 import type { TraceHop, TraceOnward, TraceView } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isBehindRelay, nounBehindRelay } from "../../model/endpoint-kind.ts"
 import { networkMtu } from "../../model/views.ts"
 import { icmpError } from "./causes.ts"
 import { type Diagnosis, departureHop, diagnose } from "./diagnosis.ts"
@@ -169,7 +169,7 @@ function receiverOf({ plan, source, target }: TraceFacts, journey: Journey) {
 /** Another workload than the named one answers for its address. The tap devices of one guest have different names. */
 function impostorAt({ at, onward: { packet } }: Position, { named, origin }: Journey): Stop | null {
   const answers = packet.kind !== "request" && !packet.isForwarded && packet.from === origin.to
-  if (!answers || !named || named.workload === at.workload || isGuest(at)) return null
+  if (!answers || !named || named.workload === at.workload || isBehindRelay(at)) return null
   const detail = `${at.workload} has ${packet.from} and answers in place of ${named.workload}`
   return { code: "trace_neighbour", detail, hint: `ovl endpoint inspect ${named.name}` }
 }
@@ -182,8 +182,8 @@ function unobserved({ plan, silent }: TraceFacts, last: TraceHop): Stop {
     return { code: "trace_silent", detail, hint: "ovl node ls" }
   }
   const why =
-    plan.target && isGuest(plan.target)
-      ? "the routes and rules of a guest cannot be read"
+    plan.target && isBehindRelay(plan.target)
+      ? `the routes and rules of a ${nounBehindRelay(plan.target)} cannot be read`
       : "its namespace cannot be entered"
   const detail = last.ok ? `the packet enters ${workload}, and nothing comes out; ${why}` : last.detail
   return { code: "trace_no_answer", detail, hint: `ovl capture ${workload}` }

@@ -28,6 +28,7 @@ import type { DataPlane } from "../dataplane/dataplane.ts"
 import { networkPath, workedAround } from "../reachability/path-reports.ts"
 import type { Paths } from "../reachability/paths.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
+import { relaySource } from "../../model/wireguard/relay.ts"
 
 /** Tap devices that are watched for the packet that a guest forwards. */
 const GUEST_EXITS_MAX = 64
@@ -119,7 +120,7 @@ function localEnd(host: TraceHost, task: TraceTask, role: LocalEnd["role"]): Loc
         ? pathText(tunnel?.view()?.peers.find(({ address }) => address === nextHost) ?? { path: "down" })
         : null,
     pair: peer && peer.nodeId !== nodeId ? nodePair(host, peer.nodeId, network) : null,
-    route: netns === null ? null : findRoute(kernel, netns, peerIp, null),
+    route: netns === null ? null : findRoute(kernel, netns, peerIp, relaySource(endpoint, peerIp)),
     hostRoute: nextHost === null ? null : findRoute(kernel, HOST_NAMESPACE, nextHost, observed?.vxlan?.local ?? null),
   }
 }

@@ -3,7 +3,7 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { namesCause } from "../../model/diagnostics/drop-causes.ts"
 import type { PortReport, PortSighting, PortTask, TraceHop, TraceView } from "../../model/diagnostics/trace.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isBehindRelay } from "../../model/endpoint-kind.ts"
 import type { Member } from "../../model/services/members.ts"
 import { memberId, type ServiceRecord } from "../../model/services/service.ts"
 import { pairAddress, TRANSITS } from "../../model/services/transit.ts"
@@ -115,7 +115,7 @@ class PortPath {
     if (closed) return this.#break(last, closed)
     if (answer?.kind === "reset")
       return this.#break(last, { code: "trace_port_closed", detail: refusalText(name, task.protocol, port), hint })
-    if (!answer && (task.protocol === "tcp" || !member || isGuest(member))) {
+    if (!answer && (task.protocol === "tcp" || !member || isBehindRelay(member))) {
       const code = task.protocol === "tcp" ? "trace_no_answer" : "trace_silent"
       return this.#break(last, { code, detail: `${name} receives the packet and does not answer`, hint })
     }

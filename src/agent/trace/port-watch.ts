@@ -8,7 +8,7 @@ import type { CapturedFrame, FrameCapture } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { PortReport, PortSighting, PortStep, PortTask, TraceFault } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { isBehindRelay } from "../../model/endpoint-kind.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { membersOf } from "../../model/services/members.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
@@ -117,7 +117,7 @@ export class PortWatch {
   /** The sockets of a guest are not those of its relay's namespace. */
   #closedPortFault(member: EndpointRecord, { to, port }: PortSighting): TraceFault | null {
     const { workload, netns } = member
-    if (netns === null || port === null || isGuest(member) || this.#seen.answer?.kind === "reply") return null
+    if (netns === null || port === null || isBehindRelay(member) || this.#seen.answer?.kind === "reply") return null
     const { protocol } = this.#task
     return listenerFault(this.#host.kernel.diagnostics, { workload, netns, called: [to], protocol, port })
   }

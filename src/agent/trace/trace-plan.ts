@@ -4,10 +4,12 @@ import type { Catalog } from "../../model/catalog.ts"
 import type { TraceRequest, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import { isWireguardClient } from "../../model/endpoint-kind.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { mappingsOverlap } from "../../model/port-mapping.ts"
 import { judgeOf, type Verdict } from "../../model/rules/verdict.ts"
 import { networkMtu } from "../../model/views.ts"
+import { WIREGUARD_MTU_BYTES } from "../../model/wireguard/relay.ts"
 import { interfaceAddresses } from "../../overlay/services/ports.ts"
 import { TRACE_SIZE_MIN_BYTES } from "../../packets/trace-mark.ts"
 import type { PingPair } from "../reachability/ping-pairs.ts"
@@ -40,7 +42,9 @@ export function planTrace(
   const network = catalog.networks.get(source.networkId)!
   const owner = sides.to.name === null ? null : (catalog.findEndpoint(sides.to.name) ?? null)
   const twin = namedTwin ?? (onLink && !owner ? ownerOf(catalog.endpoints.values(), to) : null)
-  const large = request.port === undefined ? [request.size ?? networkMtu(catalog, network)] : []
+  const hasTunnel = isWireguardClient(source) || (owner !== null && isWireguardClient(owner))
+  const mtu = Math.min(networkMtu(catalog, network), hasTunnel ? WIREGUARD_MTU_BYTES : Number.POSITIVE_INFINITY)
+  const large = request.port === undefined ? [request.size ?? mtu] : []
   const { protocol = "tcp" } = request
   const plan: TracePlan = {
     ...{ source, target: owner, network, path: "overlay", from: sides.from.ip, to, isOwnHost: false },

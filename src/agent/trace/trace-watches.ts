@@ -14,7 +14,7 @@ import type {
   TraceSighting,
   TraceTask,
 } from "../../model/diagnostics/trace.ts"
-import { isGuest, managedNamespace } from "../../model/endpoint-kind.ts"
+import { isBehindRelay, managedNamespace } from "../../model/endpoint-kind.ts"
 import { encodeDatagramMark, encodeEchoMark, encodeSynMark } from "../../packets/trace-mark.ts"
 import { driftFaults } from "./drift-faults.ts"
 import { onwardOf } from "./forwarding.ts"
@@ -25,6 +25,7 @@ import { PortWatch } from "./port-watch.ts"
 import { RuleWatch } from "./rule-watch.ts"
 import { isAnswered } from "./steps.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
+import { relaySource } from "../../model/wireguard/relay.ts"
 
 const WATCHES_MAX = 16
 /** A watch that is not finished ends after this time. */
@@ -170,7 +171,7 @@ class Watch {
   /** Frames are read before the workload's firewall. An answer has not passed it if the sender has received nothing. */
   #accepted(end: LocalEnd): TraceSighting[] {
     const sightings = this.#points.sightings(end)
-    if (end.netns !== this.#sender?.netns || isGuest(end.endpoint) || !isAnswered(sightings)) return sightings
+    if (end.netns !== this.#sender?.netns || isBehindRelay(end.endpoint) || !isAnswered(sightings)) return sightings
     const isDropped = this.#delivered !== null && this.#delivered === this.#countDelivered()
     return sightings.filter((each) => !(isDropped && isAnswered([each])))
   }
@@ -205,30 +206,32 @@ class Watch {
   }
 }
 
-type Sender = Omit<TraceLeg["origin"], "id"> & { netns: string }
+/** `source`: the address to bind to. */
+type Sender = Omit<TraceLeg["origin"], "id"> & { netns: string; source: string | null }
 
 /** Null unless the packets are sent from this node. The source is the first of its ends. */
 function senderOf({ catalog, nodeId }: TraceHost, task: TraceTask, [end]: readonly LocalEnd[]): Sender | null {
   if (task.leg) {
     const origin = catalog.endpoints.get(task.leg.origin.id)
     const netns = origin?.nodeId === nodeId ? managedNamespace(origin) : null
-    return netns === null ? null : { ...task.leg.origin, netns }
+    return netns === null ? null : { ...task.leg.origin, netns, source: relaySource(origin!, task.leg.origin.to) }
   }
   if (end?.role !== "source" || end.netns === null || end.route === null) return null
-  return { netns: end.netns, from: end.route.source ?? task.from, to: task.to, port: task.ports?.called ?? null }
+  const [source, port] = [relaySource(end.endpoint, task.to), task.ports?.called ?? null]
+  return { netns: end.netns, from: end.route.source ?? task.from, to: task.to, port, source }
 }
 
 /**
  * Sends each packet of the task once. A refused packet, and each larger one, is not seen at the interface; routes, MTU or
  * rules say why.
  */
-function sendMarks(sockets: PacketSockets, { netns, from, to, port }: Sender, task: TraceTask): void {
+function sendMarks(sockets: PacketSockets, { netns, from, to, port, source }: Sender, task: TraceTask): void {
   const [token, family] = [Buffer.from(task.token, "hex"), familyOf(to)]
   if (port !== null) {
     const protocol = task.ports?.protocol ?? "tcp"
     const encode = protocol === "udp" ? encodeDatagramMark : encodeSynMark
-    return sockets.sendIp(netns, to, PROTOCOL[protocol], [encode({ token, from, to, port })])
+    return sockets.sendIp(netns, to, PROTOCOL[protocol], [encode({ token, from, to, port })], source)
   }
   const echoes = task.sizes.map((size) => encodeEchoMark(family, token, size))
-  sockets.sendIp(netns, to, family === 4 ? PROTOCOL.icmp : PROTOCOL.icmp6, echoes)
+  sockets.sendIp(netns, to, family === 4 ? PROTOCOL.icmp : PROTOCOL.icmp6, echoes, source)
 }

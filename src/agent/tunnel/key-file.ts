@@ -1,22 +1,16 @@
 /** The node's private WireGuard keys: `wireguard.json` in its data directory, readable by root only. */
-import { createHmac, createPrivateKey, createPublicKey, diffieHellman, type KeyObject, randomBytes } from "node:crypto"
+import { createHmac, createPublicKey, diffieHellman, type KeyObject } from "node:crypto"
 import * as z from "zod"
 import { tryOr } from "../../base/errors.ts"
 import { keySchema } from "../../model/tunnel/schemas.ts"
+import { type KeyPair, keyPairOf, newKeyPair, privateKeyOf } from "../../transport/wireguard-keys.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
 
-const KEY_BYTES = 32
-/** What precedes an X25519 private key in PKCS #8, and a public one in SPKI (RFC 8410). */
-const PKCS8_PREFIX = "302e020100300506032b656e04220420"
+/** What precedes an X25519 public key in SPKI (RFC 8410). */
 const SPKI_PREFIX = "302a300506032b656e032100"
 
 const fileSchema = z.object({ privateKey: keySchema, nextKey: keySchema.nullable() })
-
-export interface KeyPair {
-  privateKey: string
-  publicKey: string
-}
 
 /** Every key is on disk before it is returned, so a crash never loses one that peers have. */
 export class KeyFile {
@@ -50,24 +44,6 @@ export class KeyFile {
     this.#file.save({ privateKey: current.privateKey, nextKey: next?.privateKey ?? null })
     return { current, next }
   }
-}
-
-function newKeyPair(): KeyPair {
-  return keyPairOf(randomBytes(KEY_BYTES).toString("base64"))
-}
-
-/** Clamps the key (RFC 7748, section 5) as WireGuard does, so that the one read from a device compares equal. */
-function keyPairOf(privateKey: string): KeyPair {
-  const bytes = Buffer.from(privateKey, "base64")
-  bytes[0] = bytes[0]! & 248
-  bytes[31] = (bytes[31]! & 127) | 64
-  const spki = createPublicKey(privateKeyOf(bytes)).export({ format: "der", type: "spki" })
-  return { privateKey: bytes.toString("base64"), publicKey: spki.subarray(-KEY_BYTES).toString("base64") }
-}
-
-function privateKeyOf(bytes: Uint8Array): KeyObject {
-  const key = Buffer.concat([Buffer.from(PKCS8_PREFIX, "hex"), bytes])
-  return createPrivateKey({ key, format: "der", type: "pkcs8" })
 }
 
 /** Authenticates probes. It follows from the node's identity, so that it stays while the WireGuard key changes. */

@@ -4,7 +4,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import type { ConnectSpec, EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest, isHost } from "../../model/endpoint-kind.ts"
+import { isGuest, isHost, isWireguardClient } from "../../model/endpoint-kind.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isDefaultRoute } from "../../model/routes.ts"
 import type { WorkloadName } from "../../model/workload-name.ts"
@@ -40,6 +40,7 @@ export class NetworkConnections {
     const workload = { name, tenant: network.tenant }
     const own = this.#endpointsOf(workload)
     if (own.some(isGuest)) throw guestHasOneNetwork(name, network)
+    if (own.some(isWireguardClient)) throw clientHasOneNetwork(name, network)
     if (own.some(isHost)) {
       admitHost()
       return this.#o.hostMemberships.attach({ ...options, network: network.id, name: own[0]!.workload, host: true })
@@ -103,6 +104,12 @@ function attachTargetOf(own: readonly EndpointRecord[]): AttachTarget | null {
 function guestHasOneNetwork(workload: string, network: NetworkRecord): OvlError {
   return new OvlError("guest_has_one_network", `cannot connect ${workload}: a tap device is on one network`, {
     hint: `give the guest a second device: \`ovl attach --network ${network.name} --tap IFNAME --name ${workload}\``,
+  })
+}
+
+function clientHasOneNetwork(workload: string, network: NetworkRecord): OvlError {
+  return new OvlError("guest_has_one_network", `cannot connect ${workload}: a WireGuard client is on one network`, {
+    hint: `give the device a second tunnel: \`ovl attach --network ${network.name} --wireguard ${workload}-2\``,
   })
 }
 

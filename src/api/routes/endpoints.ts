@@ -10,6 +10,7 @@ import type { Catalog } from "../../model/catalog.ts"
 import { isSilent, NO_FINDINGS } from "../../model/services/findings.ts"
 import { type Route, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
+import { withClients } from "./wireguard-clients.ts"
 
 const { list, create, get, remove } = standardRoutes("endpoints")
 
@@ -18,34 +19,40 @@ export const endpointRoutes: Route[] = [
     ...list,
     summary: "List the endpoints of all nodes, or of one network",
     query: z.strictObject({ network: z.string().optional() }),
-    async handle({ node, query }) {
+    async handle({ node, query, requests, share }) {
       const network = query.network === undefined ? null : node.catalog.get("networks", query.network)
       const catalog = await node.completeCatalog(network && [network.id])
       const views = endpointViews(catalog, network ? catalog.endpointsOf(network.id) : catalog.endpoints.values())
-      return views.map((view) => withDoubt(node, catalog, view))
+      return withClients(
+        { requests, share },
+        catalog,
+        views.map((view) => withDoubt(node, catalog, view)),
+      )
     },
   }),
   route({
     ...create,
     operationId: "attachEndpoint",
     summary:
-      "Attach a network namespace of this node, given by its path or by the pid of a process in it, or the host itself",
-    // A namespace, a tap device and a published port are the host's.
+      "Attach a network namespace of this node, given by its path or by the pid of a process in it, the host itself, or a WireGuard client",
+    // A namespace, a tap device, a published port and that of WireGuard are the host's.
     requirement: "full",
     body: attachSpecSchema,
     change: "attach",
     object: ({ body, result }) => (result as EndpointView | null)?.name ?? body.name ?? "",
-    async handle({ node, endpoints, body }) {
+    async handle({ node, endpoints, body, requests, share }) {
       const network = node.catalog.get("networks", body.network).id
-      return endpointView(node.catalog, await endpoints.attach({ ...body, network }))
+      const view = endpointView(node.catalog, await endpoints.attach({ ...body, network }))
+      return (await withClients({ requests, share }, node.catalog, [view]))[0]!
     },
   }),
   route({
     ...get,
     summary: "Show an endpoint by id, name or <workload>.<network>",
-    async handle({ node, params }) {
+    async handle({ node, params, requests, share }) {
       const catalog = node.catalog.findEndpoint(params.ref!) ? node.catalog : await node.completeCatalog(null)
-      return withDoubt(node, catalog, endpointView(catalog, catalog.get("endpoints", params.ref!)))
+      const view = withDoubt(node, catalog, endpointView(catalog, catalog.get("endpoints", params.ref!)))
+      return (await withClients({ requests, share }, catalog, [view]))[0]!
     },
   }),
   route({

@@ -26,6 +26,7 @@ import { INSTALL_CODES } from "./install.ts"
 import { STORE_CODES } from "./store.ts"
 import { TUNNEL_CODES } from "./tunnel.ts"
 import { VALUE_CODES } from "./values.ts"
+import { WIREGUARD_CODES } from "./wireguard.ts"
 import { WORKLOAD_CODES } from "./workloads.ts"
 
 export type { CodeRow } from "./row.ts"
@@ -46,6 +47,7 @@ const SUBJECTS = [
   { title: "Services", codes: SERVICE_CODES },
   { title: "Rules and flows", codes: RULE_CODES },
   { title: "Routes", codes: ROUTE_CODES },
+  { title: "WireGuard clients", codes: WIREGUARD_CODES },
   { title: "Docker", codes: DOCKER_CODES },
   { title: "Container runtimes", codes: CONTAINER_CODES },
   { title: "Encryption and NAT", codes: TUNNEL_CODES },

@@ -80,9 +80,10 @@ export const CONTAINER_CODES = {
   },
   guest_has_one_network: {
     kinds: ["conflict"],
-    means: "The endpoint belongs to a tap device, which is on exactly one network.",
-    causes: "`ovl network connect` with the name of a virtual machine.",
-    remedy: "Attach a second tap device with the same --name, and give the guest a second interface.",
+    means: "The endpoint belongs to a tap device or a WireGuard client, which is on exactly one network.",
+    causes: "`ovl network connect` with the name of a virtual machine or of such a client.",
+    remedy:
+      "Attach a second tap device with the same --name, and give the guest a second interface; or attach a second client.",
   },
   guest_mac_wrong: {
     kinds: [],

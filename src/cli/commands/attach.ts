@@ -58,6 +58,26 @@ const OPTIONS = {
     variable: "OVL_ATTACH_EXPOSE",
     description: "With --host: a port of the host that members may reach, a range FIRST-LAST, or all",
   },
+  wireguard: {
+    kind: "text",
+    value: "NAME",
+    variable: "OVL_ATTACH_WIREGUARD",
+    description: "Make a WireGuard client of this name a member, and print its file for wg-quick",
+    format: "new workload",
+  },
+  "public-key": {
+    kind: "text",
+    value: "KEY",
+    variable: "OVL_ATTACH_PUBLIC_KEY",
+    description: "With --wireguard: the client's public key (default: a new pair of keys)",
+  },
+  "public-address": {
+    kind: "text",
+    value: "HOST[:PORT]",
+    variable: "OVL_ATTACH_PUBLIC_ADDRESS",
+    description:
+      "With --wireguard: where the client reaches this node (default: as for the last one, or the node's address)",
+  },
   publish: {
     kind: "list",
     short: "p",
@@ -83,9 +103,9 @@ const OPTIONS = {
 export const attach = defineCommand({
   path: ["attach"],
   task: "Workloads on this node",
-  summary: "Connect a namespace, container, virtual machine or this host to a network",
+  summary: "Connect a namespace, container, VM, WireGuard client or this host to a network",
   details:
-    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC; devices with the same --name are interfaces of one guest. With --host the interface is ovlh-NET on this host, which members reach only by ping and on the ports of --expose. Prints the endpoint's name, which `ovl detach` takes.",
+    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC; devices with the same --name are interfaces of one guest. With --host the interface is ovlh-NET on this host, which members reach only by ping and on the ports of --expose. Prints the endpoint's name, which `ovl detach` takes. With --wireguard it prints the client's file instead, on a terminal also as a QR code; a repeated call prints it without the private key.",
   examples: [
     {
       what: "A namespace made with ip netns",
@@ -100,6 +120,7 @@ export const attach = defineCommand({
       line: "ovl attach --network red --tap vm1 --name db --mac 52:54:00:00:00:01",
     },
     { what: "This host, with one port open to members", line: "ovl attach --network red --host --expose 9100" },
+    { what: "A laptop with WireGuard", line: "ovl attach --network red --wireguard laptop > laptop.conf" },
   ],
   options: OPTIONS,
   async run(context) {
@@ -117,7 +138,7 @@ export const attach = defineCommand({
       user: options.user,
       ...(options.host && { host: true, expose: options.expose }),
       publish: options.publish.length === 0 ? undefined : options.publish,
-      name: options.name,
+      name: options.wireguard ?? options.name,
       ifname: options.ifname,
       ip: options.ip,
       ip6: options.ip6,
@@ -125,6 +146,7 @@ export const attach = defineCommand({
       egress: egressOption(context),
       labels: labelsOf("attach", options.label),
     }
+    if (options.wireguard !== undefined) return (await import("../attach-wireguard.ts")).attachWireguard(context, spec)
     const client = await context.client()
     const endpoint = await withProgress(context, client.attach(spec), `attaching to ${network}`)
     warnIfNoEgress(context, endpoint)
@@ -140,26 +162,32 @@ export const attach = defineCommand({
   },
 })
 
-function checkTarget({ netns, pid, container, tap, user, host, expose }: OptionValues<typeof OPTIONS>): void {
+function checkTarget(options: OptionValues<typeof OPTIONS>): void {
+  const { netns, pid, container, tap, user, host, expose, wireguard } = options
   if (container !== undefined && !CONTAINER_PATTERN.test(container))
     throw usageError(
       "name_invalid",
       `container ${JSON.stringify(container)}: invalid name`,
       "such as web or podman:web",
     )
-  const targets = Object.entries({ netns, pid, container, tap, host: host || undefined }).flatMap(([name, value]) =>
-    value === undefined ? [] : `--${name}`,
+  const targets = Object.entries({ netns, pid, container, tap, wireguard, host: host || undefined }).flatMap(
+    ([name, value]) => (value === undefined ? [] : `--${name}`),
   )
   if (targets.length === 0)
     throw optionMissing(
       "attach",
-      "--netns, --pid, --container, --tap or --host",
+      "--netns, --pid, --container, --tap, --wireguard or --host",
       "choose the namespace with --netns /run/netns/h1, with --pid and a process in it, or with --container web",
     )
   if (targets.length > 1)
     throw usageError("netns_and_pid", `attach: ${targets.join(" and ")}: only one can be used`, "leave one of them out")
   if (parseExposedPorts(expose).length > 0 && !host)
     throw usageError("options_conflict", "attach: --expose needs --host", "leave out --expose")
+  for (const name of ["public-key", "public-address"] as const)
+    if (options[name] !== undefined && wireguard === undefined)
+      throw usageError("options_conflict", `attach: --${name} needs --wireguard`, `leave out --${name}`)
+  if (wireguard !== undefined && (options.name ?? wireguard) !== wireguard)
+    throw usageError("options_conflict", "attach: --wireguard gives the name", "leave out --name")
   if (tap !== undefined) checkTapName(tap)
   else if (user !== undefined) throw usageError("options_conflict", "attach: --user needs --tap", "leave out --user")
 }

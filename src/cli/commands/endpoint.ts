@@ -3,7 +3,7 @@ import type { EndpointView } from "../../model/endpoint.ts"
 import { formatExposedPort } from "../../model/host-member.ts"
 import { defineCommand } from "../command.ts"
 import { forEachName } from "../for-each-name.ts"
-import { type Column, escapeControls } from "../render/text.ts"
+import { type Column, escapeControls, relativeTime } from "../render/text.ts"
 import { inspectCommand, listCommand, referenceTo } from "../resource-commands.ts"
 
 const ENDPOINTS = { plural: "endpoints", kind: "endpoint", task: "Networks" } as const
@@ -18,6 +18,18 @@ const OWNER: Column<EndpointView> = {
     if (host) return ["host", ...host.expose.map(formatExposedPort)].join(" ")
     return owner ? `${owner.program} ${owner.id.slice(0, OWNER_ID_CHARS)}` : ""
   },
+}
+
+/** Only shown beside a WireGuard client, whose endpoint is `up` also while its device is off. */
+function handshakeColumn(nowMs: number): Column<EndpointView> {
+  return {
+    title: "HANDSHAKE",
+    text({ wireguard }) {
+      if (!wireguard) return ""
+      if (wireguard.lastHandshake === undefined) return "unknown"
+      return wireguard.lastHandshake === null ? "none" : relativeTime(wireguard.lastHandshake, nowMs)
+    },
+  }
 }
 
 const COLUMNS: readonly Column<EndpointView>[] = [
@@ -40,7 +52,11 @@ export const endpointLs = listCommand(ENDPOINTS, {
   options: {
     network: { kind: "text", value: "NET", description: "Only endpoints of this network", format: "network" },
   },
-  columns: (endpoints) => (endpoints.some(({ owner, host }) => owner ?? host) ? [...COLUMNS, OWNER] : COLUMNS),
+  columns: (endpoints, nowMs) => [
+    ...COLUMNS,
+    ...(endpoints.some(({ owner, host }) => owner ?? host) ? [OWNER] : []),
+    ...(endpoints.some(({ wireguard }) => wireguard) ? [handshakeColumn(nowMs)] : []),
+  ],
   word: ({ name }) => name,
   notes(endpoints) {
     const nodes = new Set(

@@ -47,7 +47,7 @@ test.each([
   ["exec -t web sh", "ovl: exec -t: standard input is not a terminal"],
   ["exec web", "ovl: exec: CMD is missing"],
   ["attach --netns /run/netns/h1", "ovl: attach: --network is missing"],
-  ["attach --network red", "ovl: attach: --netns, --pid, --container, --tap or --host is missing"],
+  ["attach --network red", "ovl: attach: --netns, --pid, --container, --tap, --wireguard or --host is missing"],
   ["attach --network red --pid 1 --netns /x", "ovl: attach: --netns and --pid: only one can be used"],
   ["attach --network red --pid 0", "ovl: --pid: it must be at least 1"],
   ["stop", "ovl: stop: NAME is missing"],

@@ -23,6 +23,7 @@ import type { NetworkRecord } from "../../model/network.ts"
 import { mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
 import type { ReservationRecord } from "../../model/reservation.ts"
 import { isRouter, routeByItself } from "../../model/routes.ts"
+import { hostPortsOf } from "../../model/wireguard/relay.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { decode, entriesWithPrefix, put, readRecord, readVersioned, recordByIndex, writeRecord } from "../records.ts"
 import { checkRelayClaim } from "../routing/relay-claims.ts"
@@ -306,7 +307,9 @@ export class EndpointCreation {
   }
 
   /** Published ports are unique on a node. The node itself checks for conflicts with other programs' sockets. */
-  #reservePorts({ id, nodeId, tenant, ports = [] }: EndpointRecord): void {
+  #reservePorts(endpoint: EndpointRecord): void {
+    const { id, nodeId, tenant } = endpoint
+    const ports = hostPortsOf(endpoint)
     if (ports.length === 0) return
     checkFreeOnNode(this.#store, ports, nodeId)
     const prefix = keys.portsPrefix(nodeId)
@@ -317,7 +320,8 @@ export class EndpointCreation {
     )
     for (const mapping of ports) {
       const other = taken.find((each) => mappingsOverlap(each.mapping, mapping))
-      if (other)
+      // The WireGuard clients of a network share theirs.
+      if (other && !endpoint.owner?.server)
         throw portTaken(
           mapping,
           other.endpointId === id ? "the same endpoint" : this.#ownerOfPort(other.endpointId, tenant),

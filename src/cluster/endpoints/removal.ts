@@ -14,6 +14,7 @@ import { rememberGuests } from "./former-guests.ts"
 import * as keys from "../../model/keys.ts"
 import { recordKey } from "../../model/resources.ts"
 import type { Records } from "../draft.ts"
+import { hostPortsOf } from "../../model/wireguard/relay.ts"
 
 /** The reservation of a workload's name: its node and its endpoints. Deleted with the last endpoint. */
 export interface WorkloadName {
@@ -40,7 +41,7 @@ const PORTS_PER_REMOVAL_MAX = 1_024
 export function removableAtOnce(endpoints: EndpointRecord[]): EndpointRecord[] {
   let ports = 0
   return endpoints.filter((endpoint, at) => {
-    ports += (endpoint.ports?.length ?? 0) + Number(isGuest(endpoint))
+    ports += hostPortsOf(endpoint).length + Number(isGuest(endpoint))
     return at === 0 || ports <= PORTS_PER_REMOVAL_MAX
   })
 }
@@ -52,7 +53,7 @@ export function removal(store: Records, endpoints: EndpointRecord[], removedNetw
     changes.compare.push({ key: recordKey("endpoints", endpoint.id), exists: true })
     changes.operations.push(
       ...deleteRecord("endpoints", endpoint),
-      ...(endpoint.ports ?? []).map((mapping) => remove(keys.portKey(endpoint.nodeId, mapping, endpoint.id))),
+      ...hostPortsOf(endpoint).map((mapping) => remove(keys.portKey(endpoint.nodeId, mapping, endpoint.id))),
     )
   }
   const byNetwork = Map.groupBy(endpoints, (endpoint) => endpoint.networkId)

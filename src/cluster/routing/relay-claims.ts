@@ -32,6 +32,9 @@ export function checkRelayClaim(store: Store, claim: Claim): Compare[] {
 export function checkRelayChange(store: Store, before: Claim, after: Claim): void {
   const isRenamed = before.workload !== after.workload
   if (isRouteRelay(before) !== isRouteRelay(after) || (isRouteRelay(before) && isRenamed)) throw notRelay(after)
+  // The index of ports has it.
+  if (before.owner?.server?.port !== after.owner?.server?.port)
+    throw new OvlError("forbidden", `endpoint ${after.workload}: the port of a WireGuard client cannot change`)
   if (isRenamed) checkRelayClaim(store, after)
 }
 

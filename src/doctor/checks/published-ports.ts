@@ -11,6 +11,7 @@ import { CHAIN_PREFIX, USER_CHAIN } from "../../model/kernel/firewall.ts"
 import { isIpv6Only, type PortMapping } from "../../model/port-mapping.ts"
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
 import { pairAddress, transitOf } from "../../model/services/transit.ts"
+import { udpPort } from "../../model/wireguard/relay.ts"
 import { localName } from "../../model/workload-name.ts"
 import { type Check, type Finding, failed, ok, skipped, warning } from "../check.ts"
 import type { DaemonAnswers } from "../context.ts"
@@ -25,9 +26,9 @@ const TRY_IT = "connect to the port from another host"
 
 interface Connection {
   mapping: PortMapping
-  /** Where it arrives, where it leaves, and its destination there. */
+  /** Where it arrives, where it leaves, and its destination there. `out` is null for a socket of the host. */
   device: string | null
-  out: string
+  out: string | null
   to: string
 }
 
@@ -41,7 +42,7 @@ export const publishedPorts: Check = {
     const ofServices = portsOfServices(answers).filter(({ out }) =>
       context.kernel.observeInterface(HOST_NAMESPACE, out),
     )
-    const published = [...portsOfWorkloads(answers), ...ofServices].filter(isPublic)
+    const published = [...portsOfWorkloads(answers), ...ofServices, ...portsOfWireguard(answers)].filter(isPublic)
     if (published.length === 0) return []
     const json = outputOf("nft", ["--json", "list", "ruleset"])
     if (json === null) return [skipped("not checked: nft cannot list the rules", "install the package nftables")]
@@ -54,7 +55,7 @@ export const publishedPorts: Check = {
     })
     const found = connections.flatMap((connection) => {
       const dropper = dropperOf(ruleset, connection)
-      return dropper ? [closed(connection.what, dropper)] : []
+      return dropper ? [closed(connection, dropper)] : []
     })
     if (found.length > 0) return found
     if (connections.some((connection) => dropperOf(worstCase, connection)))
@@ -93,6 +94,19 @@ function portsOfServices({ services, networks, nodes }: DaemonAnswers) {
   })
 }
 
+function portsOfWireguard({ endpoints, status }: DaemonAnswers) {
+  const own = endpoints.filter(({ node, owner }) => node === status.node.name && owner?.server)
+  return Array.from(
+    Map.groupBy(own, ({ owner }) => owner!.server!.port),
+    ([port, [first]]) => ({
+      name: `the WireGuard clients of ${localName({ name: first!.network, tenant: first!.tenant })}`,
+      mapping: udpPort(port),
+      out: null,
+      to: status.node.address,
+    }),
+  )
+}
+
 function isPublic({ mapping }: Pick<Connection, "mapping">): boolean {
   return !isIpv6Only(mapping) && !mapping.address?.startsWith("127.")
 }
@@ -108,6 +122,11 @@ function dropperOf(ruleset: Ruleset, { mapping, device, out, to }: Connection): 
     l4proto: protocol,
     "ip protocol": protocol,
     [`${protocol} dport`]: hostPort,
+  }
+  if (out === null) {
+    const chains = ["prerouting", "input"].flatMap((hook) => ruleset.baseChains(hook))
+    const local = { ...arriving, "ct state": "new", "ct status": null }
+    return chains.map((chain) => ruleset.dropperIn(chain, local)).find(Boolean) ?? null
   }
   const translated = {
     ...arriving,
@@ -125,10 +144,16 @@ function dropperOf(ruleset: Ruleset, { mapping, device, out, to }: Connection): 
   return null
 }
 
-function closed(what: string, { chain: { family, table, name }, handle }: Dropper): Finding {
+function closed(
+  { what, mapping, out }: Connection & { what: string },
+  { chain: { family, table, name }, handle }: Dropper,
+): Finding {
   const rule = handle === null ? "the policy" : `the rule with handle ${handle}`
   const detail = `${what} is closed to other hosts: ${rule} of chain ${name} in table ${family} ${table} drops new connections`
   if (name === USER_CHAIN) return warning(detail, `check your rules in ${USER_CHAIN}`)
   const where = `${family} ${shellWord(table)} ${shellWord(name)}`
+  if (out === null && table === "firewalld")
+    return failed(detail, `firewall-cmd --permanent --add-port=${mapping.port}/udp && firewall-cmd --reload`)
+  if (out === null) return failed(detail, `nft insert rule ${where} udp dport ${mapping.port} accept`)
   return failed(detail, `accept them in that chain; in a forward chain: nft insert rule ${where} ct status dnat accept`)
 }

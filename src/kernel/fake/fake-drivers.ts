@@ -12,7 +12,15 @@ import { isRelayPath } from "../../model/relay.ts"
 import { STANDBY_DEVICE, TUNNEL_DEVICE, TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import type { TunnelSenders } from "../../model/tunnel/senders.ts"
 import { type DeviceChange, newObservedPeer, type ObservedDevice } from "../../model/tunnel/wireguard.ts"
-import type { Diagnostics, GuestDriver, RelayDriver, PacketSockets, TunnelDriver, WireguardDevice } from "../kernel.ts"
+import type {
+  Diagnostics,
+  GuestDriver,
+  RelayDriver,
+  PacketSockets,
+  TunnelDriver,
+  WireguardDevice,
+  WireguardRelayDriver,
+} from "../kernel.ts"
 import type { FakeHost, FakeLink } from "./fake-host.ts"
 
 const EADDRINUSE = 98
@@ -105,6 +113,26 @@ export function fakeRelays(host: FakeHost): RelayDriver {
       for (const ns of relays) host.deleteNamespace(ns)
       return relays.map((ns) => `namespace ${ns}`)
     },
+  }
+}
+
+export function fakeWireguardRelays(host: FakeHost): WireguardRelayDriver {
+  const peers = new WeakMap<FakeLink, string[]>()
+  return {
+    async ensureDevice({ ns, device }) {
+      if (host.namespaceAt(ns).links.has(device)) return []
+      host.addLink(ns, { name: device, kind: "wireguard", up: true })
+      return [`link ${device}`]
+    },
+    route: () => [],
+    async configure({ ns, device, clients }) {
+      const [link, keys] = [host.link(ns, device), clients.map(({ publicKey }) => publicKey)]
+      const isSame = Bun.deepEquals(peers.get(link), keys)
+      peers.set(link, keys)
+      return isSame ? [] : [`peers of ${device}`]
+    },
+    peers: async ({ ns, device }) => (peers.get(host.link(ns, device)) ?? []).map(newObservedPeer),
+    async awaitRemoval() {},
   }
 }
 

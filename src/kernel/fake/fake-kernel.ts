@@ -26,7 +26,14 @@ import { isRow, type Operation, undoOperation } from "../../model/kernel/operati
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
 import { FakeBalancer, FakeFilter, FakeShortcut } from "./fake-tables.ts"
-import { fakeDiagnostics, fakeGuests, fakeRelays, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
+import {
+  fakeDiagnostics,
+  fakeGuests,
+  fakeRelays,
+  fakeSockets,
+  fakeTunnel,
+  fakeWireguardRelays,
+} from "./fake-drivers.ts"
 import { FakeRoutes } from "./fake-routes.ts"
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import type { FakeLink } from "./fake-host.ts"
@@ -49,6 +56,7 @@ const NO_RULES: FirewallState = { vxlan: null, egress: null }
 export class FakeKernel extends FakeObserver implements Kernel {
   readonly tunnel = fakeTunnel(this.host)
   readonly relays = fakeRelays(this.host)
+  readonly wireguardRelays = fakeWireguardRelays(this.host)
   readonly guests = fakeGuests(this.host)
   readonly balancer = new FakeBalancer(this.host)
   readonly filter = new FakeFilter(this.host)

@@ -142,7 +142,7 @@ export class HostRules {
   /** IPv6 rules are compared only if a VTEP, the bridge or an endpoint of the host has an IPv6 address, or if ovl has written some before. */
   private familiesOf(state: FirewallState): Family[] {
     const addresses = [...(state.vxlan?.members ?? []), ...(state.hostMembers ?? []).flatMap((each) => each.addresses)]
-    const wantsIpv6 = addresses.some((address) => address.includes(":"))
+    const wantsIpv6 = state.wireguard?.ipv6 || addresses.some((address) => address.includes(":"))
     return wantsIpv6 || state.egress?.ipv6 || this.saved.read().ipv6Rules ? [4, 6] : [4]
   }
 

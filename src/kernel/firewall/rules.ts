@@ -89,9 +89,14 @@ export function wantedTables(
   const egress = egressOf(state, family)
   const hasTunnel = state.tunnel === true && family === 4
   const own = state.hostMembers?.filter(({ addresses }) => addresses.some((each) => familyOf(each) === family)) ?? []
-  if (vxlan === null && egress === null && !hasTunnel && own.length === 0)
+  const openPorts = family === 4 || state.wireguard?.ipv6 ? (state.wireguard?.ports ?? []) : []
+  if (vxlan === null && egress === null && !hasTunnel && own.length + openPorts.length === 0)
     return { raw: EMPTY_TABLE, mangle: EMPTY_TABLE, filter: EMPTY_TABLE, nat: EMPTY_TABLE }
-  const filter = withHostMembers(filterTable(vxlan, egress, family, hasDockerUser), own, family)
+  const filter = withHostMembers(
+    withOpenPorts(filterTable(vxlan, egress, family, hasDockerUser), openPorts),
+    own,
+    family,
+  )
   return {
     raw: rawTable(egress),
     mangle: mangleTable(egress),
@@ -200,6 +205,14 @@ function filterTable(
 /** Other programs may accept their packets in a table of their own, or rely on the policy; a DROP here would override both. */
 function guardRules({ guards, exemptions }: EgressRules): FirewallRule[] {
   return [...exemptions, ...guards.map((matches) => rule(matches, DROP, "forwarding for workloads only"))]
+}
+
+/** Last, so that the host stays closed to its workloads. */
+function withOpenPorts(table: WantedTable, ports: readonly number[]): WantedTable {
+  if (ports.length === 0) return table
+  const accepts = ports.map((port) => rule([dport("udp", port)], ACCEPT, "WireGuard clients"))
+  const input = [...(table.chains.get("OVL-INPUT") ?? []), ...accepts]
+  return { ...table, chains: new Map([...table.chains, ["OVL-INPUT", input]]) }
 }
 
 function withHostMembers(table: WantedTable, members: readonly HostMember[], family: Family): WantedTable {

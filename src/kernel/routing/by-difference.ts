@@ -14,24 +14,25 @@ const NO_FAMILY = ["EOPNOTSUPP", "EAFNOSUPPORT"]
 export type OwnRule = rule.RuleSpec & { family: Family }
 
 /** A default route is written with its prefix, which tells its family. */
-function specOf({ family, dst, via, index, metric, type }: route.Route): route.RouteSpec {
-  const common = { dst: dst === "default" ? { 4: "0.0.0.0/0", 6: "::/0" }[family] : dst, metric }
-  return type === "unreachable" ? { ...common, type } : { ...common, via: via ?? undefined, index: index ?? undefined }
+function specOf({ family, dst, via, index, source, metric, table, type }: route.Route): route.RouteSpec {
+  const common = { dst: dst === "default" ? { 4: "0.0.0.0/0", 6: "::/0" }[family] : dst, metric, table }
+  if (type === "unreachable") return { ...common, type }
+  return { ...common, via: via ?? undefined, index: index ?? undefined, source: source ?? undefined }
 }
 
-/** Adds routes, calls `between`, and deletes the others. A next hop is replaced in one step. */
+/** Adds routes, by default to ROUTES_TABLE, calls `between`, and deletes the others. A next hop is replaced in one step. */
 export function applyRoutes(
   socket: NetlinkSocket,
   installed: readonly route.Route[],
   wanted: readonly route.RouteSpec[],
   between: () => void,
 ): string[] {
-  const placeOf = ({ dst, metric }: route.RouteSpec) => `${dst} ${metric}`
+  const placeOf = ({ dst, metric, table }: route.RouteSpec) => `${dst} ${metric} ${table}`
   const surplus = new Map(installed.map(specOf).map((spec) => [placeOf(spec), spec]))
   const changes: string[] = []
-  for (const spec of wanted) {
+  for (const spec of wanted.map((each) => ({ table: ROUTES_TABLE, ...each }))) {
     if (!Bun.deepEquals(surplus.get(placeOf(spec)), spec)) {
-      const write = () => route.replace(socket, { ...spec, table: ROUTES_TABLE })
+      const write = () => route.replace(socket, spec)
       if (nullOnErrno([...LINK_UNUSABLE, ...NO_FAMILY], write) === null) continue
       changes.push(commandOf("replace", spec))
     }
@@ -39,21 +40,19 @@ export function applyRoutes(
   }
   between()
   for (const spec of surplus.values()) {
-    nullOnErrno(["ESRCH", "ENODEV"], () => route.del(socket, { ...spec, table: ROUTES_TABLE }))
+    nullOnErrno(["ESRCH", "ENODEV"], () => route.del(socket, spec))
     changes.push(commandOf("del", spec))
   }
   return changes
 }
 
-function commandOf(verb: string, { dst, via, type }: route.RouteSpec): string {
-  return ["ip route", verb, type, dst, via && `via ${via}`, "table", ROUTES_TABLE].filter(Boolean).join(" ")
+function commandOf(verb: string, { dst, via, type, table }: route.RouteSpec): string {
+  return ["ip route", verb, type, dst, via && `via ${via}`, "table", table].filter(Boolean).join(" ")
 }
 
 /** Adds in the given order, then deletes the last rule first. */
 export function applyRules(socket: NetlinkSocket, wanted: readonly OwnRule[]): string[] {
   const installed = ([4, 6] as const).flatMap((family) => ownRules(socket, family))
-  const onlyIn = (all: readonly OwnRule[], others: readonly OwnRule[]) =>
-    all.filter((one) => !others.some((other) => Bun.deepEquals(one, other)))
   const isDone = (change: typeof rule.add, harmless: string) => (each: OwnRule) =>
     nullOnErrno([harmless, "EAFNOSUPPORT"], () => change(socket, { ...each, protocol: OVL_PROTOCOL })) !== null
   const added = onlyIn(wanted, installed).filter(isDone(rule.add, "EEXIST"))
@@ -64,10 +63,17 @@ export function applyRules(socket: NetlinkSocket, wanted: readonly OwnRule[]): s
   ]
 }
 
+function onlyIn(all: readonly OwnRule[], others: readonly OwnRule[]): OwnRule[] {
+  const keyOf = (one: OwnRule) => JSON.stringify(one, Object.keys(one).sort())
+  const known = new Set(others.map(keyOf))
+  return all.filter((one) => !known.has(keyOf(one)))
+}
+
 function ownRules(socket: NetlinkSocket, family: Family): OwnRule[] {
   const own = rule.list(socket, family).filter(({ protocol }) => protocol === OVL_PROTOCOL)
-  return own.map(({ table, priority, source, dst, mark, mask, udpSourcePorts, suppressPrefix }) => ({
+  return own.map(({ table, priority, device, source, dst, mark, mask, udpSourcePorts, suppressPrefix }) => ({
     ...{ family, table, priority },
+    ...(device && { device }),
     ...(source && { source }),
     ...(dst && { dst }),
     ...(mask !== 0 && { mark, mask }),

@@ -17,6 +17,7 @@ import {
 const SOCKET_DIRECTORY = "/var/run/wireguard"
 const ANSWER_TIMEOUT_MS = 10_000
 const EXIT_POLL_MS = 10
+const PORT_POLL_MS = 50
 
 const socketOf = (name: string) => `${SOCKET_DIRECTORY}/${name}.sock`
 
@@ -51,6 +52,22 @@ export async function createWithoutOffloads(program: string, name: string): Prom
   while (existsSync(socketOf(name)) && performance.now() < end) await Bun.sleep(EXIT_POLL_MS)
   const tun = openTunTap(name, "tun")
   await create(program, name, tun).finally(() => close(tun))
+}
+
+/** Waits for the process of a deleted link: it has its port until then, and unlinks the socket's path. */
+export async function awaitExit(name: string): Promise<void> {
+  const end = performance.now() + ANSWER_TIMEOUT_MS
+  const answers = () => read(name).then(Boolean, () => false)
+  while (existsSync(socketOf(name)) && performance.now() < end && (await answers())) await Bun.sleep(EXIT_POLL_MS)
+}
+
+/**
+ * Waits until the process has opened a port for a link that was set up in another namespace, which it polls once a second
+ * (`routineHackListener` in tun/tun_linux.go). Until then it accepts a port that is taken.
+ */
+export async function awaitPort(name: string): Promise<void> {
+  const end = performance.now() + ANSWER_TIMEOUT_MS
+  while ((await read(name)).port === 0 && performance.now() < end) await Bun.sleep(PORT_POLL_MS)
 }
 
 export async function read(name: string): Promise<ObservedDevice> {

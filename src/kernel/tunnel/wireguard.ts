@@ -41,11 +41,9 @@ export function findDevice(name: string): WireguardDevice | null {
 }
 
 function deviceOf(found: Link): WireguardDevice {
-  const { name, index, kind, vnetHeader = false } = found
-  const family = kind === "wireguard" ? kernelFamily() : null
-  const control = family === null ? inUserspace(name) : inKernel(name, family)
+  const { name, index, vnetHeader = false } = found
   const ensureSettings = (wanted: LinkSettings) => ensureLinkSettings(found, wanted)
-  return { name, index, mergesPackets: vnetHeader, ensureSettings, ...control }
+  return { name, index, mergesPackets: vnetHeader, ensureSettings, ...controlOf(found) }
 }
 
 async function createLink(host: NetlinkSocket, name: string): Promise<void> {
@@ -88,6 +86,12 @@ export function removeDeviceNow(name: string): boolean {
 
 type Control = Pick<WireguardDevice, "implementation" | "read" | "configure">
 
+/** `namespace` has the link; left out: the host's. */
+export function controlOf({ name, kind }: Link, namespace?: string): Control {
+  const family = kind === "wireguard" ? kernelFamily() : null
+  return family === null ? inUserspace(name) : inKernel(name, family, namespace)
+}
+
 function inUserspace(name: string): Control {
   return {
     implementation: "wireguard-go",
@@ -96,15 +100,15 @@ function inUserspace(name: string): Control {
   }
 }
 
-function inKernel(name: string, family: number): Control {
+function inKernel(name: string, family: number, namespace: string | undefined): Control {
   return {
     implementation: "kernel",
     read: async () => {
-      using socket = openGenericSocket()
+      using socket = openGenericSocket(namespace)
       return getDevice(socket, family, name)
     },
     configure: async (change) => {
-      using socket = openGenericSocket()
+      using socket = openGenericSocket(namespace)
       setDevice(socket, family, name, change)
     },
   }

@@ -26,6 +26,9 @@ import {
 
 const idSchema = z.string().min(1).max(64)
 
+/** The latest time that a `Date` holds. */
+const TIME_MAX_MS = 8.64e15
+
 export const probeAnswerSchema = z.object({ small: z.boolean(), full: z.boolean() })
 
 const countersSchema = z.object({ bytes: z.number(), packets: z.number(), drops: z.number() })
@@ -223,6 +226,15 @@ export const REQUESTS = {
     params: taskRequestSchema,
     answer: taskStateSchema,
     about: ({ tenant }) => ofTenant(tenant),
+  }),
+  /** The last handshakes of WireGuard clients, in milliseconds since the epoch; 0: none. By endpoint id. */
+  handshakes: request({
+    requires: "tenant",
+    since: "wireguard_clients",
+    atOnceMax: 32,
+    params: z.array(idSchema),
+    answer: z.record(idSchema, z.int().min(0).max(TIME_MAX_MS)),
+    about: (endpointIds) => ({ entered: endpointIds }),
   }),
   /** A limited node erases what it has of other tenants. `failure` says why something is left. */
   erase: request({

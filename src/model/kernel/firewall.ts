@@ -142,6 +142,8 @@ export interface FirewallState {
   formerOwners?: readonly FormerOwner[]
   /** What their guard admits also passes a policy of DROP. Default: none. */
   hostMembers?: readonly HostMember[]
+  /** The UDP ports of relays for WireGuard clients, which pass a policy of DROP. Default: none. */
+  wireguard?: { ports: readonly number[]; ipv6: boolean }
   /** The ports of services. They need `vxlan` and `egress`. Default: none. */
   ingress?: IngressState
   egress: {

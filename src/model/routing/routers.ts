@@ -1,7 +1,7 @@
 /** The endpoint that forwards for a route: the workload of `--via`, or the relay that a node keeps for `--node`. */
 import type { Catalog } from "../catalog.ts"
 import type { EndpointRecord } from "../endpoint.ts"
-import { isHost, isRouteRelay } from "../endpoint-kind.ts"
+import { isHost, isRouteRelay, isWireguardClient } from "../endpoint-kind.ts"
 import { selectEndpoints } from "../services/members.ts"
 import type { RouteRecord } from "./route.ts"
 
@@ -9,7 +9,9 @@ import type { RouteRecord } from "./route.ts"
 export function routerOf(catalog: Catalog, route: RouteRecord): EndpointRecord | null {
   const named = selectEndpoints(catalog, route.networkId, { kind: "name", name: route.via ?? route.relay ?? "" })
   const mayForward = (each: EndpointRecord) =>
-    route.nodeIds ? isRouteRelay(each) && route.nodeIds.includes(each.nodeId) : !isRouteRelay(each) && !isHost(each)
+    route.nodeIds
+      ? isRouteRelay(each) && route.nodeIds.includes(each.nodeId)
+      : !isRouteRelay(each) && !isHost(each) && !isWireguardClient(each)
   const order = ({ nodeId, created, id }: EndpointRecord) => `${catalog.alive.has(nodeId) ? 0 : 1} ${created} ${id}`
   const placed = named.filter((each) => each.netns !== null && !each.isUnsafeRouter && mayForward(each))
   return placed.sort((a, b) => (order(a) < order(b) ? -1 : 1))[0] ?? null

@@ -1,0 +1,59 @@
+/** `attach --wireguard`. The client's private key is made here, so that it never reaches the daemon. */
+import type { AttachSpec, EndpointView } from "../model/endpoint.ts"
+import { isPrivateAddress } from "../model/node-addresses.ts"
+import { keySchema } from "../model/tunnel/schemas.ts"
+import { newKeyPair } from "../transport/wireguard-keys.ts"
+import type { BaseContext } from "./context.ts"
+import { parsePublicAddress } from "./daemon/options.ts"
+import { withProgress } from "./render/progress.ts"
+import { clientFile, qrCode } from "./render/wireguard.ts"
+import { usageError } from "./usage-error.ts"
+
+interface ClientOptions {
+  "public-key": string | undefined
+  "public-address": string | undefined
+}
+
+export async function attachWireguard(
+  context: BaseContext & { options: ClientOptions },
+  spec: AttachSpec,
+): Promise<void> {
+  const { "public-key": givenKey, "public-address": address } = context.options
+  // The value is not repeated: it may be a private key.
+  if (givenKey !== undefined && !keySchema.safeParse(givenKey).success)
+    throw usageError("option_value_invalid", "attach: --public-key is not a WireGuard key", "`wg pubkey` prints one")
+  const keys = givenKey === undefined ? newKeyPair() : { publicKey: givenKey, privateKey: null }
+  const wireguard = {
+    publicKey: keys.publicKey,
+    isGenerated: givenKey === undefined,
+    ...(address !== undefined && parsePublicAddress("--public-address", address)),
+  }
+  const client = await context.client()
+  const endpoint = await withProgress(context, client.attach({ ...spec, wireguard }), `attaching to ${spec.network}`)
+  const privateKey = endpoint.owner?.id === keys.publicKey ? keys.privateKey : null
+  const file = clientFile(endpoint, privateKey)
+  context.writeResult({ ...endpoint, file }, () => file)
+  if (privateKey !== null) showQrCode(context, file)
+  else if (givenKey === undefined)
+    context.warn(`${endpoint.name} exists, and ovl does not have its private key: copy that line from its first file`)
+  explainAddress(context, endpoint, address === undefined)
+}
+
+/** Only where the terminal shows the key anyway. */
+function showQrCode(context: BaseContext, file: string): void {
+  const { io, settings, errorStyle } = context
+  if (!io.stdoutIsTerminal || !io.stderrIsTerminal || settings.json || settings.quiet) return
+  const code = qrCode(file, io.stdoutColumns, errorStyle.bold("x") !== "x")
+  if (code === null) context.warn("no QR code: it does not fit this terminal; `qrencode` makes a picture of the file")
+  else io.stderr(`\n${code}`)
+}
+
+function explainAddress(context: BaseContext, { owner, wireguard }: EndpointView, isDefault: boolean): void {
+  const { port, publicAddress, publicPort } = owner!.server!
+  const forwarding = port === publicPort ? "" : `, to which port ${publicPort} of ${publicAddress} must be forwarded`
+  context.notice(`the client must reach UDP port ${port} of this node${forwarding}`)
+  if (isDefault && isPrivateAddress(publicAddress))
+    context.notice(`${publicAddress} is a private address; from outside, the client needs --public-address`)
+  for (const destination of wireguard!.omittedIps)
+    context.warn(`the route to ${destination} is not in the file: it contains ${publicAddress}, the end of the tunnel`)
+}

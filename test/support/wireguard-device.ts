@@ -1,0 +1,58 @@
+/** A laptop that runs no ovl: a machine beside a cluster with the stock `wg-quick`. */
+import type { TestCluster } from "./cluster.ts"
+import type { TestHost } from "./host.ts"
+import { notInstalled } from "./needs.ts"
+import { ask, type Request, serveIn } from "./service-ports.ts"
+
+export const NO_WG_QUICK = notInstalled("wg-quick", "wireguard-go", "python3", "nft")
+
+/** `wg-quick` hands the line `DNS` to resolvconf(8). The machine's own would change files that test hosts share. */
+const RESOLVCONF = `set -e
+mkdir /run/bin; touch /run/resolv.conf
+printf '#!/bin/sh\\nif [ "$1" = -a ]; then cat; fi > /run/resolv.conf\\n' > /run/bin/resolvconf; chmod +x /run/bin/resolvconf
+mount --bind /run/resolv.conf /etc/resolv.conf`
+
+export class WireguardDevice {
+  private constructor(
+    readonly machine: TestHost,
+    /** On the underlay. */
+    readonly address: string,
+  ) {}
+
+  /** It answers on port 80 with its name, as members do. */
+  static async start(cluster: TestCluster, name: string): Promise<WireguardDevice> {
+    const node = await cluster.addNode(name)
+    node.machine.sh(RESOLVCONF)
+    node.machine.env.PATH = `/run/bin:${node.machine.env.PATH}`
+    await serveIn(node, "/proc/1/ns/net", name)
+    return new WireguardDevice(node.machine, node.address)
+  }
+
+  /** Replaces the tunnel of this name. */
+  up(file: string, name = "wg0"): void {
+    this.down(name)
+    const script = `umask 077; cat > /run/${name}.conf; wg-quick up /run/${name}.conf > /run/log 2>&1 || { cat /run/log >&2; exit 1; }`
+    this.machine.sh(script, { input: `${file}\n` })
+  }
+
+  /** Waits for the end of wireguard-go, which would remove the socket of its successor. */
+  down(name = "wg0"): void {
+    this.machine.sh(`[ -e /run/${name}.conf ] || exit 0
+wg-quick down /run/${name}.conf 2> /dev/null; rm /run/${name}.conf
+while [ -e /run/wireguard/${name}.sock ]; do sleep 0.02; done`)
+  }
+
+  ask(to: string, request: Request = {}): string {
+    return ask({ machine: this.machine }, to, 80, request)
+  }
+}
+
+/** The value of a line of a client's file. */
+export function settingOf(file: string, key: string): string | undefined {
+  return new RegExp(`^${key} = (.*)$`, "m").exec(file)?.[1]
+}
+
+/** A file of a repeated attach, completed with the key of the first. */
+export function withKeyOf(first: string, repeated: string): string {
+  return repeated.replace(/^# PrivateKey.*$/m, `PrivateKey = ${settingOf(first, "PrivateKey")}`)
+}
