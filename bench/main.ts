@@ -41,6 +41,7 @@ import { nat } from "./nat.ts"
 import { registry } from "./registry.ts"
 import { relay } from "./relay.ts"
 import { secure } from "./secure.ts"
+import { routes } from "./routes.ts"
 import { rules } from "./rules.ts"
 import { services } from "./services.ts"
 import { throughput } from "./throughput.ts"
@@ -59,7 +60,7 @@ import { wireguard } from "./wireguard.ts"
 /** By the headings of docs/benchmarks.md. */
 const GROUPS: Record<string, Benchmark[]> = {
   "Connecting a workload": [firstPing, attach, workloads, runtimes, docker],
-  Traffic: [throughput, ports, secure, wireguard, nat, relay, dns],
+  Traffic: [throughput, ports, secure, wireguard, nat, relay, routes, dns],
   Services: [services, apply],
   Rules: [rules],
   "Start and memory": [daemon, lab],

@@ -103,7 +103,7 @@ export const SUITES: readonly Suite[] = [
         cni-runtimes docker
         docker-engines docker-images docker-life docker-names docker-networks docker-options doctor down egress egress-ipv6 etcd
         failing-programs families first-day guest-appliances health-checks jumbo-frames membership nat neighbours
-        odd-hosts outside-rules overlay page page-changes paths ping podman probe reservations restart routers routes secure
+        node-routes odd-hosts outside-rules overlay page page-changes paths ping podman probe reservations restart routers routes secure
         secure-replaced segments servers servers-apart servers-move servers-recover servers-replace
         servers-restart servers-snapshot service service-changes service-health shortcut spare-supervisor stale subnets takeover trace trace-routers
         underlay untracked vtep6 vxlan-taken wireguard without-iptables workload-files workload-limits workload-restarts`,

@@ -30,6 +30,7 @@ import { TakenEndpoints } from "../agent/endpoints/taken-endpoints.ts"
 import { emitCatalogEvents, emitRepairEvents, EventBus } from "../agent/events/event-bus.ts"
 import { FlowRecorder } from "../agent/flows/flow-recorder.ts"
 import { Relays } from "../agent/relays/relays.ts"
+import { RouteRelays } from "../agent/relays/route-relays.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
 import type { NodeApi } from "../agent/node-api.ts"
 import { hasMark, type Identity } from "../agent/host/identity.ts"
@@ -174,6 +175,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
       if (catalog.revision > 0) agent.endpoints.withdrawVanished(false).catch(warn)
       agent.guests.check()
       agent.wireguardRelays.check()
+      agent.routeRelays.check()
       agent.names.check()
       agent.flowRecorder.networksChanged()
     },
@@ -240,6 +242,7 @@ function addComponents(common: Common, agent: Agent): void {
     dnsRedirects: common.listenForNames && agent.dnsRedirects,
     guests,
     wireguardRelays: agent.wireguardRelays,
+    routeRelays: agent.routeRelays,
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
     hostMemberships: agent.hostMemberships,
@@ -402,6 +405,8 @@ function createEndpointParts(
   const wireguardRelays = new WireguardRelays({ ...common, relays, keys, dataplane })
   const wireguardClients = new ClientAttach({ ...common, endpoints, wireguardRelays, keys })
   common.requests.handle("handshakes", (endpointIds) => wireguardRelays.handshakes(endpointIds))
+  const routeRelays = new RouteRelays({ ...common, endpoints, relays, dataplane, contact })
+  common.requests.handle("routeRelays", (params) => routeRelays.answer(params))
   const secureContainers = new SecureContainers({ ...common, former })
   const hostMemberships = new HostMemberships({ ...common, endpoints, dataplane })
   const attached = {
@@ -422,6 +427,7 @@ function createEndpointParts(
     names,
     connections,
     ...{ wireguardRelays, wireguardClients },
+    routeRelays,
     ...containerNames,
     ...attached,
   }

@@ -36,6 +36,7 @@ import type {
 import type { MemberPort, NeedsBridge, ShortcutPart, ShortcutState } from "../model/kernel/shortcut.ts"
 import type { Operation } from "../model/kernel/operation.ts"
 import type { Family, Ip } from "../model/addresses/ip.ts"
+import type { HostRoute, RouteRelayState } from "../model/routing/relay-state.ts"
 import type { WorkloadRoutes } from "../model/routing/workload-routes.ts"
 import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import type { WireguardImplementation } from "../model/tunnel/schemas.ts"
@@ -154,6 +155,18 @@ export interface WireguardRelayDriver {
   peers(relay: RelayDevice): Promise<ObservedPeer[]>
   /** Call after the removal of the relay. Resolves when its port is free. */
   awaitRemoval(relay: RelayDevice): Promise<void>
+}
+
+/** The relays of routes by a node, and what their host can reach. */
+export interface RouteRelayDriver {
+  /** The endpoint's interfaces must exist. Returns the names of the objects that it wrote. Errors: those of the kernel. */
+  ensure(state: RouteRelayState): string[]
+  /** Null if the host has none. */
+  hostRoute(prefix: string): HostRoute | null
+  /** Of an interface of the host; null if it does not exist. */
+  hasCarrier(device: string): boolean | null
+  /** Without prefix length. */
+  addressesOf(device: string): string[]
 }
 
 /** Tap devices, and everything between them and the endpoints' interfaces in their relays. */
@@ -360,6 +373,7 @@ export interface PacketSockets {
 export interface Kernel {
   readonly tunnel: TunnelDriver
   readonly relays: RelayDriver
+  readonly routeRelays: RouteRelayDriver
   readonly guests: GuestDriver
   readonly wireguardRelays: WireguardRelayDriver
   readonly routes: RouteDriver

@@ -23,6 +23,7 @@ import type {
 } from "../model/kernel/observed.ts"
 import { linuxBalancer } from "./services/addresses/linux-balancer.ts"
 import { linuxDiagnostics } from "./diagnostics.ts"
+import { linuxRouteRelays } from "./relays/linux-route-relays.ts"
 import { linuxRelays } from "./relays/relay-namespaces.ts"
 import { ensureGuest, guestLinks, releaseNetwork, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
 import { readEgress, readNetwork, readPort } from "./observe/bridges.ts"
@@ -113,6 +114,7 @@ export class LinuxKernel implements Kernel {
   }
   readonly relays = linuxRelays
   readonly wireguardRelays = linuxWireguardRelays
+  readonly routeRelays = linuxRouteRelays
   readonly guests: GuestDriver = {
     requireFreeTap,
     ensure: ensureGuest,

@@ -85,6 +85,7 @@ export const AF_INET6 = 10
 
 // if.h
 export const IFF_UP = 0x1
+export const IFF_LOWER_UP = 0x1_0000
 
 // if_link.h
 export const IFLA_ADDRESS = 1
@@ -150,6 +151,7 @@ export const NDA_IFINDEX = 8
 export const NDA_MASTER = 9
 export const NTF_SELF = 0x2
 export const NTF_MASTER = 0x4
+export const NTF_PROXY = 0x8
 export const NUD_INCOMPLETE = 0x01
 export const NUD_REACHABLE = 0x02
 export const NUD_STALE = 0x04

@@ -7,6 +7,7 @@ import { parseBridge, parseVxlan } from "netlink/dist/rt/ifla"
 import {
   AF_INET6,
   AF_UNSPEC,
+  IFF_LOWER_UP,
   IFF_UP,
   IFLA_ADDRESS,
   IFLA_AF_SPEC,
@@ -66,6 +67,8 @@ export interface Link {
   maxMtu?: number
   /** Set up by the administrator (IFF_UP). */
   up: boolean
+  /** It is up, but has no carrier. */
+  noCarrier?: true
   /** Index of the bridge it is a port of. */
   master: number | null
   /** Kind of the root qdisc; left out if the link has no queue. */
@@ -106,6 +109,7 @@ export function decodeLink(message: ReceivedMessage): Link {
     bridge: null,
     port: null,
   }
+  if (link.up && (flags & IFF_LOWER_UP) === 0) link.noCarrier = true
   // In the bridge's own messages, IFLA_AF_SPEC has other attributes.
   const hasFamilies = message.view.getUint8(message.start) === AF_UNSPEC
   while (attributes.next()) {

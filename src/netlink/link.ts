@@ -24,6 +24,7 @@ import {
   IFLA_INET6_ADDR_GEN_MODE,
   IFLA_INFO_DATA,
   IFLA_INFO_KIND,
+  IFLA_LINK,
   IFLA_LINKINFO,
   IFLA_MASTER,
   IFLA_MTU,
@@ -117,7 +118,17 @@ export interface NewWireguard extends NewLink {
   kind: "wireguard"
 }
 
-export type LinkSpec = NewBridge | NewVxlan | NewVeth | NewWireguard
+/** In bridge mode. */
+export interface NewMacvlan extends NewLink {
+  kind: "macvlan"
+  /** Index of the lower device, in the namespace of the socket. */
+  parent: number
+}
+
+/** include/uapi/linux/if_link.h */
+const [IFLA_MACVLAN_MODE, MACVLAN_MODE_BRIDGE] = [1, 4]
+
+export type LinkSpec = NewBridge | NewVxlan | NewVeth | NewWireguard | NewMacvlan
 
 /** Changes to an existing link. */
 export interface LinkChange {
@@ -216,12 +227,14 @@ export function add(target: RequestTarget, spec: LinkSpec): void {
   putCommon(writer, { name, mac, mtu, master, namespace })
   if (spec.kind === "veth") putQueues(writer, spec.queues)
   if (spec.kind === "veth" && spec.gsoMaxSegments) writer.attributeU32(IFLA_GSO_MAX_SEGS, spec.gsoMaxSegments)
+  if (spec.kind === "macvlan") writer.attributeU32(IFLA_LINK, spec.parent)
   const info = writer.nest(IFLA_LINKINFO)
   writer.attributeString(IFLA_INFO_KIND, spec.kind)
   const data = writer.nest(IFLA_INFO_DATA)
   if (spec.kind === "bridge") putBridge(writer, spec)
   else if (spec.kind === "vxlan") putVxlan(writer, spec)
   else if (spec.kind === "veth") putVethPeer(writer, spec.peer, spec.queues)
+  else if (spec.kind === "macvlan") writer.attributeU32(IFLA_MACVLAN_MODE, MACVLAN_MODE_BRIDGE)
   writer.endNest(data)
   writer.endNest(info)
   target.end()

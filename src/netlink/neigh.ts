@@ -8,6 +8,7 @@ import {
   NDA_LLADDR,
   NLM_F_CREATE,
   NLM_F_REPLACE,
+  NTF_PROXY,
   NUD_DELAY,
   NUD_FAILED,
   NUD_INCOMPLETE,
@@ -84,6 +85,28 @@ export function del(target: RequestTarget, row: { index: number; ip: string }): 
   putNdmsg(writer, familyOf(row.ip), row.index, NUD_PERMANENT, 0)
   writer.attributeAddress(NDA_DST, row.ip)
   target.end()
+}
+
+/** The interface answers ARP or neighbour solicitations for the address, as after `ip neighbour add proxy`. */
+export function addProxied(target: RequestTarget, row: { index: number; ip: string }): void {
+  putProxied(target, RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, row)
+}
+
+export function delProxied(target: RequestTarget, row: { index: number; ip: string }): void {
+  putProxied(target, RTM_DELNEIGH, 0, row)
+}
+
+function putProxied(target: RequestTarget, type: number, flags: number, row: { index: number; ip: string }): void {
+  const writer = target.begin(type, flags)
+  putNdmsg(writer, familyOf(row.ip), row.index, NUD_PERMANENT, NTF_PROXY)
+  writer.attributeAddress(NDA_DST, row.ip)
+  target.end()
+}
+
+export function listProxied(socket: QuerySocket, index: number): string[] {
+  const build = (writer: MessageWriter) => putNdmsg(writer, familyNumber(undefined), 0, 0, NTF_PROXY)
+  const rows = socket.dump(RTM_GETNEIGH, RTM_NEWNEIGH, build, decodeNeighbour)
+  return rows.filter((row) => row.index === index).map(({ ip }) => ip)
 }
 
 export interface NeighbourFilter {

@@ -81,7 +81,7 @@ const META_NFTRACE = 12
 const CT_TUPLE_KEYS = { sport: 11, dport: 12, saddr4: 19, daddr4: 20, saddr6: 21, daddr6: 22 } as const
 const CT_KEYS = { state: 0, direction: 1, status: 2, mark: 3, protocol: 10, ...CT_TUPLE_KEYS } as const
 /** enum nft_reject_types and nft_reject_inet_code. */
-const REJECT = { tcpReset: 1, unreachable: 2, portUnreachable: 1 } as const
+const REJECT = { tcpReset: 1, unreachable: 2, portUnreachable: 1, hostUnreachable: 2 } as const
 /** enum nft_range_ops. */
 const RANGE_NOT_EQUAL = 1
 /** enum nft_cmp_ops. */
@@ -298,9 +298,10 @@ export function copyXor(from: Field, to: { offset: number; bytes: number }, mask
 }
 
 /** In a table of the family `inet`. */
-export function reject(protocol: "tcp" | "udp"): Attribute[] {
-  const unreachable = [number(1, REJECT.unreachable), bytes(2, Uint8Array.of(REJECT.portUnreachable))]
-  return [expression("reject", protocol === "tcp" ? [number(1, REJECT.tcpReset)] : unreachable)]
+export function reject(as: "tcp" | "udp" | "host"): Attribute[] {
+  const code = as === "host" ? REJECT.hostUnreachable : REJECT.portUnreachable
+  const unreachable = [number(1, REJECT.unreachable), bytes(2, Uint8Array.of(code))]
+  return [expression("reject", as === "tcp" ? [number(1, REJECT.tcpReset)] : unreachable)]
 }
 
 /** As the kernel holds marks and the bits of a connection: little-endian, as `message.ts` asserts. */

@@ -39,6 +39,7 @@ import { nullOnErrno } from "../linux/errno.ts"
 const RTMSG_BYTES = 12
 /** RTM_F_CLONED: a cache entry, not a configured route. */
 const RTM_F_CLONED = 0x200
+const RTM_F_FIB_MATCH = 0x2000
 
 /** rtm_type, as `ip` prints it (include/uapi/linux/rtnetlink.h). */
 const TYPES = ["none", "unicast", "local", "broadcast", "anycast", "multicast", "blackhole", "unreachable"] as const
@@ -256,6 +257,19 @@ export function get(socket: QuerySocket, to: string, from: string | null, iif?: 
     if (iif !== undefined) writer.attributeU32(RTA_IIF, iif)
   }
   return nullOnErrno(UNREACHABLE_ERRORS, () => socket.get(RTM_GETROUTE, build, decodeLookup))
+}
+
+/** The configured route that a packet to the address takes, as `ip route get fibmatch` prints it; null if there is none. */
+export function match(socket: QuerySocket, to: string): Route | null {
+  const build = (writer: MessageWriter) => {
+    writer.u8(addressBytes(to) === 4 ? AF_INET : AF_INET6)
+    writer.u8(addressBytes(to) * 8)
+    writer.u16(0)
+    writer.u32(0)
+    writer.u32(RTM_F_FIB_MATCH)
+    writer.attributeAddress(RTA_DST, to)
+  }
+  return nullOnErrno([...UNREACHABLE_ERRORS, "EOPNOTSUPP"], () => socket.get(RTM_GETROUTE, build, decodeRoute))
 }
 
 function decodeLookup(message: ReceivedMessage): RouteLookup | null {

@@ -5,7 +5,7 @@ import { unlistedText } from "../../src/model/file/apply.ts"
 import type { RouteEntry } from "../../src/model/file/schema.ts"
 import { NETWORK_ROUTES_MAX } from "../../src/model/routing/settings.ts"
 import { upgraded } from "./cluster-apply.ts"
-import { type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
+import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
 
 const LAN = "192.168.7.0/24"
 
@@ -55,6 +55,30 @@ export function routesContract(harness: () => Harness): void {
     expect(await refusal(red(...others, { to: "default", via: "gw" }))).toContain("has 64 routes")
     expect(await apply(red({ ...others[0]!, via: "vpn" }, ...others.slice(1)))).toHaveLength(1)
     await add(LAN, "gw", (await cluster.createNetwork(networkSpec("green"))).network.id)
+  })
+
+  test("only a route's nodes have its relay, and nothing else has the relay's name", async () => {
+    const { cluster, local, apply, idOf, node, otherNode, nodeName } = await withRoutes(harness())
+    await apply({ ...red(), blue: {} })
+    const networkId = idOf("red")
+    const { route } = await cluster.addRoute({ networkId, to: LAN, nodes: [nodeName] })
+    const name = route.relay!
+    const owner = { program: "route", id: name, ifname: "eth0" }
+    const create = (...spec: Parameters<typeof endpointSpec>) => local.createEndpoints([endpointSpec(...spec)])
+    expect(await outcome(create(networkId, otherNode, name, { owner }))).toContain("forbidden")
+    expect(await outcome(create(idOf("blue"), node, name, { owner }))).toContain("forbidden")
+    expect(await outcome(create(networkId, node, "web", { owner }))).toContain("forbidden")
+    expect(await outcome(create(idOf("blue"), node, name.toUpperCase()))).toContain("name_taken")
+    const { id } = (await create(networkId, node, "web")).endpoints[0]!
+    expect(await outcome(cluster.updateEndpoints([{ id, owner }]))).toContain("forbidden")
+    expect(await outcome(cluster.renameEndpoint({ id, workload: name, aliases: [] }))).toContain("name_taken")
+    expect(await outcome(cluster.renameEndpoint({ id, workload: name, aliases: [], owner }))).toContain("forbidden")
+    await cluster.removeRoute({ id: route.id })
+    const squatter = (await create(networkId, node, name)).endpoints[0]!
+    const again = () => outcome(cluster.addRoute({ networkId, to: LAN, nodes: [nodeName] }))
+    expect(await again()).toContain("a workload has the name of its relay")
+    await cluster.removeEndpoints([squatter.id])
+    expect([await again(), await outcome(create(networkId, node, name, { owner }))]).toEqual(["ok", "ok"])
   })
 
   test("an older node and a route exclude each other", async () => {

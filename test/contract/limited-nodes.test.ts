@@ -284,6 +284,7 @@ describe("requests between nodes", () => {
     kernel: [(networkId) => networkId],
     release: [(networkId) => ({ id: "f".repeat(32), networkId, addresses: [] })],
     flows: [(networkId) => ({ networkId, withinMs: 1, rowsMax: 1, cursors: {} })],
+    routeRelays: [(networkId) => ({ networkIds: [networkId], revision: 1, places: false })],
     activity: [() => ({})],
     erase: [() => null],
     endTenant: [() => ({ revision: 1 })],

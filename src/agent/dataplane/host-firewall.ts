@@ -13,6 +13,7 @@ import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import { desiredFirewall, formerOwners, hostMembers, ownVxlan, withIngress } from "../../overlay/desired-rules.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
 import { wireguardPorts } from "../../overlay/desired-wireguard.ts"
+import { relayInputs } from "../../overlay/desired-route-relay.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
 import type { Ingress } from "./services/ingress.ts"
@@ -293,6 +294,7 @@ export class HostFirewall {
       dropped,
       own,
       JSON.stringify(wireguardPorts(this.#o.catalog, this.#o.nodeId)),
+      JSON.stringify(relayInputs(this.#o.catalog, this.#o.nodeId)),
       version,
     ].join(" ")
     const ports = egress ? this.#wantedPorts() : NO_PORTS
@@ -356,10 +358,12 @@ export class HostFirewall {
     const rules = ingress ? withIngress(base, ingress, facts) : base
     const dropped = formerOwners(catalog, this.#o.nodeId)
     const own = hostMembers(catalog, this.#o.nodeId)
+    const relays = relayInputs(catalog, this.#o.nodeId)
     const wireguard = wireguardPorts(catalog, this.#o.nodeId)
     return {
       ...rules,
       ...(wireguard && { wireguard }),
+      ...(relays.length > 0 && { relayInputs: relays }),
       ...(dropped.length > 0 && { formerOwners: dropped }),
       ...(own.length > 0 && { hostMembers: own }),
     }

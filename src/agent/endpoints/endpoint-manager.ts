@@ -7,12 +7,13 @@ import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import { HOST_NAMESPACE, mark } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { kindOf, lifecycleOf } from "../../model/endpoint-kind.ts"
+import { isRouteRelay, kindOf, lifecycleOf } from "../../model/endpoint-kind.ts"
 import { endpointName, foldName } from "../../model/names.ts"
 import { type EndpointNames, withNames } from "../../cluster/endpoints/rename.ts"
 import { EndpointCreator } from "./endpoint-creator.ts"
 import { EgressMover } from "./egress-mover.ts"
 import { notFound } from "../../model/lookup.ts"
+import { endpointOfRoute } from "../../model/routing/routers.ts"
 import { ALL_TENANTS, tenantOf } from "../../model/tenant.ts"
 import type { WorkloadName } from "../../model/workload-name.ts"
 
@@ -101,6 +102,7 @@ export class EndpointManager extends EndpointCreator {
           : `that node has failed: \`ovl endpoint rm ${reference}\` frees the endpoint`,
       })
     }
+    if (own.some(isRouteRelay)) throw endpointOfRoute(own[0]!)
     if (own.some((each) => kindOf(each) === "workload"))
       throw new OvlError(
         "endpoint_of_workload",

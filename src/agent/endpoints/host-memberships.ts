@@ -113,7 +113,11 @@ export class HostMemberships {
     // The observation of any interface has the addresses and routes of all others.
     const seen = kernel.observeInterface(HOST_NAMESPACE, ifname ?? "lo")
     const addresses = [...(seen?.otherAddresses ?? []), ...((ifname === null && seen?.addresses) || [])]
-    const routes = (seen?.destinations ?? []).filter(({ dst, isOwn }) => dst !== "default" && !(ifname && isOwn))
+    // The network of a route with a device is meant to be a part of that LAN, and its narrower route wins.
+    const lans = [...catalog.routesOf(networkId)].flatMap(({ device, to }) => (device === undefined ? [] : to))
+    const routes = (seen?.destinations ?? []).filter(
+      ({ dst, isOwn }) => dst !== "default" && !(ifname && isOwn) && !lans.includes(dst),
+    )
     const nodes = [...catalog.nodes.values()].filter(({ state, nat }) => state === "member" && !nat)
     return [
       ...others.flatMap((other) => {

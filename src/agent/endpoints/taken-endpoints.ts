@@ -149,7 +149,9 @@ export class TakenEndpoints {
     for (const takeover of takeovers.filter(({ id }) => !this.#pending.has(id))) {
       const entries = former.all.filter((each) => hasAddressOf(takeover, each))
       for (const entry of entries) former.update(entry, { addresses: [], reservation: null })
-      if (this.#losses.some(({ id }) => id === takeover.id)) continue
+      // The relay of a route is meant to move, and leaves nothing for the user to do.
+      const isRelay = [...catalog.routesOf(takeover.networkId)].some(({ relay }) => relay === takeover.workload)
+      if (isRelay || this.#losses.some(({ id }) => id === takeover.id)) continue
       const tenant = catalog.networks.get(takeover.networkId)?.tenant
       const loss = { ...takeover, tenant, containerId: entries[0]?.containerId }
       this.#losses = [...this.#losses, loss].slice(-TAKEOVERS_MAX)

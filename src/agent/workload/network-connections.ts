@@ -4,7 +4,8 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import type { ConnectSpec, EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest, isHost, isWireguardClient } from "../../model/endpoint-kind.ts"
+import { isGuest, isHost, isRouteRelay, isWireguardClient } from "../../model/endpoint-kind.ts"
+import { endpointOfRoute } from "../../model/routing/routers.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isDefaultRoute } from "../../model/routes.ts"
 import type { WorkloadName } from "../../model/workload-name.ts"
@@ -39,6 +40,7 @@ export class NetworkConnections {
     const { workload: name, ...options } = spec
     const workload = { name, tenant: network.tenant }
     const own = this.#endpointsOf(workload)
+    if (own.some(isRouteRelay)) throw endpointOfRoute(own[0]!)
     if (own.some(isGuest)) throw guestHasOneNetwork(name, network)
     if (own.some(isWireguardClient)) throw clientHasOneNetwork(name, network)
     if (own.some(isHost)) {
@@ -60,6 +62,7 @@ export class NetworkConnections {
   async disconnect(network: NetworkRecord, name: string): Promise<void> {
     const workload = { name, tenant: network.tenant }
     const own = this.#endpointsOf(workload)
+    if (own.some(isRouteRelay)) throw endpointOfRoute(own[0]!)
     const endpoint = own.find((each) => each.networkId === network.id)
     const { workloads, secureContainers } = this.#o
     if (!endpoint && this.#o.taken.dismiss(name, network.id)) return workloads.updateNetworks(workload)

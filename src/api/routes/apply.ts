@@ -18,6 +18,7 @@ import { clusterFileSchema, type NetworkEntry } from "../../model/file/schema.ts
 import { longJsonResponse } from "../render-json.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { admitVni } from "./networks.ts"
+import { relayWarnings } from "./route-relays.ts"
 import { checkNewPorts, lossWarnings } from "./services.ts"
 import { settle, withProblems } from "./settle.ts"
 
@@ -42,6 +43,7 @@ export const applyRoutes: Route[] = [
       requireFeatures(call.node.catalog, body)
       checkOwnHost(call, body)
       const earlier = new Map(call.node.catalog.records("services"))
+      const earlierRoutes = new Map(call.node.catalog.records("routes"))
       // An older leader refuses the field, and has no routes.
       const isByTenant = call.caller.tenants !== null && serversKnow(call.node.catalog.nodes.values(), "network_routes")
       const request = { ...body, tenant: call.node.catalog.tenant, ...(isByTenant && { isByTenant }) }
@@ -63,7 +65,8 @@ export const applyRoutes: Route[] = [
         ifUnconfirmed: stopsTraffic ? hint : undefined,
       })
       const losses = await lossWarnings(call, stored.serviceIds, earlier)
-      return withProblems({ changes, foreign, unlisted }, [...lags, ...problems, ...losses])
+      const relays = await relayWarnings(call, earlierRoutes)
+      return withProblems({ changes, foreign, unlisted }, [...lags, ...problems, ...losses, ...relays])
     },
   }),
   route({

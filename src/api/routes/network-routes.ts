@@ -8,8 +8,9 @@ import type { RouteRecord, RouteView } from "../../model/routing/route.ts"
 import { describeRoute, routeSettings } from "../../model/routing/settings.ts"
 import { routeView, routeWarnings, sortedRoutes } from "../../model/routing/view.ts"
 import { admit } from "../access.ts"
-import { type Route, route } from "../route.ts"
+import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
+import { askRelays, idleRelay, settleRelays, standbyWarnings } from "./route-relays.ts"
 import { settle, withProblems } from "./settle.ts"
 
 const { list, create, get, remove } = standardRoutes("routes")
@@ -21,16 +22,15 @@ export const networkRouteRoutes: Route[] = [
     summary: "List the routes of all networks, or of one, oldest first",
     query: z.strictObject({ network: z.string().optional() }),
     isCostly: true,
-    async handle({ node, requests, query: { network } }) {
-      const { catalog } = node
+    async handle({ query: { network }, ...call }) {
+      const { catalog } = call.node
       const routes = sortedRoutes(
         network === undefined
           ? catalog.records("routes").values()
           : catalog.routesOf(catalog.get("networks", network).id),
       )
-      const complete = await node.completeCatalog([...new Set(routes.map(({ networkId }) => networkId))])
-      const idle = await askRouters({ catalog: complete, requests }, routes)
-      return routes.map((each) => viewOf(complete, each, idle.get(each.id)))
+      const complete = await call.node.completeCatalog([...new Set(routes.map(({ networkId }) => networkId))])
+      return viewsOf(call, complete, routes)
     },
   }),
   route({
@@ -46,19 +46,25 @@ export const networkRouteRoutes: Route[] = [
       const networkId = node.catalog.get("networks", network).id
       const { route: added, revision } = await node.cluster.addRoute({ ...request, networkId })
       const problems = await settle(call, { what: `route ${added.id}`, revision, networkIds: [networkId] })
+      const relays = await settleRelays(call, [added])
       const catalog = await node.completeCatalog([networkId])
-      const idle = (await askRouters({ catalog, requests: call.requests }, [added])).get(added.id)
-      const warnings = [...routeWarnings(catalog, added), ...(idle ? [idle.problem] : [])]
-      return withProblems(viewOf(catalog, added, idle), [...problems, ...warnings])
+      const idle =
+        (await askRouters({ catalog, requests: call.requests }, [added])).get(added.id) ??
+        idleRelay(catalog, added, relays.obstacles)
+      const warnings = [
+        ...(problems.length > 0 ? problems : relays.problems),
+        ...routeWarnings(catalog, added, idle?.problem),
+        ...(await standbyWarnings(call, catalog, added, relays.obstacles)),
+      ]
+      return withProblems(viewOf(catalog, added, idle), warnings)
     },
   }),
   route({
     ...get,
     summary: "Show a route by id or unique id prefix",
-    async handle({ node, requests, params }) {
-      const found = node.catalog.get("routes", params.ref!)
-      const catalog = await node.completeCatalog([found.networkId])
-      return viewOf(catalog, found, (await askRouters({ catalog, requests }, [found])).get(found.id))
+    async handle(call) {
+      const found = call.node.catalog.get("routes", call.params.ref!)
+      return (await viewsOf(call, await call.node.completeCatalog([found.networkId]), [found]))[0]!
     },
   }),
   route({
@@ -70,10 +76,25 @@ export const networkRouteRoutes: Route[] = [
       if (found.nodeIds) admit(call.caller, "full", BY_NODE)
       const { revision } = await call.node.cluster.removeRoute({ id: found.id })
       const ifUnconfirmed = "the route is removed, but members there may still have it; see `ovl status` there"
-      return settle(call, { what: `route ${found.id}`, revision, networkIds: [found.networkId], ifUnconfirmed })
+      const change = { what: `route ${found.id}`, revision, networkIds: [found.networkId], ifUnconfirmed }
+      const problems = await settle(call, change)
+      await settleRelays(call, [found])
+      return problems
     },
   }),
 ]
+
+async function viewsOf(
+  call: Pick<RouteCall<unknown, unknown>, "node" | "requests" | "share">,
+  catalog: Catalog,
+  routes: readonly RouteRecord[],
+): Promise<RouteView[]> {
+  const [idle, { obstacles }] = await Promise.all([
+    askRouters({ catalog, requests: call.requests }, routes),
+    askRelays(call, routes),
+  ])
+  return routes.map((each) => viewOf(catalog, each, idle.get(each.id) ?? idleRelay(catalog, each, obstacles)))
+}
 
 function viewOf(catalog: Catalog, record: RouteRecord, idle: IdleRouter | undefined): RouteView {
   return { ...routeView(catalog, record), ...(idle?.isDown && { state: "down", reason: idle.reason }) }

@@ -24,8 +24,21 @@ export const ROUTE_CODES = {
     kinds: [],
     problem: "warning",
     means: "A route carries nothing, and the packets of its members leave no other way.",
-    causes: "Its workload does not run or does not forward, or its node has failed.",
+    causes: "Its workload does not run or does not forward, or its node has failed or does not reach the destination.",
     remedy: "`ovl route ls` has the reason.",
+  },
+  route_no_standby: {
+    kinds: [],
+    problem: "warning",
+    means: "A route has several nodes, but may not move when the active one fails.",
+    causes: "Another node does not reach the destination, or the cluster has no leader without the active one.",
+    remedy: "Connect that node, or use three servers.",
+  },
+  endpoint_of_route: {
+    kinds: ["conflict"],
+    means: "The endpoint is the relay of routes by a node.",
+    causes: "`ovl detach`, `network connect` or `network disconnect` with its name.",
+    remedy: "It is removed with the last of its routes: `ovl route rm`.",
   },
   route_selects_nothing: {
     kinds: [],

@@ -1,5 +1,6 @@
 /** `endpoint ls`, `inspect` and `rm`. */
 import type { EndpointView } from "../../model/endpoint.ts"
+import { isRouteRelay, ROUTE_PROGRAM } from "../../model/endpoint-kind.ts"
 import { formatExposedPort } from "../../model/host-member.ts"
 import { defineCommand } from "../command.ts"
 import { forEachName } from "../for-each-name.ts"
@@ -16,6 +17,7 @@ const OWNER: Column<EndpointView> = {
   title: "OWNER",
   text: ({ owner, host }) => {
     if (host) return ["host", ...host.expose.map(formatExposedPort)].join(" ")
+    if (isRouteRelay({ owner })) return ROUTE_PROGRAM
     return owner ? `${owner.program} ${owner.id.slice(0, OWNER_ID_CHARS)}` : ""
   },
 }

@@ -167,7 +167,7 @@ export async function warningsOf(catalog: Catalog, steps: readonly Step[]): Prom
     const hasRoom = catalog.endpointCount(network.id) > 0 && selectors.length < SELECTOR_WARNINGS_MAX
     if (step.kind === "route" && hasRoom) {
       const route = [...catalog.routesOf(network.id)].find((each) => describeRoute(each) === step.name)
-      // A relay starts after this answer.
+      // A relay starts after this answer, and the caller waits for it.
       selectors.push(
         ...(route ? routeWarnings(catalog, route) : []).filter(({ code }) => route!.via || code !== "route_down"),
       )

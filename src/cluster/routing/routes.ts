@@ -1,6 +1,8 @@
 /** Adds and removes routes. They share the lock of the rules, with which `apply` and a network's removal change them. */
 import { createHash } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
+import { isRouteRelay } from "../../model/endpoint-kind.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import * as keys from "../../model/keys.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -95,6 +97,20 @@ export function checkRoute(catalog: Catalog, network: NetworkRecord, route: Rout
       throw routeInvalid(route.to, `node ${node.name} does not serve tenant ${network.tenant}`, "choose another node")
   }
   if (route.via !== undefined) checkRouters(catalog, network.id, route.via)
+  if (route.device !== undefined) checkUnusedOnLan(catalog, network, route)
+  const named = route.relay === undefined ? [] : [...catalog.endpointsOfWorkload(route.relay, network.tenant)]
+  if (!named.every(isRouteRelay))
+    throw routeInvalid(route.to, `a workload has the name of its relay, ${route.relay}`, "remove that workload")
+}
+
+/** The relay would answer ARP for a member with a node's address. */
+function checkUnusedOnLan(catalog: Catalog, { name, subnets }: NetworkRecord, { to }: RouteRecord): void {
+  const node = catalog.nodes
+    .values()
+    .find(({ state, address }) => state === "member" && subnetOfAddress(subnets, address))
+  if (!node) return
+  const why = `network ${name} contains the address ${node.address} of node ${node.name}`
+  throw routeInvalid(to, why, "create the network with an unused part of the LAN as --subnet")
 }
 
 export function hasSameRouter(a: RouteRecord, b: RouteRecord): boolean {

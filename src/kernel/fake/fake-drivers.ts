@@ -16,6 +16,7 @@ import type {
   Diagnostics,
   GuestDriver,
   RelayDriver,
+  RouteRelayDriver,
   PacketSockets,
   TunnelDriver,
   WireguardDevice,
@@ -133,6 +134,16 @@ export function fakeWireguardRelays(host: FakeHost): WireguardRelayDriver {
     },
     peers: async ({ ns, device }) => (peers.get(host.link(ns, device)) ?? []).map(newObservedPeer),
     async awaitRemoval() {},
+  }
+}
+
+/** The fake forwards no packets. Its host reaches everything by a default route. */
+export function fakeRouteRelays(): RouteRelayDriver {
+  return {
+    ensure: () => [],
+    hostRoute: () => ({ device: "eth0", hasCarrier: true, isDefault: true }),
+    hasCarrier: () => true,
+    addressesOf: () => [],
   }
 }
 

@@ -30,6 +30,7 @@ import {
   fakeDiagnostics,
   fakeGuests,
   fakeRelays,
+  fakeRouteRelays,
   fakeSockets,
   fakeTunnel,
   fakeWireguardRelays,
@@ -57,6 +58,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   readonly tunnel = fakeTunnel(this.host)
   readonly relays = fakeRelays(this.host)
   readonly wireguardRelays = fakeWireguardRelays(this.host)
+  readonly routeRelays = fakeRouteRelays()
   readonly guests = fakeGuests(this.host)
   readonly balancer = new FakeBalancer(this.host)
   readonly filter = new FakeFilter(this.host)

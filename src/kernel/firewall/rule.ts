@@ -104,6 +104,10 @@ export const DROP: Action = { text: "drop", iptables: "-j DROP", netlink: () => 
 export const RETURN: Action = { text: "return", iptables: "-j RETURN", netlink: () => nft.verdict(nft.NFT_RETURN) }
 export const REJECT_TCP: Action = { text: "reject with tcp reset", netlink: () => nft.reject("tcp") }
 export const REJECT_UDP: Action = { text: "reject", netlink: () => nft.reject("udp") }
+export const REJECT_UNREACHABLE: Action = {
+  text: "reject with icmpx host-unreachable",
+  netlink: () => nft.reject("host"),
+}
 export const TRACE: Action = { text: "meta nftrace set 1", netlink: nft.setTrace }
 export const NOTRACK: Action = { text: "notrack", netlink: nft.notrack }
 /** Like all translations, it needs a chain of type `nat`. */

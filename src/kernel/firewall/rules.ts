@@ -2,7 +2,7 @@
  * The host's rules, in the terms of iptables: ovl's chains with their rules, and the jumps to them from other chains. All chains
  * are named OVL-*. OVL-USER belongs to the administrator: it is created and never written to. Pure.
  */
-import { type Family, familyOf } from "../../model/addresses/ip.ts"
+import { type Family, familyOf, hostPrefix } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import {
   type EgressSource,
@@ -10,6 +10,7 @@ import {
   type HostMember,
   portsOfFamily,
   type PublishedPort,
+  type RelayInput,
   type ReplyTable,
   type TableName,
   USER_CHAIN,
@@ -119,19 +120,21 @@ interface EgressRules {
   vxlanPort: number
   published: readonly PublishedPort[]
   replies: readonly ReplyTable[]
+  relays: readonly RelayInput[]
   /** A service has a published port. */
   hasTransit: boolean
 }
 
-function egressOf({ egress: state, ingress }: FirewallState, family: Family): EgressRules | null {
+function egressOf({ egress: state, ingress, relayInputs = [] }: FirewallState, family: Family): EgressRules | null {
   if (state === null) return null
   const { vxlanPort, ipv6 } = state
   const hasTransit = ingress !== undefined
   const published = portsOfFamily(state.published, family)
+  const relays = relayInputs.filter(({ from }) => familyOf(from) === family)
   if (family === 4) {
     const guards = state.guarded.map((device) => [iif(device)])
     const { subnet, sources = [], replies = [] } = state
-    return { family, subnet, sources, guards, exemptions: [], vxlanPort, published, replies, hasTransit }
+    return { family, subnet, sources, guards, exemptions: [], vxlanPort, published, replies, relays, hasTransit }
   }
   if (!ipv6) return null
   // IPv6 forwarding has one switch for all devices. Bridged packets did not need it before, and still must pass.
@@ -140,7 +143,7 @@ function egressOf({ egress: state, ingress }: FirewallState, family: Family): Eg
   const { subnet, unguarded = [] } = ipv6
   const ofOthers = unguarded.flatMap((device) => [iif(device), oif(device)])
   const exemptions = [...ofOthers.map((match) => rule([match], RETURN, "device of another program")), ...bridged]
-  return { family, subnet, sources: [], guards, exemptions, vxlanPort, published, replies: [], hasTransit }
+  return { family, subnet, sources: [], guards, exemptions, vxlanPort, published, replies: [], relays, hasTransit }
 }
 
 /**
@@ -292,6 +295,9 @@ function inputRules(vxlan: Vxlan | null, egress: EgressRules | null, family: Fam
     rule([not(saddr(egress.subnet)), FROM_BRIDGE], DROP, "no spoofed source address"),
     rule([FROM_BRIDGE, ctState("RELATED", "ESTABLISHED")], RETURN, "replies to this host"),
     rule([FROM_BRIDGE], jump(USER_CHAIN), "rules of the administrator"),
+    ...egress.relays.map(({ from, to }) =>
+      rule([saddr(hostPrefix(from)), daddr(to), FROM_BRIDGE], RETURN, "destination of a route"),
+    ),
     rule([FROM_BRIDGE], DROP, "this host is closed to workloads"),
   ]
 }

@@ -148,6 +148,11 @@ function subnetError(code: SubnetCode, text: string, why: string, correction: st
   return new OvlError(code, `subnet ${text}: ${why}`, { kind: "usage", hint: { correction } })
 }
 
+/** The prefix that has only this address. */
+export function hostPrefix(address: string): string {
+  return `${address}/${ADDRESS_BITS[familyOf(address)]}`
+}
+
 export function formatSubnet({ family, address, prefix }: Subnet): string {
   return `${formatIp({ family, value: address })}/${prefix}`
 }

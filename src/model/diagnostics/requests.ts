@@ -7,6 +7,7 @@ import { flowsAnswerSchema, flowsRequestSchema } from "../flows/flow.ts"
 import { networkViewSchema } from "../network.ts"
 import { pathViewSchema, problemSchema } from "../node.ts"
 import { reservationRecordSchema } from "../reservation.ts"
+import { obstacleSchema } from "../routing/relay-state.ts"
 import { ALL_TENANTS } from "../tenant.ts"
 import { workloadViewSchema } from "../workload.ts"
 import { taskRequestSchema, taskStateSchema } from "../workload-task.ts"
@@ -208,6 +209,18 @@ export const REQUESTS = {
     params: flowsRequestSchema,
     answer: flowsAnswerSchema.nullable(),
     about: ({ networkId }) => ({ networks: [networkId] }),
+  }),
+  /**
+   * What the node cannot carry of the routes that name it, once it has `revision`. With `places` it first creates and
+   * removes their relays.
+   */
+  routeRelays: request({
+    requires: "tenant",
+    since: "network_routes",
+    atOnceMax: 32,
+    params: z.object({ networkIds: z.array(idSchema), revision: z.int(), places: z.boolean() }),
+    answer: z.object({ revision: z.int(), obstacles: z.array(obstacleSchema) }),
+    about: ({ networkIds }) => ({ networks: networkIds }),
   }),
   /** The node's workloads of a tenant, or of ALL_TENANTS. */
   workloads: request({

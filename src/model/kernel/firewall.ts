@@ -127,6 +127,13 @@ export interface HostMember {
   isSecure: boolean
 }
 
+/** The relay of a route reaches the host's own addresses in the route's destination. */
+export interface RelayInput {
+  /** Its address on the egress bridge. */
+  from: string
+  to: string
+}
+
 export interface GuardResult {
   exists: boolean
   hasChanged: boolean
@@ -144,6 +151,8 @@ export interface FirewallState {
   hostMembers?: readonly HostMember[]
   /** The UDP ports of relays for WireGuard clients, which pass a policy of DROP. Default: none. */
   wireguard?: { ports: readonly number[]; ipv6: boolean }
+  /** Default: none. */
+  relayInputs?: readonly RelayInput[]
   /** The ports of services. They need `vxlan` and `egress`. Default: none. */
   ingress?: IngressState
   egress: {

@@ -69,7 +69,10 @@ export function destinationsOf({ to }: Pick<RouteRecord, "to">): string[] {
 }
 
 /** Errors: route_invalid (usage), if the network cannot have the route. */
-export function checkRouteOn(network: Pick<NetworkRecord, "name" | "subnets">, { to }: Pick<RouteRecord, "to">): void {
+export function checkRouteOn(
+  network: Pick<NetworkRecord, "name" | "subnets">,
+  { to, device }: Pick<RouteRecord, "to" | "device">,
+): void {
   const subnets = network.subnets.map(({ subnet }) => parseSubnet(subnet))
   if (subnets.length === 0)
     throw routeInvalid(to, `network ${network.name} has no addresses`, "a route needs a network with --subnet")
@@ -83,6 +86,11 @@ export function checkRouteOn(network: Pick<NetworkRecord, "name" | "subnets">, {
   if (!subnets.some(({ family }) => family === destination.family)) {
     const why = `network ${network.name} has no IPv${destination.family} subnet`
     throw routeInvalid(to, why, "a route needs a network with a subnet of its family")
+  }
+  const outside = subnets.find((subnet) => subnet.family === destination.family && !isWithin(subnet, destination))
+  if (device !== undefined && outside) {
+    const why = `${formatSubnet(outside)} of network ${network.name} is no part of that LAN`
+    throw routeInvalid(to, why, "create the network with an unused part of the LAN as --subnet, or leave out --device")
   }
 }
 

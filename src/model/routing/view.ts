@@ -5,6 +5,7 @@ import type { Problem } from "../node.ts"
 import { selectEndpoints } from "../services/members.ts"
 import { parseSelector } from "../services/selector.ts"
 import { tenantField } from "../tenant.ts"
+import type { Obstacle } from "./relay-state.ts"
 import type { RouteRecord, RouteView } from "./route.ts"
 import { routerOf } from "./routers.ts"
 import { describeRoute } from "./settings.ts"
@@ -27,6 +28,7 @@ export function routeView(catalog: Catalog, route: RouteRecord): RouteView {
 
 function whyDown(catalog: Catalog, route: RouteRecord): string | null {
   const router = routerOf(catalog, route)
+  if (route.nodeIds?.every((id) => catalog.nodes.get(id)?.state !== "member")) return "its nodes have left the cluster"
   if (router === null && hasUnsafeRouter(catalog, route))
     return `${route.via} is between a secure and a plain network, or two with overlapping subnets`
   if (router === null)
@@ -44,7 +46,7 @@ export function routeProblem(catalog: Catalog, route: RouteRecord): Problem | nu
   const reason = whyDown(catalog, route)
   if (reason === null) return null
   const network = catalog.nameOf("networks", route.networkId)
-  const message = `route ${route.id} of network ${network} ${describeRoute(route)} is down: ${reason}`
+  const message = `${titleOf(catalog, route)} is down: ${reason}`
   const ofWorkload = hasUnsafeRouter(catalog, route)
     ? `disconnect ${route.via} from the other network`
     : `start ${route.via} on network ${network}`
@@ -52,11 +54,41 @@ export function routeProblem(catalog: Catalog, route: RouteRecord): Problem | nu
   return { code: "route_down", message, hint: `${remedy}, or: ovl route rm ${route.id}`, level: "warning" }
 }
 
-/** For the answer to `route add`. */
-export function routeWarnings(catalog: Catalog, route: RouteRecord): Problem[] {
+function titleOf(catalog: Catalog, route: RouteRecord): string {
+  return `route ${route.id} of network ${catalog.nameOf("networks", route.networkId)} ${describeRoute(route)}`
+}
+
+export function obstacleProblem(
+  catalog: Catalog,
+  route: RouteRecord,
+  { nodeId, obstacle, standsBy }: { nodeId: string; obstacle: Obstacle; standsBy?: boolean },
+): Problem {
+  const node = catalog.nameOf("nodes", nodeId)
+  const effect = standsBy ? "lacks a standby" : obstacle.isPartial ? "refuses IPv6" : "is down"
+  const message = `${titleOf(catalog, route)} ${effect}: node ${node} ${obstacle.why}`
+  const hint = `it follows by itself once that has changed; or: ovl route rm ${route.id}`
+  return { code: standsBy ? "route_no_standby" : "route_down", message, hint, level: "warning" }
+}
+
+/** A takeover needs a leader. Null if the servers have one after the loss of this node. */
+export function majorityProblem(
+  catalog: Catalog,
+  route: RouteRecord,
+  { nodeId, isOnEtcd }: { nodeId: string; isOnEtcd: boolean },
+): Problem | null {
+  const voters = [...catalog.nodes.values()].filter(({ voter, state }) => voter && state === "member")
+  const left = voters.filter(({ id }) => id !== nodeId).length
+  if (isOnEtcd ? left > 0 : 2 * left > voters.length) return null
+  const why = `without node ${catalog.nameOf("nodes", nodeId)} the cluster has no leader, which a takeover needs`
+  const hint = "use three servers, or put a node that is no server first"
+  return { code: "route_no_standby", message: `${titleOf(catalog, route)}: ${why}`, hint, level: "warning" }
+}
+
+/** For the answer to `route add`. `ofRouter`: what the router's own node reports. */
+export function routeWarnings(catalog: Catalog, route: RouteRecord, ofRouter?: Problem): Problem[] {
   const network = catalog.networks.get(route.networkId)
   if (!network) return []
-  const warnings = [routeProblem(catalog, route) ?? []].flat()
+  const warnings = [ofRouter ?? routeProblem(catalog, route) ?? []].flat()
   const selector = parseSelector(route.from)
   if (selector.kind !== "any" && selectEndpoints(catalog, network.id, selector).length === 0) {
     const message = `route ${route.id}: ${route.from} selects nothing on network ${network.name} at present`

@@ -1,0 +1,56 @@
+/**
+ * The relay of routes by a node. It forwards from the network to the routes' destinations and refuses all else, whatever
+ * routes a member gives itself:
+ *
+ *     network -- eth0   eth1 -- egress bridge, with source NAT
+ *                       lan0 -- a LAN, with `--device`
+ */
+import { familyOf } from "../../model/addresses/ip.ts"
+import { EGRESS_DEVICE, LAN_DEVICE, OVERLAY_DEVICE, type RouteRelayState } from "../../model/routing/relay-state.ts"
+import { FORWARDING_KEYS } from "../../model/sysctls.ts"
+import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { ctState, daddr, iif, network, oif, saddr } from "../firewall/matches.ts"
+import { ACCEPT, DROP, type Match, MASQUERADE, REJECT_UNREACHABLE, rule } from "../firewall/rule.ts"
+import type { Table } from "../tables/table.ts"
+import { ensureLan } from "./lan-device.ts"
+import { ensureObjects, sysctlObject, tableObject } from "./objects.ts"
+
+/** With the default of one error a second, most refused connections would wait for their next SYN. */
+const ICMP_RATE_KEYS = { 4: "net.ipv4.icmp_ratelimit", 6: "net.ipv6.icmp.ratelimit" } as const
+
+export function ensureRouteRelay(state: RouteRelayState): string[] {
+  const { ns, families } = state
+  const sysctls = families.flatMap((family) => [
+    sysctlObject(ns, ICMP_RATE_KEYS[family], "0"),
+    sysctlObject(ns, FORWARDING_KEYS[family], "1"),
+  ])
+  return [...ensureObjects([tableObject(ns, filterTable(state)), ...sysctls]), ...ensureLan(ns, state.lan)]
+}
+
+function filterTable({ translated, lan }: RouteRelayState): Table {
+  const [fromMembers, toMembers] = [iif(OVERLAY_DEVICE), oif(OVERLAY_DEVICE)]
+  const forward = [
+    // The relay's port may only send from the destinations, so the replies need no test of their source.
+    rule([iif(EGRESS_DEVICE), toMembers, ctState("ESTABLISHED", "RELATED")], ACCEPT),
+    ...translated.map((prefix) => rule([fromMembers, oif(EGRESS_DEVICE), destination(prefix)], ACCEPT)),
+    ...(lan?.prefixes ?? []).flatMap((prefix) => [
+      rule([fromMembers, oif(LAN_DEVICE), daddr(prefix)], ACCEPT),
+      rule([iif(LAN_DEVICE), toMembers, saddr(prefix)], ACCEPT),
+    ]),
+    rule([fromMembers], REJECT_UNREACHABLE),
+    rule([], DROP),
+  ]
+  const outward = [rule([oif(EGRESS_DEVICE)], MASQUERADE)]
+  return {
+    family: "inet",
+    name: "ovl",
+    chains: [
+      { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: forward },
+      { name: "outward", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: outward },
+    ],
+  }
+}
+
+function destination(prefix: string): Match {
+  return prefix.endsWith("/0") ? network(familyOf(prefix)) : daddr(prefix)
+}

@@ -1,0 +1,92 @@
+/** `ovl route add --node`: a LAN behind a node, and one egress address for a network. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import type { RouteView } from "../../src/model/routing/route.ts"
+import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import type { TestHost } from "../support/host.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
+import {
+  inside,
+  LAN,
+  LAN6,
+  lanAddressOf,
+  NAS,
+  NAS6,
+  plugIntoLan,
+  refusal,
+  relaysOn,
+  removeRoutes,
+  routesOf,
+  startLan,
+} from "../support/route-relays.ts"
+import { ask, serveIn } from "../support/service-ports.ts"
+
+describeUnless(NOT_ROOT, notInstalled("python3"))("a route by a node", () => {
+  let cluster: TestCluster
+  let nas: TestHost
+  let one: TestNode
+  let two: TestNode
+  const fromApp = (to: string) => ask(inside(one, "app"), to, 80, { waitSeconds: 5 })
+
+  beforeAll(async () => {
+    ;[cluster, nas] = await Promise.all([TestCluster.start({ nodes: ["n1", "n2"] }), startLan()])
+    ;[one, two] = cluster.nodes as [TestNode, TestNode]
+    plugIntoLan(nas, two)
+    await serveIn({ machine: cluster.outside } as TestNode, "/proc/1/ns/net", "outside")
+    await serveIn(two, "/proc/1/ns/net", "n2")
+    one.ovl("network create red --subnet 10.65.10.0/24 --subnet fd00:65:10::/64")
+    one.ovl("run -d --network red --name app")
+  })
+  afterAll(() => Promise.all([cluster.close(), nas.close()]))
+
+  test("reaches a LAN and the node's own address on it at once, in both families", () => {
+    const added = one.json<RouteView>(`route add red --to ${LAN} --node n2`)
+    expect(fromApp(NAS)).toBe(`nas ${lanAddressOf(two)} 1`)
+    expect(added).toMatchObject({ nodes: ["n2"], node: "n2", state: "up" })
+    expect(added).not.toHaveProperty("problems")
+    one.ovl(`route add red --to ${LAN6} --node n2`)
+    expect(fromApp(NAS6)).toBe(`nas ${lanAddressOf(two, 6)} 1`)
+    expect(fromApp(lanAddressOf(two))).toStartWith("n2 ")
+    expect(fromApp(lanAddressOf(two, 6))).toStartWith("n2 ")
+    expect(relaysOn(two)).toHaveLength(1)
+  })
+
+  test("a member's own route leads no further than the routes", () => {
+    const relay = one.endpoint(routesOf(one)[0]!.relay!).ip!.split("/")[0]!
+    for (const address of [OUTSIDE, two.address]) {
+      one.exec("app", `ip route add ${address} via ${relay}`)
+      expect(fromApp(address)).toBe("EHOSTUNREACH")
+      one.exec("app", `ip route del ${address}`)
+    }
+  })
+
+  test("the relay and its name belong to the routes", () => {
+    const { relay } = routesOf(one)[0]!
+    one.ovl("network create blue")
+    for (const line of [`detach ${relay}`, `network disconnect red ${relay}`, `network connect blue ${relay}`])
+      expect(refusal(two, line)).toBe("4 endpoint_of_route")
+    expect(refusal(one, `endpoint rm ${relay}`)).toBe("4 node_not_failed")
+    two.machine.run("ip netns add mine")
+    expect(refusal(two, `attach --network blue --netns mine --name ${relay}`)).toBe("4 name_taken")
+    expect(refusal(two, `attach --network blue --netns ${relaysOn(two)[0]}`)).toEndWith("netns_is_hidden")
+  })
+
+  test("the last route takes the relay with it", () => {
+    removeRoutes(one)
+    expect(relaysOn(two)).toEqual([])
+    expect(one.ovl("endpoint ls")).not.toContain("route-")
+  })
+
+  test("a default route leaves by the node's address, refuses the family that it lacks, and keeps the host closed", () => {
+    const { state, problems } = one.json<RouteView>("route add red --to default --node n2")
+    expect(fromApp(OUTSIDE)).toBe(`outside ${two.address} 1`)
+    expect([state, problems?.[0]?.message]).toEqual(["up", expect.stringMatching(/refuses IPv6: node n2 has no IPv6/)])
+    expect(fromApp("2001:db8::1")).toMatch(/^E(HOST|NET)UNREACH$/)
+    expect(ask(inside(one, "app"), two.address, 80, { waitSeconds: 0.5 })).toBe("timeout")
+    expect(two.status().problems.map(({ code }) => code)).not.toContain("route_down")
+  })
+
+  test("down removes the relay", () => {
+    two.ovl("down --all")
+    expect(relaysOn(two)).toEqual([])
+  })
+})

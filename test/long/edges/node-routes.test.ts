@@ -1,0 +1,200 @@
+/** Routes by a node on every kind of network, and through the life of their node. */
+import { afterAll, afterEach, beforeAll, expect, test } from "bun:test"
+import { mkdirSync, rmSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { generateIdentity, identityToRecipient } from "age-encryption"
+import type { RouteView } from "../../../src/model/routing/route.ts"
+import { OUTSIDE, TestCluster, type TestNode } from "../../support/cluster.ts"
+import { describeFirewalls } from "../../support/firewalls.ts"
+import type { TestHost } from "../../support/host.ts"
+import {
+  inside,
+  LAN,
+  LAN6,
+  lanAddressOf,
+  NAS,
+  NAS6,
+  plugIntoLan,
+  relaysOn,
+  removeRoutes,
+  routesOf,
+  startLan,
+} from "../../support/route-relays.ts"
+import { ask, Flow, serveIn } from "../../support/service-ports.ts"
+import { until } from "../../support/wait.ts"
+
+const SUBNETS = "--subnet 10.65.10.0/24 --subnet fd00:65:10::/64"
+
+describeFirewalls("a route by a node", (firewall) => {
+  let cluster: TestCluster
+  let nas: TestHost
+  let one: TestNode
+  let two: TestNode
+  const from = (name: string, to = NAS, waitSeconds = 5) => ask(inside(one, name), to, 80, { waitSeconds })
+  const viaTwo = () => `nas ${lanAddressOf(two)} 1`
+  const add = (network: string, to = LAN) => one.json<RouteView>(`route add ${network} --to ${to} --node n2`)
+  const relayOf = ({ relay }: RouteView) => one.endpoint(relay!).ip!.split("/")[0]!
+  const member = (network: string, options: string, name = network) => {
+    one.ovl(`network create ${network} ${options}`)
+    one.ovl(`run -d --network ${network} --name ${name}`)
+  }
+
+  beforeAll(async () => {
+    ;[cluster, nas] = await Promise.all([TestCluster.start({ nodes: ["n1", "n2"], start: false }), startLan()])
+    ;[one, two] = cluster.nodes as [TestNode, TestNode]
+    firewall.prepare(two.machine)
+    await one.serve()
+    await two.join(one)
+    plugIntoLan(nas, two)
+    await serveIn({ machine: cluster.outside } as TestNode, "/proc/1/ns/net", "outside")
+    await serveIn(two, "/proc/1/ns/net", "n2")
+    member("red", SUBNETS, "app")
+  })
+  afterEach(() => removeRoutes(one))
+  afterAll(() => Promise.all([cluster.close(), nas.close()]))
+
+  test.each([
+    ["internal", "--internal"],
+    ["routed", "--subnet 10.65.20.0/24 --router 10.65.20.254"],
+    ["spoofing", "--allow-spoof"],
+  ])("the %s network reaches its destination and no more", (name, options) => {
+    member(name, options)
+    const route = add(name)
+    expect(from(name)).toBe(viaTwo())
+    expect(from(name, lanAddressOf(two))).toStartWith("n2 ")
+    one.exec(name, `ip route add ${OUTSIDE} via ${relayOf(route)}`)
+    expect(from(name, OUTSIDE)).toBe("EHOSTUNREACH")
+  })
+
+  test("on a closed secure network the rules decide, in both families", () => {
+    member("safe", "--subnet 10.65.30.0/24 --subnet fd00:65:30::/64 --secure --closed")
+    for (const to of [LAN, LAN6]) add("safe", to)
+    expect(from("safe", NAS, 1)).not.toStartWith("nas")
+    for (const to of [NAS, NAS6]) one.ovl(`rule add safe --from safe --to ${to} --port 80`)
+    expect([from("safe"), from("safe", NAS6)]).toEqual([viaTwo(), `nas ${lanAddressOf(two, 6)} 1`])
+    expect(from("safe", lanAddressOf(two), 1)).not.toStartWith("n2")
+  })
+
+  test("equal subnets, addresses and source ports do not meet", async () => {
+    for (const name of ["left", "right"]) {
+      member(name, "--subnet 10.65.40.0/24")
+      add(name)
+    }
+    using left = new Flow({ ...inside(one, "left"), sourcePort: 4_000 }, NAS, 80)
+    using right = new Flow({ ...inside(one, "right"), sourcePort: 4_000 }, NAS, 80)
+    for (const flow of [left, right, left]) expect(await flow.ask()).toBe(viaTwo())
+  })
+
+  test("large packets pass in both directions, also to a LAN with a small MTU", () => {
+    for (const to of [LAN, LAN6]) add("red", to)
+    const exchange = (to: string, message: string) => ask(inside(one, "app"), to, 80, { message }).split(" ")[2]
+    for (const to of [NAS, NAS6]) expect(exchange(to, "get 300000")).toBe("10")
+    two.machine.run("ip link set lan mtu 1300")
+    expect(one.try(`exec app ping -c1 -W2 -Mdo -s1350 ${NAS}`).stdout).toContain("mtu = 1300")
+    for (const to of [NAS, NAS6]) expect(exchange(to, "x".repeat(300_000))).toBe("300000")
+    two.machine.run("ip link set lan mtu 1500")
+  })
+
+  test("removing one of two routes ends its connections, and keeps those of the other", async () => {
+    const { id } = add("red", OUTSIDE)
+    const route = add("red")
+    one.exec("app", `ip route add ${OUTSIDE} via ${relayOf(route)}`)
+    using kept = new Flow(inside(one, "app"), NAS, 80)
+    using ended = new Flow(inside(one, "app"), OUTSIDE, 80, { waitSeconds: 2 })
+    expect([await kept.ask(), await ended.ask()]).toEqual([viaTwo(), `outside ${two.address} 1`])
+    one.ovl(`route rm ${id}`)
+    expect([await kept.ask(), await ended.ask()]).toEqual([viaTwo(), expect.not.stringContaining("outside")])
+    one.exec("app", `ip route del ${OUTSIDE}`)
+  })
+
+  test("when the node loses its route to the LAN, packets are refused and do not take its default route", async () => {
+    add("red")
+    cluster.outside.run(`ip addr add ${NAS}/32 dev lo`)
+    two.machine.run(`ip addr del ${lanAddressOf(two)}/24 dev lan`)
+    expect(routesOf(one)).toMatchObject([{ state: "down", reason: `node n2 has lost its route to ${LAN}` }])
+    expect(from("app")).toBe("EHOSTUNREACH")
+    expect(two.status().problems.map(({ code }) => code)).toContain("route_down")
+    cluster.outside.run(`ip addr del ${NAS}/32 dev lo`)
+    two.machine.run(`ip addr add ${lanAddressOf(two)}/24 dev lan`)
+    await until(() => from("app") === viaTwo(), "the route is back")
+  })
+
+  test("a full subnet and a quota are named, and the relay follows when there is room", async () => {
+    member("small", "--subnet 10.65.50.0/30")
+    one.ovl("tenant create acme --max-endpoints 1")
+    one.ovl("network create own --tenant acme")
+    one.ovl("run -d --network own --name first --tenant acme")
+    const limited = add("own --tenant acme")
+    expect(limited).toMatchObject({ state: "down", reason: expect.stringContaining("quota of endpoints") })
+    expect(add("small")).toMatchObject({ state: "down", problems: [{ message: expect.stringContaining("10.65.50") }] })
+    one.ovl("rm --force small")
+    one.ovl("tenant update acme --max-endpoints 2")
+    const states = () => one.json<RouteView[]>("route ls --all-tenants").map(({ state }) => state)
+    await until(() => states().join() === "up,up", "both relays exist")
+    one.ovl(`exec --tenant acme first ping -c1 -W5 ${NAS}`)
+    one.ovl("tenant rm acme --force")
+    one.ovl("network rm small")
+    await until(() => relaysOn(two).length === 0, "the relays go with their networks")
+  })
+
+  test("apply returns when the route carries packets", () => {
+    const file = {
+      networks: { red: { subnet: ["10.65.10.0/24", "fd00:65:10::/64"], routes: [{ to: LAN, node: "n2" }] } },
+    }
+    one.ovl("apply -", { input: JSON.stringify(file) })
+    expect(from("app")).toBe(viaTwo())
+  })
+
+  test("a damaged or deleted relay is repaired", async () => {
+    add("red")
+    const [relay] = relaysOn(two)
+    two.machine.run(`ip netns exec ${relay} nft flush ruleset`)
+    await until(() => from("app", NAS, 1) === viaTwo(), "the relay has its rules")
+    two.machine.run(`ip netns del ${relay}`)
+    await until(() => from("app", NAS, 1) === viaTwo(), "the relay is back")
+  })
+
+  test("a connection outlasts a restart of the daemon, and the route a reboot without a server", async () => {
+    const address = relayOf(add("red"))
+    using flow = new Flow(inside(one, "app"), NAS, 80)
+    expect(await flow.ask()).toBe(viaTwo())
+    await two.stop()
+    expect(await flow.ask()).toBe(viaTwo())
+    await two.resume()
+    expect(await flow.ask()).toBe(viaTwo())
+    await Promise.all([one.stop(), two.stop()])
+    nas.run("ip link del n2")
+    await cluster.powerOff(two)
+    await cluster.powerOn(two)
+    firewall.prepare(two.machine)
+    plugIntoLan(nas, two)
+    two.daemon = two.machine.start([...two.program, "join", "--advertise", two.address])
+    await until(() => from("app", NAS, 1) === viaTwo(), "the relay is back")
+    await one.serve()
+    await until(() => routesOf(one)[0]!.state === "up", "the node is back")
+    expect(relayOf(routesOf(one)[0]!)).toBe(address)
+  })
+
+  test("after a restore, the relays are those of the backup's routes", async () => {
+    const [file, key] = ["backup", "key"].map((name) => join(cluster.scratch, name)) as [string, string]
+    const identity = await generateIdentity()
+    writeFileSync(key, identity, { mode: 0o600 })
+    add("red")
+    one.ovl(`backup save ${file} --recipient ${await identityToRecipient(identity)}`)
+    const saved = relaysOn(two)
+    removeRoutes(one)
+    add("left")
+    await one.stop("SIGKILL")
+    rmSync(one.dataDir, { recursive: true })
+    mkdirSync(one.dataDir, { mode: 0o700 })
+    await one.serve({ extra: ["--restore", file, "--passphrase-file", key] })
+    await until(() => relaysOn(two).join() === saved.join() && from("app", NAS, 1) === viaTwo(), "the route is back")
+  })
+
+  test("when its only node leaves, the route refuses and says why", () => {
+    add("red")
+    two.ovl("leave")
+    expect(routesOf(one)).toMatchObject([{ state: "down", reason: "its nodes have left the cluster" }])
+    expect([from("app"), relaysOn(two)]).toEqual(["EHOSTUNREACH", []])
+  })
+})
