@@ -8,6 +8,7 @@ import { lockLab } from "./lock.ts"
 import { LabPaths, SWITCH_NAMESPACE } from "./paths.ts"
 import { killProcesses } from "./host/processes.ts"
 import { resolveLabName } from "./list.ts"
+import { plainHosts } from "./sites/site.ts"
 import { deleteCables } from "./underlay/apply.ts"
 import type { Progress } from "./progress.ts"
 import { LIST_TIMEOUT_MS } from "./limits.ts"
@@ -33,7 +34,7 @@ export async function labDown(lab: string, progress: Progress): Promise<void> {
   const hosts = listHosts(paths)
   progress("nodes")
   const { outside, sites = [] } = paths.loadTopology() ?? {}
-  const isNode = (host: string) => ![outside, ...sites].some((each) => each?.name === host)
+  const isNode = (host: string) => ![outside, ...sites, ...plainHosts({ sites })].some((each) => each?.name === host)
   await Promise.all(hosts.filter(isNode).map((host) => takeDownNode(paths, host)))
   // The relays of delays run in the namespace of the switch.
   await killProcesses(paths, [...hosts, SWITCH_NAMESPACE])

@@ -14,6 +14,8 @@ import { type Fault, type FaultView, faultsAfterUp, faultText, isSameKindAndEnds
 import { checkLimits } from "./faults/members.ts"
 import { loadFaults } from "./faults/saved-faults.ts"
 import { findDaemon, stopDaemon } from "./host/daemon.ts"
+import { ensureOwnResolvConf } from "./host/resolv-conf.ts"
+import { plainHosts } from "./sites/site.ts"
 import { ensureHostNamespaces, mountNamespaceDir } from "./host/namespaces.ts"
 import { lockLab } from "./lock.ts"
 import { LabPaths } from "./paths.ts"
@@ -96,8 +98,8 @@ async function makeLab(
   if (nodes.removed.length > 0) await removeNodes(paths, before!.topology, nodes, progress.step)
   // Before the state is saved: afterwards, the next `up` would not find these differences.
   await Promise.all(nodes.restarted.map((name) => stopDaemon(paths, name)))
-  const gone = (before?.topology.sites ?? []).filter(({ name }) => !topology.sites?.some((site) => site.name === name))
-  for (const { name } of gone) {
+  const gone = before ? hostsOfSites(before.topology).difference(hostsOfSites(topology)) : new Set<string>()
+  for (const name of gone) {
     await killProcesses(paths, [name])
     removeHost(paths, name)
   }
@@ -111,7 +113,11 @@ async function makeLab(
   paths.saveState(stateOf(topology, null))
   const started = (steps ?? []).flatMap((step) => (step.do === "workload-run" ? [step.workload.name] : []))
   const changed = (await finishWorkloads(paths, topology, started, progress.step)) || steps !== null
-  return nodes.removed.length + gone.length > 0 || hostsChanged || faultsChanged || changed
+  return nodes.removed.length + gone.size > 0 || hostsChanged || faultsChanged || changed
+}
+
+function hostsOfSites(topology: Topology): Set<string> {
+  return new Set([...(topology.sites ?? []), ...plainHosts(topology)].map(({ name }) => name))
 }
 
 /** The objects of the topology, and those created earlier that are not removed yet. */
@@ -165,6 +171,7 @@ async function makeHosts(paths: LabPaths, topology: Topology): Promise<boolean> 
   for (const step of steps) if (step.do === "cable-add") await stopDaemon(paths, step.host)
   applySteps(paths, steps)
   for (const { name } of wanted.hosts) ensureHostNamespaces(paths, name)
+  for (const { name } of plainHosts(topology)) ensureOwnResolvConf(paths, name)
   return steps.length > 0
 }
 

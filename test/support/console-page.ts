@@ -63,6 +63,7 @@ const PAGES: Record<string, PageKind> = {
   "docs/guide/routing.md": "tutorial",
   "docs/guide/faults.md": "examples",
   "docs/guide/sites.md": "tutorial",
+  "docs/guide/home.md": "tutorial",
   "docs/guide/apply.md": "tutorial",
   "docs/guide/tenants.md": "tutorial",
   "docs/operate/lost-access.md": "tutorial",

@@ -1,4 +1,5 @@
 /** Parses the text of a lab file into a complete topology, or throws an error that lists all mistakes. Pure. */
+import { plainHosts } from "../sites/site.ts"
 import { tryOr } from "../../base/errors.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { checkName, DEFAULT_TENANT } from "../../model/names.ts"
@@ -118,7 +119,8 @@ type Members = Pick<Topology, "hosts" | "sites" | "outside" | "networks" | "rout
 /** Parses the expectations of a lab file and checks the names in them. */
 function resolveExpectations(file: LabFile, members: Members, report: MistakeReport): Expectation[] {
   const workloads = members.workloads.map((workload) => workload.name)
-  const sources = [...workloads, ...members.hosts.map((host) => host.name), members.outside.name]
+  const hosts = [...members.hosts, ...plainHosts(members), members.outside]
+  const sources = [...workloads, ...hosts.map((host) => host.name)]
   const networks = members.networks.map((network) => network.name)
   return (file.expect ?? []).flatMap((words, at) => {
     const path = ["expect", at]
@@ -185,7 +187,12 @@ function checkTarget(
   if (parseIp(to) === null) return checkKnown(path, to, "workload, node or address", names, report)
   if (routes || workloads.some((workload) => workload.networks.length > 1 || runsPrograms(workload))) return
   const outer = hosts.flatMap(({ publicAddress }) => publicAddress ?? [])
-  const own = [...[...hosts, ...sites].map(({ address }) => address), ...outer, outside.address, outside.underlay]
+  const own = [
+    ...[...hosts, ...sites, ...plainHosts({ sites })].map(({ address }) => address),
+    ...outer,
+    outside.address,
+    outside.underlay,
+  ]
   const known = [...own.map(bareIp), ...workloads.flatMap(({ address, address6 }) => [address, address6])]
   if (holds && !known.includes(to)) report.add(path, `no host or workload of this lab has the address ${to}`)
 }

@@ -14,6 +14,7 @@ const DEFAULT_SUBNET = "192.168.1.0/24"
 const AUTO = "auto"
 
 const routerOf = (site: string) => `site ${site}`
+const hostOf = (name: string) => `host ${name}`
 const publicOf = (node: string) => `the public address of ${node}`
 
 /** By name, without the sites whose subnet is invalid. */
@@ -49,6 +50,12 @@ export function publicAddressRequests(file: LabFile, before: Topology | null): A
   return [...routers, ...nodes]
 }
 
+export function plainHostRequests(file: LabFile, site: string): AddressRequest[] {
+  return Object.entries(file.sites![site]!.hosts ?? {}).map(([name, requested]) => {
+    return { owner: hostOf(name), path: ["sites", site, "hosts", name], requested, current: undefined }
+  })
+}
+
 export function resolveSites(
   file: LabFile,
   segments: ReadonlyMap<string, Segment>,
@@ -56,7 +63,8 @@ export function resolveSites(
   report: MistakeReport,
 ): LabSite[] {
   return [...segments].map(([name, segment]) => {
-    const { nat = "keep-ports", block, allow } = file.sites![name]!
+    const { nat = "keep-ports", block, allow, hosts: entries = {} } = file.sites![name]!
+    const hosts = Object.keys(entries).map((host) => ({ name: host, address: segment.addressOf(hostOf(host)) }))
     return {
       name,
       subnet: formatCidr(segment.subnet),
@@ -65,6 +73,7 @@ export function resolveSites(
       nat,
       block: trafficList(block ?? [], ["sites", name, "block"], report),
       allow: allow === undefined ? null : trafficList(allow, ["sites", name, "allow"], report),
+      ...(hosts.length > 0 && { hosts }),
     }
   })
 }

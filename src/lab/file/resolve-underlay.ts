@@ -8,7 +8,14 @@ import type { LabHost, Topology } from "../topology.ts"
 import { SWITCH_BRIDGE } from "../underlay/desired.ts"
 import type { MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import { Segment } from "./host-addresses.ts"
-import { checkSites, publicAddressRequests, resolveSites, siteFieldsOf, siteSegments } from "./resolve-sites.ts"
+import {
+  checkSites,
+  plainHostRequests,
+  publicAddressRequests,
+  resolveSites,
+  siteFieldsOf,
+  siteSegments,
+} from "./resolve-sites.ts"
 import type { LabFile } from "./schema.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
 
@@ -50,7 +57,7 @@ export function resolveUnderlay(
       return node.site === site ? request : []
     })
   underlay.assign([...requestsIn(), ...publicAddressRequests(file, before)])
-  for (const [name, segment] of segments) segment.assign(requestsIn(name))
+  for (const [name, segment] of segments) segment.assign([...requestsIn(name), ...plainHostRequests(file, name)])
   const hosts = resolveHosts(file, underlay, segments, report)
   if (hosts.length === 0) report.add(["nodes"], "a lab needs at least one node")
   else if (!hosts.some((host) => host.role === "server")) report.add(["nodes"], "at least one node must be a server")
@@ -78,12 +85,16 @@ function resolveOutside(
 }
 
 function checkNames(file: LabFile, report: MistakeReport, names: UniqueValues): void {
-  for (const kind of ["site", "node"] as const)
-    for (const name of Object.keys(file[`${kind}s`] ?? {})) {
+  const check = (kind: string, path: Path, entries: object = {}) => {
+    for (const name of Object.keys(entries)) {
       const other = names.claim(name, `${kind} ${name}`)
-      if (other !== null) report.addForKey([`${kind}s`, name], `the name is used by ${other}`)
-      if (RESERVED.has(name)) report.addForKey([`${kind}s`, name], `${name} is ${RESERVED.get(name)}`)
+      if (other !== null) report.addForKey([...path, name], `the name is used by ${other}`)
+      if (RESERVED.has(name)) report.addForKey([...path, name], `${name} is ${RESERVED.get(name)}`)
     }
+  }
+  check("site", ["sites"], file.sites)
+  check("node", ["nodes"], file.nodes)
+  for (const [site, { hosts }] of Object.entries(file.sites ?? {})) check("host", ["sites", site, "hosts"], hosts)
 }
 
 function resolveHosts(

@@ -20,6 +20,7 @@ import { SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 const EXPECTATIONS_MAX = 512
 const LINKS_MAX = 256
 const TRAFFIC_ENTRIES_MAX = 32
+const PLAIN_HOSTS_MAX = 8
 const COMMAND_MAX_WORDS = 128
 const EXEC_COMMANDS_MAX = 256
 /** Room for a configuration file in a here-document. One argument of a program holds 128 KiB. */
@@ -84,6 +85,12 @@ const siteSchema = z.strictObject({
   ).optional(),
   block: described(traffic, "What the router drops in both directions: udp, tcp 22, udp 4794-4795, icmp").optional(),
   allow: described(traffic, "The only connections that may leave, such as tcp 443; default: all").optional(),
+  hosts: described(
+    z
+      .record(nodeName, text)
+      .refine((hosts) => Object.keys(hosts).length <= PLAIN_HOSTS_MAX, `at most ${PLAIN_HOSTS_MAX} hosts`),
+    "Hosts that run no ovl, with their addresses: { printer: 192.168.1.9 }",
+  ).optional(),
 })
 
 const nodeSchema = z.strictObject({

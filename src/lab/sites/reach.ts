@@ -2,19 +2,20 @@
 import { PEER_PORT } from "../../base/limits.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import type { LabHost, Topology } from "../topology.ts"
-import { type LabSite, onePort, overlaps, type SiteOfHost, type Traffic } from "./site.ts"
+import { type LabSite, onePort, overlaps, plainHosts, type SiteOfHost, type Traffic } from "./site.ts"
 
 type Sites = Pick<Topology, "hosts" | "sites">
 
 export function sitesOfHosts({ hosts, sites = [] }: Sites): SiteOfHost {
   const nodes = hosts.flatMap(({ name, site }) => (site === undefined ? [] : [[name, site] as const]))
-  return new Map([...nodes, ...sites.map(({ name }) => [name, name] as const)])
+  const others = plainHosts({ sites }).map(({ name, site }) => [name, site.name] as const)
+  return new Map([...nodes, ...others, ...sites.map(({ name }) => [name, name] as const)])
 }
 
-/** Of a node; undefined for one on the underlay, and for other names. */
+/** Of a node or a host without a daemon; undefined for one on the underlay, and for other names. */
 export function siteOf({ hosts, sites }: Sites, name: string): LabSite | undefined {
   const host = hosts.find((each) => each.name === name)
-  return sites?.find((site) => site.name === host?.site)
+  return sites?.find((site) => site.name === host?.site || site.hosts?.some((each) => each.name === name))
 }
 
 /** The address that the underlay sees of this node. */

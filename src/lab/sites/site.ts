@@ -22,13 +22,20 @@ export const siteSchema = z.strictObject({
   block: z.array(trafficSchema),
   /** The only connections that may leave; null for all. */
   allow: z.array(trafficSchema).nullable(),
+  /** Those without a daemon, with prefix length; left out if there are none. */
+  hosts: z.array(z.strictObject({ name: nameSchema, address: z.string() })).optional(),
 })
 export type LabSite = z.infer<typeof siteSchema>
+
+/** The hosts that run no daemon. */
+export function plainHosts({ sites = [] }: { sites?: readonly LabSite[] }) {
+  return sites.flatMap((site) => (site.hosts ?? []).map((host) => ({ ...host, site })))
+}
 
 /** The router's interface in its site. */
 export const LAN_LINK = "lan"
 
-// Each site has a bridge in the namespace of the switch, with a port for each of its nodes and one for its router.
+// Each site has a bridge in the namespace of the switch, with a port for each of its hosts and one for its router.
 
 export const SITE_BRIDGE_PREFIX = "s+"
 export const ROUTER_PORT_PREFIX = "r+"

@@ -7,7 +7,7 @@ import { bareIp } from "../../model/addresses/ip.ts"
 import type { Table } from "../../kernel/tables/table.ts"
 import { siteOf } from "../sites/reach.ts"
 import { routerTable } from "../sites/router-table.ts"
-import { type LabSite, SITE_BRIDGE_PREFIX } from "../sites/site.ts"
+import { type LabSite, plainHosts, SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 
 /** Longest time that a packet waits in the queue of a rate-limited cable. */
 const RATE_LATENCY_MS = 50
@@ -28,7 +28,7 @@ export const SWITCH_BRIDGE_INDEX = 2
 /** A router's second interface. On the switch, the first site's bridge has this index. */
 export const LAN_LINK_INDEX = 3
 
-/** A node, a site's router, or the outside host. */
+/** A node, a site's router, a host without a daemon, or the outside host. */
 export interface UnderlayHost {
   name: string
   /** The bridge of its cable. */
@@ -89,7 +89,11 @@ export function desiredUnderlay(topology: Topology): DesiredUnderlay {
     loopback: outside.address,
     gateway: null,
   }
-  return { hosts: [...sites.map(routerOf), ...nodes, outsideHost] }
+  const others = plainHosts(topology).map(({ name, address, site }): UnderlayHost => {
+    const own = { name, bridge: SITE_BRIDGE_PREFIX + site.name, addresses: [address], gateway: bareIp(site.gateway) }
+    return { ...plain, ...own }
+  })
+  return { hosts: [...sites.map(routerOf), ...nodes, ...others, outsideHost] }
 }
 
 /** Parameters of the tbf qdisc for a rate. */

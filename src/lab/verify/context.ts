@@ -1,4 +1,5 @@
 /** The lab that is verified: nodes, networks and workloads from the API, with the path of each network namespace. */
+import { plainHosts } from "../sites/site.ts"
 import type { RouteView } from "../../model/routing/route.ts"
 import type { RuleView } from "../../model/rules/rule.ts"
 import { OvlError } from "../../base/errors.ts"
@@ -72,6 +73,8 @@ export interface VerifyContext {
   topology: Topology
   outside: { name: string; netns: string; address: string }
   hosts: VerifiedHost[]
+  /** Those of sites that run no daemon. */
+  plainHosts: { name: string; netns: string; address: string }[]
   /** Also those that were created by hand. */
   services: ServiceView[]
   /** Those that run. */
@@ -86,14 +89,17 @@ export async function loadVerifyContext(paths: LabPaths, topology: Topology): Pr
   const workloads = topology.workloads
     .filter((wanted) => !observed.some(({ workload, view }) => workload === wanted && view.status === "exited"))
     .map((wanted) => workloadOf(wanted, hosts))
-  const { name, address } = topology.outside
+  const place = ({ name, address }: { name: string; address: string }) => {
+    return { name, netns: paths.namespaceFile(name, "net"), address: bareIp(address) }
+  }
   return {
     topology,
     hosts,
     services: hosts[0]!.services,
     workloads,
     observed,
-    outside: { name, netns: paths.namespaceFile(name, "net"), address: bareIp(address) },
+    plainHosts: plainHosts(topology).map(place),
+    outside: place(topology.outside),
   }
 }
 

@@ -49,7 +49,7 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
     const topology = topologyOf(paths)
     await waitForCluster(paths, topology)
     const context = await loadSettledContext(paths, topology)
-    using _hosts = await openResponders(context, [...context.hosts, context.outside])
+    using _hosts = await openResponders(context, [...context.hosts, ...context.plainHosts, context.outside])
     using responders = new DisposableStack()
     responders.use(await openResponders(context, context.workloads))
     // First and alone, so that the recording has no traffic of other checks.

@@ -14,7 +14,7 @@ export const labExec = defineCommand({
   arguments: {
     host: {
       name: "HOST",
-      description: "A node of the lab, a site for its router, or the outside host",
+      description: "A node or another host of the lab, a site for its router, or the outside host",
       format: "host",
     },
     command: { name: "CMD", description: "The command and its arguments", takes: "command", bytes: true },

@@ -195,7 +195,8 @@ async function attempt(
     return { isReached, text: isReached ? `${address}: a reply to ping, none to UDP` : text }
   }
   // Anything else is the greeting of a real service.
-  const isNamed = [...context.workloads, ...context.hosts, context.outside].some(({ name }) => name === answer.name)
+  const named = [...context.workloads, ...context.hosts, ...context.plainHosts, context.outside]
+  const isNamed = named.some(({ name }) => name === answer.name)
   const mayForwardPorts = !isAmbiguous && owners.some(({ workload }) => workload?.hasFirewall)
   const isAnyoneEnough = names.length === 0 || (!holds && parseIp(to) !== null)
   const isReached = isAnyoneEnough || mayForwardPorts || (isNamed ? names.includes(answer.name) : !isShadowed)

@@ -28,9 +28,9 @@ export interface Target {
 }
 
 /** Throws for a workload that has exited. */
-export function participant({ workloads, hosts, outside }: VerifyContext, name: string): Participant {
+export function participant({ workloads, hosts, plainHosts, outside }: VerifyContext, name: string): Participant {
   const workload = workloads.find((each) => each.name === name) ?? null
-  const netns = (workload ?? [...hosts, outside].find((each) => each.name === name))?.netns
+  const netns = (workload ?? [...hosts, ...plainHosts, outside].find((each) => each.name === name))?.netns
   if (netns === undefined) throw new OvlError("lab_incomplete", `${name} has exited`)
   return { name, netns, workload }
 }
@@ -47,7 +47,8 @@ export function targetsOf(context: VerifyContext, { from, to, holds, port }: Rea
   const owner = participant(context, to)
   if (!owner.workload) {
     const node = topology.hosts.find(({ name }) => name === to)
-    const at = node ? addressFrom(topology, origin, node) : outside.address
+    const other = context.plainHosts.find(({ name }) => name === to) ?? outside
+    const at = node ? addressFrom(topology, origin, node) : other.address
     return [{ address: at, owners: [owner], isShadowed: node && !nodesAt(at).includes(to) }]
   }
   const shared = owner.workload.wanted.networks.filter((network) => source?.wanted.networks.includes(network))
@@ -111,6 +112,7 @@ function ownersOf(
   return [
     ...([outside.address, bareIp(topology.outside.underlay)].includes(address) ? [outside] : []),
     ...hosts.filter(({ name }) => nodes.includes(name)),
+    ...context.plainHosts.filter((each) => each.address === address),
     ...workloads.filter((each) => [...addressesIn(each), ...given(each)].includes(address)),
   ].map(({ name }) => participant(context, name))
 }

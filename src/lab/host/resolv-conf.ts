@@ -1,0 +1,25 @@
+/** Gives a lab host name servers of its own, so that a VPN client there does not change those of the machine. */
+import { existsSync, mkdirSync, readlinkSync, writeFileSync } from "node:fs"
+import { dirname, resolve } from "node:path"
+import { tryOr } from "../../base/errors.ts"
+import { mount, MS_BIND } from "../../linux/mounts.ts"
+import type { LabPaths } from "../paths.ts"
+import { withHost } from "./enter.ts"
+
+const RESOLV_CONF = "/etc/resolv.conf"
+const OWN_FILE = "/run/resolv.conf"
+
+/** It is empty at first. A machine without the file has nothing to mount it on. */
+export function ensureOwnResolvConf(paths: LabPaths, host: string): void {
+  withHost(paths, host, ["mnt"], () => {
+    if (existsSync(OWN_FILE)) return
+    writeFileSync(OWN_FILE, "")
+    // With systemd-resolved it is a link into /run, where the host has nothing.
+    const target = tryOr(RESOLV_CONF, () => resolve(dirname(RESOLV_CONF), readlinkSync(RESOLV_CONF)))
+    if (target.startsWith("/run/")) {
+      mkdirSync(dirname(target), { recursive: true })
+      writeFileSync(target, "")
+    }
+    if (existsSync(RESOLV_CONF)) mount(OWN_FILE, RESOLV_CONF, "", MS_BIND)
+  })
+}
