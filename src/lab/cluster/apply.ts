@@ -13,6 +13,7 @@ import {
 } from "../topology.ts"
 import { runLimited } from "../run-limited.ts"
 import { type Clients, listInLab, workloadsInLab } from "./observe.ts"
+import { startsRelay } from "./plan-routes.ts"
 import { STARTS_AT_ONCE_MAX, answerOrWhy, waitUntilReady } from "./start-nodes.ts"
 import { type ClusterStep, localized, processOf, routesAtStart } from "./steps.ts"
 import { rmSync } from "node:fs"
@@ -57,7 +58,7 @@ export async function applyCluster(
     await clientFor(step).create("networks", step.spec)
   }
   await everyNodeSees(topology, clients, topology.networks.map(nameOf), networksOf)
-  for (const step of steps) await changeInPlace(clientFor(step), step)
+  for (const step of steps) if (!startsRelay(step)) await changeInPlace(clientFor(step), step)
   progress("workloads")
   const runs = stepsOfKind("workload-run")
   // Hosts in parallel, the workloads of one host in the order of the file.
@@ -68,6 +69,7 @@ export async function applyCluster(
     progress(`service ${step.spec.name}`)
     await clientFor(step).create("services", step.spec)
   }
+  for (const step of steps.filter(startsRelay)) await changeInPlace(clientFor(step), step)
   await everyNodeSees(topology, clients, topology.workloads.flatMap(endpointNames), async (client) => [
     ...(await listInLab(client, "endpoints")).filter((each) => each.state === "up").map(nameOf),
     ...(await endedWorkloads(topology, clients)).flatMap(endpointNames),

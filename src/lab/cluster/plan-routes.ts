@@ -5,6 +5,11 @@ import type { ClusterStep } from "./steps.ts"
 
 export type ObservedRoute = LabNetworkRoute & { id: string; tenant?: string; relay?: string }
 
+/** Such a step follows the workloads, so that its relay is not given an address that the file has for one of them. */
+export function startsRelay(step: ClusterStep): boolean {
+  return step.do === "route-add" && step.spec.nodes !== undefined
+}
+
 /**
  * A route with another router is removed and added. `outdated`: the networks that are removed or replaced, with their routes.
  * `leaving`: the nodes that leave, and may join again as new ones.

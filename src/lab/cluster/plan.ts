@@ -16,7 +16,7 @@ import {
   type Topology,
 } from "../topology.ts"
 import { assignAddresses, type UsedAddresses, usedAddresses } from "./addresses.ts"
-import { type ObservedRoute, planRoutes } from "./plan-routes.ts"
+import { type ObservedRoute, planRoutes, startsRelay } from "./plan-routes.ts"
 import { type ObservedRules, planRules } from "./plan-rules.ts"
 import { type ObservedService, planServices } from "./plan-services.ts"
 import { nameChangingTenant, planTenants, withTenantOf } from "./plan-tenants.ts"
@@ -139,17 +139,19 @@ export function planCluster(
     return removed.has(name) || leaving.has(host) || !workloadsOn(live, host).some((each) => each.name === name)
   })
   const services = planServices(before, { ...wanted, workloads: complete }, live.services ?? [], outdated)
+  const routes = planRoutes(before, wanted, live.routes ?? [], { outdated, leaving })
   const steps = [
     ...services.removals,
     ...removals.map(({ name, host }): ClusterStep => ({ do: "workload-remove", name, host })),
     ...outdated.map((name): ClusterStep => ({ do: "network-remove", name })),
     ...networks.map((spec): ClusterStep => ({ do: "network-create", spec })),
     ...planRules(before, wanted, live, outdated),
-    ...planRoutes(before, wanted, live.routes ?? [], { outdated, leaving }),
+    ...routes.filter((step) => !startsRelay(step)),
     ...services.updates,
     ...runs.map((workload): ClusterStep => ({ do: "workload-run", workload })),
     // After the workloads, so that no service is given an address that the file has for one of them.
     ...services.creations,
+    ...routes.filter(startsRelay),
   ]
   const tenants = planTenants(before, wanted, live.tenants)
   const known = [...(before?.tenants ?? []), ...(wanted.tenants ?? [])]

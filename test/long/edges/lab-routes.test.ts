@@ -72,13 +72,16 @@ describeAsRoot("a lab with routes", () => {
   test("a route by a node passes all checks, follows an edit of its node, and goes with a replaced network", async () => {
     const byNode = (node: string) =>
       LAB.replace("via: gw,", `node: ${node},`).replace("app reaches 10.2.0.9", "app reaches outside")
-    for (const text of [byNode("n2"), byNode("n1"), byNode("n1").replace("  blue:", "    mtu: 1300\n  blue:")]) {
+    const replaced = byNode("n1").replace("  blue:", "    mtu: 1300\n  blue:")
+    const withNewWorkload = replaced.replace("  db:", "  late: {node: n2, network: red}\n  db:")
+    for (const text of [byNode("n2"), byNode("n1"), replaced, withNewWorkload]) {
       expect(done(await lab("up", text))).toBe("done")
       expect([await machine.failures(), await stepsFor(text)]).toEqual([[], []])
     }
   })
 
   test("an edit replaces and removes the file's routes, and leaves one that was added by hand", async () => {
+    expect(done(await lab("up", LAB))).toBe("done")
     expect(done(await machine.on("n1", "ovl route add red --to 172.30.0.0/16 --via gw"))).toBe("done")
     const edited = LAB.replace("via: gw,", "via: gone,").replace("routes:\n      - {to: 10.1.0.0/24, via: gw}", "")
     expect(done(await lab("up", edited))).toBe("done")
