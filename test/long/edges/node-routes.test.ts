@@ -119,6 +119,15 @@ describeFirewalls("a route by a node", (firewall) => {
     await until(() => from("app") === viaTwo(), "the route is back")
   })
 
+  test("a node without IPv6 refuses it, and carries it once it has IPv6", async () => {
+    two.machine.run("sysctl -w net.ipv6.conf.all.disable_ipv6=1")
+    expect(add("red", LAN6)).toMatchObject({ state: "down", reason: `node n2 has no route to ${LAN6}` })
+    expect(from("app", NAS6)).toMatch(/^E(HOST|NET)UNREACH$/)
+    two.machine.sh(`sysctl -w net.ipv6.conf.all.disable_ipv6=0; ip addr add ${lanAddressOf(two, 6)}/64 dev lan nodad`)
+    await until(() => from("app", NAS6, 1) === `nas ${lanAddressOf(two, 6)} 1`, "the route carries IPv6")
+    expect(routesOf(one)).toMatchObject([{ state: "up" }])
+  })
+
   test("a full subnet and a quota are named, and the relay follows when there is room", async () => {
     member("small", "--subnet 10.65.50.0/30")
     one.ovl("tenant create acme --max-endpoints 1")

@@ -1,7 +1,7 @@
 /** A second `--node` stands by for a route. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test"
 import type { RouteView } from "../../../src/model/routing/route.ts"
-import { TestCluster, type TestNode } from "../../support/cluster.ts"
+import { OUTSIDE, TestCluster, type TestNode } from "../../support/cluster.ts"
 import type { TestHost } from "../../support/host.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../../support/needs.ts"
 import {
@@ -19,8 +19,11 @@ import {
   setUnderlay,
   startLan,
 } from "../../support/route-relays.ts"
+import { raftOf, startServers } from "../../support/servers.ts"
 import { ask } from "../../support/service-ports.ts"
 import { until } from "../../support/wait.ts"
+
+const ELECTION_AND_TAKEOVER_MS = 60_000
 
 describeUnless(NOT_ROOT, notInstalled("python3"))("a node that stands by", () => {
   let cluster: TestCluster
@@ -147,5 +150,26 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("a node that stands by", () =>
     await cluster.powerOff(first)
     await until(() => server.try("node rm first").status === 0, "the node is removed")
     await until(() => fromApp() === by(second), "the second node forwards")
+  })
+})
+
+describeUnless(NOT_ROOT)("a relay on the leader", () => {
+  test("moves after the election", async () => {
+    const cluster = await startServers(["s1", "s2", "s3"])
+    try {
+      const leader = cluster.node(raftOf(cluster.nodes[0]!).leader!)
+      const [standby, other] = cluster.nodes.filter((each) => each !== leader) as [TestNode, TestNode]
+      other.ovl("network create red --internal")
+      other.ovl("run -d --network red --name app")
+      const added = other.json(`route add red --to ${OUTSIDE} --node ${leader.name} --node ${standby.name}`)
+      expect(added).not.toHaveProperty("problems")
+      expect(added).toMatchObject({ node: leader.name })
+      await cluster.powerOff(leader)
+      const passes = () => other.machine.try(`ip netns exec ovl-app ping -c1 -W0.2 ${OUTSIDE}`).status === 0
+      await until(passes, "the standby forwards", ELECTION_AND_TAKEOVER_MS)
+      expect(routesOf(other)).toMatchObject([{ node: standby.name, state: "up" }])
+    } finally {
+      await cluster.close()
+    }
   })
 })
