@@ -45,7 +45,7 @@ const ICMP_TYPE: Field = { base: "transport", offset: 0, bytes: 1 }
 
 /** RFC 792, RFC 4443, RFC 4861 and RFC 3810. */
 export const ICMP = {
-  4: { echoReply: 0, redirect: 5, echo: 8 },
+  4: { echoReply: 0, unreachable: 3, redirect: 5, echo: 8 },
   6: { echo: 128, routerAdvert: 134, neighbourSolicit: 135, neighbourAdvert: 136, redirect: 137, listenerReport: 143 },
 } as const
 

@@ -8,9 +8,20 @@
 import { familyOf } from "../../model/addresses/ip.ts"
 import { EGRESS_DEVICE, LAN_DEVICE, OVERLAY_DEVICE, type RouteRelayState } from "../../model/routing/relay-state.ts"
 import { FORWARDING_KEYS } from "../../model/sysctls.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
-import { ctState, daddr, iif, network, oif, saddr } from "../firewall/matches.ts"
-import { ACCEPT, DROP, type Match, MASQUERADE, REJECT_UNREACHABLE, rule } from "../firewall/rule.ts"
+import { IP_PRIORITY, setPayload } from "../../netlink/nft-rules.ts"
+import {
+  ADDRESS_FIELDS,
+  CHECKSUM_OFFSETS,
+  ctState,
+  daddr,
+  ICMP,
+  icmpType,
+  iif,
+  network,
+  oif,
+  saddr,
+} from "../firewall/matches.ts"
+import { ACCEPT, DROP, type FirewallRule, type Match, MASQUERADE, REJECT_UNREACHABLE, rule } from "../firewall/rule.ts"
 import type { Table } from "../tables/table.ts"
 import { ensureLan } from "./lan-device.ts"
 import { ensureObjects, sysctlObject, tableObject } from "./objects.ts"
@@ -30,6 +41,7 @@ export function ensureRouteRelay(state: RouteRelayState): string[] {
 function filterTable({ translated, lan }: RouteRelayState): Table {
   const [fromMembers, toMembers] = [iif(OVERLAY_DEVICE), oif(OVERLAY_DEVICE)]
   const forward = [
+    errorsFromDestination(),
     // The relay's port may only send from the destinations, so the replies need no test of their source.
     rule([iif(EGRESS_DEVICE), toMembers, ctState("ESTABLISHED", "RELATED")], ACCEPT),
     ...translated.map((prefix) => rule([fromMembers, oif(EGRESS_DEVICE), destination(prefix)], ACCEPT)),
@@ -49,6 +61,16 @@ function filterTable({ translated, lan }: RouteRelayState): Table {
       { name: "outward", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: outward },
     ],
   }
+}
+
+/**
+ * "Fragmentation needed" comes from the host or a router on the way, whose address a member routes by another
+ * interface or not at all. Its reverse path filter would drop that.
+ */
+function errorsFromDestination(): FirewallRule {
+  const netlink = () => setPayload(ADDRESS_FIELDS.saddr[4], { ct: "daddr4" }, { checksum: CHECKSUM_OFFSETS.ipv4 })
+  const isError = [iif(EGRESS_DEVICE), icmpType(4, ICMP[4].unreachable), ctState("RELATED")]
+  return rule(isError, { text: "ip saddr set ct original ip daddr", netlink })
 }
 
 function destination(prefix: string): Match {

@@ -90,6 +90,8 @@ describeFirewalls("a route by a node", (firewall) => {
     const exchange = (to: string, message: string) => ask(inside(one, "app"), to, 80, { message }).split(" ")[2]
     for (const to of [NAS, NAS6]) expect(exchange(to, "get 300000")).toBe("10")
     two.machine.run("ip link set lan mtu 1300")
+    // As on Red Hat's systems. The host reports from an address that the member routes by another interface.
+    one.exec("app", "sysctl -w net.ipv4.conf.eth0.rp_filter=1")
     expect(one.try(`exec app ping -c1 -W2 -Mdo -s1350 ${NAS}`).stdout).toContain("mtu = 1300")
     for (const to of [NAS, NAS6]) expect(exchange(to, "x".repeat(300_000))).toBe("300000")
     two.machine.run("ip link set lan mtu 1500")

@@ -19,6 +19,7 @@ import {
   ctState,
   DESTINATION_PORT,
   dport,
+  ICMP,
   icmpType,
   l4proto,
   memberOf,
@@ -39,7 +40,6 @@ import { type Contents, setOf } from "../../tables/contents.ts"
 import { clientHash } from "../client-hash.ts"
 
 const FAMILIES = [4, 6] as const
-const ICMP_UNREACHABLE = 3
 const CLEAR_MARK = setMark(0)
 const COUNTER_RULES_KEPT_MAX = 1_024
 const counterRules = new Map<string, FirewallRule>()
@@ -125,7 +125,7 @@ function errorSource(): FirewallRule {
   const vip = { ct: "daddr4" } as const
   const netlink = () => nft.setPayload(ADDRESS_FIELDS.saddr[4], vip, { checksum: CHECKSUM_OFFSETS.ipv4 })
   const action = { text: "ip saddr set ct original ip daddr", netlink }
-  return rule([icmpType(4, ICMP_UNREACHABLE), memberOf("vips4", vip)], action)
+  return rule([icmpType(4, ICMP[4].unreachable), memberOf("vips4", vip)], action)
 }
 
 /** The rest of the table. */
