@@ -168,7 +168,7 @@ function nodeApiOf(
       return spec.container === undefined ? agent.endpoints.attach(spec) : followed.attach(spec.container, spec)
     },
     detach: (reference, tenant) =>
-      agent.endpoints.detach(reference, tenant).then(() => agent.wireguardRelays.settled()),
+      agent.wireguardRelays.removing(reference, () => agent.endpoints.detach(reference, tenant)),
     awaitOtherNodes: (changed, revision) => agent.endpoints.allocator.records.awaitOtherNodes(changed, revision),
   }
   const sections = () => ({

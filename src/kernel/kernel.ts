@@ -41,7 +41,7 @@ import type { WorkloadRoutes } from "../model/routing/workload-routes.ts"
 import type { IngressPort, TransitState } from "../model/services/ingress.ts"
 import type { WireguardImplementation } from "../model/tunnel/schemas.ts"
 import type { TunnelSenders } from "../model/tunnel/senders.ts"
-import type { DeviceChange, LinkSettings, ObservedDevice, ObservedPeer } from "../model/tunnel/wireguard.ts"
+import type { DeviceChange, LinkSettings, ObservedDevice } from "../model/tunnel/wireguard.ts"
 import type { RelayDevice, WireguardRelayState } from "../model/wireguard/relay.ts"
 import type { NftTrace } from "../netlink/nft-trace.ts"
 
@@ -152,7 +152,7 @@ export interface WireguardRelayDriver {
   /** Writes the peers, key and port that differ. Call after `route`. Returns as that. Errors: port_taken, wireguard_failed. */
   configure(state: WireguardRelayState, privateKey: string): Promise<string[]>
   /** Errors: wireguard_failed. */
-  peers(relay: RelayDevice): Promise<ObservedPeer[]>
+  read(relay: RelayDevice): Promise<ObservedDevice>
   /** Call after the removal of the relay. Resolves when its port is free. */
   awaitRemoval(relay: RelayDevice): Promise<void>
 }

@@ -90,7 +90,7 @@ export const STATE_FILES = {
     path: "wireguard-clients.json",
     lifetime: "host",
     lost: "this node's keys for WireGuard clients",
-    safeSide: "the node uses new keys, so these clients cannot connect",
+    safeSide: "the node takes them from its devices; after a reboot it makes new ones, which these clients lack",
     remedy: "print the files of these clients again, as `ovl status` says",
     hasEntries: true,
     endsWithNewline: true,

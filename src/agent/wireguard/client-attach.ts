@@ -22,7 +22,7 @@ import type { WireguardRelays } from "./wireguard-relays.ts"
 const FIRST_PORT = 51_820
 const PORTS_TRIED_MAX = 1_024
 /** Of a network on one node. Each packet passes three routing rules for each client in turn. */
-const CLIENTS_MAX = 250
+const CLIENTS_MAX = 100
 const OTHER_FIELDS = [
   "netns",
   "pid",

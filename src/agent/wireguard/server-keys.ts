@@ -20,9 +20,9 @@ export class ServerKeys {
     return this.#keys.get(networkId)
   }
 
-  /** A new key is on disk before it is returned. Throws the system's error. */
-  ensure(networkId: string): KeyPair {
-    if (!this.#keys.has(networkId)) this.#save([...this.#keys, [networkId, newKeyPair()]])
+  /** A missing key becomes `inUse` or a new one, and is on disk before it is returned. Throws the system's error. */
+  ensure(networkId: string, inUse?: string | null): KeyPair {
+    if (!this.#keys.has(networkId)) this.#save([...this.#keys, [networkId, inUse ? keyPairOf(inUse) : newKeyPair()]])
     return this.#keys.get(networkId)!
   }
 

@@ -6,7 +6,7 @@ import { Timer } from "../../base/clock.ts"
 import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { EndpointRecord } from "../../model/endpoint.ts"
+import { type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
 import { wireguardRelayPath } from "../../model/relay.ts"
 import { problemOfTenant } from "../../model/tenant.ts"
@@ -58,7 +58,7 @@ export class WireguardRelays {
 
   /** Keeps the network's namespace and key during `attach`, which gets the namespace's path. One call at a time. */
   async holding<T>(networkId: string, attach: (netns: string) => Promise<T>): Promise<T> {
-    await this.settled(networkId)
+    await this.#settled([networkId])
     this.#held.add(networkId)
     try {
       return await attach(this.#o.relays.ensure(wireguardRelayPath(networkId)))
@@ -99,10 +99,12 @@ export class WireguardRelays {
     )
   }
 
-  /** Resolves when the passes that are due have ended, on one network or on all. */
-  async settled(networkId?: string): Promise<void> {
-    const networkIds = networkId === undefined ? this.#networkIds() : [networkId]
-    await Promise.all(networkIds.map((each) => this.#passes.run(each, async () => {})))
+  /** Runs the removal of any endpoint. If that was a client, it also waits until the device has lost the peer. */
+  async removing(reference: string, remove: () => Promise<void>): Promise<void> {
+    const isMeant = (client: EndpointRecord) => client.id === reference || isOfWorkload(client, reference)
+    const networkIds = [...this.#clients.keys()].filter((networkId) => this.clientsOn(networkId).some(isMeant))
+    await remove()
+    await this.#settled(networkIds)
   }
 
   /** Removes what a former daemon left without a client. Call when the catalog has caught up with the cluster. */
@@ -123,7 +125,7 @@ export class WireguardRelays {
     const own = endpointIds.flatMap((id) => catalog.endpoints.get(id) ?? []).filter((each) => each.nodeId === nodeId)
     const times: Record<string, number> = {}
     for (const [networkId, endpoints] of Map.groupBy(own, (each) => each.networkId)) {
-      const peers = await kernel.wireguardRelays.peers(deviceOf(networkId)).catch(() => [])
+      const { peers } = await kernel.wireguardRelays.read(deviceOf(networkId)).catch(() => ({ peers: [] }))
       const byKey = new Map(peers.map(({ publicKey, lastHandshake }) => [publicKey, lastHandshake]))
       for (const { id, owner } of endpoints) if (owner && byKey.has(owner.id)) times[id] = byKey.get(owner.id)!
     }
@@ -148,7 +150,7 @@ export class WireguardRelays {
   /** Leaves the kernel as it is. */
   close(): Promise<void> {
     this.#timer.close()
-    return this.settled()
+    return this.#settled(this.#networkIds())
   }
 
   get #clients() {
@@ -157,6 +159,11 @@ export class WireguardRelays {
 
   #networkIds(): string[] {
     return [...new Set([...this.#clients.keys(), ...this.#relays.keys()])]
+  }
+
+  /** Resolves when the passes that are due have ended. */
+  async #settled(networkIds: readonly string[]): Promise<void> {
+    await Promise.all(networkIds.map((each) => this.#passes.run(each, async () => {})))
   }
 
   #desired(networkId: string): WireguardRelayState | null {
@@ -181,6 +188,9 @@ export class WireguardRelays {
     // The reconcile that brings the relay back ends with another check.
     if (dataplane.isReconcileDeferred && this.clientsOn(networkId).some((each) => relays.isLost(each))) return
     const written = await kernel.wireguardRelays.ensureDevice(deviceOf(networkId))
+    // A device that has outlasted the file still has the key that its clients know.
+    if (!keys.find(networkId))
+      keys.ensure(networkId, (await kernel.wireguardRelays.read(deviceOf(networkId))).privateKey)
     // The catalog may have changed meanwhile. A device has no peer before its routing is in place.
     const state = this.#desired(networkId)
     if (state === null) return

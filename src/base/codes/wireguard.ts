@@ -17,7 +17,7 @@ export const WIREGUARD_CODES = {
   wireguard_full: {
     kinds: ["conflict"],
     means: "The network has as many WireGuard clients on this node as one node serves.",
-    causes: "250 clients.",
+    causes: "100 clients.",
     remedy: "Attach the client on another node.",
   },
   wireguard_failed: {
@@ -31,7 +31,7 @@ export const WIREGUARD_CODES = {
     kinds: [],
     problem: "warning",
     means: "A WireGuard client cannot connect, because the node has another key than the client's file.",
-    causes: "`wireguard-clients.json` was damaged or deleted, or the node was restored without it.",
+    causes: "`wireguard-clients.json` was lost together with the device, as by a restore on another host.",
     remedy: "Repeat `ovl attach --wireguard NAME`, and copy `PublicKey` into the client's file.",
   },
 } as const satisfies CodeTable

@@ -118,7 +118,7 @@ export function fakeRelays(host: FakeHost): RelayDriver {
 }
 
 export function fakeWireguardRelays(host: FakeHost): WireguardRelayDriver {
-  const peers = new WeakMap<FakeLink, string[]>()
+  const devices = new WeakMap<FakeLink, ObservedDevice>()
   return {
     async ensureDevice({ ns, device }) {
       if (host.namespaceAt(ns).links.has(device)) return []
@@ -126,13 +126,13 @@ export function fakeWireguardRelays(host: FakeHost): WireguardRelayDriver {
       return [`link ${device}`]
     },
     route: () => [],
-    async configure({ ns, device, clients }) {
-      const [link, keys] = [host.link(ns, device), clients.map(({ publicKey }) => publicKey)]
-      const isSame = Bun.deepEquals(peers.get(link), keys)
-      peers.set(link, keys)
+    async configure({ ns, device, port, clients }, privateKey) {
+      const wanted = { privateKey, port, peers: clients.map(({ publicKey }) => newObservedPeer(publicKey)) }
+      const isSame = Bun.deepEquals(devices.get(host.link(ns, device)), wanted)
+      devices.set(host.link(ns, device), wanted)
       return isSame ? [] : [`peers of ${device}`]
     },
-    peers: async ({ ns, device }) => (peers.get(host.link(ns, device)) ?? []).map(newObservedPeer),
+    read: async ({ ns, device }) => devices.get(host.link(ns, device)) ?? { privateKey: null, port: 0, peers: [] },
     async awaitRemoval() {},
   }
 }

@@ -55,7 +55,7 @@ export const linuxWireguardRelays: WireguardRelayDriver = {
     return Object.entries(differs).flatMap(([part, isWrong]) => (isWrong ? `${part} of ${state.device}` : []))
   },
 
-  peers: async (relay) => (await controlOf(requireLink(relay), relay.ns).read()).peers,
+  read: async (relay) => controlOf(requireLink(relay), relay.ns).read(),
 
   async awaitRemoval({ device }) {
     await userspace.awaitExit(device)

@@ -230,6 +230,71 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
     expect(problems()).not.toContain("wireguard_key_lost")
   })
 
+  test("a server that is restored without its data directory takes the key from the running device", async () => {
+    one.ovl(`network create red ${SUBNETS}`)
+    await runMember(two, "web", `--network red --ip ${WEB}`)
+    const file = one.ovl(`attach --network red --wireguard laptop --ip ${LAPTOP}`)
+    const [backup, key] = [join(cluster.scratch, "backup"), join(cluster.scratch, "key")]
+    writeFileSync(key, "a long passphrase of a test")
+    one.ovl(`backup save ${backup} --passphrase-file ${key}`)
+    await one.stop("SIGKILL")
+    rmSync(one.dataDir, { recursive: true })
+    await one.serve({ extra: ["--restore", backup, "--passphrase-file", key] })
+    expect(withKeyOf(file, one.ovl("attach --network red --wireguard laptop"))).toBe(file)
+    laptop.up(file)
+    expect(laptop.ask(WEB)).toBe(ANSWER)
+  })
+
+  test("networks with only IPv6, or without a gateway, have clients that get ICMP errors", async () => {
+    one.ovl("network create six --subnet fd00:65:10::/64 --mtu 1300")
+    one.ovl("network create bare --subnet 10.65.10.0/24 --gateway none --mtu 1300")
+    for (const [network, ip] of [
+      ["six", WEB6],
+      ["bare", WEB],
+    ] as const) {
+      await runMember(one, `on-${network}`, `--network ${network} --ip ${ip}`)
+      laptop.up(two.ovl(`attach --network ${network} --wireguard in-${network}`))
+      expect(laptop.ask(ip)).toStartWith(`on-${network} `)
+      laptop.machine.run("ip link set wg0 mtu 1420")
+      expect(laptop.machine.try(`ping -c1 -W2 -Mdo -s1350 ${ip}`).stdout).toMatch(/mtu ?= ?1300/)
+    }
+  })
+
+  test("a current wireguard-go, which merges packets, serves clients too", async () => {
+    const current = join(import.meta.dir, "../../../.cache/current/usr/bin/wireguard-go")
+    two.machine.run(`mount --bind ${current} ${Bun.which("wireguard-go")}`)
+    await connect()
+    expect(laptop.ask(WEB, { message: "get 1000000" })).toStartWith("web ")
+    expect(laptop.ask(WEB6, { message: "x".repeat(1_000_000) })).toBe(`web ${LAPTOP6} 1000000`)
+  })
+
+  test("a device that does not answer delays no other detach, and a client's own still ends its access", async () => {
+    await connect()
+    two.ovl("attach --network red --wireguard phone")
+    expect(laptop.ask(WEB)).toBe(ANSWER)
+    two.machine.run("ip netns add mine")
+    two.ovl("attach --network red --netns mine --name mine")
+    const [, pid] = /"wireguard-go",pid=(\d+)/.exec(two.machine.run("ss -Hlunp sport = :51820"))!
+    two.machine.run(`kill -STOP ${pid}`)
+    const detaching = two.machine.start([...two.program, "detach", "laptop"])
+    await until(() => !two.machine.sh("ip -all netns exec ip address").includes(LAPTOP), "the interface is gone")
+    two.ovl("detach mine")
+    expect(problems()).not.toContain("wireguard_failed")
+    await detaching.ended
+    expect(problems()).toContain("wireguard_failed")
+    two.machine.run(`kill -CONT ${pid}`)
+    expect(laptop.ask(WEB, BRIEFLY)).not.toBe(ANSWER)
+  })
+
+  test("a network has 100 clients on a node", async () => {
+    await connect()
+    for (let count = 1; count < 99; count++) two.ovl(`attach --network red --wireguard c${count}`)
+    const phone = await WireguardDevice.start(cluster, "phone")
+    phone.up(two.ovl("attach --network red --wireguard phone"))
+    expect(phone.ask(LAPTOP)).toStartWith("laptop ")
+    expect(refusal("attach --network red --wireguard further")).toBe("4 wireguard_full")
+  })
+
   test("a client does not fail over: another node takes its name and address with a new file", async () => {
     const first = await connect()
     await cluster.powerOff(two)
