@@ -6,7 +6,7 @@ import { isHost, isRouteRelay } from "../model/endpoint-kind.ts"
 import type { RelayInput } from "../model/kernel/firewall.ts"
 import type { LanState, RouteGroup, RouteRelayState } from "../model/routing/relay-state.ts"
 import { relayOn } from "../model/routing/routers.ts"
-import { DEFAULT_DESTINATION } from "../model/routing/settings.ts"
+import { DEFAULT_DESTINATION, destinationsOf } from "../model/routing/settings.ts"
 
 export interface RelayFacts {
   group: RouteGroup
@@ -20,9 +20,12 @@ export interface RelayFacts {
 export function desiredRouteRelay(catalog: Catalog, facts: RelayFacts): RouteRelayState {
   const { group, endpoint, carried } = facts
   const families = addressesOf(endpoint).map(familyOf)
-  if (group.device === undefined) return { ns: group.ns, families, translated: [...carried], lan: null }
+  if (group.device === undefined) {
+    const refused = [...new Set(group.routes.flatMap(destinationsOf))].filter((prefix) => !carried.includes(prefix))
+    return { ns: group.ns, families, translated: [...carried], refused, lan: null }
+  }
   const lan = carried.length > 0 ? desiredLan(catalog, group.device, facts) : null
-  return { ns: group.ns, families, translated: lan?.hostRoutes.map(({ dst }) => dst) ?? [], lan }
+  return { ns: group.ns, families, translated: lan?.hostRoutes.map(({ dst }) => dst) ?? [], refused: [], lan }
 }
 
 function desiredLan(catalog: Catalog, parent: string, facts: RelayFacts): LanState {

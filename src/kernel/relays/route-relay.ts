@@ -5,7 +5,7 @@
  *     network -- eth0   eth1 -- egress bridge, with source NAT
  *                       lan0 -- a LAN, with `--device`
  */
-import { familyOf } from "../../model/addresses/ip.ts"
+import { familyOf, parseSubnet } from "../../model/addresses/ip.ts"
 import { EGRESS_DEVICE, LAN_DEVICE, OVERLAY_DEVICE, type RouteRelayState } from "../../model/routing/relay-state.ts"
 import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import { IP_PRIORITY, setPayload } from "../../netlink/nft-rules.ts"
@@ -38,13 +38,19 @@ export function ensureRouteRelay(state: RouteRelayState): string[] {
   return [...ensureObjects([tableObject(ns, filterTable(state)), ...sysctls]), ...ensureLan(ns, state.lan)]
 }
 
-function filterTable({ translated, lan }: RouteRelayState): Table {
+function filterTable({ translated, refused, lan }: RouteRelayState): Table {
+  const narrowestFirst = [...translated, ...refused].sort((a, b) => parseSubnet(b).prefix - parseSubnet(a).prefix)
   const [fromMembers, toMembers] = [iif(OVERLAY_DEVICE), oif(OVERLAY_DEVICE)]
   const forward = [
     errorsFromDestination(),
     // The relay's port may only send from the destinations, so the replies need no test of their source.
     rule([iif(EGRESS_DEVICE), toMembers, ctState("ESTABLISHED", "RELATED")], ACCEPT),
-    ...translated.map((prefix) => rule([fromMembers, oif(EGRESS_DEVICE), destination(prefix)], ACCEPT)),
+    ...narrowestFirst.map((prefix) =>
+      rule(
+        [fromMembers, oif(EGRESS_DEVICE), destination(prefix)],
+        refused.includes(prefix) ? REJECT_UNREACHABLE : ACCEPT,
+      ),
+    ),
     ...(lan?.prefixes ?? []).flatMap((prefix) => [
       rule([fromMembers, oif(LAN_DEVICE), daddr(prefix)], ACCEPT),
       rule([iif(LAN_DEVICE), toMembers, saddr(prefix)], ACCEPT),

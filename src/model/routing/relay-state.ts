@@ -83,5 +83,7 @@ export interface RouteRelayState {
   families: (4 | 6)[]
   /** Prefixes that members reach by the egress interface, with source NAT. */
   translated: string[]
+  /** Destinations that the host cannot carry now. A wider prefix of `translated` must not take their packets. */
+  refused: string[]
   lan: LanState | null
 }

@@ -130,6 +130,20 @@ describeFirewalls("a route by a node", (firewall) => {
     expect(routesOf(one)).toMatchObject([{ state: "up" }])
   })
 
+  test("a route that is down refuses also where a wider one shares its relay, and a narrower one goes on", async () => {
+    for (const to of [LAN, "default", "192.168.7.128/25"]) add("red", to)
+    cluster.outside.run(`ip addr add ${NAS}/32 dev lo`)
+    cluster.outside.run("ip addr add 192.168.7.130/32 dev lo")
+    two.machine.run(two.machine.run("ip route show default").trim().replace("default", "ip route add 192.168.7.128/25"))
+    two.machine.run(`ip addr del ${lanAddressOf(two)}/24 dev lan`)
+    await until(() => routesOf(one)[0]!.state === "down", "the route to the LAN is down")
+    const answers = [from("app"), from("app", "192.168.7.130"), from("app", OUTSIDE)]
+    for (const address of [NAS, "192.168.7.130"]) cluster.outside.run(`ip addr del ${address}/32 dev lo`)
+    two.machine.run("ip route del 192.168.7.128/25")
+    two.machine.run(`ip addr add ${lanAddressOf(two)}/24 dev lan`)
+    expect(answers).toEqual(["EHOSTUNREACH", `outside ${two.address} 1`, `outside ${two.address} 1`])
+  })
+
   test("a full subnet and a quota are named, and the relay follows when there is room", async () => {
     member("small", "--subnet 10.65.50.0/30")
     one.ovl("tenant create acme --max-endpoints 1")
