@@ -16,7 +16,7 @@ export function subnetsNotOutside(catalog: Catalog, networkId: string): string[]
 
 const nodeAddresses = new WeakMap<Catalog, { version: number; addresses: ReadonlySet<string> }>()
 
-/** Of the cluster's members, also those of the NAT in front of them. The same set until a node changes. */
+/** Of the cluster's members, also those of a NAT, if the node's record has them. The same set until a node changes. */
 export function publicNodeAddresses(catalog: Catalog): ReadonlySet<string> {
   const known = nodeAddresses.get(catalog)
   if (known?.version === catalog.nodesVersion) return known.addresses
