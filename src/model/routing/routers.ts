@@ -22,13 +22,15 @@ export function relayOn(
   )
 }
 
+export function mayBeVia(endpoint: EndpointRecord): boolean {
+  return !isRouteRelay(endpoint) && !isHost(endpoint) && !isWireguardClient(endpoint)
+}
+
 /** Of several endpoints with the name, the oldest on a live node. The catalog must have those of the network. */
 export function routerOf(catalog: Catalog, route: RouteRecord): EndpointRecord | null {
   const named = selectEndpoints(catalog, route.networkId, { kind: "name", name: route.via ?? route.relay ?? "" })
   const mayForward = (each: EndpointRecord) =>
-    route.nodeIds
-      ? isRouteRelay(each) && route.nodeIds.includes(each.nodeId)
-      : !isRouteRelay(each) && !isHost(each) && !isWireguardClient(each)
+    route.nodeIds ? isRouteRelay(each) && route.nodeIds.includes(each.nodeId) : mayBeVia(each)
   const order = ({ nodeId, created, id }: EndpointRecord) => `${catalog.alive.has(nodeId) ? 0 : 1} ${created} ${id}`
   const placed = named.filter((each) => each.netns !== null && !each.isUnsafeRouter && mayForward(each))
   return placed.sort((a, b) => (order(a) < order(b) ? -1 : 1))[0] ?? null

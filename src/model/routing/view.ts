@@ -7,7 +7,7 @@ import { parseSelector } from "../services/selector.ts"
 import { tenantField } from "../tenant.ts"
 import type { Obstacle } from "./relay-state.ts"
 import type { RouteRecord, RouteView } from "./route.ts"
-import { routerOf } from "./routers.ts"
+import { mayBeVia, routerOf } from "./routers.ts"
 import { describeRoute } from "./settings.ts"
 
 /** The catalog must have the endpoints of the route's network, here and below. */
@@ -31,6 +31,8 @@ function whyDown(catalog: Catalog, route: RouteRecord): string | null {
   if (route.nodeIds?.every((id) => catalog.nodes.get(id)?.state !== "member")) return "its nodes have left the cluster"
   if (router === null && hasUnsafeRouter(catalog, route))
     return `${route.via} is between a secure and a plain network, or two with overlapping subnets`
+  if (router === null && namesNoWorkload(catalog, route))
+    return `${route.via} is a host, a WireGuard client or a relay, which cannot be a router`
   if (router === null)
     return route.via ? `no workload ${route.via} runs on the network` : "none of its nodes forwards for it"
   if (!catalog.alive.has(router.nodeId)) return `node ${catalog.nameOf("nodes", router.nodeId)} has failed`
@@ -41,16 +43,24 @@ function hasUnsafeRouter(catalog: Catalog, { networkId, via }: RouteRecord): boo
   return selectEndpoints(catalog, networkId, { kind: "name", name: via ?? "" }).some((each) => each.isUnsafeRouter)
 }
 
+function namesNoWorkload(catalog: Catalog, { networkId, via }: RouteRecord): boolean {
+  const named = selectEndpoints(catalog, networkId, { kind: "name", name: via ?? "" })
+  return named.length > 0 && !named.some(mayBeVia)
+}
+
+function remedyOf(catalog: Catalog, route: RouteRecord): string {
+  if (!route.via) return "see `ovl status` on its nodes"
+  if (hasUnsafeRouter(catalog, route)) return `disconnect ${route.via} from the other network`
+  if (namesNoWorkload(catalog, route)) return "name a workload in --via, or a node in --node"
+  return `start ${route.via} on network ${catalog.nameOf("networks", route.networkId)}`
+}
+
 /** Null while the route is up. */
 export function routeProblem(catalog: Catalog, route: RouteRecord): Problem | null {
   const reason = whyDown(catalog, route)
   if (reason === null) return null
-  const network = catalog.nameOf("networks", route.networkId)
   const message = `${titleOf(catalog, route)} is down: ${reason}`
-  const ofWorkload = hasUnsafeRouter(catalog, route)
-    ? `disconnect ${route.via} from the other network`
-    : `start ${route.via} on network ${network}`
-  const remedy = route.via ? ofWorkload : "see `ovl status` on its nodes"
+  const remedy = remedyOf(catalog, route)
   return { code: "route_down", message, hint: `${remedy}, or: ovl route rm ${route.id}`, level: "warning" }
 }
 

@@ -75,6 +75,14 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
     await until(() => laptop.ask(OUTSIDE, BRIEFLY) === "EHOSTUNREACH", "the packets are refused")
   })
 
+  test("a client is no router, and a route by it says so", () => {
+    one.ovl("network create red")
+    two.ovl("attach --network red --wireguard laptop")
+    const { stderr } = one.try(`route add red --to ${OUTSIDE} --via laptop`)
+    expect(stderr).toContain("is down: laptop is a host, a WireGuard client or a relay, which cannot be a router")
+    expect(stderr).toContain("hint: name a workload in --via")
+  })
+
   test("a default route takes everything, and a route to the node's own LAN is left out of the file", async () => {
     const first = await connect()
     await startRouter()
