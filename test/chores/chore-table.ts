@@ -18,6 +18,7 @@ import { MOVE_CHORES } from "./steps/moves.ts"
 import { NAMESPACE_CHORES } from "./steps/namespaces.ts"
 import { NETWORK_CHORES } from "./steps/networks.ts"
 import { REGISTRY_CHORES } from "./steps/registry.ts"
+import { EDGE_CHORES } from "./steps/edges.ts"
 import { ROUTE_CHORES } from "./steps/routes.ts"
 import { RULE_CHORES } from "./steps/rules.ts"
 import { SERVICE_CHORES } from "./steps/services.ts"
@@ -34,6 +35,7 @@ export const CHORES: readonly Chore[] = [
   ...SERVICE_CHORES,
   ...RULE_CHORES,
   ...ROUTE_CHORES,
+  ...EDGE_CHORES,
   ...HOST_MEMBER_CHORES,
   ...KEY_CHORES,
   ...REGISTRY_CHORES,

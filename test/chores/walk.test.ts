@@ -20,6 +20,7 @@ const LISTED_STEPS = [
   "rule",
   "route add",
   "remove-route",
+  "use-edges",
   "network update",
   "apply-",
   "-instance",

@@ -13,7 +13,7 @@ printf '#!/bin/sh\\nif [ "$1" = -a ]; then cat; fi > /run/resolv.conf\\n' > /run
 mount --bind /run/resolv.conf /etc/resolv.conf`
 
 export class WireguardDevice {
-  private constructor(
+  constructor(
     readonly machine: TestHost,
     /** On the underlay. */
     readonly address: string,

@@ -16,6 +16,7 @@ const STEPS = parseSteps(`
   h1: ovl route add red --to=198.18.1.0/24 --via=nobody
   h2: ovl route add blue --to=198.18.2.0/24 --via=nobody --from=w2
   h2: ovl network connect red w2
+  h2: use-edges red --node=h1
   h1: apply-export
   h1: ovl backup save
   h2: reboot
@@ -23,6 +24,7 @@ const STEPS = parseSteps(`
   h1: remove-route blue --to=198.18.2.0/24 --from=w2
   h2: start-daemon
   h1: restore-backup
+  h1: use-edges blue --node=h2
   h2: ovl network disconnect red w2
   h1: ovl network rm blue --force
 `)
