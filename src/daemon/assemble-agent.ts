@@ -30,6 +30,7 @@ import { TakenEndpoints } from "../agent/endpoints/taken-endpoints.ts"
 import { emitCatalogEvents, emitRepairEvents, EventBus } from "../agent/events/event-bus.ts"
 import { FlowRecorder } from "../agent/flows/flow-recorder.ts"
 import { Relays } from "../agent/relays/relays.ts"
+import { OwnRoutes } from "../agent/relays/own-routes.ts"
 import { RouteRelays } from "../agent/relays/route-relays.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
 import type { NodeApi } from "../agent/node-api.ts"
@@ -324,6 +325,7 @@ function createKernelParts(common: Common, { askDaemons, onReconciled, onRenamed
   const { listenForNames, connectServer, catalog, events } = common
   const loopbackPorts = listenForNames && new LoopbackPortProxy(common)
   const { nodeId, serviceTracker, cluster, kernel, clock, log, egressSubnet, storedSubnets } = common
+  const ownRoutes = new OwnRoutes(common.stateFiles)
   const dataplane = new DataPlane({
     nodeId,
     catalog,
@@ -334,6 +336,7 @@ function createKernelParts(common: Common, { askDaemons, onReconciled, onRenamed
     log,
     egressSubnet,
     storedSubnets,
+    ownRoutes: ownRoutes.ids,
     onReconciled,
     onRenamed,
     onAttached,
@@ -357,14 +360,14 @@ function createKernelParts(common: Common, { askDaemons, onReconciled, onRenamed
   })
   watch.onHostChange(() => underlay.hostChanged())
   watch.onHostChange(() => tunnel?.hostChanged())
-  return { dataplane, links, tunnel, loopbackPorts, underlay, watch }
+  return { dataplane, links, tunnel, loopbackPorts, underlay, watch, ownRoutes }
 }
 
 /** Endpoints, what is attached through them, and their names. */
 function createEndpointParts(
   common: Common,
   catalogParts: CatalogParts,
-  { dataplane, tunnel }: KernelParts,
+  { dataplane, tunnel, ownRoutes }: KernelParts,
   settlePaths: SettlePaths,
 ) {
   const { cache, contact, unreported, withdrawals: pendingRemovals } = catalogParts
@@ -405,7 +408,7 @@ function createEndpointParts(
   const wireguardRelays = new WireguardRelays({ ...common, relays, keys, dataplane })
   const wireguardClients = new ClientAttach({ ...common, endpoints, wireguardRelays, keys })
   common.requests.handle("handshakes", (endpointIds) => wireguardRelays.handshakes(endpointIds))
-  const routeRelays = new RouteRelays({ ...common, endpoints, relays, dataplane, contact })
+  const routeRelays = new RouteRelays({ ...common, endpoints, relays, dataplane, contact, ownRoutes })
   common.requests.handle("routeRelays", (params) => routeRelays.answer(params))
   const secureContainers = new SecureContainers({ ...common, former })
   const hostMemberships = new HostMemberships({ ...common, endpoints, dataplane })

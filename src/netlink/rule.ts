@@ -15,6 +15,9 @@ const RTM_GETRULE = 34
 /** `struct fib_rule_hdr`. */
 const FIB_RULE_HDR_BYTES = 12
 const FR_ACT_TO_TBL = 1
+const FR_ACT_UNREACHABLE = 7
+/** As `table`: the packets are refused. */
+export const UNREACHABLE = 0
 const FRA_DST = 1
 const FRA_SRC = 2
 const FRA_IIFNAME = 3
@@ -115,7 +118,7 @@ function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec)
     table < 256 ? table : 0,
     0,
     0,
-    FR_ACT_TO_TBL,
+    table === UNREACHABLE ? FR_ACT_UNREACHABLE : FR_ACT_TO_TBL,
   ])
     writer.u8(byte)
   writer.u32(0)
@@ -149,7 +152,7 @@ export function del(target: RequestTarget, spec: RuleSpec): void {
   put(target, RTM_DELRULE, 0, spec)
 }
 
-/** The rules that lead to a table, by priority. Empty on a kernel without CONFIG_IP_MULTIPLE_TABLES. */
+/** The rules that lead to a table or to `UNREACHABLE`, by priority. Empty on a kernel without CONFIG_IP_MULTIPLE_TABLES. */
 export function list(socket: QuerySocket, family: Family): Rule[] {
   const build = (writer: MessageWriter) => putFamilyFilter(writer, family)
   return nullOnErrno(["EOPNOTSUPP", "EAFNOSUPPORT"], () => socket.dump(RTM_GETRULE, RTM_NEWRULE, build, decode)) ?? []
@@ -158,7 +161,8 @@ export function list(socket: QuerySocket, family: Family): Rule[] {
 function decode(message: ReceivedMessage): Rule | null {
   const { view, start } = message
   const [targetLength, sourceLength, tos] = [1, 2, 3].map((at) => view.getUint8(start + at))
-  if (view.getUint8(start + 7) !== FR_ACT_TO_TBL) return null
+  const action = view.getUint8(start + 7)
+  if (action !== FR_ACT_TO_TBL && action !== FR_ACT_UNREACHABLE) return null
   const rule: Rule = {
     device: null,
     source: null,
@@ -166,7 +170,7 @@ function decode(message: ReceivedMessage): Rule | null {
     mask: 0,
     table: view.getUint8(start + 4),
     priority: 0,
-    bySourceOnly: targetLength === 0 && tos === 0,
+    bySourceOnly: targetLength === 0 && tos === 0 && action === FR_ACT_TO_TBL,
   }
   const attributes = attributesAfter(message, FIB_RULE_HDR_BYTES)
   while (attributes.next()) {

@@ -50,13 +50,15 @@ function desiredLan(catalog: Catalog, parent: string, facts: RelayFacts): LanSta
 }
 
 /** The host is closed to workloads, but is a part of a subnet that a route names. `default` does not open it. */
-export function relayInputs(catalog: Catalog, nodeId: string): RelayInput[] {
+export function relayInputs(catalog: Catalog, nodeId: string, ownRoutes?: ReadonlySet<string>): RelayInput[] {
   const inputs = new Map<string, RelayInput>()
-  for (const { networkId, relay, nodeIds, to } of catalog.records("routes").values()) {
+  for (const { id, networkId, relay, nodeIds, to } of catalog.records("routes").values()) {
     if (!nodeIds?.includes(nodeId) || to === DEFAULT_DESTINATION) continue
     const egress = relayOn(catalog, nodeId, { networkId, relay: relay! })?.egress
     const from = familyOf(to) === 4 ? egress?.ip : egress?.ip6
-    if (from) inputs.set(`${from} ${to}`, { from: bareIp(from), to })
+    if (!from) continue
+    const key = `${from} ${to}`
+    inputs.set(key, { ...inputs.get(key), from: bareIp(from), to, ...(ownRoutes?.has(id) && { avoidsDefault: true }) })
   }
   return [...inputs.keys()].sort().map((key) => inputs.get(key)!)
 }

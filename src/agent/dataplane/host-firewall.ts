@@ -40,6 +40,8 @@ export interface HostFirewallOptions extends Pick<AgentContext, "nodeId" | "cata
   egress: EgressBridge
   ingress: Pick<Ingress, "state" | "version" | "transitIds">
   repairs: RepairTracker
+  /** Ids of the routes for whose destination the host has had a route of its own. */
+  ownRoutes?: ReadonlySet<string>
   /** What is in the kernel, or what a reconcile is about to create. */
   needs: () => FirewallNeeds
   /** Called when a write or check has failed, unless the previous one had too. */
@@ -294,7 +296,7 @@ export class HostFirewall {
       dropped,
       own,
       JSON.stringify(wireguardPorts(this.#o.catalog, this.#o.nodeId)),
-      JSON.stringify(relayInputs(this.#o.catalog, this.#o.nodeId)),
+      JSON.stringify(relayInputs(this.#o.catalog, this.#o.nodeId, this.#o.ownRoutes)),
       version,
     ].join(" ")
     const ports = egress ? this.#wantedPorts() : NO_PORTS
@@ -358,7 +360,7 @@ export class HostFirewall {
     const rules = ingress ? withIngress(base, ingress, facts) : base
     const dropped = formerOwners(catalog, this.#o.nodeId)
     const own = hostMembers(catalog, this.#o.nodeId)
-    const relays = relayInputs(catalog, this.#o.nodeId)
+    const relays = relayInputs(catalog, this.#o.nodeId, this.#o.ownRoutes)
     const wireguard = wireguardPorts(catalog, this.#o.nodeId)
     return {
       ...rules,

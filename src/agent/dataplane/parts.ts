@@ -8,7 +8,7 @@ import type { Repair } from "../events/repair.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
 import { EgressBridge, type EgressBridgeOptions } from "./egress-bridge.ts"
 import { EndpointPresence } from "./endpoint-presence.ts"
-import { HostFirewall } from "./host-firewall.ts"
+import { HostFirewall, type HostFirewallOptions } from "./host-firewall.ts"
 import { HostGuard } from "./host-guard.ts"
 import { NetworkFilters } from "./network-filters.ts"
 import { ProgrammedState } from "./programmed-state.ts"
@@ -27,6 +27,7 @@ import { Transits } from "./services/transits.ts"
 export interface PartsOptions
   extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "kernel" | "clock" | "log">,
     Pick<EgressBridgeOptions, "egressSubnet" | "storedSubnets">,
+    Pick<HostFirewallOptions, "ownRoutes">,
     Pick<IngressOptions, "cluster"> {
   /** Why no network gets a shortcut. */
   shortcutOffBecause?: string | undefined
@@ -146,6 +147,7 @@ export function createParts(options: PartsOptions, calls: DataPlaneCalls): Parts
     ingress,
     repairs,
     needs,
+    ownRoutes: options.ownRoutes,
     onFailed,
     onPublished,
   })

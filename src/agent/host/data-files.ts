@@ -116,6 +116,14 @@ export const STATE_FILES = {
     remedy: "create the containers again for which `ovl status` reports `labels_omitted`",
     hasEntries: true,
   },
+  ownRoutes: {
+    path: "own-routes.json",
+    lifetime: "host",
+    lost: "to which destinations of routes this host has had a route of its own",
+    safeSide: "the node finds those again that it has now, and sends to the others by its default route",
+    remedy: "compare `ip route` with the routes by this node in `ovl route ls`",
+    hasEntries: true,
+  },
   silentHosts: {
     path: "silent-hosts.json",
     lifetime: "host",

@@ -6,6 +6,7 @@ import type { Obstacle, RouteGroup } from "../../model/routing/relay-state.ts"
 import type { RouteRecord } from "../../model/routing/route.ts"
 import { DEFAULT_DESTINATION, destinationsOf, isWithin } from "../../model/routing/settings.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
+import type { OwnRoutes } from "./own-routes.ts"
 
 export interface Ability {
   /** Prefixes. */
@@ -19,12 +20,11 @@ export interface RouteObstaclesOptions {
   catalog: Catalog
   nodeId: string
   kernel: Pick<Kernel, "routeRelays">
+  ownRoutes: OwnRoutes
 }
 
 export class RouteObstacles {
   readonly #o: RouteObstaclesOptions
-  /** Routes for which the host has had a route of its own. When a LAN's is gone, its packets must not go to the internet. */
-  readonly #hadOwnRoute = new Set<string>()
 
   constructor(options: RouteObstaclesOptions) {
     this.#o = options
@@ -49,12 +49,6 @@ export class RouteObstacles {
     return { carried: [...carried], obstacles, hostAddresses }
   }
 
-  /** Call when routes have changed. */
-  forgetRemoved(): void {
-    const routes = this.#o.catalog.records("routes")
-    for (const id of this.#hadOwnRoute) if (!routes.has(id)) this.#hadOwnRoute.delete(id)
-  }
-
   /** The relay has an interface on the egress bridge, whose subnet an internal network may overlap. */
   #whyOverlaps(subnets: readonly string[], prefix: string): string | null {
     const text = this.#o.catalog.nodes.get(this.#o.nodeId)?.egressSubnet
@@ -75,8 +69,8 @@ export class RouteObstacles {
     const found = routeRelays.hostRoute(prefix)
     if (!found)
       return `has no ${to === DEFAULT_DESTINATION ? `IPv${familyOf(prefix)} default route` : `route to ${to}`}`
-    if (to !== DEFAULT_DESTINATION && !found.isDefault) this.#hadOwnRoute.add(id)
-    else if (this.#hadOwnRoute.has(id)) return `has lost its route to ${to}`
+    if (to !== DEFAULT_DESTINATION && !found.isDefault) this.#o.ownRoutes.add(id)
+    else if (this.#o.ownRoutes.ids.has(id)) return `has lost its route to ${to}`
     return found.hasCarrier ? null : `has no carrier on ${found.device}`
   }
 }

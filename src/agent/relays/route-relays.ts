@@ -13,14 +13,14 @@ import { obstacleProblem, sortedRoutes } from "../../model/routing/view.ts"
 import { problemOfTenant } from "../../model/tenant.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
-import { RouteObstacles } from "./route-obstacles.ts"
+import { RouteObstacles, type RouteObstaclesOptions } from "./route-obstacles.ts"
 import { RouteRelay, type RouteRelayOptions } from "./route-relay.ts"
 
 /** Of reading the host's routes and carriers, and of renewing leases. */
 const TICK_MS = 2_000
 const TICKS_PER_COMPARISON = 5
 
-export interface RouteRelaysOptions extends RouteRelayOptions {
+export interface RouteRelaysOptions extends RouteRelayOptions, Pick<RouteObstaclesOptions, "ownRoutes"> {
   replica: Pick<CatalogReplica, "holdNetworks" | "waitForRevision">
   contact: Pick<LeaderContact, "isCatalogCurrent">
 }
@@ -112,7 +112,7 @@ export class RouteRelays {
       .values()
       .filter(({ nodeIds }) => nodeIds?.includes(nodeId))
     const groups = new Map(routeGroups(sortedRoutes(own)).map((group) => [group.ns, group]))
-    this.#host.forgetRemoved()
+    this.#o.ownRoutes.keepOnly(catalog.records("routes"))
     for (const [ns, relay] of this.#relays) {
       if (groups.has(ns)) continue
       // It refuses everything until the cluster has removed its endpoint.

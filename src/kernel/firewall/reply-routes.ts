@@ -2,14 +2,15 @@
  * Routes replies from published ports on hosts with several uplinks. `ip rule ... from ADDR lookup TABLE` selects the
  * uplink by source address, but a workload's reply gets that address only after routing. So iptables marks connections
  * to such an address, and ovl's own routing rules match the mark. The replies of a service's members return to
- * their transit in the same way.
+ * their transit in the same way. Further rules keep the packets of a route's relay off the host's default route.
  */
-import type { Family } from "../../model/addresses/ip.ts"
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { FirewallState, ReplyTable } from "../../model/kernel/firewall.ts"
 import { isTransitDevice, TRANSIT_RANGES, TRANSITS } from "../../model/services/transit.ts"
 import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
 import { type NetlinkSocket, rule } from "../../netlink/index.ts"
+import { OVL_PROTOCOL } from "../routing/by-difference.ts"
 
 /** Precedes the main table's rule (32766) and the rules that other programs add just before it. */
 const PRIORITY = 30_000
@@ -18,7 +19,12 @@ const TRANSIT_PRIORITIES = { request: 102, reply: 103, range: 104 }
 /** The bits of the mark that a transit's rules compare. */
 const TRANSIT_MARK_MASK = 0x3fff
 
-type RoutedState = Pick<FirewallState, "egress" | "ingress">
+/** Last before the main table's rule, so that the tables of VPN clients are asked first. */
+const RELAY_PRIORITIES = { ownRoutes: 32_764, refusal: 32_765 }
+/** Two routes with this prefix length are a default route too. */
+const DEFAULT_PREFIX_MAX = 1
+
+type RoutedState = Pick<FirewallState, "egress" | "ingress" | "relayInputs">
 
 export function replyRoutesMatch(socket: NetlinkSocket, state: RoutedState): boolean {
   const { missing, surplus } = compare(socket, state)
@@ -34,10 +40,8 @@ export function applyReplyRoutes(socket: NetlinkSocket, state: RoutedState): boo
 }
 
 function compare(socket: NetlinkSocket, state: RoutedState) {
-  const wanted = [...uplinkRules(state), ...transitRules(state)]
-  const installed = ownRules(socket, 4)
-  // Those of IPv4 are the first to come and the last to go.
-  if (state.ingress || installed.some(({ priority }) => priority !== PRIORITY)) installed.push(...ownRules(socket, 6))
+  const wanted = [...uplinkRules(state), ...transitRules(state), ...relayRules(state)]
+  const installed = [...ownRules(socket, 4), ...ownRules(socket, 6)]
   const isIn = (all: rule.RuleSpec[], one: rule.RuleSpec) => all.some((each) => Bun.deepEquals(each, one))
   return {
     missing: wanted.filter((each) => !isIn(installed, each)),
@@ -66,8 +70,25 @@ function transitRules({ ingress }: RoutedState): rule.RuleSpec[] {
   })
 }
 
+function relayRules({ relayInputs = [] }: RoutedState): rule.RuleSpec[] {
+  return relayInputs
+    .filter(({ avoidsDefault }) => avoidsDefault)
+    .flatMap(({ from, to }) => {
+      const source = `${from}/${familyOf(from) === 4 ? 32 : 128}`
+      return [RT_TABLE_MAIN, rule.UNREACHABLE].map((table) => relayRule(source, to, table))
+    })
+}
+
+function relayRule(source: string, dst: string, table: number): rule.RuleSpec {
+  const match = { family: familyOf(dst), source, dst, protocol: OVL_PROTOCOL, table }
+  if (table === rule.UNREACHABLE) return { ...match, priority: RELAY_PRIORITIES.refusal }
+  return { ...match, priority: RELAY_PRIORITIES.ownRoutes, suppressPrefix: DEFAULT_PREFIX_MAX }
+}
+
 function ownRules(socket: NetlinkSocket, family: Family): rule.RuleSpec[] {
-  return rule.list(socket, family).flatMap(({ device, dst, mark, mask, table, priority }): rule.RuleSpec[] => {
+  return rule.list(socket, family).flatMap((found): rule.RuleSpec[] => {
+    const { device, source, dst, mark, mask, table, priority, protocol } = found
+    if (protocol === OVL_PROTOCOL && source && dst) return [relayRule(source, dst, table)]
     if (dst === TRANSIT_RANGES[family] && priority === TRANSIT_PRIORITIES.range)
       return [{ family, dst, table, priority }]
     const isOfUplink = mask === REPLY_MARK_MASK && (device === EGRESS_BRIDGE_NAME || isTransitDevice(device))

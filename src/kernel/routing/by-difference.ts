@@ -5,7 +5,7 @@ import { type NetlinkSocket, route, rule } from "../../netlink/index.ts"
 
 export const ROUTES_TABLE = 4790
 /** `proto 111` marks ovl's rules. /etc/iproute2/rt_protos gives the number no name. */
-const OVL_PROTOCOL = 111
+export const OVL_PROTOCOL = 111
 /** The interface has gone, is down, or has lost its address or IPv6. Its next change is reported. */
 const LINK_UNUSABLE = ["ENETUNREACH", "EHOSTUNREACH", "ENETDOWN", "ENODEV", "EACCES"]
 /** A kernel without IPv6. */

@@ -132,6 +132,8 @@ export interface RelayInput {
   /** Its address on the egress bridge. */
   from: string
   to: string
+  /** The host has had a route of its own to the destination: these packets never take its default route. */
+  avoidsDefault?: true
 }
 
 export interface GuardResult {

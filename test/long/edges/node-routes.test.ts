@@ -121,6 +121,26 @@ describeFirewalls("a route by a node", (firewall) => {
     await until(() => from("app") === viaTwo(), "the route is back")
   })
 
+  test("that holds from the first packet, without a daemon, and after its restart", async () => {
+    add("red")
+    add("red", LAN6)
+    cluster.outside.run(`ip addr add ${NAS}/32 dev lo`)
+    await two.stop()
+    two.machine.run(`ip addr del ${lanAddressOf(two)}/24 dev lan`)
+    const withoutDaemon = from("app")
+    await two.resume()
+    const [afterRestart, { reason }] = [from("app"), routesOf(one).find(({ to }) => to === LAN)!]
+    cluster.outside.run(`ip addr del ${NAS}/32 dev lo`)
+    two.machine.run(`ip addr add ${lanAddressOf(two)}/24 dev lan`)
+    expect([withoutDaemon, afterRestart]).toEqual([expect.stringMatching(/^E(HOST|NET)UNREACH$/), "EHOSTUNREACH"])
+    expect(reason).toBe(`node n2 has lost its route to ${LAN}`)
+    await until(() => from("app") === viaTwo(), "the route is back")
+    const rules = () => two.machine.sh("ip rule; ip -6 rule").match(/proto 111/g)?.length ?? 0
+    expect(rules()).toBe(4)
+    removeRoutes(one)
+    await until(() => rules() === 0, "the host's rules are gone")
+  })
+
   test("a node without IPv6 refuses it, and carries it once it has IPv6", async () => {
     two.machine.run("sysctl -w net.ipv6.conf.all.disable_ipv6=1")
     expect(add("red", LAN6)).toMatchObject({ state: "down", reason: `node n2 has no route to ${LAN6}` })
