@@ -75,7 +75,8 @@ function hintFor({ network, from, to, problem, path, verdict }: PingView): strin
   if (problem !== null)
     return "check the state of the node with `ovl node ls`, and of the endpoint with `ovl endpoint inspect`"
   if (verdict?.hint) return verdict.hint
-  if (to.node === null) return "check that the address is in use and has a route back to this cluster"
+  if (to.node === null)
+    return `check that the address is in use and has a route back to this cluster; \`ovl trace ${from.name} ${to.ip}\` shows where the packets are lost`
   if (network === null) return `\`ovl trace ${from.name} ${to.ip}\` shows where the packets are lost`
   if (to.node === from.node) return `check that ${to.name} answers pings, and \`ovl status\` on ${from.node}`
   if (path?.kind === "none") return `${from.node} has no path to ${to.node}: ${path.why}`

@@ -141,6 +141,16 @@ describeFirewalls("a route by a node", (firewall) => {
     await until(() => rules() === 0, "the host's rules are gone")
   })
 
+  test("a host that is a member gets no route, so it keeps its way to the other nodes", () => {
+    const routing = () => one.machine.sh(`ip rule; ip route get ${two.address}; ip route get ${OUTSIDE}`)
+    one.ovl("attach --network red --host")
+    const before = routing()
+    for (const to of ["default", "192.168.1.0/24"]) add("red", to)
+    const after = routing()
+    one.ovl("detach n1")
+    expect(after).toBe(before)
+  })
+
   test("a node without IPv6 refuses it, and carries it once it has IPv6", async () => {
     two.machine.run("sysctl -w net.ipv6.conf.all.disable_ipv6=1")
     expect(add("red", LAN6)).toMatchObject({ state: "down", reason: `node n2 has no route to ${LAN6}` })

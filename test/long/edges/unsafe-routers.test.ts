@@ -53,6 +53,28 @@ describeAsRoot("the router of a route", () => {
     expect(two.ovl("endpoint ls -q").split("\n")).toHaveLength(1)
   })
 
+  test("between two closed networks, names do not cross, and each needs a rule with the far address", () => {
+    for (const [name, subnet] of [
+      ["west", "10.66.1.0/24"],
+      ["east", "10.66.2.0/24"],
+    ])
+      one.ovl(`network create ${name} --subnet ${subnet} --closed --internal`)
+    one.ovl("run -d --network west --name pc --ip 10.66.1.9")
+    two.ovl("run -d --network east --name db --ip 10.66.2.9")
+    two.ovl("run -d --network west,east --name link --sysctl net.ipv4.ip_forward=1")
+    one.ovl("route add west --to 10.66.2.0/24 --via link")
+    one.ovl("route add east --to 10.66.1.0/24 --via link")
+    const reaches = (to = "10.66.2.9") => one.try(`exec pc ping -c1 -W2 ${to}`).status === 0
+    one.ovl("rule add west --from pc --to db")
+    one.ovl("rule add east --from pc --to db")
+    expect(reaches()).toBe(false)
+    one.ovl("rule add west --from pc --to 10.66.2.9")
+    expect(reaches()).toBe(false)
+    one.ovl("rule add east --from 10.66.1.9 --to db")
+    expect([reaches(), reaches("db")]).toEqual([true, false])
+    for (const name of ["west", "east"]) one.ovl(`network rm ${name} --force`)
+  })
+
   testUnless(whyNoDocker())(
     "as a container, loses its routes while Docker has it on a secure network too",
     async () => {
