@@ -49,7 +49,9 @@ function mixedTenants(before: readonly string[]): void {
   }
 
   const expectRecords = async (node: TestNode, tenant: string, records: Record<string, unknown>) => {
-    const lost = async () => lostFrom(records, await readTenant(node, tenant))
+    // A release does not count routes.
+    const newer = node.program === before ? `./api/v1/tenants/${tenant}.routes is missing` : null
+    const lost = async () => lostFrom(records, await readTenant(node, tenant)).filter((each) => each !== newer)
     // Changes made on one node reach the others a moment later.
     await becomesTrue(async () => (await lost()).length === 0, WAIT_TIMEOUT_MS)
     expect(await lost(), node.name).toEqual([])

@@ -27,11 +27,12 @@ describeUnless(NOT_ROOT, notInstalled("python3", "nft"))("a route by a workload"
     one.machine.sh(`ip netns exec ${netns} sh -c 'ip route show table all; ip -6 route; ip rule; nft list tables'`)
   const removeRoutes = () => one.ovl(`route rm ${one.ovl("route ls -q").replaceAll("\n", " ")}`)
 
-  /** The router masquerades what it sends to the outside. */
+  /** The router masquerades what it sends to the outside. While a link-local address is tentative, it forwards no IPv6. */
   async function startRouter(node: TestNode): Promise<void> {
     node.ovl(`run -d --network red --name gw --ip ${ROUTER} --ip6 ${ROUTER6} ${FORWARDS}`)
     node.machine.sh(`set -e
 ip netns add far; ip -n far link set lo up
+for ns in far ovl-gw; do ip netns exec $ns sysctl -qw net.ipv6.conf.default.accept_dad=0; done
 ip -n ovl-gw link add lan up mtu 1300 type veth peer name eth0 netns far mtu 1300; ip -n far link set eth0 up
 ip -n ovl-gw addr add 192.168.7.1/24 dev lan; ip -n ovl-gw addr add fd00:7::1/64 dev lan nodad
 ip -n far addr add ${FAR}/24 dev eth0; ip -n far addr add ${FAR6}/64 dev eth0 nodad
