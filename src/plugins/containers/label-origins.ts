@@ -9,6 +9,7 @@ import type { StateFile, StateFiles } from "../../agent/host/state-file.ts"
 import type { DockerApi, DockerContainer } from "../docker/docker-api.ts"
 
 const SAVE_DELAY_MS = 200
+const REMOVED_KEPT = 1_024
 
 const originSchema = z.object({
   containerId: z.string(),
@@ -23,6 +24,8 @@ export class LabelOrigins {
   readonly #file: StateFile<LabelOrigin[]>
   /** By the id of the container. */
   readonly #origins: Map<string, LabelOrigin>
+  /** The containers removed last: an answer of Docker that was under way may still describe one. */
+  readonly #removed = new Set<string>()
 
   constructor(stateFiles: StateFiles) {
     const content = () => (this.#origins.size > 0 ? [...this.#origins.values()] : null)
@@ -60,6 +63,8 @@ export class LabelOrigins {
 
   /** Call when a container was removed. */
   forget(containerId: string): void {
+    this.#removed.add(containerId)
+    if (this.#removed.size > REMOVED_KEPT) this.#removed.delete(this.#removed.values().next().value!)
     if (this.#origins.delete(containerId)) this.#file.saveSoon(SAVE_DELAY_MS)
   }
 
@@ -68,6 +73,7 @@ export class LabelOrigins {
   }
 
   #set(origin: LabelOrigin): void {
+    if (this.#removed.has(origin.containerId)) return
     this.#origins.set(origin.containerId, origin)
     this.#file.saveSoon(SAVE_DELAY_MS)
   }
