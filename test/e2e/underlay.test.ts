@@ -87,7 +87,8 @@ describeAsRoot("an underlay with VTEPs on lo", () => {
   /** The outer and inner checksum of a datagram as the second host sees them. */
   const datagram = async () => {
     const send = () => one.exec("w_n1", "bash -c echo>/dev/udp/10.65.10.3/9")
-    const captured = await seen("udp port 4789 and udp[12:4] = 65536 and src host 10.255.0.1", send)
+    // The inner protocol is UDP: the connections of earlier tests may still be closing.
+    const captured = await seen("udp port 4789 and udp[12:4] = 65536 and udp[39] = 17 and src host 10.255.0.1", send)
     const verdicts = [...captured.matchAll(/\[(bad udp cksum|udp sum ok|no cksum)/g)].map(([, verdict]) => verdict)
     return verdicts.join(", ")
   }

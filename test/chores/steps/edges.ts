@@ -34,7 +34,7 @@ async function use(site: Site, { host, step, operands: [network] }: Situation): 
 
 const useEdges: Chore = {
   command: "use-edges",
-  weight: 2,
+  weight: 1.5,
   draw: (random, model) => [anyName(random, model.networks), `--node=${anyName(random, members(model))}`],
   possible({ model, host, step, operands: [name = ""] }) {
     const [network, router] = [named(model.networks, name), named(members(model), step.value("node"))]
