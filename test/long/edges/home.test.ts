@@ -40,6 +40,14 @@ describeAsRoot("hosts without a daemon", () => {
     expect(stdout).toContain(" passed, 1 failed")
   })
 
+  test("a port that no program has gets a listener, so that `does not reach` is not true by default", async () => {
+    const more = "  - pi reaches nas tcp 81\n  - pi does not reach nas tcp 82\n"
+    expect(done(await lab("up", SAMPLE + more))).toBe("done")
+    const { stdout } = await machine.ovl("lab", "verify")
+    expect(stdout).toMatch(/^ok +pi reaches nas tcp 81$/m)
+    expect(stdout).toMatch(/^FAIL +pi does not reach nas tcp 82/m)
+  })
+
   test("each has name servers of its own", async () => {
     const before = machine.host.run("cat /etc/resolv.conf")
     await machine.ovl("lab", "exec", "phone", "--", "sh", "-c", "echo nameserver 192.0.2.9 > /run/resolv.conf")

@@ -137,7 +137,8 @@ export function listenersFor(context: VerifyContext, expectation: Expectation): 
   const { protocol, number } = expectation.port ?? { protocol: "udp", number: ECHO_PORT }
   return targetsOf(context, expectation).flatMap(({ address, owners }) =>
     owners.flatMap((owner) => {
-      if (owner.workload) return [{ netns: owner.netns, name: owner.name, protocol, address, port: number }]
+      if (owner.workload || context.plainHosts.some(({ name }) => name === owner.name))
+        return [{ netns: owner.netns, name: owner.name, protocol, address, port: number }]
       const behind = publishedPort(context, owner, { protocol, number })
       if (behind === null) return []
       const { netns, name, egress } = behind.workload
