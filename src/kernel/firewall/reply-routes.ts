@@ -4,7 +4,7 @@
  * to such an address, and ovl's own routing rules match the mark. The replies of a service's members return to
  * their transit in the same way. Further rules keep the packets of a route's relay off the host's default route.
  */
-import { type Family, familyOf } from "../../model/addresses/ip.ts"
+import { type Family, familyOf, hostPrefix } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { FirewallState, ReplyTable } from "../../model/kernel/firewall.ts"
 import { isTransitDevice, TRANSIT_RANGES, TRANSITS } from "../../model/services/transit.ts"
@@ -73,10 +73,7 @@ function transitRules({ ingress }: RoutedState): rule.RuleSpec[] {
 function relayRules({ relayInputs = [] }: RoutedState): rule.RuleSpec[] {
   return relayInputs
     .filter(({ avoidsDefault }) => avoidsDefault)
-    .flatMap(({ from, to }) => {
-      const source = `${from}/${familyOf(from) === 4 ? 32 : 128}`
-      return [RT_TABLE_MAIN, rule.UNREACHABLE].map((table) => relayRule(source, to, table))
-    })
+    .flatMap(({ from, to }) => [RT_TABLE_MAIN, rule.UNREACHABLE].map((table) => relayRule(hostPrefix(from), to, table)))
 }
 
 function relayRule(source: string, dst: string, table: number): rule.RuleSpec {

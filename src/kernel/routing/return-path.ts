@@ -2,7 +2,7 @@
  * Lets a workload with routes answer on its published ports. These connections come in by its way out, and their replies
  * must return there although a route covers the client: routing rules lead them to the main table.
  */
-import { bareIp, familyOf, parseSubnet } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf, hostPrefix, parseSubnet } from "../../model/addresses/ip.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import { isWithin } from "../../model/routing/settings.ts"
 import type { WorkloadRoutes } from "../../model/routing/workload-routes.ts"
@@ -88,10 +88,7 @@ function waysOutOf({ links, addresses }: FoundState, main: readonly route.Route[
 /** A UDP socket on the wildcard address gets its source address from the route, so its port has to choose the table. */
 function returnRules({ published }: WorkloadRoutes, waysOut: readonly WayOut[]): OwnRule[] {
   const addresses = waysOut.flatMap((each) => each.addresses)
-  const bySource = addresses.map((address) => {
-    const family = familyOf(address)
-    return { ...TO_MAIN, family, source: `${address}/${family === 4 ? 32 : 128}` }
-  })
+  const bySource = addresses.map((address) => ({ ...TO_MAIN, family: familyOf(address), source: hostPrefix(address) }))
   const udp = (published ?? []).filter(({ protocol, first }) => protocol === "udp" && first <= RULE_PORT_MAX)
   const byPort = [...new Set(addresses.map(familyOf))].flatMap((family) =>
     udp.map(({ first, last }) => {

@@ -6,7 +6,7 @@ import { OvlError } from "../../base/errors.ts"
 import { isErrno } from "../../linux/errno.ts"
 import { closeAfter } from "../../linux/libc.ts"
 import { isNamespace, openNamespace } from "../../linux/namespaces.ts"
-import { ADDRESS_BITS, familyOf } from "../../model/addresses/ip.ts"
+import { hostPrefix } from "../../model/addresses/ip.ts"
 import { mark } from "../../model/kernel/dataplane.ts"
 import { portTaken } from "../../model/port-mapping.ts"
 import { type ObservedDevice, type PeerChange, wireguardMissing } from "../../model/tunnel/wireguard.ts"
@@ -110,7 +110,7 @@ function peerChanges({ peers }: ObservedDevice, { clients }: WireguardRelayState
   const present = new Map(peers.map(({ publicKey, allowedIps }) => [publicKey, allowedIps.toSorted().join()]))
   const wanted = clients.map(({ publicKey, addresses }) => ({
     publicKey,
-    allowedIps: addresses.map((address) => `${address}/${ADDRESS_BITS[familyOf(address)]}`).sort(),
+    allowedIps: addresses.map(hostPrefix).sort(),
   }))
   const surplus = new Set(present.keys()).difference(new Set(wanted.map(({ publicKey }) => publicKey)))
   return [

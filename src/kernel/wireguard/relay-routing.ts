@@ -5,7 +5,7 @@
  * A client's address is also a local one of the relay, which answers ARP and neighbour discovery for it, and sends from
  * it for `ping` and `trace`. The filter therefore marks what is for the client, and the local table comes last.
  */
-import { ADDRESS_BITS, type Family, familyOf } from "../../model/addresses/ip.ts"
+import { type Family, familyOf, hostPrefix } from "../../model/addresses/ip.ts"
 import { deviceSysctl } from "../../model/kernel/dataplane.ts"
 import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import type { RelayClient, WireguardRelayState } from "../../model/wireguard/relay.ts"
@@ -71,10 +71,6 @@ function addressObject(socket: NetlinkSocket, index: number, address: string): R
     isCorrect: () => addr.list(socket, { index }).some((each) => each.address === address),
     write: () => addr.replace(socket, { index, address: hostPrefix(address), nodad: true }),
   }
-}
-
-function hostPrefix(address: string): string {
-  return `${address}/${ADDRESS_BITS[familyOf(address)]}`
 }
 
 function unreachable(dst: string, table: number): route.RouteSpec {
