@@ -58,7 +58,7 @@ export const SOFTWARE: readonly Software[] = [
     name: "Docker",
     version: "28.5",
     origin: "Debian unstable",
-    runs: ["ci", "services", "edges"],
+    runs: ["ci", "rare", "services", "edges"],
     probe: ".cache/current/usr/sbin/dockerd --version",
   },
   {

@@ -87,26 +87,43 @@ export const SUITES: readonly Suite[] = [
     needsRoot: false,
     files: [
       ...EXPENSIVE,
-      "test/{chaos,chores,powercut,sim}/*",
+      "test/{chaos,chores,powercut}/*",
+      "test/sim/sim",
       ...named(
         "test/compat",
         "closed-networks containers data data-format firewall mixed-cluster mixed-tenants option-forms secure segments",
       ),
       ...named(
         "test/netns",
-        `attack attack-node crash-steps dns first-packet full-bridge idle-daemon inside-changes large-tables
-        kernel-notifications lab lab-changes lab-faults node-address repair-kernel rules-table sysctls`,
+        `attack attack-node dns full-bridge idle-daemon inside-changes large-tables kernel-notifications lab
+        lab-changes lab-faults node-address repair-kernel rules-table sysctls`,
       ),
       ...named(
         "test/e2e",
-        `access authority backup bad-input bad-start capture client client-failover cni cni-chains cni-default
-        cni-runtimes docker
-        docker-engines docker-images docker-life docker-names docker-networks docker-options doctor down egress egress-ipv6 etcd
-        failing-programs families first-day guest-appliances health-checks jumbo-frames membership nat neighbours
-        node-routes odd-hosts outside-rules overlay page page-changes paths ping podman probe reservations restart routers routes secure
-        secure-replaced segments servers servers-apart servers-move servers-recover servers-replace
-        servers-restart servers-snapshot service service-changes service-health shortcut spare-supervisor stale subnets takeover trace trace-routers
-        underlay untracked vtep6 vxlan-taken wireguard without-iptables workload-files workload-limits workload-restarts`,
+        `access authority backup bad-input capture client cni cni-default cni-runtimes docker docker-images
+        docker-names docker-networks doctor down egress etcd failing-programs families first-day health-checks
+        jumbo-frames membership nat neighbours node-routes odd-hosts outside-rules overlay page page-changes paths
+        ping podman probe restart routers routes secure segments servers servers-recover servers-restart
+        servers-snapshot service service-changes service-health shortcut spare-supervisor stale subnets takeover
+        trace trace-routers underlay untracked vtep6 vxlan-taken wireguard without-iptables workload-files
+        workload-limits workload-restarts`,
+      ),
+    ],
+  },
+  {
+    name: "rare",
+    about: "rarer situations of the features in `ci`: replaced servers, crashes, the life of Docker's containers",
+    level: "long",
+    prepare: [CURRENT_PROGRAMS],
+    env: { OVL_TEST_DOCKER: "current" },
+    needsRoot: true,
+    files: [
+      "test/sim/big-cluster",
+      ...named("test/netns", "crash-steps first-packet"),
+      ...named(
+        "test/e2e",
+        `bad-start client-failover cni-chains docker-engines docker-life docker-options egress-ipv6 guest-appliances
+        reservations secure-replaced servers-apart servers-move servers-replace`,
       ),
     ],
   },
@@ -295,7 +312,7 @@ export const SUITES: readonly Suite[] = [
 
 /** What `make test-all` runs after the suites, the shorter ones first. */
 export const PROOFS: readonly Proof[] = [
-  { name: "old-docker", make: ["test", "SUITE=ci", "ARGS=e2e/docker e2e/neighbours", "OVL_TEST_DOCKER=installed"] },
+  { name: "old-docker", make: ["test", "ARGS=e2e/docker e2e/neighbours", "OVL_TEST_DOCKER=installed"] },
   { name: "chaos", make: ["chaos"] },
   { name: "chaos-five", make: ["chaos", "ARGS=--servers 5"] },
   { name: "chaos-mixed", make: ["chaos", "ARGS=--mixed"] },
