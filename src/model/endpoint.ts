@@ -207,6 +207,8 @@ const egressViewSchema = egressSchema.extend({ ip6: z.string().nullable(), gatew
 export const endpointViewSchema = z.object({
   id: z.string(),
   name: z.string(),
+  /** The name of its workload. Left out if it is `name`. */
+  workload: z.string().optional(),
   network: z.string(),
   /** Left out for `default`. */
   tenant: z.string().optional(),

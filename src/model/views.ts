@@ -162,6 +162,7 @@ export function endpointView(catalog: Catalog, endpoint: EndpointRecord): Endpoi
   return {
     id: endpoint.id,
     name: endpoint.name,
+    ...(endpoint.workload !== endpoint.name && { workload: endpoint.workload }),
     network: catalog.networks.get(endpoint.networkId)?.name ?? endpoint.networkId,
     ...(endpoint.tenant && { tenant: endpoint.tenant }),
     node: node?.name ?? endpoint.nodeId,
