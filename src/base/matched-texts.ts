@@ -49,3 +49,25 @@ export function isOfOtherAuthority(message: string): boolean {
 
 /** In the message of `quota_exceeded` for keys, which Consul's API sends as text. */
 export const KEY_QUOTA = "its quota of keys"
+
+/** The detail of a trace's hop at a port that admits any source address. */
+export const NO_ANTI_SPOOFING = "anti-spoofing is off"
+
+/** The part of a routed trace between two workloads, or from one to an address. */
+export interface LegEnds {
+  from: string
+  to: string
+  /** Null on the way to the outside. */
+  network: string | null
+}
+
+/** `pc1 > r1 on west`; with `isReturn`, the answer on the same leg: `back to pc1 on west`. */
+export function legText({ from, to, network }: LegEnds, isReturn: boolean): string {
+  return `${isReturn ? `back to ${from}` : `${from} > ${to}`}${network === null ? "" : ` on ${network}`}`
+}
+
+/** Null for an answer on the same leg, and for a hop inside a router. */
+export function legEnds(leg: string): LegEnds | null {
+  const [, from, to, network = null] = /^(\S+) > (\S+)(?: on (\S+))?$/.exec(leg) ?? []
+  return from && to ? { from, to, network } : null
+}

@@ -1,5 +1,7 @@
 /** Makes the hops of a trace from what its nodes have seen. Pure. */
 import type { TraceHop, TraceOnward, TracePlace, TraceView } from "../../model/diagnostics/trace.ts"
+import { NO_ANTI_SPOOFING } from "../../base/matched-texts.ts"
+import { isWire } from "../../model/network.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { type Cause, findCause } from "./causes.ts"
 import { addressesIn, type Step, stepsOf, type TraceFacts } from "./steps.ts"
@@ -66,7 +68,14 @@ const ON_LEG: Sentences = {
     "The workload's route chooses the interface and the next hop. The frame goes to the next hop's MAC address.",
     "The workload accepts a packet for one of its own addresses; a router forwards any other by its routes.",
   ],
+  port: [
+    "The veth pair ends at a port of the bridge, which admits the workload's own addresses, and those that a route leads to it.",
+    ON_OVERLAY.port[1],
+  ],
 }
+
+const WITH_SPOOFING = "The veth pair ends at a port of the bridge, which admits any source address, as a router needs."
+const ON_WIRE = "The FDB row names the host that has this MAC address. A frame without a row goes to all hosts."
 
 const IN_TUNNEL: Sentences["underlay"] = [
   "WireGuard encrypts the whole UDP packet; the network between the hosts sees none of these headers.",
@@ -101,6 +110,11 @@ export function hopsOf(facts: TraceFacts): TraceHop[] {
   const sentences = facts.plan.path === "egress" ? ON_EGRESS : facts.plan.leg ? ON_LEG : ON_OVERLAY
   const steps = stepsOf(facts)
   const hops = steps.map((_, index) => hopAt(steps, index, sentences))
+  for (const [index, { place, inbound }] of steps.entries()) {
+    const hop = hops[index]!
+    if (place === "port" && hop.detail === NO_ANTI_SPOOFING) hop.why = WITH_SPOOFING
+    if (place === "vxlan" && !inbound && isWire(facts.plan.network)) hop.why = ON_WIRE
+  }
   const bridge = facts.verdict && hops[steps.findIndex(({ place }) => place === "bridge")]
   if (bridge) Object.assign(bridge, { detail: `${facts.verdict!.detail}; ${bridge.detail}`, why: IN_CLOSED_NETWORK })
   const { path, ports, target } = facts.plan

@@ -1,4 +1,5 @@
 /** Follows a routed path. Each leg is watched and diagnosed like a whole trace, while the source sends the same packets. */
+import { legText } from "../../base/matched-texts.ts"
 import type { TraceHop, TraceOnward, TraceView } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { isBehindRelay, nounBehindRelay } from "../../model/endpoint-kind.ts"
@@ -115,11 +116,11 @@ class LegWalk {
   }
 
   #add(leg: TracePlan, { hops, warnings }: Diagnosis): void {
-    const [sender, receiver] = [leg.source.workload, leg.target?.workload ?? leg.to]
-    const network = leg.path === "overlay" ? ` on ${leg.network.name}` : ""
+    const network = leg.path === "overlay" ? leg.network.name : null
+    const ends = { from: leg.source.workload, to: leg.target?.workload ?? leg.to, network }
     for (const hop of hops) {
       const isReturn = hop.direction === "back" && !isWayBack(leg)
-      this.#path.hops.push({ ...hop, leg: `${isReturn ? `back to ${sender}` : `${sender} > ${receiver}`}${network}` })
+      this.#path.hops.push({ ...hop, leg: legText(ends, isReturn) })
     }
     // A router with destination NAT passes on connections to a port without a listener.
     const others = warnings.filter(({ code }) => code !== "trace_port_closed")

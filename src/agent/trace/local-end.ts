@@ -1,4 +1,5 @@
 import type { Kernel } from "../../kernel/kernel.ts"
+import { NO_ANTI_SPOOFING } from "../../base/matched-texts.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import {
   BRIDGE_NAME,
@@ -183,7 +184,7 @@ export function placeDetails(end: LocalEnd): Places {
     },
     port: {
       at: bridge.port,
-      outbound: admitsAnySource(end) ? "anti-spoofing is off" : `anti-spoofing admits ${own}`,
+      outbound: admitsAnySource(end) ? NO_ANTI_SPOOFING : `anti-spoofing admits ${own}`,
       inbound: `pair with ${ifname} of ${endpoint.workload}`,
     },
     bridge: {
