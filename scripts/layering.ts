@@ -35,7 +35,18 @@ const PURE = ["base", "model", "raft", "packets", "overlay", "dns"]
  * The packages that are compiled into the executable. package.json lists them as `devDependencies`, because an installed
  * ovl needs none of them.
  */
-const COMPILED_IN = ["age-encryption", "cac", "hono", "lmdb", "netlink", "re2js", "uqr", "yaml", "zod"]
+const COMPILED_IN = [
+  "@dagrejs/dagre",
+  "age-encryption",
+  "cac",
+  "hono",
+  "lmdb",
+  "netlink",
+  "re2js",
+  "uqr",
+  "yaml",
+  "zod",
+]
 
 /** Packages that only one folder or file may import. The first entry that matches applies. */
 const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
@@ -52,6 +63,7 @@ const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
   { matches: /^age-encryption$/, only: ["backup/"], reason: "backups are sealed and opened in one place" },
   { matches: /^cac$/, only: ["cli/parse/split-line.ts"], reason: "it changes values unless the adapter prepares them" },
   { matches: /^uqr$/, only: ["cli/render/wireguard.ts"], reason: "only `attach --wireguard` loads it" },
+  { matches: /^@dagrejs\//, only: ["ui/page/topology/layout.ts"], reason: "the page's graph is laid out in one place" },
   { matches: /^re2js$/, only: ["api/consul/filter/pattern.ts"], reason: "only a filter with a pattern loads it" },
 ]
 

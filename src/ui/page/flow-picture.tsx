@@ -1,16 +1,12 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Clients on the left, servers with their ports on the right, and a line for each flow. */
 import type { FlowView } from "../../model/flows/flow.ts"
-import { flowPortText } from "../../model/flows/text.ts"
+import { flowPortText, isStillRefused } from "../../model/flows/text.ts"
 import { compareNames } from "./map-model.ts"
 import { classes } from "./parts.tsx"
 
 const LINES_MAX = 40
 const ENDS_MAX = 12
-
-export function isStillRefused({ verdict, allowedBy }: FlowView): boolean {
-  return verdict === "refused" && allowedBy === null
-}
 
 const serverOf = (flow: FlowView) => `${flow.to} ${flowPortText(flow)}`
 

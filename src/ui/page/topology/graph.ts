@@ -1,0 +1,193 @@
+/**
+ * The boxes of the topology and the lines between them. A network is a frame around the workloads that are only on it.
+ * One that merely joins a router to one other workload is a line.
+ */
+import type { EndpointView } from "../../../model/endpoint.ts"
+import type { FlowView } from "../../../model/flows/flow.ts"
+import { flowPortText, isStillRefused } from "../../../model/flows/text.ts"
+import type { NetworkView } from "../../../model/network.ts"
+import type { RouteView } from "../../../model/routing/route.ts"
+import type { ServiceView } from "../../../model/services/service.ts"
+import { forwardsFor, type Sources, type Workload, workloadName } from "./workloads.ts"
+
+/** The time of a layout grows faster than the number of its lines. */
+export const LINES_MAX = 160
+/** A larger service has no lines to its members. */
+const SERVICE_LINES_MAX = 8
+/** Ports that the line of a flow names. */
+const PORTS_MAX = 3
+
+export type Box = { id: string; frame?: string } & (
+  | { kind: "workload"; workload: Workload }
+  /** `members` have no line, and stand in rows below the network's name. */
+  | { kind: "network"; network: NetworkView; members: Workload[] }
+  | { kind: "service"; service: ServiceView }
+  /** The destination of a route, or an end of a flow that is no workload. */
+  | { kind: "address"; address: string }
+)
+
+export type Line = { id: string; from: string; to: string } & (
+  | { kind: "link"; network: NetworkView; ends: EndpointView[] }
+  /** From a workload with several networks to one of them. */
+  | { kind: "interface"; endpoint: EndpointView }
+  | { kind: "route"; route: RouteView }
+  | { kind: "member" }
+  | { kind: "flow"; text: string; isRefused: boolean }
+)
+
+export interface Graph {
+  boxes: Box[]
+  lines: Line[]
+  /** Lines beyond LINES_MAX. */
+  omitted: number
+}
+
+export function boxId(kind: Box["kind"], name: string): string {
+  return `${kind} ${name}`
+}
+
+/** `workloads` are those that are drawn. `flows` are by the name of their network. */
+export function graphOf(
+  workloads: readonly Workload[],
+  { networks, services, routes }: Sources,
+  flows: ReadonlyMap<string, readonly FlowView[]>,
+): Graph {
+  const byName = new Map(workloads.map((each) => [each.name, each]))
+  const used = new Set([...services, ...routes].map(({ network }) => network))
+  const isLink = ({ name, endpoints }: NetworkView) => {
+    const ends = endpoints.map((each) => byName.get(workloadName(each)))
+    const isPlain = !used.has(name) && !flows.get(name)?.length
+    return isPlain && ends.length === 2 && ends.every(Boolean) && ends.some((end) => end!.endpoints.length > 1)
+  }
+  const links = networks.filter(isLink)
+  const frames = networks.filter((network) => !links.includes(network))
+  const boxes = new Map(boxesOf(workloads, frames, services).map((box) => [box.id, box]))
+  const ofFrames = frames.flatMap((network) => interfaceLines(network, byName))
+  const wanted = [
+    ...links.map(linkLine),
+    ...ofFrames,
+    ...routes.map((route) => routeLine(route, frames)),
+    ...flowLines(flows),
+    ...services.flatMap((service) => memberLines(service, frames)),
+  ]
+  const isDrawn = (id: string) => boxes.has(id) || id.startsWith(boxId("address", ""))
+  const drawable = wanted.filter(({ from, to }) => from !== to && isDrawn(from) && isDrawn(to))
+  const lines = drawable.slice(0, LINES_MAX)
+  return { boxes: arranged(boxes, lines), lines, omitted: drawable.length - lines.length }
+}
+
+function boxesOf(
+  workloads: readonly Workload[],
+  frames: readonly NetworkView[],
+  services: readonly ServiceView[],
+): Box[] {
+  const framed = new Set(frames.map(({ name }) => name))
+  const frameOf = (network: string) => (framed.has(network) ? boxId("network", network) : undefined)
+  return [
+    ...frames.map((network): Box => ({ kind: "network", id: boxId("network", network.name), network, members: [] })),
+    ...services
+      .filter(({ network }) => framed.has(network))
+      .map((service): Box => {
+        return {
+          kind: "service",
+          id: serviceId(service.name, service.network),
+          service,
+          frame: frameOf(service.network),
+        }
+      }),
+    ...workloads.map((workload): Box => {
+      const frame = workload.endpoints.length === 1 ? frameOf(workload.endpoints[0]!.network) : undefined
+      return { kind: "workload", id: boxId("workload", workload.name), workload, frame }
+    }),
+  ]
+}
+
+/** Two networks may each have a service of one name. */
+export function serviceId(name: string, network: string): string {
+  return boxId("service", `${name} ${network}`)
+}
+
+/** Moves the workloads without a line into the rows of their network, and adds the addresses that lines end at. */
+function arranged(boxes: ReadonlyMap<string, Box>, lines: readonly Line[]): Box[] {
+  const ends = new Set(lines.flatMap(({ from, to }) => [from, to]))
+  const placed: Box[] = []
+  for (const box of boxes.values()) {
+    const frame = boxes.get(box.frame ?? "")
+    if (box.kind === "workload" && frame?.kind === "network" && !ends.has(box.id)) frame.members.push(box.workload)
+    else placed.push(box)
+  }
+  const addresses = [...ends].filter((id) => !boxes.has(id))
+  return [...placed, ...addresses.map((id): Box => ({ kind: "address", id, address: id.split(" ")[1]! }))]
+}
+
+function linkLine(network: NetworkView): Line {
+  const [from, to] = network.endpoints.map((each) => boxId("workload", workloadName(each)))
+  return { kind: "link", id: boxId("network", network.name), from: from!, to: to!, network, ends: network.endpoints }
+}
+
+function interfaceLines(network: NetworkView, byName: ReadonlyMap<string, Workload>): Line[] {
+  return network.endpoints
+    .filter((endpoint) => (byName.get(workloadName(endpoint))?.endpoints.length ?? 0) > 1)
+    .map((endpoint) => {
+      const [from, to] = [boxId("workload", workloadName(endpoint)), boxId("network", network.name)]
+      return { kind: "interface", id: `interface ${endpoint.id}`, from, to, endpoint }
+    })
+}
+
+/** From its router, or from the network while it has none. */
+function routeLine(route: RouteView, frames: readonly NetworkView[]): Line {
+  const router = frames.find(({ name }) => name === route.network)?.endpoints.find((each) => forwardsFor(each, route))
+  const from = router ? boxId("workload", workloadName(router)) : boxId("network", route.network)
+  return { kind: "route", id: `route ${route.id}`, from, to: boxId("address", `${route.to} ${route.network}`), route }
+}
+
+function memberLines({ name, network, members }: ServiceView, frames: readonly NetworkView[]): Line[] {
+  if (members.length > SERVICE_LINES_MAX) return []
+  const names = new Set(members.map((member) => member.name))
+  const endpoints = frames.find((each) => each.name === network)?.endpoints ?? []
+  return endpoints
+    .filter((each) => names.has(each.name) || names.has(workloadName(each)))
+    .map((each) => {
+      const [from, to] = [serviceId(name, network), boxId("workload", workloadName(each))]
+      return { kind: "member", id: `member ${from} ${to}`, from, to }
+    })
+}
+
+/** One line for the refused flows of two ends, and one for their allowed ones. Refused ones come first. */
+function flowLines(flows: ReadonlyMap<string, readonly FlowView[]>): Line[] {
+  const all = [...flows].flatMap(([network, ofNetwork]) => {
+    const idOf = (kind: FlowView["toKind"], name: string) =>
+      kind === "service" ? serviceId(name, network) : boxId(kind, kind === "address" ? `${name} ${network}` : name)
+    return ofNetwork
+      .filter((flow) => flow.verdict === "allowed" || isStillRefused(flow))
+      .map((flow) => ({ flow, from: idOf(flow.fromKind, flow.from), to: idOf(flow.toKind, flow.to) }))
+  })
+  const groups = Map.groupBy(all, ({ flow, from, to }) => `flow ${flow.verdict === "refused" ? 0 : 1} ${from} ${to}`)
+  return [...groups.keys()].sort().map((id) => {
+    const group = groups.get(id)!
+    const { flow, from, to } = group[0]!
+    const ports = [...new Set(group.map((each) => flowPortText(each.flow)))].sort()
+    const more = ports.length > PORTS_MAX ? ` and ${ports.length - PORTS_MAX} more` : ""
+    return {
+      kind: "flow",
+      id,
+      from,
+      to,
+      text: ports.slice(0, PORTS_MAX).join(", ") + more,
+      isRefused: isStillRefused(flow),
+    }
+  })
+}
+
+/** The parts that no line or frame connects, the largest first. */
+export function partsOf({ boxes, lines }: Pick<Graph, "boxes" | "lines">): Pick<Graph, "boxes" | "lines">[] {
+  const parents = new Map<string, string>()
+  const rootOf = (id: string): string => (parents.has(id) ? rootOf(parents.get(id)!) : id)
+  const join = (a: string, b: string) => rootOf(a) !== rootOf(b) && parents.set(rootOf(a), rootOf(b))
+  for (const { id, frame } of boxes) if (frame) join(id, frame)
+  for (const { from, to } of lines) join(from, to)
+  const linesByRoot = Map.groupBy(lines, ({ from }) => rootOf(from))
+  return [...Map.groupBy(boxes, ({ id }) => rootOf(id))]
+    .map(([root, own]) => ({ boxes: own, lines: linesByRoot.get(root) ?? [] }))
+    .sort((a, b) => b.lines.length - a.lines.length)
+}

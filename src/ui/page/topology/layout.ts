@@ -1,0 +1,123 @@
+/** Places one connected part of the graph with dagre. All sizes are in CSS pixels. */
+import { type EdgeLabel, Graph, type GraphLabel, layout, type NodeLabel, type Point } from "@dagrejs/dagre"
+import { type Box, boxId, type Line } from "./graph.ts"
+
+export type { Point }
+
+export interface Size {
+  width: number
+  height: number
+}
+/** By its top left corner. */
+export type Rect = Point & Size
+
+export interface Layout extends Size {
+  /** By id, also of the members in a network's rows. That of a network is its name. */
+  boxes: Map<string, Rect>
+  /** By the id of the network. */
+  frames: Map<string, Rect>
+  /** By id. The points lead from the line's `from` to its `to`. */
+  lines: Map<string, { points: Point[]; label: Rect }>
+}
+
+export interface LayoutRequest {
+  boxes: readonly Box[]
+  lines: readonly Line[]
+  labelSize(line: Line): Size
+  /** The room that the picture has. */
+  widthMax: number
+}
+
+export const BOX: Size = { width: 124, height: 48 }
+const NAME_HEIGHT = 40
+const GAP = 8
+const COLUMNS_MAX = 8
+
+/** From left to right, or from top to bottom where that fits better. */
+export function layOut(request: LayoutRequest): Layout {
+  const across = layOutIn(request, "LR")
+  if (across.width * 0.8 <= request.widthMax) return across
+  const down = layOutIn(request, "TB")
+  return down.width < across.width ? down : across
+}
+
+function layOutIn({ boxes, lines, labelSize, widthMax }: LayoutRequest, rankdir: "LR" | "TB"): Layout {
+  const graph = new Graph<GraphLabel, NodeLabel, EdgeLabel>({ compound: true, multigraph: true })
+  graph.setGraph({ rankdir, nodesep: 20, edgesep: 16, ranksep: 36, marginx: 4, marginy: 12 })
+  const columnsMax = Math.min(COLUMNS_MAX, Math.floor((widthMax - 3 * GAP) / (BOX.width + GAP)))
+  for (const box of boxes) graph.setNode(box.id, { ...(box.kind === "network" ? rowsOf(box, columnsMax) : BOX) })
+  for (const { id, frame } of boxes) {
+    if (frame === undefined) continue
+    if (!graph.hasNode(clusterOf(frame))) graph.setNode(clusterOf(frame), { width: 0, height: 0 })
+    graph.setParent(frame, clusterOf(frame)).setParent(id, clusterOf(frame))
+  }
+  const isReversed = orientation(boxes, lines)
+  const edgeOf = (line: Line) =>
+    isReversed(line) ? { v: line.to, w: line.from, name: line.id } : { v: line.from, w: line.to, name: line.id }
+  for (const line of lines) graph.setEdge(edgeOf(line), { ...labelSize(line), labelpos: "c" })
+  layout(graph, { useDynamic: false })
+
+  const { width = 0, height = 0 } = graph.graph()
+  const result: Layout = { width, height, boxes: new Map(), frames: new Map(), lines: new Map() }
+  for (const box of boxes) {
+    const rect = rectOf(graph.node(box.id))
+    result.boxes.set(box.id, box.kind === "network" ? { ...rect, height: NAME_HEIGHT } : rect)
+    if (box.kind !== "network") continue
+    result.frames.set(box.id, graph.hasNode(clusterOf(box.id)) ? rectOf(graph.node(clusterOf(box.id))) : rect)
+    const { columns } = rowsOf(box, columnsMax)
+    for (const [index, { name }] of box.members.entries()) {
+      const x = rect.x + GAP + (index % columns) * (BOX.width + GAP)
+      const y = rect.y + NAME_HEIGHT + GAP + Math.floor(index / columns) * (BOX.height + GAP)
+      result.boxes.set(boxId("workload", name), { x, y, ...BOX })
+    }
+  }
+  for (const line of lines) {
+    const edge = graph.edge(edgeOf(line))
+    const points = edge.points ?? []
+    result.lines.set(line.id, { points: isReversed(line) ? points.toReversed() : points, label: rectOf(edge) })
+  }
+  return result
+}
+
+function clusterOf(network: string): string {
+  return `frame of ${network}`
+}
+
+/** The network's name above its members, about twice as wide as high. */
+function rowsOf({ members: { length } }: Extract<Box, { kind: "network" }>, columnsMax: number) {
+  const columns = Math.max(1, Math.min(length, columnsMax, Math.ceil(Math.sqrt(length))))
+  const rows = Math.ceil(length / columns)
+  const height = NAME_HEIGHT + (rows === 0 ? 0 : GAP + rows * (BOX.height + GAP))
+  return { columns, width: GAP + columns * (BOX.width + GAP), height }
+}
+
+/** dagre gives the centre. */
+function rectOf({ x = 0, y = 0, width = 0, height = 0 }: Partial<Rect>): Rect {
+  return { x: x - width / 2, y: y - height / 2, width, height }
+}
+
+/**
+ * dagre ranks boxes along their lines, but a cable has no direction. Each is made to lead from one far end of the graph to
+ * the other, so that a second path stands beside the first.
+ */
+function orientation(boxes: readonly Box[], lines: readonly Line[]): (line: Line) => boolean {
+  const frames = new Map(boxes.map(({ id, frame }) => [id, frame ?? id]))
+  const neighbours = new Map(boxes.map(({ id }): [string, string[]] => [id, []]))
+  for (const line of lines) {
+    const [from, to] = [frames.get(line.from)!, frames.get(line.to)!]
+    neighbours.get(from)!.push(to)
+    neighbours.get(to)!.push(from)
+  }
+  const distancesFrom = (start: string) => {
+    const distances = new Map([[start, 0]])
+    for (const [id, distance] of distances)
+      for (const next of neighbours.get(id)!) if (!distances.has(next)) distances.set(next, distance + 1)
+    return distances
+  }
+  const farthestFrom = (id: string) => [...distancesFrom(id).keys()].at(-1)!
+  const oneEnd = farthestFrom(frames.get(boxes[0]!.id)!)
+  const [fromStart, fromEnd] = [oneEnd, farthestFrom(oneEnd)].sort().map(distancesFrom)
+  const place = (id: string) => fromStart!.get(id)! - fromEnd!.get(id)!
+  return ({ kind, from, to }) =>
+    (kind === "link" || kind === "interface") && (place(from) - place(to) || (from < to ? -1 : 1)) > 0
+}
