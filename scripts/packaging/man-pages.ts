@@ -41,8 +41,8 @@ function overview(commands: readonly Command[]): string[] {
 }
 
 function commandPage(command: Command): string[] {
-  const { summary, details, aliases = [], examples } = command
-  const usage = [usageLine(command), ...aliases.map((alias) => `ovl ${alias.join(" ")}`)]
+  const { summary, details, examples } = command
+  const usage = [usageLine(command)]
   const args = Object.values(command.arguments).flatMap((argument) => [
     ".TP",
     `\\fI${roff(argument.name)}\\fR`,

@@ -33,11 +33,11 @@ function commandPage(commands: readonly Command[]): string {
 }
 
 function section(command: Command): string {
-  const { summary, details = "", aliases = [] } = command
+  const { summary, details = "" } = command
   return [
     `## ${invocationOf(command)}`,
     `${prose(summary)}.`,
-    block("text", [usageLine(command), ...aliases.map((alias) => `ovl ${alias.join(" ")}`)]),
+    block("text", [usageLine(command)]),
     prose(details),
     argumentTable(command),
     optionTable(command),

@@ -4,7 +4,7 @@
  */
 import type { Warn } from "../base/byte-text.ts"
 import { asOvlError } from "../base/errors.ts"
-import { invocationOf, type Command, nameOf } from "./command.ts"
+import { type Command, nameOf } from "./command.ts"
 import type { GivenOption } from "./option.ts"
 import { configKeys, type Configuration, loadConfiguration } from "./parse/config-file.ts"
 import { BaseContext, type Context, type Settings, type Runtime } from "./context.ts"
@@ -17,9 +17,12 @@ import { type ResolvedOptions, resolveOptions } from "./parse/resolve-options.ts
 import { type BoundArguments, bindArguments } from "./parse/bind-arguments.ts"
 import { COMMAND_TABLE, loadCommands } from "./command-table.ts"
 import { findCommand } from "./find-command.ts"
+import { qualifyNames } from "./forms/network.ts"
+import { withDeclaredPorts } from "./forms/port.ts"
+import { readLine } from "./forms/read-line.ts"
 import { styleFor } from "./render/style.ts"
 import { errorText } from "./render/error.ts"
-import { positionalsBeforeCommand, type SplitLine, splitLine, optionTablesOf } from "./parse/split-line.ts"
+import { positionalsBeforeCommand, type SplitLine } from "./parse/split-line.ts"
 import { tenantOfCommand } from "./tenant-option.ts"
 
 const HELP = ["-h", "--help"]
@@ -55,7 +58,7 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
   }
   const commandAt = positionalsBeforeCommand(command)
   if (isOn(found.before, "help") || hasFlag(found.rest, HELP, commandAt)) return showHelp()
-  const line = await splitLine(found.rest, optionTablesOf(command), commandAt, invocationOf(command))
+  const line = await readLine(command, found.rest, runtime.io)
   const options = mergeOptions(found.before, line.options)
   if (isOn(options, "help")) return showHelp()
   if (isOn(options, "version"))
@@ -69,7 +72,8 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   const warn: Warn = (message) => void warnings.push(message)
   const configuration = await readConfiguration(line.options, env, warn)
   const globals = resolveOptions(GLOBAL_OPTIONS, null, line.options, env, configuration, warn)
-  const own = resolveOptions(command.options, command, line.options, env, configuration, warn)
+  const given = withDeclaredPorts(command.options, line.options, warn)
+  const own = resolveOptions(command.options, command, given, env, configuration, warn)
   const args = await bindArguments(command, line, warn)
   await checkFormats(command, own, args)
   const settings = { ...settingsOf(globals), tenant: tenantOfCommand(command.path, globals, own) }
@@ -78,13 +82,16 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
     commandName: nameOf(command),
     options: own.values as Context["options"],
     sources: { ...globals.given, ...own.given },
-    given: line.options,
+    given,
     arguments: args as Context["arguments"],
   })
   for (const message of warnings) context.warn(message)
   try {
     if (settings.isRemote) (await import("./remote.ts")).refuseLocalCommand(context)
-    return (await command.run(context)) ?? 0
+    await qualifyNames(command, context)
+    const status = (await command.run(context)) ?? 0
+    if (status === 0 && settings.json && !command.isStream && !context.hasOutput) context.writeJson({ ok: true })
+    return status
   } catch (thrown) {
     if (thrown instanceof BrokenPipe) return 0
     const { isOwnDaemonMissing, labsUnknown, withLabHint } = await import("./lab/no-daemon-hint.ts")

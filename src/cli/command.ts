@@ -23,8 +23,6 @@ export type Task = (typeof TASKS)[number]
 
 export interface Command<O extends OptionTable = OptionTable, A extends ArgumentTable = ArgumentTable> {
   path: readonly string[]
-  /** Alternative names, such as `network list` for `network ls`. They begin with the same word. */
-  aliases?: readonly (readonly string[])[]
   task: Task
   /** One line, no full stop. */
   summary: string
@@ -32,6 +30,11 @@ export interface Command<O extends OptionTable = OptionTable, A extends Argument
   details?: string
   /** At least two; a test parses them. */
   examples: readonly Example[]
+  /**
+   * Its standard output is a stream or a program's, and may be empty. Any other command prints one document with `--json`:
+   * its own, or `{"ok": true}`.
+   */
+  isStream?: boolean
   options: O
   arguments: A
   /** Resolves to the exit status, or to nothing if the command fails only by throwing. */
@@ -53,9 +56,22 @@ export function nameOf(command: Command): string {
   return command.path.join(" ")
 }
 
-/** The command's path, then its aliases. */
-export function pathsOf(command: Command): readonly (readonly string[])[] {
-  return [command.path, ...(command.aliases ?? [])]
+/** Verbs that mean the same. A noun that has one of them takes the others too; help shows only its own. */
+export const SAME_VERBS: readonly (readonly string[])[] = [
+  ["create", "add"],
+  ["rm", "remove", "delete", "del"],
+  ["ls", "list"],
+  ["inspect", "show"],
+  ["update", "set", "put"],
+  ["connect", "attach"],
+  ["disconnect", "detach"],
+]
+
+/** The command's path, then those with another word for its verb. */
+export function pathsOf({ path }: Command): readonly (readonly string[])[] {
+  const [noun, verb] = [path.slice(0, -1), path.at(-1)!]
+  const same = noun.length === 0 ? [] : (SAME_VERBS.find((verbs) => verbs.includes(verb)) ?? [])
+  return [path, ...same.filter((each) => each !== verb).map((each) => [...noun, each])]
 }
 
 /** The command as the user types it: `ovl network create`. */

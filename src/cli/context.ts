@@ -71,6 +71,7 @@ export class BaseContext {
   readonly #runtime: Runtime
   readonly #address: () => Promise<DaemonAddress>
   #client: Promise<Client> | undefined
+  #hasOutput = false
 
   constructor(
     runtime: Runtime,
@@ -108,15 +109,21 @@ export class BaseContext {
 
   /** Writes to stdout. */
   write(chunk: string | Uint8Array): void {
+    this.#hasOutput ||= chunk.length > 0
     this.io.stdout(chunk)
   }
 
+  /** Whether anything has been written to stdout. */
+  get hasOutput(): boolean {
+    return this.#hasOutput
+  }
+
   writeLine(text: string): void {
-    this.io.stdout(`${text}\n`)
+    this.write(`${text}\n`)
   }
 
   writeJson(value: unknown): void {
-    this.io.stdout(`${jsonText(value)}\n`)
+    this.write(`${jsonText(value)}\n`)
   }
 
   /** The same output as `writeJson` of an array, written item by item. */
@@ -127,7 +134,7 @@ export class BaseContext {
       separator = ",\n"
       return text
     })
-    this.io.stdout(separator === "[\n" ? "[]\n" : "\n]\n")
+    this.write(separator === "[\n" ? "[]\n" : "\n]\n")
   }
 
   /** Writes a text or bytes for each item, several of them at a time. */
@@ -135,7 +142,7 @@ export class BaseContext {
     let chunks: Uint8Array[] = []
     let bytes = 0
     const flush = () => {
-      if (bytes > 0) this.io.stdout(Buffer.concat(chunks))
+      if (bytes > 0) this.write(Buffer.concat(chunks))
       chunks = []
       bytes = 0
     }

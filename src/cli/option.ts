@@ -14,8 +14,12 @@ export const NO_CONFIG_KEY = ""
 export type ValueFormat =
   | `new ${KindOf<Plural> | "workload"}`
   | (KindOf<Plural> | "workload" | "lab" | "host")
-  | ("address" | "ipv6" | "mac" | "ifname" | "ports" | "key" | "uint64" | "code")
+  | ("address" | "ipv6" | "mac" | "ifname" | "key" | "uint64" | "code")
+  | PortFormat
   | ("restart policy" | "memory" | "cpus" | "workload route" | "sysctl" | "quota" | "size quota")
+
+/** `8080:80`, `80[:8080][/udp]`, `80[/udp]` and `80`. */
+export type PortFormat = "port mapping" | "service port" | "port" | "tcp port"
 
 interface OptionCommon {
   /** One letter: `d` for `-d`. */

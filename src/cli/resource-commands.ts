@@ -19,7 +19,7 @@ export interface Noun<P extends Plural> {
 }
 
 /** `options` are sent as the query of the request, each under its name. */
-type Declaration = Pick<Command, "summary" | "details" | "examples" | "aliases"> & { options?: OptionTable }
+type Declaration = Pick<Command, "summary" | "details" | "examples"> & { options?: OptionTable }
 
 interface Listing<View> extends Declaration {
   /** Sent as the query too. */
@@ -35,7 +35,7 @@ export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, l
   const { columns, word, notes, options = {}, ...help } = listing
   const path = [kind, "ls"]
   return defineCommand({
-    ...{ path, aliases: [[kind, "list"]], task, ...help },
+    ...{ path, task, ...help },
     options: { ...options, ...(takesTenant(path) && allTenantsOption(path)) },
     async run(context) {
       const { "all-tenants": isOfAll, ...query } = { ...context.options, ...context.arguments } as Query

@@ -63,7 +63,7 @@ export async function ovl(words: readonly string[], fake: FakeWorld = {}): Promi
   return outcome
 }
 
-function fakeRuntime(fake: FakeWorld, streams: Partial<Io>): Runtime {
+export function fakeRuntime(fake: FakeWorld, streams: Partial<Io>): Runtime {
   return {
     io: {
       env: { OVL_CONFIG: "/dev/null", ...fake.env },

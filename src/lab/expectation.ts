@@ -42,6 +42,8 @@ export type HearExpectation = z.infer<typeof hearSchema>
 
 const REACH =
   /^(\S+) (reaches|does not reach) (\S+)(?: (?:on )?(tcp|udp) (?:port )?(\d{1,5}))?(?: with (\d{1,5}) bytes)?(?: by (\S+))?$/
+/** `8080/tcp`, as the commands print a port. */
+const PRINTED_PORT = / (?:port )?(\d{1,5})\/(tcp|udp)\b/
 const HEAR = /^(\S+) (hears|does not hear) (\S+) on (\S+)$/
 const ALL = /^all of (\S+) reach each other$/
 
@@ -58,7 +60,7 @@ export const EXPECTATION_FORMS = [
 /** Returns null if the text has none of these forms. */
 export function parseExpectation(words: string): Expectation | null {
   const text = words.trim().replace(/\s+/g, " ")
-  const reach = REACH.exec(text)
+  const reach = REACH.exec(text.replace(PRINTED_PORT, " $2 $1"))
   if (reach) {
     const [, from = "", verb, to = "", protocol, number, bytes, by] = reach
     const port = number === undefined ? null : { protocol: protocol as "tcp" | "udp", number: Number(number) }

@@ -9,6 +9,7 @@
  *     /run/ovl-lab/<lab>/cluster-exempt            exists while the cluster's own traffic passes the faults
  *     /var/lib/ovl-lab/<lab>/<host>/               the node's --data-dir
  *     /var/lib/ovl-lab/<lab>/<host>.log            output of its daemon
+ *     /var/lib/ovl-lab/<lab>/.file.json            the path of the file that it was started from
  *     /var/lib/ovl-lab/<lab>/.faults.json          the faults that are set
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
@@ -29,6 +30,7 @@ export const HOST_MARKER_FILE = "/run/ovl-lab-host"
 export const SWITCH_NAMESPACE = SWITCH_NAME
 /** Marks a root directory that ovl created and therefore removes with the last lab. */
 const ROOT_MARKER_FILE = ".made-by-ovl"
+const FILE_PATH_FILE = ".file.json"
 
 export function hostMarker(lab: string, host: string): string {
   return `${lab} ${host}\n`
@@ -114,6 +116,16 @@ export class LabPaths {
   /** Null if there is no readable state, for example after an `up` that was interrupted early. */
   loadState(): LabState | null {
     return tryOr(null, () => labStateSchema.parse(JSON.parse(readFileSync(this.stateFile, "utf8"))))
+  }
+
+  /** Null for a lab without a file. */
+  saveFilePath(path: string | null): void {
+    saveJson(join(this.dataDir, FILE_PATH_FILE), path)
+  }
+
+  loadFilePath(): string | null {
+    const path: unknown = tryOr(null, () => JSON.parse(readFileSync(join(this.dataDir, FILE_PATH_FILE), "utf8")))
+    return typeof path === "string" ? path : null
   }
 
   loadTopology(): Topology | null {

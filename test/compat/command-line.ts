@@ -16,17 +16,26 @@ export function commandFacts(run: Run, path: readonly string[] = []): string[] {
   const command = path.join(" ")
   const help = path.length === 0 ? "" : run(...path, "--help")
   const usage = /^Usage: ovl (.*)$/m.exec(help)?.[1] ?? "COMMAND"
-  if (!/\bCOMMAND\b/.test(usage)) return helpFacts(command, usage.slice(command.length), help)
+  if (!/\bCOMMAND\b/.test(usage))
+    return [...helpFacts(command, usage.slice(command.length), help), ...aliasFacts(run, path, help)]
   const words = completions(run, ...path).filter((word) => /^[a-z]/.test(word))
   return words.flatMap((word) => commandFacts(run, [...path, word]))
 }
 
+/** The other words that releases have for a verb. */
+const ALIASES: Record<string, string[]> = { ls: ["list"], rm: ["delete", "remove"], del: ["delete"] }
+
+function aliasFacts(run: Run, path: readonly string[], help: string): string[] {
+  return (ALIASES[path.at(-1)!] ?? [])
+    .map((verb) => [...path.slice(0, -1), verb])
+    .filter((alias) => run(...alias, "--help") === help)
+    .map((alias) => `ovl ${path.join(" ")}: also ovl ${alias.join(" ")}`)
+}
+
 function helpFacts(command: string, usage: string, help: string): string[] {
   const subject = `ovl ${command}`
-  const aliases = [...help.matchAll(/^Also: +(ovl .*)$/gm)].flatMap(([, names]) => names!.split(", "))
   return [
     subject,
-    ...aliases.map((alias) => `${subject}: also ${alias}`),
     ...argumentFacts(subject, usage),
     ...optionBlocks(help).flatMap((block) => optionFacts(subject, block)),
   ]
@@ -56,7 +65,8 @@ function optionBlocks(help: string): OptionBlock[] {
     if (/^\S/.test(line)) section = /^Options\b.*:$/.exec(line)?.[0] ?? ""
     else if (section === "" || line === "") continue
     else if (/^( {2}-\w, | {6})--/.test(line)) blocks.push({ common: section !== "Options:", text: line.trim() })
-    else blocks.at(-1)!.text += ` ${line.trim()}`
+    // The text of a long option begins on the next line.
+    else blocks.at(-1)!.text += `${blocks.at(-1)!.text.includes("  ") ? " " : "  "}${line.trim()}`
   }
   return blocks
 }

@@ -15,10 +15,18 @@ const CONFIG_KEY = "config key "
 const NULL_ON_PLAIN_SEGMENTS =
   /^\w+ \/api\/v1\/(networks|endpoints)\S*: response \d+ (\[\]\.)?((endpoints\[\]\.)?ip|subnets\[\]\.gateway) string$/
 
+/** Help has one placeholder for the length of a time. `--since` also takes a date. */
+const TIME_AS_DURATION = /(?<=: --(?!since )[\w-]+ )TIME$/
+
+/** The recorded surfaces lack the name of an option whose text began on the next line of its help. */
+const NAMELESS_OPTION = /^ovl [^:]+:( |$)(:|$)/
+
 function releasedSurface(release: Release): string[] {
   return readFileSync(join(fixturesOf(release), "surface.txt"), "utf8")
     .trim()
     .split("\n")
+    .filter((fact) => !NAMELESS_OPTION.test(fact))
+    .map((fact) => fact.replace(TIME_AS_DURATION, "DURATION"))
     .map((fact) => (NULL_ON_PLAIN_SEGMENTS.test(fact) ? `${fact},null` : fact))
 }
 

@@ -55,6 +55,7 @@ const OPTIONS = {
   expose: {
     kind: "list",
     value: "PORT[/udp]",
+    format: "port",
     variable: "OVL_ATTACH_EXPOSE",
     description: "With --host: a port of the host that members may reach, a range FIRST-LAST, or all",
   },
@@ -83,7 +84,7 @@ const OPTIONS = {
     short: "p",
     value: "HOST:PORT",
     description: "Publish a port, as `ovl run` does",
-    format: "ports",
+    format: "port mapping",
   },
   name: {
     kind: "text",

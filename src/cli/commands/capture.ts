@@ -11,6 +11,7 @@ export const capture = defineCommand({
   task: "Inspect and troubleshoot",
   summary: "Show or save the frames of networks, workloads and nodes",
   details: `Prints a line for each frame, or writes pcapng for Wireshark and tshark with -w. A frame appears once at each point that it passes: at the workload's port (web@h1) and at the VXLAN device of its node (vxlan@h1). After the first name, the filter begins with the first word that is one of its own: host, net, port, src, dst, tcp, udp, icmp, icmp6, arp, ip, ip6, not; they combine with and, or and parentheses, which a shell needs in quotes. A host is an address or a workload. Ends with Ctrl-C. A file is limited to ${CAPTURE_FILE_MAX_GIB} GiB; for more, redirect -w -.`,
+  isStream: true,
   examples: [
     { what: "What a workload sends and receives on port 80", line: "ovl capture web tcp port 80" },
     { what: "A network, live in Wireshark", line: "ovl capture red -w - | wireshark -k -i -" },
@@ -39,7 +40,7 @@ export const capture = defineCommand({
     count: { kind: "integer", short: "c", value: "N", min: 1, max: 2 ** 31, description: "End after N frames" },
     for: {
       kind: "duration",
-      value: "TIME",
+      value: "DURATION",
       min: 1,
       max: CAPTURE_DURATION_MAX_MS,
       description: "End after this time, counted from when all nodes capture",

@@ -7,6 +7,7 @@ export const completion = defineCommand({
   summary: "Print the completion script for a shell: bash, zsh or fish",
   details:
     "The script completes commands, options, and the names of existing networks, workloads, nodes and keys. It gets the names from the daemon, so completing them requires access to its socket. To load it into the current shell: source <(ovl completion bash), the same for zsh, or ovl completion fish | source. To load it into every new shell, install it as shown below.",
+  isStream: true,
   examples: [
     { what: "bash, for all users of this host", line: "ovl completion bash | sudo tee /etc/bash_completion.d/ovl" },
     { what: "bash, for the current user", line: "ovl completion bash >> ~/.bashrc" },

@@ -46,6 +46,7 @@ export const down = defineCommand({
     await progress.track(
       cleanUpHost({ runDir, dataDir, all, progress: progress.step, warn: (text) => context.warn(text) }),
     )
+    context.writeResult({ dryRun, ends: ended, restarts }, () => "")
   },
 })
 

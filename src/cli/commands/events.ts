@@ -21,6 +21,7 @@ export const events = defineCommand({
   task: "Inspect and troubleshoot",
   summary: "Show past events of this node, or with -f new ones",
   details: `Each line has time, node, type and message. Events of networks, nodes, services and rules concern the whole cluster; those of endpoints, workloads, repairs and blocked paths concern this node only. A node keeps the last ${EVENT_HISTORY_MAX_EVENTS} events since its daemon started. -f shows new events until Ctrl-C and reconnects after a daemon restart; add --since to see past ones first. --json prints one array, or with -f one document per line. Types: ${EVENT_TYPES.join(", ")}.`,
+  isStream: true,
   examples: [
     { what: "Events of the last ten minutes", line: "ovl events --since 10m" },
     {

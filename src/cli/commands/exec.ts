@@ -6,6 +6,7 @@ export const exec = defineCommand({
   task: "Workloads on this node",
   summary: "Run a command in a workload's namespaces",
   details: "Exits with the command's exit status. Options after the command's first word belong to the command.",
+  isStream: true,
   examples: [
     { what: "Ping another workload once", line: "ovl exec namespace_03 ping -c1 namespace_01" },
     { what: "An interactive shell", line: "ovl exec -it namespace_01 bash" },

@@ -14,6 +14,7 @@ export const logs = defineCommand({
   summary: "Show the output of a detached workload",
   details:
     "Without --node, it is the workload of this node, else the only one of that name on any node. The log has a size limit: when it is full, the older half is deleted.",
+  isStream: true,
   examples: [
     { what: "The whole log", line: "ovl logs web" },
     { what: "The last ten lines, then new ones until the workload ends", line: "ovl logs -f --tail 10 web" },

@@ -63,7 +63,7 @@ export const ping = defineCommand({
     interval: {
       kind: "duration",
       short: "i",
-      value: "TIME",
+      value: "DURATION",
       default: PING_INTERVAL_DEFAULT_MS,
       min: PING_INTERVAL_MIN_MS,
       max: PING_INTERVAL_MAX_MS,

@@ -31,6 +31,7 @@ export const ruleAdd = defineCommand({
     port: {
       kind: "list",
       value: "N[-M][/tcp|udp]",
+      format: "port",
       commandLineOnly: true,
       description: "A port, a range, or icmp; with a service in --to, the service's port (default: everything)",
     },

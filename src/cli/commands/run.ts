@@ -91,7 +91,7 @@ const OPTIONS = {
     short: "p",
     value: "HOST:PORT",
     description: "Publish a port: [ADDR:]HOST:PORT[/udp|tcp], or two ranges of the same length",
-    format: "ports",
+    format: "port mapping",
   },
   route: {
     kind: "list",
@@ -139,6 +139,7 @@ export const run = defineCommand({
   summary: "Run a command in a network namespace of its own, on one or more networks",
   details:
     "In the foreground, it exits with the command's exit status. With -d the workload keeps running when the caller or the daemon ends, and `ovl logs` shows its output. With -d and no command, the namespace stays until `ovl stop` or `ovl rm`.",
+  isStream: true,
   examples: [
     { what: "A shell on the network red", line: "ovl run --network red --name toolbox -it -- bash" },
     {

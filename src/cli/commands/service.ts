@@ -12,7 +12,7 @@ import {
 import { defineCommand } from "../command.ts"
 import type { OptionTable, OptionValues } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
-import type { Column } from "../render/text.ts"
+import { type Column, escapeControls } from "../render/text.ts"
 import { inspectCommand, listCommand, referenceTo, removeCommand } from "../resource-commands.ts"
 import { optionMissing, usageError } from "../usage-error.ts"
 
@@ -22,6 +22,7 @@ const SETTINGS = {
   port: {
     kind: "list",
     value: "PORT[:TARGET][/udp]",
+    format: "service port",
     description: "Port of the service, and the members' port if it differs",
   },
   select: {
@@ -54,7 +55,7 @@ const SETTINGS = {
     short: "p",
     value: "[ADDR:]HOSTPORT:PORT[/udp]",
     description: "Publish a port of the service on every node; members see the client's address",
-    format: "ports",
+    format: "port mapping",
   },
 } as const satisfies OptionTable
 
@@ -70,6 +71,7 @@ function laterSettings(command: "CREATE" | "UPDATE") {
     "check-port": {
       kind: "integer",
       value: "PORT",
+      format: "tcp port",
       min: 0,
       max: PORT_MAX,
       variable: `OVL_SERVICE_${command}_CHECK_PORT`,
@@ -231,7 +233,16 @@ export const serviceLs = listCommand(SERVICES, {
   },
   columns: () => COLUMNS,
   word: ({ id }) => id,
+  notes: (services) => services.flatMap(failingNote),
 })
+
+/** Why the first failing member of a service fails. */
+function failingNote({ name, network, members }: ServiceView): string[] {
+  const [first, ...others] = members.filter(({ health }) => health === "critical")
+  if (!first) return []
+  const more = others.length > 0 ? `; \`ovl service inspect ${name}.${network}\` has ${others.length} more` : ""
+  return [escapeControls(`${name}: member ${first.name} fails: ${first.output}${more}`)]
+}
 
 export const serviceInspect = inspectCommand(SERVICES, {
   summary: "Show a service and the health of its members as JSON",

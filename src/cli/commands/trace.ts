@@ -38,6 +38,7 @@ export const trace = defineCommand({
     port: {
       kind: "text",
       value: "PORT",
+      format: "port",
       config: NO_CONFIG_KEY,
       description:
         "Instead of pings, ask for a TCP connection to N or N/tcp, or send a datagram to N/udp (default for a service: its first)",
@@ -80,6 +81,8 @@ export const trace = defineCommand({
 
 /** TCP is left out, since the daemon may be of a release that refuses `protocol`. */
 function parsePort(text: string): Pick<TraceRequest, "port" | "protocol"> {
+  // As `flows` and `rule ls` print pings.
+  if (text.toLowerCase() === "icmp") return {}
   const [, digits, protocol] = /^(\d+)(?:\/(tcp|udp))?$/.exec(text.toLowerCase()) ?? []
   const port = Number(digits)
   if (port >= 1 && port <= PORT_MAX) return protocol === "udp" ? { port, protocol } : { port }

@@ -29,7 +29,13 @@ export const wait = defineCommand({
       suggests: CONDITIONS.map((each) => each.replace(/=.*/, "=")),
       description: "Condition to wait for",
     },
-    timeout: { kind: "duration", value: "TIME", default: 30_000, max: 86_400_000, description: "Maximum time to wait" },
+    timeout: {
+      kind: "duration",
+      value: "DURATION",
+      default: 30_000,
+      max: 86_400_000,
+      description: "Maximum time to wait",
+    },
   },
   async run(context) {
     const { for: texts, timeout } = context.options

@@ -12,7 +12,7 @@ const EVERY_MAX_MS = 24 * 86_400_000
 export const BACKUP_OPTIONS = {
   "backup-every": {
     kind: "duration",
-    value: "TIME",
+    value: "DURATION",
     config: "backup-every",
     min: EVERY_MIN_MS,
     max: EVERY_MAX_MS,

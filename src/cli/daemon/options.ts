@@ -127,7 +127,7 @@ export const DAEMON_OPTIONS = {
   },
   "session-ttl-min": {
     kind: "duration",
-    value: "TIME",
+    value: "DURATION",
     config: "session-ttl-min",
     default: SESSION_TTL_MIN_MS,
     min: 1_000,

@@ -40,7 +40,7 @@ export const STORE_OPTIONS = {
   ),
   "store-compact": {
     kind: "duration",
-    value: "TIME",
+    value: "DURATION",
     config: "store-compact",
     min: COMPACT_MIN_MS,
     description: "Compact etcd's history beyond this age, for all users of that etcd (default: never)",

@@ -96,7 +96,6 @@ const LEFT_MAX = 28
 /** The page of a command: usage, arguments, options with defaults and variables, examples. */
 export function commandPage(command: Command, style: Style): string {
   const parts = [`${wrap(`${command.summary}.`, PAGE_COLUMNS)}\n`, `${style.bold("Usage:")} ${usageLine(command)}\n`]
-  for (const alias of command.aliases ?? []) parts.push(`${style.bold("Also:")}  ovl ${alias.join(" ")}\n`)
   if (command.details) parts.push(`${wrap(command.details, PAGE_COLUMNS)}\n`)
   const args = Object.values(command.arguments)
   if (args.length > 0) parts.push(`${style.bold("Arguments:")}\n${rows(args.map((a) => [a.name, a.description]))}`)

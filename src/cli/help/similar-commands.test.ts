@@ -34,12 +34,13 @@ test("the hint repeats the next word unchanged", async () => {
   expect(await hint("kill $&")).toBe("did you mean `ovl stop $&`?")
 })
 
-test("synonyms within a group", async () => {
-  expect(await hint("network show red")).toBe("did you mean `ovl network inspect`?")
-  expect(await hint("network add red")).toBe("did you mean `ovl network create`?")
-  expect(await hint("kv set a b")).toBe("did you mean `ovl kv put`?")
-  expect(await hint("kv rm a")).toBe("did you mean `ovl kv del`?")
-  expect(await hint("token delete x")).toBe("did you mean `ovl token rm`?")
+test("related words within a group, and other names of a thing", async () => {
+  expect(await hint("network describe red")).toBe("did you mean `ovl network inspect`?")
+  expect(await hint("kv write a b")).toBe("did you mean `ovl kv put`?")
+  expect(await hint("lab rm")).toBe("did you mean `ovl lab down`?")
+  expect(await hint("backup restore f")).toBe("did you mean `ovl serve --restore f`?")
+  expect(await hint("host ls")).toBe("did you mean `ovl node ls`?")
+  expect((await ovl(["network", "create", "red", "--encrypted"])).stderr).toContain("did you mean --secure?")
 })
 
 test("misspelt groups and commands", async () => {

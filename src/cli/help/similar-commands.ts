@@ -58,13 +58,18 @@ export const SIMILAR_COMMANDS: Readonly<Record<string, readonly string[]>> = {
   neigh: ["network inspect NAME"],
   netns: ["ps", "endpoint ls"],
   // other common words
+  "backup restore": ["serve --restore NAME"],
+  connect: ["network connect", "attach"],
   diagnose: ["doctor"],
+  disconnect: ["network disconnect", "detach"],
   endpoints: ["endpoint ls"],
   enter: ["exec -it NAME sh"],
   env: ["config show"],
   error: ["explain"],
   get: ["network ls", "kv get"],
   health: ["status", "doctor"],
+  host: ["node ls"],
+  hosts: ["node ls"],
   init: ["serve"],
   labs: ["lab ls"],
   list: ["network ls", "ps", "endpoint ls"],
@@ -89,23 +94,33 @@ export const DOCKER_OPTIONS: Readonly<Record<string, string>> = {
   "--volume": "a workload uses the host's file system",
 }
 
-/** Synonyms for the commands of a group: the first that the group has is suggested. */
+/** Other words for an option, suggested where the command has that option. */
+export const SIMILAR_OPTIONS: Readonly<Record<string, string>> = {
+  "--encrypt": "--secure",
+  "--encrypted": "--secure",
+  "--host": "--node",
+  "--lab": "--name",
+  "--net": "--network",
+}
+
+/** Words that are near a command of a group, but not the same: the first that the group has is suggested. */
 const VERBS: Readonly<Record<string, readonly string[]>> = {
-  add: ["create", "put"],
-  delete: ["rm", "del"],
+  add: ["put"],
+  create: ["up", "put", "save"],
+  delete: ["down"],
+  deploy: ["up"],
   describe: ["inspect"],
   destroy: ["rm", "down"],
   get: ["inspect", "ls"],
   info: ["inspect"],
   init: ["create"],
-  list: ["ls"],
+  inspect: ["get", "ls"],
   make: ["create", "save"],
   new: ["create"],
   read: ["get"],
-  remove: ["rm", "del"],
-  rm: ["del"],
-  set: ["put"],
-  show: ["inspect", "ls"],
+  remove: ["down"],
+  rm: ["down"],
+  show: ["get", "ls"],
   start: ["up"],
   stop: ["down"],
   view: ["inspect"],

@@ -1,4 +1,5 @@
 /** Shared by the lab commands: the choice of the lab, its file, and the suggested next commands. */
+import { resolve } from "node:path"
 import { decodeTextFile } from "../../base/text-file.ts"
 import type { FaultView } from "../../lab/faults/fault.ts"
 import type { Topology } from "../../lab/topology.ts"
@@ -13,7 +14,7 @@ export const LAB_OPTIONS = {
     kind: "text",
     value: "LAB",
     config: NO_CONFIG_KEY,
-    description: "Name of the lab, if several are running",
+    description: "The lab's name or file, if several are running",
     format: "lab",
   },
 } as const satisfies OptionTable
@@ -60,6 +61,13 @@ async function readLabInput(io: Context["io"], file: string): Promise<Uint8Array
   } catch (error) {
     throw (await import("./samples.ts")).withSampleHint(error, file, io)
   }
+}
+
+/** Lets the lab's name stand for its file from now on. A pipe, such as that of `<(...)`, cannot be read again. */
+export async function recordFile(io: Io, lab: string, file: string | undefined): Promise<void> {
+  const { LabPaths } = await import("../../lab/paths.ts")
+  const path = file === undefined || file === "-" ? null : resolve(io.cwd(), file)
+  new LabPaths(lab).saveFilePath(path !== null && /^\/(dev|proc)\/(?!shm\/)/.test(path) ? null : path)
 }
 
 /** Suggested commands for a running lab, without those whose tool is not installed. `program` is how ovl is called here. */

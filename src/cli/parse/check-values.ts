@@ -42,7 +42,11 @@ const CHECKS: Partial<Record<ValueFormat, (text: string) => unknown>> = {
   address: async (text) => (await import("./check-addresses.ts")).checkAddress(text),
   ipv6: async (text) => (await import("./check-addresses.ts")).checkIpv6(text),
   mac: async (text) => (await import("../../model/addresses/mac.ts")).parseMac(text),
-  ports: async (text) => (await import("../../model/port-mapping.ts")).parsePortMapping(text),
+  // The commands check these, each with its own ranges and protocols.
+  port: () => {},
+  "tcp port": () => {},
+  "service port": () => {},
+  "port mapping": async (text) => (await import("../../model/port-mapping.ts")).parsePortMapping(text),
   key: async (text) => (await import("../kv/checks.ts")).checkKey(text),
   uint64: async (text) => (await import("../kv/checks.ts")).checkUint64(text),
   "restart policy": async (text) => (await import("../../model/workload-options.ts")).parseRestartPolicy(text),

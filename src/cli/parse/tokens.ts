@@ -1,5 +1,5 @@
 /** The forms in which an option can be typed: `--name`, `--name=x`, `--no-flag`, `-it`, `-p80:80` and `-e=A`. */
-import { DOCKER_OPTIONS } from "../help/similar-commands.ts"
+import { DOCKER_OPTIONS, SIMILAR_OPTIONS } from "../help/similar-commands.ts"
 import type { Option, OptionTable } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
 
@@ -85,7 +85,8 @@ const OPTION_SHAPE = /^(-[a-zA-Z]+|--\w[\w-]*)(=|$)/
 /** `spelling` is the unknown part of `word`. */
 export function unknownOption(spelling: string, word: string, tables: readonly OptionTable[], call: string): Error {
   const names = tables.flatMap((table) => Object.keys(table)).map((name) => `--${name}`)
-  const meant = spelling.length > 2 ? nearest(spelling, names) : undefined
+  const similar = names.find((name) => name === SIMILAR_OPTIONS[spelling])
+  const meant = similar ?? (spelling.length > 2 ? nearest(spelling, names) : undefined)
   const asArgument = OPTION_SHAPE.test(word) ? "" : "put -- before an argument that begins with a dash; "
   const help = `${asArgument}\`${call} --help\` lists the options`
   const alternative = Object.hasOwn(DOCKER_OPTIONS, spelling) ? DOCKER_OPTIONS[spelling] : undefined

@@ -45,3 +45,8 @@ test.each<[SettingsRequest, string]>([
 ])("%j is refused: %s", (request, why) => {
   expect(() => newSettings("web", { ports: ["80"], ...request })).toThrow(why)
 })
+
+test("a published port that names the members' port gets the mapping that is meant", () => {
+  const publish = () => newSettings("web", { ports: ["80:8000"], publish: ["8081:8000"] })
+  expect(publish).toThrow(expect.objectContaining({ hint: "publish the service's port, not the members': 8081:80" }))
+})

@@ -3,7 +3,7 @@ import { type Hint, type OvlError, SubjectError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { canonicalIp } from "../addresses/ip.ts"
 import type { FeatureUse } from "../features.ts"
-import { formatPortMapping } from "../port-mapping-text.ts"
+import { formatHostPorts, formatPortMapping, type PortMapping } from "../port-mapping-text.ts"
 import { mappingsOverlap, parsePortMapping } from "../port-mapping.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "../tunnel/addresses.ts"
 import { isNameSelector, parseSelector } from "./selector.ts"
@@ -200,12 +200,19 @@ function publishFault(settings: ServiceSettings): Fault {
     const what = `published port ${formatPortMapping(mapping)}`
     if (mapping.count > 1) return [`${what} is a range`, "give each port its own -p"]
     if (mappingsOverlap(mapping, TUNNEL_PORTS)) return [`${what} is a port of the tunnel`, "publish another one"]
-    if (!findPort(settings, mapping))
-      return [`${what} leads to no port of the service`, `its ports are ${ports.map(formatServicePort).join(", ")}`]
+    if (!findPort(settings, mapping)) return [`${what} leads to no port of the service`, publishHint(ports, mapping)]
     if (publish.slice(0, at).some((other) => mappingsOverlap(other, mapping)))
       return [`${what} overlaps an earlier one`, "publish each port of the node once"]
   }
   return undefined
+}
+
+/** For a workload, the second port of a mapping is the program's; for a service it is the service's own. */
+function publishHint(ports: readonly ServicePort[], mapping: PortMapping): string {
+  const meant = ports.find(({ target, protocol }) => target === mapping.port && protocol === mapping.protocol)
+  if (!meant) return `its ports are ${ports.map(formatServicePort).join(", ")}`
+  const host = mapping.address === null ? mapping.hostPort : formatHostPorts(mapping)
+  return `publish the service's port, not the members': ${host}:${meant.port}${meant.protocol === "udp" ? "/udp" : ""}`
 }
 
 export function serviceInvalid(what: string, why: string, hint: Hint): OvlError {

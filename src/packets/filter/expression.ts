@@ -96,6 +96,9 @@ class Parser {
       const rest = this.#comparison({ protocol: null, side, what }, value)
       return { kind: "and", parts: [this.#counted({ kind: "protocol", protocol }), rest] }
     }
+    // As ovl prints a port: `53/udp`.
+    const [, number, transport] = (what === "port" && /^(\d+)\/(tcp|udp)$/.exec(value)) || []
+    if (number !== undefined) return this.#comparison({ protocol: transport as "tcp" | "udp", side, what }, number)
     if (what === "port") return this.#counted({ kind: "port", side, port: portOf(value) })
     const subnets = what === "net" ? [parseSubnet(value)] : this.#hosts(value).map(hostSubnet)
     const parts = subnets.map((subnet) => this.#counted({ kind: "net", side, subnet }))

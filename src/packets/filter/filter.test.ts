@@ -187,6 +187,7 @@ test("filters in the words of pcap-filter(7)", () => {
 test.each([
   ["icmp or arp && src 10.0.0.3", "((icmp or arp) and src net 10.0.0.3/32)"],
   ["tcp and port 80 or udp and ip", "(((tcp and port 80) or udp) and ip)"],
+  ["dst port 53/udp or 80/tcp", "((udp and dst port 53) or (tcp and dst port 80))"],
   ["tcp dst port 80 or 443", "((tcp and dst port 80) or (tcp and dst port 443))"],
   ["not host 10.0.0.2 and 10.0.0.3", "(not net 10.0.0.2/32 and net 10.0.0.3/32)"],
   ["port 80 and not (81 or 82)", "(port 80 and not (port 81 or port 82))"],

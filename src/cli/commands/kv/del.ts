@@ -6,7 +6,6 @@ import { casFailed } from "./put.ts"
 
 export const kvDel = defineCommand({
   path: ["kv", "del"],
-  aliases: [["kv", "delete"]],
   task: "Keys and values",
   summary: "Delete a key, or all keys with a prefix",
   details:

@@ -5,7 +5,6 @@ import { escapeControls } from "../../render/text.ts"
 
 export const kvLs = defineCommand({
   path: ["kv", "ls"],
-  aliases: [["kv", "list"]],
   task: "Keys and values",
   summary: "List keys like the entries of a directory",
   details:

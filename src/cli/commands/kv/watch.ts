@@ -11,6 +11,7 @@ export const kvWatch = defineCommand({
   summary: "Show changes of a key, or of all keys with a prefix",
   details:
     "Prints a line per change: index, put or delete, key, value; with --json a document per line. With CMD, runs it for each change, one at a time, with the value on standard input and OVL_KV_ACTION, OVL_KV_KEY, OVL_KV_INDEX and OVL_KV_FLAGS in the environment. Of several quick changes of a key, only the last is reported. Waits while no daemon answers, then continues from the last index.",
+  isStream: true,
   examples: [
     { what: "All keys below config/", line: "ovl kv watch --recurse config/" },
     {

@@ -7,6 +7,7 @@ export const labExec = defineCommand({
   summary: "Run a command on a host of a lab",
   details:
     "Exits with the command's exit status. On the lab host, `ovl` uses that host's daemon. Options after the command's first word belong to the command.",
+  isStream: true,
   examples: [
     { what: "Ping across hosts", line: "ovl lab exec swarm-02 -- ovl exec namespace_03 ping -c1 namespace_01" },
     { what: "Show the VXLAN packets between the hosts", line: "ovl lab exec swarm-01 tcpdump -ni eth0 udp port 4789" },

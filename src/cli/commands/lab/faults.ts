@@ -25,8 +25,8 @@ export const labLinkSet = defineCommand({
   },
   options: {
     ...LAB_OPTIONS,
-    delay: { ...VALUE, value: "TIME", description: "Delay, up to 60s: 20ms, 0.5s, 500us" },
-    jitter: { ...VALUE, value: "TIME", description: "Vary the delay by up to this time, which reorders frames" },
+    delay: { ...VALUE, value: "DURATION", description: "Delay, up to 60s: 20ms, 0.5s, 500us" },
+    jitter: { ...VALUE, value: "DURATION", description: "Vary the delay by up to this time, which reorders frames" },
     loss: { ...VALUE, value: "PERCENT", description: "Frames that are lost at random: 1%, 0.1%" },
     rate: { ...VALUE, value: "RATE", description: "Rate limit, from 64kbit to 30gbit" },
     "one-way": { kind: "flag", config: NO_CONFIG_KEY, description: "Only from A to B; the way back stays as it is" },

@@ -1,21 +1,22 @@
 import type { LabView } from "../../../lab/list.ts"
 import { defineCommand } from "../../command.ts"
-import { requireRootForLab } from "../../lab/options.ts"
+import { LAB_OPTIONS, requireRootForLab } from "../../lab/options.ts"
 import { type Column, table } from "../../render/text.ts"
 
 export const labLs = defineCommand({
   path: ["lab", "ls"],
-  aliases: [["lab", "list"]],
   task: "Labs on this machine",
   summary: "List the labs of this machine, with their hosts and faults",
   examples: [
     { what: "Labs and their hosts", line: "ovl lab ls" },
     { what: "Names only", line: "ovl lab ls -q" },
   ],
+  options: { name: { ...LAB_OPTIONS.name, variable: "OVL_LAB_LS_NAME", description: "Only this lab" } },
   async run(context) {
     requireRootForLab(context.io, "ls")
-    const { listLabs } = await import("../../../lab/list.ts")
-    const labs = listLabs()
+    const { listLabs, resolveLabName } = await import("../../../lab/list.ts")
+    const only = context.options.name && resolveLabName(context.options.name)
+    const labs = listLabs().filter(({ name }) => !only || name === only)
     const faults = await faultTable(labs)
     context.writeResult(labs, () => {
       if (context.settings.quiet) return labs.map((lab) => `${lab.name}\n`).join("")

@@ -1,7 +1,15 @@
 import type { Problem } from "../../../model/node.ts"
 import { defineCommand } from "../../command.ts"
 import { noticeOnInterrupt } from "../../io/interrupt.ts"
-import { LAB_OPTIONS, labOfFile, noticeFaults, noticePage, requireRootForLab, tryNext } from "../../lab/options.ts"
+import {
+  LAB_OPTIONS,
+  labOfFile,
+  noticeFaults,
+  noticePage,
+  recordFile,
+  requireRootForLab,
+  tryNext,
+} from "../../lab/options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { progressOf } from "../../render/progress.ts"
 
@@ -10,7 +18,7 @@ export const labUp = defineCommand({
   task: "Labs on this machine",
   summary: "Start a lab: several nodes on this machine, with networks and workloads",
   details:
-    "Each host of a lab has its own namespaces. Without FILE, starts the red/green lab: two hosts, and two networks that both use the subnet 10.65.10.0/24. Run again, it repairs the lab and applies changes of the file; what was created by hand stays. The deb and the rpm have sample labs in /usr/share/ovl/labs, the other packages in their folder labs.",
+    "Each host of a lab has its own namespaces. The name of a running lab stands for its file. Without either, starts the red/green lab: two hosts, and two networks that both use the subnet 10.65.10.0/24. Run again, it repairs the lab and applies changes of the file; what was created by hand stays. The deb and the rpm have sample labs in /usr/share/ovl/labs, the other packages in their folder labs.",
   examples: [
     { what: "Start it, verify it, and remove it", line: "ovl lab up && ovl lab verify; ovl lab down" },
     {
@@ -63,6 +71,7 @@ export const labUp = defineCommand({
       )
       warn()
     })
+    await recordFile(io, topology.name, context.arguments.file)
     const { isChanged, faults, notices } = result
     if (settings.json) context.writeJson({ lab: topology.name, changed: isChanged })
     else if (isChanged) context.notice(await tryNext(topology, io.programName(), false))

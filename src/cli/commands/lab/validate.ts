@@ -1,5 +1,5 @@
 import { defineCommand } from "../../command.ts"
-import { labOfFile } from "../../lab/options.ts"
+import { LAB_OPTIONS, labOfFile } from "../../lab/options.ts"
 import { plural } from "../../render/text.ts"
 
 export const labValidate = defineCommand({
@@ -15,9 +15,10 @@ export const labValidate = defineCommand({
   arguments: {
     file: { name: "FILE", description: "A lab as YAML, or - for standard input" },
   },
+  options: { name: { ...LAB_OPTIONS.name, commandLineOnly: true, description: "Check it as the file of this lab" } },
   async run(context) {
     const { file } = context.arguments
-    const topology = await labOfFile(context, file, undefined)
+    const topology = await labOfFile(context, file, context.options.name)
     const { name, hosts, sites, networks, rules, routes, services, workloads, expect } = topology
     context.writeResult(topology, () => {
       const parts = [

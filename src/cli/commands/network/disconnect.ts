@@ -19,5 +19,6 @@ export const networkDisconnect = defineCommand({
     const { network, workload } = context.arguments
     const client = await context.client()
     await withProgress(context, client.disconnect(network, workload), `disconnecting ${workload} from ${network}`)
+    context.writeResult({ network, workload, disconnected: true }, () => "")
   },
 })

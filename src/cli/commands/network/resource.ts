@@ -74,7 +74,6 @@ export const networkInspect = defineCommand({
 })
 
 export const networkRm = removeCommand(NETWORKS, {
-  aliases: [["network", "delete"]],
   summary: "Remove networks from the whole cluster",
   details:
     "A network with endpoints or services is refused, unless --force removes them too. Its rules and routes are always removed with it.",

@@ -20,7 +20,6 @@ const ETCD_COLUMNS: readonly Column<RaftServerView>[] = [
 
 export const raftLs = defineCommand({
   path: ["raft", "ls"],
-  aliases: [["raft", "list"]],
   task: "Nodes",
   summary: "List the servers with their Raft role and replication progress",
   details:

@@ -4,7 +4,6 @@ import { removeNodes } from "../../removed-nodes.ts"
 
 export const raftRm = defineCommand({
   path: ["raft", "rm"],
-  aliases: [["raft", "remove"]],
   task: "Nodes",
   summary: "Remove failed servers from the cluster",
   details:

@@ -1,0 +1,120 @@
+/** The forms of a lab: its name or its file, each after `--name` or as the first argument. */
+import { decodeTextFile } from "../../base/text-file.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
+import { LAB_FILE_MAX_BYTES } from "../../lab/limits.ts"
+import { LabPaths, listLabNames } from "../../lab/paths.ts"
+import { plainHosts } from "../../lab/sites/site.ts"
+import { type Command, invocationOf, nameOf } from "../command.ts"
+import type { Io } from "../io/io.ts"
+import { readInput, sourceName } from "../io/read-input.ts"
+import { withSampleHint } from "../lab/samples.ts"
+import type { SplitLine } from "../parse/split-line.ts"
+import { usageError } from "../usage-error.ts"
+
+export interface KnownLabs {
+  names(): string[]
+  /** Its hosts, sites and workloads. */
+  members(lab: string): string[]
+  /** The file of its last `lab up`. Null: standard input, the built-in lab, or a lab of an older version. */
+  file(lab: string): string | null
+}
+
+/** Only root can see them. */
+const LABS_OF_MACHINE: KnownLabs = {
+  names: () => tryOr([], listLabNames),
+  members(lab) {
+    const topology = new LabPaths(lab).loadTopology()
+    if (topology === null) return []
+    const { hosts, sites = [], outside, workloads } = topology
+    return [...hosts, ...sites, ...plainHosts(topology), outside, ...workloads].map(({ name }) => name)
+  },
+  file: (lab) => new LabPaths(lab).loadFilePath(),
+}
+
+/**
+ * Moves the lab to where the command declares it. `withOneMore` splits the line again, for one more argument before the
+ * program to run. Errors: options_conflict, argument_invalid, lab_file_invalid, and those of reading a file.
+ */
+export async function withDeclaredLab(
+  command: Command,
+  line: SplitLine,
+  withOneMore: () => Promise<SplitLine>,
+  io: Io,
+  labs = LABS_OF_MACHINE,
+): Promise<SplitLine> {
+  if ("file" in command.arguments) return withFile(command, line, io, labs)
+  const [first] = line.positionals
+  const hasArguments = Object.keys(command.arguments).length > 0
+  if (!first || (hasArguments && !isLab(first, labs))) {
+    const given = line.options.get("name")?.texts.at(-1)
+    return given ? withName(line, await nameFrom(given, io, labs)) : line
+  }
+  const { options, positionals, command: program } = await withOneMore()
+  const isFile = looksLikeFile(first) && !labs.names().includes(first)
+  const name = isFile ? await nameInFile(first, io) : await nameFrom(first, io, labs)
+  const other = options.get("name")?.texts.at(-1)
+  // As for `lab up FILE --name second`, the option replaces the name in the file.
+  if (other !== undefined && name === first && other !== first)
+    throw usageError("options_conflict", `${nameOf(command)}: takes only one lab`, `give ${first} or --name ${other}`)
+  const rest = { options, positionals: positionals.slice(1), command: program }
+  return withName(rest, other === undefined ? name : await nameFrom(other, io, labs))
+}
+
+function withName(line: SplitLine, name: string): SplitLine {
+  return { ...line, options: new Map(line.options).set("name", { name: "name", given: "--name", texts: [name] }) }
+}
+
+function looksLikeFile(word: string): boolean {
+  return /^-$|\/|\.(ya?ml|json)$/.test(word)
+}
+
+/** Where a host or a workload may stand too, that wins. */
+function isLab(word: string, labs: KnownLabs): boolean {
+  const names = labs.names()
+  return (names.includes(word) || looksLikeFile(word)) && !names.some((lab) => labs.members(lab).includes(word))
+}
+
+/** The name of a running lab wins over a file. */
+async function nameFrom(word: string, io: Io, labs: KnownLabs): Promise<string> {
+  return labs.names().includes(word) || !isReadable(word, io) ? word : nameInFile(word, io)
+}
+
+function isReadable(file: string, io: Io): boolean {
+  return file === "-" || tryOr(false, () => io.readFile(file, 1) !== undefined)
+}
+
+async function nameInFile(file: string, io: Io): Promise<string> {
+  let bytes: Uint8Array
+  try {
+    bytes = readInput(io, file, LAB_FILE_MAX_BYTES, "a lab's file")
+  } catch (error) {
+    throw withSampleHint(error, file, io)
+  }
+  const { labNameOf } = await import("../../lab/file/lab-name.ts")
+  const name = labNameOf(decodeTextFile(sourceName(file), bytes, () => {}))
+  if (name !== null) return name
+  throw new OvlError("lab_file_invalid", `${sourceName(file)} has no lab's name`, {
+    hint: "choose the lab with --name; `ovl lab ls` lists the names",
+  })
+}
+
+/** For a command that reads the lab's file: a running lab stands for the file that it was started from. */
+function withFile(command: Command, line: SplitLine, io: Io, labs: KnownLabs): SplitLine {
+  const named = line.options.get("name")?.texts.at(-1)
+  const [word = named, ...more] = line.positionals
+  if (word === undefined || more.length > 0) return line
+  const isOption = line.positionals.length === 0
+  if (!labs.names().includes(word)) {
+    if (!isOption || !looksLikeFile(word) || !isReadable(word, io)) return line
+    return { ...line, options: new Map([...line.options].filter(([key]) => key !== "name")), positionals: [word] }
+  }
+  if (!isOption && isReadable(word, io)) return line
+  const file = labs.file(word)
+  if (file !== null) return withName({ ...line, positionals: [file] }, named ?? word)
+  if (isOption) return line
+  throw usageError(
+    "argument_invalid",
+    `${nameOf(command)}: the file of lab ${word} is not known`,
+    `name it: ${invocationOf(command)} FILE --name ${word}`,
+  )
+}

@@ -1,0 +1,36 @@
+/** The forms in which commands print a port: `80/tcp`, a service's `80:8080/tcp`, and a published `0.0.0.0:8080->80/tcp`. */
+import type { Warn } from "../../base/byte-text.ts"
+import type { GivenOption, OptionTable, PortFormat } from "../option.ts"
+
+const PUBLISHED = /^(?:(?:[\d.]+|\[[^\]]*\]):)?[\d-]+->(?=\d)/
+/** Only with the protocol, as it is printed: for iptables, `80:8080` is a range. */
+const TARGET = /(?<=^\d+):\d+(?=\/\w+$)/
+
+/** A pair of ports stands for the one that clients on the network call. */
+const REWRITES: Record<PortFormat, (text: string) => string> = {
+  "port mapping": (text) => text.replace("->", ":"),
+  "service port": (text) => text.replace(PUBLISHED, ""),
+  port: (text) => text.replace(PUBLISHED, "").replace(TARGET, ""),
+  "tcp port": (text) => REWRITES.port(text).replace(/\/tcp$/i, ""),
+}
+
+/** Rewrites the ports in the options of a line to the form that `table` declares. Warns where one of two ports is chosen. */
+export function withDeclaredPorts(
+  table: OptionTable,
+  line: ReadonlyMap<string, GivenOption>,
+  warn: Warn,
+): Map<string, GivenOption> {
+  const options = new Map(line)
+  for (const [name, option] of line) {
+    const format = table[name]?.format ?? ""
+    if (!Object.hasOwn(REWRITES, format)) continue
+    const rewrite = (item: string) => {
+      const text = REWRITES[format as PortFormat](item)
+      if (format !== "port mapping" && text !== item && /:|->/.test(item))
+        warn(`${option.given} ${item}: it is read as ${text}`)
+      return text
+    }
+    options.set(name, { ...option, texts: option.texts.map((text) => text.replace(/[^,\s]+/g, rewrite)) })
+  }
+  return options
+}
