@@ -173,6 +173,13 @@ export const SUITES: readonly Suite[] = [
     prepare: [CURRENT_PROGRAMS],
   },
   {
+    name: "labs",
+    about: "labs as they are used: edits, faults, and the life of workloads",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/labs/*"],
+  },
+  {
     name: "limits",
     about: "the stated limits on real daemons, while a client asks for names",
     level: "long",

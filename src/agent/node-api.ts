@@ -117,7 +117,19 @@ export interface Endpoints {
 
 export type Workloads = Pick<
   WorkloadManager,
-  "list" | "run" | "started" | "ended" | "enter" | "stop" | "remove" | "log"
+  | "list"
+  | "run"
+  | "started"
+  | "ended"
+  | "enter"
+  | "stop"
+  | "startAgain"
+  | "restart"
+  | "kill"
+  | "pause"
+  | "unpause"
+  | "remove"
+  | "log"
 >
 
 export type Events = Pick<EventBus, "subscribe">

@@ -5,7 +5,7 @@ import type { NodeRequests } from "../agent/requests/node-requests.ts"
 import { type Perform, ServedTasks } from "../agent/workload/served-tasks.ts"
 import type { Clock } from "../base/clock.ts"
 import { DEFAULT_TENANT } from "../model/tenant.ts"
-import type { WorkloadTask } from "../model/workload-task.ts"
+import type { TaskResult, WorkloadTask } from "../model/workload-task.ts"
 import { type Audit, outcomeOf } from "./audit.ts"
 import { logStream } from "./log-stream.ts"
 
@@ -14,7 +14,7 @@ export async function performHere(
   { workloads, dataplane }: Pick<NodeApi, "workloads" | "dataplane">,
   { action, name, tenant }: WorkloadTask,
   signal: AbortSignal,
-): Promise<ReadableStream<Uint8Array> | undefined> {
+): Promise<TaskResult> {
   const workload = { name, tenant }
   switch (action.verb) {
     case "logs": {
@@ -23,10 +23,23 @@ export async function performHere(
     }
     case "stop":
       await dataplane.closingPorts(() => workloads.stop(workload, { graceMs: action.graceMs }))
-      return
+      return []
+    case "start":
+      return workloads.startAgain(workload)
+    case "restart":
+      return workloads.restart(workload, { graceMs: action.graceMs })
+    case "kill":
+      await dataplane.closingPorts(() => workloads.kill(workload, action.signal))
+      return []
+    case "pause":
+      await workloads.pause(workload)
+      return []
+    case "unpause":
+      await workloads.unpause(workload)
+      return []
     case "rm":
       await dataplane.closingPorts(() => workloads.remove(workload, { force: action.force }))
-      return
+      return []
   }
 }
 
@@ -41,12 +54,13 @@ export function serveOtherNodes(
     if (task.action.verb === "logs") return work
     const caller = { ...task.caller, from: catalog.nameOf("nodes", requester), tenant: task.tenant }
     const change = { what: task.action.verb, object: task.name }
-    await work.catch((error) => {
+    const result = await work.catch((error) => {
       const { outcome, limitClass } = outcomeOf(error, task.tenant !== DEFAULT_TENANT)
       audit.write({ ...caller, share: task.tenant }, change, outcome, limitClass)
       throw error
     })
     audit.write(caller, change, { revision: catalog.revision }, null)
+    return result
   }
   const tasks = new ServedTasks(perform, clock)
   requests.handle("workloads", async ({ tenant }) => nodeApi.workloads.list(tenant))

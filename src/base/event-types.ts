@@ -35,6 +35,8 @@ export const EVENT_MEANINGS = {
   nodes_lagging: "Other nodes have not applied a change in time",
   workload_started: "A workload of this node was started",
   workload_exited: "The command of a workload of this node exited",
+  workload_paused: "A workload of this node was paused",
+  workload_resumed: "A paused workload of this node continues",
   repaired: "Kernel state of ovl on this node was missing or changed and was repaired",
   path_blocked: "VXLAN packets between this node and another one are lost in the given direction",
   path_mtu: "Full-size frames to or from another node are lost",

@@ -13,7 +13,7 @@ import { positionalsBeforeCommand, splitLine, optionTablesOf } from "./parse/spl
 const BUILT = `serve, uninstall, install, config show, explain, completion, join, leave, down, status, doctor, node ls, node inspect, node update, node rm,
 node drain, node rotate-key, ping, events, wait, graph, metrics, network prune, raft ls, raft transfer, raft rm, raft recover, token create, token ls, token rm,
 network create, network ls, network inspect, network update, network rm, network connect, network disconnect, run, exec, ps, logs, stop, rm, attach, detach,
-authority rotate,
+start, restart, kill, pause, unpause, authority rotate,
 endpoint ls, endpoint inspect, endpoint rm, reservation ls, version,
 service create, service ls, service inspect, service update, service drain, service rm,
 tenant create, tenant ls, tenant inspect, tenant update, tenant rm,

@@ -16,7 +16,7 @@ export type ValueFormat =
   | (KindOf<Plural> | "workload" | "lab" | "host")
   | ("address" | "ipv6" | "mac" | "ifname" | "key" | "uint64" | "code")
   | PortFormat
-  | ("restart policy" | "memory" | "cpus" | "workload route" | "sysctl" | "quota" | "size quota")
+  | ("restart policy" | "signal" | "memory" | "cpus" | "workload route" | "sysctl" | "quota" | "size quota")
 
 /** `8080:80`, `80[:8080][/udp]`, `80[/udp]` and `80`. */
 export type PortFormat = "port mapping" | "service port" | "port" | "tcp port"

@@ -19,7 +19,7 @@ import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
 import type { ProbeView } from "../model/diagnostics/probe.ts"
 import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../model/workload.ts"
-import type { WorkloadList } from "../model/workload-task.ts"
+import type { StartAnswer, WorkloadAction, WorkloadList } from "../model/workload-task.ts"
 import { bodyChunks, type DaemonAddress, type HttpRequest, readBody, request, splitStream, streamBody } from "./http.ts"
 import type { EventView } from "../model/event.ts"
 import type { FlowReport, Suggestion } from "../model/flows/flow.ts"
@@ -261,7 +261,30 @@ export class Client {
 
   /** Sends SIGTERM, then SIGKILL after `graceMs` (default: the daemon's). */
   stopWorkload(name: string, { node, ...body }: OnNode & { graceMs?: number } = {}): Promise<void> {
-    return this.#done({ method: "POST", target: `/api/v1/workloads/${encode(name)}/stop${queryText({ node })}`, body })
+    return this.#done({ method: "POST", target: workloadAction(name, "stop", node), body })
+  }
+
+  /** Repeats the stored command of a workload that has exited. */
+  startWorkload(name: string, { node }: OnNode = {}): Promise<StartAnswer> {
+    return this.#post(workloadAction(name, "start", node), {})
+  }
+
+  /** As `stopWorkload`, then `startWorkload`. */
+  restartWorkload(name: string, { node, ...body }: OnNode & { graceMs?: number } = {}): Promise<StartAnswer> {
+    return this.#post(workloadAction(name, "restart", node), body)
+  }
+
+  /** `signal` is a name or a number; default: KILL. */
+  killWorkload(name: string, { node, ...body }: OnNode & { signal?: string } = {}): Promise<void> {
+    return this.#done({ method: "POST", target: workloadAction(name, "kill", node), body })
+  }
+
+  pauseWorkload(name: string, { node }: OnNode = {}): Promise<void> {
+    return this.#done({ method: "POST", target: workloadAction(name, "pause", node) })
+  }
+
+  unpauseWorkload(name: string, { node }: OnNode = {}): Promise<void> {
+    return this.#done({ method: "POST", target: workloadAction(name, "unpause", node) })
   }
 
   removeWorkload(name: string, { node, force }: OnNode & { force?: boolean } = {}): Promise<void> {
@@ -368,4 +391,8 @@ async function* parseEvents(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<E
     const data = event.split("\n").filter((line) => line.startsWith(DATA))
     if (data.length > 0) yield JSON.parse(data.map((line) => line.slice(DATA.length)).join("\n")) as EventView
   }
+}
+
+function workloadAction(name: string, verb: WorkloadAction["verb"], node: string | undefined): string {
+  return `/api/v1/workloads/${encode(name)}/${verb}${queryText({ node })}`
 }

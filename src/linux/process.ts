@@ -22,6 +22,7 @@ export function pidfdOpen(pid: number): number {
 export const SIGKILL = 9
 export const SIGTERM = 15
 export const SIGCONT = 18
+export const SIGSTOP = 19
 
 /** Signal 0 only checks whether a signal could be sent. Returns false if there is no such process. */
 export function kill(pid: number, signal: number): boolean {

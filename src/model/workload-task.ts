@@ -2,16 +2,26 @@
 import * as z from "zod"
 import { type ErrorKind, isErrorKind } from "../base/error-kind.ts"
 import { STOP_GRACE_MAX_MS } from "../base/limits.ts"
-import { problemSchema } from "./node.ts"
+import { type Problem, problemSchema } from "./node.ts"
+import { SIGRTMAX } from "./signals.ts"
 import { workloadViewSchema } from "./workload.ts"
 
 /** `verb` is the command's name. A new one needs a feature too, since an older node cannot read it. */
 const workloadActionSchema = z.discriminatedUnion("verb", [
   z.object({ verb: z.literal("logs"), follow: z.boolean(), tail: z.int().min(0).optional() }),
-  z.object({ verb: z.literal("stop"), graceMs: z.int().min(0).max(STOP_GRACE_MAX_MS) }),
+  z.object({ verb: z.enum(["stop", "restart"]), graceMs: z.int().min(0).max(STOP_GRACE_MAX_MS) }),
+  z.object({ verb: z.enum(["start", "pause", "unpause"]) }),
+  z.object({ verb: z.literal("kill"), signal: z.int().min(1).max(SIGRTMAX) }),
   z.object({ verb: z.literal("rm"), force: z.boolean() }),
 ])
 export type WorkloadAction = z.infer<typeof workloadActionSchema>
+
+/** The output of `logs`, or the warnings of a change. */
+export type TaskResult = ReadableStream<Uint8Array> | Problem[]
+
+/** The answer to `start` and `restart`. */
+export const startAnswerSchema = z.object({ problems: z.array(problemSchema) })
+export type StartAnswer = z.infer<typeof startAnswerSchema>
 
 const workloadTaskSchema = z.object({
   tenant: z.string(),
@@ -38,7 +48,7 @@ export const taskStateSchema = z.discriminatedUnion("state", [
   z.object({ state: z.literal("working") }),
   /** The next piece in base64; empty while there is none. */
   z.object({ state: z.literal("output"), data: z.base64() }),
-  z.object({ state: z.literal("done") }),
+  z.object({ state: z.literal("done"), problems: z.array(problemSchema).optional() }),
   z.object({
     state: z.literal("failed"),
     error: z.object({

@@ -98,10 +98,12 @@ export const workloadViewSchema = z.object({
   created: z.string(),
   /** The restart policy. Daemons before 0.2.0 do not send this field and those below. */
   restart: z.string().optional(),
-  /** Restarts since `run` or the start of the node. */
+  /** Restarts by the policy since `run`, `start`, `restart` or the start of the node. */
   restartCount: z.int().optional(),
   /** True between the end of the command and its next start; `status` is `running` meanwhile. */
   restarting: z.boolean().optional(),
+  /** True after `ovl pause`; `status` is `running` meanwhile. Daemons before 0.4.0 do not send it. */
+  paused: z.boolean().optional(),
   /** Why it ended or waits: `oom` if the memory limit was reached, or a sentence. */
   reason: z.string().nullish(),
   limits: limitsSchema.optional(),

@@ -417,6 +417,23 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       async stop(name, { graceMs }) {
         Object.assign(workload(name), { status: "exited", exitCode: graceMs === 0 ? 137 : 143, pid: null })
       },
+      async startAgain(name) {
+        Object.assign(workload(name), { status: "running", exitCode: null })
+        return []
+      },
+      async restart(name) {
+        Object.assign(workload(name), { status: "running", exitCode: null })
+        return []
+      },
+      async kill(name, signal) {
+        Object.assign(workload(name), { status: "exited", exitCode: 128 + signal, pid: null })
+      },
+      async pause(name) {
+        workload(name).paused = true
+      },
+      async unpause(name) {
+        workload(name).paused = false
+      },
       async remove(name, { force }) {
         if (workload(name).status === "running" && !force) {
           throw new OvlError("workload_running", `workload ${name.name}: it is running`)

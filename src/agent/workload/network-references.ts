@@ -57,6 +57,23 @@ export function rememberAddresses({ networks }: WorkloadRecord, endpoints: reado
   }
 }
 
+/** Warns of each address that the workload had at its end and has not got again. */
+export function changedAddresses(
+  { name, networks }: WorkloadRecord,
+  endpoints: readonly EndpointRecord[],
+  catalog: Catalog,
+): Problem[] {
+  return networks.flatMap((network): Problem[] => {
+    const endpoint = endpoints.find(({ networkId }) => isNamed(network, catalog.nameOf("networks", networkId)))
+    if (!endpoint || !network.last || Bun.deepEquals(network.last, bareAddresses(endpoint))) return []
+    const [before, now] = [network.last, bareAddresses(endpoint)].map((each) =>
+      Object.values(each).filter(Boolean).join(" and "),
+    )
+    const message = `workload ${name} has ${now || "no address"} on ${network.name}: ${before} is not available any more`
+    return [{ code: "workload_address_changed", level: "warning", message, hint: "reach it by its name" }]
+  })
+}
+
 /** The options of a `network connect`. */
 export interface Connection extends Partial<RequestedAddresses> {
   networkId: string

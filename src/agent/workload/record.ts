@@ -90,6 +90,10 @@ export const recordSchema = z.object({
   process: processSchema,
   /** With a restart policy: the process that the workload ends with. */
   supervisor: processSchema.default(null),
+  /** Its processes have got SIGSTOP from `ovl pause`. */
+  paused: z.boolean().optional(),
+  /** Its end counts as one by `ovl stop`, also if it comes later. */
+  stopRequested: z.boolean().optional(),
   exitCode: z.int().nullable(),
   /** Why it ended or waits: `oom`, or a sentence. */
   reason: z.string().nullable().default(null),

@@ -63,6 +63,7 @@ function run(action: WorkloadAction, { on = "client", tenant = "acme", signal = 
   )
 }
 
+const follow = () => run(FOLLOW) as Promise<ReadableStream<Uint8Array>>
 const errorOf = (work: Promise<unknown>) =>
   work.then(
     () => expect.unreachable(),
@@ -87,6 +88,7 @@ test("a change that outlasts many requests runs once, also when its first answer
     started++
     await new Promise<void>((resolve) => clock.after(60_000, resolve))
     isDone = true
+    return []
   }
   isLost = (count) => count % 3 === 1
   await run(STOP)
@@ -104,7 +106,7 @@ test("output arrives once and in order, whichever answers are lost", async () =>
         },
       })
     isLost = (count) => count % every === 1
-    expect(await new Response(await run(FOLLOW)).text()).toBe(pieces.join(""))
+    expect(await new Response(await follow()).text()).toBe(pieces.join(""))
   }
 })
 
@@ -133,7 +135,7 @@ test("a change whose node falls silent or restarts has an unknown outcome, and i
 test("output whose node falls silent fails, and does not look complete", async () => {
   perform = async () => new ReadableStream()
   isLost = (count) => count > 2
-  expect((await errorOf((await run(FOLLOW)).getReader().read())).code).toBe("workload_node_silent")
+  expect((await errorOf((await follow()).getReader().read())).code).toBe("workload_node_silent")
 })
 
 test("the node ends the output when the caller leaves, or nobody asks any more", async () => {
@@ -152,8 +154,8 @@ test("a tenant's followers do not use up the tasks of another, nor keep its work
   await Promise.all(Array.from({ length: TASKS_PER_TENANT_MAX }, () => run(FOLLOW)))
   expect((await errorOf(run(FOLLOW))).code).toBe("workload_tasks_busy")
   expect(await run(FOLLOW, { tenant: "blue" })).toBeInstanceOf(ReadableStream)
-  perform = async () => undefined
-  expect(await run(STOP)).toBeInstanceOf(ReadableStream)
+  perform = async () => []
+  expect(await run(STOP)).toEqual([])
 })
 
 test("nothing is sent to a node that is down, older or of other tenants, nor from a limited one", async () => {

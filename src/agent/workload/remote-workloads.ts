@@ -8,7 +8,7 @@ import { REQUEST_NODES_MAX, type RequestResult } from "../../model/diagnostics/r
 import { requireFeature } from "../../model/features.ts"
 import type { NodeRecord, Problem } from "../../model/node.ts"
 import { ALL_TENANTS, mayServe, tenantOf } from "../../model/tenant.ts"
-import type { TaskRequest, TaskState, WorkloadList, WorkloadTask } from "../../model/workload-task.ts"
+import type { TaskRequest, TaskResult, TaskState, WorkloadList, WorkloadTask } from "../../model/workload-task.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 
@@ -48,7 +48,7 @@ export class RemoteWorkloads {
    * Resolves when a change is done, or with the output, which `signal` ends. Errors, also of the output: those of the
    * action on that node; workload_node_silent, and for a change outcome_unknown (both unavailable).
    */
-  async perform(node: NodeRecord, task: WorkloadTask, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
+  async perform(node: NodeRecord, task: WorkloadTask, signal: AbortSignal): Promise<TaskResult> {
     this.#requireSupport(node)
     if (!servesTenant(node, task.tenant))
       throw new OvlError("workload_not_found", `no workload ${task.name} on node ${node.name}`, { hint: LIST_HINT })
@@ -56,7 +56,7 @@ export class RemoteWorkloads {
     const request: TaskRequest = { ...task, id: randomHex(this.#o.random, 16), step: "start", received: 0 }
     const first = await this.#poll(node, request, ({ state }) => state !== "working" || signal.aborted)
     if (first.state === "working") throw taskLost(node, task, "the caller has not waited for it")
-    if (first.state === "done") return new Blob().stream()
+    if (first.state === "done") return first.problems ?? new Blob().stream()
     return this.#output(node, request, first, signal)
   }
 
@@ -166,7 +166,8 @@ function servesTenant(node: NodeRecord, tenant: string): boolean {
 function errorOn({ name }: NodeRecord, error: Extract<TaskState, { state: "failed" }>["error"]): OvlError {
   const hint = error.hint
     .replace("`ovl ps` lists this node's workloads", LIST_HINT)
-    .replace(/`ovl (logs|stop|rm) /g, `$&--node ${name} `)
+    .replace("`ovl ps`", `\`ovl ps --node ${name}\``)
+    .replace(/`ovl (logs|stop|start|restart|unpause|rm) /g, `$&--node ${name} `)
   return OvlError.received({ ...error, message: `node ${name}: ${error.message}`, hint })
 }
 

@@ -107,10 +107,12 @@ export function restorable(
 }
 
 /** Processes, control groups and the namespace do not survive. */
-const NOT_STARTED = {
+export const NOT_STARTED = {
   process: null,
   supervisor: null,
   cgroups: [],
+  paused: undefined,
+  stopRequested: undefined,
   restartCount: 0,
   reason: null,
   sysctlFailures: undefined,

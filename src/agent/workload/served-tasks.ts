@@ -1,7 +1,7 @@
 /** The tasks that other nodes have this one carry out on its workloads. `RemoteWorkloads` is the other end. */
 import { type Clock, Timer, waitAtMost } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import type { TaskRequest, TaskState, WorkloadTask } from "../../model/workload-task.ts"
+import type { TaskRequest, TaskResult, TaskState, WorkloadTask } from "../../model/workload-task.ts"
 
 /** Unfinished tasks of one tenant and verb, so that followers cannot hold up a `stop`. Each holds at most one piece of a log. */
 export const TASKS_PER_TENANT_MAX = 256
@@ -13,10 +13,7 @@ export const ABANDONED_MS = 900_000
 const END_KEPT_MS = 60_000
 
 /** Resolves when a change is done, or with the output to read. `signal` ends the output. */
-export type Perform = (
-  task: WorkloadTask,
-  request: { requester: string; signal: AbortSignal },
-) => Promise<ReadableStream<Uint8Array> | undefined>
+export type Perform = (task: WorkloadTask, request: { requester: string; signal: AbortSignal }) => Promise<TaskResult>
 
 export class ServedTasks {
   readonly #perform: Perform
@@ -73,7 +70,9 @@ class Task {
 
   constructor(perform: (signal: AbortSignal) => ReturnType<Perform>) {
     this.#progress = this.#orFail(async () => {
-      this.#output = (await perform(this.#cancelled.signal))?.getReader()
+      const result = await perform(this.#cancelled.signal)
+      if (Array.isArray(result)) return this.#set({ state: "done", problems: result })
+      this.#output = result.getReader()
       await this.#read()
     })
   }
@@ -98,7 +97,7 @@ class Task {
   }
 
   async #read(): Promise<void> {
-    if (this.#output) this.#set({ state: "output", data: "" })
+    this.#set({ state: "output", data: "" })
     const piece = (await this.#output?.read())?.value
     this.#set(piece ? { state: "output", data: piece.toBase64() } : { state: "done" })
   }

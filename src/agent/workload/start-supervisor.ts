@@ -18,7 +18,7 @@ export interface SupervisorTask extends EnterTask {
   restart?: string
   /** Restarts so far. */
   restartCount?: number
-  /** The command has run before: if it cannot be started, its restart policy applies. */
+  /** No caller waits for the start: if it fails, the restart policy applies. */
   restored?: boolean
 }
 
@@ -34,7 +34,7 @@ export async function startSupervisor(
   runDir: string,
   record: WorkloadRecord,
   enter: EnterSpec,
-  { restored, spare }: { restored: boolean; spare: SpareSupervisor },
+  { spare, ...history }: Pick<SupervisorTask, "restored" | "isRestart"> & { spare: SpareSupervisor },
 ): Promise<Required<Pick<WorkloadRecord, "process" | "supervisor">>> {
   const paths = new WorkloadPaths(runDir, record)
   const task: SupervisorTask = {
@@ -45,7 +45,7 @@ export async function startSupervisor(
     socket: `${runDir}/ovl.sock`,
     restart: record.restart,
     restartCount: record.restartCount,
-    restored,
+    ...history,
   }
   deleteCommandFiles(runDir, record)
   writeFileAtomic(`${paths.dir}/start.json`, JSON.stringify(task), 0o600)

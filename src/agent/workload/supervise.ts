@@ -150,10 +150,10 @@ class SupervisedCommand {
 
   /** Runs the command once. */
   async run(restartCount: number): Promise<CommandExit> {
-    const { enter, restored } = this.#task
+    const { enter, restored, isRestart } = this.#task
     await this.#lastOutput()
     const oomKills = countOomKills(enter.cgroups ?? [])
-    const started = this.#start(restored === true || this.#hasReported)
+    const started = this.#start(isRestart === true || restored === true || this.#hasReported)
     const { child } = started
     this.#child = child
     this.#output = pump(started.output, this.log)

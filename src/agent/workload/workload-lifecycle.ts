@@ -1,7 +1,8 @@
-/** The states of workloads and the order of each transition: start, restore, end of the command, stop. */
+/** The states of workloads and the order of each transition: start, restore, pause, end of the command, stop, restart. */
 import { existsSync } from "node:fs"
 import { sleep } from "../../base/clock.ts"
-import { asOvlError } from "../../base/errors.ts"
+import { asOvlError, type OvlError } from "../../base/errors.ts"
+import type { EventType } from "../../base/event-types.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { processesIn, processesInSlices } from "../../linux/namespaces.ts"
 import { watchExit } from "../../linux/process.ts"
@@ -11,12 +12,27 @@ import type { AgentContext } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFiles } from "../host/state-file.ts"
 import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
-import { CommandProcesses, isAlive, killAll, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"
+import {
+  CommandProcesses,
+  isAlive,
+  killAll,
+  killProcesses,
+  lastProcess,
+  refreshCommand,
+  unpause,
+} from "./command-processes.ts"
 import type { EtcFiles } from "./etc-files.ts"
 import { EtcMountKeeper } from "./etc-mount-keeper.ts"
 import { completeDescription, rememberAddresses } from "./network-references.ts"
-import { deleteRecord, type FinalExit, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
-import { restorable, type SavedWorkload, SavedWorkloads } from "./saved-workloads.ts"
+import {
+  deleteCommandFiles,
+  deleteRecord,
+  type FinalExit,
+  readExit,
+  saveRecord,
+  type WorkloadRecord,
+} from "./record.ts"
+import { NOT_STARTED, restorable, type SavedWorkload, SavedWorkloads } from "./saved-workloads.ts"
 import { SpareSupervisor } from "./spare-supervisor.ts"
 import { startSupervisor } from "./start-supervisor.ts"
 import { WorkloadNetworks, type WorkloadNetworksOptions } from "./workload-networks.ts"
@@ -44,6 +60,9 @@ export interface WorkloadOptions
   searchDomains: () => readonly string[]
 }
 
+/** The command that brings a workload up, or `restore` for its restart policy. */
+type StartCause = "run" | "start" | "restart" | "restore"
+
 export class WorkloadLifecycle {
   readonly networks: WorkloadNetworks
   readonly namespaces: WorkloadNamespaces
@@ -68,8 +87,10 @@ export class WorkloadLifecycle {
   readonly #up = new WeakSet<WorkloadRecord>()
   readonly #processes: CommandProcesses
   readonly #spare: SpareSupervisor
-  /** Workloads that `stop` ends, by `workloadKey`. */
-  readonly #stopping = new Set<string>()
+  /** The last attempt to restore each workload. The promises never reject. */
+  readonly #restoring = new WeakMap<WorkloadRecord, Promise<void>>()
+  /** Workloads whose command `restart` ends. They keep their endpoints. */
+  readonly #restarting = new Set<WorkloadRecord>()
 
   constructor(options: WorkloadOptions, records: Map<string, WorkloadRecord>, etcFiles: EtcFiles) {
     this.#options = options
@@ -91,7 +112,7 @@ export class WorkloadLifecycle {
   /** Saves the description of a running workload. */
   save(record: WorkloadRecord): void {
     saveRecord(this.#options.runDir, record)
-    this.#saved.save(record, null)
+    this.#saved.save(record, record.stopRequested ? "stopped" : null)
   }
 
   /** Call when networks were created or removed. */
@@ -103,13 +124,71 @@ export class WorkloadLifecycle {
   }
 
   #isWanted(record: WorkloadRecord): boolean {
-    return this.#records.get(workloadKey(record)) === record && record.status === "running"
+    return this.#isCurrent(record) && record.status === "running" && !this.#restarting.has(record)
+  }
+
+  /** False if it was removed, or a further start has replaced the record. */
+  #isCurrent(record: WorkloadRecord): boolean {
+    return this.#records.get(workloadKey(record)) === record
   }
 
   /** Registers and starts a new workload. A failed call leaves nothing behind. */
-  async start(record: WorkloadRecord): Promise<void> {
-    const key = workloadKey(record)
-    this.#records.set(key, record)
+  create(record: WorkloadRecord): Promise<void> {
+    return this.#start(record, "run", async () => {
+      record.status = "exited"
+      this.#records.delete(workloadKey(record))
+      this.namespaces.delete(record)
+      removeCgroups(record.cgroups)
+      this.#saved.delete(record)
+      deleteRecord(this.#options.runDir, record)
+      // A connect may have added an endpoint meanwhile.
+      await this.#options.endpoints.withdrawWorkload(record)
+    })
+  }
+
+  /**
+   * Ends the command if it runs, and starts it again in a new namespace. A running workload keeps its endpoints, so it
+   * needs no server. After a failed start the workload has exited. Resolves with the new record; null if the workload was
+   * removed meanwhile. Call it once at a time for a workload.
+   */
+  async restart(record: WorkloadRecord, graceMs: number): Promise<WorkloadRecord | null> {
+    await this.#starting.get(record)
+    this.#restarting.add(record)
+    try {
+      await this.#restoring.get(record)
+      if (record.status === "running") {
+        await this.#processes.stop(record, graceMs)
+        await this.#killLeftovers(record)
+      }
+      // The end of the command, or a stop, may have begun to withdraw the endpoints.
+      await this.#ending.get(workloadKey(record))?.catch(() => {})
+    } finally {
+      this.#restarting.delete(record)
+    }
+    if (!this.#isCurrent(record)) return null
+    const keepsEndpoints = record.status === "running"
+    if (keepsEndpoints) {
+      rememberAddresses(record, this.#options.restoredEndpoints.of(record))
+      this.#emitExit(record, readExit(this.#options.runDir, record))
+    }
+    // With a new record, whatever still waits for the former command finds that one exited.
+    const next: WorkloadRecord = {
+      ...structuredClone(record),
+      ...NOT_STARTED,
+      cgroups: record.cgroups,
+      status: "running",
+      exitCode: null,
+    }
+    record.status = "exited"
+    await this.#start(next, keepsEndpoints ? "restart" : "start", async (error) => {
+      next.stopRequested = true
+      await this.#end(next, { exitCode: null, reason: error.message }).catch(() => this.#endAfterExit(next))
+    })
+    return next
+  }
+
+  async #start(record: WorkloadRecord, cause: StartCause, undo: (error: OvlError) => Promise<void>): Promise<void> {
+    this.#records.set(workloadKey(record), record)
     this.#createdHere.add(record)
     const settled = Promise.withResolvers<void>()
     this.#starting.set(record, settled.promise)
@@ -118,16 +197,10 @@ export class WorkloadLifecycle {
     try {
       // Save the records first: after a crash they name the namespace to remove or to restore.
       this.save(record)
-      await this.#bringUp(record, { restored: false })
+      if (cause !== "run") deleteCommandFiles(this.#options.runDir, record)
+      await this.#bringUp(record, cause)
     } catch (error) {
-      record.status = "exited"
-      this.#records.delete(key)
-      this.namespaces.delete(record)
-      removeCgroups(record.cgroups)
-      this.#saved.delete(record)
-      deleteRecord(this.#options.runDir, record)
-      // A connect may have added an endpoint meanwhile.
-      await this.#options.endpoints.withdrawWorkload(record)
+      await undo(asOvlError(error))
       throw error
     } finally {
       this.#starting.delete(record)
@@ -135,29 +208,71 @@ export class WorkloadLifecycle {
     }
     this.namespaces.prepareNext()
     if (isSupervised(record)) this.#spare.prepareNext()
-    this.#emit("workload_started", record, "started")
+    this.#emit("workload_started", record, cause === "run" ? "started" : "started again")
   }
 
-  #emit(type: "workload_started" | "workload_exited", { name, tenant }: WorkloadRecord, what: string): void {
+  #emitExit(record: WorkloadRecord, exit: FinalExit | null): void {
+    const statusText =
+      exit?.exitCode == null ? "" : ` with status ${exit.exitCode}${exit.reason === "oom" ? ": out of memory" : ""}`
+    this.#emit("workload_exited", record, `ended${statusText}`)
+  }
+
+  #emit(type: Extract<EventType, `workload_${string}`>, { name, tenant }: WorkloadRecord, what: string): void {
     this.#options.events.emit(type, `workload ${name} ${what}`, { workload: name }, tenantOf({ tenant }))
   }
 
-  /** Waits for a start in progress, whose endpoints and process would otherwise outlive the workload. */
-  async stop(record: WorkloadRecord, options: { graceMs: number }): Promise<void> {
+  /** Resolves when no start is in progress, and the record has the present process. Never rejects. */
+  async whenStarted(record: WorkloadRecord): Promise<void> {
     await this.#starting.get(record)
     await this.whenLimited(record)
+    refreshCommand(this.#options.runDir, record)
+  }
+
+  /** True if the workload has exited, or its command has and the rest is about to. */
+  hasEnded(record: WorkloadRecord): boolean {
+    const isEnding = this.#ending.has(workloadKey(record)) || (lastProcess(record) !== null && !isAlive(record))
+    return record.status === "exited" || isEnding
+  }
+
+  /**
+   * Waits for a start in progress, whose endpoints and process would otherwise outlive the workload.
+   * With `crash`, no process gets SIGTERM first.
+   */
+  async stop(record: WorkloadRecord, options: { graceMs: number; crash?: boolean }): Promise<void> {
+    await this.whenStarted(record)
     if (record.status === "exited") return
-    const key = workloadKey(record)
+    this.#requestStop(record)
+    this.#up.delete(record)
+    if (options.crash) this.#processes.crash(record)
+    await this.#processes.stop(record, options.graceMs)
+    await this.#end(record, readExit(this.#options.runDir, record))
+  }
+
+  /** Sends SIGTERM and does not wait. When the command ends, the workload has stopped. */
+  terminate(record: WorkloadRecord): void {
+    this.#requestStop(record)
+    this.#processes.terminate(record)
+    saveRecord(this.#options.runDir, record)
+  }
+
+  #requestStop(record: WorkloadRecord): void {
+    record.stopRequested = true
     // Save first, so that the workload is not restored after a power cut.
     this.#saved.save(record, "stopped")
-    this.#stopping.add(key)
-    this.#up.delete(record)
-    try {
-      await this.#processes.stop(record, options.graceMs)
-      await this.end(record, readExit(this.#options.runDir, record))
-    } finally {
-      this.#stopping.delete(key)
-    }
+  }
+
+  async pause(record: WorkloadRecord): Promise<void> {
+    // Save first: after a crash, the next daemon must know that there is something to continue.
+    saveRecord(this.#options.runDir, { ...record, paused: true })
+    record.paused = true
+    await this.#processes.pause(record)
+    this.#emit("workload_paused", record, "paused")
+  }
+
+  unpause(record: WorkloadRecord): void {
+    unpause(record)
+    saveRecord(this.#options.runDir, record)
+    this.#emit("workload_resumed", record, "unpaused")
   }
 
   /**
@@ -260,11 +375,14 @@ export class WorkloadLifecycle {
   }
 
   /** Creates whatever the description names and the host lacks: at the first start, and whenever the workload comes back. */
-  async #bringUp(record: WorkloadRecord, options: { restored: boolean }): Promise<void> {
+  async #bringUp(record: WorkloadRecord, cause: StartCause): Promise<void> {
     const { runDir, restoredEndpoints, saveCatalog } = this.#options
+    const options = { restored: cause === "restart" || cause === "restore" }
     const hasLimits = Object.values(record.limits).some((limit) => limit != null)
     if (hasLimits && record.cgroups.length === 0) await this.#createCgroups(record)
     if (record.cgroups.length > 0 || options.restored) saveRecord(runDir, record)
+    // In one turn with its replacement, so that the endpoints never lack a namespace.
+    if (cause === "restart") this.namespaces.delete(record)
     const isNew = this.namespaces.ensure(record)
     if (options.restored) restoredEndpoints.rebind([record], isNew)
     await this.networks.join(record, options)
@@ -275,13 +393,13 @@ export class WorkloadLifecycle {
     if (options.restored) await this.networks.repair(record)
     if (!this.#isWanted(record)) return
     if (record.sysctls && (isNew || !record.sysctlFailures)) {
-      this.namespaces.setSysctls(record, options)
+      this.namespaces.setSysctls(record, { restored: cause !== "run" })
       saveRecord(runDir, record)
     }
     record.reason = null
     // Without a process inside, the files are not read yet; `exec` writes them.
     if (record.command.length > 0) this.#etcFiles.write(record)
-    if (isSupervised(record)) await this.#startCommand(record, options)
+    if (isSupervised(record)) await this.#startCommand(record, cause)
     if (this.#isWanted(record)) this.#follow(record)
     else killAll(record, processesIn(record.netns))
   }
@@ -308,15 +426,15 @@ export class WorkloadLifecycle {
     setImmediate(() => void this.networks.repair(record))
   }
 
-  async #startCommand(record: WorkloadRecord, { restored }: { restored: boolean }): Promise<void> {
+  async #startCommand(record: WorkloadRecord, cause: StartCause): Promise<void> {
     const { runDir } = this.#options
-    const options = { restored, spare: this.#spare }
+    const options = { restored: cause === "restore", isRestart: cause !== "run", spare: this.#spare }
     const { process, supervisor } = await startSupervisor(runDir, record, enterSpec(record, runDir), options)
     record.process = process
     // Without a restart policy the workload ends with its command, also if the supervisor was killed.
     record.supervisor = record.restart === "no" ? null : supervisor
     // It may have been removed meanwhile.
-    if (this.#records.get(workloadKey(record)) === record) saveRecord(runDir, record)
+    if (this.#isCurrent(record)) saveRecord(runDir, record)
   }
 
   /**
@@ -327,7 +445,12 @@ export class WorkloadLifecycle {
     const { log } = this.#options
     if (!this.#isWanted(record)) return
     try {
-      await this.#bringUp(record, { restored: true })
+      const attempt = this.#bringUp(record, "restore")
+      this.#restoring.set(
+        record,
+        attempt.catch(() => {}),
+      )
+      await attempt
       if (record.process !== null) this.#emit("workload_started", record, "started again")
     } catch (error) {
       const { message } = asOvlError(error)
@@ -350,7 +473,12 @@ export class WorkloadLifecycle {
     this.#waiting.set(record, retry)
   }
 
-  async end(record: WorkloadRecord, exit: FinalExit | null): Promise<void> {
+  /** Call when the command has ended by itself. */
+  async commandEnded(record: WorkloadRecord, exit: FinalExit | null): Promise<void> {
+    if (!this.#restarting.has(record)) await this.#end(record, exit)
+  }
+
+  async #end(record: WorkloadRecord, exit: FinalExit | null): Promise<void> {
     const key = workloadKey(record)
     const inProgress = this.#ending.get(key)
     if (inProgress) return inProgress
@@ -363,9 +491,7 @@ export class WorkloadLifecycle {
   async #endOnce(record: WorkloadRecord, exit: FinalExit | null): Promise<void> {
     this.#up.delete(record)
     rememberAddresses(record, this.#options.restoredEndpoints.of(record))
-    // As in a container, background processes of the command end with it.
-    killProcesses(processesInCgroups(record.cgroups))
-    for await (const pids of processesInSlices(record.netns)) killProcesses(pids)
+    await this.#killLeftovers(record)
     await this.#options.endpoints.withdrawWorkload(record)
     this.namespaces.delete(record)
     // A connect or a restore may have added an endpoint meanwhile. Later ones fail, as the namespace is gone.
@@ -376,14 +502,19 @@ export class WorkloadLifecycle {
     record.reason = exit?.reason ?? null
     record.process = null
     record.supervisor = null
+    record.paused = undefined
     if (record.foreground) this.forget(record)
     else {
       saveRecord(this.#options.runDir, record)
-      this.#saved.save(record, this.#stopping.has(workloadKey(record)) ? "stopped" : "exited")
+      this.#saved.save(record, record.stopRequested ? "stopped" : "exited")
     }
-    const statusText =
-      exit === null ? "" : ` with status ${exit.exitCode}${exit.reason === "oom" ? ": out of memory" : ""}`
-    this.#emit("workload_exited", record, `ended${statusText}`)
+    this.#emitExit(record, exit)
+  }
+
+  /** As in a container, background processes of the command end with it. */
+  async #killLeftovers({ cgroups, netns }: WorkloadRecord): Promise<void> {
+    killProcesses(processesInCgroups(cgroups))
+    for await (const pids of processesInSlices(netns)) killProcesses(pids)
   }
 
   /** Killed processes take a moment to leave their groups. */
@@ -395,7 +526,7 @@ export class WorkloadLifecycle {
 
   forget(record: WorkloadRecord): void {
     // The name and its files may belong to a newer workload by now.
-    if (this.#records.get(workloadKey(record)) !== record) return
+    if (!this.#isCurrent(record)) return
     this.#saved.delete(record)
     deleteRecord(this.#options.runDir, record)
     // Last, so that a removal that has failed can be repeated.
@@ -418,9 +549,8 @@ export class WorkloadLifecycle {
   async #endAfterExit(record: WorkloadRecord): Promise<void> {
     try {
       const exit = record.foreground ? readExit(this.#options.runDir, record) : await this.#processes.exit(record)
-      if (exit === null && record.supervisor !== null && !this.#stopping.has(workloadKey(record)))
-        return this.#replaceSupervisor(record)
-      await this.end(record, exit)
+      if (exit === null && record.supervisor !== null && !record.stopRequested) return this.#replaceSupervisor(record)
+      await this.commandEnded(record, exit)
     } catch (error) {
       this.#options.log.warn("cannot end a workload, will retry", {
         workload: localName(record),
@@ -432,17 +562,17 @@ export class WorkloadLifecycle {
 
   /** The supervisor was killed: its command is not restarted and its output is lost, so both are started again. */
   #replaceSupervisor(record: WorkloadRecord): void {
-    if (record.status === "exited") return
+    if (!this.#isWanted(record)) return
     const { runDir, clock, log } = this.#options
     log.warn("the supervisor of a workload was killed; starting its command again", { workload: localName(record) })
     this.#up.delete(record)
     killAll(record, processesIn(record.netns))
     refreshCommand(runDir, record)
-    Object.assign(record, { process: null, supervisor: null, restartCount: record.restartCount + 1 })
+    Object.assign(record, { process: null, supervisor: null, paused: undefined, restartCount: record.restartCount + 1 })
     this.#cancels.add(clock.after(WORKLOAD_RETRY_MS, () => void this.#restore(record, RESTORE_RETRY_MIN_MS)))
   }
 }
 
-function isSupervised({ command, foreground }: WorkloadRecord): boolean {
+export function isSupervised({ command, foreground }: WorkloadRecord): boolean {
   return command.length > 0 && !foreground
 }

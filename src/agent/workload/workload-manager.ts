@@ -1,8 +1,9 @@
 /** Validates requests about the workloads of `ovl run` and finds them by name. `WorkloadLifecycle` starts and ends them. */
 import { messageOf, OvlError } from "../../base/errors.ts"
-import { coalesced } from "../../base/keyed-queue.ts"
+import { coalesced, KeyedQueue } from "../../base/keyed-queue.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
 import { nearest } from "../../base/nearest.ts"
+import { kill, pidAlive, SIGCONT, SIGKILL, SIGTERM } from "../../linux/process.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
@@ -16,10 +17,12 @@ import { localName, type WorkloadName, workloadKey } from "../../model/workload-
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workload.ts"
 import type { AttachTarget } from "../endpoints/target-namespace.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
+import { refreshCommand } from "./command-processes.ts"
 import { createRecord, identifyProcess } from "./create-record.ts"
 import { EtcFiles } from "./etc-files.ts"
 import { loadRecords } from "./load-records.ts"
 import {
+  changedAddresses,
   type Connection,
   describeEndpoints,
   hasLostTenant,
@@ -31,7 +34,15 @@ import {
   unforwardedRoutes,
 } from "./network-references.ts"
 import { readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
-import { WorkloadLifecycle, type WorkloadOptions } from "./workload-lifecycle.ts"
+import {
+  pausedProblem,
+  workloadExited,
+  workloadInForeground,
+  workloadNotPaused,
+  workloadPaused,
+  workloadWithoutProcess,
+} from "./workload-errors.ts"
+import { isSupervised, WorkloadLifecycle, type WorkloadOptions } from "./workload-lifecycle.ts"
 import { enterSpec, workloadView } from "./workload-view.ts"
 
 export class WorkloadManager {
@@ -41,6 +52,7 @@ export class WorkloadManager {
   readonly #options: WorkloadOptions
   readonly #records = new Map<string, WorkloadRecord>()
   readonly #etcFiles: EtcFiles
+  readonly #changes = new KeyedQueue()
 
   constructor(options: WorkloadOptions) {
     this.#options = options
@@ -86,7 +98,7 @@ export class WorkloadManager {
       throw new OvlError("name_taken", `cannot run ${record.name}: this node has a workload of that name`, {
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
-    await this.lifecycle.start(record)
+    await this.lifecycle.create(record)
     this.#options.taken.forget(record)
     const problems = unforwardedRoutes(record, this.#options.catalog)
     const enter = enterSpec(record, this.#options.runDir)
@@ -96,7 +108,8 @@ export class WorkloadManager {
   async enter(workload: WorkloadName): Promise<EnterSpec> {
     const record = this.#find(workload)
     await this.lifecycle.whenLimited(record)
-    if (record.status === "exited") throw new OvlError("workload_exited", `cannot enter ${record.name}: it has exited`)
+    if (record.status === "exited") throw workloadExited("enter", record)
+    if (this.#isPaused(record)) throw workloadPaused("enter", record)
     this.#etcFiles.write(record)
     return enterSpec(record, this.#options.runDir)
   }
@@ -112,7 +125,11 @@ export class WorkloadManager {
   /** Call when the command has ended: ends the workload. */
   async ended(workload: WorkloadName, exitCode: number): Promise<void> {
     const record = this.#get(workload)
-    if (record) await this.lifecycle.end(record, readExit(this.#options.runDir, record) ?? { exitCode, reason: null })
+    if (!record) return
+    const exit = readExit(this.#options.runDir, record)
+    // A supervisor writes the file first. Without it, the report is about the command before a restart.
+    if (exit === null && isSupervised(record)) return
+    await this.lifecycle.commandEnded(record, exit ?? { exitCode, reason: null })
   }
 
   /**
@@ -122,13 +139,93 @@ export class WorkloadManager {
     await this.lifecycle.stop(this.#find(workload), options)
   }
 
+  /** Does nothing if the workload runs. Resolves with warnings. Errors: workload_paused, and those of `run`. */
+  startAgain(workload: WorkloadName): Promise<Problem[]> {
+    return this.#inTurn(workload, async (record) => {
+      if (this.lifecycle.hasEnded(record) && !record.foreground) return this.#restart(record, 0)
+      if (record.paused) throw workloadPaused("start", record)
+      return []
+    })
+  }
+
+  /** Resolves with warnings. Errors: workload_in_foreground, and those of `run`. */
+  restart(workload: WorkloadName, { graceMs }: { graceMs: number }): Promise<Problem[]> {
+    return this.#inTurn(workload, async (record) => {
+      if (record.foreground) throw workloadInForeground(record)
+      return this.#restart(record, graceMs)
+    })
+  }
+
+  async #restart(record: WorkloadRecord, graceMs: number): Promise<Problem[]> {
+    const { catalog, restoredEndpoints, taken } = this.#options
+    // As with `run`, the user asks for all of its networks.
+    if (record.status === "exited") taken.forget(record)
+    const next = await this.lifecycle.restart(record, graceMs)
+    if (next === null) throw new OvlError("workload_not_found", `cannot start ${record.name}: it was removed meanwhile`)
+    return [...changedAddresses(next, restoredEndpoints.of(next), catalog), ...this.#problemsOf(next)]
+  }
+
+  /**
+   * SIGKILL and SIGTERM count as a stop, as in Docker; only SIGKILL waits for the end. A paused workload gets any other
+   * signal when it continues. Errors: workload_exited, workload_paused, workload_without_process.
+   */
+  async kill(workload: WorkloadName, signal: number): Promise<void> {
+    const record = this.#find(workload)
+    await this.lifecycle.whenStarted(record)
+    if (record.status === "exited") throw workloadExited("kill", record)
+    if (signal === SIGKILL) return this.lifecycle.stop(record, { graceMs: 0, crash: true })
+    if (signal === SIGTERM)
+      return record.process === null ? this.stop(record, { graceMs: 0 }) : this.lifecycle.terminate(record)
+    if (signal === SIGCONT && record.paused) throw workloadPaused("signal", record)
+    if (record.process === null) throw workloadWithoutProcess("signal", record)
+    if (!pidAlive(record.process.pid, record.process.startTime)) throw workloadExited("signal", record)
+    kill(record.process.pid, signal)
+  }
+
+  /** Errors: workload_exited, workload_paused, workload_without_process. */
+  pause(workload: WorkloadName): Promise<void> {
+    return this.#inTurn(workload, async (record) => {
+      if (this.lifecycle.hasEnded(record)) throw workloadExited("pause", record)
+      if (record.paused) throw workloadPaused("pause", record)
+      if (record.process === null && record.command.length > 0) throw workloadWithoutProcess("pause", record)
+      await this.lifecycle.pause(record)
+    })
+  }
+
+  /** Errors: workload_not_paused. */
+  unpause(workload: WorkloadName): Promise<void> {
+    return this.#inTurn(workload, async (record) => {
+      if (!record.paused) throw workloadNotPaused(record)
+      this.lifecycle.unpause(record)
+    })
+  }
+
+  /** Runs the changes of one workload one after another. `stop`, `kill` and `remove` do not wait for their turn. */
+  async #inTurn<T>(workload: WorkloadName, change: (record: WorkloadRecord) => Promise<T>): Promise<T> {
+    const { name, tenant } = this.#find(workload)
+    return this.#changes.run(workloadKey({ name, tenant }), async () => {
+      const record = this.#find({ name, tenant })
+      await this.lifecycle.whenStarted(record)
+      return change(record)
+    })
+  }
+
+  #isPaused(record: WorkloadRecord): boolean {
+    if (record.paused) refreshCommand(this.#options.runDir, record)
+    return record.paused === true
+  }
+
   /** Errors: workload_not_found, workload_running (conflict) unless `force`. */
   async remove(workload: WorkloadName, options: { force: boolean }): Promise<void> {
     const record = this.#find(workload)
     if (record.status === "running" && !options.force)
-      throw new OvlError("workload_running", `cannot remove ${record.name}: it is running`, {
-        hint: `stop it with \`ovl stop ${record.name}\`, or use --force`,
-      })
+      throw new OvlError(
+        "workload_running",
+        `cannot remove ${record.name}: it is ${this.#isPaused(record) ? "paused" : "running"}`,
+        {
+          hint: `stop it with \`ovl stop ${record.name}\`, or use --force`,
+        },
+      )
     await this.#discard(record, 0)
   }
 
@@ -139,6 +236,9 @@ export class WorkloadManager {
 
   async #discard(record: WorkloadRecord, graceMs = STOP_GRACE_MS): Promise<void> {
     await this.lifecycle.stop(record, { graceMs })
+    // A restart may have replaced the record meanwhile.
+    const current = this.#records.get(workloadKey(record))
+    if (current !== record && current?.id === record.id) return this.#discard(current, graceMs)
     this.lifecycle.forget(record)
     this.#options.taken.forget(record)
   }
@@ -200,16 +300,20 @@ export class WorkloadManager {
     return true
   }
 
-  /** Running workloads that lack a network, their egress, their ports or a setting. */
+  /** Running workloads that are paused, or lack a network, their egress, their ports or a setting. */
   problems(): Problem[] {
     const running = [...this.#records.values()].filter(({ status }) => status === "running")
+    return running.flatMap((each) => this.#problemsOf(each).map((problem) => problemOfTenant(problem, each.tenant)))
+  }
+
+  #problemsOf(record: WorkloadRecord): Problem[] {
     const { networks, namespaces } = this.lifecycle
-    const { catalog } = this.#options
-    return running.flatMap((each) =>
-      [...networks.problems(each), ...namespaces.problems(each), ...unforwardedRoutes(each, catalog)].map((problem) =>
-        problemOfTenant(problem, each.tenant),
-      ),
-    )
+    return [
+      ...(this.#isPaused(record) ? [pausedProblem(record)] : []),
+      ...networks.problems(record),
+      ...namespaces.problems(record),
+      ...unforwardedRoutes(record, this.#options.catalog),
+    ]
   }
 
   log(workload: WorkloadName): { path: string; isGrowing: () => boolean } {

@@ -35,6 +35,7 @@ export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog
     restart: record.restart,
     restartCount: record.restartCount,
     restarting: isRestarting(record),
+    paused: record.paused === true,
     reason: record.reason,
     limits: record.limits,
     foreground: record.foreground,

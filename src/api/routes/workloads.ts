@@ -6,8 +6,15 @@ import { waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"
 import { systemClock } from "../../linux/system-clock.ts"
+import { parseSignal } from "../../model/signals.ts"
 import { type WorkloadName, workloadsNamed } from "../../model/workload-name.ts"
-import { type WorkloadAction, workloadListSchema, type WorkloadTask } from "../../model/workload-task.ts"
+import {
+  type StartAnswer,
+  startAnswerSchema,
+  type WorkloadAction,
+  workloadListSchema,
+  type WorkloadTask,
+} from "../../model/workload-task.ts"
 import { enterSpecSchema, runSpecSchema, type WorkloadView, workloadViewSchema } from "../../model/workload.ts"
 import { parseToken } from "../../transport/tls/join-token.ts"
 import { type Route, type RouteCall, route, flagSchema } from "../route.ts"
@@ -28,6 +35,8 @@ const runAnswerSchema = z.object({
 })
 
 const stopSchema = z.strictObject({ graceMs: z.int().min(0).max(STOP_GRACE_MAX_MS).default(STOP_GRACE_MS) })
+/** A name such as `HUP`, or a number as text. */
+const killSchema = z.strictObject({ signal: z.string().max(16).default("KILL") })
 const startedSchema = z.strictObject({ pid: z.int().positive() })
 const endedSchema = z.strictObject({ exitCode: z.int().min(0).max(255) })
 
@@ -103,6 +112,71 @@ export const workloadRoutes: Route[] = [
   }),
   route({
     method: "POST",
+    path: "/api/v1/workloads/:name/start",
+    operationId: "startWorkload",
+    summary: "Start the stored command of an exited workload of this node or of `node` again",
+    // The command runs as root on the node.
+    requirement: "full",
+    query: onNodeSchema,
+    body: z.strictObject({}),
+    answer: { status: 200, schema: startAnswerSchema },
+    change: "start",
+    object: objectOnNode,
+    handle: (call) => performStart(call, { verb: "start" }),
+  }),
+  route({
+    method: "POST",
+    path: "/api/v1/workloads/:name/restart",
+    operationId: "restartWorkload",
+    summary:
+      "Stop a workload of this node or of `node` within graceMs milliseconds, and start its stored command again",
+    requirement: "full",
+    query: onNodeSchema,
+    body: stopSchema,
+    answer: { status: 200, schema: startAnswerSchema },
+    change: "restart",
+    object: objectOnNode,
+    handle: (call) => performStart(call, { verb: "restart", ...call.body }),
+  }),
+  route({
+    method: "POST",
+    path: "/api/v1/workloads/:name/kill",
+    operationId: "killWorkload",
+    summary: "Send a signal to the command of a workload of this node or of `node`; with KILL, wait for its end",
+    requirement: "write",
+    query: onNodeSchema,
+    body: killSchema,
+    answer: { status: 204 },
+    change: "kill",
+    object: objectOnNode,
+    handle: (call) => perform(call, { verb: "kill", signal: parseSignal(call.body.signal) }),
+  }),
+  route({
+    method: "POST",
+    path: "/api/v1/workloads/:name/pause",
+    operationId: "pauseWorkload",
+    summary: "Suspend the processes of a workload of this node or of `node`",
+    requirement: "write",
+    query: onNodeSchema,
+    answer: { status: 204 },
+    change: "pause",
+    object: objectOnNode,
+    handle: (call) => perform(call, { verb: "pause" }),
+  }),
+  route({
+    method: "POST",
+    path: "/api/v1/workloads/:name/unpause",
+    operationId: "unpauseWorkload",
+    summary: "Continue the processes of a paused workload of this node or of `node`",
+    requirement: "write",
+    query: onNodeSchema,
+    answer: { status: 204 },
+    change: "unpause",
+    object: objectOnNode,
+    handle: (call) => perform(call, { verb: "unpause" }),
+  }),
+  route({
+    method: "POST",
     path: "/api/v1/workloads/:name/started",
     operationId: "reportWorkloadStarted",
     summary: "Report the process that a foreground `ovl run` has started",
@@ -147,7 +221,9 @@ export const workloadRoutes: Route[] = [
     async handle(call) {
       call.disableIdleTimeout()
       const body = await perform(call, { verb: "logs", follow: call.query.follow, tail: call.query.tail })
-      return new Response(body, { headers: { "Content-Type": "text/plain; charset=utf-8" } })
+      return new Response(Array.isArray(body) ? null : body, {
+        headers: { "Content-Type": "text/plain; charset=utf-8" },
+      })
     },
   }),
 ]
@@ -162,13 +238,18 @@ function objectOnNode({ params, query }: { params: Params; query: OnNode }): str
   return query.node === undefined ? params.name! : `${params.name} on node ${query.node}`
 }
 
-/** Carries out the action on the node that the query names, else on this one. Resolves with its output, if it has one. */
+/** Carries out the action on the node that the query names, else on this one. */
 async function perform(call: RouteCall<unknown, OnNode>, action: WorkloadAction) {
   const { node, remoteWorkloads, params, query, signal } = call
   const task = { name: params.name!, tenant: node.catalog.tenant, action, caller: identityOf(call) }
   const target = query.node === undefined ? null : node.catalog.get("nodes", query.node)
   if (target && target.id !== node.id) return remoteWorkloads.perform(target, task, signal)
   return withNodeHint(call, true, () => performHere(call, task, signal))
+}
+
+async function performStart(call: RouteCall<unknown, OnNode>, action: WorkloadAction): Promise<StartAnswer> {
+  const result = await perform(call, action)
+  return { problems: Array.isArray(result) ? result : [] }
 }
 
 function identityOf({ caller: { grant }, user, query }: RouteCall<unknown, OnNode>): WorkloadTask["caller"] {

@@ -7,7 +7,7 @@ export const WORKLOAD_CODES = {
     means: "This node has no workload with this name.",
     causes: "It runs on another node, was removed, or was attached with `ovl attach`.",
     remedy:
-      "`ovl ps --all-nodes` lists the workloads of `ovl run`, and `ovl endpoint ls` all endpoints. `logs`, `stop` and `rm` take --node.",
+      "`ovl ps --all-nodes` lists the workloads of `ovl run`, and `ovl endpoint ls` all endpoints. `logs`, `stop`, `start` and the like take --node.",
   },
   workload_node_silent: {
     kinds: ["unavailable"],
@@ -32,7 +32,45 @@ export const WORKLOAD_CODES = {
     kinds: ["conflict"],
     means: "The workload has exited.",
     causes: "Its command ended, or it was stopped.",
-    remedy: "`ovl logs NAME` shows its output; `ovl rm NAME` removes it.",
+    remedy: "`ovl logs NAME` shows its output, `ovl start NAME` starts it again, and `ovl rm NAME` removes it.",
+  },
+  workload_paused: {
+    kinds: ["conflict"],
+    problem: "warning",
+    means: "The processes of the workload are suspended.",
+    causes: "`ovl pause`.",
+    remedy: "`ovl unpause NAME` continues them.",
+  },
+  workload_not_paused: {
+    kinds: ["conflict"],
+    means: "The workload to unpause is not paused.",
+    causes: "It was unpaused, stopped or restarted since.",
+    remedy: "`ovl ps` shows its state.",
+  },
+  workload_without_process: {
+    kinds: ["conflict"],
+    means: "The workload has no process to signal or pause.",
+    causes: "It has no command, or its restart policy waits before the next start.",
+    remedy: "`ovl restart NAME` starts a waiting command at once; `ovl stop NAME` ends the workload.",
+  },
+  workload_in_foreground: {
+    kinds: ["conflict"],
+    means: "A workload in the foreground cannot be restarted.",
+    causes: "Its input, output and exit status belong to an `ovl run` without -d.",
+    remedy: "Stop it, and repeat that `ovl run`.",
+  },
+  workload_address_changed: {
+    kinds: [],
+    problem: "warning",
+    means: "A workload has started with another address than before.",
+    causes: "Another endpoint took the address while the workload had exited, or its network was replaced.",
+    remedy: "Use the workload's name, or run it with --ip.",
+  },
+  signal_invalid: {
+    kinds: ["usage"],
+    means: "The signal is unknown.",
+    causes: "A misspelt name, or a number outside 1 to 64.",
+    remedy: "`kill -l` lists the signals.",
   },
   workload_running: {
     kinds: ["conflict"],

@@ -1,16 +1,18 @@
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { DEGRADED, defineCommand } from "../command.ts"
+import { nodeOption } from "../node-option.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 import { relativeTime, shortId, table } from "../render/text.ts"
 import { TENANT_COLUMN } from "../resource-commands.ts"
 import { allTenantsOption } from "../tenant-option.ts"
+import { usageError } from "../usage-error.ts"
 
 export const ps = defineCommand({
   path: ["ps"],
   task: "Workloads on this node",
   summary: "List the workloads of `ovl run` on this node, including exited ones",
-  details: `With --all-nodes, a node that does not answer is named, and the exit status is ${DEGRADED}.`,
+  details: `With --all-nodes or --node, a node that does not answer is named, and the exit status is ${DEGRADED}.`,
   examples: [
     { what: "All workloads of this node", line: "ovl ps" },
     { what: "Stop all of them", line: "ovl stop $(ovl ps -q)" },
@@ -24,13 +26,18 @@ export const ps = defineCommand({
       variable: "OVL_PS_ALL_NODES",
       description: "Those of all nodes",
     },
+    ...nodeOption("ps", "Those of that node"),
     ...allTenantsOption(["ps"]),
   },
   async run(context) {
+    const { node, "all-nodes": allNodes } = context.options
+    if (allNodes && node !== undefined)
+      throw usageError("options_conflict", "ps: --all-nodes and --node exclude each other", "leave out one of them")
     const client = await context.client()
-    const { workloads, problems } = context.options["all-nodes"]
-      ? await client.clusterWorkloads()
-      : { workloads: await client.workloads(), problems: [] }
+    const { workloads, problems } =
+      allNodes || node !== undefined
+        ? await client.clusterWorkloads(node)
+        : { workloads: await client.workloads(), problems: [] }
     context.writeResult(workloads, () => {
       if (context.settings.quiet) return workloads.map((workload) => `${workload.name}\n`).join("")
       return workloadTable(workloads, context.now(), context.options)
@@ -62,7 +69,8 @@ function workloadTable(
   )
 }
 
-function statusText({ status, exitCode, restarting, reason }: WorkloadView): string {
+function statusText({ status, exitCode, restarting, paused, reason }: WorkloadView): string {
+  if (paused) return "paused"
   const state = restarting ? "restarting" : status
   const why = reason === "oom" ? "out of memory" : (reason ?? "")
   const facts = [exitCode === null ? "" : String(exitCode), why].filter(Boolean)

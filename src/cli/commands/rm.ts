@@ -1,6 +1,6 @@
 import { defineCommand } from "../command.ts"
 import { forEachName, NAMES_AT_ONCE_MAX } from "../for-each-name.ts"
-import { nodeOption } from "../node-option.ts"
+import { nodeOption, WORKLOAD_NAMES } from "../node-option.ts"
 
 export const rm = defineCommand({
   path: ["rm"],
@@ -11,9 +11,7 @@ export const rm = defineCommand({
     { what: "An exited workload", line: "ovl rm web" },
     { what: "All workloads, running ones too", line: "ovl rm --force $(ovl ps -q)" },
   ],
-  arguments: {
-    names: { name: "NAME", description: "A workload of this node, or of --node", takes: "many", format: "workload" },
-  },
+  arguments: WORKLOAD_NAMES,
   options: { force: { kind: "flag", short: "f", description: "Kill a running workload first" }, ...nodeOption("rm") },
   async run(context) {
     const client = await context.client()

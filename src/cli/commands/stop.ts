@@ -1,7 +1,16 @@
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"
 import { defineCommand } from "../command.ts"
 import { forEachName } from "../for-each-name.ts"
-import { nodeOption } from "../node-option.ts"
+import { nodeOption, WORKLOAD_NAMES } from "../node-option.ts"
+
+export const GRACE_OPTION = {
+  kind: "duration",
+  value: "DURATION",
+  min: 0,
+  max: STOP_GRACE_MAX_MS,
+  default: STOP_GRACE_MS,
+  description: "Time between SIGTERM and SIGKILL",
+} as const
 
 export const stop = defineCommand({
   path: ["stop"],
@@ -12,20 +21,8 @@ export const stop = defineCommand({
     { what: "Two, with a grace period of a minute", line: "ovl stop --grace 1m web db" },
     { what: "On another node", line: "ovl stop --node swarm-02 web" },
   ],
-  arguments: {
-    names: { name: "NAME", description: "A workload of this node, or of --node", takes: "many", format: "workload" },
-  },
-  options: {
-    grace: {
-      kind: "duration",
-      value: "DURATION",
-      min: 0,
-      max: STOP_GRACE_MAX_MS,
-      default: STOP_GRACE_MS,
-      description: "Time between SIGTERM and SIGKILL",
-    },
-    ...nodeOption("stop"),
-  },
+  arguments: WORKLOAD_NAMES,
+  options: { grace: GRACE_OPTION, ...nodeOption("stop") },
   async run(context) {
     const client = await context.client()
     const { grace: graceMs, node } = context.options

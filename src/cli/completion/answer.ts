@@ -16,6 +16,7 @@ export async function completionProgram(words: readonly string[], runtime: Runti
   const sources = (labHost: LabHost | null): LiveSources => ({
     client: () =>
       labHost === null ? clientOf(words, runtime) : clientOfLabHost(labHost, words.slice(words.indexOf("--") + 1, -1)),
+    node: /(?:^| )--node[ =](\S+)/.exec(words.slice(0, -1).join(" "))?.[1],
     sleep: runtime.sleep,
     labs: labsHere,
   })

@@ -46,6 +46,8 @@ const COMPLETION_WAIT_MS = 2_000
 
 export interface LiveSources {
   client(): Promise<Client>
+  /** The value of `--node` on the line. */
+  node?: string | undefined
   sleep(ms: number): Promise<void>
   labs(): Promise<{ name: string; hosts: readonly string[] }[]>
 }
@@ -59,11 +61,14 @@ const LISTERS: Partial<Record<ValueFormat, Lister>> = {
       word: name,
       description: subnets.map(({ subnet }) => subnet).join(", "),
     })),
-  workload: async ({ client }) =>
-    (await (await client()).workloads()).map(({ name, status, networks }) => ({
+  workload: async ({ client, node }) => {
+    const daemon = await client()
+    const workloads = node === undefined ? await daemon.workloads() : (await daemon.clusterWorkloads(node)).workloads
+    return workloads.map(({ name, status, paused, networks }) => ({
       word: name,
-      description: `${status}, on ${networks.join(", ")}`,
-    })),
+      description: `${paused ? "paused" : status}, on ${networks.join(", ")}`,
+    }))
+  },
   endpoint: async ({ client }) =>
     (await (await client()).list("endpoints")).map(({ name, network, node, ip }) => ({
       word: name,

@@ -16,7 +16,6 @@ test("commands of docker, consul, k3s, containerlab and ip have suggestions", as
   expect(await hint("inspect red")).toBe(
     "did you mean `ovl network inspect red` or `ovl endpoint inspect red` or `ovl node inspect red`?",
   )
-  expect(await hint("kill web")).toBe("did you mean `ovl stop web`?")
   expect(await hint("swarm init")).toBe("did you mean `ovl serve`?")
   expect(await hint("members")).toBe("did you mean `ovl node ls`?")
   expect(await hint("peers")).toBe("did you mean `ovl node ls` or `ovl raft ls`?")
@@ -31,7 +30,7 @@ test("names of JavaScript's Object.prototype are unknown commands", async () => 
 })
 
 test("the hint repeats the next word unchanged", async () => {
-  expect(await hint("kill $&")).toBe("did you mean `ovl stop $&`?")
+  expect(await hint("inspect $&")).toStartWith("did you mean `ovl network inspect $&` or ")
 })
 
 test("related words within a group, and other names of a thing", async () => {

@@ -50,6 +50,7 @@ const CHECKS: Partial<Record<ValueFormat, (text: string) => unknown>> = {
   key: async (text) => (await import("../kv/checks.ts")).checkKey(text),
   uint64: async (text) => (await import("../kv/checks.ts")).checkUint64(text),
   "restart policy": async (text) => (await import("../../model/workload-options.ts")).parseRestartPolicy(text),
+  signal: async (text) => (await import("../../model/signals.ts")).parseSignal(text),
   memory: async (text) => (await import("../../model/workload-options.ts")).parseMemory(text),
   cpus: async (text) => (await import("../../model/workload-options.ts")).parseCpus(text),
   "workload route": async (text) => (await import("../../model/routes.ts")).parseRoute(text),
