@@ -2,28 +2,26 @@
 #
 # Two networks on two hosts, joined by a firewall. docs/guide/routing.md has a walk-through.
 name: firewall
-description: Static routes through a firewall
+description: A firewall between two networks
 
 nodes:
   n1:
   n2:
 
-# allow-spoof: the firewall forwards packets with the addresses of others.
 networks:
-  office: { subnet: 10.1.0.0/24, allow-spoof: true, internal: true }
-  servers: { subnet: 10.2.0.0/24, allow-spoof: true, internal: true }
+  office: { subnet: 10.1.0.0/24 }
+  servers: { subnet: 10.2.0.0/24 }
 
 workloads:
   pc:
     node: n1
     networks: { office: { ip: 10.1.0.10 } }
-    routes: [default via 10.1.0.254]
   fw:
     node: n1
     networks:
       office: { ip: 10.1.0.254 }
       servers: { ip: 10.2.0.254 }
-    sysctls: { net.ipv4.ip_forward: 1 }
+    router: true
     exec:
       - iptables -P FORWARD DROP
       - iptables -A FORWARD -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT
@@ -32,7 +30,6 @@ workloads:
   web:
     node: n2
     networks: { servers: { ip: 10.2.0.10 } }
-    routes: [10.1.0.0/24 via 10.2.0.254]
 
 expect:
   - pc reaches web tcp 80

@@ -1,7 +1,7 @@
 /** `ovl lab down`: removes a lab completely, including one that is only partly created. */
 import { isMountPoint } from "../linux/mounts.ts"
-import { workloadsInLab } from "./cluster/observe.ts"
-import { runOnHost, stopDaemon, clientOf } from "./host/daemon.ts"
+import { listedWorkloads } from "./cluster/observe.ts"
+import { runOnHost, stopDaemon } from "./host/daemon.ts"
 import { HOST_NAMESPACES } from "./host/enter.ts"
 import { listHosts, unmountNamespaceDir } from "./host/namespaces.ts"
 import { lockLab } from "./lock.ts"
@@ -11,7 +11,7 @@ import { resolveLabName } from "./list.ts"
 import { plainHosts } from "./sites/site.ts"
 import { deleteCables } from "./underlay/apply.ts"
 import type { Progress } from "./progress.ts"
-import { LIST_TIMEOUT_MS } from "./limits.ts"
+import { removeWorkloadDirs } from "./workload/container.ts"
 
 /**
  * Names of the workloads in the lab's file, then of those that were started by hand. A host whose daemon does not answer
@@ -19,12 +19,10 @@ import { LIST_TIMEOUT_MS } from "./limits.ts"
  */
 export async function workloadsOfLab(lab: string): Promise<string[]> {
   const paths = new LabPaths(lab)
-  const timeout = Bun.sleep(LIST_TIMEOUT_MS).then(() => [])
-  const ask = async (host: string) => workloadsInLab(clientOf(paths, host))
-  const listed = await Promise.all(listHosts(paths).map((host) => Promise.race([ask(host).catch(() => []), timeout])))
+  const listed = await listedWorkloads(paths)
   // A lab whose `up` was interrupted may have no topology yet.
   const inFile = paths.loadTopology()?.workloads ?? []
-  return [...new Set([...inFile, ...listed.flat()].map(({ name }) => name))]
+  return [...new Set([...inFile, ...listed].map(({ name }) => name))]
 }
 
 /** Errors: lab_not_found, lab_busy (conflict), lab_inside, lab_processes_left. */
@@ -38,6 +36,7 @@ export async function labDown(lab: string, progress: Progress): Promise<void> {
   await Promise.all(hosts.filter(isNode).map((host) => takeDownNode(paths, host)))
   // The relays of delays run in the namespace of the switch.
   await killProcesses(paths, [...hosts, SWITCH_NAMESPACE])
+  removeWorkloadDirs(paths)
   progress("namespaces and links")
   deleteCables(paths)
   unmountNamespaceDir(paths)

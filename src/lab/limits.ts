@@ -12,6 +12,9 @@ export const LIST_TIMEOUT_MS = 3_000
 export const EXEC_TIMEOUT_MS = 30_000
 /** How long `lab up` watches a `command` for a failure. */
 export const COMMAND_WATCH_MS = 500
+/** How long Docker or Podman may take to answer, or to start a container; and to pull an image. */
+export const ENGINE_TIMEOUT_MS = 60_000
+export const PULL_TIMEOUT_MS = 1_800_000
 
 // Limits of a lab file.
 
@@ -21,6 +24,9 @@ export const LAB_NODES_MAX = 32
 export const LAB_SITES_MAX = 32
 export const LAB_NETWORKS_MAX = 64
 export const LAB_WORKLOADS_MAX = 256
+/** Of one source of `files`, which each `lab up` reads. */
+export const SOURCE_MAX_FILES = 4_096
+export const SOURCE_MAX_BYTES = 268_435_456
 
 // Limits of faults.
 

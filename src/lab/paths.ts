@@ -11,6 +11,8 @@
  *     /var/lib/ovl-lab/<lab>/<host>.log            output of its daemon
  *     /var/lib/ovl-lab/<lab>/.file.json            the path of the file that it was started from
  *     /var/lib/ovl-lab/<lab>/.faults.json          the faults that are set
+ *     /var/lib/ovl-lab/<lab>/.workloads/<name>/    see workload/workload-dir.ts
+ *     /var/lib/ovl-lab/<lab>/.logs/<name>          the log of a workload while it is replaced
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
@@ -72,6 +74,12 @@ export class LabPaths {
   }
   get faultsFile(): string {
     return join(this.dataDir, ".faults.json")
+  }
+  get workloadsDir(): string {
+    return join(this.dataDir, ".workloads")
+  }
+  get keptLogsDir(): string {
+    return join(this.dataDir, ".logs")
   }
   nodeDataDir(host: string): string {
     return join(this.dataDir, host)

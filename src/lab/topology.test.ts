@@ -1,7 +1,8 @@
 import { expect, test } from "bun:test"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
 import { BUILT_IN_LAB, builtInLab } from "./file/read.ts"
-import { areConnected, suggestedCommands, topologySchema } from "./topology.ts"
+import { suggestedCommands } from "./suggestions.ts"
+import { areConnected, topologySchema } from "./topology.ts"
 import { bareIp } from "../model/addresses/ip.ts"
 
 const RED_GREEN = builtInLab()
@@ -42,10 +43,10 @@ test("a topology with an unknown key or an invalid name is rejected", () => {
 test("the suggested commands name the lab", () => {
   expect(suggestedCommands(RED_GREEN)).toEqual([
     "ovl lab verify --name red-green",
-    "ovl lab exec --name red-green swarm-02 -- ovl exec namespace_03 ping -c1 namespace_01",
-    "ovl lab exec --name red-green swarm-02 -- curl -s 'localhost:8500/v1/kv/swarm/docker/network/v1.0/overlay/network/?recurse'",
-    "ovl lab exec --name red-green swarm-02 -- ip netns ls",
-    "ovl lab exec --name red-green swarm-02 -- tcpdump -ni eth0 udp port 4789",
+    "ovl lab exec --name red-green namespace_01 -- ping -c1 10.65.10.3",
+    "ovl lab exec --name red-green swarm-01 -- ovl trace namespace_01 namespace_03",
+    "ovl lab exec --name red-green swarm-01 -- curl -s 'localhost:8500/v1/kv/swarm/docker/network/v1.0/overlay/network/?recurse'",
+    "ovl lab exec --name red-green swarm-01 -- tcpdump -ni eth0 udp port 4789",
     "ovl lab down --name red-green",
   ])
 })

@@ -10,11 +10,10 @@ import { ruleKey } from "../model/rules/settings.ts"
 import { nameSchema, NAME_PATTERN } from "../model/names.ts"
 import { networkSpecSchema } from "../model/network.ts"
 import { type ServiceSpec, serviceSpecSchema } from "../model/services/service.ts"
-import { commandIn, tenantRecordSchema } from "../model/tenant.ts"
+import { tenantRecordSchema } from "../model/tenant.ts"
 import { expectationSchema } from "./expectation.ts"
 import { directionsOf, type Fault, faultSchema, newFault, obstructsCluster, SWITCH_NAME } from "./faults/fault.ts"
 import { siteSchema, trafficSchema } from "./sites/site.ts"
-import { ownName } from "./tenants.ts"
 
 const labNameSchema = z.string().regex(NAME_PATTERN)
 
@@ -61,6 +60,18 @@ const routeSchema = z.strictObject({
 })
 export type LabRoute = z.infer<typeof routeSchema>
 
+const fileSchema = z.strictObject({
+  target: z.string(),
+  /** Both are null for an empty directory. */
+  source: z.string().nullable(),
+  digest: z.string().nullable(),
+})
+export type LabWorkloadFile = z.infer<typeof fileSchema>
+
+/** An address that the cluster does not know: on a wire, or on `lo`. With its prefix length. */
+const ownAddressSchema = z.strictObject({ dev: z.string(), address: z.string() })
+export type OwnAddress = z.infer<typeof ownAddressSchema>
+
 /**
  * Optional fields are left out unless the file has them. A workload is replaced when its JSON differs from the saved one,
  * which an older release may have written.
@@ -87,6 +98,11 @@ const workloadSchema = z.strictObject({
   labels: z.record(z.string(), z.string()).optional(),
   /** Argument vectors. */
   exec: z.array(z.array(z.string())).optional(),
+  router: z.literal(true).optional(),
+  ownAddresses: z.array(ownAddressSchema).optional(),
+  files: z.array(fileSchema).optional(),
+  restart: z.string().optional(),
+  image: z.string().optional(),
 })
 export type LabWorkload = z.infer<typeof workloadSchema>
 
@@ -107,8 +123,13 @@ export function interfaceFields([first, ...further]: readonly LabInterface[]) {
 }
 
 /** Whether the file has the workload run something, which may configure its interfaces. */
-export function runsPrograms({ command, exec }: LabWorkload): boolean {
-  return command.length > 0 || exec !== undefined
+export function runsPrograms(workload: LabWorkload): boolean {
+  return hasCommand(workload) || workload.exec !== undefined
+}
+
+/** An image has a command of its own. */
+export function hasCommand({ command, image }: LabWorkload): boolean {
+  return command.length > 0 || image !== undefined
 }
 
 /** In the syntax of `ip route`. */
@@ -207,29 +228,4 @@ export function hostsWithLeader(whole: Topology, faults: readonly Fault[]): LabH
   const votes = (server: LabHost) => servers.filter((each) => areConnected(topology, server.name, each.name)).length
   const leader = servers.find((server) => votes(server) > servers.length / 2)
   return leader ? topology.hosts.filter((host) => areConnected(topology, host.name, leader.name)) : []
-}
-
-/** Example commands for a running lab. They name it, so that they also work while other labs run. */
-export function suggestedCommands(topology: Topology): string[] {
-  const name = ` --name ${topology.name}`
-  const inside = (host: string, command: string) => `ovl lab exec${name} ${host} -- ${command}`
-  const records = `localhost:8500/v1/kv/${topology.kvPrefix}/docker/network/v1.0/overlay/network/?recurse`
-  const last = topology.hosts.at(-1)
-  const source = topology.workloads.find((workload) => workload.host === last?.name)
-  const target = topology.workloads.find(
-    (each) => each.networks[0] === source?.networks[0] && each.host !== source?.host,
-  )
-  const lines = [`ovl lab verify${name}`]
-  if (source && target)
-    lines.push(inside(source.host, commandIn(source.tenant, `exec ${ownName(source)} ping -c1 ${ownName(target)}`)))
-  if (last) {
-    lines.push(
-      inside(last.name, `curl -s '${records}'`),
-      inside(last.name, "ip netns ls"),
-      topology.sites
-        ? inside(topology.sites[0]!.name, "tcpdump -ni eth0")
-        : inside(last.name, "tcpdump -ni eth0 udp port 4789"),
-    )
-  }
-  return [...lines, `ovl lab down${name}`]
 }

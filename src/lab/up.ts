@@ -38,6 +38,8 @@ import { desiredUnderlay } from "./underlay/desired.ts"
 import { availableImplementation } from "../kernel/tunnel/wireguard.ts"
 import { wireguardMissing } from "../model/tunnel/wireguard.ts"
 import { killProcesses } from "./host/processes.ts"
+import { ensureImage } from "./workload/engines.ts"
+import { keepLog } from "./workload/kept-logs.ts"
 
 /** Time for the nodes that should have a leader despite the faults to find one. */
 const LEADER_WAIT_MS = 10_000
@@ -53,7 +55,7 @@ export interface LabUp {
 /**
  * Idempotent, and after an interruption the next call continues. Errors: lab_busy, lab_differs, lab_network_in_use
  * (conflict), lab_inside, lab_host_failed, lab_node_failed, lab_not_ready, lab_rate_refused, lab_exec_failed,
- * lab_command_failed, wireguard_missing, and those of `setFaults` and of the API.
+ * lab_command_failed, lab_image_missing, wireguard_missing, and those of `setFaults` and of the API.
  */
 export async function labUp(topology: Topology, progress: UpProgress): Promise<LabUp> {
   const paths = new LabPaths(checkName(topology.name, "lab"))
@@ -61,8 +63,8 @@ export async function labUp(topology: Topology, progress: UpProgress): Promise<L
   using _lock = lockLab(paths)
   const { saved: before, cluster: live } = await readCurrentState(paths)
   const nodes = planNodes(before, topology)
-  // Called for its errors only, before the first change.
-  planCluster(before, topology, live, nodes.removed)
+  // Whatever can be refused is refused before the first change.
+  pullImages(planCluster(before, topology, live, nodes.removed), progress.step)
   const current = loadFaults(paths)
   const faults = faultsAfterUp(faultsOfFile(topology), current)
   checkLimits(faults)
@@ -86,6 +88,13 @@ export async function labUp(topology: Topology, progress: UpProgress): Promise<L
   return { isChanged, faults: inspectFaults(paths, faults), notices }
 }
 
+function pullImages(steps: readonly ClusterStep[], progress: Progress): void {
+  for (const image of new Set(steps.flatMap((step) => (step.do === "workload-run" && step.workload.image) || []))) {
+    progress(`image ${image}`)
+    ensureImage(image)
+  }
+}
+
 /** The faults `kept` hold throughout, also for new workloads. Returns true if anything was changed. */
 async function makeLab(
   paths: LabPaths,
@@ -95,6 +104,10 @@ async function makeLab(
   kept: readonly Fault[],
   progress: UpProgress,
 ): Promise<boolean> {
+  for (const { name, host } of before?.topology.workloads ?? []) {
+    const successor = topology.workloads.find((each) => each.name === name)
+    if (successor && nodes.removed.some((node) => node.name === host)) keepLog(paths, successor, host)
+  }
   if (nodes.removed.length > 0) await removeNodes(paths, before!.topology, nodes, progress.step)
   // Before the state is saved: afterwards, the next `up` would not find these differences.
   await Promise.all(nodes.restarted.map((name) => stopDaemon(paths, name)))
@@ -201,7 +214,7 @@ async function makeCluster(
   if (!hasStarted && steps.length === 0) return null
   if (steps.length > 0) reconnect()
   else if (informed.length < clients.size) return steps
-  await applyCluster(clients, server.name, topology, steps, progress.step)
+  await applyCluster(paths, clients, server.name, topology, steps, progress.step)
   await observe()
   return steps
 }

@@ -15,7 +15,7 @@ export const INHERITED_FD = 4
 const SIGPIPE = 13
 const SIGXFSZ = 25
 /** Used without PATH in the environment; includes sbin directories for root. */
-const DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+export const DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 /** The program could not be executed. `status` is a shell's exit status: 127 not found, 126 not executable. */
 export class ExecError extends OvlError {

@@ -43,6 +43,7 @@ const SYMBOLS = {
   setgroups: { args: ["u64", "ptr"], returns: "i32" },
   setgid: { args: ["u32"], returns: "i32" },
   setuid: { args: ["u32"], returns: "i32" },
+  chroot: { args: ["ptr"], returns: "i32" },
   prlimit: { args: ["i32", "i32", "ptr", "ptr"], returns: "i32" },
   getsid: { args: ["i32"], returns: "i32" },
   sched_getscheduler: { args: ["i32"], returns: "i32" },

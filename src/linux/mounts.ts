@@ -9,6 +9,7 @@ import { addressOf, check, cstring, libc } from "./ffi.ts"
 export const MS_NOSUID = 2
 export const MS_NODEV = 4
 export const MS_BIND = 4096
+export const MS_MOVE = 8192
 export const MS_REC = 16384
 const MS_PRIVATE = 1 << 18
 const MS_SLAVE = 1 << 19
@@ -49,6 +50,14 @@ export function moveMount(tree: number, target: number): void {
   const empty = addressOf(cstring(""))
   const flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH
   check(Number(libc().calls.syscall(SYS_MOVE_MOUNT, tree, empty, target, empty, flags)), "move_mount")
+}
+
+/** Makes a mount point the root directory of this process, and of those that enter its mount namespace later. */
+export function replaceRoot(mountPoint: string): void {
+  process.chdir(mountPoint)
+  mount(".", "/", "none", MS_MOVE)
+  check(libc().calls.chroot(cstring(".")), "chroot")
+  process.chdir("/")
 }
 
 export interface TmpfsOptions {

@@ -13,6 +13,7 @@ import {
 import { subnetOfAddress } from "./addresses/network-subnets.ts"
 import type { EndpointRecord, Route } from "./endpoint.ts"
 import type { NetworkRecord } from "./network.ts"
+import type { Problem } from "./node.ts"
 
 /** Multicast and limited broadcast. */
 export const IPV4_GROUPS = ["224.0.0.0/4", "255.255.255.255/32"]
@@ -80,6 +81,21 @@ function checkRouter(text: string, subnets: NetworkRecord["subnets"], subject: s
 /** Those of a workload's routes that belong to its endpoint on `network`: the first one with the router's subnet. */
 export function routesOn(network: NetworkRecord, all: readonly NetworkRecord[], routes: readonly Route[]): Route[] {
   return routes.filter(({ via }) => all.find(({ subnets }) => subnetOfAddress(subnets, via))?.id === network.id)
+}
+
+/** For the routes of a workload by another one whose forwarded packets anti-spoofing drops. `joined`: its networks. */
+export function droppedRouteWarnings(
+  name: string,
+  joined: readonly NetworkRecord[],
+  routes: readonly Route[],
+): Problem[] {
+  return joined.flatMap((network): Problem[] => {
+    const dropped = routesOn(network, joined, routes).find(({ via }) => !isRouter(network, [via]))
+    if (!dropped || network.allowSpoof) return []
+    const message = `workload ${name}: network ${network.name} drops what ${dropped.via} forwards, so the route to ${dropped.dst} gets no answers`
+    const hint = `create the network with --allow-spoof, or with --router ${dropped.via}`
+    return [{ code: "route_not_forwarded", level: "warning", message, hint }]
+  })
 }
 
 /** True for the endpoint with one of the addresses of `--router`. They are only given out on request. */

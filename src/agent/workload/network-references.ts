@@ -7,7 +7,7 @@ import { addressesOf, bareAddresses, type EndpointRecord } from "../../model/end
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
-import { hasDefaultRoute, isDefaultRoute, isRouter, routesOn } from "../../model/routes.ts"
+import { hasDefaultRoute, isDefaultRoute, droppedRouteWarnings } from "../../model/routes.ts"
 import { mayServe, tenantOf } from "../../model/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import { networkNotSecure, plainSuccessor } from "../endpoints/secure-successor.ts"
@@ -167,13 +167,7 @@ export function lostSecureSubnets(record: WorkloadRecord, catalog: Catalog): str
 export function unforwardedRoutes({ name, networks, routes }: WorkloadRecord, catalog: Catalog): Problem[] {
   if (!routes) return []
   const joined = networks.flatMap(({ id }) => catalog.networks.get(id) ?? [])
-  return joined.flatMap((network): Problem[] => {
-    const dropped = routesOn(network, joined, routes).find(({ via }) => !isRouter(network, [via]))
-    if (!dropped || network.allowSpoof) return []
-    const message = `workload ${name}: network ${network.name} drops what ${dropped.via} forwards, so the route to ${dropped.dst} gets no answers`
-    const hint = `create the network with --allow-spoof, or with --router ${dropped.via}`
-    return [{ code: "route_not_forwarded", level: "warning", message, hint }]
-  })
+  return droppedRouteWarnings(name, joined, routes)
 }
 
 export function refusalOf({ name }: WorkloadRecord, network: NetworkReference): OvlError {

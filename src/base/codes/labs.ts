@@ -153,6 +153,12 @@ export const LAB_CODES = {
     causes: "The message has its exit status and last lines.",
     remedy: "Correct it and run `ovl lab up` again.",
   },
+  lab_image_missing: {
+    kinds: ["not_found"],
+    means: "The `image` of a workload is not on this machine, and cannot be pulled.",
+    causes: "A misspelt name, no access to its registry, or an image that only another user's Podman has.",
+    remedy: "Correct the name, or build or load the image as root.",
+  },
   lab_processes_left: {
     kinds: ["failed"],
     means: "Processes of the lab do not end.",

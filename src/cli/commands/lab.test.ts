@@ -67,7 +67,7 @@ test("suggested commands name the lab if it is not the built-in one, and the pro
   expect(await tryNext(RED_GREEN, "ovl", false)).toContain("\n  ovl lab verify --name red-green\n")
   expect(await tryNext(RED_GREEN, "ovl", true)).not.toContain("verify")
   const blue = await tryNext({ ...RED_GREEN, name: "blue" }, "dist/ovl", true)
-  expect(blue).toContain("\n  dist/ovl lab exec --name blue swarm-02 -- ovl exec namespace_03 ping -c1 namespace_01\n")
+  expect(blue).toContain("\n  dist/ovl lab exec --name blue swarm-01 -- ovl trace namespace_01 namespace_03\n")
 })
 
 const FILE = `name: mine

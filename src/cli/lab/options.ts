@@ -1,5 +1,5 @@
 /** Shared by the lab commands: the choice of the lab, its file, and the suggested next commands. */
-import { resolve } from "node:path"
+import { dirname, resolve } from "node:path"
 import { decodeTextFile } from "../../base/text-file.ts"
 import type { FaultView } from "../../lab/faults/fault.ts"
 import type { Topology } from "../../lab/topology.ts"
@@ -35,7 +35,7 @@ const READ_ONLY = ["ls", "exec", "verify"]
  * Errors: FileError (usage), file_not_found, file_unreadable, input_too_large, text_undecodable.
  */
 export async function labOfFile(
-  context: Pick<Context, "io" | "warn">,
+  context: Pick<Context, "io" | "warn" | "warnOf">,
   file: string | undefined,
   name: string | undefined,
 ): Promise<Topology> {
@@ -47,11 +47,13 @@ export async function labOfFile(
   // Only root can see running labs. For other users every lab counts as new.
   const known = (lab: string) => (io.isRoot ? new LabPaths(lab).loadTopology() : null)
   const text = decodeTextFile(sourceName(file), bytes, (message) => context.warn(message))
-  const topology = readLabFile(sourceName(file), text, { name, known })
+  const { thisMachine } = await import("../../lab/workload/this-machine.ts")
+  const machine = thisMachine(file === "-" ? "." : dirname(file), io.isRoot)
+  const topology = readLabFile(sourceName(file), text, { name, known, machine, warn: (all) => context.warnOf(all) })
   if (!io.isRoot) return topology
   const { foreignAddresses } = await import("../../lab/current-state.ts")
   const foreign = await foreignAddresses(topology.name)
-  return foreign.length === 0 ? topology : readLabFile(sourceName(file), text, { name, known, foreign })
+  return foreign.length === 0 ? topology : readLabFile(sourceName(file), text, { name, known, machine, foreign })
 }
 
 async function readLabInput(io: Context["io"], file: string): Promise<Uint8Array> {
@@ -72,7 +74,7 @@ export async function recordFile(io: Io, lab: string, file: string | undefined):
 
 /** Suggested commands for a running lab, without those whose tool is not installed. `program` is how ovl is called here. */
 export async function tryNext(topology: Topology, program: string, verified: boolean): Promise<string> {
-  const { suggestedCommands } = await import("../../lab/topology.ts")
+  const { suggestedCommands } = await import("../../lab/suggestions.ts")
   const lines = suggestedCommands(topology)
     .filter((line) => !(verified && line.startsWith("ovl lab verify")))
     .filter((line) => isInstalled(/ -- (\S+)/.exec(line)?.[1] ?? "ovl"))

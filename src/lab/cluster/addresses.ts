@@ -38,9 +38,11 @@ export function usedAddresses(
   return [...live, ...remembered.filter(isAway)]
 }
 
+export type AddressedLab = Pick<Topology, "networks" | "services" | "workloads">
+
 /** `kept`: the networks that exist and are not replaced. An address stays null if the cluster must choose it. */
 export function assignAddresses(
-  { networks, services = [], workloads }: Topology,
+  { networks, services = [], workloads }: AddressedLab,
   used: readonly UsedAddresses[],
   kept: readonly string[],
 ): LabWorkload[] {

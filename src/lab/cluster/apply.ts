@@ -15,12 +15,16 @@ import { runLimited } from "../run-limited.ts"
 import { type Clients, listInLab, workloadsInLab } from "./observe.ts"
 import { startsRelay } from "./plan-routes.ts"
 import { STARTS_AT_ONCE_MAX, answerOrWhy, waitUntilReady } from "./start-nodes.ts"
-import { type ClusterStep, localized, processOf, routesAtStart } from "./steps.ts"
+import { type ClusterStep, localized, needsPreparation, routesAtStart, START_WORD } from "./steps.ts"
 import { rmSync } from "node:fs"
 import { clientOf, findDaemon, stopDaemon, waitForExit } from "../host/daemon.ts"
 import { killProcesses } from "../host/processes.ts"
 import type { LabPaths } from "../paths.ts"
 import { endpointNameOf } from "../tenants.ts"
+import { selfCommand } from "../../linux/self-command.ts"
+import { removeWorkloadDir, removeWorkloadDirs } from "../workload/container.ts"
+import { keepLog, withKeptLog } from "../workload/kept-logs.ts"
+import { WorkloadDir } from "../workload/workload-dir.ts"
 import { removeHost } from "../underlay/apply.ts"
 
 const RETRY_DELAY_MS = 500
@@ -29,6 +33,7 @@ type StepOf<Kind extends ClusterStep["do"]> = Extract<ClusterStep, { do: Kind }>
 
 /** Errors: lab_not_ready, and the API's. */
 export async function applyCluster(
+  paths: LabPaths,
   clients: Clients,
   server: string,
   topology: Topology,
@@ -46,8 +51,11 @@ export async function applyCluster(
   for (const step of stepsOfKind("service-remove")) await clientFor(step).remove("services", step.name)
   for (const step of stepsOfKind("workload-remove")) {
     progress(`removing workload ${qualifiedName(step)}`)
+    const successor = topology.workloads.find(({ name }) => name === qualifiedName(step))
+    if (successor) keepLog(paths, successor, step.host)
     await clientFor(step, step.host).removeWorkload(step.name, { force: true })
   }
+  removeWorkloadDirs(paths, topology.workloads)
   for (const step of stepsOfKind("network-remove")) {
     progress(`removing network ${qualifiedName(step)}`)
     await removeNetwork(clientFor(step), step.name)
@@ -60,10 +68,10 @@ export async function applyCluster(
   await everyNodeSees(topology, clients, topology.networks.map(nameOf), networksOf)
   for (const step of steps) if (!startsRelay(step)) await changeInPlace(clientFor(step), step)
   progress("workloads")
-  const runs = stepsOfKind("workload-run")
+  const runs = planned.filter((step) => step.do === "workload-run")
   // Hosts in parallel, the workloads of one host in the order of the file.
   await runLimited([...clients.keys()], STARTS_AT_ONCE_MAX, async (host) => {
-    for (const step of runs) if (step.workload.host === host) await run(clientFor(step, host), step.workload)
+    for (const step of runs) if (step.workload.host === host) await run(paths, clients.get(host)!, step)
   })
   for (const step of stepsOfKind("service-create")) {
     progress(`service ${step.spec.name}`)
@@ -102,7 +110,9 @@ function endpointNames(workload: LabWorkload): string[] {
 
 /** Their endpoints will not appear. */
 async function endedWorkloads({ workloads }: Topology, clients: Clients): Promise<LabWorkload[]> {
-  const hosts = new Set(workloads.filter(runsPrograms).map(({ host }) => host))
+  const hosts = new Set(
+    workloads.filter((each) => runsPrograms(each) || needsPreparation(each)).map(({ host }) => host),
+  )
   const views = await Promise.all([...hosts].map((host) => workloadsInLab(clients.get(host)!)))
   const ended = views.flat().filter(({ status }) => status === "exited")
   return workloads.filter(({ name, host }) => ended.some((view) => view.name === name && view.node === host))
@@ -124,11 +134,14 @@ async function removeNetwork(client: Client, name: string): Promise<void> {
 }
 
 /** Repeats a run that timed out on a busy machine, after removing what it may have left. */
-async function run(client: Client, workload: LabWorkload): Promise<void> {
+async function run(paths: LabPaths, ofHost: Client, planned: StepOf<"workload-run">): Promise<void> {
+  const { workload } = localized(planned) as typeof planned
+  const client = ofHost.of(tenantOf(workload))
+  const command = prepare(paths, planned.workload)
   const until = performance.now() + READY_TIMEOUT_MS
   for (let hasTimedOut = false; ; ) {
     try {
-      return await runOnce(client, workload)
+      return await withKeptLog(paths, planned.workload, () => runOnce(client, workload, command))
     } catch (error) {
       if (!(error instanceof OvlError) || performance.now() > until) throw error
       hasTimedOut ||= error.kind === "unavailable"
@@ -140,9 +153,19 @@ async function run(client: Client, workload: LabWorkload): Promise<void> {
   }
 }
 
-async function runOnce(client: Client, workload: LabWorkload): Promise<void> {
+/** Writes the workload's directory, if it needs one. Returns the command to run. */
+function prepare(paths: LabPaths, workload: LabWorkload): string[] {
+  const { name, image, command } = workload
+  const dir = new WorkloadDir(paths, name)
+  removeWorkloadDir(dir)
+  if (!needsPreparation(workload)) return command
+  dir.create(workload)
+  return selfCommand([START_WORD, paths.lab, name, ...(image ? [image] : []), ...command])
+}
+
+async function runOnce(client: Client, workload: LabWorkload, command: string[]): Promise<void> {
   const { name, networks, hostname, env, publish, sysctls, labels, furtherInterfaces } = workload
-  const [command, routes] = [processOf(workload), routesAtStart(workload)]
+  const routes = routesAtStart(workload)
   const addresses = interfacesOf(workload).map(({ address, address6, mac }) => {
     return { ip: address ?? undefined, ip6: address6 ?? undefined, mac: mac ?? undefined }
   })
@@ -155,7 +178,9 @@ async function runOnce(client: Client, workload: LabWorkload): Promise<void> {
     sysctls,
     labels,
     hostname: hostname ?? undefined,
-    env,
+    // Those of an image are for its container.
+    env: workload.image ? [] : env,
+    restart: workload.restart,
     command: command.length === 0 ? undefined : command,
     publish: publish.length === 0 ? undefined : publish,
     detach: true,

@@ -7,6 +7,10 @@ import { bareIp } from "../../model/addresses/ip.ts"
 import type { ViewOf } from "../../model/resources.ts"
 import { ALL_TENANTS, qualifiedName } from "../../model/tenant.ts"
 import type { WorkloadView } from "../../model/workload.ts"
+import { clientOf } from "../host/daemon.ts"
+import { listHosts } from "../host/namespaces.ts"
+import { LIST_TIMEOUT_MS } from "../limits.ts"
+import type { LabPaths } from "../paths.ts"
 
 /** API clients by host name. */
 export type Clients = ReadonlyMap<string, Client>
@@ -74,4 +78,12 @@ export async function listInLab<P extends Listed>(client: Client, plural: P): Pr
 
 export async function workloadsInLab(client: Client): Promise<WorkloadView[]> {
   return (await client.of(ALL_TENANTS).workloads()).map((view) => ({ ...view, name: qualifiedName(view) }))
+}
+
+/** Those of all hosts whose daemon answers in time. */
+export async function listedWorkloads(paths: LabPaths): Promise<WorkloadView[]> {
+  const timeout = Bun.sleep(LIST_TIMEOUT_MS).then(() => [])
+  const ask = async (host: string) => workloadsInLab(clientOf(paths, host))
+  const listed = await Promise.all(listHosts(paths).map((host) => Promise.race([ask(host).catch(() => []), timeout])))
+  return listed.flat()
 }

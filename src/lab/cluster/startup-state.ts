@@ -5,19 +5,18 @@ import { tryOr } from "../../base/errors.ts"
 import { withoutControls } from "../../base/excerpt.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import type { Client } from "../../client/client.ts"
-import { sysctlPath } from "../../kernel/sysctl.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
-import { NO_NAMESPACE, withNamespace } from "../../linux/namespaces.ts"
-import { familyOf, parseIp, subnetContains, subnetOfInterface } from "../../model/addresses/ip.ts"
+import { NO_NAMESPACE } from "../../linux/namespaces.ts"
 import { tenantOf } from "../../model/tenant.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { clientOf, pathInsideHost } from "../host/daemon.ts"
-import { type Inside, readInside } from "../host/inside.ts"
 import type { LabPaths } from "../paths.ts"
 import { namespaceOf, ownName } from "../tenants.ts"
-import type { LabRoute, LabWorkload } from "../topology.ts"
+import { hasCommand, type LabWorkload } from "../topology.ts"
+import { LAB_LOG_PREFIX } from "../workload/kept-logs.ts"
+import { missingSettings } from "./settings.ts"
 import { workloadsInLab } from "./observe.ts"
-import { HOLD_SCRIPT, type StartupStep } from "./steps.ts"
+import { HOLD_SCRIPT, needsPreparation, type StartupStep } from "./steps.ts"
 
 /** Lines of a failed command's output in a message. */
 const SHOWN_LINES_MAX = 5
@@ -52,9 +51,11 @@ export async function observeWorkloads(
 }
 
 /** The steps that follow `ovl run`. */
-export function stepsOfNew({ exec, routes = [], command }: LabWorkload): StartupStep[] {
-  if (exec === undefined) return []
+export function stepsOfNew(workload: LabWorkload): StartupStep[] {
+  const { exec = [], routes = [], ownAddresses = [], command } = workload
+  if (!needsPreparation(workload)) return []
   return [
+    ...ownAddresses.map((each): StartupStep => ({ do: "workload-address", ...each })),
     ...exec.map((command, at): StartupStep => ({ do: "workload-exec", at, command })),
     ...routes.filter(({ afterExec }) => afterExec).map((route): StartupStep => ({ do: "workload-route", route })),
     ...(command.length === 0 ? [] : [{ do: "workload-continue" } as const]),
@@ -66,55 +67,21 @@ export function pendingSteps(observed: ObservedWorkload): StartupStep[] {
   const { workload, view, netns } = observed
   if (view.status === "exited") return []
   const done = execLines(observed).filter((line) => line === "done").length
-  const words = tryOr("", () => readFileSync(`/proc/${view.pid}/cmdline`, "utf8")).split("\0")
   return [
     ...stepsOfNew(workload).filter((step) => step.do === "workload-exec" && step.at >= done),
     // The namespace goes when the command ends.
     ...(nullOnErrno(NO_NAMESPACE, () => missingSettings(workload, netns)) ?? []),
-    ...(words[2] === HOLD_SCRIPT ? [{ do: "workload-continue" } as const] : []),
+    ...(commandLineOf(view)[2] === HOLD_SCRIPT ? [{ do: "workload-continue" } as const] : []),
   ]
+}
+
+/** Empty without a process. */
+export function commandLineOf({ pid }: WorkloadView): string[] {
+  return tryOr([], () => readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0").slice(0, -1))
 }
 
 export function execLines({ execFile }: ObservedWorkload): string[] {
   return tryOr("", () => readFileSync(execFile, "utf8")).split("\n")
-}
-
-function missingSettings({ routes = [], sysctls = {} }: LabWorkload, netns: string): StartupStep[] {
-  const inside = routes.length === 0 ? null : readInside(netns)
-  return [
-    ...Object.entries(sysctls)
-      .filter(([key, value]) => !isSameValue(sysctlOf(netns, key) ?? value, value))
-      .map(([key, value]): StartupStep => ({ do: "workload-sysctl", key, value })),
-    ...routes
-      .filter((route) => inside && routeState(route, inside) === "missing")
-      .map((route): StartupStep => ({ do: "workload-route", route })),
-  ]
-}
-
-/** Null for a key that can only be written, such as net.ipv4.route.flush; "" for one that does not exist. */
-export function sysctlOf(netns: string, key: string): string | null {
-  const read = () => nullOnErrno(["ENOENT"], () => readFileSync(sysctlPath(key), "utf8").trim()) ?? ""
-  return withNamespace(netns, () => nullOnErrno(["EACCES"], read))
-}
-
-/** The kernel prints numbers in decimal, with tabs between several. Fewer numbers than a key has set its first ones. */
-function isSameValue(actual: string, wanted: string): boolean {
-  const words = actual.split(/\s+/)
-  const isSame = (word: string, at: number) => word === words[at] || (words[at] && Number(word) === Number(words[at]))
-  return wanted.trim().split(/\s+/).every(isSame)
-}
-
-/** The kernel deletes the routes of a link that is set down. */
-export function routeState(wanted: LabRoute, { links, routes }: Inside): "set" | "replaced" | "link down" | "missing" {
-  const { dst, via, dev, byRouter } = wanted
-  const same = routes.filter((each) => each.dst === dst && each.family === familyOf(via))
-  if (same.some((each) => [each, ...each.paths].some((path) => path.via === via))) return "set"
-  if (byRouter && same.length > 0) return "replaced"
-  const leadsThere = ({ name, addresses }: Inside["links"][number]) =>
-    dev === null ? addresses.some((own) => subnetContains(subnetOfInterface(own), parseIp(via)!)) : name === dev
-  // It also deletes its IPv6 addresses.
-  const link = links.find(leadsThere) ?? links.find(({ kind, up }) => familyOf(via) === 6 && kind === "veth" && !up)
-  return link?.up === false ? "link down" : "missing"
 }
 
 /** The command as the file has it, cut to one short line. */
@@ -135,14 +102,17 @@ export async function lastLines({ client, view }: ObservedWorkload, more = 0): P
 /** How the command of a workload has ended, and its output after that of `exec`. */
 export async function describeExit(observed: ObservedWorkload): Promise<{ text: string; lines: string[] }> {
   const { workload, view } = observed
-  if (workload.command.length === 0 || view.exitCode === null) return { text: "it was stopped", lines: [] }
   const lines = await lastLines(observed)
+  // Without a command, only its preparation can fail.
+  const hasFailed = hasCommand(workload) || lines.at(-1)?.startsWith("ovl: ")
+  if (!hasFailed || view.exitCode === null) return { text: "it was stopped", lines: [] }
+  const what = workload.image ? `image ${workload.image}` : `command ${commandText(workload.command)}`
   const reason = view.reason ? ` (${view.reason})` : ""
   return {
-    text: `command ${commandText(workload.command)} exited with status ${view.exitCode}${reason}`,
-    lines: lines.slice(lines.findLastIndex((line) => line.startsWith(EXEC_LOG_PREFIX)) + 1),
+    text: `${hasCommand(workload) ? what : "it"} exited with status ${view.exitCode}${reason}`,
+    lines: lines.slice(lines.findLastIndex((line) => line.startsWith(LAB_LOG_PREFIX)) + 1),
   }
 }
 
 /** Begins the lines that `lab up` writes to a workload's log before and after each command of `exec`. */
-export const EXEC_LOG_PREFIX = "ovl lab: exec"
+export const EXEC_LOG_PREFIX = `${LAB_LOG_PREFIX}exec`

@@ -5,21 +5,23 @@
 import { appendFileSync, closeSync, mkdirSync, openSync, readdirSync, rmSync, writeSync } from "node:fs"
 import { join } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
-import { writeSysctl } from "../../kernel/sysctl.ts"
-import { isErrno } from "../../linux/errno.ts"
 import { isStopped, kill, pidAlive, processStartTime, SIGCONT, SIGKILL } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { commandIn, tenantOf } from "../../model/tenant.ts"
-import { link, NetlinkSocket, route } from "../../netlink/index.ts"
 import { spawnOnHost } from "../host/daemon.ts"
-import { COMMAND_WATCH_MS, EXEC_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
+import { COMMAND_WATCH_MS, ENGINE_TIMEOUT_MS, EXEC_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import type { LabPaths } from "../paths.ts"
 import type { Progress } from "../progress.ts"
 import { runLimited } from "../run-limited.ts"
 import { ownName } from "../tenants.ts"
-import { type LabRoute, routeWords, type Topology } from "../topology.ts"
+import { hasCommand, type Topology } from "../topology.ts"
 import { waitUntil } from "../wait-until.ts"
+import { hasContainer, pidOf } from "../workload/container.ts"
+import { WorkloadDir } from "../workload/workload-dir.ts"
+import { applySetting } from "./settings.ts"
+import { HOLD_SCRIPT, needsPreparation, START_WORD } from "./steps.ts"
 import {
+  commandLineOf,
   commandText,
   describeExit,
   EXEC_LOG_PREFIX,
@@ -36,6 +38,8 @@ const EXECS_AT_ONCE_MAX = 32
 const SHOWN_FAILURES_MAX = 5
 /** How long output may take to reach the workload's log. */
 const LOG_DELAY_MS = 1_000
+/** Each look is a call of Docker or Podman. */
+const CONTAINER_POLL_MS = 200
 /** The shell records the success itself, so that it counts also if `lab up` is interrupted meanwhile. */
 const RECORD_SUCCESS = '"$@" 3>&- && echo done >&3'
 
@@ -51,6 +55,7 @@ export async function finishWorkloads(
   timeoutMs = EXEC_TIMEOUT_MS,
 ): Promise<boolean> {
   const observed = await observeWorkloads(paths, workloads)
+  for (const each of observed) await waitForPreparation(paths, each)
   const pending = observed.filter((each) => pendingSteps(each).length > 0)
   mkdirSync(paths.execDir, { recursive: true })
   for (const id of readdirSync(paths.execDir))
@@ -62,25 +67,42 @@ export async function finishWorkloads(
   })
   if (failures.length > 0) throw errorOf(paths, "lab_exec_failed", failures)
   const isFresh = (each: ObservedWorkload) => started.includes(each.view.name) || pending.includes(each)
-  const watched = observed.filter((each) => each.workload.command.length > 0 && isFresh(each))
+  const watched = observed.filter((each) => (hasCommand(each.workload) || hasEnded(each)) && isFresh(each))
   if (watched.length > 0) await watchCommands(paths, watched)
   return pending.length > 0
 }
 
 async function finish(paths: LabPaths, observed: ObservedWorkload, timeoutMs: number): Promise<void> {
-  const { netns, view } = observed
+  const { workload, netns, view } = observed
   killInterrupted(observed)
   for (const step of pendingSteps(observed))
     if (step.do === "workload-exec") await runExec(paths, observed, step, timeoutMs)
   // Read again: the commands may have added routes, or set links down.
-  for (const step of pendingSteps(observed)) {
-    if (step.do === "workload-route") addRoute(netns, step.route)
-    else if (step.do === "workload-sysctl") writeSysctl(netns, step.key, step.value, null)
-    else if (step.do === "workload-continue") {
-      await waitUntil(() => isStopped(view.pid!), STOP_TIMEOUT_MS)
-      kill(view.pid!, SIGCONT)
-    }
+  const steps = pendingSteps(observed).filter((step) => step.do !== "workload-exec")
+  for (const step of steps) if (step.do !== "workload-continue") applySetting(netns, step)
+  if (workload.exec) new WorkloadDir(paths, workload.name).markExecDone(netns)
+  if (!steps.some((step) => step.do === "workload-continue")) return
+  await waitUntil(() => isStopped(view.pid!), STOP_TIMEOUT_MS)
+  kill(view.pid!, SIGCONT)
+  await waitUntil(() => commandLineOf(view)[2] !== HOLD_SCRIPT, STOP_TIMEOUT_MS)
+  await waitForPreparation(paths, observed)
+}
+
+/** Resolves when `ovl __lab-start` has become another program, has started its container, or has failed. */
+async function waitForPreparation(paths: LabPaths, observed: ObservedWorkload): Promise<void> {
+  if (!needsPreparation(observed.workload)) return
+  const task = new WorkloadDir(paths, observed.workload.name).loadTask()
+  const isPrepared = () => {
+    // It is empty for a moment during execve(2).
+    const words = commandLineOf(observed.view)
+    if (words.length > 0 && !words.slice(1, 3).includes(START_WORD)) return true
+    return hasEnded(observed) || (hasContainer(task) && pidOf(task) > 0)
   }
+  await waitUntil(isPrepared, ENGINE_TIMEOUT_MS, hasContainer(task) ? CONTAINER_POLL_MS : undefined)
+}
+
+function hasEnded({ workload, view }: ObservedWorkload): boolean {
+  return (hasCommand(workload) || needsPreparation(workload)) && (view.pid === null || !pidAlive(view.pid))
 }
 
 /** Ends the command that an interrupted `up` has left running. */
@@ -125,36 +147,27 @@ async function runExec(
   throw new Error(withOutput(`exec[${at}] ${commandText(command)} ${outcome}`, own))
 }
 
-function addRoute(netns: string, wanted: LabRoute): void {
-  const { dst, via, dev } = wanted
-  const refusal = (why: string) => new Error(`cannot add the route ${routeWords(wanted).join(" ")}: ${why}`)
-  using socket = NetlinkSocket.open({ namespace: netns })
-  const index = dev === null ? undefined : link.indexOf(socket, dev)
-  if (index === null) throw refusal(`no interface ${dev}`)
-  try {
-    route.replace(socket, { dst, via, index })
-  } catch (error) {
-    const isOffLink = isErrno(error, "ENETUNREACH") || isErrno(error, "EHOSTUNREACH")
-    throw refusal(isOffLink ? `no interface has an address in the subnet of ${via}` : messageOf(error))
-  }
-}
-
 /** A command that ends with status 0 has done its job. */
 async function watchCommands(paths: LabPaths, watched: readonly ObservedWorkload[]): Promise<void> {
   await Bun.sleep(COMMAND_WATCH_MS)
-  const ended = watched.filter(({ view }) => view.pid === null || !pidAlive(view.pid)).map(({ workload }) => workload)
+  const ended = watched.filter(hasEnded).map(({ workload }) => workload)
   let now: ObservedWorkload[] = []
-  // The daemon reports the status when it has removed the endpoints.
+  // The daemon reports the status when it has removed the endpoints, or while the restart policy pauses.
   await waitUntil(async () => {
     now = await observeWorkloads(paths, ended)
-    return now.every(({ view }) => view.status === "exited")
+    return now.every((each) => each.view.status === "exited" || each.view.restarting || hasRecovered(each))
   }, STOP_TIMEOUT_MS)
   const failures: Failure[] = []
-  for (const each of now.filter(({ view }) => view.exitCode !== 0)) {
+  for (const each of now.filter((each) => each.view.exitCode !== 0 && !hasRecovered(each))) {
     const { text, lines } = await describeExit(each)
     failures.push({ ...each, text: withOutput(text, lines) })
   }
   if (failures.length > 0) throw errorOf(paths, "lab_command_failed", failures)
+}
+
+/** Its restart policy has started the command again, and that has run for a moment. */
+function hasRecovered({ view }: ObservedWorkload): boolean {
+  return view.status === "running" && view.pid !== null && (view.restartCount ?? 0) > 0
 }
 
 function withOutput(text: string, lines: readonly string[]): string {

@@ -4,6 +4,7 @@
  */
 import { ruleAddCommand } from "../../model/rules/settings.ts"
 import { vipsOf } from "../../model/services/settings.ts"
+import { withoutControls } from "../../base/excerpt.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { unreachable } from "../../base/assert.ts"
 import type { NetworkSpec } from "../../model/network.ts"
@@ -15,6 +16,7 @@ import {
   type LabRule,
   type LabTenant,
   type LabWorkload,
+  type OwnAddress,
   qualifiedName,
   routerWords,
   routeWords,
@@ -52,17 +54,32 @@ type Action =
 /** What follows the start of a workload. `at` counts the commands of `exec` from 0. */
 export type StartupStep =
   | { do: "workload-exec"; at: number; command: readonly string[] }
+  | SettingStep
+  | { do: "workload-continue" }
+
+export type SettingStep =
+  | ({ do: "workload-address" } & OwnAddress)
   | { do: "workload-route"; route: LabRoute }
   | { do: "workload-sysctl"; key: string; value: string }
-  | { do: "workload-continue" }
 
 /** A workload with `exec` starts as a shell that stops itself, and becomes the command when it is continued. */
 export const HOLD_SCRIPT = 'kill -STOP $$; exec "$@"'
 
-/** A workload with `exec` always has a process: the commands share its mounts, and write to its log. */
-export function processOf({ command, exec }: LabWorkload): string[] {
-  if (exec === undefined) return command
-  return command.length === 0 ? ["sleep", "infinity"] : ["sh", "-c", HOLD_SCRIPT, "sh", ...command]
+/** The internal command of workload/start.ts. */
+export const START_WORD = "__lab-start"
+/** Keeps the mounts and the log of a workload that has no command. */
+export const IDLE_COMMAND = ["sleep", "infinity"]
+
+/** Whether the workload starts as `ovl __lab-start`. */
+export function needsPreparation({ exec, files, ownAddresses, image }: LabWorkload): boolean {
+  return (exec ?? files ?? ownAddresses ?? image) !== undefined
+}
+
+/** The command that is equivalent if the steps in the workload are done by hand. */
+function processOf(workload: LabWorkload): string[] {
+  const { command, image } = workload
+  if (!needsPreparation(workload)) return command
+  return command.length === 0 || image ? IDLE_COMMAND : ["sh", "-c", HOLD_SCRIPT, "sh", ...command]
 }
 
 /** Arguments of a node's daemon, without --run-dir and --data-dir. */
@@ -118,9 +135,11 @@ export function renderClusterStep(topology: Topology, server: LabHost, planned: 
     case "node-remove":
       return on(step.name, ["leave"])
     case "workload-run":
-      return on(step.workload.host, ["run", "-d", ...workloadWords(step.workload)]) + furtherAddresses(step.workload)
+      return on(step.workload.host, ["run", "-d", ...workloadWords(step.workload)]) + remarks(step.workload)
     case "workload-exec":
       return inside(step.workload, step.command)
+    case "workload-address":
+      return inside(step.workload, ["ip", "addr", "replace", step.address, "dev", step.dev])
     case "workload-route":
       return inside(step.workload, ["ip", "route", "replace", ...routeWords(step.route)])
     case "workload-sysctl":
@@ -236,6 +255,7 @@ function workloadWords(workload: LabWorkload): string[] {
   for (const port of workload.publish) words.push("-p", port)
   for (const route of routesAtStart(workload)) words.push("--route", route)
   for (const [key, value] of Object.entries(workload.sysctls ?? {})) words.push("--sysctl", `${key}=${value}`)
+  if (workload.restart) words.push("--restart", workload.restart)
   const command = processOf(workload)
   return command.length === 0 ? words : [...words, "--", ...command]
 }
@@ -245,10 +265,12 @@ export function routesAtStart({ routes = [] }: LabWorkload): string[] {
   return routes.filter(({ afterExec, byRouter }) => !afterExec && !byRouter).map(({ dst, via }) => `${dst}=${via}`)
 }
 
-/** As a comment: only the API takes addresses for the networks after the first. */
-function furtherAddresses({ furtherInterfaces = [] }: LabWorkload): string {
+/** As a comment: what `ovl run` has no option for. */
+function remarks({ furtherInterfaces = [], files = [], image }: LabWorkload): string {
   const parts = furtherInterfaces.map(({ network, address, address6, mac }) =>
     [`${network}:`, address, address6, mac].filter((word) => word !== null).join(" "),
   )
-  return parts.length === 0 ? "" : ` # ${parts.join(", ")}`
+  for (const { source, target } of files) parts.push(source === null ? `own ${target}` : `${target} from ${source}`)
+  if (image) parts.push(`image ${image}`)
+  return parts.length === 0 ? "" : ` # ${withoutControls(parts.join(", "))}`
 }

@@ -167,6 +167,7 @@ test("every sample is valid, refers to the schema, and has the name of its file"
     "etcd",
     "everything",
     "firewall",
+    "frr",
     "home",
     "jumbo",
     "multicast",

@@ -7,8 +7,11 @@ import { type LabTenant, runsPrograms, type Topology } from "../topology.ts"
 import { type FileFormat, parseFile } from "../../model/file/parse.ts"
 import { resolveNetworks } from "../../model/file/resolve-networks.ts"
 import { LAB_FILE_MAX_BYTES, LAB_NETWORKS_MAX, LAB_NODES_MAX, LAB_SITES_MAX, LAB_WORKLOADS_MAX } from "../limits.ts"
-import { type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
+import { type FileWarning, type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import { resolveFaults } from "./resolve-faults.ts"
+import type { Machine } from "./machine.ts"
+import { withNetworkDefaults } from "./resolve-routers.ts"
+import { addWarnings } from "./warnings.ts"
 import { withService } from "./resolve-services.ts"
 import { resolveUnderlay, unknownName } from "./resolve-underlay.ts"
 import { type ForeignAddress, resolveWorkloads } from "./resolve-workloads.ts"
@@ -48,15 +51,25 @@ export interface ReadOptions {
   known?(lab: string): Topology | null
   /** Addresses that are not assigned automatically, because a workload created by hand has them. */
   foreign?: readonly ForeignAddress[]
+  /** Left out: what depends on the machine is not checked, and the sources of `files` are not read. */
+  machine?: Machine
+  /** Called for a valid file. Each message begins with the file's name and the line. */
+  warn?(warnings: readonly FileWarning[]): void
 }
 
 /** `path` is the file name for error messages. Errors: FileError (usage), name_invalid. */
-export function readLabFile(path: string, text: string, { name, known, foreign = [] }: ReadOptions = {}): Topology {
+export function readLabFile(path: string, text: string, options: ReadOptions = {}): Topology {
+  const { name, known, warn } = options
   // Before `known` uses the name in a path.
   if (name !== undefined) checkName(name, "lab")
-  const topology = parseFile(LAB_FORMAT, path, text, (file, report) =>
-    resolve(file, report, known?.(name ?? file.name) ?? null, foreign),
-  )
+  const topology = parseFile(LAB_FORMAT, path, text, (file, report) => {
+    const result = resolve(withNetworkDefaults(file, report), report, known?.(name ?? file.name) ?? null, options)
+    if (result === null || report.mistakes.length > 0 || !warn) return result
+    addWarnings(result, file, report)
+    const sorted = report.warnings.toSorted((a, b) => a.line - b.line)
+    warn(sorted.map((each) => ({ ...each, message: `${path}:${each.line}: ${each.message}` })))
+    return result
+  })
   return name === undefined ? topology : { ...topology, name }
 }
 
@@ -64,7 +77,7 @@ function resolve(
   file: LabFile,
   report: MistakeReport,
   before: Topology | null,
-  foreign: readonly ForeignAddress[],
+  { foreign = [], machine }: ReadOptions,
 ): Topology | null {
   // Nodes, the outside host and workloads share one set of names: expectations refer to them by name only.
   const names = new UniqueValues()
@@ -84,7 +97,10 @@ function resolve(
     ...(routes.length > 0 && { routes }),
     ...(services.length > 0 && { services }),
   }
-  const members = { ...defined, workloads: resolveWorkloads(file, defined, report, names, before, foreign) }
+  const members = {
+    ...defined,
+    workloads: resolveWorkloads(file, defined, report, names, { before, foreign, machine }),
+  }
   checkRouteNodes(file, underlay.hosts, report)
   return {
     name: file.name,
@@ -186,6 +202,7 @@ function checkTarget(
   const names = [...new Set([...sources, ...services.map(({ name }) => name)])]
   if (parseIp(to) === null) return checkKnown(path, to, "workload, node or address", names, report)
   if (routes || workloads.some((workload) => workload.networks.length > 1 || runsPrograms(workload))) return
+  if (workloads.some(({ ownAddresses }) => ownAddresses)) return
   const outer = hosts.flatMap(({ publicAddress }) => publicAddress ?? [])
   const own = [
     ...[...hosts, ...sites, ...plainHosts({ sites })].map(({ address }) => address),

@@ -1,10 +1,13 @@
-/** Resolves what a lab file sets up inside a workload: `routes`, `sysctls` and `exec`. */
-import { familyOf } from "../../model/addresses/ip.ts"
+/** Resolves what a lab file sets up inside a workload: `routes`, `sysctls`, `exec` and `restart`. */
+import { tryOr } from "../../base/errors.ts"
+import { bareIp, familyOf, parseIp, subnetContains, subnetOfInterface } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isDefaultRoute, isWayOut, parseRoute, parseRoutes, routerRoutes } from "../../model/routes.ts"
-import { checkSysctl } from "../../model/sysctls.ts"
-import { interfacesOf, type LabRoute, type LabWorkload } from "../topology.ts"
+import { checkSysctl, FORWARDING_KEYS, SYSCTLS_PER_WORKLOAD_MAX } from "../../model/sysctls.ts"
+import { parseRestartPolicy } from "../../model/workload-options.ts"
+import type { Machine } from "./machine.ts"
+import { hasCommand, interfacesOf, type LabRoute, type LabWorkload } from "../topology.ts"
 import { type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import type { WorkloadEntry } from "./schema.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
@@ -20,8 +23,9 @@ export function resolveStartup(
   workload: LabWorkload,
   entry: WorkloadEntry,
   networks: readonly FileNetwork[] | null,
+  machine: Machine | undefined,
   report: MistakeReport,
-): Pick<LabWorkload, "routes" | "sysctls" | "exec"> {
+): Pick<LabWorkload, "routes" | "sysctls" | "exec" | "restart"> {
   const path = ["workloads", workload.name]
   const exec =
     typeof entry.exec === "string"
@@ -38,15 +42,54 @@ export function resolveStartup(
   if (networks && !routes.some(isDefaultRoute)) routes.push(...routesByRouter(workload, networks))
   if (workload.publish.length > 0 && routes.some(isDefaultRoute))
     report.add([...path, "ports"], "a workload whose default route is a router cannot publish ports")
-  const sysctls = Object.entries(entry.sysctls ?? {}).map(([key, value]) => {
-    const text = typeof value === "boolean" ? String(Number(value)) : report.text([...path, "sysctls", key])
-    return [report.validate([...path, "sysctls", key], () => checkSysctl(key, text)) ?? key, text]
-  })
+  const sysctls = sysctlsOf([...path, "sysctls"], workload, entry, machine, report)
+  const restart = restartOf([...path, "restart"], workload, entry, report)
   return {
     ...(routes.length > 0 && { routes }),
     ...(sysctls.length > 0 && { sysctls: Object.fromEntries(sysctls) }),
     ...(exec.length > 0 && { exec }),
+    ...(restart !== null && { restart }),
   }
+}
+
+/** Those of a router come first, so that the file's own win. */
+function sysctlsOf(
+  path: Path,
+  { networks }: LabWorkload,
+  entry: WorkloadEntry,
+  machine: Machine | undefined,
+  report: MistakeReport,
+): [string, string][] {
+  const own = Object.entries(entry.sysctls ?? {}).flatMap(([given, value]) => {
+    const text = typeof value === "boolean" ? String(Number(value)) : report.text([...path, given])
+    const key = report.validate([...path, given], () => checkSysctl(given, text))
+    return key === null ? [] : [{ given, key, text }]
+  })
+  const forwarding = (entry.router ? Object.values(FORWARDING_KEYS) : []).map((key) => ({ key, text: "1" }))
+  const pairs = [...forwarding, ...own].map(({ key, text }): [string, string] => [key, text])
+  if (pairs.length > SYSCTLS_PER_WORKLOAD_MAX) report.add(path, `must have at most ${SYSCTLS_PER_WORKLOAD_MAX} entries`)
+  const failures = (pairs.length > 0 && machine?.trySysctls(Object.fromEntries(pairs))) || new Map<string, string>()
+  for (const { given, key } of own) {
+    // The egress interface follows those of the networks.
+    const index = Number(/^net\.\w+\.(?:conf|neigh)\.eth(\d+)\./.exec(key)?.[1] ?? 0)
+    const why = index > networks.length ? `the workload has no interface eth${index}` : failures.get(key)
+    if (why) report.addForKey([...path, given], why)
+  }
+  // A kernel without IPv6 lacks one of a router's keys.
+  return pairs.filter(([key]) => !failures.has(key))
+}
+
+function restartOf(
+  path: Path,
+  workload: LabWorkload,
+  { restart }: WorkloadEntry,
+  report: MistakeReport,
+): string | null {
+  if (restart === undefined || restart === "no") return null
+  if (tryOr(null, () => parseRestartPolicy(restart)) === null)
+    report.add(path, `${restart} is not one of no, on-failure, on-failure:N, always, unless-stopped`)
+  else if (!hasCommand(workload)) report.add(path, "nothing to restart: add a command or an image")
+  return restart
 }
 
 /** A string is run by `sh -c`, as in a Dockerfile; a list is the argument vector, with scalars as they are written. */
@@ -83,6 +126,9 @@ function whyUnusable(route: LabRoute, workload: LabWorkload, hasExec: boolean, s
   if (seen.claim(`${familyOf(via)} ${dst}`, via) !== null) return `a second route to ${dst}`
   if (interfacesOf(workload).some(({ address, address6 }) => via === address || via === address6))
     return `${via} is the address of ${workload.name} itself`
-  if (!afterExec || hasExec) return null
+  const own = (workload.ownAddresses ?? []).filter((each) => each.dev === (dev ?? each.dev))
+  if (own.some(({ address }) => bareIp(address) === via)) return `${via} is the address of ${workload.name} itself`
+  const isOnWire = own.some(({ address }) => subnetContains(subnetOfInterface(address), parseIp(via)!))
+  if (!afterExec || hasExec || isOnWire) return null
   return `${via} is in no subnet that this file gives ${dev ?? `a network of ${workload.name}`}, and no exec adds an address`
 }

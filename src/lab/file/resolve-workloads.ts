@@ -5,7 +5,12 @@
 import { vipsOf } from "../../model/services/settings.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import {
+  bareIp,
   canonicalIp,
+  type Family,
+  hostPrefix,
+  isRequestedAddress,
+  subnetOfInterface,
   familyOf,
   firstHostIp,
   formatIp,
@@ -32,15 +37,24 @@ import {
   type LabHost,
   type LabInterface,
   type LabWorkload,
+  type OwnAddress,
   type Topology,
 } from "../topology.ts"
 import { type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import { pathOfService } from "../../model/file/resolve-networks.ts"
+import { type AddressedLab, assignAddresses } from "../cluster/addresses.ts"
+import { checkOnMachine } from "./check-machine.ts"
+import type { Machine } from "./machine.ts"
+import { resolveFiles } from "./resolve-files.ts"
+import { addressAsRouter } from "./resolve-routers.ts"
 import { commandOf, type FileNetwork, resolveStartup } from "./resolve-startup.ts"
 import { unknownName } from "./resolve-underlay.ts"
 import type { LabFile, WorkloadEntry } from "./schema.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
 import { tenantIn } from "../tenants.ts"
+
+const GATEWAY = "the gateway"
+const FREE_THE_GATEWAY = "give the network `gateway: none`"
 
 /** The addresses of a network. */
 interface AddressSpace {
@@ -65,12 +79,13 @@ export function resolveWorkloads(
   { hosts, tenants, networks, services = [] }: Pick<Topology, "hosts" | "tenants" | "networks" | "services">,
   report: MistakeReport,
   names: UniqueValues,
-  before: Topology | null,
-  foreign: readonly ForeignAddress[],
+  { before, foreign, machine }: { before: Topology | null; foreign: readonly ForeignAddress[]; machine?: Machine },
 ): LabWorkload[] {
   const spaces = new Map(networks.map((spec) => [spec.name, addressSpaceOf(spec)]))
   const workloads = Object.entries(file.workloads ?? {}).map(([name, entry]) => {
-    return withTenant(resolveWorkload(name, entry, hosts, spaces, report, names), tenants, report)
+    const workload = resolveWorkload(name, entry, { file, hosts, spaces, names, machine }, report)
+    if (machine) checkOnMachine(workload, entry, machine, report)
+    return withTenant(workload, tenants, report)
   })
   for (const service of services)
     for (const vip of vipsOf(service))
@@ -95,6 +110,7 @@ export function resolveWorkloads(
     keepAddress(workload, spaces.get(networks[0] ?? ""), current)
   }
   for (const workload of workloads) assignAddress(workload, spaces.get(workload.networks[0] ?? ""), report)
+  checkFurtherAddresses({ networks, services, workloads }, spaces, report)
   return workloads
 }
 
@@ -111,7 +127,7 @@ function addressSpaceOf(spec: NetworkSpec): AddressSpace {
   try {
     const requested = validateSubnets(spec)
     const subnets = (requested?.subnets ?? []).map(({ subnet, gateway }) => ({ subnet: parseSubnet(subnet), gateway }))
-    for (const { gateway } of subnets) if (gateway !== null) taken.claim(gateway, "the gateway")
+    for (const { gateway } of subnets) if (gateway !== null) taken.claim(gateway, GATEWAY)
     const range = requested?.ipRange ? parseSubnet(requested.ipRange) : null
     const pools = subnets
       .map(({ subnet }) => (range !== null && subnetContainsSubnet(subnet, range) ? range : subnet))
@@ -126,13 +142,19 @@ function addressSpaceOf(spec: NetworkSpec): AddressSpace {
   }
 }
 
+interface Surroundings {
+  file: LabFile
+  hosts: readonly LabHost[]
+  spaces: ReadonlyMap<string, AddressSpace>
+  names: UniqueValues
+  machine: Machine | undefined
+}
+
 function resolveWorkload(
   name: string,
   entry: WorkloadEntry,
-  hosts: readonly LabHost[],
-  spaces: ReadonlyMap<string, AddressSpace>,
+  { file, hosts, spaces, names, machine }: Surroundings,
   report: MistakeReport,
-  names: UniqueValues,
 ): LabWorkload {
   const path = ["workloads", name]
   const other = names.claim(name, `workload ${name}`)
@@ -141,35 +163,43 @@ function resolveWorkload(
   if (!nodes.includes(entry.node)) report.add([...path, "node"], unknownName(entry.node, "node", nodes))
   const networks = networksOf(path, entry, spaces, report)
   const interfaces = networks.map((network, at) => {
-    return interfaceOf(name, entry, network, at === 0, spaces.get(network), report)
+    return interfaceOf(file, name, network, at, spaces.get(network), report)
   })
+  const ownAddresses = [...interfaces.flatMap(({ own }) => own), ...loopbackAddresses(path, entry, report)]
+  const files = resolveFiles(name, entry, machine, report)
   const workload: LabWorkload = {
     name,
     host: entry.node,
     networks,
-    ...interfaceFields(interfaces),
+    ...interfaceFields(interfaces.map(({ own, ...each }) => each)),
     hostname: entry.hostname ?? null,
     command: entry.command === undefined ? [] : commandOf([...path, "command"], entry.command, report),
     env: Object.keys(entry.env ?? {}).map((key) => `${key}=${report.text([...path, "env", key])}`),
     publish: entry.ports ?? [],
     ...report.labels(path),
+    ...(entry.router && { router: true }),
+    ...(ownAddresses.length > 0 && { ownAddresses }),
+    ...(files.length > 0 && { files }),
+    ...(entry.image !== undefined && { image: entry.image }),
   }
   const own = networks.map((network) => spaces.get(network)?.settings ?? null)
-  return { ...workload, ...resolveStartup(workload, entry, own.every((each) => each !== null) ? own : null, report) }
+  const settings = own.every((each) => each !== null) ? own : null
+  return { ...workload, ...resolveStartup(workload, entry, settings, machine, report) }
 }
 
 /** The keys stand below the network's name; those of the first network may stand in the workload itself. */
 function interfaceOf(
+  file: LabFile,
   name: string,
-  entry: WorkloadEntry,
   network: string,
-  isFirst: boolean,
+  index: number,
   space: AddressSpace | undefined,
   report: MistakeReport,
-): LabInterface {
+): LabInterface & { own: OwnAddress[] } {
+  const entry = file.workloads![name]!
   const below = Array.isArray(entry.networks) ? null : entry.networks?.[network]
   const find = (key: "ip" | "ip6" | "mac"): [Path, string | undefined] => {
-    const outer = isFirst ? entry[key] : undefined
+    const outer = index === 0 ? entry[key] : undefined
     if (below?.[key] === undefined) return [["workloads", name, key], outer]
     if (outer !== undefined) report.addForKey(["workloads", name, key], `networks.${network} has ${key} too`)
     return [["workloads", name, "networks", network, key], below[key]]
@@ -178,12 +208,49 @@ function interfaceOf(
   const mac = macText === undefined ? null : report.validate(macPath, () => parseMac(macText))
   const other = mac === null ? null : (space?.taken.claim(mac, name) ?? null)
   if (other !== null) report.add(macPath, `${macText} is used by ${other} on ${network}`)
-  return {
-    network,
-    address: addressOf(...find("ip"), space, name, report),
-    address6: addressOf(...find("ip6"), space, name, report),
-    mac,
+  const given = [find("ip"), find("ip6")] as const
+  if (space?.spec.subnets?.[0]?.subnet === NONE) {
+    const own = given.flatMap(([path, text]) => wireAddress(path, text, space, name, report) ?? [])
+    return { network, address: null, address6: null, mac, own: own.map((address) => ({ dev: `eth${index}`, address })) }
   }
+  const asRouter = (family: Family) => (entry.router ? addressAsRouter(file, name, network, family, report) : undefined)
+  const [[path, text = asRouter(4)], [path6, text6 = asRouter(6)]] = given
+  const [address, address6] = [addressOf(path, text, space, name, report), addressOf(path6, text6, space, name, report)]
+  return { network, address, address6, mac, own: [] }
+}
+
+function wireAddress(path: Path, text: string | undefined, space: AddressSpace, owner: string, report: MistakeReport) {
+  if (text === undefined) return null
+  const example = `${isRequestedAddress(text) ? text : "10.0.12.1"}/${familyOf(text) === 4 ? 24 : 64}`
+  if (!isRequestedAddress(text) || !text.includes("/")) {
+    report.add(
+      path,
+      `${text}: ${space.spec.name} has no subnet: write an address with its prefix length, as ${example}`,
+    )
+    return null
+  }
+  const address = canonicalIp(bareIp(text))!
+  const subnet = subnetOfInterface(text)
+  const other = space.taken.claim(address, owner)
+  const why = hostPrefix(address) === formatSubnet(subnet) ? null : whyNotAssignable(subnet, parseIp(address)!)
+  if (other !== null) report.add(path, `${text} is used by ${other} on ${space.spec.name}`)
+  else if (why !== null) report.add(path, `${text}: ${why}`)
+  return `${address}/${subnet.prefix}`
+}
+
+/** Several workloads may have the same one, for anycast. */
+function loopbackAddresses(path: Path, { loopback = [] }: WorkloadEntry, report: MistakeReport): OwnAddress[] {
+  return [loopback].flat().flatMap((text, at) => {
+    if (!isRequestedAddress(text) || /^(0\.|127\.|2(2[4-9]|[345]\d)\.|::1?($|\/)|ff|fe80:)/i.test(text)) {
+      report.add([...path, "loopback", at], `${text}: not a unicast address, such as 10.255.0.1 or 10.255.0.1/32`)
+      return []
+    }
+    const address = canonicalIp(bareIp(text))!
+    return {
+      dev: "lo",
+      address: text.includes("/") ? `${address}/${subnetOfInterface(text).prefix}` : hostPrefix(address),
+    }
+  })
 }
 
 function networksOf(
@@ -227,12 +294,8 @@ function addressOf(
   report: MistakeReport,
 ): string | null {
   if (text === undefined || !space) return null
-  const ip = parseIp(text)
-  if (space.spec.subnets?.[0]?.subnet === NONE) {
-    report.add(path, `${text}: ${space.spec.name} has no subnet: add the address with \`ip addr add\` in exec`)
-    return null
-  }
-  const why = ip === null ? "not an IP address; write it without a prefix length" : whyNotOn(ip, space)
+  const ip = isRequestedAddress(text) ? parseIp(bareIp(text)) : null
+  const why = ip === null ? "not an IP address" : (whyNotOn(ip, space) ?? whyOtherPrefix(text, space))
   if (ip === null || why !== null) {
     report.add(path, `${text}: ${why}`)
     return null
@@ -240,13 +303,21 @@ function addressOf(
   const address = formatIp(ip)
   const other = space.taken.claim(address, owner)
   if (other === null) return address
-  report.add(path, `${text} is used by ${other} on ${space.spec.name}`)
+  const remedy = other === GATEWAY ? `: choose another address, or ${FREE_THE_GATEWAY}` : ""
+  report.add(path, `${text} is used by ${other} on ${space.spec.name}${remedy}`)
   return null
+}
+
+function whyOtherPrefix(text: string, { subnets }: AddressSpace): string | null {
+  const own = subnets.find(({ subnet }) => subnetContains(subnet, parseIp(bareIp(text))!))?.subnet
+  if (!own || !text.includes("/") || subnetOfInterface(text).prefix === own.prefix) return null
+  return `the network's subnet is ${formatSubnet(own)}: write ${bareIp(text)}/${own.prefix}`
 }
 
 function whyNotOn(ip: Ip, space: AddressSpace): string | null {
   if (space.settings === null) return null
-  if (space.subnets.length === 0) return `network ${space.spec.name} has no subnet in this file`
+  if (space.subnets.length === 0)
+    return `network ${space.spec.name} has no subnet in this file: give it one, or write the address with its prefix length`
   const ofFamily = space.subnets.map(({ subnet }) => subnet).filter(({ family }) => family === ip.family)
   const own = ofFamily.find((subnet) => subnetContains(subnet, ip))
   if (own) return whyNotAssignable(own, ip)
@@ -278,7 +349,21 @@ function assignAddress(workload: LabWorkload, space: AddressSpace | undefined, r
       return
     }
   }
-  report.addForKey(["workloads", workload.name], `network ${space.spec.name} has no free address`)
+  reportNoAddress(workload, space, report)
+}
+
+function reportNoAddress({ name }: LabWorkload, { spec, subnets }: AddressSpace, report: MistakeReport): void {
+  const remedy = subnets.some(({ gateway }) => gateway !== null) ? `, or ${FREE_THE_GATEWAY}` : ""
+  report.addForKey(["workloads", name], `network ${spec.name} has no free address: choose a larger subnet${remedy}`)
+}
+
+/** The addresses on further networks are assigned when the lab is created. */
+function checkFurtherAddresses(lab: AddressedLab, spaces: ReadonlyMap<string, AddressSpace>, report: MistakeReport) {
+  const networks = lab.networks.filter(({ name }) => spaces.get(name)?.pools.length)
+  for (const workload of assignAddresses({ ...lab, networks }, [], []))
+    for (const { network, address, address6 } of interfacesOf(workload).slice(1))
+      if (networks.some(({ name }) => name === network) && (address ?? address6) === null)
+        reportNoAddress(workload, spaces.get(network)!, report)
 }
 
 function checkPorts(

@@ -22,6 +22,8 @@ const LINKS_MAX = 256
 const TRAFFIC_ENTRIES_MAX = 32
 const PLAIN_HOSTS_MAX = 8
 const COMMAND_MAX_WORDS = 128
+const FILES_MAX = 64
+const LOOPBACK_ADDRESSES_MAX = 64
 const EXEC_COMMANDS_MAX = 256
 /** Room for a configuration file in a here-document. One argument of a program holds 128 KiB. */
 const SCRIPT_MAX_CHARS = 32_000
@@ -117,7 +119,7 @@ const tenantSchema = z.strictObject({
 })
 
 const interfaceSchema = z.strictObject({
-  ip: described(text, "Address; default: the next free one").optional(),
+  ip: described(text, "Address, on a wire with its prefix length; default: the next free one").optional(),
   ip6: described(text, "IPv6 address, in addition to an IPv4 one").optional(),
   mac: described(text, "MAC address; default: 02:42 followed by the IPv4 address").optional(),
 })
@@ -135,6 +137,23 @@ const workloadSchema = z.strictObject({
   ip: described(text, "Address on the first network; default: the next free one").optional(),
   ip6: described(text, "IPv6 address on the first network, in addition to an IPv4 one").optional(),
   mac: described(text, "MAC address on the first network; default: 02:42 followed by the IPv4 address").optional(),
+  router: described(
+    z.boolean(),
+    "It forwards packets. Its networks need no options, and it is the default route where it is the only router",
+  ).optional(),
+  loopback: described(
+    z.union([text, z.array(text).max(LOOPBACK_ADDRESSES_MAX)]),
+    "One address on lo or a list, each with or without a prefix length",
+  ).optional(),
+  files: described(
+    z.union([text, z.array(text).max(FILES_MAX)]),
+    "Paths of its own: SOURCE:/PATH for a copy of a file or directory beside the lab's file, /PATH for an empty directory",
+  ).optional(),
+  image: described(
+    text.regex(/^\w[\w.:/@-]*$/, "not the name of an image, such as alpine:3"),
+    "Image that the machine's Docker or Podman runs",
+  ).optional(),
+  restart: described(text, "Restart policy: no, on-failure[:N], always or unless-stopped; default no").optional(),
   hostname: described(name, "Host name; default: the name of the workload").optional(),
   labels: described(z.record(z.string(), scalar), "Labels of its endpoints, by which services select").optional(),
   routes: described(
@@ -148,7 +167,7 @@ const workloadSchema = z.strictObject({
   ).optional(),
   command: described(
     z.union([text, words]),
-    "Command: a list of arguments, or a string for `sh -c`; default: none, the namespace is kept open",
+    "Command: a list of arguments, or a string for `sh -c`; default: that of the image, else none",
   ).optional(),
   env: described(
     z.record(z.string().regex(/^[^=\s]+$/, "must not contain = or white space"), scalar),

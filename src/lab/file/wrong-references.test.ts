@@ -38,7 +38,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "the address of the gateway",
     withLine(12, "  b: { node: n2, network: red, ip: 10.65.10.1 }"),
-    ["12:36 workloads.b.ip: 10.65.10.1 is used by the gateway on red"],
+    ["12:36 workloads.b.ip: 10.65.10.1 is used by the gateway on red: choose another address, or give the network `gateway: none`"],
   ],
   [
     "an address that another workload has",
@@ -48,17 +48,17 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "an address where there is no subnet",
     withLine(12, "  b: { node: n2, network: auto, ip: 10.0.1.2 }"),
-    ["12:37 workloads.b.ip: 10.0.1.2: network auto has no subnet in this file"],
+    ["12:37 workloads.b.ip: 10.0.1.2: network auto has no subnet in this file: give it one, or write the address with its prefix length"],
   ],
   [
-    "an address with a length",
-    withLine(12, "  b: { node: n2, network: red, ip: 10.65.10.4/24 }"),
-    ["12:36 workloads.b.ip: 10.65.10.4/24: not an IP address; write it without a prefix length"],
+    "an address with another prefix length",
+    withLine(12, "  b: { node: n2, network: red, ip: 10.65.10.4/25 }"),
+    ["12:36 workloads.b.ip: 10.65.10.4/25: the network's subnet is 10.65.10.0/24: write 10.65.10.4/24"],
   ],
   [
     "a subnet that is used up",
     withLine(6, "  red: { subnet: 10.65.10.0/30 }"),
-    ["12:3 workloads.b: network red has no free address"],
+    ["12:3 workloads.b: network red has no free address: choose a larger subnet, or give the network `gateway: none`"],
   ],
   [
     "a bad port",

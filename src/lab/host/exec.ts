@@ -1,21 +1,61 @@
 /**
- * Replaces this process by a program inside a lab host (execve), so that terminal, signals and exit status are the
+ * Replaces this process by a program inside a lab host or workload (execve), so that terminal, signals and exit status are the
  * caller's: `ovl lab exec`.
  */
+import { isatty } from "node:tty"
 import { OvlError } from "../../base/errors.ts"
 import { isMountPoint } from "../../linux/mounts.ts"
 import { execProgram } from "../../linux/exec.ts"
 import { selfCommand } from "../../linux/self-command.ts"
+import { tenantOf } from "../../model/tenant.ts"
+import type { WorkloadName } from "../../model/workload-name.ts"
+import { listedWorkloads } from "../cluster/observe.ts"
+import { ownName } from "../tenants.ts"
+import { hasContainer } from "../workload/container.ts"
+import { WorkloadDir } from "../workload/workload-dir.ts"
 import { refuseOnLabHost } from "../lock.ts"
 import { LabPaths, listLabNames } from "../paths.ts"
 import { enterHost, HOST_NAMESPACES, hostEnvironment } from "./enter.ts"
 import { listHosts } from "./namespaces.ts"
 
 /**
+ * Runs `argv` in the host of that name, else in the workload, and does not return. Errors: those of `execInLabHost`, and
+ * of `ovl exec`.
+ */
+export async function execInLab(lab: string, name: string, argv: readonly string[]): Promise<never> {
+  const paths = new LabPaths(lab)
+  const workload = listHosts(paths).includes(name) ? undefined : await findWorkload(paths, name)
+  if (!workload) return execInLabHost(lab, name, argv)
+  const task = new WorkloadDir(paths, name).loadTask()
+  if (hasContainer(task)) {
+    const { engine, env, name: container } = task.container
+    const terminal = isatty(0) && isatty(1) ? ["--tty"] : []
+    return execProgram([engine, "exec", "--interactive", ...terminal, container, ...argv], env)
+  }
+  const exec = ["exec", "--interactive", "--tenant", tenantOf(workload), ownName(workload)]
+  return execInLabHost(lab, workload.host, ["ovl", ...exec, "--", ...argv])
+}
+
+/** One of the file, else one that was started by hand. */
+async function findWorkload(paths: LabPaths, name: string): Promise<(WorkloadName & { host: string }) | undefined> {
+  const inFile = paths.loadTopology()?.workloads.find((each) => each.name === name)
+  if (inFile) return inFile
+  const found = (await listedWorkloads(paths)).filter((each) => each.name === name)
+  if (found.length < 2) return found[0] && { ...found[0], host: found[0].node }
+  throw new OvlError(
+    "lab_ambiguous",
+    `several nodes have a workload ${name}: ${found.map(({ node }) => node).join(", ")}`,
+    {
+      hint: `name the node: \`ovl lab exec --name ${paths.lab} ${found[0]!.node} -- ovl exec ${name} CMD\``,
+    },
+  )
+}
+
+/**
  * Runs `argv` inside the host and does not return. Errors: lab_not_found, host_not_found, host_incomplete, lab_inside,
  * and ExecError (exit status 126 or 127).
  */
-export function execInLabHost(lab: string, host: string, argv: readonly string[]): never {
+function execInLabHost(lab: string, host: string, argv: readonly string[]): never {
   const [program, ...args] = argv
   if (program === undefined) throw new OvlError("command_missing", "lab exec: no command to run")
   // Run from a source checkout, there is no `ovl` on the PATH.
@@ -32,10 +72,13 @@ function existingHost(lab: string, host: string): LabPaths {
     throw new OvlError("lab_not_found", `no lab ${lab}`, { hint: "`ovl lab ls` lists them" })
   const paths = new LabPaths(lab)
   const hosts = listHosts(paths)
-  if (!hosts.includes(host))
+  if (!hosts.includes(host)) {
+    const workloads = paths.loadTopology()?.workloads.map(({ name }) => name) ?? []
+    const known = `its hosts: ${hosts.join(", ")}${workloads.length > 0 ? `; its workloads: ${workloads.join(", ")}` : ""}`
     throw new OvlError("host_not_found", `lab ${lab} has no host ${host}`, {
-      hint: hosts.length === 0 ? "create its hosts with `ovl lab up`" : `its hosts: ${hosts.join(", ")}`,
+      hint: hosts.length === 0 ? "create its hosts with `ovl lab up`" : known,
     })
+  }
   if (HOST_NAMESPACES.every((kind) => isMountPoint(paths.namespaceFile(host, kind)))) return paths
   throw new OvlError("host_incomplete", `host ${host} of lab ${lab} is incomplete`, {
     hint: "repair the lab with `ovl lab up`",

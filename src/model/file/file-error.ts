@@ -21,6 +21,13 @@ export interface FileErrorBody {
   }
 }
 
+export interface FileWarning {
+  line: number
+  code: string
+  message: string
+  hint: string
+}
+
 export interface FileErrorKind {
   code: "lab_file_invalid" | "file_invalid"
   hint: string
@@ -61,6 +68,7 @@ function summary(file: string, { line, column, what, why }: FileMistake): string
 
 export class MistakeReport {
   readonly mistakes: FileMistake[] = []
+  readonly warnings: FileWarning[] = []
   readonly #source: YamlSource
 
   constructor(source: YamlSource) {
@@ -75,6 +83,11 @@ export class MistakeReport {
   /** Reports the key at this path. */
   addForKey(path: Path, why: string): void {
     this.mistakes.push({ ...this.#source.keyPlace(path), what: pathText(path), why })
+  }
+
+  /** Notes a doubt about the entry at this path, which leaves the file valid. */
+  warn(path: Path, { code, message, hint }: Omit<FileWarning, "line">): void {
+    this.warnings.push({ line: this.#source.keyPlace(path).line, code, message: withoutControls(message), hint })
   }
 
   /** Returns the result of `check`; if that throws an OvlError, reports its message and returns null. */

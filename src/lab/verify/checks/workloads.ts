@@ -10,16 +10,10 @@ import { addressesOf, type EndpointView } from "../../../model/endpoint.ts"
 import type { NetworkView } from "../../../model/network.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "../../../model/tunnel/addresses.ts"
 import { link, NetlinkSocket, type Route } from "../../../netlink/index.ts"
-import {
-  commandText,
-  describeExit,
-  type ObservedWorkload,
-  pendingSteps,
-  routeState,
-  sysctlOf,
-} from "../../cluster/startup-state.ts"
+import { routeState, sysctlOf } from "../../cluster/settings.ts"
+import { commandText, describeExit, type ObservedWorkload, pendingSteps } from "../../cluster/startup-state.ts"
 import { type Inside, readInside } from "../../host/inside.ts"
-import { routeWords, runsPrograms } from "../../topology.ts"
+import { hasCommand, routeWords, runsPrograms } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
 import { isTunnelled, type VerifiedHost, type VerifiedWorkload, type VerifyContext } from "../context.ts"
@@ -42,20 +36,25 @@ export function workloadChecks(context: VerifyContext): Check[] {
     run: (findings: Findings) => checkInterfaces(context, workload, findings),
   }))
   const startups = context.observed.flatMap((observed): Check[] => {
-    const { name, command, exec, routes, sysctls } = observed.workload
-    if (observed.view.status === "exited")
+    const { name, command, exec, routes, sysctls, ownAddresses: addresses, image } = observed.workload
+    if (observed.view.status === "exited" || observed.view.restarting)
       return [{ name: `${name}: has exited`, run: (findings) => checkExit(observed, findings) }]
-    const keys = Object.entries({ exec, routes, sysctls, command: command[0] }).filter(([, value]) => value)
+    const keys = Object.entries({ addresses, exec, routes, sysctls, image, command: command[0] }).filter(
+      ([, value]) => value,
+    )
     const title = `${name}: ${keys.map(([key]) => key).join(", ")} of the file`
-    return exec || routes || sysctls ? [{ name: title, run: (findings) => checkStartup(observed, findings) }] : []
+    return (addresses ?? exec ?? routes ?? sysctls ?? image)
+      ? [{ name: title, run: (findings) => checkStartup(observed, findings) }]
+      : []
   })
   return [...interfaces, ...startups]
 }
 
 async function checkExit(observed: ObservedWorkload, findings: Findings): Promise<void> {
   const { text, lines } = await describeExit(observed)
-  const failure = `${[text, lines.join(" | ")].filter(Boolean).join(": ")}; \`ovl lab up\` starts it again`
-  findings.expect(observed.view.exitCode === 0 && observed.workload.command.length > 0, text, failure)
+  const starter = observed.view.restarting ? "its restart policy" : "`ovl lab up`"
+  const failure = `${[text, lines.join(" | ")].filter(Boolean).join(": ")}; ${starter} starts it again`
+  findings.expect(observed.view.exitCode === 0 && hasCommand(observed.workload), text, failure)
 }
 
 function checkStartup(observed: ObservedWorkload, findings: Findings): void {
@@ -63,11 +62,12 @@ function checkStartup(observed: ObservedWorkload, findings: Findings): void {
   for (const step of pendingSteps(observed)) {
     if (step.do === "workload-exec") findings.fail(`exec[${step.at}] ${commandText(step.command)} has not succeeded`)
     else if (step.do === "workload-route") findings.fail(`the route ${routeWords(step.route).join(" ")} is missing`)
+    else if (step.do === "workload-address") findings.fail(`${step.dev} does not have ${step.address}`)
     else if (step.do === "workload-continue") findings.fail("the command has not started")
     else findings.fail(`${step.key} is ${sysctlOf(netns, step.key) || "missing"}, not ${step.value}`)
   }
   if (workload.exec) findings.pass("exec has succeeded")
-  if (workload.command.length > 0) findings.pass("the command runs")
+  if (hasCommand(workload)) findings.pass("the command runs")
   const inside = readInside(netns)
   for (const route of workload.routes ?? [])
     findings.pass(`${routeWords(route).join(" ")}: ${routeState(route, inside)}`)

@@ -1,0 +1,120 @@
+/**
+ * Runs a workload's `image` in the workload's network namespace, with the machine's Docker or Podman. ovl ends all
+ * processes of that namespace with the workload, and the engine then removes their containers.
+ */
+import { spawn } from "node:child_process"
+import { readFileSync, existsSync, writeFileSync } from "node:fs"
+import { constants, hostname } from "node:os"
+import { join } from "node:path"
+import { OvlError, tryOr } from "../../base/errors.ts"
+import { isProcessIn, OWN_NETWORK } from "../../linux/namespaces.ts"
+import { asMachine } from "../host/enter.ts"
+import { ENGINE_TIMEOUT_MS } from "../limits.ts"
+import { LabPaths } from "../paths.ts"
+import { waitUntil } from "../wait-until.ts"
+import { callEngine } from "./engines.ts"
+import { type StartTask, WorkloadDir } from "./workload-dir.ts"
+
+export type ContainerTask = Required<StartTask>
+
+const ETC_FILES = ["/etc/hosts", "/etc/resolv.conf"]
+/** The machine's programs and libraries, for the container that holds the network. */
+const SYSTEM_DIRECTORIES = ["/usr", "/bin", "/lib", "/lib64"]
+const FORWARDED_SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"] as const
+
+export function hasContainer(task: StartTask | null): task is ContainerTask {
+  return task?.container !== undefined
+}
+
+/** Call in the workload. Resolves to the container's exit status. Errors: lab_command_failed. */
+export async function runContainer(task: ContainerTask, dir: WorkloadDir): Promise<number> {
+  const { lab, workload, container } = task
+  const outside = <T>(call: () => T) => asMachine(new LabPaths(lab), workload.host, call)
+  const etcMounts = ETC_FILES.filter(existsSync).map((target) => {
+    const copy = join(dir.path, target.replaceAll("/", "_"))
+    writeFileSync(copy, readFileSync(target))
+    return `${copy}:${target}`
+  })
+  const mounts = [...etcMounts, ...(workload.files ?? []).map(({ target }) => `${dir.copyOf(target)}:${target}`)]
+  const name = hostname()
+  outside(() => removeContainers(task))
+  const network =
+    container.engine === "podman"
+      ? ["--network", `ns:/proc/${process.pid}/ns/net`, "--hostname", name]
+      : ["--network", `container:${await startHolder(task, name, outside)}`]
+  const args = [
+    ...["run", "--rm", "--name", container.name, ...network, "--security-opt", "label=disable"],
+    // FRR's daemons do not start without SYS_ADMIN.
+    ...["NET_ADMIN", "NET_RAW", ...(workload.router ? ["SYS_ADMIN"] : [])].flatMap((each) => ["--cap-add", each]),
+    ...mounts.flatMap((each) => ["--volume", each]),
+    ...workload.env.flatMap((each) => ["--env", each]),
+    ...[workload.image!, ...workload.command],
+  ]
+  const child = outside(() =>
+    spawn(container.engine, args, { env: container.env, cwd: "/", stdio: ["ignore", "inherit", "inherit"] }),
+  )
+  for (const signal of FORWARDED_SIGNALS) process.on(signal, () => child.kill(signal))
+  return new Promise((resolve, reject) => {
+    child.once("error", reject)
+    child.once("exit", (status, signal) => resolve(status ?? 128 + constants.signals[signal!]))
+  })
+}
+
+/**
+ * Docker cannot join a namespace by its path, only that of another container's first process. That process runs the
+ * machine's nsenter, so the image needs no program for it. Returns the container's name.
+ */
+async function startHolder(task: ContainerTask, name: string, outside: <T>(call: () => T) => T): Promise<string> {
+  const { engine, env } = task.container
+  const holder = holderOf(task)
+  const args = [
+    ...["run", "--detach", "--rm", "--name", holder, "--hostname", name, "--network", "none", "--no-healthcheck"],
+    ...["--privileged", "--pid", "host", "--user", "0", "--entrypoint", "/usr/bin/nsenter"],
+    ...SYSTEM_DIRECTORIES.filter(existsSync).flatMap((each) => ["--volume", `${each}:${each}:ro`]),
+    ...[task.workload.image!, `--net=/proc/${process.pid}/ns/net`, "/bin/sleep", "infinity"],
+  ]
+  const { error } = outside(() => callEngine(engine, args, { env }))
+  const pid = error === null ? outside(() => pidOf(task, holder)) : 0
+  const hasEntered = () => isProcessIn(pid, OWN_NETWORK)
+  if (pid > 0) await waitUntil(() => hasEntered() || !existsSync(`/proc/${pid}`), ENGINE_TIMEOUT_MS)
+  if (pid > 0 && hasEntered()) return holder
+  throw new OvlError("lab_command_failed", `Docker cannot enter the workload's network: ${error ?? "nsenter failed"}`, {
+    hint: "the lab needs a Docker that runs as root on this machine, and /usr/bin/nsenter",
+  })
+}
+
+function holderOf({ container }: ContainerTask): string {
+  return `${container.name}_network`
+}
+
+/** Call on the machine. 0 unless the container runs. */
+export function pidOf({ container }: ContainerTask, name = container.name): number {
+  const args = ["container", "inspect", "--format", "{{.State.Pid}}", name]
+  return Number(callEngine(container.engine, args, container).output)
+}
+
+/** Call on the machine. Waits for a removal that the engine has begun by itself. */
+export function removeContainers(task: ContainerTask): void {
+  const { engine, name } = task.container
+  const call = (...args: string[]) => tryOr("", () => callEngine(engine, args, task.container).output)
+  const existing = () =>
+    call("ps", "--all", "--format", "{{.Names}}")
+      .split("\n")
+      .filter((each) => each === name || each === holderOf(task))
+  const until = performance.now() + ENGINE_TIMEOUT_MS
+  for (let names = existing(); names.length > 0 && performance.now() < until; names = existing()) {
+    call("kill", ...names)
+    call("rm", "--force", "--volumes", ...names)
+  }
+}
+
+/** Call on the machine, when the workloads that are not `kept` have ended: removes their containers and directories. */
+export function removeWorkloadDirs(paths: LabPaths, kept: readonly { name: string }[] = []): void {
+  for (const [name, dir] of WorkloadDir.all(paths)) if (!kept.some((each) => each.name === name)) removeWorkloadDir(dir)
+}
+
+export function removeWorkloadDir(dir: WorkloadDir): void {
+  const task = dir.loadTask()
+  if (hasContainer(task)) removeContainers(task)
+  dir.remove()
+}

@@ -1,0 +1,68 @@
+/** Docker and Podman on the machine, by their command lines. */
+import { OvlError } from "../../base/errors.ts"
+import { withoutControls } from "../../base/excerpt.ts"
+import { ENGINE_TIMEOUT_MS, PULL_TIMEOUT_MS } from "../limits.ts"
+
+export const ENGINES = ["docker", "podman"] as const
+export type Engine = (typeof ENGINES)[number]
+
+/** Variables that choose an engine's daemon, storage and credentials. */
+const ENGINE_VARIABLES = /^(PATH|HOME|TMPDIR|DOCKER_\w+|CONTAINERS_\w+)$/
+
+export function engineEnvironment(): Record<string, string> {
+  return Object.fromEntries(
+    Object.entries(process.env).flatMap(([name, value = ""]) => (ENGINE_VARIABLES.test(name) ? [[name, value]] : [])),
+  )
+}
+
+/** `error`: its last line of standard error; null after a success. */
+export function callEngine(
+  engine: Engine,
+  args: readonly string[],
+  { env = engineEnvironment(), timeout = ENGINE_TIMEOUT_MS } = {},
+): { output: string; error: string | null } {
+  if (Bun.which(engine, { PATH: env.PATH }) === null) return { output: "", error: "not installed" }
+  const { success, stdout, stderr } = Bun.spawnSync([engine, ...args], { env, timeout, cwd: "/", stdin: "ignore" })
+  const last = withoutControls(stderr.toString().trim().split("\n").at(-1)!)
+  return { output: stdout.toString().trim(), error: success ? null : last || `no answer within ${timeout / 1000} s` }
+}
+
+const obstacles = new Map<Engine, string | null>()
+
+/** Asks each engine once. A daemon on another machine cannot use the lab's namespaces. */
+function whyUnusable(engine: Engine): string | null {
+  return obstacles.getOrInsertComputed(engine, () => {
+    if (engine === "podman") return callEngine(engine, ["version"]).error
+    const { output } = callEngine(engine, ["context", "inspect", "--format", "{{.Endpoints.docker.Host}}"])
+    if (/^(tcp|ssh):/.test(output)) return `its daemon is at ${output}, not at a socket of this machine`
+    return callEngine(engine, ["version"]).error
+  })
+}
+
+/** Null if one of the engines answers, or without `ask` is installed. */
+export function whyNoEngine(ask: boolean): string | null {
+  const why = (engine: Engine) => (ask ? whyUnusable(engine) : Bun.which(engine) ? null : "not installed")
+  if (ENGINES.some((engine) => why(engine) === null)) return null
+  const reasons = ENGINES.map((engine) => `${engine}: ${why(engine)}`).join("; ")
+  return `an image needs Docker or Podman (${reasons}): install or start one, or use \`command\` without an image`
+}
+
+/** The first engine that has the image. */
+export function engineWith(image: string): Engine | null {
+  const hasImage = (engine: Engine) => callEngine(engine, ["image", "inspect", image]).error === null
+  return ENGINES.find((engine) => whyUnusable(engine) === null && hasImage(engine)) ?? null
+}
+
+/** Pulls the image unless an engine has it. Errors: lab_image_missing. */
+export function ensureImage(image: string): Engine {
+  const known = engineWith(image)
+  if (known !== null) return known
+  const engine = ENGINES.find((each) => whyUnusable(each) === null)
+  const error = engine
+    ? callEngine(engine, ["pull", "-q", image], { timeout: PULL_TIMEOUT_MS }).error
+    : whyNoEngine(true)
+  if (engine && error === null) return engine
+  throw new OvlError("lab_image_missing", `cannot pull the image ${image}: ${error}`, {
+    hint: `correct its name, or build or load it with ${engine ?? "Docker or Podman"} as root`,
+  })
+}

@@ -1,0 +1,79 @@
+/** Mounts a workload's copies of `files` in its mount namespace, without creating anything in the machine's file systems. */
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+  chmodSync,
+  chownSync,
+} from "node:fs"
+import { dirname, join, relative } from "node:path"
+import { close, closeAfter, O_PATH, open } from "../../linux/libc.ts"
+import {
+  MS_BIND,
+  MS_MOVE,
+  MS_REC,
+  mount,
+  mountTmpfs,
+  moveMount,
+  nearestExisting,
+  openTree,
+  replaceRoot,
+} from "../../linux/mounts.ts"
+import type { LabWorkloadFile } from "../topology.ts"
+import type { WorkloadDir } from "./workload-dir.ts"
+
+/** Belongs to the lab's host, so mount points can be created in it. */
+const HOST_RUN = "/run"
+const STAGING = "/run/ovl-lab-staging"
+
+/** Call in the workload's own mount namespace. */
+export function mountOwnFiles(dir: WorkloadDir, files: readonly LabWorkloadFile[]): void {
+  // What is in a directory of the workload was copied into it.
+  const outermost = files.filter(({ target }) => !files.some((other) => target.startsWith(`${other.target}/`)))
+  // Opened first: a mount may cover the copies.
+  const mounts = outermost.map(({ target }) => {
+    return { target, tree: openTree(dir.copyOf(target)), isDirectory: statSync(dir.copyOf(target)).isDirectory() }
+  })
+  const ownDevices = new Set([statSync(HOST_RUN).dev])
+  for (const { target, tree, isDirectory } of mounts) {
+    const existing = nearestExisting(target)
+    const parent = realpathSync(existing)
+    const path = join(parent, relative(existing, target))
+    if (existing !== target) {
+      if (!ownDevices.has(statSync(parent).dev)) ownDevices.add(mirrorDirectory(parent))
+      createMountPoint(path, isDirectory)
+    }
+    closeAfter(open(path, O_PATH), (at) => moveMount(tree, at))
+    close(tree)
+  }
+}
+
+function createMountPoint(path: string, isDirectory: boolean): void {
+  mkdirSync(isDirectory ? path : dirname(path), { recursive: true })
+  if (!isDirectory) writeFileSync(path, "")
+}
+
+/** Covers the directory with a tmpfs that has a bind mount of each entry. Returns the device of the tmpfs. */
+function mirrorDirectory(directory: string): number {
+  const { mode, uid, gid } = statSync(directory)
+  mkdirSync(STAGING, { recursive: true })
+  mountTmpfs(STAGING)
+  chmodSync(STAGING, mode)
+  chownSync(STAGING, uid, gid)
+  for (const entry of readdirSync(directory, { withFileTypes: true })) {
+    const [original, mirror] = [join(directory, entry.name), join(STAGING, entry.name)]
+    if (entry.isSymbolicLink()) symlinkSync(readlinkSync(original), mirror)
+    else if (existsSync(original)) {
+      createMountPoint(mirror, entry.isDirectory())
+      mount(original, mirror, "none", MS_BIND | MS_REC)
+    }
+  }
+  if (directory === "/") replaceRoot(STAGING)
+  else mount(STAGING, directory, "none", MS_MOVE)
+  return statSync(directory).dev
+}

@@ -1,0 +1,87 @@
+/** Answers the questions of a lab file's reader from this machine. Changes nothing. */
+import { existsSync, readdirSync, statSync, writeFileSync } from "node:fs"
+import { dirname, resolve } from "node:path"
+import { tryOr } from "../../base/errors.ts"
+import { nearest } from "../../base/nearest.ts"
+import { sysctlPath } from "../../kernel/sysctl.ts"
+import { isErrno } from "../../linux/errno.ts"
+import { checkProgram, DEFAULT_PATH } from "../../linux/exec.ts"
+import { nearestExisting } from "../../linux/mounts.ts"
+import { withNewNamespace } from "../../linux/namespaces.ts"
+import type { Machine } from "../file/machine.ts"
+import { engineWith, whyNoEngine } from "./engines.ts"
+import { readSource } from "./sources.ts"
+
+/** Their modules may be loaded only when a node or a workload first needs them. */
+const KEYS_OF_MODULES = /^net\.(netfilter|bridge|mpls|sctp)\./
+
+/** `folder`: that of the lab's file. Without root, sysctls are only looked up, and engines are not asked. */
+export function thisMachine(folder: string, isRoot: boolean): Machine {
+  const sources = new Map<string, ReturnType<Machine["readSource"]>>()
+  const sysctls = new Map<string, Map<string, string>>()
+  const images = new Map<string, boolean>()
+  // The lab is started by root, whose PATH also has the directories sbin.
+  const rootPath = [dirname(process.execPath), process.env.PATH, ...(isRoot ? [] : [DEFAULT_PATH])].join(":")
+  return {
+    readSource: (path) => sources.getOrInsertComputed(path, () => readSource(resolve(folder, path))),
+    isOnlyBeside: (path) => existsSync(resolve(folder, path)) && !existsSync(resolve("/", path)),
+    whyNotCoverable,
+    hasProgram: (program, path = rootPath) =>
+      tryOr(false, () => {
+        checkProgram(program.includes("/") ? resolve("/", program) : program, path)
+        return true
+      }),
+    trySysctls: (all) => sysctls.getOrInsertComputed(JSON.stringify(all), () => trySysctls(all, isRoot)),
+    whyNoEngine: () => whyNoEngine(isRoot),
+    hasImage: (image) => !isRoot || images.getOrInsertComputed(image, () => engineWith(image) !== null),
+  }
+}
+
+function whyNotCoverable(target: string, isDirectory: boolean): string | null {
+  if (target.startsWith("/run/")) return null
+  const existing = nearestExisting(target)
+  const isFile = !statSync(existing).isDirectory()
+  if (existing !== target) return isFile ? `${existing} is a file on this machine: choose another path` : null
+  if (isFile === isDirectory)
+    return `${target} is a ${isFile ? "file" : "directory"} on this machine: give it a source of that kind, or name ${isFile ? "another path" : `a file in it, ${target}/NAME`}`
+  return null
+}
+
+function trySysctls(sysctls: Readonly<Record<string, string>>, isRoot: boolean): Map<string, string> {
+  const tryAll = (mayWrite: boolean) =>
+    new Map(
+      Object.entries(sysctls).flatMap(([key, value]) => {
+        const why = whyRefused(key, value, mayWrite)
+        return why === null ? [] : [[key, why] as const]
+      }),
+    )
+  // Root in a container may be unable to create a namespace.
+  return (isRoot ? tryOr(null, () => withNewNamespace(() => tryAll(true))) : null) ?? tryAll(false)
+}
+
+function whyRefused(key: string, value: string, mayWrite: boolean): string | null {
+  // Only the loopback interface exists here, and it has the same keys.
+  const path = sysctlPath(key.replace(/^(net\.\w+\.(?:conf|neigh))\.eth\d+\./, "$1.lo."))
+  if (KEYS_OF_MODULES.test(key) && !existsSync(dirname(path))) return null
+  if (!statSync(path, { throwIfNoEntry: false })?.isFile()) return `no such key in a workload${suggestion(key, path)}`
+  // Some keys of the modules are shared with the machine.
+  if (!mayWrite || KEYS_OF_MODULES.test(key)) return null
+  try {
+    writeFileSync(path, value.trim())
+    return null
+  } catch (error) {
+    return isErrno(error, "EACCES", "EPERM")
+      ? "it cannot be set in a workload"
+      : `the kernel refuses the value ${value}`
+  }
+}
+
+/** For the first part of the key that does not exist. */
+function suggestion(key: string, path: string): string {
+  const directory = nearestExisting(path)
+  const parts = key.split(".")
+  const at = directory.split("/").length - "/proc/sys".split("/").length
+  const known = tryOr([], () => readdirSync(directory))
+  const meant = nearest(parts[at] ?? "", known)
+  return meant ? `: did you mean ${parts.with(at, meant).join(".")}?` : ": `sysctl net` lists the keys"
+}

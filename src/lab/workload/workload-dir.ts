@@ -1,0 +1,106 @@
+/**
+ * The directory of a workload that `ovl __lab-start` starts. It is visible on the machine and on the lab's hosts, and is
+ * written again when the workload is replaced.
+ *
+ *     /var/lib/ovl-lab/<lab>/.workloads/<name>/start.json   the `StartTask`
+ *     /var/lib/ovl-lab/<lab>/.workloads/<name>/files/...    its copies of `files`, at their paths
+ *     /var/lib/ovl-lab/<lab>/.workloads/<name>/exec-done    the network namespace in which `exec` has succeeded
+ */
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs"
+import { dirname, join } from "node:path"
+import { tryOr } from "../../base/errors.ts"
+import { type LabPaths, saveJson } from "../paths.ts"
+import type { LabWorkload, LabWorkloadFile } from "../topology.ts"
+import { type Engine, engineEnvironment, ensureImage } from "./engines.ts"
+import { copySource } from "./sources.ts"
+
+/** Like /tmp: daemons create their sockets there as users of their own. */
+const EMPTY_DIRECTORY_MODE = 0o1777
+
+export interface StartTask {
+  lab: string
+  workload: LabWorkload
+  /** With an image. `name` is the container's. */
+  container?: { engine: Engine; env: Record<string, string>; name: string }
+}
+
+export class WorkloadDir {
+  readonly path: string
+  readonly #paths: LabPaths
+
+  constructor(paths: LabPaths, name: string) {
+    this.#paths = paths
+    this.path = join(paths.workloadsDir, name)
+  }
+
+  static all(paths: LabPaths): Map<string, WorkloadDir> {
+    return new Map(tryOr([], () => readdirSync(paths.workloadsDir)).map((name) => [name, new WorkloadDir(paths, name)]))
+  }
+
+  /** Errors: lab_image_missing. */
+  create(workload: LabWorkload): void {
+    const { lab } = this.#paths
+    this.remove()
+    mkdirSync(this.path, { recursive: true, mode: 0o700 })
+    for (const file of workload.files ?? []) this.#copy(file, workload.image === undefined)
+    const container = workload.image && {
+      engine: ensureImage(workload.image),
+      env: engineEnvironment(),
+      name: `ovl-lab.${lab}.${workload.name}`,
+    }
+    saveJson(join(this.path, "start.json"), { lab, workload, ...(container && { container }) } satisfies StartTask)
+  }
+
+  remove(): void {
+    rmSync(this.path, { recursive: true, force: true })
+  }
+
+  /** Null for a workload that starts without this directory. */
+  loadTask(): StartTask | null {
+    return tryOr(null, () => JSON.parse(readFileSync(join(this.path, "start.json"), "utf8")) as StartTask)
+  }
+
+  copyOf(target: string): string {
+    return join(this.path, "files", target)
+  }
+
+  /** A copy belongs to the owner of what it covers, as /etc/frr does to the user frr. */
+  #copy({ source, target }: LabWorkloadFile, coversMachine: boolean): void {
+    const copy = this.copyOf(target)
+    mkdirSync(source === null ? copy : dirname(copy), { recursive: true })
+    if (source === null) {
+      chmodSync(copy, EMPTY_DIRECTORY_MODE)
+      return
+    }
+    const covered = coversMachine ? [target, dirname(target)].find(existsSync) : undefined
+    const { uid, gid } = covered ? statSync(covered) : { uid: 0, gid: 0 }
+    for (const each of copySource(source, copy)) chownSync(each, uid, gid)
+  }
+
+  /** Whether `exec` has succeeded in this network namespace, in an earlier one, or never. */
+  execState(netns: string): "done" | "done earlier" | "pending" {
+    const saved = tryOr(null, () => readFileSync(join(this.path, "exec-done"), "utf8"))
+    if (saved === null) return "pending"
+    return saved === identityOf(netns) ? "done" : "done earlier"
+  }
+
+  markExecDone(netns: string): void {
+    if (existsSync(this.path)) writeFileSync(join(this.path, "exec-done"), identityOf(netns))
+  }
+}
+
+/** The kernel reuses the inode number of a namespace at once. */
+function identityOf(netns: string): string {
+  const { ino, ctimeNs } = statSync(netns, { bigint: true })
+  return `${ino} ${ctimeNs}`
+}
