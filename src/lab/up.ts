@@ -60,6 +60,8 @@ export interface LabUp {
 export async function labUp(topology: Topology, progress: UpProgress): Promise<LabUp> {
   const paths = new LabPaths(checkName(topology.name, "lab"))
   if (topology.sites && availableImplementation() === null) throw wireguardMissing(`lab ${paths.lab} has sites`)
+  const secure = topology.networks.find((network) => network.secure)
+  if (secure && availableImplementation() === null) throw wireguardMissing(`network ${secure.name} is secure`)
   using _lock = lockLab(paths)
   const { saved: before, cluster: live } = await readCurrentState(paths)
   const nodes = planNodes(before, topology)

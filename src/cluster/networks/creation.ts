@@ -11,7 +11,8 @@ import {
   withDefaultSubnet,
 } from "../../model/addresses/network-subnets.ts"
 import { transitVni } from "../services/published-ports.ts"
-import { checkEgressClash, checkMtuFits, checkNetworkSpec, nextVni } from "./validate.ts"
+import { checkEgressClash, checkMtuFits } from "../../model/network-fit.ts"
+import { checkNetworkSpec, nextVni } from "./validate.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { DOCKER_RECORD_FLAGS, dockerRecordValue } from "../../model/docker-record.ts"
 import { tenantOf } from "../../model/tenant.ts"

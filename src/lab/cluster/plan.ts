@@ -16,6 +16,8 @@ import {
   type Topology,
 } from "../topology.ts"
 import { assignAddresses, type UsedAddresses, usedAddresses } from "./addresses.ts"
+import { refuseConflicts } from "./foreign-conflicts.ts"
+import type { ObservedEndpoint } from "./observe.ts"
 import { type ObservedRoute, planRoutes, startsRelay } from "./plan-routes.ts"
 import { type ObservedRules, planRules } from "./plan-rules.ts"
 import { type ObservedService, planServices } from "./plan-services.ts"
@@ -30,7 +32,7 @@ export interface ObservedCluster extends ObservedRules {
   networks: readonly string[]
   /** Those of `networks` that are not secure. */
   plainNetworks?: readonly string[]
-  endpoints: readonly (WorkloadName & { network: string; node: string; addresses?: readonly string[] })[]
+  endpoints: readonly ObservedEndpoint[]
   routes?: readonly ObservedRoute[]
   services?: readonly ObservedService[]
   /** Addresses that workloads of the lab have had, also those without an endpoint now. */
@@ -119,7 +121,7 @@ function labDiffersError(lab: string, why: string, remedy?: string): OvlError {
 /**
  * Steps for tenants, networks, rules, routes, services and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
  * if a network that must be removed or replaced has endpoints that do not belong to the lab; name_taken (conflict) if
- * a new workload would replace a running one that was created by hand.
+ * a new workload would replace a running one that was created by hand; those of `refuseConflicts`.
  */
 export function planCluster(
   before: LabState | null,
@@ -138,6 +140,8 @@ export function planCluster(
   const runs = complete.filter(({ name, host }) => {
     return removed.has(name) || leaving.has(host) || !workloadsOn(live, host).some((each) => each.name === name)
   })
+  const staying = foreignEndpoints(before, wanted, live).filter(({ node }) => !leaving.has(node))
+  refuseConflicts(wanted.name, runs, staying)
   const services = planServices(before, { ...wanted, workloads: complete }, live.services ?? [], outdated)
   const routes = planRoutes(before, wanted, live.routes ?? [], { outdated, leaving })
   const steps = [
@@ -172,20 +176,25 @@ function outdatedNetworks(before: LabState | null, wanted: Topology, live: Obser
   return [...new Set([...changed, ...plain].map(({ name }) => name))]
 }
 
+/** Those that are neither of the lab's workloads nor of the relays of routes. */
+function foreignEndpoints(before: LabState | null, wanted: Topology, live: ObservedCluster): ObservedEndpoint[] {
+  const earlier = (before?.workloads ?? []).map((each) => JSON.parse(each.asked) as LabWorkload)
+  const own = new Set(
+    [...earlier, ...wanted.workloads].flatMap((workload) =>
+      workload.networks.map((each, at) => endpointNameOf(workload, each, at === 0)),
+    ),
+  )
+  const relays = (live.routes ?? []).flatMap(({ relay }) => relay ?? [])
+  return live.endpoints.filter((each) => !own.has(each.name) && !relays.includes(ownName(each)))
+}
+
 function refuseForeignEndpoints(
   network: string,
   before: LabState | null,
   wanted: Topology,
   live: ObservedCluster,
 ): void {
-  const earlier = (before?.workloads ?? []).map((each) => JSON.parse(each.asked) as LabWorkload)
-  const own = [...earlier, ...wanted.workloads].flatMap((workload) =>
-    workload.networks.map((each, at) => endpointNameOf(workload, each, at === 0)),
-  )
-  const relays = (live.routes ?? []).flatMap(({ relay }) => relay ?? [])
-  const foreign = live.endpoints.filter(
-    (each) => each.network === network && !own.includes(each.name) && !relays.includes(ownName(each)),
-  )
+  const foreign = foreignEndpoints(before, wanted, live).filter((each) => each.network === network)
   if (foreign.length === 0) return
   const verb = wanted.networks.some((each) => each.name === network) ? "changed" : "removed"
   const names = foreign.map((each) => each.name).join(", ")
@@ -228,8 +237,10 @@ function workloadRemovals(
         (own === undefined || own.asked === desired.get(name)) &&
         isAttached(workload, host, live) &&
         !workload.networks.some((network) => outdated.includes(network))
-      if (isRight) continue
-      if (own === undefined && isRunning) throw nameTaken(wanted.name, { name, tenant }, host)
+      // After a reboot the lab's state is gone, and a restart policy has brought the workload of an unknown file back.
+      const isRestored = before === null && workload?.restart !== undefined
+      if (isRight && !isRestored) continue
+      if (own === undefined && isRunning && !isRestored) throw nameTaken(wanted.name, { name, tenant }, host)
       removals.push({ name, host })
     }
   }

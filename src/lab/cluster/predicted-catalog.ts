@@ -51,7 +51,7 @@ function tunnelRecord(number: number): NodeRecord["tunnel"] {
   return { address: tunnelAddress(number), publicKey: "", nextKey: null, instance: "", rotating: false }
 }
 
-function nodeRecord(topology: Topology, { name, address, role, mtu }: LabHost): NodeRecord {
+export function nodeRecord(topology: Pick<Topology, "name">, { name, address, role, mtu }: LabHost): NodeRecord {
   return {
     id: idOf("node", `${topology.name} ${name}`),
     name,

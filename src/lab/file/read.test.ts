@@ -50,6 +50,9 @@ test("several mistakes are reported in the order of the file, each with its line
     "dir/f.yaml:4:9: nodes.n2: unknown key rol: did you mean role?",
     "      n2: { rol: server }",
     "            ^^^",
+    "dir/f.yaml:12:27: workloads.b.network: unknown network green: known are red, blue, vault, auto",
+    "      b: { node: n2, network: green }",
+    "                              ^^^^^",
   ])
 })
 
@@ -67,7 +70,7 @@ test("a syntax error shows its line with a caret, also at the end of the file", 
 })
 
 test("the number of reported mistakes is limited", () => {
-  const many = Array.from({ length: 30 }, (_, n) => `  x${n}: { nod: n1 }\n`).join("")
+  const many = Array.from({ length: REPORTED_MISTAKES_MAX + 20 }, (_, n) => `  x${n}: { nod: n1 }\n`).join("")
   expect(mistakesOf(`name: lab\nnodes: { n1: }\nworkloads:\n${many}`)).toHaveLength(REPORTED_MISTAKES_MAX)
   expect(() => readLabFile("f", `name: lab\nnodes: { n1: }\nworkloads:\n${many}`)).toThrow("and 20 more")
 })

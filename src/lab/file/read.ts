@@ -9,6 +9,7 @@ import { resolveNetworks } from "../../model/file/resolve-networks.ts"
 import { LAB_FILE_MAX_BYTES, LAB_NETWORKS_MAX, LAB_NODES_MAX, LAB_SITES_MAX, LAB_WORKLOADS_MAX } from "../limits.ts"
 import { type FileWarning, type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import { resolveFaults } from "./resolve-faults.ts"
+import { checkOnCluster } from "./check-cluster.ts"
 import type { Machine } from "./machine.ts"
 import { withNetworkDefaults } from "./resolve-routers.ts"
 import { addWarnings } from "./warnings.ts"
@@ -102,6 +103,7 @@ function resolve(
     workloads: resolveWorkloads(file, defined, report, names, { before, foreign, machine }),
   }
   checkRouteNodes(file, underlay.hosts, report)
+  checkOnCluster({ name: file.name, ...members }, report)
   return {
     name: file.name,
     description: file.description ?? "",

@@ -160,7 +160,9 @@ function resolveWorkload(
   const other = names.claim(name, `workload ${name}`)
   if (other !== null) report.addForKey(path, `the name ${name} is used by ${other}`)
   const nodes = hosts.map((host) => host.name)
-  if (!nodes.includes(entry.node)) report.add([...path, "node"], unknownName(entry.node, "node", nodes))
+  const { node = nodes[0] ?? "" } = entry
+  if (entry.node === undefined && nodes.length > 1) report.addForKey(path, `node is missing: add \`node: ${node}\``)
+  else if (!nodes.includes(node)) report.add([...path, "node"], unknownName(node, "node", nodes))
   const networks = networksOf(path, entry, spaces, report)
   const interfaces = networks.map((network, at) => {
     return interfaceOf(file, name, network, at, spaces.get(network), report)
@@ -169,7 +171,7 @@ function resolveWorkload(
   const files = resolveFiles(name, entry, machine, report)
   const workload: LabWorkload = {
     name,
-    host: entry.node,
+    host: node,
     networks,
     ...interfaceFields(interfaces.map(({ own, ...each }) => each)),
     hostname: entry.hostname ?? null,

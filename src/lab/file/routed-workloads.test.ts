@@ -70,7 +70,10 @@ test.each([
   ["networks: {}", "5:3 workloads.r: network is missing"],
   ["networks: { lan: { ipv6: x } }", "5:37 workloads.r.networks.lan: unknown key ipv6: did you mean ip6?"],
   ["networks: { lan: , 20: { ip: 10.1.0.9 } }", "5:47 workloads.r.networks.20.ip: 10.1.0.9: outside the subnet"],
-  ["networks: { 3: { ip: 10.9.0.0 } }", "5:39 workloads.r.networks.3.ip: 10.9.0.0: 3 has no subnet: write an address with its prefix length"],
+  [
+    "networks: { 3: { ip: 10.9.0.0 } }",
+    "5:39 workloads.r.networks.3.ip: 10.9.0.0: 3 has no subnet: write an address with its prefix length",
+  ],
   ["ip: 10.1.0.8, networks: { lan: { ip: 10.1.0.9 } }", "5:18 workloads.r.ip: networks.lan has ip too"],
   ["network: lan, routes: [default]", '5:41 workloads.r.routes[0]: default: write "default via ADDRESS"'],
   ["network: lan, routes: [default via 10.2.0.9]", "5:41 workloads.r.routes[0]: 10.2.0.9 is in no subnet that"],

@@ -128,7 +128,7 @@ const words = z.array(scalar).min(1).max(COMMAND_MAX_WORDS)
 const script = z.string().min(1).max(SCRIPT_MAX_CHARS)
 
 const workloadSchema = z.strictObject({
-  node: described(name, "Node that it runs on"),
+  node: described(name, "Node that it runs on; required if the lab has several").optional(),
   network: described(name, "Its network").optional(),
   networks: described(
     z.union([z.array(name).min(1).max(NETWORKS_PER_WORKLOAD_MAX), z.record(name, interfaceSchema.nullable())]),
@@ -198,7 +198,10 @@ export const labFileSchema = z.strictObject({
   underlay: described(underlaySchema, "The network between the nodes: a switch, and a cable to each node").optional(),
   outside: described(outsideSchema, "A host that represents the internet").optional(),
   sites: described(z.record(siteName, siteSchema), "Private subnets, each behind a router with NAT").optional(),
-  nodes: described(z.record(nodeName, nodeSchema), "The nodes: a daemon each, in its own namespaces"),
+  nodes: described(
+    z.record(nodeName, nodeSchema),
+    "The nodes: a daemon each, in its own namespaces; default: one, n1",
+  ).default({ n1: {} }),
   tenants: described(
     z.record(tenantNameSchema, tenantSchema),
     "Tenants. A network or workload named <name>.<tenant> is <name> of that tenant",

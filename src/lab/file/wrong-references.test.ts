@@ -13,7 +13,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
     withLine(12, "  b: { node: n2, network: rde }"),
     ["12:27 workloads.b.network: unknown network rde: did you mean red?"],
   ],
-  ["no node at all", withLine(12, "  b: { network: red }"), ["12:3 workloads.b: node is missing"]],
+  ["no node at all", withLine(12, "  b: { network: red }"), ["12:3 workloads.b: node is missing: add `node: n1`"]],
   ["no network at all", withLine(12, "  b: { node: n2 }"), ["12:3 workloads.b: network is missing"]],
   [
     "both forms",
@@ -38,7 +38,9 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "the address of the gateway",
     withLine(12, "  b: { node: n2, network: red, ip: 10.65.10.1 }"),
-    ["12:36 workloads.b.ip: 10.65.10.1 is used by the gateway on red: choose another address, or give the network `gateway: none`"],
+    [
+      "12:36 workloads.b.ip: 10.65.10.1 is used by the gateway on red: choose another address, or give the network `gateway: none`",
+    ],
   ],
   [
     "an address that another workload has",
@@ -48,7 +50,9 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "an address where there is no subnet",
     withLine(12, "  b: { node: n2, network: auto, ip: 10.0.1.2 }"),
-    ["12:37 workloads.b.ip: 10.0.1.2: network auto has no subnet in this file: give it one, or write the address with its prefix length"],
+    [
+      "12:37 workloads.b.ip: 10.0.1.2: network auto has no subnet in this file: give it one, or write the address with its prefix length",
+    ],
   ],
   [
     "an address with another prefix length",

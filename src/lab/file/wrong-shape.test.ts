@@ -14,7 +14,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   ],
   ["a tab", "name: lab\nnodes:\n\tn1:\n", ["3:1 : invalid YAML: tabs are not allowed as indentation"]],
   ["a no-break space", "name:\u00a0lab\nnodes:\n  n1:\n", ["1:6 : a no-break space (U+00A0): write a plain space"]],
-  ["nothing but a name", "name: lab\n", ["1:1 : nodes is missing"]],
+  ["no name", "nodes: { n1: }\n", ["1:1 : name is missing"]],
   ["a key twice", withLine(4, "  n1:"), ["4:3 nodes.n1: the key is defined twice"]],
   ["two documents", `${GOOD}---\n${GOOD}`, ["15:1 : the file must have a single YAML document"]],
   [

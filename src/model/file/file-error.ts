@@ -10,7 +10,7 @@ import { foldName } from "../names.ts"
 import { type FileMistake, type Path, pathText, type YamlSource } from "./yaml-source.ts"
 
 /** Maximum number of mistakes listed in one error. */
-export const REPORTED_MISTAKES_MAX = 10
+export const REPORTED_MISTAKES_MAX = 30
 
 export interface FileErrorBody {
   error: {
@@ -67,11 +67,13 @@ function summary(file: string, { line, column, what, why }: FileMistake): string
 // Collects the mistakes that are found in a file that matches the schema: references, addresses, duplicates.
 
 export class MistakeReport {
-  readonly mistakes: FileMistake[] = []
+  readonly mistakes: FileMistake[]
   readonly warnings: FileWarning[] = []
   readonly #source: YamlSource
 
-  constructor(source: YamlSource) {
+  /** `earlier`: those of the file's shape. */
+  constructor(source: YamlSource, earlier: readonly FileMistake[] = []) {
+    this.mistakes = [...earlier]
     this.#source = source
   }
 

@@ -2,11 +2,14 @@
 import * as z from "zod"
 import { nearest } from "../../base/nearest.ts"
 import { FileError, type FileErrorKind, MistakeReport } from "./file-error.ts"
+import { repair } from "./repair.ts"
 import { type FileMistake, type Path, pathText, YamlSource } from "./yaml-source.ts"
 
 type Issue = z.core.$ZodIssue
 
 interface SchemaMistake extends FileMistake {
+  /** Of the key or the value. */
+  path: Path
   /** A required key that the mapping lacks. */
   missingKey?: string
   /** What an unknown key probably stands for. */
@@ -38,14 +41,21 @@ export function parseFile<File, Result>(
 ): Result {
   const source = new YamlSource(text, format.maxBytes)
   const mistakes = [...source.mistakes]
-  const file = mistakes.length === 0 ? checkShape(format, source, mistakes) : null
-  const report = new MistakeReport(source)
+  const { file, doubtful } = (mistakes.length === 0 && checkShape(format, source, mistakes)) || NO_FILE
+  const report = new MistakeReport(source, mistakes)
   const result = file === null ? null : resolve(file, report)
   if (result !== null && report.mistakes.length === 0) return result
-  throw new FileError(path, text, [...mistakes, ...report.mistakes], format)
+  const isConsequence = (each: FileMistake) => !mistakes.includes(each) && doubtful.some((covers) => covers(each.what))
+  const causes = report.mistakes.filter((each) => !isConsequence(each))
+  throw new FileError(path, text, causes, format)
 }
 
-/** Returns null if the file is invalid; the reasons are added to `mistakes`. */
+const NO_FILE = { file: null, doubtful: [] }
+
+/**
+ * Adds to `mistakes`, and then returns the file as it was probably meant, or null. `doubtful` tells the places where the
+ * repair itself may cause further mistakes.
+ */
 function checkShape<File>({ schema, sections }: FileFormat<File>, source: YamlSource, mistakes: FileMistake[]) {
   const { data } = source
   if (!isObject(data)) {
@@ -66,10 +76,18 @@ function checkShape<File>({ schema, sections }: FileFormat<File>, source: YamlSo
   }
   if (mistakes.length > 0) return null
   const result = schema.safeParse(filled)
-  if (result.success) return result.data
+  if (result.success) return { file: result.data, doubtful: [] }
   const found = result.error.issues.flatMap((issue) => mistakesOf(issue, { source, schema, data: filled }))
-  mistakes.push(...found.filter((mistake) => !isMisspelt(mistake, found)))
-  return null
+  const causes = found.filter((mistake) => !isMisspelt(mistake, found))
+  mistakes.push(...causes)
+  const repairs = causes.map(({ path, meantKey, missingKey }) => ({
+    path,
+    meantKey,
+    isMissing: missingKey !== undefined,
+  }))
+  const repaired = repair(filled, repairs)
+  const again = repaired && schema.safeParse(normalizeEmptyEntries(repaired.data, Object.keys(sections)))
+  return again?.success ? { file: again.data, doubtful: repaired!.doubtful } : null
 }
 
 /** A misspelt required key is reported as unknown, not as missing too. */
@@ -97,12 +115,17 @@ function mistakesOf(issue: Issue, file: { source: YamlSource; schema: z.ZodType;
   const path = issue.path as Path
   if (issue.code === "unrecognized_keys") {
     return issue.keys.map((key) => {
-      return { ...source.keyPlace([...path, key]), what: pathText(path), ...unknownKey(schema, path, key) }
+      return {
+        ...source.keyPlace([...path, key]),
+        what: pathText(path),
+        path: [...path, key],
+        ...unknownKey(schema, path, key),
+      }
     })
   }
   if (issue.code === "invalid_key") {
     const why = issue.issues.map((each) => describeIssue(each, String(path.at(-1)))).join("; ")
-    return [{ ...source.keyPlace(path), what: pathText(path), why }]
+    return [{ ...source.keyPlace(path), what: pathText(path), why, path }]
   }
   if (issue.code === "invalid_union") {
     // Report the issues of the alternative whose outer type matches.
@@ -116,9 +139,9 @@ function mistakesOf(issue: Issue, file: { source: YamlSource; schema: z.ZodType;
     // A missing key is reported at its parent.
     const parent = path.slice(0, -1)
     const missingKey = String(path.at(-1))
-    return [{ ...source.keyPlace(parent), what: pathText(parent), why: `${missingKey} is missing`, missingKey }]
+    return [{ ...source.keyPlace(parent), what: pathText(parent), why: `${missingKey} is missing`, missingKey, path }]
   }
-  return [{ ...source.place(path), what: pathText(path), why: describeIssue(issue, value) }]
+  return [{ ...source.place(path), what: pathText(path), why: describeIssue(issue, value), path }]
 }
 
 function unknownKey(schema: z.ZodType, path: Path, key: string): Pick<SchemaMistake, "why" | "meantKey"> {
@@ -133,6 +156,7 @@ function unknownKey(schema: z.ZodType, path: Path, key: string): Pick<SchemaMist
 function keysAt(schema: unknown, path: Path): string[] {
   const [first, ...rest] = path
   if (schema instanceof z.ZodOptional || schema instanceof z.ZodNullable) return keysAt(schema.unwrap(), path)
+  if (schema instanceof z.ZodDefault) return keysAt(schema.unwrap(), path)
   if (schema instanceof z.ZodUnion) return schema.options.flatMap((each) => keysAt(each, path))
   if (schema instanceof z.ZodArray) return keysAt(schema.element, rest)
   if (schema instanceof z.ZodRecord) return keysAt(schema.valueType, rest)

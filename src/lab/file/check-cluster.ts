@@ -1,0 +1,84 @@
+/** Finds what the cluster of a lab would refuse: MTUs, subnets, published ports and what exceeds a tenant's quotas. */
+import { OvlError, tryOr } from "../../base/errors.ts"
+import { bareIp, familyOf, formatSubnet, subnetOfInterface, subnetsOverlap } from "../../model/addresses/ip.ts"
+import { validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
+import type { MistakeReport } from "../../model/file/file-error.ts"
+import { checkEgressClash, checkMtuFits } from "../../model/network-fit.ts"
+import { networkSettings } from "../../model/network-settings.ts"
+import { isIpv6Only, mappingsOverlap, parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
+import { EGRESS_BRIDGE_ADDRESS, nodeRecord } from "../cluster/predicted-catalog.ts"
+import { portOf } from "../sites/reach.ts"
+import { tenantIn } from "../tenants.ts"
+import type { LabHost, LabWorkload, Topology } from "../topology.ts"
+
+type Lab = Pick<Topology, "name" | "hosts" | "tenants" | "networks" | "workloads">
+
+/** Each daemon serves HTTP there. */
+const API_PORT = "127.0.0.1:8500:8500"
+
+export function checkOnCluster(lab: Lab, report: MistakeReport): void {
+  checkNetworks(lab, report)
+  checkQuotas(lab, report)
+  for (const workload of lab.workloads) {
+    const host = lab.hosts.find(({ name }) => name === workload.host)
+    for (const [at, text] of workload.publish.entries()) {
+      const mapping = tryOr(null, () => parsePortMapping(text))
+      const why = host && mapping && whyNotPublished(mapping, host, workload, lab)
+      if (why) report.add(["workloads", workload.name, "ports", at], `${text}: ${why}`)
+    }
+  }
+}
+
+function checkNetworks(lab: Lab, report: MistakeReport): void {
+  const egress = subnetOfInterface(EGRESS_BRIDGE_ADDRESS)
+  // A daemon chooses another subnet if its host is in this one.
+  const hasEgress = ({ address }: LabHost) => tryOr(false, () => !subnetsOverlap(subnetOfInterface(address), egress))
+  const nodes = lab.hosts.map((host) => {
+    return { ...nodeRecord(lab, host), ...(hasEgress(host) && { egressSubnet: formatSubnet(egress) }) }
+  })
+  for (const spec of lab.networks) {
+    const path = ["networks", spec.name]
+    const refuse = (key: string, remedy: string | null, check: () => void) => {
+      const error = refusalOf(check)
+      if (error) report.add([...path, key], `${error.message}: ${remedy ?? error.hint}`)
+    }
+    refuse("mtu", null, () => checkMtuFits(spec.mtu, nodes, spec.secure ?? false))
+    const settings = tryOr(null, () => networkSettings(spec, validateSubnets(spec) ?? withDefaultSubnet(spec)))
+    const remedy = "choose another subnet, or add `internal: true`"
+    if (settings) refuse("subnet", remedy, () => checkEgressClash(settings, settings.subnets, nodes))
+  }
+}
+
+function refusalOf(check: () => void): OvlError | null {
+  try {
+    check()
+    return null
+  } catch (error) {
+    if (error instanceof OvlError) return error
+    throw error
+  }
+}
+
+function checkQuotas({ tenants = [], networks, workloads }: Lab, report: MistakeReport): void {
+  for (const { name, maxNetworks, maxEndpoints } of tenants) {
+    const own = networks.filter((network) => tenantIn(network.name, tenants) === name)
+    const endpoints = workloads.flatMap((workload) => (workload.tenant === name ? workload.networks : []))
+    if (own.length > (maxNetworks ?? Infinity))
+      report.add(["tenants", name, "max-networks"], `the file has ${own.length} networks of this tenant`)
+    if (endpoints.length > (maxEndpoints ?? Infinity))
+      report.add(["tenants", name, "max-endpoints"], `the file has ${endpoints.length} endpoints of this tenant`)
+  }
+}
+
+function whyNotPublished(mapping: PortMapping, host: LabHost, workload: LabWorkload, lab: Lab): string | null {
+  const { address } = mapping
+  const own = bareIp(host.address)
+  if (address !== null && ![own, "::", bareIp(EGRESS_BRIDGE_ADDRESS)].includes(address) && !address.startsWith("127."))
+    return `not an address of ${host.name}: use ${own}, or leave the address out`
+  const subnets = lab.networks.flatMap(({ name, subnets = [] }) => (workload.networks.includes(name) ? subnets : []))
+  if (isIpv6Only(mapping) && !subnets.some(({ subnet }) => familyOf(subnet) === 6))
+    return "the workload is on no network with an IPv6 subnet"
+  const ofDaemon = [API_PORT, ...(host.role === "server" ? [`${portOf(host)}:${portOf(host)}`] : [])]
+  const isTaken = ofDaemon.some((text) => tryOr(false, () => mappingsOverlap(parsePortMapping(text), mapping)))
+  return isTaken ? `the daemon of ${host.name} has this port: choose another` : null
+}

@@ -1,0 +1,45 @@
+/** Checks whether the nodes can carry a network. */
+import { OvlError } from "../base/errors.ts"
+import { formatSubnet, parseSubnet, subnetsOverlap } from "./addresses/ip.ts"
+import { EGRESS_IPV6_POOL } from "./addresses/network-subnets.ts"
+import type { NetworkRecord, NetworkSpec } from "./network.ts"
+import type { NodeRecord } from "./node.ts"
+import { narrowestMember, overlayMtu, vxlanOverhead } from "./views.ts"
+
+/** Errors: `mtu_too_large` (invalid), naming the member with the smallest underlay MTU. */
+export function checkMtuFits(mtu: number | undefined, nodes: Iterable<NodeRecord>, secure: boolean): void {
+  const narrowest = narrowestMember(nodes)
+  if (mtu === undefined || !narrowest || mtu <= overlayMtu(narrowest, secure)) return
+  const { name, underlayMtu } = narrowest
+  const headers = secure ? "VXLAN and WireGuard" : "VXLAN"
+  const why = `node ${name} has an underlay MTU of ${underlayMtu}, less ${vxlanOverhead(narrowest, secure)} for ${headers}`
+  throw new OvlError("mtu_too_large", `MTU ${mtu}: ${why}`, {
+    hint: `the largest that every node can carry is ${overlayMtu(narrowest, secure)}`,
+  })
+}
+
+/**
+ * An overlay may have any subnet, even the underlay's, as it has a namespace of its own. Inside a workload, however, it
+ * meets the subnet of the egress bridge. Errors: `subnet_overlap` (conflict).
+ */
+export function checkEgressClash(
+  spec: Pick<NetworkSpec, "internal">,
+  subnets: NetworkRecord["subnets"],
+  nodes: Iterable<NodeRecord>,
+): void {
+  if (spec.internal) return
+  const inPool = subnets.find(({ subnet }) => subnetsOverlap(parseSubnet(subnet), EGRESS_IPV6_POOL))
+  if (inPool) throw egressClash(inPool.subnet, `${formatSubnet(EGRESS_IPV6_POOL)} is reserved for egress bridges`)
+  for (const node of nodes) {
+    if (node.state !== "member" || !node.egressSubnet) continue
+    const bridge = parseSubnet(node.egressSubnet)
+    const clash = subnets.find(({ subnet }) => subnetsOverlap(parseSubnet(subnet), bridge))
+    if (clash) throw egressClash(clash.subnet, `overlaps the egress bridge ${node.egressSubnet} of node ${node.name}`)
+  }
+}
+
+function egressClash(subnet: string, why: string): OvlError {
+  return new OvlError("subnet_overlap", `subnet ${subnet}: ${why}`, {
+    hint: "choose another subnet, or make the network --internal",
+  })
+}
