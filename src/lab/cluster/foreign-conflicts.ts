@@ -1,8 +1,16 @@
 /** Finds what endpoints that were created by hand hold of the addresses, MACs and ports of new workloads. Pure. */
 import { OvlError } from "../../base/errors.ts"
-import { mappingsOverlap, parsePortMapping } from "../../model/port-mapping.ts"
+import { mappingsOverlap, parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
+import type { WorkloadName } from "../../model/workload-name.ts"
 import { interfacesOf, type LabWorkload } from "../topology.ts"
-import type { ObservedEndpoint } from "./observe.ts"
+
+export interface ObservedEndpoint extends WorkloadName {
+  network: string
+  node: string
+  addresses?: readonly string[]
+  mac?: string
+  ports?: readonly PortMapping[]
+}
 
 /** Errors: address_taken, mac_taken, port_taken (conflict). */
 export function refuseConflicts(lab: string, runs: readonly LabWorkload[], foreign: readonly ObservedEndpoint[]): void {

@@ -4,8 +4,6 @@ import { nullIfNotFound } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import type { ObservedCluster } from "./plan.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
-import type { PortMapping } from "../../model/port-mapping.ts"
-import type { WorkloadName } from "../../model/workload-name.ts"
 import type { ViewOf } from "../../model/resources.ts"
 import { ALL_TENANTS, qualifiedName } from "../../model/tenant.ts"
 import type { WorkloadView } from "../../model/workload.ts"
@@ -13,14 +11,6 @@ import { clientOf } from "../host/daemon.ts"
 import { listHosts } from "../host/namespaces.ts"
 import { LIST_TIMEOUT_MS } from "../limits.ts"
 import type { LabPaths } from "../paths.ts"
-
-export interface ObservedEndpoint extends WorkloadName {
-  network: string
-  node: string
-  addresses?: readonly string[]
-  mac?: string
-  ports?: readonly PortMapping[]
-}
 
 /** API clients by host name. */
 export type Clients = ReadonlyMap<string, Client>

@@ -16,8 +16,7 @@ import {
   type Topology,
 } from "../topology.ts"
 import { assignAddresses, type UsedAddresses, usedAddresses } from "./addresses.ts"
-import { refuseConflicts } from "./foreign-conflicts.ts"
-import type { ObservedEndpoint } from "./observe.ts"
+import { type ObservedEndpoint, refuseConflicts } from "./foreign-conflicts.ts"
 import { type ObservedRoute, planRoutes, startsRelay } from "./plan-routes.ts"
 import { type ObservedRules, planRules } from "./plan-rules.ts"
 import { type ObservedService, planServices } from "./plan-services.ts"

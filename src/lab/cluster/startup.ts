@@ -38,6 +38,8 @@ const EXECS_AT_ONCE_MAX = 32
 const SHOWN_FAILURES_MAX = 5
 /** How long output may take to reach the workload's log. */
 const LOG_DELAY_MS = 1_000
+/** A command may fail this often while it waits for other workloads, if its restart policy starts it again. */
+const RESTARTS_WATCHED_MAX = 4
 /** Each look is a call of Docker or Podman. */
 const CONTAINER_POLL_MS = 200
 /** The shell records the success itself, so that it counts also if `lab up` is interrupted meanwhile. */
@@ -149,25 +151,33 @@ async function runExec(
 
 /** A command that ends with status 0 has done its job. */
 async function watchCommands(paths: LabPaths, watched: readonly ObservedWorkload[]): Promise<void> {
-  await Bun.sleep(COMMAND_WATCH_MS)
-  const ended = watched.filter(hasEnded).map(({ workload }) => workload)
-  let now: ObservedWorkload[] = []
-  // The daemon reports the status when it has removed the endpoints, or while the restart policy pauses.
-  await waitUntil(async () => {
-    now = await observeWorkloads(paths, ended)
-    return now.every((each) => each.view.status === "exited" || each.view.restarting || hasRecovered(each))
-  }, STOP_TIMEOUT_MS)
   const failures: Failure[] = []
-  for (const each of now.filter((each) => each.view.exitCode !== 0 && !hasRecovered(each))) {
-    const { text, lines } = await describeExit(each)
-    failures.push({ ...each, text: withOutput(text, lines) })
+  for (const ended of await Promise.all(watched.map((each) => earlyEnd(paths, each)))) {
+    if (!ended || ended.view.exitCode === 0) continue
+    const { text, lines } = await describeExit(ended)
+    failures.push({ ...ended, text: withOutput(text, lines) })
   }
   if (failures.length > 0) throw errorOf(paths, "lab_command_failed", failures)
 }
 
-/** Its restart policy has started the command again, and that has run for a moment. */
-function hasRecovered({ view }: ObservedWorkload): boolean {
-  return view.status === "running" && view.pid !== null && (view.restartCount ?? 0) > 0
+/** The workload after the end of its command; null if that, or one of its first restarts, has run for a moment. */
+async function earlyEnd(paths: LabPaths, first: ObservedWorkload): Promise<ObservedWorkload | null> {
+  let now: ObservedWorkload | undefined = first
+  const isOver = ({ view }: ObservedWorkload) =>
+    view.status === "exited" || (view.restarting && (view.restartCount ?? 0) > RESTARTS_WATCHED_MAX)
+  for (;;) {
+    await Bun.sleep(COMMAND_WATCH_MS)
+    if (!hasEnded(now)) return null
+    const { pid } = now.view
+    const runsAgain = ({ view }: ObservedWorkload) => view.pid !== null && view.pid !== pid
+    // The daemon reports the status when it has removed the endpoints.
+    await waitUntil(async () => {
+      now = (await observeWorkloads(paths, [first.workload]))[0]
+      return !now || isOver(now) || runsAgain(now)
+    }, STOP_TIMEOUT_MS)
+    if (!now || isOver(now) || !runsAgain(now)) return now ?? null
+    await waitForPreparation(paths, now)
+  }
 }
 
 function withOutput(text: string, lines: readonly string[]): string {

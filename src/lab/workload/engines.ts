@@ -15,7 +15,7 @@ export function engineEnvironment(): Record<string, string> {
   )
 }
 
-/** `error`: its last line of standard error; null after a success. */
+/** `error`: its last message; null after a success. */
 export function callEngine(
   engine: Engine,
   args: readonly string[],
@@ -23,7 +23,8 @@ export function callEngine(
 ): { output: string; error: string | null } {
   if (Bun.which(engine, { PATH: env.PATH }) === null) return { output: "", error: "not installed" }
   const { success, stdout, stderr } = Bun.spawnSync([engine, ...args], { env, timeout, cwd: "/", stdin: "ignore" })
-  const last = withoutControls(stderr.toString().trim().split("\n").at(-1)!)
+  const lines = stderr.toString().split("\n")
+  const last = withoutControls(lines.findLast((line) => line.trim() !== "" && !line.includes(" --help'")) ?? "")
   return { output: stdout.toString().trim(), error: success ? null : last || `no answer within ${timeout / 1000} s` }
 }
 
