@@ -19,8 +19,14 @@ export async function bundlePage(root: string): Promise<{ constant: string; inpu
   const inputs = inputsOf(result)
   const files: PageFile[] = [
     { name: "", type: "text/html; charset=utf-8", text: readFileSync(join(folder, "index.html"), "utf8") },
-    { name: "page.css", type: "text/css; charset=utf-8", text: readFileSync(join(folder, "page.css"), "utf8") },
+    { name: "page.css", type: "text/css; charset=utf-8", text: styleSheet(folder) },
     { name: "page.js", type: "text/javascript; charset=utf-8", text: await result.outputs[0]!.text() },
   ]
   return { constant: JSON.stringify(files), inputs }
+}
+
+/** `page.css`, then the style sheets of single screens. */
+function styleSheet(folder: string): string {
+  const names = new Set(["page.css", ...[...new Bun.Glob("**/*.css").scanSync(folder)].sort()])
+  return [...names].map((name) => readFileSync(join(folder, name), "utf8")).join("")
 }

@@ -67,7 +67,7 @@ export function pageRoutes(options: PageOptions): Route[] {
       async handle({ caller, tenant }) {
         const isAdministrator = caller.tenants === null
         const faults = isAdministrator ? faultsOfOwnLab().map(faultViewText) : []
-        return { tenant, isAdministrator, labExec: lab.exec, faults }
+        return { tenant, isAdministrator, mayWrite: caller.mayWrite, labExec: lab.exec, faults }
       },
     }),
     route({

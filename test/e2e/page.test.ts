@@ -91,6 +91,20 @@ describeUnless(
     await see(/FDB row 02:42:0a:41:0a:02 of vxlan1/)
   })
 
+  test("the address has the search and the open object; a reload, back and forward show the same", async () => {
+    await page.getByRole("searchbox").fill("_02")
+    await button(/^namespace_02/).click()
+    expect(new URL(page.url()).hash).toBe("#map?q=_02&open=endpoint:green:namespace_02")
+    await page.reload()
+    await see("ovl endpoint inspect namespace_02")
+    await page.goBack()
+    await page.locator("#details").waitFor({ state: "detached" })
+    await see("1 host, 1 network, 1 endpoint")
+    await page.goForward()
+    await see("ovl endpoint inspect namespace_02")
+    await go("Map")
+  })
+
   test("the map lists the faults while they are set", async () => {
     sh("ovl lab link set namespace_02 namespace_04 --loss 1%")
     await see("namespace_02 and namespace_04: loss 1%")
@@ -275,6 +289,7 @@ describeUnless(
       await tenant.locator("a[aria-current]", { hasText: screen }).waitFor()
       expect(await tenant.getByRole("button", { name: /^(Run|Create a token)$/ }).count()).toBe(0)
     }
+    tenant.removeAllListeners("requestfinished")
     const answered = await Promise.all(answers)
     expect(answered.filter((each) => /^40[13]|namespace_0|green/.test(each))).toEqual([])
     expect(answered.join()).toContain("anvil")
@@ -294,9 +309,11 @@ describeUnless(
     await button(/^again/).waitFor()
     await page.setViewportSize({ width: 390, height: 800 })
     await page.emulateMedia({ colorScheme: "dark" })
-    for (const [index, screen] of ["Map", "Packet", "Manage", "Keys", "Health", "Lesson", "Flows"].entries()) {
-      await page.keyboard.press(String(index + 1))
-      await page.locator("a[aria-current]", { hasText: screen }).waitFor()
+    for (const text of await page.locator("#screens a").allTextContents()) {
+      const screen = text.replace(/\d+$/, "")
+      await page.locator(".menu").click()
+      await go(screen)
+      await page.locator(".menu", { hasText: screen }).waitFor()
       if (screen === "Packet") await Promise.all([button("Ping").click(), see("hop 1 of")])
       await screenshot(page, `phone-${screen}`)
       expect([screen, await page.evaluate(() => document.documentElement.scrollWidth)]).toEqual([screen, 390])

@@ -1,11 +1,10 @@
 /** Requests of the page to its own node. The token stays in this tab's sessionStorage and is sent as a header. */
 import { isProxyFailure, KEEP_ALIVE_HEADER, unframed } from "../../client/keep-alive.ts"
+import { param } from "./address.ts"
 
 const TOKEN_KEY = "ovl-token"
 /** Id of a token that the login created; missing for a token that the user entered. */
 const TOKEN_ID_KEY = "ovl-token-id"
-/** The tenant that the user has chosen. */
-const TENANT_KEY = "ovl-tenant"
 
 export class ApiError extends Error {
   constructor(
@@ -37,15 +36,7 @@ export function hasToken(): boolean {
   return sessionStorage.getItem(TOKEN_KEY) !== null
 }
 
-/** Loads the page again: what its screens hold belongs to one tenant. */
-export function chooseTenant(tenant: string | null): void {
-  if (tenant === null) sessionStorage.removeItem(TENANT_KEY)
-  else sessionStorage.setItem(TENANT_KEY, tenant)
-  location.reload()
-}
-
 export function setToken(token: string | null): void {
-  sessionStorage.removeItem(TENANT_KEY)
   if (token === null) sessionStorage.removeItem(TOKEN_KEY)
   else sessionStorage.setItem(TOKEN_KEY, token)
 }
@@ -75,9 +66,9 @@ export async function send(method: string, target: string, body?: unknown, signa
   const headers: Record<string, string> = { [KEEP_ALIVE_HEADER]: "1" }
   const token = sessionStorage.getItem(TOKEN_KEY)
   if (token !== null) headers.Authorization = `Bearer ${token}`
-  const tenant = sessionStorage.getItem(TENANT_KEY)
+  const tenant = param("tenant")
   // The list of tenants is about all of them.
-  if (tenant !== null && target !== "/api/v1/tenants") headers["X-Ovl-Tenant"] = tenant
+  if (tenant !== "" && target !== "/api/v1/tenants") headers["X-Ovl-Tenant"] = tenant
   const isText = typeof body === "string"
   if (body !== undefined && !isText) headers["Content-Type"] = "application/json"
   const options = { method, headers, body: isText ? body : JSON.stringify(body), signal }

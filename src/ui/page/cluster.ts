@@ -5,9 +5,12 @@ import type { ServiceView } from "../../model/services/service.ts"
 import type { TenantView } from "../../model/tenant.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { ActivityTracker, type ClusterActivity } from "./activity.ts"
-import { ApiError, chooseTenant, readEvents, request } from "./api.ts"
+import { linkWith, navigate } from "./address.ts"
+import { ApiError, readEvents, request } from "./api.ts"
+import type { Rights } from "./rights.ts"
+import type { Selection } from "./selection.ts"
 
-export interface Cluster {
+export interface Cluster extends Rights {
   status: StatusView
   /** Without those that have left. */
   nodes: NodeView[]
@@ -19,7 +22,6 @@ export interface Cluster {
   tenant: string
   /** Those that the user can choose. */
   tenants: TenantView[]
-  isAdministrator: boolean
   /** In a lab, the words before a host's name in a command line. */
   labExec: string | null
   /** The faults that are set in a lab, as text. */
@@ -106,7 +108,8 @@ export class ClusterFollower {
     if (this.#ended.signal.aborted) return
     this.#isStale = true
     if (error instanceof ApiError && (error.status === 401 || error.status === 403)) this.listener.onLogin(error)
-    else if (error instanceof ApiError && error.code === "tenant_not_found") chooseTenant(null)
+    else if (error instanceof ApiError && error.code === "tenant_not_found")
+      navigate(linkWith({ tenant: null }), "replace")
     else this.listener.onConnection(false)
   }
 }
@@ -114,23 +117,30 @@ export class ClusterFollower {
 /** Takes the networks and services of `known`, if there is one. */
 async function loadCluster(known: Cluster | null): Promise<Cluster> {
   const get = <Answer>(path: string) => request<Answer>("GET", `/api/v1/${path}`)
-  const [status, nodes, workloads, networks, services, tenants, { tenant, isAdministrator, labExec, faults }] =
-    await Promise.all([
-      get<StatusView>("status"),
-      get<NodeView[]>("nodes"),
-      get<WorkloadView[]>("workloads"),
-      known?.networks ?? get<NetworkView[]>("networks"),
-      known?.services ?? get<ServiceView[]>("services"),
-      known?.tenants ?? get<TenantView[]>("tenants"),
-      known?.labExec === null ? known : request<Cluster>("GET", "/ui/lab"),
-    ])
+  const [
+    status,
+    nodes,
+    workloads,
+    networks,
+    services,
+    tenants,
+    { tenant, isAdministrator, mayWrite, labExec, faults },
+  ] = await Promise.all([
+    get<StatusView>("status"),
+    get<NodeView[]>("nodes"),
+    get<WorkloadView[]>("workloads"),
+    known?.networks ?? get<NetworkView[]>("networks"),
+    known?.services ?? get<ServiceView[]>("services"),
+    known?.tenants ?? get<TenantView[]>("tenants"),
+    known?.labExec === null ? known : request<Cluster>("GET", "/ui/lab"),
+  ])
   return {
     status,
     nodes: nodes.filter(({ state }) => state !== "left"),
     networks,
     services,
     workloads,
-    ...{ tenant, tenants, isAdministrator },
+    ...{ tenant, tenants, isAdministrator, mayWrite },
     labExec,
     faults,
   }
@@ -140,13 +150,6 @@ function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms))
 }
 
-export type Selection =
-  | { kind: "host"; name: string }
-  | { kind: "network"; name: string }
-  | { kind: "endpoint"; name: string; network: string }
-  /** The VXLAN device of a network on the host of this name. */
-  | { kind: "tunnel"; name: string; network: string }
-
 /** What the screens have in common. */
 export interface View {
   cluster: Cluster
@@ -154,10 +157,12 @@ export interface View {
   /** By the network's name. */
   hues: Map<string, number>
   selection: Selection | null
-  /** Shows the details beside the map. */
+  /** Shows the details beside the screen. */
   select(selection: Selection | null): void
   /** Opens the screen that follows a packet. */
   follow(from: string, to?: string): void
   /** Names the hosts whose rates are needed. */
   draw(hosts: readonly string[]): void
+  /** Loads the cluster again at once. */
+  refresh(): void
 }

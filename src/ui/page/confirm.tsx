@@ -1,7 +1,14 @@
 /** @jsxImportSource hono/jsx/dom */
-/** One gesture makes at most one change, and never both asks and confirms. */
-import { useRef, useState } from "hono/jsx/dom"
-import { classes } from "./parts.tsx"
+/**
+ * An action: a button, and a dialog that says what will happen and shows the equal command before it is confirmed. One
+ * gesture makes at most one change, and never both asks and confirms.
+ */
+import type { Child } from "hono/jsx"
+import { useContext, useLayoutEffect, useRef, useState } from "hono/jsx/dom"
+import type { Problem } from "../../model/node.ts"
+import { type FieldSpec, FormField, useAction, useDraft } from "./form.tsx"
+import { classes, Command, ErrorNote, Notes, Session } from "./parts.tsx"
+import { may, type Need } from "./rights.ts"
 
 /** The usual limit of a double click. Two taps or two presses of a key carry no click count, so time decides too. */
 const CONFIRM_DELAY_MS = 500
@@ -20,6 +27,167 @@ export function ignoreRepeatedGestures(): void {
     (event) => event.repeat && event.key === "Enter" && drop(event, `${buttons}, input`),
     true,
   )
+}
+
+/** The dialog stays open to show either. An answer of the API fits as it is. */
+export type Outcome = { problems?: Problem[] | undefined; shown?: Child } | undefined
+
+export interface Plan {
+  /** What the action ends or grants. */
+  effect: Child
+  /** The command lines that do the same. */
+  commands: string[]
+  /** As for `Command`. */
+  host?: string | null
+  run(): Promise<Outcome>
+}
+
+interface ActionProps<Key extends string> {
+  /** The text of the button: `Remove`. */
+  verb: string
+  /** Completes the verb in the dialog's title and for screen readers: `web`. */
+  name: string
+  /** Replaces the verb on the button that opens the dialog. */
+  label?: string
+  /** A caller without this right sees no button. */
+  needs: Need
+  /** `danger`: it ends or removes something. */
+  look?: "primary" | "danger"
+  disabled?: boolean
+  /** What is typed stays until the action has succeeded. */
+  fields?: Record<Key, FieldSpec>
+  /** Called for every change of a field. It acts on what it has captured when the dialog opened. */
+  plan(values: Record<Key, string>): Plan
+}
+
+/** Set by the page's one `ActionDialog`, which outlives a row that moves or goes. */
+let openDialog: (action: ActionProps<string>) => void = () => {}
+
+export function Action<Key extends string = never>(action: ActionProps<Key>) {
+  const { verb, name, label, needs, look, disabled = false } = action
+  if (!may(useContext(Session), needs)) return null
+  return (
+    <button
+      type="button"
+      class={classes("action once", look === "primary" && "primary")}
+      disabled={disabled}
+      aria-label={label ?? `${verb} ${name}`}
+      aria-haspopup="dialog"
+      onClick={() => openDialog(action)}
+    >
+      {label ?? verb}
+    </button>
+  )
+}
+
+/** `onChange` is called after every attempt: one that has failed may have changed something too. */
+export function ActionDialog({ onChange }: { onChange(): void }) {
+  const [action, setAction] = useState<ActionProps<string> | null>(null)
+  openDialog = setAction
+  return <div>{action && <Dialog action={action} onChange={onChange} onClose={() => setAction(null)} />}</div>
+}
+
+interface DialogProps {
+  action: ActionProps<string>
+  onChange(): void
+  onClose(): void
+}
+
+function Dialog({ action, onChange, onClose }: DialogProps) {
+  const dialog = useRef<HTMLDialogElement>(null)
+  const [outcome, setOutcome] = useState<Outcome>(undefined)
+  const close = () => dialog.current?.close()
+  useLayoutEffect(() => {
+    dialog.current!.showModal()
+    // The action belongs to the view and the tenant in which it was chosen.
+    addEventListener("popstate", close)
+    return () => removeEventListener("popstate", close)
+  }, [])
+  const onDone = (result: Outcome) => (result?.shown || result?.problems?.length ? setOutcome(result) : close())
+  return (
+    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={onClose}>
+      <h2 id="dialog-title">{`${action.verb} ${action.name}`}</h2>
+      {outcome ? (
+        <div class="stack" role="status">
+          {outcome.shown ?? <p>Done, with warnings:</p>}
+          <Notes problems={outcome.problems ?? []} />
+          <footer>
+            <button type="button" class="once" onClick={close}>
+              Close
+            </button>
+          </footer>
+        </div>
+      ) : (
+        <ActionForm action={action} onChange={onChange} onDone={onDone} onClose={close} />
+      )}
+    </dialog>
+  )
+}
+
+function ActionForm({ action, onChange, onDone, onClose }: DialogProps & { onDone(outcome: Outcome): void }) {
+  const { verb, name, look, fields = {} } = action
+  const [typed, changeTyped] = useDraft<Record<string, string>>(`${verb} ${name}`, {})
+  const specs = Object.entries<FieldSpec>(fields)
+  const values = Object.fromEntries(specs.map(([key, spec]) => [key, valueOfField(spec, typed[key])]))
+  const { effect, commands, host, run } = action.plan(values)
+  const { busy, failure, run: attempt } = useAction()
+  const [isReady, setReady] = useState(false)
+  useLayoutEffect(() => {
+    const timer = setTimeout(() => setReady(true), CONFIRM_DELAY_MS)
+    return () => clearTimeout(timer)
+  }, [])
+  const perform = async () => {
+    const outcome = await run().finally(onChange)
+    changeTyped(() => ({}))
+    onDone(outcome)
+  }
+  const submit = (event: Event) => {
+    event.preventDefault()
+    if (isReady) void attempt(perform)
+  }
+  return (
+    <form class="stack" onSubmit={submit}>
+      {specs.length > 0 && (
+        <div class="fields">
+          {specs.map(([key, spec]) => (
+            <FormField
+              key={key}
+              spec={spec}
+              value={values[key]!}
+              onValue={(value) => changeTyped((all) => ({ ...all, [key]: value }))}
+            />
+          ))}
+        </div>
+      )}
+      <p class="effect">{effect}</p>
+      <div>
+        {commands.map((line) => (
+          <Command key={line} line={line} host={host} />
+        ))}
+      </div>
+      <ErrorNote failure={failure} />
+      <footer>
+        <button type="button" disabled={busy} onClick={onClose}>
+          Cancel
+        </button>
+        <button
+          type="submit"
+          class={look === "danger" ? "danger" : "primary"}
+          // `disabled` would take the focus away.
+          aria-disabled={isReady && !busy ? undefined : "true"}
+          aria-label={`Confirm: ${verb.toLowerCase()} ${name}`}
+        >
+          {busy ? "Working" : verb}
+        </button>
+      </footer>
+    </form>
+  )
+}
+
+/** A draft may name an option that is gone. */
+function valueOfField({ initial, options }: FieldSpec, typed: string | undefined): string {
+  if (!options) return typed ?? initial ?? ""
+  return [typed, initial, ...Object.keys(options)].find((value) => value !== undefined && value in options) ?? ""
 }
 
 interface ConfirmButtonProps {

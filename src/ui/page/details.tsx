@@ -14,7 +14,8 @@ import { tunnelsOf } from "./map-model.ts"
 import { pathLabel, pathsOf, type ShownPath } from "./pair-paths.ts"
 import { Command, countOf, type Fact, Facts, hueStyle } from "./parts.tsx"
 import { ServiceList } from "./services.tsx"
-import type { Selection, View } from "./cluster.ts"
+import type { View } from "./cluster.ts"
+import type { Selection } from "./selection.ts"
 
 const TUNNELS_MAX = 12
 
@@ -24,9 +25,9 @@ export function Details({ view, selection }: { view: View; selection: Selection 
     const opener = document.activeElement as HTMLElement | null
     document.getElementById("details")?.focus({ preventScroll: true })
     return () => {
-      if (!document.activeElement?.closest(".map, .top")) opener?.focus({ preventScroll: true })
+      if (!document.activeElement?.closest("main, .top, .screens")) opener?.focus({ preventScroll: true })
     }
-  }, [selection])
+  }, [JSON.stringify(selection)])
   return (
     <aside id="details" class="side details" aria-label="Details" tabindex={-1}>
       <header>

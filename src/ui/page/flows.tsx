@@ -8,26 +8,27 @@ import type { NetworkView } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import type { RuleView } from "../../model/rules/rule.ts"
 import { describeRule, ruleAddCommand, type RuleSettings } from "../../model/rules/settings.ts"
+import { useParam } from "./address.ts"
 import { request } from "./api.ts"
-import { ConfirmButton } from "./confirm.tsx"
+import { Action, ConfirmButton } from "./confirm.tsx"
 import { FlowPicture } from "./flow-picture.tsx"
 import { Rows, useAction } from "./form.tsx"
-import { Command, countOf, ErrorNote, type Failure, failureOf, Hint } from "./parts.tsx"
+import { Command, countOf, ErrorNote, type Failure, failureOf, Notes } from "./parts.tsx"
 
 const LOAD_PAUSE_MS = 2_000
 
 const recordsFlows = ({ closed, flows }: NetworkView) => closed || flows
 
 export function Flows({ networks }: { networks: NetworkView[] }) {
-  const [chosen, choose] = useState("")
-  const network = networks.find(({ id }) => id === chosen) ?? networks.find(recordsFlows) ?? networks[0]
+  const [chosen, choose] = useParam("network")
+  const network = networks.find(({ name }) => name === chosen) ?? networks.find(recordsFlows) ?? networks[0]
   if (!network) return <p class="empty loading">There is no network yet.</p>
   return (
     <div class="screen">
       <div class="toolbar">
         <select aria-label="Network" onChange={(event: Event) => choose((event.target as HTMLSelectElement).value)}>
           {networks.map(({ id, name }) => (
-            <option key={id} value={id} selected={id === network.id}>
+            <option key={id} value={name} selected={id === network.id}>
               {name}
             </option>
           ))}
@@ -114,27 +115,24 @@ function NetworkFlows({ network }: { network: NetworkView }) {
   )
 }
 
-function Notes({ problems }: { problems: Problem[] }) {
-  return (
-    <>
-      {problems.map(({ message, hint, level }) => (
-        <div key={message} class={level === "error" ? "note bad" : "note warning"}>
-          <strong>{message}</strong>
-          <Hint text={hint} />
-        </div>
-      ))}
-    </>
-  )
-}
-
 function FlowPanel({ report, changing }: { report: FlowReport | null; changing: Changing }) {
   const name = shellWord(changing.network.name)
   if (!report)
     return (
       <section class="panel" aria-label="Flows">
         <h2>Flows</h2>
-        <p class="empty">This network records no flows. To begin:</p>
-        <Command line={`ovl network update ${name} --flows`} />
+        <p class="empty">This network records no flows.</p>
+        <Action
+          verb="Record flows"
+          name={`of ${changing.network.name}`}
+          needs="write"
+          look="primary"
+          plan={() => ({
+            effect: "Every node counts the connections of this network by client, server and port. Nothing is refused.",
+            commands: [`ovl network update ${name} --flows`],
+            run: () => request("POST", `/api/v1/networks/${changing.network.id}/update`, { flows: true }),
+          })}
+        />
       </section>
     )
   const flows = report.flows.toSorted((a, b) => Number(isStillRefused(b)) - Number(isStillRefused(a)))

@@ -4,14 +4,14 @@ import type { Child } from "hono/jsx"
 import { useRef, useState } from "hono/jsx/dom"
 import { type Failure, failureOf } from "./parts.tsx"
 
-export interface Action {
+export interface RequestState {
   busy: boolean
   failure: Failure | null
   /** Runs the work unless another one is running. Resolves to whether it succeeded. */
   run(work: () => Promise<unknown>): Promise<boolean>
 }
 
-export function useAction(): Action {
+export function useAction(): RequestState {
   const [busy, setBusy] = useState(false)
   const [failure, setFailure] = useState<Failure | null>(null)
   // `busy` changes only with the next drawing.
@@ -87,6 +87,47 @@ export function Field({ label, value, onValue, placeholder, prefix, suggests, re
   )
 }
 
+interface ChoiceProps extends Pick<FieldProps, "label" | "value" | "onValue"> {
+  /** Texts by value. */
+  options: Readonly<Record<string, string>>
+}
+
+function Choice({ label, value, onValue, options }: ChoiceProps) {
+  return (
+    <div class="field">
+      <label for={fieldId(label)}>{label}</label>
+      <select id={fieldId(label)} onChange={(event: Event) => onValue((event.target as HTMLSelectElement).value)}>
+        {Object.entries(options).map(([each, text]) => (
+          <option key={each} value={each} selected={each === value}>
+            {text}
+          </option>
+        ))}
+      </select>
+    </div>
+  )
+}
+
+/** A field of an action's form. Its value is a text; that of a ticked checkbox is `yes`, of another one empty. */
+export interface FieldSpec extends Omit<FieldProps, "value" | "onValue" | "prefix"> {
+  /** Default: the first of `options`, or empty. */
+  initial?: string
+  kind?: "checkbox" | "lines"
+  /** Makes it a choice. */
+  options?: ChoiceProps["options"]
+}
+
+export function FormField({ spec, ...state }: { spec: FieldSpec } & Pick<FieldProps, "value" | "onValue">) {
+  if (spec.options) return <Choice label={spec.label} options={spec.options} {...state} />
+  if (spec.kind === "lines") return <TextArea {...spec} rows={2} {...state} />
+  if (spec.kind !== "checkbox") return <Field {...spec} {...state} />
+  return (
+    <label class="check">
+      <input type="checkbox" checked={state.value !== ""} onChange={() => state.onValue(state.value ? "" : "yes")} />
+      {spec.label}
+    </label>
+  )
+}
+
 /** The items of a field that takes several, separated by spaces or commas. */
 export function wordsOf(text: string): string[] {
   return text.match(/[^\s,]+/g) ?? []
@@ -123,7 +164,6 @@ export function TextArea({ label, value, onValue, placeholder, rows }: TextAreaP
 export function Search({ label, value, onValue }: Pick<FieldProps, "label" | "value" | "onValue">) {
   return (
     <input
-      id="search"
       type="search"
       placeholder={`${label}  ( / )`}
       aria-label={label}

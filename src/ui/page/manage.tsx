@@ -8,7 +8,7 @@ import type { WorkloadView } from "../../model/workload.ts"
 import { removeById, request } from "./api.ts"
 import type { Cluster } from "./cluster.ts"
 import { ConfirmButton } from "./confirm.tsx"
-import { type Action, Field, Rows, TextArea, useAction, useDraft, wordsOf } from "./form.tsx"
+import { type RequestState, Field, Rows, TextArea, useAction, useDraft, wordsOf } from "./form.tsx"
 import { Command, countOf, ErrorNote } from "./parts.tsx"
 
 interface RemovableRowsProps<Item> {
@@ -18,7 +18,7 @@ interface RemovableRowsProps<Item> {
   cells(item: Item): [string, string]
   /** Precedes the name for screen readers. */
   label?: string
-  action: Action
+  action: RequestState
   remove(item: Item): void
 }
 

@@ -43,9 +43,14 @@ test("tunnels lead to the hosts that share a network", () => {
 
 test("a network named like a colour has it, and no other network looks like it", () => {
   const hues = networkHues([...NETWORKS, network("blue", 258, []), network("other", 259, [])])
-  expect(hues.get("red")).toBe(25)
   expect(hues.get("blue")).toBe(255)
   const others = [hues.get("shop")!, hues.get("other")!]
-  for (const hue of others) expect([25, 255].every((taken) => Math.abs(taken - hue) >= 20)).toBe(true)
+  for (const hue of others) expect(Math.abs(255 - hue)).toBeGreaterThanOrEqual(20)
   expect(others[0]).not.toBe(others[1])
+})
+
+test("no network is red or amber, whatever its name and place", () => {
+  const names = ["red", "orange", "pink", "yellow", ...Array.from({ length: 20 }, (_, n) => `net${n}`)]
+  const hues = networkHues(names.map((name, n) => network(name, 256 + n, [])))
+  expect([...hues].filter(([, hue]) => hue < 110 || hue > 330)).toEqual([])
 })

@@ -110,28 +110,24 @@ export function tunnelsOf(host: string, nodes: readonly NodeView[], networks: re
     .map((node) => ({ node, networks: shared.get(node.name)! }))
 }
 
-/** Angles in OKLCH, far apart from their neighbours in this order. */
-const HUES = [250, 25, 145, 305, 75, 195, 345, 115, 275, 50]
+/** Angles in OKLCH, far apart from their neighbours in this order. Red and amber are left to faults and warnings. */
+const HUES = [250, 305, 190, 145, 278, 115, 220, 328, 168]
 
 /** Closer hues look the same. */
 const HUE_DISTANCE_MIN = 20
 
 const NAMED: Record<string, number> = {
-  red: 25,
-  orange: 50,
-  yellow: 90,
   green: 145,
   teal: 185,
   cyan: 200,
   blue: 255,
   purple: 300,
   violet: 300,
-  pink: 350,
 }
 
 /**
- * Hues by network name, the same on every page of the cluster and after every reload. A network that is named like a
- * colour gets it; the others are coloured in the order of their VNI.
+ * Hues by network name, the same on every page of the cluster and after every reload. A network that is named like one
+ * of these colours gets it; the others are coloured in the order of their VNI.
  */
 export function networkHues(networks: readonly { name: string; vni: number }[]): Map<string, number> {
   const hues = new Map<string, number>()

@@ -1,11 +1,11 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The map: search, the networks, and the picture. Many hosts fold into tiles. */
-import { useMemo, useState } from "hono/jsx/dom"
+import { useMemo } from "hono/jsx/dom"
 import type { NetworkView } from "../../model/network.ts"
-import { Details } from "./details.tsx"
+import { linkWith, navigate, useAddress } from "./address.ts"
 import { Search } from "./form.tsx"
 import { EventList } from "./health.tsx"
-import { CARDS_MAX, EVERYTHING, type HostModel, LINES_MAX, mapModel } from "./map-model.ts"
+import { CARDS_MAX, EVERYTHING, type HostModel, LINES_MAX, type MapChoice, mapModel } from "./map-model.ts"
 import { classes, countOf, Hint, hueStyle } from "./parts.tsx"
 import { hostState, Picture, selecting } from "./picture.tsx"
 import type { View } from "./cluster.ts"
@@ -14,13 +14,16 @@ const LATEST_EVENTS = 10
 const TILES_MAX = 240
 
 export function ClusterMap({ view }: { view: View }) {
-  const [choice, setChoice] = useState(EVERYTHING)
+  const { params } = useAddress()
+  const choice = { search: params.get("q") ?? "", network: params.get("network"), host: params.get("host") }
+  const setChoice = ({ search, network, host }: MapChoice) =>
+    navigate(linkWith({ q: search, network, host }), search === choice.search ? "push" : "replace")
   const { nodes, networks } = view.cluster
-  const model = useMemo(() => mapModel(nodes, networks, choice), [nodes, networks, choice])
+  const model = useMemo(() => mapModel(nodes, networks, choice), [nodes, networks, JSON.stringify(choice)])
   const endpoints = model.hosts.reduce((sum, host) => sum + host.endpoints, 0)
   const only = choice.host ?? choice.network
   return (
-    <div class="with-side">
+    <div class={classes(!view.selection && "with-side")}>
       <section class="map" aria-label="Map">
         <div class="toolbar">
           <Search
@@ -55,7 +58,7 @@ export function ClusterMap({ view }: { view: View }) {
           </p>
         )}
       </section>
-      {view.selection ? <Details view={view} selection={view.selection} /> : <LatestEvents view={view} />}
+      {!view.selection && <LatestEvents view={view} />}
     </div>
   )
 }

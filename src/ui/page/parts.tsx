@@ -4,21 +4,28 @@ import { createContext, useContext, useState } from "hono/jsx/dom"
 import type { Child } from "hono/jsx"
 import { shellWord } from "../../base/shell-word.ts"
 import { DEFAULT_TENANT } from "../../model/name-rule.ts"
+import type { Problem } from "../../model/node.ts"
 import { withTenant } from "../../model/tenant-hints.ts"
 import { ApiError } from "./api.ts"
 
-/** Where commands run: `own` is the page's host, `labExec` and `tenant` as in `Cluster`. */
-export const Shell = createContext({ labExec: null as string | null, own: "", tenant: DEFAULT_TENANT })
+/** Where commands run, and what the caller may do: `own` is the page's host, the others are as in `Cluster`. */
+export const Session = createContext({
+  labExec: null as string | null,
+  own: "",
+  tenant: DEFAULT_TENANT,
+  isAdministrator: false,
+  mayWrite: false,
+})
 
 /** The text with `--tenant` in its commands. */
 function useTenantIn(text: string): string {
-  const { tenant } = useContext(Shell)
+  const { tenant } = useContext(Session)
   return tenant === DEFAULT_TENANT ? text : withTenant(text, tenant)
 }
 
 /** A command line and a button that copies it. `host`: it must run there, not on any node; null: on no node. */
 export function Command({ line: given, host }: { line: string; host?: string | null }) {
-  const { labExec, own } = useContext(Shell)
+  const { labExec, own } = useContext(Session)
   const plain = useTenantIn(given)
   const prefix = labExec === null || host === null ? "" : `${labExec} ${host ?? own} `
   const line = labExec !== null && plain.includes(" && ") ? `sh -c ${shellWord(plain)}` : plain
@@ -87,6 +94,20 @@ export function ErrorNote({ failure }: { failure: Failure | null }) {
       <strong>{failure.message}</strong>
       {failure.hint !== "" && <Hint text={failure.hint} />}
     </div>
+  )
+}
+
+/** The warnings of an answer. */
+export function Notes({ problems }: { problems: readonly Problem[] }) {
+  return (
+    <>
+      {problems.map(({ message, hint, level }) => (
+        <div key={message} class={level === "error" ? "note bad" : "note warning"}>
+          <strong>{message}</strong>
+          <Hint text={hint} />
+        </div>
+      ))}
+    </>
   )
 }
 

@@ -7,7 +7,8 @@ import { type HostActivity, rateKey, rateText } from "./activity.ts"
 import type { HostModel, Lane, Rail } from "./map-model.ts"
 import { pathLabel, pathsOf, type ShownPath, usualKind, wireLabel } from "./pair-paths.ts"
 import { classes, countOf, hueStyle } from "./parts.tsx"
-import type { Selection, View } from "./cluster.ts"
+import type { View } from "./cluster.ts"
+import { type Selection, selectionText } from "./selection.ts"
 
 /** Workloads that a lane shows at first, and how many more each press unfolds. */
 const FOLDED_ENDPOINTS = 8
@@ -40,7 +41,10 @@ export function hostState(node: NodeView, activity: HostActivity | undefined): {
 
 /** The attributes of a button that selects something. */
 export function selecting({ selection, select }: View, own: Selection) {
-  return { "aria-pressed": String(JSON.stringify(selection) === JSON.stringify(own)), onClick: () => select(own) }
+  return {
+    "aria-pressed": String(selection !== null && selectionText(selection) === selectionText(own)),
+    onClick: () => select(own),
+  }
 }
 
 function HostCard({ view, host: { node, lanes, rails, endpoints } }: { view: View; host: HostModel }) {

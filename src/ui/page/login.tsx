@@ -1,0 +1,35 @@
+/** @jsxImportSource hono/jsx/dom */
+/** Shown without a valid token. */
+import { useState } from "hono/jsx/dom"
+import { Command, ErrorNote, type Failure } from "./parts.tsx"
+
+export function Login({ failure, logIn }: { failure: Failure | null; logIn(token: string): void }) {
+  const [token, setToken] = useState("")
+  const submit = (event: Event) => {
+    event.preventDefault()
+    if (token.trim() !== "") logIn(token.trim())
+  }
+  return (
+    <main class="login">
+      <h1>ovl</h1>
+      <p>Run this on the host, as root, and open the address that it prints:</p>
+      <Command line="ovl ui" />
+      <ErrorNote failure={failure} />
+      <form onSubmit={submit}>
+        <label for="token">Or use a token</label>
+        <div class="row">
+          <input
+            id="token"
+            type="password"
+            autocomplete="off"
+            value={token}
+            onInput={(event: Event) => setToken((event.target as HTMLInputElement).value)}
+          />
+          <button type="submit" class="primary">
+            Log in
+          </button>
+        </div>
+      </form>
+    </main>
+  )
+}

@@ -1,0 +1,72 @@
+/** @jsxImportSource hono/jsx/dom */
+/** The top bar, with the tenant and the health of the cluster, and the list of screens. */
+import { useState } from "hono/jsx/dom"
+import { DEFAULT_TENANT } from "../../model/name-rule.ts"
+import { linkTo, navigate, parseAddress } from "./address.ts"
+import type { Cluster, View } from "./cluster.ts"
+import { problemsOf } from "./health.tsx"
+import { classes } from "./parts.tsx"
+import type { Screen } from "./screens.tsx"
+
+export function TopBar({ view, connected, logOut }: { view: View; connected: boolean; logOut(): void }) {
+  const { node, health } = view.cluster.status
+  return (
+    <header class="top">
+      <h1>
+        ovl <small>{node.name}</small>
+      </h1>
+      <TenantChoice cluster={view.cluster} />
+      <span class={connected ? `connection ${health}` : "connection lost"} role="status">
+        {connected ? health : "reconnecting"}
+      </span>
+      <button type="button" class="quiet" onClick={logOut}>
+        Log out
+      </button>
+    </header>
+  )
+}
+
+/** On a narrow display the list folds behind a button. */
+export function Navigation({ view, screens, current }: { view: View; screens: Screen[]; current: Screen }) {
+  const [isOpen, setOpen] = useState(false)
+  const problems = problemsOf(view).length
+  return (
+    <nav id="screens" class={classes("screens", isOpen && "open")} aria-label="Screens">
+      <button type="button" class="menu" aria-expanded={String(isOpen)} onClick={() => setOpen(!isOpen)}>
+        {current.title}
+      </button>
+      {[...Map.groupBy(screens, ({ group }) => group)].map(([group, members]) => (
+        <div key={group}>
+          <small>{group}</small>
+          {members.map(({ id, title }) => (
+            <a
+              key={id}
+              href={linkTo(id)}
+              aria-current={id === current.id ? "page" : undefined}
+              onClick={() => setOpen(false)}
+            >
+              {title}
+              {id === "health" && problems > 0 && <b class="badge">{problems}</b>}
+            </a>
+          ))}
+        </div>
+      ))}
+    </nav>
+  )
+}
+
+/** Not shown where all belongs to `default`. */
+function TenantChoice({ cluster: { tenant, tenants } }: { cluster: Cluster }) {
+  if (tenants.every(({ name }) => name === DEFAULT_TENANT)) return null
+  const choose = (event: Event) =>
+    navigate(linkTo(parseAddress(location.hash).screen, { tenant: (event.target as HTMLSelectElement).value }))
+  return (
+    <select aria-label="Tenant" onChange={choose}>
+      {tenants.map(({ name }) => (
+        <option key={name} value={name} selected={name === tenant}>
+          {name}
+        </option>
+      ))}
+    </select>
+  )
+}
