@@ -14,6 +14,7 @@ const HIDDEN: Record<string, InternalCommand> = {
   __capture: async () => (await import("../agent/capture/program/capture-program.ts")).captureProgram(),
   __relay: async (words) => (await import("../lab/faults/relay.ts")).runRelay(words),
   "__lab-start": async (words) => (await import("../lab/workload/start.ts")).startWorkload(words),
+  "__fault-timer": async (words) => (await import("../lab/faults/expiry-timer.ts")).runFaultTimer(words),
   "oci-hook": async () => {
     const { ociHookProgram } = await import("../plugins/oci/program.ts")
     return ociHookProgram(Bun.stdin.stream(), process.env.OVL_SOCKET, (text) => process.stderr.write(text))

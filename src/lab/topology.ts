@@ -13,6 +13,7 @@ import { type ServiceSpec, serviceSpecSchema } from "../model/services/service.t
 import { tenantRecordSchema } from "../model/tenant.ts"
 import { expectationSchema } from "./expectation.ts"
 import { directionsOf, type Fault, faultSchema, newFault, obstructsCluster, SWITCH_NAME } from "./faults/fault.ts"
+import { type Memberships, withMembersIn } from "./faults/members.ts"
 import { siteSchema, trafficSchema } from "./sites/site.ts"
 
 const labNameSchema = z.string().regex(NAME_PATTERN)
@@ -205,9 +206,14 @@ export function faultsOfFile({ hosts, cuts, faults = [] }: Topology): Fault[] {
   return [...cuts.map(down), ...cables.map(down), ...faults]
 }
 
+export function membershipsOf({ workloads }: Pick<Topology, "workloads">): Memberships {
+  return new Map(workloads.map(({ name, networks }) => [name, networks]))
+}
+
 /** The topology in which `areConnected` denies exactly the pairs of these faults. */
 export function cutBy(topology: Topology, faults: readonly Fault[]): Topology {
-  const cuts = faults.flatMap(directionsOf)
+  const memberships = membershipsOf(topology)
+  const cuts = faults.flatMap((fault) => directionsOf(withMembersIn(fault, memberships)))
   const cableOf = (name: string) => (cuts.some(([a, b]) => a === name && b === SWITCH_NAME) ? "down" : "up")
   return { ...topology, cuts, hosts: topology.hosts.map((host) => ({ ...host, cable: cableOf(host.name) })) }
 }

@@ -1,6 +1,7 @@
 /** `ovl lab up`: creates a lab, repairs it, or applies a changed file to it. */
 import { tryOr } from "../base/errors.ts"
 import { checkName } from "../model/names.ts"
+import type { Problem } from "../model/node.ts"
 import { applyCluster, removeNode } from "./cluster/apply.ts"
 import { startNodes, waitForNodes } from "./cluster/start-nodes.ts"
 import { type Clients, observeCluster } from "./cluster/observe.ts"
@@ -9,8 +10,10 @@ import type { ClusterStep } from "./cluster/steps.ts"
 import { finishWorkloads } from "./cluster/startup.ts"
 import { type NodePlan, type ObservedCluster, planCluster, planNodes } from "./cluster/plan.ts"
 import { openedWarnings } from "./cluster/plan-rules.ts"
+import { requireCurrentDaemons } from "./faults/daemon-versions.ts"
 import { exemptCluster, inspectFaults, isClusterExempt, setFaults } from "./faults/enforce.ts"
-import { type Fault, type FaultView, faultsAfterUp, faultText, isSameKindAndEnds } from "./faults/fault.ts"
+import { endedFaults, faultsAfterUp } from "./faults/expiry.ts"
+import { type Fault, faultCommand, type FaultView, faultText, isSameKindAndEnds } from "./faults/fault.ts"
 import { checkLimits } from "./faults/members.ts"
 import { loadFaults } from "./faults/saved-faults.ts"
 import { findDaemon, stopDaemon } from "./host/daemon.ts"
@@ -48,6 +51,8 @@ export interface LabUp {
   /** False if the lab already matched the topology. */
   isChanged: boolean
   faults: FaultView[]
+  /** Those of commands that it has ended. */
+  ended: Fault[]
   /** What has happened to the earlier faults. */
   notices: string[]
 }
@@ -70,13 +75,17 @@ export async function labUp(topology: Topology, progress: UpProgress): Promise<L
   const current = loadFaults(paths)
   const faults = faultsAfterUp(faultsOfFile(topology), current)
   checkLimits(faults)
+  requireCurrentDaemons(paths, faults)
   paths.createDirectories()
   if (before) rememberAddresses(paths, before.topology, live)
   mountNamespaceDir(paths)
   progress.step("namespaces and links")
   const kept = current.filter((fault) => faults.some((each) => isSameKindAndEnds(each, fault)))
-  const undone = current.filter((fault) => fault.source === "command" && !kept.includes(fault))
-  const notices = undone.map((fault) => `${faultText(fault)}: has ended; a partition would stay`)
+  const ended = endedFaults(current, faults)
+  progress.widens(ended.map((fault) => endedWarning(paths.lab, fault)))
+  const notices = restoredFaults(before, current, faults).map(
+    (fault) => `${faultText(fault)}: set again, as in the file`,
+  )
   let isChanged: boolean
   try {
     isChanged = await makeLab(paths, before, topology, nodes, kept, progress)
@@ -87,7 +96,19 @@ export async function labUp(topology: Topology, progress: UpProgress): Promise<L
   if (isClusterExempt(paths)) notices.push("ovl's own traffic has passed the faults between nodes meanwhile")
   // New faults are last: the commands of `exec` run without them.
   isChanged = setFaults(paths, faults) || isChanged
-  return { isChanged, faults: inspectFaults(paths, faults), notices }
+  return { isChanged, faults: inspectFaults(paths, loadFaults(paths)), ended, notices }
+}
+
+function endedWarning(lab: string, fault: Fault): Problem {
+  const message = `${faultText(fault)}: has ended, since \`lab up\` sets links to their state in the file`
+  return { code: "lab_fault", level: "warning", message, hint: `to set it again: ${faultCommand(lab, fault)}` }
+}
+
+/** The faults of the file that a command, or their duration, had ended. */
+function restoredFaults(before: LabState | null, current: readonly Fault[], faults: readonly Fault[]): Fault[] {
+  const isIn = (list: readonly Fault[], fault: Fault) => list.some((each) => isSameKindAndEnds(each, fault))
+  const earlier = before ? faultsOfFile(before.topology) : []
+  return faults.filter((fault) => isIn(earlier, fault) && !isIn(current, fault))
 }
 
 function pullImages(steps: readonly ClusterStep[], progress: Progress): void {

@@ -81,6 +81,8 @@ export const FEATURES = {
   outside_selector: "0.4.0",
   /** Ranges and `all` in `attach --host --expose`. */
   exposed_ranges: "0.4.0",
+  /** Faults of a lab with a network or a duration. */
+  link_faults: "0.4.0",
   /** `attach --wireguard`. */
   wireguard_clients: "0.4.0",
 } as const
@@ -138,13 +140,12 @@ export function requireFeature(
   catalog: { nodes: ReadonlyMap<string, Versioned> },
   feature: Feature,
   what: string,
+  hint = "upgrade these nodes first: install the new version and restart their daemons",
 ): void {
   const old = nodesWithout(catalog.nodes.values(), feature)
   if (old.length === 0) return
   const named = old.slice(0, NAMED_MAX).map(({ name, version }) => `${name} (${version})`)
   const others = old.length > NAMED_MAX ? `, and ${old.length - NAMED_MAX} more` : ""
   const why = `needs version ${FEATURES[feature]} on every node; older: ${named.join(", ")}${others}`
-  throw new OvlError("nodes_too_old", `${what}: ${why}`, {
-    hint: "upgrade these nodes first: install the new version and restart their daemons",
-  })
+  throw new OvlError("nodes_too_old", `${what}: ${why}`, { hint })
 }

@@ -12,6 +12,7 @@ import {
   IFLA_ADDRESS,
   IFLA_AF_SPEC,
   IFLA_ALT_IFNAME,
+  IFLA_GROUP,
   IFLA_IFALIAS,
   IFLA_IFNAME,
   IFLA_INET6_CONF,
@@ -69,6 +70,8 @@ export interface Link {
   up: boolean
   /** It is up, but has no carrier. */
   noCarrier?: true
+  /** Left out for the default group. */
+  group?: number
   /** Index of the bridge it is a port of. */
   master: number | null
   /** Kind of the root qdisc; left out if the link has no queue. */
@@ -142,6 +145,9 @@ function decodeAttribute(link: Link, attribute: AttributeReader): void {
       break
     case IFLA_MAX_MTU:
       link.maxMtu = attribute.u32() || undefined
+      break
+    case IFLA_GROUP:
+      if (attribute.u32() !== 0) link.group = attribute.u32()
       break
     case IFLA_MASTER:
       link.master = attribute.u32()

@@ -110,7 +110,7 @@ export function changeOf(
   if (observed.mac !== wanted.mac) change.mac = wanted.mac
   if (observed.mtu !== wanted.mtu) change.mtu = wanted.mtu
   if (wanted.master !== undefined && observed.master !== wanted.master) change.master = wanted.master
-  if (!observed.up) change.up = true
+  if (!observed.up && !observed.unplugged) change.up = true
   return Object.keys(change).length === 0 ? null : change
 }
 

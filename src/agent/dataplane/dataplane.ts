@@ -196,6 +196,12 @@ export class DataPlane {
     return this.#parts.firewall.closingPorts(remove)
   }
 
+  /** Call when a reconcile has given endpoints new interfaces, and start their command when this resolves. */
+  async reattached(): Promise<void> {
+    await this.settled()
+    await this.#o.onAttached()
+  }
+
   /** Hidden and workload namespaces. Returns the same set while nothing changes. */
   watchedNamespaces(): ReadonlySet<NamespacePath> {
     const hidden = [...this.#parts.programmed.networks.values()].map(({ netns }) => netns)

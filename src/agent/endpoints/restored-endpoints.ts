@@ -34,6 +34,11 @@ export class RestoredEndpoints {
     return this.#o.dataplane.settled()
   }
 
+  /** As `settled`, before a workload's command starts: the faults of a lab apply to its new interfaces too. */
+  reattached(): Promise<void> {
+    return this.#o.dataplane.reattached()
+  }
+
   /** The endpoints of the workload on this node whose namespace is of `run`, or a relay. */
   of({ name, tenant }: WorkloadName): EndpointRecord[] {
     const { catalog, nodeId } = this.#o

@@ -386,7 +386,7 @@ export class WorkloadLifecycle {
     const isNew = this.namespaces.ensure(record)
     if (options.restored) restoredEndpoints.rebind([record], isNew)
     await this.networks.join(record, options)
-    if (options.restored) await restoredEndpoints.settled()
+    if (options.restored) await restoredEndpoints.reattached()
     // After a power cut, the workload must find its endpoints without a server.
     if (record.restart !== "no") await saveCatalog()
     this.#up.add(record)

@@ -101,13 +101,14 @@ export const LAB_CODES = {
   },
   lab_partitioned: {
     kinds: ["conflict"],
-    means: "The link cannot be restored, because a partition separates its ends.",
+    means: "The link cannot be restored, because a partition or a wider fault separates its ends.",
     causes: "`ovl lab partition`, or `underlay.partitions` in the lab's file.",
     remedy: "End the partition with `ovl lab heal`, or remove it from the file.",
   },
   lab_fault: {
     kinds: ["failed"],
-    means: "A fault that is set in the lab lies on the path of a trace.",
+    problem: "warning",
+    means: "A fault is set in the lab: it lies on the path of a trace, has a duration, or `lab up` ends it.",
     causes: "`ovl lab link`, `ovl lab partition`, or the lab's file.",
     remedy: "`ovl lab ls` lists the faults, and `ovl lab heal` ends those of commands.",
   },

@@ -46,7 +46,12 @@ async function clientOfLabHost({ host, lab }: LabHost, words: readonly string[])
   return daemonOf(new LabPaths(resolveLabName(lab)), host).of(tenantOf(values))
 }
 
-async function labsHere(): Promise<{ name: string; hosts: readonly string[] }[]> {
+async function labsHere(): ReturnType<LiveSources["labs"]> {
   const { listLabs } = await import("../../lab/list.ts")
-  return listLabs().map(({ name, hosts }) => ({ name, hosts: hosts.map((host) => host.name) }))
+  const { LabPaths } = await import("../../lab/paths.ts")
+  return listLabs().map(({ name, hosts }) => {
+    const workloads = new LabPaths(name).loadTopology()?.workloads ?? []
+    const others = workloads.flatMap((each) => [each.name, ...each.networks])
+    return { name, hosts: hosts.map((host) => host.name), others }
+  })
 }

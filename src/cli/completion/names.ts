@@ -49,7 +49,8 @@ export interface LiveSources {
   /** The value of `--node` on the line. */
   node?: string | undefined
   sleep(ms: number): Promise<void>
-  labs(): Promise<{ name: string; hosts: readonly string[] }[]>
+  /** `others`: the workloads and networks of its file. */
+  labs(): Promise<{ name: string; hosts: readonly string[]; others?: readonly string[] }[]>
 }
 
 /** Lists names with descriptions; `typed` is the beginning of the word. */
@@ -101,6 +102,12 @@ const LISTERS: Partial<Record<ValueFormat, Lister>> = {
       hosts.map((host) => [host, `host of lab ${name}`] as const),
     )
     return [...new Map(hosts)].map(([word, description]) => ({ word, description }))
+  },
+  "link end": async ({ labs }) => {
+    const ends = (await labs()).flatMap(({ name, hosts, others = [] }) =>
+      [...hosts, ...others].map((end) => [end, `of lab ${name}`] as const),
+    )
+    return [...new Map(ends)].map(([word, description]) => ({ word, description }))
   },
   code: async () => {
     const { CODE_SUBJECTS } = await import("../../base/codes/codes.ts")

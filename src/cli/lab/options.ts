@@ -90,6 +90,7 @@ export async function noticeFaults(
   const { faultText, faultViewText } = await import("../../lab/faults/fault.ts")
   for (const fault of faults) {
     if (!fault.inForce) context.warn(faultViewText(fault))
+    else if (fault.remainingMs !== undefined) context.notice(faultViewText(fault))
     else if (fault.source === "command") context.notice(`${faultText(fault)}: stays until \`ovl lab heal\``)
   }
 }

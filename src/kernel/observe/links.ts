@@ -1,5 +1,5 @@
 /** Links, ports and addresses of a namespace as the values that plans compare. */
-import { markedId, type PortFlags, portFlagsOf } from "../../model/kernel/dataplane.ts"
+import { isUnplugged, markedId, type PortFlags, portFlagsOf } from "../../model/kernel/dataplane.ts"
 import type { ObservedBridge, ObservedLink, ObservedPort } from "../../model/kernel/observed.ts"
 import { type Address, addr, type FdbEntry, type Link, type NetlinkSocket } from "../../netlink/index.ts"
 import { readSysctl } from "../sysctl.ts"
@@ -13,7 +13,8 @@ export function namesOf(links: readonly Link[]): NameOf {
 
 export function observedLink(one: Link, nameOf: NameOf): ObservedLink {
   const { name, kind, mac, mtu, up, alias, qdisc } = one
-  return { name, kind, mac: mac ?? "", mtu, up, alias, master: nameOf(one.master), ...(qdisc ? { qdisc } : {}) }
+  const rare = { ...(qdisc && { qdisc }), ...(isUnplugged(one) && { unplugged: true as const }) }
+  return { name, kind, mac: mac ?? "", mtu, up, alias, master: nameOf(one.master), ...rare }
 }
 
 export function flagsOf(one: Link): PortFlags | null {

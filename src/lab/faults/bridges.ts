@@ -1,17 +1,23 @@
 /**
- * Finds the bridges of a lab and the ports of its hosts and workloads. It reads only the kernel, so that faults can be
+ * Finds the bridges of a lab and the ports of its hosts and workloads. It asks no daemon, so that faults can be
  * set and ended while a daemon is down or the cluster has no leader.
  */
+import { readFileSync } from "node:fs"
+import { basename, join } from "node:path"
+import * as z from "zod"
+import { tryOr } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
 import { allowsSpoofing } from "../../kernel/anti-spoof/table.ts"
 import { close } from "../../linux/libc.ts"
 import { isMountPoint } from "../../linux/mounts.ts"
 import { isNamespace, listNamespaces, tryOpenNamespace } from "../../linux/namespaces.ts"
-import { isHiddenName, markedId, NETNS_DIRECTORY, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
+import { hiddenNamespace, isHiddenName, markedId, NETNS_DIRECTORY, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
+import { qualifiedName } from "../../model/tenant.ts"
 import { WORKLOAD_NETNS_PREFIX } from "../../model/workload-name.ts"
 import { type Link, link, NetlinkSocket } from "../../netlink/index.ts"
 import { withHost } from "../host/enter.ts"
 import { listHosts } from "../host/namespaces.ts"
-import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
+import { HOST_RUN_DIR, type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { ROUTER_PORT_PREFIX, SITE_BRIDGE_PREFIX, type SiteOfHost } from "../sites/site.ts"
 import type { Memberships } from "./members.ts"
 
@@ -19,7 +25,9 @@ import type { Memberships } from "./members.ts"
 export interface Bridge {
   /** SWITCH_NAMESPACE for the switch. */
   host: string
-  /** The name of its namespace, which is the same on every host of a network. */
+  /** The same on every host of a network. */
+  namespace: string
+  /** The name of its network in the lab; that of its namespace if no workload of `ovl run` is on it. */
   network: string
   /** A path of its namespace for this process. */
   netns: string
@@ -48,6 +56,8 @@ interface Namespace {
 /** Keeps the namespaces of networks and workloads open until it is disposed. */
 export class LabBridges {
   readonly #descriptors: number[] = []
+  /** Those of the workloads, by the name of their namespace. */
+  readonly networks = new Map<string, { id: string; name: string }>()
   /** Null if the lab has no switch yet. */
   readonly switch: Bridge | null
   readonly overlays: Bridge[]
@@ -60,7 +70,9 @@ export class LabBridges {
     const workloads = namespaces.filter(({ name }) => name.startsWith(WORKLOAD_NETNS_PREFIX))
     const interfaces = new Map(workloads.flatMap(interfacesOf))
     this.switch = switchOf(paths)
-    this.overlays = namespaces.filter(({ name }) => isHiddenName(name)).map((each) => overlayOf(each, interfaces))
+    this.overlays = namespaces
+      .filter(({ name }) => isHiddenName(name))
+      .map((each) => overlayOf(each, this.networks.get(each.name)?.name ?? each.name, interfaces))
     const hostNamespaces = hosts.map((host) => paths.namespaceFile(host, "net"))
     this.memberNamespaces = [...hostNamespaces, ...workloads.map(({ netns }) => netns)]
   }
@@ -86,6 +98,8 @@ export class LabBridges {
         const fd = tryOpenNamespace(path)
         if (fd === null) return []
         this.#descriptors.push(fd)
+        if (name.startsWith(WORKLOAD_NETNS_PREFIX))
+          for (const network of networksOf(name)) this.networks.set(basename(hiddenNamespace(network.id)), network)
         return { host, name, netns: `/proc/self/fd/${fd}` }
       }),
     )
@@ -94,6 +108,19 @@ export class LabBridges {
   [Symbol.dispose](): void {
     for (const fd of this.#descriptors) close(fd)
   }
+}
+
+const workloadRecordSchema = z.object({
+  tenant: z.string().optional(),
+  networks: z.array(z.object({ id: z.string(), name: z.string() })),
+})
+
+/** Call it on the workload's host. The kernel has only the ids of networks; agent/workload/record.ts writes the names. */
+function networksOf(namespace: string): { id: string; name: string }[] {
+  const folder = namespace.slice(WORKLOAD_NETNS_PREFIX.length).replace(/\.log$/, "$&+")
+  const text = tryOr(null, () => readFileSync(join(HOST_RUN_DIR, "workloads", folder, "workload.json"), "utf8"))
+  const { tenant, networks = [] } = parseJson(workloadRecordSchema, text) ?? {}
+  return networks.map(({ id, name }) => ({ id, name: qualifiedName({ name, tenant }) }))
 }
 
 function linksOf(netns: string): Link[] {
@@ -110,7 +137,15 @@ function switchOf(paths: LabPaths): Bridge | null {
     const site = links.find(({ index }) => index === master)?.name.split(SITE_BRIDGE_PREFIX)[1]
     return { device: name, mtu, member: name.replace(ROUTER_PORT_PREFIX, ""), mac: null, site }
   })
-  return { host: SWITCH_NAMESPACE, network: SWITCH_NAMESPACE, netns, links, ports, allowsSpoofing: true }
+  return {
+    host: SWITCH_NAMESPACE,
+    namespace: SWITCH_NAMESPACE,
+    network: SWITCH_NAMESPACE,
+    netns,
+    links,
+    ports,
+    allowsSpoofing: true,
+  }
 }
 
 type WorkloadInterface = Pick<Port, "member" | "mac">
@@ -124,12 +159,16 @@ function interfacesOf({ name, netns }: Namespace): [string, WorkloadInterface][]
   })
 }
 
-function overlayOf({ host, name, netns }: Namespace, interfaces: Map<string, WorkloadInterface>): Bridge {
+function overlayOf(
+  { host, name, netns }: Namespace,
+  network: string,
+  interfaces: Map<string, WorkloadInterface>,
+): Bridge {
   const links = linksOf(netns)
   const ports = links
     .filter(({ master, name: device }) => master !== null && device !== VXLAN_NAME)
     .map(({ name: device, mtu, alias, index }) => {
       return { device, mtu, member: null, mac: null, ...interfaces.get(`${markedId(alias)} ${index}`) }
     })
-  return { host, network: name, netns, links, ports, allowsSpoofing: allowsSpoofing(netns) }
+  return { host, namespace: name, network, netns, links, ports, allowsSpoofing: allowsSpoofing(netns) }
 }

@@ -4,28 +4,44 @@
  * of `setFaults`.
  */
 import { OvlError } from "../../base/errors.ts"
+import { findByIdPrefix } from "../../model/lookup.ts"
 import { listHosts } from "../host/namespaces.ts"
 import { lockLab } from "../lock.ts"
 import { LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { faultsOfFile } from "../topology.ts"
 import { LabBridges } from "./bridges.ts"
 import { inspectFaults, setFaults } from "./enforce.ts"
+import { endedFaults, fileFaultsNow, withCommandFault } from "./expiry.ts"
 import {
+  appliesOn,
   dropsAll,
+  endingCommand,
   endsText,
+  faultText,
   type Fault,
   type FaultView,
   isImpaired,
+  isNetworkEnd,
+  isSameKindAndEnds,
+  membersOf,
   newFault,
   separates,
-  withFault,
   without,
 } from "./fault.ts"
 import { sendersKnownByMac } from "./fault-paths.ts"
-import { checkLimits, checkSharedNetwork, checkVisible, kindOfMembers, possibleRouters } from "./members.ts"
+import { networkNamed, resolveCarrier, resolveEnds } from "./links.ts"
+import {
+  checkLimits,
+  checkSharedNetwork,
+  checkVisible,
+  kindOfMembers,
+  possibleRouters,
+  sharedNetworks,
+} from "./members.ts"
 import { loadFaults } from "./saved-faults.ts"
 import { invalidFault } from "./values.ts"
 
+/** An end of a link may be a network, and `network` an id. `noCarrier` is for `down`. */
 export type FaultRequest = Pick<Fault, "kind" | "groups"> & Partial<Fault>
 
 /** `warnings` name the ways around the fault. */
@@ -35,13 +51,25 @@ export function setFault(lab: string, request: FaultRequest): { fault: Fault; wa
   using bridges = new LabBridges(paths)
   const before = loadFaults(paths)
   const isRemoval = request.kind === "link" && !isImpaired(newFault({ ...request, of: "nodes", source: "command" }))
-  const fault = resolve(paths, bridges, request, isRemoval ? before : [])
-  if (!isRemoval) checkSharedNetwork(fault, bridges.memberships)
-  if (!isRemoval) checkVisible(fault, bridges.sites)
-  const after = withFault(before, fault)
-  checkLimits(after)
+  if (isRemoval && request.durationMs !== undefined)
+    throw invalidFault("a duration needs a delay, a loss or a rate", "leave it out to remove the values of the link")
+  const named = resolve(paths, bridges, request, isRemoval ? before : [])
+  if (!isRemoval) checkSharedNetwork(named, bridges.memberships)
+  if (!isRemoval) checkVisible(named, bridges.sites)
+  const fault = resolveCarrier(named, bridges.memberships)
+  const after = withCommandFault(before, fault)
+  checkLimits(after, bridges.memberships)
   setFaults(paths, after)
-  return { fault, warnings: dropsAll(fault) ? waysAround(fault, bridges) : [] }
+  const until = fault.durationMs && loadFaults(paths).findLast((each) => isSameKindAndEnds(each, fault))?.until
+  const warnings = dropsAll(fault) ? waysAround(fault, bridges) : addedTo(fault, after)
+  return { fault: until ? { ...fault, until } : fault, warnings }
+}
+
+/** The values of a link on one network do not replace those on all. */
+function addedTo(link: Fault, faults: readonly Fault[]): string[] {
+  if (link.network === undefined) return []
+  const onAll = faults.filter((each) => isSameKindAndEnds(each, { ...link, network: undefined }))
+  return onAll.map((each) => `a fault on all networks applies too: ${faultText(each)}`)
 }
 
 function waysAround(cut: Fault, bridges: LabBridges): string[] {
@@ -52,20 +80,41 @@ function waysAround(cut: Fault, bridges: LabBridges): string[] {
   return Object.entries(ways).flatMap(([way, names]) => (names.length > 0 ? `${way}: ${names.join(", ")}` : []))
 }
 
-/** Undoes `link down`. */
-export function setLinkUp(lab: string, a: string, b: string): void {
+/** Undoes `link down`: on `network`, else on all. */
+export function setLinkUp(lab: string, a: string, b: string, network?: string): void {
   const paths = new LabPaths(lab)
   using _lock = lockLab(paths)
   using bridges = new LabBridges(paths)
   const before = loadFaults(paths)
-  const down = resolve(paths, bridges, { kind: "down", groups: [[a], [b]] }, before)
-  const partition = before.find((fault) => fault.kind === "partition" && separates(fault, a, b))
+  const down = resolve(paths, bridges, { kind: "down", groups: [[a], [b]], network }, before)
+  const partition = before.find(
+    (fault) =>
+      fault.kind === "partition" &&
+      fault.of === down.of &&
+      !isNetworkEnd(down.groups[1]![0]!) &&
+      separates(fault, a, b, down.network),
+  )
   if (partition) {
     const hint = partition.source === "file" ? "remove it from the lab's file" : "`ovl lab heal` ends it"
     const message = `lab link up: ${a} and ${b} are separated by the partition ${endsText(partition)}`
     throw new OvlError("lab_partitioned", message, { hint })
   }
-  setFaults(paths, without(before, down))
+  const after = without(before, down)
+  const isWider = (fault: Fault) =>
+    fault.kind === "down" &&
+    fault.of === "workloads" &&
+    down.groups.flat().every((end) => !isNetworkEnd(end)) &&
+    sharedNetworks(bridges.memberships, a, b).some((each) => appliesOn(down, each) && separates(fault, a, b, each))
+  const wider = after.length === before.length ? after.find(isWider) : undefined
+  if (wider)
+    throw new OvlError(
+      "lab_partitioned",
+      `lab link up: ${a} and ${b} are separated by another fault: ${faultText(wider)}`,
+      {
+        hint: `end that one: \`${endingCommand(lab, wider)}\``,
+      },
+    )
+  setFaults(paths, after)
 }
 
 /** Returns the faults that have ended, and those of the file. */
@@ -74,9 +123,10 @@ export function heal(lab: string): { ended: Fault[]; faults: FaultView[] } {
   using _lock = lockLab(paths)
   const topology = paths.loadTopology()
   if (topology === null) throw incomplete(`lab ${lab} was never completed`)
-  const [before, ofFile] = [loadFaults(paths), faultsOfFile(topology)]
+  const before = loadFaults(paths)
+  const ofFile = fileFaultsNow(faultsOfFile(topology), before)
   setFaults(paths, ofFile)
-  return { ended: before.filter(({ source }) => source === "command"), faults: inspectFaults(paths, ofFile) }
+  return { ended: endedFaults(before, ofFile), faults: inspectFaults(paths, ofFile) }
 }
 
 /** The members of `earlier` faults are accepted even if they no longer run. */
@@ -89,8 +139,12 @@ function resolve(paths: LabPaths, bridges: LabBridges, request: FaultRequest, ea
     )
   const hosts = [...listHosts(paths), SWITCH_NAMESPACE]
   const workloads = [...bridges.memberships.keys()].sort()
-  const known = [...hosts, ...workloads, ...earlier.flatMap(({ groups }) => groups.flat())]
-  for (const name of names) {
+  const known = [...hosts, ...workloads, ...earlier.flatMap(membersOf)]
+  const networks = [...bridges.networks.values()]
+  const networkNames = [...networks.map(({ name }) => name), ...earlier.flatMap(({ network }) => network ?? [])]
+  const findNetwork = (text: string) => networkNamed(networkNames, text) ?? findByIdPrefix(networks, text)?.name
+  const ends = resolveEnds(request, { members: known, findNetwork })
+  for (const name of membersOf(ends)) {
     if (!known.includes(name))
       throw new OvlError("host_not_found", `lab ${paths.lab} has no host or running workload ${name}`, {
         hint: `its hosts: ${hosts.join(", ")}; its workloads: ${workloads.join(", ") || "none"}`,
@@ -102,8 +156,9 @@ function resolve(paths: LabPaths, bridges: LabBridges, request: FaultRequest, ea
     throw new OvlError("lab_link_invalid", `lab link: ${names[0]} is named twice: a link has two different ends`, {
       hint: "name two nodes or two workloads",
     })
-  const groups = names[0] === SWITCH_NAMESPACE ? request.groups.toReversed() : request.groups
-  return newFault({ ...request, groups, of: kindOfMembers(groups, hosts), source: "command" })
+  const isReversed = names[0] === SWITCH_NAMESPACE || (isNetworkEnd(ends.groups[0]![0]!) && !request.oneWay)
+  const groups = isReversed ? ends.groups.toReversed() : ends.groups
+  return newFault({ ...request, ...ends, groups, of: kindOfMembers(groups, hosts), source: "command" })
 }
 
 function incomplete(message: string): OvlError {

@@ -42,7 +42,7 @@ function clusterTraffic(ports: readonly number[]) {
 /** A path with other values gets another device, so a device never changes. */
 export function detourName({ bridge, from, sourceMac, to, mtu, fault }: FaultPath): string {
   const values = [fault.delayMs, fault.jitterMs, fault.lossPercent, fault.rateBits]
-  const hash = Bun.hash([bridge.host, bridge.network, from, sourceMac, to, mtu, ...values].join())
+  const hash = Bun.hash([bridge.host, bridge.namespace, from, sourceMac, to, mtu, ...values].join())
   return DETOUR_PREFIX + hash.toString(36).slice(-HASH_DIGITS)
 }
 

@@ -3,14 +3,19 @@ import { existsSync, rmSync, writeFileSync } from "node:fs"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { PEER_PORT } from "../../base/limits.ts"
 import { runBlocking, slowCall, type Steps } from "../../base/steps.ts"
+import { withNamespace } from "../../linux/namespaces.ts"
+import { selfCommand } from "../../linux/self-command.ts"
+import { isUnplugged, UNPLUGGED_GROUP } from "../../model/kernel/dataplane.ts"
 import { link, neigh, NetlinkSocket } from "../../netlink/index.ts"
 import { lockFaults } from "../lock.ts"
-import type { LabPaths } from "../paths.ts"
+import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { type Bridge, LabBridges } from "./bridges.ts"
+import { requireCurrentDaemons } from "./daemon-versions.ts"
 import { addDetours, detourName, exemptFromDetours, hasDetour, isDeadEnd, removeDetours } from "./detours.ts"
 import { bypassesDropRules, dropRuleKey, ensureDropRules, readDropRules } from "./drop-rules.ts"
-import { dropsAll, type Fault, type FaultView, obstructsCluster, unpluggedHost, withFault } from "./fault.ts"
-import { type FaultPath, faultPathsOf } from "./fault-paths.ts"
+import { remainingMs, started, withoutExpired } from "./expiry.ts"
+import { dropsAll, type Fault, type FaultView, membersOf, obstructsCluster, unpluggedHost, withFault } from "./fault.ts"
+import { type FaultPath, faultPathsOf, unpluggedPorts } from "./fault-paths.ts"
 import { loadFaults, saveFaults } from "./saved-faults.ts"
 import { hiddenNode } from "./members.ts"
 import { portOf } from "../sites/reach.ts"
@@ -20,9 +25,10 @@ const SHORTCUT_WAIT_MS = 10_000
 
 /**
  * Replaces the lab's faults, and ends `exemptCluster`. Returns whether the kernel was changed. Errors: lab_busy,
- * lab_cut_refused, lab_rate_refused, lab_fault_refused; the former faults stay then.
+ * lab_cut_refused, lab_rate_refused, lab_fault_refused, nodes_too_old; the former faults stay then.
  */
 export function setFaults(paths: LabPaths, faults: readonly Fault[]): boolean {
+  requireCurrentDaemons(paths, faults)
   const before = loadFaults(paths)
   const isChanged = replaceFaults(paths, faults)
   try {
@@ -34,15 +40,22 @@ export function setFaults(paths: LabPaths, faults: readonly Fault[]): boolean {
   }
 }
 
-function replaceFaults(paths: LabPaths, faults: readonly Fault[]): boolean {
+function replaceFaults(paths: LabPaths, wanted: readonly Fault[]): boolean {
   using _lock = lockFaults(paths)
   const before = loadFaults(paths)
+  const faults = withoutExpired(wanted, Date.now())
   // Old and new ones are listed meanwhile, so that an interruption leaves no fault that is not.
-  saveFaults(paths, faults.reduce(withFault, before))
+  saveFaults(paths, started(faults, Date.now()).reduce(withFault, before))
   rmSync(paths.exemptionFile, { force: true })
   try {
     const isChanged = enforce(paths, faults)
-    saveFaults(paths, faults)
+    // A duration counts from the time when the fault is in force.
+    const begun = started(faults, Date.now())
+    saveFaults(paths, begun)
+    startTimers(
+      paths,
+      begun.filter(({ until }) => !before.some((each) => each.until === until)),
+    )
     return isChanged
   } catch (error) {
     // The first error is the one to report; `lab ls` shows what could not be restored.
@@ -50,6 +63,15 @@ function replaceFaults(paths: LabPaths, faults: readonly Fault[]): boolean {
     saveFaults(paths, before)
     throw error
   }
+}
+
+/** One detached `ovl __fault-timer` for each end. If it is killed, a daemon ends its faults a little later. */
+function startTimers(paths: LabPaths, faults: readonly Fault[]): void {
+  const options = { stdin: "ignore", stdout: "ignore", stderr: "ignore", cwd: "/", env: {}, detached: true } as const
+  for (const until of new Set(faults.flatMap((fault) => fault.until ?? [])))
+    withNamespace(paths.namespaceFile(SWITCH_NAMESPACE, "net"), () =>
+      Bun.spawn(selfCommand(["__fault-timer", paths.lab, until]), options).unref(),
+    )
 }
 
 /** A host whose shortcut still takes frames past the cuts. */
@@ -73,10 +95,17 @@ export function* awaitCuts(findBypassingHost: () => string | undefined): Steps<v
   }
 }
 
-/** Applies the listed faults to the ports that exist now. New cuts hold after `awaitCuts`. Errors: those of `setFaults`. */
+/**
+ * Ends the faults whose time is over, and applies the others to the ports that exist now. New cuts hold after `awaitCuts`.
+ * Errors: those of `setFaults`.
+ */
 export function repairFaults(paths: LabPaths): boolean {
   using _lock = lockFaults(paths)
-  return enforce(paths, loadFaults(paths))
+  const listed = loadFaults(paths)
+  const faults = withoutExpired(listed, Date.now())
+  const isChanged = enforce(paths, faults)
+  if (listed.some((fault) => !faults.includes(fault))) saveFaults(paths, faults)
+  return isChanged
 }
 
 /** If faults between nodes keep the cluster from working, its own traffic passes them until the next `setFaults`. */
@@ -97,10 +126,12 @@ function enforce(paths: LabPaths, listed: readonly Fault[]): boolean {
   if (underlay === null) return false
   const isExempt = isClusterExempt(paths)
   const faults = isExempt ? listed.map((fault) => withCarrier(fault, underlay)) : listed
-  const faultPaths = faults.flatMap((fault) => faultPathsOf(fault, bridges))
-  const impaired = faultPaths.filter(({ fault }) => !dropsAll(fault))
+  const faultPaths = faults.flatMap((fault) => faultPathsOf(fault, bridges, faults))
+  // Faults that add up have the same paths.
+  const byName = new Map(faultPaths.filter(({ fault }) => !dropsAll(fault)).map((path) => [detourName(path), path]))
+  const impaired = [...byName.values()]
   const missing = impaired.filter((path) => !hasDetour(path))
-  const [wanted, broken] = [new Set(impaired.map(detourName)), new Set(missing.map(detourName))]
+  const [wanted, broken] = [new Set(byName.keys()), new Set(missing.map(detourName))]
   // New faults begin before the old ones end, so that no frame passes in between.
   const changes = bridges.all.map((bridge) => removeDetours(bridge, (name) => broken.has(name)))
   addDetours(underlay.netns, missing)
@@ -113,6 +144,7 @@ function enforce(paths: LabPaths, listed: readonly Fault[]): boolean {
   changes.push(
     missing.length > 0,
     setCables(underlay, faults),
+    ...bridges.overlays.map((bridge) => setCarriers(bridge, faults)),
     ...bridges.all.map((bridge) => removeDetours(bridge, (name) => !wanted.has(name))),
   )
   if (changes.includes(true)) bridges.memberNamespaces.forEach(forgetUnresolvedNeighbours)
@@ -134,6 +166,21 @@ function setCables({ netns, links }: Bridge, faults: readonly Fault[]): boolean 
   return wrong.length > 0
 }
 
+/** A workload's interface has no carrier while the other end of its veth pair is down. */
+function setCarriers(bridge: Bridge, faults: readonly Fault[]): boolean {
+  const unplugged = faults.flatMap((fault) => unpluggedPorts(fault, bridge)).map(({ device }) => device)
+  const wrong = bridge.links.filter((each) =>
+    unplugged.includes(each.name) ? !isUnplugged(each) : each.group === UNPLUGGED_GROUP,
+  )
+  if (wrong.length === 0) return false
+  using socket = NetlinkSocket.open({ namespace: bridge.netns })
+  for (const { index, name } of wrong)
+    link.set(socket, index, unplugged.includes(name) ? { up: false, group: UNPLUGGED_GROUP } : { up: true, group: 0 })
+  // Reading a port makes the kernel update its carrier state at once, so that it forwards without delay.
+  for (const { index } of wrong) link.exists(socket, index)
+  return true
+}
+
 /** The kernel repeats an unanswered ARP request only after a second, and drops the waiting packets after the third. */
 function forgetUnresolvedNeighbours(netns: string): void {
   using socket = NetlinkSocket.open({ namespace: netns })
@@ -153,25 +200,39 @@ export function inspectFaults(paths: LabPaths, faults: readonly Fault[]): FaultV
     const problem =
       fault.of === "nodes" && isClusterExempt(paths)
         ? "ovl's own traffic passes until `lab up` has finished"
-        : problemOf(fault, bridges, dropsAll(fault) ? hasRule : hasDetour)
-    return { ...fault, inForce: problem === null, problem }
+        : problemOf(fault, faults, bridges, dropsAll(fault) ? hasRule : hasDetour)
+    return { ...fault, inForce: problem === null, problem, remainingMs: remainingMs(fault, Date.now()) }
   })
 }
 
-function problemOf(fault: Fault, bridges: LabBridges, isInstalled: (path: FaultPath) => boolean): string | null {
+function problemOf(
+  fault: Fault,
+  faults: readonly Fault[],
+  bridges: LabBridges,
+  isInstalled: (path: FaultPath) => boolean,
+): string | null {
   const cable = unpluggedHost(fault)
   const ports = fault.of === "nodes" ? (bridges.switch?.ports ?? []) : bridges.overlays.flatMap((each) => each.ports)
-  const absent = fault.groups.flat().find((name) => !ports.some(({ member }) => member === name))
+  const absent = membersOf(fault).find((name) => !ports.some(({ member }) => member === name))
   if (cable !== null) {
     const isDown = bridges.switch?.links.some(({ name, up }) => name === cable && !up)
     return isDown ? null : absent === cable ? `${cable} does not run` : "the cable is up"
   }
+  if (fault.noCarrier) return carrierProblemOf(fault, bridges, absent)
   const hidden = hiddenNode(fault, bridges.sites)
   if (hidden !== undefined) return `${hidden} shares its site with other nodes`
-  const paths = faultPathsOf(fault, bridges)
+  const paths = faultPathsOf(fault, bridges, faults)
   if (paths.length === 0) return absent === undefined ? "no network is shared" : `${absent} does not run`
   if (paths.every(isInstalled)) return null
   return !dropsAll(fault) && paths.some(isDeadEnd)
     ? "its relay has ended, and all frames are lost"
     : "its rules are missing"
+}
+
+function carrierProblemOf(fault: Fault, { overlays }: LabBridges, absent: string | undefined): string | null {
+  const links = overlays.flatMap((bridge) =>
+    unpluggedPorts(fault, bridge).flatMap(({ device }) => bridge.links.filter(({ name }) => name === device)),
+  )
+  if (links.length === 0) return absent === undefined ? `no interface is on ${fault.network}` : `${absent} does not run`
+  return links.every(isUnplugged) ? null : "the interface has a carrier"
 }

@@ -4,7 +4,7 @@
  */
 import { VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import type { Bridge, LabBridges, Port } from "./bridges.ts"
-import { directionsOf, dropsAll, type Fault } from "./fault.ts"
+import { appliesOn, directionsOf, dropsAll, type Fault, type Impairment, NO_IMPAIRMENT, withMembers } from "./fault.ts"
 import { withRouters } from "./members.ts"
 
 /** The frames of a fault that a bridge forwards from one port to another. */
@@ -21,12 +21,53 @@ export interface FaultPath {
 
 type Lab = Pick<LabBridges, "switch" | "overlays" | "sites">
 
-/** A cable that is down has no paths, and neither has a member that does not exist. */
-export function faultPathsOf(fault: Fault, lab: Lab): FaultPath[] {
-  const bridges = fault.of === "workloads" ? lab.overlays : lab.switch === null ? [] : [lab.switch]
-  const directions = directionsOf(withRouters(fault, lab.sites))
+/**
+ * A link without a carrier has no paths, and neither has a member that does not exist. A frame takes one detour only, so
+ * the `fault` of an impaired path between workloads has the sum of all `faults` that apply to it.
+ */
+export function faultPathsOf(fault: Fault, lab: Lab, faults: readonly Fault[] = [fault]): FaultPath[] {
+  if (fault.of === "nodes") return pathsOn(lab.switch === null ? [] : [lab.switch], withRouters(fault, lab.sites))
+  if (fault.noCarrier) return []
+  const applicable = lab.overlays.filter(({ network }) => appliesOn(fault, network))
+  return [...Map.groupBy(applicable, ({ network }) => network)].flatMap(([network, bridges]) => {
+    const members = bridges.flatMap(({ ports }) => ports.flatMap(({ member }) => member ?? []))
+    if (dropsAll(fault)) return pathsOn(bridges, withMembers(fault, members))
+    const directions = directionsOf(withMembers(fault, members))
+    return directions
+      .filter((ends) => ends.every((name) => members.includes(name)))
+      .flatMap(([from, to]) => {
+        const adding = faults.filter((each) => impairs(each, network, from, to))
+        return pathsOn(bridges, {
+          ...fault,
+          ...adding.reduce(sumOf, NO_IMPAIRMENT),
+          groups: [[from], [to]],
+          oneWay: true,
+        })
+      })
+  })
+}
+
+function impairs(fault: Fault, network: string, from: string, to: string): boolean {
+  if (fault.of === "nodes" || dropsAll(fault) || !appliesOn(fault, network)) return false
+  return directionsOf(withMembers(fault, [from, to])).some(([a, b]) => a === from && b === to)
+}
+
+/** The effect of two impairments in a row. */
+function sumOf(one: Impairment, other: Impairment): Impairment {
+  const rates = [one.rateBits, other.rateBits].filter((rate) => rate > 0)
+  return {
+    delayMs: one.delayMs + other.delayMs,
+    jitterMs: one.jitterMs + other.jitterMs,
+    lossPercent: one.lossPercent + other.lossPercent - (one.lossPercent * other.lossPercent) / 100,
+    rateBits: rates.length === 0 ? 0 : Math.min(...rates),
+  }
+}
+
+/** `bridges` are the switch, or those of one network. */
+function pathsOn(bridges: readonly Bridge[], fault: Fault): FaultPath[] {
+  const directions = directionsOf(fault)
   return bridges.flatMap((bridge) => {
-    const remote = bridges.flatMap((other) => (other !== bridge && other.network === bridge.network ? other.ports : []))
+    const remote = bridges.flatMap((other) => (other === bridge ? [] : other.ports))
     return bridge.ports.flatMap(({ member, device, mtu, site }): FaultPath[] => {
       const senders = directions.flatMap(([from, to]) => (to === member ? from : []))
       const receivers = directions.flatMap(([from, to]) => (from === member ? to : []))
@@ -51,6 +92,11 @@ export function faultPathsOf(fault: Fault, lab: Lab): FaultPath[] {
       ]
     })
   })
+}
+
+/** The ports that a fault takes the carrier from. */
+export function unpluggedPorts(fault: Fault, { network, ports }: Bridge): Port[] {
+  return fault.noCarrier && fault.network === network ? portsOf(fault.groups.flat(), ports) : []
 }
 
 function portsOf(names: readonly string[], ports: readonly Port[]): Port[] {

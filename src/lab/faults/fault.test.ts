@@ -4,7 +4,8 @@ import { readLabFile } from "../file/read.ts"
 import { DELAY_QUEUE_MAX_BYTES, DELAY_QUEUE_MAX_FRAMES } from "../limits.ts"
 import { faultsOfFile } from "../topology.ts"
 import { DelayQueue } from "./delay-queue.ts"
-import { type Fault, faultCommand, faultsAfterUp, faultText, NO_IMPAIRMENT, newFault, withFault } from "./fault.ts"
+import { faultsAfterUp, started, withCommandFault, withoutExpired } from "./expiry.ts"
+import { type Fault, faultCommand, faultText, NO_IMPAIRMENT, newFault, withFault } from "./fault.ts"
 import { checkLimits, possibleRouters } from "./members.ts"
 import { parseValue } from "./values.ts"
 
@@ -52,6 +53,32 @@ test("up keeps what link set and partition have set, and undoes link down and li
     "c and a: delay 2ms",
     "a | d: partition",
   ])
+})
+
+test("a link on all networks replaces those on one, but not the other way round", () => {
+  const onOne = withFault([fault("link", "a b", { delayMs: 1 })], fault("link", "a b", { delayMs: 2, network: "red" }))
+  expect(onOne.map(faultText)).toEqual(["a and b: delay 1ms", "a and b on red: delay 2ms"])
+  expect(withFault(onOne, fault("link", "b a", { delayMs: 3 })).map(faultText)).toEqual(["b and a: delay 3ms"])
+})
+
+test("what a fault with a duration has replaced comes back, also after a second one and after up", () => {
+  const ofFile = [fault("link", "a b", { delayMs: 1, source: "file" })]
+  const set = (faults: Fault[], more: Partial<Fault>) =>
+    started(withCommandFault(faults, fault("link", "a b", more)), 0)
+  const at = (ms: number, faults: Fault[]) => withoutExpired(faults, ms).map(faultText)
+  const twice = set(set(ofFile, { delayMs: 2, durationMs: 100 }), { delayMs: 3, durationMs: 200 })
+  for (const faults of [twice, faultsAfterUp(ofFile, twice)])
+    expect([at(199, faults), at(200, faults)]).toEqual([["a and b: delay 3ms"], ["a and b: delay 1ms"]])
+  expect(at(200, faultsAfterUp([], twice))).toEqual([])
+  expect(at(200, set(twice, { delayMs: 4 }))).toEqual(["a and b: delay 4ms"])
+  expect(at(200, set(twice, { delayMs: 4, oneWay: true }))).toEqual(["b to a: delay 1ms", "a to b: delay 4ms"])
+})
+
+test("up keeps the end of a fault of the file, and sets it again when it has ended", () => {
+  const ofFile = [fault("down", "a b", { durationMs: 100, source: "file" })]
+  const running = started(ofFile, 0)
+  expect(faultsAfterUp(ofFile, running)).toEqual(running)
+  expect([faultsAfterUp(ofFile, []), faultsAfterUp(ofFile, [], { restart: false })]).toEqual([ofFile, []])
 })
 
 test("a partition has a limit, and names the routers that it leaves out", () => {

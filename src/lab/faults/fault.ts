@@ -1,10 +1,12 @@
 /** Faults between the hosts or the workloads of a lab, and how commands change their list. Pure. */
 import * as z from "zod"
 import { nameSchema } from "../../model/names.ts"
-import { formatDelay, formatRate } from "./values.ts"
+import { formatDelay, formatDuration, formatRate } from "./values.ts"
 
 /** The second end of a link that is a node's cable. */
 export const SWITCH_NAME = "underlay"
+/** Begins the end of a link that stands for all other workloads of a network: the link is a workload's interface. */
+export const NETWORK_END_PREFIX = "network:"
 /** Beyond these, the nodes of a cluster cannot rely on a link. */
 const CLUSTER_DELAY_MAX_MS = 100
 const CLUSTER_LOSS_MAX_PERCENT = 10
@@ -21,16 +23,28 @@ export type Impairment = z.infer<typeof impairmentSchema>
 
 export const NO_IMPAIRMENT: Impairment = { delayMs: 0, jitterMs: 0, lossPercent: 0, rateBits: 0 }
 
-export const faultSchema = impairmentSchema.extend({
+const lastingFaultSchema = impairmentSchema.extend({
   /** The command that sets it: `link set`, `link down` or `partition`. Only the first has an impairment. */
   kind: z.enum(["link", "down", "partition"]),
   /** The outside host counts as a node, and so does the switch as the second end of a link that is down. */
   of: z.enum(["nodes", "workloads"]),
   /** A link has two groups with one name each. */
-  groups: z.array(z.array(nameSchema)),
+  groups: z.array(z.array(nameSchema.or(z.string().startsWith(NETWORK_END_PREFIX)))),
   /** Only from the first group to the second. */
   oneWay: z.boolean(),
   source: z.enum(["file", "command"]),
+  /** Between workloads: only on this network. Versions before 0.4 know neither this field nor those below. */
+  network: z.string().optional(),
+  /** Of a link that is down, on `network`: the interfaces of its workloads have no carrier. */
+  noCarrier: z.literal(true).optional(),
+})
+
+export const faultSchema = lastingFaultSchema.extend({
+  durationMs: z.number().optional(),
+  /** The end of a fault with a duration, once it has begun. */
+  until: z.iso.datetime().optional(),
+  /** The faults that come back at its end. */
+  replaced: z.array(lastingFaultSchema).optional(),
 })
 export type Fault = z.infer<typeof faultSchema>
 
@@ -38,6 +52,8 @@ export interface FaultView extends Fault {
   inForce: boolean
   /** Why it is not in force; null if it is. */
   problem: string | null
+  /** Left out for a fault without a duration. */
+  remainingMs?: number | undefined
 }
 
 export function newFault(fault: Pick<Fault, "kind" | "of" | "groups" | "source"> & Partial<Fault>): Fault {
@@ -71,25 +87,62 @@ export function directionsOf({ groups, oneWay }: Fault): [from: string, to: stri
   })
 }
 
-/** Whether the fault applies to frames from `a` to `b`, or to those back. */
-export function separates({ groups }: Fault, a: string, b: string): boolean {
+/** Whether the fault applies to frames from `a` to `b`, or to those back: on `network`, else on some network. */
+export function separates(fault: Fault, a: string, b: string, network?: string): boolean {
+  if (network !== undefined && !appliesOn(fault, network)) return false
+  const { groups } = withMembers(fault, [a, b])
   const [one, other] = [a, b].map((name) => groups.find((group) => group.includes(name)))
   return one !== undefined && other !== undefined && one !== other
 }
 
-/** The list without what `next` replaces: the directions that it names of a link of its kind, or an equal partition. */
+export function appliesOn(fault: Fault, network: string): boolean {
+  return fault.network === undefined || fault.network === network
+}
+
+export function isNetworkEnd(name: string): boolean {
+  return name.startsWith(NETWORK_END_PREFIX)
+}
+
+/** The hosts or workloads that the fault names. */
+export function membersOf({ groups }: Pick<Fault, "groups">): string[] {
+  return groups.flat().filter((name) => !isNetworkEnd(name))
+}
+
+/** Puts the other workloads of the fault's network in the place of an end that stands for them. */
+export function withMembers(fault: Fault, ofNetwork: readonly string[]): Fault {
+  if (!fault.groups.flat().some(isNetworkEnd)) return fault
+  const others = ofNetwork.filter((name) => !membersOf(fault).includes(name))
+  return { ...fault, groups: fault.groups.map((group) => (group.some(isNetworkEnd) ? others : group)) }
+}
+
+/**
+ * The list without what `next` replaces: the directions that it names of a link of its kind, or an equal partition.
+ * Without a network, it also replaces those on single networks.
+ */
 export function without(faults: readonly Fault[], next: Fault): Fault[] {
   return faults.flatMap((fault) => {
-    if (!isSameKindAndEnds(fault, next)) return [fault]
-    const isSameDirection = fault.groups[0]![0] === next.groups[0]![0]
-    if (!next.oneWay || (fault.oneWay && isSameDirection)) return []
-    return [{ ...fault, groups: next.groups.toReversed(), oneWay: true }]
+    if (!overlaps(next, fault)) return [fault]
+    if (!next.oneWay || fault.oneWay) return []
+    const rest = { groups: next.groups.toReversed(), oneWay: true }
+    const replaced = fault.replaced && replacedBy(fault.replaced, { ...fault, ...rest })
+    return [{ ...fault, ...rest, ...(replaced && { replaced }) }]
   })
+}
+
+/** What `without` takes out of the list. */
+export function replacedBy(faults: readonly Fault[], next: Fault): Fault[] {
+  const part = next.oneWay ? { groups: next.groups, oneWay: true } : {}
+  return faults.filter((fault) => overlaps(next, fault)).map((fault) => ({ ...fault, ...part }))
+}
+
+function overlaps(next: Fault, fault: Fault): boolean {
+  const isOpposite = next.oneWay && fault.oneWay && fault.groups[0]![0] !== next.groups[0]![0]
+  return !isOpposite && isSameKindAndEnds({ ...next, network: next.network ?? fault.network }, fault)
 }
 
 export function isSameKindAndEnds(one: Fault, other: Fault): boolean {
   const key = ({ kind, groups }: Fault) => `${kind} ${groups.map((group) => group.toSorted().join("+")).sort()}`
-  return key(one) === key(other)
+  return key(one) === key(other) && one.network === other.network
 }
 
 /** A link without an impairment only removes. */
@@ -97,18 +150,16 @@ export function withFault(faults: readonly Fault[], next: Fault): Fault[] {
   return next.kind === "link" && !isImpaired(next) ? without(faults, next) : [...without(faults, next), next]
 }
 
-/** `lab up` restores the faults of the file, and keeps those of `link set` and `partition`. */
-export function faultsAfterUp(ofFile: readonly Fault[], current: readonly Fault[]): Fault[] {
-  return current.filter(({ source, kind }) => source === "command" && kind !== "down").reduce(withFault, [...ofFile])
+/** `n1 and n2`, `n1 to n2`, `a,b | c`, `r1 and r2 on wire`, `r1 and network lan`. */
+export function endsText({ kind, groups, oneWay, network }: Fault): string {
+  const ends = groups.map((group) => group.join()).join(kind === "partition" ? " | " : oneWay ? " to " : " and ")
+  if (groups.flat().some(isNetworkEnd)) return ends.replace(NETWORK_END_PREFIX, "network ")
+  return network === undefined ? ends : `${ends} on ${network}`
 }
 
-/** `n1 and n2`, `n1 to n2`, `a,b | c`. */
-export function endsText({ kind, groups, oneWay }: Fault): string {
-  return groups.map((group) => group.join()).join(kind === "partition" ? " | " : oneWay ? " to " : " and ")
-}
-
-/** `delay 20ms, loss 1%`, `down`, `partition`. */
+/** `delay 20ms, loss 1%`, `down`, `no carrier`, `partition`. */
 export function effectText(fault: Fault): string {
+  if (fault.noCarrier) return "no carrier"
   if (fault.kind !== "link") return fault.kind
   return valueTexts(fault).join(", ") || "no delay, loss or rate limit"
 }
@@ -117,21 +168,37 @@ export function faultText(fault: Fault): string {
   return `${endsText(fault)}: ${effectText(fault)}`
 }
 
-/** Says too if the fault is not in force. */
+/** Says too how long the fault lasts, and if it is not in force. */
 export function faultViewText(fault: FaultView): string {
-  return fault.inForce ? faultText(fault) : `${faultText(fault)}: not in force: ${fault.problem}`
+  const text = faultText(fault) + timeLeftText(fault)
+  return fault.inForce ? text : `${text}: not in force: ${fault.problem}`
+}
+
+/** `, 1m30s left`; empty for a fault without a duration. */
+export function timeLeftText({ remainingMs }: Pick<FaultView, "remainingMs">): string {
+  return remainingMs === undefined ? "" : `, ${formatDuration(Math.ceil(remainingMs / 1_000) * 1_000)} left`
 }
 
 /** The command line that sets the fault. */
 export function faultCommand(lab: string, fault: Fault): string {
   const verb = { link: "link set", down: "link down", partition: "partition" }[fault.kind]
-  const options = [...valueTexts(fault), ...(fault.oneWay ? ["one-way"] : [])].map((option) => `--${option}`)
-  return ["ovl lab", verb, `--name ${lab}`, ...fault.groups.map((group) => group.join()), ...options].join(" ")
+  const options = [
+    ...valueTexts(fault),
+    ...(fault.oneWay ? ["one-way"] : []),
+    ...(fault.noCarrier ? ["carrier"] : []),
+    ...(fault.durationMs === undefined ? [] : [`duration ${formatDuration(fault.durationMs)}`]),
+  ]
+  return ["ovl lab", verb, linkWords(lab, fault), ...options.map((option) => `--${option}`)].join(" ")
+}
+
+function linkWords(lab: string, { groups, network }: Fault): string {
+  const needsOption = network !== undefined && !groups.flat().some(isNetworkEnd)
+  return `--name ${lab} ${groups.join(" ")}${needsOption ? ` --network ${network}` : ""}`
 }
 
 export function endingCommand(lab: string, fault: Fault): string {
   if (fault.kind === "partition") return `ovl lab heal --name ${lab}`
-  const ends = `--name ${lab} ${fault.groups.join(" ")}`
+  const ends = linkWords(lab, fault)
   return fault.kind === "down"
     ? `ovl lab link up ${ends}`
     : `ovl lab link set ${ends} --delay 0${fault.oneWay ? " --one-way" : ""}`

@@ -4,10 +4,12 @@ import { type Clock, Timer } from "../../base/clock.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { runInBackground } from "../../base/steps.ts"
+import type { Problem } from "../../model/node.ts"
 import { onMachine } from "../host/enter.ts"
 import { HOST_MARKER_FILE, LabPaths } from "../paths.ts"
 import { awaitCuts, hostBypassingCuts, inspectFaults, repairFaults } from "./enforce.ts"
-import type { FaultView } from "./fault.ts"
+import { hasExpired, remainingMs } from "./expiry.ts"
+import { faultText, type FaultView, timeLeftText } from "./fault.ts"
 import { loadFaults } from "./saved-faults.ts"
 
 /** A relay that was killed is replaced after about this time. */
@@ -61,11 +63,20 @@ class FaultKeeper {
     this.#timer.close()
   }
 
+  /** The faults that are about to end by themselves. */
+  problems(): Problem[] {
+    return loadFaults(this.lab.paths).flatMap((fault): Problem[] => {
+      const left = timeLeftText({ remainingMs: remainingMs(fault, this.clock.now()) })
+      const message = `the lab has a fault: ${faultText(fault)}${left}`
+      return left ? [{ code: "lab_fault", level: "warning", message, hint: "`ovl lab ls` lists all faults" }] : []
+    })
+  }
+
   /** Call when a new endpoint is in the kernel, and start its command when this resolves. Never rejects. */
   async repair(): Promise<void> {
     const { paths, host } = this.lab
     // A cut between nodes depends on nothing but their cables.
-    if (!loadFaults(paths).some(({ of, kind }) => of === "workloads" || kind === "link")) return
+    if (!loadFaults(paths).some(({ of, kind }) => of === "workloads" || kind === "link") && !this.#hasExpired()) return
     try {
       const start = process.cpuUsage()
       this.#postpone(REPAIR_INTERVAL_MS)
@@ -92,6 +103,10 @@ class FaultKeeper {
 
   #repairIfDue(): void {
     const waitMs = tryOr(0, () => statSync(this.lab.paths.dataDir).mtimeMs - this.clock.now())
-    if (waitMs <= 0 || waitMs > REPAIR_INTERVAL_MAX_MS) void this.repair()
+    if (waitMs <= 0 || waitMs > REPAIR_INTERVAL_MAX_MS || this.#hasExpired()) void this.repair()
+  }
+
+  #hasExpired(): boolean {
+    return loadFaults(this.lab.paths).some((fault) => hasExpired(fault, this.clock.now()))
   }
 }

@@ -12,7 +12,7 @@ const UNEXPLAINED = ["path_blocked", "path_mtu", "trace_dropped", "trace_no_answ
 const TOLERATED_DELAY_MS = 250
 
 /** The hops between two workloads, or from a workload to an address. */
-type Leg = Pick<TraceView, "from" | "to" | "hops">
+type Leg = Pick<TraceView, "from" | "to" | "hops"> & { network?: string | undefined }
 
 /** A warning for each fault on the path. One that explains a loss replaces the diagnosis. `catalog` is that of the trace's tenant. */
 export function withFaults(view: TraceView, faults: readonly FaultView[], catalog: Catalog): TraceView {
@@ -44,17 +44,21 @@ function findingOf(fault: FaultView, what: string) {
 /** A path without routers is one leg. The way back from the outside, and a hop inside a router, are none. */
 function legsOf({ from, to, hops }: TraceView): Leg[] {
   return [...Map.groupBy(hops, ({ leg }) => leg ?? `${from} > ${to}`)].flatMap(([name, ofLeg]) => {
-    const ends = /^(\S+) > (\S+)/.exec(name)
-    return ends ? { from: ends[1]!, to: ends[2]!, hops: ofLeg } : []
+    const ends = /^(\S+) > (\S+)(?: on (\S+))?/.exec(name)
+    return ends ? { from: ends[1]!, to: ends[2]!, network: ends[3], hops: ofLeg } : []
   })
 }
 
-function liesOn(fault: Fault, { from, to, hops }: Leg, catalog: Catalog): boolean {
+function liesOn(fault: Fault, { from, to, network, hops }: Leg, catalog: Catalog): boolean {
   const [source, target] = [from, to].map((name) => catalog.findEndpoint(name))
   const isEgress = hops.some(({ at }) => at === EGRESS_BRIDGE_NAME)
   const inLab = (name: string) => qualifiedName({ name, tenant: catalog.tenant })
-  if (fault.of === "workloads")
-    return !isEgress && separates(fault, inLab(source?.workload ?? from), inLab(target?.workload ?? to))
+  if (fault.of === "workloads") {
+    const on = network ?? (source && catalog.networks.get(source.networkId)?.name)
+    return (
+      !isEgress && separates(fault, inLab(source?.workload ?? from), inLab(target?.workload ?? to), on && inLab(on))
+    )
+  }
   const nodes = [...catalog.nodes.values()]
   const here = hops[0]!.node
   const named = nodes.find(({ id, address }) => id === target?.nodeId || address === to)?.name

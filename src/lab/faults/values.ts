@@ -1,5 +1,9 @@
 /** Delays, losses and rates as options and lab files give them. The parsers throw `lab_fault_invalid` (usage). Pure. */
+import { durationMs, UNIT_MS } from "../../base/duration.ts"
 import { OvlError } from "../../base/errors.ts"
+
+export const FAULT_DURATION_MIN_MS = 100
+export const FAULT_DURATION_MAX_MS = 7 * 86_400_000
 
 interface Quantity {
   name: string
@@ -53,6 +57,26 @@ function scaled(text: string, units: Quantity["units"]): number {
 /** Removes the error of binary fractions. */
 function rounded(value: number): number {
   return Number(value.toPrecision(12))
+}
+
+/** Returns milliseconds. */
+export function parseDuration(text: string): number {
+  const ms = durationMs(text)
+  if (ms === null) throw invalidFault(`${text}: must be a duration such as 30s, 5m or 1h30m`)
+  if (ms >= FAULT_DURATION_MIN_MS && ms <= FAULT_DURATION_MAX_MS) return ms
+  const range = [FAULT_DURATION_MIN_MS, FAULT_DURATION_MAX_MS].map(formatDuration)
+  throw invalidFault(`${text}: a duration must be from ${range.join(" to ")}`)
+}
+
+/** `1m30s`, `500ms`. */
+export function formatDuration(ms: number): string {
+  let [text, rest] = ["", ms]
+  for (const unit of ["d", "h", "m", "s", "ms"]) {
+    const count = Math.floor(rest / UNIT_MS[unit]!)
+    if (count > 0) text += count + unit
+    rest %= UNIT_MS[unit]!
+  }
+  return text || "0s"
 }
 
 export function checkJitter(delayMs: number, jitterMs: number): void {

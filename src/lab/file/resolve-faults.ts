@@ -1,9 +1,10 @@
 /** Resolves `underlay.links` and `underlay.partitions` of a lab file. */
-import { directionsOf, type Fault, type Impairment, isImpaired, newFault } from "../faults/fault.ts"
+import { directionsOf, type Fault, type Impairment, isImpaired, isNetworkEnd, newFault } from "../faults/fault.ts"
+import { type LabNames, networkNamed, resolveCarrier, resolveEnds } from "../faults/links.ts"
 import { checkLimits, checkSharedNetwork, checkVisible, kindOfMembers } from "../faults/members.ts"
-import { checkJitter, parseValue, type ValueName } from "../faults/values.ts"
+import { checkJitter, parseDuration, parseValue, type ValueName } from "../faults/values.ts"
 import { sitesOfHosts } from "../sites/reach.ts"
-import type { Topology } from "../topology.ts"
+import { membershipsOf, type Topology } from "../topology.ts"
 import { type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import { unknownName } from "./resolve-underlay.ts"
 import type { LabFile } from "./schema.ts"
@@ -21,16 +22,20 @@ export function resolveFaults(
   const directions = new UniqueValues()
   const all = [
     ...links.flatMap((entry, at) => resolveLink(entry, ["underlay", "links", at], members, directions, report)),
-    ...partitions.flatMap(({ groups }, at) => {
+    ...partitions.flatMap((entry, at) => {
+      const { groups, network } = entry
+      const duration = durationOf(entry, ["underlay", "partitions", at], report)
       const path = ["underlay", "partitions", at, "groups"]
       const known = groups.flatMap((group, g) =>
         group.map((name, n) => isKnown(name, [...path, g, n], members, report)),
       )
-      return known.includes(false) ? [] : (report.validate(path, () => faultOf("partition", groups, members)) ?? [])
+      return known.includes(false)
+        ? []
+        : (report.validate(path, () => faultOf({ kind: "partition", groups, network, ...duration }, members)) ?? [])
     }),
   ]
-  report.validate(["underlay"], () => checkLimits(all))
-  const cuts = all.filter(({ kind, of }) => kind === "down" && of === "nodes")
+  report.validate(["underlay"], () => checkLimits(all, membershipsOf(members)))
+  const cuts = all.filter(({ kind, of, durationMs }) => kind === "down" && of === "nodes" && durationMs === undefined)
   const faults = all.filter((fault) => !cuts.includes(fault))
   return { cuts: cuts.map(({ groups }) => groups.flat() as [string, string]), ...(faults.length > 0 && { faults }) }
 }
@@ -42,19 +47,47 @@ function resolveLink(
   seen: UniqueValues,
   report: MistakeReport,
 ): Fault[] {
-  const { between, state, "one-way": oneWay = false } = entry
+  const { between, network, carrier, state, "one-way": oneWay = false } = entry
   const [a, b] = between
   const ends = [...path, "between"]
   const impairment = impairmentOf(entry, path, report)
-  if (between.map((name, end) => isKnown(name, [...ends, end], members, report)).includes(false)) return []
+  const duration = durationOf(entry, path, report)
+  const isEnd = (name: string, end: number) =>
+    isNetworkEnd(name) ||
+    namesOf(members).findNetwork(name) !== undefined ||
+    isKnown(name, [...ends, end], members, report)
+  if (between.map(isEnd).includes(false)) return []
+  if (carrier === "down" && (oneWay || state === "up"))
+    report.add([...path, "carrier"], "a link without a carrier is down in both directions")
   if (a === b) report.add([...ends, 1], `${b} is named twice: a link has two different ends`)
-  const down = a === b ? null : report.validate(ends, () => faultOf("down", [[a], [b]], members))
+  const down =
+    a === b
+      ? null
+      : report.validate(ends, () => faultOf({ kind: "down", groups: [[a], [b]], network, ...duration }, members))
   if (down === null) return []
   const link: Fault = { ...down, ...impairment, kind: "link", oneWay }
-  if (directionsOf(link).filter((names) => seen.claim(names.join(), "") !== null).length > 0)
+  if (directionsOf(link).filter((names) => seen.claim(`${names} ${down.network}`, "") !== null).length > 0)
     report.add([...ends, 0], `the link of ${a} and ${b} is listed twice`)
   if (state === "down" && oneWay) return [{ ...down, kind: "link", oneWay, lossPercent: 100 }]
-  return [...(state === "down" ? [down] : []), ...(isImpaired(link) ? [link] : [])]
+  const cut = () => resolveCarrier(carrier === "down" ? { ...down, noCarrier: true } : down, membershipsOf(members))
+  const isDown = state === "down" || carrier === "down"
+  return [(isDown && report.validate(ends, cut)) || [], isImpaired(link) ? link : []].flat()
+}
+
+function durationOf({ duration }: Pick<LinkEntry, "duration">, path: Path, report: MistakeReport) {
+  if (duration === undefined) return {}
+  return report.validate([...path, "duration"], () => ({ durationMs: parseDuration(String(duration)) }))
+}
+
+function namesOf(members: Members): LabNames {
+  return {
+    members: [...hostNames(members), ...members.workloads.map(({ name }) => name)],
+    findNetwork: (text) =>
+      networkNamed(
+        members.workloads.flatMap(({ networks }) => networks),
+        text,
+      ),
+  }
 }
 
 function impairmentOf(entry: LinkEntry, path: Path, report: MistakeReport): Impairment | null {
@@ -71,14 +104,16 @@ function hostNames({ hosts, sites = [], outside }: Members): string[] {
 }
 
 function isKnown(name: string, path: Path, members: Members, report: MistakeReport): boolean {
-  const names = [...hostNames(members), ...members.workloads.map((workload) => workload.name)]
+  const names = namesOf(members).members
   if (!names.includes(name)) report.add(path, unknownName(name, "node or workload", names))
   return names.includes(name)
 }
 
-function faultOf(kind: Fault["kind"], groups: string[][], members: Members): Fault {
-  const fault = newFault({ kind, groups, of: kindOfMembers(groups, hostNames(members)), source: "file" })
-  checkSharedNetwork(fault, new Map(members.workloads.map(({ name, networks }) => [name, networks])))
+function faultOf(entry: Pick<Fault, "kind" | "groups" | "network" | "durationMs">, members: Members): Fault {
+  const ends = resolveEnds(entry, namesOf(members))
+  const { network: _, ...rest } = entry
+  const fault = newFault({ ...rest, ...ends, of: kindOfMembers(ends.groups, hostNames(members)), source: "file" })
+  checkSharedNetwork(fault, membershipsOf(members))
   checkVisible(fault, sitesOfHosts(members))
   return fault
 }

@@ -41,9 +41,20 @@ const rate = text
 const quantity = z.union([text, z.number()])
 const traffic = z.union([text, z.number(), z.array(quantity).max(TRAFFIC_ENTRIES_MAX)])
 
+const linkEnd = z.string().min(1)
+const faultScope = {
+  network: described(name, "Only on this network; default: on all that the workloads share").optional(),
+  duration: described(quantity, "The fault ends this long after `lab up` has set it, such as 30s").optional(),
+}
+
 const linkSchema = z.strictObject({
-  between: described(z.tuple([name, name]), "Two hosts (nodes, sites, the outside host), or two workloads"),
+  between: described(
+    z.tuple([linkEnd, linkEnd]),
+    "Two hosts (nodes, sites, the outside host), two workloads, or a workload and one of its networks",
+  ),
+  ...faultScope,
   state: described(state, "down: frames between the two are dropped").optional(),
+  carrier: described(state, "down: the interfaces of the two workloads have no carrier").optional(),
   delay: described(quantity, "Delay of each direction, such as 20ms").optional(),
   jitter: described(quantity, "The delay varies by up to this time, such as 5ms").optional(),
   loss: described(quantity, "Frames that each direction loses, such as 1%").optional(),
@@ -56,6 +67,7 @@ const partitionSchema = z.strictObject({
     z.array(z.array(name).min(1)).min(2),
     "Groups of nodes or of workloads; no frame passes between them",
   ),
+  ...faultScope,
 })
 
 const underlaySchema = z.strictObject({

@@ -248,7 +248,7 @@ export function hasAddress({ inside }: VerifiedWorkload, address: string): boole
 }
 
 /**
- * Restricts the context to workloads on one network of the family without multicast and spoofing, which have no firewall
+ * Restricts the context to workloads on one network of the family without multicast and spoofing, which have no firewall, a carrier,
  * and whose `exec` has left the link up. For these the expected traffic follows from the records. Their `ip` is of the family.
  */
 export function withPlainWorkloads(context: VerifyContext, family: Family = 4): VerifyContext {
@@ -256,7 +256,9 @@ export function withPlainWorkloads(context: VerifyContext, family: Family = 4): 
     endpoints.length === 1 && !network.multicast && !network.allowSpoof
   const isOpen = ({ hasFirewall, wanted, inside, endpoint }: VerifiedWorkload) =>
     !hasFirewall && !(wanted.exec && inside.links.some(({ name, up }) => name === endpoint.ifname && !up))
-  const plain = context.workloads.filter((each) => isPlain(each) && isOpen(each))
+  const hasCarrier = ({ name }: VerifiedWorkload) =>
+    !context.topology.faults?.some(({ noCarrier, groups }) => noCarrier && groups.flat().includes(name))
+  const plain = context.workloads.filter((each) => isPlain(each) && isOpen(each) && hasCarrier(each))
   if (family === 4) return { ...context, workloads: plain.filter(({ ip }) => !ip.includes(":")) }
   const workloads = plain.flatMap((each) => {
     const ip = givenAddress(each.endpoint, 6)

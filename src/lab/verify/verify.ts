@@ -5,7 +5,7 @@ import { lockLab } from "../lock.ts"
 import { LabPaths } from "../paths.ts"
 import { resolveLabName } from "../list.ts"
 import type { CheckProgress } from "../progress.ts"
-import { faultsAfterUp } from "../faults/fault.ts"
+import { faultsAfterUp } from "../faults/expiry.ts"
 import { loadFaults } from "../faults/saved-faults.ts"
 import { cutBy, faultsOfFile, type Topology } from "../topology.ts"
 import { disturbsProbes, faultChecks, waitForCluster, withSuspects } from "./checks/faults.ts"
@@ -79,7 +79,7 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
 function topologyOf(paths: LabPaths): Topology {
   const topology = paths.loadTopology()
   if (!topology) throw new OvlError("lab_incomplete", `lab ${paths.lab} was never completed`)
-  const faults = faultsAfterUp(faultsOfFile(topology), loadFaults(paths))
+  const faults = faultsAfterUp(faultsOfFile(topology), loadFaults(paths), { restart: false })
   return { ...cutBy(topology, faults.filter(disturbsProbes)), faults }
 }
 

@@ -67,6 +67,13 @@ export function isDetour({ name }: { name: string }): boolean {
   return name.startsWith(DETOUR_PREFIX)
 }
 
+/** The link group of a port that a lab has set down, to take the carrier of a workload: `ovl` and a one in ASCII. */
+export const UNPLUGGED_GROUP = 0x6f_76_6c_01
+
+export function isUnplugged({ up, group }: { up: boolean; group?: number }): boolean {
+  return !up && group === UNPLUGGED_GROUP
+}
+
 /** The host end of an endpoint's egress pair: unique on the host, at most 15 characters. */
 export function egressDevice(endpointId: string): string {
   return `ovl${endpointId.slice(0, 12)}`

@@ -8,6 +8,8 @@ export interface ObservedLink {
   mac: string
   mtu: number
   up: boolean
+  /** A fault of a lab keeps it down. */
+  unplugged?: true
   alias: string | null
   /** Name of the bridge that it is a port of. */
   master: string | null

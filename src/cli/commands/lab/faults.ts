@@ -3,6 +3,7 @@ import { checkJitter, invalidFault, parseValue, type ValueName } from "../../../
 import { checkName } from "../../../model/name-rule.ts"
 import { defineCommand } from "../../command.ts"
 import type { Context } from "../../context.ts"
+import { durationOption, LINK_ARGUMENTS, networkOption } from "../../lab/fault-options.ts"
 import { LAB_OPTIONS, noticeFaults, requireRootForLab } from "../../lab/options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { usageError } from "../../usage-error.ts"
@@ -14,15 +15,16 @@ export const labLinkSet = defineCommand({
   task: "Labs on this machine",
   summary: "Add delay, loss or a rate limit between two nodes or two workloads",
   details:
-    "Each value applies to each direction, and between workloads to every network that they share. Other pairs are not affected. The values replace all earlier ones of the pair, so `--delay 0` removes them. They stay until `ovl lab heal`.",
+    "Each value applies to each direction, and between workloads to every network that they share. With a network as B, it applies between A and each other workload there. Other pairs are not affected. The values replace all earlier ones of the pair, so `--delay 0` removes them. They stay until `ovl lab heal`.",
   examples: [
     { what: "A distant node", line: "ovl lab link set swarm-01 swarm-02 --delay 20ms --jitter 5ms --rate 10mbit" },
     { what: "Lose packets in one direction", line: "ovl lab link set namespace_01 namespace_03 --loss 10% --one-way" },
+    {
+      what: "One interface of a workload, for a minute",
+      line: "ovl lab link set namespace_01 red --delay 50ms --duration 1m",
+    },
   ],
-  arguments: {
-    a: { name: "A", description: "A node, the host outside the cluster, or a workload", format: "host" },
-    b: { name: "B", description: "Another node, or another workload", format: "host" },
-  },
+  arguments: LINK_ARGUMENTS,
   options: {
     ...LAB_OPTIONS,
     delay: { ...VALUE, value: "DURATION", description: "Delay, up to 60s: 20ms, 0.5s, 500us" },
@@ -30,6 +32,8 @@ export const labLinkSet = defineCommand({
     loss: { ...VALUE, value: "PERCENT", description: "Frames that are lost at random: 1%, 0.1%" },
     rate: { ...VALUE, value: "RATE", description: "Rate limit, from 64kbit to 30gbit" },
     "one-way": { kind: "flag", config: NO_CONFIG_KEY, description: "Only from A to B; the way back stays as it is" },
+    ...networkOption("link set"),
+    ...durationOption("link set"),
   },
   async run(context) {
     const { options } = context
@@ -49,7 +53,14 @@ export const labLinkSet = defineCommand({
     checkJitter(values.delayMs, values.jitterMs)
     const groups = [[context.arguments.a], [context.arguments.b]]
     requireRootForLab(context.io, "link set")
-    await setAndReport(context, options.name, { kind: "link", groups, oneWay: options["one-way"], ...values })
+    await setAndReport(context, options.name, {
+      kind: "link",
+      groups,
+      oneWay: options["one-way"],
+      ...values,
+      network: options.network,
+      durationMs: options.duration,
+    })
   },
 })
 
@@ -64,13 +75,14 @@ export const labPartition = defineCommand({
     { what: "Three groups of workloads", line: "ovl lab partition db1,web1 db2,web2 db3" },
   ],
   arguments: { groups: { name: "GROUP", description: "Names separated by commas; two groups or more", takes: "many" } },
-  options: LAB_OPTIONS,
+  options: { ...LAB_OPTIONS, ...networkOption("partition"), ...durationOption("partition") },
   async run(context) {
     const groups = context.arguments.groups.map((group) => group.split(",").map((name) => checkName(name, "host")))
     if (groups.length < 2)
       throw invalidFault("lab partition: two groups or more are required", "separate groups by a space: a,b c")
     requireRootForLab(context.io, "partition")
-    await setAndReport(context, context.options.name, { kind: "partition", groups })
+    const { name, network, duration } = context.options
+    await setAndReport(context, name, { kind: "partition", groups, network, durationMs: duration })
   },
 })
 
@@ -101,9 +113,9 @@ async function setAndReport(
   request: FaultRequest,
 ): Promise<void> {
   const lab = (await import("../../../lab/list.ts")).resolveLabName(name)
-  const { faultText } = await import("../../../lab/faults/fault.ts")
+  const { faultText, timeLeftText } = await import("../../../lab/faults/fault.ts")
   const { fault, warnings } = (await import("../../../lab/faults/commands.ts")).setFault(lab, request)
   if (context.settings.json) context.writeJson({ lab, ...fault })
-  else context.notice(`lab ${lab}: ${faultText(fault)}`)
+  else context.notice(`lab ${lab}: ${faultText(fault)}${timeLeftText({ remainingMs: fault.durationMs })}`)
   for (const warning of warnings) context.warn(warning)
 }

@@ -51,13 +51,13 @@ export function labTable(labs: readonly Pick<LabView, "name" | "hosts">[]): stri
 async function faultTable(labs: readonly LabView[]): Promise<string> {
   const rows = labs.flatMap(({ name, faults }) => faults.map((fault) => ({ lab: name, ...fault })))
   if (rows.length === 0) return ""
-  const { effectText, endsText } = await import("../../../lab/faults/fault.ts")
+  const { effectText, endsText, timeLeftText } = await import("../../../lab/faults/fault.ts")
   const columns: Column<(typeof rows)[number]>[] = [
     { title: "LAB", text: (row) => row.lab },
     { title: "BETWEEN", text: endsText },
     { title: "FAULT", text: effectText },
     { title: "SET BY", text: (row) => row.source },
-    { title: "STATE", text: ({ problem }) => (problem === null ? "in force" : `not in force: ${problem}`) },
+    { title: "STATE", text: (row) => (row.inForce ? "in force" : `not in force: ${row.problem}`) + timeLeftText(row) },
   ]
   return `\n${table(columns, rows)}`
 }

@@ -72,8 +72,8 @@ export const labUp = defineCommand({
       warn()
     })
     await recordFile(io, topology.name, context.arguments.file)
-    const { isChanged, faults, notices } = result
-    if (settings.json) context.writeJson({ lab: topology.name, changed: isChanged })
+    const { isChanged, faults, ended, notices } = result
+    if (settings.json) context.writeJson({ lab: topology.name, changed: isChanged, endedFaults: ended })
     else if (isChanged) context.notice(await tryNext(topology, io.programName(), false))
     else context.notice(`lab ${topology.name} matches its file: nothing was changed`)
     for (const notice of notices) context.notice(notice)

@@ -1,0 +1,256 @@
+/** Faults on single links, without a carrier, and with a duration. */
+import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { writeFileSync } from "node:fs"
+import { faultText } from "../../../src/lab/faults/fault.ts"
+import type { LabView } from "../../../src/lab/list.ts"
+import type { StatusView } from "../../../src/model/node.ts"
+import { LAST_RELEASE, releasedProgram } from "../../compat/released.ts"
+import { done, LabCommands } from "../../netns/lab-commands.ts"
+import { ROOT } from "../../support/environment.ts"
+import { TestHost } from "../../support/host.ts"
+import { describeAsRoot } from "../../support/needs.ts"
+import { becomesTrue, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
+
+setDefaultTimeout(180_000)
+
+const FILE = "/var/lib/links.yaml"
+const LAB = `name: links
+nodes: { n1: , n2: }
+networks:
+  red: { subnet: 10.1.0.0/24 }
+  blue: { subnet: 10.2.0.0/24 }
+workloads:
+  a: { node: n1, networks: { red: { ip: 10.1.0.10 }, blue: { ip: 10.2.0.10 } } }
+  b: { node: n2, networks: { red: { ip: 10.1.0.11 }, blue: { ip: 10.2.0.11 } } }
+  c: { node: n1, network: red, ip: 10.1.0.12 }
+`
+const NODES: Record<string, string> = { a: "n1", b: "n2", c: "n1" }
+const [B_RED, B_BLUE, C] = ["10.1.0.11", "10.2.0.11", "10.1.0.12"]
+
+let machine: LabCommands
+
+const tryLab = (line: string) => machine.ovl("lab", ...line.split(" "))
+
+async function lab(line: string): Promise<void> {
+  expect(done(await tryLab(line))).toBe("done")
+}
+
+/** Needs no daemon. */
+async function inside(workload: string, script: string): Promise<string> {
+  const host = `--mount=/run/ovl-lab/links/ns/${NODES[workload]}.mnt`
+  const command = ["nsenter", host, "nsenter", `--net=/run/netns/ovl-${workload}`, "sh", "-c", script]
+  return (await machine.run(command)).stdout
+}
+
+/** The shortest one; Infinity without an answer. */
+async function roundTrip(from: string, to: string, options = "-c3 -i0.01 -W5"): Promise<number> {
+  const times = (await inside(from, `ping ${options} ${to}`)).matchAll(/time=([\d.]+)/g)
+  return Math.min(...times.map(([, ms]) => Number(ms)))
+}
+
+const reaches = async (from: string, to: string) => (await roundTrip(from, to, "-c1 -W5")) < Infinity
+const isSilent = async (from: string, to: string) => (await roundTrip(from, to, "-c1 -W0.3")) === Infinity
+
+/** Those that are up, and have no carrier. */
+async function unplugged(): Promise<string[]> {
+  const ofWorkload = async (name: string) =>
+    [...(await inside(name, "ip -br link")).matchAll(/^(eth\d).*<NO-CARRIER,.*,UP>/gm)].map(([, it]) => `${name} ${it}`)
+  return (await Promise.all(Object.keys(NODES).map(ofWorkload))).flat()
+}
+
+async function listed(): Promise<string[]> {
+  const [{ faults }] = JSON.parse((await tryLab("ls --json")).stdout) as [LabView]
+  return faults.map((fault) => `${faultText(fault)}: ${fault.problem ?? "in force"}`)
+}
+
+const status = async (node: string) => JSON.parse((await machine.on(node, "ovl status --json")).stdout) as StatusView
+const timers = async () => (await machine.run(["pgrep", "-f", "ovl __fault-timer"])).stdout.split("\n").filter(Boolean)
+const signalDaemons = (signal: string) =>
+  machine.run(["sh", "-c", `kill -${signal} $(cut -d' ' -f1 /run/ovl-lab/links/n?.pid)`])
+
+async function becomes<T>(read: () => Promise<T>, wanted: T): Promise<void> {
+  await becomesTrue(async () => Bun.deepEquals(await read(), wanted), WAIT_TIMEOUT_MS)
+  expect(await read()).toEqual(wanted)
+}
+
+async function up(underlay = "{}"): Promise<string> {
+  writeFileSync(machine.host.file(FILE), `${LAB}underlay: ${underlay}\n`)
+  const result = await tryLab(`up -q ${FILE}`)
+  expect([result.status, result.stderr]).toEqual([0, expect.any(String)])
+  return result.stderr
+}
+
+describeAsRoot("faults on single links", () => {
+  let before: string[]
+  beforeAll(async () => {
+    machine = new LabCommands(await TestHost.start("machine"))
+    writeFileSync(machine.host.file(FILE), LAB)
+    before = await machine.inventory()
+    await up()
+  })
+  afterEach(() => tryLab("heal"))
+  afterAll(() => machine.host.close())
+
+  test("a cut on one network leaves the other, and only a trace on that network names it", async () => {
+    await lab("link down a b --network blue")
+    expect([await isSilent("a", B_BLUE), await reaches("a", B_RED), await unplugged()]).toEqual([true, true, []])
+    expect((await machine.on("n1", "ovl trace a b --network blue")).stdout).toContain("lab: a and b on blue: down")
+    expect((await machine.on("n1", "ovl trace a b --network red --json")).stdout).not.toContain("lab_fault")
+    await lab("link up b a --network BLUE")
+    await lab("partition a,c b --network red")
+    expect([await reaches("a", B_BLUE), await isSilent("a", B_RED)]).toEqual([true, true])
+  })
+
+  test("an interface delays what it sends and receives, and the delays of one path add up", async () => {
+    await lab("link set a red --delay 100ms")
+    await lab("link set a b --network red --delay 200ms")
+    expect(await roundTrip("a", B_RED)).toBeGreaterThanOrEqual(600)
+    expect(await roundTrip("a", C)).toBeWithin(200, 600)
+    expect(await roundTrip("a", B_BLUE)).toBeLessThan(200)
+    expect(await roundTrip("c", B_RED)).toBeLessThan(200)
+    expect(await listed()).toEqual([
+      "a and network red: delay 100ms: in force",
+      "a and b on red: delay 200ms: in force",
+    ])
+  })
+
+  test("both ends lose the carrier, through repairs and restarts, until the link is up", async () => {
+    await lab("link down a b --network blue --carrier")
+    expect(await unplugged()).toEqual(["a eth1", "b eth1"])
+    expect((await machine.on("n1", "ovl trace a b --network blue")).stdout).toContain("a and b on blue: no carrier")
+    await signalDaemons("KILL")
+    await lab("link down a b --network blue --carrier --duration 1h")
+    await up()
+    for (const line of ["restart a", "kill a", "start a"]) {
+      expect(done(await machine.on("n1", `ovl ${line}`))).toBe("done")
+      expect(await unplugged()).toEqual(line === "kill a" ? ["b eth1"] : ["a eth1", "b eth1"])
+    }
+    for (const node of ["n1", "n2"])
+      expect(await status(node)).toMatchObject({ health: "ok", kernel: { inSync: true } })
+    await lab("link up a b")
+    expect([await unplugged(), await reaches("a", B_BLUE), await listed()]).toEqual([[], true, []])
+  })
+
+  test("one interface loses the carrier, and the others of its network go on", async () => {
+    await lab("link down red a")
+    expect([await unplugged(), await isSilent("a", C), await reaches("c", B_RED)]).toEqual([["a eth0"], true, true])
+    expect((await machine.on("n2", "ovl trace b a")).stdout).toContain("a and network red: no carrier")
+    const refused = await tryLab("link up a c")
+    expect([refused.status, refused.stderr]).toEqual([4, expect.stringContaining("link up --name links a network:red")])
+    await lab("link up --name links a network:red")
+    expect(await reaches("a", C)).toBe(true)
+  })
+
+  test("a restarted workload has its delay from its first packet", async () => {
+    await lab("link set a c --delay 100ms")
+    await machine.on("n1", "ovl restart c")
+    expect(await roundTrip("a", C)).toBeWithin(200, Infinity)
+  })
+
+  test("a fault ends by itself while no daemon runs, and the one that it replaced comes back", async () => {
+    await lab("link set a b --delay 1ms")
+    await lab("link down n1 n2 --duration 1h")
+    expect((await tryLab("ls")).stdout).toMatch(/n1 and n2 .* in force, (1h|59m\d+s) left/)
+    expect((await status("n1")).problems.map(({ message }) => message).join()).toMatch(/n1 and n2: down, \w+ left/)
+    await lab("link up n1 n2")
+    await signalDaemons("STOP")
+    try {
+      await lab("link set a b --loss 100% --duration 5s")
+      await lab("link down c red --duration 5s")
+      expect([await isSilent("a", B_BLUE), await unplugged()]).toEqual([true, ["c eth0"]])
+      await becomes(unplugged, [])
+      expect([await reaches("a", B_BLUE), await listed()]).toEqual([true, ["a and b: delay 1ms: in force"]])
+    } finally {
+      await signalDaemons("CONT")
+    }
+    await becomes(timers, [])
+  })
+
+  test("a daemon ends a fault whose timer was killed", async () => {
+    await lab("link down n2 underlay --duration 3s")
+    expect(done(await machine.run(["kill", "-9", ...(await timers())]))).toBe("done")
+    await becomes(listed, [])
+    await becomes(() => reaches("a", B_RED), true)
+  })
+
+  test("up keeps a partition, and says which link it restores, also with -q", async () => {
+    await lab("partition a c")
+    await lab("link down b blue")
+    expect(await up()).toMatch(/b and network blue: no carrier: has ended.*\nhint: .*ovl lab link down --name links b/)
+    expect([await listed(), await unplugged()]).toEqual([["a | c: partition: in force"], []])
+  })
+
+  test.each([
+    ["link down a b --carrier", "--network blue"],
+    ["link down a b --carrier --network red", "ovl lab link down a red"],
+    ["link down n1 n2 --carrier", "ovl lab link down n1 underlay"],
+    ["link down a c --network blue", "its networks: red"],
+    ["link down n1 red", "name workloads of red"],
+    ["link down a red --network blue", "leave out one of them"],
+    ["link down a b --network green", "ovl network ls"],
+    ["link down red blue", "name its workloads"],
+    ["link set a b --delay 0 --duration 1s", "leave it out"],
+    ["partition a,b b,c", "ovl lab partition a c"],
+  ])("%s is refused with a remedy", async (line, hint) => {
+    const { status, stderr } = await tryLab(line)
+    expect([status, stderr.split("\n")[1], await listed()]).toEqual([2, expect.stringContaining(hint), []])
+  })
+
+  test("in the file; verify passes, and heal does not bring back a fault whose time is over", async () => {
+    const links = [
+      "{ between: [a, b], network: blue, carrier: down }",
+      "{ between: [c, red], state: down }",
+      "{ between: [a, b], network: red, delay: 5ms }",
+      "{ between: [n1, n2], delay: 1ms, duration: 100ms }",
+    ]
+    await up(`{ links: [${links}] }`)
+    const lasting = ["a and b on blue: no carrier", "c and network red: no carrier", "a and b on red: delay 5ms"]
+    await becomes(
+      listed,
+      lasting.map((each) => `${each}: in force`),
+    )
+    await lab("heal")
+    expect([await unplugged(), (await listed()).length]).toEqual([["a eth1", "b eth1", "c eth0"], 3])
+    const verified = await tryLab("verify")
+    expect([verified.status, verified.stdout]).toEqual([0, expect.stringContaining(" 0 failed")])
+    await up()
+    expect(await unplugged()).toEqual([])
+  })
+
+  test("down leaves no timer", async () => {
+    await lab("partition a b --duration 1h")
+    await lab("down")
+    expect([await timers(), await machine.inventory()]).toEqual([[], before])
+  })
+
+  test("OSPF takes the second path without its dead timer, and returns after a restart of a router", async () => {
+    const patient = `cp -r ${ROOT}/labs /var/lib/labs && sed -i 's/dead 4/dead 3600/' /var/lib/labs/ospf/bird.conf`
+    expect(
+      done(await machine.run(["sh", "-c", `${patient} && grep -q 'dead 3600' /var/lib/labs/ospf/bird.conf`])),
+    ).toBe("done")
+    await lab("up -q /var/lib/labs/ospf.yaml")
+    const nextHop = async () => /via (\S+)/.exec((await tryLab("exec r1 ip route show 10.2.0.0/24")).stdout)?.[1]
+    const answers = async () => (await tryLab("exec pc1 ping -c1 -W1 10.2.0.10")).status === 0
+    await becomes(nextHop, "10.0.12.2")
+    await lab("link down r1 r2 --carrier")
+    await becomes(nextHop, "10.0.13.3")
+    await becomes(answers, true)
+    await lab("heal")
+    await lab("exec n1 ovl restart r1")
+    await becomes(nextHop, "10.0.12.2")
+    await becomes(answers, true)
+    await lab("down")
+  })
+
+  test(`a lab of ${LAST_RELEASE} takes the faults that its daemons know, and refuses the others`, async () => {
+    const released = releasedProgram(LAST_RELEASE)
+    if ("missing" in released) throw new Error(released.missing)
+    writeFileSync(machine.host.file(FILE), LAB)
+    expect(done(await machine.run([released.path, "lab", "up", "-q", FILE]))).toBe("done")
+    await lab("link set a b --delay 1ms")
+    const { status, stderr } = await tryLab("link down a red")
+    expect([status, stderr]).toEqual([4, expect.stringContaining(`n1 (${LAST_RELEASE})`)])
+    expect((await machine.run([released.path, "lab", "ls"])).stdout).toMatch(/delay 1ms +command +in force/)
+    await lab("down")
+  })
+})
