@@ -4,7 +4,7 @@
 # etcd-server, etcd-client). Cut one member off, and the other two keep serving; docs/guide/faults.md has the steps:
 #
 #     ovl lab partition --name etcd e1 e2,e3
-#     ovl lab exec --name etcd n2 -- ovl exec e2 etcdctl put colour blue
+#     ovl lab exec --name etcd e2 etcdctl put colour blue
 #     ovl lab heal --name etcd
 name: etcd
 description: Three members of etcd, to be partitioned

@@ -68,7 +68,7 @@ const timers = async () => (await machine.run(["pgrep", "-f", "ovl __fault-timer
 const signalDaemons = (signal: string) =>
   machine.run(["sh", "-c", `kill -${signal} $(cut -d' ' -f1 /run/ovl-lab/links/n?.pid)`])
 
-async function becomes<T>(read: () => Promise<T>, wanted: T): Promise<void> {
+async function becomes(read: () => Promise<unknown>, wanted: unknown): Promise<void> {
   await becomesTrue(async () => Bun.deepEquals(await read(), wanted), WAIT_TIMEOUT_MS)
   expect(await read()).toEqual(wanted)
 }
