@@ -24,12 +24,14 @@ import { RULE_CHORES } from "./steps/rules.ts"
 import { SERVICE_CHORES } from "./steps/services.ts"
 import { TAKEOVER_CHORES } from "./steps/takeovers.ts"
 import { TENANT_CHORES } from "./steps/tenants.ts"
+import { WORKLOAD_LIFE_CHORES } from "./steps/workload-life.ts"
 import { WORKLOAD_CHORES } from "./steps/workloads.ts"
 import { fitsTenants } from "./tenancy.ts"
 
 export const CHORES: readonly Chore[] = [
   ...NETWORK_CHORES,
   ...WORKLOAD_CHORES,
+  ...WORKLOAD_LIFE_CHORES,
   ...NAMESPACE_CHORES,
   ...INSIDE_CHORES,
   ...SERVICE_CHORES,

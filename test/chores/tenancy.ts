@@ -32,7 +32,8 @@ export function argumentsOf(words: readonly string[]): string[] {
   return [...(tenant === DEFAULT ? [] : [`--tenant=${tenant}`]), ...own, ...words.slice(end)]
 }
 
-const ON_WORKLOADS = /^(ovl (run|stop|rm|exec|network (dis)?connect)|end-command|change-interface)\b/
+const ON_WORKLOADS =
+  /^(ovl (run|stop|kill|start|restart|pause|rm|exec|network (dis)?connect)|end-command|change-interface)\b/
 const ON_OTHER_OBJECTS = /^(ovl (network (create|rm)|service|endpoint rm)|take-over|choose-members)\b/
 const ON_THE_HOST =
   /-daemon|^(rotate-without|power-|reboot|move-hosts|block-|nft|ovl (down|leave|status|node ls))|-path/

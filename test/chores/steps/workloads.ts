@@ -129,7 +129,7 @@ const run: Chore = {
   perform: async (site, { step }) => site.run(site.hasLimits ? step : step.without("pids-limit")),
 }
 
-function commandOf({ model, host, operands: [name] }: Situation): Workload | undefined {
+export function commandOf({ model, host, operands: [name] }: Situation): Workload | undefined {
   const workload = named(workloadsOn(model, host), name)
   return workload?.kind === "command" ? workload : undefined
 }
