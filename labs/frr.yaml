@@ -20,12 +20,12 @@ workloads:
   r1:
     <<: *frr
     node: n1
-    networks: { link: { ip: 10.0.12.1/30 }, west: { ip: 10.1.0.1/24 } }
+    networks: { link: 10.0.12.1/30, west: 10.1.0.1/24 }
     files: [frr/etc:/etc/frr, frr/r1.conf:/etc/frr/frr.conf, /var/tmp]
   r2:
     <<: *frr
     node: n2
-    networks: { link: { ip: 10.0.12.2/30 }, east: { ip: 10.2.0.1/24 } }
+    networks: { link: 10.0.12.2/30, east: 10.2.0.1/24 }
     files: [frr/etc:/etc/frr, frr/r2.conf:/etc/frr/frr.conf, /var/tmp]
 
 expect:

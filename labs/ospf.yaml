@@ -23,17 +23,17 @@ workloads:
     <<: *bird
     node: n1
     loopback: 10.255.0.1
-    networks: { r1-r2: { ip: 10.0.12.1/24 }, r1-r3: { ip: 10.0.13.1/24 }, west: { ip: 10.1.0.254/24 } }
+    networks: { r1-r2: 10.0.12.1/24, r1-r3: 10.0.13.1/24, west: 10.1.0.254/24 }
   r2:
     <<: *bird
     node: n2
     loopback: 10.255.0.2
-    networks: { r1-r2: { ip: 10.0.12.2/24 }, r2-r3: { ip: 10.0.23.2/24 }, east: { ip: 10.2.0.254/24 } }
+    networks: { r1-r2: 10.0.12.2/24, r2-r3: 10.0.23.2/24, east: 10.2.0.254/24 }
   r3:
     <<: *bird
     node: n3
     loopback: 10.255.0.3
-    networks: { r1-r3: { ip: 10.0.13.3/24 }, r2-r3: { ip: 10.0.23.3/24 } }
+    networks: { r1-r3: 10.0.13.3/24, r2-r3: 10.0.23.3/24 }
 
 expect:
   - pc1 reaches pc2

@@ -178,6 +178,7 @@ export const SUITES: readonly Suite[] = [
     level: "long",
     needsRoot: true,
     files: ["test/long/labs/*"],
+    prepare: ["sh scripts/unpack-packages.sh .cache/frr frr"],
   },
   {
     name: "limits",

@@ -1,11 +1,11 @@
 import { POLL_MS } from "./limits.ts"
 
-/** Resolves when `isTrue` holds, at the latest after `ms`. */
-export async function waitUntil(
-  isTrue: () => boolean | Promise<boolean>,
-  ms: number,
-  pauseMs = POLL_MS,
-): Promise<void> {
+/** Resolves to true when `isTrue` holds, or to false after `ms`. */
+export async function waitUntil(isTrue: () => boolean | Promise<boolean>, ms: number, pauseMs = POLL_MS) {
   const until = performance.now() + ms
-  while (!(await isTrue()) && performance.now() < until) await Bun.sleep(pauseMs)
+  while (!(await isTrue())) {
+    if (performance.now() >= until) return false
+    await Bun.sleep(pauseMs)
+  }
+  return true
 }

@@ -196,4 +196,27 @@ describeAsRoot("a lab with routers", () => {
     const { stdout } = await machine.on("n1", "ovl stop --grace 2s slow; ovl ps")
     expect(stdout).toMatch(/ slow .* exited \(143\)/)
   })
+
+  test("routers with the key need no options, and have files of their own", async () => {
+    machine.host.sh(`echo own >${DIR}/a.conf`)
+    const short = `name: routed
+nodes: { n1: , n2: }
+networks: { a: , link: , b: }
+workloads:
+  h1: { node: n1, network: a }
+  h2: { node: n2, network: b }
+  g1: { node: n1, router: true, networks: { a: 10.1.0.1/24, link: 10.0.0.1/30 }, routes: [default via 10.0.0.2] }
+  g2:
+    node: n2
+    router: true
+    networks: { b: 10.2.0.1/24, link: 10.0.0.2/30 }
+    routes: [default via 10.0.0.1]
+    loopback: 10.255.0.2
+    files: [a.conf:/etc/none/a.conf]
+expect: [h1 reaches h2, h1 reaches 10.255.0.2]
+`
+    expect(done(await up(short))).toBe("done")
+    expect(await machine.failures()).toEqual([])
+    expect((await machine.on("g2", "cat /etc/none/a.conf")).stdout).toBe("own\n")
+  })
 })

@@ -68,7 +68,8 @@ export async function finishWorkloads(
     await finish(paths, each, timeoutMs).catch((error) => failures.push({ ...each, text: messageOf(error) }))
   })
   if (failures.length > 0) throw errorOf(paths, "lab_exec_failed", failures)
-  const isFresh = (each: ObservedWorkload) => started.includes(each.view.name) || pending.includes(each)
+  const isFresh = (each: ObservedWorkload) =>
+    started.includes(each.view.name) || pending.includes(each) || each.view.restarting
   const watched = observed.filter((each) => (hasCommand(each.workload) || hasEnded(each)) && isFresh(each))
   if (watched.length > 0) await watchCommands(paths, watched)
   return pending.length > 0
@@ -90,7 +91,7 @@ async function finish(paths: LabPaths, observed: ObservedWorkload, timeoutMs: nu
   await waitForPreparation(paths, observed)
 }
 
-/** Resolves when `ovl __lab-start` has become another program, has started its container, or has failed. */
+/** Resolves when `ovl __lab-start` has become another program, has started its container, or has ended. */
 async function waitForPreparation(paths: LabPaths, observed: ObservedWorkload): Promise<void> {
   if (!needsPreparation(observed.workload)) return
   const task = new WorkloadDir(paths, observed.workload.name).loadTask()
@@ -100,7 +101,9 @@ async function waitForPreparation(paths: LabPaths, observed: ObservedWorkload): 
     if (words.length > 0 && !words.slice(1, 3).includes(START_WORD)) return true
     return hasEnded(observed) || (hasContainer(task) && pidOf(task) > 0)
   }
-  await waitUntil(isPrepared, ENGINE_TIMEOUT_MS, hasContainer(task) ? CONTAINER_POLL_MS : undefined)
+  if (await waitUntil(isPrepared, ENGINE_TIMEOUT_MS, hasContainer(task) ? CONTAINER_POLL_MS : undefined)) return
+  const text = `it has not started within ${ENGINE_TIMEOUT_MS / 1000} s`
+  throw errorOf(paths, "lab_command_failed", [{ ...observed, text: withOutput(text, await lastLines(observed)) }])
 }
 
 function hasEnded({ workload, view }: ObservedWorkload): boolean {

@@ -50,7 +50,7 @@ test("several mistakes are reported in the order of the file, each with its line
     "dir/f.yaml:4:9: nodes.n2: unknown key rol: did you mean role?",
     "      n2: { rol: server }",
     "            ^^^",
-    "dir/f.yaml:12:27: workloads.b.network: unknown network green: known are red, blue, vault, auto",
+    "dir/f.yaml:12:27: workloads.b.network: unknown network green: known are red, blue, vault, auto (a new one needs an entry in the file's `networks`)",
     "      b: { node: n2, network: green }",
     "                              ^^^^^",
   ])

@@ -16,7 +16,7 @@ import { addWarnings } from "./warnings.ts"
 import { withService } from "./resolve-services.ts"
 import { resolveUnderlay, unknownName } from "./resolve-underlay.ts"
 import { type ForeignAddress, resolveWorkloads } from "./resolve-workloads.ts"
-import { type LabFile, labFileSchema } from "./schema.ts"
+import { KEY_EXAMPLES, KEY_SYNONYMS, type LabFile, labFileSchema } from "./schema.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
 import { parseIp, bareIp } from "../../model/addresses/ip.ts"
 import { PORT_MAX } from "../../base/limits.ts"
@@ -41,6 +41,8 @@ const LAB_FORMAT: FileFormat<LabFile> = {
     networks: LAB_NETWORKS_MAX,
     workloads: LAB_WORKLOADS_MAX,
   },
+  examples: KEY_EXAMPLES,
+  synonyms: KEY_SYNONYMS,
   code: "lab_file_invalid",
   hint: "correct the file; `ovl lab validate FILE` checks it without creating anything",
 }

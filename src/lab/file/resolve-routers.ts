@@ -19,7 +19,7 @@ import {
 import { NONE } from "../../model/addresses/network-subnets.ts"
 import type { MistakeReport } from "../../model/file/file-error.ts"
 import type { NetworkEntry } from "../../model/file/schema.ts"
-import type { LabFile, WorkloadEntry } from "./schema.ts"
+import { interfaceEntry, type LabFile, type WorkloadEntry } from "./schema.ts"
 
 /** A router without an address gets `::fe` of an IPv6 subnet, like `.254` in IPv4. */
 const IPV6_ROUTER_OFFSET = 0xfen
@@ -62,7 +62,7 @@ function membersOf({ workloads = {} }: LabFile, network: string, report: Mistake
     const several = Array.isArray(networks) ? networks : report.keys(["workloads", name, "networks"])
     const names = entry.network === undefined ? several : [entry.network]
     if (!names.includes(network)) return []
-    const places = [names[0] === network ? entry : null, Array.isArray(networks) ? null : networks[network]]
+    const places = [names[0] === network ? entry : null, interfaceEntry(entry, network)]
     const addresses = places.flatMap((each) => [each?.ip ?? [], each?.ip6 ?? []].flat())
     return { name, entry, addresses: addresses.filter(isRequestedAddress) }
   })

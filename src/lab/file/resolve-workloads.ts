@@ -49,7 +49,7 @@ import { resolveFiles } from "./resolve-files.ts"
 import { addressAsRouter } from "./resolve-routers.ts"
 import { commandOf, type FileNetwork, resolveStartup } from "./resolve-startup.ts"
 import { unknownName } from "./resolve-underlay.ts"
-import type { LabFile, WorkloadEntry } from "./schema.ts"
+import { interfaceEntry, type LabFile, type WorkloadEntry } from "./schema.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
 import { tenantIn } from "../tenants.ts"
 
@@ -199,10 +199,10 @@ function interfaceOf(
   report: MistakeReport,
 ): LabInterface & { own: OwnAddress[] } {
   const entry = file.workloads![name]!
-  const below = Array.isArray(entry.networks) ? null : entry.networks?.[network]
+  const below = interfaceEntry(entry, network)
   const find = (key: "ip" | "ip6" | "mac"): [Path, string | undefined] => {
     const outer = index === 0 ? entry[key] : undefined
-    if (below?.[key] === undefined) return [["workloads", name, key], outer]
+    if (below[key] === undefined) return [["workloads", name, key], outer]
     if (outer !== undefined) report.addForKey(["workloads", name, key], `networks.${network} has ${key} too`)
     return [["workloads", name, "networks", network, key], below[key]]
   }
@@ -275,7 +275,10 @@ function networksOf(
       if (entry.network !== undefined) report.add([...path, "network"], why)
       else report.addForKey([...path, "networks", isList ? at : network], why)
     }
-    if (!spaces.has(network)) add(unknownName(network, "network", [...spaces.keys()]))
+    if (!spaces.has(network))
+      add(
+        `${unknownName(network, "network", [...spaces.keys()])} (a new one needs an entry in the file's \`networks\`)`,
+      )
     if (seen.has(foldName(network))) add(`network ${network} is named twice`)
     seen.add(foldName(network))
     const clash = networks.slice(0, at).find((each) => addressSpacesOverlap(spaces.get(each), spaces.get(network)))

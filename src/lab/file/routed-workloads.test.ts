@@ -68,7 +68,10 @@ test.each([
   ["networks: { lam: }", "5:30 workloads.r.networks.lam: unknown network lam: did you mean lan?"],
   ["networks: lan", "5:28 workloads.r.networks: must be a list or a mapping, not a string"],
   ["networks: {}", "5:3 workloads.r: network is missing"],
-  ["networks: { lan: { ipv6: x } }", "5:37 workloads.r.networks.lan: unknown key ipv6: did you mean ip6?"],
+  [
+    "networks: { lan: { macc: 02:00:00:00:00:01 } }",
+    "5:37 workloads.r.networks.lan: unknown key macc: did you mean mac?",
+  ],
   ["networks: { lan: , 20: { ip: 10.1.0.9 } }", "5:47 workloads.r.networks.20.ip: 10.1.0.9: outside the subnet"],
   [
     "networks: { 3: { ip: 10.9.0.0 } }",

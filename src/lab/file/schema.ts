@@ -143,8 +143,11 @@ const workloadSchema = z.strictObject({
   node: described(name, "Node that it runs on; required if the lab has several").optional(),
   network: described(name, "Its network").optional(),
   networks: described(
-    z.union([z.array(name).min(1).max(NETWORKS_PER_WORKLOAD_MAX), z.record(name, interfaceSchema.nullable())]),
-    "Its networks, as eth0, eth1, ...: a list of names, or a mapping of names to addresses",
+    z.union([
+      z.array(name).min(1).max(NETWORKS_PER_WORKLOAD_MAX),
+      z.record(name, z.union([text, interfaceSchema]).nullable()),
+    ]),
+    "Its networks, as eth0, eth1, ...: a list of names, or a mapping of names to an address, or to ip, ip6 and mac",
   ).optional(),
   ip: described(text, "Address on the first network; default: the next free one").optional(),
   ip6: described(text, "IPv6 address on the first network, in addition to an IPv4 one").optional(),
@@ -227,6 +230,44 @@ export const labFileSchema = z.strictObject({
 })
 export type LabFile = z.infer<typeof labFileSchema>
 export type WorkloadEntry = z.infer<typeof workloadSchema>
+
+/** What the mapping `networks` of a workload has for this network. An address alone stands for `ip`. */
+export function interfaceEntry({ networks }: WorkloadEntry, network: string): z.infer<typeof interfaceSchema> {
+  const entry = Array.isArray(networks) ? null : networks?.[network]
+  return typeof entry === "string" ? { ip: entry } : (entry ?? {})
+}
+
+/** For the error about a key of a workload, or of the file, that is missing or has a value of another kind. */
+export const KEY_EXAMPLES = {
+  name: "name: mine",
+  router: "router: true",
+  files: "files: [r1.conf:/etc/bird/bird.conf]",
+  restart: "restart: on-failure",
+  routes: "routes: [default via 10.1.0.254]",
+}
+
+/** Keys of Compose and containerlab, and other guesses, with the key that does their job. */
+export const KEY_SYNONYMS = {
+  binds: "files",
+  volumes: "files",
+  mounts: "files",
+  config: "files",
+  "startup-config": "files",
+  cmd: "command",
+  environment: "env",
+  "restart-policy": "restart",
+  kind: "router",
+  role: "router",
+  type: "router",
+  forward: "router",
+  gateway: "routes",
+  address: "ip",
+  lo: "loopback",
+  host: "node",
+  links: "networks",
+  routers: "workloads",
+  services: "workloads",
+}
 
 // Generates `schemas/lab.schema.json`, with which editors complete and validate lab files.
 

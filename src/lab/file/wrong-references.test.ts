@@ -11,7 +11,9 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "an unknown network",
     withLine(12, "  b: { node: n2, network: rde }"),
-    ["12:27 workloads.b.network: unknown network rde: did you mean red?"],
+    [
+      "12:27 workloads.b.network: unknown network rde: did you mean red? (a new one needs an entry in the file's `networks`)",
+    ],
   ],
   ["no node at all", withLine(12, "  b: { network: red }"), ["12:3 workloads.b: node is missing: add `node: n1`"]],
   ["no network at all", withLine(12, "  b: { node: n2 }"), ["12:3 workloads.b: network is missing"]],

@@ -14,12 +14,12 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   ],
   ["a tab", "name: lab\nnodes:\n\tn1:\n", ["3:1 : invalid YAML: tabs are not allowed as indentation"]],
   ["a no-break space", "name:\u00a0lab\nnodes:\n  n1:\n", ["1:6 : a no-break space (U+00A0): write a plain space"]],
-  ["no name", "nodes: { n1: }\n", ["1:1 : name is missing"]],
+  ["no name", "nodes: { n1: }\n", ["1:1 : name is missing: write `name: mine`"]],
   ["a key twice", withLine(4, "  n1:"), ["4:3 nodes.n1: the key is defined twice"]],
   ["two documents", `${GOOD}---\n${GOOD}`, ["15:1 : the file must have a single YAML document"]],
   [
     "an unknown key, nearly right",
-    withLine(3, "  n1: { adress: 1.1.1.1 }"),
+    withLine(3, "  n1: { adress: 192.168.1.7 }"),
     ["3:9 nodes.n1: unknown key adress: did you mean address?"],
   ],
   [

@@ -175,8 +175,8 @@ export async function waitForDaemon(paths: LabPaths, host: string): Promise<Clie
 }
 
 /** Resolves when the daemon has exited, at the latest after STOP_TIMEOUT_MS. */
-export function waitForExit(paths: LabPaths, host: string): Promise<void> {
-  return waitUntil(() => daemonPid(paths, host) === null, STOP_TIMEOUT_MS)
+export async function waitForExit(paths: LabPaths, host: string): Promise<void> {
+  await waitUntil(() => daemonPid(paths, host) === null, STOP_TIMEOUT_MS)
 }
 
 /** Stops a daemon with SIGTERM, then with SIGKILL after STOP_TIMEOUT_MS. */

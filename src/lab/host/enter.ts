@@ -56,18 +56,15 @@ export function onMachine<T>(paths: LabPaths, host: string, outside: () => T): T
 }
 
 /**
- * For a process in a workload of this host: runs `outside` in all namespaces of the machine's first process. A new mount
+ * For a process in a workload of this host: the words that run a command in the namespaces of the machine. A new mount
  * namespace does not inherit the files of mount namespaces, so only the machine's has them. Errors: lab_incomplete.
  */
-export function asMachine<T>(paths: LabPaths, host: string, outside: () => T): T {
+export function onMachinePrefix(paths: LabPaths, host: string): string[] {
   const device = (path: string) => tryOr(0, () => statSync(path).dev)
   const nsfs = device("/proc/thread-self/ns/mnt")
   const pid = listPids().find((each) => device(`/proc/${each}/root${paths.namespaceFile(host, "mnt")}`) === nsfs)
   if (pid === undefined) throw new OvlError("lab_incomplete", `no process has the namespaces of lab ${paths.lab}`)
-  return runAndReturn(() => {
-    switchTo(openNamespaces(HOST_NAMESPACES, (kind) => `/proc/${pid}/ns/${kind}`))
-    return outside()
-  })
+  return ["nsenter", `--target=${pid}`, "--mount", "--net", "--uts"]
 }
 
 /**

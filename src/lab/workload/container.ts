@@ -6,9 +6,9 @@ import { spawn } from "node:child_process"
 import { readFileSync, existsSync, writeFileSync } from "node:fs"
 import { constants, hostname } from "node:os"
 import { join } from "node:path"
-import { OvlError, tryOr } from "../../base/errors.ts"
+import { OvlError } from "../../base/errors.ts"
 import { isProcessIn, OWN_NETWORK } from "../../linux/namespaces.ts"
-import { asMachine } from "../host/enter.ts"
+import { onMachinePrefix } from "../host/enter.ts"
 import { ENGINE_TIMEOUT_MS } from "../limits.ts"
 import { LabPaths } from "../paths.ts"
 import { waitUntil } from "../wait-until.ts"
@@ -27,9 +27,11 @@ export function hasContainer(task: StartTask | null): task is ContainerTask {
 }
 
 /** Call in the workload. Resolves to the container's exit status. Errors: lab_command_failed. */
-export async function runContainer(task: ContainerTask, dir: WorkloadDir): Promise<number> {
-  const { lab, workload, container } = task
-  const outside = <T>(call: () => T) => asMachine(new LabPaths(lab), workload.host, call)
+export async function runContainer(saved: ContainerTask, dir: WorkloadDir): Promise<number> {
+  const { lab, workload, container } = saved
+  // This process stays in the workload: the engine and `ovl exec` find the workload's namespaces by its pid.
+  const prefix = onMachinePrefix(new LabPaths(lab), workload.host)
+  const task = { ...saved, container: { ...container, prefix } }
   const etcMounts = ETC_FILES.filter(existsSync).map((target) => {
     const copy = join(dir.path, target.replaceAll("/", "_"))
     writeFileSync(copy, readFileSync(target))
@@ -37,11 +39,11 @@ export async function runContainer(task: ContainerTask, dir: WorkloadDir): Promi
   })
   const mounts = [...etcMounts, ...(workload.files ?? []).map(({ target }) => `${dir.copyOf(target)}:${target}`)]
   const name = hostname()
-  outside(() => removeContainers(task))
+  removeContainers(task)
   const network =
     container.engine === "podman"
       ? ["--network", `ns:/proc/${process.pid}/ns/net`, "--hostname", name]
-      : ["--network", `container:${await startHolder(task, name, outside)}`]
+      : ["--network", `container:${await startHolder(task, name)}`]
   const args = [
     ...["run", "--rm", "--name", container.name, ...network, "--security-opt", "label=disable"],
     // FRR's daemons do not start without SYS_ADMIN.
@@ -50,9 +52,8 @@ export async function runContainer(task: ContainerTask, dir: WorkloadDir): Promi
     ...workload.env.flatMap((each) => ["--env", each]),
     ...[workload.image!, ...workload.command],
   ]
-  const child = outside(() =>
-    spawn(container.engine, args, { env: container.env, cwd: "/", stdio: ["ignore", "inherit", "inherit"] }),
-  )
+  const [program, ...words] = [...prefix, container.engine, ...args]
+  const child = spawn(program!, words, { env: container.env, cwd: "/", stdio: ["ignore", "inherit", "inherit"] })
   for (const signal of FORWARDED_SIGNALS) process.on(signal, () => child.kill(signal))
   return new Promise((resolve, reject) => {
     child.once("error", reject)
@@ -64,17 +65,18 @@ export async function runContainer(task: ContainerTask, dir: WorkloadDir): Promi
  * Docker cannot join a namespace by its path, only that of another container's first process. That process runs the
  * machine's nsenter, so the image needs no program for it. Returns the container's name.
  */
-async function startHolder(task: ContainerTask, name: string, outside: <T>(call: () => T) => T): Promise<string> {
-  const { engine, env } = task.container
+async function startHolder(task: ContainerTask, name: string): Promise<string> {
   const holder = holderOf(task)
   const args = [
     ...["run", "--detach", "--rm", "--name", holder, "--hostname", name, "--network", "none", "--no-healthcheck"],
-    ...["--privileged", "--pid", "host", "--user", "0", "--entrypoint", "/usr/bin/nsenter"],
+    // To open the namespace of another process, and to enter it.
+    ...["--pid", "host", "--cap-add", "SYS_PTRACE", "--cap-add", "SYS_ADMIN", "--security-opt", "apparmor=unconfined"],
+    ...["--security-opt", "label=disable", "--user", "0", "--entrypoint", "/usr/bin/nsenter"],
     ...SYSTEM_DIRECTORIES.filter(existsSync).flatMap((each) => ["--volume", `${each}:${each}:ro`]),
     ...[task.workload.image!, `--net=/proc/${process.pid}/ns/net`, "/bin/sleep", "infinity"],
   ]
-  const { error } = outside(() => callEngine(engine, args, { env }))
-  const pid = error === null ? outside(() => pidOf(task, holder)) : 0
+  const { error } = callEngine(task.container.engine, args, task.container)
+  const pid = error === null ? pidOf(task, holder) : 0
   const hasEntered = () => isProcessIn(pid, OWN_NETWORK)
   if (pid > 0) await waitUntil(() => hasEntered() || !existsSync(`/proc/${pid}`), ENGINE_TIMEOUT_MS)
   if (pid > 0 && hasEntered()) return holder
@@ -87,16 +89,16 @@ function holderOf({ container }: ContainerTask): string {
   return `${container.name}_network`
 }
 
-/** Call on the machine. 0 unless the container runs. */
+/** 0 unless the container runs. */
 export function pidOf({ container }: ContainerTask, name = container.name): number {
   const args = ["container", "inspect", "--format", "{{.State.Pid}}", name]
   return Number(callEngine(container.engine, args, container).output)
 }
 
-/** Call on the machine. Waits for a removal that the engine has begun by itself. */
+/** Waits for a removal that the engine has begun by itself. */
 export function removeContainers(task: ContainerTask): void {
   const { engine, name } = task.container
-  const call = (...args: string[]) => tryOr("", () => callEngine(engine, args, task.container).output)
+  const call = (...args: string[]) => callEngine(engine, args, task.container).output
   const existing = () =>
     call("ps", "--all", "--format", "{{.Names}}")
       .split("\n")

@@ -15,14 +15,27 @@ export function engineEnvironment(): Record<string, string> {
   )
 }
 
+export interface EngineCall {
+  env?: Record<string, string>
+  /** Milliseconds. */
+  timeout?: number
+  /** Words before the engine's name. */
+  prefix?: readonly string[]
+}
+
 /** `error`: its last message; null after a success. */
 export function callEngine(
   engine: Engine,
   args: readonly string[],
-  { env = engineEnvironment(), timeout = ENGINE_TIMEOUT_MS } = {},
+  { env = engineEnvironment(), timeout = ENGINE_TIMEOUT_MS, prefix = [] }: EngineCall = {},
 ): { output: string; error: string | null } {
   if (Bun.which(engine, { PATH: env.PATH }) === null) return { output: "", error: "not installed" }
-  const { success, stdout, stderr } = Bun.spawnSync([engine, ...args], { env, timeout, cwd: "/", stdin: "ignore" })
+  const { success, stdout, stderr } = Bun.spawnSync([...prefix, engine, ...args], {
+    env,
+    timeout,
+    cwd: "/",
+    stdin: "ignore",
+  })
   const lines = stderr.toString().split("\n")
   const last = withoutControls(lines.findLast((line) => line.trim() !== "" && !line.includes(" --help'")) ?? "")
   return { output: stdout.toString().trim(), error: success ? null : last || `no answer within ${timeout / 1000} s` }
@@ -43,7 +56,8 @@ function whyUnusable(engine: Engine): string | null {
 /** Null if one of the engines answers, or without `ask` is installed. */
 export function whyNoEngine(ask: boolean): string | null {
   const why = (engine: Engine) => (ask ? whyUnusable(engine) : Bun.which(engine) ? null : "not installed")
-  if (ENGINES.some((engine) => why(engine) === null)) return null
+  if (ENGINES.some((engine) => why(engine) === null))
+    return Bun.which("nsenter") ? null : "an image needs the program nsenter: install util-linux"
   const reasons = ENGINES.map((engine) => `${engine}: ${why(engine)}`).join("; ")
   return `an image needs Docker or Podman (${reasons}): install or start one, or use \`command\` without an image`
 }

@@ -20,9 +20,9 @@ export async function startWorkload([lab = "", name = "", ...shown]: string[]): 
   const task = dir.loadTask()
   if (task === null) throw new OvlError("lab_incomplete", `${dir.path} is missing`, { hint: "run `ovl lab up` again" })
   const { workload } = task
+  const state = workload.exec ? dir.execState(OWN_NETWORK) : "done"
   if (!hasContainer(task)) mountOwnFiles(dir, workload.files ?? [])
   setMissing(workload, "workload-address")
-  const state = workload.exec ? dir.execState(OWN_NETWORK) : "done"
   const command = hasContainer(task) ? selfCommand([START_WORD, lab, name, ...shown]) : workload.command
   // The first time, `lab up` runs the commands of `exec`, when all workloads exist.
   if (state === "pending") become(hasCommand(workload) ? ["sh", "-c", HOLD_SCRIPT, "sh", ...command] : IDLE_COMMAND)

@@ -21,7 +21,7 @@ import { dirname, join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
 import { type LabPaths, saveJson } from "../paths.ts"
 import type { LabWorkload, LabWorkloadFile } from "../topology.ts"
-import { type Engine, engineEnvironment, ensureImage } from "./engines.ts"
+import { type Engine, type EngineCall, engineEnvironment, ensureImage } from "./engines.ts"
 import { copySource } from "./sources.ts"
 
 /** Like /tmp: daemons create their sockets there as users of their own. */
@@ -31,7 +31,7 @@ export interface StartTask {
   lab: string
   workload: LabWorkload
   /** With an image. `name` is the container's. */
-  container?: { engine: Engine; env: Record<string, string>; name: string }
+  container?: EngineCall & { engine: Engine; env: Record<string, string>; name: string }
 }
 
 export class WorkloadDir {

@@ -1,7 +1,7 @@
 /** Validates a file against its schema and translates zod's issues to messages with a position. */
 import * as z from "zod"
 import { nearest } from "../../base/nearest.ts"
-import { FileError, type FileErrorKind, MistakeReport } from "./file-error.ts"
+import { FileError, type FileErrorKind, MistakeReport, REPORTED_MISTAKES_MAX } from "./file-error.ts"
 import { repair } from "./repair.ts"
 import { type FileMistake, type Path, pathText, YamlSource } from "./yaml-source.ts"
 
@@ -21,6 +21,10 @@ export interface FileFormat<File> extends FileErrorKind {
   maxBytes: number
   /** The keys that map names to entries, each with its most entries. */
   sections: Record<string, number>
+  /** By key of the file or of a workload: how it is written. */
+  examples?: Record<string, string>
+  /** By unknown key: the known one that does its job. */
+  synonyms?: Record<string, string>
 }
 
 /** As in Compose, such keys of the top level are ignored. They hold anchors. */
@@ -56,7 +60,8 @@ const NO_FILE = { file: null, doubtful: [] }
  * Adds to `mistakes`, and then returns the file as it was probably meant, or null. `doubtful` tells the places where the
  * repair itself may cause further mistakes.
  */
-function checkShape<File>({ schema, sections }: FileFormat<File>, source: YamlSource, mistakes: FileMistake[]) {
+function checkShape<File>(format: FileFormat<File>, source: YamlSource, mistakes: FileMistake[]) {
+  const { schema, sections } = format
   const { data } = source
   if (!isObject(data)) {
     const why =
@@ -78,16 +83,30 @@ function checkShape<File>({ schema, sections }: FileFormat<File>, source: YamlSo
   const result = schema.safeParse(filled)
   if (result.success) return { file: result.data, doubtful: [] }
   const found = result.error.issues.flatMap((issue) => mistakesOf(issue, { source, schema, data: filled }))
-  const causes = found.filter((mistake) => !isMisspelt(mistake, found))
+  const causes = found.filter((mistake) => !isMisspelt(mistake, found)).map((each) => withAdvice(each, format))
   mistakes.push(...causes)
   const repairs = causes.map(({ path, meantKey, missingKey }) => ({
     path,
     meantKey,
     isMissing: missingKey !== undefined,
   }))
-  const repaired = repair(filled, repairs)
+  const repaired = repairs.length > REPORTED_MISTAKES_MAX ? null : repair(filled, repairs, source)
   const again = repaired && schema.safeParse(normalizeEmptyEntries(repaired.data, Object.keys(sections)))
   return again?.success ? { file: again.data, doubtful: repaired!.doubtful } : null
+}
+
+function withAdvice(mistake: SchemaMistake, { schema, examples = {}, synonyms = {} }: FileFormat<unknown>) {
+  const { path, why } = mistake
+  if (path.length !== 1 && (path.length !== 3 || path[0] !== "workloads")) return mistake
+  const key = String(path.at(-1))
+  const known = keysAt(schema, path.slice(0, -1))
+  if (known.includes(key))
+    return examples[key] && /must be(?!.*not a number)|is missing/.test(why)
+      ? { ...mistake, why: `${why.replace(/: put it in quotes$/, "")}: write \`${examples[key]}\`` }
+      : mistake
+  const other = known.find((each) => each === synonyms[key])
+  if (other === undefined) return mistake
+  return { ...mistake, meantKey: undefined, why: `unknown key ${key}: use \`${examples[other] ?? other}\`` }
 }
 
 /** A misspelt required key is reported as unknown, not as missing too. */
@@ -185,6 +204,7 @@ function describeIssue(issue: Issue, value: unknown): string {
     case "too_small":
       return describeBound(issue.origin, Number(issue.minimum), "at least")
     case "invalid_union":
+      if (takes(issue.errors, "object")) return `must be an address or a mapping, not ${describeType(value)}`
       if (takes(issue.errors, "record")) return `must be a list or a mapping, not ${describeType(value)}`
       return `must be a single value${takes(issue.errors, "array") ? " or a list" : ""}, not ${describeType(value)}${isObject(value) && issue.path.includes("exec") ? ': put a command with ": " in quotes' : ""}`
     case "invalid_format":
@@ -194,7 +214,7 @@ function describeIssue(issue: Issue, value: unknown): string {
   }
 }
 
-function takes(branches: readonly (readonly Issue[])[], type: "array" | "record"): boolean {
+function takes(branches: readonly (readonly Issue[])[], type: "array" | "record" | "object"): boolean {
   return branches.some((issues) => issues.some((each) => each.code === "invalid_type" && each.expected === type))
 }
 

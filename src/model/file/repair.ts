@@ -1,5 +1,5 @@
 /** Works around the mistakes in the shape of a file, so that its other mistakes are reported in the same run. */
-import { type Path, pathText } from "./yaml-source.ts"
+import { type Path, pathText, type YamlSource } from "./yaml-source.ts"
 
 export interface Repair {
   /** Of an unknown key, a missing key or a wrong value. */
@@ -15,7 +15,7 @@ const PLACEHOLDER = "unknown"
 const SELF_CONTAINED = "workloads"
 
 /** Null if leaving something out would make other entries look wrong. `doubtful` takes the `what` of a mistake. */
-export function repair(original: Record<string, unknown>, repairs: readonly Repair[]) {
+export function repair(original: Record<string, unknown>, repairs: readonly Repair[], source: YamlSource) {
   const data = JSON.parse(JSON.stringify(original)) as Record<string, unknown>
   const doubtful: ((what: string) => boolean)[] = []
   for (const { path, meantKey, isMissing } of repairs) {
@@ -29,13 +29,23 @@ export function repair(original: Record<string, unknown>, repairs: readonly Repa
     if (meantKey !== undefined) parent[meantKey] ??= parent[key]
     if (isMissing) parent[key] = PLACEHOLDER
     else delete parent[key]
-    // Positions and texts are looked up by the keys of the file, so nothing below a renamed key is reliable.
-    const changed = pathText(isDropped ? parentPath : [...parentPath, meantKey ?? key])
-    doubtful.push(
-      (what) => what === pathText(parentPath) || `${what}.`.startsWith(`${changed}.`) || what.startsWith(`${changed}[`),
-    )
+    if (meantKey !== undefined) source.alias(at, [...parentPath, meantKey])
+    else if (isMissing) doubtful.push((what) => what === pathText(at))
+    else doubtful.push((what) => dependentsOf(parentPath, key).some((each) => isWithin(what, each)))
+    // Such as "network is missing".
+    if (isDropped) doubtful.push((what) => what === pathText(parentPath))
   }
   return { data, doubtful }
+}
+
+/** The keys of a workload that may be right with the one that was left out. */
+function dependentsOf(workload: Path, key: string | number): string[] {
+  const keys = ["network", "networks", "exec"].includes(String(key)) ? ["routes", "sysctls", "restart"] : ["restart"]
+  return keys.map((each) => pathText([...workload, each]))
+}
+
+function isWithin(what: string, outer: string): boolean {
+  return what === outer || what.startsWith(`${outer}.`) || what.startsWith(`${outer}[`)
 }
 
 type Mapping = Record<string | number, unknown>

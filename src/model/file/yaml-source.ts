@@ -180,6 +180,14 @@ export class YamlSource {
     return key ? this.#placeOf(key) : this.place(path)
   }
 
+  /** Lets another path lead to what is at `path`, for a misspelt key. */
+  alias(path: Path, other: Path): void {
+    const [from, to] = [keyOf(path), keyOf(other)]
+    for (const map of [this.#values, this.#keys, this.#keyOrder] as Map<string, unknown>[])
+      for (const [key, value] of [...map])
+        if (`${key}/`.startsWith(`${from}/`)) map.getOrInsert(to + key.slice(from.length), value)
+  }
+
   /** The keys of a mapping in the order of the file. An object lists those that look like numbers first. */
   keysOf(path: Path): string[] {
     return this.#keyOrder.get(keyOf(path)) ?? []

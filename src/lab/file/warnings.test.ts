@@ -1,0 +1,89 @@
+/** The warnings of a lab's file, and its mistakes on this machine. */
+import { afterAll, expect, test } from "bun:test"
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { thisMachine } from "../workload/this-machine.ts"
+import { readLabFile } from "./read.ts"
+
+const folder = mkdtempSync(join(tmpdir(), "lab-"))
+writeFileSync(join(folder, "r1.conf"), "one")
+afterAll(() => rmSync(folder, { recursive: true }))
+
+function read(text: string) {
+  const warnings: string[] = []
+  const { workloads } = readLabFile("f", text, {
+    machine: thisMachine(folder, false),
+    warn: (all) => warnings.push(...all.map(({ code, message }) => `${message.split(" ")[0]} ${code}`)),
+  })
+  return { workloads, warnings }
+}
+
+const withKeys = (keys: string) => `name: lab\nnetworks: { lan: }\nworkloads:\n  a: { network: lan, ${keys} }\n`
+
+test("a file gets the warnings of the commands, each with its line", () => {
+  const { warnings } = read(`name: lab
+networks:
+  lan:
+    subnet: 192.168.1.0/24
+    rules: [{ from: pc, to: wbe }]
+    routes: [{ to: 10.8.0.0/24, via: nobody, from: none }, { to: 10.9.0.0/24, via: pc }, { to: 10.7.0.0/24, node: n1 }]
+  dmz:
+    subnet: 10.2.0.0/24
+    router: 10.2.0.254
+    allow-spoof: true
+    services: { web: { port: 80, publish: 8080:80 } }
+  vault:
+    closed: true
+    rules: [{ from: "label:tier=app", to: db, port: 5432 }]
+    services: { db: { port: 80 } }
+workloads:
+  pc: { network: lan, routes: [default via 192.168.1.9] }
+  web: { network: dmz, exec: [cat r1.conf] }
+  db: { network: vault, labels: { tier: app } }
+`)
+  expect(warnings).toEqual([
+    "f:3: subnet_of_hosts",
+    "f:5: rule_selects_nothing",
+    "f:5: network_open",
+    "f:6: route_down",
+    "f:6: route_selects_nothing",
+    "f:7: spoof_without_multicast",
+    "f:11: service_member_unreachable",
+    "f:15: service_cut_off",
+    "f:17: route_not_forwarded",
+    "f:18: lab_file_beside",
+  ])
+})
+
+test.each([
+  ["sysctls: { net.ipv4.ip_foward: 1 }", "no such key in a workload: did you mean net.ipv4.ip_forward?"],
+  ["sysctls: { net.ipv4.conf.eth0.rp_fliter: 1 }", "did you mean net.ipv4.conf.eth0.rp_filter?"],
+  ["command: [no-such-daemon, -f]", "this machine has no program no-such-daemon"],
+  ["command: exec no-such-daemon -f, exec: [date]", "this machine has no program no-such-daemon"],
+  ["command: [./r1.conf]", "add `files: [./r1.conf:/r1.conf]`"],
+  ["files: r2.conf:/etc/a.conf", "did you mean r1.conf?"],
+  ["files: r1.conf:/usr", "/usr is a directory on this machine"],
+  ["files: r1.conf:/etc/passwd/a", "/etc/passwd is a file on this machine"],
+])("this machine refuses %s", (keys, expected) => {
+  expect(() => read(withKeys(keys))).toThrow(expected)
+})
+
+test.each([
+  "command: no-such-daemon || sleep 1",
+  "command: cd /tmp",
+  "command: A=1 date",
+  "command: [made], exec: [ln -s /bin/date /usr/local/bin/made]",
+  "command: [/opt/own/run], files: [r1.conf:/opt/own/run]",
+  "exec: [cat r1.conf], files: [r1.conf:/r1.conf]",
+])("what may work is accepted: %s", (keys) => {
+  expect(read(withKeys(keys)).warnings).toEqual([])
+})
+
+test("a changed source changes the workload", () => {
+  const file = withKeys("files: r1.conf:/etc/a.conf")
+  const before = read(file).workloads
+  expect(read(file).workloads).toEqual(before)
+  writeFileSync(join(folder, "r1.conf"), "two")
+  expect(read(file).workloads).not.toEqual(before)
+})

@@ -1,0 +1,153 @@
+/** Edits of a running lab: routers, files of their own, restart policies, kept logs, and edits that are refused. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { writeFileSync } from "node:fs"
+import { done, LabCommands } from "../../netns/lab-commands.ts"
+import { TestHost } from "../../support/host.ts"
+import { describeAsRoot } from "../../support/needs.ts"
+import { eventually } from "../../support/wait.ts"
+
+const DIR = "/var/lib/work"
+
+const LAB = `name: edits
+nodes: { n1: , n2: }
+networks: { west: { subnet: 10.1.0.0/24 }, east: , wire: { subnet: none }, lan: { subnet: 10.9.0.0/24 } }
+workloads:
+  pc1: { node: n1, network: west }
+  pc2: { node: n2, network: east }
+  r1:
+    node: n1
+    router: true
+    loopback: [10.255.0.1, "fd00::1"]
+    networks: { west: , wire: { ip: 10.0.12.1/30 } }
+    routes: [default via 10.0.12.2]
+    files: [one.conf:/etc/passwd-, one.conf:/etc/none/app.conf, conf:/usr/share/none, one.conf:/app.conf, /var/cache]
+    exec: [ip addr add 10.254.0.1/32 dev lo, cat app.conf]
+    command: echo "runs with $(cat /etc/none/app.conf)"; exec sleep 1000
+    restart: on-failure
+  r2:
+    node: n2
+    router: true
+    networks: { east: { ip: 10.2.0.1/24 }, wire: { ip: 10.0.12.2/30 } }
+    routes: [default via 10.0.12.1]
+    files: two.conf:/etc/none/app.conf
+  db: { node: n1, network: lan, command: echo started; exec sleep 1000 }
+expect: [pc1 reaches pc2, pc2 reaches 10.255.0.1, pc2 reaches 10.254.0.1]
+`
+
+let machine: LabCommands
+
+function up(text = LAB) {
+  writeFileSync(machine.host.file(`${DIR}/lab.yaml`), text)
+  return machine.ovl("lab", "up", "-q", `${DIR}/lab.yaml`)
+}
+
+const output = async (name: string, script: string) => {
+  const { stdout, stderr } = await machine.on(name, script)
+  return stdout + stderr
+}
+const workloads = () => output("n1", "ovl ps --all-nodes --json | grep -E '\"(id|pid)\"'")
+
+describeAsRoot("a lab that is edited", () => {
+  let before: string[]
+  beforeAll(async () => {
+    machine = new LabCommands(await TestHost.start("machine"))
+    machine.host.sh(
+      `mkdir -p ${DIR}/conf/sub; cd ${DIR}; echo one >one.conf; echo two >two.conf; echo deep >conf/sub/a`,
+    )
+    writeFileSync(machine.host.file(`${DIR}/lab.yaml`), LAB)
+    before = await machine.inventory()
+  })
+  afterAll(() => machine.host.close())
+
+  test("routers forward without options on their networks", async () => {
+    expect(done(await up())).toBe("done")
+    expect(await machine.failures()).toEqual([])
+    expect(await output("pc1", "ip route show default")).toBe("default via 10.1.0.254 dev eth0 \n")
+  })
+
+  test("each workload has its own files, and the machine's stay as they are", async () => {
+    const read = "cat /etc/passwd- /etc/none/app.conf /usr/share/none/sub/a /app.conf; ls /var/cache; hostname"
+    expect(await output("r1", `${read}; grep -c r1 /etc/hosts`)).toBe("one\none\ndeep\none\nr1\n1\n")
+    expect(await output("r1", "echo x | tee /etc/passwd- /app.conf /var/cache/x /run/bird/x /etc/x")).toBe("x\n")
+    expect(await output("r2", "cat /etc/none/app.conf; ls /run/bird")).toBe("two\n")
+    const traces = "ls -d /etc/none /app.conf /usr/share/none /var/cache/x /etc/x 2>/dev/null; grep -sx x /etc/passwd-"
+    expect(machine.host.sh(`${traces}; cat ${DIR}/one.conf`)).toBe("one\n")
+  })
+
+  test("lab exec passes input and status, also to a workload that was started by hand", async () => {
+    expect(done(await machine.on("n2", "ovl run -d --name extra --network lan --ip 10.9.0.77 -p 8080:80"))).toBe("done")
+    const { status, stdout } = await machine.run([
+      "sh",
+      "-c",
+      "echo in | ovl lab exec extra sh -c 'cat; hostname; exit 5'",
+    ])
+    expect([status, stdout]).toEqual([5, "in\nextra\n"])
+  })
+
+  test.each([
+    ["sysctls: { net.ipv4.ip_foward: 1 }", "did you mean net.ipv4.ip_forward?"],
+    ["sysctls: { net.ipv4.ip_default_ttl: 999 }", "the kernel refuses the value 999"],
+    ["exec: [no-such-tool --now]", "this machine has no program no-such-tool"],
+    ["files: on.conf:/etc/a.conf", "did you mean one.conf?"],
+    ["files: one.conf:/var/cache", "/var/cache is a directory on this machine"],
+    ["ip: 10.9.0.77", "the address 10.9.0.77 is used by extra on n2"],
+    ["ports: [8080:80]", "the port of 8080:80 is used by extra on n2"],
+  ])("an edit with %s is refused, and replaces nothing", async (keys, reason) => {
+    const running = await workloads()
+    const { status, stderr } = await up(LAB.replace("db: { node: n1,", `db: { node: n2, ${keys},`))
+    expect([status > 0, stderr]).toEqual([true, expect.stringContaining(reason)])
+    expect(await workloads()).toBe(running)
+  })
+
+  test("a restart policy starts the command again with its files, and without exec", async () => {
+    await machine.on("r1", "pkill -9 --ns $$ --nslist net -x sleep")
+    const runs = async () => (await output("n1", "ovl logs r1")).match(/^runs with one$/gm)?.length
+    await eventually("the second run", async () => (await runs()) === 2, 60_000)
+    expect((await output("n1", "ovl logs r1")).match(/^one$/gm)).toHaveLength(1)
+    expect(await output("r1", "cat /app.conf")).toBe("x\n")
+  })
+
+  test("a router that a command starts again has its addresses, routes and exec", async () => {
+    expect(done(await machine.on("n1", "ovl stop r1; ovl start r1"))).toBe("done")
+    await eventually(
+      "the third run",
+      async () => (await output("n1", "ovl logs r1")).match(/^runs with/gm)?.length === 3,
+      60_000,
+    )
+    expect(await machine.failures()).toEqual([])
+  })
+
+  test("verify names a lost address, and up adds it again", async () => {
+    await machine.on("r1", "ip addr del fd00::1/128 dev lo")
+    expect(await machine.failures()).toEqual([expect.stringContaining("lo does not have fd00::1/128")])
+    expect(done(await up())).toBe("done")
+    expect(await output("r1", "ip -o addr show lo")).toContain("fd00::1/128")
+  })
+
+  test("a changed source replaces only its workload, which keeps its log", async () => {
+    const others = () => output("n2", "ovl ps --json | grep '\"id\"'")
+    const ids = await others()
+    machine.host.sh(`echo new >${DIR}/one.conf`)
+    expect(done(await up())).toBe("done")
+    expect(await output("n1", "ovl logs r1")).toMatch(/runs with one\novl lab: replaced at .*runs with new\n$/s)
+    expect(await others()).toBe(ids)
+  })
+
+  test("a workload that has crashed keeps its log, also on another node", async () => {
+    await machine.on("n1", "ovl kill db")
+    expect(done(await up(LAB.replace("db: { node: n1", "db: { node: n2")))).toBe("done")
+    expect(await output("n2", "ovl logs db")).toMatch(/^started\novl lab: replaced at \S+\nstarted\n$/)
+  })
+
+  test("a command that its restart policy cannot keep running fails up", async () => {
+    const { status, stderr } = await up(
+      LAB.replace("echo started; exec sleep 1000", "echo no; exit 3, restart: always"),
+    )
+    expect([status, stderr]).toEqual([1, expect.stringContaining("exited with status 3")])
+  })
+
+  test("down leaves nothing", async () => {
+    expect(done(await machine.ovl("lab", "down"))).toBe("done")
+    expect(await machine.inventory()).toEqual(before)
+  })
+})
