@@ -181,6 +181,13 @@ export const SUITES: readonly Suite[] = [
     prepare: ["sh scripts/unpack-packages.sh .cache/frr frr"],
   },
   {
+    name: "page",
+    about: "errands on the web page in Chromium, with small and large clusters",
+    level: "long",
+    needsRoot: true,
+    files: ["test/long/page/*"],
+  },
+  {
     name: "limits",
     about: "the stated limits on real daemons, while a client asks for names",
     level: "long",

@@ -1,18 +1,19 @@
 /** The routes of the page: its files, the login, what it shows of any node, and a stream of the catalog's changes. */
 import * as z from "zod"
 import type { NodeRequests } from "../agent/requests/node-requests.ts"
+import { askInside } from "../agent/reachability/workload-routes.ts"
 import type { LocalNode } from "../agent/node-api.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"
 import { shownEvent, shownProblems, type Viewer } from "../api/visibility.ts"
 import { OvlError } from "../base/errors.ts"
 import { type Activity, REQUEST_NODES_MAX, REQUESTS, type RequestResult } from "../model/diagnostics/requests.ts"
+import { insideRequestSchema } from "../model/diagnostics/trace.ts"
 import { mayServe, tenantOf } from "../model/tenant.ts"
 import { creatorField } from "../model/tokens.ts"
 import { formatAddress } from "../transport/address.ts"
-import { faultViewText } from "../lab/faults/fault.ts"
-import { faultsOfOwnLab } from "../lab/faults/own-lab.ts"
 import { type LabListener, labPageSchema } from "./lab-listener.ts"
+import { labRoutes } from "./lab-routes.ts"
 
 /** The files of the page. `scripts/page.ts` bundles them, and the build puts them into the executable as a constant. */
 declare const OVL_PAGE: string | undefined
@@ -58,18 +59,7 @@ export function pageRoutes(options: PageOptions): Route[] {
   return [
     ...PAGE_FILES.map(fileRoute),
     ...nodeRoutes(requests),
-    route({
-      method: "GET",
-      path: "/ui/lab",
-      summary: "Whose page this is; in a lab, how commands reach a host and which faults are set",
-      requirement: "read",
-      answer: { status: 200 },
-      async handle({ caller, tenant }) {
-        const isAdministrator = caller.tenants === null
-        const faults = isAdministrator ? faultsOfOwnLab().map(faultViewText) : []
-        return { tenant, isAdministrator, mayWrite: caller.mayWrite, labExec: lab.exec, faults }
-      },
-    }),
+    ...labRoutes(lab),
     route({
       method: "GET",
       path: "/ui",
@@ -184,7 +174,7 @@ function changes(node: Pick<LocalNode, "catalog">, signal: AbortSignal): Readabl
 const ACTIVITY_TIMEOUT_MS = 1_000
 
 /**
- * What the page shows of any node: traffic, events, problems and kernel rows. Nodes are asked only while a page is
+ * What the page shows of any node: traffic, events, problems, addresses and kernel rows. Nodes are asked only while a page is
  * open. Each node's part of an answer is `{answer}` or `{failure}`.
  */
 function nodeRoutes(requests: Pick<NodeRequests, "call">): Route[] {
@@ -204,6 +194,20 @@ function nodeRoutes(requests: Pick<NodeRequests, "call">): Route[] {
         const shownOf = (id: string, result: RequestResult<"activity">) =>
           "failure" in result ? shown(result) : { answer: shownActivity(call, id, result.answer) }
         return Object.fromEntries([...results].map(([id, result]) => [id, shownOf(id, result)]))
+      },
+    }),
+    route({
+      method: "POST",
+      path: "/ui/interfaces",
+      summary: "The addresses that workloads have configured, and whether they forward",
+      requirement: "read",
+      body: insideRequestSchema.pick({ endpointIds: true }),
+      answer: { status: 200 },
+      async handle({ node: { catalog }, share, body }) {
+        const endpoints = body.endpointIds.flatMap((id) => catalog.endpoints.get(id) ?? [])
+        const call: NodeRequests["call"] = (nodeIds, name, params) => requests.call(nodeIds, name, params, { share })
+        const { insides, silence } = await askInside({ catalog, requests: { call } }, endpoints)
+        return { insides: [...insides.values()], silence }
       },
     }),
     route({

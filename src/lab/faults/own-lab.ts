@@ -1,12 +1,12 @@
 /** The faults of a lab as the daemons on its hosts see and keep them. Outside of a lab there are none. */
-import { readFileSync, statSync, utimesSync } from "node:fs"
+import { statSync, utimesSync } from "node:fs"
 import { type Clock, Timer } from "../../base/clock.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { runInBackground } from "../../base/steps.ts"
 import type { Problem } from "../../model/node.ts"
 import { onMachine } from "../host/enter.ts"
-import { HOST_MARKER_FILE, LabPaths } from "../paths.ts"
+import { type OwnLab, ownLab } from "../host/own-lab.ts"
 import { awaitCuts, hostBypassingCuts, inspectFaults, repairFaults } from "./enforce.ts"
 import { hasExpired, remainingMs } from "./expiry.ts"
 import { faultText, type FaultView, timeLeftText } from "./fault.ts"
@@ -17,13 +17,6 @@ const REPAIR_INTERVAL_MS = 2_000
 /** In a large lab the interval grows up to this one, so that comparisons take only their share of a processor. */
 const REPAIR_INTERVAL_MAX_MS = 30_000
 const REPAIR_SHARE = 0.02
-
-type OwnLab = { paths: LabPaths; host: string }
-
-function ownLab(): OwnLab | null {
-  const [lab, host] = tryOr([], () => readFileSync(HOST_MARKER_FILE, "utf8").trim().split(" "))
-  return lab && host ? { paths: new LabPaths(lab), host } : null
-}
 
 export function faultsOfOwnLab(): FaultView[] {
   const lab = ownLab()

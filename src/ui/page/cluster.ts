@@ -4,6 +4,7 @@ import type { NodeView, StatusView } from "../../model/node.ts"
 import type { ServiceView } from "../../model/services/service.ts"
 import type { TenantView } from "../../model/tenant.ts"
 import type { WorkloadView } from "../../model/workload.ts"
+import type { LabFacts } from "../lab-routes.ts"
 import { ActivityTracker, type ClusterActivity } from "./activity.ts"
 import { linkWith, navigate } from "./address.ts"
 import { ApiError, readEvents, request } from "./api.ts"
@@ -26,6 +27,8 @@ export interface Cluster extends Rights {
   labExec: string | null
   /** The faults that are set in a lab, as text. */
   faults: string[]
+  /** Null outside of a lab, and for a tenant. */
+  lab: LabFacts | null
 }
 
 export interface Listener {
@@ -124,7 +127,7 @@ async function loadCluster(known: Cluster | null): Promise<Cluster> {
     networks,
     services,
     tenants,
-    { tenant, isAdministrator, mayWrite, labExec, faults },
+    { tenant, isAdministrator, mayWrite, labExec, faults, lab },
   ] = await Promise.all([
     get<StatusView>("status"),
     get<NodeView[]>("nodes"),
@@ -143,6 +146,7 @@ async function loadCluster(known: Cluster | null): Promise<Cluster> {
     ...{ tenant, tenants, isAdministrator, mayWrite },
     labExec,
     faults,
+    lab,
   }
 }
 

@@ -16,6 +16,7 @@ import { Command, countOf, type Fact, Facts, hueStyle } from "./parts.tsx"
 import { ServiceList } from "./services.tsx"
 import type { View } from "./cluster.ts"
 import type { Selection } from "./selection.ts"
+import { LinkFaults } from "./topology/lab.tsx"
 
 const TUNNELS_MAX = 12
 
@@ -168,6 +169,7 @@ function NetworkDetails({ view, network }: { view: View; network: NetworkView })
           ],
         ]}
       />
+      {view.cluster.lab && <LinkFaults lab={view.cluster.lab} network={network} />}
       <ServiceList services={view.cluster.services.filter((service) => service.network === network.name)} />
       <h3>On the command line</h3>
       <Command line={`ovl network inspect ${shellWord(network.name)}`} />

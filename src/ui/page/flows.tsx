@@ -1,6 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The flows of one network, with the rule that a refused one lacks, and the network's rules. */
-import { useEffect, useState } from "hono/jsx/dom"
+import { useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import type { FlowReport, FlowView } from "../../model/flows/flow.ts"
 import { flowPortText, isStillRefused } from "../../model/flows/text.ts"
@@ -13,9 +13,8 @@ import { request } from "./api.ts"
 import { Action, ConfirmButton } from "./confirm.tsx"
 import { FlowPicture } from "./flow-picture.tsx"
 import { Rows, useAction } from "./form.tsx"
-import { Command, countOf, ErrorNote, type Failure, failureOf, Notes } from "./parts.tsx"
-
-const LOAD_PAUSE_MS = 2_000
+import { Command, countOf, ErrorNote, Notes } from "./parts.tsx"
+import { usePolled } from "./polled.ts"
 
 const recordsFlows = ({ closed, flows }: NetworkView) => closed || flows
 
@@ -47,32 +46,12 @@ interface Loaded {
   rules: RuleView[]
 }
 
-/** Loads again and again while the tab is visible, and at once when `changes` differs. */
-function useLoaded(network: NetworkView, changes: number): [Loaded | null, Failure | null] {
-  const [loaded, setLoaded] = useState<Loaded | null>(null)
-  const [failure, setFailure] = useState<Failure | null>(null)
-  useEffect(() => {
-    let [timer, isEnded] = [0, false]
-    const load = async () => {
-      const [report, rules] = await Promise.all([
-        recordsFlows(network) ? request<FlowReport>("GET", `/api/v1/networks/${network.id}/flows`) : null,
-        request<RuleView[]>("GET", `/api/v1/rules?network=${network.id}`),
-      ])
-      if (!isEnded) setLoaded({ report, rules })
-      return null
-    }
-    const repeat = async () => {
-      const start = performance.now()
-      if (!document.hidden) setFailure(await load().catch(failureOf))
-      if (!isEnded) timer = window.setTimeout(repeat, LOAD_PAUSE_MS + performance.now() - start)
-    }
-    void repeat()
-    return () => {
-      isEnded = true
-      clearTimeout(timer)
-    }
-  }, [changes])
-  return [loaded, failure]
+async function load(network: NetworkView): Promise<Loaded> {
+  const [report, rules] = await Promise.all([
+    recordsFlows(network) ? request<FlowReport>("GET", `/api/v1/networks/${network.id}/flows`) : null,
+    request<RuleView[]>("GET", `/api/v1/rules?network=${network.id}`),
+  ])
+  return { report, rules }
 }
 
 interface Changing {
@@ -84,7 +63,7 @@ interface Changing {
 
 function NetworkFlows({ network }: { network: NetworkView }) {
   const [changes, setChanges] = useState(0)
-  const [loaded, failure] = useLoaded(network, changes)
+  const [loaded, failure] = usePolled(() => load(network), [changes])
   const [last, setLast] = useState<{ line: string; problems: Problem[] } | null>(null)
   const action = useAction()
   const send = async (line: string, method: string, target: string, body?: unknown) => {

@@ -28,7 +28,9 @@ export function Command({ line: given, host }: { line: string; host?: string | n
   const { labExec, own } = useContext(Session)
   const plain = useTenantIn(given)
   const prefix = labExec === null || host === null ? "" : `${labExec} ${host ?? own} `
-  const line = labExec !== null && plain.includes(" && ") ? `sh -c ${shellWord(plain)}` : plain
+  const onHost = prefix !== "" && /( &&|;) /.test(plain) ? `sh -c ${shellWord(plain)}` : plain
+  // On a lab's machine, ovl need not be on the PATH.
+  const line = labExec === null ? onHost : onHost.replace(/^ovl lab /, () => `${labExec.split(" lab exec")[0]} lab `)
   const [copied, setCopied] = useState(false)
   const copy = async () => {
     await navigator.clipboard.writeText(prefix + line)

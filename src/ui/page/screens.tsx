@@ -1,7 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The screens, in the order of the navigation. The first one is shown for an address that names none. */
 import type { Child } from "hono/jsx"
-import { param } from "./address.ts"
 import type { View } from "./cluster.ts"
 import { Flows } from "./flows.tsx"
 import { Health } from "./health.tsx"
@@ -12,6 +11,7 @@ import { ClusterMap } from "./map.tsx"
 import type { Need } from "./rights.ts"
 import { Services } from "./services.tsx"
 import { Tokens } from "./tokens.tsx"
+import { Topology } from "./topology/topology.tsx"
 import { Trace } from "./trace.tsx"
 
 export interface Screen {
@@ -27,12 +27,8 @@ export interface Screen {
 
 export const SCREENS: readonly Screen[] = [
   { id: "map", title: "Map", group: "Network", draw: (view) => <ClusterMap view={view} /> },
-  {
-    id: "trace",
-    title: "Packet",
-    group: "Network",
-    draw: ({ cluster }) => <Trace networks={cluster.networks} chosen={{ from: param("from"), to: param("to") }} />,
-  },
+  { id: "topology", title: "Topology", group: "Network", draw: (view) => <Topology view={view} /> },
+  { id: "trace", title: "Packet", group: "Network", draw: ({ cluster }) => <Trace networks={cluster.networks} /> },
   {
     id: "manage",
     title: "Manage",

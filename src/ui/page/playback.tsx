@@ -1,0 +1,50 @@
+/** @jsxImportSource hono/jsx/dom */
+/** Moves through the hops or the steps of a trace. */
+import { useEffect, useState } from "hono/jsx/dom"
+
+/** Time at each place while the packet moves by itself. */
+const PAUSE_MS = 1_400
+
+export interface Playback {
+  at: number
+  isPlaying: boolean
+  go(index: number): void
+  /** Or pauses. */
+  play(): void
+}
+
+/** A packet that arrives moves by itself; a lost one starts where it was lost. */
+export function usePlayback(count: number, ok: boolean): Playback {
+  const [at, setAt] = useState(ok ? 0 : count - 1)
+  const [isPlaying, setPlaying] = useState(ok && !matchMedia("(prefers-reduced-motion: reduce)").matches)
+  const go = (index: number) => {
+    setPlaying(false)
+    setAt(Math.max(0, Math.min(count - 1, index)))
+  }
+  useEffect(() => {
+    if (!isPlaying) return
+    const timer = setTimeout(() => (at < count - 1 ? setAt(at + 1) : setPlaying(false)), PAUSE_MS)
+    return () => clearTimeout(timer)
+  }, [at, isPlaying])
+  const play = () => {
+    if (!isPlaying && at === count - 1) setAt(0)
+    setPlaying(!isPlaying)
+  }
+  return { at, isPlaying, go, play }
+}
+
+export function PlaybackButtons({ playback: { at, isPlaying, go, play }, noun }: { playback: Playback; noun: string }) {
+  return (
+    <div class="row">
+      <button type="button" aria-label={`Previous ${noun}`} onClick={() => go(at - 1)}>
+        ←
+      </button>
+      <button type="button" class="play" onClick={play}>
+        {isPlaying ? "Pause" : "Play"}
+      </button>
+      <button type="button" aria-label={`Next ${noun}`} onClick={() => go(at + 1)}>
+        →
+      </button>
+    </div>
+  )
+}

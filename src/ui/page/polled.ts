@@ -1,0 +1,30 @@
+/** Data that changes without a revision of the catalog. */
+import { useEffect, useState } from "hono/jsx/dom"
+import { type Failure, failureOf } from "./parts.tsx"
+
+const PAUSE_MS = 2_000
+
+/** Loads again and again while the tab is visible, and at once when a dependency changes. Null before the first answer. */
+export function usePolled<Value>(load: () => Promise<Value>, dependencies: unknown[]): [Value | null, Failure | null] {
+  const [value, setValue] = useState<Value | null>(null)
+  const [failure, setFailure] = useState<Failure | null>(null)
+  useEffect(() => {
+    let [timer, isEnded] = [0, false]
+    const loadOnce = async () => {
+      const loaded = await load()
+      if (!isEnded) setValue(loaded)
+      return null
+    }
+    const repeat = async () => {
+      const start = performance.now()
+      if (!document.hidden) setFailure(await loadOnce().catch(failureOf))
+      if (!isEnded) timer = window.setTimeout(repeat, PAUSE_MS + performance.now() - start)
+    }
+    void repeat()
+    return () => {
+      isEnded = true
+      clearTimeout(timer)
+    }
+  }, dependencies)
+  return [value, failure]
+}

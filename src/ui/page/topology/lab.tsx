@@ -1,0 +1,212 @@
+/** @jsxImportSource hono/jsx/dom */
+/** In a lab: its faults, which can be set and ended, and the expectations of its file. */
+import { useState } from "hono/jsx/dom"
+import { shellWord } from "../../../base/shell-word.ts"
+import type { LabVerify } from "../../../lab/verify/check.ts"
+import type { NetworkView } from "../../../model/network.ts"
+import type { Problem } from "../../../model/node.ts"
+import type { LabFacts, ShownFault } from "../../lab-routes.ts"
+import { request } from "../api.ts"
+import type { Cluster } from "../cluster.ts"
+import { Action, type Plan } from "../confirm.tsx"
+import { useAction, wordsOf } from "../form.tsx"
+import { Command, ErrorNote } from "../parts.tsx"
+import { may } from "../rights.ts"
+import type { Ends } from "../trace-form.tsx"
+import { faultsBetween, nameInLab } from "./marks.ts"
+
+function runLab<Answer>(words: readonly string[]) {
+  return request<{ answer: Answer; warnings: string[] }>("POST", "/ui/lab/commands", { words })
+}
+
+function commandOf(lab: LabFacts, words: readonly string[]): string {
+  return ["ovl lab", ...words.map(shellWord), "--name", lab.name].join(" ")
+}
+
+function planOf(lab: LabFacts, words: readonly string[], effect: string): Plan {
+  const run = async () => {
+    const { warnings } = await runLab(words)
+    return {
+      problems: warnings.map((message): Problem => ({ code: "lab_fault", level: "warning", message, hint: "" })),
+    }
+  }
+  return { effect, commands: [commandOf(lab, words)], host: null, run }
+}
+
+const IMPAIRMENTS = {
+  delay: { label: "Delay", placeholder: "20ms" },
+  loss: { label: "Loss", placeholder: "1%" },
+  rate: { label: "Rate", placeholder: "10mbit" },
+}
+
+/** `--KEY VALUE` for each value that is given. */
+function optionWords(values: Record<string, string>): string[] {
+  return Object.entries(values).flatMap(([key, value]) => (value.trim() === "" ? [] : [`--${key}`, value.trim()]))
+}
+
+export function Faults({ cluster, lab }: { cluster: Cluster; lab: LabFacts }) {
+  const names = [
+    ...cluster.networks.flatMap(({ endpoints }) => endpoints.map(nameInLab)),
+    ...cluster.nodes.map(({ name }) => name),
+  ]
+  const end = { placeholder: "workload or node", suggests: [...new Set(names)], required: true }
+  const ends = { a: { label: "Between", ...end }, b: { label: "And", ...end } }
+  const group = { placeholder: "names", required: true }
+  return (
+    <section class="panel lab-faults" aria-label="Faults">
+      <h2>Faults</h2>
+      <FaultList lab={lab} faults={lab.faults} />
+      {lab.faults.length === 0 && <p class="empty">None is set. A click on a link of the picture offers to cut it.</p>}
+      <div class="toolbar">
+        <Action
+          verb="Cut"
+          name="a link"
+          label="Cut a link"
+          needs="full"
+          look="danger"
+          fields={ends}
+          plan={({ a, b }) => planOf(lab, ["link", "down", a.trim(), b.trim()], "No frame passes between the two.")}
+        />
+        <Action
+          verb="Impair"
+          name="a link"
+          label="Impair a link"
+          needs="full"
+          fields={{ ...ends, ...IMPAIRMENTS }}
+          plan={({ a, b, ...values }) =>
+            planOf(lab, ["link", "set", a.trim(), b.trim(), ...optionWords(values)], IMPAIRED)
+          }
+        />
+        <Action
+          verb="Partition"
+          name="the lab"
+          needs="full"
+          look="danger"
+          fields={{ a: { label: "One group", ...group }, b: { label: "The other group", ...group } }}
+          plan={({ a, b }) =>
+            planOf(
+              lab,
+              ["partition", wordsOf(a).join(), wordsOf(b).join()],
+              "No frame passes between the groups. All others still reach both.",
+            )
+          }
+        />
+        {lab.faults.some(({ source }) => source === "command") && (
+          <Action verb="Heal" name="the lab" needs="full" plan={() => planOf(lab, ["heal"], HEALED)} />
+        )}
+      </div>
+    </section>
+  )
+}
+
+const IMPAIRED = "The values apply to each direction, and replace the earlier ones of this link."
+const HEALED = "Ends all faults that commands have set. Those of the lab's file stay or come back."
+
+function FaultList({ lab, faults }: { lab: LabFacts; faults: readonly ShownFault[] }) {
+  return (
+    <ul class="lab-list">
+      {faults.map(({ text, ending, source }) => (
+        <li key={text}>
+          <span>{source === "file" ? `${text} (of the lab's file)` : text}</span>
+          {ending && (
+            <Action
+              verb="End"
+              name={text}
+              needs="full"
+              plan={() => planOf(lab, ending, ending[0] === "heal" ? HEALED : "Other faults stay.")}
+            />
+          )}
+        </li>
+      ))}
+    </ul>
+  )
+}
+
+/** For the details of a network that joins two workloads. */
+export function LinkFaults({ lab, network }: { lab: LabFacts; network: NetworkView }) {
+  if (network.endpoints.length !== 2) return null
+  const ends = network.endpoints.map(nameInLab)
+  return (
+    <section aria-label="Faults of the link">
+      <h3>Faults</h3>
+      <FaultList lab={lab} faults={faultsBetween(network.endpoints, lab.faults)} />
+      <div class="toolbar">
+        <Action
+          verb="Cut"
+          name={network.name}
+          needs="full"
+          look="danger"
+          plan={() => planOf(lab, ["link", "down", ...ends], `No frame passes between ${ends.join(" and ")}.`)}
+        />
+        <Action
+          verb="Impair"
+          name={network.name}
+          needs="full"
+          fields={IMPAIRMENTS}
+          plan={(values) => planOf(lab, ["link", "set", ...ends, ...optionWords(values)], IMPAIRED)}
+        />
+      </div>
+    </section>
+  )
+}
+
+export function Expectations({ cluster, lab, trace }: { cluster: Cluster; lab: LabFacts; trace(ends: Ends): void }) {
+  const [last, setLast] = useState<{ result: LabVerify; faults: string } | null>(null)
+  const { busy, failure, run } = useAction()
+  const faults = JSON.stringify(lab.faults.map(({ ending, effect }) => [ending, effect]))
+  const verify = () => run(async () => setLast({ result: (await runLab<LabVerify>(["verify"])).answer, faults }))
+  // A result says nothing about the lab with other faults.
+  const result = last?.faults === faults && !busy ? last.result : null
+  const checkOf = (text: string) => result?.checks.find(({ name }) => name === text || name.endsWith(`: ${text}`))
+  const shown = new Set(lab.expectations.map(({ text }) => checkOf(text)))
+  const others = result?.checks.filter((check) => !shown.has(check) && (!check.ok || check.unknown !== undefined)) ?? []
+  return (
+    <section class="panel" aria-label="Expectations">
+      <h2>Expectations</h2>
+      <ul class="lab-list">
+        {lab.expectations.map(({ text, trace: ends }) => (
+          <li key={text}>
+            <CheckLine text={text} check={checkOf(text)} />
+            {ends && (
+              <button type="button" aria-label={`Trace: ${text}`} onClick={() => trace(ends)}>
+                Trace
+              </button>
+            )}
+          </li>
+        ))}
+        {others.map((check) => (
+          <li key={check.name}>
+            <CheckLine text={check.name} check={check} />
+          </li>
+        ))}
+      </ul>
+      {lab.expectations.length === 0 && <p class="empty">The lab's file has none.</p>}
+      <ErrorNote failure={failure} />
+      {may(cluster, "full") && (
+        <div class="toolbar">
+          <button type="button" class="once" disabled={busy} onClick={() => void verify()}>
+            {busy ? "Verifying" : "Verify"}
+          </button>
+          <span class="count" role="status">
+            {result && `${result.passed} checks passed, ${result.failed} failed, ${result.unknown} unknown`}
+          </span>
+        </div>
+      )}
+      <Command line={commandOf(lab, ["verify"])} host={null} />
+    </section>
+  )
+}
+
+function CheckLine({ text, check }: { text: string; check: LabVerify["checks"][number] | undefined }) {
+  if (!check) return <span>{text}</span>
+  const [look, word, why] = !check.ok
+    ? ["bad", "failed", check.detail]
+    : check.unknown
+      ? ["warning", "unknown", check.unknown]
+      : ["ok", "ok", ""]
+  return (
+    <span>
+      <span class={`pill ${look}`}>{word}</span> {text} <small>{why}</small>
+    </span>
+  )
+}

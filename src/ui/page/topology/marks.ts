@@ -1,0 +1,79 @@
+/** What is written on boxes and lines beyond their names: the addresses in use, and the faults of a lab. */
+import type { Inside } from "../../../model/diagnostics/trace.ts"
+import type { EndpointView } from "../../../model/endpoint.ts"
+import { qualifiedName } from "../../../model/name-rule.ts"
+import type { ShownFault } from "../../lab-routes.ts"
+import type { Line } from "./graph.ts"
+import { withoutPrefix, type Workload, workloadName } from "./workloads.ts"
+
+export interface Marks {
+  /** By endpoint id, of the networks whose workloads may choose their addresses. */
+  insides: ReadonlyMap<string, Inside>
+  faults: readonly ShownFault[]
+}
+
+/** Without link-local ones. */
+export function addressesInUse(endpoint: EndpointView, { insides }: Pick<Marks, "insides">): string[] {
+  const found =
+    insides.get(endpoint.id)?.addresses ?? [endpoint.ip, endpoint.ip6].flatMap((ip) => (ip ? withoutPrefix(ip) : []))
+  return [...new Set(found)].filter((address) => !address.startsWith("fe80:"))
+}
+
+/** It has several interfaces, and its kernel forwards between them. */
+export function isRouter({ endpoints }: Workload, { insides }: Pick<Marks, "insides">): boolean {
+  const forwards = (endpoint: EndpointView) => {
+    const off = insides.get(endpoint.id)?.notForwarded
+    return (
+      off !== undefined && addressesInUse(endpoint, { insides }).some((ip) => !off.includes(ip.includes(":") ? 6 : 4))
+    )
+  }
+  return endpoints.length > 1 && endpoints.some(forwards)
+}
+
+/** As the commands of a lab take it. */
+export function nameInLab(endpoint: EndpointView): string {
+  return qualifiedName({ name: workloadName(endpoint), tenant: endpoint.tenant })
+}
+
+function groupOf(fault: ShownFault, endpoint: EndpointView): number {
+  const name = fault.of === "nodes" ? endpoint.node : nameInLab(endpoint)
+  return fault.groups.findIndex((group) => group.includes(name))
+}
+
+/** The faults that apply to frames between two endpoints of one network. */
+export function faultsBetween([a, b]: readonly EndpointView[], faults: readonly ShownFault[]): ShownFault[] {
+  if (!a || !b) return []
+  return faults.filter((fault) => {
+    const [one, other] = [groupOf(fault, a), groupOf(fault, b)]
+    const isCable = fault.of === "nodes" && fault.groups[1]?.[0] === "underlay"
+    return one !== other && (isCable || (one >= 0 && other >= 0))
+  })
+}
+
+/** The faults that name the workload or its node, unless one of its links shows them. */
+export function faultsAt({ endpoints }: Workload, lines: readonly Line[], faults: readonly ShownFault[]): ShownFault[] {
+  const onLinks = new Set(lines.flatMap((line) => (line.kind === "link" ? faultsBetween(line.ends, faults) : [])))
+  return faults.filter((fault) => !onLinks.has(fault) && endpoints.some((each) => groupOf(fault, each) >= 0))
+}
+
+/** The rows of a line's label. The first names it. */
+export function labelOf(line: Line, marks: Pick<Marks, "insides">): string[] {
+  switch (line.kind) {
+    case "link": {
+      const ends = line.ends.flatMap((end) =>
+        addressesInUse(end, marks)
+          .slice(0, 1)
+          .map((ip) => `${workloadName(end)} ${ip}`),
+      )
+      return [line.network.name, ...ends]
+    }
+    case "interface":
+      return addressesInUse(line.endpoint, marks).slice(0, 1)
+    case "route":
+      return [line.route.state === "up" ? "route" : "route down"]
+    case "flow":
+      return [line.isRefused ? `refused ${line.text}` : line.text]
+    case "member":
+      return []
+  }
+}

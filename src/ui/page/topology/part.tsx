@@ -1,0 +1,217 @@
+/** @jsxImportSource hono/jsx/dom */
+/** One connected part of the topology: frames below, lines in an SVG, and boxes and labels as links above it. */
+import type { Child } from "hono/jsx"
+import { useMemo } from "hono/jsx/dom"
+import { linkTo } from "../address.ts"
+import type { View } from "../cluster.ts"
+import { classes, countOf, hueStyle } from "../parts.tsx"
+import { linkToDetails, type Selection } from "../selection.ts"
+import { type Box, boxId, type Graph, type Line } from "./graph.ts"
+import { layOut, type Point, type Rect, type Size } from "./layout.ts"
+import { addressesInUse, faultsAt, faultsBetween, isRouter, labelOf, type Marks } from "./marks.ts"
+import { type Step, wayOf } from "./trace-steps.ts"
+import type { Workload } from "./workloads.ts"
+
+/** Of the font of labels. */
+const CHAR_WIDTH = 6.7
+const ROW_HEIGHT = 15
+const LABEL_CHARS_MAX = 28
+/** A picture that would be smaller scrolls. */
+const SCALE_MIN = 0.6
+
+interface PartProps {
+  part: Pick<Graph, "boxes" | "lines">
+  view: View
+  marks: Marks
+  /** Those of a trace, up to the current one. */
+  steps: readonly Step[]
+  /** The width for which it is laid out, and the one that it has now: open details only shrink it. */
+  room: { full: number; now: number }
+}
+
+export function Part({ part, view, marks, steps, room }: PartProps) {
+  const labelSize = (line: Line) => sizeOf(labelOf(line, marks))
+  const shape = JSON.stringify([
+    part.boxes.map((box) => [box.id, box.kind === "network" && box.members.map(({ name }) => name)]),
+    part.lines.map((line) => [line.id, line.from, line.to, labelSize(line)]),
+  ])
+  const layout = useMemo(() => layOut({ ...part, labelSize, widthMax: room.full }), [shape, room.full])
+  const ways = steps.map((step) => pathOf(wayOf(step, part, layout)))
+  const [current, way] = [steps.at(-1), ways.at(-1)]
+  const zoom = Math.max(SCALE_MIN, Math.min(1, room.now / layout.width))
+  const hueOf = (network: string) => hueStyle(view.hues.get(network))
+  const workloadBox = (workload: Workload) => (
+    <WorkloadBox
+      key={workload.name}
+      {...{ workload, view, marks }}
+      lines={part.lines}
+      rect={layout.boxes.get(boxId("workload", workload.name))!}
+    />
+  )
+  return (
+    <div class="part-window">
+      <div class="part" style={{ width: `${layout.width}px`, height: `${layout.height}px`, zoom: String(zoom) }}>
+        {part.boxes.map(
+          (box) =>
+            box.kind === "network" && (
+              <div
+                key={box.id}
+                class="net-frame"
+                style={{ ...placeOf(layout.frames.get(box.id)!), ...hueOf(box.network.name) }}
+              />
+            ),
+        )}
+        <svg width={layout.width} height={layout.height} aria-hidden="true">
+          {part.lines.map((line) => {
+            const { points } = layout.lines.get(line.id)!
+            const network =
+              line.kind === "link" ? line.network.name : line.kind === "interface" ? line.endpoint.network : ""
+            return (
+              <g
+                key={line.id}
+                class={classes(`line-${line.kind}`, isBroken(line, marks) && "broken")}
+                style={hueOf(network)}
+              >
+                <path d={pathOf(points)} />
+                {network === "" && <path class="arrow" d={arrowOf(points)} />}
+              </g>
+            )
+          })}
+          <path class="passed" d={ways.filter((_, index) => steps[index]!.ok).join("")} />
+        </svg>
+        {part.boxes.flatMap((box) => {
+          if (box.kind === "workload") return workloadBox(box.workload)
+          const other = <OtherBox key={box.id} box={box} rect={layout.boxes.get(box.id)!} />
+          return box.kind === "network" ? [other, ...box.members.map(workloadBox)] : other
+        })}
+        {part.lines.map((line) => (
+          <Label key={line.id} line={line} marks={marks} rect={layout.lines.get(line.id)!.label} />
+        ))}
+        {current && way && (
+          <i
+            key={steps.length}
+            class={classes("packet", !current.ok && "lost")}
+            style={{ offsetPath: `path("${way}")` }}
+          />
+        )}
+      </div>
+    </div>
+  )
+}
+
+interface WorkloadBoxProps extends Pick<PartProps, "view" | "marks"> {
+  workload: Workload
+  lines: readonly Line[]
+  rect: Rect
+}
+
+function WorkloadBox({ workload, view, marks, lines, rect }: WorkloadBoxProps) {
+  const { name, node, endpoints, trouble } = workload
+  const first = endpoints.find((each) => each.name === name) ?? endpoints[0]!
+  const isRouting =
+    isRouter(workload, marks) || lines.some((line) => line.kind === "route" && line.from === boxId("workload", name))
+  const kind = workload.kind ?? (isRouting ? "router" : null)
+  const where = kind === null && endpoints.length === 1 ? addressesInUse(first, marks)[0] : undefined
+  const fault = faultsAt(workload, lines, marks.faults).map(({ effect }) => effect)
+  const selection: Selection = { kind: "endpoint", name: first.name, network: first.network }
+  return (
+    <a
+      class={classes("box", kind !== null && "special", trouble !== null && "broken")}
+      style={placeOf(rect)}
+      href={linkToDetails(selection)}
+      title={[`${name} on ${node}`, ...endpoints.flatMap((each) => addressesInUse(each, marks)), trouble ?? ""]
+        .join("\n")
+        .trim()}
+      aria-current={JSON.stringify(view.selection) === JSON.stringify(selection) ? "true" : undefined}
+    >
+      <b>{name}</b> <small>{trouble ?? where ?? `${kind ?? ""} on ${node}`.trim()}</small>
+      {fault.length > 0 && <mark>{[...new Set(fault)].join("; ")}</mark>}
+    </a>
+  )
+}
+
+function OtherBox({ box, rect }: { box: Exclude<Box, { kind: "workload" }>; rect: Rect }) {
+  const link = (look: string, href: string, name: string, more: Child) => (
+    <a class={`box ${look}`} style={placeOf(rect)} href={href} title={name}>
+      <b>{name}</b> <small>{more}</small>
+    </a>
+  )
+  if (box.kind === "network") {
+    const { name, subnets, closed, endpoints } = box.network
+    const facts = [subnets[0]?.subnet ?? countOf(endpoints.length, "endpoint"), ...(closed ? ["closed"] : [])]
+    return link("net-name", linkToDetails({ kind: "network", name }), name, facts.join(", "))
+  }
+  if (box.kind === "service") {
+    const { name, members } = box.service
+    const passing = members.filter(({ health }) => health === "passing").length
+    const look = classes("service", (passing === 0 || members.some(({ health }) => health === "critical")) && "broken")
+    return link(look, linkTo("services", { search: name }), name, `service, ${passing} of ${members.length} pass`)
+  }
+  return (
+    <span class="box outside" style={placeOf(rect)} title={box.address}>
+      <b>{box.address}</b>
+    </span>
+  )
+}
+
+function Label({ line, marks, rect }: { line: Line; marks: Marks; rect: Rect }) {
+  const [name, ...rows] = labelOf(line, marks)
+  if (name === undefined) return null
+  const look = classes("label", isBroken(line, marks) && "broken")
+  if (line.kind !== "link")
+    return (
+      <span class={look} style={placeOf(rect)} title={name}>
+        <small>{name}</small>
+      </span>
+    )
+  const faults = faultsBetween(line.ends, marks.faults)
+  return (
+    <a
+      class={look}
+      style={placeOf(rect)}
+      href={linkToDetails({ kind: "network", name })}
+      title={[name, ...rows].join("\n")}
+    >
+      <b>{name}</b>
+      {rows.map((row) => (
+        <small key={row}> {row}</small>
+      ))}
+      {faults.length > 0 && <mark> {faults.map(({ effect }) => effect).join("; ")}</mark>}
+    </a>
+  )
+}
+
+function isBroken(line: Line, { faults }: Marks): boolean {
+  if (line.kind === "link") return faultsBetween(line.ends, faults).length > 0
+  return (line.kind === "flow" && line.isRefused) || (line.kind === "route" && line.route.state === "down")
+}
+
+function sizeOf(rows: readonly string[]): Size {
+  if (rows.length === 0) return { width: 0, height: 0 }
+  const chars = Math.min(LABEL_CHARS_MAX, Math.max(...rows.map(({ length }) => length)))
+  return { width: Math.ceil(chars * CHAR_WIDTH) + 14, height: rows.length * ROW_HEIGHT + 6 }
+}
+
+function placeOf({ x, y, width, height }: Rect): Record<string, string> {
+  return { left: `${x}px`, top: `${y}px`, width: `${width}px`, height: `${height}px` }
+}
+
+/** Straight at both ends, with rounded bends. */
+function pathOf(points: readonly Point[]): string {
+  const text = ({ x, y }: Point) => `${x.toFixed(1)} ${y.toFixed(1)}`
+  const between = (a: Point, b: Point) => ({ x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 })
+  const pieces = points.map((point, index) => {
+    const [before, after] = [points[index - 1], points[index + 1]]
+    if (!before || !after) return `${before ? "L" : "M"}${text(point)}`
+    return `L${text(between(before, point))}Q${text(point)} ${text(between(point, after))}`
+  })
+  return pieces.join("")
+}
+
+function arrowOf(points: readonly Point[]): string {
+  const [before, tip] = points.slice(-2)
+  if (!before || !tip) return ""
+  const angle = Math.atan2(before.y - tip.y, before.x - tip.x)
+  const corner = (turn: number) => `${tip.x + 9 * Math.cos(angle + turn)} ${tip.y + 9 * Math.sin(angle + turn)}`
+  return `M${tip.x} ${tip.y}L${corner(0.45)}L${corner(-0.45)}Z`
+}

@@ -1,0 +1,192 @@
+/** @jsxImportSource hono/jsx/dom */
+/** The view by workloads and links, on which a trace plays. */
+import { useLayoutEffect, useMemo, useRef, useState } from "hono/jsx/dom"
+import type { Inside, TraceView } from "../../../model/diagnostics/trace.ts"
+import type { FlowReport, FlowView } from "../../../model/flows/flow.ts"
+import type { NetworkView } from "../../../model/network.ts"
+import type { Problem } from "../../../model/node.ts"
+import type { RouteView } from "../../../model/routing/route.ts"
+import { linkTo, useParam } from "../address.ts"
+import { request } from "../api.ts"
+import type { View } from "../cluster.ts"
+import { Search } from "../form.tsx"
+import { classes, countOf, ErrorNote, Notes } from "../parts.tsx"
+import { PlaybackButtons, usePlayback } from "../playback.tsx"
+import { usePolled } from "../polled.ts"
+import { Remedy, TraceForm, type Tracer, TraceWarnings, useTrace, Verdict } from "../trace-form.tsx"
+import { graphOf, partsOf } from "./graph.ts"
+import { Expectations, Faults } from "./lab.tsx"
+import { Part } from "./part.tsx"
+import { type Step, stepsOf } from "./trace-steps.ts"
+import { choose, type Workload, workloadsOf } from "./workloads.ts"
+
+/** Networks whose flows are loaded. Each load asks all nodes of the network. */
+const FLOW_NETWORKS_MAX = 8
+
+export function Topology({ view }: { view: View }) {
+  const { cluster } = view
+  const { services, lab } = cluster
+  const [search, setSearch] = useParam("search", "replace")
+  const [network, setNetwork] = useParam("network")
+  const all = useMemo(() => workloadsOf(cluster), [cluster.networks, services])
+  const { drawn, matching } = useMemo(() => choose(all, { search, network }), [all, search, network])
+  const networks = useMemo(() => networksOf(drawn, cluster.networks, { search, network }), [drawn])
+  const recording = networks.filter(({ closed, flows }) => closed || flows)
+  const [live, failure] = usePolled(() => loadLive(drawn, networks, recording.slice(0, FLOW_NETWORKS_MAX)), [drawn])
+  const graph = useMemo(
+    () => graphOf(drawn, { networks, services, routes: live?.routes ?? [] }, live?.flows ?? new Map()),
+    [drawn, live],
+  )
+  const tracer = useTrace(cluster.networks, lab?.expectations.find(({ trace }) => trace)?.trace ?? undefined)
+  const [steps, setSteps] = useState<Step[]>([])
+  const [picture, room] = useRoom()
+  const marks = { insides: live?.insides ?? new Map(), faults: lab?.faults ?? [] }
+  const omissions = [
+    drawn.length < matching && `${countOf(matching - drawn.length, "more workload")}`,
+    graph.omitted > 0 && countOf(graph.omitted, "more line"),
+    recording.length > FLOW_NETWORKS_MAX && `the flows of ${countOf(recording.length - FLOW_NETWORKS_MAX, "network")}`,
+  ].filter(Boolean)
+  return (
+    <div class="screen topology">
+      <div class="toolbar">
+        <Search label="Find a workload" value={search} onValue={setSearch} />
+        <select aria-label="Network" onChange={(event: Event) => setNetwork((event.target as HTMLSelectElement).value)}>
+          <option value="">All networks</option>
+          {cluster.networks.map(({ id, name }) => (
+            <option key={id} value={name} selected={name === network}>
+              {name}
+            </option>
+          ))}
+        </select>
+        <span class="count">{`${countOf(drawn.length, "workload")}, ${countOf(networks.length, "network")}`}</span>
+      </div>
+      <ErrorNote failure={failure} />
+      <Notes problems={live?.problems ?? []} />
+      {omissions.length > 0 && (
+        <p class="note warning">{`Not drawn: ${omissions.join(", ")}. Search, or choose a network.`}</p>
+      )}
+      <section class="panel parts" aria-label="Workloads and links" ref={picture}>
+        {graph.boxes.length === 0 && (
+          <p class="empty">{all.length === 0 ? "There is no workload yet." : "No workload matches."}</p>
+        )}
+        {room.full > 0 &&
+          partsOf(graph).map((part) => (
+            <Part key={part.boxes[0]!.id} {...{ part, view, marks, room }} steps={tracer.traced ? steps : []} />
+          ))}
+      </section>
+      {tracer.traced && <Steps trace={tracer.traced} tracer={tracer} onSteps={setSteps} />}
+      <TraceForm tracer={tracer} />
+      {lab && (
+        <div class="lab-panels">
+          <Faults cluster={cluster} lab={lab} />
+          <Expectations cluster={cluster} lab={lab} trace={tracer.send} />
+        </div>
+      )}
+    </div>
+  )
+}
+
+/** Those of the drawn workloads. Without a search also the empty ones. */
+function networksOf(
+  drawn: readonly Workload[],
+  all: readonly NetworkView[],
+  { search, network }: { search: string; network: string },
+) {
+  const used = new Set(drawn.flatMap(({ endpoints }) => endpoints.map((each) => each.network)))
+  const isWanted = ({ name, endpoints }: NetworkView) => used.has(name) || (endpoints.length === 0 && search === "")
+  return all.filter((each) => (network === "" ? isWanted(each) : each.name === network))
+}
+
+/** What changes without a change of the catalog. */
+async function loadLive(
+  drawn: readonly Workload[],
+  networks: readonly NetworkView[],
+  recording: readonly NetworkView[],
+) {
+  const free = new Set(networks.flatMap(({ name, allowSpoof, routers }) => (allowSpoof || routers ? name : [])))
+  const endpointIds = drawn.flatMap(({ endpoints }) =>
+    endpoints.flatMap(({ id, network }) => (free.has(network) ? id : [])),
+  )
+  const [routes, interfaces, reports] = await Promise.all([
+    request<RouteView[]>("GET", "/api/v1/routes"),
+    request<{ insides: Inside[]; silence: string | null }>("POST", "/ui/interfaces", { endpointIds }),
+    Promise.all(recording.map(({ id }) => request<FlowReport>("GET", `/api/v1/networks/${id}/flows`))),
+  ])
+  const { insides, silence } = interfaces
+  const silent: Problem = {
+    code: "trace_silent",
+    level: "warning",
+    message: `Addresses may be missing: ${silence}`,
+    hint: "",
+  }
+  return {
+    routes,
+    insides: new Map(insides.map((inside) => [inside.endpointId, inside])),
+    flows: new Map(reports.map(({ network, flows }): [string, FlowView[]] => [network, flows])),
+    problems: [
+      ...reports.flatMap(({ problems }) => problems.filter(({ level }) => level === "error")),
+      ...(silence ? [silent] : []),
+    ],
+  }
+}
+
+/** The width inside the element: now, and with no details beside it. */
+function useRoom() {
+  const element = useRef<HTMLElement>(null)
+  const [room, setRoom] = useState({ full: 0, now: 0 })
+  useLayoutEffect(() => {
+    const observer = new ResizeObserver(([entry]) => {
+      const now = Math.floor(entry!.contentRect.width)
+      const [content, main] = [".content", "main"].map((name) => element.current?.closest(name)?.clientWidth ?? 0)
+      setRoom({ full: now + content! - main!, now })
+    })
+    observer.observe(element.current!)
+    return () => observer.disconnect()
+  }, [])
+  return [element, room] as const
+}
+
+/** The way of a packet in words. `onSteps` gets the steps of the present direction, up to the current one. */
+function Steps({ trace, tracer, onSteps }: { trace: TraceView; tracer: Tracer; onSteps(steps: Step[]): void }) {
+  const steps = useMemo(() => stepsOf(trace), [trace])
+  const playback = usePlayback(steps.length, trace.ok)
+  const { at, isPlaying, go } = playback
+  const { direction } = steps[at]!
+  useLayoutEffect(() => onSteps(steps.slice(0, at + 1).filter((step) => step.direction === direction)), [at, isPlaying])
+  const broken = trace.hops.find(({ ok }) => !ok)
+  return (
+    <section class="panel" aria-label="Steps">
+      <div class="toolbar">
+        <Verdict trace={trace} />
+        <a href={linkTo("trace", tracer.ends)}>Every hop</a>
+        <PlaybackButtons playback={playback} noun="step" />
+      </div>
+      {[...Map.groupBy(steps.keys(), (index) => steps[index]!.direction)].map(([way, indexes]) => (
+        <div key={way} class={`legs steps-${way}`}>
+          <span class="count">{`The way ${way}: ${steps[indexes[0]!]!.from}`}</span>
+          {indexes.map((index) => {
+            const { from, to, ok } = steps[index]!
+            return (
+              <button
+                type="button"
+                key={index}
+                class={classes(!ok && "broken")}
+                aria-current={index === at ? "step" : "false"}
+                onClick={() => go(index)}
+              >
+                {ok ? `→ ${to}` : from === to ? `✕ in ${to}` : `✕ to ${to}`}
+              </button>
+            )
+          })}
+        </div>
+      ))}
+      {broken && (
+        <div class="note bad">
+          <strong>{`${broken.at} on ${broken.node}: ${broken.detail}`}</strong>
+          {broken.hint && <Remedy hint={broken.hint} node={broken.node} />}
+        </div>
+      )}
+      <TraceWarnings trace={trace} />
+    </section>
+  )
+}

@@ -1,0 +1,118 @@
+/** @jsxImportSource hono/jsx/dom */
+/** Chooses two workloads and sends a packet between them, as `ovl trace` does. The choice is in the address. */
+import { useMemo, useState } from "hono/jsx/dom"
+import { shellWord } from "../../base/shell-word.ts"
+import type { TraceView } from "../../model/diagnostics/trace.ts"
+import type { NetworkView } from "../../model/network.ts"
+import { linkWith, navigate, param } from "./address.ts"
+import { request } from "./api.ts"
+import { Field, useAction } from "./form.tsx"
+import { compareNames } from "./map-model.ts"
+import { Command, ErrorNote, type Failure, Hint } from "./parts.tsx"
+import { isCommandLine, isLabCommand } from "./trace-hints.ts"
+
+/** Empty: not chosen. */
+export type Ends = { from: string; to: string; port: string }
+
+export interface Tracer {
+  names: string[]
+  ends: Ends
+  choose(ends: Ends): void
+  send(ends: Ends): void
+  busy: boolean
+  failure: Failure | null
+  /** Null before the first trace, and during one. */
+  traced: TraceView | null
+}
+
+/** Completes the choice with two workloads of one network, on different hosts if there are such. */
+function suggestedEnds(networks: readonly NetworkView[], { from, to, port }: Ends): Ends {
+  for (const { endpoints } of networks) {
+    const source = endpoints.find(({ name }) => from === "" || name === from)
+    const target = endpoints.find(({ node }) => node !== source?.node) ?? endpoints.find((each) => each !== source)
+    if (source && target) return { from: source.name, to: to || target.name, port }
+  }
+  return { from, to, port }
+}
+
+/** `usual`: the ends to offer while the address has none. */
+export function useTrace(networks: readonly NetworkView[], usual?: Ends): Tracer {
+  const inAddress = { from: param("from"), to: param("to"), port: param("port") }
+  const [typed, setTyped] = useState(() => suggestedEnds(networks, inAddress.from ? inAddress : (usual ?? inAddress)))
+  const [traced, setTraced] = useState<TraceView | null>(null)
+  const { busy, failure, run } = useAction()
+  const names = useMemo(
+    () => networks.flatMap(({ endpoints }) => endpoints.map(({ name }) => name)).sort(compareNames),
+    [networks],
+  )
+  const choose = (ends: Ends) => {
+    setTyped(ends)
+    navigate(linkWith(ends), "replace")
+  }
+  const send = (ends: Ends) => {
+    choose(ends)
+    const [port, protocol] = ends.port.trim().toLowerCase().split("/")
+    const called = port ? { port: Number(port), ...(protocol === "udp" && { protocol }) } : {}
+    const body = { from: ends.from.trim(), to: ends.to.trim(), ...called }
+    void run(async () => {
+      setTraced(null)
+      setTraced(await request<TraceView>("POST", "/api/v1/trace", body))
+    })
+  }
+  return { names, ends: typed, choose, send, busy, failure, traced }
+}
+
+export function TraceForm({ tracer: { names, ends, choose, send, failure } }: { tracer: Tracer }) {
+  const [from, to, port] = [ends.from.trim(), ends.to.trim(), ends.port.trim()]
+  const field = (name: keyof Ends) => ({
+    value: ends[name],
+    onValue: (value: string) => choose({ ...ends, [name]: value }),
+  })
+  const submit = (event: Event) => {
+    event.preventDefault()
+    send(ends)
+  }
+  return (
+    <section class="panel" aria-label="Follow a packet">
+      <form class="fields" onSubmit={submit}>
+        <Field label="From" {...field("from")} suggests={names} placeholder="workload" required />
+        <Field label="To" {...field("to")} suggests={names} placeholder="workload or address" required />
+        <Field label="Port" {...field("port")} placeholder="none, 80 or 53/udp" pattern=" *[0-9]{1,5}(/(tcp|udp))? *" />
+        <button type="submit" class="primary">
+          {port === "" ? "Ping" : "Connect"}
+        </button>
+      </form>
+      <Command
+        line={`ovl trace ${shellWord(from || "FROM")} ${shellWord(to || "TO")}${port && ` --port ${shellWord(port)}`}`}
+      />
+      <ErrorNote failure={failure} />
+    </section>
+  )
+}
+
+export function Verdict({ trace: { hops, ok, from, to } }: { trace: TraceView }) {
+  // A UDP datagram may arrive without an answer.
+  const success = hops.at(-1)?.direction === "there" ? `${from} reaches ${to}` : `${to} answers ${from}`
+  return (
+    <strong class={ok ? "verdict ok" : "verdict bad"} role="status">
+      {ok ? success : `${from} cannot reach ${to}`}
+    </strong>
+  )
+}
+
+export function Remedy({ hint, node }: { hint: string; node: string }) {
+  return isCommandLine(hint) ? <Command line={hint} host={isLabCommand(hint) ? null : node} /> : <Hint text={hint} />
+}
+
+export function TraceWarnings({ trace }: { trace: TraceView }) {
+  return (
+    <>
+      {trace.warnings.map(({ node, detail, hint }) => (
+        <div class="note warning" key={detail}>
+          <span>{`On ${node}: ${detail}`}</span>
+          {hint && <Remedy hint={hint} node={node} />}
+        </div>
+      ))}
+    </>
+  )
+}

@@ -1,0 +1,12 @@
+/** The hint of a trace is a command line, or a sentence whose commands stand between backticks. */
+
+const PROGRAMS = /^(ovl|ip|bridge|tc|nft|(ip|ip6|eb)tables(-nft|-legacy)?|nsenter|sysctl|systemctl|ss|nc|tracepath) /
+
+export function isCommandLine(hint: string): boolean {
+  return PROGRAMS.test(hint) && !hint.includes("`")
+}
+
+/** A lab is managed from its machine, not from one of its hosts. */
+export function isLabCommand(line: string): boolean {
+  return line.startsWith("ovl lab ")
+}
