@@ -2,19 +2,28 @@
 import * as z from "zod"
 import { type Route, route } from "../api/route.ts"
 import { OvlError } from "../base/errors.ts"
-import { effectText, endingCommand, type FaultView, faultViewText } from "../lab/faults/fault.ts"
+import {
+  effectText,
+  endingCommand,
+  type FaultView,
+  faultViewText,
+  isNetworkEnd,
+  unpluggedHost,
+} from "../lab/faults/fault.ts"
 import { faultsOfOwnLab } from "../lab/faults/own-lab.ts"
 import { ownLab, ownTopology, runLabCommand } from "../lab/host/own-lab.ts"
 import type { LabListener } from "./lab-listener.ts"
 
 const VERBS = ["link set", "link down", "link up", "partition", "heal", "verify"]
-const OPTIONS = ["--delay", "--jitter", "--loss", "--rate", "--one-way"]
+const OPTIONS = ["--delay", "--jitter", "--loss", "--rate", "--one-way", "--network", "--carrier", "--duration"]
 
 export interface ShownFault extends FaultView {
   /** `r1 and r2: loss 1%`. */
   text: string
   /** `loss 1%`. */
   effect: string
+  /** It has one end only: a node's cable, or a workload's interface. */
+  isOfCable: boolean
   /** The words after `ovl lab` that end it; null if only the lab's file can. */
   ending: string[] | null
 }
@@ -72,7 +81,8 @@ function labFacts(): LabFacts | null {
   const faults = faultsOfOwnLab().map((fault) => {
     const words = endingCommand(own.paths.lab, fault).replace(` --name ${own.paths.lab}`, "").split(" ").slice(2)
     const ending = fault.kind === "partition" && fault.source === "file" ? null : words
-    return { ...fault, text: faultViewText(fault), effect: effectText(fault), ending }
+    const isOfCable = unpluggedHost(fault) !== null || fault.groups.flat().some(isNetworkEnd)
+    return { ...fault, text: faultViewText(fault), effect: effectText(fault), isOfCable, ending }
   })
   const expectations = (topology?.expect ?? []).map((each) => {
     if (each.kind !== "reach" || !workloads.has(each.from)) return { text: each.text, trace: null }

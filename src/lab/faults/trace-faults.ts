@@ -1,4 +1,5 @@
 /** Adds the faults of a lab to a trace, which sees their effect but not their cause. Pure. */
+import { legEnds } from "../../base/matched-texts.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { namesCause } from "../../model/diagnostics/drop-causes.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
@@ -44,8 +45,8 @@ function findingOf(fault: FaultView, what: string) {
 /** A path without routers is one leg. The way back from the outside, and a hop inside a router, are none. */
 function legsOf({ from, to, hops }: TraceView): Leg[] {
   return [...Map.groupBy(hops, ({ leg }) => leg ?? `${from} > ${to}`)].flatMap(([name, ofLeg]) => {
-    const ends = /^(\S+) > (\S+)(?: on (\S+))?/.exec(name)
-    return ends ? { from: ends[1]!, to: ends[2]!, network: ends[3], hops: ofLeg } : []
+    const ends = legEnds(name)
+    return ends ? { ...ends, network: ends.network ?? undefined, hops: ofLeg } : []
   })
 }
 

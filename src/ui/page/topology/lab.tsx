@@ -13,7 +13,7 @@ import { useAction, wordsOf } from "../form.tsx"
 import { Command, ErrorNote } from "../parts.tsx"
 import { may } from "../rights.ts"
 import type { Ends } from "../trace-form.tsx"
-import { faultsBetween, nameInLab } from "./marks.ts"
+import { faultsBetween, nameInLab, networkInLab } from "./marks.ts"
 
 function runLab<Answer>(words: readonly string[]) {
   return request<{ answer: Answer; warnings: string[] }>("POST", "/ui/lab/commands", { words })
@@ -33,10 +33,12 @@ function planOf(lab: LabFacts, words: readonly string[], effect: string): Plan {
   return { effect, commands: [commandOf(lab, words)], host: null, run }
 }
 
+const DURATION = { duration: { label: "Duration", placeholder: "until it is ended" } }
 const IMPAIRMENTS = {
   delay: { label: "Delay", placeholder: "20ms" },
   loss: { label: "Loss", placeholder: "1%" },
   rate: { label: "Rate", placeholder: "10mbit" },
+  ...DURATION,
 }
 
 /** `--KEY VALUE` for each value that is given. */
@@ -64,8 +66,14 @@ export function Faults({ cluster, lab }: { cluster: Cluster; lab: LabFacts }) {
           label="Cut a link"
           needs="full"
           look="danger"
-          fields={ends}
-          plan={({ a, b }) => planOf(lab, ["link", "down", a.trim(), b.trim()], "No frame passes between the two.")}
+          fields={{ ...ends, ...DURATION }}
+          plan={({ a, b, ...values }) =>
+            planOf(
+              lab,
+              ["link", "down", a.trim(), b.trim(), ...optionWords(values)],
+              "No frame passes between the two.",
+            )
+          }
         />
         <Action
           verb="Impair"
@@ -82,11 +90,11 @@ export function Faults({ cluster, lab }: { cluster: Cluster; lab: LabFacts }) {
           name="the lab"
           needs="full"
           look="danger"
-          fields={{ a: { label: "One group", ...group }, b: { label: "The other group", ...group } }}
-          plan={({ a, b }) =>
+          fields={{ a: { label: "One group", ...group }, b: { label: "The other group", ...group }, ...DURATION }}
+          plan={({ a, b, ...values }) =>
             planOf(
               lab,
-              ["partition", wordsOf(a).join(), wordsOf(b).join()],
+              ["partition", wordsOf(a).join(), wordsOf(b).join(), ...optionWords(values)],
               "No frame passes between the groups. All others still reach both.",
             )
           }
@@ -105,8 +113,8 @@ const HEALED = "Ends all faults that commands have set. Those of the lab's file 
 function FaultList({ lab, faults }: { lab: LabFacts; faults: readonly ShownFault[] }) {
   return (
     <ul class="lab-list">
-      {faults.map(({ text, ending, source }) => (
-        <li key={text}>
+      {faults.map(({ text, effect, groups, network, ending, source }) => (
+        <li key={`${groups.join("|")} ${network} ${effect}`}>
           <span>{source === "file" ? `${text} (of the lab's file)` : text}</span>
           {ending && (
             <Action
@@ -126,6 +134,12 @@ function FaultList({ lab, faults }: { lab: LabFacts; faults: readonly ShownFault
 export function LinkFaults({ lab, network }: { lab: LabFacts; network: NetworkView }) {
   if (network.endpoints.length !== 2) return null
   const ends = network.endpoints.map(nameInLab)
+  const link = [...ends, "--network", networkInLab(network.endpoints[0]!)]
+  const cut = ({ carrier, ...values }: Record<"carrier" | "duration", string>) => {
+    const words = ["link", "down", ...link, ...(carrier === "lost" ? ["--carrier"] : []), ...optionWords(values)]
+    const notice = carrier === "lost" ? "Their interfaces lose the carrier at once." : "Only a timeout tells them."
+    return planOf(lab, words, `No frame passes between ${ends.join(" and ")} on ${network.name}. ${notice}`)
+  }
   return (
     <section aria-label="Faults of the link">
       <h3>Faults</h3>
@@ -136,14 +150,18 @@ export function LinkFaults({ lab, network }: { lab: LabFacts; network: NetworkVi
           name={network.name}
           needs="full"
           look="danger"
-          plan={() => planOf(lab, ["link", "down", ...ends], `No frame passes between ${ends.join(" and ")}.`)}
+          fields={{
+            carrier: { label: "How", options: { lost: "Unplug the cable", kept: "Drop all frames" } },
+            ...DURATION,
+          }}
+          plan={cut}
         />
         <Action
           verb="Impair"
           name={network.name}
           needs="full"
           fields={IMPAIRMENTS}
-          plan={(values) => planOf(lab, ["link", "set", ...ends, ...optionWords(values)], IMPAIRED)}
+          plan={(values) => planOf(lab, ["link", "set", ...link, ...optionWords(values)], IMPAIRED)}
         />
       </div>
     </section>

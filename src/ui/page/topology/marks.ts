@@ -35,7 +35,13 @@ export function nameInLab(endpoint: EndpointView): string {
   return qualifiedName({ name: workloadName(endpoint), tenant: endpoint.tenant })
 }
 
+export function networkInLab({ network, tenant }: EndpointView): string {
+  return qualifiedName({ name: network, tenant })
+}
+
+/** -1 if the fault does not name the endpoint's workload or node, or applies on another network. */
 function groupOf(fault: ShownFault, endpoint: EndpointView): number {
+  if (fault.network !== undefined && fault.network !== networkInLab(endpoint)) return -1
   const name = fault.of === "nodes" ? endpoint.node : nameInLab(endpoint)
   return fault.groups.findIndex((group) => group.includes(name))
 }
@@ -45,8 +51,7 @@ export function faultsBetween([a, b]: readonly EndpointView[], faults: readonly 
   if (!a || !b) return []
   return faults.filter((fault) => {
     const [one, other] = [groupOf(fault, a), groupOf(fault, b)]
-    const isCable = fault.of === "nodes" && fault.groups[1]?.[0] === "underlay"
-    return one !== other && (isCable || (one >= 0 && other >= 0))
+    return one !== other && (fault.isOfCable || (one >= 0 && other >= 0))
   })
 }
 
