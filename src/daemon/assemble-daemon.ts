@@ -22,6 +22,7 @@ import type { Application } from "../api/request-context.ts"
 import { serveOtherNodes } from "../api/workload-actions.ts"
 import { VERSION } from "../base/version.ts"
 import { faultKeeper, faultsOfOwnLab } from "../lab/faults/own-lab.ts"
+import { withFaultsOfPings } from "./lab-pinger.ts"
 import { withFaults } from "../lab/faults/trace-faults.ts"
 import { OWN_NETWORK } from "../linux/namespaces.ts"
 import { systemClock as clock, systemRandom as random } from "../linux/system-clock.ts"
@@ -159,7 +160,7 @@ function nodeApiOf(
   cni: CniStatus | null,
 ): NodeApi {
   const { agent, node, afterLeaving } = parts
-  const { connections, workloads, dataplane, tunnel, paths, events, probes, pinger, capturer, flows } = agent
+  const { connections, workloads, dataplane, tunnel, paths, events, probes, capturer, flows } = agent
   const endpoints: Endpoints = {
     attach: (spec) => {
       if (spec.wireguard) return agent.wireguardClients.attach(spec.wireguard, spec)
@@ -183,6 +184,7 @@ function nodeApiOf(
   const leave = () => leaveCluster(node, agent).then(afterLeaving)
   const trace: NodeApi["trace"] = async (request, scope) =>
     withFaults(await agent.trace(request, scope), faultsOfOwnLab(), node.catalog.of(scope.tenant))
+  const pinger = withFaultsOfPings(agent.pinger, faultsOfOwnLab, () => node.catalog)
   const diagnostics = { health, events, paths, probes, pinger, capturer, trace, flows, requests: agent.requests }
   const { staleBackupNeedsSocket } = parts.options
   const remoteWorkloads = new RemoteWorkloads({ ...diagnostics, nodeId: node.id, catalog: node.catalog, clock, random })

@@ -38,6 +38,7 @@ const allSchema = z.strictObject({ kind: z.literal("all"), text: z.string(), net
 export const expectationSchema = z.discriminatedUnion("kind", [reachSchema, hearSchema, allSchema])
 export type Expectation = z.infer<typeof expectationSchema>
 export type ReachExpectation = z.infer<typeof reachSchema>
+export type AllExpectation = z.infer<typeof allSchema>
 export type HearExpectation = z.infer<typeof hearSchema>
 
 const REACH =

@@ -59,5 +59,14 @@ export const PATH_SEARCH_MS = 30_000
 export const PATH_STEADY_MS = 2_000
 /** Duplicate address detection of IPv6 takes up to 2 s by default. */
 export const DAD_MS = 3_000
+/** Time for a routing daemon to start and to switch forwarding on, as zebra does. */
+export const ROUTER_START_MS = 10_000
+/** While an expectation waits for routes, the time between two traces of it. */
+export const RETRACE_MS = 5_000
+/** Traces that look for the causes of lost packets: of one check, at a time, and in all at a time. */
+export const TRACES_PER_CHECK_MAX = 3
+export const TRACES_AT_ONCE_MAX = 4
+export const TRACES_WAITING_MAX = 16
+export const TRACE_TIMEOUT_MS = 30_000
 /** Parallel UDP requests: each needs a socket. */
 export const PARALLEL_REQUESTS_MAX = 256

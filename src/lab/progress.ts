@@ -1,4 +1,5 @@
 import type { Problem } from "../model/node.ts"
+import type { LabCheck } from "./verify/check.ts"
 
 /** Reports the current step. Shown on a terminal only. */
 export type Progress = (step: string) => void
@@ -9,9 +10,10 @@ export interface UpProgress {
   widens(warnings: readonly Problem[]): void
 }
 
-/** Progress of steps that can end with failed checks. */
 export interface CheckProgress {
   step: Progress
-  /** Marks the current step as failed. */
-  failed(): void
+  /** Called once for each check, when its result is final. */
+  checked(check: LabCheck): void
+  /** Says why a result takes long. */
+  waiting(text: string): void
 }

@@ -49,7 +49,7 @@ try {
       signal("SIGCONT")
     }
   }
-  const result = await labVerify(undefined, { step, failed: () => {} })
+  const result = await labVerify(undefined, { step, checked: () => {}, waiting: () => {} })
   process.stdout.write(JSON.stringify(result))
 } finally {
   putBack()

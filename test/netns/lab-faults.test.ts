@@ -181,7 +181,7 @@ describeAsRoot("faults in a lab", () => {
     await inside("a", "ip neigh flush all; sysctl -w net.ipv4.neigh.eth0.retrans_time_ms=60000")
     expect([await isSilent("a", B), await reaches("b", C)]).toEqual([true, true])
     expect(await machine.failures()).toEqual([
-      "a reaches c: a to 10.1.0.12: no reply (faults set by commands: n1 | n2,outside: partition)",
+      "a reaches c: a to 10.1.0.12: no reply: at eth0 on n1: lost by a fault of the lab: n1 | n2,outside: partition (ovl lab heal)",
     ])
     await lab("heal")
     expect([await reaches("a", B), await listed()]).toEqual([true, [OF_FILE]])

@@ -120,10 +120,12 @@ describeAsRoot("a lab with routers", () => {
     const failures = await machine.failures()
     expect(failures).toEqual([
       "r1: exec, routes, sysctls, command of the file: net.ipv4.ping_group_range is 0\t5, not 0 100; the route 10.255.0.2/32 via 10.9.0.1 is missing",
-      "pc reaches 10.255.0.2 tcp 80: pc to 10.255.0.2: no connection at tcp 80",
+      expect.stringMatching(
+        /^pc reaches 10.255.0.2 tcp 80: .*no connection at tcp 80: .*r1 routes 10.255.0.2 to the outside/,
+      ),
       "pc does not reach 10.2.0.1 tcp 22: pc to 10.2.0.1: web at tcp 22",
       "pc does not reach web udp 54: pc to 10.2.0.1: delivered at udp 54",
-      "pc reaches 10.255.0.2: pc to 10.255.0.2: no reply",
+      expect.stringMatching(/^pc reaches 10.255.0.2: .*no reply: .*r1 routes 10.255.0.2 to the outside/),
     ])
     expect(done(await up(LAB))).toBe("done")
     const repaired = await machine.on(

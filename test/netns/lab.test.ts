@@ -291,7 +291,7 @@ expect: [a reaches b, all of both reach each other]
       7,
       expect.stringMatching(/^FAIL +both: pairs in IPv6: .*a to b \(fd00:7::9\): no reply, but there is one in IPv4/),
       expect.stringMatching(/^\? +six: pairs in IPv6: .*no reply, and d has a firewall/),
-      "FAIL  a reaches b: a to fd00:7::9: no reply",
+      expect.stringMatching(/^FAIL +a reaches b: a to fd00:7::9: no reply: .*the policy of chain INPUT .* drops/),
       expect.stringMatching(/^FAIL +all of both reach each other: .*a to fd00:7::9: no reply/),
       expect.stringMatching(/ 3 failed, 1 unknown$/),
     ])

@@ -1,11 +1,16 @@
 import { expect, test } from "bun:test"
 import { builtInLab } from "../../lab/file/read.ts"
 import { tryNext } from "../lab/options.ts"
-import { styleFor } from "../render/style.ts"
+import { type Style, styleFor } from "../render/style.ts"
 import { ovl } from "../testing.ts"
 import { line } from "./fixtures.ts"
 import { labTable } from "./lab/ls.ts"
-import { verifyText } from "./lab/verify.ts"
+import type { LabVerify } from "../../lab/verify/check.ts"
+import { checkLine, totalsLine } from "./lab/verify.ts"
+
+function verifyText(result: LabVerify, style: Style, evidence: boolean): string {
+  return `${result.checks.map((check) => checkLine(check, style, evidence)).join("\n")}\n\n${totalsLine(result, style)}\n`
+}
 
 const RED_GREEN = builtInLab()
 

@@ -62,7 +62,7 @@ test("lost packets are listed, exit 1; with --json in both documents", async () 
   )
   expect(outcome.stdout).toContain("6 sent, 2 answered, 66.7% lost; min")
   expect(outcome.stderr).toBe(
-    "ovl: ping from ns1 to ns3: 4 of 6 packets were not answered: seq 2-4, 6\nhint: `ovl doctor` on h1 tests the VXLAN path to h2\n",
+    "ovl: ping from ns1 to ns3: 4 of 6 packets were not answered: seq 2-4, 6\nhint: `ovl trace ns1 10.65.10.3` shows where the packets are lost\n",
   )
   const json = await ovl(line("ping ns1 ns3 --json"), { client })
   expect([json.status, JSON.parse(json.stdout).received, JSON.parse(json.stderr).error.code]).toEqual([
@@ -139,7 +139,7 @@ test("all pairs: a table, and the lossy pairs with exit 1", async () => {
       "ovl: ping of all pairs of red: 2 of 6 pairs lost packets:",
       "  a to c: 2 of 2 lost, h1 to h2",
       "  b to c: 2 of 2 lost, h1 to h2",
-      "hint: `ovl doctor` on h1 tests the VXLAN path to h2",
+      "hint: `ovl trace a 10.0.0.1` shows where the packets are lost",
       "",
     ].join("\n"),
   )

@@ -42,8 +42,12 @@ export function packetsLost(view: PingView): OvlError | null {
   if (isAnswered(view)) return null
   const { from, to, problem } = view
   const name = to.name ?? to.ip
-  const why = problem ?? (isRefused(view) ? view.verdict!.detail : lostText(view))
+  const why = problem ?? (isRefused(view) ? view.verdict!.detail : withFault(lostText(view), view))
   return new OvlError("packets_lost", `ping from ${from.name} to ${name}: ${why}`, { hint: hintFor(view) })
+}
+
+function withFault(text: string, { fault }: PingView): string {
+  return fault ? `${text}: ${fault.detail}` : text
 }
 
 function isRefused({ verdict, received }: PingView): boolean {
@@ -71,18 +75,17 @@ function numbersText(numbers: readonly number[]): string {
   return runs.map(([first, last]) => (first === last ? String(first) : `${first}-${last}`)).join(", ")
 }
 
-function hintFor({ network, from, to, problem, path, verdict }: PingView): string {
+/** A ping sees no cause but a rule and a lab's fault, so it leaves the others to a trace. */
+function hintFor({ network, from, to, problem, path, verdict, fault }: PingView): string {
   if (problem !== null)
     return "check the state of the node with `ovl node ls`, and of the endpoint with `ovl endpoint inspect`"
   if (verdict?.hint) return verdict.hint
-  if (to.node === null)
-    return `check that the address is in use and has a route back to this cluster; \`ovl trace ${from.name} ${to.ip}\` shows where the packets are lost`
-  if (network === null) return `\`ovl trace ${from.name} ${to.ip}\` shows where the packets are lost`
-  if (to.node === from.node) return `check that ${to.name} answers pings, and \`ovl status\` on ${from.node}`
-  if (path?.kind === "none") return `${from.node} has no path to ${to.node}: ${path.why}`
-  if (path && path.kind !== "vxlan")
-    return `\`ovl trace ${from.name} ${to.ip}\` shows where the packets are lost; the path to ${to.node} is ${explainedPath(path)}`
-  return `\`ovl doctor\` on ${from.node} tests the VXLAN path to ${to.node}`
+  if (fault) return fault.hint
+  const trace = `\`ovl trace ${from.name} ${to.ip}\` shows where the packets are lost`
+  if (to.node === null) return `check that the address is in use and has a route back to this cluster; ${trace}`
+  if (network === null || !path || path.kind === "vxlan") return trace
+  if (path.kind === "none") return `${from.node} has no path to ${to.node}: ${path.why}`
+  return `${trace}; the path to ${to.node} is ${explainedPath(path)}`
 }
 
 const COLUMNS_PER_BLOCK = 10
@@ -122,20 +125,21 @@ const PAIRS_NAMED_MAX = 10
 /** Null if every packet of every pair was answered. */
 export function pairsLost({ network, pairs, failed }: PingNetworkView): OvlError | null {
   if (failed === 0) return null
-  // Losses that no rule explains come first.
-  const broken = pairs.filter((pair) => !isAnswered(pair)).sort((a, b) => Number(isRefused(a)) - Number(isRefused(b)))
+  // Losses that no rule and no fault explains come first.
+  const rank = (pair: PingView) => (isRefused(pair) ? 2 : Number(pair.fault !== undefined))
+  const broken = pairs.filter((pair) => !isAnswered(pair)).sort((a, b) => rank(a) - rank(b))
   const named = broken
     .slice(0, PAIRS_NAMED_MAX)
     .map((pair) => `\n  ${pair.from.name} to ${pair.to.name}: ${shortWhy(pair)}`)
   const more = broken.length > PAIRS_NAMED_MAX ? `\n  and ${broken.length - PAIRS_NAMED_MAX} more` : ""
-  const between = new Set(broken.map(({ from, to }) => `${from.node} and ${to.node}`))
   const [first] = broken
-  const isOneCause = between.size === 1 || isRefused(first!)
-  const hint = isOneCause ? hintFor(first!) : "`ovl doctor` on each node tests the VXLAN paths to all others"
   return new OvlError(
     "packets_lost",
     `ping of all pairs of ${network}: ${failed} of ${plural(pairs.length, "pair")} lost packets:${named.join("")}${more}`,
-    { hint: isRefused(first!) && failed > 1 ? `ovl rule add ${network} --from any --to any --port icmp` : hint },
+    {
+      hint:
+        isRefused(first!) && failed > 1 ? `ovl rule add ${network} --from any --to any --port icmp` : hintFor(first!),
+    },
   )
 }
 
@@ -143,5 +147,5 @@ function shortWhy(view: PingView): string {
   const { problem, sent, received, from, to } = view
   if (problem === null && isRefused(view)) return "the network is closed, and no rule allows ping"
   const path = from.node === to.node ? `on ${from.node}` : `${from.node} to ${to.node}`
-  return escapeControls(problem ?? `${sent - received} of ${sent} lost, ${path}`)
+  return escapeControls(problem ?? withFault(`${sent - received} of ${sent} lost, ${path}`, view))
 }

@@ -22,15 +22,15 @@ test("on a terminal, each finished step gets a mark", async () => {
   expect(await shown({}, true, true)).toBe(".. cables\rok cables\n.. nodes\rno nodes\n")
 })
 
-test("a step with failed checks is marked as failed, the next one is not", () => {
+test("a step that is cleared leaves no line", () => {
   const lines: string[] = []
   const io = { stderrIsTerminal: true, stderr: (more: string) => lines.push(more) } as unknown as Io
   const progress = progressOf({ settings: {} as Settings, io, errorStyle: styleFor(false, true, {}) })
   progress.step("isolation")
-  progress.failed()
+  progress.clear()
   progress.step("store")
   progress.step("expectations")
-  expect(lines.join("")).toBe(".. isolation\rno isolation\n.. store\rok store\n.. expectations")
+  expect(lines.join("")).toBe(".. isolation\r            \r.. store\rok store\n.. expectations")
 })
 
 test("no output in a pipe, with --quiet or with --json; plain lines with --verbose", async () => {

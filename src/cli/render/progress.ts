@@ -9,13 +9,13 @@ import type { Style } from "./style.ts"
 export interface Progress {
   /** Marks the current step as done and begins this one. */
   step(text: string): void
-  /** Marks the current step as failed when it ends. */
-  failed(): void
+  /** Removes the line of the current step, so that other output can take its place. */
+  clear(): void
   /** Waits for the work, then marks the last step as done, or as failed if the work rejects. */
   track<T>(work: Promise<T>): Promise<T>
 }
 
-const SILENT: Progress = { step: () => {}, failed: () => {}, track: (work) => work }
+const SILENT: Progress = { step: () => {}, clear: () => {}, track: (work) => work }
 
 export function progressOf(context: { settings: Settings; io: Io; errorStyle: Style }): Progress {
   const { settings, io, errorStyle } = context
@@ -43,7 +43,6 @@ class LiveProgress implements Progress {
   readonly #io: Io
   readonly #style: Style
   #present: string | null = null
-  #hasFailed = false
 
   constructor(io: Io, style: Style) {
     this.#io = io
@@ -56,8 +55,9 @@ class LiveProgress implements Progress {
     this.#io.stderr(`${this.#style.dim("..")} ${text}`)
   }
 
-  readonly failed = (): void => {
-    this.#hasFailed = true
+  clear(): void {
+    if (this.#present !== null) this.#io.stderr(`\r${" ".repeat(`.. ${this.#present}`.length)}\r`)
+    this.#present = null
   }
 
   async track<T>(work: Promise<T>): Promise<T> {
@@ -73,9 +73,7 @@ class LiveProgress implements Progress {
 
   /** Rewrites the current line with its mark. */
   #finish(mark: string): void {
-    const shown = this.#hasFailed ? this.#style.bad("no") : mark
-    if (this.#present !== null) this.#io.stderr(`\r${shown} ${this.#present}\n`)
+    if (this.#present !== null) this.#io.stderr(`\r${mark} ${this.#present}\n`)
     this.#present = null
-    this.#hasFailed = false
   }
 }

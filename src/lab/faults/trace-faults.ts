@@ -3,7 +3,7 @@ import { legEnds } from "../../base/matched-texts.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { namesCause } from "../../model/diagnostics/drop-causes.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
-import type { TraceView } from "../../model/diagnostics/trace.ts"
+import type { TraceHop, TraceView } from "../../model/diagnostics/trace.ts"
 import { qualifiedName } from "../../model/tenant.ts"
 import { dropsAll, type Fault, type FaultView, faultViewText, separates, unpluggedHost } from "./fault.ts"
 
@@ -13,7 +13,7 @@ const UNEXPLAINED = ["path_blocked", "path_mtu", "trace_dropped", "trace_no_answ
 const TOLERATED_DELAY_MS = 250
 
 /** The hops between two workloads, or from a workload to an address. */
-type Leg = Pick<TraceView, "from" | "to" | "hops"> & { network?: string | undefined }
+type Leg = Pick<TraceView, "from" | "to"> & { hops: Pick<TraceHop, "node" | "at">[]; network?: string | undefined }
 
 /** A warning for each fault on the path. One that explains a loss replaces the diagnosis. `catalog` is that of the trace's tenant. */
 export function withFaults(view: TraceView, faults: readonly FaultView[], catalog: Catalog): TraceView {
@@ -25,12 +25,17 @@ export function withFaults(view: TraceView, faults: readonly FaultView[], catalo
     ...findingOf(fault, "the lab has a fault on this path"),
     node: view.hops[0]!.node,
   }))
-  const suspects = onPath.filter((fault) => fault.inForce && liesOn(fault, legs.at(-1)!, catalog))
-  const cause = suspects.find(dropsAll) ?? suspects.find(mayLose)
-  const isExplained = cause !== undefined && UNEXPLAINED.includes(last.code ?? "") && !namesCause(last.detail)
-  const finding = isExplained && findingOf(cause, `${dropsAll(cause) ? "" : "probably "}lost by a fault of the lab`)
+  const isUnexplained = UNEXPLAINED.includes(last.code ?? "") && !namesCause(last.detail)
+  const finding = isUnexplained && legs.length > 0 && lossByFault(faults, legs.at(-1)!, catalog)
   const hops = finding ? view.hops.with(-1, { ...last, ...finding }) : view.hops
   return { ...view, hops, warnings: [...view.warnings, ...warnings] }
+}
+
+/** The fault that explains a loss on this leg, as a finding of a trace. */
+export function lossByFault(faults: readonly FaultView[], leg: Leg, catalog: Catalog) {
+  const suspects = faults.filter((fault) => fault.inForce && liesOn(fault, leg, catalog))
+  const cause = suspects.find(dropsAll) ?? suspects.find(mayLose)
+  return cause && findingOf(cause, `${dropsAll(cause) ? "" : "probably "}lost by a fault of the lab`)
 }
 
 function mayLose({ lossPercent, delayMs, jitterMs }: Fault): boolean {

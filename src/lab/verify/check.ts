@@ -1,5 +1,6 @@
 /** A check of `ovl lab verify`. It records facts; it fails if one of them is wrong, if there are none, or if it throws. */
 import { asOvlError } from "../../base/errors.ts"
+import { TRACES_PER_CHECK_MAX } from "../limits.ts"
 
 // What `ovl lab verify` reports.
 
@@ -31,6 +32,7 @@ export class Findings {
   readonly #pass: string[] = []
   readonly #fail: string[] = []
   readonly #unknown: string[] = []
+  #causes = 0
 
   pass(fact: string): void {
     this.#pass.push(fact)
@@ -38,6 +40,14 @@ export class Findings {
 
   fail(fact: string): void {
     this.#fail.push(fact)
+  }
+
+  /** Records a failure with its cause. Only the first few are looked for: the others mostly have the same. */
+  async lost(fact: string, findCause: () => Promise<{ text: string } | null>): Promise<void> {
+    const at = this.#fail.push(fact) - 1
+    if (this.#causes++ >= TRACES_PER_CHECK_MAX) return
+    const cause = await findCause()
+    if (cause) this.#fail[at] = `${fact}: ${cause.text}`
   }
 
   /** Records what cannot be found out, and why. */

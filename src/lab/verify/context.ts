@@ -20,6 +20,9 @@ import type { Route } from "../../netlink/index.ts"
 import { mayLeave, siteOf } from "../sites/reach.ts"
 import { onePort } from "../sites/site.ts"
 import { endpointNameOf } from "../tenants.ts"
+import type { Fault } from "../faults/fault.ts"
+import { loadFaults } from "../faults/saved-faults.ts"
+import { Tracer } from "./causes.ts"
 import { ECHO_PORT } from "./test-listeners.ts"
 
 export interface VerifiedWorkload {
@@ -71,6 +74,9 @@ export interface VerifiedHost {
 
 export interface VerifyContext {
   topology: Topology
+  /** Those that are set now. */
+  faults: Fault[]
+  tracer: Tracer
   outside: { name: string; netns: string; address: string }
   hosts: VerifiedHost[]
   /** Those of sites that run no daemon. */
@@ -94,6 +100,8 @@ export async function loadVerifyContext(paths: LabPaths, topology: Topology): Pr
   }
   return {
     topology,
+    faults: loadFaults(paths),
+    tracer: new Tracer(paths),
     hosts,
     services: hosts[0]!.services,
     workloads,
@@ -206,6 +214,10 @@ export function areInTouch({ topology }: VerifyContext, from: VerifiedWorkload, 
   return areConnected(topology, from.host.name, to.host.name) && areConnected(topology, from.name, to.name)
 }
 
+export function isPaused({ observed }: VerifyContext, name: string): boolean {
+  return observed.some(({ workload, view }) => workload.name === name && view.paused)
+}
+
 export function pathTo({ paths }: StatusView, node: string): PathView | undefined {
   return paths?.find((path) => path.node === node)
 }
@@ -268,13 +280,13 @@ export function withPlainWorkloads(context: VerifyContext, family: Family = 4): 
 }
 
 /** Restricts it further to workloads whose route to the outside host is the egress interface, and is not cut or blocked. */
-export function withEgressWorkloads(context: VerifyContext): VerifyContext {
+export function withEgressWorkloads(context: VerifyContext, isCutIncluded = false): VerifyContext {
   const { topology, outside } = context
   const goesOut = (workload: VerifiedWorkload) =>
     workload.egress !== null &&
     !isRouted(workload, outside.address) &&
     mayLeave(siteOf(topology, workload.host.name), onePort("udp", ECHO_PORT)) &&
-    areConnected(topology, workload.host.name, outside.name)
+    (isCutIncluded || areConnected(topology, workload.host.name, outside.name))
   return { ...context, workloads: withPlainWorkloads(context).workloads.filter(goesOut) }
 }
 

@@ -8,7 +8,7 @@ import type { CheckProgress } from "../progress.ts"
 import { faultsAfterUp } from "../faults/expiry.ts"
 import { loadFaults } from "../faults/saved-faults.ts"
 import { cutBy, faultsOfFile, type Topology } from "../topology.ts"
-import { disturbsProbes, faultChecks, waitForCluster, withSuspects } from "./checks/faults.ts"
+import { disturbsProbes, faultChecks, untriedChecks, waitForCluster, withSuspects } from "./checks/faults.ts"
 import { egressChecks } from "./checks/egress.ts"
 import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
@@ -21,7 +21,7 @@ import { recordChecks } from "./checks/store.ts"
 import { wireChecks } from "./checks/wire.ts"
 import { workloadChecks } from "./checks/workloads.ts"
 import { startResponder } from "./test-listeners.ts"
-import { checkExpectations } from "./checks/expectations.ts"
+import { settleExpectations } from "./convergence.ts"
 import type { VerifyContext } from "./context.ts"
 
 /**
@@ -31,18 +31,24 @@ import type { VerifyContext } from "./context.ts"
 export async function labVerify(lab: string | undefined, progress: CheckProgress): Promise<LabVerify> {
   const paths = new LabPaths(resolveLabName(lab))
   using _lock = lockLab(paths)
-  const checks = [...(await runChecks(faultChecks(paths))), ...withSuspects(paths, await allChecks(paths, progress))]
+  const checks = await runChecks(faultChecks(paths))
+  checks.forEach(progress.checked)
+  const checked = (check: LabCheck) => progress.checked(withSuspects(paths, check))
+  checks.push(...(await allChecks(paths, { ...progress, checked })).map((check) => withSuspects(paths, check)))
   const failed = checks.filter((check) => !check.ok).length
   const unknown = checks.filter((check) => check.unknown !== undefined).length
   return { lab: paths.lab, passed: checks.length - failed - unknown, failed, unknown, checks }
 }
 
 async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabCheck[]> {
+  const checks: LabCheck[] = []
+  const add = (results: LabCheck[]) => {
+    checks.push(...results)
+    results.forEach(progress.checked)
+  }
   const run = async (step: string, check: () => Promise<LabCheck[]>) => {
     progress.step(step)
-    const results = await check()
-    if (results.some(({ ok }) => !ok)) progress.failed()
-    return results
+    add(await check())
   }
   try {
     progress.step("reading the state of the nodes")
@@ -53,26 +59,25 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
     using responders = new DisposableStack()
     responders.use(await openResponders(context, context.workloads))
     // First and alone, so that the recording has no traffic of other checks.
-    const wire = await run("reachability and VXLAN", () => runChecks([...pathChecks(context), ...wireChecks(context)]))
-    const kernel = await run("isolation, kernel state and egress", () =>
+    await run("reachability and VXLAN", () => runChecks([...pathChecks(context), ...wireChecks(context)]))
+    await run("isolation, kernel state and egress", () =>
       runChecks(
         [isolationChecks, workloadChecks, kernelChecks, routeChecks, egressChecks].flatMap((checks) => checks(context)),
       ),
     )
-    const records = await run("health and store", () => runChecks(recordChecks(context)))
-    const services = topology.services ? await run("services", () => checkServices(context)) : []
+    await run("health and store", () => runChecks(recordChecks(context)))
+    if (topology.services) await run("services", () => checkServices(context))
     // The next checks open their own, one for each address.
     responders.dispose()
-    const pairs = await run("other pairs and IPv6", () => checkPairs(context))
+    await run("other pairs and IPv6", () => checkPairs(context))
     const isAnyClosed = [...topology.networks, ...context.hosts[0]!.networks].some(({ closed }) => closed)
-    const rules = isAnyClosed ? await run("rules", () => checkRules(context)) : []
-    const checks = [...wire, ...kernel, ...records, ...services, ...pairs, ...rules]
-    if (context.topology.expect.length === 0) return checks
-    return [...checks, ...(await run("expectations of the file", () => checkExpectations(context)))]
+    if (isAnyClosed) await run("rules", () => checkRules(context))
+    add(await runChecks(untriedChecks(context)))
+    if (topology.expect.length > 0) checks.push(...(await settleExpectations(context, progress)))
   } catch (error) {
-    progress.failed()
-    return [{ name: "the lab is complete", ok: false, detail: asOvlError(error).message }]
+    add([{ name: "the lab is complete", ok: false, detail: asOvlError(error).message }])
   }
+  return checks
 }
 
 /** With the faults that `lab up` would leave: a link that a command has set down or up differs from the file. */

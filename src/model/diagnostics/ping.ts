@@ -79,6 +79,8 @@ export const pingViewSchema = z.object({
   path: pathViewSchema.optional(),
   /** Only between two members of a closed network. */
   verdict: verdictSchema.optional(),
+  /** Only in a lab: the fault between the two that explains a loss. */
+  fault: z.object({ detail: z.string(), hint: z.string() }).optional(),
 })
 export type PingView = z.infer<typeof pingViewSchema>
 

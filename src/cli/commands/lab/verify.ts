@@ -1,5 +1,7 @@
-import type { LabVerify } from "../../../lab/verify/check.ts"
+import type { LabCheck, LabVerify } from "../../../lab/verify/check.ts"
 import { defineCommand, DEGRADED } from "../../command.ts"
+import type { BaseContext } from "../../context.ts"
+import { usageError } from "../../usage-error.ts"
 import { LAB_OPTIONS, noticePage, requireRootForLab, tryNext } from "../../lab/options.ts"
 import { progressOf } from "../../render/progress.ts"
 import type { Style } from "../../render/style.ts"
@@ -10,21 +12,37 @@ export const labVerify = defineCommand({
   task: "Labs on this machine",
   summary: "Test a running lab: connectivity, isolation, kernel state, packets",
   details:
-    "Exits 7 if a check fails. A check that cannot know its result is marked with ?, and neither passes nor fails.",
+    "Exits 7 if a check fails, and names the cause of a lost packet as `ovl trace` does. A check that cannot know its result, or that a fault keeps from running, is marked with ?, and neither passes nor fails.",
   examples: [
     { what: "All checks", line: "ovl lab verify" },
     { what: "With the evidence of each check", line: "ovl lab verify -v" },
+    { what: "With a report for CI", line: "ovl lab verify --junit report.xml" },
     { what: "The failed checks, for a script", line: "ovl lab verify --json | jq '.checks[] | select(.ok | not)'" },
   ],
-  options: LAB_OPTIONS,
+  options: {
+    ...LAB_OPTIONS,
+    junit: {
+      kind: "text",
+      value: "FILE",
+      variable: "OVL_LAB_VERIFY_JUNIT",
+      description: "Also write the results as JUnit XML, whether or not the checks can run",
+    },
+  },
   async run(context) {
-    const { name } = context.options
-    requireRootForLab(context.io, "verify")
-    const { labVerify: verify } = await import("../../../lab/verify/verify.ts")
-    const progress = progressOf(context)
-    const result = await progress.track(verify(name, progress))
-    const { io, settings } = context
-    context.writeResult(result, () => verifyText(result, context.style, settings.verbose))
+    const { io, settings, style } = context
+    const { name, junit } = context.options
+    if (junit === "-")
+      throw usageError("stdout_taken", "lab verify --junit -: standard output has the checks", "name a file")
+    const verify = () => verifyAndPrint(context, name)
+    const result = await (junit === undefined
+      ? verify()
+      : (await import("../../lab/junit-file.ts")).withJunitFile(junit, name, verify))
+    context.writeResult(
+      result,
+      () => `
+${totalsLine(result, style)}
+`,
+    )
     if (settings.json) return result.failed > 0 ? DEGRADED : 0
     if (result.failed > 0) return DEGRADED
     const { LabPaths } = await import("../../../lab/paths.ts")
@@ -35,18 +53,34 @@ export const labVerify = defineCommand({
   },
 })
 
-/** A line for each check, then the totals. With `evidence`, passed checks have their details too. */
-export function verifyText(result: LabVerify, style: Style, evidence: boolean): string {
-  const lines = result.checks.map(({ name, ok, detail, unknown }) => {
-    if (unknown !== undefined) {
-      const facts = evidence && detail ? `${unknown}; ${detail}` : unknown
-      return `${style.warn("?   ")}  ${name}: ${escapeControls(facts)}`
-    }
-    const line = ok && !evidence ? name : `${name}: ${escapeControls(detail)}`
-    return `${ok ? style.good("ok  ") : style.bad("FAIL")}  ${line}`
-  })
-  const { lab, passed, failed, unknown } = result
+/** Prints each check when it has its result. */
+async function verifyAndPrint(context: BaseContext, lab: string | undefined): Promise<LabVerify> {
+  const { io, settings, style } = context
+  requireRootForLab(io, "verify")
+  const { labVerify: verify } = await import("../../../lab/verify/verify.ts")
+  const progress = progressOf(context)
+  const print = (write: () => void) => {
+    progress.clear()
+    if (!settings.json) write()
+  }
+  // The line of a step gets no mark: its checks have theirs, and it may have none.
+  return verify(lab, {
+    step: (text) => print(() => progress.step(text)),
+    checked: (check) => print(() => context.writeLine(checkLine(check, style, settings.verbose))),
+    waiting: (text) => print(() => context.notice(escapeControls(text))),
+  }).finally(() => progress.clear())
+}
+
+/** With `evidence`, a passed check has its details too. */
+export function checkLine({ name, ok, detail, unknown }: LabCheck, style: Style, evidence: boolean): string {
+  if (unknown !== undefined) {
+    const facts = evidence && detail ? `${unknown}; ${detail}` : unknown
+    return `${style.warn("?   ")}  ${escapeControls(`${name}: ${facts}`)}`
+  }
+  return `${ok ? style.good("ok  ") : style.bad("FAIL")}  ${escapeControls(ok && !evidence ? name : `${name}: ${detail}`)}`
+}
+
+export function totalsLine({ lab, passed, failed, unknown }: LabVerify, style: Style): string {
   const sum = `lab ${lab}: ${passed} passed, ${failed} failed${unknown > 0 ? `, ${unknown} unknown` : ""}`
-  const colored = failed > 0 ? style.bad(sum) : unknown > 0 ? style.warn(sum) : style.good(sum)
-  return `${[...lines, "", colored].join("\n")}\n`
+  return failed > 0 ? style.bad(sum) : unknown > 0 ? style.warn(sum) : style.good(sum)
 }

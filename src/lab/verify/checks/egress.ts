@@ -34,12 +34,23 @@ const UNUSED_PORTS = 20_000
 export function egressChecks(fullContext: VerifyContext): Check[] {
   const context = withEgressWorkloads(fullContext)
   if (context.workloads.length === 0) return []
-  return [
-    { name: "the outside is reached with the node's address", run: (findings) => checkSourceNat(context, findings) },
-    { name: "egress neighbours are apart", run: (findings) => checkBridgeIsolation(context, findings) },
+  const { routed = [], direct = [] } = Object.groupBy(context.workloads, (each) =>
+    takesRoute(context, each, context.outside.address) ? "routed" : "direct",
+  )
+  const without = routed.length === 0 ? "" : ` (without ${routed.map(({ name }) => name).join(", ")})`
+  const checks: (Check | false)[] = [
+    direct.length > 0 && {
+      name: `the outside is reached with the node's address${without}`,
+      run: (findings) => checkSourceNat({ ...context, workloads: direct }, findings),
+    },
+    {
+      name: "egress neighbours are apart",
+      run: (findings) => checkBridgeIsolation(context, findings),
+    },
     { name: "the outside cannot reach in", run: (findings) => checkOutsideBlocked(context, findings) },
     { name: "nodes are closed to their own workloads", run: (findings) => checkNodeBlocked(context, findings) },
   ]
+  return checks.filter((check) => check !== false)
 }
 
 interface EgressEndpoint {
@@ -74,11 +85,14 @@ async function checkSourceNat(context: VerifyContext, findings: Findings): Promi
   const { name, address } = context.outside
   await Promise.all(
     context.workloads.map(async (from) => {
-      if (takesRoute(context, from, address)) return findings.pass(`${from.name}: has a route there instead`)
       const answer = await askByUdp(from.netns, address, marker(from.name), REPLY_TIMEOUT_MS)
-      const fact = answer ? `${from.name}: ${answer.name} saw ${answer.seen}` : `${from.name}: no reply from ${address}`
+      if (!answer)
+        return findings.lost(`${from.name}: no reply from ${address}`, () =>
+          context.tracer.causeOf({ from, to: address }),
+        )
+      const fact = `${from.name}: ${answer.name} saw ${answer.seen}`
       findings.expect(
-        answer?.name === name && answer.seen === outerAddress(context.topology, from.host.wanted),
+        answer.name === name && answer.seen === outerAddress(context.topology, from.host.wanted),
         fact,
         fact,
       )
@@ -104,6 +118,7 @@ async function checkBridgeIsolation(context: VerifyContext, findings: Findings):
   const pairs = endpoints.flatMap((from) =>
     endpoints.filter((to) => to !== from && to.workload.host === from.workload.host).map((to) => ({ from, to })),
   )
+  if (pairs.length === 0) return checkAlone(context, findings)
   for (const { from, to } of pairs) {
     sendFrom(from, to.mac, to.ip, text("bridge", from, to))
     sendFrom(from, from.gatewayMac, to.ip, text("gateway", from, to))
@@ -126,6 +141,15 @@ async function checkBridgeIsolation(context: VerifyContext, findings: Findings):
     const arrived = endpoint.capture.received(marker(endpoint.workload.name))
     const what = `the reply of ${context.outside.name} to ${endpoint.workload.name}`
     findings.expect(arrived, `${what} arrived`, `${what}, the control, did not arrive`)
+  }
+}
+
+/** No two of the checked workloads share a node. */
+function checkAlone({ workloads }: VerifyContext, findings: Findings): void {
+  for (const { name, host, egress: own } of workloads) {
+    const others = host.endpoints.filter(({ node, egress }) => node === host.name && egress && egress.ip !== own?.ip)
+    if (others.length === 0) findings.pass(`${name} has no neighbour on ${host.name}`)
+    else findings.unknown(`not tried: ${name} beside ${others.map((each) => each.name).join(", ")}`)
   }
 }
 
@@ -202,6 +226,7 @@ async function checkNodeBlocked(context: VerifyContext, findings: Findings): Pro
     const timeoutMs = expected === null ? SILENCE_MS : REPLY_TIMEOUT_MS
     const answer = await askByUdp(from.netns, address, marker(`${from.name}>${address}`), timeoutMs)
     const fact = `${from.name} to ${address}: ${answer?.name ?? "no reply"}`
-    findings.expect((answer?.name ?? null) === expected, fact, fact)
+    if (!answer && expected !== null) await findings.lost(fact, () => context.tracer.causeOf({ from, to: address }))
+    else findings.expect((answer?.name ?? null) === expected, fact, fact)
   })
 }

@@ -2,35 +2,27 @@
  * Checks the `expect` lines of the lab file, one check each. Responders reply with their name, so that a reply from another
  * workload does not count.
  */
-import { readFileSync } from "node:fs"
 import { OvlError, tryOr } from "../../../base/errors.ts"
 import { nullOnErrno } from "../../../linux/errno.ts"
-import { NO_NAMESPACE, processesIn } from "../../../linux/namespaces.ts"
+import { NO_NAMESPACE } from "../../../linux/namespaces.ts"
 import { bareIp, familyOf, parseIp } from "../../../model/addresses/ip.ts"
 import type { PortMapping } from "../../../model/port-mapping.ts"
 import { link, NetlinkSocket, route } from "../../../netlink/index.ts"
-import type { Expectation, HearExpectation, ReachExpectation } from "../../expectation.ts"
-import { hasTentativeAddress, readInside } from "../../host/inside.ts"
-import {
-  CONVERGENCE_MS,
-  DAD_MS,
-  PARALLEL_REQUESTS_MAX,
-  PATH_SEARCH_MS,
-  PROGRAM_START_MS,
-  REPLY_TIMEOUT_MS,
-  REROUTE_MS,
-  SILENCE_MS,
-} from "../../limits.ts"
+import type { AllExpectation, Expectation, HearExpectation, ReachExpectation } from "../../expectation.ts"
+import { readInside } from "../../host/inside.ts"
+import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
-import { runsPrograms } from "../../topology.ts"
-import { waitUntil } from "../../wait-until.ts"
+import { faultText } from "../../faults/fault.ts"
+import { qualifiedName } from "../../topology.ts"
+import type { Cause } from "../causes.ts"
+import type { Journey } from "../dead-ends.ts"
 import { CaptureSet, newMarkers } from "../capture.ts"
 import { type Findings, type LabCheck, runChecks } from "../check.ts"
-import { familiesOf, type VerifiedWorkload, type VerifyContext } from "../context.ts"
+import { familiesOf, isPaused, type VerifiedWorkload, type VerifyContext } from "../context.ts"
 import { groupMac, udpFrame } from "../frames.ts"
 import { ping } from "../ping.ts"
 import { askByUdp, ECHO_PORT, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
-import { askDespiteFaults } from "./faults.ts"
+import { askDespiteFaults, faultsThatSilence } from "./faults.ts"
 import { checkPathKind } from "./paths.ts"
 import { checkServiceReach, memberListeners, membersIn } from "./services.ts"
 import {
@@ -45,83 +37,83 @@ import {
 } from "./targets.ts"
 
 const UDP_HEADERS_BYTES = { 4: 28, 6: 48 } as const
-const REPEAT_PAUSE_MS = 250
-/** Process names of BIRD, FRR, Quagga, OpenBGPD, GoBGP, babeld, OLSR and keepalived. */
-const ROUTING_DAEMONS = /^(bird6?|zebra|ospf6?d|bgpd|ripd|isisd|gobgpd|babeld|olsrd|keepalived)$/
 
-/** The lab with the addresses that its workloads have now, and the ports in them that a program has. */
-type Round = VerifyContext & { leftToOwner: readonly TestListener[] }
-
-/**
- * Expectations that something arrives are repeated while the lab may be converging. In a lab with routes the others
- * follow: before that they would hold for lack of routes. Results are in the order of the file.
- */
-export async function checkExpectations(context: VerifyContext): Promise<LabCheck[]> {
-  const { expect, workloads } = context.topology
-  const convergedAt = convergenceTime(context)
-  const programsStartedAt = Date.now() + (workloads.some(runsPrograms) ? PROGRAM_START_MS : 0)
-  const routedAt = convergedAt === null ? programsStartedAt : Math.max(convergedAt, Date.now() + REROUTE_MS)
-  const pathsFoundAt = Date.now() + (context.topology.sites ? PATH_SEARCH_MS : 0)
-  const until = (each: Expectation) => Math.max(routedAt, each.kind === "reach" && each.by ? pathsFoundAt : 0)
-  const positive = expect.filter((each) => each.kind === "all" || each.holds)
-  // Only for these does a positive expectation show that they have routes. Silence of others proves nothing yet.
-  const routed = positive.flatMap((each) => (each.kind === "reach" ? [each.from, each.to] : []))
-  const isUnproven = (each: Expectation) => each.kind === "reach" && !routed.includes(each.from)
-  const isOpen = (each: Expectation, { ok }: LabCheck) =>
-    positive.includes(each)
-      ? !ok && Date.now() < until(each)
-      : ok && isUnproven(each) && Date.now() < (convergedAt ?? 0)
-  const results = new Map<Expectation, LabCheck>()
-  const settle = async (some: readonly Expectation[]) => {
-    while (some.length > 0) {
-      for (const [at, result] of (await checkOnce(context, some)).entries()) results.set(some[at]!, result)
-      some = some.filter((each) => isOpen(each, results.get(each)!))
-      if (some.length > 0) await Bun.sleep(REPEAT_PAUSE_MS)
-    }
-  }
-  await settle(hasRoutes(context) || convergedAt !== null ? positive : expect)
-  const rest = expect.filter((each) => !results.has(each))
-  if (rest.length > 0) await waitUntil(() => !context.workloads.some(({ netns }) => hasTentativeAddress(netns)), DAD_MS)
-  await settle(rest)
-  return expect.map((each) => results.get(each)!)
+/** The packet that a failed expectation has lost, and what a trace says about it. */
+export interface Loss extends Cause {
+  /** Null unless it was for a workload. */
+  journey: Journey | null
 }
 
-function hasRoutes({ topology }: VerifyContext): boolean {
+/** The lab with the addresses that its workloads have now, and the ports in them that a program has. */
+type Round = VerifyContext & {
+  leftToOwner: readonly TestListener[]
+  /** Collects the losses of a round that traces them; else null. */
+  losses: Map<Expectation, Loss> | null
+}
+
+export function hasRoutes({ topology }: VerifyContext): boolean {
   return topology.workloads.some(({ exec, routes }) => exec || routes)
 }
 
-/** The time at which routing daemons have converged at the latest; null if none runs. */
-function convergenceTime({ workloads, observed }: VerifyContext): number | null {
-  const nameOf = (pid: number) => tryOr("", () => readFileSync(`/proc/${pid}/comm`, "utf8").trim())
-  const routers = workloads.filter(
-    ({ wanted, endpoints }) => runsPrograms(wanted) || endpoints.some(({ network }) => network.allowSpoof),
-  )
-  if (!routers.some(({ netns }) => processesIn(netns).some((pid) => ROUTING_DAEMONS.test(nameOf(pid))))) return null
-  return Math.max(...observed.map(({ view }) => Date.parse(view.created))) + CONVERGENCE_MS
+/** The lab with the addresses and routes that its workloads have now. */
+export function refreshed(lab: VerifyContext): VerifyContext {
+  const current = (each: VerifiedWorkload) =>
+    nullOnErrno(NO_NAMESPACE, () => ({ ...each, inside: readInside(each.netns) }))
+  return { ...lab, workloads: lab.workloads.flatMap((each) => current(each) ?? []) }
 }
 
 /** Opens the listeners of all expectations: a router may forward a port to that of another one. */
-async function checkOnce(lab: VerifyContext, expectations: readonly Expectation[]): Promise<LabCheck[]> {
-  const current = (each: VerifiedWorkload) =>
-    nullOnErrno(NO_NAMESPACE, () => ({ ...each, inside: readInside(each.netns) }))
-  const context = { ...lab, workloads: lab.workloads.flatMap((each) => current(each) ?? []) }
+export async function checkOnce(
+  context: VerifyContext,
+  expectations: readonly Expectation[],
+  losses: Round["losses"],
+): Promise<LabCheck[]> {
   // An expectation about a workload that has exited fails in its own check.
-  const wanted = lab.topology.expect.flatMap((each) => tryOr([], () => listenersFor(context, each)))
-  const ofMembers = lab.services.flatMap((each) => memberListeners(context, each))
+  const wanted = context.topology.expect.flatMap((each) => tryOr([], () => listenersFor(context, each)))
+  const ofMembers = context.services.flatMap((each) => memberListeners(context, each))
   const distinct = new Map([...ofMembers, ...wanted].map((each) => [JSON.stringify(each), each]))
   using listeners = await openTestListeners([...distinct.values()])
-  const round = { ...context, leftToOwner: listeners.leftToOwner }
+  const round = { ...context, leftToOwner: listeners.leftToOwner, losses }
   return await runChecks(
     expectations.map((each) => ({ name: each.text, run: (findings) => checkExpectation(round, each, findings) })),
   )
 }
 
-function checkExpectation(context: Round, expectation: Expectation, findings: Findings): Promise<void> {
-  if (expectation.kind === "reach" && expectation.service)
-    return checkServiceReach(context, participant(context, expectation.from).netns, expectation, findings)
-  if (expectation.kind === "reach") return checkReach(context, expectation, findings)
-  if (expectation.kind === "hear") return checkHear(context, expectation, findings)
-  return checkAllPairs(context, expectation.network, findings)
+async function checkExpectation(context: Round, expectation: Expectation, findings: Findings): Promise<void> {
+  if (expectation.kind === "all") return checkAllPairs(context, expectation, findings)
+  const from = participant(context, expectation.from)
+  if (expectation.kind === "hear") await checkHear(context, expectation, findings)
+  else if (!expectation.service) await checkReach(context, expectation, findings)
+  else {
+    const findCause = (to: string) => traceLoss(context, expectation, from, { address: to, owners: [] })
+    await checkServiceReach(context, from.netns, expectation, findings, findCause)
+  }
+  const faults = expectation.holds ? [] : faultsThatSilence(context, from, receiversOf(context, expectation))
+  if (faults.length > 0) findings.unknown(`a fault may be the reason: ${faults.map(faultText).join("; ")}`)
+}
+
+function receiversOf(context: Round, expectation: ReachExpectation | HearExpectation): Participant[] {
+  if (expectation.kind === "hear") return [participant(context, expectation.to)]
+  const service = context.services.find((each) => qualifiedName(each) === expectation.service)
+  if (service) return membersIn(context, service).map(({ workload }) => participant(context, workload.name))
+  return targetsOf(context, expectation).flatMap(({ owners }) => owners)
+}
+
+/** Null in a round without traces, and for a packet of a host: a trace begins at a workload. */
+async function traceLoss(
+  { tracer, losses }: Round,
+  expectation: Expectation,
+  { workload: from }: Pick<Participant, "workload">,
+  { address, owners }: { address: string; owners: Pick<Participant, "workload">[] },
+  hasOtherAddress = false,
+): Promise<Loss | null> {
+  if (!losses || !from) return null
+  const { port, bytes } = expectation.kind === "reach" ? expectation : { port: null, bytes: null }
+  const cause = await tracer.causeOf({ from, to: address, port: port ?? undefined, bytes })
+  const to = owners.length === 1 ? owners[0]!.workload : null
+  const loss = { ...cause, journey: to && { from, to, address, hasOtherAddress } }
+  losses.set(expectation, loss)
+  return loss
 }
 
 async function checkReach(context: Round, expectation: ReachExpectation, findings: Findings): Promise<void> {
@@ -131,6 +123,8 @@ async function checkReach(context: Round, expectation: ReachExpectation, finding
   // Without routes, this form says that a network lacks the address. With them, silence would prove nothing.
   if (!holds && hasRoutes(context) && targets[0]!.owners.length === 0)
     return findings.fail(`nothing in the lab has the address ${to}`)
+  const paused = holds ? pausedProgram(context, expectation) : undefined
+  if (paused) return findings.fail(`${paused} is paused: only its kernel answers for its program`)
   if (holds) await checkEachFamily(context, expectation, targets, findings)
   else {
     const { isReached, fact } = await attemptAny(context, expectation, targets)
@@ -138,6 +132,15 @@ async function checkReach(context: Round, expectation: ReachExpectation, finding
   }
   const hostOf = (name: string) => participant(context, name).workload!.host
   if (expectation.by) await checkPathKind(hostOf(expectation.from), hostOf(to), expectation.by, findings)
+}
+
+function isOwned({ leftToOwner }: Round, listener: TestListener): boolean {
+  return leftToOwner.some((each) => Bun.deepEquals(each, listener))
+}
+
+/** The name of the paused workload whose program has the port of the expectation. */
+function pausedProgram(context: Round, expectation: ReachExpectation): string | undefined {
+  return listenersFor(context, expectation).find((each) => isOwned(context, each) && isPaused(context, each.name))?.name
 }
 
 /**
@@ -158,7 +161,11 @@ async function checkEachFamily(
     const own = byFamily.get(family)
     if (!own) return findings.fail(`${from} or ${to} has no IPv${family} address`)
     const { isReached, fact } = await attemptAny(context, expectation, own)
-    if (isReached || required.includes(family)) findings.expect(isReached, fact, fact)
+    if (isReached) findings.pass(fact)
+    else if (required.includes(family))
+      await findings.lost(fact, () =>
+        traceLoss(context, expectation, participant(context, from), own[0]!, own.length > 1),
+      )
     else
       findings.unknown(
         `${fact}, but ${shared.length > 0 ? `${to} may not listen in` : "the lab may not route"} IPv${family}`,
@@ -245,8 +252,7 @@ async function answerOf(
  * request was delivered, or null if a test listener has the port.
  */
 function watchService(context: Round, expectation: ReachExpectation, address: string, captures: CaptureSet) {
-  const isOwned = (listener: TestListener) => context.leftToOwner.some((each) => Bun.deepEquals(each, listener))
-  const service = listenersFor(context, { ...expectation, to: address }).find(isOwned)
+  const service = listenersFor(context, { ...expectation, to: address }).find((each) => isOwned(context, each))
   const workload = context.workloads.find(({ name }) => name === service?.name)
   if (!workload) return null
   const links = workload.inside.links.filter(({ up, kind }) => up && kind === "veth")
@@ -302,7 +308,8 @@ async function checkHear(
   findings.expect(arrived === holds, fact, fact)
 }
 
-async function checkAllPairs(context: VerifyContext, network: string, findings: Findings): Promise<void> {
+async function checkAllPairs(context: Round, expectation: AllExpectation, findings: Findings): Promise<void> {
+  const { network } = expectation
   for (const { name, networks } of context.topology.workloads)
     if (networks.includes(network) && !context.workloads.some((each) => each.name === name))
       findings.fail(`${name} has exited`)
@@ -323,6 +330,8 @@ async function checkAllPairs(context: VerifyContext, network: string, findings: 
     const ask = (ms: number) => askByUdp(from.netns, address, marker(`${from.name}>${to.name}`), ms)
     const answer = await askDespiteFaults(context, REPLY_TIMEOUT_MS, ask)
     const fact = `${from.name} to ${address}: ${answer?.name ?? "no reply"}`
-    findings.expect(answer?.name === to.name, fact, fact)
+    if (answer) return findings.expect(answer.name === to.name, fact, fact)
+    const target = { address, owners: [{ workload: to }] }
+    await findings.lost(fact, () => traceLoss(context, expectation, { workload: from }, target))
   })
 }

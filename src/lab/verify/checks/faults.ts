@@ -1,5 +1,6 @@
 /** Checks that the faults of a lab are in force, and says what they mean for the other checks. */
 import { statSync } from "node:fs"
+import { listOf } from "../../../base/name-list.ts"
 import type { Client } from "../../../client/client.ts"
 import { answerOrWhy } from "../../cluster/start-nodes.ts"
 import { inspectFaults } from "../../faults/enforce.ts"
@@ -7,9 +8,11 @@ import { dropsAll, type Fault, faultText } from "../../faults/fault.ts"
 import { loadFaults } from "../../faults/saved-faults.ts"
 import { clientOf } from "../../host/daemon.ts"
 import type { LabPaths } from "../../paths.ts"
-import { hostsWithLeader, type Topology } from "../../topology.ts"
+import { areConnected, cutBy, hostsWithLeader, type Topology } from "../../topology.ts"
 import type { Check, LabCheck } from "../check.ts"
-import type { VerifyContext } from "../context.ts"
+import { areInTouch, type VerifyContext, withEgressWorkloads } from "../context.ts"
+import { isOnOneNetwork } from "../dead-ends.ts"
+import type { Participant } from "./targets.ts"
 
 /** The derived checks send one packet each, and wait a short time for those that must not arrive. */
 const PROBED_DELAY_MAX_MS = 40
@@ -38,10 +41,67 @@ export function faultChecks(paths: LabPaths): Check[] {
 }
 
 /** A failed check names the faults that commands have set: the file's expectations do not foresee them. */
-export function withSuspects(paths: LabPaths, checks: readonly LabCheck[]): LabCheck[] {
-  const suspects = loadFaults(paths).filter(({ source }) => source === "command")
-  const note = suspects.length === 0 ? "" : ` (faults set by commands: ${suspects.map(faultText).join("; ")})`
-  return checks.map((check) => (check.ok ? check : { ...check, detail: check.detail + note }))
+export function withSuspects(paths: LabPaths, check: LabCheck): LabCheck {
+  if (check.ok) return check
+  const suspects = loadFaults(paths).flatMap((fault) => (fault.source === "command" ? faultText(fault) : []))
+  if (suspects.every((text) => check.detail.includes(text))) return check
+  return { ...check, detail: `${check.detail} (faults set by commands: ${suspects.join("; ")})` }
+}
+
+/** The pairs that the derived checks leave out: of one network, or of the whole lab. */
+function pairsAcrossFaults(context: VerifyContext, network?: string): string[] {
+  const members = context.workloads.filter(({ wanted }) => network === undefined || wanted.networks.includes(network))
+  return members.flatMap((a, at) =>
+    members.slice(at + 1).flatMap((b) => (areInTouch(context, a, b) ? [] : `${a.name} and ${b.name}`)),
+  )
+}
+
+/** The end of the name of a check that leaves out such pairs. */
+export function besideFaults(context: VerifyContext, network?: string): string {
+  return pairsAcrossFaults(context, network).length === 0 ? "" : " (not across faults)"
+}
+
+/** A check without a result for each part of the lab that a fault keeps the derived checks from. */
+export function untriedChecks(context: VerifyContext): Check[] {
+  const { topology, outside } = context
+  const withLeader = hostsWithLeader(topology, topology.faults ?? []).map(({ name }) => name)
+  const parts: [name: string, untried: string[]][] = [
+    ...topology.networks.map(({ name }): [string, string[]] => [
+      `${name}: pairs across a fault`,
+      pairsAcrossFaults(context, name),
+    ]),
+    [
+      "egress across a fault",
+      withEgressWorkloads(context, true).workloads.flatMap(({ name, host }) =>
+        areConnected(topology, host.name, outside.name) ? [] : name,
+      ),
+    ],
+    [
+      "nodes that a fault cuts off from a leader",
+      topology.hosts.flatMap(({ name }) => (withLeader.includes(name) ? [] : name)),
+    ],
+  ]
+  return parts
+    .filter(([, untried]) => untried.length > 0)
+    .map(([name, untried]) => ({ name, run: (findings) => findings.unknown(`not tried: ${listOf(untried)}`) }))
+}
+
+/** The faults of commands that may be why nothing passes between two participants of an expectation. */
+export function faultsThatSilence(context: VerifyContext, from: Participant, to: readonly Participant[]): Fault[] {
+  const isDirect =
+    to.length > 0 && to.every(({ workload }) => workload && from.workload && isOnOneNetwork(from.workload, workload))
+  const routers = isDirect ? [] : context.workloads.filter(({ endpoints }) => endpoints.length > 1)
+  const way = [from, ...to].flatMap(({ name, workload }) => (workload ? [name, workload.host.name] : name))
+  way.push(...routers.flatMap(({ name, host }) => [name, host.name]))
+  return context.faults.filter((fault) => {
+    if (fault.source !== "command" || !dropsAll(fault)) return false
+    const cut = cutBy(context.topology, [fault])
+    return way.some((a) => way.some((b) => isHost(context, a) === isHost(context, b) && !areConnected(cut, a, b)))
+  })
+}
+
+function isHost({ topology }: VerifyContext, name: string): boolean {
+  return !topology.workloads.some((each) => each.name === name)
 }
 
 /** After a change of faults, the nodes need time to elect a leader and to reconnect. Their checks report a failure. */

@@ -19,6 +19,7 @@ import {
 import { newMarkers, type Capture, CaptureSet } from "../capture.ts"
 import { areConnected } from "../../topology.ts"
 import { addressFrom } from "../../sites/reach.ts"
+import { besideFaults } from "./faults.ts"
 
 type Marker = (name: string) => string
 type CaptureByWorkload = Map<VerifiedWorkload, Capture>
@@ -26,6 +27,7 @@ type CaptureByWorkload = Map<VerifiedWorkload, Capture>
 export function isolationChecks(fullContext: VerifyContext): Check[] {
   const [context, ipv6] = [withPlainWorkloads(fullContext), withPlainWorkloads(fullContext, 6)]
   const checks: Check[] = []
+  const reservation = besideFaults(context)
   if (canCross(context))
     checks.push(
       { name: "nothing crosses by address", run: (findings) => checkPackets(context, findings) },
@@ -35,7 +37,7 @@ export function isolationChecks(fullContext: VerifyContext): Check[] {
     checks.push({ name: "nothing crosses by IPv6 address", run: (findings) => checkPackets(ipv6, findings) })
   if (context.workloads.length > 0)
     checks.push({ name: "forged VXLAN is dropped", run: (findings) => checkForgedVxlan(context, findings) })
-  return checks
+  return checks.map(({ name, run }) => ({ name: name + reservation, run }))
 }
 
 /** The crossing checks need two networks, and two connected workloads on one of them for the control frames. */
@@ -141,14 +143,21 @@ async function checkForgedVxlan(context: VerifyContext, findings: Findings): Pro
     const address = member ? vtepOn(to.network, member, to.host) : addressFrom(context.topology, origin, to.host.wanted)
     return { address, port: vxlanPortOf(to.network), data: vxlanPayload(to.network.vni, inner) }
   }
+  const passableFrom = (host: string, targets: VerifiedWorkload[]) =>
+    targets.filter((to) => areConnected(context.topology, host, to.host.name))
   const forgers = [
     ...context.workloads.map((from) => ({
       name: from.name,
       netns: from.netns,
-      targets: workloadsOfOtherNetworks(context, from),
+      targets: passableFrom(from.host.name, workloadsOfOtherNetworks(context, from)),
     })),
-    { name: context.outside.name, netns: context.outside.netns, targets: context.workloads },
+    {
+      name: context.outside.name,
+      netns: context.outside.netns,
+      targets: passableFrom(context.outside.name, context.workloads),
+    },
   ]
+  if (forgers.every(({ targets }) => targets.length === 0)) return findings.unknown("not tried: a fault is in the way")
   const members = context.hosts.map((host) => {
     return {
       name: host.name,

@@ -23,6 +23,7 @@ import { ping } from "../ping.ts"
 import { askByUdp, ECHO_PORT, openTestListeners } from "../test-listeners.ts"
 import { padToPacketSize } from "./expectations.ts"
 import { FULL_SIZE_MAX_BYTES, PARALLEL_FULL_SIZE_MAX } from "./wire.ts"
+import { besideFaults } from "./faults.ts"
 
 interface Member {
   workload: VerifiedWorkload
@@ -54,7 +55,8 @@ export async function checkPairs(context: VerifyContext): Promise<LabCheck[]> {
       const own = pairs.filter(({ families }) => families.includes(family))
       const run = (findings: Findings) =>
         runLimited(own, PARALLEL_FULL_SIZE_MAX, (pair) => report(context, pair, family, findings))
-      if (own.length > 0) results.push(...(await runChecks([{ name: `${network.name}: pairs in IPv${family}`, run }])))
+      const name = `${network.name}: pairs in IPv${family}${besideFaults(context, network.name)}`
+      if (own.length > 0) results.push(...(await runChecks([{ name, run }])))
     }
   }
   return results
@@ -103,18 +105,22 @@ async function report(context: VerifyContext, pair: Pair, family: Family, findin
   const question = `${from.workload.name} to ${to.workload.name} (${address ?? "no address"})`
   const excuse = excuseOf(from) ?? excuseOf(to)
   const reply = replies.get(family)
+  const lost = (fact: string, bytes?: number) =>
+    findings.lost(`${question}: ${fact}`, async () =>
+      address === undefined ? null : context.tracer.causeOf({ from: from.workload, to: address, bytes }),
+    )
   if (reply) {
     const isWhole = excuse !== null || (await passesFullSize(pair, address!))
-    const lost = `${question}: packets of ${network.mtu} bytes are lost, small ones pass`
-    return findings.expect(isWhole, `${question}: a reply to ${reply}`, lost)
+    if (isWhole) return findings.pass(`${question}: a reply to ${reply}`)
+    return lost(`packets of ${network.mtu} bytes are lost, small ones pass`, network.mtu)
   }
   if (isIntended(context, pair, family)) return findings.pass(`${question}: no reply, as the file expects`)
   const isReaddressed = ({ workload, addresses }: Member) =>
     network.allowSpoof && !hasAddress(workload, addresses[family] ?? "")
   const [other] = replies.keys()
-  if (other && ![from, to].some(isReaddressed)) findings.fail(`${question}: no reply, but there is one in IPv${other}`)
+  if (other && ![from, to].some(isReaddressed)) await lost(`no reply, but there is one in IPv${other}`)
   else if (excuse) findings.unknown(`${question}: no reply, and ${excuse}`)
-  else findings.fail(`${question}: no reply`)
+  else await lost("no reply")
 }
 
 /** Why the traffic of a workload need not follow from the records; null if it must. */

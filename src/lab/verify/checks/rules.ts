@@ -15,6 +15,7 @@ import { type Findings, type LabCheck, runChecks } from "../check.ts"
 import { areInTouch, type VerifiedWorkload, type VerifyContext } from "../context.ts"
 import { ping } from "../ping.ts"
 import { askByUdp, ECHO_PORT, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
+import { besideFaults } from "./faults.ts"
 
 interface Port {
   protocol: RulePort["protocol"]
@@ -69,7 +70,8 @@ export async function checkRules(context: VerifyContext): Promise<LabCheck[]> {
   for (const { name, closed } of context.topology.networks) {
     if (!closed && !rulesOn(context, name).isClosed) continue
     const run = (findings: Findings) => checkNetwork(context, name, findings)
-    results.push(...(await runChecks([{ name: `${name}: is closed, and only what its rules allow passes`, run }])))
+    const title = `${name}: is closed, and only what its rules allow passes${besideFaults(context, name)}`
+    results.push(...(await runChecks([{ name: title, run }])))
   }
   return results
 }
@@ -115,9 +117,12 @@ async function checkNetwork(context: VerifyContext, network: string, findings: F
     const isAllowed = passes(probe)
     const hasPassed = await send(probe, isAllowed ? REPLY_TIMEOUT_MS : SILENCE_MS)
     const what = `${from.name} to ${to.name} (${address}) ${protocol}${port ? ` ${port}` : ""}`
-    if (hasPassed !== isAllowed)
-      findings.fail(`${what}: ${isAllowed ? "allowed, but no reply" : "passes without a rule"}`)
+    const packet = { from, to: address, port: protocol === "icmp" ? null : { protocol, number: port } }
+    if (hasPassed && !isAllowed) findings.fail(`${what}: passes without a rule`)
+    if (isAllowed && !hasPassed)
+      await findings.lost(`${what}: allowed, but no reply`, () => context.tracer.causeOf(packet))
   })
+  if (probes.length === 0) return findings.unknown("not tried: no two workloads can be tested")
   const allowed = probes.filter(passes).length
   findings.pass(`${allowed} allowed connections pass, ${probes.length - allowed} others do not`)
 }

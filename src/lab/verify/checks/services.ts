@@ -7,10 +7,12 @@ import type { ReachExpectation } from "../../expectation.ts"
 import { PROGRAM_START_MS, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
 import { areConnected, qualifiedName } from "../../topology.ts"
 import { CaptureSet, newMarkers } from "../capture.ts"
+import type { Cause } from "../causes.ts"
 import { type Findings, type LabCheck, runChecks } from "../check.ts"
-import { areInTouch, type VerifiedWorkload, type VerifyContext } from "../context.ts"
+import { areInTouch, isPaused, type VerifiedWorkload, type VerifyContext } from "../context.ts"
 import { askByUdp, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
 import { rulesOn } from "./rules.ts"
+import { besideFaults } from "./faults.ts"
 
 const HEALTH_POLL_MS = 100
 /** A round has one connection for each member. Other clients may take turns in between, and frames may be lost. */
@@ -30,7 +32,7 @@ export async function checkServices(context: VerifyContext): Promise<LabCheck[]>
   using _listeners = await openTestListeners(context.services.flatMap((each) => memberListeners(context, each)))
   return await runChecks(
     (topology.services ?? []).map((spec) => ({
-      name: `service ${spec.name} on ${spec.network}: answers from its passing members`,
+      name: `service ${spec.name} on ${spec.network}: answers from its passing members${besideFaults(context, spec.network)}`,
       run: (findings) => checkService(context, serviceNamed(context, qualifiedName(spec)), findings),
     })),
   )
@@ -67,6 +69,8 @@ async function checkService(context: VerifyContext, service: ServiceView, findin
   const states = others.map(({ name, health, output }) => `${name} is ${health}${output && ` (${output})`}`)
   if (passing.length === 0) return findings.fail(["no workload of the lab is a passing member", ...states].join(": "))
   for (const state of states) findings.pass(state)
+  for (const { name } of passing.filter(({ name }) => isPaused(context, name)))
+    findings.fail(`${name} is paused, and still gets connections`)
   await checkPublished(context, service, passing, findings)
   for (const address of vipsOf(service))
     for (const port of service.ports) {
@@ -95,7 +99,10 @@ async function checkClient(
   for (let round = 0; round === 0 || (round < ROUNDS_MAX && !expected.every((name) => reached.has(name))); round++)
     for (const name of await receivers(context, service, workload.netns, port, timeoutMs)) reached.add(name)
   const certain = [...reached].filter((name) => !uncertain.includes(name))
-  findings.expectRows(`${workload.name} to ${port.address} ${formatServicePort(port)}`, certain, expected)
+  const what = `${workload.name} to ${port.address} ${formatServicePort(port)}`
+  if (reached.size > 0 || expected.length === 0) return findings.expectRows(what, certain, expected)
+  const packet = { from: workload, to: port.address, port: { protocol: port.protocol, number: port.port } }
+  await findings.lost(`${what}: missing: ${expected.join(", ")}`, () => context.tracer.causeOf(packet))
 }
 
 /** From the outside to each node that is connected to the members. */
@@ -175,6 +182,7 @@ export async function checkServiceReach(
   netns: string,
   { from, to, holds, port, service: name }: ReachExpectation,
   findings: Findings,
+  findCause: (address: string) => Promise<Cause | null>,
 ): Promise<void> {
   const service = serviceNamed(context, name!)
   const vips = vipsOf(service)
@@ -182,6 +190,8 @@ export async function checkServiceReach(
     const destination = { protocol: port!.protocol, port: port!.number, address }
     const reached = await receivers(context, service, netns, destination, holds ? REPLY_TIMEOUT_MS : SILENCE_MS)
     const fact = `${from} to ${address} at ${port!.protocol} ${port!.number}: ${reached.join(", ") || "no member"}`
-    findings.expect(reached.length > 0 === holds, fact, fact)
+    if (holds && reached.length === 0) await findings.lost(fact, () => findCause(address))
+    else if (holds && reached.every((each) => isPaused(context, each))) findings.fail(`${fact}: paused`)
+    else findings.expect(reached.length > 0 === holds, fact, fact)
   }
 }

@@ -26,7 +26,10 @@ export function recordChecks(lab: VerifyContext): Check[] {
   const topology = { ...lab.topology, hosts }
   const context = { ...lab, hosts: lab.hosts.filter((host) => names.has(host.name)), topology }
   return [
-    { name: "nodes", run: (findings) => nodes(lab, context, findings) },
+    {
+      name: hosts.length < lab.hosts.length ? "nodes (not across faults)" : "nodes",
+      run: (findings) => nodes(lab, context, findings),
+    },
     ...context.hosts.map((host) => ({
       name: `${host.name}: the networks' records in the KV`,
       run: (findings: Findings) => records(context, host, findings),

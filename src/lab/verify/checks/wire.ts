@@ -20,6 +20,7 @@ import {
   networkPeers,
 } from "../context.ts"
 import { hasMarker, newMarkers, type Capture, CaptureSet } from "../capture.ts"
+import { besideFaults } from "./faults.ts"
 
 const IP_AND_UDP_BYTES = 28
 /** Leaves room in a datagram for what the reply adds. */
@@ -62,15 +63,15 @@ export function wireChecks(fullContext: VerifyContext): Check[] {
   const networksOf = (ip: string) => new Set(pairs.filter(({ to }) => to.ip === ip).map(({ to }) => to.network.id))
   const shared = pairs.some(({ to }) => networksOf(to.ip).size > 1)
   let recording: Promise<Recording> | undefined
-  const fromRecording = (read: (recording: Recording, findings: Findings) => void) => async (findings: Findings) => {
+  const fromRecording = (read: (recording: Recording, findings: Findings) => unknown) => async (findings: Findings) => {
     recording ??= record(context).then(withFullSize)
-    read(await recording, findings)
+    await read(await recording, findings)
   }
   const checks: Check[] = context.topology.networks
     .filter(({ name }) => names.has(name))
     .map(({ name }) => ({
-      name: `${name}: all pairs reach each other${leftOut(fullContext, context, name)}`,
-      run: fromRecording((record, findings) => checkReachability(record, name, findings)),
+      name: `${name}: all pairs reach each other${leftOut(fullContext, context, name)}${besideFaults(context, name)}`,
+      run: fromRecording((record, findings) => checkReachability(context, record, name, findings)),
     }))
   if (shared)
     checks.push({
@@ -200,17 +201,24 @@ function arpIn(bytes: Uint8Array): ArpMessage | null {
   return frame && parseArp(frame)
 }
 
-function checkReachability(recording: Recording, network: string, findings: Findings): void {
-  for (const { from, to, answer, losesFullSize } of recording.exchanges) {
-    if (from.network.name !== network) continue
+async function checkReachability(
+  { tracer }: VerifyContext,
+  recording: Recording,
+  network: string,
+  findings: Findings,
+): Promise<void> {
+  const report = ({ from, to, answer, losesFullSize }: Exchange) => {
     const question = `${from.name} (${from.ip}) to ${to.ip}`
-    if (!answer) findings.fail(`${question}: no reply`)
-    else if (losesFullSize) findings.fail(`${question}: packets of ${from.network.mtu} bytes are lost, small ones pass`)
-    else {
-      const asExpected = answer.name === to.name && answer.seen === from.ip
-      findings.expect(asExpected, `${question}: ${to.name}`, `${question}: ${answer.name}, which saw ${answer.seen}`)
+    const { mtu } = from.network
+    if (!answer) return findings.lost(`${question}: no reply`, () => tracer.causeOf({ from, to: to.ip }))
+    if (losesFullSize) {
+      const fact = `${question}: packets of ${mtu} bytes are lost, small ones pass`
+      return findings.lost(fact, () => tracer.causeOf({ from, to: to.ip, bytes: mtu }))
     }
+    const asExpected = answer.name === to.name && answer.seen === from.ip
+    findings.expect(asExpected, `${question}: ${to.name}`, `${question}: ${answer.name}, which saw ${answer.seen}`)
   }
+  await Promise.all(recording.exchanges.filter(({ from }) => from.network.name === network).map(report))
 }
 
 function checkSharedAddresses(recording: Recording, findings: Findings): void {

@@ -39,6 +39,10 @@ export function workloadChecks(context: VerifyContext): Check[] {
     const { name, command, exec, routes, sysctls, ownAddresses: addresses, image } = observed.workload
     if (observed.view.status === "exited" || observed.view.restarting)
       return [{ name: `${name}: has exited`, run: (findings) => checkExit(observed, findings) }]
+    if (observed.view.paused)
+      return [
+        { name: `${name}: is paused`, run: (findings) => findings.fail("`ovl unpause` on its node continues it") },
+      ]
     const keys = Object.entries({ addresses, exec, routes, sysctls, image, command: command[0] }).filter(
       ([, value]) => value,
     )

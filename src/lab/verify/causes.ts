@@ -1,0 +1,103 @@
+/** Asks the trace of the sender's node why a packet of a check was lost. */
+import { asOvlError, OvlError } from "../../base/errors.ts"
+import type { TraceHop, TraceProtocol, TraceRequest } from "../../model/diagnostics/trace.ts"
+import { commandIn, tenantOf } from "../../model/tenant.ts"
+import { TRACE_TIMEOUT_MS, TRACES_AT_ONCE_MAX, TRACES_WAITING_MAX } from "../limits.ts"
+import { isStopped } from "../../linux/process.ts"
+import { daemonPid } from "../host/daemon.ts"
+import type { LabPaths } from "../paths.ts"
+import { ownName } from "../tenants.ts"
+import type { LabWorkload } from "../topology.ts"
+import type { Client } from "../../client/client.ts"
+import { ECHO_PORT } from "./test-listeners.ts"
+
+interface Sender {
+  wanted: LabWorkload
+  host: { name: string; client: Client }
+}
+
+export interface LostPacket {
+  from: Sender
+  /** An address. */
+  to: string
+  /** Left out: the request of `askByUdp`. Null: a ping. */
+  port?: { protocol: TraceProtocol; number: number } | null
+  /** Of a packet that may be too large. */
+  bytes?: number | null
+}
+
+export interface Cause {
+  /** The broken hop and its remedy, or else the command that traces the packet. */
+  text: string
+  hop: TraceHop | null
+}
+
+export class Tracer {
+  readonly #paths: LabPaths
+  /** The last trace of each queue. */
+  readonly #queues: Promise<unknown>[] = Array.from({ length: TRACES_AT_ONCE_MAX }, () => Promise.resolve())
+  #waiting = 0
+
+  constructor(paths: LabPaths) {
+    this.#paths = paths
+  }
+
+  /** Call it while the listener of the check is open. Never rejects. */
+  async causeOf(packet: LostPacket): Promise<Cause> {
+    const request = requestOf(packet)
+    const command = `\`${this.#commandOf(packet.from, request)}\``
+    if (this.#waiting >= TRACES_WAITING_MAX) return { text: `${command} shows the cause`, hop: null }
+    this.#waiting++
+    const traced = this.#queues.shift()!.then(() => this.#lastHop(packet.from, request))
+    this.#queues.push(traced.catch(() => {}))
+    try {
+      const hop = await traced
+      if (hop.ok) return { text: `${command} finds no broken hop: ${hop.detail}`, hop: null }
+      const where = hop.code === "lab_fault" || hop.code === "rule_missing" ? "" : `on ${hop.node}: `
+      return { text: `at ${hop.at} on ${hop.node}: ${hop.detail}${hop.hint ? ` (${where}${hop.hint})` : ""}`, hop }
+    } catch (error) {
+      return { text: `${command} fails: ${asOvlError(error).message}`, hop: null }
+    } finally {
+      this.#waiting--
+    }
+  }
+
+  /** The broken hop, or else the last one. */
+  async #lastHop(from: Sender, request: TraceRequest): Promise<TraceHop> {
+    const hop = await this.#trace(from, request)
+    if (!hop.ok || hop.direction === "back" || request.protocol !== "udp") return hop
+    // A datagram has arrived and no answer has left. A ping shows whether one could get back.
+    const ofPing = await this.#trace(from, { from: request.from, to: request.to })
+    return !ofPing.ok && ofPing.direction === "back" ? ofPing : hop
+  }
+
+  async #trace({ host, wanted }: Sender, request: TraceRequest): Promise<TraceHop> {
+    const pid = daemonPid(this.#paths, host.name)
+    if (pid !== null && isStopped(pid)) throw new OvlError("probe_failed", `the daemon of ${host.name} is stopped`)
+    const view = await within(TRACE_TIMEOUT_MS, host.client.of(tenantOf(wanted)).trace(request))
+    if (!view) throw new OvlError("probe_failed", "it takes too long")
+    return view.hops.find(({ ok }) => !ok) ?? view.hops.at(-1)!
+  }
+
+  #commandOf({ host, wanted }: Sender, { from, to, port, protocol = "tcp", size }: TraceRequest): string {
+    const option = size ? ` --size ${size}` : port ? ` --port ${port}/${protocol}` : ""
+    return `ovl lab exec --name ${this.#paths.lab} ${host.name} -- ${commandIn(wanted.tenant, `trace ${from} ${to}${option}`)}`
+  }
+}
+
+function requestOf({ from, to, port = { protocol: "udp", number: ECHO_PORT }, bytes }: LostPacket): TraceRequest {
+  const ends = { from: ownName(from.wanted), to }
+  if (bytes) return { ...ends, size: bytes }
+  return port ? { ...ends, port: port.number, protocol: port.protocol } : ends
+}
+
+/** Null if the work takes longer. */
+async function within<T>(ms: number, work: Promise<T>): Promise<T | null> {
+  const late = Promise.withResolvers<null>()
+  const timer = setTimeout(late.resolve, ms, null)
+  try {
+    return await Promise.race([work, late.promise])
+  } finally {
+    clearTimeout(timer)
+  }
+}
