@@ -13,10 +13,11 @@ export interface Playback {
   play(): void
 }
 
-/** A packet that arrives moves by itself; a lost one starts where it was lost. */
-export function usePlayback(count: number, ok: boolean): Playback {
-  const [at, setAt] = useState(ok ? 0 : count - 1)
-  const [isPlaying, setPlaying] = useState(ok && !matchMedia("(prefers-reduced-motion: reduce)").matches)
+/** A packet that arrives moves by itself, or stands at `still` for a user who wants no motion. A lost one starts where it was lost. */
+export function usePlayback(count: number, ok: boolean, still = 0): Playback {
+  const mayMove = !matchMedia("(prefers-reduced-motion: reduce)").matches
+  const [at, setAt] = useState(!ok ? count - 1 : mayMove ? 0 : still)
+  const [isPlaying, setPlaying] = useState(ok && mayMove)
   const go = (index: number) => {
     setPlaying(false)
     setAt(Math.max(0, Math.min(count - 1, index)))

@@ -2,6 +2,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test"
 import { dirname, join } from "node:path"
 import type { Page } from "playwright-core"
+import type { TraceView } from "../../../src/model/diagnostics/trace.ts"
 import { screenshot, startBrowser, type TestBrowser, WIDE } from "../../support/browser.ts"
 import { ovlCommand } from "../../support/cluster.ts"
 import { TestHost } from "../../support/host.ts"
@@ -122,7 +123,7 @@ describeUnless(
       expect(set).toMatchObject([{ kind: "down", groups: [["r1"], ["r2"]], network: "r1-r2", inForce: true }])
       await page.keyboard.press("Escape")
       await awaitWay("→ r1 → r3 → r2 → pc2")
-      await page.locator(".steps-there button").last().click()
+      expect(await page.locator(".reached b").allTextContents()).toContain("r3")
       await page.evaluate("scrollTo(0, 0)")
       await look("page-topology")
 
@@ -204,7 +205,7 @@ describeUnless(
         "ovl lab exec n1 ovl exec web sh -c 'socat -u TCP:api:80,retry=20 -; socat -u TCP:db:5432,connect-timeout=1 - || true'",
       )
       for (const name of [
-        "api service, 1 of 2 pass",
+        "api service, 1 of 2 ok",
         "api2 fails in api",
         "gateway router on n2",
         "phone WireGuard on n1",
@@ -215,7 +216,7 @@ describeUnless(
       await page.getByLabel("From").fill("web")
       await page.getByLabel("To", { exact: true }).fill("api")
       await button("Ping").click()
-      await page.locator(".packet").waitFor()
+      await page.locator(".reached").getByText("api1").waitFor()
       await page.evaluate("scrollTo(0, 0)")
       await look("topology-application")
     })
@@ -230,6 +231,17 @@ describeUnless(
       await page.getByText("4 workloads, 1 network").waitFor()
     })
 
+    test("the sentence of a hop fits a network without anti-spoofing and subnet", () => {
+      sh("ovl lab exec n1 ovl network create wire --subnet none")
+      for (const n of [1, 2]) {
+        sh(`ovl lab exec n${n} ovl run -d --name end${n} --network wire`)
+        sh(`ovl lab exec n${n} ovl exec end${n} ip addr add 10.9.0.${n}/24 dev eth0`)
+      }
+      const { hops } = JSON.parse(sh("ovl lab exec n1 ovl trace end1 10.9.0.2 --json")) as TraceView
+      expect(hops.find(({ detail }) => detail === "anti-spoofing is off")?.why).toContain("admits any source address")
+      expect(hops.find(({ at }) => at === "vxlan1")?.why).toContain("without a row goes to all hosts")
+    })
+
     test("of 5,000 workloads it counts those that are not drawn, and finds each", async () => {
       const list = (noun: string) => JSON.parse(sh(`ovl lab exec n1 ovl ${noun} ls --json`))
       const front = JSON.parse(sh("ovl lab exec n1 ovl network inspect front"))[0]
@@ -241,6 +253,7 @@ describeUnless(
       await page.reload()
       await page.getByText("Not drawn: 4,760 more workloads").waitFor()
       await box(`app-0${MARKUP}`).waitFor()
+      await box("net-19 12 of 250 drawn").waitFor()
       await look("topology-large")
       await page.getByLabel("Find a workload").fill("app-4999")
       await box("app-4999").waitFor()

@@ -11,7 +11,9 @@ import type { ServiceView } from "../../../model/services/service.ts"
 import { forwardsFor, type Sources, type Workload, workloadName } from "./workloads.ts"
 
 /** The time of a layout grows faster than the number of its lines. */
-export const LINES_MAX = 160
+const LINES_MAX = 160
+/** More cannot be told apart. */
+export const FLOW_LINES_MAX = 40
 /** A larger service has no lines to its members. */
 const SERVICE_LINES_MAX = 8
 /** Ports that the line of a flow names. */
@@ -19,8 +21,8 @@ const PORTS_MAX = 3
 
 export type Box = { id: string; frame?: string } & (
   | { kind: "workload"; workload: Workload }
-  /** `members` have no line, and stand in rows below the network's name. */
-  | { kind: "network"; network: NetworkView; members: Workload[] }
+  /** `members` have no line, and stand in rows below the network's name. `drawn` counts its endpoints. */
+  | { kind: "network"; network: NetworkView; members: Workload[]; drawn: number }
   | { kind: "service"; service: ServiceView }
   /** The destination of a route, or an end of a flow that is no workload. */
   | { kind: "address"; address: string }
@@ -35,11 +37,20 @@ export type Line = { id: string; from: string; to: string } & (
   | { kind: "flow"; text: string; isRefused: boolean }
 )
 
-export interface Graph {
+export interface Part {
   boxes: Box[]
   lines: Line[]
-  /** Lines beyond LINES_MAX. */
+}
+
+export interface Graph extends Part {
+  /** Lines beyond the limits. */
   omitted: number
+}
+
+/** Null unless the line is a cable. */
+export function networkOf(line: Line): string | null {
+  if (line.kind === "link") return line.network.name
+  return line.kind === "interface" ? line.endpoint.network : null
 }
 
 export function boxId(kind: Box["kind"], name: string): string {
@@ -72,7 +83,8 @@ export function graphOf(
   ]
   const isDrawn = (id: string) => boxes.has(id) || id.startsWith(boxId("address", ""))
   const drawable = wanted.filter(({ from, to }) => from !== to && isDrawn(from) && isDrawn(to))
-  const lines = drawable.slice(0, LINES_MAX)
+  const surplus = new Set(drawable.filter(({ kind }) => kind === "flow").slice(FLOW_LINES_MAX))
+  const lines = drawable.filter((line) => !surplus.has(line)).slice(0, LINES_MAX)
   return { boxes: arranged(boxes, lines), lines, omitted: drawable.length - lines.length }
 }
 
@@ -81,10 +93,14 @@ function boxesOf(
   frames: readonly NetworkView[],
   services: readonly ServiceView[],
 ): Box[] {
+  const names = new Set(workloads.map(({ name }) => name))
   const framed = new Set(frames.map(({ name }) => name))
   const frameOf = (network: string) => (framed.has(network) ? boxId("network", network) : undefined)
   return [
-    ...frames.map((network): Box => ({ kind: "network", id: boxId("network", network.name), network, members: [] })),
+    ...frames.map((network): Box => {
+      const drawn = network.endpoints.filter((each) => names.has(workloadName(each))).length
+      return { kind: "network", id: boxId("network", network.name), network, members: [], drawn }
+    }),
     ...services
       .filter(({ network }) => framed.has(network))
       .map((service): Box => {
@@ -180,7 +196,7 @@ function flowLines(flows: ReadonlyMap<string, readonly FlowView[]>): Line[] {
 }
 
 /** The parts that no line or frame connects, the largest first. */
-export function partsOf({ boxes, lines }: Pick<Graph, "boxes" | "lines">): Pick<Graph, "boxes" | "lines">[] {
+export function partsOf({ boxes, lines }: Part): Part[] {
   const parents = new Map<string, string>()
   const rootOf = (id: string): string => (parents.has(id) ? rootOf(parents.get(id)!) : id)
   const join = (a: string, b: string) => rootOf(a) !== rootOf(b) && parents.set(rootOf(a), rootOf(b))

@@ -6,10 +6,10 @@ import type { FlowView } from "../../../model/flows/flow.ts"
 import type { NetworkView } from "../../../model/network.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
-import { graphOf, LINES_MAX, partsOf } from "./graph.ts"
+import { FLOW_LINES_MAX, graphOf, partsOf } from "./graph.ts"
 import { type Layout, layOut, type Rect } from "./layout.ts"
 import { stepsOf, wayOf } from "./trace-steps.ts"
-import { choose, type Sources, WORKLOADS_MAX, workloadsOf } from "./workloads.ts"
+import { choose, NETWORKS_MAX, type Sources, WORKLOADS_MAX, workloadsOf } from "./workloads.ts"
 
 /** The workloads of each network. */
 function networksOf(members: Record<string, string[]>): NetworkView[] {
@@ -22,9 +22,11 @@ function networksOf(members: Record<string, string[]>): NetworkView[] {
   })
 }
 
+const ALL = { search: "", network: "" }
+
 function draw(members: Record<string, string[]>, more: Partial<Sources> = {}, flows = new Map<string, FlowView[]>()) {
   const sources = { networks: networksOf(members), services: [], routes: [], ...more }
-  const graph = graphOf(choose(workloadsOf(sources), { search: "", network: "" }).drawn, sources, flows)
+  const graph = graphOf(choose(workloadsOf(sources), sources.networks, ALL).workloads, sources, flows)
   const labelSize = () => ({ width: 80, height: 40 })
   return {
     graph,
@@ -84,12 +86,20 @@ test("services, routes and flows are lines; a refused flow has its own", () => {
 
 test("beyond the limits the rest is counted, and a workload with trouble is still drawn", () => {
   const names = Array.from({ length: 1_000 }, (_, n) => `w${n}`)
-  const networks = networksOf({ red: names })
+  const networks = networksOf({ red: names, tiny: ["z"] })
   networks[0]!.endpoints[999]!.nodeFailed = true
-  const { drawn, matching } = choose(workloadsOf({ networks, services: [] }), { search: "", network: "" })
-  expect([drawn.length, matching, drawn.at(-1)?.name]).toEqual([WORKLOADS_MAX, 1_000, "w999"])
+  const { workloads: drawn, omitted } = choose(workloadsOf({ networks, services: [] }), networks, ALL)
+  expect([omitted.workloads, ...drawn.slice(-2).map(({ name }) => name)]).toEqual([1_001 - WORKLOADS_MAX, "w999", "z"])
+  const wide = networksOf(Object.fromEntries(names.map((name) => [`of-${name}`, [name]])))
+  const rest = 1_000 - NETWORKS_MAX
+  expect(choose(workloadsOf({ networks: wide, services: [] }), wide, ALL).omitted).toEqual({
+    workloads: rest,
+    networks: rest,
+  })
   const many = names.slice(1, 201).map((name) => flow(name, "w0", 80))
-  expect(graphOf(drawn, { networks, services: [], routes: [] }, new Map([["red", many]])).omitted).toBe(200 - LINES_MAX)
+  expect(graphOf(drawn, { networks, services: [], routes: [] }, new Map([["red", many]])).omitted).toBe(
+    200 - FLOW_LINES_MAX,
+  )
 })
 
 test("any graph has each workload once, within the picture and apart from the others", () => {
@@ -137,9 +147,19 @@ test("the steps of a trace: without routers, to the outside and back, and lost i
 test("a step follows the line of its network, in its own direction", () => {
   const part = draw({ ...TRIANGLE, second: ["r1", "r2"] }).parts[0]!
   const way = (from: string, to: string, network: string) =>
-    wayOf({ from, to, network, direction: "there", ok: true }, part, part.layout).slice(1, -1)
+    wayOf({ from, to, network, direction: "there", ok: true }, part, part.layout)?.points.slice(1, -1)
   const { points } = part.layout.lines.get("network second")!
   expect(way("r1", "r2", "second")).toEqual(points)
   expect(way("r2", "r1", "second")).toEqual(points.toReversed())
-  expect(way("r1", "elsewhere", "a")).toEqual([])
+  expect(way("r1", "elsewhere", "a")).toBeUndefined()
+})
+
+test("a step to the member of a service follows the flow, and its answer goes the same way back", () => {
+  const services = [{ name: "api", network: "red", members: [{ name: "api1" }] }] as ServiceView[]
+  const flows = new Map([["red", [flow("web", "api", 80, "allowed", "service")]]])
+  const part = draw({ red: ["web", "api1"] }, { services }, flows).parts[0]!
+  const points = part.lines.flatMap(({ id }) => part.layout.lines.get(id)!.points)
+  const way = (from: string, to: string, direction: "there" | "back") =>
+    wayOf({ from, to, network: null, direction, ok: true }, part, part.layout)?.points.slice(1, -1)
+  expect([way("web", "api1", "there"), way("api1", "web", "back")]).toEqual([points, points.toReversed()])
 })

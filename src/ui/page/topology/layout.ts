@@ -43,7 +43,7 @@ export function layOut(request: LayoutRequest): Layout {
 
 function layOutIn({ boxes, lines, labelSize, widthMax }: LayoutRequest, rankdir: "LR" | "TB"): Layout {
   const graph = new Graph<GraphLabel, NodeLabel, EdgeLabel>({ compound: true, multigraph: true })
-  graph.setGraph({ rankdir, nodesep: 20, edgesep: 16, ranksep: 36, marginx: 4, marginy: 12 })
+  graph.setGraph({ rankdir, nodesep: 28, edgesep: 16, ranksep: 36, marginx: 4, marginy: 12 })
   const columnsMax = Math.min(COLUMNS_MAX, Math.floor((widthMax - 3 * GAP) / (BOX.width + GAP)))
   for (const box of boxes) graph.setNode(box.id, { ...(box.kind === "network" ? rowsOf(box, columnsMax) : BOX) })
   for (const { id, frame } of boxes) {

@@ -1,12 +1,11 @@
 /** @jsxImportSource hono/jsx/dom */
 /** One connected part of the topology: frames below, lines in an SVG, and boxes and labels as links above it. */
-import type { Child } from "hono/jsx"
 import { useMemo } from "hono/jsx/dom"
 import { linkTo } from "../address.ts"
 import type { View } from "../cluster.ts"
-import { classes, countOf, hueStyle } from "../parts.tsx"
+import { classes, hueStyle } from "../parts.tsx"
 import { linkToDetails, type Selection } from "../selection.ts"
-import { type Box, boxId, type Graph, type Line } from "./graph.ts"
+import { type Box, boxId, type Line, networkOf, type Part as GraphPart } from "./graph.ts"
 import { layOut, type Point, type Rect, type Size } from "./layout.ts"
 import { addressesInUse, faultsAt, faultsBetween, isRouter, labelOf, type Marks } from "./marks.ts"
 import { type Step, wayOf } from "./trace-steps.ts"
@@ -20,7 +19,7 @@ const LABEL_CHARS_MAX = 28
 const SCALE_MIN = 0.6
 
 interface PartProps {
-  part: Pick<Graph, "boxes" | "lines">
+  part: GraphPart
   view: View
   marks: Marks
   /** Those of a trace, up to the current one. */
@@ -36,8 +35,10 @@ export function Part({ part, view, marks, steps, room }: PartProps) {
     part.lines.map((line) => [line.id, line.from, line.to, labelSize(line)]),
   ])
   const layout = useMemo(() => layOut({ ...part, labelSize, widthMax: room.full }), [shape, room.full])
-  const ways = steps.map((step) => pathOf(wayOf(step, part, layout)))
-  const [current, way] = [steps.at(-1), ways.at(-1)]
+  const ways = steps.map((step) => wayOf(step, part, layout))
+  const paths = ways.map((way) => pathOf(way?.points ?? []))
+  const [current, path] = [steps.at(-1), paths.at(-1)]
+  const reached = new Set(ways.flatMap((way, index) => way?.ends.slice(0, steps[index]!.ok ? 2 : 1) ?? []))
   const zoom = Math.max(SCALE_MIN, Math.min(1, room.now / layout.width))
   const hueOf = (network: string) => hueStyle(view.hues.get(network))
   const workloadBox = (workload: Workload) => (
@@ -45,6 +46,7 @@ export function Part({ part, view, marks, steps, room }: PartProps) {
       key={workload.name}
       {...{ workload, view, marks }}
       lines={part.lines}
+      isReached={reached.has(boxId("workload", workload.name))}
       rect={layout.boxes.get(boxId("workload", workload.name))!}
     />
   )
@@ -64,8 +66,7 @@ export function Part({ part, view, marks, steps, room }: PartProps) {
         <svg width={layout.width} height={layout.height} aria-hidden="true">
           {part.lines.map((line) => {
             const { points } = layout.lines.get(line.id)!
-            const network =
-              line.kind === "link" ? line.network.name : line.kind === "interface" ? line.endpoint.network : ""
+            const network = networkOf(line) ?? ""
             return (
               <g
                 key={line.id}
@@ -77,7 +78,7 @@ export function Part({ part, view, marks, steps, room }: PartProps) {
               </g>
             )
           })}
-          <path class="passed" d={ways.filter((_, index) => steps[index]!.ok).join("")} />
+          <path class="passed" d={paths.filter((_, index) => steps[index]!.ok).join("")} />
         </svg>
         {part.boxes.flatMap((box) => {
           if (box.kind === "workload") return workloadBox(box.workload)
@@ -87,11 +88,11 @@ export function Part({ part, view, marks, steps, room }: PartProps) {
         {part.lines.map((line) => (
           <Label key={line.id} line={line} marks={marks} rect={layout.lines.get(line.id)!.label} />
         ))}
-        {current && way && (
+        {current && path && (
           <i
             key={steps.length}
             class={classes("packet", !current.ok && "lost")}
-            style={{ offsetPath: `path("${way}")` }}
+            style={{ offsetPath: `path("${path}")` }}
           />
         )}
       </div>
@@ -102,10 +103,12 @@ export function Part({ part, view, marks, steps, room }: PartProps) {
 interface WorkloadBoxProps extends Pick<PartProps, "view" | "marks"> {
   workload: Workload
   lines: readonly Line[]
+  /** By the packet of a trace. */
+  isReached: boolean
   rect: Rect
 }
 
-function WorkloadBox({ workload, view, marks, lines, rect }: WorkloadBoxProps) {
+function WorkloadBox({ workload, view, marks, lines, isReached, rect }: WorkloadBoxProps) {
   const { name, node, endpoints, trouble } = workload
   const first = endpoints.find((each) => each.name === name) ?? endpoints[0]!
   const isRouting =
@@ -116,7 +119,7 @@ function WorkloadBox({ workload, view, marks, lines, rect }: WorkloadBoxProps) {
   const selection: Selection = { kind: "endpoint", name: first.name, network: first.network }
   return (
     <a
-      class={classes("box", kind !== null && "special", trouble !== null && "broken")}
+      class={classes("box", kind !== null && "special", trouble !== null && "broken", isReached && "reached")}
       style={placeOf(rect)}
       href={linkToDetails(selection)}
       title={[`${name} on ${node}`, ...endpoints.flatMap((each) => addressesInUse(each, marks)), trouble ?? ""]
@@ -131,21 +134,22 @@ function WorkloadBox({ workload, view, marks, lines, rect }: WorkloadBoxProps) {
 }
 
 function OtherBox({ box, rect }: { box: Exclude<Box, { kind: "workload" }>; rect: Rect }) {
-  const link = (look: string, href: string, name: string, more: Child) => (
-    <a class={`box ${look}`} style={placeOf(rect)} href={href} title={name}>
+  const link = (look: string, href: string, name: string, more: string) => (
+    <a class={`box ${look}`} style={placeOf(rect)} href={href} title={`${name}\n${more}`}>
       <b>{name}</b> <small>{more}</small>
     </a>
   )
   if (box.kind === "network") {
     const { name, subnets, closed, endpoints } = box.network
-    const facts = [subnets[0]?.subnet ?? countOf(endpoints.length, "endpoint"), ...(closed ? ["closed"] : [])]
+    const size = box.drawn < endpoints.length ? `${box.drawn} of ${endpoints.length} drawn` : null
+    const facts = [size ?? subnets[0]?.subnet ?? "no subnet", ...(closed ? ["closed"] : [])]
     return link("net-name", linkToDetails({ kind: "network", name }), name, facts.join(", "))
   }
   if (box.kind === "service") {
     const { name, members } = box.service
     const passing = members.filter(({ health }) => health === "passing").length
     const look = classes("service", (passing === 0 || members.some(({ health }) => health === "critical")) && "broken")
-    return link(look, linkTo("services", { search: name }), name, `service, ${passing} of ${members.length} pass`)
+    return link(look, linkTo("services", { search: name }), name, `service, ${passing} of ${members.length} ok`)
   }
   return (
     <span class="box outside" style={placeOf(rect)} title={box.address}>

@@ -29,8 +29,8 @@ export function Topology({ view }: { view: View }) {
   const [search, setSearch] = useParam("search", "replace")
   const [network, setNetwork] = useParam("network")
   const all = useMemo(() => workloadsOf(cluster), [cluster.networks, services])
-  const { drawn, matching } = useMemo(() => choose(all, { search, network }), [all, search, network])
-  const networks = useMemo(() => networksOf(drawn, cluster.networks, { search, network }), [drawn])
+  const chosen = useMemo(() => choose(all, cluster.networks, { search, network }), [all, search, network])
+  const { workloads: drawn, networks, omitted } = chosen
   const recording = networks.filter(({ closed, flows }) => closed || flows)
   const [live, failure] = usePolled(() => loadLive(drawn, networks, recording.slice(0, FLOW_NETWORKS_MAX)), [drawn])
   const graph = useMemo(
@@ -42,7 +42,8 @@ export function Topology({ view }: { view: View }) {
   const [picture, room] = useRoom()
   const marks = { insides: live?.insides ?? new Map(), faults: lab?.faults ?? [] }
   const omissions = [
-    drawn.length < matching && `${countOf(matching - drawn.length, "more workload")}`,
+    omitted.workloads > 0 && countOf(omitted.workloads, "more workload"),
+    omitted.networks > 0 && countOf(omitted.networks, "more network"),
     graph.omitted > 0 && countOf(graph.omitted, "more line"),
     recording.length > FLOW_NETWORKS_MAX && `the flows of ${countOf(recording.length - FLOW_NETWORKS_MAX, "network")}`,
   ].filter(Boolean)
@@ -84,17 +85,6 @@ export function Topology({ view }: { view: View }) {
       )}
     </div>
   )
-}
-
-/** Those of the drawn workloads. Without a search also the empty ones. */
-function networksOf(
-  drawn: readonly Workload[],
-  all: readonly NetworkView[],
-  { search, network }: { search: string; network: string },
-) {
-  const used = new Set(drawn.flatMap(({ endpoints }) => endpoints.map((each) => each.network)))
-  const isWanted = ({ name, endpoints }: NetworkView) => used.has(name) || (endpoints.length === 0 && search === "")
-  return all.filter((each) => (network === "" ? isWanted(each) : each.name === network))
 }
 
 /** What changes without a change of the catalog. */
@@ -149,10 +139,14 @@ function useRoom() {
 /** The way of a packet in words. `onSteps` gets the steps of the present direction, up to the current one. */
 function Steps({ trace, tracer, onSteps }: { trace: TraceView; tracer: Tracer; onSteps(steps: Step[]): void }) {
   const steps = useMemo(() => stepsOf(trace), [trace])
-  const playback = usePlayback(steps.length, trace.ok)
-  const { at, isPlaying, go } = playback
+  const playback = usePlayback(
+    steps.length,
+    trace.ok,
+    steps.findLastIndex(({ direction }) => direction === "there"),
+  )
+  const { at, go } = playback
   const { direction } = steps[at]!
-  useLayoutEffect(() => onSteps(steps.slice(0, at + 1).filter((step) => step.direction === direction)), [at, isPlaying])
+  useLayoutEffect(() => onSteps(steps.slice(0, at + 1).filter((step) => step.direction === direction)), [at])
   const broken = trace.hops.find(({ ok }) => !ok)
   return (
     <section class="panel" aria-label="Steps">

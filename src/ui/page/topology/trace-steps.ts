@@ -1,7 +1,7 @@
 /** A trace as steps from workload to workload, and the way of each through a layout. */
 import { type LegEnds, legEnds } from "../../../base/matched-texts.ts"
 import type { TraceHop, TraceView } from "../../../model/diagnostics/trace.ts"
-import { boxId, type Graph, type Line } from "./graph.ts"
+import { type Box, boxId, type Line, networkOf, type Part } from "./graph.ts"
 import type { Layout, Point } from "./layout.ts"
 
 export interface Step extends LegEnds {
@@ -26,39 +26,47 @@ export function stepsOf({ from, to, hops }: TraceView): Step[] {
   return steps
 }
 
-/** Empty unless both ends are in this part of the picture. */
-export function wayOf(step: Step, { boxes, lines }: Pick<Graph, "boxes" | "lines">, layout: Layout): Point[] {
-  const workloads = boxes.flatMap((box) =>
-    box.kind === "network" ? box.members : box.kind === "workload" ? box.workload : [],
-  )
-  const idOf = (name: string) => {
-    const named = workloads.find((each) => each.name === name || each.endpoints.some((one) => one.name === name))
-    if (named) return boxId("workload", named.name)
-    return boxes.find((box) => box.kind === "service" && box.service.name === name)?.id ?? ""
-  }
-  const [from, to] = [idOf(step.from), idOf(step.to)]
-  const [start, end] = [layout.boxes.get(from), layout.boxes.get(to)]
-  if (!start || !end) return []
-  const network = step.network ?? sharedNetwork(from, to, lines)
-  const away = (id: string) => {
-    const line = lines.find((each) => networkOf(each) === network && (each.from === id || each.to === id))
+/** Null unless both ends are in this part of the picture. `ends` are the ids of their boxes. */
+export function wayOf(step: Step, { boxes, lines }: Part, layout: Layout): { ends: string[]; points: Point[] } | null {
+  const [from, to] = [endOf(step.from, boxes), endOf(step.to, boxes)]
+  if (!from || !to) return null
+  const pointsFrom = (id: string, line: Line | undefined) => {
     const points = layout.lines.get(line?.id ?? "")?.points ?? []
-    return { isLink: line?.kind === "link", points: line?.from === id ? points : points.toReversed() }
+    return line?.from === id ? points : points.toReversed()
   }
-  const [out, back] = [away(from), away(to)]
-  const between = from === to ? [] : out.isLink ? out.points : [...out.points, ...back.points.toReversed()]
-  const [first, last] = [start, end].map(({ x, y, width, height }) => ({ x: x + width / 2, y: y + height / 2 }))
-  return [first!, ...between, last!]
+  const network = step.network ?? from.networks.find((name) => to.networks.includes(name))
+  const cableOf = (id: string) => lines.find((line) => networkOf(line) === network && [line.from, line.to].includes(id))
+  const [out, back] = [cableOf(from.id), cableOf(to.id)]
+  const byCables = [...pointsFrom(from.id, out), ...(out === back ? [] : pointsFrom(to.id, back).toReversed())]
+  const [client, server] = step.direction === "there" ? [from.id, to.id] : [to.id, from.id]
+  const byFlow = flowLines(client, server, lines).flatMap((line) => pointsFrom(line.from, line))
+  const between = byFlow.length === 0 ? byCables : step.direction === "there" ? byFlow : byFlow.toReversed()
+  const centreOf = (id: string) => {
+    const { x, y, width, height } = layout.boxes.get(id)!
+    return { x: x + width / 2, y: y + height / 2 }
+  }
+  return { ends: [from.id, to.id], points: [centreOf(from.id), ...(from.id === to.id ? [] : between), centreOf(to.id)] }
 }
 
-function networkOf(line: Line): string | undefined {
-  if (line.kind === "link") return line.network.name
-  return line.kind === "interface" ? line.endpoint.network : undefined
+/** A trace names a workload, one of its endpoints, or a service. */
+function endOf(name: string, boxes: readonly Box[]): { id: string; networks: string[] } | null {
+  for (const box of boxes) {
+    if (box.kind === "service" && box.service.name === name) return { id: box.id, networks: [box.service.network] }
+    for (const workload of box.kind === "network" ? box.members : box.kind === "workload" ? [box.workload] : []) {
+      const named = workload.endpoints.filter((each) => workload.name === name || each.name === name)
+      if (named.length > 0) return { id: boxId("workload", workload.name), networks: named.map((each) => each.network) }
+    }
+  }
+  return null
 }
 
-/** A trace without routers does not name its network. Null where no cable shows it. */
-function sharedNetwork(from: string, to: string, lines: readonly Line[]): string | null {
-  const networksOf = (id: string) =>
-    lines.flatMap((line) => (line.from === id || line.to === id ? (networkOf(line) ?? []) : []))
-  return networksOf(from).find((name) => networksOf(to).includes(name)) ?? null
+/** The line of an allowed flow to the server, or those through one of its services. Empty without any. */
+function flowLines(client: string, server: string, lines: readonly Line[]): Line[] {
+  for (const line of lines) {
+    if (line.kind !== "flow" || line.isRefused || line.from !== client) continue
+    if (line.to === server) return [line]
+    const member = lines.find(({ kind, from, to }) => kind === "member" && from === line.to && to === server)
+    if (member) return [line, member]
+  }
+  return []
 }

@@ -6,8 +6,9 @@ import type { RouteView } from "../../../model/routing/route.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
 import { compareNames } from "../map-model.ts"
 
-/** Workloads that are drawn at a time. */
+/** Drawn at a time. */
 export const WORKLOADS_MAX = 240
+export const NETWORKS_MAX = 80
 
 export interface Workload {
   name: string
@@ -80,17 +81,45 @@ export interface Choice {
   network: string
 }
 
-/** Of more than WORKLOADS_MAX that match, those with trouble and those between networks come first. */
-export function choose(workloads: readonly Workload[], { search, network }: Choice) {
+export interface Chosen {
+  workloads: Workload[]
+  networks: NetworkView[]
+  /** Those that match and are not drawn. */
+  omitted: { workloads: number; networks: number }
+}
+
+/** Beyond the limits, workloads with trouble and those between networks come first; networks share the rest. */
+export function choose(
+  all: readonly Workload[],
+  allNetworks: readonly NetworkView[],
+  { search, network }: Choice,
+): Chosen {
   const wanted = search.trim().toLowerCase()
-  const matching = workloads.filter(
+  const isChosen = (name: string) => network === "" || name === network
+  const matching = all.filter(
     ({ endpoints }) =>
-      endpoints.some((each) => network === "" || each.network === network) &&
+      endpoints.some((each) => isChosen(each.network)) &&
       endpoints.flatMap(textsOf).some((text) => text?.toLowerCase().includes(wanted)),
   )
   const weight = ({ trouble, endpoints }: Workload) => (trouble ? 2 : 0) + (endpoints.length > 1 ? 1 : 0)
-  const first = new Set(matching.toSorted((a, b) => weight(b) - weight(a)).slice(0, WORKLOADS_MAX))
-  return { drawn: matching.filter((each) => first.has(each)), matching: matching.length }
+  const byWeight = matching.toSorted((a, b) => weight(b) - weight(a))
+  const empty = wanted === "" ? allNetworks.filter(({ endpoints }) => endpoints.length === 0) : []
+  const names = [...new Set([...byWeight.flatMap(networksOf), ...empty.map(({ name }) => name)])].filter(isChosen)
+  const shown = new Set(names.slice(0, NETWORKS_MAX))
+  const groups = Map.groupBy(byWeight, (workload) => networksOf(workload).find((name) => shown.has(name)))
+  groups.delete(undefined)
+  const turns = [...groups.values()].flatMap((group) => group.map((workload, turn) => ({ workload, turn })))
+  turns.sort((a, b) => weight(b.workload) - weight(a.workload) || a.turn - b.turn)
+  const first = new Set(turns.slice(0, WORKLOADS_MAX).map(({ workload }) => workload))
+  return {
+    workloads: matching.filter((each) => first.has(each)),
+    networks: allNetworks.filter(({ name }) => shown.has(name)),
+    omitted: { workloads: matching.length - first.size, networks: names.length - shown.size },
+  }
+}
+
+function networksOf({ endpoints }: Workload): string[] {
+  return endpoints.map(({ network }) => network)
 }
 
 function textsOf({ name, network, node, ip, ip6, aliases = [], labels = {} }: EndpointView): (string | null)[] {
