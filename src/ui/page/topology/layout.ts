@@ -85,7 +85,7 @@ function clusterOf(network: string): string {
 
 /** The network's name above its members, about twice as wide as high. */
 function rowsOf({ members: { length } }: Extract<Box, { kind: "network" }>, columnsMax: number) {
-  const columns = Math.max(1, Math.min(length, columnsMax, Math.ceil(Math.sqrt(length))))
+  const columns = Math.max(1, Math.min(length, columnsMax, Math.max(2, Math.round(Math.sqrt(length)))))
   const rows = Math.ceil(length / columns)
   const height = NAME_HEIGHT + (rows === 0 ? 0 : GAP + rows * (BOX.height + GAP))
   return { columns, width: GAP + columns * (BOX.width + GAP), height }
