@@ -130,7 +130,13 @@ ip netns exec ovl-gw nft 'table ip out { chain nat { type nat hook postrouting p
     expect(one.ovl("route ls")).toContain("down: idle does not forward IPv4")
     expect(two.status().problems.map(({ code }) => code)).toContain("route_down")
     two.exec("idle", "sysctl -qw net.ipv4.ip_forward=1")
-    expect(one.ovl("route ls")).not.toContain("down")
+    expect(one.ovl("route ls")).not.toMatch(/down|unknown/)
+    two.daemon!.signal("SIGSTOP")
+    try {
+      expect(one.ovl("route ls")).toContain("unknown: node n2 does not answer")
+    } finally {
+      two.daemon!.signal("SIGCONT")
+    }
     one.ovl(`route rm ${added.id}`)
     two.ovl("rm --force idle")
   })

@@ -141,7 +141,7 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     expect(reaches(OUTSIDE)).toBe(false)
   })
 
-  const apart = () => node.status().problems.find(({ code }) => code === "firewall_rules_apart")
+  const apart = () => node.status().problems.find(({ code }) => code === "firewall_backend_mismatch")
 
   test("status and doctor name a policy of DROP that comes with iptables, while native rules cannot outweigh it", async () => {
     removeIptables(machine)

@@ -12,7 +12,7 @@ import { routeProblem } from "../../model/routing/view.ts"
 import { type WorkloadRoutes, workloadRoutes } from "../../model/routing/workload-routes.ts"
 import { problemOfTenant } from "../../model/tenant.ts"
 import type { AgentContext } from "../components.ts"
-import { familiesNotForwarded, idleRouter } from "./idle-routers.ts"
+import { familiesNotForwarded, routerFault } from "./forwarding-faults.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
@@ -89,17 +89,17 @@ export class WorkloadRouting {
     const { catalog } = this.#o
     return [...this.#routers.keys()].flatMap((id) =>
       [...catalog.routesOf(id)]
-        .flatMap((route) => routeProblem(catalog, route) ?? this.#idleProblem(route) ?? [])
+        .flatMap((route) => routeProblem(catalog, route) ?? this.#forwardingProblem(route) ?? [])
         .map((problem) => problemOfTenant(problem, catalog.networks.get(id)?.tenant)),
     )
   }
 
-  #idleProblem(route: RouteRecord): Problem | undefined {
+  #forwardingProblem(route: RouteRecord): Problem | undefined {
     const { catalog, nodeId, kernel } = this.#o
     const router = route.via === undefined ? null : routerOf(catalog, route)
     if (router?.nodeId !== nodeId) return undefined
     const off = tryOr([], () => familiesNotForwarded(kernel, router))
-    return idleRouter(catalog, route, router, off)?.problem
+    return routerFault(catalog, route, router, off)?.problem
   }
 
   get #isUnused(): boolean {

@@ -16,7 +16,7 @@ import { routeTo } from "../../model/routing/workload-routes.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { commandInWorkload } from "./hint-commands.ts"
-import { familiesNotForwarded, type IdleRouter, idleRouter } from "../dataplane/idle-routers.ts"
+import { familiesNotForwarded, type ForwardingFault, routerFault } from "../dataplane/forwarding-faults.ts"
 import { relaySource } from "../../model/wireguard/relay.ts"
 
 export interface RouteContext {
@@ -70,11 +70,11 @@ export async function askInside(
   return { insides, silence }
 }
 
-/** By the id of the route. The routers of nodes that do not answer are left out. */
+/** By the id of the route; null for a router that forwards. Those of nodes that do not answer are left out. */
 export async function askRouters(
   context: RouteContext,
   routes: readonly RouteRecord[],
-): Promise<Map<string, IdleRouter>> {
+): Promise<Map<string, ForwardingFault | null>> {
   const { catalog } = context
   const pairs = routes.flatMap((route) => {
     const router = route.via === undefined ? null : routerOf(catalog, route)
@@ -84,8 +84,8 @@ export async function askRouters(
   const { insides } = await askInside(context, [...new Set(pairs.map(({ router }) => router))])
   return new Map(
     pairs.flatMap(({ route, router }) => {
-      const idle = idleRouter(catalog, route, router, insides.get(router.id)?.notForwarded ?? [])
-      return idle ? [[route.id, idle]] : []
+      const inside = insides.get(router.id)
+      return inside ? [[route.id, routerFault(catalog, route, router, inside.notForwarded ?? [])]] : []
     }),
   )
 }

@@ -8,7 +8,7 @@ import { DEFAULT_DESTINATION, destinationsOf, isWithin } from "../../model/routi
 import { subnetsOf } from "../../overlay/desired-network.ts"
 import type { OwnRoutes } from "./own-routes.ts"
 
-export interface Ability {
+export interface RelayCapability {
   /** Prefixes. */
   carried: string[]
   obstacles: Obstacle[]
@@ -31,7 +31,7 @@ export class RouteObstacles {
   }
 
   /** Reads the kernel, and throws its errors. */
-  of({ networkId, device, routes }: RouteGroup): Ability {
+  of({ networkId, device, routes }: RouteGroup): RelayCapability {
     const { catalog, kernel } = this.#o
     const subnets = subnetsOf(catalog, networkId)
     const families = new Set(subnets.map(familyOf))

@@ -11,7 +11,7 @@ import type { DataPlane } from "../dataplane/dataplane.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
 import { LanLease } from "./lan-lease.ts"
 import { RelayPlacement, type RelayPlacementOptions } from "./relay-placement.ts"
-import type { Ability, RouteObstacles } from "./route-obstacles.ts"
+import type { RelayCapability, RouteObstacles } from "./route-obstacles.ts"
 
 export interface RouteRelayOptions extends RelayPlacementOptions, Pick<AgentContext, "events"> {
   dataplane: Pick<DataPlane, "isReconcileDeferred" | "presence" | "applyChangedRecords">
@@ -23,7 +23,7 @@ export class RouteRelay {
   readonly #o: RouteRelayOptions
   readonly #host: RouteObstacles
   readonly #placement: RelayPlacement
-  #ability: Ability = { carried: [], obstacles: [], hostAddresses: [] }
+  #capability: RelayCapability = { carried: [], obstacles: [], hostAddresses: [] }
   #written: { endpointId: string; state: RouteRelayState } | null = null
   #lease: { endpointId: string; lease: LanLease } | null = null
   #failure: string | null = null
@@ -50,18 +50,18 @@ export class RouteRelay {
     const { routes, device } = this.group
     const superseded = this.#lease?.lease.isSuperseded ? `sees another node with the relay on ${device}` : null
     const why = this.#placement.failure ?? this.#failure ?? superseded
-    if (why !== null) return [...this.#ability.obstacles, ...routes.map(({ id }) => ({ routeId: id, why }))]
+    if (why !== null) return [...this.#capability.obstacles, ...routes.map(({ id }) => ({ routeId: id, why }))]
     const isRefused = (to: string) => to === DEFAULT_DESTINATION || familyOf(to) === 6
     const withoutIpv6 = (this.#lacksIpv6() ? routes.filter(({ to }) => isRefused(to)) : []).map(({ id, to }) => {
       return { routeId: id, why: "has no IPv6 egress", isPartial: to === DEFAULT_DESTINATION && !!this.endpoint?.ip6 }
     })
-    return [...this.#ability.obstacles, ...withoutIpv6]
+    return [...this.#capability.obstacles, ...withoutIpv6]
   }
 
   /** Reads what the host can carry. Never throws. */
   observe(): void {
     try {
-      this.#ability = this.#host.of(this.group)
+      this.#capability = this.#host.of(this.group)
     } catch (error) {
       this.#o.log.warn("cannot read the routes of the host", { why: messageOf(error) })
     }
@@ -105,8 +105,8 @@ export class RouteRelay {
 
   #write(endpoint: EndpointRecord, compares: boolean): void {
     const { catalog, kernel, events } = this.#o
-    const carried = this.#lease?.lease.isSuperseded ? [] : this.#ability.carried
-    const state = desiredRouteRelay(catalog, { ...this.#ability, group: this.group, endpoint, carried })
+    const carried = this.#lease?.lease.isSuperseded ? [] : this.#capability.carried
+    const state = desiredRouteRelay(catalog, { ...this.#capability, group: this.group, endpoint, carried })
     const isKnown = Bun.deepEquals(this.#written, { endpointId: endpoint.id, state })
     const written = compares || !isKnown ? kernel.routeRelays.ensure(state) : []
     this.#written = { endpointId: endpoint.id, state }
@@ -143,7 +143,7 @@ export class RouteRelay {
 
   /** The host routes IPv6, but did not when the relay was created or the daemon started. */
   #lacksIpv6(): boolean {
-    const needsIpv6 = this.group.device === undefined && this.#ability.carried.some((each) => familyOf(each) === 6)
+    const needsIpv6 = this.group.device === undefined && this.#capability.carried.some((each) => familyOf(each) === 6)
     return needsIpv6 && this.endpoint !== null && !this.endpoint.egress?.ip6
   }
 

@@ -1,16 +1,18 @@
 /** `/api/v1/routes`. */
 import * as z from "zod"
-import type { IdleRouter } from "../../agent/dataplane/idle-routers.ts"
+import type { ForwardingFault } from "../../agent/dataplane/forwarding-faults.ts"
 import { askRouters } from "../../agent/reachability/workload-routes.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { requireFeature } from "../../model/features.ts"
+import type { Obstacles } from "../../model/routing/relay-state.ts"
 import type { RouteRecord, RouteView } from "../../model/routing/route.ts"
+import { routerOf } from "../../model/routing/routers.ts"
 import { describeRoute, routeSettings } from "../../model/routing/settings.ts"
 import { routeView, routeWarnings, sortedRoutes } from "../../model/routing/view.ts"
 import { admit } from "../access.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
-import { askRelays, idleRelay, settleRelays, standbyWarnings } from "./route-relays.ts"
+import { askRelays, relayFault, settleRelays, standbyWarnings } from "./route-relays.ts"
 import { settle, withProblems } from "./settle.ts"
 
 const { list, create, get, remove } = standardRoutes("routes")
@@ -48,15 +50,13 @@ export const networkRouteRoutes: Route[] = [
       const problems = await settle(call, { what: `route ${added.id}`, revision, networkIds: [networkId] })
       const relays = await settleRelays(call, [added])
       const catalog = await node.completeCatalog([networkId])
-      const idle =
-        (await askRouters({ catalog, requests: call.requests }, [added])).get(added.id) ??
-        idleRelay(catalog, added, relays.obstacles)
+      const answers = { routers: await askRouters({ catalog, requests: call.requests }, [added]), ...relays }
       const warnings = [
         ...(problems.length > 0 ? problems : relays.problems),
-        ...routeWarnings(catalog, added, idle?.problem),
+        ...routeWarnings(catalog, added, faultOf(catalog, added, answers)?.problem),
         ...(await standbyWarnings(call, catalog, added, relays.obstacles)),
       ]
-      return withProblems(viewOf(catalog, added, idle), warnings)
+      return withProblems(viewOf(catalog, added, answers), warnings)
     },
   }),
   route({
@@ -89,13 +89,28 @@ async function viewsOf(
   catalog: Catalog,
   routes: readonly RouteRecord[],
 ): Promise<RouteView[]> {
-  const [idle, { obstacles }] = await Promise.all([
+  const [routers, { obstacles }] = await Promise.all([
     askRouters({ catalog, requests: call.requests }, routes),
     askRelays(call, routes),
   ])
-  return routes.map((each) => viewOf(catalog, each, idle.get(each.id) ?? idleRelay(catalog, each, obstacles)))
+  return routes.map((each) => viewOf(catalog, each, { routers, obstacles }))
 }
 
-function viewOf(catalog: Catalog, record: RouteRecord, idle: IdleRouter | undefined): RouteView {
-  return { ...routeView(catalog, record), ...(idle?.isDown && { state: "down", reason: idle.reason }) }
+/** What the nodes of routers and relays have said. */
+interface Answers {
+  routers: ReadonlyMap<string, ForwardingFault | null>
+  obstacles: Obstacles
+}
+
+function faultOf(catalog: Catalog, record: RouteRecord, { routers, obstacles }: Answers): ForwardingFault | undefined {
+  return routers.get(record.id) ?? relayFault(catalog, record, obstacles)
+}
+
+function viewOf(catalog: Catalog, record: RouteRecord, answers: Answers): RouteView {
+  const [view, fault] = [routeView(catalog, record), faultOf(catalog, record, answers)]
+  if (fault?.isDown) return { ...view, state: "down", reason: fault.reason }
+  const hasAnswered = record.nodeIds
+    ? answers.obstacles.has(routerOf(catalog, record)?.nodeId ?? "")
+    : answers.routers.has(record.id)
+  return view.state === "up" && !hasAnswered ? { ...view, unverified: true } : view
 }

@@ -1,5 +1,5 @@
 /** Asks the nodes of routes about their relays. Only a node knows whether its host reaches a destination. */
-import type { IdleRouter } from "../../agent/dataplane/idle-routers.ts"
+import type { ForwardingFault } from "../../agent/dataplane/forwarding-faults.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
 import { liveNodes, type Obstacle, type Obstacles } from "../../model/routing/relay-state.ts"
@@ -69,14 +69,14 @@ export async function relayWarnings(call: Call, earlier: ReadonlyMap<string, Rou
   const { obstacles, problems } = await settleRelays(call, [...changed, ...onlyIn(earlier, present)])
   const catalog = await call.node.completeCatalog([...new Set(changed.map(({ networkId }) => networkId))])
   for (const route of changed) {
-    const down = idleRelay(catalog, route, obstacles)?.problem ?? routeProblem(catalog, route)
+    const down = relayFault(catalog, route, obstacles)?.problem ?? routeProblem(catalog, route)
     problems.push(...(down ? [down] : []), ...(await standbyWarnings(call, catalog, route, obstacles)))
   }
   return problems
 }
 
 /** What keeps the node of the relay, or without one the first node that says so, from carrying the route. */
-export function idleRelay(catalog: Catalog, route: RouteRecord, obstacles: Obstacles): IdleRouter | undefined {
+export function relayFault(catalog: Catalog, route: RouteRecord, obstacles: Obstacles): ForwardingFault | undefined {
   const router = routerOf(catalog, route)
   for (const nodeId of router && catalog.alive.has(router.nodeId) ? [router.nodeId] : (route.nodeIds ?? [])) {
     const own = obstacles.get(nodeId)?.filter(({ routeId }) => routeId === route.id) ?? []

@@ -82,7 +82,7 @@ export const HEALTH_CODES = {
     causes: "A server was added or removed.",
     remedy: "Add or remove one.",
   },
-  firewall_rules_apart: {
+  firewall_backend_mismatch: {
     kinds: [],
     problem: "error",
     means: "Your rules in `OVL-USER` have no effect, or keep ovl's rules from outweighing a policy of `DROP`.",

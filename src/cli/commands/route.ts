@@ -65,7 +65,7 @@ const COLUMNS: readonly Column<RouteView>[] = [
     text: ({ via, nodes = [], device }) => via ?? `node ${nodes.join(", ")}${device ? ` on ${device}` : ""}`,
   },
   { title: "NODE", text: ({ node }) => node ?? "-" },
-  { title: "STATE", text: ({ state, reason }) => (reason ? `${state}: ${reason}` : state) },
+  { title: "STATE", text: stateText },
 ]
 
 export const routeLs = listCommand(ROUTES, {
@@ -92,3 +92,8 @@ export const routeRm = removeCommand(ROUTES, {
   ],
   argument: { name: "ID", description: "A route's id, or at least its first four digits" },
 })
+
+function stateText({ state, reason, unverified, node }: RouteView): string {
+  if (unverified) return `unknown: node ${node} does not answer`
+  return reason ? `${state}: ${reason}` : state
+}

@@ -30,13 +30,13 @@ export function leftBehind(family: Family, former: RulesPlace, used: RulesPlace)
   const program = `${programOf(family)}-${former === sharedTables ? "nft" : "legacy"}`
   const message = `your rules in ${USER_CHAIN} of ${program} have no effect: ovl's rules are in ${used.name}`
   const hint = `add them to ${USER_CHAIN} there, then: ${program} -F ${USER_CHAIN}`
-  return { code: "firewall_rules_apart", level: "error", message, hint }
+  return { code: "firewall_backend_mismatch", level: "error", message, hint }
 }
 
 /** ovl's rules stay in `ownTables` with those of the administrator, where they cannot outweigh a policy of iptables. */
 export function heldBack(family: Family): Problem {
   const message = `the policy DROP of ${programOf(family)}' FORWARD applies to workloads: your rules in ${USER_CHAIN} keep ovl's in ${ownTables.name}`
-  return { code: "firewall_rules_apart", level: "error", message, hint: changeoverHint(family) }
+  return { code: "firewall_backend_mismatch", level: "error", message, hint: changeoverHint(family) }
 }
 
 export function changeoverHint(family: Family): string {

@@ -54,6 +54,8 @@ export const routeViewSchema = routeRecordSchema.omit({ networkId: true, nodeIds
   state: z.enum(["up", "down"]),
   /** Why it is down. */
   reason: z.string().optional(),
+  /** Only while the router's node does not say whether it forwards. `state` is then that of the catalog. */
+  unverified: z.literal(true).optional(),
   /** Only in the answer to a change, and only if there are any. */
   problems: z.array(problemSchema).optional(),
 })

@@ -75,7 +75,7 @@ export function labelOf(line: Line, marks: Pick<Marks, "insides">): string[] {
     case "interface":
       return addressesInUse(line.endpoint, marks).slice(0, 1)
     case "route":
-      return [line.route.state === "up" ? "route" : "route down"]
+      return [line.route.unverified ? "route unknown" : line.route.state === "up" ? "route" : "route down"]
     case "flow":
       return [line.isRefused ? `refused ${line.text}` : line.text]
     case "member":

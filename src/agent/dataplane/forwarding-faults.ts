@@ -10,7 +10,7 @@ import type { RouteRecord } from "../../model/routing/route.ts"
 import { describeRoute, destinationsOf } from "../../model/routing/settings.ts"
 import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 
-export interface IdleRouter {
+export interface ForwardingFault {
   reason: string
   /** It forwards in none of the route's families. */
   isDown: boolean
@@ -28,12 +28,12 @@ export function familiesNotForwarded({ diagnostics }: Pick<Kernel, "diagnostics"
 }
 
 /** `off`: the result of `familiesNotForwarded` for the router. Null if it forwards all that the route leads to it. */
-export function idleRouter(
+export function routerFault(
   catalog: Catalog,
   route: RouteRecord,
   router: EndpointRecord,
   off: readonly Family[],
-): IdleRouter | null {
+): ForwardingFault | null {
   const own = addressesOf(router).map(familyOf)
   const needed = destinationsOf(route)
     .map(familyOf)
