@@ -220,5 +220,6 @@ expect: [h1 reaches h2, h1 reaches 10.255.0.2]
     expect(done(await up(short))).toBe("done")
     expect(await machine.failures()).toEqual([])
     expect((await machine.on("g2", "cat /etc/none/a.conf")).stdout).toBe("own\n")
+    expect((await machine.on("n2", "ovl ps")).stdout).toMatch(/ g2 .* -$/m)
   })
 })

@@ -1,3 +1,4 @@
+import { withoutLabStart } from "../../model/lab-start.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { DEGRADED, defineCommand } from "../command.ts"
@@ -63,7 +64,7 @@ function workloadTable(
       { title: "STATUS", text: statusText },
       { title: "PID", text: (workload) => (workload.pid === null ? "-" : String(workload.pid)) },
       { title: "CREATED", text: (workload) => relativeTime(workload.created, nowMs) },
-      { title: "COMMAND", text: (workload) => shortenCommand(workload.command.join(" ")) },
+      { title: "COMMAND", text: (workload) => shortenCommand(withoutLabStart(workload.command).join(" ")) },
     ],
     workloads,
   )

@@ -65,8 +65,6 @@ export type SettingStep =
 /** A workload with `exec` starts as a shell that stops itself, and becomes the command when it is continued. */
 export const HOLD_SCRIPT = 'kill -STOP $$; exec "$@"'
 
-/** The internal command of workload/start.ts. */
-export const START_WORD = "__lab-start"
 /** Keeps the mounts and the log of a workload that has no command. */
 export const IDLE_COMMAND = ["sleep", "infinity"]
 

@@ -34,6 +34,10 @@ workloads:
 expect: [pc1 reaches pc2, pc2 reaches 10.255.0.1, pc2 reaches 10.254.0.1]
 `
 
+/** Ends the processes in other network namespaces than the test machine's, and forgets what the lab has in /run. */
+const LOSE_POWER = `ps -eo pid=,netns= | awk -v own=$(stat -Lc %i /proc/self/ns/net) '$2 != own && $1 > 1 { print $1 }' |
+  xargs -r kill -9; umount -l /run/ovl-lab/edits/ns; rm -r /run/ovl-lab/edits`
+
 let machine: LabCommands
 
 function up(text = LAB) {
@@ -144,6 +148,26 @@ describeAsRoot("a lab that is edited", () => {
       LAB.replace("echo started; exec sleep 1000", "echo no; exit 3, restart: always"),
     )
     expect([status, stderr]).toEqual([1, expect.stringContaining("exited with status 3")])
+  })
+
+  test("a tenant's workload has files, lab exec and a kept log", async () => {
+    const withTenant = (word: string) =>
+      LAB.replace("networks: { west", "tenants: { t: }\nnetworks: { own.t: , west").replace(
+        "expect:",
+        `  app.t: { node: n1, network: own.t, files: two.conf:/a, command: echo ${word}; exec sleep 1000 }\nexpect:`,
+      )
+    for (const word of ["old", "new"]) expect(done(await up(withTenant(word)))).toBe("done")
+    expect(await output("app.t", "cat /a")).toBe("two\n")
+    expect(await output("n1", "ovl logs --tenant t app")).toMatch(/^old\n.*\nnew\n$/)
+  })
+
+  test("after a reboot, a workload that its restart policy brings back follows the file", async () => {
+    const always = LAB.replace("on-failure", "always")
+    expect(done(await up(always))).toBe("done")
+    machine.host.sh(`${LOSE_POWER}; echo again >${DIR}/one.conf`)
+    expect(done(await up(always))).toBe("done")
+    expect(await output("r1", "cat /app.conf")).toBe("again\n")
+    expect(await machine.failures()).toEqual([])
   })
 
   test("down leaves nothing", async () => {
