@@ -112,6 +112,25 @@ describeAsRoot("the life of a workload", () => {
     await until(answers, "the port answers after a start")
   })
 
+  test("a member of a service leaves it when it is paused or killed, and returns", async () => {
+    one.ovl("service create front --network red --port 80 --select web --check http:/ --interval 500ms")
+    runWith("", "python3", "-m", "http.server", "80")
+    const isListed = () => one.try("exec home getent hosts tasks.front").status === 0
+    const answers = () => one.try("exec home curl -sfm2 -o /dev/null front").status === 0
+    await until(answers, "the service answers")
+    for (const [away, back] of [
+      ["pause", "unpause"],
+      ["kill", "start"],
+      ["pause", "restart"],
+    ]) {
+      two.ovl(`${away} web`)
+      await until(() => !isListed(), `it has left after ${away}`)
+      two.ovl(`${back} web`)
+      await until(() => isListed() && answers(), `it is back after ${back}`)
+    }
+    one.ovl("service rm front")
+  })
+
   test("KILL and TERM end the restart policy; other signals do not", async () => {
     await run("--restart always")
     two.ovl("kill -s sighup web")
@@ -257,6 +276,35 @@ describeAsRoot("the life of a workload", () => {
     await two.resume()
     await logBecomes("up")
     expect(web()).toMatchObject({ status: "running", paused: false })
+  })
+
+  test("down lets a paused workload handle SIGTERM", async () => {
+    runWith("", "sh", "-c", `exec > /run/own.log; ${SERVICE}`)
+    await until(() => states().length === 2, "it has started its child")
+    two.ovl("pause web")
+    two.ovl("down")
+    expect(two.machine.read("/run/own.log")).toBe("up\nterm\n")
+    await two.resume()
+  })
+
+  test("a limited node acts on its own workloads only", async () => {
+    one.ovl("tenant create acme")
+    one.ovl("network create --tenant acme lan")
+    const limited = await cluster.addNode("n4")
+    await limited.join(one)
+    one.ovl("node update n4 --access limited --tenant acme")
+    await until(() => limited.try("ps --node n1").status === 5, "it is limited")
+    for (const [node, name] of [
+      [one, "far"],
+      [limited, "near"],
+    ] as const)
+      node.ovl(`run -d --tenant acme --network lan --name ${name} -- sleep 1000`)
+    for (const verb of ["pause", "unpause", "restart", "kill", "start"]) {
+      expect(refusal(`${verb} --tenant acme --node n1 far`, limited)).toBe("5 node_limited")
+      limited.ovl(`${verb} --tenant acme --node n4 near`)
+    }
+    one.ovl("restart --tenant acme --node n4 near")
+    one.ovl("tenant rm --force acme")
   })
 
   test(`workloads that ${LAST_RELEASE} has started`, async () => {
