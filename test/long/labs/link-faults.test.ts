@@ -142,9 +142,19 @@ describeAsRoot("faults on single links", () => {
   })
 
   test("a restarted workload has its delay from its first packet", async () => {
-    await lab("link set a c --delay 100ms")
-    await machine.on("n1", "ovl restart c")
-    expect(await roundTrip("a", C)).toBeWithin(200, Infinity)
+    const times = async () =>
+      [...(await tryLab("exec n1 ovl logs d")).stdout.matchAll(/time=([\d.]+)/g)].map(([, ms]) => Number(ms))
+    await machine.on("n1", `ovl run -d --name d --network red -- sh -c 'ping -c1 ${C}; exec sleep 1000'`)
+    await becomes(async () => (await times()).length, 1)
+    await lab("link set c d --delay 100ms")
+    for (const count of [2, 3, 4]) {
+      await lab("exec n1 ovl restart d")
+      await becomes(async () => (await times()).length, count)
+    }
+    const afterRestarts = (await times()).slice(1)
+    await lab("exec n1 ovl rm --force d")
+    // ARP and the echo, each in both directions.
+    expect(Math.min(...afterRestarts)).toBeGreaterThanOrEqual(400)
   })
 
   test("a fault ends by itself while no daemon runs, and the one that it replaced comes back", async () => {
