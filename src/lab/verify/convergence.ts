@@ -49,6 +49,12 @@ function isPositive(expectation: Expectation): boolean {
   return expectation.kind === "all" || expectation.holds
 }
 
+/** The remedy of the broken hop is left out: that hop is only a consequence. */
+function withReason(check: LabCheck, { text, hop }: Loss, reason: string): LabCheck {
+  const cause = hop ? `${reason}; a trace ends on ${hop.node}: ${hop.detail}` : reason
+  return { ...check, detail: check.detail.replace(text, () => cause) }
+}
+
 /** When each routing daemon was started: `ovl restart` keeps the time at which its workload was created. */
 function startsOfRoutingDaemons({ workloads }: VerifyContext): number[] {
   const boot = Date.now() - uptime() * 1_000
@@ -110,7 +116,7 @@ class Rounds {
   #finalResult(context: VerifyContext, expectation: Expectation, check: LabCheck, now: number, loss?: Loss) {
     if (check.ok === isPositive(expectation)) return check
     const reason = this.hasRoutingDaemon && loss?.journey ? whyDeadEnd(context, loss.journey, loss.hop) : null
-    if (reason !== null) return reason === "" ? check : { ...check, detail: `${check.detail}; ${reason}` }
+    if (reason !== null) return reason === "" ? check : withReason(check, loss!, reason)
     return now >= this.#deadlineOf(expectation) ? check : null
   }
 

@@ -171,8 +171,10 @@ workloads: { plain: { node: n1, network: lan }, inner: { node: n1, network: lan 
     async () => {
       await lab(`up ${OSPF}`)
       expect(await machine.failures()).toEqual([])
-      await lab("partition r1 r2")
-      expect(await machine.failures()).toEqual([])
+      await lab("link down r1 r2")
+      const rerouted = await verify()
+      expect([...rerouted.values()].filter(({ ok }) => !ok)).toEqual([])
+      expect(rerouted.get("r1-r2: pairs in IPv4")!.unknown).toContain("a fault is between them: r1 and r2: down")
 
       const withoutWaiting = async (cause: RegExp) => {
         const { stdout, stderr } = await machine.ovl("lab", "verify")

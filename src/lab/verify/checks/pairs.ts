@@ -4,6 +4,8 @@
  */
 import { canonicalIp, type Family } from "../../../model/addresses/ip.ts"
 import type { NetworkView } from "../../../model/network.ts"
+import { dropsAll, type Fault, faultText, separates } from "../../faults/fault.ts"
+import { areConnected, cutBy } from "../../topology.ts"
 import { hasTentativeAddress } from "../../host/inside.ts"
 import { DAD_MS, PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
@@ -118,9 +120,23 @@ async function report(context: VerifyContext, pair: Pair, family: Family, findin
   const isReaddressed = ({ workload, addresses }: Member) =>
     network.allowSpoof && !hasAddress(workload, addresses[family] ?? "")
   const [other] = replies.keys()
+  const cut = faultBetween(context, pair)
   if (other && ![from, to].some(isReaddressed)) await lost(`no reply, but there is one in IPv${other}`)
-  else if (excuse) findings.unknown(`${question}: no reply, and ${excuse}`)
+  else if (excuse)
+    findings.unknown(`${question}: no reply, and ${cut ? `a fault is between them: ${faultText(cut)}` : excuse}`)
   else await lost("no reply")
+}
+
+/** Only a link that a command has set down: the pairs of other faults are not tried. */
+function faultBetween({ topology, faults }: VerifyContext, { network, from, to }: Pair): Fault | undefined {
+  const [a, b] = [from.workload, to.workload]
+  return faults
+    .filter(dropsAll)
+    .find((fault) =>
+      fault.of === "workloads"
+        ? separates(fault, a.name, b.name, network.name)
+        : !areConnected(cutBy(topology, [fault]), a.host.name, b.host.name),
+    )
 }
 
 /** Why the traffic of a workload need not follow from the records; null if it must. */
