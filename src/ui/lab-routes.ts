@@ -63,7 +63,7 @@ export function labRoutes(listener: LabListener): Route[] {
         const isVerb = (verb: string) => verb.split(" ").every((word, index) => words[index] === word)
         const other = words.find((word) => word.startsWith("-") && !OPTIONS.includes(word))
         if (VERBS.some(isVerb) && other === undefined) return runLabCommand(words)
-        throw new OvlError("request_invalid", `the page does not run \`ovl lab ${words.join(" ")}\``, {
+        throw new OvlError("request_invalid", `lab ${words.join(" ")}: not a command that the page runs`, {
           kind: "invalid",
           hint: "run it on the machine of the lab",
         })

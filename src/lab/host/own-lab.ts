@@ -24,7 +24,7 @@ export function ownTopology({ paths, host }: OwnLab): Topology | null {
 }
 
 /**
- * Runs `ovl lab WORD...` for this lab on its machine, and returns its JSON and its warnings. It is a process of its own
+ * Runs a command of `ovl lab` for this lab on its machine, and returns its JSON and its warnings. It is a process of its own
  * because a command may wait for this daemon. Errors: lab_not_found, and those of the command.
  */
 export async function runLabCommand(words: readonly string[]): Promise<{ answer: unknown; warnings: string[] }> {
@@ -44,6 +44,6 @@ export async function runLabCommand(words: readonly string[]): Promise<{ answer:
   const warnings = lines.flatMap((line) => /^warning: (.*)/.exec(line)?.[1] ?? [])
   if (output !== "") return { answer: JSON.parse(output), warnings }
   const { error } = tryOr({ error: null }, () => JSON.parse(lines.at(-1)!) as ErrorBody)
-  if (!error) throw new OvlError("internal", `ovl lab ${words[0]} ended without an answer: ${notices}`)
+  if (!error) throw new OvlError("internal", `lab ${words[0]} ended without an answer: ${notices}`)
   throw OvlError.received({ ...error, kind: KINDS[child.exitCode ?? 1] })
 }
