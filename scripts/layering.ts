@@ -62,7 +62,11 @@ const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
   { matches: /^(hono(\/|$)|@hono\/)/, only: ["api/", "ui/"], reason: "the HTTP framework stays behind the API" },
   { matches: /^age-encryption$/, only: ["backup/"], reason: "backups are sealed and opened in one place" },
   { matches: /^cac$/, only: ["cli/parse/split-line.ts"], reason: "it changes values unless the adapter prepares them" },
-  { matches: /^uqr$/, only: ["cli/render/wireguard.ts"], reason: "only `attach --wireguard` loads it" },
+  {
+    matches: /^uqr$/,
+    only: ["cli/render/wireguard.ts", "ui/page/wireguard-client.tsx"],
+    reason: "only a new WireGuard client needs it",
+  },
   { matches: /^@dagrejs\//, only: ["ui/page/topology/layout.ts"], reason: "the page's graph is laid out in one place" },
   { matches: /^re2js$/, only: ["api/consul/filter/pattern.ts"], reason: "only a filter with a pattern loads it" },
 ]

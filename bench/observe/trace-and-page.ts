@@ -32,7 +32,7 @@ async function firstPictureMs(page: Page, node: TestNode): Promise<number[]> {
   for (let round = 0; round < ROUNDS; round++) {
     await page.goto("about:blank")
     const { http, code } = await clientOf(node).createPageLogin()
-    await page.goto(`${http}/ui/#login=${code}`, { waitUntil: "commit" })
+    await page.goto(`${http}/ui/#login=${code}&map`, { waitUntil: "commit" })
     times.push(await drawnAt(page, ".host, .tile", 1))
   }
   return times
@@ -51,6 +51,30 @@ function drawnAt(page: Page, selector: string, count: number): Promise<number> {
     },
     { selector, count },
   )
+}
+
+/** Each from the change of the address to the frame after the one that shows it. */
+async function tableRows(page: Page): Promise<Row[]> {
+  const steps = {
+    "the table of these endpoints is opened": "#endpoints",
+    "it is sorted by address": "#endpoints?sort=-address",
+    "it is searched": "#endpoints?sort=-address&q=10.65.7.",
+  }
+  const times = new Map(Object.keys(steps).map((what) => [what, [] as number[]]))
+  const show = (hash: string) =>
+    page.evaluate(async (wanted) => {
+      const [start, main] = [performance.now(), () => document.querySelector("tbody")?.textContent]
+      const before = main()
+      location.hash = wanted
+      while (main() === before) await new Promise(requestAnimationFrame)
+      await new Promise(requestAnimationFrame)
+      return performance.now() - start
+    }, hash)
+  for (let round = 0; round < ROUNDS; round++) {
+    for (const [what, hash] of Object.entries(steps)) times.get(what)!.push(await show(hash))
+    await show("#lesson")
+  }
+  return [...times].map(([what, each]) => medianRow(what, "ms", each))
 }
 
 async function pageRows(one: TestNode, two: TestNode): Promise<Row[]> {
@@ -74,6 +98,7 @@ async function pageRows(one: TestNode, two: TestNode): Promise<Row[]> {
     return [
       medianRow("first picture of the web page in Chromium, two hosts", "ms", small),
       medianRow(`the same with ${large}, whose lists are mocked`, "ms", await firstPictureMs(page, one)),
+      ...(await tableRows(page)),
       medianRow("a workload on another host is started and drawn", "ms", changes),
       { what: "a device on another host is damaged, and its repair drawn, once", unit: "ms", ovl: repair },
       { what: "the page's files, compressed", unit: "kB", ovl: bytes / 1_000 },

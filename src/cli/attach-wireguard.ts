@@ -1,12 +1,12 @@
 /** `attach --wireguard`. The client's private key is made here, so that it never reaches the daemon. */
-import type { AttachSpec, EndpointView } from "../model/endpoint.ts"
-import { isPrivateAddress } from "../model/node-addresses.ts"
+import type { AttachSpec } from "../model/endpoint.ts"
 import { keySchema } from "../model/tunnel/schemas.ts"
+import { clientFile, clientNotices, clientWarnings } from "../model/wireguard/client-file.ts"
 import { newKeyPair } from "../transport/wireguard-keys.ts"
 import type { BaseContext } from "./context.ts"
 import { parsePublicAddress } from "./daemon/options.ts"
 import { withProgress } from "./render/progress.ts"
-import { clientFile, qrCode } from "./render/wireguard.ts"
+import { qrCode } from "./render/wireguard.ts"
 import { usageError } from "./usage-error.ts"
 
 interface ClientOptions {
@@ -36,7 +36,8 @@ export async function attachWireguard(
   if (privateKey !== null) showQrCode(context, file)
   else if (givenKey === undefined)
     context.warn(`${endpoint.name} exists, and ovl does not have its private key: copy that line from its first file`)
-  explainAddress(context, endpoint, address === undefined)
+  for (const notice of clientNotices(endpoint, address === undefined)) context.notice(notice)
+  for (const warning of clientWarnings(endpoint)) context.warn(warning)
 }
 
 /** Only where the terminal shows the key anyway. */
@@ -46,14 +47,4 @@ function showQrCode(context: BaseContext, file: string): void {
   const code = qrCode(file, io.stdoutColumns, errorStyle.bold("x") !== "x")
   if (code === null) context.warn("no QR code: it does not fit this terminal; `qrencode` makes a picture of the file")
   else io.stderr(`\n${code}`)
-}
-
-function explainAddress(context: BaseContext, { owner, wireguard }: EndpointView, isDefault: boolean): void {
-  const { port, publicAddress, publicPort } = owner!.server!
-  const forwarding = port === publicPort ? "" : `, to which port ${publicPort} of ${publicAddress} must be forwarded`
-  context.notice(`the client must reach UDP port ${port} of this node${forwarding}`)
-  if (isDefault && isPrivateAddress(publicAddress))
-    context.notice(`${publicAddress} is a private address; from outside, the client needs --public-address`)
-  for (const destination of wireguard!.omittedIps)
-    context.warn(`the route to ${destination} is not in the file: it contains ${publicAddress}, the end of the tunnel`)
 }

@@ -1,7 +1,11 @@
 /** Where tokens come from, and the access that outlasts the removal of a node or a token. */
+import { messageOf } from "../base/errors.ts"
 import { LISTED_MAX, listOf } from "../base/name-list.ts"
 import { serversKnow } from "./features.ts"
 import type { NodeRecord, NodeView, Problem, TokenCreator, TokenView } from "./node.ts"
+
+/** Of the tokens that the logins of the page create. */
+export const LOGIN_TOKEN_NAME = "login of ovl ui"
 
 /** The id in a token of `transport/tls/join-token.ts`, also in one that is truncated or has text around it. */
 const ID_IN_TOKEN = /ovl[12]\.[\w-]{43}\.([0-9a-f]{12})/
@@ -74,6 +78,21 @@ export function accessFromTokens(
   const message = `${what}: nodes that joined with it stay members: ${listOf(joined.map(({ name }) => name))}`
   const hint = "remove a node that should not have joined: `ovl node rm NAME`"
   return [...problems, { code: "nodes_remain", message, hint, level: "warning" }]
+}
+
+export function tokensUnknown(error: unknown): Problem[] {
+  const message = `cannot list the tokens that stay valid: ${messageOf(error)}`
+  return [{ code: "tokens_remain", message, hint: "`ovl token ls` shows the creator of each", level: "warning" }]
+}
+
+/** For a server that is removed. */
+export function authorityExposed({ name }: NodeView): Problem {
+  return {
+    code: "authority_key_remains",
+    message: `server ${name}: its disk has the private key of the cluster's authority, which can sign a certificate for any node`,
+    hint: "unless that disk is wiped or destroyed, run `ovl authority rotate`; that also ends all tokens",
+    level: "warning",
+  }
 }
 
 /** The tokens that were created with one of `ids`, directly or through other tokens of the list. */

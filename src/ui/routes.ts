@@ -10,7 +10,7 @@ import { OvlError } from "../base/errors.ts"
 import { type Activity, REQUEST_NODES_MAX, REQUESTS, type RequestResult } from "../model/diagnostics/requests.ts"
 import { insideRequestSchema } from "../model/diagnostics/trace.ts"
 import { mayServe, tenantOf } from "../model/tenant.ts"
-import { creatorField } from "../model/tokens.ts"
+import { creatorField, LOGIN_TOKEN_NAME } from "../model/tokens.ts"
 import { formatAddress } from "../transport/address.ts"
 import { type LabListener, labPageSchema } from "./lab-listener.ts"
 import { labRoutes } from "./lab-routes.ts"
@@ -112,7 +112,7 @@ function loginRoutes({ http, lab, now }: PageOptions): Route[] {
       async handle({ node, body }) {
         logins.use(body.code)
         const creator = creatorField(node.catalog.nodes, { nodeId: node.id, node: node.name })
-        const name = creator.createdBy && { name: "login of ovl ui" }
+        const name = creator.createdBy && { name: LOGIN_TOKEN_NAME }
         return node.cluster.createToken({ role: "server", ttlMs: SESSION_TTL_MS, ...name, ...creator })
       },
     }),

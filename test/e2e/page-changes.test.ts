@@ -1,22 +1,24 @@
 /** The page loses nothing, in Debian's Chromium: no overwritten change, no skipped confirmation, no altered text. */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "bun:test"
-import type { Locator, Page } from "playwright-core"
+import type { Page } from "playwright-core"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { screenshot, startBrowser, type TestBrowser } from "../support/browser.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
+import { PageUser } from "../support/page-user.ts"
 
 describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on the page", () => {
   let cluster: TestCluster
   let node: TestNode
   let browser: TestBrowser
   let page: Page
+  let user: PageUser
   /** The page's requests that change something, as `METHOD path`. */
   let changes: string[]
   const button = (name: string) => page.getByRole("button", { name, exact: true })
   const field = (label: string) => page.getByLabel(label, { exact: true })
   const see = (text: string | RegExp) => page.getByText(text).first().waitFor()
-  const go = (screen: string) => page.getByRole("navigation").getByRole("link", { name: screen }).click()
+  const go = (screen: string) => user.go(screen)
   const url = (key: string) => `http://127.0.0.1:8500/v1/kv/%2F${encodeURIComponent(key)}`
   const put = (key: string, input: string, query = "") =>
     node.machine.run(["curl", "-sf", "-XPUT", "--data-binary", "@-", url(key) + query], { input })
@@ -28,6 +30,7 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
   /** Waits until the screen Keys has finished what `act` starts. */
   const settled = async (act: () => Promise<unknown>) => {
     await Promise.all([page.waitForResponse(/\/v1\/kv\//), act()])
+    await page.locator("dialog").waitFor({ state: "detached" })
     await page.locator("button[type=submit]:enabled").waitFor()
   }
   const press = (name: string) => settled(() => button(name).click())
@@ -40,11 +43,7 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
     await field("Value").press(`Control+${position}`)
     await page.keyboard.type(text)
   }
-  const centreOf = async (target: Locator) => {
-    const { x, y, width, height } = (await target.boundingBox())!
-    return [x + width / 2, y + height / 2] as const
-  }
-  const confirmationIsReady = () => page.locator(".asked:not([aria-disabled])").waitFor()
+  const confirmationIsReady = () => page.locator("dialog [type=submit]:not([aria-disabled])").waitFor()
 
   beforeAll(async () => {
     cluster = await TestCluster.start({ nodes: ["n1"] })
@@ -52,6 +51,7 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
     node.ovl("network create red")
     browser = await startBrowser(node.machine)
     page = await browser.open()
+    user = new PageUser(page)
     page.on("request", (request) => {
       const { pathname } = new URL(request.url())
       if (request.method() !== "GET" && !pathname.startsWith("/ui/")) changes.push(`${request.method()} ${pathname}`)
@@ -134,49 +134,58 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
   test("a double click, two quick presses or a held Enter remove nothing", async () => {
     put("doomed", "x")
     node.ovl("network create spare")
-    node.ovl("run -d --network red --name web")
     const token = node.json<{ id: string }>("token create").id
-    const gestures = async (name: string) => {
-      await button(`Remove ${name}`).dblclick()
-      expect(changes).toEqual([])
-      // A slow double click, and a key that is still held.
+    const gestures = async (action: string) => {
+      await button(action).dblclick()
+      // A slow double click whose second half meets the dialog's button, and a key that is still held.
       await confirmationIsReady()
+      await page.locator("dialog [type=submit]").hover()
       await page.mouse.down({ clickCount: 2 })
       await page.mouse.up({ clickCount: 2 })
-      await page.keyboard.press("Tab")
-      await button(`Remove ${name}`).focus()
+      await user.cancel()
+      await button(action).focus()
       await page.keyboard.down("Enter")
       await confirmationIsReady()
+      await page.locator("dialog [type=submit]").focus()
       for (let repeat = 0; repeat < 3; repeat++) await page.keyboard.down("Enter")
       await page.keyboard.up("Enter")
-      await page.keyboard.press("Tab")
-      await button(`Remove ${name}`).evaluate(async (element: HTMLElement) => {
+      await user.cancel()
+      await button(action).evaluate(async (element: HTMLElement) => {
+        const drawn = new Promise((resolve) =>
+          new MutationObserver(resolve).observe(document.body, { attributeFilter: ["open"], subtree: true }),
+        )
         element.click()
-        await new Promise((resolve) => setTimeout(resolve))
-        element.click()
+        await drawn
+        document.querySelector<HTMLElement>("dialog [type=submit]")!.click()
       })
-      await button(`Confirm: remove ${name}`).waitFor()
+      await user.cancel()
     }
     await showKeys()
-    await gestures("doomed")
-    await go("Manage")
-    for (const name of ["spare", "web", `token ${token}`]) await gestures(name)
+    await gestures("Remove doomed")
+    await go("Networks")
+    await gestures("Remove spare")
+    await go("Tokens")
+    await gestures(`Revoke token ${token}`)
     expect([changes, stored("doomed")]).toEqual([[], "x"])
+    await user.ask(`Revoke token ${token}`)
     await confirmationIsReady()
-    await button(`Confirm: remove token ${token}`).press("Space")
+    await button(`Confirm: revoke token ${token}`).press("Space")
     await page.getByText(token, { exact: true }).waitFor({ state: "detached" })
   })
 
   test("a double click or a held Enter creates one object", async () => {
-    await go("Manage")
-    await button("Create a token").click()
+    await go("Tokens")
+    await user.ask("Create a token")
+    await button("Confirm: create a token").dblclick()
     await see("The token is not shown again")
-    await button("Create a token").hover()
-    await page.mouse.down({ clickCount: 2 })
-    await page.mouse.up({ clickCount: 2 })
-    await field("On network").fill("red")
+    await button("Close").click()
+    await go("Endpoints")
+    await user.ask("Run a workload", { Network: "red" })
+    await confirmationIsReady()
+    await field("Name").focus()
     await page.keyboard.down("Enter")
-    await page.locator("section[aria-label=Workloads] button[type=submit]:enabled").waitFor()
+    await page.keyboard.down("Enter")
+    await page.locator("dialog").waitFor({ state: "detached" })
     await page.keyboard.down("Enter")
     await page.keyboard.up("Enter")
     await showKeys()
@@ -194,35 +203,27 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
     expect(stored("job")).toBeNull()
   })
 
-  test("a confirmation does not pass to a workload that took the name, or to a row that moved", async () => {
-    const replace = () => {
-      node.ovl("rm --force job")
-      node.ovl("run -d --network red --name job")
-    }
+  test("a confirmation does not pass to a workload that took the name", async () => {
     node.ovl("run -d --network red --name job")
-    await go("Manage")
-    await page.route("**/workloads/*", (route) => {
-      replace()
-      return route.continue()
-    })
-    await confirm("Remove", "job")
-    await see("job was removed or replaced meanwhile")
-    await page.unrouteAll()
-    expect(workloads().map(({ name }) => name)).toContain("job")
-
-    await page.reload()
-    changes = []
-    await button("Remove job").click()
-    await confirmationIsReady()
-    node.ovl("network create above")
-    await button("Remove above").waitFor()
-    await button("Confirm: remove job").scrollIntoViewIfNeeded()
-    await page.mouse.click(...(await centreOf(button("Confirm: remove job"))))
-    await confirmationIsReady()
+    await go("Endpoints")
+    await user.link("job").click()
+    await user.ask("Remove job")
+    node.ovl("rm --force job")
+    node.ovl("run -d --network red --name job --label second=yes")
+    await page.locator("#details").getByText("second=yes").waitFor()
     await screenshot(page, "confirmation")
-    replace()
-    await button("Remove job").waitFor()
-    expect(changes).toEqual([])
+    expect(await user.confirm()).toContain("job was removed or replaced meanwhile")
+    expect(workloads().map(({ name }) => name)).toContain("job")
+  })
+
+  test("the open folder is in the address", async () => {
+    put("app/host", "db")
+    await showKeys()
+    await press("app/")
+    await page.reload()
+    await button("Remove app/host").waitFor()
+    await page.goBack()
+    await button("app/").waitFor()
   })
 
   test("names with characters of URLs and with spaces reach their own key", async () => {
@@ -249,9 +250,7 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
     expect(node.machine.sh(line.replace("ovl", node.program.join(" "))).trim()).toBe("%E9")
     await type("End", "!")
     await press("Save")
-    const remove = page.getByRole("listitem").filter({ hasText: "caf\\xe8" }).locator(".confirm")
-    await remove.click()
-    await settled(() => remove.click())
+    await settled(() => confirm("Remove", "caf\\xe8"))
     expect(["%E8", "%E9", "%EF%BF%BD"].map((name) => curl(name))).toEqual(["", "%E9!", "%EF%BF%BD"])
   })
 
@@ -281,21 +280,16 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
 
   test("a service is created, shows its members' health, and is removed", async () => {
     node.ovl("run -d --network red --name replica --alias shop")
-    await go("Manage")
-    const entries = {
-      "Service name": "shop",
-      "Its network": "red",
-      "Its ports": "80:8080, 53/udp",
-      "Health check": "none",
-    }
-    for (const [label, text] of Object.entries(entries)) await field(label).fill(text)
+    await go("Services")
+    const fields = { Name: "shop", Network: "red", Ports: "80:8080, 53/udp", "Health check": "none" }
+    await user.ask("Create a service", fields)
     await see("--port 80:8080 --port 53/udp --check none")
-    await button("Add service").click()
-    await see("replica passing")
+    await user.confirm()
+    await see("1 of 1 serving")
     node.ovl("service drain shop replica")
     await see("replica draining")
-    await screenshot(page, "services")
-    await confirm("Remove", "shop.red")
+    await user.link("shop.red").click()
+    await user.act("Remove shop.red")
     await see("No services.")
     expect(node.json<unknown[]>("service ls")).toEqual([])
     node.ovl("rm -f replica")
@@ -303,15 +297,8 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
 
   test("a shell command keeps its lines and spaces", async () => {
     const command = "echo 'a  b' # first\nsleep 600"
-    await go("Manage")
-    for (const [label, text] of Object.entries({
-      "On network": "red",
-      "Workload name": "two",
-      "Shell command": command,
-    }))
-      await field(label).fill(text)
-    await button("Run").click()
-    await button("Remove two").waitFor()
+    await go("Endpoints")
+    await user.act("Run a workload", { Network: "red", Name: "two", "Shell command": command })
     expect(workloads().find(({ name }) => name === "two")?.command).toEqual(["sh", "-c", command])
     await screenshot(page, "command")
   })
@@ -326,16 +313,15 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
     const ping = () => node.try("exec front -- ping -c1 -W0.2 base").status
     expect(ping()).toBe(1)
     await go("Flows")
-    await see("ovl rule add shop --from front --to base --port icmp")
+    await button("Allow front to base on icmp").waitFor()
     expect([await page.locator("path.refused").count(), await page.locator("main img").count()]).toEqual([1, 0])
     await screenshot(page, "flows")
-    await confirm("Allow", "front to base on icmp")
-    await see("refused, now allowed")
+    const { commands } = await user.ask("Allow front to base on icmp")
+    expect(commands).toEqual(["ovl rule add shop --from front --to base --port icmp"])
+    await user.confirm()
+    await user.row("refused, now allowed").waitFor()
     node.exec("front", "ping -c1 base")
-    // The row of this flow moves the buttons below it, which would then ask again.
-    await page.getByRole("region", { name: "Flows" }).getByText("allowed", { exact: true }).nth(1).waitFor()
-    await confirm("Remove", `${markup} to base`)
-    await see(/^ovl rule rm/)
+    await user.act(`Remove ${markup} to base`)
     expect(node.json<unknown[]>("rule ls shop")).toHaveLength(2)
     expect(changes.map((each) => each.replace(/\w{16}$/, "ID"))).toEqual([
       "POST /api/v1/rules",
@@ -347,21 +333,23 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
   test("typed text outlives another key, another screen, a reload and a new login, but not Log out", async () => {
     put("app/one", "1")
     put("app/two", "2")
-    await go("Manage")
-    await field("Network name").fill("half")
+    await go("Networks")
+    await user.ask("Create a network", { Name: "half" })
+    await page.keyboard.press("Escape")
     await showKeys()
     await press("app/")
     await press("one")
     await type("End", " and more")
     await press("two")
     await screenshot(page, "unsaved")
-    await go("Manage")
+    await go("Networks")
     const loginId = await page.evaluate(() => sessionStorage.getItem("ovl-token-id"))
     node.ovl(`token rm ${loginId}`)
     await see("Or use a token")
     await page.goto(node.ovl("ui --no-open").trim())
-    await go("Manage")
-    expect(await field("Network name").inputValue()).toBe("half")
+    await go("Networks")
+    expect((await user.ask("Create a network")).commands).toEqual(["ovl network create half"])
+    await user.cancel()
     await showKeys()
     await press("draft of app/one")
     await press("Save")

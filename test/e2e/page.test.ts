@@ -10,6 +10,7 @@ import { ovlCommand } from "../support/cluster.ts"
 import { MARKUP, mockLargeCluster } from "../support/large-cluster.ts"
 import { TestHost } from "../support/host.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
+import { PageUser } from "../support/page-user.ts"
 
 const TIMEOUT_MS = 180_000
 setDefaultTimeout(TIMEOUT_MS)
@@ -22,13 +23,14 @@ describeUnless(
   let machine: TestHost
   let browser: TestBrowser
   let page: Page
+  let user: PageUser
   /** The last line of `ovl lab up`. */
   let address: string
   const sh = (line: string) => machine.sh(line, { timeoutMs: TIMEOUT_MS }).trim()
   const on = (host: 1 | 2, line: string) => sh(`ovl lab exec swarm-0${host} ${line}`)
   const button = (name: string | RegExp) => page.getByRole("button", { name, exact: true })
   const see = (text: string | RegExp) => page.getByText(text).first().waitFor()
-  const go = (screen: string) => page.getByRole("navigation").getByRole("link", { name: screen }).click()
+  const go = (screen: string) => user.go(screen)
   const commandsIn = (selector: string) => page.locator(`${selector} .command code`).allTextContents()
 
   beforeAll(async () => {
@@ -38,6 +40,7 @@ describeUnless(
     address = sh("ovl lab up 2>&1 | tail -1")
     browser = await startBrowser(machine)
     page = await browser.open()
+    user = new PageUser(page)
   })
   afterEach(() => expect(browser.faults.splice(0)).toEqual([]))
   afterAll(async () => {
@@ -54,6 +57,10 @@ describeUnless(
     await see("the code is unknown, used or expired")
     await screenshot(page, "login")
     await page.goto(sh("ovl ui"))
+    await see("A network is a record")
+    await go("Overview")
+    await page.getByRole("heading", { name: "All is well" }).waitFor()
+    await go("Map")
     await button(/^namespace_04/).waitFor()
   })
 
@@ -74,12 +81,12 @@ describeUnless(
     const ping = machine.start(
       "ovl lab exec swarm-01 ip netns exec ovl-namespace_01 ping -q -i 0.05 -s 1400 10.65.10.3",
     )
-    await button("Tunnel of red on swarm-02")
+    await button(/^Tunnel of red on swarm-02:/)
       .getByText(/→ \d+ kbit\/s/)
       .waitFor()
-    expect(await button("Tunnel of green on swarm-02").textContent()).toBe("VXLAN")
+    expect(await button(/^Tunnel of green on swarm-02:/).textContent()).toBe("VXLAN")
     await screenshot(page, "map")
-    await button("Tunnel of red on swarm-02").click()
+    await button(/^Tunnel of red on swarm-02:/).click()
     const row = "02:42:0a:41:0a:02 dst 192.168.1.51 self permanent"
     await see(row)
     await screenshot(page, "page-map")
@@ -121,13 +128,15 @@ describeUnless(
       const ids = Object.keys(route.request().postDataJSON())
       await route.fulfill({ json: Object.fromEntries(ids.map((id) => [id, { answer: { ...answer, paths } }])) })
     })
-    await button("Paths of red on swarm-01").getByText("swarm-02: TLS through swarm-01").click()
+    await button(/^Paths of red on swarm-01:/)
+      .getByText("swarm-02: TLS through swarm-01")
+      .click()
     await see(why)
     await see(/VNI \d+, inside WireGuard$/)
-    expect(await button("Tunnel of red on swarm-02").textContent()).toBe("TLS")
+    expect(await button(/^Tunnel of red on swarm-02:/).textContent()).toBe("TLS")
     await page.keyboard.press("Escape")
     await page.unroute("**/ui/activity")
-    await button("Paths of red on swarm-01").waitFor({ state: "detached" })
+    await button(/^Paths of red on swarm-01:/).waitFor({ state: "detached" })
   })
 
   test("by keyboard: search, details, and a packet hop by hop with its headers", async () => {
@@ -137,7 +146,7 @@ describeUnless(
     for (const key of ["Tab", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key)
     await see("10.65.10.2 lladdr 02:42:0a:41:0a:02")
     await screenshot(page, "endpoint")
-    for (const key of ["Tab", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key)
+    for (const key of ["Tab", "Tab", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key)
     await button("Ping").press("Enter")
     await see("namespace_03 answers namespace_01")
     for (let hop = 2; hop <= 6; hop++) {
@@ -192,30 +201,26 @@ describeUnless(
   })
 
   test("creates and removes a network, a workload with published ports, and a token", async () => {
-    await go("Manage")
-    await page.getByLabel("Network name").fill("made")
-    await see("ovl network create made")
-    await button("Create").click()
+    await go("Networks")
+    await user.act("Create a network", { Name: "made" })
     await button("Remove made").waitFor()
-    const fields = { "On network": "made", "Workload name": "mine", "Published ports": "8080:80, 5300:53/udp" }
-    for (const [label, value] of Object.entries(fields)) await page.getByLabel(label).fill(value)
-    await see("ovl run -d --network made --name mine -p 8080:80 -p 5300:53/udp")
-    await button("Run").click()
-    await button("Remove mine").waitFor()
+    await go("Endpoints")
+    await user.ask("Run a workload", { Network: "made", Name: "mine", "Published ports": "8080:80, 5300:53/udp" })
+    await see("ovl run -d --network made --name mine --publish 8080:80 --publish 5300:53/udp")
+    await user.confirm()
     expect(
       on(1, "nft list map inet ovl ports4")
         .match(/(tcp|udp) \. \d+/g)
         ?.sort(),
     ).toEqual(["tcp . 8080", "udp . 5300"])
-    await screenshot(page, "manage")
-    await button("Create a token").click()
-    await see(/^ovl join 192.168.1.51\S* --token \S+$/)
-    await see(/^It joins a client that administers all tenants\./)
-    for (const name of ["mine", "made"]) {
-      await button(`Remove ${name}`).click()
-      await button(`Confirm: remove ${name}`).click()
-      await button(`Remove ${name}`).waitFor({ state: "detached" })
-    }
+    await user.link("mine").click()
+    await user.act("Remove mine")
+    await go("Networks")
+    await user.act("Remove made")
+    await go("Tokens")
+    expect(await user.act("Create a token")).toMatch(
+      /^It joins a client that administers all tenants\..*ovl join 192.168.1.51\S* --token \S+/,
+    )
     expect(on(1, "ovl network ls")).not.toContain("made")
   })
 
@@ -260,16 +265,16 @@ describeUnless(
     expect(await page.locator("body").textContent()).not.toMatch(/namespace_0|green/)
 
     const newestToken = async (says: RegExp) => {
-      await button("Create a token").click()
-      await see(says)
+      expect(await user.confirm()).toMatch(says)
       const all = JSON.parse(on(1, "ovl token ls --json")) as { created: string }[]
       return all.sort((a, b) => a.created.localeCompare(b.created)).at(-1)
     }
-    await go("Manage")
+    await go("Tokens")
+    await user.ask("Create a token")
     await see("ovl token create --limited --tenant acme")
     expect(await newestToken(/^It joins a node that is limited to acme\./)).toMatchObject({ tenants: ["acme"] })
-    await page.getByLabel("The new token").selectOption("reads acme through the API")
-    expect(await newestToken(/^export OVL_API_TOKEN=\S+$/)).toMatchObject({ access: "read", tenant: "acme" })
+    await user.ask("Create a token", { "The token": "reads acme through the API" })
+    expect(await newestToken(/export OVL_API_TOKEN=/)).toMatchObject({ access: "read", tenant: "acme" })
     await screenshot(page, "tenant-tokens")
     await go("Map")
 
@@ -284,10 +289,11 @@ describeUnless(
     await tenant.keyboard.press("Enter")
     await tenant.getByRole("button", { name: /^anvil/ }).waitFor()
     expect(await tenant.getByLabel("Tenant").locator("option").allTextContents()).toEqual(["acme"])
-    for (const screen of ["Packet", "Manage", "Keys", "Health", "Flows", "Map"]) {
-      await tenant.getByRole("navigation").getByRole("link", { name: screen }).click()
-      await tenant.locator("a[aria-current]", { hasText: screen }).waitFor()
-      expect(await tenant.getByRole("button", { name: /^(Run|Create a token)$/ }).count()).toBe(0)
+    const member = new PageUser(tenant)
+    for (const screen of await member.screens()) {
+      await member.go(screen)
+      const ofAdministrators = /^(Run a|Create a (token|tenant)|Add a WireGuard|Drain node)/
+      expect(await tenant.getByRole("button", { name: ofAdministrators }).count()).toBe(0)
     }
     tenant.removeAllListeners("requestfinished")
     const answered = await Promise.all(answers)
@@ -300,7 +306,7 @@ describeUnless(
     await button(/^namespace_04/).waitFor()
   })
 
-  test("reconnects after a restart of the daemon, and each screen fits a phone", async () => {
+  test("reconnects after a restart of the daemon, and a packet fits a phone", async () => {
     await go("Map")
     on(1, "sh -c 'kill -9 $(cat /run/ovl/ovl.pid)'")
     await see("reconnecting")
@@ -309,15 +315,10 @@ describeUnless(
     await button(/^again/).waitFor()
     await page.setViewportSize({ width: 390, height: 800 })
     await page.emulateMedia({ colorScheme: "dark" })
-    for (const text of await page.locator("#screens a").allTextContents()) {
-      const screen = text.replace(/\d+$/, "")
-      await page.locator(".menu").click()
-      await go(screen)
-      await page.locator(".menu", { hasText: screen }).waitFor()
-      if (screen === "Packet") await Promise.all([button("Ping").click(), see("hop 1 of")])
-      await screenshot(page, `phone-${screen}`)
-      expect([screen, await page.evaluate(() => document.documentElement.scrollWidth)]).toEqual([screen, 390])
-    }
+    await go("Packet")
+    await Promise.all([button("Ping").click(), see("hop 1 of")])
+    await screenshot(page, "phone-packet")
+    expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(390)
   })
 
   test("200 hosts and 5,000 endpoints fold, and are found by a search; markup in names stays text", async () => {

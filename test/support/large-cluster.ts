@@ -1,4 +1,4 @@
-/** Answers the requests of a page as a cluster of 200 hosts, 20 networks and 5,000 endpoints would. */
+/** Answers the requests of a page as a cluster of 200 hosts, 20 networks, 200 services and 5,000 endpoints would. */
 import type { Page } from "playwright-core"
 import type { NetworkView } from "../../src/model/network.ts"
 import type { NodeView } from "../../src/model/node.ts"
@@ -25,9 +25,23 @@ export async function mockLargeCluster(page: Page, node: NodeView, network: Netw
       node: named("host", (k * 7 + (n % 50) * 3) % HOSTS),
     })),
   }))
+  const services = networks.flatMap(({ name, endpoints }, k) =>
+    Array.from({ length: 10 }, (_, n) => ({
+      ...{ id: `service${k}-${n}`, name: `service-${n}`, network: name, vip: `10.65.${k}.254`, vip6: null },
+      ...{ ports: [{ port: 80, target: 8080, protocol: "tcp" }], publish: [], select: `label:app=${n}`, check: "tcp" },
+      members: endpoints.slice(n * 25, n * 25 + 25).map(({ name, node, ip }) => ({
+        ...{ name, node, ip: ip.split("/")[0], output: "its node has failed" },
+        health: node === "host-17" ? "critical" : "passing",
+      })),
+    })),
+  )
   for (const [path, answer] of Object.entries({
     "api/v1/nodes": nodes,
     "api/v1/networks": networks,
+    "api/v1/cluster-workloads": { workloads: [], problems: [] },
+    "api/v1/services": services,
+    "api/v1/networks/*/flows": { network: "", since: network.created, complete: true, problems: [], flows: [] },
+    "api/v1/rules?network=*": [],
     "ui/activity": {},
   })) {
     const body = JSON.stringify(answer)

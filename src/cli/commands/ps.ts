@@ -1,6 +1,7 @@
 import { withoutLabStart } from "../../model/lab-start.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import type { WorkloadView } from "../../model/workload.ts"
+import { workloadStatus } from "../../model/workload-status.ts"
 import { DEGRADED, defineCommand } from "../command.ts"
 import { nodeOption } from "../node-option.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
@@ -61,21 +62,13 @@ function workloadTable(
       ...(scope["all-nodes"] ? [{ title: "NODE", text: (workload: WorkloadView) => workload.node }] : []),
       { title: "NETWORKS", text: (workload) => workload.networks.join(",") },
       { title: "PORTS", text: ({ ports }) => ports.map(formatPortMapping).join(", ") || "-" },
-      { title: "STATUS", text: statusText },
+      { title: "STATUS", text: workloadStatus },
       { title: "PID", text: (workload) => (workload.pid === null ? "-" : String(workload.pid)) },
       { title: "CREATED", text: (workload) => relativeTime(workload.created, nowMs) },
       { title: "COMMAND", text: (workload) => shortenCommand(withoutLabStart(workload.command).join(" ")) },
     ],
     workloads,
   )
-}
-
-function statusText({ status, exitCode, restarting, paused, reason }: WorkloadView): string {
-  if (paused) return "paused"
-  const state = restarting ? "restarting" : status
-  const why = reason === "oom" ? "out of memory" : (reason ?? "")
-  const facts = [exitCode === null ? "" : String(exitCode), why].filter(Boolean)
-  return facts.length === 0 || state === "running" ? state : `${state} (${facts.join(", ")})`
 }
 
 const COMMAND_CHARS = 40

@@ -8,7 +8,7 @@ const NODES = Array.from({ length: 200 }, (_, n) => ({ id: `id${n}`, name: `n${n
 function reading(readAtMs: number, bytes: number, types: string[] = []) {
   const counters = { bytes, packets: 1, drops: 0 }
   const row = { network: "red", endpoint: null, way: "overlay", receive: counters, transmit: counters } as const
-  const events = types.map((type) => ({ type, time: new Date(readAtMs).toISOString() }) as EventView)
+  const events = types.map((type) => ({ type, time: new Date(readAtMs).toISOString(), fields: {} }) as EventView)
   return { answer: { readAtMs, traffic: [row], events, problems: [] } }
 }
 
@@ -35,4 +35,12 @@ test("an event of the cluster is shown once, and no event is asked for twice", (
   const results = { id0: reading(5, 0, ["network_created"]), id1: reading(9, 0, ["network_created", "repaired"]) }
   expect(tracker.apply(NODES, "n0", results).events.map(({ type }) => type)).toEqual(["repaired", "network_created"])
   expect(tracker.request(NODES, "n0", []).id1?.since).toBe(10)
+})
+
+test("a rule and the change of a member are shown once, also if only other nodes are on the member's network", () => {
+  const types = ["rule_added", "member_critical"]
+  const results = { id0: reading(5, 0, ["rule_added"]), id1: reading(7, 0, types), id2: reading(9, 0, types) }
+  for (const [id, { answer }] of Object.entries(results)) for (const event of answer.events) event.node = id
+  const { events } = new ActivityTracker().apply(NODES, "n0", results)
+  expect(events.map(({ node, type }) => `${node} ${type}`)).toEqual(["id1 member_critical", "id0 rule_added"])
 })

@@ -4,7 +4,7 @@ import type { EventView } from "../../model/event.ts"
 import type { NodeView, Problem } from "../../model/node.ts"
 
 /** Events that the page keeps. */
-const EVENTS_MAX = 500
+export const EVENTS_MAX = 500
 /** Number of nodes that are not drawn to include in one request. */
 const OTHERS_AT_ONCE = 20
 /** A rate is the mean over this many intervals, so that one ping a second gives a steady figure. */
@@ -12,7 +12,9 @@ const READINGS_KEPT = 4
 /** A host shows a repair for this time. */
 const REPAIRED_MS = 5_000
 /** Every node reports these events; only those of the page's own node are used. */
-const CLUSTER_EVENT = /^(network|node|service|member)_/
+const CLUSTER_EVENT = /^(network|node|service|tenant|rule|route|takeover)_|^endpoint_taken$/
+/** Each node of a network reports the changes of its members, within this time of the others. */
+const SAME_CHANGE_MS = 10_000
 
 /** Bytes per second. */
 export interface Rate {
@@ -30,6 +32,8 @@ export interface HostActivity {
   isRepaired: boolean
   /** Why the node has not answered. */
   failure: string | null
+  /** When it last answered, by the browser's clock. */
+  answeredAt: number | undefined
 }
 
 export interface ClusterActivity {
@@ -48,6 +52,7 @@ interface NodeState {
   since: number
   readings: Activity[]
   repairedAt: number
+  answeredAt: number
 }
 
 export class ActivityTracker {
@@ -77,27 +82,52 @@ export class ActivityTracker {
       if (result && "answer" in result)
         events.push(...result.answer.events.filter(({ type }) => name === own || !CLUSTER_EVENT.test(type)))
     }
-    const all = [...events.reverse(), ...this.#activity.events].sort((a, b) => b.time.localeCompare(a.time))
-    this.#activity = { hosts, events: all.slice(0, EVENTS_MAX) }
+    const known = this.#activity.events
+    const all = [...events.reverse(), ...known].sort((a, b) => b.time.localeCompare(a.time))
+    this.#activity = { hosts, events: events.length > 0 ? withoutEchoes(all).slice(0, EVENTS_MAX) : known }
     return this.#activity
   }
 
   #hostOf(id: string, result: RequestResult<"activity">): HostActivity {
-    if ("failure" in result) return { rates: new Map(), problems: [], isRepaired: false, failure: result.failure }
-    const { answer } = result
     const known = this.#states.get(id)
+    if ("failure" in result)
+      return {
+        rates: new Map(),
+        problems: [],
+        isRepaired: false,
+        failure: result.failure,
+        answeredAt: known?.answeredAt,
+      }
+    const { answer } = result
     const last = answer.events.at(-1)
     const hasRepair = known !== undefined && answer.events.some(({ type }) => type === "repaired")
     const state = {
       since: last ? Date.parse(last.time) + 1 : (known?.since ?? 0),
       readings: [...(known?.readings ?? []).filter(({ traffic }) => traffic.length > 0).slice(-READINGS_KEPT), answer],
       repairedAt: hasRepair ? Date.now() : (known?.repairedAt ?? 0),
+      answeredAt: Date.now(),
     }
     this.#states.set(id, state)
     const isRepaired = Date.now() - state.repairedAt < REPAIRED_MS
     const { problems, paths } = answer
-    return { rates: ratesBetween(state.readings[0]!, answer), problems, paths, isRepaired, failure: null }
+    const rates = ratesBetween(state.readings[0]!, answer)
+    return { rates, problems, paths, isRepaired, failure: null, answeredAt: state.answeredAt }
   }
+}
+
+/** Of the reports of one change of a member, keeps the first. The newest event comes first, in both lists. */
+function withoutEchoes(events: EventView[]): EventView[] {
+  const kept = new Map<string, EventView>()
+  const isFirst = (event: EventView) => {
+    if (!event.type.startsWith("member_")) return true
+    const key = `${event.fields.network} ${event.message}`
+    const earlier = kept.get(key)
+    if (earlier && earlier.node !== event.node && Date.parse(event.time) - Date.parse(earlier.time) < SAME_CHANGE_MS)
+      return false
+    kept.set(key, event)
+    return true
+  }
+  return events.toReversed().filter(isFirst).reverse()
 }
 
 /** Gives no rate across a counter reset (new device) or a clock reset (daemon restart). */

@@ -1,10 +1,13 @@
 /** Requests of the page to its own node. The token stays in this tab's sessionStorage and is sent as a header. */
 import { isProxyFailure, KEEP_ALIVE_HEADER, unframed } from "../../client/keep-alive.ts"
+import type { Problem } from "../../model/node.ts"
 import { param } from "./address.ts"
 
 const TOKEN_KEY = "ovl-token"
 /** Id of a token that the login created; missing for a token that the user entered. */
 const TOKEN_ID_KEY = "ovl-token-id"
+/** The view at which the tab was asked to log in. */
+const WANTED_KEY = "ovl-wanted"
 
 export class ApiError extends Error {
   constructor(
@@ -23,9 +26,9 @@ export function refusal(message: string, hint = ""): ApiError {
 }
 
 /** Removes an object by its id, so never another one that has taken its name. */
-export async function removeById(target: string, name: string): Promise<void> {
+export async function removeById(target: string, name: string): Promise<{ problems?: Problem[] } | undefined> {
   try {
-    await send("DELETE", target)
+    return await request("DELETE", target)
   } catch (error) {
     const isGone = error instanceof ApiError && error.status === 404
     throw isGone ? refusal(`${name} was removed or replaced meanwhile. Nothing was changed.`) : error
@@ -36,16 +39,30 @@ export function hasToken(): boolean {
   return sessionStorage.getItem(TOKEN_KEY) !== null
 }
 
+/** Null for a token that the user has entered. */
+export function ownTokenId(): string | null {
+  return sessionStorage.getItem(TOKEN_ID_KEY)
+}
+
 export function setToken(token: string | null): void {
   if (token === null) sessionStorage.removeItem(TOKEN_KEY)
   else sessionStorage.setItem(TOKEN_KEY, token)
+}
+
+/** Loads the page again for a login that was pasted into its tab. A tab without a token then returns to its view. */
+export function reloadForLogin({ oldURL }: HashChangeEvent): void {
+  if (!location.hash.startsWith("#login=")) return
+  if (!hasToken()) sessionStorage.setItem(WANTED_KEY, new URL(oldURL).hash)
+  location.reload()
 }
 
 /** Exchanges the one-time code in the address for a token, and removes it from the address and the history. */
 export async function logInFromAddress(): Promise<void> {
   const [, code, screen] = /^#login=([\w-]+)(?:&(\w+))?$/.exec(location.hash) ?? []
   if (code === undefined) return
-  history.replaceState(null, "", screen ? `#${screen}` : location.pathname)
+  const wanted = screen ? `#${screen}` : sessionStorage.getItem(WANTED_KEY)
+  sessionStorage.removeItem(WANTED_KEY)
+  history.replaceState(null, "", wanted || location.pathname)
   const { id, token } = await request<{ id: string; token: string }>("POST", "/ui/sessions", { code })
   setToken(token)
   sessionStorage.setItem(TOKEN_ID_KEY, id)
@@ -53,7 +70,7 @@ export async function logInFromAddress(): Promise<void> {
 
 /** Forgets the token, and revokes it if the login created it. */
 export async function logOut(): Promise<void> {
-  const id = sessionStorage.getItem(TOKEN_ID_KEY)
+  const id = ownTokenId()
   sessionStorage.removeItem(TOKEN_ID_KEY)
   const revoked = id === null ? null : request("DELETE", `/api/v1/tokens/${id}`)
   setToken(null)
@@ -67,8 +84,8 @@ export async function send(method: string, target: string, body?: unknown, signa
   const token = sessionStorage.getItem(TOKEN_KEY)
   if (token !== null) headers.Authorization = `Bearer ${token}`
   const tenant = param("tenant")
-  // The list of tenants is about all of them.
-  if (tenant !== "" && target !== "/api/v1/tenants") headers["X-Ovl-Tenant"] = tenant
+  // The routes of tenants are about all of them.
+  if (tenant !== "" && !target.startsWith("/api/v1/tenants")) headers["X-Ovl-Tenant"] = tenant
   const isText = typeof body === "string"
   if (body !== undefined && !isText) headers["Content-Type"] = "application/json"
   const options = { method, headers, body: isText ? body : JSON.stringify(body), signal }

@@ -2,19 +2,19 @@
 /** The frame of the page: login, navigation, the chosen screen, and the details beside it. */
 import { useLayoutEffect, useMemo, useState } from "hono/jsx/dom"
 import type { ClusterActivity } from "./activity.ts"
-import { formatAddress, linkTo, navigate, useAddress } from "./address.ts"
+import { formatAddress, navigate, useAddress } from "./address.ts"
 import { hasToken, logOut as revokeToken, setToken } from "./api.ts"
 import { type Cluster, ClusterFollower, type View } from "./cluster.ts"
 import { ActionDialog } from "./confirm.tsx"
-import { Details } from "./details.tsx"
+import { Details, hostOf } from "./details.tsx"
 import { forgetDrafts } from "./form.tsx"
 import { Login } from "./login.tsx"
-import { networkHues } from "./map-model.ts"
 import { Navigation, TopBar } from "./navigation.tsx"
 import { classes, type Failure, Session } from "./parts.tsx"
 import { may } from "./rights.ts"
 import { SCREENS } from "./screens.tsx"
-import { linkToDetails, parseSelection } from "./selection.ts"
+import { linkToDetails } from "./selection.ts"
+import { useView } from "./view.ts"
 
 /** `refused`: why the login in the address has failed. */
 export function App({ refused }: { refused: Failure | null }) {
@@ -40,7 +40,6 @@ function Page({ logOut }: { logOut(why: Failure | null): void }) {
   const [cluster, onCluster] = useState<Cluster | null>(null)
   const [activity, onActivity] = useState<ClusterActivity>({ hosts: new Map(), events: [] })
   const [connected, onConnection] = useState(true)
-  const address = useAddress()
   const follower = useMemo(() => new ClusterFollower({ onCluster, onActivity, onConnection, onLogin: logOut }), [])
   useLayoutEffect(() => {
     follower.start()
@@ -50,36 +49,46 @@ function Page({ logOut }: { logOut(why: Failure | null): void }) {
       removeEventListener("keydown", onKey)
     }
   }, [])
-  const hues = useMemo(() => networkHues(cluster?.networks ?? []), [cluster?.networks])
   if (!cluster)
     return <p class="empty loading">{connected ? "Loading" : "The daemon does not answer. Trying again."}</p>
+  return <Frame {...{ cluster, activity, follower, connected }} logOut={() => logOut(null)} />
+}
+
+interface FrameProps extends Pick<View, "cluster" | "activity"> {
+  follower: ClusterFollower
+  connected: boolean
+  logOut(): void
+}
+
+function Frame({ cluster, activity, follower, connected, logOut }: FrameProps) {
+  const address = useAddress()
+  const [changes, setChanges] = useState(0)
+  const draw = (hosts: readonly string[]) => {
+    follower.drawn = hosts
+  }
+  const onChange = () => {
+    follower.refresh()
+    setChanges((count) => count + 1)
+  }
   const screens = SCREENS.filter(({ needs = "read" }) => may(cluster, needs))
-  const screen = screens.find(({ id }) => id === address.screen) ?? screens[0]!
+  const screen = screens.find(({ id, formerId }) => [id, formerId].includes(address.screen)) ?? screens[0]!
   // Links name their screen, whichever one is the first.
   if (address.screen === "")
     history.replaceState(null, "", formatAddress(screen.id, Object.fromEntries(address.params)))
-  const selection = parseSelection(address.params.get("open") ?? "")
-  const view: View = {
-    ...{ cluster, activity, hues, selection },
-    select: (chosen) => navigate(linkToDetails(chosen)),
-    follow: (from, to = "") => navigate(linkTo("trace", { from, to })),
-    draw: (hosts) => {
-      follower.drawn = hosts
-    },
-    refresh: follower.refresh,
-  }
+  const view = useView({ cluster, activity, changes, draw })
+  follower.opened = view.selection ? hostOf(cluster, view.selection) : undefined
   const { labExec, tenant, isAdministrator, mayWrite, status } = cluster
   document.title = `${screen.title} · ovl on ${status.node.name}`
   return (
     <Session.Provider value={{ labExec, own: status.node.name, tenant, isAdministrator, mayWrite }}>
       <div class="frame">
-        <TopBar view={view} connected={connected} logOut={() => logOut(null)} />
+        <TopBar view={view} connected={connected} logOut={logOut} />
         <Navigation view={view} screens={screens} current={screen} />
-        <div class={classes("content", selection !== null && "with-side", !connected && "stale")}>
+        <div class={classes("content", view.selection !== null && "with-side", !connected && "stale")}>
           <main key={screen.id}>{screen.draw(view)}</main>
-          {selection && <Details view={view} selection={selection} />}
+          {view.selection && <Details view={view} selection={view.selection} />}
         </div>
-        <ActionDialog onChange={follower.refresh} />
+        <ActionDialog onChange={onChange} />
       </div>
     </Session.Provider>
   )

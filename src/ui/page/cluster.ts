@@ -3,11 +3,15 @@ import type { NetworkView } from "../../model/network.ts"
 import type { NodeView, StatusView } from "../../model/node.ts"
 import type { ServiceView } from "../../model/services/service.ts"
 import type { TenantView } from "../../model/tenant.ts"
-import type { WorkloadView } from "../../model/workload.ts"
+import type { WorkloadList } from "../../model/workload-task.ts"
 import type { LabFacts } from "../lab-routes.ts"
 import { ActivityTracker, type ClusterActivity } from "./activity.ts"
 import { linkWith, navigate } from "./address.ts"
 import { ApiError, readEvents, request } from "./api.ts"
+import type { Cause } from "./causes.ts"
+import type { Failure } from "./parts.tsx"
+import type { Registry } from "./registry.ts"
+import type { Memberships, Service } from "./service-model.ts"
 import type { Rights } from "./rights.ts"
 import type { Selection } from "./selection.ts"
 
@@ -17,9 +21,7 @@ export interface Cluster extends Rights {
   nodes: NodeView[]
   networks: NetworkView[]
   services: ServiceView[]
-  /** Of the page's own node. */
-  workloads: WorkloadView[]
-  /** The tenant of the networks, services and workloads. */
+  /** The tenant of the networks and services. */
   tenant: string
   /** Those that the user can choose. */
   tenants: TenantView[]
@@ -50,6 +52,8 @@ const LOAD_PAUSE_MIN_MS = 100
 export class ClusterFollower {
   /** Names of the hosts whose rates are shown. */
   drawn: readonly string[] = []
+  /** The host of the open details, which show its rates and paths. */
+  opened: string | undefined
   readonly #ended = new AbortController()
   readonly #tracker = new ActivityTracker()
   #cluster: Cluster | null = null
@@ -101,7 +105,7 @@ export class ClusterFollower {
   async #loadActivity(): Promise<void> {
     if (this.#cluster === null) return
     const { nodes, status } = this.#cluster
-    const wanted = this.#tracker.request(nodes, status.node.name, this.drawn)
+    const wanted = this.#tracker.request(nodes, status.node.name, this.drawn.concat(this.opened ?? []))
     this.listener.onActivity(
       this.#tracker.apply(nodes, status.node.name, await request("POST", "/ui/activity", wanted)),
     )
@@ -120,29 +124,20 @@ export class ClusterFollower {
 /** Takes the networks and services of `known`, if there is one. */
 async function loadCluster(known: Cluster | null): Promise<Cluster> {
   const get = <Answer>(path: string) => request<Answer>("GET", `/api/v1/${path}`)
-  const [
-    status,
-    nodes,
-    workloads,
-    networks,
-    services,
-    tenants,
-    { tenant, isAdministrator, mayWrite, labExec, faults, lab },
-  ] = await Promise.all([
-    get<StatusView>("status"),
-    get<NodeView[]>("nodes"),
-    get<WorkloadView[]>("workloads"),
-    known?.networks ?? get<NetworkView[]>("networks"),
-    known?.services ?? get<ServiceView[]>("services"),
-    known?.tenants ?? get<TenantView[]>("tenants"),
-    known?.labExec === null ? known : request<Cluster>("GET", "/ui/lab"),
-  ])
+  const [status, nodes, networks, services, tenants, { tenant, isAdministrator, mayWrite, labExec, faults, lab }] =
+    await Promise.all([
+      get<StatusView>("status"),
+      get<NodeView[]>("nodes"),
+      known?.networks ?? get<NetworkView[]>("networks"),
+      known?.services ?? get<ServiceView[]>("services"),
+      known?.tenants ?? get<TenantView[]>("tenants"),
+      known?.labExec === null ? known : request<Cluster>("GET", "/ui/lab"),
+    ])
   return {
     status,
     nodes: nodes.filter(({ state }) => state !== "left"),
     networks,
     services,
-    workloads,
     ...{ tenant, tenants, isAdministrator, mayWrite },
     labExec,
     faults,
@@ -154,10 +149,25 @@ function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms))
 }
 
+/** The last answer, and why there is no newer one. */
+interface Polled<Value> {
+  value: Value | null
+  failure: Failure | null
+}
+
 /** What the screens have in common. */
 export interface View {
   cluster: Cluster
   activity: ClusterActivity
+  /** Of all nodes. */
+  workloads: Polled<WorkloadList>
+  registry: Polled<Registry>
+  /** With those of the registry, the worst first. */
+  services: Service[]
+  memberships: Memberships
+  causes: Cause[]
+  /** The number of actions so far. What a screen loads itself, it loads again when this changes. */
+  changes: number
   /** By the network's name. */
   hues: Map<string, number>
   selection: Selection | null
@@ -167,6 +177,4 @@ export interface View {
   follow(from: string, to?: string): void
   /** Names the hosts whose rates are needed. */
   draw(hosts: readonly string[]): void
-  /** Loads the cluster again at once. */
-  refresh(): void
 }

@@ -6,8 +6,8 @@
 import type { Child } from "hono/jsx"
 import { useContext, useLayoutEffect, useRef, useState } from "hono/jsx/dom"
 import type { Problem } from "../../model/node.ts"
-import { type FieldSpec, FormField, useAction, useDraft } from "./form.tsx"
-import { classes, Command, ErrorNote, Notes, Session } from "./parts.tsx"
+import { type FieldSpec, FormField, type RequestState, useAction, useDraft } from "./form.tsx"
+import { classes, Command, ErrorNote, Hint, Notes, Session } from "./parts.tsx"
 import { may, type Need } from "./rights.ts"
 
 /** The usual limit of a double click. Two taps or two presses of a key carry no click count, so time decides too. */
@@ -54,7 +54,7 @@ interface ActionProps<Key extends string> {
   /** `danger`: it ends or removes something. */
   look?: "primary" | "danger"
   disabled?: boolean
-  /** What is typed stays until the action has succeeded. */
+  /** What is typed stays until the action has succeeded, or Cancel is pressed. */
   fields?: Record<Key, FieldSpec>
   /** Called for every change of a field. It acts on what it has captured when the dialog opened. */
   plan(values: Record<Key, string>): Plan
@@ -97,15 +97,13 @@ function Dialog({ action, onChange, onClose }: DialogProps) {
   const dialog = useRef<HTMLDialogElement>(null)
   const [outcome, setOutcome] = useState<Outcome>(undefined)
   const close = () => dialog.current?.close()
-  useLayoutEffect(() => {
-    dialog.current!.showModal()
-    // The action belongs to the view and the tenant in which it was chosen.
-    addEventListener("popstate", close)
-    return () => removeEventListener("popstate", close)
-  }, [])
+  const request = useAction()
+  useLayoutEffect(() => dialog.current!.showModal(), [])
+  // Escape must not hide the answer to a running request.
+  const onCancel = (event: Event) => request.busy && event.preventDefault()
   const onDone = (result: Outcome) => (result?.shown || result?.problems?.length ? setOutcome(result) : close())
   return (
-    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={onClose}>
+    <dialog ref={dialog} aria-labelledby="dialog-title" onCancel={onCancel} onClose={onClose}>
       <h2 id="dialog-title">{`${action.verb} ${action.name}`}</h2>
       {outcome ? (
         <div class="stack" role="status">
@@ -118,19 +116,25 @@ function Dialog({ action, onChange, onClose }: DialogProps) {
           </footer>
         </div>
       ) : (
-        <ActionForm action={action} onChange={onChange} onDone={onDone} onClose={close} />
+        <ActionForm {...{ action, request, onChange, onDone }} onClose={close} />
       )}
     </dialog>
   )
 }
 
-function ActionForm({ action, onChange, onDone, onClose }: DialogProps & { onDone(outcome: Outcome): void }) {
+interface FormProps extends DialogProps {
+  request: RequestState
+  onDone(outcome: Outcome): void
+}
+
+function ActionForm({ action, request, onChange, onDone, onClose }: FormProps) {
   const { verb, name, look, fields = {} } = action
-  const [typed, changeTyped] = useDraft<Record<string, string>>(`${verb} ${name}`, {})
+  const [typed, changeTyped] = useDraft<Record<string, string>>(`${useContext(Session).tenant} ${verb} ${name}`, {})
   const specs = Object.entries<FieldSpec>(fields)
   const values = Object.fromEntries(specs.map(([key, spec]) => [key, valueOfField(spec, typed[key])]))
-  const { effect, commands, host, run } = action.plan(values)
-  const { busy, failure, run: attempt } = useAction()
+  const trimmed = specs.map(([key, { kind }]) => [key, kind === "lines" ? values[key] : values[key]!.trim()])
+  const { effect, commands, host, run } = action.plan(Object.fromEntries(trimmed))
+  const { busy, failure, run: attempt } = request
   const [isReady, setReady] = useState(false)
   useLayoutEffect(() => {
     const timer = setTimeout(() => setReady(true), CONFIRM_DELAY_MS)
@@ -140,6 +144,10 @@ function ActionForm({ action, onChange, onDone, onClose }: DialogProps & { onDon
     const outcome = await run().finally(onChange)
     changeTyped(() => ({}))
     onDone(outcome)
+  }
+  const cancel = () => {
+    changeTyped(() => ({}))
+    onClose()
   }
   const submit = (event: Event) => {
     event.preventDefault()
@@ -159,15 +167,15 @@ function ActionForm({ action, onChange, onDone, onClose }: DialogProps & { onDon
           ))}
         </div>
       )}
-      <p class="effect">{effect}</p>
-      <div>
+      <p class="effect">{typeof effect === "string" ? <Hint text={effect} /> : effect}</p>
+      <div class="commands">
         {commands.map((line) => (
           <Command key={line} line={line} host={host} />
         ))}
       </div>
       <ErrorNote failure={failure} />
       <footer>
-        <button type="button" disabled={busy} onClick={onClose}>
+        <button type="button" disabled={busy} onClick={cancel}>
           Cancel
         </button>
         <button
@@ -187,52 +195,8 @@ function ActionForm({ action, onChange, onDone, onClose }: DialogProps & { onDon
 /** A draft may name an option that is gone. */
 function valueOfField({ initial, options }: FieldSpec, typed: string | undefined): string {
   if (!options) return typed ?? initial ?? ""
-  return [typed, initial, ...Object.keys(options)].find((value) => value !== undefined && value in options) ?? ""
-}
-
-interface ConfirmButtonProps {
-  /** `Remove`. */
-  verb: string
-  /** The object's name, for screen readers. */
-  name: string
-  disabled: boolean
-  onConfirm(): void
-}
-
-/** Asks for a second press before it acts. It asks again if it has moved since: the press was aimed at something else. */
-export function ConfirmButton({ verb, name, disabled, onConfirm }: ConfirmButtonProps) {
-  const [step, setStep] = useState<"idle" | "asked" | "ready">("idle")
-  const asked = useRef({ top: 0, timer: 0 }).current!
-  const cancel = () => {
-    clearTimeout(asked.timer)
-    setStep("idle")
-  }
-  const press = (event: Event) => {
-    if (step === "asked") return
-    const button = event.currentTarget as HTMLElement
-    const top = Math.round(button.getBoundingClientRect().top + scrollY)
-    if (step === "ready" && Math.abs(top - asked.top) <= 1) {
-      cancel()
-      return onConfirm()
-    }
-    // Losing the focus cancels, and not every browser gives it to a clicked button.
-    button.focus()
-    asked.top = top
-    asked.timer = window.setTimeout(() => setStep("ready"), CONFIRM_DELAY_MS)
-    setStep("asked")
-  }
   return (
-    <button
-      type="button"
-      class={classes("confirm once", step !== "idle" && "asked")}
-      disabled={disabled}
-      // `disabled` would take the focus away.
-      aria-disabled={step === "asked" ? "true" : undefined}
-      onClick={press}
-      onBlur={cancel}
-      aria-label={step === "idle" ? `${verb} ${name}` : `Confirm: ${verb.toLowerCase()} ${name}`}
-    >
-      {step === "idle" ? verb : "Confirm"}
-    </button>
+    [typed, initial, ...Object.keys(options)].find((value) => value !== undefined && Object.hasOwn(options, value)) ??
+    ""
   )
 }

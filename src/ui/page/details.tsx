@@ -1,5 +1,5 @@
 /** @jsxImportSource hono/jsx/dom */
-/** Facts about the selected host, network, tunnel or endpoint, with its kernel rows and the commands that show the same. */
+/** Facts about the selected object, with its kernel rows and the commands that show the same. */
 import { useEffect } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import type { EndpointView } from "../../model/endpoint.ts"
@@ -7,16 +7,20 @@ import type { NetworkView } from "../../model/network.ts"
 import type { NodeView } from "../../model/node.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import { pathText } from "../../model/tunnel/usage.ts"
+import type { WorkloadView } from "../../model/workload.ts"
 import { type Rate, rateKey, rateText } from "./activity.ts"
-import { ProblemNote } from "./health.tsx"
+import { linkTo } from "./address.ts"
+import { labelsText, statusOfEndpoint, statusOfWorkload } from "./endpoint-rows.ts"
+import { lastContact, NodeActions, nodeStatus, roleText } from "./nodes.tsx"
 import { KernelRows } from "./kernel-rows.tsx"
 import { tunnelsOf } from "./map-model.ts"
 import { pathLabel, pathsOf, type ShownPath } from "./pair-paths.ts"
-import { Command, countOf, type Fact, Facts, hueStyle } from "./parts.tsx"
-import { ServiceList } from "./services.tsx"
-import type { View } from "./cluster.ts"
-import type { Selection } from "./selection.ts"
+import { Command, countOf, DetailsLink, type Fact, Facts, hueStyle, Notes, Status } from "./parts.tsx"
+import { Memberships, ServiceDetails, ServiceLinks } from "./services.tsx"
+import type { Cluster, View } from "./cluster.ts"
+import { type Selection, selectionText } from "./selection.ts"
 import { LinkFaults } from "./topology/lab.tsx"
+import { WorkloadActions, workloadFacts, WorkloadLog } from "./workload.tsx"
 
 const TUNNELS_MAX = 12
 
@@ -38,13 +42,28 @@ export function Details({ view, selection }: { view: View; selection: Selection 
           ✕
         </button>
       </header>
-      <div key={JSON.stringify(selection)}>{bodyOf(view, selection) ?? <p class="empty">It was removed.</p>}</div>
+      <div key={JSON.stringify(selection)}>
+        {bodyOf(view, selection) ?? <p class="empty">It does not exist, or no longer.</p>}
+      </div>
     </aside>
   )
 }
 
+/** The host whose rates and paths the details show. */
+export function hostOf({ networks }: Cluster, selection: Selection): string | undefined {
+  if (selection.kind === "host" || selection.kind === "tunnel") return selection.name
+  if (selection.kind !== "endpoint") return undefined
+  const network = networks.find(({ name }) => name === selection.network)
+  return network?.endpoints.find(({ name }) => name === selection.name)?.node
+}
+
 function bodyOf(view: View, selection: Selection) {
   const { nodes, networks } = view.cluster
+  if (selection.kind === "workload") return workloadDetails(view, selection.node, selection.name)
+  if (selection.kind === "service" || selection.kind === "registry") {
+    const service = view.services.find((each) => selectionText(each.selection) === selectionText(selection))
+    return service && <ServiceDetails view={view} service={service} />
+  }
   const node = nodes.find(({ name }) => name === selection.name)
   if (selection.kind === "host") return node && <HostDetails view={view} node={node} />
   const network = networks.find(({ name }) => name === ("network" in selection ? selection.network : selection.name))
@@ -52,19 +71,40 @@ function bodyOf(view: View, selection: Selection) {
   if (selection.kind === "network") return <NetworkDetails view={view} network={network} />
   if (selection.kind === "tunnel") return node && <TunnelDetails view={view} network={network} node={node} />
   const endpoint = network.endpoints.find(({ name }) => name === selection.name)
-  return endpoint && <EndpointDetails view={view} network={network} endpoint={endpoint} />
-}
-
-function link(view: View, kind: "host" | "network", name: string) {
-  return (
-    <button type="button" class="link" onClick={() => view.select({ kind, name })}>
-      {name}
-    </button>
+  if (endpoint) return <EndpointDetails view={view} network={network} endpoint={endpoint} />
+  // A workload loses its endpoints when it ends, and keeps its log.
+  const ended = view.workloads.value?.workloads.find(
+    ({ name, networks }) =>
+      networks.includes(network.name) && [name, `${name}.${network.name}`].includes(selection.name),
   )
+  return ended && workloadDetails(view, ended.node, ended.name)
 }
 
-function state(text: string) {
-  return <span class={text === "alive" || text === "up" ? "pill ok" : "pill bad"}>{text}</span>
+function link(kind: "host" | "network", name: string) {
+  return <DetailsLink to={{ kind, name }} text={name} />
+}
+
+function findWorkload({ workloads }: View, node: string, name: string): WorkloadView | undefined {
+  return workloads.value?.workloads.find((each) => each.node === node && each.name === name)
+}
+
+function workloadDetails(view: View, node: string, name: string) {
+  const workload = findWorkload(view, node, name)
+  if (!workload) return null
+  return (
+    <div>
+      <Facts
+        rows={[
+          ["Status", <Status {...statusOfWorkload(workload)} />],
+          ["Networks", workload.networks.join(", ")],
+          ["Host", link("host", node)],
+          ...workloadFacts(workload),
+        ]}
+      />
+      <WorkloadActions workload={workload} />
+      <WorkloadLog workload={workload} />
+    </div>
+  )
 }
 
 function trafficFacts(rate: Rate | undefined): Fact[] {
@@ -85,17 +125,17 @@ function HostDetails({ view, node }: { view: View; node: NodeView }) {
     <div>
       <Facts
         rows={[
-          ["State", state(node.state)],
+          ["Status", <Status {...nodeStatus(view, node)} />],
+          ["Last contact", lastContact(view, node).text],
           ["No report", activity?.failure],
           ["Address", node.nat ? `${node.address}, behind NAT` : node.address],
           ["WireGuard", node.tunnel && [node.tunnel.address, pathText(node.tunnel)].filter(Boolean).join(", ")],
-          ["Role", node.leader ? `${node.role}, leader` : node.role],
+          ["Role", roleText(node)],
           ["Version", node.version],
         ]}
       />
-      {activity?.problems.map((problem) => (
-        <ProblemNote key={problem.message} problem={problem} host={node.name} />
-      ))}
+      <NodeActions view={view} node={node} />
+      <Notes problems={activity?.problems ?? []} />
       <Tunnels view={view} host={node.name} networks={view.cluster.networks} />
       <h3>On the command line</h3>
       <Command line={`ovl node inspect ${shellWord(node.name)}`} />
@@ -115,7 +155,7 @@ function Tunnels({ view, host, networks }: { view: View; host: string; networks:
       <ul class="tunnels">
         {tunnels.slice(0, TUNNELS_MAX).map(({ node, networks }) => (
           <li key={node.id}>
-            {link(view, "host", node.name)}
+            {link("host", node.name)}
             {node.state === "alive" ? <small>{node.address}</small> : <em>{node.state}</em>}
             <span>
               {networks.map((name) => (
@@ -149,6 +189,7 @@ function PathNotes({ paths }: { paths: ShownPath[] }) {
 
 function NetworkDetails({ view, network }: { view: View; network: NetworkView }) {
   const host = network.local ? view.cluster.status.node.name : network.endpoints[0]?.node
+  const services = view.services.filter(({ own }) => own?.network === network.name)
   return (
     <div>
       <Facts
@@ -157,20 +198,20 @@ function NetworkDetails({ view, network }: { view: View; network: NetworkView })
           ["Subnet", network.subnets.map(({ subnet }) => subnet).join(", ") || "none"],
           ["Gateway", network.subnets.flatMap(({ gateway }) => gateway ?? []).join(", ") || "none"],
           ["MTU", String(network.mtu)],
-          ["Endpoints", String(network.endpoints.length)],
+          ["Endpoints", <a href={linkTo("endpoints", { network: network.name })}>{network.endpoints.length}</a>],
           ["Internal", network.internal ? "yes" : "no"],
           ["Closed", network.closed ? "yes: only what a rule allows passes" : "no"],
           ["Encrypted", network.secure ? "by WireGuard" : "no"],
+          ["Labels", labelsText(network.labels)],
           [
-            "Labels",
-            Object.entries(network.labels)
-              .map(([key, value]) => `${key}=${value}`)
-              .join(", "),
+            "Services",
+            services.length > 0 && (
+              <ServiceLinks services={services} all={linkTo("services", { q: `.${network.name}` })} />
+            ),
           ],
         ]}
       />
       {view.cluster.lab && <LinkFaults lab={view.cluster.lab} network={network} />}
-      <ServiceList services={view.cluster.services.filter((service) => service.network === network.name)} />
       <h3>On the command line</h3>
       <Command line={`ovl network inspect ${shellWord(network.name)}`} />
       <Command line={`ovl capture ${shellWord(network.name)}`} />
@@ -188,8 +229,8 @@ function TunnelDetails({ view, network, node }: { view: View; network: NetworkVi
     <div>
       <Facts
         rows={[
-          ["Network", link(view, "network", network.name)],
-          ["Host", link(view, "host", node.name)],
+          ["Network", link("network", network.name)],
+          ["Host", link("host", node.name)],
           ["Carried by", `VXLAN with VNI ${network.vni}${carrier}`],
           ...trafficFacts(view.activity.hosts.get(node.name)?.rates.get(rateKey(network.name, null))),
         ]}
@@ -203,35 +244,41 @@ function TunnelDetails({ view, network, node }: { view: View; network: NetworkVi
 }
 
 function EndpointDetails({ view, network, endpoint }: { view: View; network: NetworkView; endpoint: EndpointView }) {
-  const { name, node, egress } = endpoint
+  const { name, node, egress, owner } = endpoint
   const other = network.endpoints.find((each) => each.node !== node)?.node
-  const memberships = view.cluster.services
-    .filter((service) => service.network === network.name)
-    .flatMap((service) =>
-      service.members.filter((each) => each.name === name).map(({ health }) => `${service.name} (${health})`),
-    )
+  const workload = owner ? undefined : findWorkload(view, node, endpoint.workload ?? name)
+  const addresses = [...new Set([endpoint.ip, endpoint.ip6 ?? endpoint.ip])].join(", ") || "none"
   return (
     <div>
       <Facts
         rows={[
-          ["State", state(endpoint.state)],
-          [
-            "Address",
-            `${[...new Set([endpoint.ip, endpoint.ip6 ?? endpoint.ip])].join(", ") || "none"} on ${endpoint.ifname}`,
-          ],
-          ["Attached by", endpoint.owner && `${endpoint.owner.program} ${endpoint.owner.id.slice(0, 15)}`],
+          ["Status", <Status {...statusOfEndpoint(endpoint, view.memberships, workload)} />],
+          ["Address", `${addresses} on ${endpoint.ifname}`],
+          ["Network", link("network", network.name)],
+          ["Host", link("host", node)],
+          ["Attached by", owner && `${owner.program} ${owner.id.slice(0, 15)}`],
+          ...(workload ? workloadFacts(workload) : []),
+        ]}
+      />
+      {workload && <WorkloadActions workload={workload} />}
+      <Memberships view={view} endpoint={endpoint} />
+      {workload && <WorkloadLog workload={workload} />}
+      <h3>Interface</h3>
+      <Facts
+        rows={[
           ["MAC", endpoint.mac],
-          ["Network", link(view, "network", network.name)],
-          ["Host", link(view, "host", node)],
           ["Egress", egress && `${egress.ip} on ${egress.ifname}`],
-          ["Member of", memberships.join(", ")],
           ["Ports", endpoint.ports.map(formatPortMapping).join(", ")],
+          ["Aliases", endpoint.aliases?.join(", ")],
+          ["Labels", labelsText(endpoint.labels)],
           ...trafficFacts(view.activity.hosts.get(node)?.rates.get(rateKey(network.name, name))),
         ]}
       />
-      <button type="button" class="primary" onClick={() => view.follow(name)}>
-        Follow a packet from here
-      </button>
+      <div class="actions">
+        <button type="button" onClick={() => view.follow(name)}>
+          Follow a packet from here
+        </button>
+      </div>
       <h3>On the command line</h3>
       <Command line={`ovl endpoint inspect ${shellWord(name)}`} />
       {(other ? [node, other] : [node]).map((host) => (

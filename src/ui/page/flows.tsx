@@ -1,202 +1,146 @@
 /** @jsxImportSource hono/jsx/dom */
-/** The flows of one network, with the rule that a refused one lacks, and the network's rules. */
-import { useState } from "hono/jsx/dom"
-import { shellWord } from "../../base/shell-word.ts"
-import type { FlowReport, FlowView } from "../../model/flows/flow.ts"
+/** Takes one network from open to closed: its flows, the rules that they suggest, and the rules that it has. */
+import type { FlowReport, FlowView, Suggestion } from "../../model/flows/flow.ts"
 import { flowPortText, isStillRefused } from "../../model/flows/text.ts"
 import type { NetworkView } from "../../model/network.ts"
-import type { Problem } from "../../model/node.ts"
 import type { RuleView } from "../../model/rules/rule.ts"
-import { describeRule, ruleAddCommand, type RuleSettings } from "../../model/rules/settings.ts"
+import { describeRule, type RuleSettings } from "../../model/rules/settings.ts"
 import { useParam } from "./address.ts"
 import { request } from "./api.ts"
-import { Action, ConfirmButton } from "./confirm.tsx"
+import type { View } from "./cluster.ts"
+import { commandLine } from "./command-line.ts"
+import { Action } from "./confirm.tsx"
 import { FlowPicture } from "./flow-picture.tsx"
-import { Rows, useAction } from "./form.tsx"
-import { Command, countOf, ErrorNote, Notes } from "./parts.tsx"
+import { NetworkAccess, recordsFlows } from "./network-access.tsx"
+import { Command, dateOf, ErrorNote, type Level, Notes, ScreenHeader, Status } from "./parts.tsx"
 import { usePolled } from "./polled.ts"
+import { AddRule, planToAllow, RULE_COLUMNS, RuleTable } from "./rules.tsx"
+import { type Column, Table } from "./table.tsx"
 
-const recordsFlows = ({ closed, flows }: NetworkView) => closed || flows
+const PAGE_ROWS = 20
 
-export function Flows({ networks }: { networks: NetworkView[] }) {
+export function Flows({ view: { cluster, changes } }: { view: View }) {
+  const { networks } = cluster
   const [chosen, choose] = useParam("network")
-  const network = networks.find(({ name }) => name === chosen) ?? networks.find(recordsFlows) ?? networks[0]
-  if (!network) return <p class="empty loading">There is no network yet.</p>
+  const network = chosen ? networks.find(({ name }) => name === chosen) : (networks.find(recordsFlows) ?? networks[0])
   return (
     <div class="screen">
-      <div class="toolbar">
+      <ScreenHeader title="Flows" about="Record who connects to whom, allow that, and close the network.">
         <select aria-label="Network" onChange={(event: Event) => choose((event.target as HTMLSelectElement).value)}>
+          {!network && <option selected>Choose a network</option>}
           {networks.map(({ id, name }) => (
-            <option key={id} value={name} selected={id === network.id}>
+            <option key={id} value={name} selected={id === network?.id}>
               {name}
             </option>
           ))}
         </select>
-        <span class={network.closed ? "pill ok" : "pill warning"}>{network.closed ? "closed" : "open"}</span>
-        <span class="count">{network.closed ? "Only what a rule allows passes." : "Everything passes."}</span>
-      </div>
-      <NetworkFlows key={`${network.id} ${recordsFlows(network)}`} network={network} />
+      </ScreenHeader>
+      {network ? (
+        <NetworkFlows key={network.id} network={network} changes={changes} />
+      ) : (
+        <p class="empty">{chosen ? `There is no network ${chosen}.` : "There is no network yet."}</p>
+      )}
     </div>
   )
 }
 
-interface Loaded {
-  /** Null if the network records no flows. */
-  report: FlowReport | null
-  rules: RuleView[]
-}
-
-async function load(network: NetworkView): Promise<Loaded> {
+async function load(network: NetworkView) {
+  const ifRecorded = <Answer,>(path: string) =>
+    recordsFlows(network) ? request<Answer>("GET", `/api/v1/networks/${network.id}/${path}`) : null
   const [report, rules] = await Promise.all([
-    recordsFlows(network) ? request<FlowReport>("GET", `/api/v1/networks/${network.id}/flows`) : null,
+    ifRecorded<FlowReport>("flows"),
     request<RuleView[]>("GET", `/api/v1/rules?network=${network.id}`),
   ])
-  return { report, rules }
+  // Each request asks all nodes.
+  const lacksRules = report?.flows.some(({ verdict, allowedBy }) => verdict === "allowed" && allowedBy === null)
+  const suggested = lacksRules ? ((await ifRecorded<Suggestion>("suggested-rules"))?.rules ?? []) : []
+  return { report, rules, suggested }
 }
 
-interface Changing {
-  network: NetworkView
-  isBusy: boolean
-  add(rules: RuleSettings[]): void
-  remove(rule: RuleView): void
-}
-
-function NetworkFlows({ network }: { network: NetworkView }) {
-  const [changes, setChanges] = useState(0)
-  const [loaded, failure] = usePolled(() => load(network), [changes])
-  const [last, setLast] = useState<{ line: string; problems: Problem[] } | null>(null)
-  const action = useAction()
-  const send = async (line: string, method: string, target: string, body?: unknown) => {
-    const answer = await request<{ problems?: Problem[] } | undefined>(method, target, body)
-    setLast({ line, problems: answer?.problems ?? [] })
-  }
-  const change = (work: () => Promise<void>) => {
-    setLast(null)
-    void action.run(work).then(() => setChanges((count) => count + 1))
-  }
-  const changing: Changing = {
-    network,
-    isBusy: action.busy,
-    add: (rules) =>
-      change(async () => {
-        for (const rule of rules)
-          await send(ruleAddCommand(network.name, rule), "POST", "/api/v1/rules", { network: network.id, ...rule })
-      }),
-    remove: ({ id }) => change(() => send(`ovl rule rm ${id}`, "DELETE", `/api/v1/rules/${id}`)),
-  }
+function NetworkFlows({ network, changes }: { network: NetworkView; changes: number }) {
+  const [loaded, failure] = usePolled(() => load(network), [changes, recordsFlows(network)])
+  const { name } = network
   return (
-    <div class="stack">
-      <ErrorNote failure={action.failure ?? failure} />
-      <Notes problems={last?.problems ?? []} />
-      {loaded && <FlowPanel report={loaded.report} changing={changing} />}
-      {loaded && <RulePanel rules={loaded.rules} changing={changing} line={last?.line} />}
+    <div class="sections">
+      {loaded && <ErrorNote failure={failure} />}
+      {loaded && <NetworkAccess network={network} report={loaded.report} rules={loaded.rules.length} />}
+      {loaded && loaded.suggested.length > 0 && <Suggested network={name} rules={loaded.suggested} />}
+      {loaded?.report && <FlowList report={loaded.report} />}
+      <section class="stack" aria-label="Rules">
+        <header class="heading">
+          <h3>Rules {!network.closed && <small>without effect while the network is open</small>}</h3>
+          <AddRule networks={[network]} />
+        </header>
+        <RuleTable rules={loaded?.rules ?? null} failure={loaded ? null : failure} prefix="rules." />
+        <Command line={commandLine("ovl rule ls", [name])} />
+      </section>
     </div>
   )
 }
 
-function FlowPanel({ report, changing }: { report: FlowReport | null; changing: Changing }) {
-  const name = shellWord(changing.network.name)
-  if (!report)
-    return (
-      <section class="panel" aria-label="Flows">
-        <h2>Flows</h2>
-        <p class="empty">This network records no flows.</p>
-        <Action
-          verb="Record flows"
-          name={`of ${changing.network.name}`}
-          needs="write"
-          look="primary"
-          plan={() => ({
-            effect: "Every node counts the connections of this network by client, server and port. Nothing is refused.",
-            commands: [`ovl network update ${name} --flows`],
-            run: () => request("POST", `/api/v1/networks/${changing.network.id}/update`, { flows: true }),
-          })}
-        />
-      </section>
-    )
-  const flows = report.flows.toSorted((a, b) => Number(isStillRefused(b)) - Number(isStillRefused(a)))
-  // A confirmation does not pass to another rule.
-  const idOf = (flow: FlowView) => JSON.stringify([nameOf(flow), flow.toKind, flow.missingRules])
+function Suggested({ network, rules }: { network: string; rules: RuleSettings[] }) {
+  const accept = (rule: RuleSettings) => (
+    <Action verb="Accept" name={describeRule(rule)} needs="write" plan={() => planToAllow(network, [rule])} />
+  )
   return (
-    <section class="panel" aria-label="Flows">
-      <h2>
-        Flows <small>recorded since {new Date(report.since).toLocaleString(undefined, { hourCycle: "h23" })}</small>
-      </h2>
-      <Notes problems={report.problems} />
-      <FlowPicture flows={flows} />
-      <Rows
-        noun="flows"
-        items={flows}
-        idOf={idOf}
-        nameOf={nameOf}
-        row={(flow) => <FlowRow flow={flow} changing={changing} />}
+    <section class="stack" aria-label="Suggested rules">
+      <header class="heading">
+        <h3>
+          Suggested rules <small>for flows that no rule allows yet</small>
+        </h3>
+        <Action verb="Accept" name="all" label="Accept all" needs="write" plan={() => planToAllow(network, rules)} />
+      </header>
+      <Table
+        noun="suggested rule"
+        prefix="suggested."
+        rows={rules}
+        columns={RULE_COLUMNS}
+        keyOf={describeRule}
+        actions={accept}
+        pageRows={PAGE_ROWS}
       />
-      <Command line={`ovl flows ${name}`} />
+      <Command line={commandLine("ovl rule suggest", [network])} />
     </section>
   )
 }
 
-function nameOf(flow: FlowView): string {
-  return `${flow.from} ${flow.to} ${flowPortText(flow)} ${flow.verdict}`
+function verdictOf(flow: FlowView): { level: Level; text: string } {
+  if (isStillRefused(flow)) return { level: "bad", text: "refused" }
+  if (flow.verdict === "refused") return { level: "idle", text: "refused, now allowed" }
+  return flow.allowedBy ? { level: "ok", text: "allowed" } : { level: "warning", text: "passed, no rule" }
 }
 
-function FlowRow({ flow, changing }: { flow: FlowView; changing: Changing }) {
-  const { from, to, verdict, connections, last, missingRules = [] } = flow
-  const isOver = verdict === "refused" && !isStillRefused(flow)
-  return (
-    <>
-      <b>
-        {from} → {to} <small>{flowPortText(flow)}</small>
-      </b>
-      <span>
-        <small>
-          {countOf(connections, "connection")}, last {new Date(last).toLocaleString(undefined, { hourCycle: "h23" })}
-        </small>
-      </span>
-      <i class={isOver ? "pill" : `pill ${verdict === "refused" ? "bad" : "ok"}`}>
-        {isOver ? "refused, now allowed" : verdict}
-      </i>
-      {missingRules.length === 0 ? (
-        <small />
-      ) : (
-        <ConfirmButton
-          verb="Allow"
-          name={describeRule(missingRules[0]!)}
-          disabled={changing.isBusy}
-          onConfirm={() => changing.add(missingRules)}
-        />
-      )}
-      {missingRules.map((rule) => (
-        <Command key={describeRule(rule)} line={ruleAddCommand(changing.network.name, rule)} />
-      ))}
-    </>
-  )
-}
+const COLUMNS: Column<FlowView>[] = [
+  { title: "From", text: ({ from }) => from },
+  { title: "To", text: ({ to }) => to },
+  { title: "Port", text: flowPortText },
+  {
+    title: "Verdict",
+    text: (flow) => verdictOf(flow).text,
+    cell: (flow) => <Status {...verdictOf(flow)} />,
+    isChoice: true,
+  },
+  { title: "Connections", text: ({ connections }) => String(connections), isMinor: true },
+  { title: "Last", text: ({ last }) => dateOf(last), order: ({ last }) => Date.parse(last), isMinor: true },
+]
 
-/** `line`: the command of the last change. */
-function RulePanel({ rules, changing, line }: { rules: RuleView[]; changing: Changing; line: string | undefined }) {
-  const { network, isBusy, remove } = changing
-  const row = (rule: RuleView) => (
-    <>
-      <b>
-        {rule.from} → {rule.to}
-      </b>
-      <span>{rule.ports.join(", ") || "everything"}</span>
-      <small>{rule.id}</small>
-      <ConfirmButton verb="Remove" name={describeRule(rule)} disabled={isBusy} onConfirm={() => remove(rule)} />
-    </>
-  )
+function FlowList({ report: { network, since, problems, flows: all } }: { report: FlowReport }) {
+  const flows = all.toSorted((a, b) => Number(isStillRefused(b)) - Number(isStillRefused(a)))
+  const keyOf = (flow: FlowView) =>
+    [flow.from, flow.fromKind, flow.to, flow.toKind, flowPortText(flow), flow.verdict].join()
+  const allow = ({ missingRules: rules = [] }: FlowView) =>
+    rules[0] && (
+      <Action verb="Allow" name={describeRule(rules[0])} needs="write" plan={() => planToAllow(network, rules)} />
+    )
   return (
-    <section class="panel" aria-label="Rules">
-      <h2>Rules {!network.closed && <small>without effect while the network is open</small>}</h2>
-      <Rows
-        noun="rules"
-        items={rules}
-        idOf={({ id }) => id}
-        nameOf={(rule: RuleView) => describeRule(rule)}
-        row={row}
-      />
-      <Command line={line ?? `ovl rule ls ${shellWord(network.name)}`} />
+    <section class="stack" aria-label="Recorded flows">
+      <h3>
+        Recorded flows <small>since {dateOf(since)}</small>
+      </h3>
+      <Notes problems={problems} />
+      <FlowPicture flows={flows} />
+      <Table noun="flow" rows={flows} columns={COLUMNS} keyOf={keyOf} actions={allow} pageRows={PAGE_ROWS} />
+      <Command line={commandLine("ovl flows", [network])} />
     </section>
   )
 }

@@ -1,7 +1,7 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Fields, their drafts, and the state of a request that a form or a button makes. */
-import type { Child } from "hono/jsx"
-import { useRef, useState } from "hono/jsx/dom"
+import { useId, useRef, useState } from "hono/jsx/dom"
+import { param } from "./address.ts"
 import { type Failure, failureOf } from "./parts.tsx"
 
 export interface RequestState {
@@ -51,12 +51,8 @@ interface FieldProps {
 /** Suggestions in the page at a time; a browser is slow with thousands. */
 const SUGGESTIONS_MAX = 50
 
-function fieldId(label: string): string {
-  return `field-${label.toLowerCase().replaceAll(/\W+/g, "-")}`
-}
-
 export function Field({ label, value, onValue, placeholder, prefix, suggests, required, pattern }: FieldProps) {
-  const id = fieldId(label)
+  const id = useId()
   const typed = value.toLowerCase()
   const offered = suggests?.filter((text) => text.toLowerCase().includes(typed)).slice(0, SUGGESTIONS_MAX)
   return (
@@ -93,10 +89,11 @@ interface ChoiceProps extends Pick<FieldProps, "label" | "value" | "onValue"> {
 }
 
 function Choice({ label, value, onValue, options }: ChoiceProps) {
+  const id = useId()
   return (
-    <div class="field">
-      <label for={fieldId(label)}>{label}</label>
-      <select id={fieldId(label)} onChange={(event: Event) => onValue((event.target as HTMLSelectElement).value)}>
+    <div class="field choice">
+      <label for={id}>{label}</label>
+      <select id={id} onChange={(event: Event) => onValue((event.target as HTMLSelectElement).value)}>
         {Object.entries(options).map(([each, text]) => (
           <option key={each} value={each} selected={each === value}>
             {text}
@@ -114,6 +111,16 @@ export interface FieldSpec extends Omit<FieldProps, "value" | "onValue" | "prefi
   kind?: "checkbox" | "lines"
   /** Makes it a choice. */
   options?: ChoiceProps["options"]
+}
+
+/** Options whose values are their texts. */
+export function optionsOf(texts: readonly string[]): ChoiceProps["options"] {
+  return Object.fromEntries(texts.map((text) => [text, text]))
+}
+
+/** It begins with the network that the screen is about. */
+export function networkField(networks: readonly { name: string }[]): FieldSpec {
+  return { label: "Network", options: optionsOf(networks.map(({ name }) => name)), initial: param("network") }
 }
 
 export function FormField({ spec, ...state }: { spec: FieldSpec } & Pick<FieldProps, "value" | "onValue">) {
@@ -140,15 +147,16 @@ interface TextAreaProps extends Pick<FieldProps, "label" | "value" | "placeholde
 
 /** For text that may have several lines: an `input` joins those that are pasted. */
 export function TextArea({ label, value, onValue, placeholder, rows }: TextAreaProps) {
+  const id = useId()
   const onInput = (event: Event) => {
     const area = event.target as HTMLTextAreaElement
     onValue(area.value, area.selectionEnd)
   }
   return (
     <div class={rows > 1 ? "field wide" : "field"}>
-      <label for={fieldId(label)}>{label}</label>
+      <label for={id}>{label}</label>
       <textarea
-        id={fieldId(label)}
+        id={id}
         rows={rows}
         value={value}
         placeholder={placeholder ?? ""}
@@ -165,43 +173,11 @@ export function Search({ label, value, onValue }: Pick<FieldProps, "label" | "va
   return (
     <input
       type="search"
-      placeholder={`${label}  ( / )`}
+      placeholder={label}
       aria-label={label}
       value={value}
       onInput={(event: Event) => onValue((event.target as HTMLInputElement).value)}
     />
-  )
-}
-
-/** Items of a list that are drawn; a longer one gets a filter. */
-const ROWS_MAX = 20
-
-interface RowsProps<Item> {
-  /** `networks`. */
-  noun: string
-  items: readonly Item[]
-  /** A row's pending confirmation does not pass to an item with another id. */
-  idOf(item: Item): string
-  nameOf(item: Item): string
-  row(item: Item): Child
-}
-
-export function Rows<Item>({ noun, items, idOf, nameOf, row }: RowsProps<Item>) {
-  const [filter, setFilter] = useState("")
-  const found = items.filter((item) => nameOf(item).toLowerCase().includes(filter.trim().toLowerCase()))
-  return (
-    <div>
-      {(items.length > ROWS_MAX || filter !== "") && (
-        <Field label={`Filter ${noun}`} value={filter} onValue={setFilter} />
-      )}
-      <ul class={`rows ${noun}`}>
-        {found.slice(0, ROWS_MAX).map((item) => (
-          <li key={idOf(item)}>{row(item)}</li>
-        ))}
-      </ul>
-      {found.length === 0 && <p class="empty">No {noun}.</p>}
-      {found.length > ROWS_MAX && <p class="empty">and {found.length - ROWS_MAX} more</p>}
-    </div>
   )
 }
 

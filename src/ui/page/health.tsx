@@ -1,72 +1,101 @@
 /** @jsxImportSource hono/jsx/dom */
-/** Problems of all nodes with their hints, and events, newest first. */
+/** The problems of all nodes, one entry for each cause, and their events, newest first. */
 import { useState } from "hono/jsx/dom"
 import type { EventView } from "../../model/event.ts"
-import type { Problem } from "../../model/node.ts"
-import { Search } from "./form.tsx"
-import { Command, Hint, timeOf } from "./parts.tsx"
+import { EVENTS_MAX } from "./activity.ts"
+import { type Cause, isFault } from "./causes.ts"
 import type { View } from "./cluster.ts"
+import { Command, DetailsLink, Hint, ScreenHeader, Status, timeOf } from "./parts.tsx"
+import { type Column, Table } from "./table.tsx"
 
-const EVENTS_SHOWN = 100
-const PROBLEMS_SHOWN = 20
+const FOLDED_CAUSES = 5
+const FOLDED_LINES = 3
+const UNFOLDED_AT_ONCE = 50
 
-/** The page's own node reports those of the cluster too. */
-export function problemsOf({ cluster: { status }, activity }: View): { host: string; problem: Problem }[] {
-  const others = [...activity.hosts].filter(([host]) => host !== status.node.name)
-  return [[status.node.name, status] as const, ...others].flatMap(([host, { problems }]) =>
-    problems.map((problem) => ({ host, problem })),
-  )
-}
+const LOOKS = { error: "bad", warning: "warning", advice: "idle" } as const
+
+const EVENT_COLUMNS: Column<EventView>[] = [
+  { title: "Time", text: ({ time }) => timeOf(time), order: ({ time }) => Date.parse(time) },
+  { title: "Node", text: ({ node }) => node, isChoice: true },
+  { title: "Type", text: ({ type }) => type, cell: ({ type }) => <code>{type}</code>, isChoice: true, isMinor: true },
+  { title: "Message", text: ({ message }) => message },
+]
+
+const eventKey = ({ time, node, message }: EventView) => `${time} ${node} ${message}`
 
 export function Health({ view }: { view: View }) {
-  const [search, setSearch] = useState("")
-  const matches = (...texts: string[]) => texts.join(" ").toLowerCase().includes(search.trim().toLowerCase())
-  const events = view.activity.events.filter(({ node, type, message }) => matches(node, type, message))
-  const problems = problemsOf(view).filter(({ host, problem }) => matches(host, problem.code, problem.message))
   return (
     <div class="screen">
-      <div class="toolbar">
-        <Search label="Search problems and events" value={search} onValue={setSearch} />
-      </div>
-      <section class="panel">
-        <h2>Problems</h2>
-        {problems.length === 0 && (
-          <p class="note ok">{search === "" ? "No node reports a problem." : "None matches."}</p>
-        )}
-        {problems.slice(0, PROBLEMS_SHOWN).map(({ host, problem }) => (
-          <ProblemNote key={host + problem.message} host={host} problem={problem} />
-        ))}
-        {problems.length > PROBLEMS_SHOWN && <p class="empty">and {problems.length - PROBLEMS_SHOWN} more: search</p>}
+      <ScreenHeader title="Health" about="What is wrong now, and what has happened on all nodes." />
+      <section class="stack" aria-label="Problems">
+        <h3>Problems</h3>
+        {!view.causes.some(isFault) && <p class="note ok">No node reports a fault, and no service fails.</p>}
+        <Causes causes={view.causes} />
         <Command line="ovl status" />
       </section>
-      <section class="panel">
-        <h2>Events</h2>
+      <section class="stack" aria-label="Events">
+        <h3>
+          Events <small>the newest {EVENTS_MAX} at most</small>
+        </h3>
+        <Table noun="event" rows={view.activity.events} columns={EVENT_COLUMNS} keyOf={eventKey} />
         <Command line="ovl events -f" />
-        <EventList events={events.slice(0, EVENTS_SHOWN)} />
       </section>
     </div>
   )
 }
 
-export function ProblemNote({ host, problem }: { host: string; problem: Problem }) {
+/** The first items, and a button for the others. */
+function useFolded<Item>(items: readonly Item[], folded: number) {
+  const [count, setCount] = useState(folded)
+  const button = items.length > count && (
+    <button type="button" class="link" onClick={() => setCount(count + UNFOLDED_AT_ONCE)}>
+      {`Show ${items.length - count} more`}
+    </button>
+  )
+  return [items.slice(0, count), button] as const
+}
+
+export function Causes({ causes }: { causes: readonly Cause[] }) {
+  const [shown, more] = useFolded(causes, FOLDED_CAUSES)
   return (
-    <div class={problem.level === "error" ? "note bad" : "note warning"}>
-      <strong>{`${host}: ${problem.message}`}</strong>
-      <Hint text={problem.hint} />
-      <Command line={`ovl explain ${problem.code}`} />
+    <div class="causes">
+      {shown.map((cause) => (
+        <CauseNote key={cause.title} cause={cause} />
+      ))}
+      {more}
     </div>
+  )
+}
+
+function CauseNote({ cause: { level, title, lines, hint, command } }: { cause: Cause }) {
+  const [shown, more] = useFolded(lines, FOLDED_LINES)
+  return (
+    <article class={`note cause ${LOOKS[level]}`}>
+      <header>
+        <Status level={LOOKS[level]} text={level} />
+        <strong>{title}</strong>
+      </header>
+      {shown.map(({ subject, text }) => (
+        <p key={`${subject?.name} ${text}`}>
+          {subject && <DetailsLink to={subject.selection} text={subject.name} />} {text}
+        </p>
+      ))}
+      {more}
+      {hint !== "" && <Hint text={hint} />}
+      {command !== "" && <Command line={command} />}
+    </article>
   )
 }
 
 export function EventList({ events }: { events: EventView[] }) {
   return (
     <ol class="events">
-      {events.map(({ time, node, type, message }) => (
-        <li key={`${time} ${node} ${message}`}>
-          <time dateTime={time}>{timeOf(time)}</time>
-          <b>{node}</b>
-          <code>{type}</code>
-          <span>{message}</span>
+      {events.map((event) => (
+        <li key={eventKey(event)}>
+          <time dateTime={event.time}>{timeOf(event.time)}</time>
+          <b>{event.node}</b>
+          <code>{event.type}</code>
+          <span>{event.message}</span>
         </li>
       ))}
     </ol>

@@ -1,10 +1,11 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Browses and changes the key-value store, a folder at a time. */
-import { useEffect, useRef, useState } from "hono/jsx/dom"
+import { useContext, useEffect, useMemo, useRef, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
+import { linkWith, navigate, param, useParam } from "./address.ts"
 import { refusal } from "./api.ts"
-import { ConfirmButton } from "./confirm.tsx"
-import { Field, Rows, TextArea, useAction, useDraft } from "./form.tsx"
+import { Action, type Plan } from "./confirm.tsx"
+import { Field, TextArea, useAction, useDraft } from "./form.tsx"
 import {
   draftOf,
   edit,
@@ -27,7 +28,9 @@ import {
   type StoredKey,
   writeKey,
 } from "./key-requests.ts"
-import { Command, ErrorNote } from "./parts.tsx"
+import { Command, ErrorNote, ScreenHeader, Session } from "./parts.tsx"
+import { may } from "./rights.ts"
+import { Table } from "./table.tsx"
 
 /** The command line refuses empty arguments, and takes those with a leading dash for options. */
 function kvLine(command: string, ...given: string[]): string {
@@ -82,12 +85,19 @@ function useKeys() {
     run(kvLine("ls", folder), async () => {
       setListing(await listKeys(folder))
       changeDrafts(change)
+      if (param("folder") !== folder.toWellFormed()) navigate(linkWith({ folder, q: null, page: null }))
     })
   const openFolder = (folder: string) => list(folder, (all) => inFolder(all, folder))
+  const [inAddress] = useParam("folder")
   useEffect(() => {
-    if (!isUnsaved(form)) changeForm(() => emptyDraft(""))
-    list(isUnsaved(form) ? form.folder : "", (all) => all)
+    if (isUnsaved(form) && inAddress === "") return list(form.folder, (all) => all)
+    if (!isUnsaved(form)) changeForm(() => emptyDraft(inAddress))
+    list(inAddress, (all) => (all.form.folder === inAddress ? all : inFolder(all, inAddress)))
   }, [])
+  // Back and forward.
+  useEffect(() => {
+    if (state.listing.index > 0 && inAddress !== state.listing.folder.toWellFormed()) openFolder(inAddress)
+  }, [inAddress])
   const resume = (draft: KeyDraft) => list(draft.folder, (all) => withForm(all, draft))
   return { ...state, ...keyActions(state), openFolder, resume }
 }
@@ -152,8 +162,11 @@ export function Keys() {
   const parent = folder.replace(/[^/]*\/$/, "")
   return (
     <div class="screen">
+      <ScreenHeader
+        title={folder ? `Keys: ${shownName(folder)}` : "Keys"}
+        about="The key-value store, a folder at a time."
+      />
       <section class="panel">
-        <h2>Keys{folder !== "" && `: ${shownName(folder)}`}</h2>
         <KeyForm state={state} />
         <Command line={state.line} />
         <ErrorNote failure={action.failure} />
@@ -168,48 +181,56 @@ export function Keys() {
             ))}
           </p>
         )}
-        {folder !== "" && (
-          <button type="button" class="link once" onClick={() => openFolder(parent)}>
-            ← {shownName(parent) || "All keys"}
-          </button>
-        )}
-        <KeyRows key={folder} state={state} />
       </section>
+      {folder !== "" && (
+        <button type="button" class="link once" onClick={() => openFolder(parent)}>
+          ← {shownName(parent) || "All keys"}
+        </button>
+      )}
+      <KeyRows key={folder} state={state} />
     </div>
   )
+}
+
+/** The screen itself shows how the change has ended. */
+function planOf(effect: string, commands: string[], start: () => void): Plan {
+  return { effect, commands, run: async () => void start() }
 }
 
 function KeyRows({ state }: { state: KeysState }) {
   const { listing, action, openFolder } = state
   const { folder } = listing
   const isFolder = (key: string) => key.endsWith("/") && key !== folder
-  return (
-    <Rows
-      noun="keys"
-      items={[...new Set(listing.keys)]}
-      idOf={(key) => key}
-      nameOf={shownName}
-      row={(key) => (
-        <>
-          <button type="button" class="link once" onClick={() => (isFolder(key) ? openFolder : state.open)(key)}>
-            {shownName(key.slice(folder.length) || folder)}
-          </button>
-          {!isFolder(key) && (
-            <ConfirmButton
-              verb="Remove"
-              name={shownName(key)}
-              disabled={action.busy}
-              onConfirm={() => state.remove(key)}
-            />
-          )}
-        </>
-      )}
-    />
+  const text = (key: string) => shownName(key.slice(folder.length) || folder)
+  const cell = (key: string) => (
+    <button type="button" class="link key once" onClick={() => (isFolder(key) ? openFolder : state.open)(key)}>
+      {text(key)}
+    </button>
   )
+  const remove = (key: string) =>
+    !isFolder(key) && (
+      <Action
+        verb="Remove"
+        name={shownName(key)}
+        needs="write"
+        look="danger"
+        disabled={action.busy}
+        plan={() =>
+          planOf(
+            "The key and its value are deleted, unless it has changed since you saw it.",
+            [kvLine("del", key)],
+            () => state.remove(key),
+          )
+        }
+      />
+    )
+  const rows = useMemo(() => [...new Set(listing.keys)], [listing])
+  return <Table noun="key" rows={rows} columns={[{ title: "Name", text, cell }]} keyOf={String} actions={remove} />
 }
 
 function KeyForm({ state: { drafts, action, changeForm, save, discard } }: { state: KeysState }) {
   const { form } = drafts
+  const mayWrite = may(useContext(Session), "write")
   const replaced = form.opened?.key === keyOf(form) ? form.opened : null
   const submit = (event: Event) => {
     event.preventDefault()
@@ -230,10 +251,18 @@ function KeyForm({ state: { drafts, action, changeForm, save, discard } }: { sta
         value={form.value.shown}
         onValue={(shown, caret) => changeForm(({ value }) => ({ value: edit(value, shown, caret) }))}
       />
-      <button type="submit" class="primary" disabled={action.busy}>
-        Save
-      </button>
-      <ConfirmButton verb="Discard" name="the text" disabled={action.busy || !isUnsaved(form)} onConfirm={discard} />
+      {mayWrite && (
+        <button type="submit" class="primary" disabled={action.busy}>
+          Save
+        </button>
+      )}
+      <Action
+        verb="Discard"
+        name="the text"
+        needs="read"
+        disabled={action.busy || !isUnsaved(form)}
+        plan={() => planOf("What was typed and not saved is lost.", [], discard)}
+      />
     </form>
   )
 }
@@ -247,11 +276,18 @@ function ConflictNote({ conflict: { key, isNew, stored }, state }: { conflict: C
       </strong>
       {stored && <span>{stored.text === null ? "Its value is not text." : "Its value is now:"}</span>}
       {stored && stored.text !== null && <pre>{stored.text}</pre>}
-      <ConfirmButton
+      <Action
         verb={stored ? "Replace" : "Create"}
         name={shownName(key)}
+        needs="write"
         disabled={state.action.busy}
-        onConfirm={() => state.save(stored)}
+        plan={() =>
+          planOf(
+            stored ? "Your text replaces its present value." : "The key exists again, with your text.",
+            [putLine(key, exactText(state.drafts.form.value), stored?.flags ?? "0")],
+            () => state.save(stored),
+          )
+        }
       />
     </div>
   )

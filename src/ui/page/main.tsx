@@ -1,12 +1,12 @@
 /** @jsxImportSource hono/jsx/dom */
 import { render } from "hono/jsx/dom"
-import { logInFromAddress } from "./api.ts"
+import { logInFromAddress, reloadForLogin } from "./api.ts"
 import { App } from "./app.tsx"
 import { ignoreRepeatedGestures } from "./confirm.tsx"
 import { failureOf } from "./parts.tsx"
 
 // A new login that is pasted into an open tab changes only the fragment.
-addEventListener("hashchange", () => location.hash.startsWith("#login=") && location.reload())
+addEventListener("hashchange", reloadForLogin)
 ignoreRepeatedGestures()
 const refused = await logInFromAddress().then(() => null, failureOf)
 render(<App refused={refused} />, document.getElementById("page")!)

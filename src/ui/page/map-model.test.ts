@@ -9,10 +9,12 @@ const network = (name: string, vni: number, hosts: string[]) =>
   ({
     name,
     vni,
+    subnets: [],
+    labels: {},
     endpoints: hosts.map(
       (host) => ({ name: `${name}-${host}`, network: name, node: host, ip: "10.0.0.2/24" }) as EndpointView,
     ),
-  }) as NetworkView
+  }) as unknown as NetworkView
 
 const NODES = ["n10", "n2", "n1"].map(node)
 const NETWORKS = [network("red", 256, ["n1", "n10"]), network("shop", 257, ["n2"])]

@@ -34,10 +34,12 @@ export interface MapModel {
   hosts: HostModel[]
   /** Those that match; the first LINES_MAX are drawn. */
   networks: NetworkView[]
+  /** The number of matching endpoints on the other networks. */
+  undrawn: number
 }
 
 export interface MapChoice {
-  /** Matches names and addresses of hosts, networks and endpoints. */
+  /** Matches hosts, networks and endpoints. */
   search: string
   /** The only network to show, or null for all. */
   network: string | null
@@ -47,15 +49,21 @@ export interface MapChoice {
 
 export const EVERYTHING: MapChoice = { search: "", network: null, host: null }
 
-export function mapModel(nodes: readonly NodeView[], networks: readonly NetworkView[], choice: MapChoice): MapModel {
+/** `textOf`: all by which the search finds an endpoint. */
+export function mapModel(
+  nodes: readonly NodeView[],
+  networks: readonly NetworkView[],
+  choice: MapChoice,
+  textOf: (endpoint: EndpointView) => string = ({ name }) => name,
+): MapModel {
   const search = choice.search.trim().toLowerCase()
-  const matches = (...texts: (string | null)[]) => texts.some((text) => text?.toLowerCase().includes(search))
-  const isWanted = ({ name, network, node, vtep, ip, ip6, mac }: EndpointView) =>
-    (choice.host ?? node) === node && matches(name, network, node, vtep, ip, ip6, mac)
+  const matches = (...texts: string[]) => texts.some((text) => text.toLowerCase().includes(search))
+  const isWanted = (endpoint: EndpointView) =>
+    (choice.host ?? endpoint.node) === endpoint.node && (search === "" || matches(textOf(endpoint)))
   const found = networks
     .filter(({ name }) => (choice.network ?? name) === name)
     .map((network) => ({ network, byHost: Map.groupBy(network.endpoints.filter(isWanted), ({ node }) => node) }))
-    .filter(({ network, byHost }) => byHost.size > 0 || (choice.host === null && matches(network.name)))
+    .filter(({ network, byHost }) => byHost.size > 0 || (choice.host === null && matches(networkText(network))))
     .sort((a, b) => Number(a.byHost.size === 0) - Number(b.byHost.size === 0) || a.network.vni - b.network.vni)
   const hostOf = (node: NodeView): HostModel => ({
     node,
@@ -72,7 +80,14 @@ export function mapModel(nodes: readonly NodeView[], networks: readonly NetworkV
     .map(hostOf)
     .filter(({ node, endpoints }) => endpoints > 0 || (choice.network === null && matches(node.name, node.address)))
   if (hosts.length <= CARDS_MAX) for (const { network } of found.slice(0, LINES_MAX)) addRails(hosts, network.name)
-  return { hosts, networks: found.map(({ network }) => network) }
+  const undrawn = found.slice(LINES_MAX).flatMap(({ byHost }) => [...byHost.values()].flat()).length
+  return { hosts, networks: found.map(({ network }) => network), undrawn }
+}
+
+function networkText({ name, subnets, labels }: NetworkView): string {
+  return [name, ...subnets.map(({ subnet }) => subnet), ...Object.entries(labels).map((pair) => pair.join("="))].join(
+    " ",
+  )
 }
 
 /** A network's line runs from its first lane to its last. */

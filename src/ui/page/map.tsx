@@ -2,12 +2,23 @@
 /** The map: search, the networks, and the picture. Many hosts fold into tiles. */
 import { useMemo } from "hono/jsx/dom"
 import type { NetworkView } from "../../model/network.ts"
-import { linkWith, navigate, useAddress } from "./address.ts"
+import { linkTo, linkWith, navigate, useAddress } from "./address.ts"
+import { endpointText } from "./endpoint-rows.ts"
 import { Search } from "./form.tsx"
 import { EventList } from "./health.tsx"
-import { CARDS_MAX, EVERYTHING, type HostModel, LINES_MAX, type MapChoice, mapModel } from "./map-model.ts"
+import {
+  CARDS_MAX,
+  EVERYTHING,
+  type HostModel,
+  LINES_MAX,
+  type MapChoice,
+  type MapModel,
+  mapModel,
+} from "./map-model.ts"
 import { classes, countOf, Hint, hueStyle } from "./parts.tsx"
 import { hostState, Picture, selecting } from "./picture.tsx"
+import { isFailing, type Service } from "./service-model.ts"
+import { ServiceLinks } from "./services.tsx"
 import type { View } from "./cluster.ts"
 
 const LATEST_EVENTS = 10
@@ -19,7 +30,13 @@ export function ClusterMap({ view }: { view: View }) {
   const setChoice = ({ search, network, host }: MapChoice) =>
     navigate(linkWith({ q: search, network, host }), search === choice.search ? "push" : "replace")
   const { nodes, networks } = view.cluster
-  const model = useMemo(() => mapModel(nodes, networks, choice), [nodes, networks, JSON.stringify(choice)])
+  const { memberships } = view
+  const model = useMemo(
+    () => mapModel(nodes, networks, choice, (endpoint) => endpointText(endpoint, memberships)),
+    [nodes, networks, memberships, JSON.stringify(choice)],
+  )
+  const services = view.services.filter((service) => isChosen(service, choice))
+  const choose = (network: string) => setChoice({ ...choice, network })
   const endpoints = model.hosts.reduce((sum, host) => sum + host.endpoints, 0)
   const only = choice.host ?? choice.network
   return (
@@ -27,7 +44,7 @@ export function ClusterMap({ view }: { view: View }) {
       <section class="map" aria-label="Map">
         <div class="toolbar">
           <Search
-            label="Search names and addresses"
+            label="Search names, addresses, ports, labels"
             value={choice.search}
             onValue={(search) => setChoice({ ...choice, search })}
           />
@@ -45,8 +62,10 @@ export function ClusterMap({ view }: { view: View }) {
           </span>
         </div>
         {view.cluster.faults.length > 0 && <Faults faults={view.cluster.faults} />}
-        <Legend view={view} networks={model.networks} onOnly={(network) => setChoice({ ...choice, network })} />
-        {model.hosts.length === 0 && <p class="empty">No host matches.</p>}
+        <Legend view={view} networks={model.networks} onOnly={choose} />
+        {model.networks.length > LINES_MAX && <Undrawn model={model} search={choice.search} choose={choose} />}
+        {services.length > 0 && <ServiceLinks services={services} all={linkTo("services", { q: choice.search })} />}
+        {model.hosts.length + model.networks.length + services.length === 0 && <p class="empty">Nothing matches.</p>}
         {model.hosts.length > CARDS_MAX ? (
           <Tiles view={view} hosts={model.hosts} onOpen={(host) => setChoice({ ...choice, host })} />
         ) : (
@@ -54,11 +73,39 @@ export function ClusterMap({ view }: { view: View }) {
         )}
         {networks.length === 0 && (
           <p class="empty">
-            There is no network yet. <a href="#manage">Create one</a>, or take <a href="#lesson">the lesson</a>.
+            There is no network yet. <a href={linkTo("networks")}>Create one</a>, or take{" "}
+            <a href={linkTo("lesson")}>the lesson</a>.
           </p>
         )}
       </section>
       {!view.selection && <LatestEvents view={view} />}
+    </div>
+  )
+}
+
+function isChosen({ title, addresses, published, tags, own, members }: Service, { search, network, host }: MapChoice) {
+  const text = [title, ...addresses, ...published, ...tags].join(" ").toLowerCase()
+  const isOnHost = host === null || members.some(({ node }) => node === host)
+  return text.includes(search.trim().toLowerCase()) && (network === null || own?.network === network) && isOnHost
+}
+
+function Undrawn({ model, search, choose }: { model: MapModel; search: string; choose(network: string): void }) {
+  const others = model.networks.slice(LINES_MAX)
+  return (
+    <div class="note toolbar undrawn">
+      <span>{`Not drawn: ${countOf(others.length, "network")} with ${countOf(model.undrawn, "endpoint")}.`}</span>
+      <select
+        aria-label="Draw another network"
+        onChange={(event: Event) => choose((event.target as HTMLSelectElement).value)}
+      >
+        <option selected>Draw one of them</option>
+        {others.map(({ id, name }) => (
+          <option key={id} value={name}>
+            {name}
+          </option>
+        ))}
+      </select>
+      <a href={linkTo("endpoints", { q: search })}>All endpoints as a table</a>
     </div>
   )
 }
@@ -97,17 +144,22 @@ export function Legend({
           )}
         </span>
       ))}
-      {networks.length > LINES_MAX && <span class="count">and {networks.length - LINES_MAX} more: search by name</span>}
     </div>
   )
 }
 
 function Tiles({ view, hosts, onOpen }: { view: View; hosts: HostModel[]; onOpen(host: string): void }) {
-  const failedFirst = hosts.toSorted((a, b) => Number(a.node.state === "alive") - Number(b.node.state === "alive"))
+  const failing = new Set(view.services.flatMap(({ members }) => members.filter(isFailing).map(({ node }) => node)))
+  const stateOf = ({ node }: HostModel) =>
+    hostState(node, view.activity.hosts.get(node.name)) ??
+    (failing.has(node.name) ? { level: "bad", text: "a member fails" } : null)
+  const isFaulty = (host: HostModel) => stateOf(host)?.level === "bad"
+  const failedFirst = hosts.toSorted((a, b) => Number(isFaulty(b)) - Number(isFaulty(a)))
   return (
     <div class="tiles">
-      {failedFirst.slice(0, TILES_MAX).map(({ node, lanes, endpoints }) => {
-        const state = hostState(node, view.activity.hosts.get(node.name))
+      {failedFirst.slice(0, TILES_MAX).map((host) => {
+        const { node, lanes, endpoints } = host
+        const state = stateOf(host)
         return (
           <button
             key={node.id}

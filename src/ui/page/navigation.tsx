@@ -3,21 +3,24 @@
 import { useState } from "hono/jsx/dom"
 import { DEFAULT_TENANT } from "../../model/name-rule.ts"
 import { linkTo, navigate, parseAddress } from "./address.ts"
+import { isFault } from "./causes.ts"
 import type { Cluster, View } from "./cluster.ts"
-import { problemsOf } from "./health.tsx"
-import { classes } from "./parts.tsx"
+import { verdictOf } from "./overview.tsx"
+import { classes, Status } from "./parts.tsx"
 import type { Screen } from "./screens.tsx"
 
 export function TopBar({ view, connected, logOut }: { view: View; connected: boolean; logOut(): void }) {
-  const { node, health } = view.cluster.status
+  const { node } = view.cluster.status
   return (
     <header class="top">
       <h1>
         ovl <small>{node.name}</small>
       </h1>
       <TenantChoice cluster={view.cluster} />
-      <span class={connected ? `connection ${health}` : "connection lost"} role="status">
-        {connected ? health : "reconnecting"}
+      <span class="connection" role="status">
+        <a href={linkTo("overview")}>
+          <Status {...(connected ? verdictOf(view) : { level: "warning", text: "reconnecting" })} />
+        </a>
       </span>
       <button type="button" class="quiet" onClick={logOut}>
         Log out
@@ -29,7 +32,8 @@ export function TopBar({ view, connected, logOut }: { view: View; connected: boo
 /** On a narrow display the list folds behind a button. */
 export function Navigation({ view, screens, current }: { view: View; screens: Screen[]; current: Screen }) {
   const [isOpen, setOpen] = useState(false)
-  const problems = problemsOf(view).length
+  const causes = view.causes.filter(isFault)
+  const badge = classes("badge", causes.every(({ level }) => level === "warning") && "warning")
   return (
     <nav id="screens" class={classes("screens", isOpen && "open")} aria-label="Screens">
       <button type="button" class="menu" aria-expanded={String(isOpen)} onClick={() => setOpen(!isOpen)}>
@@ -46,7 +50,7 @@ export function Navigation({ view, screens, current }: { view: View; screens: Sc
               onClick={() => setOpen(false)}
             >
               {title}
-              {id === "health" && problems > 0 && <b class="badge">{problems}</b>}
+              {id === "health" && causes.length > 0 && <b class={badge}>{causes.length}</b>}
             </a>
           ))}
         </div>

@@ -7,6 +7,7 @@ import { DEFAULT_TENANT } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/node.ts"
 import { withTenant } from "../../model/tenant-hints.ts"
 import { ApiError } from "./api.ts"
+import { linkToDetails, type Selection } from "./selection.ts"
 
 /** Where commands run, and what the caller may do: `own` is the page's host, the others are as in `Cluster`. */
 export const Session = createContext({
@@ -89,11 +90,12 @@ export function Hint({ text }: { text: string }) {
   )
 }
 
-export function ErrorNote({ failure }: { failure: Failure | null }) {
+/** `about` says what is missing because of it. */
+export function ErrorNote({ failure, about }: { failure: Failure | null; about?: string }) {
   if (!failure) return null
   return (
     <div class="note bad" role="alert">
-      <strong>{failure.message}</strong>
+      <strong>{about ? `${about}: ${failure.message}` : failure.message}</strong>
       {failure.hint !== "" && <Hint text={failure.hint} />}
     </div>
   )
@@ -113,6 +115,35 @@ export function Notes({ problems }: { problems: readonly Problem[] }) {
   )
 }
 
+/** `idle` is neither good nor bad. */
+export type Level = "ok" | "warning" | "bad" | "idle"
+
+/** Each level has a sign of its own beside its colour. */
+export function Status({ level, text }: { level: Level; text: string }) {
+  return <span class={`status ${level}`}>{text}</span>
+}
+
+export function DetailsLink({ to, text }: { to: Selection; text: Child }) {
+  return (
+    <a class="name" href={linkToDetails(to)}>
+      {text}
+    </a>
+  )
+}
+
+/** `children` are the screen's actions. */
+export function ScreenHeader({ title, about, children }: { title: string; about: string; children?: Child }) {
+  return (
+    <header class="heading screen-header">
+      <div>
+        <h2>{title}</h2>
+        <Hint text={about} />
+      </div>
+      <div class="actions">{children}</div>
+    </header>
+  )
+}
+
 export function classes(...names: (string | false | undefined)[]): string {
   return names.filter(Boolean).join(" ")
 }
@@ -126,6 +157,14 @@ export function countOf(count: number, noun: string): string {
   return `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`
 }
 
-export function timeOf(text: string): string {
-  return new Date(text).toLocaleTimeString(undefined, { hourCycle: "h23" })
+// `toLocaleString` with options builds a format for each call, which is slow for a table.
+const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" })
+const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" })
+
+export function timeOf(time: string): string {
+  return TIME.format(new Date(time))
+}
+
+export function dateOf(time: string | number): string {
+  return DATE.format(new Date(time))
 }

@@ -4,9 +4,10 @@ import { useEffect, useState } from "hono/jsx/dom"
 import type { EndpointView } from "../../model/endpoint.ts"
 import type { NodeView } from "../../model/node.ts"
 import { type HostActivity, rateKey, rateText } from "./activity.ts"
+import { statusOfEndpoint } from "./endpoint-rows.ts"
 import type { HostModel, Lane, Rail } from "./map-model.ts"
 import { pathLabel, pathsOf, type ShownPath, usualKind, wireLabel } from "./pair-paths.ts"
-import { classes, countOf, hueStyle } from "./parts.tsx"
+import { classes, countOf, hueStyle, type Level, Status } from "./parts.tsx"
 import type { View } from "./cluster.ts"
 import { type Selection, selectionText } from "./selection.ts"
 
@@ -18,7 +19,10 @@ const DETOURS_MAX = 4
 
 export function Picture({ view, hosts }: { view: View; hosts: readonly HostModel[] }) {
   const names = hosts.map(({ node }) => node.name)
-  useEffect(() => view.draw(names), [names.join()])
+  useEffect(() => {
+    view.draw(names)
+    return () => view.draw([])
+  }, [names.join()])
   return (
     <div class="picture">
       {hosts.map((host) => (
@@ -29,7 +33,7 @@ export function Picture({ view, hosts }: { view: View; hosts: readonly HostModel
 }
 
 /** A host's status label and its CSS class; null if the host is in its normal state. */
-export function hostState(node: NodeView, activity: HostActivity | undefined): { level: string; text: string } | null {
+export function hostState(node: NodeView, activity: HostActivity | undefined): { level: Level; text: string } | null {
   if (node.state !== "alive") return { level: "bad", text: node.state }
   if (activity?.failure) return { level: "warning", text: "not reporting" }
   const problems = activity?.problems ?? []
@@ -60,7 +64,7 @@ function HostCard({ view, host: { node, lanes, rails, endpoints } }: { view: Vie
               {[node.address, node.leader ? "leader" : node.role, node.nat && "behind NAT"].filter(Boolean).join(" · ")}
             </small>
           </button>
-          {state && <span class={`pill ${state.level}`}>{state.text}</span>}
+          {state && <Status {...state} />}
           {!state && endpoints === 0 && <small>no workloads</small>}
         </div>
       </div>
@@ -93,6 +97,12 @@ function LaneRow({ view, host, lane: { network, endpoints, rails } }: { view: Vi
   const { networks, nodes } = view.cluster
   const record = networks.find(({ name }) => name === network)!
   const paths = pathsOf(host, record, nodes, view.activity.hosts)
+  const above = isBusy ? `← ${rateText(rate.transmit)}` : wireLabel(record, paths)
+  const below = isBusy ? `→ ${rateText(rate.receive)}` : ""
+  // A fault is never folded away behind endpoints that are well.
+  const isWell = (endpoint: EndpointView) => statusOfEndpoint(endpoint, view.memberships).level === "ok"
+  const ordered =
+    endpoints.length > shown ? endpoints.toSorted((a, b) => Number(isWell(a)) - Number(isWell(b))) : endpoints
   const hidden = endpoints.length - shown
   return (
     <div class={classes("host-row lane", isBusy && "busy")} style={hueStyle(view.hues.get(network))}>
@@ -100,17 +110,17 @@ function LaneRow({ view, host, lane: { network, endpoints, rails } }: { view: Vi
       <button
         type="button"
         class="tunnel"
-        aria-label={`Tunnel of ${network} on ${host}`}
+        aria-label={`Tunnel of ${network} on ${host}: ${above} ${below}`}
         {...selecting(view, { kind: "tunnel", name: host, network })}
       >
-        <span>{isBusy ? `← ${rateText(rate.transmit)}` : wireLabel(record, paths)}</span>
-        <span>{isBusy ? `→ ${rateText(rate.receive)}` : ""}</span>
+        <span>{above}</span>
+        <span>{below}</span>
       </button>
       <div class="card">
         <div class="segment">
           <span class="segment-name">{network}</span>
           <div class="endpoints">
-            {endpoints.slice(0, shown).map((endpoint) => (
+            {ordered.slice(0, shown).map((endpoint) => (
               <Endpoint key={endpoint.id} view={view} endpoint={endpoint} />
             ))}
             {endpoints.length > FOLDED_ENDPOINTS && (
@@ -139,12 +149,8 @@ function LaneRow({ view, host, lane: { network, endpoints, rails } }: { view: Vi
 function Detours({ view, host, network, paths }: { view: View; host: string; network: string; paths: ShownPath[] }) {
   if (paths.length === 0) return null
   return (
-    <button
-      type="button"
-      class="detours"
-      aria-label={`Paths of ${network} on ${host}`}
-      onClick={() => view.select({ kind: "tunnel", name: host, network })}
-    >
+    <button type="button" class="detours" onClick={() => view.select({ kind: "tunnel", name: host, network })}>
+      <span class="unseen">{`Paths of ${network} on ${host}:`}</span>
       {paths.slice(0, DETOURS_MAX).map((path) => (
         <span key={path.node} class={`pill path-${path.kind}`} title={path.why ?? undefined}>
           {`${path.node}: ${pathLabel(path)}`}
@@ -155,13 +161,9 @@ function Detours({ view, host, network, paths }: { view: View; host: string; net
   )
 }
 
-function Endpoint({
-  view,
-  endpoint: { name, network, node, state, ip, ports },
-}: {
-  view: View
-  endpoint: EndpointView
-}) {
+function Endpoint({ view, endpoint }: { view: View; endpoint: EndpointView }) {
+  const { name, network, node, ip, ports } = endpoint
+  const status = statusOfEndpoint(endpoint, view.memberships)
   const rate = view.activity.hosts.get(node)?.rates.get(rateKey(network, name))
   const isBusy = rate !== undefined && rate.receive + rate.transmit > 0
   return (
@@ -171,7 +173,8 @@ function Endpoint({
       {...selecting(view, { kind: "endpoint", name, network })}
     >
       <b>{name}</b>
-      {state === "up" ? <small>{ip?.split("/")[0] ?? "no address"}</small> : <em>{state}</em>}
+      {ip && <small>{ip.split("/")[0]}</small>}
+      {status.level !== "ok" && <Status {...status} />}
       {ports[0] && <span class="pill">{`:${ports[0].hostPort}${ports.length > 1 ? " …" : ""}`}</span>}
     </button>
   )

@@ -5,7 +5,11 @@ import { type Failure, failureOf } from "./parts.tsx"
 const PAUSE_MS = 2_000
 
 /** Loads again and again while the tab is visible, and at once when a dependency changes. Null before the first answer. */
-export function usePolled<Value>(load: () => Promise<Value>, dependencies: unknown[]): [Value | null, Failure | null] {
+export function usePolled<Value>(
+  load: () => Promise<Value>,
+  dependencies: unknown[],
+  pauseMs = PAUSE_MS,
+): [Value | null, Failure | null] {
   const [value, setValue] = useState<Value | null>(null)
   const [failure, setFailure] = useState<Failure | null>(null)
   useEffect(() => {
@@ -18,7 +22,7 @@ export function usePolled<Value>(load: () => Promise<Value>, dependencies: unkno
     const repeat = async () => {
       const start = performance.now()
       if (!document.hidden) setFailure(await loadOnce().catch(failureOf))
-      if (!isEnded) timer = window.setTimeout(repeat, PAUSE_MS + performance.now() - start)
+      if (!isEnded) timer = window.setTimeout(repeat, pauseMs + performance.now() - start)
     }
     void repeat()
     return () => {

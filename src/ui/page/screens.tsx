@@ -2,14 +2,20 @@
 /** The screens, in the order of the navigation. The first one is shown for an address that names none. */
 import type { Child } from "hono/jsx"
 import type { View } from "./cluster.ts"
+import { Endpoints } from "./endpoints.tsx"
 import { Flows } from "./flows.tsx"
 import { Health } from "./health.tsx"
 import { Keys } from "./keys.tsx"
 import { Lesson } from "./lesson.tsx"
-import { Networks, Workloads } from "./manage.tsx"
 import { ClusterMap } from "./map.tsx"
+import { Networks } from "./networks.tsx"
+import { Nodes } from "./nodes.tsx"
+import { Overview } from "./overview.tsx"
 import type { Need } from "./rights.ts"
+import { Routes } from "./routes.tsx"
+import { Rules } from "./rules.tsx"
 import { Services } from "./services.tsx"
+import { Tenants } from "./tenants.tsx"
 import { Tokens } from "./tokens.tsx"
 import { Topology } from "./topology/topology.tsx"
 import { Trace } from "./trace.tsx"
@@ -17,6 +23,8 @@ import { Trace } from "./trace.tsx"
 export interface Screen {
   /** In the address. Ids of a release keep working. */
   id: string
+  /** That of a released screen which this one replaces. */
+  formerId?: string
   title: string
   /** The heading above it in the navigation. */
   group: "Application" | "Network" | "Cluster"
@@ -26,24 +34,20 @@ export interface Screen {
 }
 
 export const SCREENS: readonly Screen[] = [
+  { id: "overview", title: "Overview", group: "Application", draw: (view) => <Overview view={view} /> },
+  { id: "services", title: "Services", group: "Application", draw: (view) => <Services view={view} /> },
+  { id: "endpoints", title: "Endpoints", group: "Application", draw: (view) => <Endpoints view={view} /> },
   { id: "map", title: "Map", group: "Network", draw: (view) => <ClusterMap view={view} /> },
   { id: "topology", title: "Topology", group: "Network", draw: (view) => <Topology view={view} /> },
   { id: "trace", title: "Packet", group: "Network", draw: ({ cluster }) => <Trace networks={cluster.networks} /> },
-  {
-    id: "manage",
-    title: "Manage",
-    group: "Cluster",
-    draw: ({ cluster, refresh }) => (
-      <div class="screen">
-        <Networks cluster={cluster} refresh={refresh} />
-        <Workloads cluster={cluster} refresh={refresh} />
-        <Services cluster={cluster} refresh={refresh} />
-        {cluster.isAdministrator && <Tokens tenant={cluster.tenant} />}
-      </div>
-    ),
-  },
-  { id: "keys", title: "Keys", group: "Cluster", draw: () => <Keys /> },
+  { id: "networks", formerId: "manage", title: "Networks", group: "Network", draw: (view) => <Networks view={view} /> },
+  { id: "flows", title: "Flows", group: "Network", draw: (view) => <Flows view={view} /> },
+  { id: "rules", title: "Rules", group: "Network", draw: (view) => <Rules view={view} /> },
+  { id: "routes", title: "Routes", group: "Network", draw: (view) => <Routes view={view} /> },
+  { id: "nodes", title: "Nodes", group: "Cluster", draw: (view) => <Nodes view={view} /> },
   { id: "health", title: "Health", group: "Cluster", draw: (view) => <Health view={view} /> },
+  { id: "tenants", title: "Tenants", group: "Cluster", draw: (view) => <Tenants view={view} /> },
+  { id: "tokens", title: "Tokens", group: "Cluster", needs: "readAll", draw: (view) => <Tokens view={view} /> },
+  { id: "keys", title: "Keys", group: "Cluster", draw: () => <Keys /> },
   { id: "lesson", title: "Lesson", group: "Cluster", draw: (view) => <Lesson view={view} /> },
-  { id: "flows", title: "Flows", group: "Cluster", draw: ({ cluster }) => <Flows networks={cluster.networks} /> },
 ]

@@ -5,23 +5,29 @@ export type Selection =
   | { kind: "host"; name: string }
   | { kind: "network"; name: string }
   | { kind: "endpoint"; name: string; network: string }
+  | { kind: "service"; name: string; network: string }
+  /** A service that was registered through Consul's API. */
+  | { kind: "registry"; name: string }
+  | { kind: "workload"; name: string; node: string }
   /** The VXLAN device of a network on the host of this name. */
   | { kind: "tunnel"; name: string; network: string }
 
 export function selectionText(selection: Selection): string {
-  return [selection.kind, ...("network" in selection ? [selection.network] : []), selection.name].join(":")
+  const scope = "network" in selection ? [selection.network] : "node" in selection ? [selection.node] : []
+  return [selection.kind, ...scope, selection.name].join(":")
 }
 
 /** Null for a text that names nothing. Only the last part may contain a colon. */
 export function parseSelection(text: string): Selection | null {
   const [kind, ...parts] = text.split(":")
   const [scope = "", ...rest] = parts
-  if (kind === "host" || kind === "network") return { kind, name: parts.join(":") }
-  if (kind === "endpoint" || kind === "tunnel") return { kind, name: rest.join(":"), network: scope }
-  return null
+  if (kind === "host" || kind === "network" || kind === "registry") return { kind, name: parts.join(":") }
+  if (kind === "endpoint" || kind === "tunnel" || kind === "service")
+    return { kind, name: rest.join(":"), network: scope }
+  return kind === "workload" ? { kind, name: rest.join(":"), node: scope } : null
 }
 
 /** The `href` that opens the details beside the present screen; null closes them. */
 export function linkToDetails(selection: Selection | null): string {
-  return linkWith({ open: selection && selectionText(selection) })
+  return linkWith({ open: selection && selectionText(selection), "members.q": null, "members.page": null })
 }

@@ -1,123 +1,211 @@
 /** @jsxImportSource hono/jsx/dom */
-/** Services with the health of their members: the panel that manages them, and their list in the details of the map. */
-import { useState } from "hono/jsx/dom"
+/** Services with the health of their members: their table and their details. */
 import { shellWord } from "../../base/shell-word.ts"
-import { formatPortMapping } from "../../model/port-mapping-text.ts"
-import type { ServiceView } from "../../model/services/service.ts"
-import { formatServicePort } from "../../model/services/settings.ts"
-import { removeById, request } from "./api.ts"
-import type { Cluster } from "./cluster.ts"
-import { ConfirmButton } from "./confirm.tsx"
-import { Field, Rows, useAction, useDraft, wordsOf } from "./form.tsx"
-import { Command, ErrorNote } from "./parts.tsx"
+import type { EndpointView } from "../../model/endpoint.ts"
+import type { View } from "./cluster.ts"
+import { Command, DetailsLink, ErrorNote, Facts, type Level, ScreenHeader, Status } from "./parts.tsx"
+import { CreateService, DrainMember, PublishPorts, RemoveService } from "./service-actions.tsx"
+import { isFailing, isServing, type Member, memberKey, type Service, STATES } from "./service-model.ts"
+import { selectionText } from "./selection.ts"
+import { type Column, Table } from "./table.tsx"
 
-/** Members and services that are drawn in a list without a filter. */
-const SHOWN_MAX = 12
-const EMPTY = { name: "", network: "", ports: "", select: "", check: "" }
+/** In a row of the table. */
+const MEMBERS_MAX = 5
+const LINKS_MAX = 12
+const MEMBER_PAGE_ROWS = 20
 
-function createLine({ name, network, ports, select, check }: typeof EMPTY): string {
-  const words = ["ovl service create", shellWord(name || "NAME"), "--network", shellWord(network || "NETWORK")]
-  for (const port of wordsOf(ports || "PORT")) words.push("--port", shellWord(port))
-  if (select !== "") words.push("--select", shellWord(select))
-  if (check !== "") words.push("--check", shellWord(check))
-  return words.join(" ")
+export const LEVELS: Record<Service["state"] | Member["health"], Level> = {
+  down: "bad",
+  critical: "bad",
+  degraded: "warning",
+  warning: "warning",
+  unknown: "warning",
+  draining: "idle",
+  passing: "ok",
 }
 
-function bodyOf({ name, network, ports, select, check }: typeof EMPTY) {
-  return { name, network, ports: wordsOf(ports), select: select || undefined, check: check || undefined }
-}
+const memberText = ({ name, node, address, health, reason }: Member) => `${name} ${health} ${reason} ${node} ${address}`
+const portsText = ({ ports, published }: Service) => [...ports, ...published].join(", ")
 
-/** Creates and removes services. */
-export function Services({ cluster, refresh }: { cluster: Cluster; refresh(): void }) {
-  const [spec, changeSpec] = useDraft("service", EMPTY)
-  const [last, setLast] = useState<string | null>(null)
-  const action = useAction()
-  const set = (field: keyof typeof EMPTY) => (value: string) => {
-    setLast(null)
-    changeSpec((current) => ({ ...current, [field]: value }))
-  }
-  const submit = async (event: Event) => {
-    event.preventDefault()
-    if (!(await action.run(() => request("POST", "/api/v1/services", bodyOf(spec))))) return
-    setLast(createLine(spec))
-    // What was typed during the request stays.
-    changeSpec((current) => (current === spec ? { ...EMPTY, network: spec.network } : current))
-    refresh()
-  }
-  const remove = async (service: ServiceView) => {
-    setLast(`ovl service rm ${shellWord(nameOf(service))}`)
-    if (await action.run(() => removeById(`/api/v1/services/${service.id}`, service.name))) refresh()
-  }
-  const row = (service: ServiceView) => (
-    <>
-      <b>
-        {nameOf(service)} {service.fromLabels && <small>from labels</small>}
-      </b>
-      <Summary service={service} />
-      <small />
-      <ConfirmButton
-        verb="Remove"
-        name={nameOf(service)}
-        disabled={action.busy || service.fromLabels === true}
-        onConfirm={() => void remove(service)}
-      />
-    </>
-  )
-  const networks = cluster.networks.map(({ name }) => name)
+const COLUMNS: Column<Service>[] = [
+  {
+    title: "Service",
+    text: ({ title, own }) => (own ? title : `${title} registry`),
+    cell: ({ title, selection, own }) => (
+      <div>
+        <DetailsLink to={selection} text={title} /> {!own && <span class="pill">registry</span>}
+      </div>
+    ),
+  },
+  {
+    title: "Health",
+    text: ({ state }) => state,
+    order: ({ state }) => STATES.indexOf(state),
+    cell: ({ state, members }) => (
+      <div class="lines">
+        <Status level={LEVELS[state]} text={state} />
+        <small class="nowrap">{`${members.filter(isServing).length} of ${members.length} serving`}</small>
+      </div>
+    ),
+    isChoice: true,
+  },
+  {
+    title: "Members",
+    text: ({ members }) => members.map(memberText).join("\n"),
+    order: ({ members }) => members.length,
+    cell: (service) => <Members service={service} />,
+  },
+  { title: "Address", text: ({ addresses }) => addresses.join(", "), isMinor: true },
+  { title: "Ports", text: portsText, isMinor: true },
+]
+
+export function Services({ view }: { view: View }) {
   return (
-    <section class="panel" aria-label="Services">
-      <h2>Services</h2>
-      <form class="fields" onSubmit={(event: Event) => void submit(event)}>
-        <Field label="Service name" value={spec.name} onValue={set("name")} required />
-        <Field label="Its network" value={spec.network} onValue={set("network")} suggests={networks} required />
-        <Field label="Its ports" value={spec.ports} onValue={set("ports")} placeholder="80:8080, 53/udp" required />
-        <Field label="Selector" value={spec.select} onValue={set("select")} placeholder="its name" />
-        <Field label="Health check" value={spec.check} onValue={set("check")} placeholder="tcp" />
-        <button type="submit" class="primary" disabled={action.busy}>
-          Add service
-        </button>
-      </form>
-      <Command line={last ?? createLine(spec)} />
-      <ErrorNote failure={action.failure} />
-      <Rows noun="services" items={cluster.services} idOf={({ id }) => id} nameOf={nameOf} row={row} />
-    </section>
+    <div class="screen">
+      <ScreenHeader
+        title="Services"
+        about="One address for several workloads, and what Consul's clients have registered."
+      >
+        <CreateService networks={view.cluster.networks} />
+      </ScreenHeader>
+      <ErrorNote failure={view.registry.failure} about="The services of the registry are not known" />
+      <ServiceTable view={view} />
+      <Command line="ovl service ls" />
+    </div>
   )
 }
 
-function nameOf({ name, network }: ServiceView): string {
-  return `${name}.${network}`
+export function ServiceTable({ view, ...table }: { view: View; prefix?: string; pageRows?: number }) {
+  return (
+    <Table
+      noun="service"
+      rows={view.services}
+      columns={COLUMNS}
+      keyOf={({ selection }: Service) => selectionText(selection)}
+      more={({ tags, own }: Service) => [...tags, own?.select, own?.check].join(" ")}
+      {...table}
+    />
+  )
 }
 
-/** Address, ports, check and members. */
-function Summary({ service: { vip, ports, publish, check, members } }: { service: ServiceView }) {
-  const passingLast = members.toSorted((a, b) => Number(a.health === "passing") - Number(b.health === "passing"))
+function Members({ service: { members, selection } }: { service: Service }) {
+  const failing = members.find(isFailing)
   return (
-    <span>
-      {[vip, ...ports.map(formatServicePort), ...publish.map(formatPortMapping), `check ${check}`].join(" · ")}
-      <span class="members">
-        {members.length === 0 && <small>no members</small>}
-        {passingLast.slice(0, SHOWN_MAX).map(({ name, health, output, unverified }) => (
-          <span key={name} class={health === "passing" && !unverified ? "pill ok" : "pill bad"} title={output}>
-            {name} {unverified ? "unknown" : health}
+    <div class="lines">
+      <div class="members">
+        {members.length === 0 && <small>none</small>}
+        {members.slice(0, MEMBERS_MAX).map(({ name, node, health, selection: own }) => (
+          <DetailsLink
+            key={`${node} ${name}`}
+            to={own}
+            text={<Status level={LEVELS[health]} text={health === "passing" ? name : `${name} ${health}`} />}
+          />
+        ))}
+        {members.length > MEMBERS_MAX && <DetailsLink to={selection} text={`${members.length - MEMBERS_MAX} more`} />}
+      </div>
+      {failing && <small class="clamped">{`${failing.name}: ${failing.reason}`}</small>}
+    </div>
+  )
+}
+
+/** The first services as links. `all` is the address of a table with the others. */
+export function ServiceLinks({ services, all }: { services: readonly Service[]; all: string }) {
+  return (
+    <div class="members">
+      {services.slice(0, LINKS_MAX).map(({ title, state, selection }) => (
+        <DetailsLink
+          key={selectionText(selection)}
+          to={selection}
+          text={<Status level={LEVELS[state]} text={`${title} ${state}`} />}
+        />
+      ))}
+      {services.length > LINKS_MAX && <a href={all}>{`${services.length - LINKS_MAX} more services`}</a>}
+    </div>
+  )
+}
+
+const MEMBER_COLUMNS: Column<Member>[] = [
+  {
+    title: "Member",
+    text: memberText,
+    cell: ({ name, node, address, reason, checks, selection }) => (
+      <div class="lines">
+        {selection.kind === "endpoint" ? <DetailsLink to={selection} text={name} /> : <b>{name}</b>}
+        <small>{`${address} on ${node}`}</small>
+        {checks.length === 0 && reason !== "" && <span>{reason}</span>}
+        {checks.map(({ CheckID, Name, Status: status, Output, Notes }) => (
+          <span key={CheckID}>
+            {`${Name}: ${status}`} <small>{Output || Notes}</small>
           </span>
         ))}
-        {members.length > SHOWN_MAX && <small>and {members.length - SHOWN_MAX} more</small>}
-      </span>
-    </span>
+      </div>
+    ),
+  },
+  {
+    title: "Health",
+    text: ({ health }) => health,
+    cell: ({ health }) => <Status level={LEVELS[health]} text={health} />,
+  },
+]
+
+export function ServiceDetails({ view, service }: { view: View; service: Service }) {
+  const { title, state, addresses, ports, published, tags, members, own } = service
+  return (
+    <div>
+      <Facts
+        rows={[
+          ["Health", <Status level={LEVELS[state]} text={state} />],
+          ["Network", own && <DetailsLink to={{ kind: "network", name: own.network }} text={own.network} />],
+          ["Address", addresses.join(", ")],
+          ["Ports", ports.join(", ")],
+          ["Published", published.join(", ")],
+          ["Selector", own?.select],
+          ["Check", own?.check],
+          ["Tags", tags.join(", ")],
+          ["Defined by", own ? own.fromLabels && "the labels of its members" : "a client of Consul's API"],
+        ]}
+      />
+      {own && !own.fromLabels && (
+        <div class="actions">
+          <PublishPorts service={own} />
+          <RemoveService service={own} />
+        </div>
+      )}
+      <h3>Members</h3>
+      <Table
+        noun="member"
+        prefix="members."
+        rows={members}
+        columns={MEMBER_COLUMNS}
+        keyOf={({ node, name }: Member) => `${node} ${name}`}
+        actions={own ? (member: Member) => <DrainMember {...{ view, service, member }} /> : undefined}
+        pageRows={MEMBER_PAGE_ROWS}
+      />
+      {own && <h3>On the command line</h3>}
+      {own && <Command line={`ovl service inspect ${shellWord(title)}`} />}
+    </div>
   )
 }
 
-export function ServiceList({ services }: { services: ServiceView[] }) {
-  if (services.length === 0) return null
+/** The services of an endpoint, in its details. */
+export function Memberships({ view, endpoint: { network, name } }: { view: View; endpoint: EndpointView }) {
+  const memberships = view.memberships.get(memberKey(network, name))
+  if (!memberships) return null
   return (
-    <div class="services">
-      <h3>Services</h3>
-      {services.slice(0, SHOWN_MAX).map((service) => (
-        <p key={service.id}>
-          <b>{service.name}</b> <Summary service={service} />
-        </p>
+    <div>
+      <h3>Member of</h3>
+      {memberships.map(({ service, member }) => (
+        <div key={service.title} class="heading membership">
+          <div class="lines">
+            <div>
+              <DetailsLink to={service.selection} text={service.title} />{" "}
+              <Status level={LEVELS[member.health]} text={member.health} />
+            </div>
+            {member.reason}
+          </div>
+          <DrainMember {...{ view, service, member }} />
+        </div>
       ))}
-      {services.length > SHOWN_MAX && <p class="empty">and {services.length - SHOWN_MAX} more</p>}
     </div>
   )
 }

@@ -1,26 +1,22 @@
 /** @jsxImportSource hono/jsx/dom */
-/** The tokens on the screen Manage. A token that is created while a tenant is chosen reaches only that tenant. */
-import { useEffect, useState } from "hono/jsx/dom"
+/** The tokens of all tenants. One that is created while a tenant is chosen reaches only that tenant. */
+import { durationMs } from "../../base/duration.ts"
 import { DEFAULT_TENANT } from "../../model/name-rule.ts"
-import type { TokenCreated, TokenSpec, TokenView } from "../../model/node.ts"
-import { request } from "./api.ts"
-import { useAction } from "./form.tsx"
-import { RemovableRows } from "./manage.tsx"
-import { Command, ErrorNote } from "./parts.tsx"
+import type { NodeView, TokenCreated, TokenSpec, TokenView } from "../../model/node.ts"
+import { accessFromTokens, LOGIN_TOKEN_NAME, tokensUnknown } from "../../model/tokens.ts"
+import { ownTokenId, refusal, removeById, request } from "./api.ts"
+import type { View } from "./cluster.ts"
+import { commandLine } from "./command-line.ts"
+import { Action, type Outcome } from "./confirm.tsx"
+import { optionsOf } from "./form.tsx"
+import { Command, countOf, dateOf, ScreenHeader } from "./parts.tsx"
+import { usePolled } from "./polled.ts"
+import { type Column, Table } from "./table.tsx"
 
-interface Choice {
-  spec: TokenSpec
-  /** The command that does the same. */
-  line: string
-}
-
-function choicesFor(tenant: string): Choice[] {
-  if (tenant === DEFAULT_TENANT) return [{ spec: {}, line: "ovl token create" }]
-  return [
-    { spec: { tenants: [tenant] }, line: `ovl token create --limited --tenant ${tenant}` },
-    { spec: { access: "write", tenant }, line: `ovl token create --access write --tenant ${tenant}` },
-    { spec: { access: "read", tenant }, line: `ovl token create --access read --tenant ${tenant}` },
-  ]
+/** The first is the default. */
+function specsFor(tenant: string): TokenSpec[] {
+  const own: TokenSpec[] = [{ tenants: [tenant] }, { access: "write", tenant }, { access: "read", tenant }]
+  return tenant === DEFAULT_TENANT ? [{}, { role: "server" }, { access: "write" }, { access: "read" }, ...own] : own
 }
 
 /** What the holder of such a token can do. */
@@ -30,85 +26,136 @@ function purposeOf({ role = "client", access, tenant, tenants }: TokenSpec): str
   return `joins a ${role} that administers all tenants`
 }
 
-/** Creates and revokes tokens. The list has those of all tenants. */
-export function Tokens({ tenant }: { tenant: string }) {
-  const choices = choicesFor(tenant)
-  const [chosen, setChosen] = useState(0)
-  const { spec, line } = choices[chosen]!
-  const [tokens, setTokens] = useState<TokenView[]>([])
-  const [created, setCreated] = useState<Created | null>(null)
-  const [last, setLast] = useState<string | null>(null)
-  const action = useAction()
-  const load = async () => setTokens(await request<TokenView[]>("GET", "/api/v1/tokens"))
-  useEffect(() => void action.run(load), [])
-  const choose = (event: Event) => {
-    setLast(null)
-    setChosen((event.target as HTMLSelectElement).selectedIndex)
-  }
-  const create = () => {
-    setLast(null)
-    void action.run(async () => {
-      const servers = await request<string[]>("GET", "/v1/status/peers")
-      const { token } = await request<TokenCreated>("POST", "/api/v1/tokens", spec)
-      setCreated({ spec, token, servers })
-      await load()
-    })
-  }
-  const remove = ({ id }: { id: string }) => {
-    setLast(`ovl token rm ${id}`)
-    void action.run(async () => {
-      await request("DELETE", `/api/v1/tokens/${id}`)
-      await load()
-    })
-  }
-  return (
-    <section class="panel" aria-label="Tokens">
-      <h2>Tokens</h2>
-      <div class="fields">
-        <div class="field">
-          <label for="field-token-purpose">The new token</label>
-          <select id="field-token-purpose" onChange={choose}>
-            {choices.map((each, at) => (
-              <option key={each.line} selected={at === chosen}>
-                {purposeOf(each.spec)}
-              </option>
-            ))}
-          </select>
-        </div>
-        <button type="button" class="primary once" onClick={create} disabled={action.busy}>
-          Create a token
-        </button>
+function kindOf({ id, name, role, access }: TokenView): string {
+  if (id === ownTokenId()) return "this login"
+  if (access) return "API"
+  return name === LOGIN_TOKEN_NAME && role === "server" ? "login" : "join"
+}
+
+const grantOf = (token: TokenView) =>
+  kindOf(token).endsWith("login") ? "administers all tenants, and can join a server" : purposeOf(token)
+const lastUse = ({ lastUsed }: TokenView) => (lastUsed ? dateOf(lastUsed) : lastUsed === null ? "never" : "not known")
+
+const COLUMNS: Column<TokenView>[] = [
+  {
+    title: "Token",
+    text: ({ id, name = "" }) => `${name} ${id}`,
+    cell: ({ id, name }) => (
+      <div class="lines">
+        {name}
+        <code>{id}</code>
       </div>
-      <Command line={last ?? line} />
-      <ErrorNote failure={action.failure} />
-      {created && <CreatedNote {...created} />}
-      <RemovableRows<{ id: string; name: string; view: TokenView }>
-        noun="tokens"
-        items={tokens.map((view) => ({ id: view.id, name: view.id, view }))}
-        cells={({ view }) => [purposeOf(view), `until ${new Date(view.expires).toLocaleString()}`]}
-        label="token "
-        action={action}
-        remove={remove}
+    ),
+  },
+  { title: "Kind", text: kindOf, cell: (token) => <span class="pill">{kindOf(token)}</span>, isChoice: true },
+  { title: "Grants", text: grantOf },
+  {
+    title: "Expires",
+    text: ({ expires }) => dateOf(expires),
+    order: ({ expires }) => Date.parse(expires),
+    isMinor: true,
+  },
+  { title: "Uses left", text: ({ usesLeft }) => String(usesLeft ?? "any"), isMinor: true },
+  { title: "Last used", text: lastUse, order: ({ lastUsed }) => Date.parse(lastUsed ?? "") || 0, isMinor: true },
+  { title: "Nodes", text: ({ nodes = [] }) => nodes.join(", "), isMinor: true },
+]
+
+export function Tokens({ view: { cluster, changes } }: { view: View }) {
+  const [tokens, failure] = usePolled(() => request<TokenView[]>("GET", "/api/v1/tokens"), [changes])
+  const revoke = (token: TokenView) => (
+    <Action
+      verb="Revoke"
+      name={`token ${token.id}`}
+      needs="full"
+      look="danger"
+      plan={() => ({
+        effect:
+          token.id === ownTokenId()
+            ? "This is your own login: it ends at once."
+            : `It ${grantOf(token)}. That ends at once. Nodes that have joined with it stay members.`,
+        commands: [`ovl token rm ${token.id}`],
+        run: () => remove(token.id, cluster.nodes),
+      })}
+    />
+  )
+  return (
+    <div class="screen">
+      <ScreenHeader title="Tokens" about="They join nodes, open the API, and are the logins of this page.">
+        <CreateToken tenant={cluster.tenant} />
+      </ScreenHeader>
+      <Table
+        noun="token"
+        rows={tokens}
+        failure={failure}
+        columns={COLUMNS}
+        keyOf={({ id }: TokenView) => id}
+        actions={revoke}
       />
-    </section>
+      <Command line="ovl token ls" />
+    </div>
   )
 }
 
-interface Created {
-  spec: TokenSpec
-  token: string
-  servers: string[]
+/** Warns of the access that stays, as the command does. */
+async function remove(id: string, nodes: readonly NodeView[]): Promise<Outcome> {
+  const answer = await removeById(`/api/v1/tokens/${id}`, `Token ${id}`)
+  const listed = request<TokenView[]>("GET", "/api/v1/tokens")
+  const remaining = await listed.then((tokens) => accessFromTokens([id], tokens, nodes), tokensUnknown)
+  return { problems: [...(answer?.problems ?? []), ...remaining] }
 }
 
-function CreatedNote({ spec, token, servers }: Created) {
-  const line = spec.access ? `export OVL_API_TOKEN=${token}` : `ovl join ${servers.join(",")} --token ${token}`
+function CreateToken({ tenant }: { tenant: string }) {
+  const specs = new Map(specsFor(tenant).map((spec) => [purposeOf(spec), spec]))
   return (
-    <div class="note ok">
-      <strong>
-        It {purposeOf(spec)}. Run this on {spec.access ? "the user's machine" : "the new host"}. The token is not shown
-        again.
-      </strong>
+    <Action
+      verb="Create"
+      name="a token"
+      label="Create a token"
+      needs="full"
+      look="primary"
+      fields={{
+        purpose: { label: "The token", options: optionsOf([...specs.keys()]) },
+        name: { label: "Name", placeholder: "whose it is" },
+        ttl: { label: "Valid for", initial: "24h", required: true },
+        uses: { label: "Nodes that can join", placeholder: "any number", pattern: "[1-9][0-9]*" },
+      }}
+      plan={({ purpose, name, ttl, uses: typed }) => {
+        const spec = specs.get(purpose)!
+        const { role, access, tenants } = spec
+        const uses = access ? "" : typed
+        const options = {
+          role,
+          access,
+          limited: tenants !== undefined,
+          tenant: tenants ?? spec.tenant,
+          name,
+          ttl,
+          uses,
+        }
+        const times = access ? "" : `, ${uses ? countOf(Number(uses), "time") : "any number of times"}`
+        return {
+          effect: `It ${purpose}${times}, for ${ttl}.`,
+          commands: [commandLine("ovl token create", [], options)],
+          run: () => create({ ...spec, name: name || undefined, uses: Number(uses) || undefined }, ttl),
+        }
+      }}
+    />
+  )
+}
+
+async function create(spec: TokenSpec, ttl: string): Promise<Outcome> {
+  const ttlMs = durationMs(ttl)
+  if (!ttlMs) throw refusal(`"${ttl}" is not a duration.`, "Write it as 10m, 24h or 30d.")
+  const servers = await request<string[]>("GET", "/v1/status/peers")
+  const { token } = await request<TokenCreated>("POST", "/api/v1/tokens", { ...spec, ttlMs })
+  const join = commandLine("ovl join", [servers.join(",")], { server: spec.role === "server", token })
+  const line = spec.access ? `export OVL_API_TOKEN=${token}` : join
+  const place = spec.access ? "the user's machine" : "the new host"
+  const shown = (
+    <div>
+      <p>{`It ${purposeOf(spec)}. Run this on ${place}. The token is not shown again.`}</p>
       <Command line={line} host={null} />
     </div>
   )
+  return { shown }
 }

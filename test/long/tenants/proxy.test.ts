@@ -6,6 +6,7 @@ import { startBrowser } from "../../support/browser.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts"
 import { words } from "../../support/host.ts"
 import { describeUnless, NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
+import { PageUser } from "../../support/page-user.ts"
 import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(120_000)
@@ -142,8 +143,7 @@ describeUnless(NOT_ROOT, notInstalled("haproxy", "openssl"))("behind a proxy", (
         await page.goto(`${url}/ui#manage`)
         await page.getByLabel("Token").fill(token)
         await page.keyboard.press("Enter")
-        await page.getByLabel("Network name").fill(network)
-        await page.keyboard.press("Enter")
+        await new PageUser(page).act("Create a network", { Name: network })
         await page.getByRole("button", { name: `Remove ${network}` }).waitFor()
         await Bun.sleep(1_500 * IDLE_S)
         node.ovl(`network rm ${network} --tenant acme`)

@@ -1,0 +1,75 @@
+import { expect, test } from "bun:test"
+import type { EndpointView } from "../../model/endpoint.ts"
+import type { NodeView, Problem } from "../../model/node.ts"
+import type { ServiceView } from "../../model/services/service.ts"
+import type { WorkloadView } from "../../model/workload.ts"
+import { causesOf, type Findings, type Report } from "./causes.ts"
+import { servicesOf } from "./service-model.ts"
+
+const titlesOf = (findings: Partial<Findings>) =>
+  causesOf({ tenant: "default", reports: [], nodes: [], services: [], workloads: [], endpoints: [], ...findings }).map(
+    ({ level, title }) => `${level} ${title}`,
+  )
+
+const report = (host: string, code: Problem["code"], message: string, peer?: string): Report => ({
+  host,
+  problem: { code, message, hint: "", level: "error", peer },
+})
+
+/** A member is `NAME NODE HEALTH`. */
+function service(name: string, ...members: string[]): ServiceView {
+  const views = members.map((text) => text.split(" ")).map(([name, node, health]) => ({ name, node, health }))
+  return { name, network: "red", ports: [], publish: [], members: views } as unknown as ServiceView
+}
+
+test("the reports of paths that share a node are one cause, and equal reports of several nodes too", () => {
+  const blocked = (host: string, peer: string) => report(host, "path_blocked", `${host} to ${peer}`, peer)
+  const reports = [
+    ...["a", "b", "c"].flatMap((peer) => [blocked("x", peer), blocked(peer, "x")]),
+    blocked("y", "z"),
+    ...["b", "a"].map((host) => report(host, "kernel_not_in_sync", "no nft")),
+  ]
+  expect(titlesOf({ reports })).toEqual(["error x: x to a", "error y: y to z", "error a, b: no nft"])
+})
+
+test("a failed node stands for its members and its reports, but not for those of a node with a longer name", () => {
+  const nodes = [{ name: "n1", state: "failed" }] as NodeView[]
+  const reports = ["n1", "n10"].map((name) => report("n2", "route_down", `node ${name} has failed`))
+  const own = [service("db", "db-1 n1 critical"), service("web", "web-1 n1 critical", "web-2 n2 critical")]
+  expect(titlesOf({ nodes, reports, services: servicesOf(own, null) })).toEqual([
+    "error Node n1 does not respond",
+    "error Service web.red is down",
+    "error n2: node n10 has failed",
+  ])
+})
+
+test("services with the same failing members are one cause; one without members is down, a drained member is no fault", () => {
+  const own = [
+    ...["a", "b"].map((name) => service(name, "w1 n1 critical", "w2 n1 passing")),
+    service("empty"),
+    service("rolling", "w2 n1 passing", "w3 n1 draining"),
+  ]
+  const reports = [report("n1", "service_unavailable", "no member is passing")]
+  expect(titlesOf({ reports, services: servicesOf(own, null) })).toEqual([
+    "error Service empty.red is down",
+    "warning Services a.red, b.red are degraded",
+  ])
+})
+
+test("a single server is no fault", () => {
+  expect(titlesOf({ reports: [report("n1", "single_server", "one server")] })).toEqual(["advice n1: one server"])
+})
+
+test("a workload that has crashed is a cause, and one that was stopped or has finished is none", () => {
+  const workloads = [0, 1, 143].map((exitCode) => ({ name: `w${exitCode}`, node: "n1", status: "exited", exitCode }))
+  expect(titlesOf({ workloads: workloads as WorkloadView[] })).toEqual(["warning Workload w1 has ended with an error"])
+})
+
+test("an unhealthy container is a cause, but not once more if it fails in a service", () => {
+  const endpoints = ["alone", "w1"].map((name) => ({ name, state: "up", unhealthy: true })) as EndpointView[]
+  const services = servicesOf([service("web", "w1 n1 critical")], null)
+  expect(titlesOf({ endpoints, services })).toEqual([
+    "error Service web.red is down",
+    "warning Endpoint alone is unhealthy",
+  ])
+})

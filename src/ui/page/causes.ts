@@ -1,0 +1,180 @@
+/** What is wrong, with one entry for each cause: several nodes report the same fault, and one fault has several effects. */
+import { listOf } from "../../base/name-list.ts"
+import { shellWord } from "../../base/shell-word.ts"
+import type { EndpointView } from "../../model/endpoint.ts"
+import { tenantOf } from "../../model/name-rule.ts"
+import type { NodeView, Problem } from "../../model/node.ts"
+import type { WorkloadView } from "../../model/workload.ts"
+import { hasCrashed, workloadStatus } from "../../model/workload-status.ts"
+import { compareNames } from "./map-model.ts"
+import type { Selection } from "./selection.ts"
+import { isFailing, type Member, type Service } from "./service-model.ts"
+
+const LEVELS = ["error", "warning", "advice"] as const
+
+export interface Cause {
+  /** `advice`: nothing fails. */
+  level: (typeof LEVELS)[number]
+  title: string
+  /** Its effects, and further reports of it. `subject` precedes the text as a link. */
+  lines: { subject?: { name: string; selection: Selection }; text: string }[]
+  /** Commands stand between backticks. */
+  hint: string
+  command: string
+}
+
+/** A problem, and the node that has it in its status. */
+export interface Report {
+  host: string
+  problem: Problem
+}
+
+export interface Findings {
+  tenant: string
+  reports: readonly Report[]
+  nodes: readonly NodeView[]
+  services: readonly Service[]
+  workloads: readonly WorkloadView[]
+  endpoints: readonly EndpointView[]
+}
+
+/** Problems whose message names a failed node as their reason. */
+const OF_FAILED_NODE: readonly string[] = ["node_failed", "voter_lost", "route_down"]
+const ADVICE: readonly string[] = ["single_server", "even_voters"]
+const NAMES_MAX = 4
+
+/** Errors first. */
+export function causesOf({ tenant, reports, nodes, services, workloads, endpoints }: Findings): Cause[] {
+  const failed = nodes.filter(({ state }) => state === "failed").map(({ name }) => name)
+  const troubled = services.filter(({ state }) => state !== "passing")
+  const failingMembers = troubled.flatMap(({ members }) => members.filter(isFailing))
+  // The services themselves tell more.
+  const isOfServices = (problem: Problem) =>
+    (problem.code === "service_unavailable" && tenantOf(problem) === tenant) ||
+    (problem.code === "service_host_silent" && failingMembers.some(({ node }) => mentions(problem, node)))
+  const others = reports.filter(({ problem }) => !isOfServices(problem))
+  const byNode = Map.groupBy(others, ({ problem }) => failed.find((name) => isAbout(problem, name)))
+  const rest = byNode.get(undefined) ?? []
+  const ofPaths = rest.filter(({ problem }) => problem.peer !== undefined)
+  const ofHosts = rest.filter(({ problem }) => problem.peer === undefined)
+  const isOnFailedNode = ({ node }: Member) => failed.includes(node)
+  const isEffect = ({ members }: Service) => members.some(isFailing) && members.filter(isFailing).every(isOnFailedNode)
+  const failing = new Set(failingMembers.map(({ name }) => name))
+  const ownFaults = troubled.filter((service) => !isEffect(service))
+  return [
+    ...failed.map((name) => failedNode(name, byNode.get(name) ?? [], troubled)),
+    ...[...Map.groupBy(ownFaults, failureKey).values()].map(failingServices),
+    ...[...Map.groupBy(ofPaths, ({ problem }) => problem.code).values()].flatMap(connectedGroups).map(reported),
+    ...[...Map.groupBy(ofHosts, ({ problem }) => problem.message).values()].map(reported),
+    ...workloads.filter((each) => hasCrashed(each) && !failing.has(each.name)).map(crashed),
+    ...endpoints.filter((each) => isBroken(each) && !failing.has(each.name)).map(broken),
+  ].sort((a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level))
+}
+
+export function isFault({ level }: Cause): boolean {
+  return level !== "advice"
+}
+
+function mentions({ message }: Problem, node: string): boolean {
+  return message.split(/[\s,:;()]+/).includes(node)
+}
+
+function isAbout(problem: Problem, node: string): boolean {
+  return problem.peer === node || (OF_FAILED_NODE.includes(problem.code) && mentions(problem, node))
+}
+
+function failedNode(name: string, reports: Report[], services: readonly Service[]): Cause {
+  const affected = services.filter(({ members }) => members.some(({ node }) => node === name))
+  const messages = reports.filter(({ problem }) => problem.code !== "node_failed").map(({ problem }) => problem.message)
+  return {
+    level: "error",
+    title: `Node ${name} does not respond`,
+    lines: [
+      ...affected.map(({ title, selection, state }) => ({ subject: { name: title, selection }, text: `is ${state}` })),
+      ...[...new Set(messages)].map((text) => ({ text })),
+    ],
+    hint: "Start its daemon, or remove the node.",
+    command: `ovl node inspect ${shellWord(name)}`,
+  }
+}
+
+/** The same for services in which the same members fail. */
+function failureKey({ title, own, members, state }: Service): string {
+  const names = members.filter(isFailing).map(({ name }) => name)
+  return own && names.length > 0 ? JSON.stringify([state, own.network, names.sort()]) : title
+}
+
+function failingServices(services: Service[]): Cause {
+  const { title, state, members, own } = services[0]!
+  const titles = services.map((each) => each.title)
+  const subject = services.length > 1 ? `Services ${listOf(titles, NAMES_MAX)} are` : `Service ${title} is`
+  const shown = state === "down" ? members : members.filter(isFailing)
+  const lines = shown.map(({ name, node, health, reason, selection }) => ({
+    subject: { name, selection },
+    text: `on ${node} is ${health}: ${reason}`,
+  }))
+  return {
+    level: state === "down" ? "error" : "warning",
+    title: `${subject} ${state}`,
+    lines: members.length > 0 ? lines : [{ text: `It has no member: no running workload matches ${own?.select}.` }],
+    hint: "",
+    command: own ? `ovl service inspect ${shellWord(title)}` : "",
+  }
+}
+
+/** Reports of paths belong together if they share a node, as those of one firewall do. */
+function connectedGroups(reports: Report[]): Report[][] {
+  const leaders = new Map<string, string>()
+  const leaderOf = (name: string): string => (leaders.has(name) ? leaderOf(leaders.get(name)!) : name)
+  for (const { host, problem } of reports) {
+    const [one, other] = [leaderOf(host), leaderOf(problem.peer!)]
+    if (one !== other) leaders.set(other, one)
+  }
+  return [...Map.groupBy(reports, ({ host }) => leaderOf(host)).values()]
+}
+
+function reported(reports: Report[]): Cause {
+  const { problem } = reports.find((each) => each.problem.level === "error") ?? reports[0]!
+  const hostsOf = (same: Report[]) => listOf([...new Set(same.map(({ host }) => host))].sort(compareNames), NAMES_MAX)
+  const byMessage = Map.groupBy(reports, (each) => each.problem.message)
+  const own = byMessage.get(problem.message)!
+  byMessage.delete(problem.message)
+  return {
+    level: ADVICE.includes(problem.code) ? "advice" : problem.level,
+    title: `${hostsOf(own)}: ${problem.message}`,
+    lines: [...byMessage].map(([message, same]) => ({ text: `${hostsOf(same)}: ${message}` })),
+    hint: problem.hint,
+    command: `ovl explain ${problem.code}`,
+  }
+}
+
+function crashed(workload: WorkloadView): Cause {
+  const { name, node } = workload
+  return {
+    level: "warning",
+    title: `Workload ${name} ${workload.restarting ? "keeps ending" : "has ended with an error"}`,
+    lines: [
+      {
+        subject: { name, selection: { kind: "workload", name, node } },
+        text: `on ${node}: ${workloadStatus(workload)}`,
+      },
+    ],
+    hint: "",
+    command: `ovl logs --node ${shellWord(node)} ${shellWord(name)}`,
+  }
+}
+
+function isBroken({ state, unhealthy, nodeFailed }: EndpointView): boolean {
+  return !nodeFailed && (state === "failed" || unhealthy === true)
+}
+
+function broken({ name, network, node, state }: EndpointView): Cause {
+  const text = `on ${node} ${state === "failed" ? "could not be set up" : "fails the health check of its container"}`
+  return {
+    level: "warning",
+    title: `Endpoint ${name} ${state === "failed" ? "has failed" : "is unhealthy"}`,
+    lines: [{ subject: { name, selection: { kind: "endpoint", name, network } }, text }],
+    hint: "",
+    command: `ovl endpoint inspect ${shellWord(name)}`,
+  }
+}

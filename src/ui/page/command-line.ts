@@ -1,0 +1,15 @@
+/** The command line that does what a form does. */
+import { shellWord } from "../../base/shell-word.ts"
+
+/** By long name. True is a flag and a list repeats the option. False and an empty text leave it out. */
+type Options = Record<string, string | boolean | readonly string[] | undefined>
+
+export function commandLine(command: string, words: readonly string[], options: Options = {}): string {
+  const given = Object.entries(options).flatMap(([name, value = false]) => {
+    if (typeof value === "boolean") return value ? [`--${name}`] : []
+    const values = [value].flat().filter((each) => each !== "")
+    // As a word of its own, a value with a leading dash would be an option.
+    return values.map((each) => `--${name}${each.startsWith("-") ? "=" : " "}${shellWord(each)}`)
+  })
+  return [command, ...words.map(shellWord), ...given].join(" ")
+}

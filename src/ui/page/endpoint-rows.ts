@@ -1,0 +1,98 @@
+/** The endpoints of all networks with the status of their workloads, and the workloads that have no endpoint any more. */
+import type { EndpointView } from "../../model/endpoint.ts"
+import type { NetworkView } from "../../model/network.ts"
+import { formatPortMapping } from "../../model/port-mapping-text.ts"
+import type { WorkloadView } from "../../model/workload.ts"
+import { hasCrashed, workloadStatus } from "../../model/workload-status.ts"
+import { compareNames } from "./map-model.ts"
+import type { Level } from "./parts.tsx"
+import type { Selection } from "./selection.ts"
+import { isFailing, memberKey, type Memberships } from "./service-model.ts"
+
+export interface EndpointRow {
+  id: string
+  name: string
+  network: string
+  node: string
+  addresses: string
+  ports: string
+  labels: string
+  services: string
+  status: { level: Level; text: string }
+  selection: Selection
+  /** What the search finds besides. */
+  more: string
+}
+
+export function labelsText(labels: Record<string, string> = {}): string {
+  return Object.entries(labels)
+    .map(([key, value]) => `${key}=${value}`)
+    .join(", ")
+}
+
+export function statusOfWorkload(workload: WorkloadView): EndpointRow["status"] {
+  const text = workloadStatus(workload)
+  return { level: hasCrashed(workload) ? "bad" : text === "running" ? "ok" : "idle", text }
+}
+
+/** The worst that is known of an endpoint. */
+export function statusOfEndpoint(
+  endpoint: EndpointView,
+  memberships: Memberships,
+  workload?: WorkloadView,
+): EndpointRow["status"] {
+  const { name, network, state, nodeFailed, unhealthy } = endpoint
+  const failing = memberships.get(memberKey(network, name))?.find(({ member }) => isFailing(member))?.member
+  const own = workload && statusOfWorkload(workload)
+  if (nodeFailed) return { level: "bad", text: "node failed" }
+  if (state !== "up") return { level: state === "failed" ? "bad" : "idle", text: state }
+  if (own && own.level !== "ok") return own
+  if (failing) return { level: failing.health === "critical" ? "bad" : "warning", text: failing.health }
+  return unhealthy ? { level: "bad", text: "unhealthy" } : (own ?? { level: "ok", text: "up" })
+}
+
+/** All by which an endpoint is found, with the addresses and ports of its services. */
+export function endpointText(endpoint: EndpointView, memberships: Memberships): string {
+  const { name, network, node, vtep, ip, ip6, mac, ports, labels, aliases = [], owner } = endpoint
+  const services = (memberships.get(memberKey(network, name)) ?? []).map(({ service }) => service)
+  return [
+    ...[name, network, node, vtep, ip, ip6, mac, labelsText(labels), owner?.program, ...aliases],
+    ...ports.map(formatPortMapping),
+    ...services.flatMap(({ title, addresses, published }) => [title, ...addresses, ...published]),
+  ].join(" ")
+}
+
+/** By name. */
+export function endpointRows(
+  networks: readonly NetworkView[],
+  workloads: readonly WorkloadView[],
+  memberships: Memberships,
+): EndpointRow[] {
+  const byName = new Map(workloads.map((each) => [`${each.node} ${each.name}`, each]))
+  const unlisted = new Set(workloads)
+  const rowOf = (endpoint: EndpointView): EndpointRow => {
+    const { id, name, network, node, ip, ip6, ports, labels } = endpoint
+    const workload = endpoint.owner ? undefined : byName.get(`${node} ${endpoint.workload ?? name}`)
+    if (workload) unlisted.delete(workload)
+    return {
+      ...{ id, name, network, node, labels: labelsText(labels), selection: { kind: "endpoint", name, network } },
+      addresses: [...new Set([ip, ip6].flatMap((each) => each?.split("/")[0] ?? []))].join(", "),
+      ports: ports.map(formatPortMapping).join(", "),
+      services: (memberships.get(memberKey(network, name)) ?? []).map(({ service }) => service.own!.name).join(", "),
+      status: statusOfEndpoint(endpoint, memberships, workload),
+      more: `${endpointText(endpoint, memberships)} ${workload?.command.join(" ") ?? ""}`,
+    }
+  }
+  const rows = networks.flatMap(({ endpoints }) => endpoints.map(rowOf))
+  return [...rows, ...[...unlisted].map(workloadRow)].sort((a, b) => compareNames(a.name, b.name))
+}
+
+function workloadRow(workload: WorkloadView): EndpointRow {
+  const { id, name, node, networks, command } = workload
+  return {
+    ...{ id, name, node, network: networks[0] ?? "", addresses: "", ports: "", labels: "", services: "" },
+    status: statusOfWorkload(workload),
+    selection: { kind: "workload", name, node },
+    more: [...networks, ...command].join(" "),
+  }
+}

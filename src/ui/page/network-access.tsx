@@ -1,0 +1,95 @@
+/** @jsxImportSource hono/jsx/dom */
+/** Whether a network is open or closed and records its flows, with the actions that change that. */
+import { listOf } from "../../base/name-list.ts"
+import type { FlowReport } from "../../model/flows/flow.ts"
+import { flowPortText } from "../../model/flows/text.ts"
+import type { NetworkView } from "../../model/network.ts"
+import { request } from "./api.ts"
+import { commandLine } from "./command-line.ts"
+import { Action } from "./confirm.tsx"
+import { countOf } from "./parts.tsx"
+
+const NAMES_MAX = 6
+
+export function recordsFlows({ closed, flows }: NetworkView): boolean {
+  return closed === true || flows === true
+}
+
+interface AccessProps {
+  network: NetworkView
+  /** Null if the network records no flows. */
+  report: FlowReport | null
+  /** Their number. */
+  rules: number
+}
+
+export function NetworkAccess({ network, report, rules }: AccessProps) {
+  const { id, name, closed, flows } = network
+  const update = (option: string, body: object, effect: string) => () => ({
+    effect,
+    commands: [commandLine("ovl network update", [name], { [option]: true })],
+    run: () => request<NetworkView>("POST", `/api/v1/networks/${id}/update`, body),
+  })
+  const whileOpen = `Everything passes between its members, and ${flows ? "the" : "no"} flows are recorded.`
+  return (
+    <section class="panel heading" aria-label="Access">
+      <p>
+        <b>{`${name} is ${closed ? "closed" : "open"}.`}</b> {closed ? "Only what a rule allows passes." : whileOpen}
+      </p>
+      <div class="actions">
+        {!closed && !flows && (
+          <Action
+            verb="Record"
+            name={`the flows of ${name}`}
+            label="Record flows"
+            needs="write"
+            look="primary"
+            plan={update(
+              "flows",
+              { flows: true },
+              "The nodes count its connections by client, server and port. Nothing is refused.",
+            )}
+          />
+        )}
+        {!closed && flows && (
+          <Action
+            verb="Stop"
+            name={`recording the flows of ${name}`}
+            label="Stop recording"
+            needs="write"
+            plan={update("no-flows", { flows: false }, "Its flows are no longer recorded or shown.")}
+          />
+        )}
+        <Action
+          verb={closed ? "Open" : "Close"}
+          name={name}
+          label={closed ? "Open the network" : "Close the network"}
+          needs="write"
+          look="danger"
+          plan={
+            closed
+              ? update(
+                  "open",
+                  { closed: false },
+                  "Every member reaches every other on all ports. The rules stay stored.",
+                )
+              : update("closed", { closed: true }, closingEffect(report, rules))
+          }
+        />
+      </div>
+    </section>
+  )
+}
+
+function closingEffect(report: FlowReport | null, rules: number): string {
+  const ends = `Connections that no rule allows end. It has ${countOf(rules, "rule")}.`
+  if (!report) return `${ends} No flows were recorded, so it is not known which those are.`
+  const lost = report.flows
+    .filter(({ verdict, allowedBy }) => verdict === "allowed" && allowedBy === null)
+    .map((flow) => `${flow.from} to ${flow.to} on ${flowPortText(flow)}`)
+  const known =
+    lost.length > 0
+      ? `That stops ${countOf(lost.length, "recorded flow")}: ${listOf(lost, NAMES_MAX)}.`
+      : "No recorded flow is among them."
+  return `${ends} ${known}${report.complete ? "" : " Some flows may be missing from the record."}`
+}

@@ -1,0 +1,104 @@
+/** @jsxImportSource hono/jsx/dom */
+/** The table of networks, which creates and removes them. */
+import type { NetworkView } from "../../model/network.ts"
+import { linkTo } from "./address.ts"
+import { removeById, request } from "./api.ts"
+import type { View } from "./cluster.ts"
+import { commandLine } from "./command-line.ts"
+import { Action } from "./confirm.tsx"
+import { labelsText } from "./endpoint-rows.ts"
+import { Command, countOf, DetailsLink, hueStyle, ScreenHeader } from "./parts.tsx"
+import { type Column, Table } from "./table.tsx"
+
+const accessText = ({ closed, flows }: NetworkView) => (closed ? "closed" : flows ? "open, recording" : "open")
+
+function columnsOf({ hues }: View): Column<NetworkView>[] {
+  return [
+    {
+      title: "Network",
+      text: ({ name }) => name,
+      cell: ({ name }) => (
+        <div>
+          <i class="dot" style={hueStyle(hues.get(name))} /> <DetailsLink to={{ kind: "network", name }} text={name} />
+        </div>
+      ),
+    },
+    { title: "Subnet", text: ({ subnets }) => subnets.map(({ subnet }) => subnet).join(", ") || "none" },
+    {
+      title: "Endpoints",
+      text: ({ endpoints }) => String(endpoints.length),
+      cell: ({ name, endpoints }) => <a href={linkTo("endpoints", { network: name })}>{endpoints.length}</a>,
+    },
+    {
+      title: "Access",
+      text: accessText,
+      cell: (network) => <a href={linkTo("flows", { network: network.name })}>{accessText(network)}</a>,
+      isChoice: true,
+    },
+    { title: "Encrypted", text: ({ secure }) => (secure ? "encrypted" : "no"), isMinor: true },
+    { title: "VNI", text: ({ vni }) => String(vni), isMinor: true },
+    { title: "Labels", text: ({ labels }) => labelsText(labels), isMinor: true },
+  ]
+}
+
+export function Networks({ view }: { view: View }) {
+  return (
+    <div class="screen">
+      <ScreenHeader title="Networks" about="Each is one Ethernet segment across all hosts.">
+        <CreateNetwork />
+      </ScreenHeader>
+      <Table
+        noun="network"
+        rows={view.cluster.networks}
+        columns={columnsOf(view)}
+        keyOf={({ id }: NetworkView) => id}
+        actions={(network: NetworkView) => <RemoveNetwork network={network} />}
+      />
+      <Command line="ovl network ls" />
+    </div>
+  )
+}
+
+function CreateNetwork() {
+  return (
+    <Action
+      verb="Create"
+      name="a network"
+      label="Create a network"
+      needs="write"
+      look="primary"
+      fields={{
+        name: { label: "Name", required: true },
+        subnet: { label: "Subnet", placeholder: "chosen by ovl" },
+        secure: { label: "Encrypted", kind: "checkbox" },
+      }}
+      plan={({ name, subnet, secure }) => ({
+        effect: `Its members reach each other on every port${secure ? ", through WireGuard" : ""}, until it is closed.`,
+        commands: [commandLine("ovl network create", [name || "NAME"], { subnet, secure: secure !== "" })],
+        run: () =>
+          request("POST", "/api/v1/networks", {
+            name,
+            ...(subnet && { subnets: [{ subnet }] }),
+            ...(secure && { secure: true }),
+          }),
+      })}
+    />
+  )
+}
+
+function RemoveNetwork({ network: { id, name, endpoints } }: { network: NetworkView }) {
+  const used = endpoints.length > 0 ? ` It has ${countOf(endpoints.length, "endpoint")}.` : ""
+  return (
+    <Action
+      verb="Remove"
+      name={name}
+      needs="write"
+      look="danger"
+      plan={() => ({
+        effect: `Its rules and routes are removed with it. That is refused while it has endpoints or services.${used}`,
+        commands: [commandLine("ovl network rm", [name])],
+        run: () => removeById(`/api/v1/networks/${id}`, name),
+      })}
+    />
+  )
+}

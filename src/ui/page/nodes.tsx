@@ -1,0 +1,184 @@
+/** @jsxImportSource hono/jsx/dom */
+/** The nodes with their last contact and their paths, and what can be done with one. */
+import { listOf } from "../../base/name-list.ts"
+import type { NodeView, PathView, TokenView } from "../../model/node.ts"
+import { authorityExposed, tokensOfNode, tokensUnknown } from "../../model/tokens.ts"
+import { removeById, request } from "./api.ts"
+import type { View } from "./cluster.ts"
+import { commandLine } from "./command-line.ts"
+import { Action, type Outcome } from "./confirm.tsx"
+import { compareNames } from "./map-model.ts"
+import { pathLabel } from "./pair-paths.ts"
+import { Command, countOf, dateOf, DetailsLink, type Level, ScreenHeader, Status } from "./parts.tsx"
+import { hostState } from "./picture.tsx"
+import { isServing } from "./service-model.ts"
+import { type Column, Table } from "./table.tsx"
+
+/** In a large cluster, the page asks a node only every few seconds. */
+const RECENT_MS = 10_000
+const NAMES_MAX = 6
+
+interface Row {
+  node: NodeView
+  status: { level: Level; text: string }
+  contact: { text: string; time: number }
+  /** From the page's own node. */
+  path: PathView | undefined
+}
+
+export function nodeStatus({ activity }: View, node: NodeView): Row["status"] {
+  if (node.unverified) return { level: "warning", text: `${node.state}?` }
+  const state = hostState(node, activity.hosts.get(node.name))
+  if (state && state.level !== "ok") return state
+  return node.drained ? { level: "idle", text: "drained" } : { level: "ok", text: "alive" }
+}
+
+/** When the node has last answered this page; else what the cluster's events say. */
+export function lastContact({ activity }: View, { name, state }: NodeView): Row["contact"] {
+  const time = activity.hosts.get(name)?.answeredAt
+  if (time) return { time, text: state === "alive" && Date.now() - time < RECENT_MS ? "now" : dateOf(time) }
+  const failure = activity.events.find(({ type, fields }) => type === "node_failed" && fields.node === name)
+  if (state === "failed" && failure) return { time: Date.parse(failure.time), text: `before ${dateOf(failure.time)}` }
+  return { time: 0, text: "not known" }
+}
+
+export function roleText({ role, leader, tenants }: NodeView): string {
+  return [role, leader && "leader", tenants && `limited to ${tenants.join(", ")}`].filter(Boolean).join(", ")
+}
+
+function columnsOf(own: string): Column<Row>[] {
+  const pathText = ({ node, path }: Row) => (path ? pathLabel(path) : node.name === own ? "this node" : "not in use")
+  return [
+    {
+      title: "Node",
+      text: ({ node }) => node.name,
+      cell: ({ node: { name } }) => <DetailsLink to={{ kind: "host", name }} text={name} />,
+    },
+    {
+      title: "Status",
+      text: ({ status }) => status.text,
+      cell: ({ status }) => <Status {...status} />,
+      isChoice: true,
+    },
+    { title: "Last contact", text: ({ contact }) => contact.text, order: ({ contact }) => contact.time },
+    {
+      title: `Path from ${own}`,
+      text: (row) => `${pathText(row)} ${row.path?.why ?? ""}`,
+      cell: (row) => (
+        <div class="lines">
+          {row.path ? (
+            <span class={`pill path-${row.path.kind}`}>{pathText(row)}</span>
+          ) : (
+            <small>{pathText(row)}</small>
+          )}
+          {row.path?.why && <small class="clamped">{row.path.why}</small>}
+        </div>
+      ),
+    },
+    { title: "Address", text: ({ node }) => (node.nat ? `${node.address}, behind NAT` : node.address), isMinor: true },
+    { title: "Role", text: ({ node }) => roleText(node), isMinor: true },
+    { title: "Version", text: ({ node }) => node.version, isChoice: true, isMinor: true },
+  ]
+}
+
+export function Nodes({ view }: { view: View }) {
+  return (
+    <div class="screen">
+      <ScreenHeader title="Nodes" about="The hosts of the cluster. A new one joins with a token." />
+      <NodeTable view={view} actions={({ node }) => <NodeActions view={view} node={node} />} />
+      <Command line="ovl node ls" />
+    </div>
+  )
+}
+
+interface NodeTableProps {
+  view: View
+  prefix?: string
+  pageRows?: number
+  actions?(row: Row): ReturnType<typeof NodeActions>
+}
+
+/** Failed nodes first. */
+export function NodeTable({ view, ...table }: NodeTableProps) {
+  const { nodes, status } = view.cluster
+  const rows = nodes
+    .toSorted((a, b) => Number(a.state === "alive") - Number(b.state === "alive") || compareNames(a.name, b.name))
+    .map((node) => ({ node, status: nodeStatus(view, node), contact: lastContact(view, node), path: node.path }))
+  return (
+    <Table
+      noun="node"
+      rows={rows}
+      columns={columnsOf(status.node.name)}
+      keyOf={({ node }: Row) => node.id}
+      {...table}
+    />
+  )
+}
+
+export function NodeActions({ view, node }: { view: View; node: NodeView }) {
+  const { id, name } = node
+  const undo = node.drained === true
+  return (
+    <div class="actions">
+      <Action
+        verb={undo ? "Resume" : "Drain"}
+        name={`node ${name}`}
+        needs="full"
+        plan={() => ({
+          effect: undo ? "Its members of services get new connections again." : drainEffect(view, name),
+          commands: [commandLine("ovl node drain", [name], { undo })],
+          run: () => request("POST", `/api/v1/nodes/${id}/drain`, { undo }),
+        })}
+      />
+      {id !== view.cluster.status.node.id && (
+        <Action
+          verb="Remove"
+          name={`node ${name}`}
+          needs="full"
+          look="danger"
+          plan={() => ({
+            effect: removalEffect(view, node),
+            commands: [commandLine("ovl node rm", [name])],
+            run: () => remove(node),
+          })}
+        />
+      )}
+    </div>
+  )
+}
+
+function drainEffect({ services }: View, name: string): string {
+  const emptied = services.filter(({ own, members }) => {
+    const serving = members.filter(isServing)
+    return own && serving.length > 0 && serving.every(({ node }) => node === name)
+  })
+  const titles = listOf(
+    emptied.map(({ title }) => title),
+    NAMES_MAX,
+  )
+  const loss = emptied.length > 0 ? ` No member is then left to serve ${titles}.` : ""
+  return `Its members of the services of all tenants get no new connections. Open ones stay, and the workloads keep running.${loss}`
+}
+
+function removalEffect({ cluster: { networks, tenants } }: View, { name, role, state }: NodeView): string {
+  const names = networks.flatMap(({ endpoints }) => endpoints.flatMap((each) => (each.node === name ? each.name : [])))
+  const sentences = [
+    state === "alive" && `${name} is running; \`ovl leave\` there would also clean up the host.`,
+    `The cluster refuses its certificate from now on${role === "server" ? ", and it loses its vote" : ""}.`,
+    names.length > 0 && `It loses ${countOf(names.length, "endpoint")}: ${listOf(names, NAMES_MAX)}.`,
+    tenants.length > 1 && "Its endpoints of other tenants are removed too.",
+  ]
+  return sentences.filter(Boolean).join(" ")
+}
+
+/** Warns of the access that stays, as the command does. */
+async function remove(node: NodeView): Promise<Outcome> {
+  const answer = await removeById(`/api/v1/nodes/${node.id}`, node.name)
+  const tokens = await request<TokenView[]>("GET", "/api/v1/tokens").then(
+    (all) => tokensOfNode(node, all),
+    tokensUnknown,
+  )
+  return {
+    problems: [...(answer?.problems ?? []), ...tokens, ...(node.role === "server" ? [authorityExposed(node)] : [])],
+  }
+}

@@ -1,0 +1,76 @@
+/** @jsxImportSource hono/jsx/dom */
+/** The first screen: whether the application is well, and why not. */
+import { linkTo } from "./address.ts"
+import { isFault } from "./causes.ts"
+import type { View } from "./cluster.ts"
+import { Causes } from "./health.tsx"
+import { NodeTable } from "./nodes.tsx"
+import { countOf, ErrorNote, type Level } from "./parts.tsx"
+import { ServiceTable } from "./services.tsx"
+
+const PAGE_ROWS = 8
+
+/** In the top bar too. It is `ok` only when all services are known, and nothing is wrong. */
+export function verdictOf({ causes, services, registry }: View): { level: Level; text: string } {
+  const down = services.filter(({ state }) => state === "down").length
+  const errors = causes.filter(({ level }) => level === "error").length
+  const warnings = causes.filter(({ level }) => level === "warning").length
+  if (down > 0) return { level: "bad", text: `${countOf(down, "service")} down` }
+  if (errors > 0) return { level: "bad", text: countOf(errors, "problem") }
+  if (warnings > 0) return { level: "warning", text: countOf(warnings, "warning") }
+  if (registry.failure) return { level: "warning", text: "Registry unknown" }
+  return registry.value ? { level: "ok", text: "All is well" } : { level: "idle", text: "Checking" }
+}
+
+export function Overview({ view }: { view: View }) {
+  const { level, text } = verdictOf(view)
+  const faults = view.causes.filter(isFault)
+  return (
+    <div class="screen">
+      <h2 class={`headline ${level}`}>{text}</h2>
+      <Figures view={view} />
+      <ErrorNote failure={view.registry.failure} about="The services of the registry are not known" />
+      {faults.length > 0 && (
+        <section class="stack" aria-label="Problems">
+          <h3>Problems</h3>
+          <Causes causes={faults.map((cause) => ({ ...cause, command: "" }))} />
+        </section>
+      )}
+      <section class="stack" aria-label="Services">
+        <h3>Services</h3>
+        <ServiceTable view={view} prefix="services." pageRows={PAGE_ROWS} />
+      </section>
+      <section class="stack" aria-label="Nodes">
+        <h3>Nodes</h3>
+        <NodeTable view={view} prefix="nodes." pageRows={PAGE_ROWS} />
+      </section>
+    </div>
+  )
+}
+
+function Figures({ view: { services, cluster } }: { view: View }) {
+  const { nodes, networks } = cluster
+  const endpoints = networks.flatMap((network) => network.endpoints)
+  const figures = [
+    ["services", "services passing", services.filter(({ state }) => state === "passing"), services],
+    [
+      "endpoints",
+      "endpoints up",
+      endpoints.filter(({ state, nodeFailed }) => state === "up" && !nodeFailed),
+      endpoints,
+    ],
+    ["nodes", "nodes alive", nodes.filter(({ state }) => state === "alive"), nodes],
+    ["networks", "networks closed", networks.filter(({ closed }) => closed), networks],
+  ] as const
+  return (
+    <div class="figures">
+      {figures.map(([screen, label, some, all]) => (
+        <a key={screen} href={linkTo(screen)}>
+          <b>{some.length.toLocaleString("en")}</b>
+          {` of ${all.length.toLocaleString("en")} `}
+          <small>{label}</small>
+        </a>
+      ))}
+    </div>
+  )
+}

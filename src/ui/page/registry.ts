@@ -1,0 +1,58 @@
+/** The services that programs have registered through Consul's API, with their checks. */
+import { send } from "./api.ts"
+
+export interface RegistryCheck {
+  Node: string
+  CheckID: string
+  Name: string
+  Status: string
+  Notes: string
+  Output: string
+  /** Empty for a check of the node. */
+  ServiceID: string
+}
+
+export interface RegistryInstance {
+  Node: string
+  Address: string
+  ServiceID: string
+  ServiceName: string
+  ServiceAddress: string
+  ServicePort: number
+  ServiceTags: string[]
+}
+
+export interface Registry {
+  instances: RegistryInstance[]
+  checks: RegistryCheck[]
+}
+
+/** The catalog also lists ovl's own services, and the servers as `consul`. */
+const REGISTERED = 'ServiceID not matches "^ovl:" and ServiceID != "consul"'
+/** A browser has six connections to a host, and the rest of the page needs some. */
+const REQUESTS_AT_ONCE = 3
+
+/** No path lists all instances, so they are read service by service, and again only after a change of the catalog. */
+export class RegistryReader {
+  #index: string | null = null
+  #instances: RegistryInstance[] = []
+
+  async read(tenant: string): Promise<Registry> {
+    const query = new URLSearchParams({ stale: "", tenant, filter: REGISTERED })
+    const get = (path: string) => send("GET", `/v1/${path}?${query}`)
+    const list = await get("catalog/services")
+    const [index, names] = [list.headers.get("x-consul-index"), Object.keys((await list.json()) as object)]
+    if (names.length === 0) return { instances: [], checks: [] }
+    if (index === null || index !== this.#index) {
+      const instancesOf = async (name: string) =>
+        (await (await get(`catalog/service/${encodeURIComponent(name)}`)).json()) as RegistryInstance[]
+      const instances: RegistryInstance[] = []
+      // The catalog looks names up without regard to case.
+      const waiting = [...new Set(names.map((name) => name.toLowerCase()))]
+      while (waiting.length > 0)
+        instances.push(...(await Promise.all(waiting.splice(0, REQUESTS_AT_ONCE).map(instancesOf))).flat())
+      ;[this.#index, this.#instances] = [index, instances]
+    }
+    return { instances: this.#instances, checks: (await (await get("health/state/any")).json()) as RegistryCheck[] }
+  }
+}

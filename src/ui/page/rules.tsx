@@ -1,0 +1,116 @@
+/** @jsxImportSource hono/jsx/dom */
+/** The table of rules, which adds and removes them. */
+import type { NetworkView } from "../../model/network.ts"
+import type { Problem } from "../../model/node.ts"
+import type { RuleView } from "../../model/rules/rule.ts"
+import { describeRule, ruleAddCommand, type RuleSettings } from "../../model/rules/settings.ts"
+import { linkTo } from "./address.ts"
+import { removeById, request } from "./api.ts"
+import type { View } from "./cluster.ts"
+import { Action, type Plan } from "./confirm.tsx"
+import { networkField, wordsOf } from "./form.tsx"
+import { Command, type Failure, ScreenHeader } from "./parts.tsx"
+import { usePolled } from "./polled.ts"
+import { type Column, Table } from "./table.tsx"
+
+export const RULE_COLUMNS: Column<RuleSettings>[] = [
+  { title: "From", text: ({ from }) => from },
+  { title: "To", text: ({ to }) => to },
+  { title: "Ports", text: ({ ports }) => ports.join(", ") || "everything" },
+]
+
+const ID_COLUMN: Column<RuleView> = {
+  title: "Id",
+  text: ({ id }) => id,
+  cell: ({ id }) => <code>{id}</code>,
+  isMinor: true,
+}
+
+export function Rules({ view: { cluster, changes } }: { view: View }) {
+  const { networks } = cluster
+  const [rules, failure] = usePolled(() => request<RuleView[]>("GET", "/api/v1/rules"), [changes, networks])
+  const closed = new Set(networks.flatMap(({ name, closed }) => (closed ? name : [])))
+  const columns: Column<RuleView>[] = [
+    {
+      title: "Network",
+      text: ({ network }) => network,
+      cell: ({ network }) => <a href={linkTo("flows", { network })}>{network}</a>,
+      isChoice: true,
+    },
+    ...RULE_COLUMNS,
+    { title: "In force", text: ({ network }) => (closed.has(network) ? "yes" : "no, it is open"), isMinor: true },
+  ]
+  return (
+    <div class="screen">
+      <ScreenHeader title="Rules" about="On a closed network, only what a rule allows passes.">
+        <AddRule networks={networks} look="primary" />
+      </ScreenHeader>
+      <RuleTable rules={rules} failure={failure} columns={columns} />
+      <Command line="ovl rule ls" />
+    </div>
+  )
+}
+
+interface RuleTableProps {
+  rules: RuleView[] | null
+  failure?: Failure | null
+  columns?: Column<RuleView>[]
+  prefix?: string
+}
+
+export function RuleTable({ rules, columns = RULE_COLUMNS, ...table }: RuleTableProps) {
+  const remove = (rule: RuleView) => (
+    <Action
+      verb="Remove"
+      name={describeRule(rule)}
+      needs="write"
+      look="danger"
+      plan={() => ({
+        effect: `While ${rule.network} is closed, the connections that only this rule allows end.`,
+        commands: [`ovl rule rm ${rule.id}`],
+        run: () => removeById(`/api/v1/rules/${rule.id}`, "The rule"),
+      })}
+    />
+  )
+  const keyOf = ({ id }: RuleView) => id
+  return <Table noun="rule" rows={rules} columns={[...columns, ID_COLUMN]} actions={remove} keyOf={keyOf} {...table} />
+}
+
+export function planToAllow(network: string, rules: readonly RuleSettings[]): Plan {
+  const [first] = rules
+  const what = rules.length === 1 ? `from ${describeRule(first!)}` : `of these ${rules.length} rules`
+  const ports = rules.length === 1 && first!.ports.length === 0 ? ", on every port" : ""
+  return {
+    effect: `Connections ${what} pass${ports}, with their replies, also while ${network} is closed.`,
+    commands: rules.map((rule) => ruleAddCommand(network, rule)),
+    async run() {
+      const problems: Problem[] = []
+      for (const rule of rules)
+        problems.push(...((await request<RuleView>("POST", "/api/v1/rules", { network, ...rule })).problems ?? []))
+      return { problems }
+    },
+  }
+}
+
+export function AddRule({ networks, look }: { networks: readonly NetworkView[]; look?: "primary" }) {
+  const placeholder = "name, label:KEY=VALUE, any"
+  return (
+    <Action
+      verb="Add"
+      name="a rule"
+      label="Add a rule"
+      needs="write"
+      look={look}
+      disabled={networks.length === 0}
+      fields={{
+        network: networkField(networks),
+        ports: { label: "Ports", placeholder: "everything, or 443, 53/udp, icmp" },
+        from: { label: "From", placeholder, required: true },
+        to: { label: "To", placeholder, required: true },
+      }}
+      plan={({ network, from, to, ports }) =>
+        planToAllow(network, [{ from: from || "FROM", to: to || "TO", ports: wordsOf(ports) }])
+      }
+    />
+  )
+}

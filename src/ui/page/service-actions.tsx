@@ -1,0 +1,119 @@
+/** @jsxImportSource hono/jsx/dom */
+/** Creates and removes services, publishes their ports, and drains their members. */
+import { shellWord } from "../../base/shell-word.ts"
+import type { NetworkView } from "../../model/network.ts"
+import { formatHostPorts, type PortMapping } from "../../model/port-mapping-text.ts"
+import type { ServiceView } from "../../model/services/service.ts"
+import { removeById, request } from "./api.ts"
+import type { View } from "./cluster.ts"
+import { commandLine } from "./command-line.ts"
+import { Action } from "./confirm.tsx"
+import { networkField, wordsOf } from "./form.tsx"
+import { countOf } from "./parts.tsx"
+import { isServing, type Member, type Service } from "./service-model.ts"
+
+const titleOf = ({ name, network }: ServiceView) => `${name}.${network}`
+
+export function CreateService({ networks }: { networks: readonly NetworkView[] }) {
+  return (
+    <Action
+      verb="Create"
+      name="a service"
+      label="Create a service"
+      needs="write"
+      look="primary"
+      disabled={networks.length === 0}
+      fields={{
+        name: { label: "Name", required: true },
+        network: networkField(networks),
+        ports: { label: "Ports", placeholder: "80:8080, 53/udp", required: true },
+        select: { label: "Selector", placeholder: "its name" },
+        check: { label: "Health check", placeholder: "tcp" },
+      }}
+      plan={({ name, network, ports, select, check }) => {
+        const body = { name, network, ports: wordsOf(ports), select: select || undefined, check: check || undefined }
+        return {
+          effect: `The service gets an address on ${network}, and passes connections to the members that pass its check.`,
+          commands: [commandLine("ovl service create", [name || "NAME"], { network, port: body.ports, select, check })],
+          run: () => request("POST", "/api/v1/services", body),
+        }
+      }}
+    />
+  )
+}
+
+export function RemoveService({ service }: { service: ServiceView }) {
+  const title = titleOf(service)
+  return (
+    <Action
+      verb="Remove"
+      name={title}
+      needs="write"
+      look="danger"
+      plan={() => ({
+        effect: `Connections to ${service.vip} and to its published ports end. Its members keep running.`,
+        commands: [`ovl service rm ${shellWord(title)}`],
+        run: () => removeById(`/api/v1/services/${service.id}`, title),
+      })}
+    />
+  )
+}
+
+/** As `--publish` takes it. */
+function publishText(mapping: PortMapping): string {
+  const hostPort = mapping.address ? formatHostPorts(mapping) : mapping.hostPort
+  return `${hostPort}:${mapping.port}${mapping.protocol === "udp" ? "/udp" : ""}`
+}
+
+export function PublishPorts({ service }: { service: ServiceView }) {
+  const present = service.publish.map(publishText)
+  const placeholder = `8080:${service.ports[0]?.port}`
+  return (
+    <Action
+      verb="Publish"
+      name={`ports of ${titleOf(service)}`}
+      needs="full"
+      fields={{ ports: { label: "Port of the nodes : port of the service", initial: present.join(", "), placeholder } }}
+      plan={({ ports }) => {
+        const publish = wordsOf(ports)
+        const ended = present.filter((each) => !publish.includes(each))
+        const effects = [
+          publish.length > 0 && `Whatever reaches a node can connect to the service by ${publish.join(", ")}.`,
+          ended.length > 0 && `No longer published: ${ended.join(", ")}.`,
+        ]
+        return {
+          effect: effects.filter(Boolean).join(" ") || "No port is published.",
+          commands: [
+            commandLine("ovl service update", [titleOf(service)], { publish, unpublish: publish.length === 0 }),
+          ],
+          run: () => request("POST", `/api/v1/services/${service.id}/update`, { publish }),
+        }
+      }}
+    />
+  )
+}
+
+/** For a member of one of ovl's own services. */
+export function DrainMember({ view, service, member }: { view: View; service: Service; member: Member }) {
+  const { title, members, own } = service
+  if (view.cluster.nodes.some(({ name, drained }) => drained && name === member.node))
+    return <small>node drained</small>
+  const undo = member.health === "draining"
+  const others = members.filter((each) => each !== member && isServing(each)).length
+  const left =
+    others > 0 ? `They go to ${countOf(others, "other member")}.` : "No other member serves: they are refused."
+  return (
+    <Action
+      verb={undo ? "Resume" : "Drain"}
+      name={`${member.name} in ${title}`}
+      needs="write"
+      plan={() => ({
+        effect: undo
+          ? `${member.name} gets new connections again while it passes its check.`
+          : `${member.name} gets no new connections. ${left} Open connections stay.`,
+        commands: [commandLine("ovl service drain", [title, member.name], { undo })],
+        run: () => request("POST", `/api/v1/services/${own!.id}/drain`, { member: member.name, undo }),
+      })}
+    />
+  )
+}

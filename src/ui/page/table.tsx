@@ -1,0 +1,165 @@
+/** @jsxImportSource hono/jsx/dom */
+/** A table that searches, filters, sorts and pages. Its state is in the address, and it says how many rows it has. */
+import type { Child } from "hono/jsx"
+import { useMemo } from "hono/jsx/dom"
+import { linkWith, navigate, type Params, useAddress } from "./address.ts"
+import { Search } from "./form.tsx"
+import { compareNames } from "./map-model.ts"
+import { classes, countOf, ErrorNote, type Failure } from "./parts.tsx"
+import { columnId, type ColumnModel, filterRows, type Indexed, indexRows, sortRows } from "./table-model.ts"
+
+const PAGE_ROWS = 50
+
+export interface Column<Row> extends ColumnModel<Row> {
+  /** Default: the text. */
+  cell?(row: Row): Child
+  /** It gets a list of its texts to filter by. */
+  isChoice?: true
+  /** Left out where the table is narrow. */
+  isMinor?: true
+}
+
+interface TableProps<Row> {
+  /** `endpoint`. */
+  noun: string
+  /** Precedes the names of its parameters, where a screen has several tables. */
+  prefix?: string
+  /** Searched and sorted again only when this is another array. Null while it is loading. */
+  rows: readonly Row[] | null
+  /** Why the rows are missing or old. */
+  failure?: Failure | null
+  columns: readonly Column<Row>[]
+  keyOf(row: Row): string
+  /** Text of the row's details that the search finds too. */
+  more?(row: Row): string
+  actions?(row: Row): Child
+  pageRows?: number
+}
+
+export function Table<Row>(props: TableProps<Row>) {
+  const { noun, prefix = "", rows, failure = null, columns, more, pageRows = PAGE_ROWS } = props
+  const { params } = useAddress()
+  const get = (name: string) => params.get(prefix + name) ?? ""
+  const set: Setter = (changed, how) => {
+    const own = Object.entries({ page: null, ...changed }).map(([name, value]) => [prefix + name, value])
+    navigate(linkWith(Object.fromEntries(own)), how)
+  }
+  const [search, sort] = [get("q"), get("sort")]
+  const wanted = columns.map((column) => (column.isChoice ? get(columnId(column)) : ""))
+  const all = useMemo(() => indexRows(rows ?? [], columns, more), [rows])
+  const sorted = useMemo(() => sortRows(all, columns, sort), [all, sort])
+  const found = useMemo(() => filterRows(sorted, search, wanted), [sorted, search, JSON.stringify(wanted)])
+  const pages = Math.ceil(found.length / pageRows)
+  const page = Math.max(1, Math.min(pages, Number.parseInt(get("page"), 10) || 1))
+  const first = (page - 1) * pageRows
+  const shown = found.slice(first, first + pageRows)
+  const total = countOf(all.length, noun)
+  const matching = found.length < all.length ? `${found.length.toLocaleString("en")} of ${total}` : total
+  if (all.length === 0 && failure) return <ErrorNote failure={failure} />
+  if (all.length === 0) return <p class="empty table-empty">{rows ? `No ${noun}s.` : "Loading"}</p>
+  return (
+    <div class="table">
+      <ErrorNote failure={failure} />
+      <div class="toolbar">
+        <Search label={`Search ${noun}s`} value={search} onValue={(q) => set({ q }, "replace")} />
+        {columns.map(
+          (column, at) =>
+            column.isChoice && <Filter key={column.title} {...{ column, all, at, set }} chosen={wanted[at]!} />,
+        )}
+        <span class="count">{matching}</span>
+      </div>
+      <Grid {...{ table: props, shown, sort, set }} />
+      {found.length === 0 && <p class="empty">No {noun} matches.</p>}
+      {pages > 1 && (
+        <div class="pager">
+          <span class="count">{`Rows ${first + 1} to ${first + shown.length} of ${found.length.toLocaleString("en")}`}</span>
+          <button type="button" disabled={page === 1} onClick={() => set({ page: String(page - 1) })}>
+            Previous
+          </button>
+          <button type="button" disabled={page === pages} onClick={() => set({ page: String(page + 1) })}>
+            Next
+          </button>
+        </div>
+      )}
+    </div>
+  )
+}
+
+/** Changes parameters of the table, and returns to its first page. */
+type Setter = (changed: Params, how?: "replace") => void
+
+interface FilterProps<Row> {
+  column: Column<Row>
+  all: Indexed<Row>[]
+  at: number
+  chosen: string
+  set: Setter
+}
+
+function Filter<Row>({ column, all, at, chosen, set }: FilterProps<Row>) {
+  const options = useMemo(() => {
+    const texts = new Set([chosen, ...all.map(({ texts }) => texts[at]!)])
+    return [...texts].filter(Boolean).sort(compareNames)
+  }, [all, chosen])
+  if (options.length < 2 && chosen === "") return null
+  const choose = (event: Event) => set({ [columnId(column)]: (event.target as HTMLSelectElement).value })
+  return (
+    <select aria-label={`Filter by ${column.title.toLowerCase()}`} onChange={choose}>
+      <option value="" selected={chosen === ""}>{`Any ${column.title.toLowerCase()}`}</option>
+      {options.map((text) => (
+        <option key={text} value={text} selected={text === chosen}>
+          {text}
+        </option>
+      ))}
+    </select>
+  )
+}
+
+interface GridProps<Row> {
+  table: TableProps<Row>
+  shown: Indexed<Row>[]
+  sort: string
+  set: Setter
+}
+
+function Grid<Row>({ table: { noun, columns, keyOf, actions }, shown, sort, set }: GridProps<Row>) {
+  const heading = (column: Column<Row>) => {
+    const id = columnId(column)
+    const order = sort === id ? "ascending" : sort === `-${id}` ? "descending" : undefined
+    return (
+      <th key={id} scope="col" class={classes(column.isMinor && "minor")} aria-sort={order}>
+        <button type="button" onClick={() => set({ sort: sort === id ? `-${id}` : id })}>
+          {column.title}
+        </button>
+      </th>
+    )
+  }
+  return (
+    <div class="grid">
+      <table aria-label={`${noun}s`}>
+        <thead>
+          <tr>
+            {columns.map(heading)}
+            {actions && <td />}
+          </tr>
+        </thead>
+        <tbody>
+          {shown.map(({ row, texts }) => (
+            <tr key={keyOf(row)}>
+              {columns.map(({ title, cell, isMinor }, at) => (
+                <td key={title} class={classes(isMinor && "minor")}>
+                  {cell ? cell(row) : texts[at]}
+                </td>
+              ))}
+              {actions && (
+                <td>
+                  <div class="actions">{actions(row)}</div>
+                </td>
+              )}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </div>
+  )
+}

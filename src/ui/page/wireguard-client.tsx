@@ -1,0 +1,97 @@
+/** @jsxImportSource hono/jsx/dom */
+/** Adds a WireGuard client. Its private key is made in the browser, is sent nowhere, and ends with the dialog. */
+import { encode } from "uqr"
+import type { EndpointView } from "../../model/endpoint.ts"
+import { clientFile, clientNotices, clientWarnings } from "../../model/wireguard/client-file.ts"
+import { isHostPort, parseAddress } from "../../transport/address.ts"
+import { refusal, request } from "./api.ts"
+import type { Cluster } from "./cluster.ts"
+import { commandLine } from "./command-line.ts"
+import { Action, type Outcome } from "./confirm.tsx"
+import { networkField } from "./form.tsx"
+
+/** The quiet zone of ISO/IEC 18004. */
+const BORDER_MODULES = 4
+
+export function AddClient({ cluster: { networks, status } }: { cluster: Cluster }) {
+  const host = status.node.name
+  return (
+    <Action
+      verb="Add"
+      name="a WireGuard client"
+      label="Add a WireGuard client"
+      needs="full"
+      disabled={networks.length === 0}
+      fields={{
+        name: { label: "Name", placeholder: "laptop", required: true },
+        network: networkField(networks),
+        address: { label: "Public address", placeholder: `that of ${host}` },
+      }}
+      plan={({ name, network, address }) => ({
+        effect: `The device that has the file becomes a member of ${network}, through a UDP port that ${host} opens. Its private key is made in this browser, and is shown once.`,
+        commands: [commandLine("ovl attach", [], { network, wireguard: name || "NAME", "public-address": address })],
+        host,
+        run: () => attach(name, network, address),
+      })}
+    />
+  )
+}
+
+async function attach(name: string, network: string, address: string): Promise<Outcome> {
+  const { publicKey, privateKey } = await newKeyPair()
+  const { host, port } = isHostPort(address) ? parseAddress(address) : { host: address, port: undefined }
+  const wireguard = { publicKey, isGenerated: true, publicAddress: host || undefined, publicPort: port }
+  const endpoint = await request<EndpointView>("POST", "/api/v1/endpoints", { network, name, wireguard })
+  if (endpoint.owner?.id !== publicKey)
+    throw refusal(`${name} exists, and ovl does not have its private key.`, "Choose another name, or detach it first.")
+  const notes = [...clientNotices(endpoint, address === ""), ...clientWarnings(endpoint)]
+  return { shown: <ClientFile name={name} file={clientFile(endpoint, privateKey)} notes={notes} /> }
+}
+
+/** In base64, as wg(8) prints them. */
+async function newKeyPair(): Promise<{ publicKey: string; privateKey: string }> {
+  try {
+    const pair = (await crypto.subtle.generateKey("X25519", true, ["deriveBits"])) as CryptoKeyPair
+    const { x, d } = await crypto.subtle.exportKey("jwk", pair.privateKey)
+    const base64 = (base64url: string) => `${base64url.replaceAll("-", "+").replaceAll("_", "/")}=`
+    return { publicKey: base64(x!), privateKey: base64(d!) }
+  } catch {
+    throw refusal("This browser cannot make an X25519 key.", "Use the command, or a current browser with HTTPS.")
+  }
+}
+
+function ClientFile({ name, file, notes }: { name: string; file: string; notes: string[] }) {
+  const download = () => {
+    // The browser would keep a `data:` address, with the key, in its list of downloads.
+    const href = URL.createObjectURL(new Blob([file], { type: "application/octet-stream" }))
+    Object.assign(document.createElement("a"), { href, download: `${name}.conf` }).click()
+    setTimeout(() => URL.revokeObjectURL(href))
+  }
+  return (
+    <div class="stack client-file">
+      <p>Scan the code with the WireGuard app, or save the file for wg-quick. It is not shown again.</p>
+      <QrCode text={file} />
+      <pre>{file}</pre>
+      {notes.map((note) => (
+        <p key={note} class="note">{`${note[0]!.toUpperCase()}${note.slice(1)}.`}</p>
+      ))}
+      <button type="button" onClick={download}>{`Save ${name}.conf`}</button>
+    </div>
+  )
+}
+
+function QrCode({ text }: { text: string }) {
+  let code: ReturnType<typeof encode>
+  try {
+    code = encode(text, { border: BORDER_MODULES })
+  } catch (error) {
+    if (error instanceof RangeError) return <p class="note warning">The file is too long for a QR code.</p>
+    throw error
+  }
+  const modules = code.data.flatMap((row, y) => row.map((isDark, x) => (isDark ? `M${x} ${y}h1v1h-1z` : "")))
+  return (
+    <svg class="qr" viewBox={`0 0 ${code.size} ${code.size}`} role="img" aria-label="QR code of the file">
+      <path d={modules.join("")} />
+    </svg>
+  )
+}

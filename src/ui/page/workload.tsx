@@ -1,0 +1,140 @@
+/** @jsxImportSource hono/jsx/dom */
+/** A workload of `ovl run`, on any node: its facts, its log, and what can be done with it. */
+import { useContext, useLayoutEffect, useRef } from "hono/jsx/dom"
+import { shellWord } from "../../base/shell-word.ts"
+import type { WorkloadView } from "../../model/workload.ts"
+import { removeById, request, send } from "./api.ts"
+import type { Cluster } from "./cluster.ts"
+import { commandLine } from "./command-line.ts"
+import { Action } from "./confirm.tsx"
+import { networkField, wordsOf } from "./form.tsx"
+import { Command, ErrorNote, type Fact, Session } from "./parts.tsx"
+import { usePolled } from "./polled.ts"
+import { may } from "./rights.ts"
+
+const LOG_LINES = 200
+/** Of colours and cursor movements (ECMA-48, 5.4). */
+// biome-ignore lint/suspicious/noControlCharactersInRegex: the escape character is what it looks for
+const CONTROL_SEQUENCE = /\x1b\[[0-?]*[ -/]*[@-~]/g
+
+/** By its id, so never of another one that has taken the name. */
+function pathOf({ id, node }: WorkloadView, verb = ""): string {
+  return `/api/v1/workloads/${id}${verb && `/${verb}`}?node=${encodeURIComponent(node)}`
+}
+
+export function workloadFacts({ command, restart, restartCount }: WorkloadView): Fact[] {
+  return [
+    ["Command", command.length > 0 && <code class="clamped">{command.map(shellWord).join(" ")}</code>],
+    ["Restarts", restart && restart !== "no" && `${restartCount ?? 0}, by the policy ${restart}`],
+  ]
+}
+
+export function WorkloadActions({ workload }: { workload: WorkloadView }) {
+  const { name, node, status, command, foreground } = workload
+  const line = (verb: string, force = false) => [commandLine(`ovl ${verb}`, [name], { node, force })]
+  const post = (verb: string, effect: string) => () => ({
+    effect,
+    commands: line(verb),
+    run: () => request<undefined>("POST", pathOf(workload, verb), {}),
+  })
+  const isRunning = status === "running"
+  const canStart = command.length > 0 && !foreground
+  const ending = "Its command gets SIGTERM, and SIGKILL after ten seconds. Its connections end."
+  return (
+    <div class="actions">
+      {canStart && isRunning && (
+        <Action verb="Restart" name={name} needs="full" plan={post("restart", `${ending} Then it starts again.`)} />
+      )}
+      {canStart && !isRunning && (
+        <Action verb="Start" name={name} needs="full" plan={post("start", `Its command runs again on ${node}.`)} />
+      )}
+      {canStart && isRunning && (
+        <Action verb="Stop" name={name} needs="write" look="danger" plan={post("stop", ending)} />
+      )}
+      <Action
+        verb="Remove"
+        name={name}
+        needs="write"
+        look="danger"
+        plan={() => ({
+          effect: `${isRunning ? "Its processes and connections end. " : ""}Its addresses, settings and log are deleted.`,
+          commands: line("rm", true),
+          run: () => removeById(`${pathOf(workload)}&force=true`, name),
+        })}
+      />
+    </div>
+  )
+}
+
+export function WorkloadLog({ workload }: { workload: WorkloadView }) {
+  const mayRead = may(useContext(Session), "write")
+  if (workload.command.length === 0 || workload.foreground) return null
+  return (
+    <section aria-label="Log">
+      <h3>
+        Log <small>the last {LOG_LINES} lines at most</small>
+      </h3>
+      {mayRead ? <Log workload={workload} /> : <p class="empty">A token that only reads does not get logs.</p>}
+    </section>
+  )
+}
+
+function Log({ workload }: { workload: WorkloadView }) {
+  const { id, name, node } = workload
+  const load = async () => (await send("GET", `${pathOf(workload, "logs")}&tail=${LOG_LINES}`)).text()
+  const [text, failure] = usePolled(load, [id])
+  const box = useRef<HTMLPreElement>(null)
+  // It follows the end unless the reader has scrolled up.
+  const { scrollTop = 0, scrollHeight = 0, clientHeight = 0 } = box.current ?? {}
+  const isAtEnd = scrollHeight - scrollTop - clientHeight < 2
+  useLayoutEffect(() => {
+    if (isAtEnd) box.current?.scrollTo(0, box.current.scrollHeight)
+  }, [text])
+  return (
+    <div>
+      <div class="terminal">
+        <Command line={commandLine("ovl logs", [name], { node, tail: String(LOG_LINES) })} />
+        <pre class="log" ref={box} tabindex={0}>
+          {text?.replace(CONTROL_SEQUENCE, "") || (text === "" ? "(no output)" : "")}
+        </pre>
+      </div>
+      <ErrorNote failure={failure} />
+    </div>
+  )
+}
+
+export function RunWorkload({ cluster: { networks, status } }: { cluster: Cluster }) {
+  const host = status.node.name
+  return (
+    <Action
+      verb="Run"
+      name="a workload"
+      label="Run a workload"
+      needs="full"
+      look="primary"
+      disabled={networks.length === 0}
+      fields={{
+        name: { label: "Name", placeholder: "chosen by ovl" },
+        network: networkField(networks),
+        ports: { label: "Published ports", placeholder: "8080:80, 53:53/udp" },
+        command: { label: "Shell command", kind: "lines", placeholder: "none" },
+      }}
+      plan={({ name, network, ports, command }) => {
+        const publish = wordsOf(ports)
+        const body = { networks: [network], detach: true, name: name || undefined, publish }
+        const line = commandLine("ovl run -d", [], { network, name, publish })
+        const effects = [
+          command === "" ? `It is a namespace on ${host}, without a process.` : `The command runs as root on ${host}.`,
+          publish.length > 0 && `Whatever reaches ${host} can connect to the published ports.`,
+        ]
+        return {
+          effect: effects.filter(Boolean).join(" "),
+          commands: [command === "" ? line : `${line} -- sh -c ${shellWord(command)}`],
+          host,
+          run: () =>
+            request("POST", "/api/v1/workloads", { ...body, ...(command && { command: ["sh", "-c", command] }) }),
+        }
+      }}
+    />
+  )
+}

@@ -1,0 +1,73 @@
+/** What a user does on the page, by the names that a screen reader would tell. */
+import type { Page } from "playwright-core"
+
+export class PageUser {
+  constructor(readonly page: Page) {}
+
+  button(name: string | RegExp) {
+    return this.page.getByRole("button", { name, exact: true }).first()
+  }
+
+  link(name: string | RegExp) {
+    return this.page.locator(".content").getByRole("link", { name, exact: true }).first()
+  }
+
+  /** The row of a table that has the text. */
+  row(text: string | RegExp) {
+    return this.page.locator("tbody tr", { hasText: text }).first()
+  }
+
+  see(text: string | RegExp): Promise<void> {
+    return this.page.getByText(text).first().waitFor()
+  }
+
+  /** The titles in the navigation. */
+  async screens(): Promise<string[]> {
+    await this.page.locator("#screens").waitFor()
+    return (await this.page.locator("#screens a").allTextContents()).map((text) => text.replace(/\d+$/, ""))
+  }
+
+  async go(screen: string): Promise<void> {
+    if (await this.page.locator(".menu").isVisible()) await this.page.locator(".menu").click()
+    await this.page.locator("#screens a", { hasText: screen }).click()
+    await this.page.locator("#screens a[aria-current]", { hasText: screen }).waitFor({ state: "attached" })
+  }
+
+  /** Opens the dialog of an action and fills its fields. Returns what it says will happen, and its commands. */
+  async ask(action: string, fields: Record<string, string | true> = {}) {
+    await this.button(action).click()
+    const dialog = this.page.getByRole("dialog")
+    await dialog.waitFor()
+    for (const [label, value] of Object.entries(fields)) {
+      const field = dialog.getByLabel(label, { exact: true })
+      if (value === true) await field.check()
+      else if (await field.evaluate(({ tagName }) => tagName === "SELECT")) await field.selectOption(value)
+      else await field.fill(value)
+    }
+    const effect = (await dialog.locator(".effect").textContent())!
+    return { effect, commands: await dialog.locator(".command code").allTextContents() }
+  }
+
+  /** Confirms the open dialog. Returns the text that it then shows, and closes it; empty if it has closed by itself. */
+  async confirm(): Promise<string> {
+    const dialog = this.page.locator("dialog")
+    await dialog.locator("button[type=submit]").click()
+    await this.page.waitForFunction(
+      () => !document.querySelector("dialog form") || document.querySelector("dialog [role=alert]"),
+    )
+    const [shown = ""] = await dialog.locator("[role=status], [role=alert]").allTextContents()
+    if (shown !== "") await this.page.keyboard.press("Escape")
+    await dialog.waitFor({ state: "detached" })
+    return shown
+  }
+
+  async act(action: string, fields: Record<string, string | true> = {}): Promise<string> {
+    await this.ask(action, fields)
+    return this.confirm()
+  }
+
+  async cancel(): Promise<void> {
+    await this.button("Cancel").click()
+    await this.page.locator("dialog").waitFor({ state: "detached" })
+  }
+}
