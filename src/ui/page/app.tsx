@@ -75,6 +75,7 @@ function Frame({ cluster, activity, follower, connected, logOut }: FrameProps) {
   // Links name their screen, whichever one is the first.
   if (address.screen === "")
     history.replaceState(null, "", formatAddress(screen.id, Object.fromEntries(address.params)))
+  useLayoutEffect(() => void scrollTo(0, 0), [screen.id])
   const view = useView({ cluster, activity, changes, draw })
   follower.opened = view.selection ? hostOf(cluster, view.selection) : undefined
   const { labExec, tenant, isAdministrator, mayWrite, status } = cluster

@@ -104,9 +104,9 @@ export function AddRule({ networks, look }: { networks: readonly NetworkView[]; 
       disabled={networks.length === 0}
       fields={{
         network: networkField(networks),
-        ports: { label: "Ports", placeholder: "everything, or 443, 53/udp, icmp" },
         from: { label: "From", placeholder, required: true },
         to: { label: "To", placeholder, required: true },
+        ports: { label: "Ports", placeholder: "everything, or 443, 53/udp, icmp" },
       }}
       plan={({ network, from, to, ports }) =>
         planToAllow(network, [{ from: from || "FROM", to: to || "TO", ports: wordsOf(ports) }])

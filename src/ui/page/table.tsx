@@ -147,7 +147,7 @@ function Grid<Row>({ table: { noun, columns, keyOf, actions }, shown, sort, set 
           {shown.map(({ row, texts }) => (
             <tr key={keyOf(row)}>
               {columns.map(({ title, cell, isMinor }, at) => (
-                <td key={title} class={classes(isMinor && "minor")}>
+                <td key={title} class={classes(isMinor && "minor", texts[at] === "" && "blank")} data-title={title}>
                   {cell ? cell(row) : texts[at]}
                 </td>
               ))}
