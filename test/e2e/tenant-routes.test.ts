@@ -86,6 +86,7 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
   "GET /ui/changes": ["read", null],
   "GET /ui/kernel/:node/:network": ["read", "/ui/kernel/n1/{network}"],
   "POST /ui/activity": ["read", ["/ui/activity", () => ({ [nodeId]: { since: 0, traffic: true } })]],
+  "POST /ui/interfaces": ["read", ["/ui/interfaces", () => ({ endpointIds: [] })]],
   "GET /api/v1/workloads/:name/logs": ["write", "/api/v1/workloads/{workload}/logs"],
   "POST /api/v1/ping": ["write", ["/api/v1/ping", ({ workload }) => ({ from: "db", to: workload, count: 1 })]],
   "POST /api/v1/networks/:ref/ping": ["write", ["/api/v1/networks/{network}/ping", () => ({ count: 1 })]],
